@@ -60,7 +60,7 @@ fuzz: cc ## Fuzz each decoder of what others write, for 5 s: make fuzz FUZZ=1h
 .PHONY: test-e2e
 test-e2e: tools build ## Tests against real Nomad and Consul, with real clients
 	@.tools/clients
-	go test -count=1 -tags browser ./internal/page
+	go test -count=1 -tags browser ./internal/ui
 	go test -count=1 -parallel 16 -timeout 30m -v ./e2e/...
 
 .PHONY: lint
@@ -86,7 +86,7 @@ soak: tools build ## Run all tests again and again: make soak SOAK=2h
 # Each property prints its first seed and the number of its events; -rapid.seed=SEED begins there again.
 .PHONY: properties
 properties: cc ## Try each property of the engine, and the whole control plane, for a time, from a fresh seed: make properties SOAK=1h
-	go test -count=1 -timeout 0 -v -run 'Always|Strict|Equal|Random|Share|Wide|Flood|Lost' ./internal/schedule ./internal/sim ./internal/drill -soak=$(SOAK)
+	go test -count=1 -timeout 0 -v -run 'Always|Strict|Equal|Random|Share|Wide|Flood|Lost' ./internal/scheduler ./internal/sim ./internal/coordinator/simtest -soak=$(SOAK)
 
 .PHONY: clean
 clean: ## Remove what was built; tools and videos stay

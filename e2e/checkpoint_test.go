@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // checkpoints disturbs gangs of 16 GPUs in the midst of a run, on three nodes:

@@ -20,8 +20,8 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // everything has stories told that take minutes: make soak.

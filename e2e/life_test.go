@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 var lifeSeed = flag.Uint64("life-seed", 0, "the seed of the steps at which TestLanes disturbs a gang; 0: a new one, which is printed")

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
+	"github.com/gangd/gangd/internal/node/link"
 )
 
 // wire carries connections to an address. Cut, it keeps them, takes new ones, and

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // story is what a few gangs live through. It begins and ends with an idle

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // protected is how long gangs of TestGangs run before they may be stopped.

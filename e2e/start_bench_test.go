@@ -11,7 +11,7 @@ import (
 	nomadapi "github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 // ranksPerNode of the gang that is started, on each of two nodes.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gangd/gangd/internal/cluster"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // A cluster takes a while to start, and much memory: what wants the same of one is told

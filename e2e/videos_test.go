@@ -23,8 +23,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/blob"
-	"github.com/gangd/gangd/internal/page/pagetest"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/ui/uitest"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -238,7 +238,7 @@ func (c *testCluster) onThePage(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	must(t, pagetest.Tour(ctx, c.gangd, c.user("visitor").token, *shots))
+	must(t, uitest.Tour(ctx, c.gangd, c.user("visitor").token, *shots))
 }
 
 // wishes are the prompts of a burst.

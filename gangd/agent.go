@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/record"
+	"github.com/gangd/gangd/internal/scheduler/replay"
 )
 
 // paths is an option that may be given several times.
@@ -73,11 +73,11 @@ func (r *recordFlags) wrong() error {
 }
 
 // recorder is nil where nothing is to be recorded.
-func (r *recordFlags) recorder(log hclog.Logger) *record.Writer {
+func (r *recordFlags) recorder(log hclog.Logger) *replay.Writer {
 	if r.path == "" {
 		return nil
 	}
-	return record.NewWriter(record.Options{Path: r.path, MaxBytes: int64(r.mib) << 20, Keep: r.keep, Version: version, Log: log.Named("record")})
+	return replay.NewWriter(replay.Options{Path: r.path, MaxBytes: int64(r.mib) << 20, Keep: r.keep, Version: version, Log: log.Named("record")})
 }
 
 // runAgent reads the configuration and serves until ctx ends, which is no

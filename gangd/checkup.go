@@ -18,15 +18,15 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/blob"
-	"github.com/gangd/gangd/internal/checkpoint"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/consul"
 	"github.com/gangd/gangd/internal/coordinator"
-	"github.com/gangd/gangd/internal/doctor"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/consul"
 )
 
 // lookAgain is the pause before damaged records are read a second time: they are not

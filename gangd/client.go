@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/certificate"
+	"github.com/gangd/gangd/internal/auth/tlsconfig"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -96,7 +96,7 @@ func (t *terminal) addressFlag(f *flag.FlagSet) func() (*client, error) {
 		if err != nil {
 			return nil, err
 		}
-		secure, err := certificate.Files{CA: t.getenv("GANGD_CACERT"), ServerName: t.getenv("GANGD_TLS_SERVER_NAME")}.Client(u.Hostname())
+		secure, err := tlsconfig.Files{CA: t.getenv("GANGD_CACERT"), ServerName: t.getenv("GANGD_TLS_SERVER_NAME")}.Client(u.Hostname())
 		if err != nil {
 			return nil, fmt.Errorf("GANGD_CACERT: %w", err)
 		}

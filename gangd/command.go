@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/record"
+	"github.com/gangd/gangd/internal/scheduler/replay"
 	"github.com/gangd/gangd/internal/sim"
 )
 
@@ -152,7 +152,7 @@ func (t *terminal) fail(ctx context.Context, err error) int {
 	}
 	fmt.Fprintf(t.err, "Error: %v\n", err)
 	var unreadable *config.UnreadableError
-	if errors.As(err, &unreadable) || errors.Is(err, errUnreadable) || errors.Is(err, record.ErrUnreadable) {
+	if errors.As(err, &unreadable) || errors.Is(err, errUnreadable) || errors.Is(err, replay.ErrUnreadable) {
 		return exitUsage
 	}
 	return exitRefused

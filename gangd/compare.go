@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/report"
+	"github.com/gangd/gangd/internal/sim/report"
 )
 
 // showReports tables how gangs fared under each policy.

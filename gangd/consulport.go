@@ -3,8 +3,8 @@ package main
 import (
 	"context"
 
-	"github.com/gangd/gangd/internal/consul"
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/store/consul"
 )
 
 // consulPort makes Consul the coordinator's store.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/doctor"
 )
 
 func doctorCommand(t *terminal) *command {

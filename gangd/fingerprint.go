@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/gangd/gangd/internal/moderation"
+	"github.com/gangd/gangd/internal/video/moderation"
 )
 
 func fingerprintCommand(t *terminal) *command {

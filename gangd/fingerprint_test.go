@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/moderation"
+	"github.com/gangd/gangd/internal/video/moderation"
 )
 
 // What is printed can be appended to a list as it is, also where some files are no images.

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/doctor"
 	"github.com/gangd/gangd/internal/gang"
 )
 

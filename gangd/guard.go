@@ -11,14 +11,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/audit"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/certificate"
+	"github.com/gangd/gangd/internal/auth/audit"
+	"github.com/gangd/gangd/internal/auth/tlsconfig"
+	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/consul"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/gate"
-	"github.com/gangd/gangd/internal/link"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/store/consul"
 )
 
 // Files of the audit log.
@@ -29,7 +29,7 @@ const (
 
 // guards stand before an agent's doors.
 type guards struct {
-	gate  *gate.Gate // nil where everybody may do everything
+	gate  *tokens.Gate // nil where everybody may do everything
 	audit *audit.Log
 	http  api.TLS
 	link  link.Guard
@@ -48,7 +48,7 @@ func newGuards(cfg *config.Agent, log hclog.Logger) (*guards, error) {
 		return nil, fmt.Errorf("tls: %w", err)
 	}
 	if cfg.Auth.OperatorTokenFile != "" {
-		if g.gate, err = gate.New(cfg.Auth.OperatorTokenFile, log.Named("auth")); err != nil {
+		if g.gate, err = tokens.New(cfg.Auth.OperatorTokenFile, log.Named("auth")); err != nil {
 			return nil, err
 		}
 		if cfg.Auth.NodeTokens {
@@ -76,8 +76,8 @@ func (g *guards) useTLS(cfg config.TLS, log hclog.Logger) (err error) {
 }
 
 // agentFiles are those with which agents reach each other.
-func agentFiles(cfg config.TLS) certificate.Files {
-	return certificate.Files{Cert: cfg.CertFile, Key: cfg.KeyFile, CA: cfg.CAFile, ServerName: cfg.ServerName}
+func agentFiles(cfg config.TLS) tlsconfig.Files {
+	return tlsconfig.Files{Cert: cfg.CertFile, Key: cfg.KeyFile, CA: cfg.CAFile, ServerName: cfg.ServerName}
 }
 
 // apiGate is nil, and no nil pointer in an interface, where there is none.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/certificate/certificatetest"
+	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 	"github.com/gangd/gangd/internal/config"
 )
 
@@ -52,7 +52,7 @@ func TestOpenDoorsAreTold(t *testing.T) {
 // A command reaches an agent over TLS, with its token in a file; the agent forwards to the
 // leader over TLS, with that token.
 func TestACommandOverTLS(t *testing.T) {
-	house := certificatetest.New(t)
+	house := tlstest.New(t)
 	cert, key := house.Issue("gangd")
 	dir := t.TempDir()
 	write := func(name, text string) string {
@@ -130,7 +130,7 @@ func (f followerOf) Leader() (string, bool) { return f.leader, false }
 
 // The doctor compares the clocks of agents that speak TLS, too.
 func TestTheTimeOverTLS(t *testing.T) {
-	house := certificatetest.New(t)
+	house := tlstest.New(t)
 	cert, key := house.Issue("gangd")
 	cfg := config.TLS{CertFile: cert, KeyFile: key, CAFile: house.File, ServerName: "gangd"}
 	own, err := agentFiles(cfg).Server("http/1.1", "", hclog.NewNullLogger())

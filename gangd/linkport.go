@@ -3,10 +3,10 @@ package main
 import (
 	"time"
 
+	"github.com/gangd/gangd/internal/agent/linkadapter"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/linkport"
+	"github.com/gangd/gangd/internal/node/link"
 )
 
 // nodesPort makes the link what the coordinator's orders travel on.
@@ -27,6 +27,6 @@ func (p nodesPort) Heard(uuid string) (time.Duration, bool) {
 
 // Order implements coordinator.Nodes.
 func (p nodesPort) Order(a coordinator.Action) bool {
-	to, order := linkport.Order(a, p.blobURL)
+	to, order := linkadapter.Order(a, p.blobURL)
 	return order != nil && p.server.Send(to, order)
 }

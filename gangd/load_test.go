@@ -31,9 +31,9 @@ import (
 
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/consultest"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
 // A load run is `go test ./gangd -run TestLoad -v -timeout 1h -load.nodes=2000

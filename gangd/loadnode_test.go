@@ -12,11 +12,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/gangd/gangd/internal/agent/linkadapter"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/linkport"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
 // simulated is a machine with 8 GPUs whose plugins and keepers speak to gangd as
@@ -50,7 +50,7 @@ func simulate(i int, addresses []string) *simulated {
 // view is the node as Nomad shows it.
 func (n *simulated) view() coordinator.NodeView {
 	v := coordinator.NodeView{ID: n.id, Name: "sim-" + n.id[:8], Ready: true, Eligible: true, Domains: []string{"s0", n.leaf}, Devices: make(map[string]coordinator.GPUView)}
-	for _, g := range linkport.Input(link.Inventory{GPUs: n.gpus}).(coordinator.Inventory).GPUs {
+	for _, g := range linkadapter.Input(link.Inventory{GPUs: n.gpus}).(coordinator.Inventory).GPUs {
 		v.Devices[g.UUID] = g
 	}
 	return v

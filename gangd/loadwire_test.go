@@ -20,8 +20,8 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
 // A real node has processes and cores of its own. Thousands of them in one process, as clients of

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/cluster"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func nodesCommand(t *terminal) *command {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func TestNodesAreListedByPlace(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/nomad"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // nomadPort makes Nomad what the coordinator opens lanes with.

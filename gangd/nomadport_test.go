@@ -6,9 +6,9 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/nomad"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // The list that follows a lost stream tells of a lane what the stream would

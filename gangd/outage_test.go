@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
+	"github.com/gangd/gangd/internal/node/link"
 )
 
 // TestConsulIsAway: while Consul is killed or stopped, gangs run on, nothing is

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/picture"
-	"github.com/gangd/gangd/internal/record"
-	"github.com/gangd/gangd/internal/report"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/replay"
 	"github.com/gangd/gangd/internal/sim"
-	"github.com/gangd/gangd/internal/trace"
+	"github.com/gangd/gangd/internal/sim/chart"
+	"github.com/gangd/gangd/internal/sim/report"
+	"github.com/gangd/gangd/internal/sim/trace"
 )
 
 // playFlags are what gangd sim and gangd trace have in common.
@@ -100,9 +100,9 @@ type plays struct {
 // run plays, and reports on each policy.
 func (p *plays) run(ctx context.Context) ([]report.Report, error) {
 	var out []report.Report
-	var drawn *picture.Recorder
+	var drawn *chart.Recorder
 	if p.html != "" {
-		drawn = picture.NewRecorder(p.scenario)
+		drawn = chart.NewRecorder(p.scenario)
 	}
 	for _, policy := range report.Policies() {
 		if !p.compare && policy.Name != p.policy {
@@ -125,7 +125,7 @@ func (p *plays) run(ctx context.Context) ([]report.Report, error) {
 }
 
 // draw writes the page.
-func (p *plays) draw(of *picture.Recorder, reports []report.Report) error {
+func (p *plays) draw(of *chart.Recorder, reports []report.Report) error {
 	at := slices.IndexFunc(reports, func(r report.Report) bool { return r.Policy == p.policy })
 	var page bytes.Buffer
 	err := of.Write(&page, p.title, reports[at], reports)
@@ -136,7 +136,7 @@ func (p *plays) draw(of *picture.Recorder, reports []report.Report) error {
 }
 
 // play plays with one policy, and has it drawn if that is asked for.
-func (p *plays) play(ctx context.Context, policy report.Policy, drawn *picture.Recorder) (report.Report, error) {
+func (p *plays) play(ctx context.Context, policy report.Policy, drawn *chart.Recorder) (report.Report, error) {
 	rules := p.scenario.EngineRules()
 	rules.Policy = policy.Rules
 	var hear []func(sim.Record) error
@@ -178,8 +178,8 @@ func (p *plays) play(ctx context.Context, policy report.Policy, drawn *picture.R
 }
 
 // recorder makes a policy's engine record, where that is asked for.
-func (p *plays) recorder(rules schedule.Config) (sim.Engine, func() error, error) {
-	e := schedule.New(rules)
+func (p *plays) recorder(rules scheduler.Config) (sim.Engine, func() error, error) {
+	e := scheduler.New(rules)
 	if p.record == "" {
 		return e, func() error { return nil }, nil
 	}
@@ -188,7 +188,7 @@ func (p *plays) recorder(rules schedule.Config) (sim.Engine, func() error, error
 		return nil, nil, fmt.Errorf("record the play: %w", err)
 	}
 	out := bufio.NewWriter(f)
-	tape, err := record.NewTape(out, version, rules, e.Snapshot())
+	tape, err := replay.NewTape(out, version, rules, e.Snapshot())
 	if err != nil {
 		f.Close()
 		return nil, nil, err
@@ -208,13 +208,13 @@ func (p *plays) recorder(rules schedule.Config) (sim.Engine, func() error, error
 
 // tapedEngine records what it is told and decides.
 type tapedEngine struct {
-	*schedule.Engine
-	tape *record.Tape
+	*scheduler.Engine
+	tape *replay.Tape
 	err  error // of the tape, the first
 }
 
 // Apply is the engine's.
-func (e *tapedEngine) Apply(ev schedule.Event, now time.Time) ([]schedule.Decision, error) {
+func (e *tapedEngine) Apply(ev scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	decisions, refused := e.Engine.Apply(ev, now)
 	if err := e.tape.Take(ev, now, decisions, refused); e.err == nil {
 		e.err = err

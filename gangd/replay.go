@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/record"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/replay"
 )
 
 // replayFlags are those of gangd sim that concern recordings.
@@ -95,7 +95,7 @@ func (r *replayFlags) moment() (moment, error) {
 }
 
 // over reports whether a step comes after the moment.
-func (m moment) over(s record.Step) bool {
+func (m moment) over(s replay.Step) bool {
 	return m.n > 0 && s.N > m.n || !m.at.IsZero() && s.At.After(m.at)
 }
 
@@ -109,13 +109,13 @@ func (t *terminal) replay(ctx context.Context, o *replayFlags, asJSON bool) int 
 	if o.replay != "-" {
 		f, err := os.Open(o.replay)
 		if err != nil {
-			return t.fail(ctx, fmt.Errorf("%w: %w", record.ErrUnreadable, err))
+			return t.fail(ctx, fmt.Errorf("%w: %w", replay.ErrUnreadable, err))
 		}
 		defer f.Close()
 		in = f
 	}
 	name := fileName(o.replay)
-	r, err := record.NewReader(in)
+	r, err := replay.NewReader(in)
 	if err == nil && !until.at.IsZero() && until.at.Before(r.Head.Snapshot.Now) {
 		err = fmt.Errorf("the recording begins at %s, after that: what was before may be in %s.1", r.Head.Snapshot.Now.UTC().Format(time.RFC3339Nano), name)
 	}
@@ -129,7 +129,7 @@ func (t *terminal) replay(ctx context.Context, o *replayFlags, asJSON bool) int 
 	for _, n := range r.Head.Snapshot.Cluster.Nodes {
 		log.name(n.Spec)
 	}
-	engine, err := r.Replay(func(s record.Step) (bool, error) {
+	engine, err := r.Replay(func(s replay.Step) (bool, error) {
 		if until.begin(s.At); until.over(s) {
 			log.until = until.at
 			return false, nil
@@ -152,10 +152,10 @@ func (t *terminal) replay(ctx context.Context, o *replayFlags, asJSON bool) int 
 }
 
 // hinted is an error of a replay with what to do.
-func hinted(err error, r *record.Reader, log *replayLog) error {
-	var other *record.DifferenceError
+func hinted(err error, r *replay.Reader, log *replayLog) error {
+	var other *replay.DifferenceError
 	switch {
-	case errors.Is(err, record.ErrUnreadable) && log.last.N > 0:
+	case errors.Is(err, replay.ErrUnreadable) && log.last.N > 0:
 		return fmt.Errorf("%w; what is before that can be seen with -at %d", err, log.last.N)
 	case errors.As(err, &other) && r.Head.Version != version:
 		return fmt.Errorf("%w\ngangd %s recorded it, and this is gangd %s: replay it with that one, to see what it decided", err, r.Head.Version, version)
@@ -164,7 +164,7 @@ func hinted(err error, r *record.Reader, log *replayLog) error {
 }
 
 // replayed prints what a replay came to.
-func (t *terminal) replayed(e *schedule.Engine, r *record.Reader, log *replayLog) int {
+func (t *terminal) replayed(e *scheduler.Engine, r *replay.Reader, log *replayLog) int {
 	then := *t
 	then.now = func() time.Time { return log.moment(r.Head.Snapshot.Now) }
 	switch {
@@ -194,7 +194,7 @@ func (t *terminal) replayed(e *schedule.Engine, r *record.Reader, log *replayLog
 const maxShown = 100
 
 // showReplayed prints who runs and who waits.
-func (t *terminal) showReplayed(e *schedule.Engine) {
+func (t *terminal) showReplayed(e *scheduler.Engine) {
 	s, reasons := e.Snapshot(), e.Explainer(t.now())
 	runs := [][]string{{"Runs", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Should end"}}
 	for _, r := range s.Runs[:min(len(s.Runs), maxShown)] {
@@ -236,7 +236,7 @@ func atMillis(at time.Time) int64 {
 
 // explainReplayed prints what gangd explain would have printed, and what happened
 // to the gang.
-func (t *terminal) explainReplayed(e *schedule.Engine, id gang.ID, history [][]string) {
+func (t *terminal) explainReplayed(e *scheduler.Engine, id gang.ID, history [][]string) {
 	x := e.Explainer(t.now())
 	o := gang.Outlook{Status: gang.Status{Record: gang.Record{ID: id, State: gang.Running}}}
 	code, reason, place, waits := x.Explain(id)

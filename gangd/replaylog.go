@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/record"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/replay"
 	"github.com/gangd/gangd/internal/sim"
 )
 
@@ -30,7 +30,7 @@ type replayLog struct {
 
 	// names are those of nodes, by ID.
 	names     map[string]string
-	last      record.Step
+	last      replay.Step
 	decisions int
 	// until is the time at which the replay was ended, between two events.
 	until time.Time
@@ -48,7 +48,7 @@ func (l *replayLog) moment(began time.Time) time.Time {
 	return began
 }
 
-func (l *replayLog) take(s record.Step) error {
+func (l *replayLog) take(s replay.Step) error {
 	l.last = s
 	l.decisions += len(s.Decisions)
 	if l.asJSON {
@@ -103,7 +103,7 @@ func (l *replayLog) mayMean(id gang.ID) bool {
 
 // resolve finds the gang that is meant as the agent does: of several that one which
 // waits or runs in the end.
-func (l *replayLog) resolve(s schedule.Snapshot) (gang.ID, error) {
+func (l *replayLog) resolve(s scheduler.Snapshot) (gang.ID, error) {
 	found := make(map[gang.ID]string)
 	for id := range l.histories {
 		found[id] = "neither waits nor runs on"
@@ -144,16 +144,16 @@ func (l *replayLog) print(number, at, id, event, text string) error {
 }
 
 // told prints an event.
-func (l *replayLog) told(s record.Step, ev schedule.Event) error {
+func (l *replayLog) told(s replay.Step, ev scheduler.Event) error {
 	switch ev := ev.(type) {
-	case schedule.Together:
+	case scheduler.Together:
 		return l.toldAll(s, ev)
-	case schedule.Tick:
+	case scheduler.Tick:
 		if len(s.Decisions) == 0 {
 			return nil // most are no news
 		}
-	case schedule.Reorder:
-		line := slices.SortedFunc(slices.Values(ev), func(a, b schedule.Place) int { return cmp.Compare(a.Seq, b.Seq) })
+	case scheduler.Reorder:
+		line := slices.SortedFunc(slices.Values(ev), func(a, b scheduler.Place) int { return cmp.Compare(a.Seq, b.Seq) })
 		for i, place := range line {
 			if err := l.line(s.At, place.ID, "reorder", fmt.Sprintf("to place %d of the %d that change", i+1, len(line))); err != nil {
 				return err
@@ -162,13 +162,13 @@ func (l *replayLog) told(s record.Step, ev schedule.Event) error {
 		return nil
 	}
 	id, text := l.eventText(ev)
-	return l.line(s.At, id, record.Kind(ev), text)
+	return l.line(s.At, id, replay.Kind(ev), text)
 }
 
 // toldAll prints events that came together, the releases of one attempt as one.
-func (l *replayLog) toldAll(s record.Step, all []schedule.Event) error {
+func (l *replayLog) toldAll(s replay.Step, all []scheduler.Event) error {
 	for i := 0; i < len(all); i++ {
-		first, is := all[i].(schedule.Release)
+		first, is := all[i].(scheduler.Release)
 		if !is {
 			if err := l.told(s, all[i]); err != nil {
 				return err
@@ -177,13 +177,13 @@ func (l *replayLog) toldAll(s record.Step, all []schedule.Event) error {
 		}
 		members := []int{first.Seat.Member}
 		for ; i+1 < len(all); i++ {
-			next, is := all[i+1].(schedule.Release)
+			next, is := all[i+1].(scheduler.Release)
 			if !is || next.Seat.ID != first.Seat.ID || next.Seat.Attempt != first.Seat.Attempt {
 				break
 			}
 			members = append(members, next.Seat.Member)
 		}
-		if err := l.line(s.At, first.Seat.ID, record.Kind(first), releaseText(first.Seat.Attempt, members)); err != nil {
+		if err := l.line(s.At, first.Seat.ID, replay.Kind(first), releaseText(first.Seat.Attempt, members)); err != nil {
 			return err
 		}
 	}
@@ -199,52 +199,52 @@ func releaseText(attempt int, members []int) string {
 }
 
 // eventText says whom an event is about, and what it says.
-func (l *replayLog) eventText(ev schedule.Event) (gang.ID, string) {
+func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 	attempt := func(n int) string { return fmt.Sprintf("attempt %d", n) }
 	switch ev := ev.(type) {
-	case schedule.NodeSet:
+	case scheduler.NodeSet:
 		l.name(ev.Node)
 		return "", nodeText(ev.Node)
-	case schedule.NodeGone:
+	case scheduler.NodeGone:
 		return "", l.nameOf(ev.ID)
-	case schedule.Submit:
+	case scheduler.Submit:
 		g := ev.Gang
 		text := fmt.Sprintf("%s, %s, tenant %s, for attempt %d", g.Spec.Tier, gpuCount(g.Spec.GPUs), g.Spec.Tenant, g.Attempt)
 		if g.Done > 0 {
 			text += ", from " + clockText(g.Done)
 		}
 		return g.ID, text
-	case schedule.Withdraw:
+	case scheduler.Withdraw:
 		return ev.ID, ""
-	case schedule.Adopt:
+	case scheduler.Adopt:
 		return ev.Gang.ID, l.placedText(ev.Gang.Attempt, ev.Placement)
-	case schedule.Occupy:
+	case scheduler.Occupy:
 		return ev.Seat.ID, l.placedText(ev.Seat.Attempt, gang.Placement{ev.Place})
-	case schedule.Began:
+	case scheduler.Began:
 		return ev.ID, attempt(ev.Attempt)
-	case schedule.Ending:
+	case scheduler.Ending:
 		return ev.ID, attempt(ev.Attempt)
-	case schedule.Hold:
+	case scheduler.Hold:
 		if !ev.Held {
 			return ev.ID, "no longer"
 		}
 		return ev.ID, ""
-	case schedule.Past:
+	case scheduler.Past:
 		return "", fmt.Sprintf("tenant %s has used %.1f GPUs", ev.Tenant, ev.GPUs)
-	case schedule.Release:
+	case scheduler.Release:
 		return ev.Seat.ID, releaseText(ev.Seat.Attempt, []int{ev.Seat.Member})
-	case schedule.WindowSet:
+	case scheduler.WindowSet:
 		return "", l.windowText(ev.Window)
-	case schedule.WindowGone:
+	case scheduler.WindowGone:
 		return "", ev.Name
-	case schedule.Saved:
+	case scheduler.Saved:
 		return ev.ID, fmt.Sprintf("attempt %d, %s done", ev.Attempt, clockText(ev.Done))
 	}
 	return "", ""
 }
 
 // windowText says when a window is, and where.
-func (l *replayLog) windowText(w schedule.Window) string {
+func (l *replayLog) windowText(w scheduler.Window) string {
 	where := "the whole cluster"
 	switch {
 	case len(w.Nodes) > 0:
@@ -317,14 +317,14 @@ func (l *replayLog) members(p gang.Placement) sim.Members {
 const maxGangsShown = 4
 
 // decided prints a decision.
-func (l *replayLog) decided(at time.Time, d schedule.Decision) error {
-	kind := "  " + record.Kind(d)
+func (l *replayLog) decided(at time.Time, d scheduler.Decision) error {
+	kind := "  " + replay.Kind(d)
 	switch d := d.(type) {
-	case schedule.Start:
+	case scheduler.Start:
 		return l.line(at, d.ID, kind, startedText(sim.Started{
 			Attempt: d.Attempt, GPUs: d.GPUs, Members: l.members(d.Placement), Warm: d.Warm, ResumedFrom: sim.Seconds(d.Done),
 		}))
-	case schedule.Stop:
+	case scheduler.Stop:
 		text := fmt.Sprintf("%s, %s", d.Cause, d.Mode)
 		if d.For != "" {
 			text += ", for " + string(d.For)
@@ -333,21 +333,21 @@ func (l *replayLog) decided(at time.Time, d schedule.Decision) error {
 			text += fmt.Sprintf(", to %s", gpuCount(d.To))
 		}
 		return l.line(at, d.ID, kind, text)
-	case schedule.CallOff:
+	case scheduler.CallOff:
 		return l.line(at, d.ID, kind, "it carries on")
-	case schedule.Reserve:
+	case scheduler.Reserve:
 		text := "to start at " + d.Start.UTC().Format("15:04:05.000")
 		if d.MovedBy != "" {
 			text += ", moved by " + d.MovedBy
 		}
 		return l.line(at, d.ID, kind, text)
-	case schedule.Wait:
+	case scheduler.Wait:
 		return l.waits(at, kind, d)
 	}
 	return nil
 }
 
-func (l *replayLog) waits(at time.Time, kind string, d schedule.Wait) error {
+func (l *replayLog) waits(at time.Time, kind string, d scheduler.Wait) error {
 	text := string(d.Code)
 	if d.For != "" {
 		text += ", " + string(d.For) + " is ahead"

@@ -17,21 +17,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/gangd/gangd/internal/agent/linkadapter"
 	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/archive"
-	"github.com/gangd/gangd/internal/blob"
-	"github.com/gangd/gangd/internal/checkpoint"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/consul"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/linkport"
+	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad"
-	"github.com/gangd/gangd/internal/page"
-	"github.com/gangd/gangd/internal/record"
-	"github.com/gangd/gangd/internal/schedule"
-	"github.com/gangd/gangd/internal/studio"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/replay"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/ui"
+	"github.com/gangd/gangd/internal/video/service"
 )
 
 // maxFinished is how many gangs that have ended stay in Consul; older ones are in the
@@ -69,7 +69,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, 
 	if err != nil {
 		return fmt.Errorf("listen for the link: %w: change link.address, or end what listens there", err)
 	}
-	for _, tier := range schedule.MayStarve(cfg.Rules.Tiers) {
+	for _, tier := range scheduler.MayStarve(cfg.Rules.Tiers) {
 		log.Info("gangs of a tier may wait for ever, under endless demand of those above it; a min_share would be theirs", "tier", tier)
 	}
 	log.Info("serving", "name", cfg.Name, "http", cfg.HTTP.Address, "link", cfg.Link.Address, "version", version)
@@ -130,7 +130,7 @@ func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
 	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, Log: log})
 }
 
-func newAgent(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, recorder *record.Writer, log hclog.Logger) (*agent, error) {
+func newAgent(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
 	a := &agent{cfg: cfg}
 	var err error
 	if a.guards, err = newGuards(cfg, log); err != nil {
@@ -165,19 +165,19 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, r
 		return nil, err
 	}
 	options := api.Options{
-		Scheduler: scheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
+		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
 		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http,
 	}
 	if cfg.Videos != nil {
-		shown := studio.NewMetrics()
+		shown := service.NewMetrics()
 		if a.videos, err = newVideoService(cfg.Videos, a.loop, a.store, a.blobs, shown, log.Named("videos")); err != nil {
 			return nil, err
 		}
 		if err := shown.Register(registry); err != nil {
 			return nil, err
 		}
-		options.Videos, options.Page = a.videos, page.Handler()
+		options.Videos, options.Page = a.videos, ui.Handler()
 	}
 	a.http, err = api.New(options)
 	return a, err
@@ -210,7 +210,7 @@ func (a *agent) observe(e link.Event) {
 		a.loop.HandOver("none of the nodes is heard any more: this agent may be cut off from them")
 		return
 	}
-	if in := linkport.Input(e); in != nil {
+	if in := linkadapter.Input(e); in != nil {
 		a.loop.Observe(in)
 	}
 }
@@ -284,14 +284,14 @@ func (a *agent) tellLink() {
 	a.link.SetLeader(false, address, gang.Sealed{})
 }
 
-// scheduler adds to the loop what the API asks of the whole agent.
-type scheduler struct {
+// apiScheduler adds to the loop what the API asks of the whole agent.
+type apiScheduler struct {
 	*coordinator.Loop
 	agent *agent
 }
 
 // Leader implements api.Scheduler.
-func (s scheduler) Leader() (string, bool) {
+func (s apiScheduler) Leader() (string, bool) {
 	if s.Leading() {
 		return s.agent.cfg.HTTP.Advertise, true
 	}
@@ -304,7 +304,7 @@ func (s scheduler) Leader() (string, bool) {
 }
 
 // Ready implements api.Scheduler.
-func (s scheduler) Ready() error {
+func (s apiScheduler) Ready() error {
 	address, self := s.Leader()
 	switch {
 	case self:

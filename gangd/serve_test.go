@@ -11,13 +11,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/gangd/gangd/internal/blob"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/consul"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/consul"
 )
 
 // Consul may tell of the next leader before the loop has noticed that it is

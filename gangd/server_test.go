@@ -15,11 +15,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/cluster"
-	"github.com/gangd/gangd/internal/doctor"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // epoch is when the gangs of these tests were accepted, and clock when their

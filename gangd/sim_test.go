@@ -11,7 +11,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/sim"
 )
 
@@ -140,11 +140,11 @@ func TestSimLog(t *testing.T) {
 		sim.Reserved{Start: sim.Seconds(90 * time.Second)},
 		sim.Reserved{Start: sim.Seconds(2 * time.Hour), MovedBy: "overrun"},
 		sim.Started{Attempt: 2, GPUs: 24, Members: many, Warm: 3, ResumedFrom: sim.Seconds(1500 * time.Millisecond)},
-		sim.Preempting{For: "urgent", Mode: schedule.Graceful},
+		sim.Preempting{For: "urgent", Mode: scheduler.Graceful},
 		sim.CalledOff{},
 		sim.Checkpointed{Done: sim.Seconds(61 * time.Second)},
 		sim.Resizing{From: 16, To: 8},
-		sim.Stopped{Cause: schedule.Preempted, Lost: 12.5},
+		sim.Stopped{Cause: scheduler.Preempted, Lost: 12.5},
 		sim.Finished{Outcome: sim.Failed},
 	} {
 		if err := l.tell(sim.Record{At: 3661500 * time.Millisecond, Gang: "a-long-name", Fact: f}); err != nil {

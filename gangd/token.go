@@ -12,7 +12,7 @@ import (
 
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/gate"
+	"github.com/gangd/gangd/internal/auth/tokens"
 )
 
 // ownToken is the secret that the environment gives, or names the file of.
@@ -24,7 +24,7 @@ func (t *terminal) ownToken() (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	secret, err := gate.ReadSecret(path)
+	secret, err := tokens.ReadSecret(path)
 	if err != nil {
 		return "", fmt.Errorf("GANGD_TOKEN_FILE: %w", err)
 	}

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/armada"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/sim"
-	"github.com/gangd/gangd/internal/trace"
+	"github.com/gangd/gangd/internal/sim/armada"
+	"github.com/gangd/gangd/internal/sim/trace"
 )
 
 // traceFlags are what gangd trace has beside playFlags.

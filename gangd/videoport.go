@@ -13,21 +13,21 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/archive"
-	"github.com/gangd/gangd/internal/blob"
-	"github.com/gangd/gangd/internal/clip"
+	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/consul"
-	"github.com/gangd/gangd/internal/gate"
-	"github.com/gangd/gangd/internal/moderation"
-	"github.com/gangd/gangd/internal/studio"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/consul"
 	"github.com/gangd/gangd/internal/video"
-	"github.com/gangd/gangd/internal/webhook"
+	"github.com/gangd/gangd/internal/video/media"
+	"github.com/gangd/gangd/internal/video/moderation"
+	"github.com/gangd/gangd/internal/video/service"
+	"github.com/gangd/gangd/internal/video/webhook"
 )
 
 // videoService is the studio with what the API asks of the configuration.
 type videoService struct {
-	*studio.Studio
+	*service.Studio
 	currency string
 	rules    webhook.Rules
 }
@@ -42,17 +42,17 @@ func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, 
 func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(cfg *config.Videos, gangs studio.Gangs, store *consul.Store, blobs *blob.Store, metrics *studio.Metrics, log hclog.Logger) (*videoService, error) {
+func newVideoService(cfg *config.Videos, gangs service.Gangs, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) (*videoService, error) {
 	review, err := newReviewer(cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := clip.CheckDecoder(); err != nil {
+	if err := media.CheckDecoder(); err != nil {
 		log.Warn("videos are not published, unless they are GIFs", "error", err)
 	}
 	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
 	return &videoService{
-		Studio: studio.New(studio.Config{
+		Studio: service.New(service.Config{
 			Desk: video.Config{
 				Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Keep: cfg.Keep,
 				ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
@@ -68,11 +68,11 @@ func newVideoService(cfg *config.Videos, gangs studio.Gangs, store *consul.Store
 type recordsPort struct{ store *consul.Store }
 
 // Load implements studio.Records.
-func (p recordsPort) Load(ctx context.Context, prefix string) ([]studio.KV, error) {
+func (p recordsPort) Load(ctx context.Context, prefix string) ([]service.KV, error) {
 	found, err := p.store.Load(ctx, prefix)
-	out := make([]studio.KV, len(found))
+	out := make([]service.KV, len(found))
 	for i, kv := range found {
-		out[i] = studio.KV{Key: kv.Key, Value: kv.Value}
+		out[i] = service.KV{Key: kv.Key, Value: kv.Value}
 	}
 	return out, err
 }
@@ -97,7 +97,7 @@ func newReviewer(cfg *config.Videos) (*moderation.Reviewer, error) {
 	if c := cfg.Classifier; c != nil {
 		asked := moderation.ClassifierConfig{URL: c.URL, Model: c.Model, Timeout: c.Timeout, AtOnce: c.AtOnce}
 		if c.TokenFile != "" {
-			asked.Token = func() (string, error) { return gate.ReadSecret(c.TokenFile) }
+			asked.Token = func() (string, error) { return tokens.ReadSecret(c.TokenFile) }
 		}
 		var err error
 		if policy.Classifier, err = moderation.NewClassifier(asked); err != nil {
@@ -175,22 +175,22 @@ const (
 )
 
 // Examine implements studio.Editor.
-func (editor) Examine(ctx context.Context, path string, p *video.Plan) (studio.Look, *video.Failure, error) {
-	found, err := clip.Examine(ctx, path, samples)
-	if errors.Is(err, clip.ErrUnreadable) {
-		return studio.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "what the model made is no video that can be played"}, nil
+func (editor) Examine(ctx context.Context, path string, p *video.Plan) (service.Look, *video.Failure, error) {
+	found, err := media.Examine(ctx, path, samples)
+	if errors.Is(err, media.ErrUnreadable) {
+		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "what the model made is no video that can be played"}, nil
 	}
 	if err != nil {
-		return studio.Look{}, nil, err
+		return service.Look{}, nil, err
 	}
 	size, err := video.ParseSize(p.Size)
 	if err != nil {
-		return studio.Look{}, nil, err
+		return service.Look{}, nil, err
 	}
-	if faults := found.Check(clip.Want{Width: size.Width, Height: size.Height, Seconds: float64(p.Seconds), Frames: p.Frames}); len(faults) > 0 {
-		return studio.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: faults[0].Text}, nil
+	if faults := found.Check(media.Want{Width: size.Width, Height: size.Height, Seconds: float64(p.Seconds), Frames: p.Frames}); len(faults) > 0 {
+		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: faults[0].Text}, nil
 	}
-	look := studio.Look{Thumbnail: found.Thumbnail(), Spritesheet: found.Spritesheet(sheetColumns)}
+	look := service.Look{Thumbnail: found.Thumbnail(), Spritesheet: found.Spritesheet(sheetColumns)}
 	for _, s := range found.Samples {
 		look.Frames = append(look.Frames, s.Image)
 	}

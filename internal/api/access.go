@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/audit"
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/auth/audit"
 )
 
 // access says who may use a route. Each route names one: a literal without it does not

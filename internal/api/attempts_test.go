@@ -21,11 +21,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/audit"
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/auth/audit"
+	"github.com/gangd/gangd/internal/auth/connlimit"
+	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/gate"
-	"github.com/gangd/gangd/internal/quota"
 )
 
 // What people try who have no right to it. SECURITY.md lists the attempts with their tests.
@@ -63,7 +63,7 @@ type guardedAgent struct {
 	*scheduler
 	url     string
 	server  *Server
-	gate    *gate.Gate
+	gate    *tokens.Gate
 	records []auth.Record
 	notes   *notes
 	// Secrets of tokens: of the operator, of acme, whose gang is ours, of the other
@@ -85,7 +85,7 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 		t.Fatal(err)
 	}
 	var err error
-	if a.gate, err = gate.New(file, hclog.NewNullLogger()); err != nil {
+	if a.gate, err = tokens.New(file, hclog.NewNullLogger()); err != nil {
 		t.Fatal(err)
 	}
 	for i, token := range []struct {
@@ -319,7 +319,7 @@ func TestAStreamEndsWithItsToken(t *testing.T) {
 }
 
 func TestMoreStreamsThanOneTokenMayOpen(t *testing.T) {
-	a := newGuarded(t, func(s *Server) { s.streams = quota.New(2) })
+	a := newGuarded(t, func(s *Server) { s.streams = connlimit.New(2) })
 	a.open(t, a.acme, ours)
 	_, leave := a.open(t, a.acme, ours)
 	if answer, _ := a.open(t, a.acme, ours); answer.StatusCode != 429 || answer.Header.Get("Retry-After") == "" {
@@ -339,7 +339,7 @@ func TestMoreStreamsThanOneTokenMayOpen(t *testing.T) {
 // One tenant that asks without end leaves room for others, and all of them for an operator, who may
 // want to cancel what they do.
 func TestRequestsWithoutNumber(t *testing.T) {
-	a := newGuarded(t, func(s *Server) { s.asked, s.askedBy = quota.New(3), quota.New(2) })
+	a := newGuarded(t, func(s *Server) { s.asked, s.askedBy = connlimit.New(3), connlimit.New(2) })
 	underWay := func(tenant int) { a.server.asked.Take(""); a.server.askedBy.Take(a.records[tenant].ID) }
 	expect := func(when string, statuses map[string]int) {
 		for secret, want := range statuses {

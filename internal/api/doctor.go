@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/gangd/gangd/internal/doctor"
+	"github.com/gangd/gangd/internal/agent/doctor"
 )
 
 // Doctor looks for what is wrong, and with fix mends what can be mended without harm.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/doctor"
+	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/gang"
 )
 

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // DefaultListLimit is how many gangs a list holds where ?limit= says nothing;

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/doctor"
 	"github.com/gangd/gangd/internal/gang"
 )
 

@@ -18,9 +18,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/cluster"
+	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/quota"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Limits of the server.
@@ -134,12 +134,12 @@ type Server struct {
 	gate    Gate
 	audit   Auditor
 	tls     TLS
-	streams *quota.Tally // by the token
-	linked  *quota.Tally // streams of those who have a link instead, by the video
+	streams *connlimit.Tally // by the token
+	linked  *connlimit.Tally // streams of those who have a link instead, by the video
 	// bulky are requests with large images, bulkyOf those of each token.
-	bulky, bulkyOf *quota.Tally
+	bulky, bulkyOf *connlimit.Tally
 	// asked are the requests of tenants that are under way, askedBy those of each token.
-	asked, askedBy *quota.Tally
+	asked, askedBy *connlimit.Tally
 	// parsing bounds how many bodies are parsed at once: a parser needs a
 	// hundred times the size of what it reads.
 	parsing chan struct{}
@@ -199,12 +199,12 @@ func New(o Options) (*Server, error) {
 		gate:    o.Gate,
 		audit:   o.Audit,
 		tls:     o.TLS,
-		streams: quota.New(maxStreams),
-		linked:  quota.New(maxLinked),
-		bulky:   quota.New(maxBulky),
-		bulkyOf: quota.New(maxBulkyOf),
-		asked:   quota.New(max(1, o.InFlight*3/4)),
-		askedBy: quota.New(max(1, o.InFlight/4)),
+		streams: connlimit.New(maxStreams),
+		linked:  connlimit.New(maxLinked),
+		bulky:   connlimit.New(maxBulky),
+		bulkyOf: connlimit.New(maxBulkyOf),
+		asked:   connlimit.New(max(1, o.InFlight*3/4)),
+		askedBy: connlimit.New(max(1, o.InFlight/4)),
 		parsing: make(chan struct{}, runtime.GOMAXPROCS(0)),
 		closing: make(chan struct{}),
 	}
@@ -229,7 +229,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		ErrorLog:          s.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
 	}
 	failed := make(chan error, 1)
-	l = quota.Listen(l, MaxConnections, maxPerAddress)
+	l = connlimit.Listen(l, MaxConnections, maxPerAddress)
 	if s.tls.Server != nil {
 		l = tls.NewListener(l, s.tls.Server)
 	}

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/quota"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -194,7 +194,7 @@ func TestRemixesOfALargeImage(t *testing.T) {
 // Who has a link needs no token, and may not take all connections with it.
 func TestMoreDownloadsThanOneLinkAllows(t *testing.T) {
 	s := newStudio(t)
-	s.server.linked = quota.New(1)
+	s.server.linked = connlimit.New(1)
 	s.files["v"] = strings.Repeat("a", 64<<20) // more than the kernel takes for a reader that waits
 	s.becomes(t, s.mine, video.Succeeded, nil)
 	link := s.url + s.server.link(s.mine, "video")

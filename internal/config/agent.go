@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Agent is the configuration of an agent, with defaults filled in.
@@ -29,7 +29,7 @@ type Agent struct {
 	Topology Topology
 	// Rules are those of the engine. Tiers are sorted by priority, highest first,
 	// then by name.
-	Rules     schedule.Config
+	Rules     scheduler.Config
 	Start     Start
 	Limits    Limits
 	Retention Retention

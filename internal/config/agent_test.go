@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // The example shows every default, so reading it gives what an empty file
@@ -142,9 +142,9 @@ func FuzzLoadAgent(f *testing.F) {
 		if a.Videos != nil {
 			checkOffered(t, &a.Videos.Catalog)
 		}
-		e := schedule.New(a.Rules)
+		e := scheduler.New(a.Rules)
 		node := cluster.Spec{ID: "n", Domains: make([]string, len(a.Rules.Levels)), Schedulable: true, GPUs: []cluster.GPU{{UUID: "u", Model: "m", Healthy: true}}}
-		if _, err := e.Apply(schedule.NodeSet{Node: node}, time.Unix(1_800_000_000, 0)); err != nil {
+		if _, err := e.Apply(scheduler.NodeSet{Node: node}, time.Unix(1_800_000_000, 0)); err != nil {
 			t.Errorf("its engine takes no node: %v", err)
 		}
 	})

@@ -11,15 +11,15 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // defaultGrace is that of every tier.
 const defaultGrace = 10 * time.Second
 
 // BuiltInTiers are there without being declared, highest priority first.
-func BuiltInTiers() []schedule.Tier {
-	return []schedule.Tier{
+func BuiltInTiers() []scheduler.Tier {
+	return []scheduler.Tier{
 		{Name: "interactive", Priority: 300, Preempts: []string{"production", "background"}, Grace: defaultGrace},
 		{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: defaultGrace},
 		{Name: "background", Priority: 100, Grace: defaultGrace, MinShare: 0.05},
@@ -30,7 +30,7 @@ func BuiltInTiers() []schedule.Tier {
 // schema for agents and scenarios.
 type rulesReader struct {
 	in    *bodyReader
-	rules *schedule.Config
+	rules *scheduler.Config
 	// protected is the time after its start in which a gang is not stopped for
 	// others, of tiers that do not say.
 	protected time.Duration
@@ -42,7 +42,7 @@ type rulesReader struct {
 	later []func()
 }
 
-func newRulesReader(in *bodyReader, rules *schedule.Config, protected time.Duration) rulesReader {
+func newRulesReader(in *bodyReader, rules *scheduler.Config, protected time.Duration) rulesReader {
 	rules.Tiers, rules.HalfLife = BuiltInTiers(), time.Hour
 	for i := range rules.Tiers {
 		rules.Tiers[i].Protected = protected
@@ -63,7 +63,7 @@ func (r *rulesReader) ruleBlocks() []nested {
 // checkLater makes the checks that need the whole file, once tiers are in their
 // order.
 func (r *rulesReader) checkLater() {
-	slices.SortFunc(r.rules.Tiers, func(a, b schedule.Tier) int {
+	slices.SortFunc(r.rules.Tiers, func(a, b scheduler.Tier) int {
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
 	})
 	for _, check := range r.later {
@@ -73,13 +73,13 @@ func (r *rulesReader) checkLater() {
 
 // tierNamed returns what is known of a tier before its block is read: the
 // defaults, where it is not among the built-in ones.
-func (r *rulesReader) tierNamed(name string) schedule.Tier {
+func (r *rulesReader) tierNamed(name string) scheduler.Tier {
 	for _, t := range r.rules.Tiers {
 		if t.Name == name {
 			return t
 		}
 	}
-	return schedule.Tier{Name: name, Grace: defaultGrace, Protected: r.protected}
+	return scheduler.Tier{Name: name, Grace: defaultGrace, Protected: r.protected}
 }
 
 // tier replaces a built-in tier, or adds one. What a block leaves out of a
@@ -99,7 +99,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "target_wait", set: duration(&t.TargetWait)},
 		{name: "protected", set: duration(&t.Protected)},
 	})
-	if i := slices.IndexFunc(r.rules.Tiers, func(o schedule.Tier) bool { return o.Name == name }); known {
+	if i := slices.IndexFunc(r.rules.Tiers, func(o scheduler.Tier) bool { return o.Name == name }); known {
 		r.rules.Tiers[i] = t
 	} else {
 		r.rules.Tiers = append(r.rules.Tiers, t)
@@ -112,7 +112,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 }
 
 func (r *rulesReader) tenant(b *hcl.Block) {
-	t := schedule.Tenant{Name: b.Labels[0], Weight: 1}
+	t := scheduler.Tenant{Name: b.Labels[0], Weight: 1}
 	if !r.claim("tenant", t.Name, b.LabelRanges[0]) {
 		return
 	}
@@ -136,7 +136,7 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 }
 
 func (r *rulesReader) model(b *hcl.Block) {
-	m := schedule.Model{Name: b.Labels[0]}
+	m := scheduler.Model{Name: b.Labels[0]}
 	if !r.claim("model", m.Name, b.LabelRanges[0]) {
 		return
 	}
@@ -183,7 +183,7 @@ func (r *rulesReader) claim(kind, name string, at hcl.Range) bool {
 
 // knowsTier reports whether a tier is built in or declared.
 func (r *rulesReader) knowsTier(name string) bool {
-	return slices.ContainsFunc(r.rules.Tiers, func(t schedule.Tier) bool { return t.Name == name })
+	return slices.ContainsFunc(r.rules.Tiers, func(t scheduler.Tier) bool { return t.Name == name })
 }
 
 // referTier checks, once the whole file is read, that there is such a tier.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Limits of a scenario.
@@ -22,7 +22,7 @@ const (
 // Scenario is a cluster, a workload, and what happens to both.
 type Scenario struct {
 	// Rules are what the engine is told of levels, tiers, tenants and models.
-	Rules schedule.Config
+	Rules scheduler.Config
 	// Nodes are in the order of the file.
 	Nodes []cluster.Spec
 	// Gangs and Events are in the order of the file. Those of one moment happen
@@ -34,7 +34,7 @@ type Scenario struct {
 // EngineRules are the rules with a block for the tenant of each gang. Tenants need
 // none; but an engine bounds how many it takes that nobody named, and who writes a
 // scenario has named them.
-func (s *Scenario) EngineRules() schedule.Config {
+func (s *Scenario) EngineRules() scheduler.Config {
 	rules := s.Rules
 	rules.Tenants = slices.Clone(rules.Tenants)
 	named := make(map[string]bool)
@@ -44,7 +44,7 @@ func (s *Scenario) EngineRules() schedule.Config {
 	for _, g := range s.Gangs {
 		if name := g.Spec.Tenant; !named[name] {
 			named[name] = true
-			rules.Tenants = append(rules.Tenants, schedule.Tenant{Name: name, Weight: 1})
+			rules.Tenants = append(rules.Tenants, scheduler.Tenant{Name: name, Weight: 1})
 		}
 	}
 	return rules
@@ -109,7 +109,7 @@ func ParseScenario(filename string, src []byte) (*Scenario, error) {
 	if diags.HasErrors() {
 		return nil, unreadable(diags, sources)
 	}
-	r := &scenarioReader{scenario: &Scenario{Rules: schedule.Config{Levels: []string{"leaf"}}}}
+	r := &scenarioReader{scenario: &Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}}}}
 	r.rulesReader = newRulesReader(&r.bodyReader, &r.scenario.Rules, 0)
 	r.file(file.Body)
 	if err := unreadable(append(r.diags, r.refusals...), sources); err != nil {

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 const fullScenario = `
@@ -119,13 +119,13 @@ func TestScenario(t *testing.T) {
 	s := readScenario(t, strings.Replace(fullScenario, "ignored-on-purpose", `"ddim"`, 1))
 	tiers := BuiltInTiers()
 	tiers[2].MinShare = 0.25
-	tiers = append(tiers, schedule.Tier{
+	tiers = append(tiers, scheduler.Tier{
 		Name: "night", Priority: 50, Preempts: []string{"background"}, Grace: time.Minute, TargetWait: 5 * time.Second, Protected: 30 * time.Second,
 	})
-	rules := schedule.Config{
+	rules := scheduler.Config{
 		Levels: []string{"spine", "leaf"}, Tiers: tiers, PlansPerMinute: 3,
-		Tenants: []schedule.Tenant{{Name: "acme", Weight: 2.5, Guaranteed: 8, MaxGPUs: 64}},
-		Models:  []schedule.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"L40S-48GB": 0.5}}},
+		Tenants: []scheduler.Tenant{{Name: "acme", Weight: 2.5, Guaranteed: 8, MaxGPUs: 64}},
+		Models:  []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"L40S-48GB": 0.5}}},
 	}
 	if !reflect.DeepEqual(s.Rules, rules) {
 		t.Errorf("rules:\n got %+v\nwant %+v", s.Rules, rules)
@@ -184,7 +184,7 @@ func TestNodesOfAScenario(t *testing.T) {
 // The defaults that the format promises.
 func TestDefaultsOfAScenario(t *testing.T) {
 	s := readScenario(t, "cluster {\n node \"n\" {}\n}\ngang \"a\" {\n gpus = 8\n duration = \"60s\"\n}\n")
-	if got := s.Rules; !reflect.DeepEqual(got, schedule.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour}) {
+	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour}) {
 		t.Errorf("rules %+v", got)
 	}
 	if n := s.Nodes[0]; n.ID != "n" || len(n.GPUs) != 8 || n.GPUs[7].Model != "H100-80GB" || n.GPUs[7].MemoryMiB != 80<<10 || n.GPUs[0].Island != n.GPUs[7].Island {
@@ -234,7 +234,7 @@ func TestEachTenantOfAScenarioIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	rules := s.EngineRules()
-	if len(rules.Tenants) != 1000 || rules.Tenants[0].Weight != 2 || rules.Tenants[999] != (schedule.Tenant{Name: "t999", Weight: 1}) || len(s.Rules.Tenants) != 1 {
+	if len(rules.Tenants) != 1000 || rules.Tenants[0].Weight != 2 || rules.Tenants[999] != (scheduler.Tenant{Name: "t999", Weight: 1}) || len(s.Rules.Tenants) != 1 {
 		t.Errorf("%d tenants are named of 1000, and %d have a block", len(rules.Tenants), len(s.Rules.Tenants))
 	}
 }

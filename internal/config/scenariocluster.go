@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
 
-	"github.com/gangd/gangd/internal/cluster"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // nowhere is the domain, at each level, of the nodes for which none is given.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // A decision is on the whole cluster. After an overload, or in a new term, one list tells of
@@ -51,9 +51,9 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 		}
 		before := len(w.core.lanes)
 		decisions, events := 0, 0
-		w.core.cfg.Applied = func(ev schedule.Event, _ time.Time, _ []schedule.Decision, _ error) {
+		w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
 			decisions++
-			all, _ := ev.(schedule.Together)
+			all, _ := ev.(scheduler.Together)
 			events += len(all)
 		}
 		chargedWhole(t, w.core.Step(w.now, news(w)).Batches)

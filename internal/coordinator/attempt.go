@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/watch"
 )
 
 // attempt is what the present attempt of a gang has come to. The next one begins with
@@ -38,7 +38,7 @@ type attempt struct {
 	saveAt time.Time
 	grace  *grace
 
-	watch *watch.Watch
+	watch *rankhealth.Watch
 	// hung: nobody was to blame for it when nothing was heard of its ranks any more.
 	hung bool
 	// wrongFrom is the first step whose results were wrong.

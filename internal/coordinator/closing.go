@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // endLane has a lane closed: gently where its gang has finished, else by
@@ -99,7 +99,7 @@ func (c *Core) release(l *lane) {
 		c.cool(l)
 		c.free(l)
 		if l.rec.Gang != "" {
-			if err := c.tellEngine(schedule.Release{Seat: l.place()}); err != nil {
+			if err := c.tellEngine(scheduler.Release{Seat: l.place()}); err != nil {
 				c.fault("free the GPUs of lane %s: %w", l.rec.ID, err)
 			}
 		}

@@ -6,16 +6,16 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Core is the state of one term of one leader.
 type Core struct {
 	cfg    Config
 	now    time.Time
-	engine *schedule.Engine
+	engine *scheduler.Engine
 	gangs  map[gang.ID]*entry
 	// spoilt are Restored.Spoilt.
 	spoilt []gang.ID
@@ -79,13 +79,13 @@ type Core struct {
 
 	// The engine took these events in, refused what refusals say of them, and has not
 	// decided on them.
-	taken    schedule.Together
+	taken    scheduler.Together
 	refusals []error
 	// answers are given once it has.
 	answers []gangsAnswer
 
 	// saved are the checkpoints of which the engine was not told yet.
-	saved []schedule.Saved
+	saved []scheduler.Saved
 	// touched are the records to be written at the end of the step.
 	touched   []kept
 	isTouched map[kept]bool
@@ -95,7 +95,7 @@ type Core struct {
 // Config is what the core is given.
 type Config struct {
 	// Rules are those of the engine.
-	Rules schedule.Config
+	Rules scheduler.Config
 	Fence gang.Fence
 	// SealKey tells terms that were from those that somebody has made up.
 	SealKey gang.SealKey
@@ -113,7 +113,7 @@ type Config struct {
 	Retention time.Duration
 	// Applied is told of each event that the engine took in, of when that was, and
 	// of what it decided and refused; nil where nobody records that.
-	Applied func(ev schedule.Event, at time.Time, decisions []schedule.Decision, refused error)
+	Applied func(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error)
 }
 
 // opening is about what it takes to open a lane through Nomad, beside the load of
@@ -127,7 +127,7 @@ func NewCore(cfg Config) *Core {
 	}
 	return &Core{
 		cfg:      cfg,
-		engine:   schedule.New(cfg.Rules),
+		engine:   scheduler.New(cfg.Rules),
 		gangs:    make(map[gang.ID]*entry),
 		live:     make(map[string]int),
 		lanes:    make(map[gang.LaneID]*lane),
@@ -156,7 +156,9 @@ func NewCore(cfg Config) *Core {
 }
 
 // Engine is the rules of the engine, and its state between two steps.
-func (c *Core) Engine() (schedule.Config, schedule.Snapshot) { return c.cfg.Rules, c.engine.Snapshot() }
+func (c *Core) Engine() (scheduler.Config, scheduler.Snapshot) {
+	return c.cfg.Rules, c.engine.Snapshot()
+}
 
 // Cluster is what the engine holds of the nodes: it can be checked between two steps.
 func (c *Core) Cluster() *cluster.Cluster { return c.engine.Cluster() }
@@ -229,10 +231,10 @@ func (c *Core) dispatch(in Input) {
 
 // tellEngine has the engine take in an event. An error says what it refused. It decides at the
 // end of the step, on all that the step brought; what is read of its cluster is up to date.
-func (c *Core) tellEngine(ev schedule.Event) error {
+func (c *Core) tellEngine(ev scheduler.Event) error {
 	c.tellSaved()
 	refused := c.engine.Take(ev, c.now)
-	if all, together := ev.(schedule.Together); together {
+	if all, together := ev.(scheduler.Together); together {
 		c.taken = append(c.taken, all...)
 	} else {
 		c.taken = append(c.taken, ev)
@@ -270,26 +272,26 @@ func (c *Core) conclude() {
 	}
 }
 
-func oneEvent(all schedule.Together) schedule.Event {
+func oneEvent(all scheduler.Together) scheduler.Event {
 	if len(all) == 1 {
 		return all[0]
 	}
 	return all
 }
 
-func (c *Core) carryOut(d schedule.Decision) {
+func (c *Core) carryOut(d scheduler.Decision) {
 	switch d := d.(type) {
-	case schedule.Start:
+	case scheduler.Start:
 		c.launch(d)
-	case schedule.Stop:
+	case scheduler.Stop:
 		c.obeyStop(d)
-	case schedule.Wait:
+	case scheduler.Wait:
 		for _, id := range d.IDs {
 			c.act(Changed{id})
 		}
-	case schedule.Reserve:
+	case scheduler.Reserve:
 		c.act(Changed{d.ID})
-	case schedule.CallOff:
+	case scheduler.CallOff:
 		if g := c.active(Run{d.ID, d.Attempt}); g != nil {
 			c.carryOn(g) // who it was to make room for needs it no more
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // tick lets deadlines pass.
@@ -32,7 +32,7 @@ func (c *Core) tick() {
 // passTime has the engine decide when time alone changes something.
 func (c *Core) passTime() {
 	if at, any := c.engine.Next(); any && c.deciding && !c.now.Before(at) {
-		if err := c.tellEngine(schedule.Tick{}); err != nil {
+		if err := c.tellEngine(scheduler.Tick{}); err != nil {
 			c.fault("let time pass: %w", err)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 func TestFaultsCountForADay(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/switchboard"
+	"github.com/gangd/gangd/internal/mailbox"
 )
 
 // counter is a Nomad agent that refuses connections beyond a number, as a real one does.
@@ -96,7 +96,7 @@ func TestWhoWaitsForALoopThatIsBehind(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
 		b := newBench()
 		behind := &term{
-			ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: switchboard.NewReplies(1),
+			ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1),
 			inputs: make(chan Input), requests: make(chan Input), queries: make(chan query, 1), deciding: make(chan struct{}),
 		}
 		b.loop.term = behind

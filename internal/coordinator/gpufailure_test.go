@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // A GPU fails in mid-render: the gang stops at once, whole, and goes on elsewhere from
@@ -95,9 +95,9 @@ func TestANodeWhoseDevicePluginIsNotHeard(t *testing.T) {
 // While a failed GPU's gang waits for its last checkpoint, the engine may want to stop it,
 // or want that no more: it ends all the same, and not on its node again.
 func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
-	for name, news := range map[string]schedule.Decision{
-		"called off": schedule.CallOff{ID: "", Attempt: 1},
-		"stopped":    schedule.Stop{Attempt: 1, Mode: schedule.Graceful, Cause: schedule.Drained},
+	for name, news := range map[string]scheduler.Decision{
+		"called off": scheduler.CallOff{ID: "", Attempt: 1},
+		"stopped":    scheduler.Stop{Attempt: 1, Mode: scheduler.Graceful, Cause: scheduler.Drained},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 71, 4, 4)
@@ -113,10 +113,10 @@ func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
 				t.Fatalf("it is %s, and should wait for its checkpoint", w.state(id))
 			}
 			switch d := news.(type) {
-			case schedule.CallOff:
+			case scheduler.CallOff:
 				d.ID = id
 				w.core.carryOut(d)
-			case schedule.Stop:
+			case scheduler.Stop:
 				d.ID = id
 				w.core.carryOut(d)
 			}

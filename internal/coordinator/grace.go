@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // grace is what is left to an attempt that ends once its state is saved, or at a time:
 // because the engine wants that, to leave a slow GPU, or since one of a lane failed, as
 // why says.
 type grace struct {
-	stop schedule.Stop
+	stop scheduler.Stop
 	by   time.Time
 	lost *lane
 	why  string
@@ -22,18 +22,18 @@ type grace struct {
 }
 
 // saveAndStop has an attempt end once its state is saved, if there is time for that.
-func (c *Core) saveAndStop(g *entry, d schedule.Stop) {
+func (c *Core) saveAndStop(g *entry, d scheduler.Stop) {
 	if g.grace != nil && g.grace.lost != nil {
 		return // it ends in a moment anyhow
 	}
-	patient := d.Cause == schedule.Drained || d.Cause == schedule.Maintained || d.Cause == schedule.Resized && d.For == ""
+	patient := d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
 	g.grace = &grace{stop: d, by: d.By, patient: patient}
 	if patient && g.canSave() && g.progress.Steps > 0 && g.fastest >= g.progress.Steps {
 		g.grace.by = c.now.Add(saveWithin)
 		return // all its steps are done: it ends sooner than it would elsewhere
 	}
 	if !g.canSave() || !c.save(g, true) || !patient && g.savedBy(c.now).After(d.By) {
-		c.stopAsDecided(g, d, schedule.Hard)
+		c.stopAsDecided(g, d, scheduler.Hard)
 		return
 	}
 	if patient {
@@ -42,7 +42,7 @@ func (c *Core) saveAndStop(g *entry, d schedule.Stop) {
 }
 
 // endGrace stops an attempt whose state is saved, or whose time for that is over.
-func (c *Core) endGrace(g *entry, mode schedule.Mode) {
+func (c *Core) endGrace(g *entry, mode scheduler.Mode) {
 	if left := g.grace; left.lost != nil {
 		c.recover(g, left.why, left.lost)
 		return
@@ -51,8 +51,8 @@ func (c *Core) endGrace(g *entry, mode schedule.Mode) {
 }
 
 // stopAsDecided ends an attempt that the engine wants to end.
-func (c *Core) stopAsDecided(g *entry, d schedule.Stop, mode schedule.Mode) {
-	g.kill = mode == schedule.Hard
+func (c *Core) stopAsDecided(g *entry, d scheduler.Stop, mode scheduler.Mode) {
+	g.kill = mode == scheduler.Hard
 	c.stop(g, gang.Preempting, "", c.whyStopped(g, d), nil)
 	if kept := g.rec.EndedAttempt(); kept != nil {
 		kept.Cause, kept.For, kept.Mode = string(d.Cause), d.For, string(mode)

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
-	"github.com/gangd/gangd/internal/cluster"
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/watch"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Input is something that the core is told. Each is one of the types below.
@@ -152,7 +152,7 @@ type RankStep struct {
 	NotFinite bool
 	// Past are the steps that the rank completed since it last told of one, the
 	// oldest first.
-	Past []watch.Step
+	Past []rankhealth.Step
 }
 
 // What a lane's keeper says.

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
-	"github.com/gangd/gangd/internal/watch"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 const (
@@ -17,26 +17,26 @@ const (
 	// GPUs, before its program is held to be wrong.
 	maxWrong = 2
 	// leaveSlow is why an attempt ends that leaves a slow GPU.
-	leaveSlow schedule.Cause = "slow"
+	leaveSlow scheduler.Cause = "slow"
 )
 
 // watched is the watch of the present attempt, which begins with the first word of its
 // ranks.
-func (c *Core) watched(g *entry) *watch.Watch {
+func (c *Core) watched(g *entry) *rankhealth.Watch {
 	if g.watch == nil {
-		g.watch = watch.New(g.rec.Members.GPUs(), c.now)
+		g.watch = rankhealth.New(g.rec.Members.GPUs(), c.now)
 	}
 	return g.watch
 }
 
 // judge acts on what a gang's watch finds.
-func (c *Core) judge(g *entry, f watch.Finding) {
+func (c *Core) judge(g *entry, f rankhealth.Finding) {
 	switch f.Kind {
-	case watch.Hang:
+	case rankhealth.Hang:
 		c.hangs(g, f)
-	case watch.Slow:
+	case rankhealth.Slow:
 		c.slow(g, f)
-	case watch.Corrupt:
+	case rankhealth.Corrupt:
 		c.wrong(g, f.Step, f.Ranks, f.Why, nil)
 	}
 }
@@ -45,20 +45,20 @@ func (c *Core) judge(g *entry, f watch.Finding) {
 func (c *Core) judgeSilence(g *entry) { c.judge(g, c.watched(g).Silence(c.now, g.busy())) }
 
 // busy is what keeps a gang's ranks from going on.
-func (g *entry) busy() watch.Busy {
+func (g *entry) busy() rankhealth.Busy {
 	unheard := func(l *lane) bool { return !l.connected && l.reached < partDone }
 	switch {
 	case g.grace != nil && !g.grace.patient || g.saving != nil && g.saving.hold || slices.ContainsFunc(g.lanes, unheard):
-		return watch.Held
+		return rankhealth.Held
 	case g.saving != nil && g.fastest >= g.saving.step:
-		return watch.Saving
+		return rankhealth.Saving
 	}
-	return watch.Free
+	return rankhealth.Free
 }
 
 // hangs stops a gang of which nothing is heard. Where a rank is behind, its node is to
 // blame; else it may show when they are told to stop (unmoved).
-func (c *Core) hangs(g *entry, f watch.Finding) {
+func (c *Core) hangs(g *entry, f rankhealth.Finding) {
 	if len(f.Ranks) > 0 {
 		if l, _ := c.whereIs(g, f.Ranks[0]); l != nil {
 			c.recover(g, f.Why, l)
@@ -108,7 +108,7 @@ func (c *Core) whereIs(g *entry, rank int) (*lane, []string) {
 // slow has a gang leave a GPU that is slower than its peers, once, where there is a
 // better one and the steps that are left make up for the move. If it is slow there, too,
 // it is for its program.
-func (c *Core) slow(g *entry, f watch.Finding) {
+func (c *Core) slow(g *entry, f rankhealth.Finding) {
 	l, uuids := c.whereIs(g, f.Ranks[0])
 	moved := slices.ContainsFunc(g.rec.Attempts, func(a gang.Attempt) bool { return a.Cause == string(leaveSlow) })
 	if l == nil || moved || !g.canSave() || g.grace != nil {
@@ -125,7 +125,7 @@ func (c *Core) slow(g *entry, f watch.Finding) {
 		}
 	}
 	c.note("a gang leaves a slow GPU", "gang", g.rec.ID, "why", why, "gain", gain, "cost", cost)
-	g.grace = &grace{stop: schedule.Stop{ID: g.rec.ID, Attempt: g.rec.Attempt, Cause: leaveSlow}, by: c.now.Add(saveWithin), why: why}
+	g.grace = &grace{stop: scheduler.Stop{ID: g.rec.ID, Attempt: g.rec.Attempt, Cause: leaveSlow}, by: c.now.Add(saveWithin), why: why}
 	for _, u := range uuids {
 		c.faults.add(u, c.now)
 	}

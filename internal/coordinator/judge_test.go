@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/watch"
 )
 
 // told has every rank of a gang tell of a step; spoil changes what one says.
@@ -198,7 +198,7 @@ func TestWhoDoesNotStopHung(t *testing.T) {
 	}
 	g := w.core.gangs[id]
 	lanes := slices.Clone(g.lanes)
-	w.core.judge(g, watch.Finding{Kind: watch.Hang, Step: 904, Why: "nothing is heard"})
+	w.core.judge(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
 	w.tell(Tick{})
 	if g.rec.State != gang.Recovering || len(g.rec.Avoid) > 0 {
 		t.Fatalf("it is %s, and avoids %v", g.rec.State, g.rec.Avoid)

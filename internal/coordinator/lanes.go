@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // lane is a lane with what was observed of it.
@@ -85,8 +85,8 @@ func (l *lane) laneRun() Run { return Run{l.rec.Gang, l.rec.Attempt} }
 // keeper is the one that was admitted.
 func (l *lane) keeper() Keeper { return Keeper{l.rec.ID, l.rec.Allocation} }
 
-func (l *lane) place() schedule.Seat {
-	return schedule.Seat{ID: l.rec.Gang, Attempt: l.rec.Attempt, Member: l.rec.Member}
+func (l *lane) place() scheduler.Seat {
+	return scheduler.Seat{ID: l.rec.Gang, Attempt: l.rec.Attempt, Member: l.rec.Member}
 }
 
 // moveLane is move for lanes.
@@ -254,7 +254,7 @@ func (c *Core) vacated(l *lane) {
 	if g != nil {
 		c.settle(g)
 	}
-	if err := c.tellEngine(schedule.Release{Seat: seat}); err != nil {
+	if err := c.tellEngine(scheduler.Release{Seat: seat}); err != nil {
 		c.fault("free the GPUs of lane %s: %w", l.rec.ID, err)
 	}
 }
@@ -289,8 +289,8 @@ func (c *Core) heat(l *lane, model string) {
 			return // others run there by now, or will
 		}
 	}
-	warm := schedule.Warm{Place: gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs}, Model: model}
-	if err := c.tellEngine(warm); err != nil && !errors.Is(err, schedule.ErrUnknown) {
+	warm := scheduler.Warm{Place: gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs}, Model: model}
+	if err := c.tellEngine(warm); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
 		c.fault("tell what is warm in lane %s: %w", l.rec.ID, err)
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // launch begins an attempt that the engine decided on: the gang's record says
 // where, then the lanes are opened side by side.
-func (c *Core) launch(d schedule.Start) {
+func (c *Core) launch(d scheduler.Start) {
 	g := c.gangs[d.ID]
 	if g == nil || d.Attempt != g.rec.Attempt+1 {
 		c.fault("launch gang %s, attempt %d: the engine started what the coordinator does not wait for", d.ID, d.Attempt)
@@ -218,7 +218,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	if c.move(g, gang.Running) {
 		g.rec.Times.Started = gang.Millis(c.now)
 		g.runBegan = c.now
-		if err := c.tellEngine(schedule.Began{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil {
+		if err := c.tellEngine(scheduler.Began{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil {
 			c.fault("tell that a gang runs: %w", err)
 		}
 	}

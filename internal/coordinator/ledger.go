@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // account is what was charged to a tenant.
@@ -58,9 +58,9 @@ func (c *Core) restoreLedger() {
 			past[l.rec.Tenant] += gang.Decayed(len(l.rec.GPUs), time.UnixMilli(l.rec.Held), c.now, half)
 		}
 	}
-	var all schedule.Together
+	var all scheduler.Together
 	for _, tenant := range sortedIDs(past) {
-		all = append(all, schedule.Past{Tenant: tenant, GPUs: past[tenant]})
+		all = append(all, scheduler.Past{Tenant: tenant, GPUs: past[tenant]})
 	}
 	if err := c.tellEngine(all); err != nil {
 		c.fault("restore the ledger: %w", err)
@@ -92,12 +92,12 @@ func (c *Core) adopt() {
 }
 
 // adoption is an attempt of a gang, with those of its lanes that hold GPUs.
-func (c *Core) adoption(r Run, lanes []*lane) (schedule.Adopt, bool) {
+func (c *Core) adoption(r Run, lanes []*lane) (scheduler.Adopt, bool) {
 	g := c.gangs[r.Gang]
 	if g == nil {
-		return schedule.Adopt{}, false
+		return scheduler.Adopt{}, false
 	}
-	ev := schedule.Adopt{Gang: g.forEngine(), Began: c.now, Ending: true}
+	ev := scheduler.Adopt{Gang: g.forEngine(), Began: c.now, Ending: true}
 	ev.Gang.Attempt = r.Attempt
 	if g.rec.Attempt == r.Attempt {
 		ev.Placement, ev.Owed = slices.Clone(g.rec.Members), g.rec.Owed
@@ -120,7 +120,7 @@ func (c *Core) adoption(r Run, lanes []*lane) (schedule.Adopt, bool) {
 
 // occupy has a lane's GPUs held, whatever it may be.
 func (c *Core) occupy(l *lane) {
-	held := schedule.Occupy{Seat: l.place(), Place: gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs}}
+	held := scheduler.Occupy{Seat: l.place(), Place: gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs}}
 	if g := c.gangs[l.rec.Gang]; g != nil {
 		held.Need = g.spec.MemberNeed
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/switchboard"
+	"github.com/gangd/gangd/internal/mailbox"
 )
 
 const (
@@ -65,7 +65,7 @@ type LoopConfig struct {
 type Loop struct {
 	cfg LoopConfig
 
-	watchers *switchboard.Watchers[gang.ID]
+	watchers *mailbox.Watchers[gang.ID]
 	checks   *checks
 
 	// prepared: this agent has the records, and could take over at once.
@@ -89,7 +89,7 @@ func NewLoop(cfg LoopConfig) *Loop {
 	if cfg.MaxRequests == 0 {
 		cfg.MaxRequests = 1024
 	}
-	return &Loop{cfg: cfg, watchers: switchboard.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad)}
+	return &Loop{cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad)}
 }
 
 // term is one time of leading.
@@ -98,7 +98,7 @@ type term struct {
 	end     context.CancelCauseFunc
 	inputs  chan Input
 	queries chan query
-	replies *switchboard.Replies
+	replies *mailbox.Replies
 	// requests are those of users. The loop takes them and what nodes and Nomad say in
 	// turn: a flood of submissions holds up nothing else.
 	requests chan Input
@@ -214,7 +214,7 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	defer end(nil)
 	t := &term{
 		ctx: termCtx, end: end, full: l.cfg.Metrics.full,
-		inputs: make(chan Input, maxInputs), queries: make(chan query, maxInputs), replies: switchboard.NewReplies(l.cfg.MaxRequests),
+		inputs: make(chan Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
 		requests: make(chan Input), deciding: make(chan struct{}),
 	}
 	began := time.Now()
@@ -340,7 +340,7 @@ func (s *stepper) step(happened ...Input) {
 
 // waiting is the first input with those that wait behind it.
 func (t *term) waiting(first Input) []Input {
-	return switchboard.Gather(first, maxTogether, t.inputs, t.requests)
+	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
 }
 
 // pulseFor keeps the lock for a time, or until the returned function is called, which

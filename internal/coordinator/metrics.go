@@ -8,9 +8,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Metrics is what /metrics shows of the coordinator.
@@ -32,7 +32,7 @@ type Metrics struct {
 	observed time.Time
 	states   map[gang.State]int
 	// counted is what the engine of this term had counted by then.
-	counted schedule.Counts
+	counted scheduler.Counts
 }
 
 // NewMetrics makes the metrics; Register puts them into a registry.
@@ -117,7 +117,7 @@ func (m *Metrics) observe(c *Core) {
 // deposed takes the gauges away: they are for the leader to show, and would be
 // counted twice.
 func (m *Metrics) deposed() {
-	m.observed, m.counted = time.Time{}, schedule.Counts{}
+	m.observed, m.counted = time.Time{}, scheduler.Counts{}
 	m.gangs.Reset()
 	m.gpus.Reset()
 	m.lanes.Set(0)

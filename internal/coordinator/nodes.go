@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // node is a node as Nomad shows it, with the last thing that the engine was
@@ -147,7 +147,7 @@ func (c *Core) dropNode(id string) {
 	if n == nil || !n.gone || known == nil || known.Used() != 0 {
 		return
 	}
-	if err := c.tellEngine(schedule.NodeGone{ID: id}); err != nil {
+	if err := c.tellEngine(scheduler.NodeGone{ID: id}); err != nil {
 		c.fault("forget node %s: %w", id, err)
 		return
 	}
@@ -283,7 +283,7 @@ func (c *Core) tell(n *node) {
 		return
 	}
 	n.told = spec
-	if err := c.tellEngine(schedule.NodeSet{Node: spec}); err != nil {
+	if err := c.tellEngine(scheduler.NodeSet{Node: spec}); err != nil {
 		c.fault("take in node: %w", err)
 	}
 }
@@ -398,10 +398,10 @@ func (c *Core) beginDeciding() {
 		c.note("gangs are decided on though not all have reported since this agent leads", "after", warmUp, "missing", missing)
 	}
 	c.deciding = true
-	var together schedule.Together
+	var together scheduler.Together
 	for _, g := range c.bySeq {
 		if !g.rec.State.Placed() && !g.rec.State.Terminal() && !c.now.Before(g.notBefore) {
-			together = append(together, schedule.Submit{Gang: g.forEngine()})
+			together = append(together, scheduler.Submit{Gang: g.forEngine()})
 			g.inEngine = true
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // KV is a record as it lies in the durable store, its key below gangd's prefix.
@@ -115,8 +115,8 @@ type Archive interface {
 type Recorder interface {
 	// Begin has what follows stand alone: the rules, and the state that the next
 	// event meets.
-	Begin(schedule.Config, schedule.Snapshot)
+	Begin(scheduler.Config, scheduler.Snapshot)
 	// WantsBeginning asks for Begin, as when a file is full.
 	WantsBeginning() bool
-	Take(ev schedule.Event, at time.Time, decisions []schedule.Decision, refused error)
+	Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error)
 }

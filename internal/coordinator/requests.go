@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // MaxSpecs bounds the gangs of one submission: with their specifications they

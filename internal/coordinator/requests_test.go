@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
-	"github.com/gangd/gangd/internal/switchboard"
+	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // answer is what a request was told.
@@ -211,7 +211,7 @@ func TestNothingIsWrittenAfterTheEndOfATerm(t *testing.T) {
 	for range 50 { // select is fair
 		b := newBench()
 		ctx, end := context.WithCancelCause(t.Context())
-		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: switchboard.NewReplies(1)}, &benchTerm{bench: b})
+		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1)}, &benchTerm{bench: b})
 		effects := make(chan Effects, 1)
 		effects <- Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
 		end(errors.New("over"))
@@ -246,7 +246,7 @@ func TestALimitIsToldApartFromWhatPasses(t *testing.T) {
 }
 
 func TestALeaderThatStillLearnsSaysSo(t *testing.T) {
-	c := NewCore(Config{Rules: schedule.Config{Levels: []string{"leaf"}}, MaxQueue: 10})
+	c := NewCore(Config{Rules: scheduler.Config{Levels: []string{"leaf"}}, MaxQueue: 10})
 	c.Step(simStart, Restored{})
 	out := c.Step(simStart, SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}})
 	if err := out.Actions[0].(Answer).Err; !errors.Is(err, gang.ErrNotNow) || errors.Is(err, gang.ErrOverloaded) {

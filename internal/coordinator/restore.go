@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // restore takes over what the last term left in Consul. Lanes hold their GPUs;
@@ -116,7 +116,7 @@ func (c *Core) restoreLane(rec gang.Lane) {
 // placeholder makes a node known of which only lanes tell so far.
 func (c *Core) placeholder(id string) {
 	spec := cluster.Spec{ID: id, Domains: make([]string, len(c.cfg.Rules.Levels)), State: cluster.NodeUnknown, Why: "Nomad has not told of it yet"}
-	if err := c.tellEngine(schedule.NodeSet{Node: spec}); err != nil {
+	if err := c.tellEngine(scheduler.NodeSet{Node: spec}); err != nil {
 		c.fault("restore node %s: %w", id, err)
 	}
 }

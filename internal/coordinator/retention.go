@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Consul keeps the gangs that ended last. One that is older goes to the archive, and
@@ -131,7 +131,7 @@ func (c *Core) clockError() time.Duration {
 func (c *Core) forgetAccounts(before time.Time) {
 	for _, name := range sortedIDs(c.accounts) {
 		a := c.accounts[name]
-		named := slices.ContainsFunc(c.cfg.Rules.Tenants, func(t schedule.Tenant) bool { return t.Name == name })
+		named := slices.ContainsFunc(c.cfg.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == name })
 		if !named && a.rec.At < gang.Millis(before) {
 			a.gone = true
 			delete(c.accounts, name)

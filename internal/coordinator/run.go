@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/watch"
 )
 
 // observeKeeper takes in what a lane's keeper says. What is said by one that was
@@ -111,7 +111,7 @@ func (c *Core) step(l *lane, run Run, n int, in RankStep) {
 	if g == nil || !g.speaks(in.Rank, l) || in.I <= g.ranks[in.Rank] {
 		return
 	}
-	newest := watch.Step{I: in.I, Millis: in.Millis, CRC: in.CRC, NotFinite: in.NotFinite}
+	newest := rankhealth.Step{I: in.I, Millis: in.Millis, CRC: in.CRC, NotFinite: in.NotFinite}
 	found := c.watched(g).Step(c.now, in.Rank, n, append(slices.Clip(in.Past), newest)...)
 	c.progress(g, n, in)
 	c.judge(g, found)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 const (
@@ -173,7 +173,7 @@ func (c *Core) retrySave(g *entry) {
 	if g.mute { // it would fail again, and at once
 		g.saving, g.saveAt = nil, c.now.Add(g.saveEvery())
 		if g.grace != nil && !patient {
-			c.endGrace(g, schedule.Hard)
+			c.endGrace(g, scheduler.Hard)
 		}
 		return
 	}
@@ -233,10 +233,10 @@ func (c *Core) checkpointCommitted(in KeeperCommitted) {
 	if next := s.began.Add(g.saveEvery()); next.After(g.saveAt) {
 		g.saveAt = next
 	}
-	c.saved = append(c.saved, schedule.Saved{ID: g.rec.ID, Attempt: g.rec.Attempt, Done: time.Duration(s.of.RunMillis) * time.Millisecond})
+	c.saved = append(c.saved, scheduler.Saved{ID: g.rec.ID, Attempt: g.rec.Attempt, Done: time.Duration(s.of.RunMillis) * time.Millisecond})
 	c.act(Changed{g.rec.ID})
 	if g.grace != nil && (s.hold || g.grace.patient || g.grace.lost != nil) {
-		c.endGrace(g, schedule.Graceful)
+		c.endGrace(g, scheduler.Graceful)
 	}
 }
 
@@ -272,7 +272,7 @@ func (c *Core) savingDeadlines(g *entry) {
 	case left.patient:
 		c.letGoOn(g)
 	default:
-		c.endGrace(g, schedule.Hard)
+		c.endGrace(g, scheduler.Hard)
 		return
 	}
 	if g.saving != nil && !c.now.Before(g.saving.by) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // saver is a gang that can save its state.
@@ -45,7 +45,7 @@ func TestAVictimSavesBeforeItStops(t *testing.T) {
 	}
 	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
 	rec := w.core.gangs[low].rec
-	if a := rec.Attempts[0]; a.Cause != "preempted" || a.Mode != string(schedule.Graceful) || a.SavedStep < 2 || a.LostGPUMillis > 16*1000 {
+	if a := rec.Attempts[0]; a.Cause != "preempted" || a.Mode != string(scheduler.Graceful) || a.SavedStep < 2 || a.LostGPUMillis > 16*1000 {
 		t.Errorf("the first attempt is kept as %+v", a)
 	}
 	if w.counts["resumed"] != 2 {
@@ -79,7 +79,7 @@ func TestAVictimWithLongStepsStopsAtOnce(t *testing.T) {
 	if w.state(low) != gang.Preempting {
 		t.Fatalf("it is %s", w.state(low))
 	}
-	if a := w.core.gangs[low].rec.Attempts[0]; a.Mode != string(schedule.Hard) {
+	if a := w.core.gangs[low].rec.Attempts[0]; a.Mode != string(scheduler.Hard) {
 		t.Errorf("the attempt is kept as %+v", a)
 	}
 }

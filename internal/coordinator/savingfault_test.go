@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // elastic is a gang that can save its state and run on one node or on two.
@@ -182,8 +182,8 @@ func TestACheckpointWaitsForAnotherReasonToDecide(t *testing.T) {
 	w.runSteps = 40
 	g := w.core.gangs[w.submit(saver("production", 8, 8))]
 	w.until(1, "a checkpoint that is being committed", func() bool { return g.saving != nil && g.saving.committing })
-	var told []schedule.Event
-	w.core.cfg.Applied = func(ev schedule.Event, _ time.Time, _ []schedule.Decision, _ error) { told = append(told, ev) }
+	var told []scheduler.Event
+	w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) { told = append(told, ev) }
 	w.tell(KeeperCommitted{Keeper: g.lanes[0].keeper(), Run: g.run(), Step: g.saving.step})
 	if len(told) > 0 {
 		t.Errorf("the engine decided on %+v", told)

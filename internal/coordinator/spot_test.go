@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // isSpot has a node's driver say that it may be taken away, and when, if it is known.
@@ -38,7 +38,7 @@ func TestAGangLeavesASpotNodeInTime(t *testing.T) {
 		t.Errorf("it left %s too late", w.now.Sub(goneAt))
 	}
 	rec := w.core.gangs[id].rec
-	if a := rec.Attempts[0]; a.Cause != string(schedule.Spot) || a.Mode != string(schedule.Graceful) || a.SavedStep == 0 || rec.Failures != 0 {
+	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || a.Mode != string(scheduler.Graceful) || a.SavedStep == 0 || rec.Failures != 0 {
 		t.Errorf("after %d failures the first attempt is kept as %+v", rec.Failures, a)
 	}
 	w.until(3, "its lane there is closed", func() bool {
@@ -73,7 +73,7 @@ func TestWhatASpotNodeTakesWithItIsNoFailure(t *testing.T) {
 	w.tell(HostSilent{k.node.uuids})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	rec := w.core.gangs[id].rec
-	if a := rec.Attempts[0]; a.Cause != string(schedule.Spot) || rec.Failures != 0 || len(rec.Avoid) != 0 {
+	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || rec.Failures != 0 || len(rec.Avoid) != 0 {
 		t.Errorf("after %d failures, avoiding %v, the first attempt is kept as %+v", rec.Failures, rec.Avoid, a)
 	}
 }

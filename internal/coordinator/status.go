@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // listing is what a list shows of the gangs, and how many matched.
@@ -70,7 +70,7 @@ func (c *Core) status(g *entry, full bool) gang.Status {
 	return c.describe(g, full, c.engine.Explainer(c.now))
 }
 
-func (c *Core) describe(g *entry, full bool, reasons *schedule.Explainer) gang.Status {
+func (c *Core) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.Status {
 	s := gang.Status{Record: g.rec}
 	if full {
 		s.Spec = g.spec

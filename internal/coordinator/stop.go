@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 var zeroTime time.Time
@@ -41,28 +41,28 @@ func (c *Core) stop(g *entry, to, target gang.State, why string, of *lane) {
 
 // obeyStop ends an attempt because the engine wants its GPUs, or wants it to run
 // elsewhere or at another size. One that ends already gives them back anyhow.
-func (c *Core) obeyStop(d schedule.Stop) {
+func (c *Core) obeyStop(d scheduler.Stop) {
 	g := c.active(Run{d.ID, d.Attempt})
 	if g == nil {
 		return
 	}
-	if d.Mode == schedule.Graceful {
+	if d.Mode == scheduler.Graceful {
 		c.saveAndStop(g, d)
 		return
 	}
-	c.stopAsDecided(g, d, schedule.Hard)
+	c.stopAsDecided(g, d, scheduler.Hard)
 }
 
-func (c *Core) whyStopped(g *entry, d schedule.Stop) string {
+func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 	var why string
 	switch d.Cause {
-	case schedule.Resized:
+	case scheduler.Resized:
 		why = fmt.Sprintf("stopped to run on %d GPUs", d.To)
-	case schedule.Drained:
+	case scheduler.Drained:
 		why = "stopped because a node of it is drained"
-	case schedule.Maintained:
+	case scheduler.Maintained:
 		why = "stopped because the maintenance of a node of it begins"
-	case schedule.Spot:
+	case scheduler.Spot:
 		why = "stopped because a node of it is taken away"
 	case leaveSlow:
 		why = "stopped to leave a slow GPU: " + g.grace.why
@@ -78,7 +78,7 @@ func (c *Core) whyStopped(g *entry, d schedule.Stop) string {
 // ending tells the engine that the GPUs of the present attempt should be free
 // soon.
 func (c *Core) ending(g *entry) {
-	if err := c.tellEngine(schedule.Ending{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil && !errors.Is(err, schedule.ErrUnknown) {
+	if err := c.tellEngine(scheduler.Ending{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
 		c.fault("tell that a gang ends: %w", err) // unknown: all its GPUs are free
 	}
 }
@@ -126,7 +126,7 @@ func (c *Core) lost(l *lane, why string) {
 	// that is no failure. The next attempt may begin at once.
 	c.keepAttempt(g, clip(why), l)
 	kept := g.rec.EndedAttempt()
-	kept.Cause, kept.Mode = string(schedule.Spot), string(schedule.Hard)
+	kept.Cause, kept.Mode = string(scheduler.Spot), string(scheduler.Hard)
 	c.stop(g, gang.Preempting, "", why, l)
 }
 
@@ -252,7 +252,7 @@ func (c *Core) enqueue(g *entry) {
 		return // it goes with the whole queue
 	}
 	g.inEngine = true
-	if err := c.tellEngine(schedule.Submit{Gang: g.forEngine()}); err != nil {
+	if err := c.tellEngine(scheduler.Submit{Gang: g.forEngine()}); err != nil {
 		c.fault("queue gang %s again: %w", g.rec.ID, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // submit accepts all gangs of a request or none.
@@ -31,7 +31,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	if err := c.engine.CheckTenants(c.now, tenants...); err != nil {
 		return nil, err
 	}
-	var together schedule.Together
+	var together scheduler.Together
 	var accepted []*entry
 	for i := range in.Specs {
 		spec := in.Specs[i]
@@ -48,7 +48,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		}
 		g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
 		accepted = append(accepted, g)
-		together = append(together, schedule.Submit{Gang: g.forEngine()})
+		together = append(together, scheduler.Submit{Gang: g.forEngine()})
 	}
 	c.cut()
 	for _, g := range accepted {
@@ -147,8 +147,8 @@ func (c *Core) nextSeq() uint64 {
 }
 
 // forEngine is the gang as the engine wants it for its next attempt.
-func (g *entry) forEngine() schedule.Gang {
-	out := schedule.Gang{
+func (g *entry) forEngine() scheduler.Gang {
+	out := scheduler.Gang{
 		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
 		Avoid: g.rec.Avoid, Held: g.rec.Held, Accepted: true,
 	}
@@ -203,7 +203,7 @@ func (c *Core) dequeue(g *entry) {
 		return
 	}
 	g.inEngine = false
-	if err := c.tellEngine(schedule.Withdraw{ID: g.rec.ID}); err != nil {
+	if err := c.tellEngine(scheduler.Withdraw{ID: g.rec.ID}); err != nil {
 		c.fault("dequeue: %w", err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // WindowRequest plans a maintenance window, which replaces the one that has its
@@ -34,8 +34,8 @@ type window struct {
 	gone bool
 }
 
-func (w *window) forEngine() schedule.Window {
-	return schedule.Window{
+func (w *window) forEngine() scheduler.Window {
+	return scheduler.Window{
 		Name: w.rec.Name, From: time.UnixMilli(w.rec.From).UTC(), Until: time.UnixMilli(w.rec.Until).UTC(),
 		Nodes: w.rec.Nodes, Level: w.rec.Level, Domain: w.rec.Domain,
 	}
@@ -56,7 +56,7 @@ func (c *Core) planWindow(in WindowRequest) {
 	}
 	w := &window{rec: rec}
 	if err == nil {
-		if refused := c.tellEngine(schedule.WindowSet{Window: w.forEngine()}); refused != nil {
+		if refused := c.tellEngine(scheduler.WindowSet{Window: w.forEngine()}); refused != nil {
 			err = gang.Refuse("%v", refused)
 		}
 	}
@@ -127,7 +127,7 @@ func (c *Core) callWindowOff(in WindowGoneRequest) {
 		return
 	}
 	c.forgetWindow(w)
-	if err := c.tellEngine(schedule.WindowGone{Name: in.Name}); err != nil && !errors.Is(err, schedule.ErrUnknown) { // it may be over
+	if err := c.tellEngine(scheduler.WindowGone{Name: in.Name}); err != nil && !errors.Is(err, scheduler.ErrUnknown) { // it may be over
 		c.fault("call maintenance off: %w", err)
 	}
 	c.act(Answer{Reply: in.Reply})
@@ -156,7 +156,7 @@ func (c *Core) restoreWindows(recs []*gang.Window) {
 		if !c.now.Before(time.UnixMilli(rec.Until)) {
 			continue // the next tick forgets it
 		}
-		if err := c.tellEngine(schedule.WindowSet{Window: w.forEngine()}); err != nil {
+		if err := c.tellEngine(scheduler.WindowSet{Window: w.forEngine()}); err != nil {
 			c.fault("take a maintenance window over: %w", err)
 		}
 	}

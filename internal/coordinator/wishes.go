@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // HoldRequest asks that a gang which waits is not started, or may be again.
@@ -64,7 +64,7 @@ func (c *Core) hold(in HoldRequest) {
 		g.rec.Held = in.Held
 		c.touch(g)
 		if g.inEngine {
-			if err := c.tellEngine(schedule.Hold{ID: in.ID, Held: in.Held}); err != nil {
+			if err := c.tellEngine(scheduler.Hold{ID: in.ID, Held: in.Held}); err != nil {
 				c.fault("hold or release: %w", err)
 			}
 		}
@@ -146,10 +146,10 @@ func (c *Core) exchange(some []*entry, from, to int) {
 	}
 	moved := some[from]
 	after := slices.Insert(slices.Delete(slices.Clone(some), from, from+1), to, moved)
-	ev := make(schedule.Reorder, len(after))
+	ev := make(scheduler.Reorder, len(after))
 	c.cut()
 	for i, o := range after {
-		ev[i] = schedule.Place{ID: o.rec.ID, Seq: places[i]}
+		ev[i] = scheduler.Place{ID: o.rec.ID, Seq: places[i]}
 		if o.rec.Order = places[i]; o.rec.Order == o.rec.Seq {
 			o.rec.Order = 0
 		}

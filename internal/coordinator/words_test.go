@@ -3,7 +3,7 @@ package coordinator
 import (
 	"testing"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 // The core imports no protocol, and knows its words all the same.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // world is a cluster in one thread, driven by a seed: the core is real, Consul
@@ -117,14 +117,14 @@ func (w *world) view(i, perLeaf int) NodeView {
 }
 
 // worldRules are those of every world: background work gives way to the others.
-var worldRules = schedule.Config{
+var worldRules = scheduler.Config{
 	Levels: []string{"leaf"},
-	Tiers: []schedule.Tier{
+	Tiers: []scheduler.Tier{
 		{Name: "interactive", Priority: 300, Preempts: []string{"background"}, Grace: 5 * time.Second},
 		{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: 5 * time.Second},
 		{Name: "background", Priority: 100, MinShare: 0.1, Protected: 100 * time.Millisecond},
 	},
-	Tenants:  []schedule.Tenant{{Name: "a", Weight: 2, Guaranteed: 8}, {Name: "b", MaxGPUs: 16}},
+	Tenants:  []scheduler.Tenant{{Name: "a", Weight: 2, Guaranteed: 8}, {Name: "b", MaxGPUs: 16}},
 	HalfLife: time.Hour,
 }
 

@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/nomad/api"
 	"golang.org/x/sys/unix"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/schema"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
 // patience bounds every wait in these tests.
@@ -41,7 +41,7 @@ var shared struct {
 
 func TestMain(m *testing.M) {
 	if os.Getenv(pluginEnv) != "" {
-		nomadplugin.ServeDevice(fakeGPUs{}, nomadplugin.NewLogger())
+		plugin.ServeDevice(fakeGPUs{}, plugin.NewLogger())
 		return
 	}
 	code := m.Run()
@@ -54,18 +54,18 @@ func TestMain(m *testing.M) {
 // fakeGPUs lists gpus as the device plugin lists real ones.
 type fakeGPUs struct{}
 
-func (fakeGPUs) Info() nomadplugin.Info {
-	return nomadplugin.Info{Name: "gangd-test-device", Version: "0.1.0"}
+func (fakeGPUs) Info() plugin.Info {
+	return plugin.Info{Name: "gangd-test-device", Version: "0.1.0"}
 }
-func (fakeGPUs) ConfigSchema() *schema.Spec         { return nil }
-func (fakeGPUs) SetConfig(nomadplugin.Config) error { return nil }
+func (fakeGPUs) ConfigSchema() *schema.Spec    { return nil }
+func (fakeGPUs) SetConfig(plugin.Config) error { return nil }
 
-func (fakeGPUs) Fingerprint(ctx context.Context, report func([]nomadplugin.DeviceGroup)) error {
-	var groups []nomadplugin.DeviceGroup
+func (fakeGPUs) Fingerprint(ctx context.Context, report func([]plugin.DeviceGroup)) error {
+	var groups []plugin.DeviceGroup
 	for _, id := range gpus {
-		groups = append(groups, nomadplugin.DeviceGroup{
+		groups = append(groups, plugin.DeviceGroup{
 			Vendor: "gangd", Type: "gpu", Name: id,
-			Devices: []nomadplugin.Device{{ID: id, Healthy: true}},
+			Devices: []plugin.Device{{ID: id, Healthy: true}},
 		})
 	}
 	report(groups)
@@ -73,12 +73,12 @@ func (fakeGPUs) Fingerprint(ctx context.Context, report func([]nomadplugin.Devic
 	return nil
 }
 
-func (fakeGPUs) Reserve(_ context.Context, ids []string) (nomadplugin.Reservation, error) {
+func (fakeGPUs) Reserve(_ context.Context, ids []string) (plugin.Reservation, error) {
 	env := make(map[string]string)
 	for _, id := range ids {
 		env[strings.ReplaceAll(id, "-", "_")] = "reserved"
 	}
-	return nomadplugin.Reservation{Env: env}, nil
+	return plugin.Reservation{Env: env}, nil
 }
 
 // agent is a real Nomad.

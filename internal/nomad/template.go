@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/member"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 const (
@@ -84,7 +84,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	// What follows was checked.
 	t := Template{Version: value(job.JobModifyIndex)}
 	t.Estimate, _ = time.ParseDuration(job.Meta[MetaEstimate])
-	settings, _ := member.Review(job.TaskGroups[0].Tasks[0].Config)
+	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout = settings.ReadyTimeout
 	t.Need = need(job.TaskGroups[0].Tasks[0].Resources)
 	return t, nil
@@ -247,7 +247,7 @@ func (r *reviewer) task(group string, t *api.Task) {
 	if t.Driver != r.driver {
 		r.fault(where, "driver is %q: set driver = %q", t.Driver, r.driver)
 	} else {
-		_, faults := member.Review(t.Config)
+		_, faults := taskconfig.Review(t.Config)
 		for _, f := range faults {
 			r.fault(where+" > config", "%v", f)
 		}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // attempt is a run of a gang. Its progress is kept as it was at one moment,
@@ -30,14 +30,14 @@ type attempt struct {
 	// stood is the time that it has stood still.
 	stood time.Duration
 	// order is the stop that was ordered; the run stands still while it saves.
-	order  *schedule.Stop
+	order  *scheduler.Stop
 	stands bool
 	// plan numbers what the agenda has of the attempt; what is older is void.
 	plan int
 }
 
 // start begins an attempt.
-func (w *world) start(j *job, d schedule.Start) {
+func (w *world) start(j *job, d scheduler.Start) {
 	j.attempts = d.Attempt
 	if d.Attempt == 1 {
 		j.began = w.now
@@ -56,7 +56,7 @@ func (w *world) start(j *job, d schedule.Start) {
 
 // preparation is the time until the run begins: members load the weights that
 // are not warm and the checkpoint side by side.
-func (w *world) preparation(j *job, d schedule.Start) time.Duration {
+func (w *world) preparation(j *job, d scheduler.Start) time.Duration {
 	var load, restore time.Duration
 	if d.Warm < len(d.Placement) {
 		load = w.models[j.Spec.Model].Load
@@ -152,14 +152,14 @@ func (w *world) exit(a *attempt) {
 }
 
 // end ends an attempt with which the gang itself ends: nothing is done again.
-func (w *world) end(a *attempt, cause schedule.Cause) {
+func (w *world) end(a *attempt, cause scheduler.Cause) {
 	a.settle(w.now)
 	w.close(a, cause, a.ran, 0)
 }
 
 // endToRepeat ends an attempt after which the gang goes on from its newest
 // checkpoint.
-func (w *world) endToRepeat(a *attempt, cause schedule.Cause) {
+func (w *world) endToRepeat(a *attempt, cause scheduler.Cause) {
 	a.settle(w.now)
 	lost := a.done - a.saved
 	a.job.done = a.saved
@@ -171,12 +171,12 @@ func (w *world) endToRepeat(a *attempt, cause schedule.Cause) {
 
 // close gives the GPUs back and charges for them. Of the attempt's run time
 // kept need not be done again; lost must be.
-func (w *world) close(a *attempt, cause schedule.Cause, kept, lost time.Duration) {
+func (w *world) close(a *attempt, cause scheduler.Cause, kept, lost time.Duration) {
 	a.plan++
 	a.job.ran += a.ran
 	a.job.attempt = nil
 	w.account.charge(a, w.now, kept)
-	if cause == schedule.Preempted {
+	if cause == scheduler.Preempted {
 		w.account.preemptions++
 	}
 	w.vacate(a)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Checker holds the records of a play against what must hold in every one,
@@ -39,7 +39,7 @@ type watched struct {
 	// saved is what its checkpoints are worth, as far as they were told.
 	saved     time.Duration
 	calledOff bool
-	cause     schedule.Cause // of its last stop
+	cause     scheduler.Cause // of its last stop
 }
 
 // NewChecker makes one for a play of the scenario.
@@ -199,7 +199,7 @@ func (c *Checker) stopped(g *watched, f Stopped) error {
 	c.tenants[g.Spec.Tenant] -= run.GPUs
 	c.charged[g.Spec.Tenant] += float64(run.GPUs) * (c.at - g.began).Seconds()
 	c.ground.release(*run)
-	if f.Cause == schedule.Preempted {
+	if f.Cause == scheduler.Preempted {
 		c.preemptions++
 	}
 	if f.Lost < 0 {

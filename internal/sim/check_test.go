@@ -7,7 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // recorded plays a gang that is preempted for another, and goes on after it.
@@ -20,7 +20,7 @@ func recorded(t *testing.T) (*config.Scenario, []Record) {
 	var records []Record
 	e := &puppet{script: []order{
 		{0, start("A", 1, 8, "n-0")},
-		{seconds(25), schedule.Stop{ID: "A", Attempt: 1, Cause: schedule.Preempted, Mode: schedule.Graceful, For: "B"}},
+		{seconds(25), scheduler.Stop{ID: "A", Attempt: 1, Cause: scheduler.Preempted, Mode: scheduler.Graceful, For: "B"}},
 		{seconds(27), start("B", 1, 4, "n-0", "n-1")}, {seconds(38), start("A", 2, 8, "n-0")},
 	}, log: new(bytes.Buffer)}
 	checker := NewChecker(s)

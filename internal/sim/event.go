@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // befall lets happen what the scenario says.
@@ -54,13 +54,13 @@ func (w *world) takeAway(n *node) {
 	n.down = true
 	w.changed(n)
 	for _, a := range slices.Clone(n.attempts) {
-		w.endToRepeat(a, schedule.Spot)
+		w.endToRepeat(a, scheduler.Spot)
 		w.submit(a.job, time.Time{})
 	}
 }
 
 // lose ends the attempts on a node that is down, or on its bad GPUs.
-func (w *world) lose(n *node, cause schedule.Cause) {
+func (w *world) lose(n *node, cause scheduler.Cause) {
 	for _, a := range slices.Clone(n.attempts) {
 		for _, m := range a.members {
 			if m.Node == n.spec.ID && (n.down || slices.ContainsFunc(m.GPUs, func(g int) bool { return n.bad.Has(1 << g) })) {

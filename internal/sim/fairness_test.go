@@ -9,8 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/gangd/gangd/internal/schedule"
-	"github.com/gangd/gangd/internal/soak"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 // names of tenants.
@@ -86,7 +86,7 @@ func (w *town) rivals(turns bool) {
 		if rapid.IntRange(0, 4).Draw(w.T, "capped") == 0 {
 			limit = rapid.IntRange(w.largest[name], w.gpus()).Draw(w.T, "max_gpus")
 		}
-		w.settle(schedule.Tenant{Name: name, Weight: weights[name], MaxGPUs: limit})
+		w.settle(scheduler.Tenant{Name: name, Weight: weights[name], MaxGPUs: limit})
 	}
 }
 
@@ -109,8 +109,8 @@ func TestGuaranteesAndMinSharesAreKept(t *testing.T) {
 		w.stream(w.kinds("low", "background", int(least), false, 1, 2, 4, 8), 1.1)
 		w.stream(w.kinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 1.1)
 		w.stream(w.kinds("mid", "production", w.gpus(), false, 1, 2, 4, 8, 16), rapid.SampledFrom([]float64{0.3, 1.1}).Draw(t, "load"))
-		w.settle(schedule.Tenant{Name: "sure", Weight: 1, Guaranteed: guaranteed})
-		w.settle(schedule.Tenant{Name: "low", Weight: 1})
+		w.settle(scheduler.Tenant{Name: "sure", Weight: 1, Guaranteed: guaranteed})
+		w.settle(scheduler.Tenant{Name: "low", Weight: 1})
 		l := newLedger(w.scenario)
 		events := w.play(l.take)
 		for name, due := range map[string]float64{"sure": float64(guaranteed), "low": least} {
@@ -135,7 +135,7 @@ func TestWideGangsOfALowTier(t *testing.T) {
 		wide.spec.GPUs = max(8, wide.spec.GPUs)
 		w.stream([]kind{wide}, 1.1)
 		w.stream(w.kinds("high", "interactive", w.gpus(), false, 1, 2, 4, 8, 16), 2)
-		w.settle(schedule.Tenant{Name: "low", Weight: 1})
+		w.settle(scheduler.Tenant{Name: "low", Weight: 1})
 		l, starts, from := newLedger(w.scenario), 0, time.Duration(-1)
 		events := w.play(func(r Record) error {
 			if g := l.gangs[r.Gang]; g != nil && g.Spec == wide.spec {
@@ -171,8 +171,8 @@ func TestAFloodBreaksNobodysShare(t *testing.T) {
 		share := float64(w.gpus()) * weight / (1 + weight)
 		late := w.kinds("late", "production", int(share), false, 1, 2, 4, 8)[0]
 		at := time.Duration(rapid.IntRange(0, 5*int(longest/time.Second)).Draw(t, "arrival")) * time.Second
-		w.settle(schedule.Tenant{Name: "flood", Weight: 1})
-		w.settle(schedule.Tenant{Name: "late", Weight: weight})
+		w.settle(scheduler.Tenant{Name: "flood", Weight: 1})
+		w.settle(scheduler.Tenant{Name: "late", Weight: weight})
 		gangs := int(share) / late.spec.GPUs
 		sure := share - float64(w.largest["flood"]+late.spec.GPUs)
 		held := at + longest*time.Duration((gangs+3)/4)

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // ground is the cluster as a checker sees it: what is out of order when, and

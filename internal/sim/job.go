@@ -6,7 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // job is a gang with what has become of it.
@@ -92,7 +92,7 @@ func (w *world) arrive(j *job) {
 // submit puts a gang into the queue, where it keeps the place of its arrival.
 func (w *world) submit(j *job, notBefore time.Time) {
 	w.move(j, waiting)
-	w.inform(schedule.Submit{Gang: schedule.Gang{
+	w.inform(scheduler.Submit{Gang: scheduler.Gang{
 		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.done,
 		NotBefore: notBefore, Accepted: j.attempts > 0, Avoid: j.avoid,
 	}})
@@ -135,12 +135,12 @@ func (w *world) cancel(j *job) {
 // withdraw takes a gang out of the queue, or keeps the engine from hearing of
 // it at all.
 func (w *world) withdraw(j *job) {
-	untold := slices.IndexFunc(w.events, func(e schedule.Event) bool {
-		s, ok := e.(schedule.Submit)
+	untold := slices.IndexFunc(w.events, func(e scheduler.Event) bool {
+		s, ok := e.(scheduler.Submit)
 		return ok && s.Gang.ID == j.ID
 	})
 	if untold < 0 {
-		w.inform(schedule.Withdraw{ID: j.ID})
+		w.inform(scheduler.Withdraw{ID: j.ID})
 		return
 	}
 	w.events = slices.Delete(w.events, untold, untold+1)
@@ -149,7 +149,7 @@ func (w *world) withdraw(j *job) {
 
 // fail ends an attempt that has lost a member on a node, and has the gang
 // start again within the bounds of its retries.
-func (w *world) fail(a *attempt, cause schedule.Cause, node string, retryable bool) {
+func (w *world) fail(a *attempt, cause scheduler.Cause, node string, retryable bool) {
 	j := a.job
 	j.failures++
 	again := retryable && j.failures <= j.Spec.InfraRetries

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // ledger adds up, from the records alone, which of the declared tenants held how
@@ -25,7 +25,7 @@ type ledger struct {
 
 // purse is what a tenant has of the cluster: GPUs, and sums in GPU-seconds.
 type purse struct {
-	schedule.Tenant
+	scheduler.Tenant
 	running, waiting int
 	past             float64 // GPUs
 	// held is what it had. fair sums up its shares of what all held at each

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/soak"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 // Whoever says of their gangs that they are short, which they are not, and so has

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // A start that is taken back at once is no end of the waiting.
@@ -20,7 +20,7 @@ func TestWaitsEndWithTheLastStart(t *testing.T) {
 		"gang \"wide\" {\n gpus = 16\n duration = \"1s\"\n}\n"+
 		"gang \"last\" {\n at = \"120s\"\n gpus = 8\n duration = \"1s\"\n tier = \"background\"\n}\n"+
 		"gang \"never\" {\n at = \"1h\"\n gpus = 8\n duration = \"1s\"\n}\n")
-	lives, err := Run(s, schedule.New(s.Rules), Options{Until: 130 * time.Second}, func(Record) error { return nil })
+	lives, err := Run(s, scheduler.New(s.Rules), Options{Until: 130 * time.Second}, func(Record) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,10 +59,10 @@ type estimates struct {
 	of map[gang.ID]time.Duration
 }
 
-func (e *estimates) Apply(event schedule.Event, now time.Time) ([]schedule.Decision, error) {
-	if all, ok := event.(schedule.Together); ok {
+func (e *estimates) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	if all, ok := event.(scheduler.Together); ok {
 		for _, one := range all {
-			if s, ok := one.(schedule.Submit); ok {
+			if s, ok := one.(scheduler.Submit); ok {
 				e.of[s.Gang.ID] = s.Gang.Spec.Estimate
 			}
 		}
@@ -77,7 +77,7 @@ func TestEstimator(t *testing.T) {
 		"gang \"a\" {\n count = 2\n every = \"15s\"\n gpus = 8\n duration = \"10s\"\n}\n"+
 		"gang \"fails\" {\n at = \"12s\"\n gpus = 4\n duration = \"20s\"\n exit {\n after = \"1s\"\n }\n}\n")
 	var g guesser
-	e := &estimates{schedule.New(s.Rules), make(map[gang.ID]time.Duration)}
+	e := &estimates{scheduler.New(s.Rules), make(map[gang.ID]time.Duration)}
 	if _, err := Run(s, e, Options{Until: Forever, Estimator: &g}, func(Record) error { return nil }); err != nil {
 		t.Fatal(err)
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // node is a node as it truly is.
@@ -70,7 +70,7 @@ func (n *node) indexes() []int {
 
 // changed tells the engine of a node, and the account.
 func (w *world) changed(n *node) {
-	w.inform(schedule.NodeSet{Node: n.observed()})
+	w.inform(scheduler.NodeSet{Node: n.observed()})
 	w.recount(n)
 }
 
@@ -102,6 +102,6 @@ func (w *world) vacate(a *attempt) {
 		n.held &^= cluster.MaskOf(m.GPUs)
 		n.attempts = slices.DeleteFunc(n.attempts, func(o *attempt) bool { return o == a })
 		w.recount(n)
-		w.inform(schedule.Release{Seat: schedule.Seat{ID: a.job.ID, Attempt: a.number, Member: i}})
+		w.inform(scheduler.Release{Seat: scheduler.Seat{ID: a.job.ID, Attempt: a.number, Member: i}})
 	}
 }

@@ -4,40 +4,40 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // carryOut does what the engine decided.
-func (w *world) carryOut(d schedule.Decision) error {
+func (w *world) carryOut(d scheduler.Decision) error {
 	switch d := d.(type) {
-	case schedule.Start:
+	case scheduler.Start:
 		j := w.jobs[d.ID]
 		if j == nil || j.stage != waiting || d.Attempt != j.attempts+1 || d.Placement.GPUs() != d.GPUs || !w.free(d.Placement) {
 			return fmt.Errorf("the engine starts attempt %d of gang %s on %v, which cannot be", d.Attempt, d.ID, d.Placement)
 		}
 		w.start(j, d)
-	case schedule.Stop:
+	case scheduler.Stop:
 		a, err := w.ordered(d.ID, d.Attempt)
 		if err != nil {
 			return err
 		}
 		w.stop(a, d)
-	case schedule.CallOff:
+	case scheduler.CallOff:
 		a, err := w.ordered(d.ID, d.Attempt)
 		if err != nil {
 			return err
 		}
 		w.carryOn(a)
-	case schedule.Wait:
+	case scheduler.Wait:
 		if w.options.Brief {
 			return nil
 		}
 		for i, reason := range w.engine.Reasons(d.IDs) {
 			w.tell(d.IDs[i], Pending{d.Code, reason})
 		}
-	case schedule.Reserve:
+	case scheduler.Reserve:
 		w.tell(d.ID, Reserved{Seconds(d.Start.Sub(epoch)), d.MovedBy})
 	default:
 		return fmt.Errorf("the engine decides a %T, of which a simulation knows nothing", d)
@@ -67,16 +67,16 @@ func (w *world) ordered(id gang.ID, number int) (*attempt, error) {
 
 // stop has an attempt end as it was ordered: at once, or once it has saved
 // what it has done. While it still loads there is nothing to save.
-func (w *world) stop(a *attempt, d schedule.Stop) {
+func (w *world) stop(a *attempt, d scheduler.Stop) {
 	switch d.Cause {
-	case schedule.Preempted:
+	case scheduler.Preempted:
 		w.tell(d.ID, Preempting{d.For, d.Mode})
-	case schedule.Resized:
+	case scheduler.Resized:
 		w.tell(d.ID, Resizing{a.gpus, d.To})
 	}
 	saving := a.stands
 	a.order = &d
-	if d.Mode == schedule.Hard || a.job.Spec.Checkpoint == nil || w.now < a.from {
+	if d.Mode == scheduler.Hard || a.job.Spec.Checkpoint == nil || w.now < a.from {
 		w.repeat(a)
 		return
 	}
@@ -97,7 +97,7 @@ func (w *world) save(a *attempt) {
 	a.settle(w.now)
 	a.savedRan, a.saved = a.ran, a.done
 	w.tell(a.job.ID, Checkpointed{Seconds(a.done)})
-	w.inform(schedule.Saved{ID: a.job.ID, Attempt: a.number, Done: a.done})
+	w.inform(scheduler.Saved{ID: a.job.ID, Attempt: a.number, Done: a.done})
 	w.repeat(a)
 }
 

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
-	"github.com/gangd/gangd/internal/soak"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 // Where estimates are true and nothing fails, a future start that a gang was told
@@ -22,7 +22,7 @@ func TestNobodyBehindMovesAStart(t *testing.T) {
 		for range rapid.IntRange(1, 3).Draw(t, "streams") {
 			w.stream(w.kinds("a", "production", w.gpus(), false, 1, 2, 4, 8, 16, 24, w.gpus()), rapid.SampledFrom([]float64{0.3, 0.6, 1.1}).Draw(t, "load"))
 		}
-		w.settle(schedule.Tenant{Name: "a", Weight: 1})
+		w.settle(scheduler.Tenant{Name: "a", Weight: 1})
 		p := promises{told: make(map[gang.ID]time.Duration), place: make(map[gang.ID]int)}
 		return w.play(p.take)
 	})

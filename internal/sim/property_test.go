@@ -9,19 +9,19 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
-	"github.com/gangd/gangd/internal/soak"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 // counter is the engine, and counts the events that it is told of.
 type counter struct {
-	*schedule.Engine
+	*scheduler.Engine
 	events int
 }
 
 // Apply counts.
-func (c *counter) Apply(event schedule.Event, now time.Time) ([]schedule.Decision, error) {
-	if all, together := event.(schedule.Together); together {
+func (c *counter) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	if all, together := event.(scheduler.Together); together {
 		c.events += len(all)
 	} else {
 		c.events++
@@ -36,18 +36,18 @@ type meddler struct {
 	t       *rapid.T
 	at      time.Time
 	left    int
-	running []schedule.Start
+	running []scheduler.Start
 	pinned  map[gang.ID]bool
-	ordered map[schedule.Seat]bool
+	ordered map[scheduler.Seat]bool
 }
 
 // Apply adds orders to what the engine decides.
-func (m *meddler) Apply(event schedule.Event, now time.Time) ([]schedule.Decision, error) {
+func (m *meddler) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	m.forget(event)
 	out, err := m.counter.Apply(event, now)
-	out = slices.DeleteFunc(out, func(d schedule.Decision) bool { _, stops := d.(schedule.Stop); return stops })
+	out = slices.DeleteFunc(out, func(d scheduler.Decision) bool { _, stops := d.(scheduler.Stop); return stops })
 	for _, d := range out {
-		if s, ok := d.(schedule.Start); ok {
+		if s, ok := d.(scheduler.Start); ok {
 			m.running = append(m.running, s)
 		}
 	}
@@ -57,18 +57,18 @@ func (m *meddler) Apply(event schedule.Event, now time.Time) ([]schedule.Decisio
 	m.left--
 	m.at = now.Add(time.Duration(rapid.IntRange(0, 20_000).Draw(m.t, "pause")) * time.Millisecond)
 	victim := rapid.SampledFrom(m.running).Draw(m.t, "victim")
-	seat := schedule.Seat{ID: victim.ID, Attempt: victim.Attempt}
+	seat := scheduler.Seat{ID: victim.ID, Attempt: victim.Attempt}
 	if m.ordered[seat] && rapid.Bool().Draw(m.t, "call off") {
 		delete(m.ordered, seat)
-		return append(out, schedule.CallOff{ID: victim.ID, Attempt: victim.Attempt}), err
+		return append(out, scheduler.CallOff{ID: victim.ID, Attempt: victim.Attempt}), err
 	}
-	causes := []schedule.Cause{schedule.Drained, schedule.Spot, schedule.Resized}
+	causes := []scheduler.Cause{scheduler.Drained, scheduler.Spot, scheduler.Resized}
 	if !m.pinned[victim.ID] {
-		causes = append(causes, schedule.Preempted)
+		causes = append(causes, scheduler.Preempted)
 	}
-	stop := schedule.Stop{
+	stop := scheduler.Stop{
 		ID: victim.ID, Attempt: victim.Attempt, Cause: rapid.SampledFrom(causes).Draw(m.t, "cause"),
-		Mode: rapid.SampledFrom([]schedule.Mode{schedule.Graceful, schedule.Hard}).Draw(m.t, "mode"), For: "another", To: victim.GPUs + 1,
+		Mode: rapid.SampledFrom([]scheduler.Mode{scheduler.Graceful, scheduler.Hard}).Draw(m.t, "mode"), For: "another", To: victim.GPUs + 1,
 	}
 	if rapid.Bool().Draw(m.t, "hurry") {
 		stop.By = now.Add(time.Duration(rapid.IntRange(0, 5).Draw(m.t, "grace")) * time.Second)
@@ -78,14 +78,14 @@ func (m *meddler) Apply(event schedule.Event, now time.Time) ([]schedule.Decisio
 }
 
 // forget drops the attempts that are over.
-func (m *meddler) forget(event schedule.Event) {
+func (m *meddler) forget(event scheduler.Event) {
 	switch e := event.(type) {
-	case schedule.Together:
+	case scheduler.Together:
 		for _, one := range e {
 			m.forget(one)
 		}
-	case schedule.Release:
-		m.running = slices.DeleteFunc(m.running, func(s schedule.Start) bool { return s.ID == e.Seat.ID && s.Attempt == e.Seat.Attempt })
+	case scheduler.Release:
+		m.running = slices.DeleteFunc(m.running, func(s scheduler.Start) bool { return s.ID == e.Seat.ID && s.Attempt == e.Seat.Attempt })
 	}
 }
 
@@ -107,12 +107,12 @@ func TestRandomPlays(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v\n%s", err, src)
 		}
-		e := &counter{Engine: schedule.New(s.Rules)}
+		e := &counter{Engine: scheduler.New(s.Rules)}
 		out, checker, err := play(s, e, Forever)
 		if left := checker.Unfinished(); err != nil || len(left) > 0 {
 			t.Fatalf("%v; unfinished: %v\n%s\n%s", err, left, src, out)
 		}
-		if again, _, _ := play(s, schedule.New(s.Rules), Forever); again != out {
+		if again, _, _ := play(s, scheduler.New(s.Rules), Forever); again != out {
 			t.Fatalf("played again it gives something else:\n%s\nand\n%s", out, again)
 		}
 		return e.events
@@ -129,7 +129,7 @@ func TestRandomPlaysWithStops(t *testing.T) {
 		}
 		rules := s.Rules
 		rules.Policy.NoPreemption = true // nobody waits for what it would have stopped
-		m := &meddler{counter: counter{Engine: schedule.New(rules)}, t: t, at: epoch, left: 30, pinned: make(map[gang.ID]bool), ordered: make(map[schedule.Seat]bool)}
+		m := &meddler{counter: counter{Engine: scheduler.New(rules)}, t: t, at: epoch, left: 30, pinned: make(map[gang.ID]bool), ordered: make(map[scheduler.Seat]bool)}
 		for _, g := range s.Gangs {
 			m.pinned[g.ID] = g.Spec.Pinned
 		}

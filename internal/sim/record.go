@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Record is something that happened in a simulation.
@@ -95,8 +95,8 @@ func (m Members) MarshalJSON() ([]byte, error) {
 
 // Preempting: an attempt is to end for another gang.
 type Preempting struct {
-	For  gang.ID       `json:"for"`
-	Mode schedule.Mode `json:"mode"`
+	For  gang.ID        `json:"for"`
+	Mode scheduler.Mode `json:"mode"`
 }
 
 // CalledOff: an attempt that was to end carries on.
@@ -115,19 +115,19 @@ type Resizing struct {
 
 // Stopped: an attempt is over, and its GPUs are free.
 type Stopped struct {
-	Cause schedule.Cause `json:"cause"`
+	Cause scheduler.Cause `json:"cause"`
 	// Lost is the run time that must be done again, in GPU-seconds.
 	Lost Amount `json:"lost"`
 }
 
 // The causes that are not the engine's.
 const (
-	CauseFinished     schedule.Cause = "finished"
-	CauseNodeLost     schedule.Cause = "node_lost"
-	CauseGPULost      schedule.Cause = "gpu_lost"
-	CauseMemberFailed schedule.Cause = "member_failed"
-	CauseMaxRun       schedule.Cause = "max_run"
-	CauseCancelled    schedule.Cause = "cancelled"
+	CauseFinished     scheduler.Cause = "finished"
+	CauseNodeLost     scheduler.Cause = "node_lost"
+	CauseGPULost      scheduler.Cause = "gpu_lost"
+	CauseMemberFailed scheduler.Cause = "member_failed"
+	CauseMaxRun       scheduler.Cause = "max_run"
+	CauseCancelled    scheduler.Cause = "cancelled"
 )
 
 // Finished: the gang has come to its end.

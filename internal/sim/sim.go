@@ -7,13 +7,13 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Engine decides. *schedule.Engine is one.
 type Engine interface {
 	// Apply takes in an event, and decides until nothing more can be decided.
-	Apply(event schedule.Event, now time.Time) ([]schedule.Decision, error)
+	Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error)
 	// Next is when time alone will change something.
 	Next() (time.Time, bool)
 	// Reasons says in sentences why gangs wait, in their order; one that does not
@@ -132,9 +132,9 @@ func (w *world) decide() error {
 	if err := w.bound(); err != nil {
 		return err
 	}
-	var event schedule.Event = schedule.Tick{}
+	var event scheduler.Event = scheduler.Tick{}
 	if len(w.events) > 0 {
-		event = schedule.Together(w.events)
+		event = scheduler.Together(w.events)
 	}
 	w.events = nil
 	decisions, refused := w.engine.Apply(event, w.clock())

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // play runs a scenario on an engine, checks each record, and returns the
@@ -67,14 +67,14 @@ func TestScenarios(t *testing.T) {
 				t.Fatal(err)
 			}
 			s := read(t, string(src))
-			out, checker, err := play(s, schedule.New(s.Rules), Forever)
+			out, checker, err := play(s, scheduler.New(s.Rules), Forever)
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
 			if left := checker.Unfinished(); len(left) > 0 {
 				t.Errorf("%v never end", left)
 			}
-			if again, _, _ := play(s, schedule.New(s.Rules), Forever); again != out {
+			if again, _, _ := play(s, scheduler.New(s.Rules), Forever); again != out {
 				t.Errorf("played again it gives something else:\n%s\nand\n%s", out, again)
 			}
 			compare(t, strings.TrimSuffix(name, ".hcl")+".txt", out)
@@ -91,7 +91,7 @@ func TestUntil(t *testing.T) {
 		seconds(25.0005): `{"t":25.0005,"event":"summary","gpu_seconds":{"capacity":200.004,"useful":200.004,`,
 		seconds(100):     `{"t":100,"event":"summary","gpu_seconds":{"capacity":800,"useful":480,`,
 	} {
-		out, _, err := play(s, schedule.New(s.Rules), until)
+		out, _, err := play(s, scheduler.New(s.Rules), until)
 		if err != nil || !strings.Contains(out, want) || strings.Contains(out, "late") {
 			t.Errorf("until %s: %v\n%s\nwant %s", until, err, out, want)
 		}
@@ -101,7 +101,7 @@ func TestUntil(t *testing.T) {
 // Gangs that can never run again do not keep a play from ending.
 func TestNothingCanChange(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one("")+happens("20s", "node_down", "node = \"n\""))
-	out, checker, err := play(s, schedule.New(s.Rules), Forever)
+	out, checker, err := play(s, scheduler.New(s.Rules), Forever)
 	if err != nil || !slices.Equal(checker.Unfinished(), []gang.ID{"A"}) || !strings.Contains(out, `"makespan":20`) {
 		t.Errorf("%v, %v\n%s", err, checker.Unfinished(), out)
 	}
@@ -111,7 +111,7 @@ func TestNothingCanChange(t *testing.T) {
 // does not keep a play from ending either, whatever time it names.
 func TestAnEngineThatOnlyAsks(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(""))
-	e := &stubborn{waits: true, decide: func(schedule.Event) ([]schedule.Decision, error) { return nil, nil }}
+	e := &stubborn{waits: true, decide: func(scheduler.Event) ([]scheduler.Decision, error) { return nil, nil }}
 	asked := 0
 	e.next = func() (time.Time, bool) {
 		asked++
@@ -129,12 +129,12 @@ func TestAnEngineThatOnlyAsks(t *testing.T) {
 
 // stubborn is an engine that contradicts the world.
 type stubborn struct {
-	decide func(schedule.Event) ([]schedule.Decision, error)
+	decide func(scheduler.Event) ([]scheduler.Decision, error)
 	next   func() (time.Time, bool)
 	waits  bool
 }
 
-func (s *stubborn) Apply(e schedule.Event, now time.Time) ([]schedule.Decision, error) {
+func (s *stubborn) Apply(e scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	return s.decide(e)
 }
 
@@ -150,11 +150,11 @@ func (s *stubborn) Waits(gang.ID) bool             { return s.waits }
 
 func TestEnginesThatContradictTheWorld(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one("")+strings.Replace(one(""), "A", "other", 1))
-	always := func(d ...schedule.Decision) func(schedule.Event) ([]schedule.Decision, error) {
-		return func(schedule.Event) ([]schedule.Decision, error) { return d, nil }
+	always := func(d ...scheduler.Decision) func(scheduler.Event) ([]scheduler.Decision, error) {
+		return func(scheduler.Event) ([]scheduler.Decision, error) { return d, nil }
 	}
-	refuses := func(err error) func(schedule.Event) ([]schedule.Decision, error) {
-		return func(schedule.Event) ([]schedule.Decision, error) { return nil, err }
+	refuses := func(err error) func(scheduler.Event) ([]scheduler.Decision, error) {
+		return func(scheduler.Event) ([]scheduler.Decision, error) { return nil, err }
 	}
 	now := func() (time.Time, bool) { return epoch, true }
 	for words, e := range map[string]*stubborn{
@@ -164,8 +164,8 @@ func TestEnginesThatContradictTheWorld(t *testing.T) {
 		"starts attempt 1 of gang A on []":                      {decide: always(start("A", 1, 8))},
 		"starts attempt 1 of gang A on [{n [0 1 2 3 4 5 6 7 8]": {decide: always(start("A", 1, 9, "n"))},
 		"starts attempt 1 of gang other":                        {decide: always(start("A", 1, 8, "n"), start("other", 1, 4, "n"))},
-		"stops attempt 1 of gang A":                             {decide: always(schedule.Stop{ID: "A", Attempt: 1})},
-		"stops attempt 3 of gang A":                             {decide: always(schedule.CallOff{ID: "A", Attempt: 3})},
+		"stops attempt 1 of gang A":                             {decide: always(scheduler.Stop{ID: "A", Attempt: 1})},
+		"stops attempt 3 of gang A":                             {decide: always(scheduler.CallOff{ID: "A", Attempt: 3})},
 		"does not come to rest":                                 {decide: always(), next: now, waits: true},
 		"tell the engine what happened":                         {decide: refuses(errors.New("a node has no name")), waits: true},
 		"submit gang A: it does not like":                       {decide: refuses(errors.New("it does not like it"))},
@@ -180,7 +180,7 @@ func TestEnginesThatContradictTheWorld(t *testing.T) {
 func TestOutputThatFails(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+one(""))
 	full, told := errors.New("the disk is full"), 0
-	_, err := Run(s, schedule.New(s.Rules), Options{Until: Forever}, func(Record) error {
+	_, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, func(Record) error {
 		told++
 		return full
 	})
@@ -194,7 +194,7 @@ func TestReasonsOfRefusal(t *testing.T) {
 	s := read(t, "cluster {\n node \"n\" {}\n}\n"+
 		"gang \"wide\" {\n count = 2\n gpus = 16\n duration = \"1s\"\n}\n"+one("")+"gang \"odd\" {\n gpus = 8\n gpu = \"X\"\n duration = \"1s\"\n}\n")
 	var got []string
-	_, err := Run(s, schedule.New(s.Rules), Options{Until: Forever}, func(r Record) error {
+	_, err := Run(s, scheduler.New(s.Rules), Options{Until: Forever}, func(r Record) error {
 		if f, ok := r.Fact.(Rejected); ok {
 			got = append(got, string(r.Gang)+": "+f.Reason)
 		}

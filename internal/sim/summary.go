@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Summary is what a play came to.
@@ -153,7 +153,7 @@ func ofTenant(jobs []*job) TenantSummary {
 	return t
 }
 
-func ofTier(tier schedule.Tier, jobs []*job) TierSummary {
+func ofTier(tier scheduler.Tier, jobs []*job) TierSummary {
 	var t TierSummary
 	met := 0
 	for _, j := range jobs {

@@ -6,10 +6,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/gangd/gangd/internal/cluster"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // longest is the longest run time of the gangs of a town.
@@ -36,7 +36,7 @@ func (k kind) work() float64 { return float64(k.spec.GPUs) * k.runs.Seconds() }
 
 func newTown(t *rapid.T, nodes int, halfLife time.Duration) *town {
 	w := &town{T: t, over: 50 * longest, largest: make(map[string]int)}
-	w.scenario = &config.Scenario{Rules: schedule.Config{Levels: []string{"leaf"}, Tiers: config.BuiltInTiers(), HalfLife: halfLife}}
+	w.scenario = &config.Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}, Tiers: config.BuiltInTiers(), HalfLife: halfLife}}
 	for i := range nodes {
 		id := fmt.Sprint("n-", i)
 		spec := cluster.Spec{ID: id, Name: id, Schedulable: true, Domains: []string{fmt.Sprint("l-", i/2)}}
@@ -51,7 +51,7 @@ func newTown(t *rapid.T, nodes int, halfLife time.Duration) *town {
 func (w *town) gpus() int { return 8 * len(w.scenario.Nodes) }
 
 // settle adds a tenant.
-func (w *town) settle(t schedule.Tenant) {
+func (w *town) settle(t scheduler.Tenant) {
 	w.scenario.Rules.Tenants = append(w.scenario.Rules.Tenants, t)
 }
 
@@ -116,7 +116,7 @@ func (w *town) stream(kinds []kind, load float64) {
 // play plays the town, has each record looked at, and returns how many events
 // there were.
 func (w *town) play(look func(Record) error) int {
-	e := &counter{Engine: schedule.New(w.scenario.Rules)}
+	e := &counter{Engine: scheduler.New(w.scenario.Rules)}
 	if _, err := Run(w.scenario, e, Options{Until: w.over, Brief: true}, look); err != nil {
 		w.Fatal(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
-	"github.com/gangd/gangd/internal/soak"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 // A gang that needs all of the cluster, or most of it, starts against an endless
@@ -32,7 +32,7 @@ func TestWideGangsStart(t *testing.T) {
 		tenants := names[:rapid.IntRange(1, 4).Draw(t, "tenants")]
 		small := rapid.SampledFrom([]int{1, 2, 4, 8}).Draw(t, "small") // one size, so that none is in the way of another
 		for _, name := range tenants {
-			w.settle(schedule.Tenant{Name: name, Weight: rapid.SampledFrom([]float64{0.5, 1, 2}).Draw(t, "weight")})
+			w.settle(scheduler.Tenant{Name: name, Weight: rapid.SampledFrom([]float64{0.5, 1, 2}).Draw(t, "weight")})
 			load := rapid.SampledFrom([]float64{0.3, 1.2}).Draw(t, "load")
 			w.stream(w.kinds(name, "production", small, false, small), load)
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/schedule"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // epoch is the engine's time at the start of a play.
@@ -27,11 +27,11 @@ type world struct {
 	nodes  map[string]*node
 	jobs   map[gang.ID]*job
 	order  []*job // as in the file
-	models map[string]schedule.Model
+	models map[string]scheduler.Model
 
 	// events are what the engine has not been told yet of this moment, and
 	// submitted the jobs that came with them.
-	events    []schedule.Event
+	events    []scheduler.Event
 	submitted []*job
 
 	// living are the jobs that have not ended, those to come included; waiting
@@ -47,7 +47,7 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 	w := &world{
 		scenario: s, engine: e, options: o, sink: tell,
 		nodes: make(map[string]*node, len(s.Nodes)), jobs: make(map[gang.ID]*job, len(s.Gangs)),
-		models: make(map[string]schedule.Model), living: len(s.Gangs),
+		models: make(map[string]scheduler.Model), living: len(s.Gangs),
 	}
 	for _, m := range s.Rules.Models {
 		w.models[m.Name] = m
@@ -88,12 +88,12 @@ func (w *world) tell(id gang.ID, f Fact) {
 }
 
 // inform notes what the engine is to be told of this moment.
-func (w *world) inform(events ...schedule.Event) { w.events = append(w.events, events...) }
+func (w *world) inform(events ...scheduler.Event) { w.events = append(w.events, events...) }
 
 // refuse rejects the gangs that the engine did not take. Its reasons come in the
 // order in which gangs were submitted: the first is that of the first gang that
 // neither waits nor has started, and so on.
-func (w *world) refuse(refused error, decisions []schedule.Decision) error {
+func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 	submitted := w.submitted
 	w.submitted = nil
 	reasons := apart(refused)
@@ -102,7 +102,7 @@ func (w *world) refuse(refused error, decisions []schedule.Decision) error {
 	}
 	started := make(map[gang.ID]bool)
 	for _, d := range decisions {
-		if s, ok := d.(schedule.Start); ok {
+		if s, ok := d.(scheduler.Start); ok {
 			started[s.ID] = true
 		}
 	}

@@ -4,5 +4,5 @@
 // (tenant.go), who is told (outbox.go), and how it leaves (leave.go).
 //
 // It is values in, values out: a Desk takes inputs at a time that it is told, and returns what is
-// to be made durable and then done. internal/studio does it.
+// to be made durable and then done. internal/video/service does it.
 package video

@@ -3,7 +3,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 

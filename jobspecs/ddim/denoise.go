@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/jobspecs/ddim/allreduce"
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )

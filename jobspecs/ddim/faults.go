@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 

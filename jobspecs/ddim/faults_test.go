@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 // The straggler is told by its own work: its peers only wait longer. It is a GPU that is slow, whichever rank is there.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/jobspecs/ddim/bank"
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )

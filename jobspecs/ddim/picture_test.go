@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 // greenPicture is the path of a picture that is green all over.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/jobspecs/ddim/allreduce"
 	"github.com/gangd/gangd/jobspecs/ddim/bank"
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 func quiet() *program {

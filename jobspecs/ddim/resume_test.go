@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"log"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 // served is the program under a keeper: what it does is also to be read in its log.

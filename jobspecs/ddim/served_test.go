@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 // lane is a keeper's end of one rank that is served.

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 // standalone makes one video without a keeper, with all ranks in this process.

@@ -15,7 +15,7 @@ Run.diffusers leads a diffusers pipeline: progress, checkpoints, resuming. A loo
 step, and begins with what Run.resumed holds. A cancelled run ends by the exception Cancelled, raised wherever the main
 thread is. Started by hand, the program renders one gang for the flags that it is given; -h lists them.
 
-The protocol is in gangd's internal/runner: JSON objects, one a line, over the Unix socket GANGD_RUNNER_SOCKET.
+The protocol is in gangd's internal/node/runner: JSON objects, one a line, over the Unix socket GANGD_RUNNER_SOCKET.
 """
 
 import argparse

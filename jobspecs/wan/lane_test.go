@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 const (

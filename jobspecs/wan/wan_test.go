@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
 )
 
 func TestEveryStepResumesToTheSameVideo(t *testing.T) {

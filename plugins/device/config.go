@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/gpu"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/schema"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
 // How GPUs are grouped for Nomad.
@@ -73,7 +73,7 @@ func configSchema() *schema.Spec {
 }
 
 // decodeConfig reads the plugin block. Its errors name the field.
-func decodeConfig(encoded nomadplugin.Config) (config, error) {
+func decodeConfig(encoded plugin.Config) (config, error) {
 	c := config{NVML: gpu.NVMLReal, Grouping: groupingGPU}
 	if err := encoded.Decode(&c); err != nil {
 		return config{}, fmt.Errorf("plugin gangd-device: %w", err)

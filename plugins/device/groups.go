@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gangd/gangd/internal/gpu"
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
 // groupOf names the group of a GPU.
@@ -18,19 +18,19 @@ func groupOf(g gpu.GPU, grouping string) (vendor, kind, name string) {
 }
 
 // groups is the inventory as Nomad sees it, in the order of the GPUs.
-func groups(inventory gpu.Inventory, grouping string) []nomadplugin.DeviceGroup {
-	all := []nomadplugin.DeviceGroup{}
+func groups(inventory gpu.Inventory, grouping string) []plugin.DeviceGroup {
+	all := []plugin.DeviceGroup{}
 	for _, s := range inventory.GPUs {
 		vendor, kind, name := groupOf(s.GPU, grouping)
-		i := slices.IndexFunc(all, func(g nomadplugin.DeviceGroup) bool { return g.Vendor == vendor && g.Name == name })
+		i := slices.IndexFunc(all, func(g plugin.DeviceGroup) bool { return g.Vendor == vendor && g.Name == name })
 		if i < 0 {
 			i = len(all)
-			all = append(all, nomadplugin.DeviceGroup{
+			all = append(all, plugin.DeviceGroup{
 				Vendor: vendor, Type: kind, Name: name,
 				Attributes: attributes(s.GPU, inventory.DriverVersion, grouping),
 			})
 		}
-		all[i].Devices = append(all[i].Devices, nomadplugin.Device{
+		all[i].Devices = append(all[i].Devices, plugin.Device{
 			ID: s.GPU.UUID, Healthy: s.Healthy, HealthDescription: s.Reason, PCIBusID: s.GPU.PCIBusID,
 		})
 	}
@@ -39,23 +39,23 @@ func groups(inventory gpu.Inventory, grouping string) []nomadplugin.DeviceGroup 
 
 // attributes are those of a group: of the model alone where it has several
 // GPUs, and of the GPU too where it is one.
-func attributes(g gpu.GPU, driverVersion, grouping string) map[string]nomadplugin.Attribute {
-	a := map[string]nomadplugin.Attribute{
-		"model":           nomadplugin.StringAttribute(g.Model),
-		"product":         nomadplugin.StringAttribute(g.Name),
-		"memory":          nomadplugin.IntAttribute(int64(g.MemoryMiB), nomadplugin.UnitMiB),
-		"driver_version":  nomadplugin.StringAttribute(driverVersion),
-		"cuda_capability": nomadplugin.StringAttribute(g.CUDACapability),
+func attributes(g gpu.GPU, driverVersion, grouping string) map[string]plugin.Attribute {
+	a := map[string]plugin.Attribute{
+		"model":           plugin.StringAttribute(g.Model),
+		"product":         plugin.StringAttribute(g.Name),
+		"memory":          plugin.IntAttribute(int64(g.MemoryMiB), plugin.UnitMiB),
+		"driver_version":  plugin.StringAttribute(driverVersion),
+		"cuda_capability": plugin.StringAttribute(g.CUDACapability),
 	}
 	if grouping == groupingModel {
 		return a
 	}
-	a["uuid"] = nomadplugin.StringAttribute(g.UUID)
-	a["index"] = nomadplugin.IntAttribute(int64(g.Index), "")
-	a["nvlink_island"] = nomadplugin.IntAttribute(int64(g.Island), "")
-	a["pci_bus_id"] = nomadplugin.StringAttribute(g.PCIBusID)
+	a["uuid"] = plugin.StringAttribute(g.UUID)
+	a["index"] = plugin.IntAttribute(int64(g.Index), "")
+	a["nvlink_island"] = plugin.IntAttribute(int64(g.Island), "")
+	a["pci_bus_id"] = plugin.StringAttribute(g.PCIBusID)
 	if g.NUMANode >= 0 {
-		a["numa_node"] = nomadplugin.IntAttribute(int64(g.NUMANode), "")
+		a["numa_node"] = plugin.IntAttribute(int64(g.NUMANode), "")
 	}
 	return a
 }
@@ -63,17 +63,17 @@ func attributes(g gpu.GPU, driverVersion, grouping string) map[string]nomadplugi
 // reserve checks that GPUs may be used now, and says how a task gets at them.
 // Every GPU has an environment variable of its own, because Nomad merges those
 // of several groups by their names.
-func reserve(v view, ids []string, grouping string) (nomadplugin.Reservation, error) {
-	r := nomadplugin.Reservation{Env: map[string]string{}}
+func reserve(v view, ids []string, grouping string) (plugin.Reservation, error) {
+	r := plugin.Reservation{Env: map[string]string{}}
 	var chosen []gpu.GPU
 	for _, id := range ids {
 		i := slices.IndexFunc(v.inventory.GPUs, func(s gpu.Status) bool { return s.GPU.UUID == id })
 		if i < 0 {
-			return nomadplugin.Reservation{}, fmt.Errorf("reserving GPU %s: this node has no such GPU; it has %s", id, names(v.inventory))
+			return plugin.Reservation{}, fmt.Errorf("reserving GPU %s: this node has no such GPU; it has %s", id, names(v.inventory))
 		}
 		s := v.inventory.GPUs[i]
 		if !s.Healthy {
-			return nomadplugin.Reservation{}, fmt.Errorf("reserving GPU %s (index %d): it is out of use: %s", id, s.GPU.Index, s.Reason)
+			return plugin.Reservation{}, fmt.Errorf("reserving GPU %s (index %d): it is out of use: %s", id, s.GPU.Index, s.Reason)
 		}
 		chosen = append(chosen, s.GPU)
 		r.Env["GANGD_GPU_"+strings.ReplaceAll(id, "-", "_")] = fmt.Sprintf("%d:%s", s.GPU.Index, id)
@@ -93,14 +93,14 @@ func reserve(v view, ids []string, grouping string) (nomadplugin.Reservation, er
 }
 
 // deviceNodes are the files through which CUDA reaches the GPUs.
-func deviceNodes(gpus []gpu.GPU) []nomadplugin.DeviceNode {
+func deviceNodes(gpus []gpu.GPU) []plugin.DeviceNode {
 	paths := []string{"/dev/nvidiactl", "/dev/nvidia-uvm"}
 	for _, g := range gpus {
 		paths = append(paths, fmt.Sprintf("/dev/nvidia%d", g.Minor))
 	}
-	nodes := make([]nomadplugin.DeviceNode, len(paths))
+	nodes := make([]plugin.DeviceNode, len(paths))
 	for i, path := range paths {
-		nodes[i] = nomadplugin.DeviceNode{TaskPath: path, HostPath: path, Permissions: "rw"}
+		nodes[i] = plugin.DeviceNode{TaskPath: path, HostPath: path, Permissions: "rw"}
 	}
 	return nodes
 }

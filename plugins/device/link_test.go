@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/gangd/gangd/internal/gpu"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/nomadplugin/nomadplugintest"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 )
 
 // inventories is a gangd that takes device streams.
@@ -51,7 +51,7 @@ func TestLinkReporter(t *testing.T) {
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
 
-	r := newLinkReporter(t.Context(), config{GangdAddresses: []string{listener.Addr().String()}}, nomadplugintest.Logger(t))
+	r := newLinkReporter(t.Context(), config{GangdAddresses: []string{listener.Addr().String()}}, plugintest.Logger(t))
 	for i := range 50 {
 		r.Report(gpu.Inventory{GPUs: []gpu.Status{{
 			GPU:    gpu.GPU{UUID: "GPU-a", Index: i, Model: "H100-80GB", MemoryMiB: 81920, NUMANode: -1, Island: 2, PCIBusID: "0000:01:00.0"},

@@ -7,7 +7,7 @@ package main
 import (
 	"context"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
 // version is set by the linker. Nomad refuses a plugin whose version is not
@@ -15,6 +15,6 @@ import (
 var version = "0.0.0-dev"
 
 func main() {
-	logger := nomadplugin.NewLogger()
-	nomadplugin.ServeDevice(newPlugin(context.Background(), logger, newLinkReporter), logger)
+	logger := plugin.NewLogger()
+	plugin.ServeDevice(newPlugin(context.Background(), logger, newLinkReporter), logger)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/gpu"
+	"github.com/gangd/gangd/internal/node/gpu"
 )
 
 // The wait before NVML is tried again where it cannot be opened, as while a

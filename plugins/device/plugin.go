@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/gpu"
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/schema"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
 const (
@@ -41,13 +41,13 @@ func newPlugin(life context.Context, log hclog.Logger, newReporter func(context.
 	return &devicePlugin{life: life, log: log, newReporter: newReporter}
 }
 
-func (p *devicePlugin) Info() nomadplugin.Info {
-	return nomadplugin.Info{Name: pluginName, Version: version}
+func (p *devicePlugin) Info() plugin.Info {
+	return plugin.Info{Name: pluginName, Version: version}
 }
 
 func (p *devicePlugin) ConfigSchema() *schema.Spec { return configSchema() }
 
-func (p *devicePlugin) SetConfig(encoded nomadplugin.Config) error {
+func (p *devicePlugin) SetConfig(encoded plugin.Config) error {
 	c, err := decodeConfig(encoded)
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func (p *devicePlugin) begin() (*node, config, error) {
 }
 
 // Fingerprint reports the GPUs and each change of their health.
-func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]nomadplugin.DeviceGroup)) error {
+func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]plugin.DeviceGroup)) error {
 	n, c, err := p.begin()
 	if err != nil {
 		return err
@@ -96,17 +96,17 @@ func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]nomadplugi
 
 // Reserve hands GPUs to a task, or refuses where one has turned bad since Nomad
 // placed the task.
-func (p *devicePlugin) Reserve(_ context.Context, ids []string) (nomadplugin.Reservation, error) {
+func (p *devicePlugin) Reserve(_ context.Context, ids []string) (plugin.Reservation, error) {
 	n, c, err := p.begin()
 	if err != nil {
-		return nomadplugin.Reservation{}, err
+		return plugin.Reservation{}, err
 	}
 	view, _ := n.latest()
 	return reserve(view, ids, c.Grouping)
 }
 
 // Stats measures the GPUs. One that hangs delays the others once, by a second.
-func (p *devicePlugin) Stats(ctx context.Context, interval time.Duration, report func([]nomadplugin.DeviceGroupStats)) error {
+func (p *devicePlugin) Stats(ctx context.Context, interval time.Duration, report func([]plugin.DeviceGroupStats)) error {
 	n, c, err := p.begin()
 	if err != nil {
 		return err

@@ -16,12 +16,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/gpu"
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/nomadplugintest"
-	"github.com/gangd/gangd/internal/nomadplugin/proto/basepb"
-	"github.com/gangd/gangd/internal/nomadplugin/proto/devicepb"
-	"github.com/gangd/gangd/internal/nomadplugin/proto/structspb"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
+	"github.com/gangd/gangd/internal/nomad/plugin/proto/basepb"
+	"github.com/gangd/gangd/internal/nomad/plugin/proto/devicepb"
+	"github.com/gangd/gangd/internal/nomad/plugin/proto/structspb"
 )
 
 // reports is a gangd that remembers what it is told.
@@ -73,7 +73,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 
 // agent is a Nomad agent's side of a plugin, with a fault file and a gangd.
 type agent struct {
-	nomadplugintest.Device
+	plugintest.Device
 	t      *testing.T
 	faults string
 	gangd  *reports
@@ -83,10 +83,10 @@ type agent struct {
 func serve(t *testing.T, lines string) *agent {
 	t.Helper()
 	a := &agent{t: t, faults: filepath.Join(t.TempDir(), "faults"), gangd: &reports{}}
-	p := newPlugin(t.Context(), nomadplugintest.Logger(t), func(context.Context, config, hclog.Logger) reporter { return a.gangd })
-	a.Device = nomadplugintest.ServeDevice(t, p)
+	p := newPlugin(t.Context(), plugintest.Logger(t), func(context.Context, config, hclog.Logger) reporter { return a.gangd })
+	a.Device = plugintest.ServeDevice(t, p)
 	text := fmt.Sprintf("nvml = \"mock:dgxh100\"\nmock_node = \"n1\"\nfault_file = %q\n%s", a.faults, lines)
-	_, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: nomadplugintest.Config(t, configSchema(), text)})
+	_, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), text)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestNameAndSchemaHaveNoEffects(t *testing.T) {
 		started = true
 		return &reports{}
 	})
-	a := nomadplugintest.ServeDevice(t, p)
+	a := plugintest.ServeDevice(t, p)
 	info, err := a.Base.PluginInfo(t.Context(), &basepb.PluginInfoRequest{})
 	if err != nil || info.GetName() != "gangd-device" || info.GetType() != basepb.PluginType_DEVICE {
 		t.Errorf("info %v, %v", info, err)
@@ -186,7 +186,7 @@ func TestNameAndSchemaHaveNoEffects(t *testing.T) {
 		t.Error(err)
 	}
 	text := "nvml = \"mock:dgxh100\"\nmock_node = \"a\""
-	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: nomadplugintest.Config(t, configSchema(), text)}); err != nil {
+	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), text)}); err != nil {
 		t.Error(err)
 	}
 	if started || p.node != nil {
@@ -206,7 +206,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 		{mock + `gangd_addrs = ["10.0.0.1:4751", "10.0.0.2"]`, `gangd_addrs[1] = "10.0.0.2"`},
 		{mock + `consul_addr = "nowhere"`, `consul_addr = "nowhere"`},
 	} {
-		encoded := nomadplugintest.Config(t, configSchema(), tt.text)
+		encoded := plugintest.Config(t, configSchema(), tt.text)
 		err := newPlugin(t.Context(), hclog.NewNullLogger(), nil).SetConfig(encoded)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: error %v does not name %s", tt.text, err, tt.want)
@@ -221,7 +221,7 @@ func TestConfigDefaults(t *testing.T) {
 		`consul_addr = "https://c:850"`: {NVML: "real", Grouping: "gpu", ConsulAddress: "https://c:850"},
 		`consul_token = "secret"`:       {NVML: "real", Grouping: "gpu", ConsulAddress: "127.0.0.1:8500", ConsulToken: "secret"},
 	} {
-		if got, err := decodeConfig(nomadplugintest.Config(t, configSchema(), text)); err != nil || !reflect.DeepEqual(got, want) {
+		if got, err := decodeConfig(plugintest.Config(t, configSchema(), text)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: %+v, %v; want %+v", text, got, err, want)
 		}
 	}
@@ -458,8 +458,8 @@ func TestNoDriver(t *testing.T) {
 	logger := hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true})
 	gangd := &reports{}
 	p := newPlugin(t.Context(), logger, func(context.Context, config, hclog.Logger) reporter { return gangd })
-	a := &agent{Device: nomadplugintest.ServeDevice(t, p), t: t}
-	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: nomadplugintest.Config(t, configSchema(), "")}); err != nil {
+	a := &agent{Device: plugintest.ServeDevice(t, p), t: t}
+	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), "")}); err != nil {
 		t.Fatalf("a missing driver is no error of the configuration: %v", err)
 	}
 	if got := next(t, a.fingerprint()); len(got) != 0 {
@@ -492,4 +492,4 @@ func (s *syncBuffer) firstLine() string {
 	return line
 }
 
-var _ nomadplugin.DeviceStatsReporter = (*devicePlugin)(nil)
+var _ plugin.DeviceStatsReporter = (*devicePlugin)(nil)

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
 // referenceDir has the reference runner, until all tests are through.
@@ -31,7 +31,7 @@ var reference = sync.OnceValues(func() (path string, err error) {
 })
 
 // reference makes the task run the reference runner.
-func (l *lab) reference(name, flags, more string) nomadplugin.TaskConfig {
+func (l *lab) reference(name, flags, more string) plugin.TaskConfig {
 	l.t.Helper()
 	path, err := reference()
 	if err != nil {
@@ -62,20 +62,20 @@ func (l *lab) closes(events func() string, reason string) {
 
 func TestRunnersThatNeverBecomeReady(t *testing.T) {
 	for name, c := range map[string]struct {
-		task   func(l *lab) nomadplugin.TaskConfig
+		task   func(l *lab) plugin.TaskConfig
 		before func(l *lab, id string) // the admission
 		reason string
 	}{
 		"another protocol": {
-			task:   func(l *lab) nomadplugin.TaskConfig { return l.task("newer", "") },
+			task:   func(l *lab) plugin.TaskConfig { return l.task("newer", "") },
 			reason: fmt.Sprintf("the runner speaks version %d, this keeper %d", runner.Protocol+1, runner.Protocol),
 		},
 		"no hello": {
-			task:   func(l *lab) nomadplugin.TaskConfig { return l.reference("mute", "-mute 1", `ready_timeout = "2s"`) },
+			task:   func(l *lab) plugin.TaskConfig { return l.reference("mute", "-mute 1", `ready_timeout = "2s"`) },
 			reason: "the runner was not ready 2s after its start",
 		},
 		"its socket's path is taken": {
-			task: func(l *lab) nomadplugin.TaskConfig { return l.task("taken", "") },
+			task: func(l *lab) plugin.TaskConfig { return l.task("taken", "") },
 			before: func(l *lab, id string) {
 				if err := os.WriteFile(l.dir(id).RunnerSocket(1), nil, 0o600); err != nil {
 					l.t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -92,7 +92,7 @@ func TestARefusedLaneStartsNothing(t *testing.T) {
 		t.Errorf("a runner wrote %s", output)
 	}
 	status, err := l.driver.InspectTask(context.Background(), c.ID)
-	if err != nil || status.State != nomadplugin.TaskExited || status.Exit != exit {
+	if err != nil || status.State != plugin.TaskExited || status.Exit != exit {
 		t.Errorf("inspected %+v, %v", status, err)
 	}
 }
@@ -294,7 +294,7 @@ func TestAPluginIsKilled(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "start")
 	writeJSON(t, file, struct {
 		Config []byte
-		Task   nomadplugin.TaskConfig
+		Task   plugin.TaskConfig
 	}{l.config, c})
 	plugin := exec.Command(os.Args[0], "plugin", file)
 	plugin.Stderr = os.Stderr
@@ -318,7 +318,7 @@ func TestAPluginIsKilled(t *testing.T) {
 	plugin.Wait()
 
 	told := l.events()
-	handle := nomadplugin.TaskHandle{Version: 1, Config: c, State: state}
+	handle := plugin.TaskHandle{Version: 1, Config: c, State: state}
 	if err := l.driver.RecoverTask(context.Background(), handle); err != nil {
 		t.Fatal(err)
 	}
@@ -343,8 +343,8 @@ func TestRecoveringWhatHasEnded(t *testing.T) {
 	if err := dead.Run(); err != nil {
 		t.Fatal(err)
 	}
-	recovered := func(name string, record func(lane.Dir)) nomadplugin.ExitResult {
-		c := nomadplugin.TaskConfig{ID: name, Name: name, AllocID: "alloc-1"}
+	recovered := func(name string, record func(lane.Dir)) plugin.ExitResult {
+		c := plugin.TaskConfig{ID: name, Name: name, AllocID: "alloc-1"}
 		dir := l.dir(c.ID)
 		lock, err := dir.Lock()
 		if err == nil {
@@ -356,7 +356,7 @@ func TestRecoveringWhatHasEnded(t *testing.T) {
 		lock.Close()
 		record(dir)
 		state := `{"dir":"` + string(dir) + `","keeper":{"pid":` + strconv.Itoa(dead.Process.Pid) + `,"started":1}}`
-		if err := l.driver.RecoverTask(context.Background(), nomadplugin.TaskHandle{Config: c, State: []byte(state)}); err != nil {
+		if err := l.driver.RecoverTask(context.Background(), plugin.TaskHandle{Config: c, State: []byte(state)}); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		defer l.destroy(c.ID)
@@ -518,9 +518,9 @@ func TestTheBeatNamesTheNode(t *testing.T) {
 	l := newLab(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	told := make(chan nomadplugin.Fingerprint, 1)
-	go l.driver.Fingerprint(ctx, func(f nomadplugin.Fingerprint) { told <- f })
-	if f := <-told; f.Health != nomadplugin.HealthHealthy {
+	told := make(chan plugin.Fingerprint, 1)
+	go l.driver.Fingerprint(ctx, func(f plugin.Fingerprint) { told <- f })
+	if f := <-told; f.Health != plugin.HealthHealthy {
 		t.Errorf("fingerprint %+v", f)
 	}
 	eventually(t, "gangd hears of the node", func() bool {

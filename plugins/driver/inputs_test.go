@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/blob"
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
 )
 
 // A gang's files are there before its ranks are told to run; where one is gone, they are not told.

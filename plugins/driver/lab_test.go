@@ -16,11 +16,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/gpu"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/nomadplugintest"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/task"
@@ -42,7 +42,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 type lab struct {
 	t        *testing.T
 	driver   *task.Driver
-	config   nomadplugin.Config
+	config   plugin.Config
 	stateDir string
 	blobDir  string
 	faults   string
@@ -73,7 +73,7 @@ func newLab(t *testing.T) *lab {
 	go l.server.Serve(ctx, listener)
 
 	l.driver = task.New("0.0.0-test", hclog.NewNullLogger())
-	l.config = nomadplugintest.Config(t, l.driver.ConfigSchema(), fmt.Sprintf(`
+	l.config = plugintest.Config(t, l.driver.ConfigSchema(), fmt.Sprintf(`
 		state_dir = %q
 		gangd_addrs = [%q]
 		advertise_addr = "127.0.0.1"
@@ -159,7 +159,7 @@ func (l *lab) cancel() {
 }
 
 // task describes a task of two GPUs whose runner has a character.
-func (l *lab) task(character, more string) nomadplugin.TaskConfig {
+func (l *lab) task(character, more string) plugin.TaskConfig {
 	l.t.Helper()
 	allocDir := l.t.TempDir()
 	os.Chmod(allocDir, 0o755)
@@ -170,19 +170,19 @@ func (l *lab) task(character, more string) nomadplugin.TaskConfig {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	config := nomadplugintest.Config(l.t, l.driver.TaskConfigSchema(), fmt.Sprintf(`
+	config := plugintest.Config(l.t, l.driver.TaskConfigSchema(), fmt.Sprintf(`
 		command = %q
 		args = ["runner", %q]
 		%s
 	`, self, character, more))
-	t := nomadplugin.TaskConfig{
+	t := plugin.TaskConfig{
 		// Control groups are named after the task, and are the machine's: another
 		// run of these tests must not meet ours.
 		ID: fmt.Sprintf("%d/member/%s", os.Getpid(), character), AllocID: "alloc-1", Name: "member", JobID: "job-1", NodeID: "node-1",
 		AllocDir: allocDir, DriverConfig: config,
 		Env:       map[string]string{"NOMAD_META_gangd_lane": "lane-1", "PATH": os.Getenv("PATH")},
 		DeviceEnv: map[string]string{},
-		Resources: nomadplugin.Resources{MemoryMiB: 2048},
+		Resources: plugin.Resources{MemoryMiB: 2048},
 	}
 	for _, index := range []int{4, 2} {
 		t.DeviceEnv["GANGD_GPU_"+strings.ReplaceAll(l.uuids[index], "-", "_")] = fmt.Sprintf("%d:%s", index, l.uuids[index])
@@ -191,7 +191,7 @@ func (l *lab) task(character, more string) nomadplugin.TaskConfig {
 }
 
 // start starts a task, and sees to it that nothing of it stays.
-func (l *lab) start(t nomadplugin.TaskConfig) nomadplugin.Started {
+func (l *lab) start(t plugin.TaskConfig) plugin.Started {
 	l.t.Helper()
 	l.t.Cleanup(func() { l.destroy(t.ID) })
 	started, err := l.driver.StartTask(context.Background(), t)
@@ -257,7 +257,7 @@ func (l *lab) allPIDs(id string) []process.Ref {
 	return found
 }
 
-func (l *lab) wait(id string) nomadplugin.ExitResult {
+func (l *lab) wait(id string) plugin.ExitResult {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -269,7 +269,7 @@ func (l *lab) wait(id string) nomadplugin.ExitResult {
 }
 
 // running brings a lane to where its gang runs.
-func (l *lab) running(t nomadplugin.TaskConfig, do string) nomadplugin.Started {
+func (l *lab) running(t plugin.TaskConfig, do string) plugin.Started {
 	l.t.Helper()
 	started := l.start(t)
 	l.admit(patience)
@@ -285,7 +285,7 @@ func (l *lab) events() func() string {
 	var all []string
 	ctx, cancel := context.WithCancel(context.Background())
 	l.t.Cleanup(cancel)
-	go l.driver.TaskEvents(ctx, func(e nomadplugin.TaskEvent) {
+	go l.driver.TaskEvents(ctx, func(e plugin.TaskEvent) {
 		mu.Lock()
 		defer mu.Unlock()
 		all = append(all, e.Message)

@@ -5,7 +5,7 @@ package main
 import (
 	"os"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/keeper"
 	"github.com/gangd/gangd/plugins/driver/task"
 )
@@ -18,6 +18,6 @@ func main() {
 	if len(os.Args) == 3 && os.Args[1] == keeper.Argument {
 		os.Exit(keeper.Main(os.Args[2]))
 	}
-	log := nomadplugin.NewLogger()
-	nomadplugin.ServeDriver(task.New(version, log), log)
+	log := plugin.NewLogger()
+	plugin.ServeDriver(task.New(version, log), log)
 }

@@ -8,16 +8,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/blob"
-	"github.com/gangd/gangd/internal/checkpoint"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
 // script makes the task run a shell script in the place of its runner, below another
 // shell that knows nothing of signals.
-func (l *lab) script(name, text string) nomadplugin.TaskConfig {
+func (l *lab) script(name, text string) plugin.TaskConfig {
 	return l.task(name, fmt.Sprintf(`
 		protocol = "none"
 		launcher = ["/bin/sh", "-c", "/bin/sh -c \"$SCRIPT\"; exit $?"]

@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/task"
 )
 
@@ -49,7 +49,7 @@ func runTests(m *testing.M) int {
 func runTestPlugin(path string) int {
 	var start struct {
 		Config []byte
-		Task   nomadplugin.TaskConfig
+		Task   plugin.TaskConfig
 	}
 	content, err := os.ReadFile(path)
 	if err == nil {
@@ -60,7 +60,7 @@ func runTestPlugin(path string) int {
 		err = driver.SetConfig(start.Config)
 	}
 	if err == nil {
-		var started nomadplugin.Started
+		var started plugin.Started
 		started, err = driver.StartTask(context.Background(), start.Task)
 		os.Stdout.Write(append(started.State, '\n'))
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 

@@ -4,8 +4,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/gpu"
+	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 

@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/gangd/gangd/internal/blob"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
 )
 
 // inputDir has the files that runs were given, below the task's directory. Runners only

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
 // leaveTimeout is how long ranks that are told to end a run may take. One that waits

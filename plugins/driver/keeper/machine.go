@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/member"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -109,7 +109,7 @@ func NewMachine(c lane.Config, now time.Time) *Machine {
 		name:         c.Lane,
 		ranks:        c.Ranks(),
 		gpusPerRank:  c.GPUsPerRank(),
-		resident:     c.Protocol != member.ProtocolNone,
+		resident:     c.Protocol != taskconfig.ProtocolNone,
 		killGrace:    c.KillGrace,
 		readyTimeout: c.ReadyTimeout,
 		state:        linkpb.LaneState_LANE_STATE_NEW,

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/checkpoint"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/member"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -172,7 +172,7 @@ func play(t *testing.T, m *Machine, events []Event) string {
 
 func newTestMachine(protocol string) *Machine {
 	return NewMachine(lane.Config{
-		Lane: "l1", GPUs: []lane.GPU{{Index: 0, UUID: "a"}, {Index: 1, UUID: "b"}}, Processes: member.PerGPU,
+		Lane: "l1", GPUs: []lane.GPU{{Index: 0, UUID: "a"}, {Index: 1, UUID: "b"}}, Processes: taskconfig.PerGPU,
 		Protocol: protocol, KillGrace: 5 * time.Second, ReadyTimeout: time.Minute,
 	}, t0)
 }
@@ -217,7 +217,7 @@ func TestLifeOfALane(t *testing.T) {
 		"yield with one at its end": {events: after(running, resultA, yield, stoppedB), want: started + " dismiss Ended/YIELDED/false"},
 		"a rank does not yield":     {events: after(running, yield, stoppedA, 3*time.Second, Gone{}), want: started + " dismiss end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/1"},
 		"a rank dies as it yields":  {events: after(running, yield, Exited{Local: 0, Exit: killed9}), want: started + " dismiss RankExit end/0s"},
-		"yield without protocol":    {protocol: member.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, yield, Exited{Local: 0, Exit: killed9, Of: sea1}, Swept{Attempt: sea1}, orderOf(5, runOf("sea-2", 1)), Exited{Local: 1, Exit: killed9, Of: sea1}, Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, want: "prepare Ready dispatch Accepted sweep Ended/YIELDED/true dispatch Accepted"},
+		"yield without protocol":    {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, yield, Exited{Local: 0, Exit: killed9, Of: sea1}, Swept{Attempt: sea1}, orderOf(5, runOf("sea-2", 1)), Exited{Local: 1, Exit: killed9, Of: sea1}, Dispatched{Attempt: runner.Attempt{Gang: "sea-2", Number: 1}}}, want: "prepare Ready dispatch Accepted sweep Ended/YIELDED/true dispatch Accepted"},
 		"save":                      {events: after(running, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), saved(1, 7), orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7}), Committed{Attempt: sea1, Step: 7}), want: started + " ask/7/false upload/0 upload/1 Saved/7 commit Committed/7/true"},
 		"save too late":             {events: after(running, saveAt(7, false), Said{1, runner.Checkpoint{Attempt: sea1, I: 8}}), want: started + " ask/7/false Missed/8"},
 		"save fails":                {events: after(running, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Uploaded{Attempt: sea1, Step: 7, Local: 1, Err: errors.New("full")}), want: started + " ask/7/false upload/0 upload/1 Committed/7/false"},
@@ -245,9 +245,9 @@ func TestLifeOfALane(t *testing.T) {
 		"lease runs out":            {events: after(running, 10*time.Second, orderOf(0, &linkpb.Lease{LeaseMillis: 15000}), 14*time.Second, 2*time.Second, Gone{}), want: started + " end/0s Ended/LEASE_EXPIRED/true Closed/nomad=false/failed=false finish/1"},
 		"stopped by Nomad":          {events: after(running, Stopped{ByNomad: true, Grace: time.Second}, Exited{Local: 0}, Stopped{ByNomad: true}, Gone{}), want: started + " end/1s end/0s Ended/TASK_STOPPED/true Closed/nomad=true/failed=false finish/0"},
 		"stopped before admission":  {events: []Event{Stopped{ByNomad: true}, admit, Gone{}}, want: "end/0s Closed/nomad=true/failed=false finish/0"},
-		"no protocol":               {protocol: member.ProtocolNone, events: []Event{admit, Prepared{}, runIt, Exited{Local: 0}, onAll, Exited{Local: 1}, durable}, want: "prepare Ready dispatch Accepted store Result Ended/SUCCEEDED/true"},
-		"no protocol, bad exit":     {protocol: member.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, Exited{Local: 0, Exit: process.Exit{Code: 2}}, Gone{}}, want: "prepare Ready dispatch Accepted Error/exit end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
-		"no protocol, killed":       {protocol: member.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, Exited{Local: 0, Exit: killed9}, Gone{}}, want: "prepare Ready dispatch Accepted RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
+		"no protocol":               {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, Exited{Local: 0}, onAll, Exited{Local: 1}, durable}, want: "prepare Ready dispatch Accepted store Result Ended/SUCCEEDED/true"},
+		"no protocol, bad exit":     {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, Exited{Local: 0, Exit: process.Exit{Code: 2}}, Gone{}}, want: "prepare Ready dispatch Accepted Error/exit end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
+		"no protocol, killed":       {protocol: taskconfig.ProtocolNone, events: []Event{admit, Prepared{}, runIt, onAll, Exited{Local: 0, Exit: killed9}, Gone{}}, want: "prepare Ready dispatch Accepted RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := play(t, newTestMachine(c.protocol), c.events); got != c.want {

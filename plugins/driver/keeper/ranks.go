@@ -17,9 +17,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/member"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -78,7 +78,7 @@ func (r *ranks) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.cfg.Protocol == member.ProtocolNone {
+	if r.cfg.Protocol == taskconfig.ProtocolNone {
 		return nil
 	}
 	for local := range r.cfg.Ranks() {
@@ -256,7 +256,7 @@ func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, er
 		return 0, err
 	}
 	r.output.first.Store(int64(run.GetFirstRank()))
-	if r.cfg.Protocol == member.ProtocolNone {
+	if r.cfg.Protocol == taskconfig.ProtocolNone {
 		return masterPort, r.startMute(ctx, run, from, address, port)
 	}
 	if err := r.fetchInputs(ctx, run); err != nil {

@@ -17,9 +17,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/member"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -49,7 +49,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 // newTestRanks are ranks of one GPU without control groups, and what they post.
 func newTestRanks(t *testing.T, cfg lane.Config) (*ranks, <-chan Event) {
 	t.Helper()
-	cfg.GPUs, cfg.Processes, cfg.TaskDir = []lane.GPU{{UUID: "a"}}, member.PerGPU, t.TempDir()
+	cfg.GPUs, cfg.Processes, cfg.TaskDir = []lane.GPU{{UUID: "a"}}, taskconfig.PerGPU, t.TempDir()
 	cfg.Env = map[string]string{"PATH": os.Getenv("PATH")}
 	dir, log := lane.Dir(cfg.TaskDir), hclog.NewNullLogger()
 	events := make(chan Event, 10)

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
 // stepInterval is about how often gangd hears of steps, if they are faster.

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gangd/gangd/internal/checkpoint"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 

@@ -3,11 +3,11 @@ package keeper
 import (
 	"fmt"
 
-	"github.com/gangd/gangd/internal/checkpoint"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
 // saving is a step whose shards are on their way to the blob store.

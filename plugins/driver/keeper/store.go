@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/blob"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 

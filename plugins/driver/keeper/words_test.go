@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
-	"github.com/gangd/gangd/internal/member"
-	"github.com/gangd/gangd/internal/runner"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -86,7 +86,7 @@ func TestEveryReportMarshals(t *testing.T) {
 		{admit, Prepared{}, readyA, readyB, runIt, onAll, resultA, resultB},
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		m := newTestMachine(rapid.SampledFrom([]string{member.ProtocolGangd, member.ProtocolNone}).Draw(t, "protocol"))
+		m := newTestMachine(rapid.SampledFrom([]string{taskconfig.ProtocolGangd, taskconfig.ProtocolNone}).Draw(t, "protocol"))
 		events := append([]Event{}, rapid.SampledFrom(begin).Draw(t, "begin")...)
 		for range rapid.IntRange(1, 5).Draw(t, "events") {
 			events = append(events, anyEvent(t))

@@ -3,8 +3,8 @@ package lane
 import (
 	"time"
 
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/member"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 // Config is all that a keeper is told at its start.
@@ -24,7 +24,7 @@ type Config struct {
 	TaskDir string            `json:"task_dir"`
 	User    string            `json:"user,omitempty"`
 
-	// Processes and Protocol are of the constants of internal/member.
+	// Processes and Protocol are of the constants of internal/nomad/taskconfig.
 	Processes    string        `json:"processes"`
 	Protocol     string        `json:"protocol"`
 	KillGrace    time.Duration `json:"kill_grace_ns"`
@@ -68,7 +68,7 @@ type Node struct {
 
 // Ranks returns how many processes the lane's runner has.
 func (c Config) Ranks() int {
-	if c.Processes == member.PerNode {
+	if c.Processes == taskconfig.PerNode {
 		return 1
 	}
 	return len(c.GPUs)
@@ -76,7 +76,7 @@ func (c Config) Ranks() int {
 
 // GPUsPerRank returns how many GPUs each of them has.
 func (c Config) GPUsPerRank() int {
-	if c.Processes == member.PerNode {
+	if c.Processes == taskconfig.PerNode {
 		return len(c.GPUs)
 	}
 	return 1

@@ -6,25 +6,25 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
 // WaitTask implements nomadplugin.DriverPlugin.
-func (d *Driver) WaitTask(ctx context.Context, id string) (nomadplugin.ExitResult, error) {
+func (d *Driver) WaitTask(ctx context.Context, id string) (plugin.ExitResult, error) {
 	t, err := d.find(id)
 	if err != nil {
-		return nomadplugin.ExitResult{}, err
+		return plugin.ExitResult{}, err
 	}
 	exit, err := t.wait(ctx)
 	if err != nil {
-		return nomadplugin.ExitResult{}, err
+		return plugin.ExitResult{}, err
 	}
 	return exitResult(exit), nil
 }
 
-func exitResult(e lane.Exit) nomadplugin.ExitResult {
-	return nomadplugin.ExitResult{Code: e.Code, Signal: e.Signal, OOMKilled: e.OutOfMemory, Message: e.Message}
+func exitResult(e lane.Exit) plugin.ExitResult {
+	return plugin.ExitResult{Code: e.Code, Signal: e.Signal, OOMKilled: e.OutOfMemory, Message: e.Message}
 }
 
 // StopTask implements nomadplugin.DriverPlugin.
@@ -68,14 +68,14 @@ func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
 }
 
 // InspectTask implements nomadplugin.DriverPlugin.
-func (d *Driver) InspectTask(ctx context.Context, id string) (nomadplugin.TaskStatus, error) {
+func (d *Driver) InspectTask(ctx context.Context, id string) (plugin.TaskStatus, error) {
 	t, err := d.find(id)
 	if err != nil {
-		return nomadplugin.TaskStatus{}, err
+		return plugin.TaskStatus{}, err
 	}
-	status := nomadplugin.TaskStatus{ID: t.id, Name: t.name, State: nomadplugin.TaskRunning, StartedAt: t.startedAt}
+	status := plugin.TaskStatus{ID: t.id, Name: t.name, State: plugin.TaskRunning, StartedAt: t.startedAt}
 	if exit, ended := t.exited(); ended {
-		status.State, status.CompletedAt, status.Exit = nomadplugin.TaskExited, exit.At, exitResult(exit)
+		status.State, status.CompletedAt, status.Exit = plugin.TaskExited, exit.At, exitResult(exit)
 		return status, nil
 	}
 	reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpStatus})
@@ -101,33 +101,33 @@ func (d *Driver) SignalTask(ctx context.Context, id, signal string) error {
 }
 
 // ExecTask implements nomadplugin.Executor.
-func (d *Driver) ExecTask(ctx context.Context, id string, command []string, timeout time.Duration) (nomadplugin.ExecResult, error) {
+func (d *Driver) ExecTask(ctx context.Context, id string, command []string, timeout time.Duration) (plugin.ExecResult, error) {
 	t, err := d.find(id)
 	if err != nil {
-		return nomadplugin.ExecResult{}, err
+		return plugin.ExecResult{}, err
 	}
 	reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpExec, Command: command, Timeout: timeout})
 	if err == nil && reply.Exec == nil {
 		err = errors.New("the keeper gave no result")
 	}
 	if err != nil {
-		return nomadplugin.ExecResult{}, fmt.Errorf("run a command in task %s: %w", id, err)
+		return plugin.ExecResult{}, fmt.Errorf("run a command in task %s: %w", id, err)
 	}
-	return nomadplugin.ExecResult{
+	return plugin.ExecResult{
 		Stdout: reply.Exec.Stdout, Stderr: reply.Exec.Stderr,
-		Exit: nomadplugin.ExitResult{Code: reply.Exec.Code, Signal: reply.Exec.Signal},
+		Exit: plugin.ExitResult{Code: reply.Exec.Code, Signal: reply.Exec.Signal},
 	}, nil
 }
 
 // ExecTaskStreaming implements nomadplugin.Executor, for commands that need
 // neither a terminal nor input: their output comes when they have ended.
-func (d *Driver) ExecTaskStreaming(ctx context.Context, id string, stream nomadplugin.ExecStream) (nomadplugin.ExitResult, error) {
+func (d *Driver) ExecTaskStreaming(ctx context.Context, id string, stream plugin.ExecStream) (plugin.ExitResult, error) {
 	if stream.TTY {
-		return nomadplugin.ExitResult{}, errors.New("the gang driver runs commands without a terminal: use nomad alloc exec -i=false -t=false")
+		return plugin.ExitResult{}, errors.New("the gang driver runs commands without a terminal: use nomad alloc exec -i=false -t=false")
 	}
 	result, err := d.ExecTask(ctx, id, stream.Command, 0)
 	if err != nil {
-		return nomadplugin.ExitResult{}, err
+		return plugin.ExitResult{}, err
 	}
 	_, outErr := stream.Stdout.Write(result.Stdout)
 	_, errErr := stream.Stderr.Write(result.Stderr)

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/gpu"
-	"github.com/gangd/gangd/internal/link"
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/schema"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spot"
 )
@@ -76,7 +76,7 @@ var nodeSchema = schema.Object(schema.Fields{
 })
 
 // decodeNodeConfig reads the plugin block. Its errors name the field.
-func decodeNodeConfig(raw nomadplugin.Config) (nodeConfig, error) {
+func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	c := nodeDefaults
 	if err := raw.Decode(&c); err != nil {
 		return c, err

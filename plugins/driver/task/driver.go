@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/schema"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
@@ -37,13 +37,13 @@ func New(version string, log hclog.Logger) *Driver {
 }
 
 // Info implements nomadplugin.Plugin.
-func (d *Driver) Info() nomadplugin.Info { return nomadplugin.Info{Name: Name, Version: d.version} }
+func (d *Driver) Info() plugin.Info { return plugin.Info{Name: Name, Version: d.version} }
 
 // ConfigSchema implements nomadplugin.Plugin.
 func (d *Driver) ConfigSchema() *schema.Spec { return nodeSchema }
 
 // SetConfig implements nomadplugin.Plugin.
-func (d *Driver) SetConfig(raw nomadplugin.Config) error {
+func (d *Driver) SetConfig(raw plugin.Config) error {
 	c, err := decodeNodeConfig(raw)
 	if err != nil {
 		return fmt.Errorf("configuration of the plugin gangd-driver: %w", err)
@@ -58,28 +58,28 @@ func (d *Driver) SetConfig(raw nomadplugin.Config) error {
 func (d *Driver) TaskConfigSchema() *schema.Spec { return taskSchema }
 
 // Capabilities implements nomadplugin.DriverPlugin.
-func (d *Driver) Capabilities() nomadplugin.Capabilities {
-	return nomadplugin.Capabilities{
-		FSIsolation:  nomadplugin.FSIsolationNone,
-		NetworkModes: []nomadplugin.NetworkMode{nomadplugin.NetworkHost},
+func (d *Driver) Capabilities() plugin.Capabilities {
+	return plugin.Capabilities{
+		FSIsolation:  plugin.FSIsolationNone,
+		NetworkModes: []plugin.NetworkMode{plugin.NetworkHost},
 		NoMounts:     true,
 	}
 }
 
 // Fingerprint implements nomadplugin.DriverPlugin. The driver is healthy
 // whether gangd can be reached or not: without gangd no lane is admitted.
-func (d *Driver) Fingerprint(ctx context.Context, report func(nomadplugin.Fingerprint)) error {
+func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint)) error {
 	d.begun.Do(func() {
 		c := d.node()
 		go collect(c.StateDir, d.log)
 		go d.beat(context.WithoutCancel(ctx), c)
 	})
-	report(nomadplugin.Fingerprint{
-		Health: nomadplugin.HealthHealthy, Description: "Healthy",
-		Attributes: map[string]nomadplugin.Attribute{
-			"driver.gang":         nomadplugin.BoolAttribute(true),
-			"driver.gang.version": nomadplugin.StringAttribute(d.version),
-			"driver.gang.cgroup":  nomadplugin.StringAttribute(cgroup.Detect().Mode()),
+	report(plugin.Fingerprint{
+		Health: plugin.HealthHealthy, Description: "Healthy",
+		Attributes: map[string]plugin.Attribute{
+			"driver.gang":         plugin.BoolAttribute(true),
+			"driver.gang.version": plugin.StringAttribute(d.version),
+			"driver.gang.cgroup":  plugin.StringAttribute(cgroup.Detect().Mode()),
 		},
 	})
 	<-ctx.Done()
@@ -87,7 +87,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(nomadplugin.Finger
 }
 
 // TaskEvents implements nomadplugin.DriverPlugin.
-func (d *Driver) TaskEvents(ctx context.Context, report func(nomadplugin.TaskEvent)) error {
+func (d *Driver) TaskEvents(ctx context.Context, report func(plugin.TaskEvent)) error {
 	return d.events.deliver(ctx, report)
 }
 
@@ -103,7 +103,7 @@ func (d *Driver) find(id string) (*task, error) {
 	if t := d.tasks[id]; t != nil {
 		return t, nil
 	}
-	return nil, fmt.Errorf("task %s: %w", id, nomadplugin.ErrTaskNotFound)
+	return nil, fmt.Errorf("task %s: %w", id, plugin.ErrTaskNotFound)
 }
 
 // add makes a task known, once.
@@ -135,7 +135,7 @@ type mailbox struct {
 	changed chan struct{}
 
 	mu      sync.Mutex
-	events  []nomadplugin.TaskEvent
+	events  []plugin.TaskEvent
 	dropped int // since Nomad last took any
 }
 
@@ -143,7 +143,7 @@ func newMailbox(log hclog.Logger) *mailbox {
 	return &mailbox{log: log, changed: make(chan struct{}, 1)}
 }
 
-func (m *mailbox) put(e nomadplugin.TaskEvent) {
+func (m *mailbox) put(e plugin.TaskEvent) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.events = append(m.events, e)
@@ -158,7 +158,7 @@ func (m *mailbox) put(e nomadplugin.TaskEvent) {
 }
 
 // take removes all events, and logs what there was no room for.
-func (m *mailbox) take() []nomadplugin.TaskEvent {
+func (m *mailbox) take() []plugin.TaskEvent {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dropped > 0 {
@@ -169,7 +169,7 @@ func (m *mailbox) take() []nomadplugin.TaskEvent {
 	return events
 }
 
-func (m *mailbox) deliver(ctx context.Context, report func(nomadplugin.TaskEvent)) error {
+func (m *mailbox) deliver(ctx context.Context, report func(plugin.TaskEvent)) error {
 	for {
 		events := m.take()
 		for _, e := range events {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/member"
-	"github.com/gangd/gangd/internal/nomadplugin/nomadplugintest"
+	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 // The config block of a template is read twice: by gangd as Nomad keeps it, when a gang is
@@ -44,9 +44,9 @@ func FuzzBlock(f *testing.F) {
 		if err != nil || strings.Contains(string(kept), "${") || strings.Contains(string(kept), "%{") {
 			return // what a variable stands for is known on the node alone
 		}
-		settings, faults := member.Review(block)
-		c := member.Default()
-		sent, err := nomadplugintest.ParseBlock(taskSchema, kept)
+		settings, faults := taskconfig.Review(block)
+		c := taskconfig.Default()
+		sent, err := plugintest.ParseBlock(taskSchema, kept)
 		if err == nil {
 			err = sent.Decode(&c)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
 // TestEventsThatFoundNoRoomAreLogged: the newest reach Nomad, and how many did
@@ -18,13 +18,13 @@ func TestEventsThatFoundNoRoomAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	m := newMailbox(hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for i := range maxMailbox + 3 {
-		m.put(nomadplugin.TaskEvent{Message: strconv.Itoa(i)})
+		m.put(plugin.TaskEvent{Message: strconv.Itoa(i)})
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var taken []string
-	_ = m.deliver(ctx, func(e nomadplugin.TaskEvent) {
+	_ = m.deliver(ctx, func(e plugin.TaskEvent) {
 		if taken = append(taken, e.Message); len(taken) == maxMailbox {
-			m.put(nomadplugin.TaskEvent{Message: "more"})
+			m.put(plugin.TaskEvent{Message: "more"})
 		}
 		if e.Message == "more" {
 			cancel()

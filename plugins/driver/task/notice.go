@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gangd/gangd/internal/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/spot"
 )
 

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/keeper"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -38,25 +38,25 @@ type driverState struct {
 // StartTask implements nomadplugin.DriverPlugin. Nomad repeats it, for the
 // same task, when the plugin's process died over it: a keeper that lives is
 // then taken over.
-func (d *Driver) StartTask(ctx context.Context, config nomadplugin.TaskConfig) (nomadplugin.Started, error) {
+func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (plugin.Started, error) {
 	node := d.node()
 	c, err := laneConfig(config, node.keeper())
 	if err != nil {
-		return nomadplugin.Started{}, err
+		return plugin.Started{}, err
 	}
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
 	if err != nil {
 		// Nomad forgets the task: nothing may be left.
 		leftover := &task{id: config.ID, dir: dir, keeper: k.Ref}
-		return nomadplugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy())
+		return plugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy())
 	}
 	state, err := json.Marshal(driverState{Dir: dir, Keeper: k.Ref, StartedAt: k.StartedAt})
 	if err != nil {
-		return nomadplugin.Started{}, err
+		return plugin.Started{}, err
 	}
 	d.add(newTask(config, dir, k.Ref, k.StartedAt))
-	return nomadplugin.Started{Version: stateVersion, State: state}, nil
+	return plugin.Started{Version: stateVersion, State: state}, nil
 }
 
 func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (lane.Keeper, error) {
@@ -128,7 +128,7 @@ func logTail(dir lane.Dir) string {
 // RecoverTask implements nomadplugin.DriverPlugin. It fails only for a handle
 // that cannot be read: a lane whose keeper is lost has ended, and must not be
 // started afresh.
-func (d *Driver) RecoverTask(_ context.Context, handle nomadplugin.TaskHandle) error {
+func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error {
 	var s driverState
 	if err := json.Unmarshal(handle.State, &s); err != nil {
 		return fmt.Errorf("recover task %s: read the driver's state: %w", handle.Config.ID, err)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -16,7 +16,7 @@ import (
 const minStatsInterval = 100 * time.Millisecond
 
 // TaskStats implements nomadplugin.DriverPlugin.
-func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duration, report func(nomadplugin.TaskUsage)) error {
+func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duration, report func(plugin.TaskUsage)) error {
 	t, err := d.find(id)
 	if err != nil {
 		return err
@@ -49,8 +49,8 @@ type sample struct {
 
 // usageBetween turns two samples into rates; a process that is in one of them
 // only has its memory counted.
-func usageBetween(last, next sample, mhz float64) nomadplugin.TaskUsage {
-	usage := nomadplugin.TaskUsage{At: next.at, Processes: make(map[int]nomadplugin.Usage, len(next.processes))}
+func usageBetween(last, next sample, mhz float64) plugin.TaskUsage {
+	usage := plugin.TaskUsage{At: next.at, Processes: make(map[int]plugin.Usage, len(next.processes))}
 	var user, system float64
 	var rss uint64
 	elapsed := next.at.Sub(last.at).Seconds()
@@ -68,14 +68,14 @@ func usageBetween(last, next sample, mhz float64) nomadplugin.TaskUsage {
 	return usage
 }
 
-func usageOf(userPercent, systemPercent float64, rss uint64, mhz float64) nomadplugin.Usage {
+func usageOf(userPercent, systemPercent float64, rss uint64, mhz float64) plugin.Usage {
 	percent := userPercent + systemPercent
-	return nomadplugin.Usage{
-		CPU: map[nomadplugin.CPUMeasure]float64{
-			nomadplugin.CPUUserPercent: userPercent, nomadplugin.CPUSystemPercent: systemPercent,
-			nomadplugin.CPUPercent: percent, nomadplugin.CPUTicksMHz: percent / 100 * mhz,
+	return plugin.Usage{
+		CPU: map[plugin.CPUMeasure]float64{
+			plugin.CPUUserPercent: userPercent, plugin.CPUSystemPercent: systemPercent,
+			plugin.CPUPercent: percent, plugin.CPUTicksMHz: percent / 100 * mhz,
 		},
-		Memory: map[nomadplugin.MemoryMeasure]uint64{nomadplugin.MemoryRSS: rss, nomadplugin.MemoryUsage: rss},
+		Memory: map[plugin.MemoryMeasure]uint64{plugin.MemoryRSS: rss, plugin.MemoryUsage: rss},
 	}
 }
 

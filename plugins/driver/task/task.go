@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -37,7 +37,7 @@ type task struct {
 	lost *lane.Exit // once the keeper is known to be gone without a word
 }
 
-func newTask(c nomadplugin.TaskConfig, dir lane.Dir, keeper process.Ref, startedAt time.Time) *task {
+func newTask(c plugin.TaskConfig, dir lane.Dir, keeper process.Ref, startedAt time.Time) *task {
 	return &task{id: c.ID, allocID: c.AllocID, name: c.Name, dir: dir, keeper: keeper, startedAt: startedAt}
 }
 
@@ -88,14 +88,14 @@ func (t *task) wasLost() bool {
 }
 
 // follow passes the lane's events on until it has ended or ctx ends.
-func (t *task) follow(ctx context.Context, put func(nomadplugin.TaskEvent)) {
+func (t *task) follow(ctx context.Context, put func(plugin.TaskEvent)) {
 	last := 0
 	each := func(e lane.Event) {
 		if e.Sequence <= last {
 			return
 		}
 		last = e.Sequence
-		put(nomadplugin.TaskEvent{TaskID: t.id, AllocID: t.allocID, TaskName: t.name, At: e.At, Message: e.Message})
+		put(plugin.TaskEvent{TaskID: t.id, AllocID: t.allocID, TaskName: t.name, At: e.At, Message: e.Message})
 	}
 	for again := reaskFirst; ; again = min(2*again, reaskLimit) {
 		err := t.dir.Follow(ctx, each)

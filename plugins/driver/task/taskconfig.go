@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/gangd/gangd/internal/member"
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/schema"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/schema"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -27,17 +27,17 @@ var laneVariables = []string{"NOMAD_META_gangd_lane", "NOMAD_META_GANGD_LANE"}
 // taskSchema is the config block of a task, for Nomad.
 var taskSchema = func() *schema.Spec {
 	fields := make(schema.Fields)
-	for _, a := range member.Attributes {
+	for _, a := range taskconfig.Attributes {
 		fields[a.Name] = attribute(a)
 	}
 	return schema.Object(fields)
 }()
 
-func attribute(a member.Attribute) *schema.Spec {
+func attribute(a taskconfig.Attribute) *schema.Spec {
 	switch a.Kind {
-	case member.List:
+	case taskconfig.List:
 		return schema.Attr(a.Name, "list(string)", a.Required)
-	case member.Variables:
+	case taskconfig.Variables:
 		return schema.BlockAttrs(a.Name, schema.String, a.Required)
 	}
 	spec := schema.Attr(a.Name, schema.String, a.Required)
@@ -49,8 +49,8 @@ func attribute(a member.Attribute) *schema.Spec {
 
 // laneConfig makes what a keeper is told from what Nomad told the driver. Its
 // errors name the field, all of them at once.
-func laneConfig(task nomadplugin.TaskConfig, node lane.Node) (lane.Config, error) {
-	own := member.Default()
+func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
+	own := taskconfig.Default()
 	if err := task.DriverConfig.Decode(&own); err != nil {
 		return lane.Config{}, fmt.Errorf("config: %w", err)
 	}
@@ -97,7 +97,7 @@ func laneConfig(task nomadplugin.TaskConfig, node lane.Node) (lane.Config, error
 	}
 	c.KillGrace = settings.KillGrace
 	// A gang whose template does not say how long it may load has its end from gangd.
-	c.ReadyTimeout = cmp.Or(settings.ReadyTimeout, member.MaxReadyTimeout)
+	c.ReadyTimeout = cmp.Or(settings.ReadyTimeout, taskconfig.MaxReadyTimeout)
 	_, err = process.Lookup(task.User)
 	check("user", err)
 	if task.NetworkNamespace != "" {
@@ -106,7 +106,7 @@ func laneConfig(task nomadplugin.TaskConfig, node lane.Node) (lane.Config, error
 	return c, errors.Join(errs...)
 }
 
-func memoryLimit(r nomadplugin.Resources) int64 {
+func memoryLimit(r plugin.Resources) int64 {
 	return max(r.MemoryMiB, r.MemoryMaxMiB) << 20
 }
 

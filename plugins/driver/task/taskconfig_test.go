@@ -9,21 +9,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/nomadplugin"
-	"github.com/gangd/gangd/internal/nomadplugin/nomadplugintest"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func soundTask(t *testing.T, hcl string) nomadplugin.TaskConfig {
+func soundTask(t *testing.T, hcl string) plugin.TaskConfig {
 	t.Helper()
-	return nomadplugin.TaskConfig{
+	return plugin.TaskConfig{
 		ID: "a/member/1", Name: "member", AllocDir: t.TempDir(),
 		Env: map[string]string{"NOMAD_META_GANGD_LANE": "lane-1", "PATH": "/usr/bin:/bin", "A": "task", "B": "task"},
 		DeviceEnv: map[string]string{
 			"GANGD_GPU_GPU_b_2": "10:GPU-b-2",
 			"GANGD_GPU_GPU_a_1": "2:GPU-a-1",
 		},
-		DriverConfig: nomadplugintest.Config(t, taskSchema, hcl),
+		DriverConfig: plugintest.Config(t, taskSchema, hcl),
 	}
 }
 
@@ -35,7 +35,7 @@ func TestALaneFromATask(t *testing.T) {
 		processes = "node"
 		kill_grace = "1m"
 	`)
-	task.Resources = nomadplugin.Resources{MemoryMiB: 100, MemoryMaxMiB: 200}
+	task.Resources = plugin.Resources{MemoryMiB: 100, MemoryMaxMiB: 200}
 	c, err := laneConfig(task, lane.Node{})
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestCommandsBelowTheTask(t *testing.T) {
 func TestFaultsAreToldByTheField(t *testing.T) {
 	for name, c := range map[string]struct {
 		hcl   string
-		spoil func(*nomadplugin.TaskConfig)
+		spoil func(*plugin.TaskConfig)
 		want  string
 	}{
 		"processes":     {hcl: `processes = "core"`, want: `config.processes: "core" is neither "gpu" nor "node"`},
@@ -120,12 +120,12 @@ func TestFaultsAreToldByTheField(t *testing.T) {
 		"long grace":    {hcl: `kill_grace = "1h"`, want: `config.kill_grace: "1h" is not between 0s and 10m0s`},
 		"ready_timeout": {hcl: `ready_timeout = "0s"`, want: `config.ready_timeout: "0s" is not between`},
 		"two at once":   {hcl: "processes = \"x\"\nprotocol = \"y\"", want: "config.processes: \"x\" is neither \"gpu\" nor \"node\"\nconfig.protocol: \"y\""},
-		"no lane":       {spoil: func(t *nomadplugin.TaskConfig) { t.Env = nil }, want: "meta.gangd_lane: it is not set"},
-		"no GPUs":       {spoil: func(t *nomadplugin.TaskConfig) { t.DeviceEnv = nil }, want: "device: the task has no GPU"},
-		"mangled GPU":   {spoil: func(t *nomadplugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "GPU-c" }, want: `device: the variable GANGD_GPU_GPU_c = "GPU-c" does not name`},
-		"same index":    {spoil: func(t *nomadplugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "2:GPU-c" }, want: "both have index 2"},
-		"user":          {spoil: func(t *nomadplugin.TaskConfig) { t.User = "no-such-user" }, want: `user: user "no-such-user"`},
-		"bridge":        {spoil: func(t *nomadplugin.TaskConfig) { t.NetworkNamespace = "/var/run/netns/x" }, want: "network.mode: "},
+		"no lane":       {spoil: func(t *plugin.TaskConfig) { t.Env = nil }, want: "meta.gangd_lane: it is not set"},
+		"no GPUs":       {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv = nil }, want: "device: the task has no GPU"},
+		"mangled GPU":   {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "GPU-c" }, want: `device: the variable GANGD_GPU_GPU_c = "GPU-c" does not name`},
+		"same index":    {spoil: func(t *plugin.TaskConfig) { t.DeviceEnv["GANGD_GPU_GPU_c"] = "2:GPU-c" }, want: "both have index 2"},
+		"user":          {spoil: func(t *plugin.TaskConfig) { t.User = "no-such-user" }, want: `user: user "no-such-user"`},
+		"bridge":        {spoil: func(t *plugin.TaskConfig) { t.NetworkNamespace = "/var/run/netns/x" }, want: "network.mode: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			task := soundTask(t, "command = \"sh\"\n"+c.hcl)
@@ -163,7 +163,7 @@ func TestNodeConfig(t *testing.T) {
 		`nvml = "mock:dgxh100"`:                          "mock_node",
 		"nvml = \"mock:dgxh100\"\nmock_node = \"n\"":     "",
 	} {
-		c, err := decodeNodeConfig(nomadplugintest.Config(t, nodeSchema, hcl))
+		c, err := decodeNodeConfig(plugintest.Config(t, nodeSchema, hcl))
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", hcl, err, want)
 		}
@@ -174,7 +174,7 @@ func TestNodeConfig(t *testing.T) {
 }
 
 func TestKeepersAreToldHowToFindGangd(t *testing.T) {
-	c, err := decodeNodeConfig(nomadplugintest.Config(t, nodeSchema, `
+	c, err := decodeNodeConfig(plugintest.Config(t, nodeSchema, `
 		gangd_addrs    = ["10.0.0.1:4751"]
 		consul_addr    = "10.0.0.2:8500"
 		consul_token   = "secret"

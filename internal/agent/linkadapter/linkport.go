@@ -1,0 +1,317 @@
+// Package linkadapter says in the coordinator's words what nodes say on the link, and
+// in the link's what the coordinator orders: values in, values out. The agent and the
+// simulation of the control plane both speak through it.
+package linkadapter
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// Input translates what nodes say into the coordinator's words; nil for what it
+// need not know.
+func Input(e link.Event) coordinator.Input {
+	switch e := e.(type) {
+	case link.DriverHello:
+		return driverUp(e)
+	case link.DriverGone:
+		return coordinator.DriverDown{UUIDs: e.UUIDs}
+	case link.Inventory:
+		return inventory(e.GPUs)
+	case link.HostSilent:
+		return coordinator.HostSilent{UUIDs: e.UUIDs}
+	case link.HostHeard:
+		return coordinator.HostHeard{UUIDs: e.UUIDs}
+	case link.KeeperGone:
+		return coordinator.KeeperGone{Keeper: coordinator.Keeper(e.Keeper)}
+	case link.KeeperReported:
+		return keeperInput(coordinator.Keeper(e.Keeper), e.Report)
+	}
+	return nil
+}
+
+// maxMillis is a year: no time that a node tells of is longer.
+const maxMillis = 365 * 24 * 3600 * 1000
+
+// took is a time in milliseconds that can be reckoned with, and shown as JSON, whatever a node
+// says.
+func took(millis float64) float64 {
+	if !(millis >= 0) { // NaN, too
+		return 0
+	}
+	return min(millis, maxMillis)
+}
+
+func driverUp(e link.DriverHello) coordinator.DriverUp {
+	hello := e.Hello
+	up := coordinator.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion}
+	if hello.ClockMillis != 0 {
+		up.ClockAhead = time.UnixMilli(hello.ClockMillis).Sub(e.At)
+	}
+	if n := hello.Notice; n != nil {
+		up.Notice = &coordinator.SpotNotice{Left: time.Duration(min(n.LeftMillis, maxMillis)) * time.Millisecond, Reason: n.Reason}
+	}
+	return up
+}
+
+func inventory(gpus []*linkpb.Gpu) coordinator.Inventory {
+	out := coordinator.Inventory{GPUs: make([]coordinator.GPUView, len(gpus))}
+	for i, g := range gpus {
+		out.GPUs[i] = coordinator.GPUView{
+			UUID: g.Uuid, Index: int(g.Index), Model: g.Model, MemoryMiB: int(min(g.MemoryMib, math.MaxInt32)),
+			Island: int(g.NvlinkIsland), NUMA: int(g.NumaNode), Healthy: g.Healthy, Reason: g.Reason, Failed: g.Failed,
+		}
+	}
+	return out
+}
+
+func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.Input {
+	switch r := r.Report.(type) {
+	case *linkpb.KeeperReport_Admit:
+		m := r.Admit
+		return coordinator.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
+			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence)}
+	case *linkpb.KeeperReport_Ready:
+		return coordinator.KeeperReady{Keeper: from}
+	case *linkpb.KeeperReport_Accepted:
+		m := r.Accepted
+		return coordinator.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute}
+	case *linkpb.KeeperReport_Stage:
+		m := r.Stage
+		return coordinator.KeeperStage{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Stage: m.Stage}
+	case *linkpb.KeeperReport_Step:
+		m := r.Step
+		return coordinator.KeeperStep{Keeper: from, Run: runOf(m.Gang, m.Attempt), N: int(m.N), RankStep: rankStep(m), Others: otherRanks(m.Others)}
+	case *linkpb.KeeperReport_Saved:
+		m := r.Saved
+		return coordinator.KeeperSaved{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Model: m.ModelDigest, Shards: shards(m.Shards)}
+	case *linkpb.KeeperReport_Missed:
+		m := r.Missed
+		return coordinator.KeeperMissed{Keeper: from, Run: runOf(m.Gang, m.Attempt), Done: int(m.Done)}
+	case *linkpb.KeeperReport_Committed:
+		m := r.Committed
+		return coordinator.KeeperCommitted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Err: m.Error}
+	case *linkpb.KeeperReport_Clocks:
+		return coordinator.KeeperClocks{Keeper: from, GPU: r.Clocks.GpuUuid, HeldBy: r.Clocks.Reasons}
+	case *linkpb.KeeperReport_Result:
+		m := r.Result
+		return coordinator.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail)}
+	default:
+		return keeperEnd(from, r)
+	}
+}
+
+// keeperEnd translates what leads to the end of a run or a lane.
+func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
+	switch r := report.(type) {
+	case *linkpb.KeeperReport_Error:
+		m := r.Error
+		return coordinator.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
+			Culprit: culprit(m), GoodStep: int(m.GoodStep)}
+	case *linkpb.KeeperReport_RankExit:
+		m := r.RankExit
+		return coordinator.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m)}
+	case *linkpb.KeeperReport_Ended:
+		m := r.Ended
+		return coordinator.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing}
+	case *linkpb.KeeperReport_Refused:
+		m := r.Refused
+		return coordinator.KeeperRefused{Keeper: from, Run: runOf(m.Gang, m.Attempt), Reason: m.Reason}
+	case *linkpb.KeeperReport_Closed:
+		m := r.Closed
+		return coordinator.KeeperClosed{
+			Keeper: from, Reason: m.Reason, ByNomad: m.StoppedByNomad,
+			NoProgram: m.RunnerFailed && (m.ExitCode == runner.ExitNotExecutable || m.ExitCode == runner.ExitNotFound),
+		}
+	}
+	return nil
+}
+
+func runOf(id string, attempt uint32) coordinator.Run {
+	return coordinator.Run{Gang: gang.ID(id), Attempt: int(attempt)}
+}
+
+// rankStep is that of the rank that a report is of, or of another one.
+func rankStep(m interface {
+	GetRank() uint32
+	GetI() uint32
+	GetMillis() float64
+	GetCrc() uint32
+	GetFinite() bool
+	GetPast() []*linkpb.PastStep
+}) coordinator.RankStep {
+	return coordinator.RankStep{Rank: int(m.GetRank()), I: int(m.GetI()), Millis: took(m.GetMillis()), CRC: m.GetCrc(), NotFinite: !m.GetFinite(), Past: pastSteps(m.GetPast())}
+}
+
+// otherRanks are those of a lane, which has no more than a node has GPUs.
+func otherRanks(all []*linkpb.RankStep) []coordinator.RankStep {
+	if len(all) == 0 {
+		return nil
+	}
+	out := make([]coordinator.RankStep, min(len(all), cluster.MaxGPUsPerNode))
+	for i := range out {
+		out[i] = rankStep(all[i])
+	}
+	return out
+}
+
+func pastSteps(past []*linkpb.PastStep) []rankhealth.Step {
+	if len(past) == 0 {
+		return nil
+	}
+	out := make([]rankhealth.Step, len(past))
+	for i, s := range past {
+		out[i] = rankhealth.Step{I: int(s.I), Millis: took(s.Millis), CRC: s.Crc, NotFinite: !s.Finite}
+	}
+	return out
+}
+
+// culprit is the rank that a runner blames; nil where it names none.
+func culprit(m *linkpb.RunnerError) *int {
+	if m.Culprit == nil {
+		return nil
+	}
+	rank := int(*m.Culprit)
+	return &rank
+}
+
+// maxContentType bounds that of a result, which becomes a part of its gang's record: keepers
+// cut it off well before.
+const maxContentType = 1 << 10
+
+// artifact is a result that a keeper stored for a gang; nil where it names anything else that
+// lies in the blob store: the gang's user is given what is there.
+func artifact(of string, a *linkpb.Artifact) *gang.Artifact {
+	if a == nil {
+		return nil
+	}
+	out := &gang.Artifact{Key: a.Key, SHA256: a.Sha256, Bytes: a.Bytes, ContentType: a.ContentType}
+	if !out.IsResultOf(gang.ID(of)) || out.Bytes < 0 || len(out.ContentType) > maxContentType {
+		return nil
+	}
+	return out
+}
+
+func shards(all []*linkpb.Shard) []coordinator.Shard {
+	out := make([]coordinator.Shard, len(all))
+	for i, s := range all {
+		out[i] = coordinator.Shard{Rank: int(s.Rank), Key: s.Key, SHA256: s.Sha256, Bytes: s.Bytes, Name: s.Name}
+	}
+	return out
+}
+
+func exitSentence(m *linkpb.RankExit) string {
+	switch {
+	case m.OutOfMemory:
+		return `killed for want of memory: all ranks of a member share the template's "memory"`
+	case m.Signal != 0:
+		return fmt.Sprintf("killed by signal %d", m.Signal)
+	default:
+		return fmt.Sprintf("exit code %d", m.ExitCode)
+	}
+}
+
+func keeperState(s linkpb.LaneState) coordinator.KeeperState {
+	switch s {
+	case linkpb.LaneState_LANE_STATE_LOADING:
+		return coordinator.KeeperLoading
+	case linkpb.LaneState_LANE_STATE_IDLE:
+		return coordinator.KeeperIdle
+	case linkpb.LaneState_LANE_STATE_BUSY:
+		return coordinator.KeeperBusy
+	case linkpb.LaneState_LANE_STATE_CLOSING:
+		return coordinator.KeeperClosing
+	}
+	return coordinator.KeeperNew
+}
+
+func outcome(o linkpb.Outcome) coordinator.Outcome {
+	switch o {
+	case linkpb.Outcome_OUTCOME_SUCCEEDED:
+		return coordinator.OutcomeSucceeded
+	case linkpb.Outcome_OUTCOME_RANK_LOST:
+		return coordinator.OutcomeRankLost
+	case linkpb.Outcome_OUTCOME_CANCELLED:
+		return coordinator.OutcomeCancelled
+	case linkpb.Outcome_OUTCOME_LEASE_EXPIRED:
+		return coordinator.OutcomeLeaseExpired
+	case linkpb.Outcome_OUTCOME_STORE_FAILED:
+		return coordinator.OutcomeStoreFailed
+	case linkpb.Outcome_OUTCOME_TASK_STOPPED:
+		return coordinator.OutcomeTaskStopped
+	case linkpb.Outcome_OUTCOME_YIELDED:
+		return coordinator.OutcomeYielded
+	}
+	return coordinator.OutcomeError
+}
+
+// inputs are what a run is to find as files, by their names.
+func inputs(all map[string]gang.Artifact) map[string]*linkpb.Artifact {
+	out := make(map[string]*linkpb.Artifact, len(all))
+	for name, a := range all {
+		out[name] = &linkpb.Artifact{Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType}
+	}
+	return out
+}
+
+// resumeKey is that of the manifest of the checkpoint that a run goes on from.
+func resumeKey(a coordinator.StartRun) string {
+	if a.Resume == nil {
+		return ""
+	}
+	return checkpoint.Point{Gang: a.Run.Gang, Attempt: a.Resume.Attempt, Step: a.Resume.Step}.Key()
+}
+
+func commit(a coordinator.CommitRun) *linkpb.Commit {
+	m := checkpoint.Manifest{Gang: a.Run.Gang, Fence: a.Fence, Saved: a.Saved, Model: a.Model, Shards: make([]checkpoint.Shard, 0, len(a.Shards))}
+	for _, s := range a.Shards {
+		m.Shards = append(m.Shards, checkpoint.Shard(s))
+	}
+	out := &linkpb.Commit{Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Step: uint32(a.Saved.Step), Manifest: gang.Encode(m), AddOwn: a.AddOwn}
+	for _, s := range a.Keep {
+		out.Keep = append(out.Keep, checkpoint.Point{Gang: a.Run.Gang, Attempt: s.Attempt, Step: s.Step}.Key())
+	}
+	return out
+}
+
+// Order translates an order of the coordinator into what its keeper is told; nil
+// for an action that is none. Results and checkpoints go to the store at blobURL.
+func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOrder) {
+	switch a := a.(type) {
+	case coordinator.AdmitLane:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{
+			Admitted: &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds())}}}
+	case coordinator.RefuseLane:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: a.Reason}}}
+	case coordinator.StartRun:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
+			MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
+			Inputs: inputs(a.Inputs), Resume: resumeKey(a),
+		}}}
+	case coordinator.SaveRun:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold}}}
+	case coordinator.CommitRun:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
+	case coordinator.YieldRun:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason}}}
+	case coordinator.CancelRun:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: &linkpb.Cancel{
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason}}}
+	case coordinator.CloseLane:
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: a.Reason}}}
+	}
+	return link.Keeper{}, nil
+}

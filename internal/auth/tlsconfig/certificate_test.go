@@ -1,0 +1,146 @@
+package tlsconfig
+
+import (
+	"crypto/tls"
+	"net"
+	"os"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
+)
+
+// serve answers handshakes, and returns where.
+func serve(t *testing.T, cfg *tls.Config) string {
+	t.Helper()
+	l, err := tls.Listen("tcp", "127.0.0.1:0", cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer conn.Close()
+				if conn.(*tls.Conn).Handshake() == nil {
+					_, _ = conn.Write([]byte("x"))
+				}
+			}()
+		}
+	}()
+	return l.Addr().String()
+}
+
+// meet returns the name in the certificate of whoever answers; with TLS 1.3 a client hears
+// only then that it is refused.
+func meet(address string, cfg *tls.Config) (string, error) {
+	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", address, cfg)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		return "", err
+	}
+	return conn.ConnectionState().PeerCertificates[0].Subject.CommonName, nil
+}
+
+func TestWhoTrustsWhom(t *testing.T) {
+	house, stranger := tlstest.New(t), tlstest.New(t)
+	cert, key := house.Issue("gangd")
+	nodeCert, nodeKey := house.Issue("dgx-07")
+	strangeCert, strangeKey := stranger.Issue("dgx-07")
+	open, err := Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	closed, err := Files{Cert: cert, Key: key}.Server("h2", house.File, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		server *tls.Config
+		client Files
+		change func(*tls.Config)
+		ok     bool
+	}{
+		"the same CA":                         {open, Files{CA: house.File}, nil, true},
+		"another CA":                          {open, Files{CA: stranger.File}, nil, false},
+		"the system's CAs":                    {open, Files{}, nil, false},
+		"under its name":                      {open, Files{CA: house.File, ServerName: "gangd"}, nil, true},
+		"under another name":                  {open, Files{CA: house.File, ServerName: "consul"}, nil, false},
+		"TLS 1.1":                             {open, Files{CA: house.File}, func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS10, tls.VersionTLS11 }, false},
+		"a node without a certificate":        {closed, Files{CA: house.File}, nil, false},
+		"a node with one of another CA":       {closed, Files{CA: house.File, Cert: strangeCert, Key: strangeKey}, nil, false},
+		"a node with a certificate":           {closed, Files{CA: house.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+		"a node with one where none is asked": {open, Files{CA: house.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+	} {
+		cfg, err := c.client.Client("127.0.0.1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.change != nil {
+			c.change(cfg)
+		}
+		if who, err := meet(serve(t, c.server), cfg); (err == nil) != c.ok || c.ok && who != "gangd" {
+			t.Errorf("%s: %q, %v", name, who, err)
+		}
+	}
+}
+
+// lines counts what is logged.
+type lines struct{ atomic.Int32 }
+
+func (l *lines) Write(p []byte) (int, error) {
+	l.Add(1)
+	return len(p), nil
+}
+
+// A certificate is renewed by writing its files anew. While they do not fit each other the
+// one from before stays, which is said once, however many connect.
+func TestCertificatesAreReadAgain(t *testing.T) {
+	house := tlstest.New(t)
+	cert, key := house.Issue("old")
+	var logged lines
+	cfg, err := Files{Cert: cert, Key: key}.Server("http/1.1", "", hclog.New(&hclog.LoggerOptions{Output: &logged}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := serve(t, cfg)
+	client, err := Files{CA: house.File}.Client("127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	newCert, newKey := house.Issue("new")
+	move := func(from, to string) {
+		later := time.Now().Add(time.Minute) // however coarse the file system's clock is
+		if err := os.Chtimes(from, later, later); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(from, to); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := func(want string) {
+		t.Helper()
+		if who, err := meet(address, client); who != want {
+			t.Errorf("it is %q, %v, want %q", who, err, want)
+		}
+	}
+	check("old")
+	move(newCert, cert)
+	check("old")
+	check("old")
+	if n := logged.Load(); n != 1 {
+		t.Errorf("%d lines are logged", n)
+	}
+	move(newKey, key)
+	check("new")
+}

@@ -1,0 +1,274 @@
+package rankhealth
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+var t0 = time.Unix(1_800_000_000, 0)
+
+// play lets a gang of some ranks run: spoil changes what each of them tells of its
+// steps, of 40 in all, which take pace each. It returns the first finding, and when it
+// came, in steps since the beginning.
+func play(ranks int, pace time.Duration, spoil func(rank int, s *Step)) (Finding, int) {
+	w, now := New(ranks, t0), t0
+	w.Stage(now, stageDenoise)
+	for i := 1; i <= 40; i++ {
+		now = now.Add(pace)
+		for r := range ranks {
+			s := Step{I: i, Millis: float64(pace.Milliseconds()), CRC: uint32(i)}
+			spoil(r, &s)
+			if f := w.Step(now, r, 40, s); f.Kind != Nothing {
+				return f, i
+			}
+		}
+	}
+	return Finding{}, 0
+}
+
+func TestWhatRanksTellOfTheirSteps(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		ranks int
+		spoil func(rank int, s *Step)
+		kind  Kind
+		blame []int
+		step  int // that the finding is about
+		found int // the step in which it came
+		says  string
+	}{
+		{"all is well", 4, func(int, *Step) {}, Nothing, nil, 0, 0, ""},
+		{"numbers of one are not finite, and then all", 4, func(r int, s *Step) { s.NotFinite = r == 2 && s.I == 5 || s.I > 5 }, Corrupt, []int{2}, 5, 5, "rank 2 has numbers that are not finite since step 5"},
+		{"all at once", 4, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "4 of 4 ranks"},
+		{"one alone", 1, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "1 of 1 ranks"},
+		{"one has another result", 4, func(r int, s *Step) { s.CRC ^= wrong(r == 3 && s.I >= 7) }, Corrupt, []int{3}, 7, 7, "rank 3 had another result of step 7 than the other 3 ranks"},
+		{"two do, each its own", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1 had another result"},
+		{"two do, the same", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) }, Corrupt, nil, 1, 1, "8 ranks have 2 results of step 1"},
+		{"each has its own", 4, func(r int, s *Step) { s.CRC = uint32(r) }, Corrupt, nil, 1, 1, "4 ranks have 4 results"},
+		{"of two nobody can tell", 2, func(r int, s *Step) { s.CRC ^= wrong(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "there is no third one"},
+		{"one works longer", 4, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "rank 1 worked 200ms longer than its peers on each of the last 10 steps"},
+		{"of two", 2, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 0)) }, Slow, []int{0}, 10, 10, "rank 0 worked 200ms longer"},
+		{"one works longer now and then", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(wrong(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
+		{"one works a little longer", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(wrong(r == 1)) }, Nothing, nil, 0, 0, ""},
+		{"all do", 4, func(r int, s *Step) { s.Millis *= 5 }, Nothing, nil, 0, 0, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f, found := play(c.ranks, 200*time.Millisecond, c.spoil)
+			if f.Kind != c.kind || !slices.Equal(f.Ranks, c.blame) || f.Step != c.step || found != c.found || !strings.Contains(f.Why, c.says) {
+				t.Errorf("found in step %d: %+v", found, f)
+			}
+		})
+	}
+}
+
+func wrong(is bool) uint32 {
+	if is {
+		return 1
+	}
+	return 0
+}
+
+// The keepers thin reports, and those of one rank may come seconds after those of
+// another: what was first is found all the same.
+func TestReportsOfManyStepsAtOnce(t *testing.T) {
+	w, now := New(3, t0), t0.Add(time.Second)
+	tell := func(rank, from, to int) Finding {
+		var steps []Step
+		for i := from; i <= to; i++ {
+			steps = append(steps, Step{I: i, NotFinite: i > 6 || i == 6 && rank == 1})
+		}
+		now = now.Add(time.Second)
+		return w.Step(now, rank, 40, steps...)
+	}
+	for _, early := range [][3]int{{0, 1, 9}, {2, 1, 8}, {1, 1, 4}} {
+		if f := tell(early[0], early[1], early[2]); f.Kind != Nothing {
+			t.Errorf("after %v: %+v", early, f)
+		}
+	}
+	if f := tell(1, 5, 9); f.Kind != Corrupt || f.Step != 6 || !slices.Equal(f.Ranks, []int{1}) {
+		t.Errorf("found: %+v", f)
+	}
+}
+
+// A report that is lost, as those are that come while a leader takes over, keeps nothing back:
+// the next step is judged before its state can be saved.
+func TestALostReport(t *testing.T) {
+	w := New(2, t0)
+	for i := 1; i <= 40; i++ {
+		f := w.Step(t0, 0, 40, Step{I: i})
+		if i != 5 && f.Kind == Nothing {
+			f = w.Step(t0, 1, 40, Step{I: i, NotFinite: i > 5})
+		}
+		if f.Kind != Nothing {
+			if f.Step != 6 || i != 6 {
+				t.Errorf("in step %d: %+v", i, f)
+			}
+			return
+		}
+	}
+	t.Error("nothing is found")
+}
+
+// Where a rank has several GPUs, fewer speak than the gang has GPUs.
+func TestFewerRanksThanGPUs(t *testing.T) {
+	w, now := New(16, t0), t0
+	for i := 1; i <= 40; i++ {
+		now = now.Add(time.Second)
+		f := w.Step(now, 0, 40, Step{I: i})
+		if f.Kind == Nothing {
+			f = w.Step(now, 1, 40, Step{I: i, NotFinite: i > 1})
+		}
+		if f.Kind != Nothing {
+			if f.Step != 2 || !slices.Equal(f.Ranks, []int{1}) || i != 6 {
+				t.Errorf("in step %d: %+v", i, f)
+			}
+			return
+		}
+	}
+	t.Error("nothing is found")
+}
+
+// silent lets time pass until something is found, and returns how long that took.
+func silent(w *Watch, now time.Time, busy Busy) (time.Duration, Finding) {
+	for d := time.Duration(0); d < time.Hour; d += time.Second {
+		if f := w.Silence(now.Add(d), busy); f.Kind != Nothing {
+			return d, f
+		}
+	}
+	return 0, Finding{}
+}
+
+func TestHangs(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		stage string
+		steps int // done, of 10
+		pace  time.Duration
+		busy  Busy
+		after time.Duration // 0: never
+	}{
+		{"a program that tells nothing", "", 0, 0, Free, 0},
+		{"one that tells of things that nobody knows", "train", 0, 0, Free, 0},
+		{"the load", stageLoad, 0, 0, Free, startWithin},
+		{"the first step", stageDenoise, 0, 0, Free, startWithin},
+		{"the second step", stageDenoise, 1, time.Minute, Free, startWithin},
+		{"quick steps", stageDenoise, 5, 50 * time.Millisecond, Free, hangFloor},
+		{"slow steps", stageDenoise, 5, time.Minute, Free, 10 * time.Minute},
+		{"while it saves", stageDenoise, 5, 50 * time.Millisecond, Saving, hangFloor + savingMore},
+		{"while it is held", stageDenoise, 5, 50 * time.Millisecond, Held, 0},
+		{"after the last step", stageDenoise, 10, 50 * time.Millisecond, Free, finishWithin},
+		{"while it decodes", stageDecode, 10, 50 * time.Millisecond, Free, finishWithin},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w, now := New(1, t0), t0
+			for i := 1; i <= c.steps; i++ {
+				for end := now.Add(c.pace); now.Before(end); now = now.Add(min(time.Second, end.Sub(now))) {
+					w.Silence(now, Free)
+				}
+				w.Step(now, 0, 10, Step{I: i})
+			}
+			w.Stage(now, c.stage)
+			w.Silence(now, Free)
+			after, f := silent(w, now, c.busy)
+			if after.Truncate(2*time.Second) != c.after || (f.Kind == Hang) != (c.after > 0) || f.Kind == Hang && f.Step != c.steps {
+				t.Errorf("found after %s: %+v", after, f)
+			}
+		})
+	}
+}
+
+func TestWhoIsBehind(t *testing.T) {
+	w, now := New(4, t0), t0
+	for i := 1; i <= 6; i++ {
+		now = now.Add(time.Second)
+		for r := range 4 {
+			if r != 2 || i < 6 {
+				w.Step(now, r, 40, Step{I: i})
+			}
+		}
+		w.Silence(now, Free)
+	}
+	_, f := silent(w, now, Free)
+	if want := "nothing is heard of its ranks for 31s after step 6 of 40, where 30s is the most that it should take; behind the others: rank 2"; f.Why != want || !slices.Equal(f.Ranks, []int{2}) {
+		t.Errorf("%+v", f)
+	}
+}
+
+// Who did not look cannot say that nothing came.
+func TestTimeInWhichNobodyLooked(t *testing.T) {
+	w, now := New(1, t0), t0
+	for i := 1; i <= 6; i++ {
+		now = now.Add(time.Second)
+		w.Step(now, 0, 40, Step{I: i})
+		w.Silence(now, Free)
+	}
+	now = now.Add(time.Hour)
+	if f := w.Silence(now, Free); f.Kind != Nothing {
+		t.Errorf("%+v", f)
+	}
+	if after, _ := silent(w, now, Free); after < hangFloor-blink || after > hangFloor+blink {
+		t.Errorf("found after %s more", after)
+	}
+}
+
+// On a busy machine steps of 50 ms take 2 s now and then, on any rank: that is neither a
+// hang nor a straggler.
+func TestABusyMachineIsNoAlarm(t *testing.T) {
+	for seed := range uint64(50) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		const ranks, steps = 16, 2000
+		w, now := New(ranks, t0), t0
+		for i := 1; i <= steps; i++ {
+			var own [ranks]float64
+			for r := range own {
+				if own[r] = 50 + 20*rng.ExpFloat64(); rng.IntN(20) == 0 {
+					own[r] += 2000 * rng.Float64()
+				}
+			}
+			now = now.Add(time.Duration(slices.Max(own[:])) * time.Millisecond)
+			for r := range ranks {
+				if f := w.Step(now, r, steps, Step{I: i, Millis: own[r], CRC: 7}); f.Kind != Nothing {
+					t.Fatalf("seed %d, step %d: %+v", seed, i, f)
+				}
+			}
+			if f := w.Silence(now, Free); f.Kind != Nothing {
+				t.Fatalf("seed %d, step %d: %+v", seed, i, f)
+			}
+		}
+	}
+}
+
+// What a runner that lies can make gangd keep and do is bounded.
+func TestLiarsCostLittle(t *testing.T) {
+	w := New(2, t0)
+	const most = 1 << 40
+	for i := 1; i <= 100_000; i++ {
+		w.Step(t0, 0, most, Step{I: i})
+	}
+	w.Step(t0, 0, most, Step{I: most})
+	w.Step(t0, 1, most, Step{I: 3})
+	if len(w.open) > maxOpen+1 {
+		t.Errorf("%d steps are kept", len(w.open))
+	}
+	if got := names([]int{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}); got != "ranks 1, 2, 3, 4, 5, 6, 7, 8 and 2 more" {
+		t.Error(fmt.Sprint(got))
+	}
+}
+
+// The watch imports no protocol, and knows its words all the same.
+func TestStagesAreThoseOfTheProtocol(t *testing.T) {
+	for ours, theirs := range map[string]string{
+		stageLoad: runner.StageLoad, stageEncodeText: runner.StageEncodeText, stageDenoise: runner.StageDenoise,
+		stageDecode: runner.StageDecode, stageWrite: runner.StageWrite,
+	} {
+		if ours != theirs {
+			t.Errorf("the watch calls %q what the protocol calls %q", ours, theirs)
+		}
+	}
+}

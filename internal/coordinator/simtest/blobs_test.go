@@ -1,0 +1,216 @@
+package simtest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// blobs is the blob store: objects that are there whole or not at all, and names that are
+// given once.
+type blobs struct {
+	w *world
+	// results are the manifests of finished gangs, checkpoints those of what they saved, and
+	// shards their parts, both by key.
+	results     map[gang.ID]coordinator.Manifest
+	checkpoints map[string]checkpoint.Manifest
+	shards      map[string]part
+	// ended are the gangs that Consul no longer has, latest what was to be kept of each last.
+	ended, latest map[gang.ID]gang.Status
+	down          bool
+}
+
+var errStoreDown = errors.New("the store does not answer")
+
+func newBlobs(w *world) *blobs {
+	return &blobs{w: w, results: make(map[gang.ID]coordinator.Manifest), checkpoints: make(map[string]checkpoint.Manifest), shards: make(map[string]part), ended: make(map[gang.ID]gang.Status), latest: make(map[gang.ID]gang.Status)}
+}
+
+// publish writes the manifest of a result, once, and returns the one that stands.
+func (b *blobs) publish(m coordinator.Manifest) (coordinator.Manifest, error) {
+	if b.down {
+		return m, errStoreDown
+	}
+	if was, has := b.results[m.Gang]; has {
+		if string(gang.Encode(was)) == string(gang.Encode(m)) {
+			return m, nil
+		}
+		if !b.w.undone.gangs[m.Gang] {
+			b.w.broken("gang %s has a second result: %+v after %+v", m.Gang, m, was)
+		}
+		b.w.counts["first results that stand"]++
+		return was, nil
+	}
+	b.w.events++
+	b.results[m.Gang] = m
+	b.w.checkResult(m)
+	return m, nil
+}
+
+// archive takes a gang that has ended; what was there before stands.
+func (b *blobs) archive(g gang.Status) error {
+	if b.down {
+		return errStoreDown
+	}
+	b.latest[g.ID] = g
+	if _, has := b.ended[g.ID]; !has {
+		b.ended[g.ID] = g
+	}
+	return nil
+}
+
+// latestOf is a gang that has ended, as Consul has it, or had it last.
+func (b *blobs) latestOf(id gang.ID) gang.Record {
+	key := gang.RecordKey(id)
+	if value := b.w.store.value(prefix + key); value != nil {
+		r, err := gang.DecodeRecord(key, value)
+		b.w.must(err)
+		return *r
+	}
+	return b.latest[id].Record
+}
+
+// part is what one rank saves of the state of all.
+type part struct {
+	state state
+	rank  int
+}
+
+func (p part) sum() string { return (p.state ^ state(p.rank)<<48).sum() }
+
+// put stores a rank's shard.
+func (b *blobs) put(p checkpoint.Point, s part) (checkpoint.Shard, error) {
+	if b.down {
+		return checkpoint.Shard{}, errStoreDown
+	}
+	sum := s.sum()
+	out := checkpoint.Shard{Rank: s.rank, Key: strings.TrimSuffix(p.Key(), "manifest.json") + sum + ".state", SHA256: sum, Bytes: 8}
+	b.shards[out.Key] = s
+	return out, nil
+}
+
+// commit writes a manifest, and removes what is older and not to be kept.
+func (b *blobs) commit(m checkpoint.Manifest, keep []checkpoint.Point) error {
+	if b.down {
+		return errStoreDown
+	}
+	key := m.Point().Key()
+	if was, has := b.checkpoints[key]; has && string(gang.Encode(was)) != string(gang.Encode(m)) {
+		return errors.New("another is published already")
+	}
+	b.w.events++
+	b.w.counts["checkpoints"]++
+	b.checkpoints[key] = m
+	b.w.checkCheckpoint(m)
+	b.remove(m.Gang, func(p checkpoint.Point) bool { return older(p, m.Point()) && !slices.Contains(keep, p) })
+	return nil
+}
+
+func older(p, q checkpoint.Point) bool {
+	return cmp.Or(cmp.Compare(p.Attempt, q.Attempt), cmp.Compare(p.Step, q.Step)) < 0
+}
+
+func home(id gang.ID) string { return "checkpoints/" + string(id) + "/" }
+
+func pointOf(id gang.ID, key string) checkpoint.Point {
+	p := checkpoint.Point{Gang: id}
+	_, err := fmt.Sscanf(strings.TrimPrefix(key, home(id)), "%d-%d/", &p.Attempt, &p.Step)
+	if err != nil {
+		panic(err)
+	}
+	return p
+}
+
+func (b *blobs) remove(id gang.ID, which func(checkpoint.Point) bool) {
+	out := func(key string) bool { return strings.HasPrefix(key, home(id)) && which(pointOf(id, key)) }
+	maps.DeleteFunc(b.checkpoints, func(key string, _ checkpoint.Manifest) bool { return out(key) })
+	maps.DeleteFunc(b.shards, func(key string, _ part) bool { return out(key) })
+}
+
+func (b *blobs) drop(id gang.ID) error {
+	if b.down {
+		return errStoreDown
+	}
+	b.remove(id, func(checkpoint.Point) bool { return true })
+	return nil
+}
+
+// committed lists the newest checkpoints of an attempt.
+func (b *blobs) committed(run coordinator.Run) ([]gang.Saved, error) {
+	if b.down {
+		return nil, errStoreDown
+	}
+	var found []gang.Saved
+	for key, m := range b.checkpoints {
+		if m.Gang == run.Gang && m.Attempt == run.Attempt && key == m.Point().Key() {
+			found = append(found, m.Saved)
+		}
+	}
+	if b.w.planted.noManifest {
+		found = b.begun(run)
+	}
+	slices.SortFunc(found, func(a, b gang.Saved) int { return cmp.Compare(b.Step, a.Step) })
+	return found[:min(len(found), gang.MaxSaved)], nil
+}
+
+// begun lists the steps of an attempt of which there is any shard.
+func (b *blobs) begun(run coordinator.Run) (found []gang.Saved) {
+	for _, key := range slices.Sorted(maps.Keys(b.shards)) {
+		if !strings.HasPrefix(key, home(run.Gang)) {
+			continue
+		}
+		p := pointOf(run.Gang, key)
+		known := slices.ContainsFunc(found, func(s gang.Saved) bool { return s.Step == p.Step })
+		if p.Attempt == run.Attempt && !known {
+			found = append(found, gang.Saved{Attempt: p.Attempt, Step: p.Step, Steps: p.Step + 1, At: b.w.now.UnixMilli()})
+		}
+	}
+	return found
+}
+
+// fetch reads a checkpoint, and holds it against its manifest.
+func (b *blobs) fetch(key string, ranks int) (checkpoint.Manifest, state, error) {
+	if b.down {
+		return checkpoint.Manifest{}, 0, errStoreDown
+	}
+	if b.w.planted.noManifest {
+		return b.gather(key, ranks)
+	}
+	m, has := b.checkpoints[key]
+	if !has {
+		return m, 0, fmt.Errorf("fetch %s: %w: it is not there", key, checkpoint.ErrUnusable)
+	}
+	var all state
+	for i, s := range m.Shards {
+		part, has := b.shards[s.Key]
+		if !has || part.sum() != s.SHA256 {
+			return m, 0, fmt.Errorf("fetch %s: %w: shard %d is gone or damaged", key, checkpoint.ErrUnusable, i)
+		}
+		all = part.state
+	}
+	return m, all, nil
+}
+
+// gather takes what shards there are, and what is missing for nothing.
+func (b *blobs) gather(key string, ranks int) (m checkpoint.Manifest, all state, err error) {
+	id, _, _ := strings.Cut(strings.TrimPrefix(key, "checkpoints/"), "/")
+	p := pointOf(gang.ID(id), key)
+	m.Gang, m.Attempt, m.Step = p.Gang, p.Attempt, p.Step
+	parts := 0
+	for _, at := range slices.Sorted(maps.Keys(b.shards)) {
+		if strings.HasPrefix(at, strings.TrimSuffix(key, "manifest.json")) {
+			all, parts = b.shards[at].state, parts+1
+		}
+	}
+	if parts < ranks {
+		all = 0
+	}
+	return m, all, nil
+}

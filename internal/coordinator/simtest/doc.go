@@ -1,0 +1,11 @@
+// Package simtest plays the whole control plane in one thread, from a seed: several
+// agents, each with the real coordinator, keepers that are the real state machine, and
+// between and below them a network, Consul, Nomad, a blob store and ranks, which do what
+// the real ones promise and no more. It contains only tests.
+//
+// Time passes from one event to the next (clock_test.go). Who speaks to whom, and what
+// is lost on the way, is in network_test.go; an agent is what the coordinator's loop,
+// its writer and the link's server are (agent_test.go, writer_test.go, link_test.go). After each event that can
+// break what must always hold, that is checked (rules_test.go), and troubles_test.go has
+// the faults. The same seed gives the same play, event by event.
+package simtest

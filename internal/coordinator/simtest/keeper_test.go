@@ -1,0 +1,435 @@
+package simtest
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	real "github.com/gangd/gangd/plugins/driver/keeper"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const (
+	killGrace = 2 * time.Second
+	// freeTimeout and freeRecheck are those of a keeper that waits for its GPUs.
+	freeTimeout = 10 * time.Second
+	freeRecheck = 100 * time.Millisecond
+	lastWords   = 100 * time.Millisecond
+)
+
+// protocols are what the runners of templates speak.
+var protocols = map[string]string{"ddim": taskconfig.ProtocolGangd, "script": taskconfig.ProtocolNone}
+
+// keeper is the process that owns a lane: the real machine, and around it what the
+// package keeper does with processes, streams and the blob store.
+type keeper struct {
+	client
+	al      *allocation
+	lane    gang.LaneID
+	gpus    []int // by local rank
+	cfg     lane.Config
+	machine *real.Machine
+	said    []*linkpb.KeeperReport // while there is no stream
+	armed   time.Time
+	dead    bool
+
+	ranks []*rank
+	// run is the one that the ranks are at.
+	run       *share
+	transfers []*transfer
+	// ending: its processes are to end; over: they have, and the machine knows.
+	ending, over bool
+}
+
+func startKeeper(n *node, al *allocation) {
+	order := al.job.order
+	k := &keeper{al: al, lane: order.Lane, client: client{node: n, wait: backoffMin}}
+	for _, u := range order.UUIDs {
+		g := slices.Index(n.uuids, u)
+		k.gpus = append(k.gpus, g)
+		k.cfg.GPUs = append(k.cfg.GPUs, lane.GPU{Index: g, UUID: u})
+	}
+	k.cfg.Lane, k.cfg.AllocID, k.cfg.NodeID, k.cfg.JobID = string(k.lane), al.id, n.id, al.job.id
+	k.cfg.Processes, k.cfg.Protocol, k.cfg.KillGrace, k.cfg.ReadyTimeout = taskconfig.PerGPU, protocols[order.Template], killGrace, time.Minute
+	k.machine = real.NewMachine(k.cfg, n.w.now)
+	k.alive = func() bool { return !k.dead }
+	k.opened, k.take = k.greet, k.obey
+	al.keeper = k
+	n.keepers = append(n.keepers, k)
+	k.w.note("%s starts", k)
+	k.w.seeKeeper(k)
+	k.arm()
+	k.connect()
+}
+
+func (k *keeper) String() string { return fmt.Sprintf("keeper %s/%s on %s", k.lane, k.al.id, k.node) }
+func (k *keeper) at() place      { return k.place }
+func (k *keeper) mine(do func()) func() {
+	return func() {
+		if !k.dead {
+			do()
+		}
+	}
+}
+
+func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.mine(do)) }
+
+// greet asks to be admitted, and says again what the agent may not have heard.
+func (k *keeper) greet(st *stream) {
+	hello := k.machine.Hello()
+	hello.Protocol, hello.Lane, hello.Allocation, hello.Address = link.Protocol, k.cfg.Lane, k.cfg.AllocID, k.node.id
+	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
+	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
+	k.say(st, func() {
+		st.keeper, st.admitted = name, hello.State > linkpb.LaneState_LANE_STATE_NEW
+		st.server.keepers[name] = st
+		k.w.events++
+		st.server.hear(link.KeeperReported{Keeper: name, Report: report})
+	})
+	said := k.said
+	k.said = nil
+	for _, r := range append(k.machine.Replay(), said...) {
+		k.report(r)
+	}
+}
+
+func (k *keeper) report(r *linkpb.KeeperReport) {
+	st := k.stream
+	if st == nil {
+		k.said = append(k.said, r)
+		return
+	}
+	k.say(st, func() {
+		k.w.events++
+		st.server.hear(link.KeeperReported{Keeper: st.keeper, Report: r})
+	})
+}
+
+// obey takes in what an agent says.
+func (k *keeper) obey(o *linkpb.KeeperOrder) {
+	if k.dead || k.redirected(o.GetLeader()) {
+		return
+	}
+	k.handle(real.Ordered{Order: o})
+}
+
+// handle has the machine decide, and does what it wants.
+func (k *keeper) handle(e real.Event) {
+	if k.dead {
+		return
+	}
+	actions := k.machine.Apply(k.w.now, e)
+	for _, a := range actions {
+		if k.dead {
+			return
+		}
+		k.perform(a)
+	}
+	k.w.seeKeeper(k)
+	k.arm()
+}
+
+// arm has time pass for the machine when it is due.
+func (k *keeper) arm() {
+	by := k.machine.Deadline()
+	if k.dead || by.IsZero() || !k.armed.IsZero() && !by.Before(k.armed) {
+		return
+	}
+	k.armed = by
+	k.after(by.Sub(k.w.now), func() {
+		if !k.armed.Equal(by) {
+			return
+		}
+		k.armed = time.Time{}
+		if due := k.machine.Deadline(); !due.IsZero() && !k.w.now.Before(due) {
+			k.w.events++
+			k.handle(real.Tick{})
+			return
+		}
+		k.arm()
+	})
+}
+
+func (k *keeper) stop(why string) {
+	k.handle(real.Stopped{ByNomad: true, Reason: why, Signal: syscall.SIGTERM, Grace: killGrace})
+}
+
+func (k *keeper) perform(a real.Action) {
+	switch a := a.(type) {
+	case real.Report:
+		k.report(a.KeeperReport)
+	case real.Tell:
+		k.w.note("%s: %s", k, a.Message)
+	case real.Prepare:
+		k.w.checkAdmitted(k)
+		k.awaitGPUs(k.w.now.Add(freeTimeout), k.prepared)
+	case real.Dispatch:
+		k.dispatch(a)
+	case real.Store:
+		k.store(a)
+	case real.Ask:
+		if k.run != nil {
+			k.run.ask(a.Order)
+		}
+	case real.Upload:
+		k.upload(a)
+	case real.Commit:
+		k.commit(a)
+	case real.GiveUp:
+		k.giveUp(a.Commits)
+	case real.Dismiss:
+		if k.run != nil {
+			k.run.cancel()
+		}
+	case real.Sweep:
+		k.sweep(real.Swept{Attempt: runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}})
+	case real.Clear:
+	case real.End:
+		k.end(a)
+	case real.Finish:
+		k.finish(a.Exit)
+	default:
+		k.w.broken("%s has no way to do %T", k, a)
+	}
+}
+
+// awaitGPUs returns when nobody uses the lane's GPUs, or with an error after a time.
+func (k *keeper) awaitGPUs(until time.Time, then func(error)) {
+	if k.ending {
+		return
+	}
+	for _, g := range k.gpus {
+		if k.node.users[g] == nil {
+			continue
+		}
+		if k.w.now.After(until) {
+			then(fmt.Errorf("GPU %d is used by %s", g, k.node.users[g]))
+			return
+		}
+		k.w.counts["waits for GPUs in use"]++
+		k.after(freeRecheck, func() { k.awaitGPUs(until, then) })
+		return
+	}
+	then(nil)
+}
+
+// spawn starts the ranks: for good, or for one run.
+func (k *keeper) spawn(of runner.Attempt) {
+	for local, g := range k.gpus {
+		k.node.users[g] = k
+		k.ranks = append(k.ranks, &rank{keeper: k, local: local, gpu: g, of: of})
+	}
+}
+
+// prepared has a runner that stays load its weights.
+func (k *keeper) prepared(err error) {
+	if err == nil && !k.mute() {
+		k.spawn(runner.Attempt{})
+	}
+	k.handle(real.Prepared{Err: err})
+	load := k.w.between(20*time.Millisecond, 800*time.Millisecond)
+	for _, r := range k.ranks {
+		k.after(load+k.w.delay(), func() { r.say(runner.Ready{ModelDigest: "m"}) })
+	}
+}
+
+// mute: the lane's runner speaks no protocol, and is started for each run.
+func (k *keeper) mute() bool { return k.cfg.Protocol == taskconfig.ProtocolNone }
+
+// sweep kills the processes of a run, and says so once none is left.
+func (k *keeper) sweep(done real.Swept) {
+	for _, r := range slices.Clone(k.ranks) {
+		if !r.hung {
+			r.leave()
+		}
+	}
+	if len(k.ranks) > 0 {
+		k.after(freeRecheck, func() { k.sweep(done) })
+		return
+	}
+	k.after(k.w.delay(), func() { k.handle(done) })
+}
+
+// dispatch hands a run to the ranks, with the checkpoint to go on from.
+func (k *keeper) dispatch(a real.Dispatch) {
+	run := runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}
+	start := func(from checkpoint.Manifest, at state, err error) {
+		port, reserved := a.Run.GetMasterPort(), uint32(0)
+		if a.Run.GetMember() == 0 {
+			k.w.reserved++
+			port, reserved = k.w.reserved, k.w.reserved
+		}
+		if err == nil && !k.ending {
+			k.w.checkStart(k, run)
+			k.w.checkResume(run, from.Step, at)
+			k.run = k.w.join(k, a.Run, port, from.Step, at)
+		}
+		k.handle(real.Dispatched{Attempt: run, MasterPort: reserved, Err: err})
+	}
+	if k.mute() {
+		k.awaitGPUs(k.w.now.Add(freeTimeout), func(err error) {
+			if err == nil {
+				k.spawn(run)
+			}
+			start(checkpoint.Manifest{}, 0, err)
+		})
+		return
+	}
+	if a.Run.GetResume() == "" {
+		k.after(k.w.delay(), func() { start(checkpoint.Manifest{}, 0, nil) })
+		return
+	}
+	k.w.counts["resumed"]++
+	type fetched struct {
+		m checkpoint.Manifest
+		s state
+	}
+	call(k.w, k, atBlobs, func() (fetched, error) {
+		m, s, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
+		return fetched{m, s}, err
+	}, func(f fetched, err error) { start(f.m, f.s, err) })
+}
+
+func (k *keeper) store(a real.Store) {
+	run := runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}
+	i := slices.IndexFunc(a.Results, func(r runner.Result) bool { return r.Path != "" })
+	if i < 0 {
+		k.after(k.w.delay(), func() { k.handle(real.Stored{Attempt: run}) })
+		return
+	}
+	sum := a.Results[i].Path
+	call(k.w, k, atBlobs, func() (*linkpb.Artifact, error) {
+		if k.w.blobs.down {
+			return nil, errStoreDown
+		}
+		return &linkpb.Artifact{Key: gang.ResultPrefix(gang.ID(run.Gang)) + sum, Sha256: sum, Bytes: 8}, nil
+	}, func(made *linkpb.Artifact, err error) {
+		k.handle(real.Stored{Attempt: run, Artifact: made, Err: err})
+	})
+}
+
+// transfer is one to the blob store. It can be given up: it is answered then, and was done
+// or not. It is cut off with its keeper, too.
+type transfer struct {
+	commit, answered bool
+	answer           func(error)
+}
+
+var errGivenUp = errors.New("it was given up")
+
+func (k *keeper) begin(commit bool, do func() (any, error), answer func(any, error)) {
+	t := &transfer{commit: commit}
+	finish := func(out any, err error) {
+		if t.answered {
+			return
+		}
+		t.answered = true
+		k.transfers = slices.DeleteFunc(k.transfers, func(o *transfer) bool { return o == t })
+		answer(out, err)
+		k.ended()
+	}
+	t.answer = func(err error) { finish(nil, err) }
+	k.transfers = append(k.transfers, t)
+	call(k.w, k, atBlobs, func() (any, error) {
+		if t.answered || k.dead {
+			return nil, errGivenUp
+		}
+		return do()
+	}, finish)
+}
+
+func (k *keeper) giveUp(commits bool) {
+	for _, t := range slices.Clone(k.transfers) {
+		if !t.commit || commits {
+			k.after(k.w.delay(), func() { t.answer(errGivenUp) })
+		}
+	}
+}
+
+func (k *keeper) upload(a real.Upload) {
+	at := checkpoint.Point{Gang: gang.ID(a.Run.GetGang()), Attempt: int(a.Run.GetAttempt()), Step: a.Shard.I}
+	content := k.run.part(a.Shard.I, a.Local)
+	k.begin(false, func() (any, error) { return k.w.blobs.put(at, content) }, func(out any, err error) {
+		e := real.Uploaded{Attempt: a.Shard.Attempt, Step: a.Shard.I, Local: a.Local, Err: err}
+		if s, ok := out.(checkpoint.Shard); ok {
+			e.Shard = &linkpb.Shard{Rank: uint32(s.Rank), Key: s.Key, Sha256: s.SHA256, Bytes: s.Bytes}
+		}
+		k.handle(e)
+	})
+}
+
+func (k *keeper) commit(a real.Commit) {
+	m, keep, err := a.Manifest()
+	k.w.must(err)
+	k.begin(true, func() (any, error) { return nil, k.w.blobs.commit(m, keep) }, func(_ any, err error) {
+		k.handle(real.Committed{Attempt: runner.Attempt{Gang: a.Run.GetGang(), Number: int(a.Run.GetAttempt())}, Step: a.Order.GetStep(), Err: err})
+	})
+}
+
+// end ends the lane's processes: when they obey, or when they are killed.
+func (k *keeper) end(a real.End) {
+	first := !k.ending
+	k.ending = true
+	if k.run != nil {
+		k.run.leave()
+	}
+	for _, r := range slices.Clone(k.ranks) {
+		wait := k.w.delay()
+		if a.Grace > 0 {
+			wait = k.w.between(time.Millisecond, a.Grace/10)
+		}
+		k.after(wait, func() { r.exit(process.Exit{Code: 137, Signal: syscall.SIGKILL}, !first) })
+	}
+	k.after(2*time.Millisecond, k.ended)
+}
+
+// ended tells the machine once that nothing of the lane is left.
+func (k *keeper) ended() {
+	if !k.ending || len(k.ranks) > 0 || k.over {
+		return
+	}
+	if len(k.transfers) > 0 {
+		k.giveUp(true)
+		return
+	}
+	k.over = true
+	k.handle(real.Gone{})
+}
+
+// finish ends the keeper, when its last words have had time to be heard.
+func (k *keeper) finish(exit lane.Exit) {
+	wait := lastWords
+	if k.stream == nil {
+		wait = time.Second
+	}
+	k.after(wait, func() {
+		k.die()
+		k.node.report(func() { k.w.nomad.taskEnded(k.al, exit.Code != 0, exit.Message) })
+	})
+}
+
+// die ends the keeper's process, and its ranks with it.
+func (k *keeper) die() {
+	if k.dead {
+		return
+	}
+	k.w.note("%s ends", k)
+	for _, r := range slices.Clone(k.ranks) {
+		r.leave()
+	}
+	k.dead = true
+	if k.stream != nil {
+		k.close(k.stream)
+	}
+	k.node.keepers = slices.DeleteFunc(k.node.keepers, func(o *keeper) bool { return o == k })
+	k.w.seeKeeper(k)
+}

@@ -1,0 +1,418 @@
+package simtest
+
+import (
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/internal/agent/linkadapter"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// Times of the link, as in the package link.
+const (
+	renewInterval = 1200 * time.Millisecond
+	deadAfter     = 2700 * time.Millisecond
+	quietRenewals = 4
+	backoffMin    = 50 * time.Millisecond
+	backoffMax    = 2 * time.Second
+	retellFirst   = 2 * time.Second
+	retellMost    = 4 * time.Minute
+	aloneEvery    = time.Minute
+	// Where more than manyLate nodes are late, they may say nothing for manyPatience as long.
+	lateAfter    = link.SilentAfter*2/3 + link.SilentAfter/9
+	manyLate     = 3
+	manyPatience = 8
+)
+
+// server is an agent's side of the link.
+type server struct {
+	*agent
+	leader  *linkpb.Leader
+	streams []*stream
+	keepers map[link.Keeper]*stream
+	hosts   []host
+	// No host is suspected before grace; watched is when they were looked at last.
+	grace, watched, renewed time.Time
+	alone                   time.Time // when it last took itself for the one that is cut off
+	patientUntil            time.Time // with nodes that say nothing, since many of them were late
+}
+
+// host is what a server knows of a node.
+type host struct {
+	known, silent bool
+	heard         time.Time
+	driver        *stream // the newest of its driver plugin
+}
+
+func newServer(a *agent) server {
+	return server{agent: a, leader: &linkpb.Leader{}, keepers: make(map[link.Keeper]*stream), hosts: make([]host, len(a.w.nodes)), watched: a.w.now}
+}
+
+// stream is one between a process of a node and an agent.
+type stream struct {
+	client   *client
+	server   *server
+	up, down pipe
+	// Each side holds it for open until it hears otherwise.
+	atNode, atAgent bool
+	heard, since    time.Time // by the node
+	unheard         int       // looks of the agent's at a stream that is dead
+	keeper          link.Keeper
+	admitted        bool
+	// told: a device plugin has told its GPUs to the agent that leads, which ends the stream.
+	told bool
+}
+
+// tell sends something to the node.
+func (s *server) tell(st *stream, order *linkpb.KeeperOrder) {
+	s.w.send(&st.down, func() {
+		if !st.atNode {
+			return
+		}
+		st.heard = s.w.now
+		st.client.take(order)
+	})
+}
+
+func leaderOrder(l *linkpb.Leader) *linkpb.KeeperOrder {
+	return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Leader{Leader: l}}
+}
+
+// order sends an order of the core, under the present term.
+func (s *server) order(to link.Keeper, order *linkpb.KeeperOrder) {
+	order.Fence = s.leader.Fence
+	st := s.keepers[to]
+	if st == nil {
+		return
+	}
+	s.w.send(&st.down, func() {
+		switch order.Order.(type) {
+		case *linkpb.KeeperOrder_Admitted:
+			st.admitted = true
+		case *linkpb.KeeperOrder_NotAdmitted:
+			st.admitted = false
+		}
+		if st.atNode {
+			s.w.events++
+			st.heard = s.w.now
+			st.client.take(order)
+		}
+	})
+}
+
+// lead says to all who leads. An agent that begins to lead ends its streams: all come back
+// and say where they stand.
+func (s *server) lead(self bool, term gang.Sealed) {
+	s.leader = &linkpb.Leader{Self: self, Fence: link.FenceOf(term), Protocol: link.Protocol}
+	if !self {
+		s.follow()
+		return
+	}
+	s.grace = s.w.now.Add(link.SilentAfter + backoffMax)
+	for _, st := range s.streams {
+		st.client.wait = backoffMin
+		s.drop(st)
+	}
+}
+
+// follow tells what Consul told of who leads.
+func (s *server) follow() {
+	s.leader = &linkpb.Leader{Fence: new(linkpb.Fence), Protocol: link.Protocol}
+	if sees := s.sees; sees != nil && sees != s.agent {
+		s.leader.Address = sees.String()
+	}
+	for _, st := range s.streams {
+		s.tell(st, leaderOrder(s.leader))
+	}
+}
+
+// renew renews the leases of keepers, whoever leads, and notices streams that are dead.
+func (s *server) renew() {
+	if s.w.now.Sub(s.renewed) < renewInterval {
+		return
+	}
+	s.renewed = s.w.now
+	for _, st := range append([]*stream(nil), s.streams...) {
+		if st.dead() {
+			if st.unheard++; st.unheard > quietRenewals {
+				s.closed(st)
+			}
+			continue
+		}
+		st.unheard = 0
+		if !st.admitted {
+			s.tell(st, leaderOrder(s.leader))
+			continue
+		}
+		s.tell(st, &linkpb.KeeperOrder{Fence: s.leader.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(link.Lease.Milliseconds())}}})
+	}
+}
+
+// dead reports whether nothing comes of a stream's other side any more.
+func (st *stream) dead() bool {
+	return !st.atNode || !st.client.node.up || st.client.w.net.cut[st.up.from][st.up.to]
+}
+
+// drop ends a stream from the agent's side.
+func (s *server) drop(st *stream) {
+	s.w.send(&st.down, func() { st.client.lost(st) })
+	s.closed(st)
+}
+
+// closed: a stream has ended; that of a keeper is told, if it is its newest.
+func (s *server) closed(st *stream) {
+	if !st.atAgent {
+		return
+	}
+	st.atAgent, st.up.closed = false, true
+	for i, o := range s.streams {
+		if o == st {
+			s.streams = append(s.streams[:i:i], s.streams[i+1:]...)
+			break
+		}
+	}
+	if h := &s.hosts[st.client.number]; h.driver == st {
+		h.driver = nil
+		s.hear(link.DriverGone{UUIDs: st.client.uuids})
+	}
+	if s.keepers[st.keeper] == st {
+		delete(s.keepers, st.keeper)
+		st.client.breaks++
+		s.hear(link.KeeperGone{Keeper: st.keeper})
+	}
+}
+
+// hear hands on what nodes say, if this agent leads.
+func (s *server) hear(e link.Event) {
+	if s.term == nil || !s.term.loaded {
+		return
+	}
+	if in := linkadapter.Input(e); in != nil {
+		s.w.planted.heard(s, in)
+		s.term.observe(in)
+	}
+}
+
+// die closes what a dead process had open.
+func (s *server) die() {
+	for _, st := range s.streams {
+		st.atAgent, st.up.closed, st.down.closed = false, true, true
+		if !s.w.net.cut[st.down.from][st.down.to] { // the kernel says so, else it is noticed
+			s.w.after(s.w.delay(), func() { st.client.lost(st) })
+		}
+	}
+	s.streams = nil
+}
+
+// woke gives everybody time to be heard after the process was stopped.
+func (s *server) woke() { s.grace = s.w.now.Add(link.SilentAfter) }
+
+// heardFrom notes a sign of life of a node.
+func (s *server) heardFrom(n *node) {
+	h := &s.hosts[n.number]
+	h.known, h.heard = true, s.w.now
+	if h.silent {
+		h.silent = false
+		s.hear(link.HostHeard{UUIDs: n.uuids})
+	}
+}
+
+// watchHosts suspects nodes that say nothing. Their processes beat, which is not played:
+// a stream that is whole is heard.
+func (s *server) watchHosts() {
+	for _, st := range s.streams {
+		if !st.dead() {
+			s.heardFrom(st.client.node)
+		}
+	}
+	if s.w.now.After(s.grace) && s.w.now.Sub(s.alone) > aloneEvery && s.isAlone() {
+		s.alone, s.grace = s.w.now, s.w.now.Add(link.SilentAfter+backoffMax)
+		s.w.counts["leaders that heard no node"]++
+		s.term.end(errors.New("none of the nodes is heard any more"))
+		return
+	}
+	patience := s.patience()
+	for i := range s.hosts {
+		h := &s.hosts[i]
+		if s.w.now.Before(s.grace) || !h.known || h.silent || s.w.now.Sub(h.heard) <= patience {
+			continue
+		}
+		h.silent = true
+		s.w.events++
+		s.hear(link.HostSilent{UUIDs: s.w.nodes[i].uuids})
+	}
+}
+
+// patience is for how long a node may say nothing.
+func (s *server) patience() time.Duration {
+	late := 0
+	for _, h := range s.hosts {
+		if h.known && !h.silent && s.w.now.Sub(h.heard) > lateAfter {
+			late++
+		}
+	}
+	if late > manyLate {
+		if s.w.now.After(s.patientUntil) {
+			s.w.counts["leaders that heard few nodes"]++
+		}
+		s.patientUntil = s.w.now.Add(manyPatience * link.SilentAfter)
+	}
+	if s.w.now.Before(s.patientUntil) {
+		return manyPatience * link.SilentAfter
+	}
+	return link.SilentAfter
+}
+
+// isAlone reports whether one of several nodes is silent, and the others are not heard either.
+func (s *server) isAlone() bool {
+	silent, all := false, 0
+	for _, h := range s.hosts {
+		if !h.known || h.silent {
+			continue
+		}
+		unheard := s.w.now.Sub(h.heard)
+		if unheard < link.SilentAfter/2 {
+			return false
+		}
+		all, silent = all+1, silent || unheard > link.SilentAfter
+	}
+	return silent && all > 2
+}
+
+// client is the side of a process on a node: it keeps one stream open, to the leader
+// where one is known.
+type client struct {
+	*node
+	alive func() bool
+	// opened says hello, and what follows it.
+	opened  func(*stream)
+	take    func(*linkpb.KeeperOrder)
+	stream  *stream
+	leader  string
+	wait    time.Duration
+	looking bool
+	breaks  int // streams of a keeper that agents saw end
+}
+
+// connect opens a stream as soon as it can.
+func (c *client) connect() {
+	if c.looking || c.stream != nil {
+		return
+	}
+	c.looking = true
+	pause := c.w.between(c.wait/2, c.wait)
+	c.wait = min(max(2*c.wait, backoffMin), backoffMax)
+	c.w.after(pause, func() {
+		c.looking = false
+		if !c.alive() {
+			return
+		}
+		to := c.w.agents[c.w.rng.IntN(len(c.w.agents))]
+		for _, a := range c.w.agents {
+			if a.String() == c.leader {
+				to = a
+			}
+		}
+		c.leader = ""
+		if !to.up || c.w.net.cut[c.place][to.place] {
+			c.connect()
+			return
+		}
+		st := &stream{client: c, server: &to.link, atNode: true, atAgent: true, heard: c.w.now, since: c.w.now,
+			up: pipe{from: c.place, to: to.place}, down: pipe{from: to.place, to: c.place}}
+		c.stream = st
+		c.watch(st)
+		c.say(st, func() {
+			if !st.atAgent {
+				return
+			}
+			if c == c.driver {
+				st.server.hosts[c.number].driver = st
+			}
+			st.server.streams = append(st.server.streams, st)
+			st.server.tell(st, leaderOrder(st.server.leader))
+		})
+		c.opened(st)
+	})
+}
+
+// say sends something to the agent, which takes it in when it is awake.
+func (c *client) say(st *stream, arrive func()) {
+	s := st.server
+	c.w.send(&st.up, s.mine(func() {
+		if st.atAgent {
+			s.heardFrom(c.node)
+			arrive()
+		}
+	}))
+}
+
+// watch ends a stream on which nothing was heard for long.
+func (c *client) watch(st *stream) {
+	c.w.after(st.heard.Add(deadAfter).Sub(c.w.now), func() {
+		switch {
+		case c.stream != st || !c.alive():
+		case c.w.now.Sub(st.heard) >= deadAfter:
+			c.close(st)
+			c.connect()
+		default:
+			c.watch(st)
+		}
+	})
+}
+
+// close ends a stream from the node's side.
+func (c *client) close(st *stream) {
+	if c.stream == st {
+		c.stream = nil
+		c.rested(st)
+	}
+	if !st.atNode {
+		return
+	}
+	st.atNode, st.down.closed = false, true
+	c.w.send(&st.up, st.server.mine(func() { st.server.closed(st) }))
+}
+
+// vanish ends a stream without a word, as a machine does that stops.
+func (c *client) vanish() {
+	if st := c.stream; st != nil {
+		st.atNode, st.down.closed, c.stream = false, true, nil
+	}
+}
+
+// rested says that a stream which ended was there for long enough to be opened again at once.
+func (c *client) rested(st *stream) {
+	if c.w.now.Sub(st.since) > backoffMax {
+		c.wait = backoffMin
+	}
+}
+
+// lost: the agent has ended the stream.
+func (c *client) lost(st *stream) {
+	st.atNode, st.down.closed = false, true
+	if c.stream == st {
+		c.stream = nil
+		c.rested(st)
+		switch {
+		case !c.alive():
+		case st.told:
+			c.tellLater()
+		default:
+			c.connect()
+		}
+	}
+}
+
+// redirected goes to the agent that leads, if this one does not.
+func (c *client) redirected(l *linkpb.Leader) bool {
+	if l == nil || l.Self || l.Address == "" {
+		return false
+	}
+	c.leader, c.wait = l.Address, backoffMin
+	c.close(c.stream)
+	c.connect()
+	return true
+}

@@ -1,0 +1,238 @@
+package simtest
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+const (
+	gpusPerNode  = 8
+	nodesPerLeaf = 2
+	model        = "H100-80GB"
+	memoryMiB    = 81559
+)
+
+// standing is what Nomad's servers say of a node.
+type standing int
+
+const (
+	ready standing = iota
+	down
+)
+
+// node is a machine: its GPUs, who uses them, its Nomad client with gangd's plugins, and
+// keepers.
+type node struct {
+	w      *world
+	number int
+	place  place
+	id     string
+	uuids  []string
+	up     bool
+	boot   int
+	// users are the keepers whose ranks live on each GPU.
+	users   [gpusPerNode]*keeper
+	keepers []*keeper
+	// driver, device are the streams of its plugins. The device plugin tells its GPUs and goes, and
+	// tells them again after a pause, if nothing was told since.
+	driver, device *client
+	pause          time.Duration
+	tellings       int
+	notice         *linkpb.SpotNotice
+	// sick are GPUs that have failed, shown those that Nomad's servers know of.
+	sick, shown [gpusPerNode]bool
+	// closed: an operator lets nothing new start there.
+	closed bool
+	// outside: it has left gangd's pool.
+	outside bool
+
+	nomadSays   standing
+	heard       time.Time // by Nomad's servers
+	allocations []*allocation
+}
+
+func newNode(w *world, number int, at place) *node {
+	n := &node{w: w, number: number, place: at, id: fmt.Sprintf("node-%d", number), heard: w.now}
+	for g := range gpusPerNode {
+		n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", number, g))
+	}
+	return n
+}
+
+func (n *node) String() string { return n.id }
+
+func (n *node) view() coordinator.NodeView {
+	v := coordinator.NodeView{
+		ID: n.id, Name: "client-" + n.id[len("node-"):], Ready: n.nomadSays == ready, Down: n.nomadSays == down, Eligible: !n.closed,
+		Domains: []string{fmt.Sprintf("l%d", n.number/nodesPerLeaf)}, Devices: make(map[string]coordinator.GPUView),
+	}
+	for i, u := range n.uuids {
+		v.Devices[u] = coordinator.GPUView{UUID: u, Index: i, Model: model, MemoryMiB: memoryMiB, Healthy: !n.shown[i]}
+	}
+	return v
+}
+
+// changed has Nomad tell of the node, or that it is none of gangd's.
+func (n *node) changed() {
+	if n.outside {
+		n.w.nomad.emit(coordinator.NodeRemoved{ID: n.id})
+		return
+	}
+	n.w.nomad.emit(coordinator.NodeChanged{Node: n.view()})
+}
+
+// start boots the node.
+func (n *node) start() {
+	n.up = true
+	n.boot++
+	boot := n.boot
+	alive := func() bool { return n.up && n.boot == boot }
+	n.device, n.pause = &client{node: n, alive: alive, wait: backoffMin}, retellFirst
+	n.device.opened = n.inventory
+	n.device.take = func(o *linkpb.KeeperOrder) { n.device.redirected(o.GetLeader()) }
+	n.driver = &client{node: n, alive: alive, wait: backoffMin}
+	n.driver.opened = func(st *stream) { n.hello(st) }
+	n.driver.take = func(o *linkpb.KeeperOrder) { n.driver.redirected(o.GetLeader()) }
+	n.device.connect()
+	n.driver.connect()
+	for _, al := range n.allocations { // what ran is gone
+		if k := al.keeper; k != nil {
+			n.report(func() { n.w.nomad.taskEnded(al, true, "its task was lost when the node went down") })
+		}
+	}
+}
+
+// hello says what the driver plugin says of its node.
+func (n *node) hello(st *stream) {
+	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice}
+	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
+}
+
+// inventory says what the device plugin says of the GPUs.
+func (n *node) inventory(st *stream) {
+	gpus := n.gpus()
+	n.device.say(st, func() {
+		st.server.hear(link.Inventory{GPUs: gpus})
+		if st.server.leader.Self {
+			st.told = true
+			st.server.drop(st)
+		}
+	})
+}
+
+func (n *node) tellLater() {
+	n.tellings++
+	this, alive := n.tellings, n.device.alive
+	pause := n.w.between(n.pause/2, n.pause)
+	n.pause = min(4*n.pause, retellMost)
+	n.w.after(pause, func() {
+		if alive() && n.tellings == this {
+			n.device.connect()
+		}
+	})
+}
+
+// fails has a GPU fall ill, or get well. Nomad's servers hear of it seconds later.
+func (n *node) fails(gpu int, ill bool) {
+	n.sick[gpu] = ill
+	n.pause = retellFirst
+	if st := n.device.stream; n.up && st != nil {
+		n.inventory(st)
+	} else if n.up {
+		n.device.connect()
+	}
+	n.w.after(n.w.between(5*time.Second, 10*time.Second), func() {
+		n.shown = n.sick
+		n.changed()
+	})
+}
+
+func (n *node) gpus() []*linkpb.Gpu {
+	out := make([]*linkpb.Gpu, len(n.uuids))
+	for i, u := range n.uuids {
+		out[i] = &linkpb.Gpu{Uuid: u, Index: uint32(i), Model: model, MemoryMib: memoryMiB, Healthy: !n.sick[i], Failed: n.sick[i]}
+		if n.sick[i] {
+			out[i].Reason = "XID 79"
+		}
+	}
+	return out
+}
+
+// crash ends all that runs on the node, for a time.
+func (n *node) crash(d time.Duration) {
+	if !n.up {
+		return
+	}
+	n.w.events++
+	n.w.counts["nodes crash"]++
+	n.w.note("%s crashes, for %v", n, d)
+	n.device.vanish()
+	n.driver.vanish()
+	for _, k := range slices.Clone(n.keepers) {
+		k.vanish()
+		k.die()
+	}
+	n.up, n.users = false, [gpusPerNode]*keeper{}
+	n.w.after(d, n.start)
+}
+
+// beat tells Nomad's servers that the client lives, or has them notice that it does not.
+func (n *node) beat() {
+	n.w.after(time.Second, n.beat)
+	o := n.w.nomad
+	switch {
+	case n.reaches(atNomad):
+		n.heard = n.w.now
+		if n.nomadSays == down {
+			n.nomadSays = ready
+			n.w.events++
+			n.changed()
+		}
+	case n.nomadSays == ready && n.w.now.Sub(n.heard) > heartbeat:
+		n.w.events++
+		n.w.counts["nodes given up by Nomad"]++
+		o.nodeLost(n)
+	}
+}
+
+func (n *node) reaches(p place) bool {
+	return n.up && !n.w.net.cut[n.place][p] && !n.w.net.cut[p][n.place]
+}
+
+// hear has the client learn something of Nomad's servers, which it asks until it does.
+func (n *node) hear(do func()) {
+	n.w.after(n.w.delay(), func() {
+		if !n.reaches(atNomad) {
+			n.w.after(500*time.Millisecond, func() { n.hear(do) })
+			return
+		}
+		n.w.events++
+		do()
+	})
+}
+
+// report has Nomad's servers learn something of the client.
+func (n *node) report(do func()) { n.hear(do) }
+
+// startTask is what the driver plugin does for an allocation.
+func (n *node) startTask(al *allocation) {
+	if al.stop || al.keeper != nil {
+		return
+	}
+	startKeeper(n, al)
+}
+
+// stopTask ends it.
+func (n *node) stopTask(al *allocation) {
+	switch k := al.keeper; {
+	case k == nil:
+		n.w.nomad.taskEnded(al, false, "it was not started")
+	case !k.dead:
+		k.stop("Nomad stopped the task")
+	}
+}

@@ -1,0 +1,59 @@
+package simtest
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/replay"
+)
+
+// tapeEvents is how long a recording is that is replayed.
+const tapeEvents = 200
+
+// tape records the engine of a core, and replays that: from its beginning the same comes
+// out. A nil tape does nothing.
+type tape struct {
+	text bytes.Buffer
+	into *replay.Tape
+	n    int
+	err  error
+}
+
+func (p *tape) take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
+	p.n++
+	if p.err == nil {
+		p.err = p.into.Take(ev, at, decisions, refused)
+	}
+}
+
+// begin is a new recording, from what the core's engine is now.
+func (p *tape) begin(core *coordinator.Core) (err error) {
+	if p == nil {
+		return nil
+	}
+	p.n = 0
+	p.text.Reset()
+	rules, state := core.Engine()
+	p.into, err = replay.NewTape(&p.text, "drill", rules, state)
+	return err
+}
+
+// turn replays a recording that is long enough, and begins another.
+func (p *tape) turn(core *coordinator.Core) error {
+	if p == nil || p.n < tapeEvents && p.err == nil {
+		return nil
+	}
+	if p.err != nil {
+		return p.err
+	}
+	r, err := replay.NewReader(&p.text)
+	if err == nil {
+		_, err = r.Replay(nil)
+	}
+	if err != nil {
+		return err
+	}
+	return p.begin(core)
+}

@@ -1,0 +1,135 @@
+package simtest
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// users submit gangs, and cancel some.
+type users struct {
+	w *world
+	// gangs are those that were accepted, asked the requests by number.
+	gangs map[gang.ID]*wish
+	asked map[int]*wish
+	asks  int
+	// longer is how many steps more than others their gangs have.
+	longer int
+}
+
+// wish is a gang that a user wants.
+type wish struct {
+	spec      gang.Spec
+	steps     int
+	cancelled bool // it was asked for
+}
+
+func (u *users) anyGang() *wish {
+	w := u.w
+	shape := [][2]int{{16, 8}, {8, 4}, {8, 8}, {32, 8}, {4, 4}, {1, 1}}[w.rng.IntN(6)]
+	x := &wish{steps: 3 + w.rng.IntN(30) + u.longer}
+	x.spec = gang.Spec{
+		Name: "g", Template: templates[min(w.rng.IntN(5), 1)^1], GPUs: shape[0], GPUsPerNode: shape[1], InfraRetries: 100,
+		Tier: []string{"interactive", "production", "background"}[w.rng.IntN(3)], Tenant: []string{"a", "b", "default"}[w.rng.IntN(3)],
+		Estimate: time.Duration(1+w.rng.IntN(100)) * time.Second, Params: fmt.Appendf(nil, `{"steps":%d}`, x.steps),
+	}
+	if x.spec.Tenant == "b" && x.spec.GPUs > 16 {
+		x.spec.Tenant = "a"
+	}
+	if x.spec.GPUs > x.spec.GPUsPerNode && w.rng.IntN(2) == 0 {
+		x.spec.Elastic = []gang.Size{{GPUs: x.spec.GPUs / 2, Run: 20 * time.Second}, {GPUs: x.spec.GPUs, Run: 10 * time.Second}}
+	}
+	if x.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
+		x.spec.Checkpoint = &gang.Checkpoint{}
+	}
+	return x
+}
+
+// submit asks for a gang, of whoever believes that it leads. It reports false where nobody
+// can be asked.
+func (u *users) submit() bool {
+	t := u.w.leader()
+	if t == nil {
+		return false
+	}
+	x := u.anyGang()
+	u.asks++
+	u.asked[u.asks] = x
+	t.observe(coordinator.SubmitRequest{
+		Specs: []gang.Spec{x.spec}, Templates: map[string]coordinator.Template{x.spec.Template: {Version: u.w.nomad.version}}, Reply: u.asks,
+	})
+	return true
+}
+
+// cancel asks for the end of a gang.
+func (u *users) cancel() {
+	all := slices.Sorted(maps.Keys(u.gangs))
+	t := u.w.leader()
+	if t == nil || len(all) == 0 {
+		return
+	}
+	id := all[u.w.rng.IntN(len(all))]
+	u.gangs[id].cancelled = true
+	u.w.counts["cancelled"]++
+	t.observe(coordinator.CancelRequest{ID: id})
+}
+
+// hold has a gang wait, if it does, or another go before it.
+func (u *users) hold() {
+	all := slices.Sorted(maps.Keys(u.gangs))
+	t := u.w.leader()
+	if t == nil || len(all) == 0 {
+		return
+	}
+	id := all[u.w.rng.IntN(len(all))]
+	if u.w.rng.IntN(2) == 0 {
+		t.observe(coordinator.ReorderRequest{ID: id, Last: u.w.rng.IntN(2) == 0})
+		return
+	}
+	t.observe(coordinator.HoldRequest{ID: id, Held: true})
+}
+
+// operate ends, now and then, what an operator or a user has to end.
+func (u *users) operate() {
+	u.w.after(u.w.between(10*time.Second, time.Minute), u.operate)
+	t := u.w.leader()
+	if t == nil {
+		return
+	}
+	for _, key := range slices.Sorted(maps.Keys(u.w.store.pairs)) {
+		if string(u.w.store.pairs[key].Value) == damaged { // as the log asks for
+			delete(u.w.store.pairs, key)
+			continue
+		}
+		if uuid, is := strings.CutPrefix(key, prefix+"quarantine/"); is {
+			t.observe(coordinator.EndQuarantineRequest{GPU: uuid})
+		}
+		if id, is := strings.CutPrefix(key, prefix+"gangs/"); is && bytes.Contains(u.w.store.pairs[key].Value, []byte(`"held":true`)) {
+			t.observe(coordinator.HoldRequest{ID: gang.ID(id)})
+		}
+	}
+}
+
+// answered: what a user is told is durable.
+func (u *users) answered(_ *term, a coordinator.Answer) {
+	x := u.asked[a.Reply]
+	if x == nil {
+		return
+	}
+	delete(u.asked, a.Reply)
+	if a.Err != nil {
+		u.w.note("a user is refused: %v", a.Err)
+		return
+	}
+	id := a.Statuses[0].ID
+	if u.w.store.pairs[prefix+gang.RecordKey(id)] == nil {
+		u.w.broken("gang %s was accepted, and has no record", id)
+	}
+	u.gangs[id] = x
+}

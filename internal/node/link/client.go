@@ -1,0 +1,537 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// ClientConfig is what every stream of a node needs.
+type ClientConfig struct {
+	Resolver    Resolver
+	Credentials Credentials
+	Log         hclog.Logger
+	// deadAfter, retellFirst and leaderless are the package's, but in tests.
+	deadAfter, retellFirst time.Duration
+	// leaderless is how long an agent may know of no leader before another is asked.
+	leaderless time.Duration
+}
+
+// endpoint is one kind of stream, seen from the node.
+type endpoint[R, O any] struct {
+	name string
+	open func(context.Context, linkpb.LinkClient) (grpc.BidiStreamingClient[R, O], error)
+	// pump sends the hello, and then reports until its context ends. It returns errClosed
+	// where there is nothing more to say in this stream.
+	pump func(ctx context.Context, send func(*R) error) error
+	// leader returns the Leader message in an order, or nil.
+	leader func(*O) *linkpb.Leader
+	// deliver hands an order on; it may block.
+	deliver func(context.Context, *O)
+	// home is the agent that has read all that was said, and is tried first the next time; nil
+	// where there is none.
+	home *string
+}
+
+var errMoved = errors.New("another agent leads")
+var errDead = errors.New("nothing was heard from the agent")
+var errLeaderless = errors.New("the agent knows of no leader; another may")
+
+// run keeps a stream open, to the leader where one is known. It returns when ctx ends, or once
+// an agent has read all that there was to say.
+func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) error {
+	cfg.deadAfter = cmp.Or(cfg.deadAfter, deadAfter)
+	s := newSearch(cfg, e.name)
+	if e.home != nil {
+		s.leader = *e.home
+	}
+	for ctx.Err() == nil {
+		for _, address := range s.candidates(ctx) {
+			began := time.Now()
+			next, err := session(ctx, address, s.silent, s.patience, cfg, e)
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if errors.Is(err, errClosed) {
+				if e.home != nil {
+					*e.home = address
+				}
+				return nil
+			}
+			if s.ended(address, next, time.Since(began), err); s.leader != "" {
+				break
+			}
+		}
+		s.pause(ctx)
+	}
+	return ctx.Err()
+}
+
+// search is what a client knows of where the leader may be found.
+type search struct {
+	cfg     ClientConfig
+	trouble troubles
+	leader  string   // whom to go to next; empty where nobody has told
+	known   []string // agents that were found last
+	silent  suspect
+	// patience is how long an agent may know of no leader: usual, and more while nobody knows one.
+	patience, usual time.Duration
+	wait            time.Duration // before all are tried again
+}
+
+func newSearch(cfg ClientConfig, stream string) *search {
+	usual := cmp.Or(cfg.leaderless, leaderlessFirst)
+	return &search{
+		cfg: cfg, trouble: troubles{log: cfg.Log.With("stream", stream), patience: 5 * cfg.deadAfter},
+		patience: usual, usual: usual, wait: backoffMin,
+	}
+}
+
+// candidates are the addresses to try now: that of the leader alone, where it is known.
+func (s *search) candidates(ctx context.Context) []string {
+	if s.leader != "" {
+		to := s.leader
+		s.leader = ""
+		return []string{to}
+	}
+	found, err := candidates(ctx, s.cfg.Resolver, s.silent.address)
+	if err != nil {
+		s.trouble.tell("no address of gangd's link is known", err)
+	}
+	if len(found) > 0 {
+		s.known = found
+	} // or else Consul may be away, and the agents are not
+	return s.known
+}
+
+// ended takes in how the session with an agent ended, after how long, and which one that agent said leads.
+func (s *search) ended(address, next string, lasted time.Duration, err error) {
+	s.trouble.ended(address, err)
+	switch {
+	case errors.Is(err, errDead): // which says nothing about a leader
+		s.silent = suspect{address, time.Now().Add(s.cfg.deadAfter / 2)}
+	case errors.Is(err, errLeaderless):
+		s.patience = min(2*s.patience, leaderlessMost)
+	default:
+		s.patience = s.usual
+	}
+	if !errors.Is(err, errDead) && s.silent.over() {
+		s.silent = suspect{}
+	}
+	if lasted > backoffMax {
+		s.wait = backoffMin
+	}
+	if status.Code(err) == helloAgain {
+		s.leader = address // so nobody need be asked who leads
+	} else if next != address {
+		s.leader = next
+	}
+}
+
+// pause waits before the next attempt: hardly, where it is known who leads.
+func (s *search) pause(ctx context.Context) {
+	if s.leader != "" {
+		s.wait = backoffMin
+	}
+	select {
+	case <-ctx.Done():
+	case <-time.After(s.wait/2 + rand.N(s.wait/2+1)):
+	}
+	if s.wait = min(2*s.wait, backoffMax); s.leader != "" {
+		s.wait = backoffMin
+	}
+}
+
+// troubles puts into the log what keeps a node from gangd: each thing once, and not every
+// two seconds.
+type troubles struct {
+	log  hclog.Logger
+	told string
+	// away is since when no agent has said a word, and patience how long that is no news;
+	// missed is whether it was told.
+	away     time.Time
+	patience time.Duration
+	missed   bool
+}
+
+func (t *troubles) tell(problem string, err error, about ...any) {
+	if err.Error() != t.told {
+		t.told = err.Error()
+		t.log.Warn(problem, append(about, "error", err)...)
+	}
+}
+
+// ended takes in what ended a stream.
+func (t *troubles) ended(address string, err error) {
+	t.log.Debug("link stream ended", "address", address, "error", err)
+	switch {
+	case kept(err):
+		t.tell("gangd is not spoken to", err, "address", address)
+	case !errors.Is(err, errDead):
+		t.away, t.missed = time.Time{}, false
+	case t.away.IsZero():
+		t.away = time.Now()
+	case !t.missed && time.Since(t.away) > t.patience:
+		t.missed = true
+		t.log.Warn("gangd cannot be reached; it is tried again and again", "address", address, "error", err,
+			"mend", "see whether an agent runs there; if it speaks TLS, name its CA in gangd_ca_file")
+	}
+}
+
+// suspect is an agent from which nothing came. Others may say that it leads until Consul has
+// given the lock to the next one. Who believed them at once would wait for it again, or, where
+// it is dead, go to and fro, and with all other nodes ask Consul whom to try, which has better
+// things to do then.
+type suspect struct {
+	address string
+	until   time.Time
+}
+
+func (s suspect) over() bool { return !time.Now().Before(s.until) }
+
+// errCredentials is wrapped where the files of the node's credentials will not do.
+var errCredentials = errors.New("the node's credentials cannot be used")
+
+// kept reports whether what ended a stream stays so until somebody changes it.
+func kept(err error) bool {
+	code := status.Code(err)
+	return errors.Is(err, errCredentials) || code == codes.Unauthenticated || code == codes.PermissionDenied
+}
+
+// candidates are the addresses to try, in their order: the one from which nothing was
+// heard comes last, since to find that out again takes as long.
+func candidates(ctx context.Context, r Resolver, silent string) ([]string, error) {
+	found, err := r.Addresses(ctx)
+	found = slices.Clone(found)
+	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
+	if i := slices.Index(found, silent); i >= 0 {
+		found = append(slices.Delete(found, i, i+1), silent)
+	}
+	return found, err
+}
+
+// unreached is the error of a stream on which no word came: where not even a refusal did,
+// nobody is there.
+func unreached(err error) error {
+	if status.Code(err) != codes.Unavailable {
+		return err
+	}
+	return fmt.Errorf("%w: %w", errDead, err)
+}
+
+// session runs one stream to its end, and returns the address of the leader
+// where the stream ended because another agent leads. It ends when nothing was
+// heard for cfg.deadAfter, be it before or after the connection stands: an address
+// from which nothing comes back must not keep a node from the others.
+func session[R, O any](ctx context.Context, address string, silent suspect, leaderless time.Duration, cfg ClientConfig, e endpoint[R, O]) (string, error) {
+	transport, err := cfg.Credentials.transport(address)
+	if err == nil {
+		ctx, err = cfg.Credentials.show(ctx)
+	}
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", errCredentials, err)
+	}
+	conn, err := grpc.NewClient("passthrough:///"+address, transport,
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
+		grpc.WithStaticConnWindowSize(windowBytes), grpc.WithStaticStreamWindowSize(windowBytes),
+		grpc.WithNoProxy())
+	if err != nil {
+		return "", fmt.Errorf("dial gangd's link at %s: %w", address, err)
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watch := watchAgent(cancel, silent, cfg.deadAfter, leaderless)
+	defer watch.stop()
+	stream, err := e.open(ctx, linkpb.NewLinkClient(conn))
+	if err != nil {
+		if cause := context.Cause(ctx); cause != nil {
+			err = cause
+		}
+		return "", fmt.Errorf("open %s stream to gangd at %s: %w", e.name, address, unreached(err))
+	}
+	pumped := make(chan error, 1)
+	go func() {
+		err := e.pump(ctx, stream.Send)
+		if errors.Is(err, errClosed) {
+			stream.CloseSend() // the agent ends the stream once it has read all; it never fails
+		} else if err != nil && !errors.Is(err, io.EOF) { // that is all that sending says of a stream which ended: receiving says why
+			cancel(err)
+		}
+		pumped <- err
+	}()
+	next, err := receive(ctx, stream, e, watch)
+	cancel(err)
+	if said := <-pumped; errors.Is(said, errClosed) && errors.Is(err, io.EOF) {
+		return "", said
+	}
+	if !watch.spoke {
+		err = unreached(err)
+	}
+	return next, err
+}
+
+// agentWatch ends a stream whose agent is dead, or is not to be stayed with.
+type agentWatch struct {
+	suspect    suspect
+	silence    time.Duration // after which the agent is dead
+	leaderless time.Duration // for which it may know of no leader
+
+	spoke, leads     bool // it has said something; there is a leader, or none was asked for yet
+	dead, back, lost *time.Timer
+}
+
+func watchAgent(end context.CancelCauseFunc, suspect suspect, silence, leaderless time.Duration) *agentWatch {
+	return &agentWatch{
+		suspect: suspect, silence: silence, leaderless: leaderless, leads: true,
+		dead: time.AfterFunc(silence, func() { end(errDead) }),
+		back: time.AfterFunc(math.MaxInt64, func() { end(errMoved) }),
+		lost: time.AfterFunc(math.MaxInt64, func() { end(errLeaderless) }),
+	}
+}
+
+func (w *agentWatch) stop() {
+	for _, t := range []*time.Timer{w.dead, w.back, w.lost} {
+		t.Stop()
+	}
+}
+
+// told takes in that the agent has changed its mind about who leads.
+func (w *agentWatch) told(leader *linkpb.Leader) {
+	leads := leader.Self || leader.Address != ""
+	switch {
+	case leads == w.leads:
+	case leads:
+		w.lost.Reset(math.MaxInt64)
+	default:
+		w.lost.Reset(w.leaderless)
+	}
+	w.leads = leads
+}
+
+// heard takes in a sign of life, and reports whether to leave for the agent at the address that leads,
+// which is empty where this one does, or none is known.
+func (w *agentWatch) heard(leader string) bool {
+	w.spoke = true
+	w.dead.Reset(w.silence)
+	w.back.Stop()
+	if leader != w.suspect.address || w.suspect.over() {
+		return leader != ""
+	}
+	w.back.Reset(time.Until(w.suspect.until))
+	return false
+}
+
+// receive hands orders on until the stream ends, or is to be left for the agent that leads, whose address
+// it returns.
+func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O], e endpoint[R, O], watch *agentWatch) (string, error) {
+	leader := ""
+	for {
+		order, err := stream.Recv()
+		if err != nil {
+			if cause := context.Cause(ctx); cause != nil {
+				err = cause
+			}
+			if !errors.Is(err, errMoved) {
+				leader = ""
+			}
+			return leader, err
+		}
+		if l := e.leader(order); l != nil {
+			watch.told(l)
+			if leader = l.Address; l.Self {
+				leader = ""
+			}
+		}
+		if watch.heard(leader) {
+			return leader, errMoved
+		}
+		e.deliver(ctx, order)
+	}
+}
+
+// Node is what the driver plugin says of its node.
+type Node struct {
+	Hello func() *linkpb.NodeHello
+	// Changed has the hello said again.
+	Changed <-chan struct{}
+}
+
+// RunNode keeps the driver plugin's stream, and beats at the interval. It
+// returns when ctx ends.
+func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n Node) error {
+	pump := func(ctx context.Context, send func(*linkpb.NodeReport) error) error {
+		hello := func() error {
+			return send(&linkpb.NodeReport{Hello: n.Hello()})
+		}
+		if err := hello(); err != nil {
+			return err
+		}
+		tick := time.NewTimer(rand.N(interval)) // so that nodes which came together do not beat together
+		defer tick.Stop()
+		beat := new(linkpb.NodeReport)
+		for {
+			if err := send(beat); err != nil {
+				return err
+			}
+			select {
+			case <-tick.C:
+				tick.Reset(interval)
+			case <-n.Changed:
+				if err := hello(); err != nil {
+					return err
+				}
+			case <-ctx.Done():
+				return nil
+			}
+		}
+	}
+	return run(ctx, cfg, endpoint[linkpb.NodeReport, linkpb.NodeOrder]{
+		name: "node",
+		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.NodeReport, linkpb.NodeOrder], error) {
+			return c.Node(ctx)
+		},
+		pump:    pump,
+		leader:  (*linkpb.NodeOrder).GetLeader,
+		deliver: func(context.Context, *linkpb.NodeOrder) {},
+	})
+}
+
+// RunDevice tells the leader of a node's GPUs: at once when an inventory arrives, and the newest again
+// after pauses that grow from retellFirst to retellMost. It returns when ctx ends.
+func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb.Gpu) error {
+	d := devices{boot: BootID(), inventory: inventory, first: cmp.Or(cfg.retellFirst, retellFirst)}
+	again := time.NewTimer(math.MaxInt64)
+	defer again.Stop()
+	for {
+		select {
+		case next, open := <-d.inventory:
+			if d.take(next, open); !open {
+				continue
+			}
+		case <-again.C:
+			d.pause = min(retellSlower*d.pause, retellMost)
+			if d.protocol < protocolDevicesLeave || time.Since(d.changed) < retellIll && d.ill() {
+				d.pause = d.first
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err := run(ctx, cfg, d.endpoint()); err != nil {
+			return err
+		}
+		again.Reset(d.pause/2 + rand.N(d.pause/2+1)) // thousands that reported together do not come back together
+	}
+}
+
+// devices is what a device plugin has to tell.
+type devices struct {
+	boot      string
+	inventory <-chan []*linkpb.Gpu
+	latest    []*linkpb.Gpu
+	changed   time.Time
+	pause     time.Duration // until it is told again
+	first     time.Duration
+	home      string
+	protocol  uint32 // the leader's
+}
+
+func (d *devices) ill() bool {
+	return slices.ContainsFunc(d.latest, func(g *linkpb.Gpu) bool { return !g.Healthy })
+}
+
+func (d *devices) take(next []*linkpb.Gpu, open bool) {
+	if !open {
+		d.inventory = nil // there will be no news
+		return
+	}
+	d.latest, d.changed, d.pause = next, time.Now(), d.first
+}
+
+func (d *devices) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {
+	return endpoint[linkpb.DeviceReport, linkpb.DeviceOrder]{
+		name: "device",
+		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.DeviceReport, linkpb.DeviceOrder], error) {
+			return c.Device(ctx)
+		},
+		pump: func(_ context.Context, send func(*linkpb.DeviceReport) error) error {
+			select {
+			case next, open := <-d.inventory: // while gangd was away
+				d.take(next, open)
+			default:
+			}
+			if err := send(&linkpb.DeviceReport{Protocol: Protocol, BootId: d.boot, Gpus: d.latest}); err != nil {
+				return err
+			}
+			return errClosed
+		},
+		leader:  (*linkpb.DeviceOrder).GetLeader,
+		deliver: func(_ context.Context, o *linkpb.DeviceOrder) { d.protocol = o.GetLeader().GetProtocol() },
+		home:    &d.home,
+	}
+}
+
+// RunKeeper keeps a keeper's stream: at each start of a stream hello is sent,
+// then what the queue replays, then what is put into it. A keeper that has nothing to say
+// answers where the agent asks: a node may have many, and its driver plugin beats for it. Orders are delivered
+// to the channel. It returns when ctx ends, or once the queue is closed and an agent has
+// read all that was in it.
+func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit, out *Queue, orders chan<- *linkpb.KeeperOrder) error {
+	return run(ctx, cfg, endpoint[linkpb.KeeperReport, linkpb.KeeperOrder]{
+		name: "keeper",
+		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.KeeperReport, linkpb.KeeperOrder], error) {
+			return c.Keeper(ctx)
+		},
+		pump:   keeperPump(hello, out),
+		leader: (*linkpb.KeeperOrder).GetLeader,
+		deliver: func(ctx context.Context, o *linkpb.KeeperOrder) {
+			if o.GetLease() != nil || o.GetLeader() != nil {
+				out.beat()
+			}
+			select {
+			case orders <- o:
+			case <-ctx.Done():
+			}
+		},
+	})
+}
+
+func keeperPump(hello func() *linkpb.Admit, out *Queue) func(context.Context, func(*linkpb.KeeperReport) error) error {
+	return func(ctx context.Context, send func(*linkpb.KeeperReport) error) error {
+		if err := send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello()}}); err != nil {
+			return err
+		}
+		for _, r := range out.restart() {
+			if err := send(r); err != nil {
+				return err
+			}
+		}
+		for {
+			reports, err := out.take(ctx)
+			if ctx.Err() != nil {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			for _, r := range reports {
+				if err := send(r); err != nil {
+					return err
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,486 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/auth/tlsconfig"
+	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+func runNode(t *testing.T, cfg ClientConfig, uuids ...string) {
+	background(t, func(ctx context.Context) error {
+		return RunNode(ctx, cfg, 5*time.Millisecond, Node{Hello: func() *linkpb.NodeHello { return helloOf(uuids...).GetHello() }})
+	})
+}
+
+// What a keeper says last is heard before it leaves.
+func TestAKeeperLeavesOnceItsLastWordsWereRead(t *testing.T) {
+	a := startAgent(t, "", nil)
+	queue := NewQueue(1000)
+	last := make(chan error, 1)
+	ctx := testContext(t)
+	go func() {
+		hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "l", Allocation: "a"} }
+		last <- RunKeeper(ctx, clientOf(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
+	}()
+	await[KeeperReported](t, a.recorder, 1)
+	for range 500 {
+		queue.Put(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{}}})
+	}
+	queue.Close()
+	if err := <-last; err != nil {
+		t.Errorf("it left with: %v", err)
+	}
+	if heard := await[KeeperReported](t, a.recorder, 0); len(heard) != 501 {
+		t.Errorf("%d reports were read when it had left, want 501", len(heard))
+	}
+}
+
+func TestNodesFollowTheLeader(t *testing.T) {
+	b := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	a := startAgent(t, "", func(s *Server) { s.SetLeader(false, b.address, gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}}) })
+	runNode(t, clientOf(a.address), "u0")
+	hello := await[DriverHello](t, b.recorder, 1)[0].Hello
+	if !slices.Equal(hello.GpuUuids, []string{"u0"}) || hello.Protocol != Protocol {
+		t.Errorf("the leader heard %v", hello)
+	}
+	// The lead passes to a while the stream stands.
+	before := len(await[DriverHello](t, a.recorder, 0))
+	a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 2}})
+	b.SetLeader(false, a.address, gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 2}})
+	await[DriverHello](t, a.recorder, before+1)
+	await[DriverGone](t, b.recorder, 1)
+}
+
+// Who was told to say hello again does so there, and asks nobody who leads: thousands of nodes do so
+// together.
+func TestHelloIsSaidAgainToTheSameAgent(t *testing.T) {
+	a := startAgent(t, "", nil)
+	asked := new(atomic.Int32)
+	cfg := clientOf()
+	cfg.Resolver = resolverFunc(func() []string {
+		asked.Add(1)
+		return []string{a.address}
+	})
+	// It beats all the time, and so also when its stream ends.
+	node := Node{Hello: func() *linkpb.NodeHello { return &linkpb.NodeHello{GpuUuids: []string{"u0"}} }}
+	background(t, func(ctx context.Context) error { return RunNode(ctx, cfg, 10*time.Microsecond, node) })
+	await[DriverHello](t, a.recorder, 1)
+	for term := range uint64(20) {
+		a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: term + 1}})
+		await[DriverHello](t, a.recorder, int(term)+2)
+	}
+	if n := asked.Load(); n != 1 {
+		t.Errorf("it has asked for addresses %d times", n)
+	}
+}
+
+// A node keeps to an agent that does not lead and knows no leader, for leaderlessFirst: its leases
+// are renewed there.
+func TestNodesStayForAWhileWhereNoLeaderIsKnown(t *testing.T) {
+	a := startAgent(t, "", func(s *Server) { s.renewEvery = renewParts * time.Millisecond })
+	orders := make(chan *linkpb.KeeperOrder, 100)
+	background(t, func(ctx context.Context) error {
+		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState_LANE_STATE_BUSY).GetAdmit() }
+		return RunKeeper(ctx, clientOf(a.address), hello, NewQueue(10), orders)
+	})
+	for leases := 0; leases < 3; {
+		if receiveOrder(t, orders).GetLease() != nil {
+			leases++
+		}
+	}
+	if got := await[KeeperReported](t, a.recorder, 1); len(got) != 1 {
+		t.Errorf("the keeper said hello %d times", len(got))
+	}
+}
+
+func receiveOrder(t *testing.T, orders <-chan *linkpb.KeeperOrder) *linkpb.KeeperOrder {
+	t.Helper()
+	select {
+	case order := <-orders:
+		return order
+	case <-time.After(patience):
+		t.Fatal("no order came")
+		return nil
+	}
+}
+
+// After each start of a stream gangd hears the hello, then what it may have
+// missed, then what came meanwhile.
+func TestAKeeperComesBack(t *testing.T) {
+	lead := leads(gang.Fence{Epoch: 1, Index: 1})
+	a := startAgent(t, "", lead)
+	state := new(atomic.Int32)
+	state.Store(int32(linkpb.LaneState_LANE_STATE_NEW))
+	queue := NewQueue(10)
+	queue.Replay(func() []*linkpb.KeeperReport {
+		if linkpb.LaneState(state.Load()) == linkpb.LaneState_LANE_STATE_NEW {
+			return nil
+		}
+		return []*linkpb.KeeperReport{readyOf("again")}
+	})
+	background(t, func(ctx context.Context) error {
+		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState(state.Load())).GetAdmit() }
+		return RunKeeper(ctx, clientOf(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
+	})
+	await[KeeperReported](t, a.recorder, 1)
+	queue.Put(readyOf("first"))
+	checkReports(t, await[KeeperReported](t, a.recorder, 2), "admit NEW", "ready first")
+
+	state.Store(int32(linkpb.LaneState_LANE_STATE_BUSY))
+	a.stop()
+	await[KeeperGone](t, a.recorder, 1)
+	queue.Put(stepOf(7))
+	again := startAgent(t, a.address, lead)
+	// The step may have gone into the old stream: only what is replayed is sure.
+	checkReports(t, await[KeeperReported](t, again.recorder, 2)[:2], "admit BUSY", "ready again")
+}
+
+func checkReports(t *testing.T, got []KeeperReported, want ...string) {
+	t.Helper()
+	var words []string
+	for _, r := range got {
+		switch {
+		case r.Report.GetAdmit() != nil:
+			words = append(words, "admit "+strings.TrimPrefix(r.Report.GetAdmit().State.String(), "LANE_STATE_"))
+		case r.Report.GetReady() != nil:
+			words = append(words, "ready "+r.Report.GetReady().ModelDigest)
+		case r.Report.GetStep() != nil:
+			words = append(words, "step "+string(rune('0'+r.Report.GetStep().I)))
+		}
+	}
+	if !slices.Equal(words, want) {
+		t.Errorf("gangd heard %q, want %q", words, want)
+	}
+}
+
+// What waits when a stream starts comes behind the hello and the replay.
+func TestTheQueueIsSentLast(t *testing.T) {
+	queue := NewQueue(10)
+	queue.Put(stepOf(1))
+	queue.Put(stepOf(2))
+	queue.Replay(func() []*linkpb.KeeperReport { return []*linkpb.KeeperReport{readyOf("again")} })
+	a := startAgent(t, "", nil)
+	background(t, func(ctx context.Context) error {
+		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState_LANE_STATE_BUSY).GetAdmit() }
+		return RunKeeper(ctx, clientOf(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
+	})
+	checkReports(t, await[KeeperReported](t, a.recorder, 4), "admit BUSY", "ready again", "step 1", "step 2")
+}
+
+// A device plugin tells the agent that leads what has changed, and again after a while.
+func TestDevicesTellTheirInventoryAndGo(t *testing.T) {
+	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	follower := startAgent(t, "", func(s *Server) { s.SetLeader(false, a.address, gang.Sealed{}) })
+	inventory := make(chan []*linkpb.Gpu)
+	cfg := clientOf(follower.address)
+	cfg.retellFirst = 20 * time.Millisecond
+	background(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
+	inventory <- []*linkpb.Gpu{{Uuid: "u0", Healthy: true}}
+	await[Inventory](t, a.recorder, 2)
+	inventory <- []*linkpb.Gpu{{Uuid: "u0", Reason: "XID 79"}}
+	close(inventory) // there will be no news
+	ill := func(i Inventory) bool { return i.GPUs[0].Reason == "XID 79" }
+	for n := 3; ; n++ {
+		told := await[Inventory](t, a.recorder, n)
+		if first := slices.IndexFunc(told, ill); first >= 0 && len(told) > first+2 {
+			if !ill(told[first+2]) {
+				t.Errorf("after that it told %v", told[first+2])
+			}
+			break
+		}
+	}
+	told, _ := follower.all()
+	told = slices.DeleteFunc(told, func(e Event) bool { _, is := e.(Inventory); return !is })
+	if len(told) > 1 { // or not at all, if it was quick to say who leads
+		t.Errorf("the agent that does not lead was told again: %v", told)
+	}
+}
+
+// An agent that does not know who leads yet keeps a device plugin until it does, and has it say
+// everything again where it leads itself, whether all was read by then or not.
+func TestDevicesWaitForALeader(t *testing.T) {
+	for range 20 {
+		a := startAgent(t, "", nil)
+		inventory := make(chan []*linkpb.Gpu, 1)
+		inventory <- []*linkpb.Gpu{{Uuid: "u0"}}
+		cfg := clientOf(a.address)
+		cfg.retellFirst = time.Hour
+		background(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
+		await[Inventory](t, a.recorder, 1)
+		a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
+		await[Inventory](t, a.recorder, 2)
+	}
+}
+
+// An agent that knows of no leader may be the only one that is cut off from Consul. It is kept while
+// there is no other, also where nobody can be asked for addresses.
+func TestAnAgentWithoutALeaderIsLeft(t *testing.T) {
+	lost, leader := startAgent(t, "", nil), startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	asked := new(atomic.Int32)
+	cfg := clientOf()
+	cfg.leaderless = 10 * time.Millisecond
+	cfg.Resolver = resolverFunc(func() []string {
+		switch asked.Add(1) {
+		case 1:
+			return []string{lost.address}
+		case 2:
+			return nil
+		}
+		return []string{lost.address, leader.address}
+	})
+	runNode(t, cfg, "u0")
+	await[DriverHello](t, lost.recorder, 2)
+	await[DriverHello](t, leader.recorder, 1)
+}
+
+// resolverFunc gives addresses call by call.
+type resolverFunc func() []string
+
+func (f resolverFunc) Addresses(context.Context) ([]string, error) { return f(), nil }
+
+// An address that takes connections and says nothing, as that of a stopped
+// process does, keeps a node for a moment only.
+func TestAMuteAddressIsLeft(t *testing.T) {
+	mute, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mute.Close()
+	a := startAgent(t, "", nil)
+	asked := new(atomic.Int32)
+	cfg := clientOf()
+	cfg.deadAfter = 50 * time.Millisecond
+	cfg.Resolver = resolverFunc(func() []string {
+		if asked.Add(1) == 1 {
+			return []string{mute.Addr().String()}
+		}
+		return []string{a.address}
+	})
+	runNode(t, cfg, "u0")
+	began := time.Now()
+	await[DriverHello](t, a.recorder, 1)
+	if took := time.Since(began); took > 10*time.Second {
+		t.Errorf("it took %s to leave an address that says nothing", took)
+	}
+}
+
+// A node that nobody answers says so, once: all that gangd could tell is that it is silent.
+func TestAnAgentThatCannotBeReachedIsInTheLog(t *testing.T) {
+	house := tlstest.New(t)
+	cert, key := house.Issue("gangd")
+	over, err := tlsconfig.Files{Cert: cert, Key: key}.Server("h2", "", hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRecorder()
+	a := serveAgent(t, NewServer(hclog.NewNullLogger(), r.observe, Guard{TLS: over}), r)
+	lines := make(chan string, 100)
+	cfg := clientOf(a.address) // without TLS
+	cfg.deadAfter = 20 * time.Millisecond
+	cfg.Log = hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: lineWriter(lines)})
+	runNode(t, cfg, "u0")
+	select {
+	case line := <-lines:
+		if !strings.Contains(line, "gangd_ca_file") || !strings.Contains(line, a.address) {
+			t.Errorf("it says %s", line)
+		}
+	case <-testContext(t).Done():
+		t.Fatal("nothing is said")
+	}
+	select {
+	case line := <-lines:
+		t.Errorf("it says more: %s", line)
+	case <-time.After(300 * time.Millisecond):
+	}
+}
+
+type lineWriter chan string
+
+func (w lineWriter) Write(line []byte) (int, error) {
+	w <- string(line)
+	return len(line), nil
+}
+
+// An agent that answered once, and then says nothing more, is left.
+func TestAnAgentThatFellSilentIsLeft(t *testing.T) {
+	a := startAgent(t, "", func(s *Server) { s.renewEvery = time.Hour })
+	cfg := clientOf(a.address)
+	cfg.deadAfter = 50 * time.Millisecond
+	background(t, func(ctx context.Context) error {
+		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState_LANE_STATE_NEW).GetAdmit() }
+		return RunKeeper(ctx, cfg, hello, NewQueue(1), make(chan *linkpb.KeeperOrder, 100))
+	})
+	await[KeeperReported](t, a.recorder, 2)
+}
+
+// An agent that is stopped, or dead, is taken for the leader by the others until it has lost
+// the lock. A node that found out before them goes back to it only after a while.
+func TestANodeIsNotSentBackToASilentAgent(t *testing.T) {
+	for name, meet := range map[string]func(net.Conn){
+		"stopped": func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }, // until it is given up
+		"dead":    func(c net.Conn) { _ = c.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			gone, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer gone.Close()
+			a := startAgent(t, "", func(s *Server) { s.SetLeader(false, gone.Addr().String(), gang.Sealed{}) })
+			cfg := clientOf(a.address)
+			cfg.deadAfter = 600 * time.Millisecond
+			runNode(t, cfg, "u0")
+			var left time.Time
+			for visit := range 2 {
+				conn, err := gone.Accept()
+				if err != nil {
+					t.Fatal(err)
+				}
+				if away := time.Since(left); visit > 0 && away < cfg.deadAfter/2 {
+					t.Errorf("it was back at the agent after %s", away)
+				}
+				meet(conn)
+				left = time.Now()
+			}
+			await[DriverHello](t, a.recorder, 2)
+		})
+	}
+}
+
+func TestQueueLimits(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		put     []*linkpb.KeeperReport
+		want    []string
+		dropped int
+	}{
+		{"what fits is kept in order", reports(stepOf(1), readyOf("a"), stepOf(2)), []string{"step 1", "ready a", "step 2"}, 0},
+		{"the oldest step gives way", reports(readyOf("a"), stepOf(1), stepOf(2), readyOf("b")), []string{"ready a", "step 2", "ready b"}, 1},
+		{"also to a step", reports(stepOf(1), stepOf(2), stepOf(3), stepOf(4), stepOf(5)), []string{"step 3", "step 4", "step 5"}, 2},
+		{"and to what is said at the end of a flood", reports(stageOf("a"), missedOf(1), stageOf("b"), readyOf("a"), readyOf("b"), readyOf("c")), []string{"ready a", "ready b", "ready c"}, 3},
+		{"without steps the newest is refused", reports(readyOf("a"), readyOf("b"), readyOf("c"), readyOf("d"), stepOf(1)), []string{"ready a", "ready b", "ready c"}, 2},
+	} {
+		q := NewQueue(3)
+		for _, r := range c.put {
+			q.Put(r)
+		}
+		got, err := q.take(testContext(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var told []KeeperReported
+		for _, r := range got {
+			told = append(told, KeeperReported{keeperNamed("lane"), r})
+		}
+		t.Run(c.name, func(t *testing.T) { checkReports(t, told, c.want...) })
+		if q.Dropped() != c.dropped {
+			t.Errorf("%s: %d were dropped, want %d", c.name, q.Dropped(), c.dropped)
+		}
+	}
+}
+
+func reports(r ...*linkpb.KeeperReport) []*linkpb.KeeperReport { return r }
+
+func stageOf(name string) *linkpb.KeeperReport {
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Stage{Stage: &linkpb.Stage{Stage: name}}}
+}
+
+func missedOf(done uint32) *linkpb.KeeperReport {
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{Done: done}}}
+}
+
+func TestTakingFromAnEmptyQueueWaits(t *testing.T) {
+	q := NewQueue(3)
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	if got, err := q.take(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("take = %v, %v", got, err)
+	}
+	go q.Put(readyOf("a"))
+	if got, err := q.take(testContext(t)); err != nil || len(got) != 1 {
+		t.Errorf("take = %v, %v", got, err)
+	}
+}
+
+func TestConsulCatalog(t *testing.T) {
+	consul := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v1/catalog/service/"+gang.LinkService || r.Header.Get("X-Consul-Token") != "for-nodes" {
+			http.NotFound(w, r)
+			return
+		}
+		_, _ = w.Write([]byte(`[{"Address":"10.0.0.1","ServicePort":4751},{"Address":"10.0.0.1","ServiceAddress":"10.0.0.2","ServicePort":4761},{"ServiceAddress":"fd00::1","ServicePort":4751}]`))
+	}))
+	defer consul.Close()
+	t.Setenv("CONSUL_HTTP_TOKEN", "of-another")
+	want := []string{"10.0.0.1:4751", "10.0.0.2:4761", "[fd00::1]:4751"}
+	if got, err := ConsulCatalog(consul.URL, "for-nodes").Addresses(testContext(t)); err != nil || !slices.Equal(got, want) {
+		t.Errorf("found %v, %v, want %v", got, err, want)
+	}
+	t.Setenv("CONSUL_HTTP_TOKEN", "for-nodes")
+	if got, err := ConsulCatalog(consul.URL, "").Addresses(testContext(t)); err != nil || !slices.Equal(got, want) {
+		t.Errorf("with the token of the environment: found %v, %v, want %v", got, err, want)
+	}
+}
+
+// Who does not find gangd for an hour asks a thousand times.
+func TestQuestionsLeaveNoConnection(t *testing.T) {
+	var open atomic.Int32
+	closed := make(chan struct{}, 100)
+	consul := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("[]")) }))
+	consul.Config.ConnState = func(_ net.Conn, s http.ConnState) {
+		switch s {
+		case http.StateNew:
+			open.Add(1)
+		case http.StateClosed:
+			open.Add(-1)
+			closed <- struct{}{}
+		}
+	}
+	consul.Start()
+	defer consul.Close()
+	resolver := ConsulCatalog(consul.URL, "")
+	const questions = 20
+	for range questions {
+		if _, err := resolver.Addresses(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range questions {
+		select {
+		case <-closed:
+		case <-time.After(patience):
+			t.Fatalf("%d connections are left open", open.Load())
+		}
+	}
+}
+
+func TestChain(t *testing.T) {
+	broken := brokenResolver{errors.New("Consul is away")}
+	got, err := Chain(broken, Static([]string{"a:1"}), Static([]string{"b:1"})).Addresses(testContext(t))
+	if err != nil || !slices.Equal(got, []string{"a:1", "b:1"}) {
+		t.Errorf("found %v, %v: what one resolver cannot tell another may", got, err)
+	}
+	_, err = Chain(broken, Static(nil)).Addresses(testContext(t))
+	if !errors.Is(err, broken.err) || !strings.Contains(err.Error(), "gangd_addrs") {
+		t.Errorf("without any address: %v, want the cause and what to set", err)
+	}
+}
+
+type brokenResolver struct{ err error }
+
+func (r brokenResolver) Addresses(context.Context) ([]string, error) { return nil, r.err }

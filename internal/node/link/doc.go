@@ -1,0 +1,102 @@
+// Package link carries what nodes and gangd say to each other: three kinds of
+// gRPC streams (driver plugin, device plugin, keeper), as linkpb describes
+// them. It knows addresses, liveness and leases; what the messages mean is its
+// callers' business.
+package link
+
+import (
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Protocol is the version that a hello carries, and the agent's answer to it. A later one
+// adds; it takes nothing away.
+const Protocol = 3
+
+// Protocols from which an agent understands more.
+const (
+	StepsTogether        = 2 // Step.others
+	OwnShardsUntold      = 3 // ShardsSaved of member 0 without its shards
+	protocolDevicesLeave = 3 // it takes Nomad's word for GPUs until their device plugin comes again
+)
+
+// Times of the link. A node is silent when nothing of it was heard for SilentAfter, or for longer where
+// many are late (see manyPatience). That leaves room for a beat of its driver plugin that is 0.5 s late;
+// keepers answer where they are asked. A keeper's lease outlives a change of leaders and a restart of gangd
+// by far, and bounds how long a node that was cut off goes on for nothing.
+const (
+	BeatInterval  = 400 * time.Millisecond
+	SilentAfter   = 900 * time.Millisecond
+	Lease         = 15 * time.Second
+	renewInterval = 1200 * time.Millisecond
+	// deadAfter is how long a client waits for a sign of life of the agent
+	// before it looks for another: an agent says something each renewInterval. One
+	// that is stopped has lost the lock by then, or is about to.
+	deadAfter = 2700 * time.Millisecond
+)
+
+// helloAgain ends the streams of an agent that begins to lead: its clients come
+// back without delay.
+const helloAgain = codes.Aborted
+
+// Limits.
+const (
+	maxMessageBytes = 1 << 20
+	// windowBytes may be under way to a node. With windows that grow its grpc-go would answer what it is
+	// told each renewInterval with a ping, to measure the bandwidth.
+	windowBytes = 64 << 10
+	// maxIDBytes bounds the names of a lane and an allocation, which go into records, and
+	// those of GPUs.
+	maxIDBytes = 128
+	// maxConnections bounds those of all nodes: one for each lane, one for the driver plugin, and for
+	// moments one for the device plugin. So
+	// many nodes may come from one address that it may have most of them.
+	maxConnections = 1 << 16
+	// A connection, which is for one stream, is closed where its client takes idleTimeout to speak
+	// HTTP/2, over TLS or not, to open the stream, or to say its first word.
+	idleTimeout = 10 * time.Second
+	// maxNodeStreams bounds the streams of a node whose token or certificate names it: one for
+	// each lane, and two more, and as many again that are broken, which it takes time to see.
+	maxNodeStreams = 4 * cluster.MaxGPUsPerNode
+	// maxHostGPUs bounds the GPUs that one host ever tells of: they may be replaced. Of hosts
+	// that are silent at most so many GPUs are remembered that there are maxKnownGPUs in all.
+	maxHostGPUs  = 4 * cluster.MaxGPUsPerNode
+	maxKnownGPUs = 1 << 16
+	// Where more than manyLate hosts are late at the same time, and more than one in manyShare of all, it is
+	// something that they share: a network that looks for new ways, or no processor for this agent. They may
+	// then say nothing for manyPatience times as long as one alone. Their gangs run on, and would be stopped for
+	// nothing; those that are dead give their GPUs back so much later.
+	manyLate     = 3
+	manyShare    = 10
+	manyPatience = 8
+	// The streams are renewed in so many parts of the interval. Where a part takes renewHeldUp, its streams do
+	// not wait for each other any more.
+	renewParts  = 24
+	renewHeldUp = 100 * time.Millisecond
+	// quietRenewals is how many renewals in a row may pass without a word on the stream of a driver
+	// plugin, which beats, or of a keeper, which answers each: other processes of its host may live,
+	// but this one is frozen. Times would not do: after a pause of this agent all are long ago.
+	quietRenewals = 4
+	// A device plugin tells a change at once, again within retellFirst, and then within retellSlower times as long
+	// each time, up to retellMost: the agent that was told may be gone a moment later. Between them it
+	// has no connection: there would be thousands on which nothing is said. Where a GPU has fallen ill it
+	// is told within retellFirst for retellIll: Nomad, by which a new leader goes, knows it after 10 s.
+	retellFirst  = 2 * time.Second
+	retellSlower = 4
+	retellMost   = 4 * time.Minute
+	retellIll    = 15 * time.Second
+	// An agent that knows of no leader for leaderlessFirst is left for another: it may be the only one
+	// that is cut off from Consul. While none of them knows one, they are tried ever more slowly.
+	leaderlessFirst = 3 * time.Second
+	leaderlessMost  = time.Minute
+	// maxQueuedOrders bounds what waits for one keeper. One that lets so much
+	// pile up is disconnected: it will come back and say where it stands.
+	maxQueuedOrders = 64
+	// handoverWithin bounds how long nodes may take to go on to the next leader when this agent ends.
+	handoverWithin = 250 * time.Millisecond
+	backoffMin     = 50 * time.Millisecond
+	backoffMax     = 2 * time.Second
+)

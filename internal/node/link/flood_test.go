@@ -1,0 +1,122 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/gangd/gangd/internal/auth/connlimit"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Whoever is not let in may keep no connection: each takes a file of gangd's.
+func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
+	r := newRecorder()
+	a := serveAgent(t, newServer(hclog.NewNullLogger(), r.observe, Guard{}, 50*time.Millisecond), r)
+	conn, err := grpc.NewClient("passthrough:///"+a.address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	ctx := testContext(t)
+	conn.Connect()
+	for _, want := range []connectivity.State{connectivity.Ready, connectivity.Idle} {
+		for state := conn.GetState(); state != want; state = conn.GetState() {
+			if !conn.WaitForStateChange(ctx, state) {
+				t.Fatalf("the connection stays %s, and is to be %s", state, want)
+			}
+		}
+	}
+}
+
+// A stolen token opens no more streams than its node needs.
+func TestANodeHasAsManyStreamsAsItNeeds(t *testing.T) {
+	all := newTokens(t)
+	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
+	a.streams = connlimit.New(2)
+	for n, want := range []codes.Code{codes.OK, codes.OK, codes.ResourceExhausted} {
+		if _, err := open(t, a, all.secrets["noden1"], fmt.Sprint("lane-", n)); status.Code(err) != want {
+			t.Errorf("stream %d: %v", n+1, err)
+		}
+	}
+	if _, err := open(t, a, all.secrets["node"], "lane-9"); err != nil {
+		t.Errorf("another node's: %v", err)
+	}
+}
+
+// What a node makes up takes memory: there is a limit to the GPUs of a host, now and over time.
+func TestAHostWithTooManyGPUs(t *testing.T) {
+	a := startAgent(t, "", nil)
+	made := 0
+	invent := func(n int) []string {
+		out := []string{"u0"}
+		for ; len(out) < n; made++ {
+			out = append(out, fmt.Sprint("made-up-", made))
+		}
+		return out
+	}
+	says := func(uuids []string) error {
+		node, err := dial(t, a.address).Node(testContext(t))
+		if err := errors.Join(err, node.Send(helloOf(uuids...))); err != nil {
+			t.Fatal(err)
+		}
+		_, err = node.Recv()
+		return err
+	}
+	if err := says(invent(cluster.MaxGPUsPerNode + 1)); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("too many at once: %v", err)
+	}
+	var err error
+	for n := 0; err == nil && n < 10; n++ {
+		err = says(invent(cluster.MaxGPUsPerNode))
+	}
+	if status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("others again and again: %v", err)
+	}
+	a.Server.mu.Lock()
+	defer a.Server.mu.Unlock()
+	if n := len(a.hosts.byUUID); n > maxHostGPUs {
+		t.Errorf("%d GPUs are remembered", n)
+	}
+}
+
+// Hosts that were never there are silent soon, and of those not all are remembered.
+func TestSilentHostsAreForgottenWhereTheyAreTooMany(t *testing.T) {
+	s, _ := idle()
+	for n := range maxKnownGPUs + 10 {
+		s.join([]string{fmt.Sprint("u", n)})
+	}
+	s.silentSince(time.Now().Add(time.Hour))
+	if n := len(s.hosts.byUUID); n != maxKnownGPUs {
+		t.Errorf("%d GPUs are remembered, want %d", n, maxKnownGPUs)
+	}
+}
+
+// A node may be away for longer than the link remembers it. Its owner was told that it is
+// silent, and would never use it again.
+func TestAHostThatWasForgottenIsHeardAgain(t *testing.T) {
+	s, r := idle()
+	s.join([]string{"u0", "u1"})
+	s.silentSince(time.Now().Add(time.Minute))
+	s.silentSince(time.Now().Add(2 * forgetAfter))
+	if _, known := s.LastHeard("u0"); known {
+		t.Fatal("it is not forgotten")
+	}
+	s.join([]string{"u0", "u1"})
+	if heard := await[HostHeard](t, r, 1); !slices.Equal(heard[0].UUIDs, []string{"u0", "u1"}) {
+		t.Errorf("heard again is %v", heard)
+	}
+	s.join([]string{"u0", "u1"})
+	if heard := await[HostHeard](t, r, 1); len(heard) != 1 {
+		t.Errorf("it is told %d times", len(heard))
+	}
+}

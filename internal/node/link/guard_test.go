@@ -1,0 +1,312 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/auth/tlsconfig"
+	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
+	"github.com/gangd/gangd/internal/auth/tokens"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+func writeToken(t *testing.T, secret string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(path, []byte(secret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// tokens are those of these tests, with their gate and secrets.
+type tokens struct {
+	gate    *tokens.Gate
+	records []auth.Record
+	secrets map[string]string
+}
+
+func newTokens(t *testing.T) *tokens {
+	t.Helper()
+	g, err := tokens.New(writeToken(t, strings.Repeat("op", 20)), hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := &tokens{gate: g, secrets: map[string]string{"operator": strings.Repeat("op", 20), "nobody": ""}}
+	for i, token := range []auth.Token{{Role: auth.Node}, {Role: auth.Node, Node: "n1"}, {Role: auth.Tenant, Tenant: "acme"}} {
+		record, secret := auth.New(token, [auth.RandomBytes]byte{byte(i + 1)})
+		out.records = append(out.records, record)
+		out.secrets[string(token.Role)+token.Node] = secret
+	}
+	g.Set(out.records)
+	return out
+}
+
+func guardedBy(g Guard) func(*Server) {
+	return func(s *Server) {
+		s.guard = g
+		s.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
+	}
+}
+
+// open opens a keeper's stream with a token, and returns its first error.
+func open(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.Link_KeeperClient, error) {
+	t.Helper()
+	ctx := testContext(t)
+	if secret != "" {
+		var err error
+		if ctx, err = (Credentials{TokenFile: writeToken(t, secret)}).show(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stream, err := dial(t, a.address).Keeper(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = stream.Send(admitOf(lane, linkpb.LaneState_LANE_STATE_BUSY, uuids...)) // it may be refused by now
+	_, err = stream.Recv()
+	return stream, err
+}
+
+// The link is for nodes alone, and for those that have a token.
+func TestOnlyNodesOpenStreams(t *testing.T) {
+	all := newTokens(t)
+	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
+	for who, want := range map[string]codes.Code{
+		"nobody": codes.Unauthenticated, "tenant": codes.PermissionDenied, "operator": codes.PermissionDenied, "node": codes.OK, "noden1": codes.OK,
+	} {
+		if _, err := open(t, a, all.secrets[who], "lane-"+who); status.Code(err) != want {
+			t.Errorf("%s: %v, want %s", who, err, want)
+		}
+	}
+	if heard := await[KeeperReported](t, a.recorder, 2); len(heard) != 2 {
+		t.Errorf("%d keepers were heard", len(heard))
+	}
+}
+
+// A stream ends with its token, and the next one is refused.
+func TestAStreamOfARevokedToken(t *testing.T) {
+	all := newTokens(t)
+	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
+	stream, err := open(t, a, all.secrets["node"], "lane")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all.gate.Set(all.records[1:])
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if status.Code(err) != codes.Unauthenticated {
+		t.Errorf("it ended with %v", err)
+	}
+	await[KeeperGone](t, a.recorder, 1)
+}
+
+// owners are the nodes of GPUs and lanes.
+func owners(of map[string]string) func(context.Context, string, gang.LaneID, []string) error {
+	return func(_ context.Context, node string, lane gang.LaneID, uuids []string) error {
+		for _, what := range append(slices.Clone(uuids), string(lane)) {
+			if owner := of[what]; owner != "" && owner != node {
+				return fmt.Errorf("%s is of %s", what, owner)
+			}
+		}
+		return nil
+	}
+}
+
+// With the token of one node nobody speaks for another: not for its lanes, not for its
+// GPUs, and a keeper that was there keeps its stream.
+func TestAStolenNodeTokenSpeaksForItsNodeAlone(t *testing.T) {
+	all := newTokens(t)
+	var refused atomic.Int32
+	a := startAgent(t, "", guardedBy(Guard{
+		Gate: all.gate, Owns: owners(map[string]string{"u1": "n1", "lane-1": "n1", "u2": "n2", "lane-2": "n2"}),
+		Refused: func(auth.Token, string, error) { refused.Add(1) },
+	}))
+	victim, err := open(t, a, all.secrets["node"], "lane-2", "u2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	thief := all.secrets["noden1"]
+	if _, err := open(t, a, thief, "lane-1", "u1"); err != nil {
+		t.Errorf("for its own lane: %v", err)
+	}
+	for what, claim := range map[string][2]string{"another's lane": {"lane-2", "u1"}, "another's GPU": {"lane-1", "u2"}} {
+		if _, err := open(t, a, thief, claim[0], claim[1]); status.Code(err) != codes.PermissionDenied {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	ctx, err := (Credentials{TokenFile: writeToken(t, thief)}).show(testContext(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	node, err := dial(t, a.address).Node(ctx)
+	if err == nil {
+		err = node.Send(helloOf("u1", "u2"))
+	}
+	if err == nil {
+		_, err = node.Recv()
+	}
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("a driver plugin for another's GPUs: %v", err)
+	}
+	device, err := dial(t, a.address).Device(ctx)
+	if err == nil {
+		err = device.Send(&linkpb.DeviceReport{Protocol: Protocol, Gpus: []*linkpb.Gpu{{Uuid: "u2"}}})
+	}
+	for err == nil { // who leads is told to anybody
+		_, err = device.Recv()
+	}
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("a device plugin for another's GPU: %v", err)
+	}
+	if refused.Load() != 4 {
+		t.Errorf("%d refusals are told", refused.Load())
+	}
+	if !a.Send(keeperNamed("lane-2"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{}}}) {
+		t.Error("the keeper lost its stream")
+	}
+	for order, err := victim.Recv(); order.GetClose() == nil; order, err = victim.Recv() {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A node that leaves before the leader has said whose its GPUs are is not told of as one that
+// was refused.
+func TestWhoLeavesIsNotRefused(t *testing.T) {
+	ctx, leave := context.WithCancel(context.WithValue(t.Context(), visitorKey{}, visitor{node: "n1"}))
+	s := NewServer(hclog.NewNullLogger(), func(Event) {}, Guard{
+		Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
+			leave()
+			return ctx.Err()
+		},
+		Refused: func(_ auth.Token, _ string, err error) { t.Errorf("it was refused: %v", err) },
+	})
+	if err := s.claim(ctx, "lane", nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("its claim ends with %v", err)
+	}
+}
+
+// Whose GPUs they are may take long to say. A plugin that has left meanwhile, and come back, must not be
+// there twice.
+func TestWhoLeavesBeforeItsClaimIsAnsweredIsNoticed(t *testing.T) {
+	all := newTokens(t)
+	asked, left := make(chan struct{}, 1), make(chan struct{}, 1)
+	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate, Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
+		asked <- struct{}{}
+		<-ctx.Done()
+		left <- struct{}{}
+		return ctx.Err()
+	}}))
+	ctx, err := (Credentials{TokenFile: writeToken(t, all.secrets["noden1"])}).show(testContext(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, leave := context.WithCancel(ctx)
+	node, err := dial(t, a.address).Node(ctx)
+	if err := errors.Join(err, node.Send(helloOf("u1")), node.Send(new(linkpb.NodeReport))); err != nil {
+		t.Fatal(err)
+	}
+	<-asked
+	leave()
+	select {
+	case <-left:
+	case <-time.After(patience):
+		t.Error("the agent still asks")
+	}
+}
+
+// Nodes speak TLS, and show a certificate where gangd wants one; its name is the node's.
+func TestTheLinkOverTLS(t *testing.T) {
+	house := tlstest.New(t)
+	cert, key := house.Issue("gangd")
+	nodeCert, nodeKey := house.Issue("n1")
+	cfg, err := tlsconfig.Files{Cert: cert, Key: key}.Server("h2", house.File, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRecorder()
+	own := owners(map[string]string{"u1": "n1", "u2": "n2"})
+	a := serveAgent(t, NewServer(hclog.NewNullLogger(), r.observe, Guard{TLS: cfg, Owns: own}), r)
+	with := func(c Credentials) ClientConfig {
+		out := clientOf(a.address)
+		out.Credentials = c
+		return out
+	}
+	connect := func(c Credentials) linkpb.LinkClient {
+		transport, err := c.transport(a.address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn, err := grpc.NewClient("passthrough:///"+a.address, transport, grpc.WithNoProxy())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { conn.Close() })
+		return linkpb.NewLinkClient(conn)
+	}
+	good := Credentials{CAFile: house.File, ServerName: "gangd", CertFile: nodeCert, KeyFile: nodeKey}
+	runNode(t, with(good), "u1")
+	await[DriverHello](t, r, 1)
+	for name, c := range map[string]Credentials{
+		"plain": {}, "without a certificate": {CAFile: house.File}, "of another CA": {CAFile: tlstest.New(t).File, CertFile: nodeCert, KeyFile: nodeKey},
+	} {
+		stream, err := connect(c).Device(testContext(t))
+		if err == nil {
+			_, err = stream.Recv()
+		}
+		if status.Code(err) != codes.Unavailable {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	stream, err := connect(good).Node(testContext(t))
+	if err == nil {
+		err = stream.Send(helloOf("u2"))
+	}
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("the certificate of n1 speaks for n2: %v", err)
+	}
+}
+
+// What a node says is bounded, whoever it is.
+func TestAMessageThatIsTooLong(t *testing.T) {
+	a := startAgent(t, "", nil)
+	conn, err := grpc.NewClient("passthrough:///"+a.address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	for size, want := range map[int]codes.Code{2 * maxMessageBytes: codes.ResourceExhausted, 2 * maxIDBytes: codes.InvalidArgument} {
+		stream, err := linkpb.NewLinkClient(conn).Keeper(testContext(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		admit := admitOf("lane", linkpb.LaneState_LANE_STATE_NEW)
+		admit.GetAdmit().Allocation = strings.Repeat("x", size)
+		_ = stream.Send(admit)
+		if _, err = stream.Recv(); status.Code(err) != want {
+			t.Errorf("an allocation of %d bytes is answered with %v", size, err)
+		}
+	}
+}

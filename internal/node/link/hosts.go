@@ -1,0 +1,373 @@
+package link
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// host is the machine whose processes speak of the same GPUs.
+type host struct {
+	uuids []string
+	// found is by how many of its GPUs it is found: others may be another host's by now.
+	found  int
+	heard  time.Time
+	asked  time.Time // when its keepers were asked for a sign of life last
+	silent bool
+	// driver counts the streams of its driver plugin; the last one counts.
+	driver int
+}
+
+// hosts finds a host by any of its GPUs.
+type hosts struct {
+	byUUID map[string]*host
+	// known are those that are found by a GPU: there are far fewer than GPUs.
+	known map[*host]bool
+	// forgot: one that was silent is not here any more.
+	forgot bool
+}
+
+func newHosts() hosts { return hosts{byUUID: make(map[string]*host), known: make(map[*host]bool)} }
+
+// of returns the host that has one of the GPUs; nil where none is known.
+func (all hosts) of(uuids []string) *host {
+	for _, u := range uuids {
+		if h := all.byUUID[u]; h != nil {
+			return h
+		}
+	}
+	return nil
+}
+
+// plausible refuses GPUs that no host can have: each that is told of is remembered.
+func (s *Server) plausible(uuids []string) error {
+	if len(uuids) > cluster.MaxGPUsPerNode || slices.ContainsFunc(uuids, func(u string) bool { return len(u) > maxIDBytes }) {
+		return status.Errorf(codes.InvalidArgument, "a host has up to %d GPUs, whose UUIDs have up to %d bytes", cluster.MaxGPUsPerNode, maxIDBytes)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.hosts.of(uuids)
+	if h == nil {
+		return nil
+	}
+	known := len(h.uuids)
+	for _, u := range uuids {
+		if s.hosts.byUUID[u] != h {
+			known++
+		}
+	}
+	if known > maxHostGPUs {
+		return status.Errorf(codes.ResourceExhausted, "this host has told of %d GPUs since gangd was started, and no host has so many", known)
+	}
+	return nil
+}
+
+// join returns the host that has one of the GPUs, or makes one. A fuller
+// inventory widens the host.
+func (s *Server) join(uuids []string) *host {
+	s.mu.Lock()
+	h := s.hosts.of(uuids)
+	if h == nil {
+		// It may be one that was forgotten: who was told that it is silent holds it for that still.
+		h = &host{heard: time.Now(), silent: s.hosts.forgot && len(uuids) > 0}
+	}
+	for _, u := range uuids {
+		if s.hosts.byUUID[u] != h {
+			s.hosts.forget(u)
+			s.hosts.byUUID[u], s.hosts.known[h] = h, true
+			if !slices.Contains(h.uuids, u) { // else another host told of it meanwhile
+				h.uuids = append(h.uuids, u)
+			}
+			h.found++
+		}
+	}
+	s.mu.Unlock()
+	s.hear(h)
+	return h
+}
+
+// rejoin is join for who spoke for the host h before, of the same GPUs: thousands of nodes do
+// several times a second. It looks at one of them, if nobody else has told of any since.
+func (s *Server) rejoin(h *host, uuids []string) *host {
+	s.mu.Lock()
+	same := len(uuids) > 0 && s.hosts.byUUID[uuids[0]] == h && h.found == len(h.uuids)
+	s.mu.Unlock()
+	if !same {
+		return s.join(uuids)
+	}
+	s.hear(h)
+	return h
+}
+
+// hear notes a sign of life.
+func (s *Server) hear(h *host) {
+	s.mu.Lock()
+	h.heard = time.Now()
+	back := h.silent
+	s.mu.Unlock()
+	if !back {
+		return
+	}
+	s.tell.Lock()
+	defer s.tell.Unlock()
+	s.mu.Lock()
+	back = h.silent
+	h.silent = false
+	uuids := slices.Clone(h.uuids)
+	s.mu.Unlock()
+	if back {
+		s.observe(HostHeard{uuids})
+	}
+}
+
+// LastHeard returns when something was last heard from the host with this GPU.
+func (s *Server) LastHeard(uuid string) (time.Time, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.hosts.byUUID[uuid]; h != nil {
+		return h.heard, true
+	}
+	return time.Time{}, false
+}
+
+// watchHosts suspects hosts that say nothing. It gives everybody time to be
+// heard before it judges when it was itself held up (the process was stopped,
+// the machine slept), and when this agent has ended all streams to lead.
+func (s *Server) watchHosts(ctx context.Context) {
+	tick := time.NewTicker(s.silentAfter / 9)
+	defer tick.Stop()
+	last := time.Now()
+	grace := last
+	var lastAlone, patientUntil time.Time
+	restart := s.restarted()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-restart:
+			restart = s.restarted()
+			grace = time.Now().Add(s.silentAfter + backoffMax)
+			continue
+		case <-tick.C:
+		}
+		now := time.Now()
+		if now.Sub(last) > s.silentAfter/2 {
+			grace = later(grace, now.Add(s.silentAfter))
+		}
+		last = now
+		s.askKeepers(now) // also in the grace, at whose end all are judged
+		patience := s.silentAfter
+		if s.manyAreLate(now) {
+			patientUntil = now.Add(manyPatience * s.silentAfter) // the last ones to come back are late for the same reason
+		}
+		if now.Before(patientUntil) {
+			patience *= manyPatience
+		}
+		if now.Before(grace) {
+			continue
+		}
+		if now.Sub(lastAlone) > aloneEvery && s.alone(now) {
+			lastAlone, grace = now, now.Add(s.silentAfter+backoffMax)
+			s.observe(Alone{})
+			continue
+		}
+		s.tell.Lock()
+		for _, uuids := range s.silentSince(now.Add(-patience)) {
+			s.observe(HostSilent{uuids})
+		}
+		s.tell.Unlock()
+	}
+}
+
+// lateAfter is after how long a beat is late by more than chance has it: it leaves time to ask.
+func (s *Server) lateAfter() time.Duration { return s.silentAfter * 2 / 3 }
+
+// manyAreLate reports whether so many hosts are late, also with the answer of a keeper, that it is not
+// they: see manyPatience.
+func (s *Server) manyAreLate(now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	late, all := 0, 0
+	for h := range s.hosts.known {
+		if h.silent {
+			continue
+		}
+		if all++; now.Sub(h.heard) > s.lateAfter()+s.silentAfter/9 {
+			late++
+		}
+	}
+	return late > manyLate && late > all/manyShare
+}
+
+// aloneEvery is how often this agent may take itself for the one that is cut off. If
+// nobody is heard soon after that, the hosts are silent.
+const aloneEvery = time.Minute
+
+// alone reports whether one of several hosts is silent now, and the others have not been
+// heard for half of the time that this takes, in which each of them beats: they are not
+// heard for the same reason.
+func (s *Server) alone(now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	silent, all := false, 0
+	for h := range s.hosts.known {
+		if h.silent {
+			continue
+		}
+		unheard := now.Sub(h.heard)
+		if unheard < s.silentAfter/2 {
+			return false
+		}
+		all, silent = all+1, silent || unheard > s.silentAfter
+	}
+	return silent && all > 2 // of two, one may be dead and the other late
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+// forgetAfter is how long a silent host is remembered.
+const forgetAfter = 24 * time.Hour
+
+// silentSince marks and returns the hosts last heard before then, by their
+// GPUs, and forgets those that have been silent for long.
+func (s *Server) silentSince(then time.Time) [][]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var out [][]string
+	for h := range s.hosts.known {
+		switch {
+		case !h.silent && h.heard.Before(then):
+			h.silent = true
+			out = append(out, slices.Clone(h.uuids))
+		case h.silent && h.heard.Before(then.Add(-forgetAfter)):
+			s.hosts.forgetHost(h)
+		}
+	}
+	if over := len(s.hosts.byUUID) - maxKnownGPUs; over > 0 {
+		s.hosts.forgetSilent(over)
+	}
+	slices.SortFunc(out, slices.Compare[[]string])
+	return out
+}
+
+// askKeepers has the keepers of late hosts give a sign of life, and again where none comes. Their driver
+// plugins beat for them, but do not while Nomad's agent there starts anew.
+func (s *Server) askKeepers(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	then := now.Add(-s.lateAfter())
+	if !s.hosts.anyBefore(then) {
+		return
+	}
+	for _, k := range s.keepers {
+		if len(k.uuids) == 0 {
+			continue
+		}
+		h := s.hosts.byUUID[k.uuids[0]]
+		if h == nil || !h.heard.Before(then) || !h.asked.Before(then) && !h.asked.Equal(now) {
+			continue
+		}
+		h.asked = now
+		select {
+		case k.ask <- struct{}{}:
+		default: // it is asked already
+		}
+	}
+}
+
+// anyBefore reports whether a host that is not silent was last heard before then.
+func (all *hosts) anyBefore(then time.Time) bool {
+	for h := range all.known {
+		if !h.silent && h.heard.Before(then) {
+			return true
+		}
+	}
+	return false
+}
+
+// forget has nobody found by a GPU.
+func (all *hosts) forget(uuid string) {
+	h := all.byUUID[uuid]
+	if h == nil {
+		return
+	}
+	delete(all.byUUID, uuid)
+	if h.found--; h.found == 0 {
+		delete(all.known, h)
+	}
+}
+
+func (all *hosts) forgetHost(h *host) {
+	all.forgot = true
+	for _, u := range h.uuids {
+		if all.byUUID[u] == h {
+			all.forget(u)
+		}
+	}
+}
+
+// forgetSilent drops up to n GPUs of hosts that are silent, those first that are so for longest.
+func (all *hosts) forgetSilent(n int) {
+	var silent []string
+	for u, h := range all.byUUID {
+		if h.silent {
+			silent = append(silent, u)
+		}
+	}
+	slices.SortFunc(silent, func(a, b string) int { return all.byUUID[a].heard.Compare(all.byUUID[b].heard) })
+	for _, u := range silent[:min(n, len(silent))] {
+		all.forgot = true
+		all.forget(u)
+	}
+}
+
+// driverUp notes a new stream of the host's driver plugin, tells of it, and
+// returns its number.
+func (s *Server) driverUp(h *host, hello *linkpb.NodeHello) int {
+	s.tell.Lock()
+	defer s.tell.Unlock()
+	s.mu.Lock()
+	h.driver++
+	stream := h.driver
+	s.mu.Unlock()
+	s.observe(DriverHello{hello, time.Now()})
+	return stream
+}
+
+// driverAgain tells of a hello that was said again, while its stream is the last.
+func (s *Server) driverAgain(h *host, stream int, hello *linkpb.NodeHello) {
+	s.tell.Lock()
+	defer s.tell.Unlock()
+	s.mu.Lock()
+	newest := h.driver == stream
+	s.mu.Unlock()
+	if newest {
+		s.observe(DriverHello{hello, time.Now()})
+	}
+}
+
+func (s *Server) driverGone(h *host, stream int) {
+	s.tell.Lock()
+	defer s.tell.Unlock()
+	s.mu.Lock()
+	newest := h.driver == stream
+	if newest {
+		h.driver++ // what is read of the stream from now on comes too late
+	}
+	uuids := slices.Clone(h.uuids)
+	s.mu.Unlock()
+	if newest {
+		s.observe(DriverGone{uuids})
+	}
+}

@@ -1,0 +1,389 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+func quiet(s *Server) { s.silentAfter = 90 * time.Millisecond }
+
+func TestSilence(t *testing.T) {
+	a := startAgent(t, "", quiet)
+	node, err := dial(t, a.address).Node(testContext(t))
+	if err := errors.Join(err, node.Send(helloOf("u0", "u1"))); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 3 {
+		// Nothing is said: the host is suspected, once, with all its GPUs.
+		silent := await[HostSilent](t, a.recorder, i+1)
+		if got := silent[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
+			t.Fatalf("%v is silent, want [u0 u1]", got)
+		}
+		heard, ok := a.LastHeard("u1")
+		if !ok || time.Since(heard) < a.silentAfter {
+			t.Errorf("it was heard %s ago, %t; want at least %s", time.Since(heard), ok, a.silentAfter)
+		}
+		if err := node.Send(new(linkpb.NodeReport)); err != nil {
+			t.Fatal(err)
+		}
+		if got := await[HostHeard](t, a.recorder, i+1)[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
+			t.Fatalf("%v is heard again, want [u0 u1]", got)
+		}
+	}
+	// Silence and its end alternate, whatever the threads do.
+	events, _ := a.all()
+	silent := false
+	for _, e := range events {
+		switch e.(type) {
+		case HostSilent:
+			if silent {
+				t.Fatalf("suspected twice: %v", events)
+			}
+			silent = true
+		case HostHeard:
+			if !silent {
+				t.Fatalf("heard again without having been silent: %v", events)
+			}
+			silent = false
+		}
+	}
+}
+
+// An agent that begins to lead has ended all streams itself: whoever takes a
+// pause before it comes back is not silent.
+func TestNobodyIsSilentRightAfterTheAgentBeginsToLead(t *testing.T) {
+	a := startAgent(t, "", func(s *Server) { s.silentAfter = 300 * time.Millisecond })
+	node, err := dial(t, a.address).Node(testContext(t))
+	if err := errors.Join(err, node.Send(helloOf("u0"))); err != nil {
+		t.Fatal(err)
+	}
+	await[DriverHello](t, a.recorder, 1)
+	began := time.Now()
+	a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
+	before := len(await[HostSilent](t, a.recorder, 0))
+	await[HostSilent](t, a.recorder, before+1)
+	if after := time.Since(began); after < backoffMax {
+		t.Errorf("it was suspected after %s", after)
+	}
+}
+
+// The clock of these is driven by hand: nothing serves.
+func idle() (*Server, *recorder) {
+	r := newRecorder()
+	return NewServer(hclog.NewNullLogger(), r.observe, Guard{}), r
+}
+
+func age(s *Server, by time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.hosts.byUUID {
+		h.heard = h.heard.Add(-by)
+	}
+}
+
+func TestAHostIsSilentAfterNineTenthsOfASecond(t *testing.T) {
+	s, _ := idle()
+	s.join([]string{"u0"})
+	now := time.Now()
+	if got := s.silentSince(now.Add(-SilentAfter)); len(got) > 0 {
+		t.Errorf("%v is silent at once", got)
+	}
+	if got := s.silentSince(now.Add(time.Millisecond)); len(got) != 1 {
+		t.Errorf("silent hosts: %v, want one", got)
+	}
+	if got := s.silentSince(now.Add(time.Hour)); len(got) > 0 {
+		t.Errorf("%v is told twice", got)
+	}
+}
+
+// One host of three that is not heard is silent; where none is, this agent is cut off,
+// though it has heard one of them a little later than the others.
+func TestWhoHearsNobodyIsAlone(t *testing.T) {
+	s, _ := idle()
+	now := time.Now()
+	first, second, third := s.join([]string{"u0"}), s.join([]string{"u1"}), s.join([]string{"u2"})
+	for _, at := range []struct {
+		first, second time.Duration // since they were heard
+		alone         bool
+	}{
+		{0, 0, false},
+		{SilentAfter - 1, SilentAfter - 1, false},
+		{SilentAfter + 1, BeatInterval, false},
+		{SilentAfter + 1, SilentAfter - BeatInterval, true},
+		{time.Minute, time.Minute, true},
+	} {
+		first.heard, second.heard, third.heard = now.Add(-at.first), now.Add(-at.second), now.Add(-at.first)
+		if alone := s.alone(now); alone != at.alone {
+			t.Errorf("it heard two hosts %s ago and another %s: alone %t", at.first, at.second, alone)
+		}
+	}
+	if first.silent = true; s.alone(now) {
+		t.Error("it is alone as the last two of its hosts go silent")
+	}
+}
+
+// A few hosts that die together are suspected at once. Where a good part of all is late their gangs run on, until
+// it is plain that nothing comes any more.
+func TestManyHostsThatAreLateTogetherAreWaitedFor(t *testing.T) {
+	for _, of := range []struct {
+		late, all int
+		patience  time.Duration
+	}{
+		{1, 4, SilentAfter},
+		{3, 4, SilentAfter},
+		{16, 200, SilentAfter},
+		{20, 200, SilentAfter},
+		{21, 200, manyPatience * SilentAfter},
+		{4, 5, manyPatience * SilentAfter},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, r := idle()
+			ctx, end := context.WithCancel(t.Context())
+			go s.watchHosts(ctx)
+			host := func(i int) []string { return []string{fmt.Sprint("u", i)} }
+			for i := range of.late {
+				s.join(host(i))
+			}
+			began := time.Now() // virtual
+			for time.Since(began) < manyPatience*SilentAfter+time.Second {
+				for i := of.late; i < of.all; i++ {
+					s.join(host(i))
+				}
+				time.Sleep(BeatInterval / 3)
+				synctest.Wait()
+				events, _ := r.all()
+				if got, after := len(events), time.Since(began); got > 0 && after <= of.patience || got != of.late && after > of.patience+2*BeatInterval {
+					t.Fatalf("%d of %d hosts are late: %s later it has told %d times that one is silent", of.late, of.all, after, got)
+				}
+			}
+			end()
+			synctest.Wait()
+		})
+	}
+}
+
+// A network is away for 3 s for half of the hosts, which are heard again one after another.
+func TestTheLastOfManyToComeBackAreWaitedFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, r := idle()
+		ctx, end := context.WithCancel(t.Context())
+		go s.watchHosts(ctx)
+		for began := time.Now(); time.Since(began) < 6*time.Second; time.Sleep(BeatInterval / 3) {
+			for i := range 200 {
+				if back := 3*time.Second + time.Duration(i)*10*time.Millisecond; i >= 100 || began.Equal(time.Now()) || time.Since(began) > back {
+					s.join([]string{fmt.Sprint("u", i)})
+				}
+			}
+		}
+		end()
+		synctest.Wait()
+		if events, _ := r.all(); len(events) > 0 {
+			t.Errorf("%d hosts were suspected", len(events))
+		}
+	})
+}
+
+// Nomad's agents start anew on many hosts, where only keepers speak meanwhile: one that dies is found as soon
+// as ever, and none of the others suspected.
+func TestHostsWithKeepersAloneAreNotLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, r := idle()
+		ctx, end := context.WithCancel(t.Context())
+		const all, alone = 100, 60
+		began := time.Now()
+		for i := range all {
+			uuids := []string{fmt.Sprint("u", i)}
+			s.join(uuids)
+			k := &keeperStream{uuids: uuids, ask: make(chan struct{}, 1)}
+			every := BeatInterval // its driver plugin beats, or its keeper answers the renewals
+			if i < alone {
+				every = renewInterval
+				s.keepers[Keeper{Lane: gang.LaneID(uuids[0])}] = k
+			}
+			go func() {
+				time.Sleep(every * time.Duration(i) / all)
+				for tick := time.NewTicker(every); i < all-1 || time.Since(began) < 5*time.Second; s.join(uuids) {
+					select {
+					case <-tick.C:
+					case <-k.ask:
+						time.Sleep(2 * time.Millisecond)
+					case <-ctx.Done():
+						return
+					}
+				}
+			}()
+		}
+		go s.watchHosts(ctx)
+		time.Sleep(5*time.Second + SilentAfter + BeatInterval)
+		events, _ := r.all()
+		if len(events) != 1 || !slices.Equal(events[0].(HostSilent).UUIDs, []string{fmt.Sprint("u", all-1)}) {
+			t.Errorf("the last host died, and it tells %v", events)
+		}
+		end()
+		synctest.Wait()
+	})
+}
+
+func TestWhoIsAloneSaysSoBeforeItSuspectsAnybody(t *testing.T) {
+	s, r := idle()
+	quiet(s)
+	for _, uuid := range []string{"u0", "u1", "u2"} {
+		s.join([]string{uuid})
+	}
+	background(t, func(ctx context.Context) error {
+		s.watchHosts(ctx)
+		return nil
+	})
+	await[HostSilent](t, r, 3)
+	events, _ := r.all()
+	alone := slices.IndexFunc(events, func(e Event) bool { return e == Event(Alone{}) })
+	if silent := slices.IndexFunc(events, func(e Event) bool { _, is := e.(HostSilent); return is }); alone < 0 || silent < alone {
+		t.Errorf("it was told %v", events)
+	}
+}
+
+// Two keepers were heard before the driver told which GPUs are on one host.
+// From then on each of them speaks for all of it.
+func TestAnyProcessSpeaksForItsHost(t *testing.T) {
+	s, _ := idle()
+	s.join([]string{"u0", "u1"})
+	s.join([]string{"u6", "u7"})
+	s.join([]string{"u9"}) // another host
+	s.join([]string{"u0", "u1", "u2", "u3", "u4", "u5", "u6", "u7"})
+	age(s, time.Minute)
+	s.join([]string{"u6", "u7"})
+	silent := s.silentSince(time.Now().Add(-SilentAfter))
+	if len(silent) != 1 || !slices.Equal(silent[0], []string{"u9"}) {
+		t.Errorf("%v are silent, want [u9] alone", silent)
+	}
+	if heard, ok := s.LastHeard("u2"); !ok || time.Since(heard) > time.Minute/2 {
+		t.Errorf("the GPU u2 was heard of %s ago, %t", time.Since(heard), ok)
+	}
+	if _, ok := s.LastHeard("u8"); ok {
+		t.Error("a GPU was heard of that nobody told of")
+	}
+}
+
+// Somebody else has told of a GPU of a host: with its next word it has that back.
+func TestAHostTakesItsGPUsBack(t *testing.T) {
+	s, _ := idle()
+	own := []string{"u0", "u1"}
+	h := s.join(own)
+	other := s.join([]string{"u9"})
+	if s.join([]string{"u9", "u1"}); s.hosts.byUUID["u1"] != other {
+		t.Fatal("u1 was not told of by another host")
+	}
+	if s.rejoin(h, own) != h || s.hosts.byUUID["u1"] != h {
+		t.Error("u1 stays with the host that told of it last")
+	}
+	if !slices.Equal(h.uuids, own) {
+		t.Errorf("it has %v", h.uuids)
+	}
+}
+
+// A driver plugin beats for its node. While it is away, as Nomad's agent starts anew, the
+// keepers there are asked, before the node counts as silent.
+func TestKeepersAreAskedWhereTheDriverIsAway(t *testing.T) {
+	a := startAgent(t, "", func(s *Server) { s.silentAfter = time.Hour })
+	hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "l", GpuUuids: []string{"u0"}} }
+	background(t, func(ctx context.Context) error {
+		return RunKeeper(ctx, clientOf(a.address), hello, NewQueue(10), make(chan *linkpb.KeeperOrder, 100))
+	})
+	await[KeeperReported](t, a.recorder, 1)
+	a.join([]string{"u1"}) // another host, from which nothing will come
+	age(a.Server, 50*time.Minute)
+	a.askKeepers(time.Now())
+	for deadline := time.Now().Add(patience); ; <-time.After(time.Millisecond) {
+		if heard, _ := a.LastHeard("u0"); time.Since(heard) < time.Minute {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatal("the keeper says nothing")
+		}
+	}
+	if heard, _ := a.LastHeard("u1"); time.Since(heard) < time.Minute {
+		t.Error("a host was heard on which nothing runs")
+	}
+}
+
+// An agent that begins to lead gives all time to come back. At its end those are judged, too,
+// for whom only keepers speak.
+func TestKeepersAreAskedWhileNobodyIsJudged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, r := idle()
+		uuids := []string{"u0"}
+		k := &keeperStream{uuids: uuids, ask: make(chan struct{}, 1)}
+		s.join(uuids)
+		s.keepers[Keeper{Lane: "l"}] = k
+		ctx, end := context.WithCancel(t.Context())
+		go s.watchHosts(ctx)
+		go func() {
+			for {
+				select {
+				case <-k.ask:
+					s.join(uuids)
+				case <-ctx.Done():
+					return
+				}
+			}
+		}()
+		synctest.Wait()
+		s.SetLeader(true, "", gang.Sealed{})
+		time.Sleep(10 * time.Second) // virtual
+		end()
+		synctest.Wait()
+		if events, _ := r.all(); len(events) > 0 {
+			t.Errorf("it tells %T%+v", events[0], events[0])
+		}
+	})
+}
+
+func TestTheNewestDriverOfAHostCounts(t *testing.T) {
+	s, r := idle()
+	h := s.join([]string{"u0"})
+	first := s.driverUp(h, helloOf("u0").GetHello())
+	second := s.driverUp(h, helloOf("u0").GetHello())
+	s.driverGone(h, first)
+	if events, _ := r.all(); len(events) != 2 {
+		t.Errorf("events %v, want two hellos", events)
+	}
+	s.driverGone(h, second)
+	if got := await[DriverGone](t, r, 1); !slices.Equal(got[0].UUIDs, []string{"u0"}) {
+		t.Errorf("%v is gone", got)
+	}
+}
+
+// What a driver says of its node may change while its stream stands.
+func TestAChangedHelloIsToldAgain(t *testing.T) {
+	a := startAgent(t, "", nil)
+	changed := make(chan struct{})
+	var notice atomic.Pointer[linkpb.SpotNotice]
+	background(t, func(ctx context.Context) error {
+		hello := func() *linkpb.NodeHello {
+			return &linkpb.NodeHello{Protocol: Protocol, GpuUuids: []string{"u0"}, Spot: true, Notice: notice.Load()}
+		}
+		return RunNode(ctx, clientOf(a.address), BeatInterval, Node{Hello: hello, Changed: changed})
+	})
+	if first := await[DriverHello](t, a.recorder, 1)[0].Hello; !first.Spot || first.Notice != nil {
+		t.Errorf("first it said %v", first)
+	}
+	notice.Store(&linkpb.SpotNotice{LeftMillis: 30_000})
+	changed <- struct{}{}
+	if next := await[DriverHello](t, a.recorder, 2)[1].Hello; next.Notice.GetLeftMillis() != 30_000 {
+		t.Errorf("then it said %v", next)
+	}
+	if gone := await[DriverGone](t, a.recorder, 0); len(gone) > 0 {
+		t.Errorf("its stream ended: %v", gone)
+	}
+}

@@ -1,0 +1,134 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// Queue holds a keeper's reports until they are sent, in order. When it is
+// full the oldest report gives way of those that a runner can make without end, then the
+// newest report of any kind is refused: what a keeper must not lose it tells again after a
+// reconnect.
+type Queue struct {
+	mu      sync.Mutex
+	reports []*linkpb.KeeperReport
+	limit   int
+	dropped int
+	closed  bool
+	replay  func() []*linkpb.KeeperReport
+	changed chan struct{}
+}
+
+// errClosed says that there is nothing more to send.
+var errClosed = errors.New("there will be no more reports")
+
+// NewQueue makes a queue for at most limit reports.
+func NewQueue(limit int) *Queue {
+	return &Queue{limit: limit, changed: make(chan struct{}, 1)}
+}
+
+// Replay sets the function that gives, after each reconnect, the reports that
+// gangd may not have seen. It is called before anything else is sent.
+func (q *Queue) Replay(f func() []*linkpb.KeeperReport) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.replay = f
+}
+
+// Put adds a report; it never blocks.
+func (q *Queue) Put(r *linkpb.KeeperReport) {
+	q.mu.Lock()
+	if len(q.reports) >= q.limit && !q.dropOldest() {
+		q.dropped++
+		q.mu.Unlock()
+		return
+	}
+	q.reports = append(q.reports, r)
+	q.mu.Unlock()
+	q.stir()
+}
+
+// beat has the keeper give a sign of life, unless it says something anyhow.
+func (q *Queue) beat() {
+	q.mu.Lock()
+	if len(q.reports) == 0 && !q.closed {
+		q.reports = append(q.reports, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Beat{Beat: &linkpb.KeeperBeat{}}})
+	}
+	q.mu.Unlock()
+	q.stir()
+}
+
+// Close says that nothing is put into the queue any more.
+func (q *Queue) Close() {
+	q.mu.Lock()
+	q.closed = true
+	q.mu.Unlock()
+	q.stir()
+}
+
+func (q *Queue) stir() {
+	select {
+	case q.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Dropped returns how many reports were lost to the limit.
+func (q *Queue) Dropped() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.dropped
+}
+
+// givesWay reports whether a report is of what a runner says as often as it likes. The end of
+// its run must not be lost for that: while the stream stands it is told once.
+func givesWay(r *linkpb.KeeperReport) bool {
+	return r.GetStep() != nil || r.GetStage() != nil || r.GetMissed() != nil
+}
+
+func (q *Queue) dropOldest() bool {
+	for i, r := range q.reports {
+		if givesWay(r) {
+			q.reports = append(q.reports[:i], q.reports[i+1:]...)
+			q.dropped++
+			return true
+		}
+	}
+	return false
+}
+
+// take waits for reports and removes them. After the last one its error is errClosed.
+func (q *Queue) take(ctx context.Context) ([]*linkpb.KeeperReport, error) {
+	for {
+		q.mu.Lock()
+		out, closed := q.reports, q.closed
+		q.reports = nil
+		q.mu.Unlock()
+		if len(out) > 0 {
+			return out, nil
+		}
+		if closed {
+			return nil, errClosed
+		}
+		select {
+		case <-q.changed:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// restart prepares for a new stream: what waits is kept, behind what must be
+// told again.
+func (q *Queue) restart() []*linkpb.KeeperReport {
+	q.mu.Lock()
+	f := q.replay
+	q.mu.Unlock()
+	if f == nil {
+		return nil
+	}
+	return f()
+}

@@ -1,0 +1,387 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/gangd/gangd/internal/auth/connlimit"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/link/wire"
+)
+
+// Event is what the server tells its owner. Events of one stream come in
+// order.
+type Event interface{ event() }
+
+// DriverHello: a node's driver plugin opened its stream, or says its hello again
+// since it has changed, At a time by gangd's clock. DriverGone: the stream ended, and no
+// newer one took its place.
+type DriverHello struct {
+	Hello *linkpb.NodeHello
+	At    time.Time
+}
+type DriverGone struct{ UUIDs []string }
+
+// Inventory: a device plugin told its GPUs, all of them.
+type Inventory struct{ GPUs []*linkpb.Gpu }
+
+// Alone: of more than two hosts that were heard before, one has been silent for SilentAfter, and
+// none was heard for half of that. More likely than that all are gone is that this agent is cut off.
+type Alone struct{}
+
+// HostSilent: nothing was heard for SilentAfter from any process of the host
+// with these GPUs, or for longer: see manyPatience. HostHeard: something was again.
+type HostSilent struct{ UUIDs []string }
+type HostHeard struct{ UUIDs []string }
+
+// Keeper names a keeper: Nomad may start a second allocation of a lane, whose
+// keeper is another.
+type Keeper struct {
+	Lane       gang.LaneID
+	Allocation string
+}
+
+// KeeperReported: a keeper said something; the first report of a stream is
+// Admit.
+type KeeperReported struct {
+	Keeper Keeper
+	Report *linkpb.KeeperReport
+}
+
+// KeeperGone: the stream of a keeper ended, and no newer one took its place.
+type KeeperGone struct{ Keeper Keeper }
+
+func (DriverHello) event()    {}
+func (DriverGone) event()     {}
+func (Inventory) event()      {}
+func (Alone) event()          {}
+func (HostSilent) event()     {}
+func (HostHeard) event()      {}
+func (KeeperReported) event() {}
+func (KeeperGone) event()     {}
+
+// Server is gangd's side of the link.
+type Server struct {
+	linkpb.UnimplementedLinkServer
+	log     hclog.Logger
+	observe func(Event)
+	wire    *wire.Server
+	// silentAfter, renewEvery and quiet are SilentAfter, renewInterval and quietRenewals, but in tests.
+	silentAfter, renewEvery time.Duration
+	quiet                   int
+	guard                   Guard
+	claims                  chan struct{}    // has room for maxClaims
+	streams                 *connlimit.Tally // of nodes that are named
+
+	// tell is held while a change of who is there is made and observed, so that
+	// such events come in the order of the changes. It is taken before mu.
+	tell     sync.Mutex
+	mu       sync.Mutex
+	leader   *linkpb.Leader
+	hosts    hosts
+	keepers  map[Keeper]*keeperStream
+	renewals renewals
+	// changed is closed and replaced when leader changes, restart when this
+	// agent begins to lead.
+	changed, restart chan struct{}
+}
+
+// NewServer makes a server that calls observe for each event. observe may
+// block; it then holds up the streams, not more.
+func NewServer(log hclog.Logger, observe func(Event), guard Guard) *Server {
+	return newServer(log, observe, guard, idleTimeout)
+}
+
+// newServer closes connections without a stream after idle.
+func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Duration) *Server {
+	s := &Server{
+		log:     log,
+		observe: observe,
+		leader:  &linkpb.Leader{Protocol: Protocol},
+		hosts:   newHosts(),
+		keepers: make(map[Keeper]*keeperStream),
+		changed: make(chan struct{}),
+		restart: make(chan struct{}),
+
+		silentAfter: SilentAfter,
+		renewEvery:  renewInterval,
+		quiet:       quietRenewals,
+		guard:       guard,
+		claims:      make(chan struct{}, maxClaims),
+		streams:     connlimit.New(maxNodeStreams),
+	}
+	s.wire = &wire.Server{
+		TLS: guard.TLS, Interceptor: s.enter, MaxMessageBytes: maxMessageBytes, IdleTimeout: idle,
+		Failed: func(from net.Addr, err error) {
+			s.log.Debug("a client of the link is disconnected", "from", from, "error", err)
+		},
+	}
+	linkpb.RegisterLinkServer(s.wire, s)
+	return s
+}
+
+// Serve answers on the listener until ctx ends.
+func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+	watch, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go s.watchHosts(watch)
+	go s.renewStreams(watch)
+	all := connections()
+	l = connlimit.Listen(l, all, all-all/4)
+	stop := context.AfterFunc(ctx, func() { l.Close() }) // also where it waits for a connection to end
+	defer stop()
+	err := s.wire.Serve(l)
+	if now, _ := s.leaderNow(); now.Address != "" {
+		s.wire.Stop(handoverWithin) // the nodes know where to go
+	} else {
+		s.wire.Stop(0)
+	}
+	if err != nil {
+		return fmt.Errorf("serve the link on %s: %w", l.Addr(), err)
+	}
+	return nil
+}
+
+// connections is how many there may be at one time: a quarter of the files that this process
+// may open is for Consul, Nomad and HTTP, whoever comes here.
+func connections() int {
+	var files syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
+		return maxConnections
+	}
+	return int(min(files.Cur-files.Cur/4, maxConnections))
+}
+
+// SetLeader tells every stream who leads: this agent (self, with its term),
+// another one at address, or, with neither, nobody that is known. An agent that
+// begins to lead ends its streams, so that every process of the nodes comes
+// back and says where it stands.
+func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.leader = &linkpb.Leader{Self: self, Address: address, Fence: FenceOf(term), Protocol: Protocol}
+	close(s.changed)
+	s.changed = make(chan struct{})
+	if self {
+		close(s.restart)
+		s.restart = make(chan struct{})
+	}
+}
+
+// FenceOf is a term as the link has it, and TermOf the way back.
+func FenceOf(t gang.Sealed) *linkpb.Fence {
+	return &linkpb.Fence{Epoch: t.Epoch, Index: t.Index, Seal: t.Seal}
+}
+
+// TermOf reads a term.
+func TermOf(f *linkpb.Fence) gang.Sealed {
+	return gang.Sealed{Fence: gang.Fence{Epoch: f.GetEpoch(), Index: f.GetIndex()}, Seal: f.GetSeal()}
+}
+
+func (s *Server) restarted() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.restart
+}
+
+func (s *Server) leaderNow() (*linkpb.Leader, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leader, s.changed
+}
+
+// hasLedSince reports whether this agent leads, and did when restarted returned restart.
+func (s *Server) hasLedSince(restart <-chan struct{}) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leader.Self && s.restart == restart
+}
+
+// Send puts an order into the stream of a keeper, under the present
+// term. It reports false where there is no such stream, or it takes nothing
+// more; the keeper then comes back with an Admit.
+func (s *Server) Send(to Keeper, order *linkpb.KeeperOrder) bool {
+	s.mu.Lock()
+	k := s.keepers[to]
+	order.Fence = s.leader.Fence
+	s.mu.Unlock()
+	if k == nil {
+		return false
+	}
+	return k.send(order)
+}
+
+// Node implements linkpb.LinkServer.
+func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.NodeOrder]) error {
+	restart := s.restarted()
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	hello := first.GetHello()
+	if hello == nil {
+		return status.Error(codes.InvalidArgument, "the first message of a node stream must be its hello")
+	}
+	if err := s.claim(stream.Context(), "", hello.GpuUuids); err != nil {
+		return err
+	}
+	host := s.join(hello.GpuUuids)
+	mine := s.driverUp(host, hello)
+	defer s.driverGone(host, mine)
+	ctx, end := context.WithCancelCause(stream.Context())
+	defer end(nil)
+	heard := new(atomic.Bool)
+	h := host
+	each := wire.Each{
+		Beat: []byte{}, // an empty report
+		New:  func() proto.Message { return new(linkpb.NodeReport) },
+		Take: func(m proto.Message, err error) {
+			if err != nil || ctx.Err() != nil {
+				end(err)
+				return
+			}
+			heard.Store(true)
+			h = s.rejoin(h, hello.GpuUuids)
+			report, _ := m.(*linkpb.NodeReport)
+			if again := report.GetHello(); again != nil {
+				if err := s.claim(ctx, "", again.GpuUuids); err != nil {
+					end(err)
+					return
+				}
+				s.driverAgain(host, mine, again)
+			}
+		},
+	}
+	go func() { // it may have to wait, and the node does not for who leads
+		if err := stream.RecvMsg(each); err != nil {
+			end(err)
+		}
+	}()
+	return sendLoop(s, writer[linkpb.NodeOrder]{
+		ctx:     ctx,
+		end:     end,
+		heard:   heard,
+		stream:  stream,
+		send:    stream.Send,
+		restart: restart,
+		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {
+			return &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Leader{Leader: l}}
+		},
+	})
+}
+
+// Device implements linkpb.LinkServer.
+func (s *Server) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, linkpb.DeviceOrder]) error {
+	restart := s.restarted()
+	ctx, end := context.WithCancelCause(stream.Context())
+	defer end(nil)
+	go func() {
+		for {
+			m, err := stream.Recv()
+			if errors.Is(err, io.EOF) && !s.hasLedSince(restart) {
+				return // it is to be told who leads, once that is known, or to say it again
+			}
+			if err == nil {
+				err = s.claim(ctx, "", uuids(m.Gpus))
+			}
+			if err != nil {
+				end(err)
+				return
+			}
+			s.join(uuids(m.Gpus))
+			s.observe(Inventory{m.Gpus})
+		}
+	}()
+	return sendLoop(s, writer[linkpb.DeviceOrder]{
+		ctx:     ctx,
+		end:     end,
+		stream:  stream,
+		send:    stream.Send,
+		restart: restart,
+		leader: func(l *linkpb.Leader) *linkpb.DeviceOrder {
+			return &linkpb.DeviceOrder{Order: &linkpb.DeviceOrder_Leader{Leader: l}}
+		},
+	})
+}
+
+func uuids(gpus []*linkpb.Gpu) []string {
+	out := make([]string, len(gpus))
+	for i, g := range gpus {
+		out[i] = g.Uuid
+	}
+	return out
+}
+
+// writer is the gangd side of one stream.
+type writer[O any] struct {
+	// ctx ends with the stream, or with the token that it came with, or by end.
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	stream grpc.ServerStream
+	send   func(*O) error
+	// orders are sent on; nil where there are none.
+	orders <-chan *O
+	// restart is what restarted returned before the first word of the stream was
+	// told to anybody, so that no hello is said to a follower alone.
+	restart <-chan struct{}
+	leader  func(*linkpb.Leader) *O
+	// renew gives what is said each renewInterval, and when ask has something: the same order
+	// again while nothing has changed. Where it is nil, that is who leads.
+	renew func() *O
+	ask   <-chan struct{}
+	// heard is set when something comes; nil for a device plugin, which has said all.
+	heard *atomic.Bool
+}
+
+var errFrozen = status.Error(codes.DeadlineExceeded, "nothing comes from it: the process is taken for frozen")
+
+// whyEnded is what a stream's other side is told of its end: nothing, unless this side ended
+// it with a status as the cause.
+func whyEnded(ctx context.Context) error {
+	if why, is := status.FromError(context.Cause(ctx)); is {
+		return why.Err()
+	}
+	return nil
+}
+
+// sendLoop is the one writer of a stream, but for what is renewed: who leads, at the start and when it
+// changes, and what comes from its orders.
+func sendLoop[O any](s *Server, w writer[O]) error {
+	leader, changed := s.leaderNow()
+	err := w.send(w.leader(leader))
+	if w.renew == nil {
+		w.renew = whoLeads(s, w.leader)
+	}
+	again := passing(w.renew)
+	defer s.renewals.join(&renewal{stream: w.stream, say: again, heard: w.heard, end: w.end})()
+	for err == nil {
+		select {
+		case next := <-w.orders:
+			err = w.send(next)
+		case <-w.restart:
+			return status.Error(helloAgain, "this agent begins to lead: say hello again")
+		case <-w.ctx.Done():
+			return whyEnded(w.ctx)
+		case <-changed:
+			leader, changed = s.leaderNow()
+			err = w.send(w.leader(leader))
+		case <-w.ask:
+			err = w.stream.SendMsg(again)
+		}
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package plugin_test
+
+import (
+	"math"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
+)
+
+// What is read of a configuration is the same once it is written again, and what is not read
+// is an error for people.
+func FuzzConfig(f *testing.F) {
+	f.Add([]byte(plugintest.Config(f, settingsSchema, `
+		command = "render"
+		args    = ["-v", "ä"]
+		small   = 255
+		scale   = 0.1
+		wait    = "1m30s"
+		debug   = true
+		labels { team = "video" }
+		limits { name = "soft" }
+		rank {
+			name = "zero"
+			env  = { RANK = "0" }
+		}
+		named "x" { name = "ex" }
+	`)))
+	f.Add([]byte("\x82\xa3key\xc4\x02\x00\xff\xa4free\x92\xcb\x40\x1c\x00\x00\x00\x00\x00\x00\x81\xa1a\xc0"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		var got settings
+		if err := plugin.Config(text).Decode(&got); err != nil {
+			if !strings.Contains(err.Error(), "configuration") || len(err.Error()) > 1<<10+6*len(text) {
+				t.Errorf("an error of %d bytes: %.200v", len(err.Error()), err)
+			}
+			return
+		}
+		var back settings
+		if err := plugin.Config(rewritten(t, got)).Decode(&back); err != nil || !same(got, back) {
+			t.Errorf("%+v comes back as %+v: %v", got, back, err)
+		}
+	})
+}
+
+// rewritten is what another encoder makes of a configuration.
+func rewritten(t *testing.T, s settings) []byte {
+	values := make(map[string]any)
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[settings]()) {
+		if name := field.Tag.Get("codec"); name != "" {
+			values[name] = bare(reflect.ValueOf(s).FieldByIndex(field.Index))
+		}
+	}
+	text, err := msgpack.Marshal(values)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+// bare is a value as maps, lists and scalars.
+func bare(v reflect.Value) any {
+	if d, is := v.Interface().(time.Duration); is {
+		return d.String()
+	}
+	switch v.Kind() {
+	case reflect.Pointer:
+		if v.IsNil() {
+			return nil
+		}
+		return bare(v.Elem())
+	case reflect.Struct:
+		out := make(map[string]any)
+		for i := range v.NumField() {
+			out[v.Type().Field(i).Tag.Get("codec")] = bare(v.Field(i))
+		}
+		return out
+	case reflect.Map:
+		if v.IsNil() {
+			return nil
+		}
+		out := make(map[string]any)
+		for _, key := range v.MapKeys() {
+			out[key.String()] = bare(v.MapIndex(key))
+		}
+		return out
+	case reflect.Slice:
+		if v.IsNil() || v.Type().Elem().Kind() == reflect.Uint8 {
+			return v.Interface()
+		}
+		out := make([]any, v.Len())
+		for i := range out {
+			out[i] = bare(v.Index(i))
+		}
+		return out
+	}
+	return v.Interface()
+}
+
+// same is reflect.DeepEqual, but that no number is like no number. Free holds what it may.
+func same(a, b settings) bool {
+	if math.IsNaN(a.Scale) && math.IsNaN(b.Scale) {
+		a.Scale, b.Scale = 0, 0
+	}
+	a.Free, b.Free = nil, nil
+	return reflect.DeepEqual(a, b)
+}

@@ -1,0 +1,24 @@
+package scheduler
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// When one of many gangs of a shape and a tenant starts, the others lost nothing to
+// another tenant: none of them is looked at by itself, then or later.
+func TestGangsOfOneTenantAreNotLookedAtOneByOne(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"))
+	for i := range 100 {
+		b.submitOf("", fmt.Sprint("g", i), 1, time.Hour)
+	}
+	for i := range 3 {
+		b.apply(Release{Seat{ID: gang.ID(fmt.Sprint("g", i)), Attempt: 1}})
+		if n := len(b.e.looked); n > maxReserved {
+			t.Errorf("after the start of g%d %d gangs have codes of their own", i+1, n)
+		}
+	}
+}

@@ -1,0 +1,26 @@
+package scheduler
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// GPUs of two models may become free at once: a gang that would run on either starts on
+// those that are enough.
+func TestGPUsOfTwoModelsBecomeFreeAtOnce(t *testing.T) {
+	other := benchNode("n-1", "l0")
+	for i := range other.GPUs {
+		other.GPUs[i].Model = "A100-80GB"
+	}
+	b := newBout(t, benchNode("n-0", "l0"), other)
+	b.submit(needing("half", "low", 4, gang.Need{}, time.Hour))
+	b.submit(needing("rest", "low", 4, gang.Need{}, time.Hour))
+	b.submitOf("", "full", 1, time.Hour)
+	b.submitOf("", "either", 1, time.Hour)
+	b.apply(Together{Release{Seat{ID: "half", Attempt: 1}}, Release{Seat{ID: "full", Attempt: 1}}})
+	if _, at := b.start("either"); len(at) != 1 || at[0].Node != "n-1" {
+		t.Errorf("with n-1 free it starts on %v", at)
+	}
+}

@@ -1,0 +1,73 @@
+package scheduler
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// When plans were made is remembered for a minute, also where there is no limit to
+// them.
+func TestPlansOfLongAgoAreForgotten(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"))
+	for range 5 {
+		b.submit(needing("victim", "low", 8, gang.Need{}, time.Hour))
+		b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour))
+		b.apply(Release{Seat{ID: "victim", Attempt: 1}})
+		b.apply(Release{Seat{ID: "urgent", Attempt: 1}})
+		b.pass(time.Hour)
+	}
+	if n := len(b.e.Snapshot().PlansAt); n != 1 {
+		t.Errorf("%d plans are remembered", n)
+	}
+}
+
+// Who could not be helped by victims while their GPUs were to be another's is helped once
+// that one should start elsewhere, since they run longer than was estimated.
+func TestVictimsHelpOnceAClaimHasMoved(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
+	pinned := func(id string, gpus int, estimate time.Duration) {
+		g := needing(id, "low", gpus, gang.Need{}, estimate)
+		g.Spec.Pinned = true
+		b.submit(g)
+	}
+	pinned("half", 4, 30*time.Minute)
+	b.submit(needing("victim", "low", 4, gang.Need{}, 30*time.Minute))
+	pinned("full", 8, 2*time.Hour)
+	b.submit(needing("large", "high", 8, gang.Need{}, time.Hour))
+	b.submit(needing("small", "high", 4, gang.Need{}, 24*time.Hour))
+	if b.e.waiting["small"].plan != nil {
+		t.Fatal("it has the GPUs that the large gang is to have")
+	}
+	b.pass(110 * time.Minute) // "full" should be over before "half" now
+	if b.e.waiting["small"].plan == nil {
+		t.Error("the large gang is to have others, and nobody is stopped for the small one")
+	}
+}
+
+// What starts may use up a guarantee by which another gang was before all: in the same
+// decision victims are looked for again on the GPUs that this one was to have.
+func TestVictimsHelpOnceTheOrderIsAnother(t *testing.T) {
+	b := newBout(t)
+	b.e = New(Config{Levels: []string{"leaf"}, Tenants: []Tenant{{Name: "owner", Guaranteed: 8}},
+		Tiers: []Tier{{Name: "high", Priority: 2, Preempts: []string{"low"}}, {Name: "low", Priority: 1}}})
+	of := func(tenant, id, tier string, gpus int, estimate time.Duration, pinned bool) Submit {
+		b.seq++
+		g := needing(id, tier, gpus, gang.Need{}, estimate)
+		g.Seq, g.Spec.Tenant, g.Spec.Pinned = b.seq, tenant, pinned
+		return Submit{g}
+	}
+	b.apply(Together{NodeSet{benchNode("n-0", "l0")}, NodeSet{benchNode("n-1", "l0")}})
+	b.apply(of("", "half", "low", 4, time.Hour, true))
+	b.apply(of("", "victim", "low", 4, time.Hour, false))
+	b.apply(of("", "most", "low", 5, 9*time.Hour, true))
+	b.apply(Together{
+		of("owner", "large", "low", 8, time.Hour, false), // should have n-0 in an hour
+		of("owner", "tiny", "low", 2, time.Minute, false),
+		of("", "small", "high", 4, 24*time.Hour, false),
+	})
+	if !b.has("tiny") || b.e.waiting["small"].plan == nil {
+		t.Errorf("it decides %+v", b.out)
+	}
+}

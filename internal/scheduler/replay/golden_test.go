@@ -1,0 +1,323 @@
+package replay
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+var update = flag.Bool("update", false, "write the recordings in testdata anew, if those that are there can be read")
+
+// Operators keep recordings, and later versions read them: the files in testdata have
+// all that one may have, and must be read, decided and written as they are. Where
+// this fails
+//
+//   - since a file cannot be read, or is written otherwise: the name of a Go type, which
+//     is that of a kind, or a field was changed. Have it written as before (Kind, the
+//     tags), or raise Format, and make files of the new one with -update; those of the
+//     old one go, as nothing reads them any more.
+//   - since no file has something: it is new. Bring it into the story below, then
+//     -update. It must be left out where it is empty, or older files are written
+//     otherwise.
+//   - since a decision comes out otherwise, and should: -update.
+func TestRecordingsAreReadAndWrittenAsTheyWere(t *testing.T) {
+	all := make(fields)
+	all.of(reflect.TypeFor[Head]())
+	for _, kinds := range []map[string]reflect.Type{events, decisions} {
+		for _, kind := range kinds {
+			all.of(kind)
+		}
+	}
+	var steps []byte
+	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy} {
+		path := filepath.Join("testdata", fmt.Sprintf("format%d-%s.jsonl", Format, name))
+		text, err := os.ReadFile(path)
+		if err == nil {
+			all.readAgain(t, path, text)
+		}
+		if *update && (err == nil || errors.Is(err, fs.ErrNotExist)) {
+			text = record(t)
+			all.readAgain(t, path, text)
+			err = os.WriteFile(path, text, 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := NewReader(bytes.NewReader(text))
+		if err == nil {
+			_, err = r.Replay(nil)
+		}
+		if err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+		_, after, _ := bytes.Cut(text, []byte("\n"))
+		steps = append(steps, after...)
+	}
+	for _, kinds := range []map[string]reflect.Type{events, decisions} {
+		for kind := range kinds {
+			if !bytes.Contains(steps, fmt.Appendf(nil, `{"%s":`, kind)) {
+				t.Errorf("no file has the kind %s", kind)
+			}
+		}
+	}
+	// What is for the runner alone is not recorded.
+	private := []string{"gang.Artifact.Bytes", "gang.Artifact.ContentType", "gang.Artifact.Key", "gang.Artifact.SHA256", "gang.Spec.Inputs", "gang.Spec.Params"}
+	if missing := all.empty(); !slices.Equal(missing, private) {
+		t.Errorf("no file has %v", missing)
+	}
+}
+
+// readAgain reads a recording, holds what it is written as against it, and notes the
+// fields that it has.
+func (f fields) readAgain(t *testing.T, path string, text []byte) {
+	t.Helper()
+	r, err := NewReader(bytes.NewReader(text))
+	if err != nil {
+		t.Fatalf("%s: %v", path, err)
+	}
+	f.see(reflect.ValueOf(r.Head))
+	again, err := r.Head.Encode()
+	for n := 1; err == nil; n++ {
+		line, rest, _ := bytes.Cut(text, []byte("\n"))
+		if was := append(slices.Clip(line), '\n'); !bytes.Equal(again, was) {
+			t.Fatalf("%s: line %d is\n%sand is written as\n%s", path, n, was, again)
+		}
+		text = rest
+		var s Step
+		if s, err = r.Next(); err == nil {
+			f.see(reflect.ValueOf(s))
+			again, err = s.Encode()
+		}
+	}
+	if !errors.Is(err, io.EOF) || len(text) > 0 {
+		t.Fatalf("%s: %v, and %d bytes are left", path, err, len(text))
+	}
+}
+
+// fields are those of the types that a recording is made of, and whether one was met
+// that is not empty.
+type fields map[reflect.Type][]bool
+
+// of adds the fields of a type, and of all within it.
+func (f fields) of(t reflect.Type) {
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Map:
+		f.of(t.Elem())
+	case reflect.Struct:
+		if f[t] != nil || t == reflect.TypeFor[time.Time]() {
+			return
+		}
+		f[t] = make([]bool, t.NumField())
+		for i := range t.NumField() {
+			f.of(t.Field(i).Type)
+		}
+	default: // a value
+	}
+}
+
+func (f fields) see(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		if !v.IsNil() {
+			f.see(v.Elem())
+		}
+	case reflect.Slice:
+		for i := range v.Len() {
+			f.see(v.Index(i))
+		}
+	case reflect.Struct:
+		if v.Type() == reflect.TypeFor[time.Time]() {
+			return
+		}
+		for i := range v.NumField() {
+			if seen := f[v.Type()]; seen != nil {
+				seen[i] = seen[i] || !v.Field(i).IsZero()
+			}
+			f.see(v.Field(i))
+		}
+	default: // a value, or a map of such
+	}
+}
+
+func (f fields) empty() []string {
+	var out []string
+	for t, seen := range f {
+		for i, had := range seen {
+			if !had {
+				out = append(out, t.String()+"."+t.Field(i).Name)
+			}
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// scribe has an engine take events, and records them once it has begun to.
+type scribe struct {
+	t    *testing.T
+	e    *scheduler.Engine
+	at   time.Time
+	tape *Tape
+	out  bytes.Buffer
+}
+
+// then gives the engine events, each so long after the one before.
+func (b *scribe) then(after time.Duration, events ...scheduler.Event) {
+	b.t.Helper()
+	for _, ev := range events {
+		b.at = b.at.Add(after)
+		decisions, refused := b.e.Apply(ev, b.at)
+		if b.tape == nil {
+			continue
+		}
+		if err := b.tape.Take(ev, b.at, decisions, refused); err != nil {
+			b.t.Fatal(err)
+		}
+	}
+}
+
+// begin records from now on, from a snapshot.
+func (b *scribe) begin(rules scheduler.Config, s scheduler.Snapshot) {
+	b.t.Helper()
+	var err error
+	if b.e, err = scheduler.Restore(rules, s); err == nil {
+		b.tape, err = NewTape(&b.out, "1.2.3", rules, s)
+	}
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// twoGPUs is a node of two GPUs, changed if that is said.
+func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
+	n := aNode(id)
+	n.Domains, n.GPUs, n.Capacity, n.CoreMHz = []string{"s0", leaf}, n.GPUs[:2], cluster.Room{CPUMHz: 8000, MemoryMiB: 1 << 20}, 500
+	if change != nil {
+		change(&n)
+	}
+	return scheduler.NodeSet{Node: n}
+}
+
+// aSubmit is a gang for such nodes.
+func aSubmit(id string, seq uint64, tier, tenant string, gpus int, change func(*scheduler.Gang)) scheduler.Submit {
+	g := aGang(id, seq, tier)
+	g.Spec.Tenant, g.Spec.GPUs, g.Spec.GPUsPerNode, g.Spec.Estimate, g.Spec.Params = tenant, gpus, min(gpus, 2), 10*time.Minute, nil
+	if change != nil {
+		change(&g)
+	}
+	return scheduler.Submit{Gang: g}
+}
+
+// everything is a recording with each kind of event and decision, and all that a
+// snapshot may have, but for what only a Policy brings.
+func everything(t *testing.T) []byte {
+	rules := scheduler.Config{
+		Levels: []string{"spine", "leaf"}, HalfLife: time.Hour, PlansPerMinute: 60,
+		Tiers: []scheduler.Tier{
+			{Name: "high", Priority: 2, Preempts: []string{"low"}, Grace: 10 * time.Second, TargetWait: time.Minute},
+			{Name: "low", Priority: 1, MinShare: 0.1, Protected: time.Second},
+		},
+		Tenants: []scheduler.Tenant{{Name: "sure", Weight: 2, Guaranteed: 4}, {Name: "capped", MaxGPUs: 2}},
+		Models:  []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"H100": 2}}},
+	}
+	saves := func(g *scheduler.Gang) {
+		g.Spec.Checkpoint = &gang.Checkpoint{Every: 10 * time.Second, Cost: time.Second, Restore: 5 * time.Second}
+	}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	poor := func(n *cluster.Spec) {
+		n.GPUs = slices.Clone(n.GPUs)
+		n.GPUs[1] = cluster.GPU{UUID: "ill", Index: 1, Model: "H100", MemoryMiB: 81559, Island: 1, NUMA: 1, Reason: "held by Nomad job web", Job: "web", Faults: 1}
+		n.Spot, n.GoneAt, n.Draining, n.Schedulable, n.State, n.Why = true, noon.Add(time.Hour), true, false, cluster.NodeDraining, "a drain was ordered in Nomad"
+		n.Foreign = cluster.Room{CPUMHz: 100, MemoryMiB: 100}
+	}
+	loads := func(g *scheduler.Gang) {
+		saves(g)
+		g.Attempt, g.Accepted, g.Done = 2, true, time.Minute
+		g.Spec = &gang.Spec{
+			Version: 1, Name: "loads", Template: "ddim", Tenant: "capped", Tier: "low", GPUs: 2, GPUsPerNode: 2, GPU: "H100", GPUMemoryMiB: 80_000,
+			Topology: gang.Topology{Require: "spine", Prefer: "leaf", Segment: 1}, Estimate: time.Hour, MaxRun: 2 * time.Hour, ReadyTimeout: time.Minute,
+			MemberNeed: gang.Need{CPUMHz: 100, Cores: 1, MemoryMiB: 1 << 10}, InfraRetries: 3, Model: "wan", Checkpoint: g.Spec.Checkpoint, Pinned: true, Reuse: gang.ReuseTenant,
+			Video: "video_1",
+		}
+	}
+	brief := func(g *scheduler.Gang) { g.Spec.Estimate = time.Minute }
+	b.then(time.Second,
+		scheduler.Together{
+			twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), twoGPUs("n3", "l1", func(n *cluster.Spec) { n.Warm = []string{"wan"} }), twoGPUs("n4", "l1", nil),
+			twoGPUs("n5", "l1", poor), twoGPUs("n6", "l1", nil), twoGPUs("n7", "l1", nil), scheduler.Past{Tenant: "sure", GPUs: 1.5},
+		},
+		scheduler.WindowSet{Window: scheduler.Window{Name: "now", From: noon, Until: noon.Add(time.Hour), Nodes: []string{"n6"}}},
+		scheduler.WindowSet{Window: scheduler.Window{Name: "later", From: noon.Add(48 * time.Hour), Until: noon.Add(49 * time.Hour), Level: "leaf", Domain: "l0"}},
+		scheduler.Occupy{Seat: scheduler.Seat{ID: "old", Attempt: 1}, Place: gang.Member{Node: "n4", GPUs: []int{1}}, Need: gang.Need{MemoryMiB: 5}},
+		aSubmit("loads", 1, "low", "capped", 2, loads), scheduler.Saved{ID: "loads", Attempt: 2, Done: 2 * time.Minute},
+		aSubmit("flex", 2, "low", "t", 4, func(g *scheduler.Gang) {
+			saves(g)
+			g.Spec.Elastic = []gang.Size{{GPUs: 2, Run: 20 * time.Minute}, {GPUs: 4, Run: 10 * time.Minute}}
+		}),
+		aSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) { g.Spec.Model = "wan" }),
+		aSubmit("wide", 4, "low", "t", 4, nil),
+	)
+	b.then(6*time.Minute, scheduler.Tick{})
+	b.then(time.Second,
+		aSubmit("small", 5, "low", "t", 1, brief),
+		scheduler.Together{twoGPUs("n9", "l1", func(n *cluster.Spec) { n.GPUs = n.GPUs[:1] }), aSubmit("one", 6, "low", "u", 1, brief), aSubmit("two", 7, "low", "v", 1, brief)},
+		aSubmit("urgent", 8, "high", "t", 2, nil),
+		scheduler.Together{twoGPUs("n10", "l1", nil), aSubmit("long", 9, "low", "u", 1, nil)},
+		aSubmit("asks", 10, "low", "sure", 2, nil), aSubmit("mighty", 15, "high", "t", 12, nil),
+		aSubmit("absent", 11, "low", "t", 2, func(g *scheduler.Gang) { g.Accepted, g.Spec.Topology.Require = true, "pod" }),
+		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) { g.NotBefore, g.Avoid, g.Only = noon.Add(time.Hour), []string{"n1"}, 2 }),
+		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) { g.Held = true }),
+	)
+	s := b.e.Snapshot()
+	// What takes a long story, or none.
+	s.Counts, s.Tiers[1].Credit = scheduler.Counts{BrokenPlans: 1, CutSearches: 2}, 1.5
+	at := slices.IndexFunc(s.Shapes, func(sh scheduler.ShapeState) bool { return sh.Sizes[0].Missing != "" })
+	s.Shapes[at].Sizes[0].Warm = "wan"
+	b.begin(rules, s)
+	adopt := scheduler.Adopt{
+		Gang: aSubmit("adopted", 14, "low", "t", 1, nil).Gang, Placement: gang.Placement{{Node: "n8", GPUs: []int{0}, Lane: "lane"}}, Held: []int{0},
+		Began: noon, Ready: noon, Owed: true, Ending: true,
+	}
+	b.then(time.Second,
+		scheduler.Withdraw{ID: "urgent"}, aSubmit("longer", 16, "low", "x", 1, nil),
+		scheduler.Together{scheduler.Release{Seat: scheduler.Seat{ID: "owed", Attempt: 1}}, aSubmit("owed", 3, "high", "sure", 2, func(g *scheduler.Gang) {
+			g.Attempt, g.Done, g.Accepted, g.Spec.Model = 2, time.Minute, true, "wan"
+		})},
+		twoGPUs("n1", "l0", func(n *cluster.Spec) { n.Draining, n.Schedulable = true, false }),
+		scheduler.Began{ID: "flex", Attempt: 1}, scheduler.Saved{ID: "flex", Attempt: 1, Done: time.Second}, scheduler.Ending{ID: "flex", Attempt: 1},
+		scheduler.Together{twoGPUs("n8", "l1", nil), adopt}, scheduler.NodeGone{ID: "n5"},
+		scheduler.Hold{ID: "wide", Held: true}, scheduler.Reorder{{ID: "wide", Seq: 11}, {ID: "absent", Seq: 4}}, scheduler.WindowGone{Name: "later"},
+		scheduler.WindowSet{Window: scheduler.Window{Name: "w", From: noon.Add(48 * time.Hour), Until: noon.Add(49 * time.Hour), Nodes: []string{"n1"}}},
+		scheduler.Past{Tenant: "u", GPUs: 1.0 / 3},
+		scheduler.Occupy{Seat: scheduler.Seat{ID: "old", Attempt: 1, Member: 1}, Place: gang.Member{Node: "n6", GPUs: []int{1}}, Need: gang.Need{MemoryMiB: 5}},
+		scheduler.Warm{Place: gang.Member{Node: "n6", GPUs: []int{0}}, Model: "wan"},
+		scheduler.Withdraw{ID: "nobody"}, scheduler.Tick{},
+	)
+	return b.out.Bytes()
+}
+
+// underAPolicy is a recording of an engine whose rules have parts taken away.
+func underAPolicy(t *testing.T) []byte {
+	rules := rules
+	rules.Levels, rules.Opening = []string{"spine", "leaf"}, time.Second
+	rules.Policy = scheduler.Policy{
+		Arrival: true, Head: true, NoReservations: true, NoBackfill: true, NoTopology: true, NoCheckpoints: true, NoPreemption: true,
+	}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b.begin(rules, b.e.Snapshot())
+	b.then(time.Second, twoGPUs("n1", "l0", nil), aSubmit("g", 1, "low", "t", 1, nil))
+	return b.out.Bytes()
+}

@@ -1,0 +1,160 @@
+package scheduler
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/sim/soak"
+)
+
+// ofTenant is a gang of a tenant that the configuration does not name.
+func ofTenant(tenant string, seq uint64) Gang {
+	g := aGang(gang.ID("of-"+tenant), seq, 8)
+	g.Spec.Tenant = tenant
+	return g
+}
+
+// What a tenant had keeps it for as long as that counts against it.
+func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
+	for _, c := range []struct{ halfLife, until time.Duration }{
+		{0, 0},
+		{time.Minute, 12 * time.Minute}, // it had 4 GPUs of 8 then, and 2^-12 of that is too little
+	} {
+		now := time.Unix(1_800_000_000, 0)
+		e := New(Config{Tiers: []Tier{{Name: "production"}}, Tenants: []Tenant{{Name: "named"}}, HalfLife: c.halfLife})
+		twin := e
+		apply := func(ev Event) {
+			t.Helper()
+			_, err := e.Apply(ev, now)
+			if _, again := twin.Apply(ev, now); twin != e && again != nil || err != nil {
+				t.Fatal(err, again)
+			}
+		}
+		there := func() string { return strings.Join(slices.Sorted(maps.Keys(e.tenants)), " ") }
+		_, _ = e.Apply(NodeSet{aNode()}, now)
+		_, _ = e.Apply(Submit{ofTenant("x", 1)}, now)
+		_, _ = e.Apply(Submit{ofTenant("y", 2)}, now)
+		twin = restored(t, e, e.cfg)
+		if got := there(); got != "named x y" {
+			t.Fatalf("while one runs and one waits there are %s", got)
+		}
+		apply(Withdraw{"of-y"})
+		if got := there(); got != "named x" {
+			t.Errorf("with nothing, and no past, there are %s", got)
+		}
+		now = now.Add(time.Minute)
+		apply(Release{Seat{"of-x", 1, 0}})
+		ended := now
+		twin = restored(t, e, e.cfg)
+		for e.tenants["x"] != nil && now.Before(ended.Add(time.Hour)) {
+			now = now.Add(time.Minute)
+			apply(Tick{})
+			if one, other := e.Snapshot().Tenants, twin.Snapshot().Tenants; !slices.Equal(one, other) {
+				t.Fatalf("it has the tenants %v; restored, it has %v", one, other)
+			}
+		}
+		if got := now.Sub(ended); there() != "named" || got != c.until {
+			t.Errorf("half-life %s: %s after its end there are %s, want named alone after %s", c.halfLife, got, there(), c.until)
+		}
+	}
+}
+
+// Whatever is refused leaves no tenant behind, and of those that nobody named there
+// is a limit.
+func TestTenantsHaveALimit(t *testing.T) {
+	now := time.Unix(1_800_000_000, 0)
+	e := anEngine(t, now)
+	large := ofTenant("large", 1)
+	large.Spec.GPUs = 16
+	if _, err := e.Apply(Submit{large}, now); err == nil || len(e.tenants) > 0 {
+		t.Fatalf("of a refused gang (%v) there are %d tenants", err, len(e.tenants))
+	}
+	if _, err := e.Check(*ofTenant("checked", 1).Spec); err != nil || len(e.tenants) > 0 {
+		t.Fatalf("of a gang that was only looked at (%v) there are %d tenants", err, len(e.tenants))
+	}
+	var all Together
+	for i := range maxStrangers {
+		all = append(all, Submit{ofTenant(fmt.Sprint("t", i), uint64(i+1))})
+	}
+	if _, err := e.Apply(all, now); err != nil {
+		t.Fatal(err)
+	}
+	refused := new(gang.RefusedError)
+	_, err := e.Apply(Submit{ofTenant("more", maxStrangers+1)}, now)
+	if want := `"more" has no block in the configuration, and of such tenants 1000 have gangs, or had some lately: at most 1000 may; add a block`; !errors.As(err, &refused) ||
+		refused.Field != "tenant" || !strings.Contains(err.Error(), want) {
+		t.Errorf("one more: %v", err)
+	}
+	again := ofTenant("t7", maxStrangers+2)
+	again.ID = "again"
+	accepted := ofTenant("accepted", maxStrangers+3)
+	accepted.Accepted = true
+	for _, g := range []Gang{again, accepted} {
+		if _, err := e.Apply(Submit{g}, now); err != nil {
+			t.Errorf("%s of %s: %v", g.ID, g.Spec.Tenant, err)
+		}
+	}
+	if len(e.tenants) != maxStrangers+1 {
+		t.Errorf("there are %d tenants", len(e.tenants))
+	}
+}
+
+// Who had something lately counts to the limit, until that has faded: also where the
+// engine has heard nothing since.
+func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
+	now := time.Unix(1_800_000_000, 0)
+	e := New(Config{Tiers: []Tier{{Name: "production"}}, HalfLife: time.Minute})
+	all := Together{NodeSet{aNode()}}
+	for i := range maxStrangers {
+		all = append(all, Past{fmt.Sprint("t", i), 1})
+	}
+	if _, err := e.Apply(all, now); err != nil {
+		t.Fatal(err)
+	}
+	if err := e.CheckTenants(now, "x", "y"); err == nil || !strings.HasPrefix(err.Error(), `tenant: "x" and 1 more have no block`) {
+		t.Errorf("at once: %v", err)
+	}
+	now = now.Add(10 * time.Minute)
+	if err := e.CheckTenants(now, "x", "y"); err != nil {
+		t.Errorf("ten half-lives later: %v", err)
+	}
+	if _, err := e.Apply(Submit{ofTenant("x", 1)}, now); err != nil || len(e.tenants) != 1 {
+		t.Errorf("ten half-lives later: %v; there are %d tenants", err, len(e.tenants))
+	}
+}
+
+// To forget a tenant changes no decision: an engine whose configuration names all,
+// and so keeps them, decides the same.
+func TestNobodyMissesAForgottenTenant(t *testing.T) {
+	soak.Check(t, 20_000, func(t *rapid.T) int {
+		p := newPlayer(t)
+		p.cfg.HalfLife = 0 // a past that does not matter may still decide between equals
+		p.e = New(p.cfg)
+		for range 4 {
+			p.Node(t)
+		}
+		t.Repeat(rapid.StateMachineActions(hastyPlayer{p}))
+		named := p.cfg
+		named.Tenants = append(slices.Clone(named.Tenants), Tenant{Name: "d"}, Tenant{Name: "e"})
+		var e, keeps *Engine
+		for i, x := range p.events {
+			if i == 0 || x.anew {
+				e, keeps = New(p.cfg), New(named)
+			}
+			one, refused := e.Apply(x.ev, x.at)
+			other, refusedToo := keeps.Apply(x.ev, x.at)
+			if a, b := fmt.Sprintf("%+v %v", one, refused), fmt.Sprintf("%+v %v", other, refusedToo); a != b {
+				t.Fatalf("it decides %s\nwith all tenants kept, it decides %s\n%s", a, b, p.story())
+			}
+		}
+		return p.happened
+	})
+}

@@ -1,0 +1,83 @@
+package scheduler
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// A gang does not shrink to GPUs that have broken under it, or to a node that
+// takes nothing new: it could not start there again.
+func TestNobodyShrinksToWhatIsOutOfOrder(t *testing.T) {
+	for name, breaks := range map[string]struct {
+		gpus []int
+		want Cause
+		to   int
+	}{
+		"all in order":        {nil, Resized, 4},
+		"what would be left":  {[]int{0, 1, 2, 3, 4}, Preempted, 0},
+		"two that are spared": {[]int{0, 1}, Resized, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			now := time.Unix(1_800_000_000, 0)
+			low := aGang("low", 1, 8)
+			low.Spec.Tier = "background"
+			low.Spec.Elastic = []gang.Size{{GPUs: 2, Run: 4 * time.Hour}, {GPUs: 4, Run: 2 * time.Hour}, {GPUs: 8, Run: time.Hour}}
+			e := anEngine(t, now, Submit{low})
+			n := aNode()
+			for _, i := range breaks.gpus {
+				n.GPUs[i].Healthy = false
+			}
+			if _, err := e.Apply(NodeSet{n}, now); err != nil {
+				t.Fatal(err)
+			}
+			high := aGang("high", 2, min(4, 8-len(breaks.gpus)))
+			out, err := e.Apply(Submit{high}, now)
+			if stop, is := out[0].(Stop); err != nil || !is || stop.Cause != breaks.want || stop.To != breaks.to {
+				t.Errorf("decided %+v, %v", out, err)
+			}
+			if again, _ := e.Apply(Tick{}, now); len(again) > 0 || e.Counts.BrokenPlans > 0 {
+				t.Errorf("then, with nothing new, %+v; %d plans are broken", again, e.Counts.BrokenPlans)
+			}
+		})
+	}
+}
+
+// What a gang shrinks to is whole segments.
+func TestAGangShrinksBySegments(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l1"), benchNode("n-3", "l1"))
+	g := needing("elastic", "low", 32, gang.Need{}, time.Hour)
+	g.Spec.GPUsPerNode, g.Spec.Topology.Segment, g.Spec.Checkpoint = 8, 2, &gang.Checkpoint{}
+	g.Spec.Elastic = []gang.Size{{GPUs: 16, Run: 2 * time.Hour}, {GPUs: 32, Run: time.Hour}}
+	b.submit(g)
+	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
+	var ends Together
+	for i := range 4 {
+		ends = append(ends, Release{Seat{ID: "elastic", Attempt: 1, Member: i}})
+	}
+	g.Attempt, g.Accepted = 2, true
+	b.out = nil
+	b.apply(append(ends, Submit{g}))
+	if _, at := b.start("elastic"); len(at) != 2 || at[0].Node != "n-2" || at[1].Node != "n-3" || b.e.Counts.BrokenPlans > 0 {
+		t.Errorf("it goes on on %v; %d plans are broken", at, b.e.Counts.BrokenPlans)
+	}
+}
+
+// A gang that is to go on with fewer GPUs, and fails on them before it does, goes
+// elsewhere.
+func TestNobodyShrinksToWhereItFailed(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"), benchNode("n-2", "l0"))
+	g := needing("elastic", "low", 16, gang.Need{}, time.Hour)
+	g.Spec.GPUsPerNode, g.Spec.Checkpoint = 8, &gang.Checkpoint{}
+	g.Spec.Elastic = []gang.Size{{GPUs: 8, Run: 2 * time.Hour}, {GPUs: 16, Run: time.Hour}}
+	b.submit(g)                                                    // on n-0 and n-1
+	b.submit(needing("other", "high", 8, gang.Need{}, time.Hour))  // on n-2
+	b.submit(needing("urgent", "high", 8, gang.Need{}, time.Hour)) // on n-0
+	g.Attempt, g.Accepted, g.Avoid = 2, true, []string{"n-1"}
+	b.out = nil
+	b.apply(Together{Release{Seat{"elastic", 1, 0}}, Release{Seat{"elastic", 1, 1}}, Release{Seat{"other", 1, 0}}, Submit{g}})
+	if _, at := b.start("elastic"); len(at) != 1 || at[0].Node != "n-2" {
+		t.Errorf("it failed on n-1, and goes on on %v", at)
+	}
+}

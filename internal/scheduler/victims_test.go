@@ -1,0 +1,33 @@
+package scheduler
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// A tenant gives back no more than it was lent: where that frees one node of a segment,
+// and not the other, the segment is found elsewhere, be it dearer.
+func TestASegmentThatATenantCannotGiveBack(t *testing.T) {
+	b := newBout(t)
+	b.e = New(Config{Levels: []string{"leaf"}, Tiers: []Tier{{Name: "low", Priority: 1}},
+		Tenants: []Tenant{{Name: "owner", Guaranteed: 16}, {Name: "lender", Guaranteed: 8}}})
+	for i, leaf := range []string{"l0", "l0", "l1", "l1"} {
+		b.apply(NodeSet{benchNode(fmt.Sprint("n-", i), leaf)})
+	}
+	for i := range 16 { // more than are weighed in each set
+		b.submit(needing(fmt.Sprint("small", i), "low", 1, gang.Need{}, 10*time.Hour))
+	}
+	b.pass(time.Hour)
+	b.submitOf("lender", "a", 1, 10*time.Hour)
+	b.submitOf("lender", "b", 1, 10*time.Hour)
+	b.pass(time.Minute)
+	g := needing("asks", "low", 16, gang.Need{}, time.Hour)
+	g.Spec.Tenant, g.Spec.GPUsPerNode, g.Spec.Topology.Segment = "owner", 8, 2
+	b.submit(g)
+	if p := b.e.waiting["asks"].plan; p == nil || len(p.victims) != 16 {
+		t.Errorf("it waits for %+v", p)
+	}
+}

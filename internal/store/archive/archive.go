@@ -1,0 +1,76 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// Archive is that of a cluster's gangs.
+type Archive struct {
+	Store *blob.Store
+	// Results says whether the results of a gang are removed with it.
+	Results bool
+}
+
+func (a *Archive) shelf() shelf { return shelf{a.Store, "ended"} }
+
+// Keep writes a gang that has ended, and returns once that is durable. It may be called again.
+func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
+	if err := a.shelf().keep(ctx, string(g.ID), g.Times.Ended, g); err != nil {
+		return fmt.Errorf("archive gang %s: %w", g.ID, err)
+	}
+	return nil
+}
+
+// Find reads a gang; the error wraps gang.ErrNotFound where there is none.
+func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err error) {
+	err = a.Store.ReadManifest(ctx, a.shelf().record(string(id)), &g)
+	if errors.Is(err, blob.ErrNotFound) {
+		return g, fmt.Errorf("look for gang %s: %w", id, gang.ErrNotFound)
+	}
+	if err != nil {
+		return g, fmt.Errorf("look for gang %s in the archive: %w", id, err)
+	}
+	return g, nil
+}
+
+// Expire removes gangs that ended before a time, the oldest first, and says whether
+// there may be more. Those stay that Consul has too, as lives reports.
+//
+// What it removes is the gang's own: objects below its ID, which no other gang ever has. So
+// it does not matter what others store meanwhile, nor how late a removal takes effect. Only
+// Consul itself can bring a gang back, where it is restored from a snapshot, and it then
+// ends the term of the caller.
+func (a *Archive) Expire(ctx context.Context, before time.Time, lives func(gang.ID) bool) (more bool, err error) {
+	stays := func(name string) bool {
+		id, err := gang.ParseID(name)
+		return err == nil && lives(id)
+	}
+	return a.shelf().expire(ctx, before, stays, func(ctx context.Context, name, hour string) error {
+		id, err := gang.ParseID(name)
+		if err != nil {
+			return a.Store.Remove(ctx, hour) // it is nobody's
+		}
+		return a.remove(ctx, id, hour)
+	})
+}
+
+// remove takes the key of the hour last: a removal that is cut short is found again.
+func (a *Archive) remove(ctx context.Context, id gang.ID, hour string) error {
+	keys := []string{a.shelf().record(string(id)), hour}
+	// What was made for a video goes when that does.
+	if _, is := video.OfGang(id); a.Results && !is {
+		results, err := a.Store.Keys(ctx, gang.ResultPrefix(id))
+		if err != nil {
+			return err
+		}
+		keys = append(append(results, "gangs/"+string(id)+".json"), keys...)
+	}
+	return a.Store.Remove(ctx, keys...)
+}

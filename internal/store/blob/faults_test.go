@@ -1,0 +1,224 @@
+package blob
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"gocloud.dev/blob/s3blob"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+)
+
+// faults are those that pass.
+var faults = map[string]blobtest.Fault{
+	"another write is under way": blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict"),
+	"an internal error":          blobtest.Refuse(http.StatusInternalServerError, "InternalError"),
+	"too many requests":          blobtest.Refuse(http.StatusServiceUnavailable, "SlowDown"),
+	"half a request":             blobtest.CutRequest,
+	"half an answer":             blobtest.CutAnswer,
+	silence:                      blobtest.Silence,
+}
+
+const silence = "no answer"
+
+func withFaults(t *testing.T, test func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault)) {
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			server := blobtest.NewS3(t)
+			s := openBrisk(t, server)
+			if name == silence {
+				s.retry.attempts, s.retry.patience = 10, 500*time.Millisecond
+			}
+			test(t, server, s, fault)
+		})
+	}
+}
+
+// openBrisk opens a store whose client tries nothing again by itself: that would take seconds.
+func openBrisk(t *testing.T, server *blobtest.S3) *Store {
+	s := openStore(t, server.URL)
+	var client *s3.Client
+	if !s.bucket.As(&client) {
+		t.Fatal("the store has no S3 client")
+	}
+	client = s3.New(client.Options(), func(o *s3.Options) { o.Retryer = aws.NopRetryer{} })
+	bucket, err := s3blob.OpenBucket(t.Context(), client, blobtest.Bucket, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { bucket.Close() })
+	s.bucket, s.creator = bucket, bucketCreator{bucket}
+	return s
+}
+
+// Each call meets a fault in its first request of one method.
+func TestCallsGetOverFaults(t *testing.T) {
+	const prefix, manifest = "artifacts/sea-1/", "videos/v1"
+	content := strings.Repeat("frame ", 1<<15)
+	var stored gang.Artifact // there is this, and 1 is published
+	calls := []struct {
+		name, method string
+		call         func(t *testing.T, s *Store) (any, error)
+		want         any
+	}{
+		{"Publish", "PUT", func(t *testing.T, s *Store) (any, error) {
+			return nil, errors.Join(s.Publish(t.Context(), "others/v2", 2), s.Publish(t.Context(), "others/v2", 2))
+		}, nil},
+		{"Publish what is there", "GET", func(t *testing.T, s *Store) (any, error) {
+			return nil, s.Publish(t.Context(), manifest, 1)
+		}, nil},
+		{"ReadManifest", "GET", func(t *testing.T, s *Store) (any, error) {
+			var read int
+			err := s.ReadManifest(t.Context(), manifest, &read)
+			return read, err
+		}, 1},
+		{"PutContent", "PUT", func(t *testing.T, s *Store) (any, error) {
+			a, err := s.PutContent(t.Context(), "artifacts/sea-2/", strings.NewReader(content), "", "text/plain")
+			return a.Bytes, errors.Join(err, s.Fetch(t.Context(), a, io.Discard))
+		}, int64(len(content))},
+		{"PutContent of what is there", "HEAD", func(t *testing.T, s *Store) (any, error) {
+			a, err := s.PutContent(t.Context(), prefix, strings.NewReader(content), "", "text/plain")
+			return a == stored, err
+		}, true},
+		{"Stat", "HEAD", func(t *testing.T, s *Store) (any, error) {
+			o, err := s.Stat(t.Context(), stored.Key)
+			return o.Bytes, err
+		}, int64(len(content))},
+		{"Fetch", "GET", func(t *testing.T, s *Store) (any, error) {
+			var got bytes.Buffer
+			err := s.Fetch(t.Context(), stored, &got)
+			return got.String() == content, err
+		}, true},
+		{"Open", "GET", func(t *testing.T, s *Store) (any, error) { return readFrom(t, s, stored.Key, 0) }, content},
+		{"Open, and seek", "GET", func(t *testing.T, s *Store) (any, error) { return readFrom(t, s, stored.Key, 60_000) }, content[60_000:]},
+		{"Keys", "GET", func(t *testing.T, s *Store) (any, error) {
+			keys, err := s.Keys(t.Context(), prefix)
+			return strings.Join(keys, " ") == stored.Key, err
+		}, true},
+		{"First", "GET", func(t *testing.T, s *Store) (any, error) {
+			keys, err := s.First(t.Context(), "videos/", 5)
+			return strings.Join(keys, " "), err
+		}, manifest},
+		{"Remove", "DELETE", func(t *testing.T, s *Store) (any, error) {
+			err := s.Remove(t.Context(), stored.Key)
+			_, gone := s.Stat(t.Context(), stored.Key)
+			return errors.Is(gone, ErrNotFound), err
+		}, true},
+	}
+	withFaults(t, func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault) {
+		for _, c := range calls {
+			var err error
+			if stored, err = s.PutContent(t.Context(), prefix, strings.NewReader(content), "", "text/plain"); err != nil {
+				t.Fatal(err)
+			}
+			if err := s.Publish(t.Context(), manifest, 1); err != nil {
+				t.Fatal(err)
+			}
+			server.Plan(c.method, fault)
+			if got, err := c.call(t, s); err != nil || got != c.want {
+				t.Errorf("%s: got %.40q, %v", c.name, fmt.Sprint(got), err)
+			}
+			if server.Planned(c.method) > 0 {
+				t.Errorf("%s: the fault did not happen", c.name)
+			}
+		}
+	})
+}
+
+// A publisher that gives up does not know whether it has published. Whoever comes then, one
+// manifest stands, and all are told the same.
+func TestAPublisherThatNeverHeard(t *testing.T) {
+	withFaults(t, func(t *testing.T, server *blobtest.S3, s *Store, fault blobtest.Fault) {
+		patient := s.retry
+		s.retry.attempts = 1
+		server.Plan("PUT", fault)
+		if err := s.Publish(t.Context(), "videos/v1", "one"); err == nil || errors.Is(err, ErrAlreadyPublished) {
+			t.Fatalf("one, who heard nothing, was told %v", err)
+		}
+		s.retry = patient
+		two, one := s.Publish(t.Context(), "videos/v1", "two"), s.Publish(t.Context(), "videos/v1", "one")
+		var stands string
+		if err := s.ReadManifest(t.Context(), "videos/v1", &stands); err != nil {
+			t.Fatal(err)
+		}
+		for name, err := range map[string]error{"one": one, "two": two} {
+			if (err == nil) != (name == stands) || err != nil && !errors.Is(err, ErrAlreadyPublished) {
+				t.Errorf("%q stands, and %s was told %v", stands, name, err)
+			}
+		}
+	})
+}
+
+// What is stored in parts is there as a whole or not at all, and the condition holds for it too.
+func TestLargeContentAndFaults(t *testing.T) {
+	content := bytes.Repeat([]byte("0123456789abcdef"), 16<<16) // from 16 MiB on it is sent in parts
+	for name, c := range map[string]struct {
+		method string
+		plan   []blobtest.Fault
+	}{
+		"half a part":                       {"PUT", []blobtest.Fault{blobtest.CutRequest}},
+		"another write ends first":          {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusConflict, "ConditionalRequestConflict")}},
+		"an error that begins as a success": {"POST", []blobtest.Fault{nil, blobtest.Refuse(http.StatusOK, "InternalError")}},
+		"half an answer":                    {"POST", []blobtest.Fault{nil, blobtest.CutAnswer}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := blobtest.NewS3(t)
+			s := openBrisk(t, server)
+			server.Plan(c.method, c.plan...)
+			attempts := s.retry.attempts
+			s.retry.attempts = 1
+			_, err := s.PutContent(t.Context(), "artifacts/sea-1/", bytes.NewReader(content), "", "video/mp4")
+			if err == nil || server.Planned(c.method) > 0 {
+				t.Fatalf("the fault did not happen: %v", err)
+			}
+			s.retry.attempts = attempts
+			sum, _, _ := digest(bytes.NewReader(content))
+			key := fmt.Sprintf("artifacts/sea-1/%x", sum)
+			if o, err := s.Stat(t.Context(), key); !errors.Is(err, ErrNotFound) && o.Bytes != int64(len(content)) {
+				t.Errorf("after the fault %d bytes are there, %v", o.Bytes, err)
+			}
+			a, err := s.PutContent(t.Context(), "artifacts/sea-1/", bytes.NewReader(content), "", "video/mp4")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := s.Fetch(t.Context(), a, io.Discard); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func readFrom(t *testing.T, s *Store, key string, offset int64) (string, error) {
+	r, err := s.Open(t.Context(), key)
+	if err != nil {
+		return "", err
+	}
+	defer r.Close()
+	if _, err := r.Seek(offset, io.SeekStart); err != nil {
+		return "", err
+	}
+	got, err := io.ReadAll(r)
+	return string(got), err
+}
+
+// Who takes a bucket that is not there for an empty one would forget what is kept in it.
+func TestABucketThatIsNotThere(t *testing.T) {
+	s := openStore(t, strings.Replace(blobtest.NewS3(t).URL, blobtest.Bucket, "other", 1))
+	_, opened := s.Open(t.Context(), "videos/v1")
+	for call, err := range map[string]error{
+		"Publish": s.Publish(t.Context(), "videos/v1", 1), "ReadManifest": s.ReadManifest(t.Context(), "videos/v1", new(int)), "Open": opened,
+	} {
+		if err == nil || errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), "no bucket s3://other") {
+			t.Errorf("%s: %v", call, err)
+		}
+	}
+}

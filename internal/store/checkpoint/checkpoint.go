@@ -1,0 +1,246 @@
+package checkpoint
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	root         = "checkpoints/"
+	manifestName = "manifest.json"
+	// extension of shards.
+	extension = ".state"
+	// transfers is how many shards are fetched at one time.
+	transfers = 4
+)
+
+// ErrUnusable is wrapped where a checkpoint is committed and cannot be resumed
+// from: an object of it is gone, or is not what the manifest says.
+var ErrUnusable = errors.New("the checkpoint cannot be used")
+
+// Point names a gang checkpoint.
+type Point struct {
+	Gang    gang.ID
+	Attempt int
+	Step    int
+}
+
+// folder is the prefix of all that belongs to it.
+func (p Point) folder() string {
+	return fmt.Sprintf("%s%04d-%06d/", home(p.Gang), p.Attempt, p.Step)
+}
+
+// Key is that of its manifest.
+func (p Point) Key() string { return p.folder() + manifestName }
+
+// home is the prefix of all checkpoints of a gang.
+func home(id gang.ID) string { return root + string(id) + "/" }
+
+// pointOf reads the key of an object below a gang's home.
+func pointOf(id gang.ID, key string) (p Point, ok bool) {
+	folder, _, _ := strings.Cut(strings.TrimPrefix(key, home(id)), "/")
+	attempt, step, _ := strings.Cut(folder, "-")
+	a, errA := strconv.Atoi(attempt)
+	s, errS := strconv.Atoi(step)
+	return Point{id, a, s}, errA == nil && errS == nil
+}
+
+// older compares two points of one gang: a later attempt goes on from what the one
+// before it had.
+func older(p, q Point) int {
+	return cmp.Or(cmp.Compare(p.Attempt, q.Attempt), cmp.Compare(p.Step, q.Step))
+}
+
+// Shard is one rank's part, as an object of the store.
+type Shard struct {
+	Rank   int    `json:"rank"`
+	Key    string `json:"key"`
+	SHA256 string `json:"sha256"`
+	Bytes  int64  `json:"bytes"`
+	// Name is that of its file, where the rank looks for it by that.
+	Name string `json:"name,omitempty"`
+}
+
+// Manifest says what a gang checkpoint is made of.
+type Manifest struct {
+	Gang  gang.ID    `json:"gang"`
+	Fence gang.Fence `json:"fence"`
+	gang.Saved
+	// Model is the digest of the weights with which it was made.
+	Model  string  `json:"model,omitempty"`
+	Shards []Shard `json:"shards"`
+}
+
+// Point names the checkpoint.
+func (m Manifest) Point() Point { return Point{m.Gang, m.Attempt, m.Step} }
+
+// check refuses a manifest that names other objects than those of its own checkpoint: what a
+// node has said of its shards is in it.
+func (m Manifest) check() error {
+	ranks := make(map[int]bool)
+	for _, s := range m.Shards {
+		name, own := strings.CutPrefix(s.Key, m.Point().folder())
+		switch {
+		case !own || name != s.SHA256+extension || strings.Contains(name, "/"):
+			return fmt.Errorf("%q is no shard of the checkpoint %s", s.Key, m.Point().Key())
+		case s.Rank < 0 || s.Rank >= gang.MaxGPUs || ranks[s.Rank] || s.Bytes < 0:
+			return fmt.Errorf("rank %d's shard has %d bytes, or is not the only one", s.Rank, s.Bytes)
+		}
+		ranks[s.Rank] = true
+	}
+	return nil
+}
+
+// Decode reads a manifest as JSON, to which some shards are added, and the keys of others.
+func Decode(text []byte, add []Shard, keys []string) (m Manifest, others []Point, err error) {
+	if err = json.Unmarshal(text, &m); err == nil {
+		m.Shards = append(add, m.Shards...)
+		err = m.check()
+	}
+	if err != nil {
+		return m, nil, fmt.Errorf("read the manifest of a checkpoint: %w", err)
+	}
+	for _, key := range keys {
+		p, ok := pointOf(m.Gang, key)
+		if !ok || p.Key() != key {
+			return m, nil, fmt.Errorf("%q is no key of a checkpoint of gang %s", key, m.Gang)
+		}
+		others = append(others, p)
+	}
+	return m, others, nil
+}
+
+// Put stores the shard of one rank, and returns once it is durable.
+func Put(ctx context.Context, to *blob.Store, p Point, rank int, content io.ReadSeeker) (Shard, error) {
+	a, err := to.PutContent(ctx, p.folder(), content, extension, "application/octet-stream")
+	if err != nil {
+		return Shard{}, fmt.Errorf("save rank %d's shard of step %d: %w", rank, p.Step, err)
+	}
+	return Shard{Rank: rank, Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}, nil
+}
+
+// Commit writes the manifest, once all shards are durable: from then on there is
+// such a checkpoint.
+func Commit(ctx context.Context, to *blob.Store, m Manifest) error {
+	if err := to.Publish(ctx, m.Point().Key(), m); err != nil {
+		return fmt.Errorf("commit the checkpoint of step %d: %w", m.Step, err)
+	}
+	return nil
+}
+
+// Fetch copies the shards of a checkpoint into new files of a directory, and
+// returns the manifest with the name of each. The error wraps ErrUnusable where
+// another try would meet the same.
+func Fetch(ctx context.Context, from *blob.Store, key string, into *os.Root) (m Manifest, names []string, err error) {
+	if err := from.ReadManifest(ctx, key, &m); err != nil {
+		return m, nil, fetchError(key, err)
+	}
+	err = m.check()
+	if of := m.Point().Key(); err == nil && of != key {
+		err = fmt.Errorf("its manifest is that of %s", of)
+	}
+	if err != nil {
+		return m, nil, fetchError(key, fmt.Errorf("%w: %w", ErrUnusable, err))
+	}
+	names = make([]string, len(m.Shards))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(transfers)
+	for i, s := range m.Shards {
+		names[i] = fmt.Sprintf("step-%06d-rank-%04d%s", m.Step, s.Rank, extension)
+		group.Go(func() error { return fetchShard(ctx, from, s, into, names[i]) })
+	}
+	if err := group.Wait(); err != nil {
+		return m, nil, fetchError(key, err)
+	}
+	return m, names, nil
+}
+
+func fetchError(key string, err error) error {
+	if errors.Is(err, blob.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {
+		err = fmt.Errorf("%w: %w", ErrUnusable, err)
+	}
+	return fmt.Errorf("fetch the checkpoint %s: %w", key, err)
+}
+
+func fetchShard(ctx context.Context, from *blob.Store, s Shard, into *os.Root, name string) error {
+	f, err := into.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	err = from.Fetch(ctx, gang.Artifact{Key: s.Key, SHA256: s.SHA256, Bytes: s.Bytes}, f)
+	return errors.Join(err, f.Close())
+}
+
+// Prune removes all of a gang's checkpoints that are older than the newest one and
+// not among those to keep, also what was never committed.
+func Prune(ctx context.Context, in *blob.Store, newest Point, keep ...Point) error {
+	return remove(ctx, in, newest.Gang, func(p Point) bool {
+		return older(p, newest) < 0 && !slices.Contains(keep, p)
+	})
+}
+
+// Drop removes all checkpoints of a gang.
+func Drop(ctx context.Context, in *blob.Store, id gang.ID) error {
+	return remove(ctx, in, id, func(Point) bool { return true })
+}
+
+// remove takes manifests first, so that a half removed checkpoint is none.
+func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(Point) bool) error {
+	keys, err := in.Keys(ctx, home(id))
+	if err != nil {
+		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
+	}
+	var manifests, shards []string
+	for _, key := range keys {
+		p, ok := pointOf(id, key)
+		switch {
+		case !ok || !which(p):
+		case key == p.Key():
+			manifests = append(manifests, key)
+		default:
+			shards = append(shards, key)
+		}
+	}
+	if err := errors.Join(in.Remove(ctx, append(manifests, shards...)...), in.Tidy(home(id))); err != nil {
+		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
+	}
+	return nil
+}
+
+// Committed lists the newest checkpoints of one attempt of a gang, the newest first,
+// at most gang.MaxSaved.
+func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]gang.Saved, error) {
+	keys, err := in.Keys(ctx, home(id))
+	if err != nil {
+		return nil, fmt.Errorf("look for checkpoints of gang %s: %w", id, err)
+	}
+	var found []Point
+	for _, key := range keys {
+		if p, ok := pointOf(id, key); ok && key == p.Key() && p.Attempt == attempt {
+			found = append(found, p)
+		}
+	}
+	slices.SortFunc(found, func(a, b Point) int { return older(b, a) })
+	saved := make([]gang.Saved, 0, gang.MaxSaved)
+	for _, p := range found[:min(len(found), gang.MaxSaved)] {
+		var m Manifest
+		if err := in.ReadManifest(ctx, p.Key(), &m); err != nil {
+			return nil, fmt.Errorf("look for checkpoints of gang %s: %w", id, err)
+		}
+		saved = append(saved, m.Saved)
+	}
+	return saved, nil
+}

@@ -1,0 +1,123 @@
+package checkpoint
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+func open(t *testing.T) (*blob.Store, string) {
+	t.Helper()
+	dir := t.TempDir()
+	s, err := blob.Open(t.Context(), "file://"+dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	return s, dir
+}
+
+func folder(t *testing.T) *os.Root {
+	t.Helper()
+	root, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { root.Close() })
+	return root
+}
+
+// save makes a checkpoint of three ranks, whole or without its manifest.
+func save(t *testing.T, s *blob.Store, p Point, commit bool) Manifest {
+	t.Helper()
+	m := Manifest{Gang: p.Gang, Saved: gang.Saved{Attempt: p.Attempt, Step: p.Step, Steps: 30}, Model: "m"}
+	for rank := range 3 {
+		shard, err := Put(t.Context(), s, p, rank, bytes.NewReader(fmt.Appendf(nil, "state of rank %d after step %d", rank, p.Step)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Shards = append(m.Shards, shard)
+	}
+	if commit {
+		if err := Commit(t.Context(), s, m); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return m
+}
+
+func TestACheckpointComesBackAsItWas(t *testing.T) {
+	s, _ := open(t)
+	want := save(t, s, Point{"sea-1", 2, 17}, true)
+	into := folder(t)
+	m, names, err := Fetch(t.Context(), s, want.Point().Key(), into)
+	if err != nil || m.Step != 17 || m.Model != "m" || !slices.Equal(m.Shards, want.Shards) {
+		t.Fatalf("fetched %+v: %v", m, err)
+	}
+	for rank, name := range names {
+		if b, err := into.ReadFile(name); err != nil || string(b) != fmt.Sprintf("state of rank %d after step 17", rank) {
+			t.Errorf("rank %d: %q, %v", rank, b, err)
+		}
+	}
+	if _, _, err := Fetch(t.Context(), s, (Point{"sea-1", 2, 18}).Key(), folder(t)); !errors.Is(err, ErrUnusable) {
+		t.Errorf("one that was never committed: %v", err)
+	}
+}
+
+// A shard that lost its end, or whose bits changed, at any place.
+func TestADamagedShardIsRefused(t *testing.T) {
+	s, dir := open(t)
+	m := save(t, s, Point{"sea-1", 1, 3}, true)
+	path := filepath.Join(dir, filepath.FromSlash(m.Shards[1].Key))
+	whole, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for at := range whole {
+		turned := slices.Clone(whole)
+		turned[at] ^= 1
+		for _, content := range [][]byte{whole[:at], turned} {
+			if err := os.WriteFile(path, content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if _, _, err := Fetch(t.Context(), s, m.Point().Key(), folder(t)); !errors.Is(err, ErrUnusable) {
+				t.Fatalf("damaged at %d, and fetched: %v", at, err)
+			}
+		}
+	}
+}
+
+func TestTheNewestAndThoseToKeepStay(t *testing.T) {
+	s, dir := open(t)
+	for _, p := range []Point{{"sea-1", 1, 4}, {"sea-1", 2, 5}, {"sea-1", 2, 7}, {"sea-11", 1, 1}} {
+		save(t, s, p, true)
+	}
+	save(t, s, Point{"sea-1", 2, 6}, false) // its keeper died
+	save(t, s, Point{"sea-1", 2, 8}, false) // is being written
+	if err := Prune(t.Context(), s, Point{"sea-1", 2, 7}, Point{"sea-1", 2, 5}); err != nil {
+		t.Fatal(err)
+	}
+	if found, err := Committed(t.Context(), s, "sea-1", 2); err != nil || !slices.Equal(found, []gang.Saved{{Attempt: 2, Step: 7, Steps: 30}, {Attempt: 2, Step: 5, Steps: 30}}) {
+		t.Errorf("committed are %v, %v", found, err)
+	}
+	keys, err := s.Keys(t.Context(), home("sea-1"))
+	if err != nil || len(keys) != 4+4+3 {
+		t.Errorf("%d objects are left: %v, %v", len(keys), keys, err)
+	}
+	if err := Drop(t.Context(), s, "sea-1"); err != nil {
+		t.Fatal(err)
+	}
+	if keys, err := s.Keys(t.Context(), root); err != nil || len(keys) != 4 {
+		t.Errorf("what is left is not that of the other gang: %v, %v", keys, err)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "checkpoints", "sea-1")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the folder of a gang without checkpoints is there: %v", err)
+	}
+}

@@ -1,0 +1,236 @@
+package checkpoint_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"testing"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+const (
+	// envSave has this test's program save a step below a directory, and end.
+	envSave = "GANGD_TEST_SAVE"
+	film    = gang.ID("sea-1")
+	ranks   = 2
+)
+
+func TestMain(m *testing.M) {
+	if dir := os.Getenv(envSave); dir != "" {
+		step, err := strconv.Atoi(os.Getenv("STEP"))
+		if err = errors.Join(err, save(dir, step)); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+	os.Exit(m.Run())
+}
+
+// state is larger than what is written at one time.
+func state(rank, step int) []byte {
+	return bytes.Repeat(fmt.Appendf(nil, "rank %d after step %d. ", rank, step), 4000)
+}
+
+// save does what ranks and keepers do to save a step: shards in files of the node, in
+// the store, the manifest, and old checkpoints are removed.
+func save(dir string, step int) error {
+	ctx := context.Background()
+	s, err := blob.Open(ctx, "file://"+filepath.Join(dir, "store"))
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	kept, err := checkpoint.Committed(ctx, s, film, 1)
+	if err != nil {
+		return err
+	}
+	m := checkpoint.Manifest{Gang: film, Saved: gang.Saved{Attempt: 1, Step: step, Steps: 30}}
+	for rank := range ranks {
+		order := runner.Order{Attempt: runner.Attempt{Gang: string(film), Number: 1}, Rank: rank, CheckpointDir: filepath.Join(dir, "node")}
+		written, err := order.WriteShard(step, state(rank, step))
+		if err != nil {
+			return err
+		}
+		f, err := os.Open(written.Path)
+		if err != nil {
+			return err
+		}
+		shard, err := checkpoint.Put(ctx, s, m.Point(), rank, f)
+		if err = errors.Join(err, f.Close(), os.Remove(written.Path)); err != nil {
+			return err
+		}
+		m.Shards = append(m.Shards, shard)
+	}
+	if err := checkpoint.Commit(ctx, s, m); err != nil {
+		return err
+	}
+	var keep []checkpoint.Point
+	for _, k := range kept[:min(len(kept), gang.MaxSaved-1)] {
+		keep = append(keep, checkpoint.Point{Gang: film, Attempt: k.Attempt, Step: k.Step})
+	}
+	return checkpoint.Prune(ctx, s, m.Point(), keep...)
+}
+
+// TestKilledAtAnyMoment kills the process that saves a step before each of its system
+// calls that changes a file: what was committed last is there, whole, and the next save
+// clears up.
+func TestKilledAtAnyMoment(t *testing.T) {
+	before := t.TempDir()
+	for step := 1; step <= gang.MaxSaved; step++ {
+		if err := save(before, step); err != nil {
+			t.Fatal(err)
+		}
+	}
+	moments, newest := 0, make(map[int]int)
+	for done := false; !done; moments++ {
+		dir := filepath.Join(t.TempDir(), "copy")
+		if err := os.CopyFS(dir, os.DirFS(before)); err != nil {
+			t.Fatal(err)
+		}
+		done = saveAndDie(t, dir, gang.MaxSaved+1, moments)
+		newest[newestIn(t, dir)]++
+		if err := save(dir, gang.MaxSaved+2); err != nil {
+			t.Fatalf("the save after one that was killed at its change %d: %v", moments, err)
+		}
+		if step := newestIn(t, dir); step != gang.MaxSaved+2 {
+			t.Fatalf("after another save the newest is step %d", step)
+		}
+		if left, err := filepath.Glob(filepath.Join(dir, "store/checkpoints/*/*")); err != nil || len(left) != gang.MaxSaved {
+			t.Fatalf("killed at change %d, then saved again: %v, %v are left", moments, left, err)
+		}
+		os.RemoveAll(dir)
+	}
+	t.Logf("killed at %d moments; the newest checkpoint was then that of step (times): %v", moments-1, newest)
+	if newest[gang.MaxSaved] < 10 || newest[gang.MaxSaved+1] < 3 || len(newest) != 2 {
+		t.Errorf("the newest were %v: the kills missed the writing or the removal", newest)
+	}
+}
+
+// newestIn fetches the newest checkpoint, as the next attempt does, and checks its
+// content.
+func newestIn(t *testing.T, dir string) int {
+	t.Helper()
+	s, err := blob.Open(t.Context(), "file://"+filepath.Join(dir, "store"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	saved, err := checkpoint.Committed(t.Context(), s, film, 1)
+	if err != nil || len(saved) == 0 {
+		t.Fatalf("found %v, %v", saved, err)
+	}
+	into, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer into.Close()
+	step := saved[0].Step
+	_, names, err := checkpoint.Fetch(t.Context(), s, checkpoint.Point{Gang: film, Attempt: 1, Step: step}.Key(), into)
+	if err != nil || len(names) != ranks {
+		t.Fatalf("fetch step %d: %v, %v", step, names, err)
+	}
+	for rank, name := range names {
+		if content, err := into.ReadFile(name); err != nil || !bytes.Equal(content, state(rank, step)) {
+			t.Fatalf("rank %d's state of step %d is another: %v", rank, step, err)
+		}
+	}
+	return step
+}
+
+// saveAndDie saves a step in a process of its own, which is killed after so many
+// changes to files. It reports whether the process came to its end before.
+func saveAndDie(t *testing.T, dir string, step, changes int) (done bool) {
+	t.Helper()
+	runtime.LockOSThread() // a traced process obeys one thread
+	defer runtime.UnlockOSThread()
+	pid, err := syscall.ForkExec(os.Args[0], os.Args[:1], &syscall.ProcAttr{
+		Env:   append(os.Environ(), envSave+"="+dir, fmt.Sprint("STEP=", step), "GODEBUG=asyncpreemptoff=1", "GOMAXPROCS=1"),
+		Files: []uintptr{0, 1, 2},
+		Sys:   &syscall.SysProcAttr{Ptrace: true},
+	})
+	if errors.Is(err, syscall.EPERM) {
+		t.Skip("no process may be traced here")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for first := true; ; first = false {
+		var status syscall.WaitStatus
+		stopped, err := syscall.Wait4(-1, &status, syscall.WALL, nil)
+		switch {
+		case errors.Is(err, syscall.EINTR):
+			continue
+		case err != nil:
+			t.Fatal(err)
+		case !status.Stopped():
+			if stopped == pid {
+				if status.ExitStatus() > 0 {
+					t.Fatalf("the save failed by itself, with code %d", status.ExitStatus())
+				}
+				return status.Exited()
+			}
+			continue // one of its threads
+		case first:
+			err = syscall.PtraceSetOptions(pid, syscall.PTRACE_O_TRACESYSGOOD|syscall.PTRACE_O_TRACECLONE|unix.PTRACE_O_EXITKILL)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		signal := status.StopSignal()
+		switch signal {
+		case syscall.SIGTRAP | 0x80:
+			if changesFile(stopped) {
+				if changes == 0 {
+					syscall.Kill(pid, syscall.SIGKILL)
+					continue
+				}
+				changes--
+			}
+			signal = 0
+		case syscall.SIGTRAP, syscall.SIGSTOP: // of the tracing itself
+			signal = 0
+		}
+		if err := syscall.PtraceSyscall(stopped, int(signal)); err != nil && !errors.Is(err, syscall.ESRCH) {
+			t.Fatal(err)
+		}
+	}
+}
+
+// changesFile reports whether a traced thread is about to change a file, or a directory.
+func changesFile(thread int) bool {
+	// struct ptrace_syscall_info of linux/ptrace.h, at the entry of a call.
+	var call struct {
+		Op     uint8
+		_      [3]uint8
+		_      uint32
+		_, _   uint64
+		Number uint64
+		Args   [6]uint64
+	}
+	const getSyscallInfo, entry = 0x420e, 1
+	_, _, errno := syscall.RawSyscall6(syscall.SYS_PTRACE, getSyscallInfo, uintptr(thread), unsafe.Sizeof(call), uintptr(unsafe.Pointer(&call)), 0, 0)
+	if errno != 0 || call.Op != entry {
+		return false
+	}
+	if call.Number == syscall.SYS_OPENAT {
+		return call.Args[2]&syscall.O_CREAT != 0
+	}
+	return slices.Contains([]uint64{
+		syscall.SYS_WRITE, syscall.SYS_FSYNC, syscall.SYS_MKDIRAT, syscall.SYS_LINKAT, syscall.SYS_RENAMEAT, syscall.SYS_UNLINKAT,
+	}, call.Number)
+}

@@ -1,0 +1,163 @@
+package consul
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/store/consul/consultest"
+)
+
+// patience bounds every wait in these tests.
+const patience = 30 * time.Second
+
+// shared is the one Consul agent of a test run; each test has its own prefix
+// and agent names.
+var shared struct {
+	once   sync.Once
+	server *consultest.Server
+	err    error
+}
+
+func TestMain(m *testing.M) {
+	code := m.Run()
+	if shared.server != nil {
+		shared.server.Remove()
+	}
+	os.Exit(code)
+}
+
+// consulAddr returns the HTTP address of a real Consul server.
+func consulAddr(t *testing.T) string {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("needs a real Consul")
+	}
+	shared.once.Do(func() { shared.server, shared.err = consultest.Start("../../../.bin") })
+	if shared.err != nil {
+		t.Fatal(shared.err)
+	}
+	return shared.server.Addr
+}
+
+func prefixOf(t *testing.T) string { return "test/" + strings.ReplaceAll(t.Name(), "/", "-") + "/" }
+
+// openStore opens the store of one agent of the test's cluster.
+func openStore(t *testing.T, addr, agent string) *Store {
+	t.Helper()
+	s, err := Open(Config{
+		Address: addr,
+		Prefix:  prefixOf(t),
+		Identity: Identity{
+			Name:     t.Name() + "-" + agent,
+			HTTPAddr: "127.0.0.1:4750",
+			LinkAddr: "127.0.0.1:4751",
+		},
+		Log: hclog.New(&hclog.LoggerOptions{Name: agent, Output: testWriter{t}, Level: hclog.Debug}),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+		defer cancel()
+		if err := s.Deregister(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
+type testWriter struct{ t *testing.T }
+
+// Write drops what background work says after the end of a test.
+func (w testWriter) Write(p []byte) (int, error) {
+	if w.t.Context().Err() == nil {
+		w.t.Log(strings.TrimSpace(string(p)))
+	}
+	return len(p), nil
+}
+
+func campaign(t *testing.T, s *Store) *Term {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	term, err := s.Campaign(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return term
+}
+
+// lead campaigns and keeps the loop's pulse going until the returned function
+// stops it, as if the loop were stuck.
+func lead(t *testing.T, s *Store) (term *Term, stick func()) {
+	t.Helper()
+	term = campaign(t, s)
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	go func() {
+		for pause(ctx, 50*time.Millisecond) == nil {
+			term.Pulse()
+		}
+	}()
+	return term, cancel
+}
+
+func await[T any](t *testing.T, what string, c <-chan T) T {
+	t.Helper()
+	select {
+	case v := <-c:
+		return v
+	case <-time.After(patience):
+		t.Fatalf("no %s after %s", what, patience)
+		panic("unreachable")
+	}
+}
+
+// lossy is a proxy before Consul that can perform transactions and lose their
+// answers, or refuse all.
+type lossy struct {
+	addr string
+	// lose is how many more transactions go without an answer.
+	lose atomic.Int64
+	down atomic.Bool
+}
+
+func newLossy(t *testing.T) *lossy {
+	p := &lossy{}
+	target := &url.URL{Scheme: "http", Host: consulAddr(t)}
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if r.Request.URL.Path == "/v1/txn" && p.lose.Add(-1) >= 0 {
+			return fmt.Errorf("lost")
+		}
+		return nil
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p.down.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	})}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go server.Serve(l)
+	t.Cleanup(func() { server.Close() })
+	p.addr = l.Addr().String()
+	return p
+}

@@ -1,0 +1,107 @@
+package consul
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/consul/consultest"
+)
+
+const management = "8f246b77-f3e1-ff88-5b48-8ec93abf3e05"
+
+// tokenOf makes a token with one of the policies that operators are given.
+func tokenOf(t *testing.T, root *api.Client, file string) string {
+	t.Helper()
+	rules, err := os.ReadFile(filepath.Join("..", "..", "..", "terraform", "policies", file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := file[:len(file)-len(".consul.policy.hcl")]
+	policy, _, err := root.ACL().PolicyCreate(&api.ACLPolicy{Name: name, Rules: string(rules)}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	token, _, err := root.ACL().TokenCreate(&api.ACLToken{Policies: []*api.ACLTokenPolicyLink{{ID: policy.ID}}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token.SecretID
+}
+
+// With the policies in terraform/policies an agent does all that it does in Consul, nodes
+// find it, and neither may more.
+func TestTheLeastPolicies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs a real Consul")
+	}
+	server, err := consultest.StartSecured("../../../.bin", management)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Remove()
+	as := func(token string) *api.Client {
+		c, err := api.NewClient(&api.Config{Address: server.Addr, Token: token})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	agent, node := tokenOf(t, as(management), "gangd.consul.policy.hcl"), tokenOf(t, as(management), "node.consul.policy.hcl")
+
+	s, err := Open(Config{Address: server.Addr, Token: agent, Identity: Identity{Name: "a", HTTPAddr: "127.0.0.1:4750", LinkAddr: "127.0.0.1:4751"},
+		Log: hclog.New(&hclog.LoggerOptions{Output: testWriter{t}, Level: hclog.Warn})})
+	if err != nil {
+		t.Fatal(err)
+	}
+	term, _ := lead(t, s)
+	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "tokens/a", Value: []byte("1")}}}); err != nil {
+		t.Errorf("the leader cannot write: %v", err)
+	}
+	if all, err := s.Load(t.Context(), "tokens/"); err != nil || len(all) != 1 {
+		t.Errorf("it reads %v, %v", all, err)
+	}
+	blind, err := Open(Config{Address: server.Addr, Token: node, Identity: Identity{Name: "b", HTTPAddr: "127.0.0.1:4752", LinkAddr: "127.0.0.1:4753"}, Log: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if all, err := blind.Load(t.Context(), "tokens/"); err == nil || !strings.Contains(err.Error(), "hides") {
+		t.Errorf("who may not see the records takes them for gone: %v, %v", all, err)
+	}
+	if l, err := s.Leader(t.Context()); err != nil || !l.Held || l.Name != "a" {
+		t.Errorf("the leader is %+v, %v", l, err)
+	}
+	found, _, err := as(node).Catalog().Service(gang.LinkService, "", nil)
+	if err != nil || len(found) != 1 {
+		t.Errorf("a node finds %v, %v", found, err)
+	}
+	for what, try := range map[string]func() error{
+		"an agent writes elsewhere": func() error { _, err := as(agent).KV().Put(&api.KVPair{Key: "other/x"}, nil); return err },
+		"an agent reads ACL tokens": func() error { _, _, err := as(agent).ACL().TokenList(nil); return err },
+		"an agent registers another service": func() error {
+			return as(agent).Agent().ServiceRegister(&api.AgentServiceRegistration{Name: "web"})
+		},
+		"a node writes gangd's records": func() error { _, err := as(node).KV().Put(&api.KVPair{Key: "gangd/leader"}, nil); return err },
+		"a node claims to be gangd": func() error {
+			return as(node).Agent().ServiceRegister(&api.AgentServiceRegistration{Name: gang.LinkService})
+		},
+	} {
+		if try() == nil {
+			t.Errorf("%s", what)
+		}
+	}
+	if pairs, _, _ := as(node).KV().List("gangd/", nil); len(pairs) > 0 {
+		t.Errorf("a node reads %d of gangd's records", len(pairs))
+	}
+	if err := term.Resign(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if err := s.Deregister(t.Context()); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,128 @@
+package consul
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/consul/consultest"
+)
+
+// A leader that goes on while an operator restores a snapshot knows more than Consul
+// does: it may write nothing on top of that, and has to read all anew.
+func TestARestoreEndsTheTerm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs a real Consul")
+	}
+	t.Parallel()
+	server, err := consultest.Start("../../../.bin") // a restore is felt by all who use it
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(server.Remove)
+	s := openStore(t, server.Addr, "a")
+	follower := NewMirror(s, nil, "gangs/")
+	term, _ := lead(t, s)
+	write := func(key string) error {
+		_, err := term.Commit(t.Context(), []gang.Batch{{{Key: key, Value: []byte("x")}}})
+		return err
+	}
+	if err := write("gangs/before"); err != nil {
+		t.Fatal(err)
+	}
+	snapshot, _, err := s.client.Snapshot().Save(&api.QueryOptions{RequireConsistent: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+	if err := write("gangs/since"); err != nil {
+		t.Fatal(err)
+	}
+	if err := follower.catchUp(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.client.Snapshot().Restore(nil, snapshot); err != nil {
+		t.Fatal(err)
+	}
+	if err := write("gangs/late"); !errors.Is(err, ErrDeposed) {
+		t.Errorf("a write on top of the restored state gives %v", err)
+	}
+	next, _ := lead(t, s)
+	if !term.Fence().Before(next.Fence()) {
+		t.Errorf("the next term %v does not come after %v", next.Fence(), term.Fence())
+	}
+	if !next.SealKey().Proves(term.SealKey().Seal(term.Fence())) {
+		t.Errorf("the next term does not know the seal of %v", term.Fence())
+	}
+	for who, read := range map[string]func() ([]KV, error){
+		"Consul":     func() ([]KV, error) { return s.Load(t.Context(), "gangs/") },
+		"a follower": func() ([]KV, error) { return follower.Take(t.Context()) },
+	} {
+		if found, err := read(); err != nil || len(found) != 1 || found[0].Key != "gangs/before" {
+			t.Errorf("%s has %v, %v", who, found, err)
+		}
+	}
+}
+
+// Who has nothing to write has to notice as well: what Consul forgot is to be done again.
+func TestAQuietLeaderNoticesARestore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs a real Consul")
+	}
+	t.Parallel()
+	server, err := consultest.Start("../../../.bin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(server.Remove)
+	s := openStore(t, server.Addr, "a")
+	term, _ := lead(t, s)
+	snapshot, _, err := s.client.Snapshot().Save(&api.QueryOptions{RequireConsistent: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snapshot.Close()
+	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/since", Value: []byte("x")}}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.client.Snapshot().Restore(nil, snapshot); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "word of the loss", term.Lost())
+}
+
+// What the doctor tries leaves nothing, and disturbs nobody.
+func TestTryLeading(t *testing.T) {
+	s := openStore(t, consulAddr(t), "a")
+	term, _ := lead(t, s)
+	if err := s.TryLeading(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("x")}}}); err != nil {
+		t.Errorf("the leader's next commit: %v", err)
+	}
+	if _, found, err := s.Get(t.Context(), doctorKey); found || err != nil {
+		t.Errorf("it left its key: %v", err)
+	}
+	if agents, err := s.Agents(t.Context()); err != nil || agents[s.identity.Name] != (Agent{s.identity.HTTPAddr, true}) {
+		t.Errorf("agents are %v, %v", agents, err)
+	}
+}
+
+// A leader that finds itself outranked raises the epoch in a transaction like all
+// others, and ends its own term by that.
+func TestALeaderRaisesTheEpoch(t *testing.T) {
+	s := openStore(t, consulAddr(t), "a")
+	term, _ := lead(t, s)
+	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: gang.EpochKey, Value: []byte("7")}}}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/late", Value: []byte("x")}}}); !errors.Is(err, ErrDeposed) {
+		t.Errorf("after that a commit gives %v", err)
+	}
+	if next, _ := lead(t, s); next.Fence().Epoch != 7 {
+		t.Errorf("the next term is %v", next.Fence())
+	}
+}

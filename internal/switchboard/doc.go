@@ -1,3 +1,0 @@
-// Package switchboard connects those who ask, and those who follow something, with the one loop that
-// can tell.
-package switchboard

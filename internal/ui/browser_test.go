@@ -1,0 +1,289 @@
+//go:build browser
+
+package ui
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/gangd/gangd/internal/ui/uitest"
+)
+
+// shots is where screenshots go: SHOTS=FOLDER go test -tags browser ./internal/ui
+func shots(name string) string {
+	if os.Getenv("SHOTS") == "" {
+		return ""
+	}
+	return filepath.Join(os.Getenv("SHOTS"), name)
+}
+
+func TestAPersonHasVideosMade(t *testing.T) {
+	s := newStandIn(t, 200*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := uitest.Tour(ctx, s.URL, "", shots("tour")); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// browser is shared: each test has a tab of its own.
+var browser context.Context
+
+func TestMain(m *testing.M) {
+	ctx, closed := uitest.Browser(context.Background())
+	if err := chromedp.Do(ctx); err != nil {
+		fmt.Fprintf(os.Stderr, "start Chromium: %v\n", err)
+		os.Exit(1)
+	}
+	browser = ctx
+	code := m.Run()
+	closed()
+	os.Exit(code)
+}
+
+// open returns what does steps on the page in a new tab. The test fails with the first that
+// fails, and with faults of the page at its end.
+func open(t *testing.T, s *standIn) func(...uitest.Action) {
+	t.Helper()
+	tab, closed := chromedp.NewContext(browser)
+	tab, cancel := context.WithTimeout(tab, 45*time.Second)
+	t.Cleanup(func() { cancel(); closed() })
+	faults, err := uitest.Watch(tab)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := faults.Err(); err != nil {
+			t.Error(err)
+		}
+	})
+	do := func(steps ...uitest.Action) {
+		t.Helper()
+		if err := chromedp.Do(tab, steps...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	do(uitest.On(uitest.Desktop), chromedp.Navigate(s.URL+"/ui/"))
+	return do
+}
+
+func says(id, text string) uitest.Action {
+	return uitest.Until(fmt.Sprintf(`document.getElementById(%q).innerText.includes(%q)`, id, text))
+}
+
+func TestAWishIsGrantedOnceThoughAnswersGetLost(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	do := open(t, s)
+	do(says("empty", "No videos yet"), uitest.Shot(shots("states"), "empty"))
+	s.set(func() { s.lose = 1 })
+	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
+	s.set(func() {
+		if len(s.takes) != 1 || len(s.sent) != 2 || s.sent[0] != s.sent[1] || s.sent[0] == "" {
+			t.Errorf("%d videos were made of requests with the keys %q; want one of two with the same", len(s.takes), s.sent)
+		}
+	})
+	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(`document.querySelectorAll("#videos > li").length === 2`))
+	s.set(func() {
+		if len(s.sent) != 3 || s.sent[2] == s.sent[0] {
+			t.Errorf("the same wish again was sent with the keys %q; want another one", s.sent)
+		}
+	})
+}
+
+func TestThePageGoesOnWhereItWasWhenTheServerIsBack(t *testing.T) {
+	s := newStandIn(t, 300*time.Millisecond)
+	do := open(t, s)
+	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
+	s.set(func() { s.away = true })
+	s.CloseClientConnections()
+	do(says("connection", "The server does not answer. Trying again in"),
+		uitest.Write("A balloon"), uitest.Submit(), says("composer", "The server does not answer. Trying again in"),
+		uitest.Shot(shots("states"), "away"))
+	s.set(func() { s.away = false })
+	do(uitest.Until(uitest.Card("A balloon")), uitest.Play("A kite"), uitest.Until(`!document.getElementById("connection").checkVisibility()`))
+}
+
+func TestATokenIsAskedForWhereTheServerWantsOne(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	s.token = "gangd-right"
+	do := open(t, s)
+	enter := func(token string) uitest.Action {
+		return chromedp.Steps(uitest.Until(`document.activeElement.id === "secret"`), chromedp.KeyEvent(token+kb.Enter))
+	}
+	do(enter("gangd-wrong"), says("token", "This token is not valid"), uitest.Shot(shots("states"), "token"), enter("gangd-right"),
+		uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")),
+		uitest.Until(`!location.href.includes("gangd-") && localStorage.length === 0 && document.cookie === "" && Object.values(sessionStorage).join() === "gangd-right"`))
+}
+
+func TestErrorsStandWhereTheyBelong(t *testing.T) {
+	for _, tc := range []struct {
+		refusal
+		place string
+	}{
+		{refusal{400, "the prompt names a person", "prompt"}, "prompt-error"},
+		{refusal{400, "size 1280x720 is not offered any more", "size"}, "size-error"},
+		{refusal{429, "the budget of today is used up", ""}, "composer-error"},
+		{refusal{500, "", ""}, "composer-error"},
+		{refusal{400, "metadata has no room", "metadata.key"}, "composer-error"},
+	} {
+		s := newStandIn(t, time.Hour)
+		s.refuse["POST /v1/videos"] = tc.refusal
+		want := "The server answered with status 500 and no reason."
+		if tc.message != "" {
+			want = strings.ToUpper(tc.message[:1]) + tc.message[1:] + "."
+		}
+		open(t, s)(uitest.Write("A kite"), uitest.Submit(), says(tc.place, want), uitest.Shot(shots("states"), "refused-"+tc.param),
+			uitest.Until(`document.getElementById("prompt").value === "A kite"`),
+			uitest.Until(fmt.Sprintf(`%q === "composer-error" || document.activeElement.id + "-error" === %[1]q`, tc.place)))
+	}
+}
+
+func TestAHundredVideosAreFollowedOverFewConnections(t *testing.T) {
+	s := newStandIn(t, 150*time.Millisecond)
+	for i := range 100 {
+		s.add(object{"prompt": fmt.Sprintf("Kite %d", i)})
+	}
+	do := open(t, s)
+	more := `document.querySelector("#more button")`
+	for shown := 20; shown < 100; shown += 20 {
+		do(uitest.Until(fmt.Sprintf(`document.querySelectorAll("#videos > li").length === %d`, shown)), uitest.Until(more+`.matches(":enabled")`),
+			chromedp.Evaluate[chromedp.Void](more+`.click()`))
+	}
+	do(uitest.Until(`document.querySelectorAll("[data-stage=succeeded]").length === 100`), uitest.Until(`!`+more+`.checkVisibility()`))
+	s.set(func() {
+		if s.mostStreams > 4 || s.mostStreams == 0 {
+			t.Errorf("%d streams were open at once, want 1 to 4", s.mostStreams)
+		}
+	})
+}
+
+func TestAgainAndDelete(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	first := s.add(object{"prompt": "A kite"})
+	first.ended = "failed"
+	do := open(t, s)
+	do(uitest.Press("A kite", "again"), chromedp.Evaluate[chromedp.Void](`document.activeElement.select()`), chromedp.KeyEvent("A red kite"), uitest.Shot(shots("states"), "again"), uitest.Submit(),
+		uitest.Until(uitest.Card("A red kite")),
+		uitest.Press("A kite", "delete"), uitest.Press("A kite", "keep"),
+		uitest.Press("A kite", "delete"), uitest.Shot(shots("states"), "sure"), uitest.Press("A kite", "sure"),
+		uitest.Until(`!`+uitest.Card("A kite")))
+	s.set(func() {
+		if slices.Contains(s.takes, first) || len(s.takes) != 1 {
+			t.Errorf("there are %d videos, want the new one alone", len(s.takes))
+		}
+	})
+}
+
+func TestAVideoPlaysThoughItsLinksHaveRunOut(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	s.add(object{"prompt": "A kite", "status": "completed", "stage": "succeeded"}).fixed = true
+	do := open(t, s)
+	do(uitest.Until(uitest.Card("A kite") + `?.querySelector("video").src`))
+	s.set(func() { s.signature++ })
+	do(chromedp.Evaluate[chromedp.Void](`{ const now = Date.now; Date.now = () => now() + 3600e3; }`), uitest.Play("A kite"))
+}
+
+func TestAVideoBeginsWithAPictureWhereTheModelTakesOne(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	picture := filepath.Join(t.TempDir(), "kite.jpg")
+	if err := os.WriteFile(picture, s.still, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	choose := func(model string) uitest.Action {
+		return chromedp.Evaluate[chromedp.Void](`{ const m = document.getElementById("model"); m.value = "` + model + `"; m.dispatchEvent(new Event("change")); }`)
+	}
+	do := open(t, s)
+	do(uitest.Write("A kite"), chromedp.SetUploadFiles(chromedp.ID("input_reference"), []string{picture}),
+		uitest.Until(`document.querySelector("#picture img").naturalWidth > 0`), uitest.Shot(shots("states"), "picture"),
+		uitest.Submit(), uitest.Until(uitest.Card("A kite")),
+		choose("hunyuan-1.5"), uitest.Until(`!document.getElementById("picture").checkVisibility() && document.getElementById("seconds").value === "5"`))
+	s.set(func() {
+		if got := s.takes[0].fields; got["input_reference"] != "kite.jpg" || got["seconds"] != "4" {
+			t.Errorf("the server was sent %v", got)
+		}
+	})
+}
+
+func TestTextStaysText(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	hostile := `</span><img src=x onerror="document.title='broken'"><script>document.title='broken'</script>`
+	s.add(object{"prompt": hostile, "model": hostile, "reason": hostile})
+	open(t, s)(uitest.Until(uitest.Card(hostile)), uitest.Until(`document.querySelectorAll("#videos img, #videos script").length === 0 && document.title !== "broken"`))
+}
+
+func TestEveryStateHasItsWordsAndFits(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	soon := time.Now().Add(3 * time.Minute).Unix()
+	for _, fields := range []object{
+		{"status": "failed", "stage": "expired", "prompt": "Fog rolls over a pine forest", "error": object{"code": "expired", "message": "it was not made within the 10 minutes that were asked for"}},
+		{"status": "failed", "stage": "cancelled", "prompt": "Paper boats on a canal", "error": object{"code": "cancelled", "message": "it was cancelled"}},
+		{"status": "failed", "stage": "rejected", "prompt": "A politician dances", "error": object{"code": "moderation.input.text", "message": "the prompt names a living person"}},
+		{"status": "failed", "stage": "failed", "prompt": "Rain on a tin roof", "error": object{"code": "runner", "message": "the runner ended with exit code 1 in step 12: out of GPU memory"}},
+		{"status": "completed", "stage": "succeeded", "prompt": "A lighthouse from last month", "expires_at": 1},
+		{"prompt": "Waves break over a lighthouse gallery while a storm comes in from the west; the lamp turns slowly, gulls hold against the wind, and the camera rises from the rocks to the lantern room", "status": "completed", "stage": "succeeded"},
+		{"prompt": "A heron lands on a frozen lake at dawn, filmed from just above the ice", "status": "completed", "stage": "succeeded"},
+		{"stage": "publishing", "prompt": "Steam over a noodle stand at night"},
+		{"stage": "running", "step": 19, "steps": 30, "expected_end_at": soon, "prompt": "A tram climbs a steep street in the snow"},
+		{"stage": "scheduled", "prompt": "Dust in a beam of projector light", "expected_start_at": soon},
+		{"status": "queued", "stage": "queued", "queue_position": 4, "expected_start_at": soon, "prompt": "Wheat field from above, one red umbrella", "reason": "waits for 8 GPUs of one node: 3 gangs are ahead"},
+	} {
+		s.add(fields).fixed = true
+	}
+	do := open(t, s)
+	do(uitest.Write("A kite"), says("estimate", "About 3\u00a0min on 8 GPUs for $0.12"))
+	for prompt, words := range map[string]string{
+		"Fog rolls over a pine forest":             "Not made in time",
+		"Paper boats on a canal":                   "Cancelled",
+		"A politician dances":                      "The prompt names a living person.",
+		"Rain on a tin roof":                       "out of GPU memory.",
+		"A lighthouse from last month":             "No longer kept",
+		"A tram climbs a steep street in the snow": "Step 19 of 30",
+		"Wheat field from above, one red umbrella": "Place 4 in the queue",
+	} {
+		do(uitest.Until(fmt.Sprintf(`%s?.textContent.includes(%q)`, uitest.Card(prompt), words)))
+	}
+	for name, screen := range map[string]uitest.Screen{"light": uitest.Desktop, "dark": uitest.Night, "phone": uitest.Phone, "wide": {Width: 2200, Height: 1200}} {
+		do(uitest.On(screen), uitest.Until(`document.documentElement.scrollWidth <= innerWidth`), uitest.Shot(shots("states"), name))
+	}
+	do(uitest.On(uitest.Phone), chromedp.Evaluate[chromedp.Void](`document.querySelector(".reel").scrollIntoView()`), uitest.Shot(shots("states"), "phone-reel"),
+		uitest.On(uitest.Desktop), chromedp.Evaluate[chromedp.Void](`scrollTo(0, 700)`), uitest.Shot(shots("states"), "light-below"))
+}
+
+func TestWords(t *testing.T) {
+	do := open(t, newStandIn(t, time.Hour))
+	for expression, want := range map[string]string{
+		`duration(0)`:     "1\u00a0s",
+		`duration(89)`:    "89\u00a0s",
+		`duration(155.1)`: "3\u00a0min",
+		`duration(7260)`:  "2\u00a0h\u00a01\u00a0min",
+		`money({amount: "0.1200", currency: "USD"})`:      "$0.12",
+		`money({amount: "0.0012", currency: "EUR"})`:      "€0.0012",
+		`money({amount: "3.5", currency: "GPU minutes"})`: "3.5 GPU minutes",
+		`sentence("")`:       "",
+		`sentence("it is")`:  "It is.",
+		`sentence("Is it?")`: "Is it?",
+		`stage({stage: "queued", queue_position: 1})`:                                        "Next in the queue",
+		`stage({stage: "thinking", status: "in_progress"})`:                                  "In progress",
+		`note({stage: "cancelled", status: "failed", error: {message: "it was cancelled"}})`: "",
+		`fileName({prompt: "Ein Käfer, ../../läuft!"})`:                                      "ein-käfer-läuft.mp4",
+		`fileName({prompt: "…", id: "video_1"})`:                                             "video_1.mp4",
+	} {
+		do(chromedp.Func(func(ctx context.Context, page *chromedp.Target) error {
+			in := `import("/ui/words.js").then(({ duration, money, note, sentence, stage, fileName }) => ` + expression + `)`
+			got, err := chromedp.Evaluate[string](in, chromedp.EvalAwaitPromise)(ctx, page)
+			if got != want {
+				t.Errorf("%s: %q, want %q", expression, got, want)
+			}
+			return err
+		}))
+	}
+}

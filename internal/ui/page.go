@@ -1,0 +1,90 @@
+package ui
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"embed"
+	"encoding/hex"
+	"fmt"
+	"net/http"
+	"path"
+	"strings"
+	"time"
+)
+
+// prefix is where the page is mounted.
+const prefix = "/ui/"
+
+//go:embed site
+var site embed.FS
+
+// contentTypes are told by name: what the system has for them differs, and a browser runs no
+// module of another type.
+var contentTypes = map[string]string{
+	".html": "text/html; charset=utf-8",
+	".css":  "text/css; charset=utf-8",
+	".js":   "text/javascript; charset=utf-8",
+	".svg":  "image/svg+xml",
+}
+
+// policy lets the page load and ask what its own server has, and nothing else. No text can
+// become markup in it, and no other page can frame it.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; media-src 'self'; " +
+	"img-src 'self' blob:; " + // blob: the picture that a person has chosen
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
+
+type file struct {
+	content           []byte
+	contentType, etag string
+}
+
+// Handler serves the page below /ui/.
+func Handler() http.Handler {
+	files := load()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", policy)
+		h.Set("X-Frame-Options", "DENY")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("Cross-Origin-Opener-Policy", "same-origin")
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			h.Set("Allow", "GET, HEAD")
+			http.Error(w, "the page can only be read", http.StatusMethodNotAllowed)
+			return
+		}
+		f, ok := files[r.URL.Path]
+		if !ok {
+			http.Error(w, "there is no such file; the page is at "+prefix, http.StatusNotFound)
+			return
+		}
+		// Another version of gangd has other files under the same names.
+		h.Set("Cache-Control", "no-cache")
+		h.Set("ETag", f.etag)
+		h.Set("Content-Type", f.contentType)
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(f.content))
+	})
+}
+
+// load lists the files by the paths that they are served at.
+func load() map[string]file {
+	entries, err := site.ReadDir("site")
+	if err != nil {
+		panic(fmt.Sprintf("list the page's files: %v", err)) // they are part of the program
+	}
+	files := make(map[string]file)
+	for _, e := range entries {
+		content, err := site.ReadFile("site/" + e.Name())
+		if err != nil {
+			panic(fmt.Sprintf("read the page's file %s: %v", e.Name(), err))
+		}
+		sum := sha256.Sum256(content)
+		files[prefix+strings.TrimSuffix(e.Name(), "index.html")] = file{
+			content:     content,
+			contentType: contentTypes[path.Ext(e.Name())],
+			etag:        `"` + hex.EncodeToString(sum[:8]) + `"`,
+		}
+	}
+	return files
+}

@@ -1,0 +1,84 @@
+package ui
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func get(t *testing.T, method, path string, header http.Header) *http.Response {
+	t.Helper()
+	r := httptest.NewRequest(method, path, nil)
+	for name, values := range header {
+		r.Header[name] = values
+	}
+	w := httptest.NewRecorder()
+	Handler().ServeHTTP(w, r)
+	return w.Result()
+}
+
+func TestWhatIsServed(t *testing.T) {
+	for _, tc := range []struct {
+		method, path string
+		status       int
+		contentType  string
+	}{
+		{"GET", "/ui/", 200, "text/html; charset=utf-8"},
+		{"HEAD", "/ui/", 200, "text/html; charset=utf-8"},
+		{"GET", "/ui/page.js", 200, "text/javascript; charset=utf-8"},
+		{"GET", "/ui/style.css", 200, "text/css; charset=utf-8"},
+		{"GET", "/ui/icon.svg", 200, "image/svg+xml"},
+		{"GET", "/ui/nothing.js", 404, "text/plain; charset=utf-8"},
+		{"GET", "/ui/../page.go", 404, "text/plain; charset=utf-8"},
+		{"POST", "/ui/", 405, "text/plain; charset=utf-8"},
+	} {
+		got := get(t, tc.method, tc.path, nil)
+		if got.StatusCode != tc.status || got.Header.Get("Content-Type") != tc.contentType {
+			t.Errorf("%s %s: %d, %q; want %d, %q", tc.method, tc.path, got.StatusCode, got.Header.Get("Content-Type"), tc.status, tc.contentType)
+		}
+	}
+}
+
+func TestEveryAnswerIsBoundToItsServer(t *testing.T) {
+	for _, path := range []string{"/ui/", "/ui/page.js", "/ui/nothing"} {
+		h := get(t, "GET", path, nil).Header
+		policy := h.Get("Content-Security-Policy")
+		if !strings.HasPrefix(policy, "default-src 'none'; script-src 'self'; style-src 'self';") || strings.Contains(policy, "unsafe") {
+			t.Errorf("%s: Content-Security-Policy: %s", path, policy)
+		}
+		for name, want := range map[string]string{"X-Frame-Options": "DENY", "Referrer-Policy": "no-referrer", "X-Content-Type-Options": "nosniff"} {
+			if h.Get(name) != want {
+				t.Errorf("%s: %s: %q, want %q", path, name, h.Get(name), want)
+			}
+		}
+	}
+}
+
+func TestAFileIsSentOnceAVersion(t *testing.T) {
+	first := get(t, "GET", "/ui/page.js", nil)
+	again := get(t, "GET", "/ui/page.js", http.Header{"If-None-Match": {first.Header.Get("ETag")}})
+	if again.StatusCode != http.StatusNotModified {
+		t.Errorf("asked again with its ETag %q: %d, want 304", first.Header.Get("ETag"), again.StatusCode)
+	}
+	if other := get(t, "GET", "/ui/style.css", nil).Header.Get("ETag"); other == first.Header.Get("ETag") {
+		t.Errorf("two files have the ETag %s", other)
+	}
+}
+
+// What the policy would refuse, and what is not there, would be seen by users first.
+func TestFilesNameOnlyEachOther(t *testing.T) {
+	files := load()
+	names := regexp.MustCompile(`(?:(?:src|href)="|from "\./)([^"]+)"`)
+	for path, f := range files {
+		for _, m := range names.FindAllSubmatch(f.content, -1) {
+			if _, ok := files[prefix+string(m[1])]; !ok {
+				t.Errorf("%s names %s, which is not there", path, m[1])
+			}
+		}
+		if inline := regexp.MustCompile(`\sstyle="|<style|\son[a-z]+="|innerHTML|https?://[^w]`).Find(f.content); inline != nil {
+			t.Errorf("%s has %q", path, inline)
+		}
+	}
+}

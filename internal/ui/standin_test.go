@@ -1,0 +1,290 @@
+//go:build browser
+
+package ui
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// standIn answers as gangd does on /v1, from memory, and plays the life of a video in beats.
+type standIn struct {
+	*httptest.Server
+	beat           time.Duration
+	footage, still []byte
+
+	mu                          sync.Mutex
+	takes                       []*take // oldest first
+	keys                        map[string]*take
+	sent                        []string           // Idempotency-Key of each attempt to create
+	away                        bool               // connections break off
+	token                       string             // wanted, unless empty
+	refuse                      map[string]refusal // by method and path
+	lose                        int                // so many answers to create get lost
+	signature                   int                // of links that are good
+	lists, streams, mostStreams int
+}
+
+type refusal struct {
+	status         int
+	message, param string
+}
+
+type object = map[string]any
+
+// take is a video: one that lives in beats, or stays as it was given.
+type take struct {
+	id     string
+	made   time.Time
+	fields object
+	fixed  bool
+	ended  string // by cancelling
+}
+
+const steps = 12
+
+// at is the video object at a time.
+func (v *take) at(now time.Time, beat time.Duration) object {
+	out := object{"id": v.id, "object": "video", "created_at": v.made.Unix(), "status": "in_progress", "size": "1280x720", "seconds": "4",
+		"model": "wan-2.2", "model_version": "2.2.1", "tier": "interactive", "gpus": 8, "attempt": 1}
+	maps.Copy(out, v.fields)
+	if v.fixed {
+		return out
+	}
+	if v.ended != "" {
+		out["status"], out["stage"], out["error"] = "failed", v.ended, object{"code": v.ended, "message": v.ended}
+		return out
+	}
+	beats := int(now.Sub(v.made) / beat)
+	switch {
+	case beats < 3:
+		maps.Copy(out, object{"status": "queued", "stage": "queued", "queue_position": 3 - beats, "reason": "waits for 8 GPUs of one node"})
+	case beats < 4:
+		out["stage"] = "scheduled"
+	case beats < 4+steps:
+		maps.Copy(out, object{"stage": "running", "step": beats - 3, "steps": steps})
+	case beats < 5+steps:
+		out["stage"] = "publishing"
+	default:
+		maps.Copy(out, object{"status": "completed", "stage": "succeeded", "gpu_seconds": 184.2, "cost": object{"amount": "0.1200", "currency": "USD"}})
+	}
+	return out
+}
+
+// object is a video as it is now, with links to what is kept of it. The caller holds the lock.
+func (s *standIn) object(v *take) object {
+	out := v.at(time.Now(), s.beat)
+	if out["stage"] == "succeeded" && out["expires_at"] == nil {
+		content := fmt.Sprintf("/v1/videos/%s/content?signature=%d&variant=", v.id, s.signature)
+		out["links"] = object{"video": content + "video", "thumbnail": content + "thumbnail"}
+	}
+	return out
+}
+
+func newStandIn(t *testing.T, beat time.Duration) *standIn {
+	s := &standIn{beat: beat, keys: make(map[string]*take), refuse: make(map[string]refusal)}
+	s.footage, s.still = film(t)
+	mux := http.NewServeMux()
+	mux.Handle("/ui/", Handler())
+	mux.HandleFunc("GET /v1/models", s.models)
+	mux.HandleFunc("POST /v1/videos/estimate", func(w http.ResponseWriter, r *http.Request) {
+		answer(w, 200, object{"run_seconds": 155.1, "gpus": 8, "gpu_seconds": 1240.8, "cost": object{"amount": "0.1200", "currency": "USD"}})
+	})
+	mux.HandleFunc("GET /v1/videos", s.list)
+	mux.HandleFunc("POST /v1/videos", s.create)
+	mux.HandleFunc("POST /v1/videos/{id}/remix", s.create)
+	mux.HandleFunc("GET /v1/videos/{id}", s.one(func(v *take) {}))
+	mux.HandleFunc("POST /v1/videos/{id}/cancel", s.one(func(v *take) { v.ended = "cancelled" }))
+	mux.HandleFunc("DELETE /v1/videos/{id}", s.one(func(v *take) {
+		s.takes = slices.DeleteFunc(s.takes, func(other *take) bool { return other == v })
+	}))
+	mux.HandleFunc("GET /v1/videos/{id}/events", s.events)
+	mux.HandleFunc("GET /v1/videos/{id}/content", func(w http.ResponseWriter, r *http.Request) {
+		s.mu.Lock()
+		signature := strconv.Itoa(s.signature)
+		s.mu.Unlock()
+		if r.FormValue("signature") != signature {
+			refuse(w, refusal{403, "this link has run out", ""})
+			return
+		}
+		name, content := "a.mp4", s.footage
+		if r.FormValue("variant") == "thumbnail" {
+			name, content = "a.jpg", s.still
+		}
+		http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
+	})
+	s.Server = httptest.NewServer(s.guard(mux))
+	t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
+	return s
+}
+
+// set changes the stand-in while it serves.
+func (s *standIn) set(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+}
+
+// guard breaks off, asks for the token, or refuses, as the test has it.
+func (s *standIn) guard(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.mu.Lock()
+		away, token, refused := s.away, s.token, s.refuse[r.Method+" "+r.URL.Path]
+		s.mu.Unlock()
+		page := strings.HasPrefix(r.URL.Path, "/ui/") || strings.HasSuffix(r.URL.Path, "/content")
+		switch {
+		case away:
+			panic(http.ErrAbortHandler)
+		case !page && token != "" && r.Header.Get("Authorization") != "Bearer "+token:
+			refuse(w, refusal{401, "this token is unknown", ""})
+		case refused.status != 0:
+			refuse(w, refused)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+func answer(w http.ResponseWriter, status int, body object) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	json.NewEncoder(w).Encode(body)
+}
+
+func refuse(w http.ResponseWriter, r refusal) {
+	answer(w, r.status, object{"error": object{"message": r.message, "param": r.param, "type": "invalid_request_error"}})
+}
+
+func (s *standIn) models(w http.ResponseWriter, r *http.Request) {
+	answer(w, 200, object{"data": []object{
+		{"id": "wan-2.2", "description": "Calm camera, natural light", "sizes": []string{"1280x720", "832x480"}, "seconds": []string{"4", "8"},
+			"tiers": []string{"interactive", "production"}, "max_prompt_bytes": 4096, "takes_image": true},
+		{"id": "hunyuan-1.5", "description": "People and faces", "sizes": []string{"1280x720"}, "seconds": []string{"5"},
+			"tiers": []string{"production"}, "max_prompt_bytes": 200},
+	}})
+}
+
+func (s *standIn) list(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lists++
+	limit, _ := strconv.Atoi(r.FormValue("limit"))
+	var found []object
+	begun := r.FormValue("after") == ""
+	for _, v := range slices.Backward(s.takes) {
+		if begun {
+			found = append(found, s.object(v))
+		}
+		begun = begun || v.id == r.FormValue("after")
+	}
+	answer(w, 200, object{"data": append([]object{}, found[:min(limit, len(found))]...), "has_more": len(found) > limit})
+}
+
+func (s *standIn) create(w http.ResponseWriter, r *http.Request) {
+	fields := object{}
+	if r.Header.Get("Content-Type") == "application/json" {
+		json.NewDecoder(r.Body).Decode(&fields)
+	} else if err := r.ParseMultipartForm(1 << 20); err == nil {
+		for name := range r.MultipartForm.Value {
+			fields[name] = r.FormValue(name)
+		}
+		for name, files := range r.MultipartForm.File {
+			fields[name] = files[0].Filename
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := r.Header.Get("Idempotency-Key")
+	s.sent = append(s.sent, key)
+	if s.keys[key] == nil {
+		s.keys[key] = s.add(fields)
+	}
+	if s.lose > 0 {
+		s.lose--
+		panic(http.ErrAbortHandler)
+	}
+	answer(w, 200, s.object(s.keys[key]))
+}
+
+// add has a video made from now on. The caller holds the lock.
+func (s *standIn) add(fields object) *take {
+	v := &take{id: fmt.Sprintf("video_%04d", len(s.takes)), made: time.Now(), fields: fields}
+	s.takes = append(s.takes, v)
+	return v
+}
+
+// one does something with the video that the path names, and answers with it.
+func (s *standIn) one(do func(*take)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		i := slices.IndexFunc(s.takes, func(v *take) bool { return v.id == r.PathValue("id") })
+		if i < 0 {
+			refuse(w, refusal{404, "there is no such video", ""})
+			return
+		}
+		v := s.takes[i]
+		do(v)
+		answer(w, 200, s.object(v))
+	}
+}
+
+func (s *standIn) events(w http.ResponseWriter, r *http.Request) {
+	s.set(func() { s.streams++; s.mostStreams = max(s.mostStreams, s.streams) })
+	defer s.set(func() { s.streams-- })
+	w.Header().Set("Content-Type", "text/event-stream")
+	beat := time.NewTicker(s.beat)
+	defer beat.Stop()
+	for id, _ := strconv.Atoi(r.Header.Get("Last-Event-ID")); ; {
+		now := httptest.NewRecorder()
+		s.one(func(*take) {})(now, r)
+		id++
+		ended := !strings.Contains(now.Body.String(), `"in_progress"`) && !strings.Contains(now.Body.String(), `"queued"`)
+		name := map[bool]string{true: "done", false: "progress"}[ended]
+		fmt.Fprintf(w, ": ping\n\nevent: %s\nid: %d\ndata: %s\n\n", name, id, bytes.TrimSpace(now.Body.Bytes()))
+		http.NewResponseController(w).Flush()
+		if ended {
+			return
+		}
+		select {
+		case <-beat.C:
+		case <-r.Context().Done():
+			return
+		}
+	}
+}
+
+// film makes a short MP4 and its first picture.
+var film = func() func(*testing.T) (footage, still []byte) {
+	var once sync.Once
+	var footage, still []byte
+	return func(t *testing.T) ([]byte, []byte) {
+		t.Helper()
+		once.Do(func() {
+			dir := t.TempDir()
+			mp4, jpg := filepath.Join(dir, "a.mp4"), filepath.Join(dir, "a.jpg")
+			out, err := exec.Command("ffmpeg", "-v", "error", "-f", "lavfi",
+				"-i", "gradients=s=640x360:d=4:r=12:c0=0x0b2b3a:c1=0xd98b4a:c2=0x2f5d62:c3=0xf2d6a2:n=4:speed=0.03:seed=7",
+				"-pix_fmt", "yuv420p", "-movflags", "+faststart", mp4, "-frames:v", "1", jpg).CombinedOutput()
+			if err != nil {
+				t.Fatalf("make a film: %v: %s", err, out)
+			}
+			footage, _ = os.ReadFile(mp4)
+			still, _ = os.ReadFile(jpg)
+		})
+		return footage, still
+	}
+}()

@@ -1,0 +1,98 @@
+package uitest
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+)
+
+// Tour goes through the page at baseURL + "/ui/" as a person who comes for the first time: has a
+// video made, sees its steps, plays it, has another one made and cancels it. It takes as long as
+// the videos do; ctx bounds it. The token is for a server that asks for one, and empty for others.
+// Screenshots go to the folder shots, or nowhere where that is empty.
+func Tour(ctx context.Context, baseURL, token, shots string) error {
+	tab, closed := Browser(ctx)
+	defer closed()
+	faults, err := Watch(tab)
+	if err != nil {
+		return err
+	}
+	wanted := "A lighthouse in a storm, waves break over the gallery, take " + rand.Text()[:6]
+	unwanted := "The same in calm weather, take " + rand.Text()[:6]
+	for _, step := range []struct {
+		does string
+		how  Action
+	}{
+		{"open the page", chromedp.Steps(On(Desktop), chromedp.Navigate(strings.TrimSuffix(baseURL, "/")+"/ui/"), Enter(token))},
+		{"read the estimate", chromedp.Steps(Write(wanted), Until(`document.getElementById("estimate").textContent !== ""`), Shot(shots, "1-estimate"))},
+		{"submit", chromedp.Steps(Submit(), Until(Card(wanted)+` !== undefined`), Shot(shots, "2-submitted"))},
+		{"see steps", chromedp.Steps(Until(Card(wanted)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
+		{"play the video", chromedp.Steps(Play(wanted), Shot(shots, "4-playing"))},
+		{"cancel another", chromedp.Steps(Write(unwanted), Submit(), Press(unwanted, "cancel"), Until(Card(unwanted)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
+		{"look at it in the dark", chromedp.Steps(On(Night), Shot(shots, "6-dark"))},
+		{"look at it on a phone", chromedp.Steps(On(Phone), Until(`document.documentElement.scrollWidth <= innerWidth`), Shot(shots, "7-phone"))},
+	} {
+		if err := chromedp.Do(tab, step.how); err != nil {
+			return errors.Join(fmt.Errorf("tour of %s: %s: %w", baseURL, step.does, err), faults.Err())
+		}
+	}
+	return faults.Err()
+}
+
+// Enter says who one is, where the page asks for that.
+func Enter(token string) Action {
+	if token == "" {
+		return Until(`document.activeElement.id === "prompt"`)
+	}
+	return chromedp.Steps(Until(`document.activeElement.id === "secret"`), chromedp.KeyEvent(token+kb.Enter))
+}
+
+// Write fills in a prompt once the page is ready for one.
+func Write(prompt string) Action {
+	return chromedp.Steps(
+		Until(`document.querySelector("#composer .main").matches(":enabled")`),
+		chromedp.Evaluate[chromedp.Void](`document.getElementById("prompt").focus()`),
+		chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+			_, err := cdp.Call(ctx, t, input.InsertText, input.InsertTextParams{Text: prompt})
+			return err
+		}),
+	)
+}
+
+// Submit presses Ctrl+Enter.
+func Submit() Action {
+	return chromedp.KeyEvent(kb.Enter, chromedp.KeyModifiers(chromedp.ModifierCtrl))
+}
+
+// Card is the JavaScript expression of the card of the video with that prompt.
+func Card(prompt string) string {
+	return fmt.Sprintf(`[...document.querySelectorAll("#videos > li")].find((li) => li.querySelector(".prompt").textContent === %q)`, prompt)
+}
+
+// Press clicks a button of a card once it can be clicked: download, again, cancel, delete, sure,
+// keep or close.
+func Press(prompt, deed string) Action {
+	button := fmt.Sprintf(`%s?.querySelector("[data-deed=%s]")`, Card(prompt), deed)
+	return chromedp.Steps(
+		Until(button+`?.checkVisibility()`),
+		chromedp.Evaluate[chromedp.Void](button+`.click()`),
+	)
+}
+
+// Play starts a video with the space bar as soon as it is there, and sees it move.
+func Play(prompt string) Action {
+	player := Card(prompt) + `.querySelector("video")`
+	return chromedp.Steps(
+		Until(player+`.checkVisibility() && `+player+`.src !== ""`),
+		chromedp.Evaluate[chromedp.Void](player+`.focus()`),
+		chromedp.KeyEvent(" "),
+		Until(player+`.currentTime > 0.5`),
+	)
+}

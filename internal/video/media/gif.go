@@ -1,0 +1,237 @@
+package media
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"image"
+	"image/draw"
+	"image/gif"
+	"io"
+	"slices"
+	"time"
+)
+
+// Limits of GIFs. Few bytes can be very many pixels.
+const (
+	maxGIFPixels      = 2048 * 2048 // of the canvas
+	maxGIFTotalPixels = 2 << 30     // of all frames, were each as large as the canvas
+	maxGIFFrameBytes  = 32 << 20
+)
+
+// examineGIF reads a GIF twice: once to count its frames, and once to show them.
+func examineGIF(ctx context.Context, file io.ReadSeeker, samples int) (Clip, error) {
+	frames, err := countGIF(ctx, file)
+	if err != nil {
+		return Clip{}, err
+	}
+	picks := spread(frames, samples)
+	g, err := openGIF(file)
+	if err != nil {
+		return Clip{}, err
+	}
+	clip := Clip{ContentType: "image/gif", Width: g.size.X, Height: g.size.Y, Frames: frames}
+	canvas := newCanvas(g.size)
+	for i := range frames {
+		if ctx.Err() != nil {
+			return Clip{}, context.Cause(ctx)
+		}
+		shown, err := g.decode()
+		if err != nil {
+			return Clip{}, fmt.Errorf("frame %d of %d: %w", i, frames, err)
+		}
+		dispose := canvas.show(shown.Image[0], shown.Disposal[0])
+		if slices.Contains(picks, i) {
+			clip.Samples = append(clip.Samples, Sample{At: clip.Duration, Image: scaled(canvas.RGBA, fit(g.size, sampleEdge))})
+		}
+		dispose()
+		clip.Duration += delay(shown.Delay[0])
+	}
+	return clip, nil
+}
+
+func countGIF(ctx context.Context, file io.ReadSeeker) (int, error) {
+	g, err := openGIF(file)
+	if err != nil {
+		return 0, err
+	}
+	for frames := 0; ; frames++ {
+		if ctx.Err() != nil {
+			return 0, context.Cause(ctx)
+		}
+		switch err := g.next(); {
+		case err == io.EOF && frames == 0:
+			return 0, unreadable("it has no frames")
+		case err == io.EOF:
+			return frames, nil
+		case err != nil:
+			return 0, fmt.Errorf("frame %d: %w", frames, err)
+		case frames >= maxGIFTotalPixels/(g.size.X*g.size.Y):
+			return 0, unreadable("it has more than %d frames of %dx%d", frames, g.size.X, g.size.Y)
+		}
+	}
+}
+
+// delay is how long a frame is shown: browsers take what is next to nothing for a mistake.
+func delay(hundredths int) time.Duration {
+	if hundredths < 2 {
+		hundredths = 10
+	}
+	return time.Duration(hundredths) * 10 * time.Millisecond
+}
+
+// gifFile is read frame by frame, so that no more than one of them is in memory: image/gif decodes
+// all or the first.
+type gifFile struct {
+	from  *bufio.Reader
+	size  image.Point
+	head  []byte // with the colours that frames share
+	frame bytes.Buffer
+}
+
+func openGIF(file io.ReadSeeker) (*gifFile, error) {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	g := &gifFile{from: bufio.NewReader(file)}
+	if err := g.copy(13); err != nil {
+		return nil, err
+	}
+	if err := g.colors(g.frame.Bytes()[10]); err != nil {
+		return nil, err
+	}
+	g.head = bytes.Clone(g.frame.Bytes())
+	g.size = image.Pt(int(g.head[6])|int(g.head[7])<<8, int(g.head[8])|int(g.head[9])<<8)
+	if area := g.size.X * g.size.Y; area < 1 || area > maxGIFPixels {
+		return nil, unreadable("it is a GIF of %dx%d pixels, want 1 to %d", g.size.X, g.size.Y, maxGIFPixels)
+	}
+	return g, nil
+}
+
+// Blocks of a GIF begin with one of these.
+const (
+	gifExtension = 0x21
+	gifImage     = 0x2c
+	gifTrailer   = 0x3b
+)
+
+// next reads the bytes of one frame, with the extensions before it; io.EOF is the regular end.
+func (g *gifFile) next() error {
+	g.frame.Reset()
+	for {
+		if err := g.copy(1); err != nil {
+			return err
+		}
+		switch block := g.last(); block {
+		case gifTrailer:
+			return io.EOF
+		case gifExtension:
+			if err := g.copy(1); err != nil {
+				return err
+			}
+			if err := g.data(); err != nil {
+				return err
+			}
+		case gifImage:
+			if err := g.copy(9); err != nil {
+				return err
+			}
+			if err := g.colors(g.last()); err != nil {
+				return err
+			}
+			if err := g.copy(1); err != nil { // the length of LZW's first codes
+				return err
+			}
+			return g.data()
+		default:
+			return unreadable("a block of type %#x is none of a GIF", block)
+		}
+	}
+}
+
+// decode gives the next frame, as a GIF that has no other.
+func (g *gifFile) decode() (*gif.GIF, error) {
+	if err := g.next(); err != nil {
+		return nil, err
+	}
+	one, err := gif.DecodeAll(io.MultiReader(bytes.NewReader(g.head), &g.frame, bytes.NewReader([]byte{gifTrailer})))
+	if err != nil {
+		return nil, unreadable("%v", err)
+	}
+	return one, nil
+}
+
+// colors copies the table that follows, if these flags say that there is one.
+func (g *gifFile) colors(flags byte) error {
+	if flags&0x80 == 0 {
+		return nil
+	}
+	return g.copy(3 << (flags&7 + 1))
+}
+
+// data copies pieces of up to 255 bytes, each after its length, until one is empty.
+func (g *gifFile) data() error {
+	for {
+		if err := g.copy(1); err != nil || g.last() == 0 {
+			return err
+		}
+		if err := g.copy(int64(g.last())); err != nil {
+			return err
+		}
+	}
+}
+
+func (g *gifFile) last() byte { return g.frame.Bytes()[g.frame.Len()-1] }
+
+func (g *gifFile) copy(n int64) error {
+	if int64(g.frame.Len())+n > maxGIFFrameBytes {
+		return unreadable("a frame has more than %d bytes", maxGIFFrameBytes)
+	}
+	switch _, err := io.CopyN(&g.frame, g.from, n); {
+	case err == io.EOF:
+		return unreadable("the GIF is cut off")
+	default:
+		return err
+	}
+}
+
+// canvas is what one sees of a GIF, on black.
+type canvas struct{ *image.RGBA }
+
+func newCanvas(size image.Point) canvas {
+	c := canvas{image.NewRGBA(image.Rectangle{Max: size})}
+	c.clear(c.Rect)
+	return c
+}
+
+func (c canvas) clear(r image.Rectangle) { draw.Draw(c.RGBA, r, image.Black, image.Point{}, draw.Src) }
+
+// show draws a frame, and gives what is to be done before the next one.
+func (c canvas) show(frame *image.Paletted, disposal byte) (dispose func()) {
+	r := frame.Rect.Intersect(c.Rect)
+	dispose = func() {}
+	switch disposal {
+	case gif.DisposalBackground:
+		dispose = func() { c.clear(r) }
+	case gif.DisposalPrevious:
+		before := image.NewRGBA(r)
+		draw.Draw(before, r, c.RGBA, r.Min, draw.Src)
+		dispose = func() { draw.Draw(c.RGBA, r, before, r.Min, draw.Src) }
+	}
+	// image/draw asks for the colour of each pixel anew, which takes ten times as long.
+	var colors [256][4]byte
+	for i, color := range frame.Palette {
+		r, g, b, a := color.RGBA()
+		colors[i] = [4]byte{byte(r >> 8), byte(g >> 8), byte(b >> 8), byte(a >> 8)}
+	}
+	for y := r.Min.Y; y < r.Max.Y; y++ {
+		to := c.Pix[c.PixOffset(r.Min.X, y):]
+		for x, index := range frame.Pix[frame.PixOffset(r.Min.X, y):][:r.Dx()] {
+			if color := colors[index]; color[3] != 0 { // else what lies below is seen
+				copy(to[4*x:], color[:])
+			}
+		}
+	}
+	return dispose
+}

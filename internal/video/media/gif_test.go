@@ -1,0 +1,113 @@
+package media
+
+import (
+	"bytes"
+	"errors"
+	"image"
+	"image/color"
+	"image/gif"
+	"strings"
+	"testing"
+	"time"
+)
+
+var (
+	red, green, black = color.RGBA{255, 0, 0, 255}, color.RGBA{0, 255, 0, 255}, color.RGBA{0, 0, 0, 255}
+	colors            = color.Palette{color.RGBA{}, red, green}
+)
+
+// drawn is a frame of a GIF: one colour of the palette in a part of the canvas.
+type drawn struct {
+	part     image.Rectangle
+	color    uint8
+	disposal byte
+}
+
+// animation is a GIF of 8x8 pixels, with 5 frames a second.
+func animation(t testing.TB, frames ...drawn) []byte {
+	t.Helper()
+	g := gif.GIF{Config: image.Config{Width: 8, Height: 8, ColorModel: colors}}
+	for _, f := range frames {
+		img := image.NewPaletted(f.part, colors)
+		for i := range img.Pix {
+			img.Pix[i] = f.color
+		}
+		g.Image, g.Delay, g.Disposal = append(g.Image, img), append(g.Delay, 20), append(g.Disposal, f.disposal)
+	}
+	var b bytes.Buffer
+	if err := gif.EncodeAll(&b, &g); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+var (
+	all, left, right = image.Rect(0, 0, 8, 8), image.Rect(0, 0, 4, 8), image.Rect(4, 0, 8, 8)
+
+	boat = []drawn{{all, 1, gif.DisposalNone}, {left, 2, gif.DisposalPrevious}, {right, 2, gif.DisposalBackground}, {left, 0, gif.DisposalNone}}
+)
+
+func TestFramesOfAGIFAreLaidOnEachOther(t *testing.T) {
+	got, err := examineGIF(t.Context(), bytes.NewReader(animation(t, boat...)), 8)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got.ContentType != "image/gif" || got.Width != 8 || got.Height != 8 || got.Frames != 4 || got.Duration != 800*time.Millisecond || len(got.Samples) != 4 {
+		t.Fatalf("got %+v", got)
+	}
+	for i, want := range [][2]color.RGBA{{red, red}, {green, red}, {red, green}, {red, black}} {
+		s := got.Samples[i]
+		if left, right := s.Image.RGBAAt(1, 4), s.Image.RGBAAt(6, 4); left != want[0] || right != want[1] || s.At != time.Duration(i)*200*time.Millisecond {
+			t.Errorf("frame %d, at %v: %v and %v, want %v", i, s.At, left, right, want)
+		}
+	}
+}
+
+func TestAGIFThatIsCutOff(t *testing.T) {
+	whole := animation(t, boat...)
+	for n := range whole {
+		if _, err := examineGIF(t.Context(), bytes.NewReader(whole[:n]), 8); !errors.Is(err, ErrUnreadable) {
+			t.Errorf("%d of %d bytes: %v", n, len(whole), err)
+		}
+	}
+}
+
+func TestGIFsThatAreMadeToHurt(t *testing.T) {
+	canvas := func(low, high byte) []byte {
+		g := animation(t, boat...)
+		copy(g[6:], []byte{low, high, low, high})
+		return g
+	}
+	one := animation(t, boat[0])
+	frame := one[13+3*4 : len(one)-1] // behind the head and its four colours
+	endless := append(append(canvas(0, 8)[:13+3*4], bytes.Repeat(frame, 1000)...), gifTrailer)
+	for name, c := range map[string]struct {
+		gif  []byte
+		says string
+	}{
+		"a huge canvas":            {canvas(0xff, 0xff), "65535x65535"},
+		"none":                     {canvas(0, 0), "0x0"},
+		"one smaller than a frame": {canvas(4, 0), "frame bounds"},
+		"a frame after another":    {endless, "more than 512 frames"},
+	} {
+		if _, err := examineGIF(t.Context(), bytes.NewReader(c.gif), 8); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%s: %v, want %q", name, err, c.says)
+		}
+	}
+}
+
+func FuzzGIF(f *testing.F) {
+	f.Add(animation(f, boat...))
+	f.Add(animation(f, boat[0]))
+	f.Add(animation(f, boat...)[:60])
+	f.Fuzz(func(t *testing.T, data []byte) {
+		got, err := examineGIF(t.Context(), bytes.NewReader(data), 8)
+		switch {
+		case err != nil && !errors.Is(err, ErrUnreadable):
+			t.Errorf("the file is not blamed: %v", err)
+		case err == nil && (len(got.Samples) != min(got.Frames, 8) || got.Frames < 1 || got.Duration <= 0 || got.Width*got.Height > maxGIFPixels):
+			t.Errorf("got %+v", got)
+		}
+		got.Check(Want{})
+	})
+}

@@ -1,0 +1,78 @@
+package service
+
+import (
+	"context"
+	"image"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// KV is a record as it lies in Consul, its key below gangd's prefix.
+type KV struct {
+	Key   string
+	Value []byte
+}
+
+// Records reads what an earlier leader left.
+type Records interface {
+	Load(ctx context.Context, prefix string) ([]KV, error)
+}
+
+// Term is the time in which this agent leads.
+type Term interface {
+	Fence() gang.Fence
+	// SealKey is the cluster's secret, the same in all terms.
+	SealKey() gang.SealKey
+	// Commit makes batches durable, in order; without any it makes sure that this agent leads.
+	Commit(ctx context.Context, batches []gang.Batch) (committed int, err error)
+	Lost() <-chan struct{}
+}
+
+// Gangs are the scheduler's.
+type Gangs interface {
+	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
+	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
+	// Gang finds one wherever it is kept; Statuses those that live, or ended lately.
+	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
+	Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error)
+	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
+}
+
+// Reviewer moderates. Its errors that wrap video.ErrNotModerated say that it cannot tell now.
+type Reviewer interface {
+	// CheckImage says of what type an image is, or why it is none.
+	CheckImage(ctx context.Context, content []byte) (contentType string, err error)
+	// Prompt looks at what a video is asked for with; the image may be empty.
+	Prompt(ctx context.Context, tenant, text string, image []byte) (video.Verdict, error)
+	Frames(ctx context.Context, tenant string, frames []image.Image) (video.Verdict, error)
+}
+
+// Editor looks at a video that was made, and makes the pictures that go with it.
+type Editor interface {
+	// Examine reads a file. What is wrong with the video is a failure, not an error.
+	Examine(ctx context.Context, path string, plan *video.Plan) (Look, *video.Failure, error)
+}
+
+// Look is what there is to see in a video.
+type Look struct {
+	Frames                 []image.Image
+	Thumbnail, Spritesheet []byte // JPEG
+}
+
+// Mailer delivers events.
+type Mailer interface {
+	Send(ctx context.Context, send video.Send) video.SendResult
+}
+
+// Archive keeps videos that have ended when Consul no longer does.
+type Archive interface {
+	Keep(ctx context.Context, r video.Record) error
+	// Find returns a video; its error wraps video.ErrNotFound where there is none.
+	Find(ctx context.Context, id video.ID) (video.Record, error)
+	// Remove takes one away with its files, Expire those that ended before a time: some of them, and
+	// it says whether there may be more.
+	Remove(ctx context.Context, r *video.Record) error
+	Expire(ctx context.Context, before time.Time) (more bool, err error)
+}

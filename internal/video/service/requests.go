@@ -1,0 +1,307 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// takenWithin is how long a request waits for the desk, when nothing is done for it yet.
+const takenWithin = 2 * time.Second
+
+// findWithin is how long a request waits for the archive, and for an image to be removed again.
+const findWithin = 5 * time.Second
+
+// Create accepts a video, and returns once that is durable.
+// Errors are refusals (*gang.RefusedError), *video.LimitError, or wrap video.ErrKeyTaken,
+// gang.ErrOverloaded, gang.ErrNotLeading.
+func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, receipt video.Receipt, err error) {
+	t, err := s.leading()
+	if err != nil {
+		return v, receipt, err
+	}
+	if len(ask.Image) > 0 {
+		if ask.ImageType, err = s.cfg.Review.CheckImage(ctx, ask.Image); err != nil {
+			return v, receipt, gang.RefuseField("input_reference", "%v", err)
+		}
+	}
+	r, err := s.record(t, ask)
+	if err != nil {
+		return v, receipt, err
+	}
+	if t.damaged[video.Key(r.ID)] {
+		return v, receipt, fmt.Errorf("ask for a video: %w by a video whose record is damaged: use a new one", video.ErrKeyTaken)
+	}
+	if ask.Key != "" {
+		if before, found, err := s.archivedUnder(ctx, r); found || err != nil {
+			return before, video.Receipt{Replayed: true}, err
+		}
+	}
+	if err := s.storeImage(ctx, r, ask); err != nil {
+		return v, receipt, err
+	}
+	a, err := s.request(ctx, t, func(reply int) video.Input { return video.Create{Record: *r, Again: ask.Again, Reply: reply} })
+	switch {
+	case err == nil && !a.Replayed:
+		s.cfg.Metrics.accepted.Inc()
+	case !errors.Is(err, gang.ErrOutcomeUnknown) && ctx.Err() == nil: // else there may be a video
+		s.dropImage(ctx, r)
+	}
+	return a.Video, video.Receipt{Replayed: a.Replayed, Allowance: a.Allowance}, err
+}
+
+// record is a video as far as it depends on the request alone.
+func (s *Studio) record(t *term, ask video.Ask) (*video.Record, error) {
+	r := &video.Record{Tenant: ask.Tenant, Request: ask.Request}
+	if len(ask.Image) > 0 {
+		r.Request.Image = &gang.Artifact{SHA256: sum(ask.Image), Bytes: int64(len(ask.Image)), ContentType: ask.ImageType}
+	}
+	plan, err := s.cfg.Catalog.Plan(&r.Request)
+	if err != nil {
+		return nil, err
+	}
+	var lot [24]byte
+	_, _ = rand.Read(lot[:]) // never fails
+	key := ask.Key
+	if key == "" {
+		key = fmt.Sprintf("drawn %x", lot)
+	}
+	r.ID, r.Sum, r.Plan = video.NewID(t.held.SealKey(), ask.Tenant, key), r.Request.Sum(ask.Tenant), *plan
+	r.Seed = int64(binary.BigEndian.Uint32(lot[:4]))
+	if r.Request.Seed != nil {
+		r.Seed = *r.Request.Seed
+	}
+	if r.Request.Webhook != "" {
+		r.WebhookSecret = s.RequestSecret(t.held.SealKey(), ask.Tenant)
+	}
+	return r, nil
+}
+
+// archivedUnder looks for a video whose key was used so long ago that Consul has it no longer.
+func (s *Studio) archivedUnder(ctx context.Context, r *video.Record) (v video.View, found bool, err error) {
+	before, err := s.archived(ctx, r.ID)
+	switch {
+	case errors.Is(err, video.ErrNotFound):
+		return v, false, nil
+	case err != nil:
+		return v, false, fmt.Errorf("see whether the key was used: %w", err)
+	case before.Sum != r.Sum:
+		return v, false, fmt.Errorf("ask for a video: %w: use a new one for each video", video.ErrKeyTaken)
+	}
+	return video.View{Record: before}, true, nil
+}
+
+// archived finds a video that Consul has no longer. One that is deleted may be there for a little
+// longer, and is not found.
+func (s *Studio) archived(ctx context.Context, id video.ID) (video.Record, error) {
+	known, err := read(ctx, s, func(d *video.Desk) (bool, error) { return d.Knows(id), nil })
+	if err != nil {
+		return video.Record{}, err
+	}
+	if known {
+		return video.Record{}, fmt.Errorf("look for video %s: %w", id, video.ErrNotFound)
+	}
+	ctx, cancel := context.WithTimeout(ctx, findWithin)
+	defer cancel()
+	r, err := s.cfg.Archive.Find(ctx, id)
+	if err != nil && !errors.Is(err, video.ErrNotFound) {
+		err = fmt.Errorf("%w: %w", err, gang.ErrNotNow)
+	}
+	return r, err
+}
+
+// storeImage puts it where the video's runner finds it, before there is a video. Each request has a
+// place of its own: what it leaves can be removed, whoever asks under the same key.
+func (s *Studio) storeImage(ctx context.Context, r *video.Record, ask video.Ask) error {
+	if len(ask.Image) == 0 {
+		return nil
+	}
+	stored, err := s.cfg.Blobs.PutContent(ctx, video.InputPrefix(r.ID)+strings.ToLower(rand.Text())+"/", bytes.NewReader(ask.Image), "", ask.ImageType)
+	if err != nil {
+		return fmt.Errorf("store the image: %w: %w", err, gang.ErrNotNow)
+	}
+	r.Request.Image = &stored
+	return nil
+}
+
+// dropImage removes the image of a request that no video came of.
+func (s *Studio) dropImage(ctx context.Context, r *video.Record) {
+	if r.Request.Image == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), findWithin)
+	defer cancel()
+	if err := s.cfg.Blobs.Remove(ctx, r.Request.Image.Key); err != nil {
+		s.cfg.Log.Warn("the image of a request that was not accepted stays", "key", r.Request.Image.Key, "error", err)
+	}
+}
+
+// Cancel ends a video. Replayed: that was ordered before. The error wraps video.ErrNotFound, or
+// video.ErrEnded where it is too late.
+func (s *Studio) Cancel(ctx context.Context, id video.ID) (v video.View, replayed bool, err error) {
+	a, err := s.ask(ctx, func(reply int) video.Input { return video.Cancel{ID: id, Reply: reply} })
+	return a.Video, a.Replayed, err
+}
+
+// Delete has a video forgotten, wherever it is kept.
+func (s *Studio) Delete(ctx context.Context, id video.ID) error {
+	_, err := s.ask(ctx, func(reply int) video.Input { return video.Delete{ID: id, Reply: reply} })
+	if !errors.Is(err, video.ErrNotFound) {
+		return err
+	}
+	r, err := s.archived(ctx, id)
+	if err != nil {
+		return err
+	}
+	return s.cfg.Archive.Remove(ctx, &r)
+}
+
+// Estimate says what a request would come to.
+func (s *Studio) Estimate(r *video.Request) (*video.Plan, error) { return s.cfg.Catalog.Plan(r) }
+
+// Catalog is what may be asked for.
+func (s *Studio) Catalog() *video.Catalog { return &s.cfg.Catalog }
+
+// Video returns one, wherever it is kept.
+func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
+	v, err := read(ctx, s, func(d *video.Desk) (video.View, error) { return d.View(id) })
+	if errors.Is(err, video.ErrNotFound) {
+		v.Record, err = s.archived(ctx, id)
+	}
+	return v, err
+}
+
+// List returns a page, of what Consul has. It may follow a video that has been archived since.
+func (s *Studio) List(ctx context.Context, want video.Selection) (video.Page, error) {
+	list := func(d *video.Desk) (video.Page, error) { return d.List(want) }
+	page, err := read(ctx, s, list)
+	if !errors.Is(err, video.ErrNotFound) {
+		return page, err
+	}
+	last, err := s.archived(ctx, want.After)
+	if err == nil && want.Tenant != "" && last.Tenant != want.Tenant {
+		err = video.ErrNotFound
+	}
+	if err != nil {
+		return page, err
+	}
+	want.AfterSeq = last.Seq
+	return read(ctx, s, list)
+}
+
+// Usage returns a tenant's statement.
+func (s *Studio) Usage(ctx context.Context, tenant string) (video.Statement, error) {
+	return read(ctx, s, func(d *video.Desk) (video.Statement, error) {
+		days, limits := d.UsageOf(tenant)
+		return video.Statement{Days: days, Limits: limits}, nil
+	})
+}
+
+// SignLink proves a link to a file of a video.
+func (s *Studio) SignLink(id video.ID, variant string, expires int64) (string, error) {
+	t, err := s.leading()
+	if err != nil {
+		return "", err
+	}
+	return video.SignLink(t.held.SealKey(), id, variant, expires), nil
+}
+
+// Open reads a file of a video, from any offset. Its error wraps video.ErrNotFound where it is gone.
+func (s *Studio) Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error) {
+	r, err := s.cfg.Blobs.Open(ctx, a.Key)
+	if errors.Is(err, blob.ErrNotFound) {
+		return nil, fmt.Errorf("%w: %w", err, video.ErrNotFound)
+	}
+	return r, err
+}
+
+// Watch returns a channel that has something whenever the video has changed.
+func (s *Studio) Watch(id video.ID) (changed <-chan struct{}, forget func(), err error) {
+	return s.watchers.Add(id)
+}
+
+// ask sends an input that is answered.
+func (s *Studio) ask(ctx context.Context, in func(reply int) video.Input) (video.Answer, error) {
+	t, err := s.leading()
+	if err != nil {
+		return video.Answer{}, err
+	}
+	return s.request(ctx, t, in)
+}
+
+func (s *Studio) request(ctx context.Context, t *term, in func(reply int) video.Input) (video.Answer, error) {
+	reply, answer, err := t.replies.Expect()
+	if err != nil {
+		return video.Answer{}, err
+	}
+	defer t.replies.Drop(reply)
+	late := time.NewTimer(takenWithin)
+	defer late.Stop()
+	select {
+	case t.requests <- in(reply):
+	case <-late.C:
+		return video.Answer{}, fmt.Errorf("more is asked for than can be written: after %s the request was not looked at: %w", takenWithin, gang.ErrOverloaded)
+	case <-ctx.Done():
+		return video.Answer{}, ctx.Err()
+	case <-t.ctx.Done():
+		return video.Answer{}, gang.ErrNotLeading
+	}
+	select {
+	case value := <-answer:
+		if err, failed := value.(error); failed {
+			return video.Answer{}, err
+		}
+		a := value.(video.Answer)
+		return a, a.Err
+	case <-ctx.Done():
+		return video.Answer{}, ctx.Err()
+	}
+}
+
+// read asks the desk something, with what is durable.
+func read[T any](ctx context.Context, s *Studio, look func(*video.Desk) (T, error)) (T, error) {
+	t, err := s.leading()
+	if err != nil {
+		var zero T
+		return zero, err
+	}
+	type result struct {
+		value T
+		err   error
+	}
+	r, err := ask(ctx, t, func(d *video.Desk) result {
+		value, err := look(d)
+		return result{value, err}
+	})
+	return r.value, errors.Join(r.err, err)
+}
+
+func ask[T any](ctx context.Context, t *term, look func(*video.Desk) T) (T, error) {
+	answer := make(chan T, 1)
+	var zero T
+	select {
+	case t.queries <- func(d *video.Desk) { answer <- look(d) }:
+		return <-answer, nil
+	case <-ctx.Done():
+		return zero, ctx.Err()
+	case <-t.ctx.Done():
+		return zero, gang.ErrNotLeading
+	}
+}
+
+func sum(content []byte) string {
+	sum := sha256.Sum256(content)
+	return hex.EncodeToString(sum[:])
+}

@@ -1,0 +1,94 @@
+package service
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// onS3 is a studio whose files lie on S3, and a video that is to be published. The answer to the
+// next write is lost, after it was made.
+func onS3(t *testing.T) (*Studio, video.Publish) {
+	server := blobtest.NewS3(t)
+	store, err := blob.Open(t.Context(), server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { store.Close() })
+	id := video.NewID("secret", "acme", "sea")
+	file, err := store.PutContent(t.Context(), gang.ResultPrefix(id.GangID()), strings.NewReader("a sea"), ".mp4", "video/mp4")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server.Plan("PUT", blobtest.CutAnswer)
+	return New(Config{Blobs: store, Archive: &archive.Videos{Store: store}}), video.Publish{ID: id, Files: video.Files{Video: file}}
+}
+
+func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
+	s, made := onS3(t)
+	other := made
+	other.Files.Video.SHA256 = strings.Repeat("0", 64)
+	for _, c := range []struct {
+		who   string
+		epoch uint64
+		what  video.Publish
+		want  error
+	}{
+		{"a leader that does not hear that it did", 1, made, nil},
+		{"the next leader", 2, made, nil},
+		{"one that has another file", 2, other, blob.ErrAlreadyPublished},
+	} {
+		if err := s.publish(t.Context(), gang.Fence{Epoch: c.epoch}, c.what); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v", c.who, err)
+		}
+	}
+	var stands video.Manifest
+	if err := s.cfg.Blobs.ReadManifest(t.Context(), video.ManifestKey(made.ID), &stands); err != nil || stands.Fence.Epoch != 1 {
+		t.Errorf("there stands %+v, %v", stands, err)
+	}
+}
+
+func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		published, archived bool
+		late                error // what a publication is told that comes after all
+	}{
+		{"before it was published", false, false, blob.ErrAlreadyPublished},
+		{"once it was published", true, false, nil}, // what it writes is there, and names files that are gone
+		{"once it was archived", true, true, blob.ErrAlreadyPublished},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s, made := onS3(t)
+			publish := func() error { return s.publish(t.Context(), gang.Fence{Epoch: 1}, made) }
+			if c.published {
+				if err := publish(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if c.archived {
+				if err := s.cfg.Archive.Keep(t.Context(), video.Record{ID: made.ID}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := s.erase(t.Context(), made.ID); err != nil {
+				t.Fatal(err)
+			}
+			if err := publish(); !errors.Is(err, c.late) {
+				t.Errorf("a late publication was told %v", err)
+			}
+			if left, err := s.cfg.Blobs.Keys(t.Context(), gang.ResultPrefix(made.ID.GangID())); len(left) > 0 || err != nil {
+				t.Errorf("of its files are left %v, %v", left, err)
+			}
+			if _, err := s.cfg.Archive.Find(t.Context(), made.ID); !errors.Is(err, video.ErrNotFound) {
+				t.Errorf("the archive has it: %v", err)
+			}
+		})
+	}
+}

@@ -1,0 +1,282 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	tickEvery = time.Second
+	// maxRequests of users wait at one time, and maxInputs from elsewhere.
+	maxRequests = 1024
+	maxInputs   = 4096
+	// maxWatchers follow videos at one time.
+	maxWatchers = 8192
+	// maxTogether inputs become durable in one go.
+	maxTogether = 256
+	// restart is the pause after a failure that did not end the term.
+	restart = time.Second
+	// lastWord is how long a term's tasks have to end after it.
+	lastWord = 5 * time.Second
+	// expireEvery is how often the archive is looked through for what is to leave it.
+	expireEvery = 10 * time.Minute
+)
+
+// errTermEnded is for who waits at the end: what was asked for may be on its way to Consul.
+var errTermEnded = fmt.Errorf("this agent stopped leading while the request was written; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
+
+// Config is what a studio is made of.
+type Config struct {
+	Desk    video.Config
+	Catalog video.Catalog
+	Records Records
+	Gangs   Gangs
+	Review  Reviewer
+	Editor  Editor
+	Mailer  Mailer
+	Archive Archive
+	Blobs   *blob.Store
+	Log     hclog.Logger
+	Metrics *Metrics
+}
+
+// Studio takes requests on all agents, and serves them on the one that leads.
+type Studio struct {
+	cfg      Config
+	watchers *mailbox.Watchers[video.ID]
+	news     *news
+	decoding chan struct{} // has room for maxDecoding
+
+	mu   sync.Mutex
+	term *term
+}
+
+// New makes a studio. Lead runs it.
+func New(cfg Config) *Studio {
+	if cfg.Metrics == nil {
+		cfg.Metrics = NewMetrics()
+	}
+	return &Studio{
+		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), news: newNews(), decoding: make(chan struct{}, maxDecoding),
+	}
+}
+
+// term is one time of leading, between two reads of the records.
+type term struct {
+	ctx      context.Context
+	held     Term
+	inputs   chan video.Input
+	requests chan video.Input
+	queries  chan func(*video.Desk)
+	replies  *mailbox.Replies
+	pool     *pool
+	// damaged are the keys of records that cannot be read, and stay.
+	damaged map[string]bool
+}
+
+// Lead runs the desk until ctx ends or the term does. What goes wrong with it alone does not end
+// the term: the scheduler goes on, and the desk begins anew from the records.
+func (s *Studio) Lead(ctx context.Context, held Term) {
+	for ctx.Err() == nil {
+		err := s.run(ctx, held)
+		select {
+		case <-held.Lost():
+			return
+		case <-ctx.Done():
+			return
+		default:
+			s.cfg.Log.Error("the videos' desk begins anew", "error", err)
+		}
+		select {
+		case <-time.After(restart):
+		case <-held.Lost():
+			return
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (s *Studio) run(parent context.Context, held Term) error {
+	ctx, end := context.WithCancel(parent)
+	defer end()
+	found, damaged, err := s.load(ctx)
+	if err != nil {
+		return err
+	}
+	t := &term{
+		ctx: ctx, held: held, inputs: make(chan video.Input, maxInputs), requests: make(chan video.Input),
+		queries: make(chan func(*video.Desk)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), damaged: damaged,
+	}
+	desk := video.NewDesk(s.cfg.Desk, time.Now(), found)
+	s.cfg.Log.Info("took the videos over", "videos", len(found.Videos))
+	for _, id := range desk.Live() {
+		s.news.add(id)
+	}
+	var followers sync.WaitGroup
+	followers.Go(func() { s.follow(t) })
+	followers.Go(func() { s.expire(t) })
+	s.set(t)
+	defer func() {
+		s.set(nil)
+		end()
+		t.replies.Abandon(errTermEnded)
+		followers.Wait()
+		if !t.pool.wait(lastWord) {
+			s.cfg.Log.Warn("something that was done for videos does not end; it is left behind", "waited", lastWord)
+		}
+	}()
+	return s.turn(t, desk)
+}
+
+func (s *Studio) set(t *term) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.term = t
+}
+
+func (s *Studio) leading() (*term, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.term == nil {
+		return nil, fmt.Errorf("the videos are not read yet, or another agent leads: %w", gang.ErrNotLeading)
+	}
+	return s.term, nil
+}
+
+// turn is the loop. What comes while it commits is taken in together afterwards.
+func (s *Studio) turn(t *term, desk *video.Desk) error {
+	tick := time.NewTicker(tickEvery)
+	defer tick.Stop()
+	if err := s.step(t, desk, video.Tick{}); err != nil {
+		return err
+	}
+	for {
+		var err error
+		select {
+		case in := <-t.inputs:
+			err = s.step(t, desk, t.waiting(in)...)
+		case in := <-t.requests:
+			err = s.step(t, desk, t.waiting(in)...)
+		case read := <-t.queries:
+			read(desk)
+		case <-tick.C:
+			err = s.step(t, desk, video.Tick{})
+		case <-t.held.Lost():
+			return errors.New("the term is over")
+		case <-t.ctx.Done():
+			return t.ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (t *term) waiting(first video.Input) []video.Input {
+	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
+}
+
+// step decides, writes, and then acts. Without anything to write the lock is asked for where
+// something is to be done that another leader must not find undone, or done.
+func (s *Studio) step(t *term, desk *video.Desk, inputs ...video.Input) error {
+	out := desk.Step(time.Now(), inputs...)
+	if len(out.Batches) > 0 || needsLock(out.Actions) {
+		if _, err := t.held.Commit(t.ctx, out.Batches); err != nil {
+			return fmt.Errorf("write %d changes of videos: %w", len(out.Batches), err)
+		}
+	}
+	for _, a := range out.Actions {
+		s.do(t, a)
+	}
+	return nil
+}
+
+func needsLock(actions []video.Action) bool {
+	for _, a := range actions {
+		switch a.(type) {
+		case video.Publish, video.Erase, video.Forget, video.Archive:
+			return true
+		}
+	}
+	return false
+}
+
+// tell hands an input to the desk; it waits while the desk is behind.
+func (t *term) tell(in video.Input) {
+	select {
+	case t.inputs <- in:
+	case <-t.ctx.Done():
+	}
+}
+
+// expire has old videos leave the archive.
+func (s *Studio) expire(t *term) {
+	keep := s.cfg.Desk.Keep
+	for more := false; keep > 0 && t.ctx.Err() == nil; {
+		if !more {
+			select {
+			case <-time.After(expireEvery):
+			case <-t.ctx.Done():
+				return
+			}
+		}
+		_, err := t.held.Commit(t.ctx, nil) // who does not lead removes nothing
+		if err == nil {
+			more, err = s.cfg.Archive.Expire(t.ctx, time.Now().Add(-keep))
+		}
+		if err != nil && t.ctx.Err() == nil {
+			more = false
+			s.cfg.Log.Warn("old videos stay in the archive until later", "error", err)
+		}
+	}
+}
+
+// load reads all records. Those that are damaged are left where they are, and told of.
+func (s *Studio) load(ctx context.Context) (found video.Found, damaged map[string]bool, err error) {
+	damaged = make(map[string]bool)
+	for _, kind := range []struct {
+		prefix string
+		add    func(KV) error
+	}{
+		{video.Prefix, adder(&found.Videos, video.Decode)},
+		{video.UsagePrefix, adder(&found.Usage, video.DecodeUsage)},
+		{video.EndpointPrefix, adder(&found.Endpoints, video.DecodeEndpoint)},
+		{video.DeliveryPrefix, adder(&found.Deliveries, video.DecodeDelivery)},
+	} {
+		records, err := s.cfg.Records.Load(ctx, kind.prefix)
+		if err != nil {
+			return found, nil, fmt.Errorf("read %s: %w", kind.prefix, err)
+		}
+		for _, kv := range records {
+			err := kind.add(kv)
+			if errors.Is(err, gang.ErrLaterSchema) {
+				return found, nil, err
+			}
+			if err != nil {
+				damaged[kv.Key] = true
+				s.cfg.Log.Error("a record is damaged, and left out", "key", kv.Key, "error", err)
+			}
+		}
+	}
+	return found, damaged, nil
+}
+
+func adder[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(KV) error {
+	return func(kv KV) error {
+		r, err := decode(kv.Key, kv.Value)
+		if err == nil {
+			*to = append(*to, r)
+		}
+		return err
+	}
+}

@@ -1,0 +1,229 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// Each call has a time in which it ends; the desk has it made again.
+const (
+	gangTime   = 30 * time.Second
+	reviewTime = time.Minute
+	cutTime    = 10 * time.Minute
+	blobTime   = 2 * time.Minute
+	mailTime   = time.Minute
+)
+
+// clocksApart is how far the clocks of two agents may be apart. The key of a video that was deleted
+// is free after a day only.
+const clocksApart = time.Hour
+
+// task has something done beside the desk, which hears of its end.
+func (s *Studio) task(t *term, k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
+	t.pool.add(task{k, id, func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, within)
+		defer cancel()
+		if in := do(ctx); in != nil {
+			t.tell(in)
+		}
+	}})
+}
+
+// do carries an action out: it tells who is to know, or begins a task.
+func (s *Studio) do(t *term, a video.Action) {
+	task := func(k kind, id video.ID, within time.Duration, do func(context.Context) video.Input) {
+		s.task(t, k, id, within, do)
+	}
+	switch a := a.(type) {
+	case video.Answer:
+		t.replies.Give(a.Reply, a)
+	case video.Changed:
+		s.watchers.Poke(a.ID)
+	case video.Fault:
+		s.cfg.Metrics.faults.Inc()
+		s.cfg.Log.Error("this should not have happened", "error", a.Err)
+	case video.Note:
+		s.cfg.Log.Info(a.Text, a.Args...)
+	case video.Review:
+		task(reviews, a.ID, reviewTime, func(ctx context.Context) video.Input {
+			verdict, err := s.review(ctx, a)
+			return video.Reviewed{ID: a.ID, Verdict: verdict, Err: err}
+		})
+	case video.StartGang:
+		task(starts, a.ID, gangTime, func(ctx context.Context) video.Input {
+			return video.Started{ID: a.ID, Err: s.start(ctx, a)}
+		})
+	case video.StopGang:
+		task(stops, a.ID, gangTime, func(ctx context.Context) video.Input {
+			_, err := s.cfg.Gangs.Cancel(ctx, a.ID.GangID())
+			s.news.add(a.ID)
+			return video.Stopped{ID: a.ID, Err: err}
+		})
+	case video.Inspect:
+		task(cuts, a.ID, cutTime, func(ctx context.Context) video.Input { return s.inspect(ctx, a) })
+	case video.Publish:
+		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
+			return video.Published{ID: a.ID, Err: s.publish(ctx, t.held.Fence(), a)}
+		})
+	case video.Erase:
+		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
+			return video.Erased{ID: a.ID, Err: s.erase(ctx, a.ID)}
+		})
+	case video.Forget:
+		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
+			if err := s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)); err != nil {
+				s.cfg.Log.Warn("what kept late publications out stays", "video", a.ID, "error", err)
+			}
+			return nil
+		})
+	case video.Archive:
+		task(blobs, a.Record.ID, blobTime, func(ctx context.Context) video.Input {
+			return video.Archived{ID: a.Record.ID, Err: s.cfg.Archive.Keep(ctx, a.Record)}
+		})
+	case video.Send:
+		task(mail, "", mailTime, func(ctx context.Context) video.Input {
+			return video.Sent{ID: a.Delivery.ID, Result: s.cfg.Mailer.Send(ctx, a)}
+		})
+	}
+}
+
+// review has moderation look at the prompt, and at the image if there is one.
+func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, error) {
+	var image bytes.Buffer
+	if a.Request.Image != nil {
+		if err := s.cfg.Blobs.Fetch(ctx, *a.Request.Image, &image); err != nil {
+			return video.Verdict{}, fmt.Errorf("fetch the image of %s: %w", a.ID, err)
+		}
+	}
+	text := a.Request.Prompt
+	if a.Request.Negative != "" {
+		text += "\n" + a.Request.Negative
+	}
+	verdict, err := s.cfg.Review.Prompt(ctx, a.Tenant, text, image.Bytes())
+	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
+	return verdict, err
+}
+
+// start submits the gang of a video, unless there was one: it may be in the archive already.
+func (s *Studio) start(ctx context.Context, a video.StartGang) error {
+	there, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
+	switch {
+	case errors.Is(err, gang.ErrNotFound):
+		_, err = s.cfg.Gangs.Submit(ctx, []gang.Spec{a.Spec})
+	case err == nil && there.Accepted < a.Accepted-clocksApart.Milliseconds():
+		return gang.Refuse("its key was used for a video that has been deleted: use a new key for each video")
+	}
+	s.news.add(a.ID)
+	return err
+}
+
+// inspect looks at the bytes that are to be published.
+func (s *Studio) inspect(ctx context.Context, a video.Inspect) video.Inspected {
+	out := video.Inspected{ID: a.ID, Files: a.Made}
+	file, err := os.CreateTemp("", "gangd-video-*")
+	if err != nil {
+		out.Err = fmt.Errorf("make room for %s: %w", a.ID, err)
+		return out
+	}
+	defer os.Remove(file.Name())
+	err = errors.Join(s.cfg.Blobs.Fetch(ctx, a.Made.Video, file), file.Close())
+	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged) {
+		out.Failure = &video.Failure{Code: video.CodeInvalidOutput, Message: "what was stored is not what the model made"}
+		return out
+	}
+	var look Look
+	if err == nil {
+		look, out.Failure, err = s.examine(ctx, file.Name(), &a.Plan)
+	}
+	if err != nil || out.Failure != nil {
+		out.Err = err
+		return out
+	}
+	if out.Verdict, out.Err = s.cfg.Review.Frames(ctx, a.Tenant, look.Frames); out.Err != nil {
+		return out
+	}
+	out.Verdict.Stage, out.Verdict.At = "output", time.Now().UnixMilli()
+	if !out.Verdict.Flagged {
+		out.Err = s.addPictures(ctx, a.ID, look, &out.Files)
+	}
+	return out
+}
+
+func (s *Studio) examine(ctx context.Context, path string, plan *video.Plan) (Look, *video.Failure, error) {
+	select {
+	case s.decoding <- struct{}{}:
+		defer func() { <-s.decoding }()
+	case <-ctx.Done():
+		return Look{}, nil, ctx.Err()
+	}
+	return s.cfg.Editor.Examine(ctx, path, plan)
+}
+
+// addPictures stores those that go with a video. They are of the frames that were moderated: one that the
+// runner made itself nobody has looked at.
+func (s *Studio) addPictures(ctx context.Context, id video.ID, look Look, files *video.Files) error {
+	for _, p := range []struct {
+		content []byte
+		to      **gang.Artifact
+	}{{look.Thumbnail, &files.Thumbnail}, {look.Spritesheet, &files.Spritesheet}} {
+		if *p.to = nil; len(p.content) == 0 {
+			continue
+		}
+		stored, err := s.cfg.Blobs.PutContent(ctx, gang.ResultPrefix(id.GangID()), bytes.NewReader(p.content), ".jpg", "image/jpeg")
+		if err != nil {
+			return err
+		}
+		*p.to = &stored
+	}
+	return nil
+}
+
+// publish writes the manifest, once. One that an earlier leader wrote of the same files stands.
+func (s *Studio) publish(ctx context.Context, fence gang.Fence, a video.Publish) error {
+	manifest := video.Manifest{Video: a.ID, Gang: a.ID.GangID(), Fence: fence, Files: &a.Files}
+	err := s.cfg.Blobs.Publish(ctx, video.ManifestKey(a.ID), manifest)
+	if !errors.Is(err, blob.ErrAlreadyPublished) {
+		return err
+	}
+	var stands video.Manifest
+	if err := s.cfg.Blobs.ReadManifest(ctx, video.ManifestKey(a.ID), &stands); err != nil {
+		return err
+	}
+	if stands.Files == nil || stands.Files.Video != a.Files.Video {
+		return fmt.Errorf("publish %s: %w", a.ID, err)
+	}
+	return nil
+}
+
+// erase removes all that was stored for a video, from the archive too, into which it may have been on
+// its way. Where nothing was published, something is that keeps a late publication out.
+func (s *Studio) erase(ctx context.Context, id video.ID) error {
+	if r, err := s.cfg.Archive.Find(ctx, id); err == nil {
+		if err := s.cfg.Archive.Remove(ctx, &r); err != nil {
+			return err
+		}
+	} else if !errors.Is(err, video.ErrNotFound) {
+		return err
+	}
+	err := s.cfg.Blobs.Publish(ctx, video.ManifestKey(id), video.Manifest{Video: id, Gang: id.GangID(), Deleted: true})
+	if err != nil && !errors.Is(err, blob.ErrAlreadyPublished) {
+		return err
+	}
+	keys := []string{"gangs/" + string(id.GangID()) + ".json"}
+	for _, prefix := range []string{gang.ResultPrefix(id.GangID()), video.InputPrefix(id)} {
+		found, err := s.cfg.Blobs.Keys(ctx, prefix)
+		if err != nil {
+			return err
+		}
+		keys = append(found, keys...)
+	}
+	return s.cfg.Blobs.Remove(ctx, keys...)
+}

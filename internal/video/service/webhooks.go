@@ -1,0 +1,66 @@
+package service
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// RequestSecret signs what is sent to addresses that requests name themselves. It follows from the
+// cluster's secret, so that nothing need be kept, and a tenant can ask for it at any time.
+func (s *Studio) RequestSecret(key gang.SealKey, tenant string) string {
+	mac := hmac.New(sha256.New, []byte(key))
+	fmt.Fprintf(mac, "webhooks of %s", tenant)
+	return "whsec_" + base64.StdEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// SecretOf is the RequestSecret of a tenant.
+func (s *Studio) SecretOf(tenant string) (string, error) {
+	t, err := s.leading()
+	if err != nil {
+		return "", err
+	}
+	return s.RequestSecret(t.held.SealKey(), tenant), nil
+}
+
+// Register adds an endpoint, or changes one.
+func (s *Studio) Register(ctx context.Context, e video.Endpoint) error {
+	_, err := s.ask(ctx, func(reply int) video.Input { return video.Register{Endpoint: e, Reply: reply} })
+	return err
+}
+
+// Unregister removes an endpoint, and all that waits for it.
+func (s *Studio) Unregister(ctx context.Context, id string) error {
+	_, err := s.ask(ctx, func(reply int) video.Input { return video.Unregister{ID: id, Reply: reply} })
+	return err
+}
+
+// Resend has a delivery sent again.
+func (s *Studio) Resend(ctx context.Context, id string) error {
+	_, err := s.ask(ctx, func(reply int) video.Input { return video.Resend{ID: id, Reply: reply} })
+	return err
+}
+
+// Mail lists endpoints without their secrets, and deliveries, the latest first; of all tenants where
+// the name is empty.
+func (s *Studio) Mail(ctx context.Context, tenant string) (video.Mail, error) {
+	return read(ctx, s, func(d *video.Desk) (video.Mail, error) {
+		ends, sent := d.Mail(tenant)
+		return video.Mail{Endpoints: ends, Deliveries: sent}, nil
+	})
+}
+
+// Endpoint returns one with its secrets.
+func (s *Studio) Endpoint(ctx context.Context, id string) (video.Endpoint, error) {
+	return read(ctx, s, func(d *video.Desk) (video.Endpoint, error) { return d.Endpoint(id) })
+}
+
+// TenantOfDelivery is whose a delivery is.
+func (s *Studio) TenantOfDelivery(ctx context.Context, id string) (string, error) {
+	return read(ctx, s, func(d *video.Desk) (string, error) { return d.TenantOfDelivery(id) })
+}
