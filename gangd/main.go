@@ -2,95 +2,17 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"os"
-	"os/signal"
-	"slices"
-	"strings"
-	"syscall"
-	"time"
 
-	"github.com/hashicorp/cli"
-	"golang.org/x/term"
+	"github.com/gangd/gangd/internal/command"
 )
 
-// Exit codes.
-const (
-	exitOK          = 0
-	exitRefused     = 1 // refused, failed, or not to be had
-	exitUsage       = 2 // a wrong command line, or input that cannot be read
-	exitInterrupted = 130
+// Set by the linker: -X main.version=... -X main.commit=...
+var (
+	version = "dev"
+	commit  = ""
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := run(ctx, standardTerminal(), os.Args[1:])
-	stop()
-	os.Exit(code)
-}
-
-func standardTerminal() *terminal {
-	live := term.IsTerminal(int(os.Stdout.Fd()))
-	return &terminal{
-		in: os.Stdin, out: os.Stdout, err: os.Stderr,
-		live: live,
-		bold: live && os.Getenv("NO_COLOR") == "",
-		now:  time.Now,
-		width: func() int {
-			width, _, err := term.GetSize(int(os.Stdout.Fd()))
-			if err != nil || !live {
-				return 0
-			}
-			return width
-		},
-		getenv:   os.Getenv,
-		patience: 15 * time.Second,
-		redraw:   redrawInterval,
-	}
-}
-
-// run executes one command line.
-func run(ctx context.Context, t *terminal, args []string) int {
-	if len(args) > 0 && args[0] == "help" {
-		args = append(slices.Clone(args[1:]), "-h")
-	}
-	c := cli.NewCLI("gangd", versionText())
-	c.Args = args
-	c.Autocomplete = false
-	c.HelpWriter = t.out
-	c.ErrorWriter = t.err
-	c.Commands = commands(ctx, t)
-	c.HelpFunc = help
-	if name := c.Subcommand(); name != "" && c.Commands[name] == nil {
-		fmt.Fprintf(t.err, "Error: no command %q\n\n", name)
-	}
-	code, err := c.Run()
-	switch {
-	case err != nil:
-		fmt.Fprintln(t.err, "Error:", err)
-		return exitUsage
-	case code == 127: // no such command
-		return exitUsage
-	}
-	return code
-}
-
-// help lists the commands, and says where to read on.
-func help(commands map[string]cli.CommandFactory) string {
-	return strings.TrimRight(cli.BasicHelpFunc("gangd")(commands), "\n") + "\n\n" +
-		"gangd COMMAND -h tells what a command does, and its options. Commands speak to the\n" +
-		"agent that -address names, else GANGD_ADDR in the environment, else " + defaultAddress + "."
-}
-
-func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {
-	factories := map[string]cli.CommandFactory{}
-	for _, c := range []*command{
-		agentCommand(t), cancelCommand(t), doctorCommand(t), explainCommand(t), fingerprintCommand(t), holdCommand(t), maintenanceCommand(t), nodesCommand(t), quarantineCommand(t), releaseCommand(t), reorderCommand(t),
-		sharesCommand(t), simCommand(t), statusCommand(t), submitCommand(t), tokenCommand(t), traceCommand(t), versionCommand(t), webhooksCommand(t),
-	} {
-		c.ctx, c.terminal = ctx, t
-		factories[c.name] = func() (cli.Command, error) { return c, nil }
-	}
-	return factories
+	os.Exit(command.Main(version, commit, os.Args[1:]))
 }

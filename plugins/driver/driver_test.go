@@ -296,11 +296,11 @@ func TestAPluginIsKilled(t *testing.T) {
 		Config []byte
 		Task   plugin.TaskConfig
 	}{l.config, c})
-	plugin := exec.Command(os.Args[0], "plugin", file)
-	plugin.Stderr = os.Stderr
-	stdout, err := plugin.StdoutPipe()
+	child := exec.Command(os.Args[0], "plugin", file)
+	child.Stderr = os.Stderr
+	stdout, err := child.StdoutPipe()
 	if err == nil {
-		err = plugin.Start()
+		err = child.Start()
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -314,8 +314,8 @@ func TestAPluginIsKilled(t *testing.T) {
 	l.run("wait")
 	l.await("accepted", isAccepted)
 	ranks := l.allPIDs(c.ID)
-	plugin.Process.Kill()
-	plugin.Wait()
+	child.Process.Kill()
+	child.Wait()
 
 	told := l.events()
 	handle := plugin.TaskHandle{Version: 1, Config: c, State: state}

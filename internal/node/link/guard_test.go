@@ -35,20 +35,20 @@ func writeToken(t *testing.T, secret string) string {
 	return path
 }
 
-// tokens are those of these tests, with their gate and secrets.
-type tokens struct {
+// testTokens are those of these tests, with their gate and secrets.
+type testTokens struct {
 	gate    *tokens.Gate
 	records []auth.Record
 	secrets map[string]string
 }
 
-func newTokens(t *testing.T) *tokens {
+func newTokens(t *testing.T) *testTokens {
 	t.Helper()
 	g, err := tokens.New(writeToken(t, strings.Repeat("op", 20)), hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := &tokens{gate: g, secrets: map[string]string{"operator": strings.Repeat("op", 20), "nobody": ""}}
+	out := &testTokens{gate: g, secrets: map[string]string{"operator": strings.Repeat("op", 20), "nobody": ""}}
 	for i, token := range []auth.Token{{Role: auth.Node}, {Role: auth.Node, Node: "n1"}, {Role: auth.Tenant, Tenant: "acme"}} {
 		record, secret := auth.New(token, [auth.RandomBytes]byte{byte(i + 1)})
 		out.records = append(out.records, record)

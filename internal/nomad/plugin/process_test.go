@@ -69,7 +69,7 @@ func TestPluginProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn := protocol.(*plugin.GRPCClient).Conn
+	conn := protocol.(*goplugin.GRPCClient).Conn
 	info, err := basepb.NewBasePluginClient(conn).PluginInfo(deadline(t), nil)
 	if err != nil || info.GetName() != "fake" {
 		t.Fatalf("PluginInfo: %v, %v", info, err)

@@ -1,0 +1,345 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/consul"
+)
+
+// lookAgain is the pause before damaged records are read a second time: they are not
+// read in one moment, and what changes meanwhile may look damaged.
+const lookAgain = time.Second
+
+// maxReadinessBytes bounds the readiness response of another agent.
+const maxReadinessBytes = 64 << 10
+
+// Limits of a checkup. A request to the API lasts 30 s: before that the answer is to be
+// there, which says who does not answer.
+const (
+	lookLimit = 20 * time.Second
+	mendLimit = 5 * time.Second
+	// agentsLimit is for the questions to the other agents.
+	agentsLimit = 3 * time.Second
+)
+
+// checkup gathers the facts for the doctor, as an agent of a configuration sees them.
+type checkup struct {
+	cfg    *config.Agent
+	loop   *coordinator.Loop // nil where no agent looks
+	consul *consul.Store
+	nomad  *nomad.Client
+	blobs  *blob.Store // nil where it cannot be opened
+	facts  doctor.Facts
+}
+
+// checkUp looks at everything, and with fix mends what can be mended safely.
+func checkUp(ctx context.Context, cfg *config.Agent, loop *coordinator.Loop, version string, fix bool) (doctor.Report, error) {
+	log := hclog.NewNullLogger()
+	c := &checkup{cfg: cfg, loop: loop, facts: doctor.Facts{Version: version}}
+	for _, level := range cfg.Topology.Levels {
+		c.facts.Keys = append(c.facts.Keys, cfg.Topology.MetaPrefix+level)
+	}
+	var err error
+	if c.consul, err = openConsul(cfg, log); err != nil {
+		return doctor.Report{}, err
+	}
+	if c.nomad, err = openNomad(cfg, log); err != nil {
+		return doctor.Report{}, err
+	}
+	c.blobs, c.facts.Blob.Err = blob.Open(ctx, cfg.Blob.URL)
+	c.facts.Blob.URL = cfg.Blob.Shown()
+	if c.blobs != nil {
+		defer c.blobs.Close()
+	}
+	c.look(ctx)
+	report := doctor.Report{Findings: doctor.Examine(c.facts)}
+	if fix {
+		mending, end := context.WithTimeout(ctx, mendLimit)
+		defer end()
+		for i := range report.Findings {
+			c.mend(mending, &report.Findings[i])
+		}
+	}
+	return report, ctx.Err()
+}
+
+// checkUp implements api.Doctor.
+func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
+	report, err := checkUp(ctx, a.cfg, a.loop, a.version, fix)
+	report.By = a.cfg.Name
+	return report, err
+}
+
+// look asks the leader before and after all others, so that what opens or closes
+// meanwhile is not taken for stray.
+func (c *checkup) look(ctx context.Context) {
+	before := c.census(ctx)
+	c.lookAround(ctx, before)
+	after := c.census(ctx)
+	if before == nil || after == nil {
+		return
+	}
+	c.facts.Leads, c.facts.Gangs, c.facts.Known = true, after.Gangs, make(map[gang.LaneID]bool)
+	states := make(map[gang.LaneID]gang.LaneState)
+	for _, l := range before.Lanes {
+		states[l.ID] = l.State
+	}
+	for _, l := range after.Lanes {
+		c.facts.Known[l.ID] = true
+		if states[l.ID] == l.State {
+			c.facts.Lanes = append(c.facts.Lanes, l)
+		}
+	}
+	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
+}
+
+// lookAround looks at all three at one time: one that does not answer is not to take
+// the others' time.
+func (c *checkup) lookAround(ctx context.Context, census *coordinator.Census) {
+	ctx, end := context.WithTimeout(ctx, lookLimit)
+	defer end()
+	var looks sync.WaitGroup
+	looks.Go(func() { c.lookAtConsul(ctx) })
+	looks.Go(func() { c.lookAtNomad(ctx, census) })
+	if c.facts.Blob.Err == nil {
+		looks.Go(func() { c.lookAtBlobs(ctx, census) })
+	}
+	looks.Wait()
+}
+
+// census is nil where this agent does not lead.
+func (c *checkup) census(ctx context.Context) *coordinator.Census {
+	if c.loop == nil {
+		return nil
+	}
+	found, err := c.loop.Census(ctx)
+	if err != nil {
+		return nil
+	}
+	return &found
+}
+
+func (c *checkup) lookAtConsul(ctx context.Context) {
+	out := &c.facts.Consul
+	out.Gangs = make(map[gang.ID]bool)
+	leader, err := c.consul.Leader(ctx)
+	if err != nil {
+		out.Err = err
+		return
+	}
+	out.Leader, out.Leading = leader.Name, c.consul.TryLeading(ctx)
+	c.lookAtAgents(ctx)
+	first, err := c.damages(ctx)
+	if err != nil {
+		out.Err = err
+	}
+	if len(first) == 0 {
+		return
+	}
+	select {
+	case <-time.After(lookAgain):
+	case <-ctx.Done():
+	}
+	again, _ := c.damages(ctx) // the first answer was one already
+	for _, d := range again {
+		if slices.ContainsFunc(first, func(was coordinator.Damage) bool { return was.Key == d.Key }) {
+			out.Damaged = append(out.Damaged, doctor.Damage{Key: c.cfg.Consul.Prefix + "/" + d.Key, Problem: d.Err.Error(), Do: d.Then})
+		}
+	}
+}
+
+// lookAtAgents asks all agents for the time, which HTTP tells to the second, and the one
+// that holds the lock whether it leads. Those that do not answer, nobody can ask.
+func (c *checkup) lookAtAgents(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, agentsLimit)
+	defer cancel()
+	out := &c.facts.Consul
+	out.ClocksAhead = make(map[string]time.Duration)
+	agents, _ := c.consul.Agents(ctx) // Consul has answered before
+	for _, name := range slices.Sorted(maps.Keys(agents)) {
+		if !agents[name].Alive { // to ask it could take the others' time
+			out.Silent = append(out.Silent, name)
+			continue
+		}
+		var ready api.Readiness
+		if at, err := askAgent(ctx, c.cfg.TLS, agents[name].HTTPAddr, &ready); err == nil {
+			out.ClocksAhead[name] = time.Until(at)
+			out.Idle = out.Idle || name == out.Leader && !ready.Leading
+		}
+	}
+}
+
+// askAgent asks an agent for the time, and whether it leads. It needs no token for that.
+func askAgent(ctx context.Context, over config.TLS, address string, ready *api.Readiness) (time.Time, error) {
+	scheme, transport := "http://", &http.Transport{DisableKeepAlives: true}
+	if over.CertFile != "" {
+		host, _, err := net.SplitHostPort(address)
+		if err != nil {
+			return time.Time{}, err
+		}
+		if transport.TLSClientConfig, err = agentFiles(over).Client(host); err != nil {
+			return time.Time{}, err
+		}
+		scheme = "https://"
+	}
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+address+"/readyz", nil)
+	if err != nil {
+		return time.Time{}, err
+	}
+	answer, err := transport.RoundTrip(r)
+	if err != nil {
+		return time.Time{}, err
+	}
+	defer answer.Body.Close()
+	// One that is not ready answers with an error, which has no such fields.
+	if err := json.NewDecoder(io.LimitReader(answer.Body, maxReadinessBytes)).Decode(ready); err != nil {
+		return time.Time{}, err
+	}
+	return http.ParseTime(answer.Header.Get("Date"))
+}
+
+func (c *checkup) damages(ctx context.Context) ([]coordinator.Damage, error) {
+	var all []coordinator.KV
+	for _, prefix := range coordinator.Prefixes() {
+		found, err := (consulPort{c.consul}).Load(ctx, prefix)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	for _, kv := range all {
+		if kind, id, _ := strings.Cut(kv.Key, "/"); kind == "gangs" || kind == "specs" {
+			c.facts.Consul.Gangs[gang.ID(id)] = true
+		}
+	}
+	return coordinator.Damages(all)
+}
+
+func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
+	out := &c.facts.Nomad
+	all, err := c.nomad.All(ctx)
+	if err != nil {
+		out.Err = err
+		return
+	}
+	out.Warnings, _ = c.nomad.CheckScheduler(ctx) // the token may lack the right, as is said to be fine
+	ours := &nomadPort{pool: c.cfg.Nomad.NodePool}
+	for _, n := range all.Nodes {
+		if ours.ours(n) {
+			out.Nodes = append(out.Nodes, doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, Driver: n.Driver, GPUs: len(n.Devices), Meta: n.Meta})
+		}
+	}
+	out.Jobs = make(map[gang.LaneID]string)
+	for _, l := range all.Lanes {
+		out.Jobs[l.Lane] = l.Job
+	}
+	out.Templates, out.Models = make(map[string]error), make(map[string]error)
+	if census != nil {
+		for _, name := range slices.Sorted(maps.Keys(census.Templates)) {
+			c.lookAtTemplate(ctx, name, name, out.Templates)
+		}
+	}
+	if c.cfg.Videos != nil {
+		for _, m := range c.cfg.Videos.Catalog.Models {
+			c.lookAtTemplate(ctx, m.Template, m.Name, out.Models)
+		}
+	}
+}
+
+// lookAtTemplate notes why Nomad's job will not do for what needs it, if it will not.
+func (c *checkup) lookAtTemplate(ctx context.Context, template, by string, wrong map[string]error) {
+	if _, err := c.nomad.Template(ctx, template); errors.Is(templateError(err), coordinator.ErrTemplate) {
+		wrong[by] = err
+	}
+}
+
+func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
+	out := &c.facts.Blob
+	if out.Err = c.probeBlobs(ctx); out.Err != nil || census == nil {
+		return
+	}
+	out.Missing = make(map[gang.ID]string)
+	for id, result := range census.Results {
+		if _, err := c.blobs.Stat(ctx, result.Key); errors.Is(err, blob.ErrNotFound) {
+			out.Missing[id] = result.Key
+		}
+	}
+	folders, err := c.blobs.Folders(ctx, "checkpoints/")
+	out.Err = err
+	for _, folder := range folders {
+		if id, err := gang.ParseID(strings.TrimSuffix(strings.TrimPrefix(folder, "checkpoints/"), "/")); err == nil {
+			out.Checkpoints = append(out.Checkpoints, id)
+		}
+	}
+}
+
+// probeBlobs writes an object, reads it and removes it.
+func (c *checkup) probeBlobs(ctx context.Context) error {
+	key, wrote, read := "doctor/"+rand.Text(), rand.Text(), ""
+	if err := c.blobs.Publish(ctx, key, wrote); err != nil {
+		return err
+	}
+	// Not every server that speaks S3 knows the condition under which results are published once.
+	if err := c.blobs.Publish(ctx, key, wrote+" again"); !errors.Is(err, blob.ErrAlreadyPublished) {
+		return errors.Join(fmt.Errorf("what was written to %s could be written over, so that results could be published twice: the store has to honour If-None-Match: * (%w)", key, cmp.Or(err, errOverwritten)), c.blobs.Remove(ctx, key))
+	}
+	err := c.blobs.ReadManifest(ctx, key, &read)
+	if err == nil && read != wrote {
+		err = fmt.Errorf("what was written to %s reads otherwise", key)
+	}
+	return errors.Join(err, c.blobs.Remove(ctx, key))
+}
+
+var errOverwritten = errors.New("the second write was accepted")
+
+// mend does what a finding allows, and says so in it.
+func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
+	var err error
+	var done string
+	switch {
+	case f.Job != "":
+		done, err = "it is purged", c.nomad.PurgeLane(ctx, f.Job)
+	case f.Checkpoints != "":
+		done, err = "they are removed", checkpoint.Drop(ctx, c.blobs, f.Checkpoints)
+	case f.Lane != "":
+		done = "the leader was told, and closes the lane"
+		if !c.loop.Observe(coordinator.LaneJobRemoved{Lane: f.Lane}) {
+			err = gang.ErrNotLeading
+		}
+	default:
+		return
+	}
+	if err != nil {
+		f.Do = fmt.Sprintf("it could not be mended: %v", err)
+		return
+	}
+	f.Mended = done
+}
+
+// Diagnose runs the doctor's checks from this process, without a running agent.
+func Diagnose(ctx context.Context, cfg *config.Agent, version string, fix bool) (doctor.Report, error) {
+	return checkUp(ctx, cfg, nil, version, fix)
+}

@@ -1,0 +1,39 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/store/consul"
+)
+
+// consulPort makes Consul the coordinator's store.
+type consulPort struct{ store *consul.Store }
+
+// Campaign implements coordinator.Store.
+func (p consulPort) Campaign(ctx context.Context) (coordinator.Term, error) {
+	return p.store.Campaign(ctx)
+}
+
+// Load implements coordinator.Store.
+func (p consulPort) Load(ctx context.Context, prefix string) ([]coordinator.KV, error) {
+	found, err := p.store.Load(ctx, prefix)
+	return records(found), err
+}
+
+func records(found []consul.KV) []coordinator.KV {
+	out := make([]coordinator.KV, len(found))
+	for i, kv := range found {
+		out[i] = coordinator.KV{Key: kv.Key, Value: kv.Value, Read: kv.Read}
+	}
+	return out
+}
+
+// mirrorPort makes a mirror of Consul what a follower keeps of the records.
+type mirrorPort struct{ *consul.Mirror }
+
+// Take implements coordinator.Follower.
+func (p mirrorPort) Take(ctx context.Context) ([]coordinator.KV, error) {
+	found, err := p.Mirror.Take(ctx)
+	return records(found), err
+}

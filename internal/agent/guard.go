@@ -1,0 +1,135 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/auth/audit"
+	"github.com/gangd/gangd/internal/auth/tlsconfig"
+	"github.com/gangd/gangd/internal/auth/tokens"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/store/consul"
+)
+
+// Files of the audit log.
+const (
+	maxAuditBytes = 64 << 20
+	auditFiles    = 8
+)
+
+// guards stand before an agent's doors.
+type guards struct {
+	gate  *tokens.Gate // nil where everybody may do everything
+	audit *audit.Log
+	http  api.TLS
+	link  link.Guard
+}
+
+func newGuards(cfg *config.Agent, log hclog.Logger) (*guards, error) {
+	g := &guards{audit: audit.ToLog(log.Named("audit"))}
+	var err error
+	if cfg.Audit.Path != "" {
+		if g.audit, err = audit.Open(cfg.Audit.Path, maxAuditBytes, auditFiles, log.Named("audit")); err != nil {
+			return nil, err
+		}
+	}
+	g.link.Refused = g.refused
+	if err := g.useTLS(cfg.TLS, log); err != nil {
+		return nil, fmt.Errorf("tls: %w", err)
+	}
+	if cfg.Auth.OperatorTokenFile != "" {
+		if g.gate, err = tokens.New(cfg.Auth.OperatorTokenFile, log.Named("auth")); err != nil {
+			return nil, err
+		}
+		if cfg.Auth.NodeTokens {
+			g.link.Gate = g.gate
+		}
+	}
+	warnOfOpenDoors(cfg, log)
+	return g, nil
+}
+
+func (g *guards) useTLS(cfg config.TLS, log hclog.Logger) (err error) {
+	if cfg.CertFile == "" {
+		return nil
+	}
+	files := agentFiles(cfg)
+	if g.http.Server, err = files.Server("http/1.1", "", log.Named("tls")); err != nil {
+		return err
+	}
+	g.http.Client = files.Client
+	if _, err = files.Client(""); err != nil {
+		return err
+	}
+	g.link.TLS, err = files.Server("h2", cfg.NodeCAFile, log.Named("tls"))
+	return err
+}
+
+// agentFiles are those with which agents reach each other.
+func agentFiles(cfg config.TLS) tlsconfig.Files {
+	return tlsconfig.Files{Cert: cfg.CertFile, Key: cfg.KeyFile, CA: cfg.CAFile, ServerName: cfg.ServerName}
+}
+
+// apiGate is nil, and no nil pointer in an interface, where there is none.
+func (g *guards) apiGate() api.Gate {
+	if g.gate == nil {
+		return nil
+	}
+	return g.gate
+}
+
+// refused notes a node that was sent away.
+func (g *guards) refused(who auth.Token, from string, err error) {
+	status := http.StatusForbidden
+	if who.ID == "" {
+		status = http.StatusUnauthorized
+	}
+	g.audit.Write(audit.Entry{Time: time.Now().UTC(), Token: who.ID, Role: string(who.Role), Tenant: who.Tenant, Node: who.Node,
+		Address: from, Method: "LINK", Why: auth.Hide(err.Error()), Status: status})
+}
+
+// warnOfOpenDoors tells an operator who can come in without a key.
+func warnOfOpenDoors(cfg *config.Agent, log hclog.Logger) {
+	open := !onLoopback(cfg.HTTP.Address) || !onLoopback(cfg.Link.Address)
+	switch {
+	case open && cfg.Auth.OperatorTokenFile == "":
+		log.Warn("whoever reaches this agent may do everything", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add an auth block, or listen on loopback")
+	case open && cfg.TLS.CertFile == "":
+		log.Warn("tokens travel in plain text", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add a tls block")
+	}
+}
+
+func onLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	ip := net.ParseIP(host)
+	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+}
+
+// followTokens keeps the gate's tokens as they are in Consul, whoever leads.
+func (a *agent) followTokens(ctx context.Context, log hclog.Logger) error {
+	return a.store.Follow(ctx, auth.Key(""), func(all []consul.KV) {
+		records := make([]auth.Record, 0, len(all))
+		for _, kv := range all {
+			record, err := auth.Decode(kv.Key, kv.Value)
+			if err != nil {
+				if !errors.Is(err, gang.ErrLaterSchema) {
+					err = fmt.Errorf("%w: delete it, and make the token anew", err)
+				}
+				log.Error("a token is not taken", "error", err)
+				continue
+			}
+			records = append(records, *record)
+		}
+		a.guards.gate.Set(records)
+	})
+}

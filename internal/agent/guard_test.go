@@ -1,0 +1,68 @@
+package agent
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
+	"github.com/gangd/gangd/internal/config"
+)
+
+func openAgent(http string) *config.Agent {
+	return &config.Agent{HTTP: config.HTTP{Address: http}, Link: config.Link{Address: "127.0.0.1:4751"}, Auth: config.Auth{NodeTokens: true}}
+}
+
+// An agent that others can reach says what they may do there.
+func TestOpenDoorsAreTold(t *testing.T) {
+	token := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(token, []byte(strings.Repeat("op", 20)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ address, token, want string }{
+		{"127.0.0.1:4750", "", ""}, {"localhost:4750", "", ""}, {"[::1]:4750", "", ""},
+		{"0.0.0.0:4750", "", "may do everything"}, {"10.0.0.1:4750", "", "may do everything"}, {"10.0.0.1:4750", token, "plain text"},
+	} {
+		var out bytes.Buffer
+		cfg := openAgent(c.address)
+		cfg.Auth.OperatorTokenFile = c.token
+		if _, err := newGuards(cfg, hclog.New(&hclog.LoggerOptions{Output: &out})); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(out.String(), c.want) || c.want == "" && out.Len() > 0 {
+			t.Errorf("%s with token %q: the log has %q, want %q", c.address, c.token, out.String(), c.want)
+		}
+	}
+}
+
+// The doctor compares the clocks of agents that speak TLS, too.
+func TestTheTimeOverTLS(t *testing.T) {
+	clock := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
+	house := tlstest.New(t)
+	cert, key := house.Issue("gangd")
+	cfg := config.TLS{CertFile: cert, KeyFile: key, CAFile: house.File, ServerName: "gangd"}
+	var g guards
+	if err := g.useTLS(cfg, hclog.NewNullLogger()); err != nil {
+		t.Fatal(err)
+	}
+	agent := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Date", clock.Format(http.TimeFormat))
+		fmt.Fprint(w, `{"status":"ready","leading":true}`)
+	}))
+	agent.TLS = g.http.Server
+	agent.StartTLS()
+	defer agent.Close()
+	var ready api.Readiness
+	if at, err := askAgent(t.Context(), cfg, agent.Listener.Addr().String(), &ready); err != nil || !at.Equal(clock) || !ready.Leading {
+		t.Errorf("it is %v, %v, leading %t", at, err, ready.Leading)
+	}
+}

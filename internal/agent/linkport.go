@@ -1,0 +1,32 @@
+package agent
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/agent/linkadapter"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+)
+
+// nodesPort makes the link what the coordinator's orders travel on.
+type nodesPort struct {
+	agent   *agent
+	server  *link.Server
+	blobURL string
+}
+
+// Lead implements coordinator.Nodes.
+func (p nodesPort) Lead(leads bool, term gang.Sealed) { p.agent.lead(leads, term) }
+
+// Heard implements coordinator.Nodes.
+func (p nodesPort) Heard(uuid string) (time.Duration, bool) {
+	at, known := p.server.LastHeard(uuid)
+	return time.Since(at), known
+}
+
+// Order implements coordinator.Nodes.
+func (p nodesPort) Order(a coordinator.Action) bool {
+	to, order := linkadapter.Order(a, p.blobURL)
+	return order != nil && p.server.Send(to, order)
+}

@@ -1,0 +1,264 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/gangd/gangd/internal/agent/linkadapter"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// simulated is a machine with 8 GPUs whose plugins and keepers speak to gangd as
+// the real ones do, over the real link. Nothing runs there.
+type simulated struct {
+	id, leaf string
+	gpus     []*linkpb.Gpu
+	link     link.ClientConfig
+	// wired, where it is not empty, is the address of the only agent: see wire.
+	wired string
+}
+
+// scarce is the model of the GPUs of the first machine alone: who wants it waits.
+const scarce = "H200-141GB"
+
+func simulate(i int, addresses []string) *simulated {
+	n := &simulated{
+		id: fmt.Sprintf("%08x-0000-4000-8000-000000000000", i), leaf: fmt.Sprint("l", i/16),
+		link: link.ClientConfig{Resolver: link.Static(addresses), Log: hclog.NewNullLogger()},
+	}
+	model := "H100-80GB"
+	if i == 0 {
+		model = scarce
+	}
+	for g := range 8 {
+		n.gpus = append(n.gpus, &linkpb.Gpu{Uuid: fmt.Sprintf("GPU-%08x-%d", i, g), Index: uint32(g), Model: model, MemoryMib: 81559, Healthy: true})
+	}
+	return n
+}
+
+// view is the node as Nomad shows it.
+func (n *simulated) view() coordinator.NodeView {
+	v := coordinator.NodeView{ID: n.id, Name: "sim-" + n.id[:8], Ready: true, Eligible: true, Domains: []string{"s0", n.leaf}, Devices: make(map[string]coordinator.GPUView)}
+	for _, g := range linkadapter.Input(link.Inventory{GPUs: n.gpus}).(coordinator.Inventory).GPUs {
+		v.Devices[g.UUID] = g
+	}
+	return v
+}
+
+func (n *simulated) hello() *linkpb.NodeHello {
+	hello := &linkpb.NodeHello{Protocol: link.Protocol, Host: n.id, BootId: "boot", BeatMillis: uint32(link.BeatInterval.Milliseconds())}
+	for _, g := range n.gpus {
+		hello.GpuUuids = append(hello.GpuUuids, g.Uuid)
+	}
+	return hello
+}
+
+// plugins are those of a machine that is wired.
+func (n *simulated) plugins() []*plugin {
+	return []*plugin{
+		{address: n.wired, method: "Device", hello: func() proto.Message {
+			return &linkpb.DeviceReport{Protocol: link.Protocol, BootId: "boot", Gpus: n.gpus}
+		}},
+		{address: n.wired, method: "Node", hello: func() proto.Message { return &linkpb.NodeReport{Hello: n.hello()} },
+			beat: appendMessage(nil, new(linkpb.NodeReport))},
+	}
+}
+
+// run keeps the streams of both plugins until ctx ends.
+func (n *simulated) run(ctx context.Context) {
+	inventory := make(chan []*linkpb.Gpu, 1)
+	inventory <- n.gpus
+	go link.RunDevice(ctx, n.link, inventory)
+	_ = link.RunNode(ctx, n.link, link.BeatInterval, link.Node{ // ends with ctx
+		Hello: n.hello,
+	})
+}
+
+// idler is a keeper whose ranks only pass the time.
+type idler struct {
+	admit  *linkpb.Admit
+	orders chan *linkpb.KeeperOrder
+	said   []*linkpb.KeeperReport // what is to be reported, together
+
+	run   *linkpb.Run
+	pace  pace
+	done  uint32 // steps
+	save  uint32 // the step that is to be saved
+	tick  *time.Ticker
+	ended bool
+}
+
+// pace is what the parameters of a gang say: how many steps it has, and how long
+// they take.
+type pace struct {
+	Steps  uint32 `json:"steps"`
+	Millis int    `json:"step_ms"`
+}
+
+// keep runs a keeper until its lane closes, and then calls ended.
+func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []string, orders *atomic.Int64, ended func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	k := &idler{
+		admit: &linkpb.Admit{Protocol: link.Protocol, Lane: string(j.Lane), Allocation: j.Allocation, NomadNode: n.id, NomadJob: j.Job,
+			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW},
+		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour),
+	}
+	defer k.tick.Stop()
+	lease := time.NewTimer(link.Lease)
+	defer lease.Stop()
+	states := make(chan *linkpb.Admit, 1)
+	states <- proto.Clone(k.admit).(*linkpb.Admit)
+	hello := func() *linkpb.Admit {
+		now := <-states
+		states <- now
+		return now
+	}
+	var report func(...*linkpb.KeeperReport)
+	renewed := func() time.Duration { return link.Lease } // how long ago, where it is not told as an order
+	if n.wired != "" {
+		out := new(wiredKeeper)
+		report, renewed = out.Put, out.renewed
+		go out.run(ctx, n.wired, hello, k.orders)
+	} else {
+		out := link.NewQueue(1024)
+		report = func(all ...*linkpb.KeeperReport) {
+			for _, r := range all {
+				out.Put(r)
+			}
+		}
+		go link.RunKeeper(ctx, n.link, hello, out, k.orders)
+	}
+	for !k.ended {
+		select {
+		case o := <-k.orders:
+			if o.GetLease() != nil || o.GetAdmitted() != nil {
+				lease.Reset(link.Lease)
+			}
+			if o.GetLeader() == nil && o.GetLease() == nil {
+				orders.Add(1)
+			}
+			k.obey(o)
+		case <-lease.C:
+			if left := link.Lease - renewed(); left > 0 {
+				lease.Reset(left)
+				continue
+			}
+			k.end(linkpb.Outcome_OUTCOME_LEASE_EXPIRED)
+			k.close("its lease ran out")
+		case <-k.tick.C:
+			k.step()
+		case <-ctx.Done():
+			return
+		}
+		if len(k.said) > 0 {
+			report(k.said...)
+			k.said = k.said[:0]
+		}
+		was := <-states
+		if was.State == k.admit.State && was.Gang == k.run.GetGang() && was.Attempt == k.run.GetAttempt() {
+			states <- was
+			continue
+		}
+		now := &linkpb.Admit{Protocol: k.admit.Protocol, Lane: k.admit.Lane, Allocation: k.admit.Allocation, NomadNode: k.admit.NomadNode, NomadJob: k.admit.NomadJob,
+			GpuUuids: uuids, BootId: k.admit.BootId, Address: k.admit.Address, State: k.admit.State, Gang: k.run.GetGang(), Attempt: k.run.GetAttempt()}
+		states <- now
+	}
+	select {
+	case <-time.After(2 * link.BeatInterval): // its last word is sent by then
+	case <-ctx.Done():
+	}
+	ended()
+}
+
+func (k *idler) say(r *linkpb.KeeperReport) { k.said = append(k.said, r) }
+
+func (k *idler) obey(o *linkpb.KeeperOrder) {
+	switch o := o.Order.(type) {
+	case *linkpb.KeeperOrder_Admitted:
+		if k.admit.State == linkpb.LaneState_LANE_STATE_NEW {
+			k.admit.State = linkpb.LaneState_LANE_STATE_IDLE
+			k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{ModelDigest: "sim"}}})
+		}
+	case *linkpb.KeeperOrder_NotAdmitted:
+		k.ended = true
+	case *linkpb.KeeperOrder_Run:
+		k.start(o.Run)
+	case *linkpb.KeeperOrder_Save:
+		if o.Save.AtStep <= k.done {
+			k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{Gang: o.Save.Gang, Attempt: o.Save.Attempt, Done: k.done}}})
+			return
+		}
+		k.save = o.Save.AtStep
+	case *linkpb.KeeperOrder_Commit:
+		c := o.Commit
+		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Committed{Committed: &linkpb.CheckpointCommitted{Gang: c.Gang, Attempt: c.Attempt, Step: c.Step}}})
+	case *linkpb.KeeperOrder_Yield:
+		k.end(linkpb.Outcome_OUTCOME_YIELDED)
+	case *linkpb.KeeperOrder_Cancel:
+		k.end(linkpb.Outcome_OUTCOME_CANCELLED)
+		k.close(o.Cancel.Reason)
+	case *linkpb.KeeperOrder_Close:
+		k.close(o.Close.Reason)
+	}
+}
+
+func (k *idler) start(r *linkpb.Run) {
+	if k.run.GetGang() == r.Gang && k.run.GetAttempt() == r.Attempt {
+		return
+	}
+	k.run, k.done, k.save, k.pace = r, 0, 0, pace{Steps: 1, Millis: 1000}
+	_ = json.Unmarshal(r.Params, &k.pace) // what is missing stays
+	k.admit.State = linkpb.LaneState_LANE_STATE_BUSY
+	// Gangs that were started together do not step together for long.
+	k.tick.Reset(time.Duration(k.pace.Millis) * time.Duration(500+rand.IntN(1000)) * time.Microsecond)
+	k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{Gang: r.Gang, Attempt: r.Attempt, MasterPort: 20000}}})
+}
+
+// step is one of all ranks of the lane; after the last one the result is stored.
+func (k *idler) step() {
+	if k.admit.State != linkpb.LaneState_LANE_STATE_BUSY {
+		return
+	}
+	if k.done++; k.done == 1 {
+		k.tick.Reset(time.Duration(k.pace.Millis) * time.Millisecond)
+	}
+	first, millis := k.run.FirstRank, float64(k.pace.Millis)
+	step := &linkpb.Step{Gang: k.run.Gang, Attempt: k.run.Attempt, Rank: first, I: k.done, N: k.pace.Steps, Millis: millis, Crc: k.done, Finite: true}
+	for i := range k.admit.GpuUuids[1:] {
+		step.Others = append(step.Others, &linkpb.RankStep{Rank: first + 1 + uint32(i), I: k.done, Millis: millis, Crc: k.done, Finite: true})
+	}
+	k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}})
+	if k.done == k.save {
+		// As member 0 it keeps what its shards are: all gangs of a load run have one member.
+		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: &linkpb.ShardsSaved{Gang: k.run.Gang, Attempt: k.run.Attempt, Step: k.done, ModelDigest: "sim"}}})
+	}
+	if k.done == k.pace.Steps {
+		artifact := &linkpb.Artifact{Key: gang.ResultPrefix(gang.ID(k.run.Gang)) + strings.Repeat("0", 64) + ".mp4", Sha256: strings.Repeat("0", 64), Bytes: 1, ContentType: "video/mp4"}
+		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{Gang: k.run.Gang, Attempt: k.run.Attempt, Artifact: artifact}}})
+		k.end(linkpb.Outcome_OUTCOME_SUCCEEDED)
+	}
+}
+
+func (k *idler) end(how linkpb.Outcome) {
+	if k.admit.State == linkpb.LaneState_LANE_STATE_BUSY {
+		k.admit.State = linkpb.LaneState_LANE_STATE_IDLE
+		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{Gang: k.run.Gang, Attempt: k.run.Attempt, Outcome: how}}})
+	}
+}
+
+func (k *idler) close(why string) {
+	k.ended = true
+	k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Closed{Closed: &linkpb.LaneClosed{Reason: why}}})
+}

@@ -1,0 +1,365 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/agent/linkadapter"
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/nomad"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/replay"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/ui"
+	"github.com/gangd/gangd/internal/video/service"
+)
+
+// maxFinished is how many gangs that have ended stay in Consul; older ones are in the
+// archive.
+const maxFinished = 1000
+
+// Options are the agent's settings that do not come from its configuration files.
+type Options struct {
+	Version string
+	// Recorder, if set, records the scheduler's events and decisions. The caller closes it.
+	Recorder *replay.Writer
+}
+
+// Serve runs the agent until ctx ends: the coordinator's loop, the link for
+// the nodes, and HTTP for users.
+func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logger) error {
+	client, err := openNomad(cfg, log.Named("nomad"))
+	if err != nil {
+		return err
+	}
+	return serveWith(ctx, cfg, &nomadPort{client: client, topology: cfg.Topology, pool: cfg.Nomad.NodePool, log: log.Named("nomad")}, opts, log)
+}
+
+// serveWith serves with what opens lanes.
+func serveWith(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, opts Options, log hclog.Logger) error {
+	paceCollections(ctx)
+	a, err := newAgent(ctx, cfg, lanes, opts.Recorder, log)
+	if err != nil {
+		return err
+	}
+	a.version = opts.Version
+	defer a.blobs.Close()
+	defer a.guards.audit.Close()
+	httpListener, err := net.Listen("tcp", cfg.HTTP.Address)
+	if err != nil {
+		return fmt.Errorf("listen for HTTP: %w: change http.address, or end what listens there", err)
+	}
+	linkListener, err := net.Listen("tcp", cfg.Link.Address)
+	if err != nil {
+		return fmt.Errorf("listen for the link: %w: change link.address, or end what listens there", err)
+	}
+	for _, tier := range scheduler.MayStarve(cfg.Rules.Tiers) {
+		log.Info("gangs of a tier may wait for ever, under endless demand of those above it; a min_share would be theirs", "tier", tier)
+	}
+	log.Info("serving", "name", cfg.Name, "http", cfg.HTTP.Address, "link", cfg.Link.Address, "version", opts.Version)
+
+	defer a.deregister(ctx, log)
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return a.loop.Run(ctx) })
+	group.Go(func() error { return a.http.Serve(ctx, httpListener) })
+	group.Go(func() error { return a.followLeader(ctx) })
+	// The link ends last: this agent sends the nodes on to the next leader.
+	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
+	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })
+	group.Go(func() error {
+		defer endLink()
+		<-ctx.Done()
+		a.awaitSuccessor(linkCtx)
+		return ctx.Err()
+	})
+	if a.guards.gate != nil {
+		group.Go(func() error { return a.guards.gate.Run(ctx) })
+		group.Go(func() error { return a.followTokens(ctx, log.Named("auth")) })
+	}
+	return group.Wait()
+}
+
+// deregister takes the agent out of Consul's catalog when it ends.
+func (a *agent) deregister(ctx context.Context, log hclog.Logger) {
+	if err := a.store.Deregister(context.WithoutCancel(ctx)); err != nil {
+		log.Warn("the agent stays in Consul's catalog for a while", "error", err)
+	}
+}
+
+// agent is the wired parts.
+type agent struct {
+	version string
+	cfg     *config.Agent
+	guards  *guards
+	store   *consul.Store
+	blobs   *blob.Store
+	loop    *coordinator.Loop
+	link    *link.Server
+	http    *api.Server
+	videos  *videoService // nil without a videos block
+
+	mu     sync.Mutex
+	leader consul.Leadership // as Consul tells it
+	leads  bool              // as the loop tells it, with its term
+	term   gang.Sealed
+}
+
+func openConsul(cfg *config.Agent, log hclog.Logger) (*consul.Store, error) {
+	return consul.Open(consul.Config{
+		Address: cfg.Consul.Address, Token: cfg.Consul.Token, Prefix: cfg.Consul.Prefix + "/", Log: log,
+		Identity: consul.Identity{Name: cfg.Name, HTTPAddr: cfg.HTTP.Advertise, LinkAddr: cfg.Link.Advertise},
+	})
+}
+
+func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
+	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, Log: log})
+}
+
+func newAgent(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
+	a := &agent{cfg: cfg}
+	var err error
+	if a.guards, err = newGuards(cfg, log); err != nil {
+		return nil, err
+	}
+	if a.store, err = openConsul(cfg, log.Named("consul")); err != nil {
+		return nil, err
+	}
+	if a.blobs, err = blob.Open(ctx, cfg.Blob.URL); err != nil {
+		return nil, err
+	}
+	a.guards.link.Owns = func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
+		return a.loop.Owns(ctx, node, lane, uuids)
+	}
+	a.link = link.NewServer(log.Named("link"), a.observe, a.guards.link)
+	loop := a.loopConfig(lanes, log.Named("coordinator"))
+	registry := prometheus.NewRegistry()
+	if recorder != nil { // a nil *Writer in an interface is not nil
+		loop.Recorder = recorder
+		registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "gangd_record_lost_total", Help: "Events that were not recorded, as the disk was slow or failed.",
+		}, func() float64 { return float64(recorder.Lost()) }))
+	}
+	if cfg.Videos != nil {
+		// It is made below, of the loop, which runs later.
+		loop.Beside = func(ctx context.Context, held coordinator.Term) { a.videos.Lead(ctx, held) }
+		loop.Changed = func(id gang.ID) { a.videos.GangChanged(id) }
+	}
+	a.loop = coordinator.NewLoop(loop)
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	if err := loop.Metrics.Register(registry); err != nil {
+		return nil, err
+	}
+	options := api.Options{
+		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
+		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
+		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http,
+	}
+	if cfg.Videos != nil {
+		shown := service.NewMetrics()
+		if a.videos, err = newVideoService(cfg.Videos, a.loop, a.store, a.blobs, shown, log.Named("videos")); err != nil {
+			return nil, err
+		}
+		if err := shown.Register(registry); err != nil {
+			return nil, err
+		}
+		options.Videos, options.Page = a.videos, ui.Handler()
+	}
+	a.http, err = api.New(options)
+	return a, err
+}
+
+// loopConfig is what the coordinator's loop is made of: its rules, and the adapters.
+func (a *agent) loopConfig(lanes coordinator.Nomad, log hclog.Logger) coordinator.LoopConfig {
+	cfg := a.cfg
+	return coordinator.LoopConfig{
+		Core: coordinator.Config{
+			Rules: cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease,
+			MaxQueue: cfg.Limits.Queue, MaxFinished: maxFinished, Retention: cfg.Retention.Gangs,
+		},
+		Store:       consulPort{a.store},
+		Follower:    mirrorPort{consul.NewMirror(a.store, coordinator.ReadAhead, coordinator.Prefixes()...)},
+		Nomad:       lanes,
+		Nodes:       nodesPort{agent: a, server: a.link, blobURL: cfg.Blob.URL},
+		Blobs:       publisher{a.blobs},
+		Saved:       checkpoints{a.blobs},
+		Archive:     &archive.Archive{Store: a.blobs, Results: cfg.Retention.Artifacts},
+		Log:         log,
+		Metrics:     coordinator.NewMetrics(),
+		MaxRequests: cfg.Limits.SubmissionsInFlight,
+	}
+}
+
+// observe takes in what the nodes say.
+func (a *agent) observe(e link.Event) {
+	if _, alone := e.(link.Alone); alone {
+		a.loop.HandOver("none of the nodes is heard any more: this agent may be cut off from them")
+		return
+	}
+	if in := linkadapter.Input(e); in != nil {
+		a.loop.Observe(in)
+	}
+}
+
+// followLeader keeps who leads, for forwarding and for the link, until ctx ends.
+func (a *agent) followLeader(ctx context.Context) error {
+	for leader := range a.store.WatchLeader(ctx) {
+		a.follow(leader)
+	}
+	return ctx.Err()
+}
+
+// successorLimit bounds how long an agent that ends waits for the next one to lead.
+const successorLimit = 500 * time.Millisecond
+
+// awaitSuccessor returns once another agent leads and the nodes have been told so; at once
+// where there is no other agent, and after successorLimit at the latest.
+func (a *agent) awaitSuccessor(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, successorLimit)
+	defer cancel()
+	if !a.hasOthers(ctx) {
+		return
+	}
+	for leader := range a.store.WatchLeader(ctx) {
+		if leader.Held && leader.Name != a.cfg.Name {
+			a.follow(leader)
+			return
+		}
+	}
+}
+
+// hasOthers reports whether Consul knows of other agents that live.
+func (a *agent) hasOthers(ctx context.Context) bool {
+	all, err := a.store.Agents(ctx)
+	delete(all, a.cfg.Name)
+	maps.DeleteFunc(all, func(_ string, one consul.Agent) bool { return !one.Alive })
+	return err == nil && len(all) > 0
+}
+
+// follow notes what Consul says of who leads. What a leader told its streams
+// stands until it stops leading.
+func (a *agent) follow(leader consul.Leadership) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.leader = leader
+	if !a.leads {
+		a.tellLink()
+	}
+}
+
+// lead notes that this agent began or ceased to lead. Consul may have told of
+// the next leader before this one has noticed that it is deposed.
+func (a *agent) lead(leads bool, term gang.Sealed) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.leads, a.term = leads, term
+	a.tellLink()
+}
+
+// tellLink tells the nodes who leads. The caller holds mu, so that what is told
+// last is what holds.
+func (a *agent) tellLink() {
+	if a.leads {
+		a.link.SetLeader(true, "", a.term)
+		return
+	}
+	address := a.leader.LinkAddr
+	if !a.leader.Held || address == a.cfg.Link.Advertise {
+		address = ""
+	}
+	a.link.SetLeader(false, address, gang.Sealed{})
+}
+
+// apiScheduler adds to the loop what the API asks of the whole agent.
+type apiScheduler struct {
+	*coordinator.Loop
+	agent *agent
+}
+
+// Leader implements api.Scheduler.
+func (s apiScheduler) Leader() (string, bool) {
+	if s.Leading() {
+		return s.agent.cfg.HTTP.Advertise, true
+	}
+	s.agent.mu.Lock()
+	defer s.agent.mu.Unlock()
+	if !s.agent.leader.Held || s.agent.leader.Name == s.agent.cfg.Name {
+		return "", false
+	}
+	return s.agent.leader.HTTPAddr, false
+}
+
+// Ready implements api.Scheduler.
+func (s apiScheduler) Ready() error {
+	address, self := s.Leader()
+	switch {
+	case self:
+		return nil
+	case address == "":
+		return fmt.Errorf("no agent leads: see whether Consul at %s answers: %w", s.agent.cfg.Consul.Address, gang.ErrNotLeading)
+	case !s.Prepared():
+		return fmt.Errorf("this agent still reads the records: until it has them it could not take over soon: %w", gang.ErrNotNow)
+	}
+	return nil
+}
+
+// blobObjects opens objects for the API.
+type blobObjects struct{ store *blob.Store }
+
+// Open implements api.Blobs.
+func (o blobObjects) Open(ctx context.Context, key string) (io.ReadSeekCloser, error) {
+	body, err := o.store.Open(ctx, key)
+	if errors.Is(err, blob.ErrNotFound) {
+		err = fmt.Errorf("%w: %w", err, fs.ErrNotExist)
+	}
+	return body, err
+}
+
+// checkpoints finds and removes those of gangs for the coordinator.
+type checkpoints struct{ store *blob.Store }
+
+// Find implements coordinator.Checkpoints.
+func (c checkpoints) Find(ctx context.Context, run coordinator.Run) ([]gang.Saved, error) {
+	return checkpoint.Committed(ctx, c.store, run.Gang, run.Attempt)
+}
+
+// Drop implements coordinator.Checkpoints.
+func (c checkpoints) Drop(ctx context.Context, id gang.ID) error {
+	return checkpoint.Drop(ctx, c.store, id)
+}
+
+// publisher writes manifests for the coordinator.
+type publisher struct{ store *blob.Store }
+
+// Publish implements coordinator.Publisher.
+func (p publisher) Publish(ctx context.Context, key string, m coordinator.Manifest) (coordinator.Manifest, error) {
+	err := p.store.Publish(ctx, key, m)
+	var there *blob.PublishedError
+	if !errors.As(err, &there) {
+		return m, err
+	}
+	var before coordinator.Manifest
+	if json.Unmarshal(there.Existing, &before) != nil || before.Gang != m.Gang {
+		return before, fmt.Errorf("%w: %w", coordinator.ErrPublished, err)
+	}
+	return before, nil
+}

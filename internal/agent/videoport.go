@@ -1,0 +1,229 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"image"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/auth/tokens"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
+	"github.com/gangd/gangd/internal/video/moderation"
+	"github.com/gangd/gangd/internal/video/service"
+	"github.com/gangd/gangd/internal/video/webhook"
+)
+
+// videoService is the studio with what the API asks of the configuration.
+type videoService struct {
+	*service.Studio
+	currency string
+	rules    webhook.Rules
+}
+
+// Currency implements api.Videos.
+func (v videoService) Currency() string { return v.currency }
+
+// CheckURL implements api.Webhooks.
+func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, v.rules) }
+
+// NewSecret implements api.Webhooks.
+func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
+
+// newVideoService wires the video service to the parts of an agent.
+func newVideoService(cfg *config.Videos, gangs service.Gangs, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) (*videoService, error) {
+	review, err := newReviewer(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := media.CheckDecoder(); err != nil {
+		log.Warn("videos are not published, unless they are GIFs", "error", err)
+	}
+	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
+	return &videoService{
+		Studio: service.New(service.Config{
+			Desk: video.Config{
+				Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Keep: cfg.Keep,
+				ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
+			},
+			Catalog: cfg.Catalog, Records: recordsPort{store}, Gangs: gangs, Review: reviewer{review}, Editor: editor{},
+			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: &archive.Videos{Store: blobs}, Blobs: blobs, Log: log, Metrics: metrics,
+		}),
+		currency: cfg.Currency, rules: rules,
+	}, nil
+}
+
+// recordsPort makes Consul what the studio reads its records from.
+type recordsPort struct{ store *consul.Store }
+
+// Load implements studio.Records.
+func (p recordsPort) Load(ctx context.Context, prefix string) ([]service.KV, error) {
+	found, err := p.store.Load(ctx, prefix)
+	out := make([]service.KV, len(found))
+	for i, kv := range found {
+		out[i] = service.KV{Key: kv.Key, Value: kv.Value}
+	}
+	return out, err
+}
+
+// newReviewer reads the policy that videos are held against.
+func newReviewer(cfg *config.Videos) (*moderation.Reviewer, error) {
+	var policy moderation.Config
+	if cfg.Moderation != "" {
+		source, err := os.ReadFile(cfg.Moderation)
+		if err != nil {
+			return nil, fmt.Errorf("read the moderation policy: %w", err)
+		}
+		file, err := moderation.ParsePolicy(cfg.Moderation, source)
+		if err != nil {
+			return nil, err
+		}
+		policy.Text, policy.Tenants = file.Text, file.Tenants
+		if policy.Images, err = knownImages(cfg.Moderation, file.Images); err != nil {
+			return nil, err
+		}
+	}
+	if c := cfg.Classifier; c != nil {
+		asked := moderation.ClassifierConfig{URL: c.URL, Model: c.Model, Timeout: c.Timeout, AtOnce: c.AtOnce}
+		if c.TokenFile != "" {
+			asked.Token = func() (string, error) { return tokens.ReadSecret(c.TokenFile) }
+		}
+		var err error
+		if policy.Classifier, err = moderation.NewClassifier(asked); err != nil {
+			return nil, err
+		}
+	}
+	return moderation.NewReviewer(policy)
+}
+
+// knownImages reads the list that a policy names, from beside it.
+func knownImages(policy, path string) ([]moderation.Known, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(filepath.Dir(policy), path)
+	}
+	source, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the images that %s names: %w", policy, err)
+	}
+	return moderation.ParseImages(path, source)
+}
+
+// reviewer says what moderation found in the words of the video service.
+type reviewer struct{ *moderation.Reviewer }
+
+// CheckImage implements studio.Reviewer.
+func (r reviewer) CheckImage(ctx context.Context, content []byte) (string, error) {
+	picture, err := moderation.ReadImage(ctx, bytes.NewReader(content))
+	return picture.ContentType, err
+}
+
+// Prompt implements studio.Reviewer.
+func (r reviewer) Prompt(ctx context.Context, tenant, text string, content []byte) (video.Verdict, error) {
+	var picture *moderation.Picture
+	if len(content) > 0 {
+		p, err := moderation.ReadImage(ctx, bytes.NewReader(content))
+		if err != nil {
+			return video.Verdict{}, notModerated(err)
+		}
+		picture = &p
+	}
+	found, err := r.ReviewPrompt(ctx, tenant, text, picture)
+	if errors.Is(err, moderation.ErrText) {
+		return video.Verdict{Flagged: true, Categories: []string{"unreadable"}}, nil // nor will it be tomorrow
+	}
+	return verdict(&found), notModerated(err)
+}
+
+// Frames implements studio.Reviewer.
+func (r reviewer) Frames(ctx context.Context, tenant string, frames []image.Image) (video.Verdict, error) {
+	found, err := r.ReviewFrames(ctx, tenant, frames)
+	return verdict(&found), notModerated(err)
+}
+
+func notModerated(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", video.ErrNotModerated, err)
+}
+
+func verdict(v *moderation.Verdict) video.Verdict {
+	return video.Verdict{Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Policy: v.Policy, Image: len(v.Matches) > 0}
+}
+
+// editor looks at videos, and makes their pictures.
+type editor struct{}
+
+const (
+	// samples of a video are moderated, and lie on its spritesheet in rows of so many.
+	samples      = 16
+	sheetColumns = 4
+)
+
+// Examine implements studio.Editor.
+func (editor) Examine(ctx context.Context, path string, p *video.Plan) (service.Look, *video.Failure, error) {
+	found, err := media.Examine(ctx, path, samples)
+	if errors.Is(err, media.ErrUnreadable) {
+		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "what the model made is no video that can be played"}, nil
+	}
+	if err != nil {
+		return service.Look{}, nil, err
+	}
+	size, err := video.ParseSize(p.Size)
+	if err != nil {
+		return service.Look{}, nil, err
+	}
+	if faults := found.Check(media.Want{Width: size.Width, Height: size.Height, Seconds: float64(p.Seconds), Frames: p.Frames}); len(faults) > 0 {
+		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: faults[0].Text}, nil
+	}
+	look := service.Look{Thumbnail: found.Thumbnail(), Spritesheet: found.Spritesheet(sheetColumns)}
+	for _, s := range found.Samples {
+		look.Frames = append(look.Frames, s.Image)
+	}
+	return look, nil, nil
+}
+
+// mailer sends events.
+type mailer struct {
+	sender *webhook.Sender
+	log    hclog.Logger
+}
+
+// Send implements studio.Mailer. Why it failed is for the log: it may tell what there is in the house.
+func (m mailer) Send(ctx context.Context, s video.Send) video.SendResult {
+	to := webhook.Endpoint{URL: s.URL}
+	for _, text := range s.Secrets {
+		secret, err := webhook.ParseSecret(text)
+		if err != nil {
+			return video.SendResult{Never: true, Err: "its secret is none"}
+		}
+		to.Secrets = append(to.Secrets, secret)
+	}
+	d := &s.Delivery
+	r := m.sender.Send(ctx, to, webhook.Message{ID: d.Event, Created: time.UnixMilli(d.Made), Body: []byte(d.Body)}, time.Now())
+	out := video.SendResult{
+		Delivered: r.Outcome == webhook.Delivered, Gone: r.Outcome == webhook.Gone, Never: r.Outcome == webhook.Refused,
+		Busy: errors.Is(r.Err, webhook.ErrBusy), Status: r.Status, RetryAfter: r.RetryAfter,
+	}
+	if !out.Delivered && !out.Busy {
+		m.log.Debug("an event was not delivered", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
+		if out.Err = "no answer"; r.Status != 0 {
+			out.Err = "refused"
+		}
+	}
+	return out
+}

@@ -1,0 +1,53 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/gangd/gangd/internal/video/moderation"
+)
+
+func fingerprintCommand(t *terminal) *command {
+	return &command{
+		name: "fingerprint", arguments: " CATEGORY IMAGE...", flags: newFlags("fingerprint"),
+		synopsis: "Write images for a moderation policy's list of known ones",
+		text: "Prints a line for each JPEG, PNG, WebP or GIF: how it looks, and the category for which\n" +
+			"what looks like it is rejected. Such lines make up the file that `images` of a moderation\n" +
+			"policy names. No agent is asked.\n\n" +
+			"  gangd fingerprint violence reported/*.jpg >>images.txt",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) < 2 {
+				return t.misuse("name a category, and the images that are of it")
+			}
+			code := exitOK
+			for _, path := range args[1:] {
+				known, err := fingerprint(ctx, args[0], path)
+				if err != nil {
+					code = t.fail(ctx, err)
+					continue
+				}
+				fmt.Fprintf(t.out, "%s # %q\n", known, filepath.Base(path))
+			}
+			return code
+		},
+	}
+}
+
+func fingerprint(ctx context.Context, category, path string) (moderation.Known, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return moderation.Known{}, err // it names the file
+	}
+	defer f.Close()
+	p, err := moderation.ReadImage(ctx, f)
+	if err != nil {
+		return moderation.Known{}, fmt.Errorf("%s: %w", path, err)
+	}
+	known, err := p.Known(category)
+	if err != nil {
+		return moderation.Known{}, fmt.Errorf("%s: %w", path, err)
+	}
+	return known, nil
+}

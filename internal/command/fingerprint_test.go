@@ -1,0 +1,53 @@
+package command
+
+import (
+	"image"
+	"image/png"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/video/moderation"
+)
+
+// What is printed can be appended to a list as it is, also where some files are no images.
+func TestFingerprint(t *testing.T) {
+	dir := t.TempDir()
+	img := image.NewGray(image.Rect(0, 0, 64, 48))
+	for i := range img.Pix {
+		img.Pix[i] = uint8(i)
+	}
+	writePNG(t, filepath.Join(dir, "a\nb.png"), img)
+	writePNG(t, filepath.Join(dir, "dark.png"), image.NewGray(img.Rect))
+	if err := os.WriteFile(filepath.Join(dir, "notes.txt"), []byte("none"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	args := []string{"fingerprint", "violence"}
+	for _, name := range []string{"a\nb.png", "dark.png", "notes.txt", "gone.png"} {
+		args = append(args, filepath.Join(dir, name))
+	}
+	code, out, errOut := play(t.Context(), session{args: args})
+	if known, err := moderation.ParseImages("list", []byte(out)); err != nil || len(known) != 1 || known[0].Category != "violence" || code != exitRefused {
+		t.Errorf("exit %d, %v, %v:\n%s", code, known, err, out)
+	}
+	for _, want := range []string{"dark.png: all of the image has nearly one colour", "notes.txt: the image cannot be used: it is no JPEG", "gone.png: no such file"} {
+		if !strings.Contains(errOut, want) {
+			t.Errorf("%s\ndoes not say %q", errOut, want)
+		}
+	}
+}
+
+func writePNG(t *testing.T, path string, img image.Image) {
+	t.Helper()
+	f, err := os.Create(path)
+	if err == nil {
+		err = png.Encode(f, img)
+	}
+	if err == nil {
+		err = f.Close()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}

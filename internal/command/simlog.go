@@ -1,0 +1,188 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/sim"
+)
+
+// simLog prints a simulation as a log that a person can read, and its summary
+// as tables.
+type simLog struct {
+	out io.Writer
+	// width is that of the longest gang's name.
+	width  int
+	tiers  []string
+	titled bool
+	// befalls is what happens to nodes and is not told yet, in the order of time.
+	befalls []config.ScenarioEvent
+}
+
+func newSimLog(out io.Writer, s *config.Scenario) *simLog {
+	l := &simLog{out: out, width: len("Gang")}
+	for _, g := range s.Gangs {
+		l.width = max(l.width, len(g.ID))
+	}
+	for _, t := range s.Rules.Tiers {
+		l.tiers = append(l.tiers, t.Name)
+	}
+	l.befalls = slices.DeleteFunc(slices.Clone(s.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
+	slices.SortStableFunc(l.befalls, func(a, b config.ScenarioEvent) int { return cmp.Compare(a.At, b.At) })
+	return l
+}
+
+func (l *simLog) tell(r sim.Record) error {
+	if !l.titled {
+		l.titled = true
+		if err := l.line("Time", "Gang", "Event", "Detail"); err != nil {
+			return err
+		}
+	}
+	for ; len(l.befalls) > 0 && l.befalls[0].At <= r.At; l.befalls = l.befalls[1:] {
+		e := l.befalls[0]
+		if err := l.line(clockText(e.At), "", strings.ReplaceAll(string(e.Kind), "_", " "), befallText(e)); err != nil {
+			return err
+		}
+	}
+	if s, last := r.Fact.(*sim.Summary); last {
+		return l.summary(s)
+	}
+	return l.line(clockText(r.At), string(r.Gang), strings.ReplaceAll(r.Fact.Event(), "_", " "), factText(r.Fact))
+}
+
+func (l *simLog) line(at, id, event, text string) error {
+	line := fmt.Sprintf("%10s  %-*s  %-12s  %s", at, l.width, id, event, text)
+	_, err := fmt.Fprintln(l.out, strings.TrimRight(line, " "))
+	return err
+}
+
+// clockText is a moment of virtual time, to the millisecond.
+func clockText(d time.Duration) string { return d.Round(time.Millisecond).String() }
+
+// befallText says to what an event happens, which its kind names.
+func befallText(e config.ScenarioEvent) string {
+	switch e.Kind {
+	case config.GPUBad, config.GPUOK:
+		return fmt.Sprintf("%s[%d]", e.Node, e.GPU)
+	case config.SpotNotice:
+		return fmt.Sprintf("%s, gone in %s", e.Node, clockText(e.Notice))
+	case config.Slow:
+		return fmt.Sprintf("%s, runs take %g times as long", e.Node, e.Factor)
+	}
+	return e.Node
+}
+
+func factText(f sim.Fact) string {
+	switch f := f.(type) {
+	case sim.Submitted:
+		return fmt.Sprintf("%s, %s, tenant %s", f.Tier, gpuCount(f.GPUs), f.Tenant)
+	case sim.Rejected:
+		return f.Reason
+	case sim.Pending:
+		return fmt.Sprintf("%s: %s", f.Code, f.Reason)
+	case sim.Reserved:
+		text := "to start at " + clockText(time.Duration(f.Start))
+		if f.MovedBy != "" {
+			text += ", moved by " + f.MovedBy
+		}
+		return text
+	case sim.Started:
+		return startedText(f)
+	case sim.Preempting:
+		return fmt.Sprintf("for %s, %s", f.For, f.Mode)
+	case sim.CalledOff:
+		return "it carries on"
+	case sim.Checkpointed:
+		return clockText(time.Duration(f.Done)) + " done"
+	case sim.Resizing:
+		return fmt.Sprintf("from %d to %s", f.From, gpuCount(f.To))
+	case sim.Stopped:
+		text := string(f.Cause)
+		if f.Lost > 0 {
+			text += ", " + strconv.FormatFloat(math.Round(10*float64(f.Lost))/10, 'f', -1, 64) + " GPU-seconds to do again"
+		}
+		return text
+	case sim.Finished:
+		return string(f.Outcome)
+	}
+	return ""
+}
+
+// maxMembersShown bounds the places that a line of the log names.
+const maxMembersShown = 4
+
+func startedText(f sim.Started) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "attempt %d on %s:", f.Attempt, gpuCount(f.GPUs))
+	for i, m := range f.Members {
+		if i == maxMembersShown {
+			fmt.Fprintf(&b, " and %d more", len(f.Members)-i)
+			break
+		}
+		fmt.Fprintf(&b, " %s[%s]", m.Node, ranges(m.GPUs))
+	}
+	if f.Warm > 0 {
+		fmt.Fprintf(&b, ", %d warm", f.Warm)
+	}
+	if f.ResumedFrom > 0 {
+		fmt.Fprintf(&b, ", from %s", clockText(time.Duration(f.ResumedFrom)))
+	}
+	return b.String()
+}
+
+func (l *simLog) summary(s *sim.Summary) error {
+	g := s.GPUSeconds
+	_, err := fmt.Fprintf(l.out, "\n%s\n", keyValues([][2]string{
+		{"Makespan", clockText(time.Duration(s.Makespan))},
+		{"Capacity", gpuAmount(g.Capacity)},
+		{"Held", fmt.Sprintf("%.1f%%", 100*float64(s.Utilization))},
+		{"Useful", gpuAmount(g.Useful)}, {"Lost", gpuAmount(g.Lost)}, {"Wasted", gpuAmount(g.Wasted)},
+		{"Loading", gpuAmount(g.Loading)}, {"Saving", gpuAmount(g.Saving)},
+		{"Idle while gangs waited", gpuAmount(g.IdleWhilePending)},
+		{"Preemptions", fmt.Sprint(s.Preemptions)},
+	}))
+	if err != nil || len(s.PerTier) == 0 {
+		return err
+	}
+	tiers := [][]string{{"Tier", "Gangs", "Started", "Mean first wait", "p50", "p99", "Target met"}}
+	for _, name := range l.tiers {
+		if t, some := s.PerTier[name]; some {
+			tiers = append(tiers, []string{name, fmt.Sprint(t.Gangs), fmt.Sprint(t.Started),
+				waitText(t.MeanWait), waitText(t.P50Wait), waitText(t.P99Wait), shareText(t.TargetMet)})
+		}
+	}
+	tenants := [][]string{{"Tenant", "GPU-seconds", "Mean first wait", "p99"}}
+	for _, name := range slices.Sorted(maps.Keys(s.PerTenant)) {
+		t := s.PerTenant[name]
+		tenants = append(tenants, []string{name, amountText(t.GPUSeconds), waitText(t.MeanWait), waitText(t.P99Wait)})
+	}
+	_, err = fmt.Fprintf(l.out, "\n%s\n\n%s\n", table(tiers), table(tenants))
+	return err
+}
+
+func amountText(a sim.Amount) string { return fmt.Sprintf("%.0f", float64(a)) }
+
+func gpuAmount(a sim.Amount) string { return amountText(a) + " GPU-seconds" }
+
+func waitText(s *sim.Seconds) string {
+	if s == nil {
+		return "-"
+	}
+	return duration(time.Duration(*s))
+}
+
+func shareText(a *sim.Amount) string {
+	if a == nil {
+		return ""
+	}
+	return fmt.Sprintf("%.1f%%", 100*float64(*a))
+}

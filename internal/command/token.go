@@ -1,0 +1,170 @@
+package command
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/auth/tokens"
+)
+
+// ownToken is the secret that the environment gives, or names the file of.
+func (t *terminal) ownToken() (string, error) {
+	if secret := t.getenv("GANGD_TOKEN"); secret != "" {
+		return secret, nil
+	}
+	path := t.getenv("GANGD_TOKEN_FILE")
+	if path == "" {
+		return "", nil
+	}
+	secret, err := tokens.ReadSecret(path)
+	if err != nil {
+		return "", fmt.Errorf("GANGD_TOKEN_FILE: %w", err)
+	}
+	return secret, nil
+}
+
+// tokenFlags say what a token is to be.
+type tokenFlags struct {
+	name, role, tenant, node, out string
+	ttl                           time.Duration
+	asJSON                        bool
+}
+
+func tokenCommand(t *terminal) *command {
+	flags := newFlags("token")
+	connect := t.addressFlag(flags)
+	var o tokenFlags
+	flags.StringVar(&o.role, "role", "", "Of create: what it is for. An `operator` may do everything, a tenant sees and touches\nits own gangs, a node speaks to gangd for its GPUs and lanes.")
+	flags.StringVar(&o.tenant, "tenant", "", "Of create: the tenant with this `NAME`. It makes the role tenant.")
+	flags.StringVar(&o.node, "node", "", "Of create: the node with this `NAME` or ID in Nomad, and no other. It makes the role\nnode.")
+	flags.StringVar(&o.name, "name", "", "Of create: a `NAME` by which people know it.")
+	flags.DurationVar(&o.ttl, "ttl", 0, "Of create: it ends after so long a `TIME`, as 720h.")
+	flags.StringVar(&o.out, "out", "", "Of create: write the secret into a new `FILE` that nobody else can read, and not onto\nthe terminal.")
+	flags.BoolVar(&o.asJSON, "json", false, "Print what the API answers, without the secret.")
+	return &command{
+		name: "token", arguments: " create | list | revoke ID", flags: flags,
+		synopsis: "Make, list and revoke tokens",
+		text: "Tokens say who may do what, where the agents' configuration has an auth block. The\n" +
+			"secret of one is shown once, when it is made. Commands take it from GANGD_TOKEN, or\n" +
+			"from the file that GANGD_TOKEN_FILE names.",
+		action: func(ctx context.Context, args []string) int {
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			switch {
+			case len(args) == 1 && args[0] == "create":
+				return t.createToken(ctx, c, o)
+			case len(args) == 1 && args[0] == "list":
+				return t.listTokens(ctx, c, "GET", "", o.asJSON)
+			case len(args) == 2 && args[0] == "revoke":
+				return t.listTokens(ctx, c, "DELETE", "/"+url.PathEscape(args[1]), o.asJSON)
+			}
+			return t.misuse("say one of create, list and revoke ID")
+		},
+	}
+}
+
+func (o *tokenFlags) body() (api.NewToken, error) {
+	role := auth.Role(o.role)
+	switch {
+	case o.tenant != "" && role == "":
+		role = auth.Tenant
+	case o.node != "" && role == "":
+		role = auth.Node
+	case role == "":
+		return api.NewToken{}, errors.New("-role is missing: operator, tenant or node")
+	}
+	if o.asJSON && o.out == "" {
+		return api.NewToken{}, errors.New("with -json the secret needs a file: name one with -out")
+	}
+	return api.NewToken{Name: o.name, Role: role, Tenant: o.tenant, Node: o.node, TTLMillis: o.ttl.Milliseconds()}, nil
+}
+
+func (t *terminal) createToken(ctx context.Context, c *client, o tokenFlags) int {
+	wanted, err := o.body()
+	if err != nil {
+		return t.misuse("%v", err)
+	}
+	var file io.WriteCloser
+	if o.out != "" { // before there is a secret that nobody could keep
+		if file, err = os.OpenFile(o.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
+			return t.fail(ctx, fmt.Errorf("write the token: %w", err))
+		}
+	}
+	made, err := makeToken(ctx, c, wanted, file)
+	if err != nil {
+		if file != nil {
+			os.Remove(o.out)
+		}
+		return t.fail(ctx, err)
+	}
+	if o.asJSON {
+		return t.printJSON(made.Token)
+	}
+	secret := [2]string{"Secret", made.Secret}
+	if file != nil {
+		secret = [2]string{"Secret in", o.out}
+	}
+	fmt.Fprintln(t.out, keyValues([][2]string{
+		{"ID", made.ID}, {"Name", made.Name}, {"Role", string(made.Role)}, {"Tenant", made.Tenant}, {"Node", made.Node}, {"Expires", t.expires(made.Token)}, secret,
+	}))
+	return exitOK
+}
+
+// makeToken asks for a token, and writes its secret into file, if there is one.
+func makeToken(ctx context.Context, c *client, wanted api.NewToken, file io.WriteCloser) (made api.MadeToken, err error) {
+	if file != nil {
+		defer func() { err = errors.Join(err, file.Close()) }()
+	}
+	body, err := json.Marshal(wanted)
+	if err != nil {
+		return made, err
+	}
+	if err := c.call(ctx, "POST", "/v1/tokens", "application/json", body, &made); err != nil {
+		return made, err
+	}
+	if file != nil {
+		if _, err := fmt.Fprintln(file, made.Secret); err != nil {
+			return made, fmt.Errorf("write the secret of token %s, which is of no use now: revoke it: %w", made.ID, err)
+		}
+	}
+	return made, nil
+}
+
+func (t *terminal) expires(token auth.Token) string {
+	if token.Expires == 0 {
+		return "never"
+	}
+	return "in " + duration(millis(token.Expires).Sub(t.now()))
+}
+
+// listTokens shows what there is, after one was revoked.
+func (t *terminal) listTokens(ctx context.Context, c *client, method, path string, asJSON bool) int {
+	var all api.Tokens
+	if err := c.call(ctx, method, "/v1/tokens"+path, "", nil, &all); err != nil {
+		return t.fail(ctx, err)
+	}
+	if asJSON {
+		return t.printJSON(all)
+	}
+	if len(all.Tokens) == 0 {
+		fmt.Fprintln(t.out, "No tokens were made.")
+		return exitOK
+	}
+	rows := [][]string{{"ID", "Name", "Role", "Tenant", "Node", "Made", "Expires"}}
+	for _, token := range all.Tokens {
+		rows = append(rows, []string{token.ID, token.Name, string(token.Role), token.Tenant, token.Node,
+			duration(t.now().Sub(millis(token.Made))) + " ago", t.expires(token)})
+	}
+	fmt.Fprintln(t.out, t.fit(table(rows)))
+	return exitOK
+}

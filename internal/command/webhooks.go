@@ -1,0 +1,138 @@
+package command
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/internal/api"
+)
+
+// webhookFlags say what an endpoint is to be.
+type webhookFlags struct {
+	events, tenant string
+	asJSON         bool
+}
+
+func webhooksCommand(t *terminal) *command {
+	flags := newFlags("webhooks")
+	connect := t.addressFlag(flags)
+	var o webhookFlags
+	flags.StringVar(&o.events, "events", "", "Of add: the `EVENTS` to send, parted by commas: video.in_progress, video.completed,\nvideo.failed. Default: the last two.")
+	flags.StringVar(&o.tenant, "tenant", "", "Of add: the `NAME` of the tenant whose videos it is told of. Default: that of the token.")
+	flags.BoolVar(&o.asJSON, "json", false, "Print what the API answers.")
+	return &command{
+		name: "webhooks", arguments: " [list | add URL | remove ID | rotate ID | sent | resend ID]", flags: flags,
+		synopsis: "Show and change who is told of videos",
+		text: "Endpoints are told when a video is done, by the Standard Webhooks scheme. list shows\n" +
+			"them, sent what they were sent, and resend sends that again. The secret that signs is\n" +
+			"shown once, by add, and by rotate, which makes a new one; the old one is good until the\n" +
+			"next rotate.",
+		action: func(ctx context.Context, args []string) int {
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			verb := strings.Join(args[:min(1, len(args))], "")
+			switch {
+			case len(args) == 0 || len(args) == 1 && verb == "list":
+				return t.listWebhooks(ctx, c, o.asJSON)
+			case len(args) == 1 && verb == "sent":
+				return t.listSent(ctx, c, o.asJSON)
+			case len(args) == 2 && verb == "add":
+				return t.makeWebhook(ctx, c, "/v1/webhooks", o.body(args[1]), o.asJSON)
+			case len(args) == 2 && verb == "rotate":
+				return t.makeWebhook(ctx, c, "/v1/webhooks/"+url.PathEscape(args[1])+"/rotate", nil, o.asJSON)
+			case len(args) == 2 && verb == "remove":
+				return t.changeWebhook(ctx, c, "DELETE", "/v1/webhooks/"+url.PathEscape(args[1]), args[1]+" is removed")
+			case len(args) == 2 && verb == "resend":
+				return t.changeWebhook(ctx, c, "POST", "/v1/webhooks/deliveries/"+url.PathEscape(args[1])+"/resend", args[1]+" is sent again")
+			}
+			return t.misuse("say one of list, add URL, remove ID, rotate ID, sent and resend ID")
+		},
+	}
+}
+
+func (o *webhookFlags) body(endpoint string) any {
+	var events []string
+	if o.events != "" {
+		events = strings.Split(o.events, ",")
+	}
+	return map[string]any{"url": endpoint, "events": events, "tenant": o.tenant}
+}
+
+func (t *terminal) makeWebhook(ctx context.Context, c *client, path string, body any, asJSON bool) int {
+	encoded, err := json.Marshal(body)
+	if err != nil {
+		return t.fail(ctx, err)
+	}
+	var made api.Webhook
+	if err := c.call(ctx, "POST", path, "application/json", encoded, &made); err != nil {
+		return t.fail(ctx, err)
+	}
+	if asJSON {
+		return t.printJSON(made)
+	}
+	fmt.Fprintln(t.out, keyValues([][2]string{
+		{"ID", made.ID}, {"Tenant", made.Tenant}, {"URL", made.URL}, {"Events", strings.Join(made.Events, ", ")}, {"Secret", made.Secret},
+	}))
+	return exitOK
+}
+
+func (t *terminal) changeWebhook(ctx context.Context, c *client, method, path, done string) int {
+	if err := c.call(ctx, method, path, "", nil, new(json.RawMessage)); err != nil {
+		return t.fail(ctx, err)
+	}
+	fmt.Fprintln(t.out, done)
+	return exitOK
+}
+
+func (t *terminal) listWebhooks(ctx context.Context, c *client, asJSON bool) int {
+	var all api.WebhookList
+	if err := c.call(ctx, "GET", "/v1/webhooks", "", nil, &all); err != nil {
+		return t.fail(ctx, err)
+	}
+	if asJSON {
+		return t.printJSON(all)
+	}
+	if len(all.Data) == 0 {
+		fmt.Fprintln(t.out, "Nobody is told of videos. gangd webhooks add URL changes that.")
+		return exitOK
+	}
+	rows := [][]string{{"ID", "Tenant", "URL", "Events", "Disabled"}}
+	for _, w := range all.Data {
+		rows = append(rows, []string{w.ID, w.Tenant, w.URL, strings.Join(w.Events, ","), w.Disabled})
+	}
+	fmt.Fprintln(t.out, t.fit(table(rows)))
+	return exitOK
+}
+
+func (t *terminal) listSent(ctx context.Context, c *client, asJSON bool) int {
+	var all api.DeliveryList
+	if err := c.call(ctx, "GET", "/v1/webhooks/deliveries", "", nil, &all); err != nil {
+		return t.fail(ctx, err)
+	}
+	if asJSON {
+		return t.printJSON(all)
+	}
+	if len(all.Data) == 0 {
+		fmt.Fprintln(t.out, "Nothing was sent within a day.")
+		return exitOK
+	}
+	rows := [][]string{{"ID", "Event", "State", "Attempts", "Answer", "Made", "Next"}}
+	for _, d := range all.Data {
+		answer, next := d.Error, ""
+		if d.Status != 0 {
+			answer = strings.TrimSpace(strconv.Itoa(d.Status) + " " + d.Error)
+		}
+		if d.State == "waiting" && d.NextAt != 0 {
+			next = "in " + duration(millis(d.NextAt*1000).Sub(t.now()))
+		}
+		rows = append(rows, []string{d.ID, d.Type, d.State, strconv.Itoa(d.Attempts), answer, duration(t.now().Sub(millis(d.CreatedAt*1000))) + " ago", next})
+	}
+	fmt.Fprintln(t.out, t.fit(table(rows)))
+	return exitOK
+}
