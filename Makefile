@@ -28,6 +28,10 @@ cc:
 tools: cc ## Put nomad, consul and terraform into .bin: from PATH, else built (12 minutes, once)
 	@.tools/provide
 
+.PHONY: torch
+torch: ## Install pinned PyTorch and diffusers for the tests (2 minutes, once), and print the interpreter's path
+	@.tools/python/provide torch
+
 .PHONY: build
 build: cc ## Build gangd, both Nomad plugins and the reference runner into .bin
 	@mkdir -p .bin
@@ -49,7 +53,7 @@ down: ## End the development cluster
 test: test-unit fuzz lint vuln test-e2e ## Unit and end-to-end tests, fuzz, lint, vuln: what CI runs
 
 .PHONY: test-unit
-test-unit: tools ## Tests that need no cluster; some run a Nomad or a Consul alone
+test-unit: tools torch ## Tests that need no cluster; some run a Nomad or a Consul alone
 	go test $$(go list ./... | grep -v '/e2e$$')
 	go -C .tools/vulndb test .
 
@@ -58,7 +62,7 @@ fuzz: cc ## Fuzz each decoder of what others write, for 5 s: make fuzz FUZZ=1h
 	@.tools/fuzz $(FUZZ)
 
 .PHONY: test-e2e
-test-e2e: tools build ## Tests against real Nomad and Consul, with real clients
+test-e2e: tools torch build ## Tests against real Nomad and Consul, with real clients
 	@.tools/clients
 	go test -count=1 -tags browser ./internal/ui
 	go test -count=1 -parallel 16 -timeout 30m -v ./e2e/...
