@@ -17,7 +17,7 @@ COMMANDS     := gangd gangd-device gangd-driver gangd-ddim
 
 .PHONY: help
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: cc
 cc:
@@ -68,8 +68,12 @@ test-e2e: tools torch build ## Tests against real Nomad and Consul, with real cl
 	go test -count=1 -parallel 16 -timeout 30m -v ./e2e/...
 
 .PHONY: lint
-lint: tools ## gofmt, go vet, staticcheck, terraform fmt
+lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-scripts
 	@.tools/lint/run
+
+.PHONY: lint-scripts
+lint-scripts: ## ruff, mypy, eslint, shellcheck
+	@.tools/lint/scripts
 
 .PHONY: vuln
 vuln: cc ## Known vulnerabilities that our code reaches and a newer dependency mends
