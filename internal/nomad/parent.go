@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 const (
@@ -106,6 +107,7 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	group.ReschedulePolicy.Unlimited = new(false)
 
 	task := group.Tasks[0]
+	taskconfig.DeferInBlock(task.Config, task.Env)
 	if task.Resources == nil {
 		task.Resources = new(api.Resources)
 	}

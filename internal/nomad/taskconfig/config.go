@@ -50,6 +50,9 @@ type Attribute struct {
 // Attributes are all that the block may have, by name.
 var Attributes = []Attribute{
 	{Name: "args", Kind: List},
+	{Name: "checkpoint_layout", Kind: Text},
+	{Name: "checkpoint_settle", Kind: Text},
+	{Name: "checkpoint_signal", Kind: Text},
 	{Name: "command", Kind: Text, Required: true},
 	{Name: "env", Kind: Variables},
 	{Name: "kill_grace", Kind: Text, Default: "5s"},
@@ -57,6 +60,7 @@ var Attributes = []Attribute{
 	{Name: "processes", Kind: Text, Default: PerGPU},
 	{Name: "protocol", Kind: Text, Default: ProtocolGangd},
 	{Name: "ready_timeout", Kind: Text},
+	{Name: "stop_signal", Kind: Text},
 }
 
 // Config is the block as it is written.
@@ -69,6 +73,11 @@ type Config struct {
 	KillGrace    string            `codec:"kill_grace"`
 	Launcher     []string          `codec:"launcher"`
 	ReadyTimeout string            `codec:"ready_timeout"`
+
+	CheckpointLayout string `codec:"checkpoint_layout"`
+	CheckpointSettle string `codec:"checkpoint_settle"`
+	CheckpointSignal string `codec:"checkpoint_signal"`
+	StopSignal       string `codec:"stop_signal"`
 }
 
 // Default is the block with nothing in it.
@@ -87,6 +96,14 @@ func (c *Config) text(name string) *string {
 	switch name {
 	case "command":
 		return &c.Command
+	case "checkpoint_layout":
+		return &c.CheckpointLayout
+	case "checkpoint_settle":
+		return &c.CheckpointSettle
+	case "checkpoint_signal":
+		return &c.CheckpointSignal
+	case "stop_signal":
+		return &c.StopSignal
 	case "processes":
 		return &c.Processes
 	case "protocol":
@@ -123,6 +140,7 @@ type Settings struct {
 	// ReadyTimeout is how long a gang may take until all its members are ready;
 	// 0 where the block does not say.
 	ReadyTimeout time.Duration
+	Checkpoint   Checkpoint
 }
 
 // Fault is what is wrong with one attribute, and what to write instead.
@@ -140,6 +158,7 @@ func (c Config) Settings() (Settings, []Fault) {
 			faults = append(faults, Fault{attribute, problem})
 		}
 	}
+	s.Checkpoint = c.checkpoint(check)
 	if c.Command == "" {
 		check("command", "it is missing: name the runner's program, by a path or as it is found in the node's PATH")
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -27,7 +28,7 @@ func TestABlockIsReviewed(t *testing.T) {
 
 		`{}`:                                                 "command: it is missing: name the runner's program, by a path or as it is found in the node's PATH",
 		`{"command": ""}`:                                    "command: it is missing: name the runner's program, by a path or as it is found in the node's PATH",
-		`{"command": "sh", "comand": "x"}`:                   "comand: there is no such attribute: there are args, command, env, kill_grace, launcher, processes, protocol, ready_timeout",
+		`{"command": "sh", "comand": "x"}`:                   "comand: there is no such attribute: there are " + strings.Join(names(), ", "),
 		`{"command": ["sh"]}`:                                "command: a text is expected, found a list",
 		`{"command": "sh", "args": "-c"}`:                    `args: a list of texts is expected, found "-c"`,
 		`{"command": "sh", "args": ["-c", {}]}`:              "args: a list of texts is expected, found a block at index 1",
@@ -95,6 +96,7 @@ func TestSettingsOfABlock(t *testing.T) {
 		`{"command": "sh"}`: {KillGrace: 5 * time.Second},
 		`{"command": "sh", "kill_grace": "1m", "ready_timeout": "20m"}`: {KillGrace: time.Minute, ReadyTimeout: 20 * time.Minute},
 	} {
+		want.Checkpoint = DefaultCheckpoint()
 		if got, faults := review(t, block); got != want || len(faults) != 0 {
 			t.Errorf("%s: %+v, %v", block, got, faults)
 		}

@@ -136,7 +136,10 @@ type (
 	// Dismiss tells all ranks to end a run.
 	Dismiss struct{ Attempt runner.Attempt }
 	// Sweep kills the processes of a run whose ranks do not stay. Answered by Swept.
-	Sweep struct{ Run *linkpb.Run }
+	Sweep struct {
+		Run   *linkpb.Run
+		Grace time.Duration // between SIGTERM and SIGKILL
+	}
 	// Clear removes the files of a run.
 	Clear struct{ Run *linkpb.Run }
 	// End sends the signal to the lane's processes, and SIGKILL after grace; a

@@ -239,6 +239,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 			e := Stored{Attempt: attemptOf(a.Run)}
 			if !k.machine.resident {
 				e.Err = k.ranks.sweep(ctx) // children that the ranks left
+				a.Results = programResults(a.Run, k.cfg.TaskDir)
 			}
 			if e.Err == nil {
 				e.Artifact, e.Thumbnail, e.Err = storeResults(ctx, a.Run, a.Results, k.cfg.TaskDir)
@@ -268,7 +269,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 		k.ranks.tell(runner.Cancel{Attempt: a.Attempt})
 	case Sweep:
 		go func() {
-			k.post(Swept{Attempt: attemptOf(a.Run), Err: k.ranks.sweep(ctx)})
+			k.post(Swept{Attempt: attemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
 		}()
 	case Clear:
 		go k.ranks.clear(a.Run)

@@ -44,7 +44,7 @@ func (m *Machine) leave(reason string) {
 	if r.leaving != nil {
 		return
 	}
-	r.leaving = &leaving{reason: reason, by: m.now.Add(leaveTimeout), out: make([]bool, m.ranks)}
+	r.leaving = &leaving{reason: reason, by: m.now.Add(m.stopGrace() + leaveTimeout), out: make([]bool, m.ranks)}
 	if r.accepted { // else it is told as soon as the order to run has reached it
 		m.sendOut()
 	}
@@ -55,7 +55,7 @@ func (m *Machine) sendOut() {
 	r := m.run
 	if !m.resident {
 		m.giveUp()
-		m.do(Sweep{r.order})
+		m.do(Sweep{Run: r.order, Grace: m.stopGrace()})
 		return
 	}
 	m.do(Dismiss{r.attempt()})

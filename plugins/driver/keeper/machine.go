@@ -101,6 +101,7 @@ type ending struct {
 	reason       string
 	byNomad      bool
 	runnerFailed bool
+	leased       bool // the grace period ends early if the lease expires
 	exit         lane.Exit
 }
 
@@ -178,6 +179,8 @@ func (m *Machine) Replay() []*linkpb.KeeperReport {
 // Deadline is when a tick is due; zero for never.
 func (m *Machine) Deadline() time.Time {
 	switch {
+	case m.ending != nil && m.ending.leased:
+		return m.leaseUntil
 	case m.ending != nil:
 		return time.Time{}
 	case m.state == linkpb.LaneState_LANE_STATE_NEW:
@@ -206,6 +209,9 @@ func (m *Machine) tick() {
 		return
 	}
 	switch {
+	case m.ending != nil:
+		m.ending.leased = false
+		m.do(End{Signal: syscall.SIGKILL})
 	case m.state == linkpb.LaneState_LANE_STATE_NEW:
 		m.fail(ending{reason: fmt.Sprintf("gangd did not admit lane %s within %v, so that no runner was started", m.name, admitTimeout)})
 	case !m.now.Before(m.leaseUntil):

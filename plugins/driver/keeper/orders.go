@@ -139,5 +139,5 @@ func (m *Machine) cancel(order *linkpb.KeeperOrder, c *linkpb.Cancel) {
 		m.refuse(order, fmt.Sprintf("the lane does not run %v", attempt))
 		return
 	}
-	m.close(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: c.GetReason()}, syscall.SIGKILL, 0)
+	m.terminate(c.GetReason())
 }

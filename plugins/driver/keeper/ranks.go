@@ -112,7 +112,11 @@ func (r *ranks) startResident(ctx context.Context, local int) error {
 // start starts a rank's process, for one run or to stay. Under the lock, which an end takes too, is
 // only what does not wait for a file system.
 func (r *ranks) start(local int, of runner.Attempt, env map[string]string) (*process.Child, error) {
-	reached, err := r.spawner.Reach(r.command(local, env))
+	command, err := expandCommand(r.command(local, env))
+	if err != nil {
+		return nil, err
+	}
+	reached, err := r.spawner.Reach(command)
 	if err != nil {
 		return nil, fmt.Errorf("start rank %d: %w: %w", local, errNotStarted, err)
 	}
@@ -173,10 +177,8 @@ func (r *ranks) command(local int, env map[string]string) process.Command {
 // env is torchrun's convention: every rank sees all GPUs of its lane, and
 // LOCAL_RANK selects one.
 func (r *ranks) env(local int, more map[string]string) []string {
-	env := maps.Clone(r.cfg.Env)
-	if env == nil {
-		env = make(map[string]string)
-	}
+	env := r.defaultEnv()
+	maps.Copy(env, r.cfg.Env)
 	maps.Copy(env, map[string]string{
 		"LOCAL_RANK":           strconv.Itoa(local),
 		"LOCAL_WORLD_SIZE":     strconv.Itoa(r.cfg.Ranks()),
@@ -264,7 +266,7 @@ func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, er
 	}
 	resume := from.resume(r.cfg.TaskDir)
 	for local := range r.cfg.Ranks() {
-		if err := r.send(local, r.order(run, local, runEnv(run, local, address, port), resume)); err != nil {
+		if err := r.send(local, r.order(run, local, r.runEnv(run, local, address, port), resume)); err != nil {
 			return 0, fmt.Errorf("order rank %d to run: %w", local, err)
 		}
 	}
@@ -280,8 +282,8 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 		return err
 	}
 	for local := range r.cfg.Ranks() {
-		env := runEnv(run, local, address, port)
-		env[envCheckpointDir] = filepath.Join(r.cfg.TaskDir, rankDir(run, int(run.GetFirstRank())+local))
+		env := r.runEnv(run, local, address, port)
+		maps.Copy(env, r.programEnv(run, local))
 		if _, err := r.start(local, attemptOf(run), env); err != nil {
 			return err
 		}
@@ -318,17 +320,6 @@ func (r *ranks) tell(m runner.Message) {
 		if err := conn.Post(m); err != nil {
 			r.log.Warn("a rank was not told", "rank", local, "message", m.Type(), "error", err)
 		}
-	}
-}
-
-// runEnv is what torchrun sets for one rank of a run.
-func runEnv(run *linkpb.Run, local int, address string, port uint32) map[string]string {
-	return map[string]string{
-		"RANK":        strconv.Itoa(int(run.GetFirstRank()) + local),
-		"WORLD_SIZE":  strconv.Itoa(int(run.GetWorld())),
-		"GROUP_RANK":  strconv.Itoa(int(run.GetMember())),
-		"MASTER_ADDR": address,
-		"MASTER_PORT": strconv.Itoa(int(port)),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -308,6 +309,7 @@ func (m *Machine) dispatched(e Dispatched) {
 	r := m.run
 	m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{
 		Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), MasterPort: e.MasterPort, Mute: !m.resident,
+		KillGraceMillis: uint32(m.stopGrace().Milliseconds()),
 	}}})
 	m.tell("Gang %s attempt %d started (member %d, %s)",
 		r.order.GetGang(), r.order.GetAttempt(), r.order.GetMember(), span(r.order.GetFirstRank(), m.ranks))
@@ -323,6 +325,10 @@ func (m *Machine) dispatched(e Dispatched) {
 // stored ends a run whose ranks all did their part.
 func (m *Machine) stored(e Stored) {
 	if m.ending != nil || !m.runs(e.Attempt) || !m.run.storing {
+		return
+	}
+	if errors.Is(e.Err, dirtar.ErrInvalid) {
+		m.failRun(0, runner.Error{Class: classOutput, Message: e.Err.Error()})
 		return
 	}
 	ill, processesGone := cmp.Or(m.run.departed, m.health.ranOnce(e.HeldBytes)), !m.resident

@@ -8,17 +8,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/dirtar"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
-
-// storeTimeout bounds the upload of a run's results.
-const storeTimeout = 15 * time.Minute
 
 var extensionRule = regexp.MustCompile(`^\.[a-z0-9]{1,10}$`)
 
@@ -37,8 +34,6 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 	if result.Path == "" {
 		return nil, nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
 	to, err := blob.Open(ctx, run.GetBlobUrl())
 	if err != nil {
 		return nil, nil, err
@@ -47,10 +42,14 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 	output := runOutputDir(run)
 	root, err := openDir(taskDir, output)
 	if err != nil {
-		return nil, nil, fmt.Errorf("store the result: %w", err)
+		return nil, nil, fmt.Errorf("%w: the output directory was removed or replaced: %w", dirtar.ErrInvalid, err)
 	}
 	defer root.Close()
 	store := func(path, contentType string) (*linkpb.Artifact, error) {
+		if dir, at := openSubdirectory(root, filepath.Join(taskDir, output), path); dir != nil {
+			defer dir.Close()
+			return storeDirectory(ctx, to, gang.ID(run.GetGang()), dir, at, taskDir)
+		}
 		a, err := storeFile(ctx, to, gang.ID(run.GetGang()), root, filepath.Join(taskDir, output), path, contentType)
 		if err != nil {
 			return nil, fmt.Errorf("store the result %s: %w", path, err)
@@ -73,7 +72,7 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, at, path, contentType string) (*linkpb.Artifact, error) {
 	name, f, err := openBelow(root, at, path)
 	if err != nil {
-		return nil, fmt.Errorf("it must lie below the run's output_dir %s: %w", at, err)
+		return nil, fmt.Errorf("%w: it must lie below the run's output_dir %s: %w", dirtar.ErrInvalid, at, err)
 	}
 	defer f.Close()
 	extension := strings.ToLower(filepath.Ext(name))

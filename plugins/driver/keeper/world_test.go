@@ -73,7 +73,7 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 		for member := range uint32(2) {
 			_, run := handed(t, c, memberOf(member))
 			for local := range c.Ranks() {
-				more := runEnv(run, local, "a", 29500)
+				more := r.runEnv(run, local, "a", 29500)
 				env := make(map[string]string)
 				for _, variable := range r.env(local, more) {
 					name, value, _ := strings.Cut(variable, "=")

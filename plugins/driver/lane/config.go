@@ -30,6 +30,9 @@ type Config struct {
 	KillGrace    time.Duration `json:"kill_grace_ns"`
 	ReadyTimeout time.Duration `json:"ready_timeout_ns"`
 
+	// Checkpoint is zero if an older driver plugin wrote the config.
+	Checkpoint taskconfig.Checkpoint `json:"checkpoint,omitzero"`
+
 	MemoryBytes int64 `json:"memory_bytes,omitempty"` // 0 is no limit
 	OOMScoreAdj int64 `json:"oom_score_adj,omitempty"`
 

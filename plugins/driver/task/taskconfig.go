@@ -62,9 +62,10 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 		StdoutPath: task.StdoutPath, StderrPath: task.StderrPath, Node: node,
 	}
 	c.Env = make(map[string]string)
-	for _, more := range []map[string]string{task.Env, task.DeviceEnv, own.Env} {
-		maps.Copy(c.Env, more)
-	}
+	maps.Copy(c.Env, task.Env)
+	setUserEnv(c.Env, task.User, c.TaskDir)
+	maps.Copy(c.Env, task.DeviceEnv)
+	maps.Copy(c.Env, own.Env)
 	var errs []error
 	check := func(field string, err error) {
 		if err != nil {
@@ -95,7 +96,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	for _, f := range faults {
 		check("config."+f.Attribute, errors.New(f.Problem))
 	}
-	c.KillGrace = settings.KillGrace
+	c.KillGrace, c.Checkpoint = settings.KillGrace, settings.Checkpoint
 	// A gang whose template does not say how long it may load has its end from gangd.
 	c.ReadyTimeout = cmp.Or(settings.ReadyTimeout, taskconfig.MaxReadyTimeout)
 	_, err = process.Lookup(task.User)

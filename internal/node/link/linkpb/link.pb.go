@@ -843,6 +843,8 @@ type KeeperReport struct {
 	//	*KeeperReport_Saved
 	//	*KeeperReport_Missed
 	//	*KeeperReport_Committed
+	//	*KeeperReport_SaveStatus
+	//	*KeeperReport_Interrupted
 	//	*KeeperReport_Clocks
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
@@ -1021,6 +1023,24 @@ func (x *KeeperReport) GetCommitted() *CheckpointCommitted {
 	return nil
 }
 
+func (x *KeeperReport) GetSaveStatus() *SaveStatus {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_SaveStatus); ok {
+			return x.SaveStatus
+		}
+	}
+	return nil
+}
+
+func (x *KeeperReport) GetInterrupted() *Interrupted {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_Interrupted); ok {
+			return x.Interrupted
+		}
+	}
+	return nil
+}
+
 func (x *KeeperReport) GetClocks() *Clocks {
 	if x != nil {
 		if x, ok := x.Report.(*KeeperReport_Clocks); ok {
@@ -1094,6 +1114,14 @@ type KeeperReport_Committed struct {
 	Committed *CheckpointCommitted `protobuf:"bytes,15,opt,name=committed,proto3,oneof"`
 }
 
+type KeeperReport_SaveStatus struct {
+	SaveStatus *SaveStatus `protobuf:"bytes,30,opt,name=save_status,json=saveStatus,proto3,oneof"`
+}
+
+type KeeperReport_Interrupted struct {
+	Interrupted *Interrupted `protobuf:"bytes,31,opt,name=interrupted,proto3,oneof"`
+}
+
 type KeeperReport_Clocks struct {
 	Clocks *Clocks `protobuf:"bytes,16,opt,name=clocks,proto3,oneof"`
 }
@@ -1127,6 +1155,10 @@ func (*KeeperReport_Saved) isKeeperReport_Report() {}
 func (*KeeperReport_Missed) isKeeperReport_Report() {}
 
 func (*KeeperReport_Committed) isKeeperReport_Report() {}
+
+func (*KeeperReport_SaveStatus) isKeeperReport_Report() {}
+
+func (*KeeperReport_Interrupted) isKeeperReport_Report() {}
 
 func (*KeeperReport_Clocks) isKeeperReport_Report() {}
 
@@ -1365,9 +1397,11 @@ type RunAccepted struct {
 	MasterPort uint32 `protobuf:"varint,3,opt,name=master_port,json=masterPort,proto3" json:"master_port,omitempty"`
 	// Whether the ranks speak no protocol: nothing will be heard of steps, and the
 	// steps that Save names only count what was saved.
-	Mute          bool `protobuf:"varint,4,opt,name=mute,proto3" json:"mute,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Mute bool `protobuf:"varint,4,opt,name=mute,proto3" json:"mute,omitempty"`
+	// The time between SIGTERM and SIGKILL after Cancel or Yield.
+	KillGraceMillis uint32 `protobuf:"varint,30,opt,name=kill_grace_millis,json=killGraceMillis,proto3" json:"kill_grace_millis,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RunAccepted) Reset() {
@@ -1426,6 +1460,13 @@ func (x *RunAccepted) GetMute() bool {
 		return x.Mute
 	}
 	return false
+}
+
+func (x *RunAccepted) GetKillGraceMillis() uint32 {
+	if x != nil {
+		return x.KillGraceMillis
+	}
+	return 0
 }
 
 type Stage struct {
@@ -2066,6 +2107,166 @@ func (x *Shard) GetName() string {
 	return ""
 }
 
+// SaveStatus describes a member's checkpoint directories after a Save with
+// barrier. It is sent whenever it changes.
+type SaveStatus struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Step    uint32                 `protobuf:"varint,3,opt,name=step,proto3" json:"step,omitempty"`
+	// What the member is waiting for; empty once its directories have settled.
+	Waiting string `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// Whether any of its ranks has written a file.
+	Written bool `protobuf:"varint,5,opt,name=written,proto3" json:"written,omitempty"`
+	// How long to wait for more files once all members have settled.
+	LingerMillis uint32 `protobuf:"varint,6,opt,name=linger_millis,json=lingerMillis,proto3" json:"linger_millis,omitempty"`
+	// Whether all its ranks have exited.
+	Exited        bool `protobuf:"varint,7,opt,name=exited,proto3" json:"exited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SaveStatus) Reset() {
+	*x = SaveStatus{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SaveStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SaveStatus) ProtoMessage() {}
+
+func (x *SaveStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
+func (*SaveStatus) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *SaveStatus) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *SaveStatus) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *SaveStatus) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *SaveStatus) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
+}
+
+func (x *SaveStatus) GetWritten() bool {
+	if x != nil {
+		return x.Written
+	}
+	return false
+}
+
+func (x *SaveStatus) GetLingerMillis() uint32 {
+	if x != nil {
+		return x.LingerMillis
+	}
+	return 0
+}
+
+func (x *SaveStatus) GetExited() bool {
+	if x != nil {
+		return x.Exited
+	}
+	return false
+}
+
+// Interrupted: a rank exited in response to a checkpoint signal, so its work is
+// not done. The keeper completes the checkpoint and waits for Yield or Cancel.
+type Interrupted struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Message       string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Interrupted) Reset() {
+	*x = Interrupted{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Interrupted) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Interrupted) ProtoMessage() {}
+
+func (x *Interrupted) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
+func (*Interrupted) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Interrupted) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *Interrupted) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Interrupted) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // SaveMissed: the order to save came when a rank had already completed so many
 // steps; a later one is to be named.
 type SaveMissed struct {
@@ -2079,7 +2280,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2292,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2305,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -2142,7 +2343,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2355,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2368,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -2211,7 +2412,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2223,7 +2424,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2236,7 +2437,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -2271,7 +2472,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2484,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2497,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -2370,7 +2571,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2583,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2596,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RankExit) GetGang() string {
@@ -2458,7 +2659,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2470,7 +2671,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2483,7 +2684,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Ended) GetGang() string {
@@ -2543,7 +2744,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +2756,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +2769,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -2612,7 +2813,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2624,7 +2825,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2637,7 +2838,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -2683,7 +2884,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2896,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2909,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -2889,7 +3090,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2901,7 +3102,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2914,7 +3115,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -2935,7 +3136,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3148,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3161,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Refused) GetReason() string {
@@ -2980,7 +3181,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3193,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3206,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -3047,7 +3248,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3059,7 +3260,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3072,7 +3273,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Run) GetGang() string {
@@ -3169,14 +3370,20 @@ type Save struct {
 	AtStep  uint32                 `protobuf:"varint,3,opt,name=at_step,json=atStep,proto3" json:"at_step,omitempty"`
 	// Whether the ranks then wait to be cancelled, or for an order without hold.
 	// It ends with the term of the leader that said it.
-	Hold          bool `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold bool `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
+	// For protocol "none": report SaveStatus, and upload nothing until the order is
+	// repeated with collect.
+	Barrier bool `protobuf:"varint,30,opt,name=barrier,proto3" json:"barrier,omitempty"`
+	Collect bool `protobuf:"varint,31,opt,name=collect,proto3" json:"collect,omitempty"`
+	// The attempt ends whether or not this checkpoint succeeds.
+	Urgent        bool `protobuf:"varint,32,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3188,7 +3395,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3201,7 +3408,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Save) GetGang() string {
@@ -3232,6 +3439,27 @@ func (x *Save) GetHold() bool {
 	return false
 }
 
+func (x *Save) GetBarrier() bool {
+	if x != nil {
+		return x.Barrier
+	}
+	return false
+}
+
+func (x *Save) GetCollect() bool {
+	if x != nil {
+		return x.Collect
+	}
+	return false
+}
+
+func (x *Save) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
+}
+
 // Commit has member 0 publish the manifest of a gang checkpoint whose shards are
 // all durable, and then remove what is older than those to keep.
 type Commit struct {
@@ -3251,7 +3479,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3491,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3504,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Commit) GetGang() string {
@@ -3334,7 +3562,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3346,7 +3574,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3359,7 +3587,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Cancel) GetGang() string {
@@ -3397,7 +3625,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3409,7 +3637,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3422,7 +3650,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Yield) GetGang() string {
@@ -3456,7 +3684,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3468,7 +3696,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3481,7 +3709,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Close) GetReason() string {
@@ -3547,7 +3775,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\bR\x06failed\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\xd3\x06\n" +
+	"\x05order\"\xd1\a\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -3564,7 +3792,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\arefused\x18\f \x01(\v2\x1b.gangd.link.v1.OrderRefusedH\x00R\arefused\x122\n" +
 	"\x05saved\x18\r \x01(\v2\x1a.gangd.link.v1.ShardsSavedH\x00R\x05saved\x123\n" +
 	"\x06missed\x18\x0e \x01(\v2\x19.gangd.link.v1.SaveMissedH\x00R\x06missed\x12B\n" +
-	"\tcommitted\x18\x0f \x01(\v2\".gangd.link.v1.CheckpointCommittedH\x00R\tcommitted\x12/\n" +
+	"\tcommitted\x18\x0f \x01(\v2\".gangd.link.v1.CheckpointCommittedH\x00R\tcommitted\x12<\n" +
+	"\vsave_status\x18\x1e \x01(\v2\x19.gangd.link.v1.SaveStatusH\x00R\n" +
+	"saveStatus\x12>\n" +
+	"\vinterrupted\x18\x1f \x01(\v2\x1a.gangd.link.v1.InterruptedH\x00R\vinterrupted\x12/\n" +
 	"\x06clocks\x18\x10 \x01(\v2\x15.gangd.link.v1.ClocksH\x00R\x06clocksB\b\n" +
 	"\x06report\"\x8c\x03\n" +
 	"\x05Admit\x12\x1a\n" +
@@ -3589,13 +3820,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"KeeperBeatJ\x04\b\x01\x10\x02\".\n" +
 	"\tLaneReady\x12!\n" +
-	"\fmodel_digest\x18\x01 \x01(\tR\vmodelDigest\"p\n" +
+	"\fmodel_digest\x18\x01 \x01(\tR\vmodelDigest\"\x9c\x01\n" +
 	"\vRunAccepted\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1f\n" +
 	"\vmaster_port\x18\x03 \x01(\rR\n" +
 	"masterPort\x12\x12\n" +
-	"\x04mute\x18\x04 \x01(\bR\x04mute\"_\n" +
+	"\x04mute\x18\x04 \x01(\bR\x04mute\x12*\n" +
+	"\x11kill_grace_millis\x18\x1e \x01(\rR\x0fkillGraceMillis\"_\n" +
 	"\x05Stage\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -3646,7 +3878,20 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x03 \x01(\tR\x06sha256\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"N\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\xbf\x01\n" +
+	"\n" +
+	"SaveStatus\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\rR\x04step\x12\x18\n" +
+	"\awaiting\x18\x04 \x01(\tR\awaiting\x12\x18\n" +
+	"\awritten\x18\x05 \x01(\bR\awritten\x12#\n" +
+	"\rlinger_millis\x18\x06 \x01(\rR\flingerMillis\x12\x16\n" +
+	"\x06exited\x18\a \x01(\bR\x06exited\"U\n" +
+	"\vInterrupted\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"N\n" +
 	"\n" +
 	"SaveMissed\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
@@ -3733,12 +3978,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06inputs\x18\f \x03(\v2\x1e.gangd.link.v1.Run.InputsEntryR\x06inputs\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"a\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"\xad\x01\n" +
 	"\x04Save\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
 	"\aat_step\x18\x03 \x01(\rR\x06atStep\x12\x12\n" +
-	"\x04hold\x18\x04 \x01(\bR\x04hold\"\x93\x01\n" +
+	"\x04hold\x18\x04 \x01(\bR\x04hold\x12\x18\n" +
+	"\abarrier\x18\x1e \x01(\bR\abarrier\x12\x18\n" +
+	"\acollect\x18\x1f \x01(\bR\acollect\x12\x16\n" +
+	"\x06urgent\x18  \x01(\bR\x06urgent\"\x93\x01\n" +
 	"\x06Commit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -3791,7 +4039,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -3817,25 +4065,27 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*Artifact)(nil),            // 21: gangd.link.v1.Artifact
 	(*ShardsSaved)(nil),         // 22: gangd.link.v1.ShardsSaved
 	(*Shard)(nil),               // 23: gangd.link.v1.Shard
-	(*SaveMissed)(nil),          // 24: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 25: gangd.link.v1.CheckpointCommitted
-	(*Clocks)(nil),              // 26: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 27: gangd.link.v1.RunnerError
-	(*RankExit)(nil),            // 28: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 29: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 30: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 31: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 32: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 33: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 34: gangd.link.v1.Refused
-	(*Lease)(nil),               // 35: gangd.link.v1.Lease
-	(*Run)(nil),                 // 36: gangd.link.v1.Run
-	(*Save)(nil),                // 37: gangd.link.v1.Save
-	(*Commit)(nil),              // 38: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 39: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 40: gangd.link.v1.Yield
-	(*Close)(nil),               // 41: gangd.link.v1.Close
-	nil,                         // 42: gangd.link.v1.Run.InputsEntry
+	(*SaveStatus)(nil),          // 24: gangd.link.v1.SaveStatus
+	(*Interrupted)(nil),         // 25: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 26: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 27: gangd.link.v1.CheckpointCommitted
+	(*Clocks)(nil),              // 28: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 29: gangd.link.v1.RunnerError
+	(*RankExit)(nil),            // 30: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 31: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 32: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 33: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 34: gangd.link.v1.KeeperOrder
+	(*Admitted)(nil),            // 35: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 36: gangd.link.v1.Refused
+	(*Lease)(nil),               // 37: gangd.link.v1.Lease
+	(*Run)(nil),                 // 38: gangd.link.v1.Run
+	(*Save)(nil),                // 39: gangd.link.v1.Save
+	(*Commit)(nil),              // 40: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 41: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 42: gangd.link.v1.Yield
+	(*Close)(nil),               // 43: gangd.link.v1.Close
+	nil,                         // 44: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -3851,48 +4101,50 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	16, // 10: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
 	17, // 11: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
 	20, // 12: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	27, // 13: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	28, // 14: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	29, // 15: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	30, // 16: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	31, // 17: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	29, // 13: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	30, // 14: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	31, // 15: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	32, // 16: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	33, // 17: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
 	22, // 18: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	24, // 19: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	25, // 20: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	26, // 21: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	0,  // 22: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 23: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	19, // 24: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	18, // 25: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	19, // 26: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	21, // 27: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	21, // 28: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	23, // 29: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 30: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 31: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 32: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	33, // 33: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	34, // 34: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	35, // 35: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	36, // 36: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	39, // 37: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	41, // 38: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	37, // 39: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	38, // 40: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	40, // 41: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	42, // 42: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	21, // 43: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 44: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	8,  // 45: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	11, // 46: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	7,  // 47: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	10, // 48: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	32, // 49: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	47, // [47:50] is the sub-list for method output_type
-	44, // [44:47] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	26, // 19: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	27, // 20: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	24, // 21: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	25, // 22: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	28, // 23: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	0,  // 24: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 25: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	19, // 26: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	18, // 27: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	19, // 28: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	21, // 29: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	21, // 30: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	23, // 31: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 32: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 33: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 34: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	35, // 35: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	36, // 36: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	37, // 37: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	38, // 38: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	41, // 39: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	43, // 40: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	39, // 41: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	40, // 42: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	42, // 43: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	44, // 44: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	21, // 45: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 46: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	8,  // 47: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	11, // 48: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	7,  // 49: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	10, // 50: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	34, // 51: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	49, // [49:52] is the sub-list for method output_type
+	46, // [46:49] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -3922,10 +4174,12 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_Saved)(nil),
 		(*KeeperReport_Missed)(nil),
 		(*KeeperReport_Committed)(nil),
+		(*KeeperReport_SaveStatus)(nil),
+		(*KeeperReport_Interrupted)(nil),
 		(*KeeperReport_Clocks)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[25].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[30].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[27].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[32].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -3943,7 +4197,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   41,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,92 @@
+package taskconfig
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Run variables such as ${MASTER_PORT} have no value until a gang starts, long
+// after Nomad has interpolated the config block. The agent therefore rewrites
+// them to ${gangd.MASTER_PORT}, which the keeper expands. The distinct form leaves
+// alone what a template has escaped for a shell.
+
+// ParamPrefix starts the name of the variable that holds one of a gang's params.
+const ParamPrefix = "GANGD_PARAM_"
+
+// RunVariables are the names, other than those of params, that args and env may refer to.
+var RunVariables = []string{
+	"RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "GROUP_RANK", "GROUP_WORLD_SIZE", "NODE_RANK",
+	"ROLE_NAME", "ROLE_RANK", "ROLE_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT", "TORCHELASTIC_RUN_ID",
+	"GANGD_GANG_ID", "GANGD_ATTEMPT", "GANGD_GPUS", "GANGD_GPUS_PER_NODE",
+	"GANGD_CHECKPOINT_DIR", "GANGD_OUTPUT_DIR", "GANGD_PARAMS",
+}
+
+var (
+	reference = regexp.MustCompile(`\$+\{\w+\}`)
+	deferred  = regexp.MustCompile(`\$\{gangd\.\w+\}`)
+)
+
+// DeferRunVariables marks the run variables in text for ExpandRunVariables, except
+// those that defined has a value for.
+func DeferRunVariables(text string, defined map[string]string) string {
+	return mark(text, "${gangd.", defined)
+}
+
+func mark(text, opening string, defined map[string]string) string {
+	return reference.ReplaceAllStringFunc(text, func(match string) string {
+		name := strings.Trim(match, "${}")
+		_, isDefined := defined[name]
+		isRunVariable := slices.Contains(RunVariables, name) || strings.HasPrefix(name, ParamPrefix)
+		if isDefined || !isRunVariable || strings.HasPrefix(match, "$$") {
+			return match
+		}
+		return opening + name + "}"
+	})
+}
+
+// DeferInBlock marks the run variables in the config block of a job with protocol
+// "none", in place, and escapes them from Nomad. taskEnv is the task's env block.
+func DeferInBlock(block map[string]any, taskEnv map[string]string) {
+	if block["protocol"] != ProtocolNone {
+		return
+	}
+	for _, name := range []string{"args", "env", "launcher"} {
+		if value, present := block[name]; present {
+			block[name] = deferIn(value, taskEnv)
+		}
+	}
+}
+
+func deferIn(value any, taskEnv map[string]string) any {
+	switch v := value.(type) {
+	case string:
+		return mark(v, "$${gangd.", taskEnv)
+	case []any:
+		for i := range v {
+			v[i] = deferIn(v[i], taskEnv)
+		}
+	case map[string]any:
+		for key := range v {
+			v[key] = deferIn(v[key], taskEnv)
+		}
+	}
+	return value
+}
+
+// ExpandRunVariables replaces the marked variables in text. Values are not
+// expanded again. It fails if a variable has no value.
+func ExpandRunVariables(text string, values map[string]string) (expanded string, err error) {
+	expanded = deferred.ReplaceAllStringFunc(text, func(match string) string {
+		name := match[len("${gangd.") : len(match)-1]
+		value, set := values[name]
+		if param, isParam := strings.CutPrefix(name, ParamPrefix); !set && isParam {
+			err = fmt.Errorf("${%s} is not set: add %s to the gang's params", name, param)
+		} else if !set {
+			err = fmt.Errorf("${%s} is not set", name)
+		}
+		return value
+	})
+	return expanded, err
+}
