@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/store/logfile"
 )
 
 // Options say where a recording is kept.
@@ -248,7 +248,7 @@ func (f *file) begin(h *Head) error {
 		return err
 	}
 	if _, err = out.Write(text); err == nil {
-		err = f.rotate()
+		err = logfile.Rotate(f.o.Path, f.o.Keep)
 	}
 	if err == nil {
 		err = os.Rename(fresh, f.o.Path)
@@ -262,23 +262,6 @@ func (f *file) begin(h *Head) error {
 
 func create(path string) (io.WriteCloser, error) {
 	return os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-}
-
-func (f *file) rotate() error {
-	for i := f.o.Keep - 1; i >= 0; i-- {
-		err := os.Rename(f.name(i), f.name(i+1))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
-}
-
-func (f *file) name(i int) string {
-	if i == 0 {
-		return f.o.Path
-	}
-	return fmt.Sprintf("%s.%d", f.o.Path, i)
 }
 
 func (f *file) add(text []byte) error {

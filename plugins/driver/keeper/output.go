@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/store/logfile"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -40,8 +40,8 @@ type stream struct {
 
 func newOutput(dir lane.Dir, c lane.Config, log hclog.Logger) *output {
 	return &output{streams: map[string]*stream{
-		"stdout": {&keptFile{path: dir.Output("stdout"), log: log}, newForwarder(c.StdoutPath)},
-		"stderr": {&keptFile{path: dir.Output("stderr"), log: log}, newForwarder(c.StderrPath)},
+		"stdout": {newKeptFile(dir.Output("stdout"), log), newForwarder(c.StdoutPath)},
+		"stderr": {newKeptFile(dir.Output("stderr"), log), newForwarder(c.StderrPath)},
 	}}
 }
 
@@ -126,49 +126,24 @@ func (o *output) note(now time.Time, message string) {
 
 // keptFile is a file of bounded size with one predecessor.
 type keptFile struct {
-	path string
-	log  hclog.Logger
+	log hclog.Logger
 
 	mu     sync.Mutex
-	file   *os.File
-	size   int64
+	file   logfile.Writer
 	failed bool
+}
+
+func newKeptFile(path string, log hclog.Logger) *keptFile {
+	return &keptFile{log: log, file: logfile.Writer{Path: path, MaxBytes: maxKeptBytes, Backups: 1}}
 }
 
 // write adds a line. A full disk costs the lines, not the lane.
 func (k *keptFile) write(line []byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	err := k.rotate()
-	if err == nil {
-		var n int
-		n, err = k.file.Write(line)
-		k.size += int64(n)
-	}
+	_, err := k.file.Write(line)
 	if err != nil && !k.failed {
 		k.log.Warn("a rank's output is not kept", "error", err)
 	}
 	k.failed = err != nil
-}
-
-func (k *keptFile) rotate() error {
-	if k.file != nil && k.size < maxKeptBytes {
-		return nil
-	}
-	if k.file != nil {
-		k.file.Close()
-		k.file = nil
-		if err := os.Rename(k.path, k.path+".1"); err != nil {
-			return err
-		}
-	}
-	file, err := os.OpenFile(k.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	if k.size, err = file.Seek(0, io.SeekEnd); err != nil {
-		return errors.Join(err, file.Close())
-	}
-	k.file = file
-	return nil
 }
