@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // Event is one of the types below.
@@ -81,7 +82,7 @@ const (
 // breaks is opened again, with another Resync. An emit that takes long holds
 // up no one but may cost a Resync.
 func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
-	wait := reconnectMin
+	delays := retry.Exponential(reconnectMin, reconnectMax)
 	for {
 		synced := false
 		err := c.follow(ctx, func(e Event) {
@@ -92,14 +93,11 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 			return fmt.Errorf("watch Nomad: %w", ctx.Err())
 		}
 		if synced {
-			wait = reconnectMin
+			delays.Reset()
 		}
+		wait := delays.NextBackOff()
 		c.log.Warn("lost sight of Nomad, will look again", "error", err, "wait", wait)
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
-		wait = min(2*wait, reconnectMax)
+		_ = retry.Sleep(ctx, wait) // the loop checks ctx
 	}
 }
 

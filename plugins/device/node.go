@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // The wait before NVML is tried again where it cannot be opened, as while a
@@ -63,19 +64,18 @@ func (n *node) show(v view) {
 // run opens NVML, however long that takes, and follows the GPUs until the
 // context ends.
 func (n *node) run(ctx context.Context) {
-	for pause := reopenFirst; ; pause = min(2*pause, reopenMax) {
+	for delays := retry.Exponential(reopenFirst, reopenMax); ; {
 		err := n.follow(ctx)
 		if ctx.Err() != nil {
 			return
 		}
+		pause := delays.NextBackOff()
 		n.log.Error("no GPU can be offered; NVML is tried again", "retry_in", pause.String(), "error", err)
 		if v, _ := n.latest(); !v.known {
 			n.show(view{known: true})
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pause) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -236,7 +238,7 @@ func (m *Monitor) publish() {
 // listen passes events to the loop until the context ends, and asks for them
 // anew when they fail.
 func (m *Monitor) listen(ctx context.Context) {
-	pause := resubscribeFirst
+	delays := retry.Exponential(resubscribeFirst, resubscribeMax)
 	for ctx.Err() == nil {
 		watch, err := m.source.watch(m.gpus)
 		if err == nil {
@@ -244,7 +246,7 @@ func (m *Monitor) listen(ctx context.Context) {
 			var heard bool
 			heard, err = m.forward(ctx, watch)
 			if heard {
-				pause = resubscribeFirst
+				delays.Reset()
 			}
 			if closing := watch.Close(); closing != nil {
 				m.log.Warn("a watch of GPU events was not ended properly", "error", closing)
@@ -253,13 +255,10 @@ func (m *Monitor) listen(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		pause := delays.NextBackOff()
 		m.log.Warn("GPU events cannot be watched: the GPUs are polled", "retry_in", pause.String(), "error", err)
 		m.send(ctx, signal{watched: func(string) bool { return false }})
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
-		pause = min(2*pause, resubscribeMax)
+		_ = retry.Sleep(ctx, pause) // the loop checks ctx
 	}
 }
 

@@ -11,12 +11,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // ClientConfig is what every stream of a node needs.
@@ -89,14 +91,14 @@ type search struct {
 	silent  suspect
 	// patience is how long an agent may know of no leader: usual, and more while nobody knows one.
 	patience, usual time.Duration
-	wait            time.Duration // before all are tried again
+	delays          backoff.BackOff // before all are tried again
 }
 
 func newSearch(cfg ClientConfig, stream string) *search {
 	usual := cmp.Or(cfg.leaderless, leaderlessFirst)
 	return &search{
 		cfg: cfg, trouble: troubles{log: cfg.Log.With("stream", stream), patience: 5 * cfg.deadAfter},
-		patience: usual, usual: usual, wait: backoffMin,
+		patience: usual, usual: usual, delays: retry.Jittered(backoffMin, backoffMax),
 	}
 }
 
@@ -132,7 +134,7 @@ func (s *search) ended(address, next string, lasted time.Duration, err error) {
 		s.silent = suspect{}
 	}
 	if lasted > backoffMax {
-		s.wait = backoffMin
+		s.delays.Reset()
 	}
 	if status.Code(err) == helloAgain {
 		s.leader = address // so nobody need be asked who leads
@@ -144,14 +146,11 @@ func (s *search) ended(address, next string, lasted time.Duration, err error) {
 // pause waits before the next attempt: hardly, where it is known who leads.
 func (s *search) pause(ctx context.Context) {
 	if s.leader != "" {
-		s.wait = backoffMin
+		s.delays.Reset()
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(s.wait/2 + rand.N(s.wait/2+1)):
-	}
-	if s.wait = min(2*s.wait, backoffMax); s.leader != "" {
-		s.wait = backoffMin
+	_ = retry.Sleep(ctx, s.delays.NextBackOff()) // the caller checks ctx
+	if s.leader != "" {
+		s.delays.Reset()
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // pauses are the waits before a part of a plugin that ended too early is
@@ -27,7 +29,7 @@ type holder struct {
 // before. The stream stays open meanwhile, so that Nomad keeps the last state
 // it was told: an ended stream would cost the plugin its devices.
 func (h holder) hold(ctx context.Context, name string, serve func(context.Context) error) error {
-	pause := h.pauses.first
+	delays := retry.Exponential(h.pauses.first, h.pauses.longest)
 	for {
 		began := time.Now()
 		err := serve(ctx)
@@ -35,16 +37,14 @@ func (h holder) hold(ctx context.Context, name string, serve func(context.Contex
 			return wireError(ctx, ctx.Err())
 		}
 		if time.Since(began) > h.pauses.longest {
-			pause = h.pauses.first
+			delays.Reset()
 		}
+		pause := delays.NextBackOff()
 		h.logger.Error(name+" ended while Nomad listens; what it last reported stands, and it is called again",
 			"error", err, "pause", pause.String())
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pause) != nil {
 			return wireError(ctx, ctx.Err())
-		case <-time.After(pause):
 		}
-		pause = min(2*pause, h.pauses.longest)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
@@ -108,7 +109,7 @@ func lead(t *testing.T, s *Store) (term *Term, stick func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
 	go func() {
-		for pause(ctx, 50*time.Millisecond) == nil {
+		for retry.Sleep(ctx, 50*time.Millisecond) == nil {
 			term.Pulse()
 		}
 	}()

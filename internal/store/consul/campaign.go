@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // lockDelay is how long Consul keeps a lock that was lost from being taken.
@@ -162,7 +164,7 @@ func (c *candidacy) whyRefused(ctx context.Context, refusals api.TxnErrors) erro
 	}
 	c.store.log.Debug("the lock is free but refused", "error", refusals[0].What)
 	// The lock delay, or one who took it and gave it back.
-	return pause(ctx, 5*lockDelay)
+	return retry.Sleep(ctx, 5*lockDelay)
 }
 
 // waitFree waits until nobody holds the lock, or for watchTime.

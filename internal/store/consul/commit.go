@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // commitLimit bounds for how long a transaction is sent again where no answer
@@ -94,7 +95,7 @@ var errApplied = errors.New("applied already")
 // send sends a transaction until Consul says what became of it. The head of
 // the log, which it compares and sets, keeps it from happening twice.
 func (t *Term) send(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, error) {
-	wait := retryMin
+	delays := retry.Exponential(retryMin, retryMax)
 	deadline := time.Now().Add(commitLimit)
 	for n := 1; ; n++ {
 		// An attempt is not cut short by the caller: its outcome matters.
@@ -106,11 +107,10 @@ func (t *Term) send(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, erro
 			return response, err
 		}
 		t.store.log.Warn("no answer to a commit", "attempt", n, "error", err)
-		if time.Now().After(deadline) || t.over() || pause(ctx, wait) != nil {
+		if time.Now().After(deadline) || t.over() || retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			t.finish()
 			return nil, fmt.Errorf("%w: it is unknown whether the commit took effect: %w", ErrDeposed, err)
 		}
-		wait = min(2*wait, retryMax)
 	}
 }
 

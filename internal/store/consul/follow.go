@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // followRest is the least time between two reads of what is followed: of a prefix that
@@ -32,7 +34,7 @@ func (s *Store) Follow(ctx context.Context, prefix string, send func([]KV)) erro
 			send(all)
 		}
 		index = nextIndex(index, next)
-		_ = pause(ctx, followRest)
+		_ = retry.Sleep(ctx, followRest)
 	}
 	return ctx.Err()
 }

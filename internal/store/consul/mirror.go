@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -86,7 +88,7 @@ func (m *Mirror) Follow(ctx context.Context) {
 			if _, meta, err = m.store.get(ctx, headKey, opts); err == nil {
 				index = nextIndex(index, meta.LastIndex)
 				again.worked()
-				_ = pause(ctx, mirrorPause) // only ends early
+				_ = retry.Sleep(ctx, mirrorPause) // only ends early
 				continue
 			}
 		}

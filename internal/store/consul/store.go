@@ -9,10 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"github.com/hashicorp/consul/api"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // Keys below the prefix.
@@ -178,34 +180,24 @@ func (s *Store) get(ctx context.Context, key string, opts *api.QueryOptions) (*a
 	return pair, meta, nil
 }
 
-// backoff has something that failed tried again: after twice as long each time in a row.
-type backoff struct {
-	log  hclog.Logger
-	what string // could not be done
-	wait time.Duration
+// retrier logs the consecutive failures of one loop, and backs off after each.
+type retrier struct {
+	log    hclog.Logger
+	what   string // could not be done
+	delays backoff.BackOff
 }
 
-func (s *Store) backoff(what string) *backoff {
-	return &backoff{log: s.log, what: what, wait: retryMin}
+func (s *Store) backoff(what string) *retrier {
+	return &retrier{log: s.log, what: what, delays: retry.Exponential(retryMin, retryMax)}
 }
 
 // failed waits, or returns ctx's error if that ends first.
-func (b *backoff) failed(ctx context.Context, err error) error {
+func (r *retrier) failed(ctx context.Context, err error) error {
+	wait := r.delays.NextBackOff()
 	if ctx.Err() == nil {
-		b.log.Warn(b.what+", will try again", "error", err, "wait", b.wait)
+		r.log.Warn(r.what+", will try again", "error", err, "wait", wait)
 	}
-	defer func() { b.wait = min(2*b.wait, retryMax) }()
-	return pause(ctx, b.wait)
+	return retry.Sleep(ctx, wait)
 }
 
-func (b *backoff) worked() { b.wait = retryMin }
-
-// pause waits, or returns ctx's error if that ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
+func (r *retrier) worked() { r.delays.Reset() }

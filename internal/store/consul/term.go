@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // unheardLimit is after how long without an answer from Consul a leader holds
@@ -97,7 +98,7 @@ func (t *Term) watch(ctx context.Context) {
 		pair, meta, err := t.store.get(ctx, leaderKey, opts)
 		if err != nil {
 			index = 0
-			_ = pause(ctx, retryMin) // only ends early
+			_ = retry.Sleep(ctx, retryMin) // only ends early
 			continue
 		}
 		if pair == nil || pair.Session != t.session || t.outlived(ctx) {
@@ -177,7 +178,7 @@ func (l *liveness) run(ctx context.Context) {
 			close(l.silent)
 			return
 		}
-		if pause(ctx, passEvery) != nil {
+		if retry.Sleep(ctx, passEvery) != nil {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 func TestStuckLeaderLosesTheLock(t *testing.T) {
@@ -121,7 +122,7 @@ func awaitSessions(t *testing.T, s *Store, n int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	for pause(ctx, 10*time.Millisecond) == nil {
+	for retry.Sleep(ctx, 10*time.Millisecond) == nil {
 		sessions, _, err := s.client.Session().List(nil)
 		if err != nil {
 			t.Fatal(err)
@@ -222,7 +223,7 @@ func TestServicesFollowTheAgent(t *testing.T) {
 		var got map[string]string
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		for pause(ctx, 20*time.Millisecond) == nil {
+		for retry.Sleep(ctx, 20*time.Millisecond) == nil {
 			if got = healthOf(t, s); maps.Equal(got, want) {
 				return
 			}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,6 +16,8 @@ import (
 	"time"
 
 	"github.com/sony/gobreaker/v2"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // ErrUnavailable is wrapped by errors that leave open whether something is in order: nobody is to
@@ -130,7 +131,7 @@ func (c *Classifier) ask(ctx context.Context, text string, picture []byte) (opin
 	if err != nil {
 		return opinion{}, c.unavailable(err)
 	}
-	wait := c.wait
+	delays := retry.Jittered(c.wait, maxWait)
 	for n := 1; ; n++ {
 		o, err := c.attempt(ctx, question)
 		if err == nil {
@@ -139,13 +140,10 @@ func (c *Classifier) ask(ctx context.Context, text string, picture []byte) (opin
 		if f := faultOf(err); !f.passes || f.after > maxWait || n == c.config.Attempts {
 			return opinion{}, c.unavailable(err)
 		}
-		// Those who failed together do not come back together.
-		select {
-		case <-time.After(max(wait/2, faultOf(err).after) + rand.N(wait/2)):
-		case <-ctx.Done():
+		// The delay is added to Retry-After, so that callers keep their jitter.
+		if retry.Sleep(ctx, faultOf(err).after+delays.NextBackOff()) != nil {
 			return opinion{}, c.unavailable(errors.Join(ctx.Err(), err))
 		}
-		wait = min(2*wait, maxWait)
 	}
 }
 

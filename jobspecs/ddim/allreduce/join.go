@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -191,13 +193,13 @@ func refuse(conn net.Conn, reason string) {
 // listen waits, within ctx, for the port of an attempt that has just ended.
 func listen(ctx context.Context, addr string) (net.Listener, error) {
 	var config net.ListenConfig
-	for pause := firstPause; ; pause = min(2*pause, longPause) {
+	for delays := retry.Exponential(firstPause, longPause); ; {
 		listener, err := config.Listen(ctx, "tcp", addr)
 		if err == nil {
 			return listener, nil
 		}
-		if waitErr := wait(ctx, pause); waitErr != nil {
-			return nil, fmt.Errorf("%w (last: %w)", waitErr, err)
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
+			return nil, fmt.Errorf("%w (last: %w)", context.Cause(ctx), err)
 		}
 	}
 }
@@ -206,7 +208,7 @@ func listen(ctx context.Context, addr string) (net.Listener, error) {
 // again, and tells why when its time is over: what rank 0 said, if it said anything, else the last error.
 func dial(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	var refusal error
-	for pause := firstPause; ; pause = min(2*pause, longPause) {
+	for delays := retry.Exponential(firstPause, longPause); ; {
 		conn, err := dialOnce(ctx, cfg)
 		if err == nil {
 			return []net.Conn{conn}, nil
@@ -214,8 +216,8 @@ func dial(ctx context.Context, cfg Config) ([]net.Conn, error) {
 		if errors.Is(err, ErrRefused) {
 			refusal = err
 		}
-		if waitErr := wait(ctx, pause); waitErr != nil {
-			return nil, fmt.Errorf("%w (last: %w)", waitErr, cmp.Or(refusal, err))
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
+			return nil, fmt.Errorf("%w (last: %w)", context.Cause(ctx), cmp.Or(refusal, err))
 		}
 	}
 }
@@ -258,18 +260,6 @@ func introduce(conn net.Conn, cfg Config) error {
 		return fmt.Errorf("%w: %s", ErrRefused, f.payload)
 	}
 	return fmt.Errorf("rank 0 answered with a frame of kind %d", f.kind)
-}
-
-// wait pauses, and fails with ctx's cause when that ends first.
-func wait(ctx context.Context, pause time.Duration) error {
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 func closeAll(conns []net.Conn) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -118,7 +119,7 @@ func (r *ranks) sweep(ctx context.Context) error {
 // ctx ends.
 func killUntilGone(ctx context.Context, t *terminator, log hclog.Logger, remaining func() []int, kill func([]int)) error {
 	complain := time.Now().Add(endComplaint)
-	for wait := endPollFirst; ; wait = min(2*wait, endPollLimit) {
+	for delays := retry.Exponential(endPollFirst, endPollLimit); ; {
 		pids := remaining()
 		if len(pids) == 0 {
 			return nil
@@ -132,8 +133,8 @@ func killUntilGone(ctx context.Context, t *terminator, log hclog.Logger, remaini
 		}
 		select {
 		case <-t.hasten:
-			wait = endPollFirst
-		case <-time.After(wait):
+			delays.Reset()
+		case <-time.After(delays.NextBackOff()):
 		case <-ctx.Done():
 			return fmt.Errorf("end the processes %v: %w", pids, ctx.Err())
 		}

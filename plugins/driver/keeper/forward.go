@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -129,15 +131,13 @@ func (f *forwarder) run(ctx context.Context) {
 // open waits until somebody reads the FIFO: without blocking, as an open that
 // blocks could not be given up.
 func (f *forwarder) open(ctx context.Context) *os.File {
-	for wait := reopenFirst; ; wait = min(2*wait, reopenLimit) {
+	for delays := retry.Exponential(reopenFirst, reopenLimit); ; {
 		file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK, 0)
 		if err == nil {
 			return file
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return nil
-		case <-time.After(wait):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -51,13 +52,14 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 
 // inventory returns the UUIDs of the node's GPUs as soon as they can be read.
 func (d *Driver) inventory(ctx context.Context, c nodeConfig) []string {
-	for wait := inventoryFirst; ; wait = min(2*wait, inventoryLimit) {
+	for delays := retry.Exponential(inventoryFirst, inventoryLimit); ; {
 		uuids, err := readInventory(c, d.log)
 		if len(uuids) > 0 {
 			return uuids
 		}
+		wait := delays.NextBackOff()
 		d.log.Warn("the node's GPUs are not known yet, so that gangd cannot be told of the node", "error", err, "again_in", wait)
-		if !pause(ctx, wait) {
+		if retry.Sleep(ctx, wait) != nil {
 			return nil
 		}
 	}

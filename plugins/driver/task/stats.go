@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -35,7 +36,7 @@ func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duratio
 		} else if _, ended := t.exited(); ended {
 			return nil
 		}
-		if !pause(ctx, interval) {
+		if retry.Sleep(ctx, interval) != nil {
 			return ctx.Err()
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -61,7 +62,7 @@ func (t *task) exited() (lane.Exit, bool) {
 
 // wait returns when the lane has ended. Of a lost keeper it ends what is left.
 func (t *task) wait(ctx context.Context) (lane.Exit, error) {
-	for again := reaskFirst; ; again = min(2*again, reaskLimit) {
+	for delays := retry.Exponential(reaskFirst, reaskLimit); ; {
 		reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpWait})
 		if err == nil && reply.Exit != nil {
 			return *reply.Exit, nil
@@ -75,7 +76,7 @@ func (t *task) wait(ctx context.Context) (lane.Exit, error) {
 			}
 			return exit, nil
 		}
-		if !pause(ctx, again) {
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return lane.Exit{}, ctx.Err()
 		}
 	}
@@ -97,7 +98,7 @@ func (t *task) follow(ctx context.Context, put func(plugin.TaskEvent)) {
 		last = e.Sequence
 		put(plugin.TaskEvent{TaskID: t.id, AllocID: t.allocID, TaskName: t.name, At: e.At, Message: e.Message})
 	}
-	for again := reaskFirst; ; again = min(2*again, reaskLimit) {
+	for delays := retry.Exponential(reaskFirst, reaskLimit); ; {
 		err := t.dir.Follow(ctx, each)
 		if ctx.Err() != nil {
 			return
@@ -109,9 +110,9 @@ func (t *task) follow(ctx context.Context, put func(plugin.TaskEvent)) {
 			return
 		}
 		if !errors.Is(err, lane.ErrNoKeeper) {
-			again = reaskFirst
+			delays.Reset()
 		}
-		if !pause(ctx, again) {
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return
 		}
 	}
