@@ -118,8 +118,22 @@ type Hello struct {
 
 // Ready says that the weights are loaded. Its digest is the one that counts.
 type Ready struct {
-	ModelDigest string `json:"model_digest"`
+	ModelDigest  string         `json:"model_digest"`
+	ResumeShards ShardSelection `json:"resume_shards,omitempty"`
 }
+
+// ShardSelection declares which shards a runner reads when it resumes. The keeper downloads
+// only those. An empty or unknown value means AllShards.
+type ShardSelection string
+
+const (
+	// AllShards gives every node the shards of all ranks.
+	AllShards ShardSelection = "all"
+	// OwnShards gives a node the shards of its own ranks, or all if the world size has changed.
+	OwnShards ShardSelection = "own"
+	// AnyShard gives a node one shard. It suits state that is the same on all ranks.
+	AnyShard ShardSelection = "any"
+)
 
 // The stages of a run, in their order. A program may have others.
 const (

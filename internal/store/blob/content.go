@@ -38,7 +38,7 @@ func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSe
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
 		return gang.Artifact{}, errors.Join(fmt.Errorf("store below %q: it is no prefix that ends with a '/'", prefix), err)
 	}
-	sum, size, err := digest(content)
+	sum, size, err := digest(ctx, content)
 	if err != nil {
 		return gang.Artifact{}, fmt.Errorf("store below %s: read the content: %w", prefix, err)
 	}
@@ -51,11 +51,11 @@ func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSe
 	if there, err := s.holds(ctx, a); there || err != nil {
 		return a, err
 	}
-	err = s.retry.do(ctx, s.retry.transfer(size), func(ctx context.Context) error {
+	err = s.retry.do(ctx, 0, func(ctx context.Context) error {
 		if _, err := content.Seek(0, io.SeekStart); err != nil {
 			return permanent(err)
 		}
-		return s.creator.create(ctx, a.Key, verify(content, sum, size), contentType)
+		return s.upload(ctx, a.Key, verify(content, sum, size), size, contentType)
 	})
 	if errors.Is(err, errExists) {
 		_, err = s.holds(ctx, a)
@@ -90,14 +90,12 @@ func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error 
 	if err != nil || len(sum) != sha256.Size {
 		return fmt.Errorf("fetch %s: its record has %q for a SHA-256", a.Key, a.SHA256)
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(s.retry.attempts)*s.retry.transfer(a.Bytes))
-	defer cancel()
 	r, err := s.Open(ctx, a.Key)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	if _, err := io.Copy(to, verify(r, sum, a.Bytes)); err != nil {
+	if _, err := io.Copy(to, verify(metered(ctx, r), sum, a.Bytes)); err != nil {
 		return s.failed("fetch", a.Key, err)
 	}
 	return nil
@@ -108,12 +106,12 @@ func (b backoff) transfer(size int64) time.Duration {
 	return b.patience + time.Duration(size/slowestBytesPerSecond)*time.Second
 }
 
-func digest(content io.ReadSeeker) (sum []byte, size int64, err error) {
+func digest(ctx context.Context, content io.ReadSeeker) (sum []byte, size int64, err error) {
 	if _, err := content.Seek(0, io.SeekStart); err != nil {
 		return nil, 0, err
 	}
 	h := sha256.New()
-	size, err = io.Copy(h, content)
+	size, err = io.Copy(h, metered(ctx, content))
 	return h.Sum(nil), size, err
 }
 

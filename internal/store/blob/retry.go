@@ -7,7 +7,10 @@ import (
 	"os"
 	"time"
 
+	retrying "github.com/cenkalti/backoff/v5"
 	"gocloud.dev/gcerrors"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // backoff bounds the retries of one call.
@@ -25,19 +28,14 @@ var defaultBackoff = backoff{attempts: 4, first: 200 * time.Millisecond, limit: 
 // do calls try until it succeeds, fails for good, or the attempts are spent.
 // Each attempt ends after timeout; 0 sets none.
 func (b backoff) do(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
-	wait := b.first
-	for n := 1; ; n++ {
-		err := attempt(ctx, timeout, try)
-		if err == nil || n == b.attempts || ctx.Err() != nil || !transient(err) {
-			return err
+	var last error // says more than the context's error, which Retry would return
+	_, _ = retrying.Retry(ctx, func() (struct{}, error) {
+		if last = attempt(ctx, timeout, try); last != nil && !transient(last) {
+			return struct{}{}, retrying.Permanent(last)
 		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(wait):
-		}
-		wait = min(2*wait, b.limit)
-	}
+		return struct{}{}, last
+	}, retrying.WithBackOff(retry.Exponential(b.first, b.limit)), retrying.WithMaxTries(uint(b.attempts)), retrying.WithMaxElapsedTime(0))
+	return last
 }
 
 func attempt(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {

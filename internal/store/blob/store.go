@@ -164,24 +164,3 @@ func checkKey(key string) error {
 	}
 	return nil
 }
-
-// bucketCreator relies on the conditional writes of an object store.
-type bucketCreator struct{ bucket *gocloud.Bucket }
-
-func (c bucketCreator) create(ctx context.Context, key string, content io.Reader, contentType string) error {
-	// A writer whose context has ended before Close writes nothing.
-	ctx, abandon := context.WithCancel(ctx)
-	defer abandon()
-	w, err := c.bucket.NewWriter(ctx, key, &gocloud.WriterOptions{ContentType: contentType, IfNotExist: true})
-	if err != nil {
-		return err
-	}
-	if _, err = io.Copy(w, content); err != nil {
-		abandon()
-	}
-	err = errors.Join(err, w.Close())
-	if gcerrors.Code(err) == gcerrors.FailedPrecondition {
-		return errExists
-	}
-	return err
-}

@@ -7,12 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -24,7 +21,7 @@ const (
 	// extension of shards.
 	extension = ".state"
 	// transfers is how many shards are fetched at one time.
-	transfers = 4
+	transfers = 8
 )
 
 // ErrUnusable is wrapped where a checkpoint is committed and cannot be resumed
@@ -94,7 +91,7 @@ func (m Manifest) check() error {
 	for _, s := range m.Shards {
 		name, own := strings.CutPrefix(s.Key, m.Point().folder())
 		switch {
-		case !own || name != s.SHA256+extension || strings.Contains(name, "/"):
+		case !own || name != s.SHA256+extension && name != s.SHA256+indexExtension || strings.Contains(name, "/"):
 			return fmt.Errorf("%q is no shard of the checkpoint %s", s.Key, m.Point().Key())
 		case s.Rank < 0 || s.Rank >= gang.MaxGPUs || ranks[s.Rank] || s.Bytes < 0:
 			return fmt.Errorf("rank %d's shard has %d bytes, or is not the only one", s.Rank, s.Bytes)
@@ -141,47 +138,11 @@ func Commit(ctx context.Context, to *blob.Store, m Manifest) error {
 	return nil
 }
 
-// Fetch copies the shards of a checkpoint into new files of a directory, and
-// returns the manifest with the name of each. The error wraps ErrUnusable where
-// another try would meet the same.
-func Fetch(ctx context.Context, from *blob.Store, key string, into *os.Root) (m Manifest, names []string, err error) {
-	if err := from.ReadManifest(ctx, key, &m); err != nil {
-		return m, nil, fetchError(key, err)
-	}
-	err = m.check()
-	if of := m.Point().Key(); err == nil && of != key {
-		err = fmt.Errorf("its manifest is that of %s", of)
-	}
-	if err != nil {
-		return m, nil, fetchError(key, fmt.Errorf("%w: %w", ErrUnusable, err))
-	}
-	names = make([]string, len(m.Shards))
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(transfers)
-	for i, s := range m.Shards {
-		names[i] = fmt.Sprintf("step-%06d-rank-%04d%s", m.Step, s.Rank, extension)
-		group.Go(func() error { return fetchShard(ctx, from, s, into, names[i]) })
-	}
-	if err := group.Wait(); err != nil {
-		return m, nil, fetchError(key, err)
-	}
-	return m, names, nil
-}
-
 func fetchError(key string, err error) error {
 	if errors.Is(err, blob.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {
 		err = fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
 	return fmt.Errorf("fetch the checkpoint %s: %w", key, err)
-}
-
-func fetchShard(ctx context.Context, from *blob.Store, s Shard, into *os.Root, name string) error {
-	f, err := into.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	err = from.Fetch(ctx, gang.Artifact{Key: s.Key, SHA256: s.SHA256, Bytes: s.Bytes}, f)
-	return errors.Join(err, f.Close())
 }
 
 // Prune removes all of a gang's checkpoints that are older than the newest one and

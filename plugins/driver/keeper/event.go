@@ -100,8 +100,9 @@ type (
 	// Dispatch hands a run, whose ranks are processes, to them, with the checkpoint to
 	// go on from if the same model made it. Answered by Dispatched.
 	Dispatch struct {
-		Run   *linkpb.Run
-		Model string
+		Run    *linkpb.Run
+		Model  string
+		Shards runner.ShardSelection
 	}
 	// Store makes the results of a run durable. Answered by Stored.
 	Store struct {

@@ -152,6 +152,7 @@ func (k *keeper) run() error {
 	go k.serveControl(ctx, control)
 	go k.output.run(ctx)
 	go k.watchClocks(ctx)
+	go k.ranks.watchCheckpointProgress(ctx)
 	go func() {
 		defer close(k.unlinked)
 		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log}, k.admit, k.queue, k.orders)
@@ -229,6 +230,10 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 		k.output.note(now, a.Message)
 	case Prepare:
 		go func() { k.post(Prepared{k.ranks.prepare(ctx)}) }()
+	case Prefetch:
+		k.ranks.prefetch(ctx, a)
+	case DiscardPrefetch:
+		k.ranks.download(ctx, Dispatch{})
 	case Dispatch:
 		go func() {
 			port, err := k.ranks.dispatch(ctx, a)

@@ -48,6 +48,9 @@ type Machine struct {
 	critical   []*linkpb.KeeperReport
 	ending     *ending
 
+	resumeShards runner.ShardSelection
+	prefetching  *linkpb.Run // the run whose checkpoint the idle lane downloads
+
 	now     time.Time
 	actions []Action
 }
@@ -129,6 +132,10 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 		m.prepared(e.Err)
 	case Said, Broke, Exited:
 		m.rank(e)
+	case Prefetched:
+		m.prefetched(e)
+	case CheckpointProgressed:
+		m.checkpointProgressed()
 	case Dispatched:
 		m.dispatched(e)
 	case Stored:

@@ -27,7 +27,8 @@ const (
 	envCheckpointDir = "GANGD_CHECKPOINT_DIR"
 	saveSignal       = syscall.SIGUSR1
 	// filePoll is the pause between two looks for the file.
-	filePoll = 20 * time.Millisecond
+	filePoll    = 20 * time.Millisecond
+	saveTimeout = 5 * time.Minute
 )
 
 // collect answers the action collect, for one rank.
@@ -184,32 +185,11 @@ func rankDir(run *linkpb.Run, rank int) string {
 	return filepath.Join(runCheckpointDir(run), fmt.Sprintf("rank-%d", rank))
 }
 
-// putBack makes the directories of the lane's ranks, and moves into them what was
-// fetched of the checkpoint to go on from, as each rank named it.
-func (r *ranks) putBack(run *linkpb.Run, from fetched) error {
-	if n := len(from.files); n > 0 && n != int(run.GetWorld()) {
-		return fmt.Errorf("%w: %d ranks saved it, and %d are to go on, which speak no protocol", checkpoint.ErrUnusable, n, run.GetWorld())
-	}
-	task, err := os.OpenRoot(r.cfg.TaskDir)
-	if err != nil {
-		return err
-	}
-	defer task.Close()
-	for rank := int(run.GetFirstRank()); rank < int(run.GetFirstRank())+r.cfg.Ranks(); rank++ {
-		dir := rankDir(run, rank)
-		if err := makeDir(r.cfg.TaskDir, dir, r.user); err != nil {
+// putBack makes the checkpoint directories of the lane's ranks.
+func (r *ranks) putBack(run *linkpb.Run, _ fetched) error {
+	for local := range r.cfg.Ranks() {
+		if err := makeDir(r.cfg.TaskDir, rankDir(run, int(run.GetFirstRank())+local), r.user); err != nil {
 			return err
-		}
-		for i, s := range from.manifest.Shards {
-			if s.Rank != rank {
-				continue
-			}
-			if s.Name == "" || !filepath.IsLocal(s.Name) || filepath.Base(s.Name) != s.Name {
-				return fmt.Errorf("%w: rank %d's part has the file name %q", checkpoint.ErrUnusable, rank, s.Name)
-			}
-			if err := task.Rename(from.files[i], filepath.Join(dir, s.Name)); err != nil {
-				return fmt.Errorf("give rank %d its state: %w", rank, err)
-			}
 		}
 	}
 	return nil

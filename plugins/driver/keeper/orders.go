@@ -45,7 +45,10 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 		m.save(order, o.Save)
 	case *linkpb.KeeperOrder_Commit:
 		m.commit(order, o.Commit)
+	case *linkpb.KeeperOrder_Prefetch:
+		m.prefetch(o.Prefetch)
 	case *linkpb.KeeperOrder_Yield:
+		m.discardPrefetch(o.Yield)
 		m.yield(order, o.Yield)
 	case *linkpb.KeeperOrder_Close:
 		if m.state == linkpb.LaneState_LANE_STATE_BUSY {
@@ -110,7 +113,8 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 	}
 	m.state, m.last, m.critical = linkpb.LaneState_LANE_STATE_BUSY, attempt, nil
 	m.run = &run{order: ofProcesses(r, m.gpusPerRank), results: make([]*runner.Result, m.ranks), steps: make([]int, m.ranks)}
-	m.do(Dispatch{m.run.order, m.digest})
+	m.prefetching = nil
+	m.do(Dispatch{m.run.order, m.digest, m.resumeShards})
 }
 
 func (m *Machine) cannotBegin(r *linkpb.Run) string {

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -58,6 +59,8 @@ type ranks struct {
 	log     hclog.Logger
 
 	uploads, commits transfers
+	downloadedBytes  atomic.Int64
+	downloading      *download // the latest; guarded by mu
 
 	mu       sync.Mutex
 	children map[int]*process.Child // by local rank
@@ -162,7 +165,7 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	r.log.Info("rank ended", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
 	r.post(Exited{
 		Local: local, Exit: exit, LastLine: outputs[len(outputs)-1].lastLine(),
-		OutOfMemory: exit.Signal != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
+		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
 	})
 }
 
@@ -240,6 +243,10 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 // dispatch answers the action dispatch: it hands a run to all ranks, and
 // returns the port that member 0 reserved.
 func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, err error) {
+	from, err := r.download(ctx, a).wait()
+	if err != nil {
+		return 0, err
+	}
 	run := a.Run
 	address, port := run.GetMasterAddress(), run.GetMasterPort()
 	if run.GetMember() == 0 {
@@ -252,10 +259,6 @@ func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, er
 		if err := makeDir(r.cfg.TaskDir, name, r.user); err != nil {
 			return 0, err
 		}
-	}
-	from, err := r.fetch(ctx, run, a.Model)
-	if err != nil {
-		return 0, err
 	}
 	r.output.first.Store(int64(run.GetFirstRank()))
 	if r.cfg.Protocol == taskconfig.ProtocolNone {

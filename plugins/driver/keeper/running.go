@@ -116,7 +116,10 @@ func (m *Machine) rankReady(local int, msg runner.Ready) {
 		return
 	}
 	if !slices.Contains(m.ready, true) {
-		m.digest = msg.ModelDigest
+		m.digest, m.resumeShards = msg.ModelDigest, msg.ResumeShards
+	}
+	if msg.ResumeShards != m.resumeShards {
+		m.resumeShards = runner.AllShards
 	}
 	if msg.ModelDigest != m.digest {
 		m.fail(ending{runnerFailed: true, reason: fmt.Sprintf("rank %d loaded model %q, another rank %q: all ranks of a lane must load the same weights",

@@ -7,23 +7,19 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-const (
-	// saveTimeout bounds the upload of one shard, and commitTimeout what makes a
-	// checkpoint of them.
-	saveTimeout   = 5 * time.Minute
-	commitTimeout = time.Minute
-)
+// commitTimeout bounds writing a manifest and pruning older checkpoints.
+const commitTimeout = time.Minute
 
 // resumeDir has the checkpoints that runs go on from, below the task's directory.
 // Runners only read there.
@@ -35,6 +31,7 @@ type transfers struct {
 	ctx     context.Context // of those that were not given up; nil before the first
 	cancel  context.CancelFunc
 	running sync.WaitGroup
+	moved   atomic.Int64 // bytes, as a sign of progress
 }
 
 // begin has a transfer done beside its caller. Its context ends when it is given up.
@@ -42,7 +39,7 @@ func (t *transfers) begin(ctx context.Context, transfer func(context.Context)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx == nil {
-		t.ctx, t.cancel = context.WithCancel(ctx)
+		t.ctx, t.cancel = context.WithCancel(blob.WithProgress(ctx, &t.moved))
 	}
 	ctx = t.ctx
 	t.running.Go(func() { transfer(ctx) })
@@ -67,8 +64,6 @@ func (t *transfers) end() {
 // elsewhere, or of no use.
 func (r *ranks) upload(ctx context.Context, a Upload) Uploaded {
 	e := Uploaded{Attempt: a.Shard.Attempt, Step: a.Shard.I, Local: a.Local}
-	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
-	defer cancel()
 	rank := int(a.Run.GetFirstRank()) + a.Local
 	shard, err := storeShard(ctx, a, rank, r.cfg.TaskDir)
 	if err != nil {
@@ -128,62 +123,6 @@ func (r *ranks) commit(ctx context.Context, a Commit) error {
 		r.log.Warn("old checkpoints stay until the next one is committed", "gang", m.Gang, "error", err)
 	}
 	return nil
-}
-
-// fetched is the checkpoint that a run goes on from, and the files of its shards,
-// below the task's directory; its zero value is none.
-type fetched struct {
-	manifest checkpoint.Manifest
-	files    []string
-}
-
-// fetch gets the checkpoint that a run goes on from. That of another model is of no
-// use: its state would mean something else to this one.
-func (r *ranks) fetch(ctx context.Context, run *linkpb.Run, model string) (f fetched, err error) {
-	if run.GetResume() == "" {
-		return f, nil
-	}
-	from, err := blob.Open(ctx, run.GetBlobUrl())
-	if err != nil {
-		return f, err
-	}
-	defer from.Close()
-	dir := filepath.Join(resumeDir, runName(run))
-	if err := makeDir(r.cfg.TaskDir, dir, nil); err != nil {
-		return f, err
-	}
-	into, err := openDir(r.cfg.TaskDir, dir)
-	if err != nil {
-		return f, err
-	}
-	defer into.Close()
-	m, names, err := checkpoint.Fetch(ctx, from, run.GetResume(), into)
-	if err != nil {
-		return f, err
-	}
-	if m.Model != model {
-		return f, fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, model)
-	}
-	f.manifest = m
-	for _, name := range names {
-		if err := own(into, name, r.user); err != nil {
-			return f, fmt.Errorf("give the runner its checkpoint: %w", err)
-		}
-		f.files = append(f.files, filepath.Join(dir, name))
-	}
-	return f, nil
-}
-
-// resume tells a runner of it; nil for none.
-func (f fetched) resume(taskDir string) *runner.Resume {
-	if f.files == nil {
-		return nil
-	}
-	resume := &runner.Resume{Step: f.manifest.Step}
-	for i, s := range f.manifest.Shards {
-		resume.Shards = append(resume.Shards, runner.Shard{Rank: s.Rank, Path: filepath.Join(taskDir, f.files[i]), SHA256: s.SHA256, Bytes: s.Bytes})
-	}
-	return resume
 }
 
 func own(in *os.Root, name string, user *process.Credential) error {

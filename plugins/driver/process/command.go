@@ -3,7 +3,6 @@ package process
 import (
 	"fmt"
 	"os"
-	"strconv"
 	"syscall"
 	"time"
 
@@ -21,8 +20,7 @@ type Command struct {
 	Env        []string
 	Dir        string
 	Credential *Credential // nil: whose this process is
-	// OOMScoreAdj is as in /proc/PID/oom_score_adj; 0 leaves it as this
-	// process's.
+	// OOMScoreAdj is as in /proc/PID/oom_score_adj. It is never inherited.
 	OOMScoreAdj int64
 }
 
@@ -80,15 +78,6 @@ func (c Command) attr(null, stdout, stderr *os.File) *syscall.ProcAttr {
 		}
 	}
 	return a
-}
-
-// adjustOOM sets what the kernel thinks of a process when memory runs out.
-// Lowering it needs a right that this process may lack; the command runs
-// without.
-func (c Command) adjustOOM(pid int) {
-	if c.OOMScoreAdj != 0 {
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte(strconv.FormatInt(c.OOMScoreAdj, 10)), 0)
-	}
 }
 
 // raiseLimits raises this process's limits, which those that it starts have

@@ -207,11 +207,11 @@ func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
 func (s *Spawner) fork(c Command, attr *syscall.ProcAttr) (*Child, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer setOOMScoreAdj(c.OOMScoreAdj)()
 	pid, err := syscall.ForkExec(c.Path, c.Argv, attr)
 	if err != nil {
 		return nil, err
 	}
-	c.adjustOOM(pid) // not reaped yet, and so no other process
 	child := &Child{PID: pid, done: make(chan struct{})}
 	s.children[pid] = child
 	return child, nil

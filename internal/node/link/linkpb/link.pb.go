@@ -846,6 +846,8 @@ type KeeperReport struct {
 	//	*KeeperReport_SaveStatus
 	//	*KeeperReport_Interrupted
 	//	*KeeperReport_Clocks
+	//	*KeeperReport_Prefetched
+	//	*KeeperReport_CheckpointProgress
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1050,6 +1052,24 @@ func (x *KeeperReport) GetClocks() *Clocks {
 	return nil
 }
 
+func (x *KeeperReport) GetPrefetched() *Prefetched {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_Prefetched); ok {
+			return x.Prefetched
+		}
+	}
+	return nil
+}
+
+func (x *KeeperReport) GetCheckpointProgress() *CheckpointProgress {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_CheckpointProgress); ok {
+			return x.CheckpointProgress
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -1126,6 +1146,14 @@ type KeeperReport_Clocks struct {
 	Clocks *Clocks `protobuf:"bytes,16,opt,name=clocks,proto3,oneof"`
 }
 
+type KeeperReport_Prefetched struct {
+	Prefetched *Prefetched `protobuf:"bytes,40,opt,name=prefetched,proto3,oneof"`
+}
+
+type KeeperReport_CheckpointProgress struct {
+	CheckpointProgress *CheckpointProgress `protobuf:"bytes,41,opt,name=checkpoint_progress,json=checkpointProgress,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -1161,6 +1189,10 @@ func (*KeeperReport_SaveStatus) isKeeperReport_Report() {}
 func (*KeeperReport_Interrupted) isKeeperReport_Report() {}
 
 func (*KeeperReport_Clocks) isKeeperReport_Report() {}
+
+func (*KeeperReport_Prefetched) isKeeperReport_Report() {}
+
+func (*KeeperReport_CheckpointProgress) isKeeperReport_Report() {}
 
 // Admit asks to be let in, as the first message of every stream; on a
 // reconnect it tells what the lane is doing.
@@ -2399,6 +2431,131 @@ func (x *CheckpointCommitted) GetError() string {
 	return ""
 }
 
+// Prefetched answers a prefetch order.
+type Prefetched struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Empty if the checkpoint is on the node.
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// Whether the checkpoint itself is at fault, so that a retry cannot help.
+	Unusable      bool `protobuf:"varint,4,opt,name=unusable,proto3" json:"unusable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Prefetched) Reset() {
+	*x = Prefetched{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Prefetched) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Prefetched) ProtoMessage() {}
+
+func (x *Prefetched) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
+func (*Prefetched) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Prefetched) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *Prefetched) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Prefetched) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Prefetched) GetUnusable() bool {
+	if x != nil {
+		return x.Unusable
+	}
+	return false
+}
+
+// CheckpointProgress is sent every few seconds while checkpoint data is written, uploaded or
+// downloaded. It extends the leader's deadline.
+type CheckpointProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointProgress) Reset() {
+	*x = CheckpointProgress{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointProgress) ProtoMessage() {}
+
+func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
+func (*CheckpointProgress) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *CheckpointProgress) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *CheckpointProgress) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 // Clocks: what holds down the clocks of one of the lane's GPUs while it works;
 // said when that changes.
 type Clocks struct {
@@ -2412,7 +2569,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2581,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2594,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -2472,7 +2629,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2484,7 +2641,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2497,7 +2654,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -2571,7 +2728,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2583,7 +2740,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2596,7 +2753,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RankExit) GetGang() string {
@@ -2659,7 +2816,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2828,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2841,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Ended) GetGang() string {
@@ -2744,7 +2901,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2756,7 +2913,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2769,7 +2926,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -2813,7 +2970,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +2982,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +2995,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -2877,6 +3034,7 @@ type KeeperOrder struct {
 	//	*KeeperOrder_Save
 	//	*KeeperOrder_Commit
 	//	*KeeperOrder_Yield
+	//	*KeeperOrder_Prefetch
 	Order         isKeeperOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2884,7 +3042,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3054,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3067,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -3016,6 +3174,15 @@ func (x *KeeperOrder) GetYield() *Yield {
 	return nil
 }
 
+func (x *KeeperOrder) GetPrefetch() *Run {
+	if x != nil {
+		if x, ok := x.Order.(*KeeperOrder_Prefetch); ok {
+			return x.Prefetch
+		}
+	}
+	return nil
+}
+
 type isKeeperOrder_Order interface {
 	isKeeperOrder_Order()
 }
@@ -3060,6 +3227,12 @@ type KeeperOrder_Yield struct {
 	Yield *Yield `protobuf:"bytes,11,opt,name=yield,proto3,oneof"`
 }
 
+type KeeperOrder_Prefetch struct {
+	// Download the checkpoint of a coming run; the lane stays idle. Answered by Prefetched,
+	// and cancelled by Yield. Needs the capability "prefetch".
+	Prefetch *Run `protobuf:"bytes,40,opt,name=prefetch,proto3,oneof"`
+}
+
 func (*KeeperOrder_Leader) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Admitted) isKeeperOrder_Order() {}
@@ -3080,6 +3253,8 @@ func (*KeeperOrder_Commit) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Yield) isKeeperOrder_Order() {}
 
+func (*KeeperOrder_Prefetch) isKeeperOrder_Order() {}
+
 // Admitted lets the keeper start its runner, or go on with it.
 type Admitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3090,7 +3265,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3102,7 +3277,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3115,7 +3290,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -3136,7 +3311,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3323,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3161,7 +3336,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Refused) GetReason() string {
@@ -3181,7 +3356,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3368,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3381,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -3248,7 +3423,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3435,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3448,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Run) GetGang() string {
@@ -3383,7 +3558,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3395,7 +3570,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3408,7 +3583,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Save) GetGang() string {
@@ -3479,7 +3654,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3491,7 +3666,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3504,7 +3679,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Commit) GetGang() string {
@@ -3562,7 +3737,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3574,7 +3749,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3587,7 +3762,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Cancel) GetGang() string {
@@ -3625,7 +3800,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3812,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3825,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Yield) GetGang() string {
@@ -3684,7 +3859,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3871,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3884,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Close) GetReason() string {
@@ -3775,7 +3950,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\bR\x06failed\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\xd1\a\n" +
+	"\x05order\"\xe4\b\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -3796,7 +3971,11 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\vsave_status\x18\x1e \x01(\v2\x19.gangd.link.v1.SaveStatusH\x00R\n" +
 	"saveStatus\x12>\n" +
 	"\vinterrupted\x18\x1f \x01(\v2\x1a.gangd.link.v1.InterruptedH\x00R\vinterrupted\x12/\n" +
-	"\x06clocks\x18\x10 \x01(\v2\x15.gangd.link.v1.ClocksH\x00R\x06clocksB\b\n" +
+	"\x06clocks\x18\x10 \x01(\v2\x15.gangd.link.v1.ClocksH\x00R\x06clocks\x12;\n" +
+	"\n" +
+	"prefetched\x18( \x01(\v2\x19.gangd.link.v1.PrefetchedH\x00R\n" +
+	"prefetched\x12T\n" +
+	"\x13checkpoint_progress\x18) \x01(\v2!.gangd.link.v1.CheckpointProgressH\x00R\x12checkpointProgressB\b\n" +
 	"\x06report\"\x8c\x03\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
@@ -3901,7 +4080,16 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\rR\x04step\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"=\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"l\n" +
+	"\n" +
+	"Prefetched\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1a\n" +
+	"\bunusable\x18\x04 \x01(\bR\bunusable\"B\n" +
+	"\x12CheckpointProgress\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"=\n" +
 	"\x06Clocks\x12\x19\n" +
 	"\bgpu_uuid\x18\x01 \x01(\tR\agpuUuid\x12\x18\n" +
 	"\areasons\x18\x02 \x03(\tR\areasons\"\xe5\x01\n" +
@@ -3939,7 +4127,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa6\x04\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xd8\x04\n" +
 	"\vKeeperOrder\x12*\n" +
 	"\x05fence\x18\x01 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12/\n" +
 	"\x06leader\x18\x02 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x125\n" +
@@ -3952,7 +4140,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04save\x18\t \x01(\v2\x13.gangd.link.v1.SaveH\x00R\x04save\x12/\n" +
 	"\x06commit\x18\n" +
 	" \x01(\v2\x15.gangd.link.v1.CommitH\x00R\x06commit\x12,\n" +
-	"\x05yield\x18\v \x01(\v2\x14.gangd.link.v1.YieldH\x00R\x05yieldB\a\n" +
+	"\x05yield\x18\v \x01(\v2\x14.gangd.link.v1.YieldH\x00R\x05yield\x120\n" +
+	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetchB\a\n" +
 	"\x05order\"-\n" +
 	"\bAdmitted\x12!\n" +
 	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"!\n" +
@@ -4039,7 +4228,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -4069,23 +4258,25 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*Interrupted)(nil),         // 25: gangd.link.v1.Interrupted
 	(*SaveMissed)(nil),          // 26: gangd.link.v1.SaveMissed
 	(*CheckpointCommitted)(nil), // 27: gangd.link.v1.CheckpointCommitted
-	(*Clocks)(nil),              // 28: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 29: gangd.link.v1.RunnerError
-	(*RankExit)(nil),            // 30: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 31: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 32: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 33: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 34: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 35: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 36: gangd.link.v1.Refused
-	(*Lease)(nil),               // 37: gangd.link.v1.Lease
-	(*Run)(nil),                 // 38: gangd.link.v1.Run
-	(*Save)(nil),                // 39: gangd.link.v1.Save
-	(*Commit)(nil),              // 40: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 41: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 42: gangd.link.v1.Yield
-	(*Close)(nil),               // 43: gangd.link.v1.Close
-	nil,                         // 44: gangd.link.v1.Run.InputsEntry
+	(*Prefetched)(nil),          // 28: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 29: gangd.link.v1.CheckpointProgress
+	(*Clocks)(nil),              // 30: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 31: gangd.link.v1.RunnerError
+	(*RankExit)(nil),            // 32: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 33: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 34: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 35: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 36: gangd.link.v1.KeeperOrder
+	(*Admitted)(nil),            // 37: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 38: gangd.link.v1.Refused
+	(*Lease)(nil),               // 39: gangd.link.v1.Lease
+	(*Run)(nil),                 // 40: gangd.link.v1.Run
+	(*Save)(nil),                // 41: gangd.link.v1.Save
+	(*Commit)(nil),              // 42: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 43: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 44: gangd.link.v1.Yield
+	(*Close)(nil),               // 45: gangd.link.v1.Close
+	nil,                         // 46: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -4101,50 +4292,53 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	16, // 10: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
 	17, // 11: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
 	20, // 12: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	29, // 13: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	30, // 14: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	31, // 15: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	32, // 16: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	33, // 17: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	31, // 13: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	32, // 14: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	33, // 15: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	34, // 16: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	35, // 17: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
 	22, // 18: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
 	26, // 19: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
 	27, // 20: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
 	24, // 21: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
 	25, // 22: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	28, // 23: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	0,  // 24: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 25: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	19, // 26: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	18, // 27: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	19, // 28: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	21, // 29: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	21, // 30: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	23, // 31: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 32: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 33: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 34: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	35, // 35: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	36, // 36: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	37, // 37: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	38, // 38: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	41, // 39: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	43, // 40: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	39, // 41: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	40, // 42: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	42, // 43: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	44, // 44: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	21, // 45: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 46: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	8,  // 47: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	11, // 48: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	7,  // 49: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	10, // 50: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	34, // 51: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	49, // [49:52] is the sub-list for method output_type
-	46, // [46:49] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	30, // 23: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	28, // 24: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	29, // 25: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	0,  // 26: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 27: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	19, // 28: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	18, // 29: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	19, // 30: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	21, // 31: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	21, // 32: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	23, // 33: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 34: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 35: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 36: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	37, // 37: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	38, // 38: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	39, // 39: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	40, // 40: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	43, // 41: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	45, // 42: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	41, // 43: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	42, // 44: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	44, // 45: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	40, // 46: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	46, // 47: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	21, // 48: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 49: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	8,  // 50: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	11, // 51: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	7,  // 52: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	10, // 53: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	36, // 54: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	52, // [52:55] is the sub-list for method output_type
+	49, // [49:52] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -4177,9 +4371,11 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_SaveStatus)(nil),
 		(*KeeperReport_Interrupted)(nil),
 		(*KeeperReport_Clocks)(nil),
+		(*KeeperReport_Prefetched)(nil),
+		(*KeeperReport_CheckpointProgress)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[27].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[32].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[29].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[34].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -4190,6 +4386,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Save)(nil),
 		(*KeeperOrder_Commit)(nil),
 		(*KeeperOrder_Yield)(nil),
+		(*KeeperOrder_Prefetch)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4197,7 +4394,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

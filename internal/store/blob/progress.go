@@ -1,0 +1,35 @@
+package blob
+
+import (
+	"context"
+	"io"
+	"sync/atomic"
+)
+
+type progressKey struct{}
+
+// WithProgress returns a context whose PutContent and Fetch calls add the bytes that they
+// hash or transfer to counter. It shows liveness, not completion: retries count again.
+func WithProgress(ctx context.Context, counter *atomic.Int64) context.Context {
+	return context.WithValue(ctx, progressKey{}, counter)
+}
+
+// metered returns a reader that stops when ctx ends and feeds its progress counter.
+func metered(ctx context.Context, r io.Reader) io.Reader {
+	r = contextReader{ctx, r}
+	if counter, ok := ctx.Value(progressKey{}).(*atomic.Int64); ok {
+		return countingReader{r, counter}
+	}
+	return r
+}
+
+type countingReader struct {
+	source  io.Reader
+	counter *atomic.Int64
+}
+
+func (r countingReader) Read(p []byte) (int, error) {
+	n, err := r.source.Read(p)
+	r.counter.Add(int64(n))
+	return n, err
+}

@@ -1,0 +1,81 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// Load reads and validates the manifest at key. The error wraps ErrUnusable if a retry cannot help.
+func Load(ctx context.Context, from *blob.Store, key string) (m Manifest, err error) {
+	if err := from.ReadManifest(ctx, key, &m); err != nil {
+		return m, fetchError(key, err)
+	}
+	switch err = m.check(); {
+	case err != nil:
+	case m.Point().Key() != key:
+		err = fmt.Errorf("the manifest belongs to %s", m.Point().Key())
+	case len(m.Shards) == 0:
+		err = errors.New("the manifest lists no shards")
+	default:
+		return m, nil
+	}
+	return m, fetchError(key, fmt.Errorf("%w: %w", ErrUnusable, err))
+}
+
+// Download streams files of the checkpoint to their paths below into, and verifies them. The
+// caller may have changed the paths. Content that several files share is downloaded once.
+// The error wraps ErrUnusable if a retry cannot help.
+func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, into *os.Root) error {
+	paths := make(map[gang.Artifact][]string)
+	for _, f := range files {
+		if !validPath(f.Path) || !sha256Pattern.MatchString(f.SHA256) {
+			return fetchError(m.Point().Key(), fmt.Errorf("%w: invalid entry %q of rank %d", ErrUnusable, f.Path, f.Rank))
+		}
+		object := gang.Artifact{Key: m.Point().folder() + f.SHA256 + extension, SHA256: f.SHA256, Bytes: f.Bytes}
+		paths[object] = append(paths[object], f.Path)
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(transfers)
+	for object, names := range paths {
+		group.Go(func() error { return downloadObject(ctx, from, object, into, names) })
+	}
+	if err := group.Wait(); err != nil {
+		return fetchError(m.Point().Key(), err)
+	}
+	return nil
+}
+
+// downloadObject writes a separate copy for each name, because a rank may overwrite its file.
+func downloadObject(ctx context.Context, from *blob.Store, object gang.Artifact, into *os.Root, names []string) (err error) {
+	var copies []io.Writer
+	for _, name := range names {
+		f, createErr := createFile(into, name)
+		if createErr != nil {
+			return createErr
+		}
+		defer func() { err = errors.Join(err, f.Close()) }()
+		copies = append(copies, f)
+	}
+	return from.Fetch(ctx, object, io.MultiWriter(copies...))
+}
+
+func createFile(into *os.Root, name string) (f *os.File, err error) {
+	if err = into.MkdirAll(path.Dir(name), 0o755); err == nil {
+		f, err = into.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	}
+	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil, fmt.Errorf("%w: conflicting paths: %w", ErrUnusable, err)
+	}
+	return f, err
+}

@@ -1,0 +1,26 @@
+package checkpoint
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// Fetch downloads a whole checkpoint and returns the paths of its files, which begin with the rank.
+func Fetch(ctx context.Context, from *blob.Store, key string, into *os.Root) (m Manifest, names []string, err error) {
+	if m, err = Load(ctx, from, key); err != nil {
+		return m, nil, err
+	}
+	files, err := m.Files(ctx, from)
+	if err != nil {
+		return m, nil, err
+	}
+	for i, f := range files {
+		files[i].Path = path.Join(fmt.Sprint(f.Rank), f.Path)
+		names = append(names, files[i].Path)
+	}
+	return m, names, m.Download(ctx, from, files, into)
+}

@@ -1,0 +1,125 @@
+package keeper
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// fetched is the downloaded part of a checkpoint. The zero value means a fresh start.
+type fetched struct {
+	manifest checkpoint.Manifest
+	dir      string // relative to the task directory
+	files    []checkpoint.File
+}
+
+// restoreDir is where a run's checkpoint is downloaded, relative to the task directory.
+func (r *ranks) restoreDir(run *linkpb.Run) string {
+	if r.cfg.Protocol == taskconfig.ProtocolNone {
+		return runCheckpointDir(run)
+	}
+	return filepath.Join(resumeDir, runName(run))
+}
+
+// restore downloads the part of a run's checkpoint that this lane needs.
+func (r *ranks) restore(ctx context.Context, a Dispatch) (f fetched, err error) {
+	if a.Run.GetResume() == "" {
+		return f, nil
+	}
+	ctx = blob.WithProgress(ctx, &r.downloadedBytes)
+	from, err := blob.Open(ctx, a.Run.GetBlobUrl())
+	if err != nil {
+		return f, err
+	}
+	defer from.Close()
+	if f.manifest, err = checkpoint.Load(ctx, from, a.Run.GetResume()); err != nil {
+		return f, err
+	}
+	if f.files, err = r.neededFiles(ctx, from, a, f.manifest); err != nil {
+		return f, err
+	}
+	f.dir = r.restoreDir(a.Run)
+	if err := makeDir(r.cfg.TaskDir, f.dir, nil); err != nil {
+		return f, err
+	}
+	into, err := openDir(r.cfg.TaskDir, f.dir)
+	if err != nil {
+		return f, err
+	}
+	defer into.Close()
+	if err := f.manifest.Download(ctx, from, f.files, into); err != nil {
+		return f, err
+	}
+	return f, r.chownFiles(into, f.files)
+}
+
+func (r *ranks) neededFiles(ctx context.Context, from *blob.Store, a Dispatch, m checkpoint.Manifest) ([]checkpoint.File, error) {
+	if m.Model != a.Model {
+		return nil, fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
+	}
+	files, err := m.Files(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	plain := r.cfg.Protocol == taskconfig.ProtocolNone
+	if len(files) == 0 || slices.ContainsFunc(files, func(f checkpoint.File) bool { return (f.Path != "") != plain }) {
+		return nil, fmt.Errorf("%w: it is empty, or was saved by a template with a different protocol", checkpoint.ErrUnusable)
+	}
+	if plain {
+		return r.selectFiles(a.Run, m, files)
+	}
+	files = selectShards(files, a.Shards, a.Run, r.cfg.Ranks())
+	for i, f := range files {
+		files[i].Path = fmt.Sprintf("step-%06d-rank-%04d.state", m.Step, f.Rank)
+	}
+	return files, nil
+}
+
+// selectShards returns the shards that a lane of so many ranks needs, as its runner declared.
+func selectShards(all []checkpoint.File, need runner.ShardSelection, run *linkpb.Run, ranks int) []checkpoint.File {
+	first := int(run.GetFirstRank())
+	switch {
+	case need == runner.AnyShard:
+		return []checkpoint.File{all[first%len(all)]}
+	case need == runner.OwnShards && len(all) == int(run.GetWorld()):
+		return filesOfRanks(all, first, ranks)
+	}
+	return all
+}
+
+func filesOfRanks(all []checkpoint.File, first, count int) []checkpoint.File {
+	return slices.DeleteFunc(slices.Clone(all), func(f checkpoint.File) bool { return f.Rank < first || f.Rank >= first+count })
+}
+
+// chownFiles gives the files, and the directories created for them, to the runner's user.
+func (r *ranks) chownFiles(in *os.Root, files []checkpoint.File) error {
+	for _, f := range files {
+		for name := f.Path; name != "."; name = path.Dir(name) {
+			if err := own(in, name, r.user); err != nil {
+				return fmt.Errorf("change the owner of the restored checkpoint: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// resume describes the checkpoint to a runner. It returns nil for a fresh start.
+func (f fetched) resume(taskDir string) *runner.Resume {
+	if f.files == nil {
+		return nil
+	}
+	resume := &runner.Resume{Step: f.manifest.Step}
+	for _, s := range f.files {
+		resume.Shards = append(resume.Shards, runner.Shard{Rank: s.Rank, Path: filepath.Join(taskDir, f.dir, s.Path), SHA256: s.SHA256, Bytes: s.Bytes})
+	}
+	return resume
+}
