@@ -181,7 +181,7 @@ func TestLargeContentAndFaults(t *testing.T) {
 				t.Fatalf("the fault did not happen: %v", err)
 			}
 			s.retry.attempts = attempts
-			sum, _, _ := digest(bytes.NewReader(content))
+			sum, _, _ := digest(t.Context(), bytes.NewReader(content))
 			key := fmt.Sprintf("artifacts/sea-1/%x", sum)
 			if o, err := s.Stat(t.Context(), key); !errors.Is(err, ErrNotFound) && o.Bytes != int64(len(content)) {
 				t.Errorf("after the fault %d bytes are there, %v", o.Bytes, err)

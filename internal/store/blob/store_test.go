@@ -117,7 +117,7 @@ func TestPutRefusesChangingContent(t *testing.T) {
 			if _, err := s.PutContent(t.Context(), "artifacts/sea-1/", c, "", ""); !errors.Is(err, ErrDamaged) {
 				t.Fatalf("got %v", err)
 			}
-			sum, _, _ := digest(strings.NewReader(first))
+			sum, _, _ := digest(t.Context(), strings.NewReader(first))
 			if _, err := s.Stat(t.Context(), fmt.Sprintf("artifacts/sea-1/%x", sum)); !errors.Is(err, ErrNotFound) {
 				t.Fatalf("a torn artifact of %d bytes was left behind: %v", size, err)
 			}
