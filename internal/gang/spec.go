@@ -127,6 +127,8 @@ type Spec struct {
 	Params json.RawMessage `json:"params,omitempty"`
 	// Inputs are objects of the blob store that its runner finds as files, by their names.
 	Inputs map[string]Artifact `json:"inputs,omitempty"`
+	// Overrides is nil for a gang that runs its template unchanged.
+	Overrides *Overrides `json:"overrides,omitempty"`
 	// Video is the one that the gang makes, where gangd itself asked for it: the gang's ID
 	// follows from it, and its result is the video's to show.
 	Video string `json:"video,omitempty"`
@@ -140,11 +142,11 @@ func (s *Spec) GangOfVideo() ID {
 // WithoutParams is the specification without what is for its runner alone: users'
 // prompts are nobody else's business.
 func (s *Spec) WithoutParams() *Spec {
-	if s == nil || s.Params == nil && s.Inputs == nil {
+	if s == nil || s.Params == nil && s.Inputs == nil && s.Overrides == nil {
 		return s
 	}
 	lean := *s
-	lean.Params, lean.Inputs = nil, nil
+	lean.Params, lean.Inputs, lean.Overrides = nil, nil, nil
 	return &lean
 }
 
@@ -237,6 +239,7 @@ func (s *Spec) Validate() error {
 	} else if len(s.Params) > 0 && !isObject(s.Params) {
 		f.bad("params", "are not a JSON object")
 	}
+	f = append(f, s.Overrides.Validate())
 	if err := CheckInputs(s.Inputs); err != nil {
 		f = append(f, err)
 	}

@@ -1,0 +1,53 @@
+package gang
+
+import "slices"
+
+// Capability names an optional feature of a keeper. A keeper lists its capabilities when it
+// connects, so that nodes of different versions can share a cluster.
+type Capability string
+
+const (
+	// CapabilityOverrides means that the keeper applies a gang's Overrides.
+	CapabilityOverrides Capability = "overrides"
+)
+
+// Capabilities is a set of capabilities.
+type Capabilities []Capability
+
+// KeeperCapabilities returns what keepers of this build advertise.
+func KeeperCapabilities() Capabilities {
+	return Capabilities{
+		CapabilityOverrides,
+	}
+}
+
+// RequiredCapabilities returns the capabilities without which a keeper would run the gang incorrectly.
+func (s *Spec) RequiredCapabilities() Capabilities {
+	var required Capabilities
+	if s.Overrides != nil {
+		required = append(required, CapabilityOverrides)
+	}
+	return required
+}
+
+// ParseCapabilities returns the named capabilities that this build knows.
+func ParseCapabilities(names []string) Capabilities {
+	return slices.DeleteFunc(KeeperCapabilities(), func(c Capability) bool { return !slices.Contains(names, string(c)) })
+}
+
+// Has reports whether the set contains c.
+func (set Capabilities) Has(c Capability) bool { return slices.Contains(set, c) }
+
+// Missing returns the required capabilities that the set lacks.
+func (set Capabilities) Missing(required Capabilities) Capabilities {
+	return slices.DeleteFunc(slices.Clone(required), set.Has)
+}
+
+// Names returns the set in its wire format.
+func (set Capabilities) Names() []string {
+	names := make([]string, len(set))
+	for i, c := range set {
+		names[i] = string(c)
+	}
+	return names
+}

@@ -1,0 +1,174 @@
+package gang
+
+import (
+	"errors"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Limits of a gang's overrides, which are stored in Consul and sent to every member.
+const (
+	// MaxOverrideBytes limits the arguments, and separately the environment.
+	MaxOverrideBytes = 16 << 10
+	MaxFiles         = 128
+	MaxFileBytes     = 64 << 20
+	maxPathBytes     = 255
+)
+
+// Names of the overrides, both as attributes of a gang and in a template's allow_overrides.
+const (
+	OverrideCommand = "command"
+	OverrideArgs    = "args"
+	OverrideEnv     = "env"
+	OverrideFiles   = "files"
+)
+
+// Overrides is the part of a rank's program that the gang supplies instead of its template.
+type Overrides struct {
+	// Command replaces the template's command and arguments.
+	Command string `json:"command,omitempty"`
+	// Args replaces the template's arguments unless it is nil.
+	Args []string `json:"args,omitzero"`
+	// Env is merged into the template's environment.
+	Env map[string]string `json:"env,omitempty"`
+	// Files are uploads, by relative path. A user gives the SHA-256; the API fills in the rest.
+	Files map[string]Artifact `json:"files,omitempty"`
+}
+
+// Names lists the overrides that are set.
+func (o *Overrides) Names() []string {
+	if o == nil {
+		return nil
+	}
+	var names []string
+	if o.Command != "" {
+		names = append(names, OverrideCommand)
+	}
+	if o.Args != nil {
+		names = append(names, OverrideArgs)
+	}
+	if len(o.Env) > 0 {
+		names = append(names, OverrideEnv)
+	}
+	if len(o.Files) > 0 {
+		names = append(names, OverrideFiles)
+	}
+	return names
+}
+
+// Validate returns a FieldError for each invalid override, joined.
+func (o *Overrides) Validate() error {
+	if o == nil {
+		return nil
+	}
+	var f faults
+	// A launcher would take such a command for an option or an assignment.
+	if strings.HasPrefix(o.Command, "-") || strings.ContainsAny(o.Command, "=$\x00") || len(o.Command) > maxPathBytes {
+		f.bad(OverrideCommand, "must be a program name or path of at most %d bytes, without '=', '$' or a leading '-'; arguments go in args", maxPathBytes)
+	}
+	f.processStrings(OverrideArgs, o.Args)
+	o.validateEnv(&f)
+	o.validateFiles(&f)
+	return errors.Join(f...)
+}
+
+func (f *faults) processStrings(field string, values []string) {
+	switch all := strings.Join(values, " "); {
+	case len(all) > MaxOverrideBytes:
+		f.bad(field, "%d bytes exceed the limit of %d; put large input in files", len(all), MaxOverrideBytes)
+	case strings.ContainsRune(all, 0):
+		f.bad(field, "must not contain NUL bytes")
+	}
+}
+
+var (
+	envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+	// reservedEnv matches the variables that give a rank its identity, peers and GPUs.
+	reservedEnv = regexp.MustCompile(`^((GANGD|NOMAD)_.*|(LOCAL_|GROUP_|ROLE_|NODE_)?(RANK|WORLD_SIZE)|MASTER_(ADDR|PORT)|(CUDA|NVIDIA)_VISIBLE_DEVICES)$`)
+	filePath    = regexp.MustCompile(`^[\pL\pN ._+=,@-]+(/[\pL\pN ._+=,@-]+)*$`)
+)
+
+// Environ returns Env as sorted NAME=VALUE strings.
+func (o *Overrides) Environ() []string {
+	var list []string
+	for _, name := range slices.Sorted(maps.Keys(o.Env)) {
+		list = append(list, name+"="+o.Env[name])
+	}
+	return list
+}
+
+func (o *Overrides) validateEnv(f *faults) {
+	f.processStrings(OverrideEnv, o.Environ())
+	for _, name := range slices.Sorted(maps.Keys(o.Env)) {
+		if !envName.MatchString(name) {
+			f.bad(OverrideEnv, "%q is not a valid variable name", name)
+			return
+		}
+		if reservedEnv.MatchString(name) {
+			f.refuse(OverrideEnv, "%s is reserved for gangd", name)
+			return
+		}
+	}
+}
+
+func (o *Overrides) validateFiles(f *faults) {
+	if len(o.Files) > MaxFiles {
+		f.bad(OverrideFiles, "%d files exceed the limit of %d; upload an archive", len(o.Files), MaxFiles)
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(o.Files)) {
+		parts := strings.Split(name, "/")
+		if len(name) > maxPathBytes || !filePath.MatchString(name) || slices.Contains(parts, ".") || slices.Contains(parts, "..") {
+			f.bad(OverrideFiles, `%q must be a relative path without "." or "..", of at most %d letters, digits, spaces and ._+=,@-`, name, maxPathBytes)
+			continue
+		}
+		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+			if _, isFile := o.Files[dir]; isFile {
+				f.bad(OverrideFiles, "%q is both a file and a directory", dir)
+			}
+		}
+	}
+}
+
+// OverridePolicy is what a template lets gangs override. The zero value allows nothing.
+type OverridePolicy struct {
+	Allow []string `json:"allow,omitempty"`
+	// Tenants restricts overrides to these tenants. If empty, every tenant may use them.
+	Tenants []string `json:"tenants,omitempty"`
+}
+
+// Check returns a RefusedError if the policy forbids one of the tenant's overrides.
+func (p OverridePolicy) Check(tenant string, o *Overrides) error {
+	for _, name := range o.Names() {
+		if !slices.Contains(p.Allow, name) {
+			return forbiddenOverride(name, "the template does not list it in allow_overrides")
+		}
+		if len(p.Tenants) > 0 && !slices.Contains(p.Tenants, tenant) {
+			return forbiddenOverride(name, "the template does not list tenant "+tenant+" in override_tenants")
+		}
+	}
+	return nil
+}
+
+// Admit checks a submitted gang. A gang with overrides gets lanes of its own, because its code can
+// read what earlier gangs left in a lane and can leave things behind for later ones.
+func (p OverridePolicy) Admit(s *Spec) error {
+	if s.Overrides == nil {
+		return nil
+	}
+	if err := p.Check(s.Tenant, s.Overrides); err != nil {
+		return err
+	}
+	if s.Reuse == ReuseAny {
+		return forbiddenOverride("reuse", "a gang that sets command, args, env or files cannot share its lanes; remove reuse")
+	}
+	s.Reuse = ReuseNever
+	return nil
+}
+
+func forbiddenOverride(field, reason string) error {
+	return &RefusedError{Field: field, Reason: "forbidden override: " + reason}
+}
