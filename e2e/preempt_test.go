@@ -119,7 +119,7 @@ func (c *testCluster) maintenance() {
 		return ""
 	})
 	text := c.run("gangd", "explain", string(id))
-	c.contains(text, "maintenance window power begins there in")
+	c.contains(text, "maintenance window power, which begins in")
 	c.t.Logf("gangd explain %s\n%s", id, text)
 	c.contains(c.run("gangd", "maintenance", "power", "-delete"), "No maintenance is planned.")
 	c.reaches(id, patience, gang.Succeeded)
@@ -192,7 +192,7 @@ func (c *testCluster) wishes() {
 	c.run("gangd", "hold", string(one))
 	three := c.submit(gangFile("three", shape(16, 8), brief))
 	c.contains(c.run("gangd", "reorder", "-before", string(two), string(three)), "has its place, #")
-	c.contains(c.run("gangd", "explain", string(one)), "its user holds it")
+	c.contains(c.run("gangd", "explain", string(one)), "held by its user")
 	for _, id := range []gang.ID{busy, three, two} {
 		c.reaches(id, 2*patience, gang.Succeeded)
 	}

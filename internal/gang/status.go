@@ -102,6 +102,8 @@ var ErrNotNow = errors.New("try again in a moment")
 // RefusedError is the answer to a request that was understood and is not
 // granted.
 type RefusedError struct {
+	// Code is set if the scheduler refused the gang.
+	Code RefusalCode
 	// Gang is the name of the one of a submission that is at fault, and Field the
 	// attribute of it; they are empty where it is no one's.
 	Gang, Field string

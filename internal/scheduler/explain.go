@@ -189,7 +189,6 @@ type Explainer struct {
 	shapes map[*shape]string
 	// windows are the ones that the gangs of a shape would run into first.
 	windows map[*shape]*Window
-	behind  string // the head of the queue
 }
 
 // Explainer makes one for the queue as it stands, at a time since the engine's
@@ -198,15 +197,10 @@ func (e *Engine) Explainer(now time.Time) *Explainer {
 	return &Explainer{engine: e, now: now, shapes: make(map[*shape]string), windows: make(map[*shape]*Window)}
 }
 
-// Explain says why a gang waits, with numbers: the code, a sentence, and its
-// place in the queue, from 1. It reports false for a gang that does not wait.
+// Explain is Reason with the reason rendered as text.
 func (x *Explainer) Explain(id gang.ID) (code gang.Code, reason string, position int, waits bool) {
-	w := x.engine.waiting[id]
-	if w == nil {
-		return "", "", 0, false
-	}
-	x.engine.inOrder()
-	return w.told(), x.sentence(w), w.place, true
+	r, position, waits := x.Reason(id)
+	return r.Code, r.String(), position, waits
 }
 
 // Waits reports whether a gang waits.
@@ -219,7 +213,7 @@ func (e *Engine) Reasons(ids []gang.ID) []string {
 	out := make([]string, len(ids))
 	for i, id := range ids {
 		if w := e.waiting[id]; w != nil {
-			out[i] = x.sentence(w)
+			out[i] = x.reason(w).String()
 		}
 	}
 	return out
@@ -244,56 +238,86 @@ func (e *Engine) unprotected(t *tier) time.Time {
 	return first
 }
 
-// sentence says why a gang waits, and what it would take.
-func (x *Explainer) sentence(w *waiter) string {
+// Reason returns why a gang is pending and its queue position, from 1. It reports
+// false for a gang that is not pending.
+func (x *Explainer) Reason(id gang.ID) (reason gang.WaitReason, position int, waits bool) {
+	w := x.engine.waiting[id]
+	if w == nil {
+		return gang.WaitReason{}, 0, false
+	}
+	x.engine.inOrder()
+	return x.reason(w), w.place, true
+}
+
+func (x *Explainer) reason(w *waiter) gang.WaitReason {
 	e := x.engine
-	if w.told() == gang.CodeReservedOther && e.cfg.Policy.NoBackfill && e.waiting[w.ahead] != nil {
-		return x.behindHead(e.waiting[w.ahead])
+	r := gang.WaitReason{Code: w.told(), Detail: x.detail(w)}
+	switch r.Code {
+	case gang.CodeHeld, gang.CodeBackoff, gang.CodeQuota:
+		return r
+	case gang.CodeVictims:
+		for _, v := range w.plan.victims {
+			r.Victims = append(r.Victims, v.id)
+		}
+		return r
+	case gang.CodeReservedOther:
+		r.BlockedBy = w.ahead
 	}
-	own, known := x.shapes[w.shape]
-	if !known {
-		r := w.shape.sizes[0].request
-		own = e.sentence(r, e.shortage(r)) + e.roomless(r)
-		x.shapes[w.shape] = own
-	}
-	starts := ""
 	if w.claims == e.decided && !w.start.IsZero() {
-		starts = fmt.Sprintf("; it should start in %s", max(0, w.start.Sub(x.now)).Round(time.Second))
+		r.StartsInMillis = max(1, w.start.Sub(x.now).Milliseconds())
 		if at := e.unprotected(w.tier); at.After(x.now) && at.Before(w.start) {
-			starts += fmt.Sprintf(", or sooner: others may be stopped for it in %s", at.Sub(x.now).Round(time.Second))
+			r.PreemptsInMillis = at.Sub(x.now).Milliseconds()
 		}
 	}
+	return r
+}
+
+// detail describes a gang's wait code. It must not name another gang or tenant.
+func (x *Explainer) detail(w *waiter) string {
+	e := x.engine
 	switch w.told() {
 	case gang.CodeHeld:
-		return "its user holds it"
+		return "held by its user"
 	case gang.CodeBackoff:
-		return fmt.Sprintf("rests for %s", max(0, w.NotBefore.Sub(x.now)).Round(time.Second))
+		return fmt.Sprintf("backing off for %s", x.until(w.NotBefore))
 	case gang.CodeQuota:
-		return fmt.Sprintf("tenant %s runs on %d GPUs, and may have at most %d", w.tenant.Name, w.tenant.running, w.tenant.MaxGPUs)
+		return fmt.Sprintf("tenant %s uses %d GPUs of its quota of %d (max_gpus)", w.tenant.Name, w.tenant.running, w.tenant.MaxGPUs)
 	case gang.CodeVictims:
-		return fmt.Sprintf("starts on what others leave, within %s; %s", max(0, w.plan.by.Sub(x.now)).Round(time.Second), x.victims(w.plan))
-	case gang.CodeReservedOther:
-		ahead := "a gang that is before it"
-		if w.ahead != "" {
-			ahead = string(w.ahead)
+		if len(w.plan.victims) == 0 {
+			return fmt.Sprintf("resizing; restarts within %s", x.until(w.plan.by))
 		}
-		return fmt.Sprintf("there is room, and to start there would move the start of %s%s", ahead, starts)
+		return fmt.Sprintf("starts within %s, once its GPUs are released", x.until(w.plan.by))
+	case gang.CodeReservedOther:
+		if e.cfg.Policy.NoBackfill {
+			return "backfill is disabled and the first gang in the queue is blocked"
+		}
+		return "the free GPUs are reserved for a gang ahead in the queue"
 	case gang.CodeMaintenance:
-		return x.untilWindow(w) + starts
+		return x.untilWindow(w)
 	case gang.CodeFairShare:
-		return fmt.Sprintf("another tenant, with less of its share (this one has %.1f GPUs for its weight), took the room%s", e.share(w.tenant), starts)
+		return fmt.Sprintf("the free GPUs went to a tenant with lower fair-share usage (this tenant's is %.1f GPUs per unit of weight)", e.share(w.tenant))
 	}
-	return own + starts
+	text, known := x.shapes[w.shape]
+	if !known {
+		r := w.shape.sizes[0].request
+		text = e.sentence(r, e.shortage(r)) + e.roomless(r)
+		x.shapes[w.shape] = text
+	}
+	return text
+}
+
+func (x *Explainer) until(at time.Time) time.Duration {
+	return max(0, at.Sub(x.now)).Round(time.Second)
 }
 
 // untilWindow says which window a gang would run into.
 func (x *Explainer) untilWindow(w *waiter) string {
 	window := x.windowFor(w.shape)
 	if window == nil || !window.From.After(x.now) {
-		return "there is room, and a maintenance window begins there before it would be over"
+		return "it would overlap a maintenance window on the free nodes"
 	}
 	takes := time.Duration(x.engine.latest(w, w.shape.sizes[0], 0) - x.engine.now.UnixNano())
-	return fmt.Sprintf("there is room, and maintenance window %s begins there in %s: it takes %s, by its estimate",
+	return fmt.Sprintf("it would overlap maintenance window %s, which begins in %s (estimated run time %s)",
 		window.Name, window.From.Sub(x.now).Round(time.Second), takes.Round(time.Second))
 }
 
@@ -346,7 +370,7 @@ func (e *Engine) roomless(r request) string {
 	}
 	more := ""
 	if others--; others > 0 {
-		more = fmt.Sprintf(", and so it is on %s more", nodes(others))
+		more = fmt.Sprintf(" (likewise on %s more)", nodes(others))
 	}
 	left, takes := beside(best, r.need)
 	return fmt.Sprintf("; %s has %d free GPUs and %s left, a member takes %s%s", best.Name, best.Free().Count(), left, takes, more)
@@ -361,28 +385,9 @@ func beside(n *cluster.Node, need gang.Need) (left, takes string) {
 	}
 	takes = fmt.Sprintf("%d MHz", cost.CPUMHz)
 	if need.Cores > 0 {
-		takes = fmt.Sprintf("%d cores, which are %s there", need.Cores, takes)
+		takes = fmt.Sprintf("%d cores (%s)", need.Cores, takes)
 	}
 	return fmt.Sprintf("%d MHz of CPU", max(0, has.CPUMHz)), takes
-}
-
-// behindHead is the sentence of all that wait behind a blocked gang.
-func (x *Explainer) behindHead(head *waiter) string {
-	if x.behind == "" {
-		x.behind = fmt.Sprintf("waits behind %s (%s), which is first in the order and does not fit yet: %s", head.ID, head.tier.Name, x.sentence(head))
-	}
-	return x.behind
-}
-
-func (x *Explainer) victims(p *plan) string {
-	var who []string
-	for _, v := range p.victims {
-		who = append(who, string(v.id))
-	}
-	if len(who) == 0 {
-		return "it is being resized"
-	}
-	return "stopping: " + strings.Join(who, ", ")
 }
 
 // sentence says what the request needs, what is there, and so what is short.
@@ -406,16 +411,16 @@ func (e *Engine) sentence(r request, s shortage) string {
 		switch {
 		case e.cluster.Root().GPUs(cluster.Usable, s.model) == 0:
 		case r.memoryMiB == 0:
-			have = fmt.Sprintf("only a mix of models has room (%s)", have)
+			have = fmt.Sprintf("it fits only across different GPU models (%s)", have)
 		default:
-			have = fmt.Sprintf("only GPUs with less memory, or a mix of models, have room (%s)", have)
+			have = fmt.Sprintf("the free GPUs have too little memory or are of different models (%s)", have)
 		}
 		return "needs " + gpusOf(r, kind+withMemory(r.memoryMiB)) + e.bounds(r) + "; " + have
 	}
 	bare := r
 	bare.need = gang.Need{} // that is told by itself
 	if !e.couldRun(bare) {
-		have += "; it cannot start before nodes or GPUs that are out of order come back"
+		have += "; it cannot start until unavailable nodes or GPUs recover"
 	}
 	return "needs " + gpusOf(r, "") + e.bounds(r) + "; " + have
 }
@@ -426,7 +431,7 @@ func (e *Engine) have(model string) string {
 	free, usable := root.GPUs(cluster.Free, model), root.GPUs(cluster.Usable, model)
 	model = cmp.Or(model, "GPU")
 	if usable == 0 {
-		return fmt.Sprintf("no %s is in working order", model)
+		return fmt.Sprintf("no healthy %s is available", model)
 	}
 	return fmt.Sprintf("%d of %d usable %s are free in all", free, usable, model)
 }
@@ -448,7 +453,7 @@ func (e *Engine) bounds(r request) string {
 		text += fmt.Sprintf(" outside %s, where it failed", strings.Join(avoid, ", "))
 	}
 	if r.noSpot && e.cluster.Spots() > 0 {
-		text += " outside spot nodes, for which it has no checkpoint block"
+		text += " outside spot nodes, which require a checkpoint block"
 	}
 	return text
 }
@@ -457,13 +462,13 @@ func (e *Engine) bounds(r request) string {
 func (e *Engine) comesNear(r request, s shortage) string {
 	switch {
 	case s.nodes <= 0:
-		return "none has that"
+		return "no node qualifies"
 	case r.require < 0 && s.nodes == 1:
-		return "only 1 has that"
+		return "only 1 qualifies"
 	case r.require < 0:
-		return fmt.Sprintf("only %d have that", s.nodes)
+		return fmt.Sprintf("only %d qualify", s.nodes)
 	}
-	return fmt.Sprintf("%s comes nearest, with %d", path(s.domain), s.nodes)
+	return fmt.Sprintf("%s is the best match, with %d", path(s.domain), s.nodes)
 }
 
 // gpusOf names the GPUs of a request, of a kind, and how they are to lie.

@@ -46,7 +46,8 @@ func TestToExplainAllTakesLittleMoreThanToExplainOne(t *testing.T) {
 			codes := make(map[gang.Code]int)
 			made := make(map[*byte]bool) // sentences, not the gangs that share one
 			for i, id := range ids {
-				code, reason, position, waits := x.Explain(id)
+				r, position, waits := x.Reason(id)
+				code, reason := r.Code, r.Detail
 				if !waits || position != i+1 || reason == "" {
 					t.Fatalf("%s: %t, position %d, %q", id, waits, position, reason)
 				}

@@ -71,7 +71,7 @@ func TestWhatIsSaidIsOfNow(t *testing.T) {
 		protected bool
 		past      float64
 		says      string
-	}{{now, true, 0, "should start in 1h0m0s"}, {later, false, 8 * (1 - math.Exp2(-0.5)), "should start in 30m0s"}} {
+	}{{now, true, 0, "expected to start in 1h0m0s"}, {later, false, 8 * (1 - math.Exp2(-0.5)), "expected to start in 30m0s"}} {
 		if _, _, protected := e.Expect("runs", c.at); protected.IsZero() == c.protected {
 			t.Errorf("at %s it is protected until %s", c.at, protected)
 		}

@@ -50,7 +50,7 @@ func (e *Engine) request(g Gang, gpus int) (request, error) {
 			continue
 		}
 		if !known {
-			return r, gang.RefuseField("topology."+l.field, "the cluster has no level %q: it has %s, widest first", l.name, strings.Join(e.cluster.Levels(), ", "))
+			return r, gang.UnknownLevel.Refuse("topology."+l.field, "the cluster has no level %q: it has %s, widest first", l.name, strings.Join(e.cluster.Levels(), ", "))
 		}
 		*l.into = at
 	}

@@ -11,7 +11,7 @@ import (
 
 // noTier is the refusal of a gang of a tier that there is not.
 func (e *Engine) noTier(name string) error {
-	return gang.RefuseField("tier", "%q is not configured: there are %s", name, e.tierNames())
+	return gang.UnknownTier.Refuse("tier", "%q is not configured; valid tiers are %s", name, e.tierNames())
 }
 
 // neverFits is the refusal of what could not run on the idle cluster with
@@ -20,33 +20,33 @@ func (e *Engine) noTier(name string) error {
 func (e *Engine) neverFits(s *gang.Spec, r request) error {
 	models := e.cluster.Models()
 	if len(models) == 0 {
-		return gang.RefuseField("gpus", "%d are asked for, and no node has shown a GPU yet", s.GPUs)
+		return gang.Unschedulable.Refuse("gpus", "%d requested, but no node has reported a GPU yet", s.GPUs)
 	}
 	if r.model != "" && !slices.Contains(models, r.model) {
-		return gang.RefuseField("gpu", "no %q here; there are %s", r.model, strings.Join(models, ", "))
+		return gang.Unschedulable.Refuse("gpu", "unknown GPU model %q; the cluster has %s", r.model, strings.Join(models, ", "))
 	}
 	if r.noSpot && e.cluster.Spots() > 0 {
 		saving := *s
 		if saving.Checkpoint = new(gang.Checkpoint); e.wouldRun(saving) {
-			return gang.RefuseField("checkpoint", "it has none, and would need spot nodes, which may be taken away: they are for gangs with a checkpoint block")
+			return gang.Unschedulable.Refuse("checkpoint", "the gang fits only with spot nodes, which require a checkpoint block")
 		}
 	}
 	have := e.survey(r)
 	switch {
 	case have.memoryMiB < r.memoryMiB && r.model != "":
-		return gang.RefuseField("gpu_memory", "%s are asked for, and no %s here has more than %s", memory(r.memoryMiB), r.model, memory(have.memoryMiB))
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.memoryMiB), r.model, memory(have.memoryMiB))
 	case have.memoryMiB < r.memoryMiB:
-		return gang.RefuseField("gpu_memory", "%s are asked for, and the largest GPU here has %s (%s)", memory(r.memoryMiB), memory(have.memoryMiB), have.memoryModel)
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.memoryMiB), memory(have.memoryMiB), have.memoryModel)
 	case !e.roomFor(r):
-		return gang.RefuseField("template", "a member takes %s of its node beside GPUs, and no node with enough GPUs has that for tasks", needText(r.need))
+		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.need))
 	case have.gpus < s.GPUs:
-		return gang.RefuseField("gpus", "%d are asked for, and the cluster has %d%s%s on %s",
+		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has %d%s%s on %s",
 			s.GPUs, have.gpus, ofModel(r.model), withMemory(r.memoryMiB), nodes(have.nodes))
 	case have.ofOne < s.GPUs:
-		return gang.RefuseField("gpus", "%d are asked for, and the cluster has at most %d of one model (%s): a gang does not mix them",
+		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has at most %d of one model (%s): a gang cannot mix GPU models",
 			s.GPUs, have.ofOne, have.oneModel)
 	case have.widest < r.perNode:
-		return gang.RefuseField("gpus_per_node", "%d are asked for, and the largest node has %d GPUs%s%s",
+		return gang.Unschedulable.Refuse("gpus_per_node", "%d requested, but the largest node has %d GPUs%s%s",
 			r.perNode, have.widest, ofModel(r.model), withMemory(r.memoryMiB))
 	}
 	return e.noPlaces(s, r, have.widest)
@@ -140,7 +140,7 @@ func (e *Engine) noPlaces(s *gang.Spec, r request, widest int) error {
 	if r.require >= 0 {
 		there = fmt.Sprintf("no %s has more than %d", e.cluster.Levels()[r.require], most)
 	}
-	return gang.RefuseField("gpus", "%s %s with %d GPUs each%s%s%s, and %s%s",
+	return gang.Unschedulable.Refuse("gpus", "%s %s with %d GPUs each%s%s%s, and %s%s",
 		needs, nodes(r.members), r.perNode, ofModel(r.model), withMemory(r.memoryMiB), e.bounds(r), there, e.wouldFit(s, r, most))
 }
 

@@ -92,7 +92,7 @@ func TestWhoFindsGPUsAndNoMemoryWaitsAndIsToldSo(t *testing.T) {
 	}{
 		{gang.Need{MemoryMiB: 64 * gib}, "n-3 has 8 free GPUs and 12 GiB of memory left, a member takes 64 GiB"},
 		{gang.Need{CPUMHz: 1500, MemoryMiB: 4 * gib}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, a member takes 1500 MHz"},
-		{gang.Need{Cores: 2}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, a member takes 2 cores, which are 2000 MHz there"},
+		{gang.Need{Cores: 2}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, a member takes 2 cores (2000 MHz)"},
 		{gang.Need{CPUMHz: 1000, MemoryMiB: 12 * gib}, ""},
 		{gang.Need{}, ""},
 	} {
@@ -106,7 +106,7 @@ func TestWhoFindsGPUsAndNoMemoryWaitsAndIsToldSo(t *testing.T) {
 	b := newBout(t, n)
 	var refused *gang.RefusedError
 	_, err := b.e.Apply(Submit{needing("g", "low", 4, gang.Need{MemoryMiB: 101 * gib}, 0)}, b.now)
-	if !errors.As(err, &refused) || !strings.Contains(err.Error(), "a member takes 101 GiB of memory of its node beside GPUs") {
+	if !errors.As(err, &refused) || !strings.Contains(err.Error(), "each member needs 101 GiB of memory") {
 		t.Errorf("what no node could ever hold: %v", err)
 	}
 }

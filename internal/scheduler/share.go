@@ -93,7 +93,7 @@ func (e *Engine) CheckTenants(now time.Time, names ...string) error {
 	if there+len(fresh) <= maxStrangers {
 		return nil
 	}
-	return gang.RefuseField("tenant", "%s no block in the configuration, and of such tenants %d have gangs, or had some lately: at most %d may; add a block, or name a tenant that is there",
+	return gang.TooManyTenants.Refuse("tenant", "%s no tenant block, and %d unconfigured tenants are already active (limit %d); add a block or use an existing tenant",
 		lacking(slices.Sorted(maps.Keys(fresh))), there, maxStrangers)
 }
 

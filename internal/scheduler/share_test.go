@@ -89,7 +89,7 @@ func TestTenantsHaveALimit(t *testing.T) {
 	}
 	refused := new(gang.RefusedError)
 	_, err := e.Apply(Submit{ofTenant("more", maxStrangers+1)}, now)
-	if want := `"more" has no block in the configuration, and of such tenants 1000 have gangs, or had some lately: at most 1000 may; add a block`; !errors.As(err, &refused) ||
+	if want := `"more" has no tenant block, and 1000 unconfigured tenants are already active (limit 1000); add a block`; !errors.As(err, &refused) ||
 		refused.Field != "tenant" || !strings.Contains(err.Error(), want) {
 		t.Errorf("one more: %v", err)
 	}
@@ -119,7 +119,7 @@ func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
 	if _, err := e.Apply(all, now); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.CheckTenants(now, "x", "y"); err == nil || !strings.HasPrefix(err.Error(), `tenant: "x" and 1 more have no block`) {
+	if err := e.CheckTenants(now, "x", "y"); err == nil || !strings.HasPrefix(err.Error(), `tenant: "x" and 1 more have no tenant block`) {
 		t.Errorf("at once: %v", err)
 	}
 	now = now.Add(10 * time.Minute)

@@ -112,7 +112,7 @@ func (e *Engine) newWaiter(g Gang, t *tier) (*waiter, error) {
 		least := slices.MinFunc(w.shape.sizes, func(a, b size) int { return cmp.Compare(a.gpus(), b.gpus()) }).gpus()
 		if most := w.tenant.MaxGPUs; most > 0 && !g.Accepted && least > most {
 			e.forgetShape(w.shape)
-			return nil, gang.RefuseField("gpus", "%d are asked for, and tenant %q may have at most %d at one time", least, g.Spec.Tenant, most)
+			return nil, gang.OverQuota.Refuse("gpus", "%d requested, but tenant %q has a quota of %d (max_gpus)", least, g.Spec.Tenant, most)
 		}
 		w.shortest = w.atLeast()
 		e.unknown = e.unknown || w.shape.unknown()
@@ -171,7 +171,7 @@ func (e *Engine) shapeOf(g Gang) (*shape, error) {
 		sh.sizes = append(sh.sizes, size{r, float64(z.Run) / float64(preferred)})
 	}
 	if len(sh.sizes) == 0 {
-		return nil, cmp.Or(refused, gang.RefuseField("gpus_per_node", "no size of the gang is a multiple of %d", s.GPUsPerNode))
+		return nil, cmp.Or(refused, gang.Unschedulable.Refuse("gpus_per_node", "no size of the gang is a multiple of %d", s.GPUsPerNode))
 	}
 	e.shapes[key] = sh
 	return sh, nil

@@ -134,7 +134,7 @@ func TestShortGangsRunUpToAWindow(t *testing.T) {
 		t.Errorf("the longest one is on %v, should start at %s", placed, at)
 	}
 	code, reason, _, _ := b.e.Explainer(b.now).Explain("longest")
-	const want = "there is room, and maintenance window night begins there in 1h0m0s: it takes 1h30m0s, by its estimate; it should start in 3h0m0s"
+	const want = "it would overlap maintenance window night, which begins in 1h0m0s (estimated run time 1h30m0s); expected to start in 3h0m0s"
 	if code != gang.CodeMaintenance || reason != want {
 		t.Errorf("%s: %s", code, reason)
 	}
@@ -271,7 +271,7 @@ func TestTheWindowInTheWayIsNamed(t *testing.T) {
 	b.apply(WindowSet{Window{Name: "night", From: b.now.Add(3 * time.Hour), Until: b.now.Add(4 * time.Hour), Nodes: []string{"n-1"}}})
 	b.submit(of8("long", 5*time.Hour))
 	code, reason, _, _ := b.e.Explainer(b.now).Explain("long")
-	if code != gang.CodeMaintenance || !strings.Contains(reason, "window night begins there in 3h0m0s") {
+	if code != gang.CodeMaintenance || !strings.Contains(reason, "window night, which begins in 3h0m0s") {
 		t.Errorf("%s: %s", code, reason)
 	}
 }

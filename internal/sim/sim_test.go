@@ -200,7 +200,7 @@ func TestReasonsOfRefusal(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil || len(got) != 3 || !strings.HasPrefix(got[0], "wide-0: gpus: 16") || !strings.HasPrefix(got[2], "odd: ") || !strings.Contains(got[2], `no "X" here`) {
+	if err != nil || len(got) != 3 || !strings.HasPrefix(got[0], "wide-0: gpus: 16") || !strings.HasPrefix(got[2], "odd: ") || !strings.Contains(got[2], `unknown GPU model`) {
 		t.Errorf("%v, %q", err, got)
 	}
 }

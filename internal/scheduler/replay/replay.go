@@ -53,6 +53,9 @@ func (r *Reader) Replay(visit func(Step) (more bool, err error)) (*scheduler.Eng
 func (s Step) repeat(e *scheduler.Engine) error {
 	decisions, refused := e.Apply(s.Event, s.At)
 	again := newStep(s.N, s.Event, s.At, decisions, refused)
+	if s.Refused != "" && again.Refused != "" {
+		again.Refused = s.Refused // the wording of an error is not a decision
+	}
 	then, err := s.Encode()
 	if err != nil {
 		return err

@@ -1,0 +1,94 @@
+package gang
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// CodeWarmLane means that the gang waits for lanes that have its model loaded.
+const CodeWarmLane Code = "warm_lane"
+
+// WaitReason explains why a gang is pending. Only BlockedBy and Victims identify
+// other gangs, and no field names another tenant.
+type WaitReason struct {
+	Code Code `json:"code"`
+	// Detail describes the cause in terms of the gang itself and the cluster.
+	Detail string `json:"detail"`
+	// BlockedBy is the gang ahead in the queue that an immediate start would delay.
+	BlockedBy ID `json:"blocked_by,omitempty"`
+	// Victims are being preempted for this gang.
+	Victims []ID `json:"victims,omitempty"`
+	// Model and SavesMillis accompany CodeWarmLane: the load time that waiting avoids.
+	Model       string `json:"model,omitempty"`
+	SavesMillis int64  `json:"saves_ms,omitempty"`
+	// StartsInMillis is the time to the reserved start; 0 without a reservation.
+	StartsInMillis int64 `json:"starts_in_ms,omitempty"`
+	// PreemptsInMillis is the time until a protected gang becomes preemptible, if
+	// that is before the reserved start.
+	PreemptsInMillis int64 `json:"preempts_in_ms,omitempty"`
+}
+
+// String renders the reason as one line.
+func (r WaitReason) String() string {
+	text := r.Detail
+	if r.BlockedBy != "" {
+		text += " (" + string(r.BlockedBy) + ")"
+	}
+	if len(r.Victims) > 0 {
+		names := make([]string, len(r.Victims))
+		for i, id := range r.Victims {
+			names[i] = string(id)
+		}
+		text += "; preempting " + strings.Join(names, ", ")
+	}
+	if r.StartsInMillis > 0 {
+		text += fmt.Sprintf("; expected to start in %s", wholeSeconds(r.StartsInMillis))
+	}
+	if r.PreemptsInMillis > 0 {
+		text += fmt.Sprintf(", or earlier: preemption is possible in %s", wholeSeconds(r.PreemptsInMillis))
+	}
+	return text
+}
+
+func wholeSeconds(millis int64) time.Duration {
+	return (time.Duration(millis) * time.Millisecond).Round(time.Second)
+}
+
+// Gangs lists the other gangs that the reason names.
+func (r WaitReason) Gangs() []ID {
+	ids := slices.Clone(r.Victims)
+	if r.BlockedBy != "" {
+		ids = append(ids, r.BlockedBy)
+	}
+	return ids
+}
+
+// Redacted returns a copy without the gangs for which hidden is true.
+func (r WaitReason) Redacted(hidden func(ID) bool) WaitReason {
+	if r.BlockedBy != "" && hidden(r.BlockedBy) {
+		r.BlockedBy = ""
+	}
+	r.Victims = slices.DeleteFunc(slices.Clone(r.Victims), hidden)
+	return r
+}
+
+// RefusalCode classifies the scheduler's refusal of a gang.
+type RefusalCode string
+
+// The refusal codes.
+const (
+	UnknownTier  RefusalCode = "unknown_tier"
+	UnknownLevel RefusalCode = "unknown_level"
+	// Unschedulable gangs would not fit even a healthy, idle cluster.
+	Unschedulable RefusalCode = "unschedulable"
+	// OverQuota gangs exceed their tenant's max_gpus at every size.
+	OverQuota      RefusalCode = "over_quota"
+	TooManyTenants RefusalCode = "too_many_tenants"
+)
+
+// Refuse returns a *RefusedError with this code for an attribute of a gang.
+func (c RefusalCode) Refuse(field, format string, args ...any) error {
+	return &RefusedError{Code: c, Field: field, Reason: fmt.Sprintf(format, args...)}
+}
