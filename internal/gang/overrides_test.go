@@ -1,0 +1,38 @@
+package gang
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestOverridePolicy(t *testing.T) {
+	args := &Overrides{Args: []string{}}
+	open := OverridePolicy{Allow: []string{OverrideArgs}}
+	for name, c := range map[string]struct {
+		policy  OverridePolicy
+		spec    Spec
+		refused string
+		reuse   Reuse
+	}{
+		"no overrides":     {policy: open, spec: Spec{Reuse: ReuseAny}, reuse: ReuseAny},
+		"allowed":          {policy: open, spec: Spec{Overrides: args, Reuse: ReuseTenant}, reuse: ReuseNever},
+		"listed tenant":    {policy: OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
+		"unlisted tenant":  {policy: OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
+		"no opt-in":        {spec: Spec{Overrides: args}, refused: "args"},
+		"another override": {policy: open, spec: Spec{Overrides: &Overrides{Command: "x"}}, refused: "command"},
+		"shared lane":      {policy: open, spec: Spec{Overrides: args, Reuse: ReuseAny}, refused: "reuse", reuse: ReuseAny},
+	} {
+		refused := new(RefusedError)
+		err := c.policy.Admit(&c.spec)
+		if errors.As(err, &refused) != (c.refused != "") || refused.Field != c.refused || c.spec.Reuse != c.reuse {
+			t.Errorf("%s: got %v and reuse %q, want field %q refused and reuse %q", name, err, c.spec.Reuse, c.refused, c.reuse)
+		}
+	}
+}
+
+func TestOverridesStayOutOfRecordings(t *testing.T) {
+	spec := &Spec{Overrides: &Overrides{Env: map[string]string{"TOKEN": "secret"}}}
+	if spec.WithoutParams().Overrides != nil || spec.Overrides == nil {
+		t.Error("WithoutParams must drop the overrides from its copy only")
+	}
+}

@@ -1,0 +1,95 @@
+package blob
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	gocloud "gocloud.dev/blob"
+)
+
+// Replace atomically writes a small object, whether or not the key exists. A key must have a single
+// writer. In a directory, a power failure may bring back the previous content.
+func (s *Store) Replace(ctx context.Context, key string, content []byte, contentType string) error {
+	if err := checkKey(key); err != nil {
+		return err
+	}
+	err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+		if d, ok := s.creator.(directory); ok {
+			return d.replace(ctx, key, content)
+		}
+		return s.bucket.WriteAll(ctx, key, content, &gocloud.WriterOptions{ContentType: contentType})
+	})
+	if err != nil {
+		return s.failed("write", key, err)
+	}
+	return nil
+}
+
+func (d directory) replace(ctx context.Context, key string, content []byte) error {
+	partial, err := d.writePartial(ctx, bytes.NewReader(content))
+	if err != nil {
+		return err
+	}
+	defer os.Remove(partial)
+	name := filepath.Join(d.root, filepath.FromSlash(key))
+	if err = link(partial, name); errors.Is(err, fs.ErrExist) {
+		return os.Rename(partial, name)
+	}
+	return err
+}
+
+// ReadRange returns up to length bytes of one version of an object, starting at offset. The error
+// wraps ErrNotFound if the object does not exist.
+func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	if err := checkKey(key); err != nil {
+		return nil, err
+	}
+	var content []byte
+	err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+		r, err := s.bucket.NewRangeReader(ctx, key, offset, length, nil)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		content, err = io.ReadAll(r)
+		return err
+	})
+	if err != nil {
+		return nil, s.failed("read", key, err)
+	}
+	return content, nil
+}
+
+// Objects lists the first 100,000 objects below a prefix, in key order, with their sizes and
+// modification times.
+func (s *Store) Objects(ctx context.Context, prefix string) ([]Object, error) {
+	if folder, ok := strings.CutSuffix(prefix, "/"); !ok || checkKey(folder) != nil {
+		return nil, fmt.Errorf("list %q: the prefix must be a valid key followed by '/'", prefix)
+	}
+	const pageSize = 1000
+	var objects []Object
+	for token := gocloud.FirstPageToken; len(token) > 0 && len(objects) < maxListed; {
+		err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+			page, next, err := s.bucket.ListPage(ctx, token, pageSize, &gocloud.ListOptions{Prefix: prefix})
+			if err != nil {
+				return err
+			}
+			for _, o := range page {
+				objects = append(objects, Object{Key: o.Key, Bytes: o.Size, Modified: o.ModTime})
+			}
+			token = next
+			return nil
+		})
+		if err != nil {
+			return nil, s.failed("list", prefix, err)
+		}
+	}
+	return objects, nil
+}

@@ -1,0 +1,177 @@
+package ranklog
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// tracebackWindow is how long a rank may take from its traceback to the first recorded failure.
+	tracebackWindow = time.Minute
+	// survivedAfter is how much later a rank must write to stdout for a traceback to count as handled.
+	survivedAfter = time.Second
+	// reapWindow is how long a killed rank's exit may trail the errors of its peers.
+	reapWindow = 10 * time.Second
+
+	maxTracebackLines = 200
+	maxTracebackWidth = 1 << 10
+	// tailLines is how much stderr is shown of a rank that printed no traceback.
+	tailLines = 20
+)
+
+// tracebackStart matches the first line of a Python, Go, Rust or C++ crash report.
+var tracebackStart = regexp.MustCompile(`Traceback \(most recent call last\):|Fatal Python error: |^panic: |^fatal error: |panicked at |terminate called `)
+
+// Failure describes the rank that failed first in an attempt.
+type Failure struct {
+	Rank int
+	Time time.Time
+	// Message is how the rank ended. It is empty if gangd stopped the rank before it could exit.
+	Message string
+	// Traceback is the rank's crash report, or else the end of its stderr.
+	Traceback []string
+}
+
+// suspect is a rank that failed or printed a traceback.
+type suspect struct {
+	Failure
+	// event is the rank's first recorded failure. Its Kind is empty if there is none.
+	event Line
+}
+
+// FirstFailure returns the rank that failed first in an attempt, or nil if no rank failed.
+//
+// Exit order does not tell: when a rank of a collective raises, its peers often exit before it does.
+// Ranks are therefore compared by the time at which their traceback began.
+func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*Failure, error) {
+	var wait cursor
+	for {
+		members, err := listMembers(ctx, r.Store, Prefix(g.ID, g.Accepted, attempt))
+		if err != nil {
+			return nil, err
+		}
+		suspects, unfinished, err := r.findSuspects(ctx, members)
+		if err != nil {
+			return nil, err
+		}
+		if !awaitsUploads(g, attempt, len(members), unfinished) || !wait.keepWaiting() {
+			return earliest(suspects), nil
+		}
+		if err := pause(ctx); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// findSuspects examines the last two segments of each member.
+func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, bool, error) {
+	found := make([][]suspect, len(members))
+	var unfinished atomic.Bool
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelReads)
+	for i, m := range members {
+		group.Go(func() error {
+			b, err := m.read(ctx, r.Store, m.segments[max(0, len(m.segments)-2)].start, 2*segmentBytes)
+			if len(b.lines) == 0 || b.lines[len(b.lines)-1].Kind != end {
+				unfinished.Store(true)
+			}
+			found[i] = suspectsIn(b.lines)
+			return err
+		})
+	}
+	err := group.Wait()
+	return slices.Concat(found...), unfinished.Load(), err
+}
+
+func suspectsIn(lines []positioned) []suspect {
+	byRank := make(map[int][]Line)
+	for _, l := range lines {
+		byRank[l.Rank] = append(byRank[l.Rank], l.Line)
+	}
+	var suspects []suspect
+	for _, own := range byRank {
+		if s, ok := examine(own); ok {
+			suspects = append(suspects, s)
+		}
+	}
+	return suspects
+}
+
+// examine looks for a failure in the lines of one rank.
+func examine(lines []Line) (suspect, bool) {
+	var event Line
+	var stderr []Line
+	var survived, last time.Time
+	for _, l := range lines {
+		switch {
+		case l.Kind == Stderr:
+			stderr, last = append(stderr, l), l.Time
+		case event.Kind != "":
+		case l.Kind == Stdout:
+			survived = l.Time.Add(-survivedAfter)
+		case l.Kind == Failed || l.Kind == Killed || l.Kind == PeerLost:
+			event = l
+		}
+	}
+	oldest := cmp.Or(event.Time, last).Add(-tracebackWindow)
+	start := slices.IndexFunc(stderr, func(l Line) bool {
+		return l.Time.After(survived) && l.Time.After(oldest) && tracebackStart.MatchString(l.Text)
+	})
+	s := suspect{Failure{Rank: lines[0].Rank, Time: event.Time, Message: strings.Clone(event.Text)}, Line{Time: event.Time, Kind: event.Kind}}
+	if start < 0 {
+		s.Traceback = excerpt(stderr[max(0, len(stderr)-tailLines):])
+		return s, event.Kind != ""
+	}
+	if s.Time.IsZero() || stderr[start].Time.Before(s.Time) {
+		s.Time = stderr[start].Time
+	}
+	s.Traceback = excerpt(stderr[start:])
+	return s, true
+}
+
+// excerpt keeps both ends of a long report: Go names the error first, and Python last.
+func excerpt(lines []Line) []string {
+	if len(lines) > maxTracebackLines {
+		lines = slices.Concat(lines[:maxTracebackLines/2], []Line{{Text: "..."}}, lines[len(lines)-maxTracebackLines/2:])
+	}
+	texts := make([]string, len(lines))
+	for i, l := range lines {
+		texts[i] = strings.Clone(l.Text[:min(len(l.Text), maxTracebackWidth)])
+	}
+	return texts
+}
+
+func earliest(suspects []suspect) *Failure {
+	var first time.Time
+	for _, s := range suspects {
+		if s.event.Kind != "" && (first.IsZero() || s.event.Time.Before(first)) {
+			first = s.event.Time
+		}
+	}
+	suspects = slices.DeleteFunc(suspects, func(s suspect) bool {
+		return s.event.Kind == PeerLost || s.Time.Before(first.Add(-tracebackWindow))
+	})
+	if first.IsZero() || len(suspects) == 0 {
+		return nil
+	}
+	found := slices.MinFunc(suspects, func(a, b suspect) int { return cmp.Or(a.onset().Compare(b.onset()), cmp.Compare(a.Rank, b.Rank)) })
+	return &found.Failure
+}
+
+// onset is the earliest time at which the rank may have failed. The kernel closes the sockets of a
+// killed process before its parent learns of the exit.
+func (s suspect) onset() time.Time {
+	if s.event.Kind == Killed {
+		return s.Time.Add(-reapWindow)
+	}
+	return s.Time
+}

@@ -1,0 +1,86 @@
+// Package ranklog stores the output of a gang's ranks in the blob store and reads it back.
+//
+// Keepers write to the store directly, so log volume never reaches the leader or Consul. The log of
+// one member in one attempt is a series of segments:
+//
+//	logs/HOUR/GANG/ATTEMPT/FIRSTRANK.SEGMENT
+//
+// HOUR is when the gang was accepted, which lets Expire find old logs without listing new ones. A
+// segment is a text file with one "MICROSECONDS RANK KIND TEXT" record per line. The newest segment
+// is replaced as it grows and is only ever appended to, so a reader's offset stays valid.
+package ranklog
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	root       = "logs/"
+	hourLayout = "2006-01-02T15"
+
+	// maxTextBytes is the length at which a line is split.
+	maxTextBytes = 8 << 10
+	segmentBytes = 256 << 10
+	// maxSegments limits a member's log to its first segment and the newest ones, 8 MiB in all.
+	maxSegments = 32
+)
+
+// Kind is the source of a line.
+type Kind string
+
+const (
+	Stdout Kind = "stdout"
+	Stderr Kind = "stderr"
+	// Failed records that a rank reported an error or exited with a nonzero status.
+	Failed Kind = "failed"
+	// Killed records that a rank died of a signal that neither it nor gangd sent.
+	Killed Kind = "killed"
+	// PeerLost records that a rank gave up because another one failed.
+	PeerLost Kind = "peer_lost"
+	// Dropped stands in for lines that were dropped at the size limit. It is not stored.
+	Dropped Kind = "dropped"
+	// end is the last record of a complete log. Readers do not return it.
+	end Kind = "end"
+)
+
+// Line is one line of a rank's output, or an event in the rank's life.
+type Line struct {
+	// Time is when the keeper read the line, by its node's clock.
+	Time time.Time
+	Rank int
+	Kind Kind
+	Text string
+}
+
+// Prefix returns the key prefix of an attempt's logs.
+func Prefix(id gang.ID, acceptedMillis int64, attempt int) string {
+	return fmt.Sprintf("%s%s/%s/%d/", root, time.UnixMilli(acceptedMillis).UTC().Format(hourLayout), id, attempt)
+}
+
+func segmentKey(prefix string, firstRank, segment int) string {
+	return fmt.Sprintf("%s%04d.%010d", prefix, firstRank, segment)
+}
+
+func appendRecord(to []byte, at time.Time, rank int, kind Kind, text []byte) []byte {
+	to = append(strconv.AppendInt(to, at.UnixMicro(), 10), ' ')
+	to = append(strconv.AppendInt(to, int64(rank), 10), ' ')
+	to = append(append(to, kind...), ' ')
+	return append(append(to, text...), '\n')
+}
+
+// parseRecord decodes a record with its newline.
+func parseRecord(record string) (Line, bool) {
+	fields := strings.SplitN(strings.TrimSuffix(record, "\n"), " ", 4)
+	if len(fields) != 4 {
+		return Line{}, false
+	}
+	micros, timeErr := strconv.ParseUint(fields[0], 10, 56) // within the years that RFC 3339 can express
+	rank, rankErr := strconv.ParseUint(fields[1], 10, 16)
+	line := Line{Time: time.UnixMicro(int64(micros)).UTC(), Rank: int(rank), Kind: Kind(fields[2]), Text: fields[3]}
+	return line, timeErr == nil && rankErr == nil
+}

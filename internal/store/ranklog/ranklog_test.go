@@ -1,0 +1,259 @@
+package ranklog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+)
+
+// fixture is a running gang and the store of its logs.
+type fixture struct {
+	*testing.T
+	Reader
+	gang gang.Record
+}
+
+func newFixture(t *testing.T) *fixture { return fixtureAt(t, "file://"+t.TempDir()) }
+
+func fixtureAt(t *testing.T, url string) *fixture {
+	store, err := blob.Open(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &fixture{t, Reader{store}, gang.Record{ID: "a-00000000", State: gang.Running, Attempt: 1}}
+}
+
+func (f *fixture) check(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *fixture) prefix() string { return Prefix(f.gang.ID, f.gang.Accepted, f.gang.Attempt) }
+
+func (f *fixture) flush(w *Writer) { f.check(w.flush(f.Context(), f.Store)) }
+
+// drain reads all available pages and advances the query.
+func (f *fixture) drain(q *Query) (lines []Line, complete bool) {
+	f.Helper()
+	for {
+		page, err := f.Read(f.Context(), &f.gang, *q)
+		f.check(err)
+		lines, q.Cursor = append(lines, page.Lines...), page.Cursor
+		if !page.More {
+			return lines, page.Complete
+		}
+	}
+}
+
+func (f *fixture) expect(q *Query, complete bool, want ...string) {
+	f.Helper()
+	lines, done := f.drain(q)
+	if !slices.EqualFunc(lines, want, func(l Line, text string) bool { return l.Text == text }) || done != complete {
+		f.Fatalf("got %.40v, complete %v; want %.40q, complete %v", lines, done, want, complete)
+	}
+}
+
+func TestFollowAcrossAttempts(t *testing.T) {
+	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
+		var follow Query
+		f.expect(&follow, false)
+		w := NewWriter(f.prefix(), 0)
+		for rank, text := range []string{"one", "two"} {
+			w.Event(rank, Stdout, text)
+			f.flush(w)
+			f.expect(&follow, false, text)
+		}
+		f.gang.State = gang.Queued
+		f.expect(&follow, false)
+		f.gang.State, f.gang.Attempt = gang.Succeeded, 2
+		w = NewWriter(f.prefix(), 0)
+		w.Event(0, Stderr, "three")
+		w.Close()
+		f.check(w.Run(t.Context(), f.Store))
+		f.expect(&follow, true, "three")
+		f.expect(&Query{}, true, "three")
+		f.expect(&Query{Attempt: 1, Rank: new(1)}, true, "two")
+		for _, q := range []Query{{Cursor: "?"}, {Attempt: 1, Cursor: follow.Cursor}} {
+			if _, err := f.Read(t.Context(), &f.gang, q); !errors.Is(err, ErrCursor) {
+				t.Errorf("%+v: got %v, want ErrCursor", q, err)
+			}
+		}
+	}
+}
+
+func TestLineSplitting(t *testing.T) {
+	f := newFixture(t)
+	w := NewWriter(f.prefix(), 0)
+	s, long := w.Stream(0, Stdout), strings.Repeat("x", maxTextBytes-1)
+	w.Close()
+	for _, chunk := range []string{"a", " b\r", "\n\n\r1%\r2%\n", long + "é\n", "\xff\x00"} {
+		io.WriteString(s, chunk)
+	}
+	s.Close()
+	f.check(w.Run(t.Context(), f.Store))
+	f.expect(&Query{}, false, "a b", "", "1%", "2%", long, "é", "\xff\x00")
+}
+
+func TestPagesMergeMembersByTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		writers := []*Writer{NewWriter(f.prefix(), 0), NewWriter(f.prefix(), 8)}
+		var want []string
+		for i := range 3000 {
+			w := writers[min(i%3, 1)]
+			want = append(want, fmt.Sprintf("%-1000d", i))
+			w.Event(w.firstRank, Stdout, want[i])
+			time.Sleep(time.Millisecond)
+		}
+		f.flush(writers[0])
+		f.flush(writers[1])
+		f.expect(&Query{}, false, want...)
+		if lines, _ := f.drain(&Query{Rank: new(8)}); len(lines) != 2000 {
+			t.Errorf("rank 8 has %d lines, want 2000", len(lines))
+		}
+	})
+}
+
+func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
+	const total = 3000
+	for _, flushEvery := range []int{100, total} {
+		f := newFixture(t)
+		w := NewWriter(f.prefix(), 0)
+		for i := 1; i <= total; i++ {
+			if w.Event(0, Stdout, fmt.Sprintf("%-4000d", i)); len(w.pending) > maxSegments {
+				t.Fatalf("%d segments are in memory", len(w.pending))
+			}
+			if i%flushEvery == 0 {
+				f.flush(w)
+			}
+		}
+		if keys, err := f.Store.Keys(t.Context(), root); err != nil || len(keys) != maxSegments {
+			t.Errorf("%d segments are stored, want %d: %v", len(keys), maxSegments, err)
+		}
+		lines, _ := f.drain(&Query{})
+		first, last := strings.TrimSpace(lines[0].Text), strings.TrimSpace(lines[len(lines)-1].Text)
+		gaps := slices.DeleteFunc(lines, func(l Line) bool { return l.Kind != Dropped })
+		if first != "1" || last != fmt.Sprint(total) || len(gaps) != 1 {
+			t.Errorf("got lines %s to %s with %d gaps", first, last, len(gaps))
+		}
+	}
+}
+
+func TestReaderWaitsForTheFinalUpload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.gang.State = gang.Failed
+		f.gang.Keep(gang.Attempt{N: 1, Ended: time.Now().UnixMilli(), Members: make([]gang.AttemptMember, 1)})
+		f.expect(&Query{}, true) // gives up, as for a lost node
+		w := NewWriter(f.prefix(), 0)
+		w.Event(0, Stdout, "late")
+		time.AfterFunc(2*time.Second, w.Close)
+		go w.Run(t.Context(), f.Store)
+		began := time.Now()
+		f.expect(&Query{}, true, "late")
+		if waited := time.Since(began); waited < 2*time.Second || waited >= uploadWait {
+			t.Errorf("waited %v for a log that was complete after 2s", waited)
+		}
+	})
+}
+
+// flakySink fails its first upload.
+type flakySink struct {
+	Sink
+	uploads int
+	last    string
+}
+
+func (s *flakySink) Replace(_ context.Context, _ string, content []byte, _ string) error {
+	if s.uploads++; s.uploads == 1 {
+		return io.ErrUnexpectedEOF
+	}
+	s.last = string(content)
+	return nil
+}
+
+func TestUploadsAreRateLimitedAndRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, sink := NewWriter("logs/a/", 0), new(flakySink)
+		go func() {
+			defer w.Close()
+			for range 3600 {
+				w.Event(0, Stdout, "step")
+				time.Sleep(time.Second)
+			}
+			time.Sleep(time.Hour) // silence costs nothing
+		}()
+		err := w.Run(t.Context(), sink)
+		if lines := strings.Count(sink.last, "step"); err != nil || lines != 3600 || sink.uploads < 360 || sink.uploads > 375 {
+			t.Errorf("%d lines in %d uploads, %v; want 3600 in about 370", lines, sink.uploads, err)
+		}
+	})
+}
+
+func TestFirstFailure(t *testing.T) {
+	const traceback = "stderr [rank]: Traceback (most recent call last):"
+	// Each record is "SECONDS RANK KIND TEXT". The result is the rank and its last line.
+	for name, c := range map[string]struct {
+		records []string
+		want    string
+	}{
+		"a peer exits first":  {[]string{"1 1 " + traceback, "1 1 stderr ValueError", "2 0 " + traceback, "3 0 failed exit 1"}, "1 ValueError"},
+		"handled exception":   {[]string{"1 0 " + traceback, "5 0 stdout step", "6 1 stderr no data", "6 1 failed exit 2"}, "1 no data"},
+		"old traceback":       {[]string{"1 0 " + traceback, "99 1 stderr no data", "99 1 failed exit 2"}, "1 no data"},
+		"killed rank":         {[]string{"1 1 stderr allocating", "2 0 " + traceback, "3 0 failed exit 1", "4 1 killed OOM"}, "1 allocating"},
+		"output after report": {[]string{"1 0 failed error", "2 0 stderr panic: x", "2 1 " + traceback}, "0 panic: x"},
+		"only a lost peer":    {[]string{"1 0 " + traceback, "1 0 peer_lost reset"}, ""},
+		"cancelled":           {[]string{"1 0 " + traceback}, ""},
+	} {
+		f, logs := newFixture(t), make([]string, 2)
+		for _, r := range c.records {
+			seconds, rest, _ := strings.Cut(r, " ")
+			logs[rest[0]-'0'] += seconds + "000000 " + rest + "\n"
+		}
+		for rank, log := range logs {
+			f.check(f.Store.Replace(t.Context(), segmentKey(f.prefix(), rank, 0), []byte(log), "text/plain"))
+		}
+		failure, err := f.FirstFailure(t.Context(), &f.gang, 1)
+		got := ""
+		if failure != nil {
+			got = fmt.Sprint(failure.Rank, " ", failure.Traceback[len(failure.Traceback)-1])
+		}
+		if err != nil || got != c.want {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
+		}
+	}
+}
+
+func TestDamagedRecordsAreSkipped(t *testing.T) {
+	f := newFixture(t)
+	damaged := "\n1 x stdout a\n" + strings.Repeat("\x00", 3*minReadBytes) + "\n1 0 stdout kept\n2 0"
+	for _, key := range []string{segmentKey(f.prefix(), 0, 0), f.prefix() + "stray"} {
+		f.check(f.Store.Replace(t.Context(), key, []byte(damaged), "text/plain"))
+	}
+	f.expect(&Query{}, false, "kept")
+}
+
+func TestExpire(t *testing.T) {
+	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
+		w := NewWriter(f.prefix(), 0)
+		w.Event(0, Stdout, "kept")
+		f.flush(w)
+		f.check(Expire(t.Context(), f.Store, time.Now().Add(-time.Hour), nil))
+		f.check(Expire(t.Context(), f.Store, time.Now().Add(time.Hour), map[gang.ID]bool{f.gang.ID: true}))
+		f.expect(&Query{}, false, "kept")
+		f.check(Expire(t.Context(), f.Store, time.Now().Add(time.Hour), nil))
+		f.expect(&Query{}, false)
+	}
+}

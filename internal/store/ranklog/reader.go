@@ -1,0 +1,205 @@
+package ranklog
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	// pageBytes is shared between the members of an attempt. Each gets at least minReadBytes.
+	pageBytes     = 1 << 20
+	parallelReads = 8
+
+	// A keeper uploads the end of a log after the attempt is over, and a lost keeper never does.
+	// Readers wait up to uploadWait for it, unless the attempt was stopped more than settledAfter
+	// ago, which exceeds the longest kill_grace.
+	uploadWait   = 5 * time.Second
+	uploadPoll   = 200 * time.Millisecond
+	settledAfter = 15 * time.Minute
+)
+
+// ErrCursor is returned for a cursor that did not come from the same query.
+var ErrCursor = errors.New("invalid log cursor")
+
+// Reader reads logs. It holds no state, so a cursor works on any agent.
+type Reader struct{ Store *blob.Store }
+
+// Query selects lines of a gang.
+type Query struct {
+	// Attempt is 0 to start at the latest attempt and continue with those that follow.
+	Attempt int
+	// Rank is nil for all ranks.
+	Rank *int
+	// Cursor is that of the previous page, or empty.
+	Cursor string
+}
+
+// Page is a bounded run of lines from one attempt, ordered by time.
+type Page struct {
+	Attempt int
+	Lines   []Line
+	Cursor  string
+	// More means that the next page should be requested at once.
+	More bool
+	// Complete means that no line will ever follow.
+	Complete bool
+}
+
+type cursor struct {
+	Attempt int `json:"a"`
+	// Positions is keyed by a member's first rank.
+	Positions map[int]int64 `json:"p,omitempty"`
+	// WaitUntil ends the wait for final uploads, in Unix milliseconds.
+	WaitUntil int64 `json:"w,omitempty"`
+}
+
+func (q Query) start(g *gang.Record) (cursor, error) {
+	c := cursor{Attempt: cmp.Or(q.Attempt, g.Attempt, 1), Positions: map[int]int64{}}
+	if q.Cursor == "" {
+		return c, nil
+	}
+	data, err := base64.RawURLEncoding.DecodeString(q.Cursor)
+	if err != nil || json.Unmarshal(data, &c) != nil || c.Attempt < 1 || c.Positions == nil || q.Attempt != 0 && q.Attempt != c.Attempt {
+		return c, ErrCursor
+	}
+	return c, nil
+}
+
+// Read returns the next page of a gang's logs.
+func (r Reader) Read(ctx context.Context, g *gang.Record, q Query) (Page, error) {
+	c, err := q.start(g)
+	if err != nil {
+		return Page{}, err
+	}
+	page := Page{Attempt: c.Attempt}
+	members, err := listMembers(ctx, r.Store, Prefix(g.ID, g.Accepted, c.Attempt))
+	if err != nil {
+		return Page{}, err
+	}
+	batches, err := r.readMembers(ctx, holding(members, q.Rank), c.Positions)
+	if err != nil {
+		return Page{}, err
+	}
+	page.Lines, page.More = merge(batches, c.Positions, q.Rank)
+	unfinished := func(m member) bool { return c.Positions[m.firstRank] != finished }
+	uploading := awaitsUploads(g, c.Attempt, len(members), slices.ContainsFunc(holding(members, q.Rank), unfinished))
+	switch {
+	case page.More || !isOver(g, c.Attempt):
+	case uploading && c.keepWaiting():
+		page.More, err = true, pause(ctx)
+	case q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt:
+		page.Complete = true
+	default:
+		page.More, c = c.Attempt < g.Attempt, cursor{Attempt: c.Attempt + 1}
+	}
+	page.Cursor = base64.RawURLEncoding.EncodeToString(gang.Encode(c))
+	return page, err
+}
+
+func (c *cursor) keepWaiting() bool {
+	c.WaitUntil = cmp.Or(c.WaitUntil, time.Now().Add(uploadWait).UnixMilli())
+	return time.Now().UnixMilli() < c.WaitUntil
+}
+
+func pause(ctx context.Context) error {
+	select {
+	case <-time.After(uploadPoll):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// isOver reports whether no rank of the attempt runs or will run.
+func isOver(g *gang.Record, attempt int) bool {
+	return g.State.Terminal() || attempt < g.Attempt || attempt == g.Attempt && !g.State.Placed()
+}
+
+// awaitsUploads reports whether a recently ended attempt has a log that is missing or unfinished.
+func awaitsUploads(g *gang.Record, attempt, logs int, unfinished bool) bool {
+	for _, a := range g.Attempts {
+		if a.N != attempt {
+			continue
+		}
+		members := len(a.Members) // cut at gang.MaxAttemptMembers
+		if attempt == g.Attempt {
+			members = max(members, len(g.Members))
+		}
+		return (unfinished || logs < members) && time.Since(time.UnixMilli(a.Ended)) < settledAfter
+	}
+	return false
+}
+
+// holding returns the members whose logs can hold lines of the rank.
+func holding(members []member, rank *int) []member {
+	if rank == nil {
+		return members
+	}
+	for i, m := range slices.Backward(members) {
+		if m.firstRank <= *rank {
+			return members[i : i+1]
+		}
+	}
+	return nil
+}
+
+// readMembers returns the next batch of each member, keyed like positions.
+func (r Reader) readMembers(ctx context.Context, members []member, positions map[int]int64) (map[int]*batch, error) {
+	batches := make(map[int]*batch, len(members))
+	members = slices.DeleteFunc(slices.Clone(members), func(m member) bool {
+		return positions[m.firstRank] == finished || positions[m.firstRank] >= m.segments[len(m.segments)-1].end
+	})
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelReads)
+	for _, m := range members {
+		b := new(batch)
+		batches[m.firstRank] = b
+		group.Go(func() (err error) {
+			*b, err = m.read(ctx, r.Store, positions[m.firstRank], int64(pageBytes/len(members)))
+			return err
+		})
+	}
+	return batches, group.Wait()
+}
+
+// merge interleaves batches by time and advances positions. It stops at the end of the first batch
+// that was cut short, because that member's next line may precede the remaining lines.
+func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []Line, more bool) {
+	type entry struct {
+		*positioned
+		member int
+		// order never decreases within a member, even if its clock was set back.
+		order int64
+		cut   bool
+	}
+	var entries []entry
+	for _, member := range slices.Sorted(maps.Keys(batches)) {
+		b, order := batches[member], int64(0)
+		for i := range b.lines {
+			order = max(order, b.lines[i].Time.UnixMicro())
+			entries = append(entries, entry{&b.lines[i], member, order, b.more && i == len(b.lines)-1})
+		}
+	}
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.order, b.order) })
+	for _, e := range entries {
+		positions[e.member] = e.next
+		if e.Kind != "" && e.Kind != end && (rank == nil || *rank == e.Rank || e.Kind == Dropped) {
+			lines = append(lines, e.Line)
+		}
+		if e.cut {
+			return lines, true
+		}
+	}
+	return lines, false
+}
