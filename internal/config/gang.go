@@ -81,6 +81,9 @@ func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range,
 		attribute{name: "template", required: true, set: text(&spec.Template)},
 		attribute{name: "reuse", set: text(&reuse)},
 		attribute{name: "params", set: object(&spec.Params)},
+		hangTimeout("start_timeout", &spec.Timeouts.Start),
+		hangTimeout("step_timeout", &spec.Timeouts.Step),
+		hangTimeout("finish_timeout", &spec.Timeouts.Finish),
 		refused("count", ofScenarios),
 		refused("at", ofScenarios),
 		refused("every", ofScenarios),
@@ -118,7 +121,7 @@ func (r *gangReader) demand(body hcl.Body, spec *gang.Spec, more []attribute, bl
 		nested{kind: "topology", read: func(b *hcl.Block) { inner.add("topology", r.topology(b.Body, &spec.Topology)) }},
 		nested{kind: "checkpoint", read: func(b *hcl.Block) {
 			spec.Checkpoint = new(gang.Checkpoint)
-			inner.add("checkpoint", r.checkpoint(b.Body, spec.Checkpoint))
+			inner.add("checkpoint", r.checkpoint(b.Body, spec.Checkpoint, retentionAttributes(spec.Checkpoint)...))
 		}},
 	)...)
 	spec.Pinned = !preemptible
@@ -138,14 +141,6 @@ func (r *gangReader) topology(body hcl.Body, into *gang.Topology) places {
 		{name: "require", set: nameOf(&into.Require)},
 		{name: "prefer", set: nameOf(&into.Prefer)},
 		{name: "segment", set: numberBetween(&into.Segment, 1, maxCount)},
-	})
-}
-
-func (r *bodyReader) checkpoint(body hcl.Body, into *gang.Checkpoint) places {
-	return r.read(body, []attribute{
-		{name: "every", set: duration(&into.Every)},
-		{name: "cost", set: duration(&into.Cost)},
-		{name: "restore", set: duration(&into.Restore)},
 	})
 }
 

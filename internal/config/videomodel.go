@@ -47,6 +47,9 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 		{name: "require", set: nameOf(&m.Require)},
 		{name: "reuse", set: oneOf(&reuse, string(gang.ReuseAny), string(gang.ReuseTenant), string(gang.ReuseNever))},
 		{name: "params", set: runnerParams(&m.Params)},
+		hangTimeout("start_timeout", &m.Timeouts.Start),
+		hangTimeout("step_timeout", &m.Timeouts.Step),
+		hangTimeout("finish_timeout", &m.Timeouts.Finish),
 	},
 		nested{kind: "checkpoint", read: func(b *hcl.Block) {
 			m.Checkpoint = new(gang.Checkpoint)

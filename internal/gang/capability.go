@@ -9,6 +9,8 @@ type Capability string
 const (
 	// CapabilityOverrides means that the keeper applies a gang's Overrides.
 	CapabilityOverrides Capability = "overrides"
+	// CapabilityPrefetch means that the keeper downloads a checkpoint ahead of the run.
+	CapabilityPrefetch Capability = "prefetch"
 )
 
 // Capabilities is a set of capabilities.
@@ -18,6 +20,7 @@ type Capabilities []Capability
 func KeeperCapabilities() Capabilities {
 	return Capabilities{
 		CapabilityOverrides,
+		CapabilityPrefetch,
 	}
 }
 

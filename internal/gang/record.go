@@ -160,6 +160,10 @@ type Record struct {
 	Saved []Saved `json:"saved,omitempty"`
 	// Saves: something of its checkpoints may lie in the blob store.
 	Saves bool `json:"saves,omitempty"`
+	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds.
+	RetainedUntil int64 `json:"retained_until_ms,omitempty"`
+	// CheckpointError says why the latest save or restore failed. A successful save clears it.
+	CheckpointError string `json:"checkpoint_error,omitempty"`
 	// Attempts are the last ones that have ended, the latest last.
 	Attempts []Attempt `json:"attempts,omitempty"`
 	// Artifact and Thumbnail are the result, once it is durable.

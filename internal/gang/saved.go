@@ -19,6 +19,22 @@ type Saved struct {
 	At int64 `json:"at"`
 	// GPUs is how many ran the gang then; 0 where that was not noted.
 	GPUs int `json:"gpus,omitempty"`
+	// FromGang and FromAttempt locate a checkpoint that another gang saved. Attempt is then 0.
+	FromGang    ID  `json:"from_gang,omitempty"`
+	FromAttempt int `json:"from_attempt,omitempty"`
+}
+
+// Inherit makes the checkpoints of an ended gang the starting point of a new one.
+func (r *Record) Inherit(source *Record) {
+	for _, s := range slices.Backward(source.Saved) {
+		if s.FromGang == "" {
+			s.FromGang, s.FromAttempt = source.ID, s.Attempt
+		}
+		s.Attempt, s.RunMillis = 0, 0 // the new gang's estimate covers only its own work
+		r.Unsave(s.Attempt, s.Step)
+		r.Saved = slices.Insert(r.Saved, 0, s)
+	}
+	r.Saves = true
 }
 
 // Save notes a checkpoint that was committed, unless what it is of is known to be

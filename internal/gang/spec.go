@@ -62,6 +62,12 @@ type Checkpoint struct {
 	// Cost is the time to save on demand, Restore that to start from it.
 	Cost    time.Duration `json:"cost_ns,omitempty"`
 	Restore time.Duration `json:"restore_ns,omitempty"`
+	// StallTimeout ends a save or restore that makes no progress; 0 selects the default.
+	StallTimeout time.Duration `json:"stall_timeout_ns,omitempty"`
+	// Retain is how long checkpoints outlive a failed or cancelled gang; nil selects the default.
+	Retain *time.Duration `json:"retain_ns,omitempty"`
+	// ResumeFrom names an ended gang of the same tenant whose checkpoint this gang starts from.
+	ResumeFrom ID `json:"resume_from,omitempty"`
 }
 
 // Need is what a member takes of its node beside GPUs; 0 is nothing. Who asks for
@@ -104,6 +110,8 @@ type Spec struct {
 	// MaxRun ends a gang as failed when its run time over all attempts reaches
 	// it; 0 means no such end.
 	MaxRun time.Duration `json:"max_run_ns,omitempty"`
+	// Timeouts configure hang detection.
+	Timeouts HangTimeouts `json:"timeouts,omitzero"`
 	// ReadyTimeout is how long the members may take from the decision until all
 	// are ready, as the template said when the gang was accepted; 0 where it did
 	// not.

@@ -35,6 +35,7 @@ type Model struct {
 	GPUMemoryMiB int
 	Require      string
 	Checkpoint   *gang.Checkpoint
+	Timeouts     gang.HangTimeouts
 	// Reuse says whose gangs may follow in a lane; empty for anybody's.
 	Reuse gang.Reuse
 	// MaxPromptBytes bounds what a prompt may have.

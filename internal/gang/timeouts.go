@@ -1,0 +1,46 @@
+package gang
+
+import (
+	"cmp"
+	"time"
+)
+
+// HangTimeouts bound how long a runner may report no progress. Zero selects the default.
+type HangTimeouts struct {
+	// Start applies until the first few steps are complete.
+	Start time.Duration `json:"start_ns,omitempty"`
+	// Step applies between later steps.
+	Step time.Duration `json:"step_ns,omitempty"`
+	// Finish applies after the last step.
+	Finish time.Duration `json:"finish_ns,omitempty"`
+}
+
+// Defaults and limits of the checkpoint block.
+const (
+	DefaultStallTimeout = 2 * time.Minute
+	// MinStallTimeout covers several of a keeper's progress reports.
+	MinStallTimeout = 15 * time.Second
+	DefaultRetain   = 24 * time.Hour
+	MaxRetain       = 30 * 24 * time.Hour
+)
+
+// StallTimeout is how long a save or restore may go without progress.
+func (s *Spec) StallTimeout() time.Duration {
+	if s.Checkpoint == nil {
+		return DefaultStallTimeout
+	}
+	return cmp.Or(s.Checkpoint.StallTimeout, DefaultStallTimeout)
+}
+
+// CheckpointRetention is how long checkpoints are kept after the gang ends in the given state.
+func (s *Spec) CheckpointRetention(outcome State) time.Duration {
+	switch {
+	case s.Checkpoint == nil || s.Video != "" || outcome == Succeeded:
+		return 0
+	case s.Checkpoint.Retain != nil:
+		return *s.Checkpoint.Retain
+	case outcome == Failed:
+		return DefaultRetain
+	}
+	return 0
+}
