@@ -103,7 +103,7 @@ func TestClusterOfALoadRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := http.Server{Handler: simulateAll(ctx, *loadNodes, link, true)}
+	server := http.Server{Handler: simulateAll(ctx, *loadNodes, link)}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)
@@ -158,8 +158,9 @@ func TestLoad(t *testing.T) {
 		}
 		b.atRate(rate)
 	}
-	b.flood()
+	accepted := b.flood()
 	b.coldStart()
+	b.awaitState(accepted, func(gang.State) bool { return true })
 }
 
 // newLoadBench has no cluster yet.
@@ -196,7 +197,7 @@ limits { queue = %d }
 
 // simulateHere has this process simulate the cluster, so that a test can do things to it.
 func (b *loadBench) simulateHere(count int) {
-	b.yard = simulateAll(b.t.Context(), count, b.link, false)
+	b.yard = simulateAll(b.t.Context(), count, b.link)
 	server := httptest.NewServer(b.yard)
 	b.t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
 	b.nomad = server.URL
@@ -418,6 +419,7 @@ func (b *loadBench) atRate(rate int) {
 	b.t.Helper()
 	var mu sync.Mutex
 	var acknowledged, decided times
+	var accepted []gang.Status
 	refused := make(map[int]int)
 	silent := 0 // refusals that do not say when to come again
 	b.lateness()
@@ -432,7 +434,7 @@ func (b *loadBench) atRate(rate int) {
 			}
 			return
 		}
-		acknowledged = append(acknowledged, r.took)
+		acknowledged, accepted = append(acknowledged, r.took), append(accepted, r.gangs...)
 		if r.gangs[0].State == gang.Launching { // the answer comes after that is written
 			decided = append(decided, r.took)
 		}
@@ -443,6 +445,8 @@ func (b *loadBench) atRate(rate int) {
 	if silent > 0 || len(acknowledged) == 0 {
 		b.t.Errorf("at %d/s %d submissions were refused for good", rate, silent)
 	}
+	b.checkRefusals(refused, rate > specifiedRate)
+	b.awaitState(accepted, gang.State.Terminal)
 }
 
 // evenly calls f so often a second, for as long as a load run lasts, and returns once all calls have.
@@ -547,7 +551,7 @@ func resident(pid int) int {
 }
 
 // flood has more clients submit than the agent can serve: it says so, and serves on.
-func (b *loadBench) flood() {
+func (b *loadBench) flood() (accepted []gang.Status) {
 	b.t.Helper()
 	var mu sync.Mutex
 	statuses, reasons := make(map[int]int), make(map[string]int)
@@ -562,6 +566,7 @@ func (b *loadBench) flood() {
 				mu.Lock()
 				statuses[r.status]++
 				reasons[r.why]++
+				accepted = append(accepted, r.gangs...)
 				if r.status != http.StatusCreated && r.again == "" {
 					silent++
 				}
@@ -578,10 +583,12 @@ func (b *loadBench) flood() {
 	if silent > 0 {
 		b.t.Errorf("%d refusals do not say when to come again", silent)
 	}
+	b.checkRefusals(statuses, true)
 	b.await("it takes gangs as before", func() bool {
 		r := b.submit(b.t.Context(), fleeting)
 		return r.status == http.StatusCreated && r.took < time.Second
 	})
+	return accepted
 }
 
 // coldStart ends the agent, the only one, and starts it with all that is in Consul.

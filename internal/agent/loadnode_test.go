@@ -25,8 +25,6 @@ type simulated struct {
 	id, leaf string
 	gpus     []*linkpb.Gpu
 	link     link.ClientConfig
-	// wired, where it is not empty, is the address of the only agent: see wire.
-	wired string
 }
 
 // scarce is the model of the GPUs of the first machine alone: who wants it waits.
@@ -64,17 +62,6 @@ func (n *simulated) hello() *linkpb.NodeHello {
 	return hello
 }
 
-// plugins are those of a machine that is wired.
-func (n *simulated) plugins() []*plugin {
-	return []*plugin{
-		{address: n.wired, method: "Device", hello: func() proto.Message {
-			return &linkpb.DeviceReport{Protocol: link.Protocol, BootId: "boot", Gpus: n.gpus}
-		}},
-		{address: n.wired, method: "Node", hello: func() proto.Message { return &linkpb.NodeReport{Hello: n.hello()} },
-			beat: appendMessage(nil, new(linkpb.NodeReport))},
-	}
-}
-
 // run keeps the streams of both plugins until ctx ends.
 func (n *simulated) run(ctx context.Context) {
 	inventory := make(chan []*linkpb.Gpu, 1)
@@ -89,7 +76,9 @@ func (n *simulated) run(ctx context.Context) {
 type idler struct {
 	admit  *linkpb.Admit
 	orders chan *linkpb.KeeperOrder
-	said   []*linkpb.KeeperReport // what is to be reported, together
+	out    *link.Queue
+	// outcome holds the final reports of the last run, which are sent again after a reconnect.
+	outcome atomic.Pointer[[]*linkpb.KeeperReport]
 
 	run   *linkpb.Run
 	pace  pace
@@ -113,7 +102,7 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 	k := &idler{
 		admit: &linkpb.Admit{Protocol: link.Protocol, Lane: string(j.Lane), Allocation: j.Allocation, NomadNode: n.id, NomadJob: j.Job,
 			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW},
-		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour),
+		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour), out: link.NewQueue(1024),
 	}
 	defer k.tick.Stop()
 	lease := time.NewTimer(link.Lease)
@@ -125,21 +114,9 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 		states <- now
 		return now
 	}
-	var report func(...*linkpb.KeeperReport)
-	renewed := func() time.Duration { return link.Lease } // how long ago, where it is not told as an order
-	if n.wired != "" {
-		out := new(wiredKeeper)
-		report, renewed = out.Put, out.renewed
-		go out.run(ctx, n.wired, hello, k.orders)
-	} else {
-		out := link.NewQueue(1024)
-		report = func(all ...*linkpb.KeeperReport) {
-			for _, r := range all {
-				out.Put(r)
-			}
-		}
-		go link.RunKeeper(ctx, n.link, hello, out, k.orders)
-	}
+	k.out.Replay(func() []*linkpb.KeeperReport { return *k.outcome.Load() })
+	k.outcome.Store(new([]*linkpb.KeeperReport))
+	go link.RunKeeper(ctx, n.link, hello, k.out, k.orders)
 	for !k.ended {
 		select {
 		case o := <-k.orders:
@@ -151,20 +128,12 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 			}
 			k.obey(o)
 		case <-lease.C:
-			if left := link.Lease - renewed(); left > 0 {
-				lease.Reset(left)
-				continue
-			}
 			k.end(linkpb.Outcome_OUTCOME_LEASE_EXPIRED)
 			k.close("its lease ran out")
 		case <-k.tick.C:
 			k.step()
 		case <-ctx.Done():
 			return
-		}
-		if len(k.said) > 0 {
-			report(k.said...)
-			k.said = k.said[:0]
 		}
 		was := <-states
 		if was.State == k.admit.State && was.Gang == k.run.GetGang() && was.Attempt == k.run.GetAttempt() {
@@ -182,7 +151,15 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 	ended()
 }
 
-func (k *idler) say(r *linkpb.KeeperReport) { k.said = append(k.said, r) }
+func (k *idler) say(r *linkpb.KeeperReport) {
+	switch {
+	case r.GetAccepted() != nil:
+		k.outcome.Store(new([]*linkpb.KeeperReport))
+	case r.GetResult() != nil, r.GetEnded() != nil:
+		k.outcome.Store(new(append(*k.outcome.Load(), r)))
+	}
+	k.out.Put(r)
+}
 
 func (k *idler) obey(o *linkpb.KeeperOrder) {
 	switch o := o.Order.(type) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // yard stands in for Nomad and the machines that it runs: a lane that an agent has
@@ -37,9 +38,8 @@ type yard struct {
 	past     map[gang.LaneID]bool
 }
 
-// simulateAll runs machines that speak to the agent whose link is at an address, until ctx ends;
-// wired ones can be thousands.
-func simulateAll(ctx context.Context, count int, link string, wired bool) *yard {
+// simulateAll runs machines that speak to the agent whose link is at an address, until ctx ends.
+func simulateAll(ctx context.Context, count int, link string) *yard {
 	var nodes []*simulated
 	for i := range count {
 		nodes = append(nodes, simulate(i, []string{link}))
@@ -48,17 +48,19 @@ func simulateAll(ctx context.Context, count int, link string, wired bool) *yard 
 	y.keeper = func(n *simulated, j coordinator.LaneJob, uuids []string, ended func()) {
 		go n.keep(ctx, j, uuids, &y.orders, ended)
 	}
-	var plugins []*plugin
 	for _, n := range nodes {
-		if wired {
-			n.wired = link
-			plugins = append(plugins, n.plugins()...)
-			continue
-		}
 		go n.run(ctx)
 	}
-	go visitAll(ctx, plugins, &y.late)
+	go y.measureLag(ctx)
 	return y
+}
+
+// measureLag records how late this process runs its timers, and so its heartbeats.
+func (y *yard) measureLag(ctx context.Context) {
+	const interval = 50 * time.Millisecond
+	for began := time.Now(); retry.Sleep(ctx, interval) == nil; began = time.Now() {
+		y.late.Store(max(y.late.Load(), int64(time.Since(began)-interval)))
+	}
 }
 
 func newYard(nodes []*simulated) *yard {

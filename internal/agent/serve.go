@@ -57,7 +57,6 @@ func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logge
 
 // serveWith serves with what opens lanes.
 func serveWith(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, opts Options, log hclog.Logger) error {
-	paceCollections(ctx)
 	a, err := newAgent(ctx, cfg, lanes, opts.Recorder, log)
 	if err != nil {
 		return err

@@ -168,4 +168,5 @@ func (b *loadBench) videosAtRate(rate int, webhook string) {
 	if silent > 0 || len(acknowledged) == 0 {
 		b.t.Errorf("at %d/s %d videos were refused for good", rate, silent)
 	}
+	b.checkRefusals(refused, rate > specifiedRate)
 }

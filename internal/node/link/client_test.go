@@ -92,7 +92,7 @@ func TestHelloIsSaidAgainToTheSameAgent(t *testing.T) {
 // A node keeps to an agent that does not lead and knows no leader, for leaderlessFirst: its leases
 // are renewed there.
 func TestNodesStayForAWhileWhereNoLeaderIsKnown(t *testing.T) {
-	a := startAgent(t, "", func(s *Server) { s.renewEvery = renewParts * time.Millisecond })
+	a := startAgent(t, "", func(s *Server) { s.renewEvery = 20 * time.Millisecond })
 	orders := make(chan *linkpb.KeeperOrder, 100)
 	background(t, func(ctx context.Context) error {
 		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState_LANE_STATE_BUSY).GetAdmit() }

@@ -72,10 +72,6 @@ const (
 	manyLate     = 3
 	manyShare    = 10
 	manyPatience = 8
-	// The streams are renewed in so many parts of the interval. Where a part takes renewHeldUp, its streams do
-	// not wait for each other any more.
-	renewParts  = 24
-	renewHeldUp = 100 * time.Millisecond
 	// quietRenewals is how many renewals in a row may pass without a word on the stream of a driver
 	// plugin, which beats, or of a keeper, which answers each: other processes of its host may live,
 	// but this one is frozen. Times would not do: after a pause of this agent all are long ago.

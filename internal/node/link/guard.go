@@ -81,10 +81,8 @@ func (g *Guard) identify(ctx context.Context) (visitor, error) {
 
 // certified is the node that a certificate names; empty without one.
 func certified(ctx context.Context) string {
-	if p, ok := peer.FromContext(ctx); ok {
-		if t, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(t.State.VerifiedChains) > 0 {
-			return t.State.VerifiedChains[0][0].Subject.CommonName
-		}
+	if t, ok := connInfoOf(ctx).AuthInfo.(credentials.TLSInfo); ok && len(t.State.VerifiedChains) > 0 {
+		return t.State.VerifiedChains[0][0].Subject.CommonName
 	}
 	return ""
 }

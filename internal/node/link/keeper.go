@@ -7,11 +7,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/node/link/wire"
 )
 
 func keeperOf(a *linkpb.Admit) Keeper { return Keeper{gang.LaneID(a.Lane), a.Allocation} }
@@ -74,11 +72,8 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	return s.keeperOrders(k, restart, stream)
 }
 
-// keeperBeat is what a keeper sends as a beat.
-var keeperBeat, _ = proto.Marshal(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Beat{Beat: &linkpb.KeeperBeat{}}})
-
 // keeperReports observes the first word of a keeper of a host, and has the others observed as they come.
-func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperReport, stream grpc.ServerStream) {
+func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperReport, stream linkpb.Link_KeeperServer) {
 	admit := first.GetAdmit()
 	from := keeperOf(admit)
 	s.tell.Lock()
@@ -86,23 +81,17 @@ func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperRep
 		s.observe(KeeperReported{from, first})
 	}
 	s.tell.Unlock()
-	err := stream.RecvMsg(wire.Each{
-		New:  func() proto.Message { return new(linkpb.KeeperReport) },
-		Beat: keeperBeat,
-		Take: func(m proto.Message, err error) {
-			if err != nil || k.ctx.Err() != nil { // what it says after its end, as that of its token, does not count
-				s.keeperGone(k, from)
-				return
-			}
-			k.heard.Store(true)
-			h = s.rejoin(h, admit.GpuUuids)
-			if r, _ := m.(*linkpb.KeeperReport); r != nil && r.GetBeat() == nil && s.newest(from, k) {
-				s.observe(KeeperReported{from, r})
-			}
-		},
-	})
-	if err != nil {
-		s.keeperGone(k, from)
+	defer s.keeperGone(k, from)
+	for {
+		report, err := stream.Recv()
+		if err != nil || k.ctx.Err() != nil { // reports after a token's revocation do not count
+			return
+		}
+		k.heard.Store(true)
+		h = s.rejoin(h, admit.GpuUuids)
+		if report.GetBeat() == nil && s.newest(from, k) {
+			s.observe(KeeperReported{from, report})
+		}
 	}
 }
 
@@ -135,10 +124,8 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 		return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Leader{Leader: l}}
 	}
 	return sendLoop(s, writer[linkpb.KeeperOrder]{
-		ctx:    k.ctx,
-		end:    k.end,
-		stream: stream,
-		heard:  &k.heard,
+		ctx:   k.ctx,
+		heard: &k.heard,
 		// No lease goes before the admission, nor after a refusal.
 		send: func(order *linkpb.KeeperOrder) error {
 			if order.GetNotAdmitted() != nil {
@@ -154,24 +141,11 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 		ask:     k.ask,
 		restart: restart,
 		leader:  leader,
-		renew:   s.lease(k, leader),
-	})
-}
-
-// lease returns what renews a keeper's lease, or, before it is admitted, says who leads. That gives
-// the same order until something changes: see passing.
-func (s *Server) lease(k *keeperStream, leader func(*linkpb.Leader) *linkpb.KeeperOrder) func() *linkpb.KeeperOrder {
-	var by *linkpb.Leader
-	admitted := false
-	var order *linkpb.KeeperOrder
-	return func() *linkpb.KeeperOrder {
-		now, _ := s.leaderNow()
-		if is := k.admitted.Load(); now != by || is != admitted {
-			by, admitted, order = now, is, leader(now)
-			if admitted {
-				order = &linkpb.KeeperOrder{Fence: now.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds())}}}
+		renew: func(l *linkpb.Leader) *linkpb.KeeperOrder {
+			if !k.admitted.Load() {
+				return leader(l)
 			}
-		}
-		return order
-	}
+			return &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds())}}}
+		},
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -15,12 +16,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/node/link/wire"
 )
 
 // Event is what the server tells its owner. Events of one stream come in
@@ -79,7 +78,7 @@ type Server struct {
 	linkpb.UnimplementedLinkServer
 	log     hclog.Logger
 	observe func(Event)
-	wire    *wire.Server
+	idle    time.Duration
 	// silentAfter, renewEvery and quiet are SilentAfter, renewInterval and quietRenewals, but in tests.
 	silentAfter, renewEvery time.Duration
 	quiet                   int
@@ -89,12 +88,11 @@ type Server struct {
 
 	// tell is held while a change of who is there is made and observed, so that
 	// such events come in the order of the changes. It is taken before mu.
-	tell     sync.Mutex
-	mu       sync.Mutex
-	leader   *linkpb.Leader
-	hosts    hosts
-	keepers  map[Keeper]*keeperStream
-	renewals renewals
+	tell    sync.Mutex
+	mu      sync.Mutex
+	leader  *linkpb.Leader
+	hosts   hosts
+	keepers map[Keeper]*keeperStream
 	// changed is closed and replaced when leader changes, restart when this
 	// agent begins to lead.
 	changed, restart chan struct{}
@@ -108,7 +106,8 @@ func NewServer(log hclog.Logger, observe func(Event), guard Guard) *Server {
 
 // newServer closes connections without a stream after idle.
 func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Duration) *Server {
-	s := &Server{
+	return &Server{
+		idle:    idle,
 		log:     log,
 		observe: observe,
 		leader:  &linkpb.Leader{Protocol: Protocol},
@@ -124,14 +123,6 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 		claims:      make(chan struct{}, maxClaims),
 		streams:     connlimit.New(maxNodeStreams),
 	}
-	s.wire = &wire.Server{
-		TLS: guard.TLS, Interceptor: s.enter, MaxMessageBytes: maxMessageBytes, IdleTimeout: idle,
-		Failed: func(from net.Addr, err error) {
-			s.log.Debug("a client of the link is disconnected", "from", from, "error", err)
-		},
-	}
-	linkpb.RegisterLinkServer(s.wire, s)
-	return s
 }
 
 // Serve answers on the listener until ctx ends.
@@ -139,18 +130,20 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	watch, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go s.watchHosts(watch)
-	go s.renewStreams(watch)
-	all := connections()
-	l = connlimit.Listen(l, all, all-all/4)
-	stop := context.AfterFunc(ctx, func() { l.Close() }) // also where it waits for a connection to end
+	open, closeAll := context.WithCancel(context.WithoutCancel(ctx))
+	defer closeAll()
+	server := s.newGRPCServer(open)
+	stop := context.AfterFunc(ctx, func() {
+		var grace time.Duration
+		if now, _ := s.leaderNow(); now.Address != "" {
+			grace = handoverWithin // the nodes know where to go
+		}
+		time.AfterFunc(grace, closeAll)
+		server.GracefulStop()
+	})
 	defer stop()
-	err := s.wire.Serve(l)
-	if now, _ := s.leaderNow(); now.Address != "" {
-		s.wire.Stop(handoverWithin) // the nodes know where to go
-	} else {
-		s.wire.Stop(0)
-	}
-	if err != nil {
+	all := connections()
+	if err := server.Serve(connlimit.Listen(l, all, all-all/4)); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("serve the link on %s: %w", l.Addr(), err)
 	}
 	return nil
@@ -245,18 +238,15 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
 	heard := new(atomic.Bool)
-	h := host
-	each := wire.Each{
-		Beat: []byte{}, // an empty report
-		New:  func() proto.Message { return new(linkpb.NodeReport) },
-		Take: func(m proto.Message, err error) {
+	go func() {
+		for h := host; ; {
+			report, err := stream.Recv()
 			if err != nil || ctx.Err() != nil {
 				end(err)
 				return
 			}
 			heard.Store(true)
 			h = s.rejoin(h, hello.GpuUuids)
-			report, _ := m.(*linkpb.NodeReport)
 			if again := report.GetHello(); again != nil {
 				if err := s.claim(ctx, "", again.GpuUuids); err != nil {
 					end(err)
@@ -264,18 +254,11 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 				}
 				s.driverAgain(host, mine, again)
 			}
-		},
-	}
-	go func() { // it may have to wait, and the node does not for who leads
-		if err := stream.RecvMsg(each); err != nil {
-			end(err)
 		}
 	}()
 	return sendLoop(s, writer[linkpb.NodeOrder]{
 		ctx:     ctx,
-		end:     end,
 		heard:   heard,
-		stream:  stream,
 		send:    stream.Send,
 		restart: restart,
 		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {
@@ -308,8 +291,6 @@ func (s *Server) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, lin
 	}()
 	return sendLoop(s, writer[linkpb.DeviceOrder]{
 		ctx:     ctx,
-		end:     end,
-		stream:  stream,
 		send:    stream.Send,
 		restart: restart,
 		leader: func(l *linkpb.Leader) *linkpb.DeviceOrder {
@@ -328,20 +309,18 @@ func uuids(gpus []*linkpb.Gpu) []string {
 
 // writer is the gangd side of one stream.
 type writer[O any] struct {
-	// ctx ends with the stream, or with the token that it came with, or by end.
-	ctx    context.Context
-	end    context.CancelCauseFunc
-	stream grpc.ServerStream
-	send   func(*O) error
+	// ctx ends with the stream, or with the token that it came with, or when its handler cancels it.
+	ctx  context.Context
+	send func(*O) error
 	// orders are sent on; nil where there are none.
 	orders <-chan *O
 	// restart is what restarted returned before the first word of the stream was
 	// told to anybody, so that no hello is said to a follower alone.
 	restart <-chan struct{}
 	leader  func(*linkpb.Leader) *O
-	// renew gives what is said each renewInterval, and when ask has something: the same order
-	// again while nothing has changed. Where it is nil, that is who leads.
-	renew func() *O
+	// renew gives what is said each renewInterval, and when ask has something.
+	// Where it is nil, that is who leads.
+	renew func(*linkpb.Leader) *O
 	ask   <-chan struct{}
 	// heard is set when something comes; nil for a device plugin, which has said all.
 	heard *atomic.Bool
@@ -358,18 +337,28 @@ func whyEnded(ctx context.Context) error {
 	return nil
 }
 
-// sendLoop is the one writer of a stream, but for what is renewed: who leads, at the start and when it
-// changes, and what comes from its orders.
+// sendLoop is the only writer of a stream. It sends the leader at the start and
+// on each change, the queued orders, and a renewal every renewInterval.
 func sendLoop[O any](s *Server, w writer[O]) error {
 	leader, changed := s.leaderNow()
 	err := w.send(w.leader(leader))
 	if w.renew == nil {
-		w.renew = whoLeads(s, w.leader)
+		w.renew = w.leader
 	}
-	again := passing(w.renew)
-	defer s.renewals.join(&renewal{stream: w.stream, say: again, heard: w.heard, end: w.end})()
-	for err == nil {
+	// A random phase spreads out streams that connected together.
+	renewal := time.NewTimer(rand.N(s.renewEvery))
+	defer renewal.Stop()
+	for quiet := 0; err == nil; {
 		select {
+		case <-renewal.C:
+			renewal.Reset(s.renewEvery)
+			if w.heard == nil || w.heard.Swap(false) {
+				quiet = 0
+			} else if quiet++; quiet >= s.quiet {
+				return errFrozen
+			}
+			leader, _ = s.leaderNow()
+			err = w.send(w.renew(leader))
 		case next := <-w.orders:
 			err = w.send(next)
 		case <-w.restart:
@@ -380,7 +369,8 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 			leader, changed = s.leaderNow()
 			err = w.send(w.leader(leader))
 		case <-w.ask:
-			err = w.stream.SendMsg(again)
+			leader, _ = s.leaderNow()
+			err = w.send(w.renew(leader))
 		}
 	}
 	return err

@@ -10,9 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -76,7 +74,7 @@ func TestTheFirstAnswerSaysWhoLeads(t *testing.T) {
 
 // A plugin takes an agent that says nothing for dead.
 func TestPluginsAreToldAgainAndAgainWhoLeads(t *testing.T) {
-	a := startAgent(t, "", func(s *Server) { s.renewEvery, s.quiet = renewParts*time.Millisecond, math.MaxInt })
+	a := startAgent(t, "", func(s *Server) { s.renewEvery, s.quiet = 20*time.Millisecond, math.MaxInt })
 	ctx := testContext(t)
 	node, err := dial(t, a.address).Node(ctx)
 	device, err2 := dial(t, a.address).Device(ctx)
@@ -145,7 +143,7 @@ func TestLeases(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := startAgent(t, "", func(s *Server) {
-				s.renewEvery, s.quiet = renewParts*time.Millisecond, math.MaxInt
+				s.renewEvery, s.quiet = 20*time.Millisecond, math.MaxInt
 				s.SetLeader(c.leads, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 			})
 			k := openKeeper(t, a, "lane", c.state)
@@ -169,7 +167,7 @@ func TestLeases(t *testing.T) {
 
 func TestNoLeaseBeforeTheAdmissionNorAfterARefusal(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
-		s.renewEvery, s.quiet = renewParts*time.Millisecond, math.MaxInt
+		s.renewEvery, s.quiet = 20*time.Millisecond, math.MaxInt
 		s.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 	})
 	for range 20 {
@@ -363,69 +361,3 @@ func TestAFrozenProcessIsDisconnected(t *testing.T) {
 		t.Error("the keeper, which answers, was disconnected too")
 	}
 }
-
-// A client whose socket is full holds up nobody else.
-func TestWhoCannotBeRenewedHoldsUpNobody(t *testing.T) {
-	s := newServer(hclog.NewNullLogger(), func(Event) {}, Guard{}, time.Minute)
-	s.quiet = math.MaxInt
-	free, renewed := make(chan struct{}), make(chan struct{}, 100)
-	defer close(free)
-	for i := range cap(renewed) {
-		s.renewals.join(&renewal{stream: toldBy(func() {
-			if i%10 == 0 {
-				<-free
-			}
-			renewed <- struct{}{}
-		})})
-	}
-	for part := range renewParts {
-		go s.renewAll(s.renewals.of(part))
-	}
-	for range cap(renewed) * 9 / 10 {
-		select {
-		case <-renewed:
-		case <-time.After(patience):
-			t.Fatal("some are not renewed")
-		}
-	}
-}
-
-// After a standstill each part is due once, and then in its turn again: also where there are many standstills.
-func TestStreamsAreRenewedByTheClock(t *testing.T) {
-	const each = 50 * time.Millisecond
-	var last [renewParts]time.Duration
-	done := 0
-	for now := time.Duration(0); now < time.Minute; now += each {
-		if now%time.Second >= 400*time.Millisecond {
-			continue // it has no processor
-		}
-		first, due := dueParts(now, each, done)
-		if due-first > renewParts {
-			t.Fatalf("after %s parts %d to %d are due", now, first, due)
-		}
-		for done = first; done < due; done++ {
-			part := done % renewParts
-			if pause := now - last[part]; pause > renewParts*each+600*time.Millisecond {
-				t.Fatalf("after %s part %d was not renewed for %s", now, part, pause)
-			}
-			last[part] = now
-		}
-	}
-	if done < int(time.Minute/each)-renewParts {
-		t.Errorf("%d parts were renewed in a minute", done)
-	}
-}
-
-// toldBy is a stream that does something with each message.
-type toldBy func()
-
-func (f toldBy) SendMsg(any) error {
-	f()
-	return nil
-}
-
-func (toldBy) RecvMsg(any) error            { return io.EOF }
-func (toldBy) Context() context.Context     { return context.Background() }
-func (toldBy) SetHeader(metadata.MD) error  { return nil }
-func (toldBy) SendHeader(metadata.MD) error { return nil }
-func (toldBy) SetTrailer(metadata.MD)       {}
