@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -54,7 +54,7 @@ func tokens(t *testing.T, c *testCluster) {
 	_, err = c.as("acme", "submit", "-o", saved, file)
 	must(t, err)
 
-	var list api.Tokens
+	var list client.Tokens
 	must(t, c.get("/v1/tokens", &list))
 	if all := len(c.nodes()) + 2; len(list.Tokens) != all {
 		t.Errorf("there are the tokens %+v, want %d", list.Tokens, all)

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -161,15 +161,15 @@ func (x *chaos) lives(f chaosFilm, agent int) {
 		x.unanswered.Add(1)
 		return
 	}
-	var out api.Gangs
+	var out client.Gangs
 	if err := json.Unmarshal(body, &out); err != nil || code != http.StatusCreated || len(out.Gangs) != 1 {
 		x.t.Errorf("the submission was answered with %d: %s", code, body)
 		return
 	}
 	x.acknowledged.Add(1)
-	s := x.follow(out.Gangs[0].ID, agent)
+	s := x.follow(gang.ID(out.Gangs[0].ID), agent)
 	if s.State != gang.Succeeded || s.Artifact == nil || s.Artifact.SHA256 != f.sha256 {
-		x.t.Errorf("%s is %s at attempt %d, with %+v; undisturbed it makes %s: %s%s", out.Gangs[0].ID, s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
+		x.t.Errorf("%s is %s at attempt %d, with %+v; undisturbed it makes %s: %s%s", gang.ID(out.Gangs[0].ID), s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
 		return
 	}
 	x.ended.Add(1)

@@ -12,7 +12,7 @@ import (
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -220,7 +220,7 @@ func (c *testCluster) cancelAnyTime() {
 	c.reaches(done, patience, gang.Succeeded)
 	c.contains(c.exits(1, "gangd", "cancel", string(done)), string(done)+" has succeeded already")
 	a := c.post("/v1/gangs/"+string(done)+"/cancel", "")
-	if code, _ := c.said(a); a.status != http.StatusConflict || code != api.CodeEnded {
+	if code, _ := c.said(a); a.status != http.StatusConflict || code != client.CodeEnded {
 		c.t.Errorf("cancel after the end is answered with %d: %s", a.status, a.body)
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/ui/uitest"
@@ -399,7 +400,7 @@ func (c *testCluster) receive(users []user) *receiver {
 	r := &receiver{testCluster: c, log: filepath.Join(c.dir, "webhooks.jsonl")}
 	r.args = []string{"receiver.mjs", fmt.Sprint(port), r.log}
 	for _, u := range users {
-		var made api.Webhook
+		var made client.Webhook
 		must(c.t, u.call("POST", "/v1/webhooks", "", map[string]any{"url": fmt.Sprintf("http://127.0.0.1:%d/%s", port, u.tenant), "events": video.Events}, &made))
 		r.args = append(r.args, u.tenant+"="+made.Secret)
 	}

@@ -18,8 +18,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
-	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
@@ -184,7 +184,7 @@ func (c *checkup) lookAtAgents(ctx context.Context) {
 			out.Silent = append(out.Silent, name)
 			continue
 		}
-		var ready api.Readiness
+		var ready client.Readiness
 		if at, err := askAgent(ctx, c.cfg.TLS, agents[name].HTTPAddr, &ready); err == nil {
 			out.ClocksAhead[name] = time.Until(at)
 			out.Idle = out.Idle || name == out.Leader && !ready.Leading
@@ -193,7 +193,7 @@ func (c *checkup) lookAtAgents(ctx context.Context) {
 }
 
 // askAgent asks an agent for the time, and whether it leads. It needs no token for that.
-func askAgent(ctx context.Context, over config.TLS, address string, ready *api.Readiness) (time.Time, error) {
+func askAgent(ctx context.Context, over config.TLS, address string, ready *client.Readiness) (time.Time, error) {
 	scheme, transport := "http://", &http.Transport{DisableKeepAlives: true}
 	if over.CertFile != "" {
 		host, _, err := net.SplitHostPort(address)

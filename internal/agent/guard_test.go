@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig/tlstest"
 	"github.com/gangd/gangd/internal/config"
 )
@@ -61,7 +61,7 @@ func TestTheTimeOverTLS(t *testing.T) {
 	agent.TLS = g.http.Server
 	agent.StartTLS()
 	defer agent.Close()
-	var ready api.Readiness
+	var ready client.Readiness
 	if at, err := askAgent(t.Context(), cfg, agent.Listener.Addr().String(), &ready); err != nil || !at.Equal(clock) || !ready.Leading {
 		t.Errorf("it is %v, %v, leading %t", at, err, ready.Leading)
 	}

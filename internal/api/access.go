@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/audit"
 )
@@ -99,7 +100,7 @@ func (s *Server) enter(r *http.Request, to access, v *visit) (err error) {
 		return err
 	}
 	if !to.may(v.who.Role) {
-		return &problem{status: http.StatusForbidden, code: CodeForbidden,
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
 			message: fmt.Sprintf("%s %s is not for the token %s, which has the role %s: use that of %s", r.Method, r.URL.Path, v.who.ID, v.who.Role, to.whose())}
 	}
 	return nil
@@ -112,14 +113,14 @@ var sameSite = http.NewCrossOriginProtection()
 // that a browser can reach would be open to each page that it shows. Another agent has seen to that already.
 func fromElsewhere(r *http.Request) error {
 	if host := domainOf(r); host != "" {
-		return &problem{status: http.StatusForbidden, code: CodeForbidden,
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
 			message: fmt.Sprintf("gangd has no tokens, and listens on loopback, where no page of %s is to reach it: ask it by its address or as localhost, or use tokens", host)}
 	}
 	if r.Header.Get(forwardedHeader) != "" { // no page can send it without being asked first
 		return nil
 	}
 	if err := sameSite.Check(r); err != nil {
-		return &problem{status: http.StatusForbidden, code: CodeForbidden, message: fmt.Sprintf("a page of another site asks for it: %v", err)}
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: fmt.Sprintf("a page of another site asks for it: %v", err)}
 	}
 	return nil
 }
@@ -174,6 +175,6 @@ func deniedProblem(err error) *problem {
 	if !errors.Is(err, auth.ErrMissing) && !errors.Is(err, auth.ErrUnknown) {
 		return nil
 	}
-	return &problem{status: http.StatusUnauthorized, code: CodeUnauthenticated,
+	return &problem{status: http.StatusUnauthorized, code: client.CodeUnauthenticated,
 		message: err.Error() + `: send the header "Authorization: Bearer TOKEN"; the gangd command takes it from GANGD_TOKEN, or a file that GANGD_TOKEN_FILE names`}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -32,12 +33,12 @@ func (s *Server) object(w http.ResponseWriter, r *http.Request, what string, of 
 	}
 	if v, makes := video.OfGang(g.ID); makes { // also where its specification is lost
 		// Nobody has looked at it yet, or it was found to be what nobody is to see.
-		return &problem{status: http.StatusNotFound, code: CodeNoArtifact, param: "id",
+		return &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id",
 			message: fmt.Sprintf("%s makes a video: ask for /v1/videos/%s/content", g.ID, v)}
 	}
 	a := of(g)
 	if a == nil {
-		return &problem{status: http.StatusNotFound, code: CodeNoArtifact, param: "id",
+		return &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id",
 			message: fmt.Sprintf("%s is %s and has no %s", g.ID, g.State, what)}
 	}
 	body, err := s.blobs.Open(r.Context(), a.Key)
@@ -90,9 +91,9 @@ func (w *whileAllowed) Read(p []byte) (n int, err error) {
 
 func blobProblem(id gang.ID, what, key string, err error) *problem {
 	if errors.Is(err, fs.ErrNotExist) {
-		return &problem{status: http.StatusNotFound, code: CodeNoArtifact, param: "id",
+		return &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id",
 			message: fmt.Sprintf("the %s of %s is no longer in the blob store (key %s)", what, id, key)}
 	}
-	return &problem{status: http.StatusBadGateway, code: "blob_store", cause: err, retryAfter: 1,
+	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1,
 		message: fmt.Sprintf("the blob store did not give the %s of %s (key %s)", what, id, key)}
 }

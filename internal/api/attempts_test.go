@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/audit"
 	"github.com/gangd/gangd/internal/auth/connlimit"
@@ -426,8 +427,8 @@ func TestForwardedRequestsAreAskedForTheirToken(t *testing.T) {
 func TestSecretsAreToldOnce(t *testing.T) {
 	a := newGuarded(t)
 	status, body := a.call(t, a.operator, "POST", "/v1/tokens", `{"role": "tenant", "tenant": "acme", "name": "ci", "ttl_ms": 60000}`)
-	var made MadeToken
-	if err := json.Unmarshal([]byte(body), &made); err != nil || status != 201 || !auth.IsSecret(made.Secret) || made.Expires != made.Made+60_000 {
+	var made client.CreatedToken
+	if err := json.Unmarshal([]byte(body), &made); err != nil || status != 201 || !auth.IsSecret(made.Secret) || made.Expires != made.Created+60_000 {
 		t.Fatalf("%d %s: %v", status, body, err)
 	}
 	if e := a.notes.last(t); e.Status != 201 || !slices.Equal(e.Touched, []string{made.ID}) || e.Role != "operator" {
@@ -469,7 +470,7 @@ func TestBodiesThatAreMadeToHurt(t *testing.T) {
 		"deep HCL templates":      {"application/hcl", hcl(deep(`"${`, "1", `}"`, 5000)), 400},
 		"a file read by HCL":      {"application/hcl", hcl(`{ a = file("/etc/passwd") }`), 400},
 		"an environment variable": {"application/hcl", hcl(`{ a = env.CONSUL_HTTP_TOKEN }`), 400},
-		"a blob store of its own": {"application/hcl", "gang \"sea\" {\n  template = \"t\"\n  gpus = 1\n  blob_url = \"http://169.254.169.254/latest/meta-data/\"\n}\n", 400},
+		"a blob store of its own": {"application/hcl", "gang \"sea\" {\n  template = \"t\"\n  gpus = 1\n  blob_url = \"http://127.0.0.1:10999/latest/meta-data/\"\n}\n", 400},
 		"no UTF-8":                {"application/json", "{\"name\": \"\xff\xfe\", \"template\": \"t\", \"gpus\": 1}", 400},
 		"a number without end":    {"application/hcl", hcl("{ a = 1e999999999 }"), 400},
 		"nothing":                 {"application/json", "", 400},

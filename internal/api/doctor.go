@@ -15,7 +15,7 @@ func (s *Server) examine(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, report)
+	writeJSON(w, http.StatusOK, ReportView(report))
 	return nil
 }
 

@@ -8,15 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-)
-
-// The events of a stream. The data of status and done is a gang.Status, that
-// of progress a gang.Progress.
-const (
-	EventStatus   = "status"
-	EventProgress = "progress"
-	EventDone     = "done"
 )
 
 // events streams one gang until it has ended. A stream that ends without done
@@ -86,12 +79,12 @@ func (e *eventWriter) open() error {
 
 // status sends progress alone where nothing else has changed.
 func (e *eventWriter) status(g gang.Status) error {
-	kind, data := EventStatus, any(g)
+	kind, data := client.EventStatus, any(GangView(g))
 	switch {
 	case g.State.Terminal():
-		kind = EventDone
+		kind = client.EventDone
 	case g.Progress != nil && e.last != nil && sameButProgress(*e.last, g):
-		kind, data = EventProgress, g.Progress
+		kind, data = client.EventProgress, progressView(*g.Progress)
 	}
 	e.last = &g
 	return e.event(kind, data)

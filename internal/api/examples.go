@@ -3,6 +3,7 @@ package api
 import (
 	"reflect"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -27,8 +28,8 @@ func init() {
 		VideoList{"list", []Video{running}, &id, &id, false},
 		Estimate{"video.estimate", "wan", "wan-2.2", 8, 51.5, 412, price},
 		Usage{"usage", "acme", UsageDay{"2026-12-19", 31, 2, 12_931.5, Amount{"3.72", "USD"}}, UsageBudget{Cost: &Amount{"50.00", "USD"}}, []UsageDay{}},
-		WebhookRequest{URL: "https://acme.example/hooks/videos", Events: []string{video.EventCompleted, video.EventFailed}},
-		ErrorBody{ErrorDetail{Message: `size: wan-2.2 makes no videos of "1x1": there are 1280x720`, Type: "invalid_request_error", Param: new("size"), Code: "invalid_value"}},
+		client.WebhookRequest{URL: "https://acme.example/hooks/videos", Events: []string{video.EventCompleted, video.EventFailed}},
+		client.ErrorBody{Error: client.ErrorDetail{Message: `size: wan-2.2 makes no videos of "1x1": there are 1280x720`, Type: "invalid_request_error", Param: new("size"), Code: "invalid_value"}},
 	} {
 		examples[reflect.TypeOf(example)] = example
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -107,15 +108,15 @@ func (s *Server) newProxy() http.Handler {
 // forwardProblem tells a leader that was not reached, where a retry is safe,
 // from one that did not answer.
 func forwardProblem(r *http.Request, err error) error {
-	if p := problemOf(err); p.code != CodeInternal || errors.Is(err, context.Canceled) {
+	if p := problemOf(err); p.code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err
 	}
 	leader := r.Context().Value(leaderKey{}).(*url.URL).Host
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
-		return &problem{status: http.StatusServiceUnavailable, code: CodeNotLeading, cause: err, retryAfter: 1,
+		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotLeading, cause: err, retryAfter: 1,
 			message: fmt.Sprintf("the leader at %s cannot be reached: try again in a moment", leader)}
 	}
-	return &problem{status: http.StatusBadGateway, code: CodeNotLeading, cause: err, retryAfter: 1,
+	return &problem{status: http.StatusBadGateway, code: client.CodeNotLeading, cause: err, retryAfter: 1,
 		message: fmt.Sprintf("the leader at %s did not answer; what was asked may have been done", leader)}
 }

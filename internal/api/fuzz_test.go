@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -60,7 +61,7 @@ func FuzzRequests(f *testing.F) {
 			t.Errorf("answered with %d: %s", w.Code, body)
 		}
 		if w.Code >= http.StatusBadRequest && w.Header().Get("Content-Type") == "application/json" {
-			var said ErrorBody
+			var said client.ErrorBody
 			if err := json.Unmarshal([]byte(body), &said); err != nil || said.Error.Message == "" || said.Error.Code == "" {
 				t.Errorf("%d does not say what is wrong: %q", w.Code, body)
 			}

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // DefaultListLimit is how many gangs a list holds where ?limit= says nothing;
@@ -26,21 +26,6 @@ const (
 	DefaultListLimit = 1000
 	MaxListLimit     = 10_000
 )
-
-// Gangs is the answer to a submission, and a list of gangs.
-type Gangs struct {
-	Gangs []gang.Status `json:"gangs"`
-	// Total counts those that matched. Where there are more of them than Gangs
-	// has, the list was cut at the limit.
-	Total int `json:"total"`
-}
-
-// Cluster is the answer of /v1/cluster.
-type Cluster struct {
-	// Levels name the domains of a node, in their order.
-	Levels []string             `json:"levels"`
-	Nodes  []cluster.NodeStatus `json:"nodes"`
-}
 
 // parsedWithin is how long a body waits for its turn to be parsed.
 const parsedWithin = 2 * time.Second
@@ -71,7 +56,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if len(accepted) == 1 {
 		w.Header().Set("Location", "/v1/gangs/"+string(accepted[0].ID))
 	}
-	writeJSON(w, http.StatusCreated, Gangs{Gangs: accepted, Total: len(accepted)})
+	writeJSON(w, http.StatusCreated, client.Gangs{Gangs: viewAll(accepted, GangView), Total: len(accepted)})
 	return nil
 }
 
@@ -87,7 +72,7 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 	case kind == "application/hcl", kind == "text/plain", kind == "text/x-hcl":
 		parse = config.ParseGangs
 	default:
-		return nil, &problem{status: http.StatusUnsupportedMediaType, code: "unsupported_media_type", param: "Content-Type",
+		return nil, &problem{status: http.StatusUnsupportedMediaType, code: client.CodeUnsupportedMediaType, param: "Content-Type",
 			message: fmt.Sprintf("Content-Type %q is not understood: send application/json or application/hcl", r.Header.Get("Content-Type"))}
 	}
 	body, err := io.ReadAll(r.Body)
@@ -116,7 +101,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, Gangs{Gangs: gangs, Total: total})
+	writeJSON(w, http.StatusOK, client.Gangs{Gangs: viewAll(gangs, GangView), Total: total})
 	return nil
 }
 
@@ -149,7 +134,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, g)
+	writeJSON(w, http.StatusOK, GangView(g))
 	return nil
 }
 
@@ -177,9 +162,9 @@ func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	if g.State.Terminal() && g.State != gang.Cancelled {
-		return &problem{status: http.StatusConflict, code: CodeEnded, param: "id", message: fmt.Sprintf("%s has %s already", g.ID, g.State)}
+		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: fmt.Sprintf("%s has %s already", g.ID, g.State)}
 	}
-	writeJSON(w, status, g)
+	writeJSON(w, status, GangView(g))
 	return nil
 }
 
@@ -192,28 +177,21 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := Cluster{Levels: s.levels, Nodes: []cluster.NodeStatus{}}
+	out := client.Cluster{Levels: s.levels, Nodes: []client.NodeStatus{}}
 	wanted := r.URL.Query()["node"]
 	for _, n := range nodes {
 		if len(wanted) == 0 || slices.Contains(wanted, n.ID) || slices.Contains(wanted, n.Name) {
-			out.Nodes = append(out.Nodes, n)
+			out.Nodes = append(out.Nodes, nodeView(n))
 		}
 	}
 	writeJSON(w, http.StatusOK, out)
 	return nil
 }
 
-// Health and Readiness are the answers of /healthz and /readyz.
-type (
-	Health struct {
-		Status string `json:"status"`
-	}
-	Readiness struct {
-		Status  string `json:"status"`
-		Leading bool   `json:"leading"`
-		Leader  string `json:"leader"`
-	}
-)
+// Health is the response of /healthz.
+type Health struct {
+	Status string `json:"status"`
+}
 
 func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) error {
 	writeJSON(w, http.StatusOK, Health{"ok"})
@@ -222,18 +200,18 @@ func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) error {
 
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 	if err := s.scheduler.Ready(); err != nil {
-		return &problem{status: http.StatusServiceUnavailable, code: "not_ready", message: err.Error(), retryAfter: 1}
+		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotReady, message: err.Error(), retryAfter: 1}
 	}
 	leader, self := s.scheduler.Leader()
-	writeJSON(w, http.StatusOK, Readiness{"ready", self, leader})
+	writeJSON(w, http.StatusOK, client.Readiness{Status: "ready", Leading: self, Leader: leader})
 	return nil
 }
 
 // asBadRequest makes a fault of the sender out of a body that ends early, and
 // leaves what has an answer of its own.
 func asBadRequest(err error) error {
-	if p := problemOf(err); p.code != CodeInternal || errors.Is(err, context.Canceled) {
+	if p := problemOf(err); p.code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err
 	}
-	return &problem{status: http.StatusBadRequest, code: CodeUnreadable, message: "the body ended before it was complete", cause: err}
+	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: "the body ended before it was complete", cause: err}
 }

@@ -3,25 +3,20 @@ package api
 import (
 	"net/http"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
-
-// Maintenance is the answer of /v1/maintenance.
-type Maintenance struct {
-	Windows []gang.WindowStatus `json:"windows"`
-}
 
 func (s *Server) windows(w http.ResponseWriter, r *http.Request) error {
 	windows, err := s.scheduler.Windows(r.Context())
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, Maintenance{windows})
+	writeJSON(w, http.StatusOK, client.Maintenance{Windows: viewAll(windows, windowView)})
 	return nil
 }
 
 func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
-	var body gang.Window
+	var body client.Window
 	if err := readJSON(r, &body, `{"from_ms": .., "until_ms": .., "nodes": [..]}, or with "level" and "domain"`); err != nil {
 		return err
 	}
@@ -30,7 +25,7 @@ func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
 		return invalid("name", "%q is not the window's name in the path", body.Name)
 	}
 	body.Name = name
-	if err := s.scheduler.PlanWindow(r.Context(), body); err != nil {
+	if err := s.scheduler.PlanWindow(r.Context(), windowRecord(body)); err != nil {
 		return err
 	}
 	return s.windows(w, r)

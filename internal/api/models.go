@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -48,7 +49,7 @@ func (s *Server) model(w http.ResponseWriter, r *http.Request) error {
 	catalog := s.videos.Catalog()
 	found, err := catalog.Find(r.PathValue("id"))
 	if err != nil {
-		return &problem{status: http.StatusNotFound, code: CodeNotFound, param: "id", message: err.Error()}
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
 	}
 	writeJSON(w, http.StatusOK, showModel(catalog, found))
 	return nil

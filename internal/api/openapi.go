@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -10,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -39,14 +38,6 @@ type (
 	events struct{ of any }
 )
 
-// GangFile is a gang in JSON, as far as all have it.
-type GangFile struct {
-	Name     string          `json:"name"`
-	Template string          `json:"template" jsonschema:"the Nomad job that says how a member runs"`
-	GPUs     int             `json:"gpus"`
-	Params   json.RawMessage `json:"params,omitempty" jsonschema:"for the runner"`
-}
-
 // operations has a line for each route. New fails where one is missing.
 var operations = map[string]operation{
 	"POST /v1/videos":                          {"createVideo", "Ask for a video", form{VideoRequest{}}, answers{200: Video{}}, "Idempotency-Key", fails{400, 413, 415, 422}},
@@ -61,40 +52,40 @@ var operations = map[string]operation{
 	"GET /v1/usage":                            {"getUsage", "Say what was used, by day", nil, answers{200: Usage{}}, "tenant", fails{400}},
 	"GET /v1/models":                           {"listModels", "List models, and what can be asked of them", nil, answers{200: ModelList{}}, "", nil},
 	"GET /v1/models/{id}":                      {"getModel", "Say what can be asked of a model, or of what an alias stands for", nil, answers{200: Model{}}, "", fails{404}},
-	"GET /v1/webhooks":                         {"listWebhooks", "List webhooks", nil, answers{200: WebhookList{}}, "", nil},
-	"POST /v1/webhooks":                        {"createWebhook", "Register a webhook; the answer alone has its secret", WebhookRequest{}, answers{200: Webhook{}}, "", fails{400, 413}},
+	"GET /v1/webhooks":                         {"listWebhooks", "List webhooks", nil, answers{200: client.WebhookList{}}, "", nil},
+	"POST /v1/webhooks":                        {"createWebhook", "Register a webhook; the answer alone has its secret", client.WebhookRequest{}, answers{200: client.Webhook{}}, "", fails{400, 413}},
 	"DELETE /v1/webhooks/{id}":                 {"deleteWebhook", "Remove a webhook, and what waits for it", nil, answers{200: Deleted{}}, "", fails{404}},
-	"POST /v1/webhooks/{id}/rotate":            {"rotateWebhook", "Give a webhook a new secret; the old one signs too until the next time", nil, answers{200: Webhook{}}, "", fails{404}},
+	"POST /v1/webhooks/{id}/rotate":            {"rotateWebhook", "Give a webhook a new secret; the old one signs too until the next time", nil, answers{200: client.Webhook{}}, "", fails{404}},
 	"GET /v1/webhooks/secret":                  {"getWebhookSecret", "Tell the secret that signs events for the webhook_url of requests", nil, answers{200: WebhookSecret{}}, "tenant", fails{400}},
-	"GET /v1/webhooks/deliveries":              {"listDeliveries", "List what was sent to webhooks, and what is to be", nil, answers{200: DeliveryList{}}, "", nil},
+	"GET /v1/webhooks/deliveries":              {"listDeliveries", "List what was sent to webhooks, and what is to be", nil, answers{200: client.DeliveryList{}}, "", nil},
 	"POST /v1/webhooks/deliveries/{id}/resend": {"resendDelivery", "Send an event again", nil, answers{202: Resent{}}, "", fails{404, 409}},
 
-	"POST /v1/gangs":               {"submitGangs", "Submit gangs, all of the body or none", GangFile{}, answers{201: Gangs{}}, "", fails{400, 413, 415, 422}},
-	"GET /v1/gangs":                {"listGangs", "List gangs in queue order", nil, answers{200: Gangs{}}, "state tenant prefix most", fails{400}},
-	"GET /v1/gangs/{id}":           {"getGang", "Say how a gang stands", nil, answers{200: gang.Status{}}, "", fails{400, 404}},
-	"POST /v1/gangs/{id}/cancel":   {"cancelGang", "Cancel a gang: 202, and 200 when that was done before", nil, answers{200: gang.Status{}, 202: gang.Status{}}, "", fails{400, 404, 409}},
-	"GET /v1/gangs/{id}/explain":   {"explainGang", "Say what is to be expected of a gang", nil, answers{200: gang.Outlook{}}, "", fails{400, 404}},
-	"POST /v1/gangs/{id}/hold":     {"holdGang", "Keep a gang that waits from starting", nil, answers{200: gang.Status{}}, "", fails{400, 404, 409}},
-	"POST /v1/gangs/{id}/release":  {"releaseGang", "Let a gang start that was held", nil, answers{200: gang.Status{}}, "", fails{400, 404, 409}},
-	"POST /v1/gangs/{id}/reorder":  {"reorderGang", "Move a gang among those of its tenant and tier that wait", Reorder{}, answers{200: gang.Status{}}, "", fails{400, 404, 409, 422}},
-	"GET /v1/gangs/{id}/events":    {"followGang", "Follow a gang: events status, progress and done", nil, answers{200: events{gang.Status{}}}, "Last-Event-ID", fails{400, 404}},
+	"POST /v1/gangs":               {"submitGangs", "Submit gangs, all of the body or none", client.GangRequest{}, answers{201: client.Gangs{}}, "", fails{400, 413, 415, 422}},
+	"GET /v1/gangs":                {"listGangs", "List gangs in queue order", nil, answers{200: client.Gangs{}}, "state tenant prefix most", fails{400}},
+	"GET /v1/gangs/{id}":           {"getGang", "Say how a gang stands", nil, answers{200: client.Gang{}}, "", fails{400, 404}},
+	"POST /v1/gangs/{id}/cancel":   {"cancelGang", "Cancel a gang: 202, and 200 when that was done before", nil, answers{200: client.Gang{}, 202: client.Gang{}}, "", fails{400, 404, 409}},
+	"GET /v1/gangs/{id}/explain":   {"explainGang", "Say what is to be expected of a gang", nil, answers{200: client.Explanation{}}, "", fails{400, 404}},
+	"POST /v1/gangs/{id}/hold":     {"holdGang", "Keep a gang that waits from starting", nil, answers{200: client.Gang{}}, "", fails{400, 404, 409}},
+	"POST /v1/gangs/{id}/release":  {"releaseGang", "Let a gang start that was held", nil, answers{200: client.Gang{}}, "", fails{400, 404, 409}},
+	"POST /v1/gangs/{id}/reorder":  {"reorderGang", "Move a gang among those of its tenant and tier that wait", client.Reorder{}, answers{200: client.Gang{}}, "", fails{400, 404, 409, 422}},
+	"GET /v1/gangs/{id}/events":    {"followGang", "Follow a gang: events status, progress and done", nil, answers{200: events{client.Gang{}}}, "Last-Event-ID", fails{400, 404}},
 	"GET /v1/gangs/{id}/artifact":  {"getArtifact", "Download the result of a gang, or a part of it", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "Range", fails{400, 404}},
 	"GET /v1/gangs/{id}/thumbnail": {"getThumbnail", "Download a picture of the result", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "Range", fails{400, 404}},
-	"GET /v1/shares":               {"getShares", "Say what tenants and tiers have, want and are entitled to", nil, answers{200: gang.Shares{}}, "", nil},
+	"GET /v1/shares":               {"getShares", "Say what tenants and tiers have, want and are entitled to", nil, answers{200: client.Shares{}}, "", nil},
 
-	"GET /v1/cluster":               {"getCluster", "List nodes and their GPUs", nil, answers{200: Cluster{}}, "node", nil},
-	"GET /v1/maintenance":           {"listWindows", "List maintenance windows", nil, answers{200: Maintenance{}}, "", nil},
-	"PUT /v1/maintenance/{name}":    {"planWindow", "Plan a maintenance window, or change one", gang.Window{}, answers{200: Maintenance{}}, "", fails{400, 422}},
-	"DELETE /v1/maintenance/{name}": {"callWindowOff", "Call a maintenance window off", nil, answers{200: Maintenance{}}, "", fails{404}},
-	"GET /v1/quarantine":            {"listQuarantine", "List the GPUs that nobody is to have", nil, answers{200: Quarantine{}}, "", nil},
-	"DELETE /v1/quarantine/{gpu}":   {"endQuarantine", "Give a GPU free again, by its UUID or the beginning of that", nil, answers{200: Quarantine{}}, "", fails{404, 422}},
-	"GET /v1/tokens":                {"listTokens", "List who may do what", nil, answers{200: Tokens{}}, "", nil},
-	"POST /v1/tokens":               {"createToken", "Make a token; the answer alone has its secret", NewToken{}, answers{201: MadeToken{}}, "", fails{400, 422}},
-	"DELETE /v1/tokens/{id}":        {"revokeToken", "Revoke a token", nil, answers{200: Tokens{}}, "", fails{404}},
-	"GET /v1/doctor":                {"examine", "Say what is wrong, and what to do", nil, answers{200: doctor.Report{}}, "", nil},
-	"POST /v1/doctor":               {"mend", "Mend what can be mended without harm", nil, answers{200: doctor.Report{}}, "", nil},
+	"GET /v1/cluster":               {"getCluster", "List nodes and their GPUs", nil, answers{200: client.Cluster{}}, "node", nil},
+	"GET /v1/maintenance":           {"listWindows", "List maintenance windows", nil, answers{200: client.Maintenance{}}, "", nil},
+	"PUT /v1/maintenance/{name}":    {"planWindow", "Plan a maintenance window, or change one", client.Window{}, answers{200: client.Maintenance{}}, "", fails{400, 422}},
+	"DELETE /v1/maintenance/{name}": {"callWindowOff", "Call a maintenance window off", nil, answers{200: client.Maintenance{}}, "", fails{404}},
+	"GET /v1/quarantine":            {"listQuarantine", "List the GPUs that nobody is to have", nil, answers{200: client.Quarantine{}}, "", nil},
+	"DELETE /v1/quarantine/{gpu}":   {"endQuarantine", "Give a GPU free again, by its UUID or the beginning of that", nil, answers{200: client.Quarantine{}}, "", fails{404, 422}},
+	"GET /v1/tokens":                {"listTokens", "List who may do what", nil, answers{200: client.Tokens{}}, "", nil},
+	"POST /v1/tokens":               {"createToken", "Make a token; the answer alone has its secret", client.TokenRequest{}, answers{201: client.CreatedToken{}}, "", fails{400, 422}},
+	"DELETE /v1/tokens/{id}":        {"revokeToken", "Revoke a token", nil, answers{200: client.Tokens{}}, "", fails{404}},
+	"GET /v1/doctor":                {"examine", "Say what is wrong, and what to do", nil, answers{200: client.Report{}}, "", nil},
+	"POST /v1/doctor":               {"mend", "Mend what can be mended without harm", nil, answers{200: client.Report{}}, "", nil},
 	"GET /healthz":                  {"getHealth", "Say that this agent lives", nil, answers{200: Health{}}, "", nil},
-	"GET /readyz":                   {"getReadiness", "Say whether this agent leads, or knows who does", nil, answers{200: Readiness{}}, "", fails{503}},
+	"GET /readyz":                   {"getReadiness", "Say whether this agent leads, or knows who does", nil, answers{200: client.Readiness{}}, "", fails{503}},
 	"GET /metrics":                  {"getMetrics", "Metrics for Prometheus", nil, answers{200: file{"text/plain"}}, "", nil},
 	"GET /ui/":                      {"getPage", "The page for people", nil, answers{200: file{"text/html"}}, "", nil},
 	"GET /openapi.json":             {"getDocument", "This document", nil, answers{200: file{"application/json"}}, "", nil},
@@ -198,7 +189,7 @@ func document(routes []route) ([]byte, error) {
 	failed := make(object)
 	for status, text := range failures {
 		_, with := references("headers", everyHeader+errorHeaders)
-		failed[status] = object{"description": text, "headers": with, "content": types.json(ErrorBody{})}
+		failed[status] = object{"description": text, "headers": with, "content": types.json(client.ErrorBody{})}
 	}
 	if types.err != nil {
 		return nil, fmt.Errorf("describe the routes: %w", types.err)
@@ -263,7 +254,7 @@ func (o operation) describe(rt route, types *schemas) object {
 	}
 	if o.asks != nil {
 		out["requestBody"] = object{"required": true, "content": types.content(o.asks)}
-		if body := types.made[reflect.TypeOf(o.asks).Name()]; body != nil { // it need not repeat the path
+		if body := types.made[schemaName(reflect.TypeOf(o.asks))]; body != nil { // it need not repeat the path
 			body.Required = slices.DeleteFunc(body.Required, func(name string) bool { return strings.Contains(rt.path, "{"+name+"}") })
 		}
 	}
@@ -308,9 +299,9 @@ func (s *Server) describe(w http.ResponseWriter, _ *http.Request) error {
 
 // Enumerations of strings that the document lists, by their types.
 var enumerations = map[reflect.Type][]any{
-	reflect.TypeFor[gang.State](): statesOf(gang.Transitions()),
-	reflect.TypeFor[auth.Role]():  {auth.Operator, auth.Tenant, auth.Node},
-	reflect.TypeFor[Status]():     {StatusQueued, StatusInProgress, StatusCompleted, StatusFailed},
+	reflect.TypeFor[client.State](): statesOf(gang.Transitions()),
+	reflect.TypeFor[client.Role]():  {auth.Operator, auth.Tenant, auth.Node},
+	reflect.TypeFor[Status]():       {StatusQueued, StatusInProgress, StatusCompleted, StatusFailed},
 }
 
 func statesOf[S ~string](table gang.Table[S]) (out []any) {

@@ -27,10 +27,8 @@ var served = sync.OnceValues(func() (*openapi3.T, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, schema := range doc.Components.Schemas {
-		if name != "GangFile" { // later versions may have more fields; this one has no others
-			schema.Value.AdditionalProperties.Has = new(bool)
-		}
+	for _, schema := range doc.Components.Schemas {
+		schema.Value.AdditionalProperties.Has = new(bool) // later versions may add fields; this one has no others
 	}
 	return doc, nil
 })

@@ -10,46 +10,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
-)
-
-// ErrorBody is the body of every answer that is not a success.
-type ErrorBody struct {
-	Error ErrorDetail `json:"error"`
-}
-
-// ErrorDetail says what is wrong, in the shape that OpenAI's clients read.
-type ErrorDetail struct {
-	// Message is for people; it may have several lines.
-	Message string `json:"message"`
-	// Type is invalid_request_error or server_error.
-	Type string `json:"type"`
-	// Param names the field or parameter at fault.
-	Param *string `json:"param"`
-	Code  string  `json:"code"`
-	// Gang is the name of the one that is refused, of those in the body.
-	Gang string `json:"gang,omitempty"`
-}
-
-// The codes of errors.
-const (
-	CodeUnreadable = "unreadable"
-	CodeRefused    = "refused"
-	CodeNotFound   = "not_found"
-	CodeEnded      = "already_ended"
-	CodeNotWaiting = "not_waiting"
-	CodeNoArtifact = "no_artifact"
-	CodeOverloaded = "overloaded"
-	CodeNotNow     = "not_now"
-	CodeNotLeading = "not_leading"
-	CodeTimeout    = "timeout"
-	CodeInternal   = "internal"
-	// CodeUnauthenticated: there is no token, or none that is valid. CodeForbidden: it
-	// is not for that.
-	CodeUnauthenticated = "unauthenticated"
-	CodeForbidden       = "forbidden"
 )
 
 // problem is an error that knows its answer.
@@ -68,11 +32,11 @@ func (p *problem) Error() string { return p.message }
 func (p *problem) Unwrap() error { return p.cause }
 
 func invalid(param, format string, args ...any) *problem {
-	return &problem{status: http.StatusBadRequest, code: "invalid_parameter", param: param, message: fmt.Sprintf(format, args...)}
+	return &problem{status: http.StatusBadRequest, code: client.CodeInvalidParameter, param: param, message: fmt.Sprintf(format, args...)}
 }
 
 func internalProblem() *problem {
-	return &problem{status: http.StatusInternalServerError, code: CodeInternal, message: "gangd failed to answer; its log says why"}
+	return &problem{status: http.StatusInternalServerError, code: client.CodeInternal, message: "gangd failed to answer; its log says why"}
 }
 
 // problemOf decides the answer to an error.
@@ -87,36 +51,36 @@ func problemOf(err error) *problem {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &unreadable):
-		return &problem{status: http.StatusBadRequest, code: CodeUnreadable, param: unreadable.Field(), message: err.Error()}
+		return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, param: unreadable.Field(), message: err.Error()}
 	case errors.As(err, &refused):
-		return &problem{status: http.StatusUnprocessableEntity, code: CodeRefused, param: refused.Field, gang: refused.Gang, message: err.Error()}
+		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeRefused, param: refused.Field, gang: refused.Gang, message: err.Error()}
 	case errors.As(err, &tooLarge):
-		return &problem{status: http.StatusRequestEntityTooLarge, code: "too_large",
+		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
 			message: fmt.Sprintf("the body is larger than %d bytes: put large input into the blob store, or submit in parts", tooLarge.Limit)}
 	case deniedProblem(err) != nil:
 		return deniedProblem(err)
 	case errors.Is(err, auth.ErrNoToken):
-		return &problem{status: http.StatusNotFound, code: CodeNotFound, param: "id", message: err.Error()}
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
 	case errors.Is(err, gang.ErrNoQuarantine):
-		return &problem{status: http.StatusNotFound, code: CodeNotFound, param: "gpu", message: err.Error()}
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "gpu", message: err.Error()}
 	case errors.Is(err, gang.ErrNoWindow):
-		return &problem{status: http.StatusNotFound, code: CodeNotFound, param: "name", message: err.Error()}
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "name", message: err.Error()}
 	case errors.Is(err, gang.ErrNotFound):
-		return &problem{status: http.StatusNotFound, code: CodeNotFound, param: "id", message: err.Error()}
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
 	case errors.Is(err, gang.ErrNotWaiting):
-		return &problem{status: http.StatusConflict, code: CodeNotWaiting, param: "id", message: err.Error()}
+		return &problem{status: http.StatusConflict, code: client.CodeNotWaiting, param: "id", message: err.Error()}
 	case errors.Is(err, gang.ErrTerminal):
-		return &problem{status: http.StatusConflict, code: CodeEnded, param: "id", message: err.Error()}
+		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: err.Error()}
 	case errors.Is(err, gang.ErrOverloaded):
-		return &problem{status: http.StatusTooManyRequests, code: CodeOverloaded, message: err.Error(), retryAfter: 1}
+		return &problem{status: http.StatusTooManyRequests, code: client.CodeOverloaded, message: err.Error(), retryAfter: 1}
 	case errors.Is(err, gang.ErrNotNow):
-		return &problem{status: http.StatusServiceUnavailable, code: CodeNotNow, message: err.Error(), retryAfter: 1}
+		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotNow, message: err.Error(), retryAfter: 1}
 	case errors.Is(err, gang.ErrOutcomeUnknown):
-		return &problem{status: http.StatusBadGateway, code: CodeNotLeading, message: err.Error(), retryAfter: 1}
+		return &problem{status: http.StatusBadGateway, code: client.CodeNotLeading, message: err.Error(), retryAfter: 1}
 	case errors.Is(err, gang.ErrNotLeading):
-		return &problem{status: http.StatusServiceUnavailable, code: CodeNotLeading, message: err.Error(), retryAfter: 1}
+		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotLeading, message: err.Error(), retryAfter: 1}
 	case errors.Is(err, context.DeadlineExceeded):
-		return &problem{status: http.StatusGatewayTimeout, code: CodeTimeout, cause: err, retryAfter: 1,
+		return &problem{status: http.StatusGatewayTimeout, code: client.CodeTimeout, cause: err, retryAfter: 1,
 			message: fmt.Sprintf("gangd did not finish within %s; what was asked may still be done", requestTimeout)}
 	}
 	p := internalProblem()
@@ -138,7 +102,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 func writeProblem(w http.ResponseWriter, p *problem) {
-	detail := ErrorDetail{Message: p.message, Type: "invalid_request_error", Code: p.code, Gang: p.gang}
+	detail := client.ErrorDetail{Message: p.message, Type: "invalid_request_error", Code: p.code, Gang: p.gang}
 	if p.status >= http.StatusInternalServerError {
 		detail.Type = "server_error"
 	}
@@ -154,7 +118,7 @@ func writeProblem(w http.ResponseWriter, p *problem) {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="gangd"`)
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, p.status, ErrorBody{Error: detail})
+	writeJSON(w, p.status, client.ErrorBody{Error: detail})
 }
 
 // writeJSON sends a value. That the client has left by then is nobody's fault.
@@ -174,7 +138,7 @@ func readJSON(r *http.Request, into any, shape string) error {
 	in := json.NewDecoder(r.Body)
 	in.DisallowUnknownFields()
 	if err := in.Decode(into); err != nil {
-		return &problem{status: http.StatusBadRequest, code: CodeUnreadable, cause: asBadRequest(err),
+		return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, cause: asBadRequest(err),
 			message: fmt.Sprintf("the body is to be %s: %v", shape, err)}
 	}
 	return nil
@@ -198,5 +162,5 @@ func methodNotAllowed(methods []string) handlerFunc {
 }
 
 func noSuchPath(_ http.ResponseWriter, r *http.Request) error {
-	return &problem{status: http.StatusNotFound, code: CodeNotFound, message: fmt.Sprintf("there is nothing at %s", r.URL.Path)}
+	return &problem{status: http.StatusNotFound, code: client.CodeNotFound, message: fmt.Sprintf("there is nothing at %s", r.URL.Path)}
 }

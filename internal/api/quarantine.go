@@ -3,20 +3,15 @@ package api
 import (
 	"net/http"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
-
-// Quarantine is the answer of /v1/quarantine.
-type Quarantine struct {
-	GPUs []gang.QuarantineStatus `json:"gpus"`
-}
 
 func (s *Server) quarantines(w http.ResponseWriter, r *http.Request) error {
 	gpus, err := s.scheduler.Quarantines(r.Context())
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, Quarantine{gpus})
+	writeJSON(w, http.StatusOK, client.Quarantine{GPUs: viewAll(gpus, quarantineView)})
 	return nil
 }
 

@@ -3,21 +3,8 @@ package api
 import (
 	"net/http"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
-)
-
-// Reorder is the body of a request to move a gang among those of its tenant and
-// tier that wait: before another one, or to their begin or end.
-type Reorder struct {
-	Before gang.ID `json:"before,omitempty"`
-	// To is ToFirst or ToLast; empty where Before says.
-	To string `json:"to,omitempty"`
-}
-
-// Where a gang can be moved to, if not before another one.
-const (
-	ToFirst = "first"
-	ToLast  = "last"
 )
 
 func (s *Server) explain(w http.ResponseWriter, r *http.Request) error {
@@ -29,7 +16,7 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, out)
+	writeJSON(w, http.StatusOK, ExplanationView(out))
 	return nil
 }
 
@@ -45,7 +32,7 @@ func (s *Server) setHeld(w http.ResponseWriter, r *http.Request, held bool) erro
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, g)
+	writeJSON(w, http.StatusOK, GangView(g))
 	return nil
 }
 
@@ -54,23 +41,23 @@ func (s *Server) reorder(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var body Reorder
+	var body client.Reorder
 	if err := readJSON(r, &body, `{"before": "ID"}, {"to": "first"} or {"to": "last"}`); err != nil {
 		return err
 	}
 	switch {
-	case (body.Before == "") == (body.To == ""), body.To != "" && body.To != ToFirst && body.To != ToLast:
+	case (body.Before == "") == (body.To == ""), body.To != "" && body.To != client.ToFirst && body.To != client.ToLast:
 		return invalid("to", `say one of {"before": "ID"}, {"to": "first"} and {"to": "last"}`)
 	case body.Before != "":
-		if body.Before, err = gang.ParseID(string(body.Before)); err != nil {
+		if _, err := gang.ParseID(body.Before); err != nil {
 			return invalid("before", "%v", err)
 		}
 	}
-	g, err := s.queue(r).Reorder(r.Context(), id, body.Before, body.To == ToLast)
+	g, err := s.queue(r).Reorder(r.Context(), id, gang.ID(body.Before), body.To == client.ToLast)
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, g)
+	writeJSON(w, http.StatusOK, GangView(g))
 	return nil
 }
 
@@ -79,6 +66,6 @@ func (s *Server) shares(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, out)
+	writeJSON(w, http.StatusOK, sharesView(out))
 	return nil
 }

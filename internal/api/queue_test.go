@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -21,8 +22,8 @@ func TestWishesOfGangsThatWait(t *testing.T) {
 	}{
 		{"POST", "/v1/gangs/sea-00000000/hold", "", 200, ""},
 		{"POST", "/v1/gangs/sea-00000000/release", "", 200, ""},
-		{"POST", "/v1/gangs/lake-00000000/hold", "", 409, CodeNotWaiting},
-		{"POST", "/v1/gangs/moon-00000000/hold", "", 404, CodeNotFound},
+		{"POST", "/v1/gangs/lake-00000000/hold", "", 409, client.CodeNotWaiting},
+		{"POST", "/v1/gangs/moon-00000000/hold", "", 404, client.CodeNotFound},
 		{"POST", "/v1/gangs/moon/hold", "", 400, "invalid_parameter"},
 		{"POST", "/v1/gangs/sea-00000000/reorder", `{"before":"hill-00000000"}`, 200, ""},
 		{"POST", "/v1/gangs/sea-00000000/reorder", `{"to":"last"}`, 200, ""},
@@ -30,22 +31,22 @@ func TestWishesOfGangsThatWait(t *testing.T) {
 		{"POST", "/v1/gangs/sea-00000000/reorder", `{"to":"top"}`, 400, "invalid_parameter"},
 		{"POST", "/v1/gangs/sea-00000000/reorder", `{"to":"last","before":"hill-00000000"}`, 400, "invalid_parameter"},
 		{"POST", "/v1/gangs/sea-00000000/reorder", `{"before":"../x"}`, 400, "invalid_parameter"},
-		{"POST", "/v1/gangs/sea-00000000/reorder", `{"after":"x"}`, 400, CodeUnreadable},
-		{"POST", "/v1/gangs/sea-00000000/reorder", ``, 400, CodeUnreadable},
+		{"POST", "/v1/gangs/sea-00000000/reorder", `{"after":"x"}`, 400, client.CodeUnreadable},
+		{"POST", "/v1/gangs/sea-00000000/reorder", ``, 400, client.CodeUnreadable},
 		{"GET", "/v1/gangs/sea-00000000/explain", "", 200, ""},
-		{"GET", "/v1/gangs/moon-00000000/explain", "", 404, CodeNotFound},
+		{"GET", "/v1/gangs/moon-00000000/explain", "", 404, client.CodeNotFound},
 		{"GET", "/v1/shares", "", 200, ""},
 		{"GET", "/v1/maintenance", "", 200, ""},
 		{"PUT", "/v1/maintenance/night", `{"from_ms":1,"until_ms":2,"nodes":["n"]}`, 200, ""},
 		{"PUT", "/v1/maintenance/night", `{"name":"day","from_ms":1,"until_ms":2}`, 400, "invalid_parameter"},
-		{"PUT", "/v1/maintenance/night", `{"from":1}`, 400, CodeUnreadable},
+		{"PUT", "/v1/maintenance/night", `{"from":1}`, 400, client.CodeUnreadable},
 		{"PUT", "/v1/maintenance/night", `{"from_ms":2,"until_ms":1}`, 422, "refused"},
 		{"DELETE", "/v1/maintenance/night", "", 200, ""},
-		{"DELETE", "/v1/maintenance/night", "", 404, CodeNotFound},
+		{"DELETE", "/v1/maintenance/night", "", 404, client.CodeNotFound},
 		{"POST", "/v1/maintenance/night", "", 405, "method_not_allowed"},
 		{"GET", "/v1/quarantine", "", 200, ""},
 		{"DELETE", "/v1/quarantine/GPU-1", "", 200, ""},
-		{"DELETE", "/v1/quarantine/GPU-1", "", 404, CodeNotFound},
+		{"DELETE", "/v1/quarantine/GPU-1", "", 404, client.CodeNotFound},
 	} {
 		answer, body := call(t, c.method, url+c.path, "application/json", c.body)
 		code := ""

@@ -1,14 +1,17 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/google/jsonschema-go/jsonschema"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -25,6 +28,8 @@ type schemas struct {
 func newSchemas() *schemas {
 	s := &schemas{made: make(map[string]*jsonschema.Schema), types: make(map[string]reflect.Type), written: map[reflect.Type]*jsonschema.Schema{
 		reflect.TypeFor[int64]():           {Type: "integer", Format: "int64"},
+		reflect.TypeFor[time.Duration]():   {Type: "integer", Format: "int64"},
+		reflect.TypeFor[client.Duration](): {Type: "string", Examples: []any{"90s", "1h30m"}},
 		reflect.TypeFor[number]():          {Types: []string{"string", "integer"}},
 		reflect.TypeFor[json.RawMessage](): {Description: "any JSON"},
 	}}
@@ -35,9 +40,25 @@ func newSchemas() *schemas {
 	return s
 }
 
+// publishedNames pins schema names that differ from their Go types, because
+// generated clients depend on them.
+var publishedNames = map[reflect.Type]string{
+	reflect.TypeFor[client.Gang]():            "Status",
+	reflect.TypeFor[client.GangRequest]():     "GangFile",
+	reflect.TypeFor[client.Explanation]():     "Outlook",
+	reflect.TypeFor[client.SavedCheckpoint](): "Saved",
+	reflect.TypeFor[client.MemberResources](): "Need",
+	reflect.TypeFor[client.NodeResources]():   "RoomStatus",
+	reflect.TypeFor[client.Resources]():       "Room",
+	reflect.TypeFor[client.TokenRequest]():    "NewToken",
+	reflect.TypeFor[client.CreatedToken]():    "MadeToken",
+}
+
+func schemaName(t reflect.Type) string { return cmp.Or(publishedNames[t], t.Name()) }
+
 // of refers to the schema of a struct type, and makes it the first time.
 func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
-	name := t.Name()
+	name := schemaName(t)
 	ref := &jsonschema.Schema{Ref: "#/components/schemas/" + name}
 	if before := s.types[name]; before != nil {
 		if before != t {
@@ -109,9 +130,9 @@ func (s *schemas) content(body any) object {
 		return out
 	case events:
 		s.of(reflect.TypeOf(body.of))
-		text := fmt.Sprintf("id: 1\nevent: status\ndata: {..}\n\nThe data is a %s.", reflect.TypeOf(body.of).Name())
+		text := fmt.Sprintf("id: 1\nevent: status\ndata: {..}\n\nThe data is a %s.", schemaName(reflect.TypeOf(body.of)))
 		return object{"text/event-stream": object{"schema": object{"type": "string", "description": text}}}
-	case GangFile:
+	case client.GangRequest:
 		one := s.of(reflect.TypeOf(body))
 		return object{
 			"application/json": object{"schema": object{"oneOf": []any{one, object{"type": "array", "items": one}}}},
@@ -133,7 +154,7 @@ func (s *schemas) json(body any) object {
 // ofForm is the schema of a form with a type's fields. An image is a file there.
 func (s *schemas) ofForm(t reflect.Type) *jsonschema.Schema {
 	s.of(t)
-	made := s.made[t.Name()]
+	made := s.made[schemaName(t)]
 	if made == nil || made.Properties["input_reference"] == nil {
 		return s.of(t)
 	}

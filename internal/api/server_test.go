@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
@@ -58,8 +59,8 @@ func TestSubmit(t *testing.T) {
 				t.Fatalf("got %d and %d gangs, want %d and %d: %s", answer.StatusCode, len(s.gangs), c.status, c.gangs, body)
 			}
 			if c.status == 201 {
-				var got Gangs
-				if err := json.Unmarshal([]byte(body), &got); err != nil || len(got.Gangs) != c.gangs || got.Gangs[0].ID != sea {
+				var got client.Gangs
+				if err := json.Unmarshal([]byte(body), &got); err != nil || len(got.Gangs) != c.gangs || got.Gangs[0].ID != string(sea) {
 					t.Errorf("%v: %s", err, body)
 				}
 			}
@@ -102,15 +103,15 @@ func TestErrors(t *testing.T) {
 		text   string
 		retry  bool
 	}{
-		{"not found", fmt.Errorf("%w: %s", gang.ErrNotFound, sea), 404, CodeNotFound, "no such gang: sea-00000000", false},
-		{"refused", gang.Refuse("no tier %q", "gold"), 422, CodeRefused, `no tier "gold"`, false},
-		{"overloaded", fmt.Errorf("submit: %w", gang.ErrOverloaded), 429, CodeOverloaded, "too many wait", true},
-		{"not now", fmt.Errorf("check template ddim: %w: %w", context.DeadlineExceeded, gang.ErrNotNow), 503, CodeNotNow, "try again in a moment", true},
-		{"ended meanwhile", fmt.Errorf("cancel gang sea-1: its result is durable already: %w", gang.ErrTerminal), 409, CodeEnded, "durable already", false},
-		{"not leading", gang.ErrNotLeading, 503, CodeNotLeading, "does not lead", true},
-		{"deposed meanwhile", fmt.Errorf("submit: %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading), 502, CodeNotLeading, "may have been done", true},
-		{"timeout", fmt.Errorf("write: %w", context.DeadlineExceeded), 504, CodeTimeout, "did not finish within 30s", true},
-		{"any other", errors.New("a secret of the house"), 500, CodeInternal, "its log says why", false},
+		{"not found", fmt.Errorf("%w: %s", gang.ErrNotFound, sea), 404, client.CodeNotFound, "no such gang: sea-00000000", false},
+		{"refused", gang.Refuse("no tier %q", "gold"), 422, client.CodeRefused, `no tier "gold"`, false},
+		{"overloaded", fmt.Errorf("submit: %w", gang.ErrOverloaded), 429, client.CodeOverloaded, "too many wait", true},
+		{"not now", fmt.Errorf("check template ddim: %w: %w", context.DeadlineExceeded, gang.ErrNotNow), 503, client.CodeNotNow, "try again in a moment", true},
+		{"ended meanwhile", fmt.Errorf("cancel gang sea-1: its result is durable already: %w", gang.ErrTerminal), 409, client.CodeEnded, "durable already", false},
+		{"not leading", gang.ErrNotLeading, 503, client.CodeNotLeading, "does not lead", true},
+		{"deposed meanwhile", fmt.Errorf("submit: %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading), 502, client.CodeNotLeading, "may have been done", true},
+		{"timeout", fmt.Errorf("write: %w", context.DeadlineExceeded), 504, client.CodeTimeout, "did not finish within 30s", true},
+		{"any other", errors.New("a secret of the house"), 500, client.CodeInternal, "its log says why", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := &scheduler{fail: c.fail}
@@ -171,9 +172,9 @@ func TestAnUnknownStateIsAnsweredWithThoseThereAre(t *testing.T) {
 	}
 }
 
-func detail(t *testing.T, body string) ErrorDetail {
+func detail(t *testing.T, body string) client.ErrorDetail {
 	t.Helper()
-	var got ErrorBody
+	var got client.ErrorBody
 	if err := json.Unmarshal([]byte(body), &got); err != nil || got.Error.Message == "" {
 		t.Fatalf("%v: not an error: %q", err, body)
 	}
@@ -237,7 +238,7 @@ func TestListFilters(t *testing.T) {
 		"?state=queued&tenant=nobody": "of 0",
 	} {
 		_, body := call(t, "GET", url+"/v1/gangs"+query, "", "")
-		var list Gangs
+		var list client.Gangs
 		if err := json.Unmarshal([]byte(body), &list); err != nil || list.Gangs == nil {
 			t.Fatalf("%v: %s", err, body)
 		}
@@ -293,7 +294,7 @@ func TestClusterByNode(t *testing.T) {
 	url := serve(t, s, nil).URL
 	for query, want := range map[string]int{"": 3, "?node=1&node=n-3": 2, "?node=x": 0} {
 		_, body := call(t, "GET", url+"/v1/cluster"+query, "", "")
-		var got Cluster
+		var got client.Cluster
 		if err := json.Unmarshal([]byte(body), &got); err != nil || got.Nodes == nil || len(got.Nodes) != want {
 			t.Errorf("%q: %v, %s", query, err, body)
 		}
@@ -462,7 +463,7 @@ func TestForwardingThatBreaksOff(t *testing.T) {
 func TestPanicIsAnAnswer(t *testing.T) {
 	url := serve(t, &scheduler{gangs: []gang.Status{{Record: gang.Record{ID: sea, Artifact: &gang.Artifact{Key: "k"}}}}}, nil).URL
 	answer, body := call(t, "GET", url+"/v1/gangs/"+string(sea)+"/artifact", "", "") // no blob store: nil
-	if answer.StatusCode != 500 || detail(t, body).Code != CodeInternal {
+	if answer.StatusCode != 500 || detail(t, body).Code != client.CodeInternal {
 		t.Errorf("got %d %s", answer.StatusCode, body)
 	}
 }

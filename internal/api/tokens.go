@@ -4,30 +4,10 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
-
-// Tokens is the answer of /v1/tokens.
-type Tokens struct {
-	Tokens []auth.Token `json:"tokens"`
-}
-
-// NewToken is the body of a request to make a token.
-type NewToken struct {
-	Name   string    `json:"name,omitempty"`
-	Role   auth.Role `json:"role"`
-	Tenant string    `json:"tenant,omitempty"`
-	Node   string    `json:"node,omitempty"`
-	// TTLMillis is how long it is to last; 0 for ever.
-	TTLMillis int64 `json:"ttl_ms,omitempty"`
-}
-
-// MadeToken is the answer to it, and the only place where the secret ever is.
-type MadeToken struct {
-	auth.Token
-	Secret string `json:"secret"`
-}
 
 // maxTokenTTL is ten years.
 const maxTokenTTL = 87_600 * time.Hour
@@ -37,19 +17,19 @@ func (s *Server) tokens(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, Tokens{all})
+	writeJSON(w, http.StatusOK, client.Tokens{Tokens: viewAll(all, tokenView)})
 	return nil
 }
 
 func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
-	var body NewToken
+	var body client.TokenRequest
 	if err := readJSON(r, &body, `{"role": "tenant", "tenant": "NAME"}, or with "operator" or "node", and may have "name" and "ttl_ms"`); err != nil {
 		return err
 	}
 	if body.TTLMillis < 0 || body.TTLMillis > maxTokenTTL.Milliseconds() {
 		return invalid("ttl_ms", "%d is not between 0 and %d", body.TTLMillis, maxTokenTTL.Milliseconds())
 	}
-	token := auth.Token{Name: body.Name, Role: body.Role, Tenant: body.Tenant, Node: body.Node, Made: gang.Millis(time.Now())}
+	token := auth.Token{Name: body.Name, Role: auth.Role(body.Role), Tenant: body.Tenant, Node: body.Node, Made: gang.Millis(time.Now())}
 	if body.TTLMillis > 0 {
 		token.Expires = token.Made + body.TTLMillis
 	}
@@ -62,7 +42,7 @@ func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
 	}
 	visitOf(r).touched = []string{made.ID}
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, http.StatusCreated, MadeToken{made, secret})
+	writeJSON(w, http.StatusCreated, client.CreatedToken{Token: tokenView(made), Secret: secret})
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
@@ -127,7 +128,7 @@ func (s *Server) readVideoBody(r *http.Request, into any) (ask video.Ask, err er
 	case err == nil && kind == "application/json":
 		err = bodyProblem(json.NewDecoder(body).Decode(into))
 	default:
-		err = &problem{status: http.StatusUnsupportedMediaType, code: "unsupported_media_type", param: "Content-Type",
+		err = &problem{status: http.StatusUnsupportedMediaType, code: client.CodeUnsupportedMediaType, param: "Content-Type",
 			message: fmt.Sprintf("Content-Type %.80q is not understood: send application/json or multipart/form-data", r.Header.Get("Content-Type"))}
 	}
 	return ask, err
@@ -180,12 +181,12 @@ func bodyProblem(err error) error {
 	case errors.Is(err, gang.ErrOverloaded):
 		return err
 	case errors.As(err, &tooLarge):
-		return &problem{status: http.StatusRequestEntityTooLarge, code: "too_large",
+		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
 			message: fmt.Sprintf("the body is larger than %d MiB: send a smaller image", tooLarge.Limit>>20)}
 	case errors.As(err, &mistyped) && mistyped.Field != "":
 		return invalid(mistyped.Field, "it cannot be this: %s", mistyped.Value)
 	}
-	return &problem{status: http.StatusBadRequest, code: CodeUnreadable, message: fmt.Sprintf("the body cannot be read: %v", err)}
+	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: fmt.Sprintf("the body cannot be read: %v", err)}
 }
 
 // readForm takes the fields of a form as those of JSON, and returns the image if one is a file.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
@@ -83,7 +84,7 @@ func TestLinksThatWereChanged(t *testing.T) {
 		"that has expired":       fmt.Sprintf("/v1/videos/%s/content?variant=video&expires=%d&signature=%s", s.mine, past, video.SignLink(seal, s.mine, "video", past)),
 		"for a time without end": strings.Replace(link, "expires=", "expires=x", 1),
 	} {
-		if status, body := s.call(t, "", "GET", changed, ""); status != http.StatusForbidden || detail(t, body).Code != CodeForbidden {
+		if status, body := s.call(t, "", "GET", changed, ""); status != http.StatusForbidden || detail(t, body).Code != client.CodeForbidden {
 			t.Errorf("a link %s: %d %s", name, status, body)
 		}
 	}
@@ -97,7 +98,7 @@ func TestLinksThatWereChanged(t *testing.T) {
 
 func TestSecretsOfWebhooksAreToldOnce(t *testing.T) {
 	s := newStudio(t)
-	made, answer := ask[Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
+	made, answer := ask[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
 	if !strings.HasPrefix(made.Secret, "whsec_") || answer.Header.Get("Cache-Control") != "no-store" {
 		t.Fatalf("%+v, %v", made, answer.Header)
 	}
@@ -122,7 +123,7 @@ func TestAVideoThatNobodyHasLookedAt(t *testing.T) {
 	for _, state := range []video.State{video.Validating, video.Publishing, video.Rejected, video.Cancelled} {
 		s.becomes(t, s.mine, state, func(v *video.View) { v.Files = &video.Files{Video: gang.Artifact{Key: "v"}} })
 		for _, path := range []string{"/v1/videos/" + string(s.mine) + "/content", "/v1/gangs/" + string(s.mine.GangID()) + "/artifact", "/v1/gangs/" + string(s.mine.GangID()) + "/thumbnail"} {
-			if status, body := s.call(t, s.acme, "GET", path, ""); status != 404 || detail(t, body).Code != CodeNoArtifact {
+			if status, body := s.call(t, s.acme, "GET", path, ""); status != 404 || detail(t, body).Code != client.CodeNoArtifact {
 				t.Errorf("%s, at %s: %d %s", state, path, status, body)
 			}
 		}
@@ -212,7 +213,7 @@ func TestMoreDownloadsThanOneLinkAllows(t *testing.T) {
 func TestRecordsWithoutEnd(t *testing.T) {
 	s := newStudio(t)
 	many := strings.Repeat(`"video.completed", "video.failed", `, 20_000)
-	made, answer := ask[Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+many+`"video.completed"]}`)
+	made, answer := ask[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+many+`"video.completed"]}`)
 	if events := s.endpoints[0].Events; answer.StatusCode != 200 || len(made.Events) != 2 || len(events) != 2 {
 		t.Errorf("%s: an endpoint with %d events", answer.Status, len(events))
 	}

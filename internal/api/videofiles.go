@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -45,13 +46,13 @@ func fileProblem(id video.ID, what string, err error) *problem {
 	if errors.Is(err, video.ErrNotFound) {
 		return &problem{status: http.StatusNotFound, code: "expired", param: "id", message: fmt.Sprintf("the %s of %s is no longer there", what, id)}
 	}
-	return &problem{status: http.StatusBadGateway, code: "blob_store", cause: err, retryAfter: 1, message: fmt.Sprintf("the blob store did not give the %s of %s", what, id)}
+	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1, message: fmt.Sprintf("the blob store did not give the %s of %s", what, id)}
 }
 
 // fileOf is a file of a video that is done. Of any other nothing is readable, whatever was made.
 func (s *Server) fileOf(v *video.View, variant string) (*gang.Artifact, error) {
 	if v.State != video.Succeeded || v.Files == nil {
-		p := &problem{status: http.StatusNotFound, code: CodeNoArtifact, param: "id", message: fmt.Sprintf("%s is %s, and has nothing to download", v.ID, v.State)}
+		p := &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id", message: fmt.Sprintf("%s is %s, and has nothing to download", v.ID, v.State)}
 		if !v.State.Terminal() {
 			p.retryAfter = int(pollAfter / time.Second)
 		}
@@ -59,7 +60,7 @@ func (s *Server) fileOf(v *video.View, variant string) (*gang.Artifact, error) {
 	}
 	a, known := variants(v.Files)[variant]
 	if !known || a == nil {
-		return nil, &problem{status: http.StatusNotFound, code: CodeNoArtifact, param: "variant", message: fmt.Sprintf("%s has no %.40q: there are video, thumbnail and spritesheet", v.ID, variant)}
+		return nil, &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "variant", message: fmt.Sprintf("%s has no %.40q: there are video, thumbnail and spritesheet", v.ID, variant)}
 	}
 	return a, nil
 }
@@ -74,7 +75,7 @@ func (s *Server) checkLink(r *http.Request, variant string) error {
 		}
 	}
 	if err != nil || subtle.ConstantTimeCompare([]byte(want), []byte(q.Get("signature"))) != 1 || time.Now().Unix() > expires {
-		return &problem{status: http.StatusForbidden, code: CodeForbidden, message: "the link has expired, or was changed: ask for the video again, it has new ones"}
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: "the link has expired, or was changed: ask for the video again, it has new ones"}
 	}
 	return nil
 }
@@ -126,12 +127,12 @@ func (s *Server) videoEvent(out *eventWriter, r *http.Request, v, last *video.Vi
 	if changedAt(v) <= out.id && !v.State.Terminal() {
 		return nil
 	}
-	kind := EventStatus
+	kind := client.EventStatus
 	switch {
 	case v.State.Terminal():
-		kind = EventDone
+		kind = client.EventDone
 	case last.State == v.State && last.Target == v.Target:
-		kind = EventProgress
+		kind = client.EventProgress
 	}
 	*last = *v
 	out.id = max(out.id+1, changedAt(v)) - 1 // the event has the next one

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
@@ -87,7 +88,7 @@ func videoProblem(err error) error {
 	var limit *video.LimitError
 	switch {
 	case errors.As(err, &refused):
-		return &problem{status: http.StatusBadRequest, code: "invalid_value", param: refused.Field, message: err.Error()}
+		return &problem{status: http.StatusBadRequest, code: client.CodeInvalidValue, param: refused.Field, message: err.Error()}
 	case errors.As(err, &limit) && limit.Quota:
 		// It is of no use to try again soon, as clients do after a 429.
 		return &problem{status: http.StatusTooManyRequests, code: "insufficient_quota", message: limit.Reason}
@@ -96,9 +97,9 @@ func videoProblem(err error) error {
 	case errors.Is(err, video.ErrKeyTaken):
 		return &problem{status: http.StatusUnprocessableEntity, code: "idempotency_key_reused", param: "Idempotency-Key", message: err.Error()}
 	case errors.Is(err, video.ErrNotFound):
-		return &problem{status: http.StatusNotFound, code: CodeNotFound, param: "id", message: err.Error()}
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
 	case errors.Is(err, video.ErrEnded):
-		return &problem{status: http.StatusConflict, code: CodeEnded, param: "id", message: err.Error()}
+		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: err.Error()}
 	}
 	return err
 }
@@ -134,7 +135,7 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask) e
 func (s *Server) video(r *http.Request) (video.View, error) {
 	id, err := video.ParseID(r.PathValue("id"))
 	if err != nil {
-		return video.View{}, &problem{status: http.StatusNotFound, code: CodeNotFound, param: "id", message: err.Error()}
+		return video.View{}, &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
 	}
 	v, err := s.videos.Video(r.Context(), id)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -138,7 +139,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		"a prompt of a number":   {`{"prompt": 5}`, 400, "prompt"},
 		"seconds of a word":      {`{"prompt": "x", "seconds": "four"}`, 400, "seconds"},
 		"a seed of a word":       {formOf(map[string]string{"prompt": "x", "seed": "five"}), 400, "seed"},
-		"an image elsewhere":     {`{"prompt": "x", "input_reference": {"image_url": "http://169.254.169.254/latest"}}`, 400, "input_reference"},
+		"an image elsewhere":     {`{"prompt": "x", "input_reference": {"image_url": "http://127.0.0.1:10999/latest"}}`, 400, "input_reference"},
 		"a file ID":              {`{"prompt": "x", "input_reference": {"file_id": "file_1"}}`, 400, "input_reference"},
 		"no base64":              {`{"prompt": "x", "input_reference": {"image_url": "data:image/png;base64,%%"}}`, 400, "input_reference"},
 		"a page as an image":     {formOf(map[string]string{"prompt": "x", "input_reference": "<html><script>"}), 400, "input_reference"},
@@ -152,7 +153,7 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		"a body of 17 MiB":       {`{"prompt": "` + strings.Repeat("x", 17<<20) + `"}`, 413, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			said, answer := ask[ErrorBody](t, s, "POST", "/v1/videos", c.body)
+			said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", c.body)
 			if said.Error.Param == nil {
 				said.Error.Param = new(string)
 			}
@@ -179,12 +180,12 @@ func TestLimitsSayWhenToComeAgain(t *testing.T) {
 	}{
 		{&video.LimitError{Reason: "60 a minute", After: 1500 * time.Millisecond}, 429, "rate_limit_exceeded", "1"},
 		{&video.LimitError{Quota: true, Reason: "50 USD a day", After: time.Hour}, 429, "insufficient_quota", ""},
-		{fmt.Errorf("ask: %w", gang.ErrOverloaded), 429, CodeOverloaded, "1"},
-		{fmt.Errorf("store the image: %w", gang.ErrNotNow), 503, CodeNotNow, "1"},
-		{errors.New("a secret of the house"), 500, CodeInternal, ""},
+		{fmt.Errorf("ask: %w", gang.ErrOverloaded), 429, client.CodeOverloaded, "1"},
+		{fmt.Errorf("store the image: %w", gang.ErrNotNow), 503, client.CodeNotNow, "1"},
+		{errors.New("a secret of the house"), 500, client.CodeInternal, ""},
 	} {
 		s.fail = c.fail
-		said, answer := ask[ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`)
+		said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`)
 		if answer.StatusCode != c.status || said.Error.Code != c.code || answer.Header.Get("Retry-After") != c.retry || (answer.Header.Get("X-Should-Retry") == "false") != (c.retry == "") {
 			t.Errorf("%v: %s %+v %v", c.fail, answer.Status, said, answer.Header)
 		}
@@ -199,7 +200,7 @@ func TestTheSameRequestMakesOneVideo(t *testing.T) {
 			t.Errorf("%s: %+v %v", name, again, answer.Header)
 		}
 	}
-	if said, answer := ask[ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "a dog"}`, "Idempotency-Key", "1"); answer.StatusCode != 422 || said.Error.Code != "idempotency_key_reused" {
+	if said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "a dog"}`, "Idempotency-Key", "1"); answer.StatusCode != 422 || said.Error.Code != "idempotency_key_reused" {
 		t.Errorf("another request under the key: %s %+v", answer.Status, said)
 	}
 	for name, headers := range map[string][]string{"": nil, ", by another key that a client tries again": {"Idempotency-Key", "2", "X-Stainless-Retry-Count", "1"}} {
@@ -207,7 +208,7 @@ func TestTheSameRequestMakesOneVideo(t *testing.T) {
 			t.Errorf("a second video cannot be asked for%s", name)
 		}
 	}
-	if said, answer := ask[ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`, "Idempotency-Key", strings.Repeat("k", 300)); answer.StatusCode != 400 {
+	if said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/videos", `{"prompt": "x"}`, "Idempotency-Key", strings.Repeat("k", 300)); answer.StatusCode != 400 {
 		t.Errorf("a key without end: %s %+v", answer.Status, said)
 	}
 }
@@ -269,7 +270,7 @@ func TestPagesOfVideos(t *testing.T) {
 		}
 	}
 	for _, query := range []string{"limit=0", "limit=101", "limit=x", "order=up", "after=x", "after=" + string(s.others)} {
-		if said, answer := ask[ErrorBody](t, s, "GET", "/v1/videos?"+query, ""); answer.StatusCode != 400 || !strings.HasPrefix(query, *said.Error.Param) {
+		if said, answer := ask[client.ErrorBody](t, s, "GET", "/v1/videos?"+query, ""); answer.StatusCode != 400 || !strings.HasPrefix(query, *said.Error.Param) {
 			t.Errorf("%s: %s %+v", query, answer.Status, said)
 		}
 	}
@@ -298,7 +299,7 @@ func TestDeletingAVideo(t *testing.T) {
 		t.Errorf("%s %+v", answer.Status, said)
 	}
 	for _, method := range []string{"GET", "DELETE"} {
-		if _, answer := ask[ErrorBody](t, s, method, path, ""); answer.StatusCode != 404 {
+		if _, answer := ask[client.ErrorBody](t, s, method, path, ""); answer.StatusCode != 404 {
 			t.Errorf("%s after it: %s", method, answer.Status)
 		}
 	}
@@ -309,7 +310,7 @@ func TestRemixes(t *testing.T) {
 	s := newStudio(t)
 	old, _ := ask[Video](t, s, "POST", "/v1/videos", formOf(map[string]string{"prompt": "a boat", "size": "832x480", "input_reference": pixel}))
 	path := "/v1/videos/" + string(old.ID) + "/remix"
-	if said, answer := ask[ErrorBody](t, s, "POST", path, `{"prompt": "a red boat"}`); answer.StatusCode != 409 || said.Error.Code != "not_completed" {
+	if said, answer := ask[client.ErrorBody](t, s, "POST", path, `{"prompt": "a red boat"}`); answer.StatusCode != 409 || said.Error.Code != "not_completed" {
 		t.Errorf("before it is there: %s %+v", answer.Status, said)
 	}
 	s.becomes(t, old.ID, video.Succeeded, nil)
@@ -327,7 +328,7 @@ func TestRemixes(t *testing.T) {
 		t.Errorf("tried again it makes another one: there are %d", n)
 	}
 	delete(s.files, "i")
-	if said, answer := ask[ErrorBody](t, s, "POST", path, `{"prompt": "x"}`); answer.StatusCode != 404 || said.Error.Code != "expired" {
+	if said, answer := ask[client.ErrorBody](t, s, "POST", path, `{"prompt": "x"}`); answer.StatusCode != 404 || said.Error.Code != "expired" {
 		t.Errorf("without its image: %s %+v", answer.Status, said)
 	}
 }
@@ -360,7 +361,7 @@ func TestFilesOfAVideo(t *testing.T) {
 	get := func(query string, headers ...string) (*http.Response, string) {
 		return call(t, "GET", s.url+path+query, "", "", append(headers, "Authorization", "Bearer "+s.acme)...)
 	}
-	if answer, body := get(""); answer.StatusCode != 404 || answer.Header.Get("Retry-After") != "2" || detail(t, body).Code != CodeNoArtifact {
+	if answer, body := get(""); answer.StatusCode != 404 || answer.Header.Get("Retry-After") != "2" || detail(t, body).Code != client.CodeNoArtifact {
 		t.Errorf("before it is there: %s %s", answer.Status, body)
 	}
 	s.becomes(t, s.mine, video.Succeeded, nil)
@@ -429,15 +430,15 @@ func (s *studio) follow(t *testing.T, id video.ID, last string) (status int, nex
 func TestFollowingAVideo(t *testing.T) {
 	s := newStudio(t)
 	_, next := s.follow(t, s.mine, "")
-	if e := next(); e.kind != EventStatus || e.id != "1" || !strings.Contains(e.data, `"stage":"queued"`) {
+	if e := next(); e.kind != client.EventStatus || e.id != "1" || !strings.Contains(e.data, `"stage":"queued"`) {
 		t.Errorf("first came %+v", e)
 	}
 	s.becomes(t, s.mine, video.Running, nil)
-	if e := next(); e.kind != EventStatus || e.id != "2" {
+	if e := next(); e.kind != client.EventStatus || e.id != "2" {
 		t.Errorf("then came %+v", e)
 	}
 	s.becomes(t, s.mine, video.Running, func(v *video.View) { v.Step = 3 })
-	if e := next(); e.kind != EventProgress || e.id != "3" || !strings.Contains(e.data, `"step":3`) {
+	if e := next(); e.kind != client.EventProgress || e.id != "3" || !strings.Contains(e.data, `"step":3`) {
 		t.Errorf("with a step came %+v", e)
 	}
 	// Who comes back with the last one hears what is new.
@@ -446,7 +447,7 @@ func TestFollowingAVideo(t *testing.T) {
 	s.changed <- struct{}{} // for the second client
 	for name, next := range map[string]func() event{"who stayed": next, "who came back": resumed} {
 		e := next()
-		if e.kind != EventDone || !strings.Contains(e.data, `"status":"completed"`) || next() != (event{}) {
+		if e.kind != client.EventDone || !strings.Contains(e.data, `"status":"completed"`) || next() != (event{}) {
 			t.Errorf("%s has %+v", name, e)
 		}
 		if status, _ := s.follow(t, s.mine, e.id); status != http.StatusNoContent {
@@ -456,7 +457,7 @@ func TestFollowingAVideo(t *testing.T) {
 	// In the archive nothing is kept of when it changed.
 	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Updated = 0 })
 	_, next = s.follow(t, s.mine, "3")
-	if e := next(); e.kind != EventDone || e.id != "1796085460000" {
+	if e := next(); e.kind != client.EventDone || e.id != "1796085460000" {
 		t.Errorf("from the archive comes %+v", e)
 	}
 }
@@ -464,19 +465,19 @@ func TestFollowingAVideo(t *testing.T) {
 func TestWebhooks(t *testing.T) {
 	s := newStudio(t)
 	for body, param := range map[string]string{`{"url": "http://127.0.0.1/"}`: "url", `{"url": "` + hook + `", "events": ["video.born"]}`: "events", `{"url": "` + hook + `", "tenant": "other"}`: "tenant"} {
-		if said, answer := ask[ErrorBody](t, s, "POST", "/v1/webhooks", body); answer.StatusCode != 400 || *said.Error.Param != param {
+		if said, answer := ask[client.ErrorBody](t, s, "POST", "/v1/webhooks", body); answer.StatusCode != 400 || *said.Error.Param != param {
 			t.Errorf("%s: %s %+v", body, answer.Status, said)
 		}
 	}
-	made, _ := ask[Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
+	made, _ := ask[client.Webhook](t, s, "POST", "/v1/webhooks", `{"url": "`+hook+`"}`)
 	if made.Tenant != "acme" || made.Secret == "" || !slices.Equal(made.Events, []string{video.EventCompleted, video.EventFailed}) {
 		t.Errorf("%+v", made)
 	}
-	rotated, _ := ask[Webhook](t, s, "POST", "/v1/webhooks/"+made.ID+"/rotate", "")
+	rotated, _ := ask[client.Webhook](t, s, "POST", "/v1/webhooks/"+made.ID+"/rotate", "")
 	if e := s.endpoints[0]; rotated.Secret == made.Secret || !slices.Equal(e.Secrets, []string{rotated.Secret, made.Secret}) {
 		t.Errorf("rotated to %+v, which signs with %v", rotated, e.Secrets)
 	}
-	sent, _ := ask[DeliveryList](t, s, "GET", "/v1/webhooks/deliveries", "")
+	sent, _ := ask[client.DeliveryList](t, s, "GET", "/v1/webhooks/deliveries", "")
 	if d := sent.Data[0]; d.State != "waiting" || d.Status != 500 || d.Webhook != made.ID {
 		t.Errorf("%+v", sent)
 	}
@@ -485,7 +486,7 @@ func TestWebhooks(t *testing.T) {
 		t.Errorf("sent again: %s", answer.Status)
 	}
 	s.endpoints[0].Disabled = "it answered that it is gone (410)"
-	if said, answer := ask[ErrorBody](t, s, "POST", path, ""); answer.StatusCode != 409 || !strings.Contains(said.Error.Message, "410") {
+	if said, answer := ask[client.ErrorBody](t, s, "POST", path, ""); answer.StatusCode != 409 || !strings.Contains(said.Error.Message, "410") {
 		t.Errorf("sent to one that is disabled: %s %+v", answer.Status, said)
 	}
 	if _, answer := ask[Deleted](t, s, "DELETE", "/v1/webhooks/"+made.ID, ""); answer.StatusCode != 200 || len(s.endpoints) > 0 {

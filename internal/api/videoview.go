@@ -23,19 +23,19 @@ const (
 // Video is one in the shape of OpenAI's API. What follows Error is gangd's own, which its clients
 // ignore.
 type Video struct {
-	ID          video.ID       `json:"id"`
-	Object      string         `json:"object" jsonschema:"always video"`
-	Status      Status         `json:"status" jsonschema:"in OpenAI's words: stage says more"`
-	Progress    int            `json:"progress" jsonschema:"percent; it never goes back"`
-	CreatedAt   int64          `json:"created_at" jsonschema:"seconds of Unix time, as all times here"`
-	CompletedAt *int64         `json:"completed_at"`
-	ExpiresAt   *int64         `json:"expires_at" jsonschema:"when the files go; null if they stay"`
-	Model       string         `json:"model" jsonschema:"the model or alias that was asked for"`
-	Prompt      string         `json:"prompt"`
-	Seconds     string         `json:"seconds"`
-	Size        string         `json:"size"`
-	RemixedFrom *video.ID      `json:"remixed_from_video_id"`
-	Error       *video.Failure `json:"error" jsonschema:"why there is no video"`
+	ID          video.ID  `json:"id"`
+	Object      string    `json:"object" jsonschema:"always video"`
+	Status      Status    `json:"status" jsonschema:"in OpenAI's words: stage says more"`
+	Progress    int       `json:"progress" jsonschema:"percent; it never goes back"`
+	CreatedAt   int64     `json:"created_at" jsonschema:"seconds of Unix time, as all times here"`
+	CompletedAt *int64    `json:"completed_at"`
+	ExpiresAt   *int64    `json:"expires_at" jsonschema:"when the files go; null if they stay"`
+	Model       string    `json:"model" jsonschema:"the model or alias that was asked for"`
+	Prompt      string    `json:"prompt"`
+	Seconds     string    `json:"seconds"`
+	Size        string    `json:"size"`
+	RemixedFrom *video.ID `json:"remixed_from_video_id"`
+	Error       *Failure  `json:"error" jsonschema:"why there is no video"`
 
 	Stage         video.State       `json:"stage" jsonschema:"where it stands in its life"`
 	Outcome       *video.State      `json:"outcome" jsonschema:"the stage in which it ended; null before"`
@@ -54,8 +54,31 @@ type Video struct {
 	Tenant        string            `json:"tenant"`
 	Gang          gang.ID           `json:"gang,omitempty" jsonschema:"what runs it, at /v1/gangs"`
 	Metadata      map[string]string `json:"metadata,omitempty"`
-	Moderation    []video.Verdict   `json:"moderation,omitempty" jsonschema:"what moderation said of the request and of the video"`
+	Moderation    []Verdict         `json:"moderation,omitempty" jsonschema:"what moderation said of the request and of the video"`
 	Links         map[string]string `json:"links,omitempty" jsonschema:"paths of the video, its thumbnail and its spritesheet; they need no token, and are good for an hour"`
+}
+
+// Failure says why a video failed.
+type Failure struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+}
+
+func failureView(f video.Failure) Failure { return Failure{Code: f.Code, Message: f.Message} }
+
+// Verdict is the result of one moderation check.
+type Verdict struct {
+	Stage      string             `json:"stage" jsonschema:"input or output"`
+	At         int64              `json:"at" jsonschema:"Unix milliseconds"`
+	Flagged    bool               `json:"flagged"`
+	Categories []string           `json:"categories,omitempty"`
+	Scores     map[string]float64 `json:"scores,omitempty"`
+	Image      bool               `json:"image,omitempty" jsonschema:"The image was flagged, not the text"`
+	Policy     string             `json:"policy,omitempty" jsonschema:"Version of the moderation policy"`
+}
+
+func verdictView(v video.Verdict) Verdict {
+	return Verdict{Stage: v.Stage, At: v.At, Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Image: v.Image, Policy: v.Policy}
 }
 
 // Deleted says that something is no longer there.
@@ -113,13 +136,13 @@ func (s *Server) show(v *video.View, g *gang.Outlook) Video {
 		ID: v.ID, Object: "video", Status: publicStatus(v), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size,
 		Stage: v.State, Step: v.Step, Steps: v.Steps, Attempt: v.Attempt, GPUs: v.Plan.GPUs, GPUSeconds: float64(v.GPUMillis) / 1000,
-		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata, Moderation: v.Verdicts,
+		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata, Moderation: viewAll(v.Verdicts, verdictView),
 	}
 	if v.Request.Remixes != "" {
 		out.RemixedFrom = &v.Request.Remixes
 	}
 	if v.State.Terminal() {
-		out.Outcome, out.Error = &v.State, v.Failure
+		out.Outcome, out.Error = &v.State, viewOptional(v.Failure, failureView)
 	}
 	if v.State == video.Succeeded {
 		out.CompletedAt, out.ExpiresAt = seconds(v.Ended), seconds(v.Expires)

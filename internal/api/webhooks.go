@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -32,25 +33,6 @@ type Webhooks interface {
 	Resend(ctx context.Context, id string) error
 }
 
-// Webhook is an endpoint.
-type Webhook struct {
-	ID       string   `json:"id"`
-	Object   string   `json:"object"`
-	Tenant   string   `json:"tenant"`
-	URL      string   `json:"url"`
-	Events   []string `json:"events"`
-	Created  int64    `json:"created_at"`
-	Disabled string   `json:"disabled,omitempty" jsonschema:"why nothing is sent there any more"`
-	Secret   string   `json:"secret,omitempty" jsonschema:"signs what is sent; told once, in the answer that makes it"`
-}
-
-// WebhookRequest is the body of a request for an endpoint.
-type WebhookRequest struct {
-	URL    string   `json:"url"`
-	Events []string `json:"events,omitempty" jsonschema:"video.in_progress, video.completed, video.failed; the last two if left out"`
-	Tenant string   `json:"tenant,omitempty" jsonschema:"whose videos it is told of, where an operator asks"`
-}
-
 // WebhookSecret is what signs events that go to addresses which requests name.
 type WebhookSecret struct {
 	Object string `json:"object"`
@@ -65,35 +47,8 @@ type Resent struct {
 	Resent bool   `json:"resent"`
 }
 
-// Delivery is an event that was sent, or is to be.
-type Delivery struct {
-	ID        string   `json:"id"`
-	Event     string   `json:"event" jsonschema:"the header webhook-id: the same in all attempts"`
-	Type      string   `json:"type"`
-	Video     video.ID `json:"video"`
-	Webhook   string   `json:"webhook"`
-	State     string   `json:"state" jsonschema:"waiting, delivered or given_up"`
-	Attempts  int      `json:"attempts"`
-	Status    int      `json:"status,omitempty" jsonschema:"what the last attempt was answered with"`
-	Error     string   `json:"error,omitempty"`
-	CreatedAt int64    `json:"created_at"`
-	NextAt    int64    `json:"next_attempt_at,omitempty"`
-}
-
-// DeliveryList and WebhookList are the answers of lists.
-type (
-	DeliveryList struct {
-		Object string     `json:"object"`
-		Data   []Delivery `json:"data"`
-	}
-	WebhookList struct {
-		Object string    `json:"object"`
-		Data   []Webhook `json:"data"`
-	}
-)
-
-func showWebhook(e *video.Endpoint) Webhook {
-	out := Webhook{ID: e.ID, Object: "webhook", Tenant: e.Tenant, URL: e.URL, Events: e.Events, Created: e.Made / 1000, Disabled: e.Disabled}
+func showWebhook(e *video.Endpoint) client.Webhook {
+	out := client.Webhook{ID: e.ID, Object: "webhook", Tenant: e.Tenant, URL: e.URL, Events: e.Events, Created: e.Made / 1000, Disabled: e.Disabled}
 	if len(out.Events) == 0 {
 		out.Events = []string{video.EventCompleted, video.EventFailed}
 	}
@@ -105,7 +60,7 @@ func (s *Server) listWebhooks(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := WebhookList{"list", []Webhook{}}
+	out := client.WebhookList{Object: "list", Data: []client.Webhook{}}
 	for i := range mail.Endpoints {
 		out.Data = append(out.Data, showWebhook(&mail.Endpoints[i]))
 	}
@@ -114,7 +69,7 @@ func (s *Server) listWebhooks(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) addWebhook(w http.ResponseWriter, r *http.Request) error {
-	var body WebhookRequest
+	var body client.WebhookRequest
 	if err := readJSON(r, &body, `{"url": "https://..", "events": ["video.completed"]}`); err != nil {
 		return err
 	}
@@ -208,10 +163,10 @@ func (s *Server) listDeliveries(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := DeliveryList{"list", []Delivery{}}
+	out := client.DeliveryList{Object: "list", Data: []client.Delivery{}}
 	for _, d := range mail.Deliveries {
-		shown := Delivery{
-			ID: d.ID, Event: d.Event, Type: d.Type, Video: d.Video, Webhook: d.Endpoint, State: "waiting", Attempts: d.Attempts,
+		shown := client.Delivery{
+			ID: d.ID, Event: d.Event, Type: d.Type, Video: string(d.Video), Webhook: d.Endpoint, State: "waiting", Attempts: d.Attempts,
 			Status: d.Status, Error: d.Error, CreatedAt: d.Made / 1000, NextAt: d.Next / 1000,
 		}
 		switch {

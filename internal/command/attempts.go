@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // attemptTable shows the attempts that have ended, where there is more to say
 // of them than that the only one went well: of each the member whose log is to
 // be read first.
-func (t *terminal) attemptTable(g gang.Status) string {
+func (t *terminal) attemptTable(g client.Gang) string {
 	if len(g.Attempts) == 0 || len(g.Attempts) == 1 && g.Attempts[0].Why == "" {
 		return ""
 	}
@@ -34,9 +34,9 @@ func (t *terminal) attemptTable(g gang.Status) string {
 
 // logsText is the line to type for the log of the member that made a gang fail, or for
 // Nomad's own words where its task never started; empty where there is neither.
-func logsText(g gang.Status) string {
+func logsText(g client.Gang) string {
 	a := g.EndedAttempt()
-	if g.State != gang.Failed || a == nil || a.Why == "" || len(a.Members) == 0 || a.Members[0].Allocation == "" {
+	if g.State != client.Failed || a == nil || a.Why == "" || len(a.Members) == 0 || a.Members[0].Allocation == "" {
 		return ""
 	}
 	if g.Times.Admitted == 0 && g.Times.Started == 0 {

@@ -3,9 +3,8 @@ package command
 import (
 	"context"
 	"fmt"
-	"net/url"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func cancelCommand(t *terminal) *command {
@@ -33,7 +32,7 @@ func cancelCommand(t *terminal) *command {
 			if *asJSON {
 				return t.printJSON(g)
 			}
-			if g.State == gang.Cancelled {
+			if g.State == client.Cancelled {
 				fmt.Fprintf(t.out, "%s is cancelled\n", g.ID)
 			} else {
 				fmt.Fprintf(t.out, "%s is stopping; its GPUs are free once its processes are gone\n", g.ID)
@@ -43,11 +42,10 @@ func cancelCommand(t *terminal) *command {
 	}
 }
 
-func cancel(ctx context.Context, c *client, prefix string) (gang.Status, error) {
-	var g gang.Status
-	id, err := c.resolve(ctx, prefix)
+func cancel(ctx context.Context, c *client.Client, prefix string) (client.Gang, error) {
+	id, err := resolve(ctx, c, prefix)
 	if err != nil {
-		return g, err
+		return client.Gang{}, err
 	}
-	return g, c.call(ctx, "POST", "/v1/gangs/"+url.PathEscape(string(id))+"/cancel", "", nil, &g)
+	return c.Cancel(ctx, id)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/scheduler/replay"
 	"github.com/gangd/gangd/internal/sim"
@@ -145,14 +146,20 @@ func (t *terminal) misuse(format string, args ...any) int {
 	return exitUsageShown
 }
 
+// errUnreadable marks input that cannot be read, which is a usage error.
+var errUnreadable = errors.New("the input cannot be read")
+
 // fail prints an error and chooses the exit code for it.
 func (t *terminal) fail(ctx context.Context, err error) int {
 	if ctx.Err() != nil {
 		return exitInterrupted
 	}
-	fmt.Fprintf(t.err, "Error: %v\n", err)
+	fmt.Fprintf(t.err, "Error: %s\n", clean(err.Error()))
+	if hint := connectionHint(err); hint != "" {
+		fmt.Fprintln(t.err, hint)
+	}
 	var unreadable *config.UnreadableError
-	if errors.As(err, &unreadable) || errors.Is(err, errUnreadable) || errors.Is(err, replay.ErrUnreadable) {
+	if errors.As(err, &unreadable) || errors.Is(err, errUnreadable) || client.ErrorCode(err) == client.CodeUnreadable || errors.Is(err, replay.ErrUnreadable) {
 		return exitUsage
 	}
 	return exitRefused

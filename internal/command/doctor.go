@@ -2,12 +2,12 @@ package command
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent"
-	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/config"
 )
 
@@ -31,11 +31,11 @@ func doctorCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			var report doctor.Report
+			var report client.Report
 			if len(*files) > 0 {
 				report, err = t.lookFromHere(ctx, *files, *fix)
 			} else {
-				report, err = c.haveLooked(ctx, *fix)
+				report, err = diagnose(ctx, c, *fix)
 			}
 			if err != nil {
 				return t.fail(ctx, err)
@@ -50,36 +50,36 @@ func doctorCommand(t *terminal) *command {
 	}
 }
 
-func (c *client) haveLooked(ctx context.Context, fix bool) (report doctor.Report, err error) {
-	method := "GET"
+func diagnose(ctx context.Context, c *client.Client, fix bool) (client.Report, error) {
+	run := c.Diagnose
 	if fix {
-		method = "POST"
+		run = c.Repair
 	}
-	err = c.call(ctx, method, "/v1/doctor", "", nil, &report)
-	var answer *agentError
-	if err != nil && ctx.Err() == nil && !errors.As(err, &answer) {
-		err = fmt.Errorf("%w\nWithout one, gangd doctor -config FILE looks from here, with an agent's configuration", err)
+	report, err := run(ctx)
+	if err != nil && client.ErrorCode(err) == "" {
+		err = fmt.Errorf("%w\nTo run the checks without an agent, use gangd doctor -config FILE", err)
 	}
 	return report, err
 }
 
-func (t *terminal) lookFromHere(ctx context.Context, files []string, fix bool) (doctor.Report, error) {
+func (t *terminal) lookFromHere(ctx context.Context, files []string, fix bool) (client.Report, error) {
 	cfg, err := config.LoadAgent(files...)
 	if err != nil {
-		return doctor.Report{}, err
+		return client.Report{}, err
 	}
-	return agent.Diagnose(ctx, cfg, version, fix)
+	report, err := agent.Diagnose(ctx, cfg, version, fix)
+	return api.ReportView(report), err
 }
 
-func (t *terminal) showFindings(found []doctor.Finding) {
+func (t *terminal) showFindings(found []client.Finding) {
 	if len(found) == 0 {
 		fmt.Fprintln(t.out, "All is well.")
 		return
 	}
 	for _, f := range found {
-		then := f.Do
-		if f.Mended != "" {
-			then = "mended: " + f.Mended
+		then := f.Advice
+		if f.Repaired != "" {
+			then = "mended: " + f.Repaired
 		}
 		fmt.Fprintln(t.out, clean(fmt.Sprintf("%s: %s. %s", f.Where, strings.TrimSuffix(f.Problem, "."), sentence(then))))
 	}
@@ -93,9 +93,9 @@ func sentence(text string) string {
 	return string(text[0]-'a'+'A') + text[1:]
 }
 
-func findingsCode(found []doctor.Finding) int {
+func findingsCode(found []client.Finding) int {
 	for _, f := range found {
-		if f.Mended == "" {
+		if f.Repaired == "" {
 			return exitRefused
 		}
 	}

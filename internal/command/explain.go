@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/url"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func explainCommand(t *terminal) *command {
@@ -31,10 +30,10 @@ func explainCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			var o gang.Outlook
-			id, err := c.resolve(ctx, args[0])
+			var o client.Explanation
+			id, err := resolve(ctx, c, args[0])
 			if err == nil {
-				err = c.call(ctx, "GET", "/v1/gangs/"+url.PathEscape(string(id))+"/explain", "", nil, &o)
+				o, err = c.Explain(ctx, id)
 			}
 			if err != nil {
 				return t.fail(ctx, err)
@@ -48,7 +47,7 @@ func explainCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) showOutlook(o gang.Outlook) {
+func (t *terminal) showOutlook(o client.Explanation) {
 	fmt.Fprintln(t.out, clean(t.verdict(o)))
 	t.section("Queue", keyValues([][2]string{
 		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Should start", t.ahead(o.Starts)},
@@ -56,7 +55,7 @@ func (t *terminal) showOutlook(o gang.Outlook) {
 	if len(o.Ahead) > 0 {
 		rows := [][]string{{"Before it", "Tier", "Tenant", "GPUs", "Code"}}
 		for _, a := range o.Ahead {
-			rows = append(rows, []string{string(a.ID), a.Tier, a.Tenant, fmt.Sprint(a.GPUs), string(a.Code)})
+			rows = append(rows, []string{a.ID, a.Tier, a.Tenant, fmt.Sprint(a.GPUs), string(a.Code)})
 		}
 		t.section("Order", table(rows))
 		if more := o.Position - 1 - len(o.Ahead); more > 0 {
@@ -66,27 +65,27 @@ func (t *terminal) showOutlook(o gang.Outlook) {
 	t.section("Run", keyValues([][2]string{
 		{"GPUs", runsOn(o)}, {"Started", t.started(o)}, {"Should end, by its estimate", t.ahead(o.Ends)}, {"Not stopped for others before", t.ahead(o.Protected)},
 	}))
-	t.section("Attempts", t.priceTable(o.Status))
+	t.section("Attempts", t.priceTable(o.Gang))
 }
 
 // verdict is the one sentence that says most.
-func (t *terminal) verdict(o gang.Outlook) string {
+func (t *terminal) verdict(o client.Explanation) string {
 	switch {
 	case o.Reason != "":
 		return fmt.Sprintf("%s waits: %s", o.ID, o.Reason)
-	case o.State == gang.Cancelled:
+	case o.State == client.Cancelled:
 		return fmt.Sprintf("%s was %s", o.ID, cmp.Or(o.Why, string(o.State)))
 	case o.State.Terminal() && o.Why != "":
 		return fmt.Sprintf("%s has %s: %s", o.ID, o.State, o.Why)
 	case o.State.Terminal():
 		return fmt.Sprintf("%s has %s", o.ID, o.State)
-	case o.State == gang.Preempting || o.State == gang.Recovering || o.State == gang.Stopping:
-		return fmt.Sprintf("%s is %s: %s", o.ID, targetText(o.Status), o.Why)
+	case o.State == client.Preempting || o.State == client.Recovering || o.State == client.Stopping:
+		return fmt.Sprintf("%s is %s: %s", o.ID, targetText(o.Gang), o.Why)
 	}
 	return fmt.Sprintf("%s is %s", o.ID, o.State)
 }
 
-func ofWaiting(o gang.Outlook) string {
+func ofWaiting(o client.Explanation) string {
 	if o.Position == 0 {
 		return ""
 	}
@@ -105,7 +104,7 @@ func (t *terminal) ahead(at int64) string {
 	return fmt.Sprintf("in %s, at %s", duration(left), millis(at).UTC().Format("15:04:05 UTC"))
 }
 
-func (t *terminal) started(o gang.Outlook) string {
+func (t *terminal) started(o client.Explanation) string {
 	if !o.State.Placed() {
 		return ""
 	}
@@ -113,9 +112,9 @@ func (t *terminal) started(o gang.Outlook) string {
 }
 
 // runsOn says at which size a gang runs, where it could have had others.
-func runsOn(o gang.Outlook) string {
-	switch gpus := o.Members.GPUs(); {
-	case gpus == 0 || !o.State.Placed():
+func runsOn(o client.Explanation) string {
+	switch gpus := o.Size(); {
+	case len(o.Members) == 0 || !o.State.Placed():
 		return ""
 	case gpus == o.GPUs:
 		return fmt.Sprint(gpus)
@@ -125,7 +124,7 @@ func runsOn(o gang.Outlook) string {
 }
 
 // priceTable shows how attempts ended, for whom, and what that cost.
-func (t *terminal) priceTable(g gang.Status) string {
+func (t *terminal) priceTable(g client.Gang) string {
 	if len(g.Attempts) == 0 {
 		return ""
 	}
@@ -140,13 +139,13 @@ func (t *terminal) priceTable(g gang.Status) string {
 			why = "" // it says the same in more words
 		}
 		ended := duration(t.now().Sub(millis(a.Ended))) + " ago"
-		rows = append(rows, []string{fmt.Sprint(a.N), ended, ran, causeText(a), string(a.For), savedStep(a), gpuTime(a.LostGPUMillis), why})
+		rows = append(rows, []string{fmt.Sprint(a.N), ended, ran, causeText(a), a.For, savedStep(a), gpuTime(a.LostGPUMillis), why})
 	}
 	return t.fit(table(rows))
 }
 
 // causeText says why gangd ended an attempt, and whether it saved its state first.
-func causeText(a gang.Attempt) string {
+func causeText(a client.Attempt) string {
 	if a.Mode == "" {
 		return a.Cause
 	}
@@ -154,7 +153,7 @@ func causeText(a gang.Attempt) string {
 }
 
 // savedStep is the step that the next attempt went on from.
-func savedStep(a gang.Attempt) string {
+func savedStep(a client.Attempt) string {
 	switch {
 	case a.SavedStep == 0 || a.Why == "": // nothing followed the one that went well
 		return ""

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // redrawInterval is how often the live line counts down between two steps.
@@ -17,7 +17,7 @@ const redrawInterval = 250 * time.Millisecond
 // terminal, a last line that is drawn again and again.
 type follower struct {
 	t     *terminal
-	c     *client
+	c     *client.Client
 	quiet bool
 	gangs []*followed
 	// drawn says that the cursor is on a live line.
@@ -26,7 +26,7 @@ type follower struct {
 
 // followed is one gang, as it was last heard of and shown.
 type followed struct {
-	gang.Status
+	client.Gang
 	// heard is when the progress came.
 	heard time.Time
 	// said is what the last line was about, tenths the progress last printed
@@ -40,28 +40,28 @@ type followed struct {
 // phase is what a change of is worth a line. A place in the queue, and the
 // numbers in a reason, change too often for that.
 type phase struct {
-	state gang.State
-	code  gang.Code
+	state client.State
+	code  client.WaitCode
 	why   string
 }
 
-func newFollower(t *terminal, c *client, gangs []gang.Status, quiet bool) *follower {
+func newFollower(t *terminal, c *client.Client, gangs []client.Gang, quiet bool) *follower {
 	f := &follower{t: t, c: c, quiet: quiet}
 	for _, g := range gangs {
-		f.gangs = append(f.gangs, &followed{Status: g})
+		f.gangs = append(f.gangs, &followed{Gang: g})
 	}
 	return f
 }
 
 // follow returns the gangs once all have ended. An error says that they could
 // not be followed so long; they go on.
-func (f *follower) follow(ctx context.Context) ([]gang.Status, error) {
+func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	updates := make(chan update)
 	for _, g := range f.gangs {
-		f.print("==> %s accepted: %s", g.ID, requestText(g.Status))
-		go f.c.watch(ctx, g.ID, updates)
+		f.print("==> %s accepted: %s", g.ID, requestText(g.Gang))
+		go f.watch(ctx, g.ID, updates)
 	}
 	redraw := make(<-chan time.Time)
 	if f.t.live && !f.quiet && f.t.redraw > 0 {
@@ -86,14 +86,33 @@ func (f *follower) follow(ctx context.Context) ([]gang.Status, error) {
 			return nil, ctx.Err()
 		}
 	}
-	var ended []gang.Status
+	var ended []client.Gang
 	for _, g := range f.gangs {
-		ended = append(ended, g.Status)
+		ended = append(ended, g.Gang)
 	}
 	return ended, nil
 }
 
-func requestText(g gang.Status) string {
+// update is a notification about one gang, or the error that ended its watch.
+type update struct {
+	client.Update
+	id  string
+	err error
+}
+
+func (f *follower) watch(ctx context.Context, id string, updates chan<- update) {
+	send := func(u update) {
+		select {
+		case updates <- u:
+		case <-ctx.Done():
+		}
+	}
+	if _, err := f.c.Watch(ctx, id, func(u client.Update) { send(update{Update: u, id: id}) }); err != nil {
+		send(update{id: id, err: err})
+	}
+}
+
+func requestText(g client.Gang) string {
 	return fmt.Sprintf("%s%s, template %s, tier %s", gpuCount(g.GPUs), shapeText(g), g.Template, g.Tier)
 }
 
@@ -108,25 +127,25 @@ func (f *follower) apply(u update) bool {
 	if g == nil || g.ended {
 		return false
 	}
-	if u.retrying != nil {
-		f.say(g, fmt.Sprintf("out of reach, trying again: %v", u.retrying))
+	if u.Reconnecting != nil {
+		f.say(g, fmt.Sprintf("out of reach, trying again: %v", u.Reconnecting))
 		return false
 	}
-	if u.progress != nil {
-		g.Progress = u.progress
+	if u.Progress != nil {
+		g.Progress = u.Progress
 	}
-	if u.status != nil {
-		g.Status = *u.status
+	if u.Gang != nil {
+		g.Gang = *u.Gang
 	}
 	g.heard = f.t.now()
 	if g.State.Terminal() {
 		g.ended = true
-		f.conclude(g.Status)
+		f.conclude(g.Gang)
 		return true
 	}
 	if now := (phase{g.State, g.Code, g.Why}); now != g.said {
 		g.said = now
-		f.say(g, changeText(g.Status))
+		f.say(g, changeText(g.Gang))
 	}
 	f.plainProgress(g)
 	return false
@@ -134,9 +153,9 @@ func (f *follower) apply(u update) bool {
 
 // changeText says in a line where a gang stands, without what changes at
 // every step.
-func changeText(g gang.Status) string {
+func changeText(g client.Gang) string {
 	switch g.State {
-	case gang.Queued, gang.Reserved:
+	case client.Queued, client.Reserved:
 		text := string(g.State)
 		if g.Position > 0 {
 			text += fmt.Sprintf(" at position %d", g.Position)
@@ -145,9 +164,9 @@ func changeText(g gang.Status) string {
 			text += ": " + why
 		}
 		return text
-	case gang.Launching:
+	case client.Launching:
 		return "launching on " + placementText(g)
-	case gang.Running, gang.Finishing:
+	case client.Running, client.Finishing:
 		return string(g.State) // what ended an earlier attempt was told then
 	}
 	if g.Why != "" {
@@ -159,7 +178,7 @@ func changeText(g gang.Status) string {
 // maxPlacementShown bounds the nodes that a line names.
 const maxPlacementShown = 8
 
-func placementText(g gang.Status) string {
+func placementText(g client.Gang) string {
 	var parts []string
 	for i, m := range g.Lanes {
 		if i == maxPlacementShown {
@@ -177,7 +196,7 @@ func placementText(g gang.Status) string {
 // plainProgress prints every tenth of the steps where there is no live line, and each
 // stage after the last of them: to decode a video may take as long as to make it.
 func (f *follower) plainProgress(g *followed) {
-	if f.t.live || g.State != gang.Running || g.Progress == nil || g.Progress.Steps == 0 {
+	if f.t.live || g.State != client.Running || g.Progress == nil || g.Progress.Steps == 0 {
 		return
 	}
 	tenths := 10 * g.Progress.Step / g.Progress.Steps
@@ -207,9 +226,9 @@ func (f *follower) say(g *followed, line string) {
 }
 
 // conclude prints the end of a gang.
-func (f *follower) conclude(g gang.Status) {
+func (f *follower) conclude(g client.Gang) {
 	f.print("==> %s %s%s", g.ID, g.State, spentText(g))
-	if g.State != gang.Succeeded && g.Why != "" {
+	if g.State != client.Succeeded && g.Why != "" {
 		f.print("    %s", strings.ReplaceAll(g.Why, "\n", "\n    "))
 	}
 	if logs := logsText(g); logs != "" {
@@ -222,7 +241,7 @@ func (f *follower) conclude(g gang.Status) {
 }
 
 // spentText says where the time went.
-func spentText(g gang.Status) string {
+func spentText(g client.Gang) string {
 	at := g.Times
 	if at.Ended == 0 {
 		return ""
@@ -278,13 +297,13 @@ func (f *follower) erase() {
 }
 
 // since is when the present state of a gang began, as its record tells.
-func since(g gang.Status) int64 {
+func since(g client.Gang) int64 {
 	switch g.State {
-	case gang.Queued, gang.Reserved:
+	case client.Queued, client.Reserved:
 		return cmp.Or(g.Times.Queued, g.Accepted)
-	case gang.Launching:
+	case client.Launching:
 		return g.Times.Decided
-	case gang.Running:
+	case client.Running:
 		return g.Times.Started
 	}
 	if a := g.EndedAttempt(); a != nil {
@@ -299,11 +318,11 @@ func (f *follower) liveText() string {
 		switch {
 		case g.ended:
 		case len(f.gangs) > 1:
-			parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", g.ID, stateText(g.Status), stepText(g.Progress))))
-		case g.State == gang.Running && g.Progress != nil:
+			parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", g.ID, stateText(g.Gang), stepText(g.Progress))))
+		case g.State == client.Running && g.Progress != nil:
 			return "    " + progressText(*g.Progress, f.t.now().Sub(g.heard), 30)
 		default:
-			text := fmt.Sprintf("    %s for %s", stateText(g.Status), duration(f.t.now().Sub(millis(since(g.Status)))))
+			text := fmt.Sprintf("    %s for %s", stateText(g.Gang), duration(f.t.now().Sub(millis(since(g.Gang)))))
 			if g.Reason != "" {
 				text += ": " + g.Reason
 			}

@@ -3,15 +3,12 @@ package command
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -80,39 +77,6 @@ func TestAGangIsFollowedFromOneLeaderToTheNext(t *testing.T) {
 	}
 }
 
-// A leader that is stopped, or cut off, ends nothing: its streams stand, and
-// bring nothing.
-func TestAStreamThatBringsNothingIsOpenedAgain(t *testing.T) {
-	streams := 0
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if streams++; streams == 1 {
-			fmt.Fprint(w, "id: 1\nevent: status\ndata: {\"state\":\"running\"}\n\n")
-			_ = http.NewResponseController(w).Flush()
-			<-r.Context().Done()
-			return
-		}
-		fmt.Fprint(w, "id: 2\nevent: done\ndata: {\"state\":\"succeeded\"}\n\n")
-	}))
-	defer server.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	updates := make(chan update)
-	go (&client{address: server.URL, quiet: 50 * time.Millisecond, http: server.Client()}).watch(ctx, "sea-00000000", updates)
-	for {
-		select {
-		case u := <-updates:
-			if u.err != nil || u.retrying != nil && !errors.Is(u.retrying, errQuiet) {
-				t.Fatalf("told %v, %v", u.err, u.retrying)
-			}
-			if u.status != nil && u.status.State == gang.Succeeded {
-				return
-			}
-		case <-ctx.Done():
-			t.Fatal("the end of the gang is not heard")
-		}
-	}
-}
-
 func TestABusyAgentIsAskedAgain(t *testing.T) {
 	for _, with := range []error{gang.ErrOverloaded, gang.ErrNotNow} {
 		w := &world{busyWith: with}
@@ -173,7 +137,7 @@ func TestDurations(t *testing.T) {
 // Of a later attempt, what came before it was not all waiting.
 func TestWhereTheTimeWent(t *testing.T) {
 	g := life("sea", gang.Succeeded)
-	end := g[len(g)-1]
+	end := api.GangView(g[len(g)-1])
 	want := " after 9.0s: waited 1.2s, started in 1.3s, ran 6.5s"
 	if got := spentText(end); got != want {
 		t.Errorf("first attempt: %q, want %q", got, want)

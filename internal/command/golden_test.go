@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
@@ -260,15 +261,15 @@ func TestOfSeveralTheOneThatLives(t *testing.T) {
 
 // Who waits is listed by place, also where another has been moved ahead.
 func TestAListIsInQueueOrder(t *testing.T) {
-	var all []gang.Status
-	for id, place := range map[gang.ID]int{"b": 3, "c": 1, "a": 2} {
-		all = append(all, gang.Status{Record: gang.Record{ID: id, State: gang.Queued}, Position: place})
+	var all []client.Gang
+	for id, place := range map[string]int{"b": 3, "c": 1, "a": 2} {
+		all = append(all, client.Gang{ID: id, State: client.Queued, Position: place})
 	}
-	all = append(all, gang.Status{Record: gang.Record{ID: "runs", State: gang.Running}}, gang.Status{Record: gang.Record{ID: "over", State: gang.Failed}})
+	all = append(all, client.Gang{ID: "runs", State: client.Running}, client.Gang{ID: "over", State: client.Failed})
 	sortQueue(all)
 	var order []string
 	for _, g := range all {
-		order = append(order, string(g.ID))
+		order = append(order, g.ID)
 	}
 	if got := strings.Join(order, " "); got != "runs c a b over" {
 		t.Errorf("listed are %s", got)
@@ -278,7 +279,7 @@ func TestAListIsInQueueOrder(t *testing.T) {
 // What was cancelled says so in one word, or why it had not begun.
 func TestVerdictOnWhatWasCancelled(t *testing.T) {
 	for why, want := range map[string]string{"": "sea was cancelled", "cancelled": "sea was cancelled", "cancelled while it waited": "sea was cancelled while it waited"} {
-		o := gang.Outlook{Status: gang.Status{Record: gang.Record{ID: "sea", State: gang.Cancelled, Why: why}}}
+		o := client.Explanation{Gang: client.Gang{ID: "sea", State: client.Cancelled, Why: why}}
 		if got := new(terminal).verdict(o); got != want {
 			t.Errorf("%q: %s", why, got)
 		}

@@ -2,14 +2,11 @@ package command
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/url"
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // windowFlags are what a maintenance window is made of.
@@ -43,32 +40,35 @@ func maintenanceCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
+			var m client.Maintenance
 			switch {
 			case len(args) > 1:
 				return t.misuse("maintenance takes one NAME")
 			case len(args) == 0 && (o.until != "" || o.remove || o.all || o.domain != "" || len(o.nodes) > 0):
 				return t.misuse("which window is this? NAME is missing")
 			case len(args) == 0:
-				return t.maintain(ctx, c, "GET", "", nil, o.asJSON)
+				m, err = c.Maintenance(ctx)
 			case o.remove:
-				return t.maintain(ctx, c, "DELETE", args[0], nil, o.asJSON)
+				m, err = c.DeleteWindow(ctx, args[0])
+			default:
+				var w client.Window
+				if w, err = o.window(t.now()); err != nil {
+					return t.misuse("%v", err)
+				}
+				w.Name = args[0]
+				m, err = c.PutWindow(ctx, w)
 			}
-			w, err := o.window(t.now())
-			if err != nil {
-				return t.misuse("%v", err)
-			}
-			body, err := json.Marshal(w)
 			if err != nil {
 				return t.fail(ctx, err)
 			}
-			return t.maintain(ctx, c, "PUT", args[0], body, o.asJSON)
+			return t.showWindows(m, o.asJSON)
 		},
 	}
 }
 
 // window reads the options.
-func (o *windowFlags) window(now time.Time) (gang.Window, error) {
-	var w gang.Window
+func (o *windowFlags) window(now time.Time) (client.Window, error) {
+	var w client.Window
 	if given := btoi(len(o.nodes) > 0) + btoi(o.domain != "") + btoi(o.all); given != 1 {
 		return w, fmt.Errorf("say what it is of, with one of -node, -domain and -all")
 	}
@@ -83,7 +83,7 @@ func (o *windowFlags) window(now time.Time) (gang.Window, error) {
 	if err != nil {
 		return w, fmt.Errorf("-until: %w", err)
 	}
-	w.From, w.Until, w.Nodes = gang.Millis(from), gang.Millis(until), o.nodes
+	w.From, w.Until, w.Nodes = from.UnixMilli(), until.UnixMilli(), o.nodes
 	if o.domain != "" {
 		var found bool
 		if w.Level, w.Domain, found = strings.Cut(o.domain, "="); !found || w.Level == "" || w.Domain == "" {
@@ -108,16 +108,7 @@ func timeOrDelay(text string, after time.Time) (time.Time, error) {
 	return at, nil
 }
 
-// maintain asks for something of a window, and shows all of them.
-func (t *terminal) maintain(ctx context.Context, c *client, method, name string, body []byte, asJSON bool) int {
-	path := "/v1/maintenance"
-	if name != "" {
-		path += "/" + url.PathEscape(name)
-	}
-	var m api.Maintenance
-	if err := c.call(ctx, method, path, "application/json", body, &m); err != nil {
-		return t.fail(ctx, err)
-	}
+func (t *terminal) showWindows(m client.Maintenance, asJSON bool) int {
 	if asJSON {
 		return t.printJSON(m)
 	}
@@ -135,14 +126,14 @@ func (t *terminal) maintain(ctx context.Context, c *client, method, name string,
 
 func windowTime(ms int64) string { return millis(ms).Format("2006-01-02 15:04 UTC") }
 
-func (t *terminal) begins(w gang.WindowStatus) string {
+func (t *terminal) begins(w client.WindowStatus) string {
 	if left := millis(w.From).Sub(t.now()); left > 0 {
 		return "in " + duration(left)
 	}
 	return "it has begun, ends in " + duration(millis(w.Until).Sub(t.now()))
 }
 
-func windowOf(w gang.WindowStatus) string {
+func windowOf(w client.WindowStatus) string {
 	switch {
 	case w.Level != "":
 		return w.Level + " " + w.Domain

@@ -8,8 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func nodesCommand(t *terminal) *command {
@@ -29,8 +28,8 @@ func nodesCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			var answer api.Cluster
-			if err = c.call(ctx, "GET", "/v1/cluster", "", nil, &answer); err == nil {
+			answer, err := c.Cluster(ctx)
+			if err == nil {
 				err = t.showNodes(answer, args, *asJSON)
 			}
 			if err != nil {
@@ -41,7 +40,7 @@ func nodesCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) showNodes(c api.Cluster, args []string, asJSON bool) error {
+func (t *terminal) showNodes(c client.Cluster, args []string, asJSON bool) error {
 	switch {
 	case len(args) == 1:
 		n, err := findNode(c.Nodes, args[0])
@@ -63,9 +62,9 @@ func (t *terminal) showNodes(c api.Cluster, args []string, asJSON bool) error {
 	return nil
 }
 
-func findNode(nodes []cluster.NodeStatus, name string) (cluster.NodeStatus, error) {
+func findNode(nodes []client.NodeStatus, name string) (client.NodeStatus, error) {
 	ambiguous := &ambiguousError{what: "nodes", prefix: name}
-	var found cluster.NodeStatus
+	var found client.NodeStatus
 	for _, n := range nodes {
 		if n.Name == name || n.ID == name {
 			return n, nil
@@ -87,7 +86,7 @@ func findNode(nodes []cluster.NodeStatus, name string) (cluster.NodeStatus, erro
 	return found, ambiguous
 }
 
-func (t *terminal) nodeRows(c api.Cluster) [][]string {
+func (t *terminal) nodeRows(c client.Cluster) [][]string {
 	title := []string{"ID", "Name"}
 	for _, level := range c.Levels {
 		title = append(title, titled(level))
@@ -98,7 +97,7 @@ func (t *terminal) nodeRows(c api.Cluster) [][]string {
 		for i := range c.Levels {
 			row = append(row, domainAt(n, i))
 		}
-		rows = append(rows, append(row, string(n.State), fmt.Sprint(len(n.GPUs)), fmt.Sprint(n.Free), fmt.Sprint(warm(n)), fmt.Sprint(bad(n)),
+		rows = append(rows, append(row, n.State, fmt.Sprint(len(n.GPUs)), fmt.Sprint(n.Free), fmt.Sprint(warm(n)), fmt.Sprint(bad(n)),
 			models(n), heard(n), ellipsis(n.Why, 60)))
 	}
 	return rows
@@ -106,7 +105,7 @@ func (t *terminal) nodeRows(c api.Cluster) [][]string {
 
 // byPlace orders nodes by their domains and then by name, numbers in names by
 // their value: n-9 comes before n-10.
-func byPlace(a, b cluster.NodeStatus) int {
+func byPlace(a, b client.NodeStatus) int {
 	return cmp.Or(slices.CompareFunc(a.Domains, b.Domains, byNumbers), byNumbers(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 }
 
@@ -145,14 +144,14 @@ func titled(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-func domainAt(n cluster.NodeStatus, level int) string {
+func domainAt(n client.NodeStatus, level int) string {
 	if level >= len(n.Domains) || n.Domains[level] == "" {
 		return "-"
 	}
 	return n.Domains[level]
 }
 
-func bad(n cluster.NodeStatus) int {
+func bad(n client.NodeStatus) int {
 	count := 0
 	for _, g := range n.GPUs {
 		if !g.Healthy && g.Job == "" {
@@ -163,7 +162,7 @@ func bad(n cluster.NodeStatus) int {
 }
 
 // models lists the models of a node's GPUs, which are mostly one.
-func models(n cluster.NodeStatus) string {
+func models(n client.NodeStatus) string {
 	var names []string
 	for _, g := range n.GPUs {
 		if !slices.Contains(names, g.Model) {
@@ -176,15 +175,15 @@ func models(n cluster.NodeStatus) string {
 	return strings.Join(names, ", ")
 }
 
-func heard(n cluster.NodeStatus) string {
-	if n.HeardMillis < 0 {
+func heard(n client.NodeStatus) string {
+	if n.HeartbeatAgeMillis < 0 {
 		return "never"
 	}
-	return duration(time.Duration(n.HeardMillis)*time.Millisecond) + " ago"
+	return duration(time.Duration(n.HeartbeatAgeMillis)*time.Millisecond) + " ago"
 }
 
-func (t *terminal) showNode(n cluster.NodeStatus, levels []string) {
-	pairs := [][2]string{{"ID", n.ID}, {"Name", n.Name}, {"State", string(n.State)}, {"Why", n.Why}}
+func (t *terminal) showNode(n client.NodeStatus, levels []string) {
+	pairs := [][2]string{{"ID", n.ID}, {"Name", n.Name}, {"State", n.State}, {"Why", n.Why}}
 	for i, level := range levels {
 		pairs = append(pairs, [2]string{titled(level), domainAt(n, i)})
 	}
@@ -195,7 +194,7 @@ func (t *terminal) showNode(n cluster.NodeStatus, levels []string) {
 	if len(n.GPUs) == 0 {
 		return
 	}
-	faulty := slices.ContainsFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Faults > 0 })
+	faulty := slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return g.Faults > 0 })
 	rows := [][]string{{"Index", "UUID", "Model", "Memory", "NUMA", "Island", "Gang", "Lane", "Faults", "Health"}}
 	var reasons []string
 	for _, g := range n.GPUs {
@@ -220,8 +219,8 @@ func (t *terminal) showNode(n cluster.NodeStatus, levels []string) {
 
 // alike names the model and the memory of GPUs that all have the same: the table then
 // need not repeat them.
-func alike(gpus []cluster.GPUStatus) string {
-	if len(gpus) == 0 || slices.ContainsFunc(gpus, func(g cluster.GPUStatus) bool {
+func alike(gpus []client.GPUStatus) string {
+	if len(gpus) == 0 || slices.ContainsFunc(gpus, func(g client.GPUStatus) bool {
 		return g.Model != gpus[0].Model || g.MemoryMiB != gpus[0].MemoryMiB
 	}) {
 		return ""
@@ -231,7 +230,7 @@ func alike(gpus []cluster.GPUStatus) string {
 
 // gangOn is whose a GPU is. The lane of an idle one has its weights loaded, and waits
 // for the next gang.
-func gangOn(g cluster.GPUStatus) string {
+func gangOn(g client.GPUStatus) string {
 	if g.Gang == "" && g.Lane != "" {
 		return "none: warm"
 	}
@@ -239,7 +238,7 @@ func gangOn(g cluster.GPUStatus) string {
 }
 
 // warm counts the free GPUs of lanes that are idle.
-func warm(n cluster.NodeStatus) int {
+func warm(n client.NodeStatus) int {
 	count := 0
 	for _, g := range n.GPUs {
 		if g.Gang == "" && g.Lane != "" {
@@ -250,7 +249,7 @@ func warm(n cluster.NodeStatus) int {
 }
 
 // ofWarm says how many of the free GPUs are warm.
-func ofWarm(n cluster.NodeStatus) string {
+func ofWarm(n client.NodeStatus) string {
 	if warm(n) == 0 {
 		return ""
 	}
@@ -258,7 +257,7 @@ func ofWarm(n cluster.NodeStatus) string {
 }
 
 // ofJobs says how many GPUs other jobs hold, as the end of a list.
-func ofJobs(n cluster.NodeStatus) string {
+func ofJobs(n client.NodeStatus) string {
 	held := 0
 	for _, g := range n.GPUs {
 		if g.Job != "" {
@@ -273,25 +272,25 @@ func ofJobs(n cluster.NodeStatus) string {
 
 // room says what is left of something that a node has; it is empty where Nomad
 // does not tell.
-func room(n cluster.NodeStatus, text func(cluster.Room) string) string {
-	if n.Room == nil {
+func room(n client.NodeStatus, text func(client.Resources) string) string {
+	if n.Resources == nil {
 		return ""
 	}
-	s := fmt.Sprintf("%s of %s left", text(n.Room.Left), text(n.Room.Capacity))
-	if n.Room.Foreign != (cluster.Room{}) {
-		s += fmt.Sprintf("; other jobs hold %s", text(n.Room.Foreign))
+	s := fmt.Sprintf("%s of %s left", text(n.Resources.Free), text(n.Resources.Capacity))
+	if n.Resources.OtherJobs != (client.Resources{}) {
+		s += fmt.Sprintf("; other jobs hold %s", text(n.Resources.OtherJobs))
 	}
 	return s
 }
 
-func cpuText(r cluster.Room) string { return fmt.Sprintf("%d MHz", r.CPUMHz) }
+func cpuText(r client.Resources) string { return fmt.Sprintf("%d MHz", r.CPUMHz) }
 
 // roomMemoryText tells what a node has left to a tenth of a GiB: nobody counts in less.
-func roomMemoryText(r cluster.Room) string {
+func roomMemoryText(r client.Resources) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", float64(r.MemoryMiB)/(1<<10)), ".0") + " GiB"
 }
 
-func health(g cluster.GPUStatus) string {
+func health(g client.GPUStatus) string {
 	switch {
 	case g.Healthy:
 		return "ok"

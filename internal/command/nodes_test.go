@@ -5,15 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func TestNodesAreListedByPlace(t *testing.T) {
-	node := func(name string, domains ...string) cluster.NodeStatus {
-		return cluster.NodeStatus{Name: name, Domains: domains}
+	node := func(name string, domains ...string) client.NodeStatus {
+		return client.NodeStatus{Name: name, Domains: domains}
 	}
-	nodes := []cluster.NodeStatus{
+	nodes := []client.NodeStatus{
 		node("gpu-10", "s0", "l1"), node("gpu-9", "s0", "l1"), node("gpu-007", "s0", "l1"), node("gpu", "s0", "l1"),
 		node("gpu-1", "s0", "l10"), node("gpu-2", "s0", "l2"), node("a", "s1", "l0"),
 	}
@@ -29,14 +28,14 @@ func TestNodesAreListedByPlace(t *testing.T) {
 
 // What all GPUs of a node have in common is told once, above their table.
 func TestAlike(t *testing.T) {
-	h100, a100 := cluster.GPUStatus{Model: "H100-80GB", MemoryMiB: 81920}, cluster.GPUStatus{Model: "A100-80GB", MemoryMiB: 81920}
+	h100, a100 := client.GPUStatus{Model: "H100-80GB", MemoryMiB: 81920}, client.GPUStatus{Model: "A100-80GB", MemoryMiB: 81920}
 	half := h100
 	half.MemoryMiB = 40960
 	for _, c := range []struct {
-		gpus []cluster.GPUStatus
+		gpus []client.GPUStatus
 		want string
 	}{
-		{nil, ""}, {[]cluster.GPUStatus{h100, h100}, " x H100-80GB, 80 GiB"}, {[]cluster.GPUStatus{h100, a100}, ""}, {[]cluster.GPUStatus{h100, half}, ""},
+		{nil, ""}, {[]client.GPUStatus{h100, h100}, " x H100-80GB, 80 GiB"}, {[]client.GPUStatus{h100, a100}, ""}, {[]client.GPUStatus{h100, half}, ""},
 	} {
 		if got := alike(c.gpus); got != c.want {
 			t.Errorf("%v: got %q, want %q", c.gpus, got, c.want)
@@ -46,7 +45,7 @@ func TestAlike(t *testing.T) {
 
 // A task that never started has no log: Nomad says why.
 func TestWhereToLookForWhatWentWrong(t *testing.T) {
-	g := gang.Status{Record: gang.Record{State: gang.Failed, Attempt: 1, Attempts: []gang.Attempt{{N: 1, Why: "it did not start", Members: []gang.AttemptMember{{Allocation: "4b0d571c-1"}}}}}}
+	g := client.Gang{State: client.Failed, Attempt: 1, Attempts: []client.Attempt{{N: 1, Why: "it did not start", Members: []client.AttemptMember{{Allocation: "4b0d571c-1"}}}}}
 	if got, want := logsText(g), "nomad alloc status 4b0d571c"; got != want {
 		t.Errorf("it says %q, want %q", got, want)
 	}

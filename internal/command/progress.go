@@ -5,13 +5,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // progressText draws a bar with what is known of the steps. Since is the time
 // since the last step was heard of; it lets the estimate run down between
 // two steps.
-func progressText(p gang.Progress, since time.Duration, width int) string {
+func progressText(p client.Progress, since time.Duration, width int) string {
 	share := 0.0
 	if p.Steps > 0 {
 		share = min(max(float64(p.Step)/float64(p.Steps), 0), 1)
@@ -26,7 +26,7 @@ func progressText(p gang.Progress, since time.Duration, width int) string {
 	return clean(text)
 }
 
-func speedText(p gang.Progress) string {
+func speedText(p client.Progress) string {
 	switch {
 	case p.StepMillis <= 0:
 		return ""
@@ -36,7 +36,7 @@ func speedText(p gang.Progress) string {
 	return fmt.Sprintf("%.1f s/step", p.StepMillis/1000)
 }
 
-func etaText(p gang.Progress, since time.Duration) string {
+func etaText(p client.Progress, since time.Duration) string {
 	left := p.Steps - p.Step
 	if left <= 0 || p.StepMillis <= 0 {
 		return ""

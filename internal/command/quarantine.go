@@ -3,9 +3,8 @@ package command
 import (
 	"context"
 	"fmt"
-	"net/url"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func quarantineCommand(t *terminal) *command {
@@ -27,12 +26,13 @@ func quarantineCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			method, path := "GET", "/v1/quarantine"
+			var q client.Quarantine
 			if *end != "" {
-				method, path = "DELETE", path+"/"+url.PathEscape(*end)
+				q, err = c.ReleaseGPU(ctx, *end)
+			} else {
+				q, err = c.Quarantine(ctx)
 			}
-			var q api.Quarantine
-			if err := c.call(ctx, method, path, "", nil, &q); err != nil {
+			if err != nil {
 				return t.fail(ctx, err)
 			}
 			if *asJSON {
@@ -44,7 +44,7 @@ func quarantineCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) showQuarantine(q api.Quarantine) {
+func (t *terminal) showQuarantine(q client.Quarantine) {
 	if len(q.GPUs) == 0 {
 		fmt.Fprintln(t.out, "No GPU is in quarantine.")
 		return
@@ -55,7 +55,7 @@ func (t *terminal) showQuarantine(q api.Quarantine) {
 		if g.Node != "" {
 			node, index = g.Node, fmt.Sprint(g.Index)
 		}
-		rows = append(rows, []string{g.UUID, node, index, duration(t.now().Sub(millis(g.Since))) + " ago", string(g.Gang), g.Why})
+		rows = append(rows, []string{g.UUID, node, index, duration(t.now().Sub(millis(g.Since))) + " ago", g.Gang, g.Why})
 	}
 	fmt.Fprintln(t.out, t.fit(table(rows)))
 }

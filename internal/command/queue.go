@@ -2,27 +2,27 @@ package command
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/url"
 
-	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func holdCommand(t *terminal) *command {
 	return t.wish("hold", "Keep a gang that waits from starting",
 		"The gang keeps its place in the queue, and does not start before \"gangd release\". The\n"+
-			"ID may be shortened.", "is held in its place")
+			"ID may be shortened.", "is held in its place", (*client.Client).Hold)
 }
 
 func releaseCommand(t *terminal) *command {
 	return t.wish("release", "Let a gang start that was held",
-		"Ends what \"gangd hold\" began. The ID may be shortened.", "is released")
+		"Ends what \"gangd hold\" began. The ID may be shortened.", "is released", (*client.Client).Release)
 }
 
+// queueChange is a client method that changes a pending gang.
+type queueChange func(c *client.Client, ctx context.Context, id string) (client.Gang, error)
+
 // wish makes a command that asks for one thing of a gang that waits.
-func (t *terminal) wish(name, synopsis, text, done string) *command {
+func (t *terminal) wish(name, synopsis, text, done string, change queueChange) *command {
 	flags := newFlags(name)
 	connect := t.addressFlag(flags)
 	asJSON := flags.Bool("json", false, "Print what the API answers.")
@@ -36,17 +36,17 @@ func (t *terminal) wish(name, synopsis, text, done string) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			return t.ask(ctx, c, args[0], name, nil, done, *asJSON)
+			return t.ask(ctx, c, args[0], change, done, *asJSON)
 		},
 	}
 }
 
 // ask asks for something of a gang, and tells that it is done.
-func (t *terminal) ask(ctx context.Context, c *client, prefix, what string, body []byte, done string, asJSON bool) int {
-	var g gang.Status
-	id, err := c.resolve(ctx, prefix)
+func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, change queueChange, done string, asJSON bool) int {
+	var g client.Gang
+	id, err := resolve(ctx, c, prefix)
 	if err == nil {
-		err = c.call(ctx, "POST", "/v1/gangs/"+url.PathEscape(string(id))+"/"+what, "application/json", body, &g)
+		g, err = change(c, ctx, id)
 	}
 	if err != nil {
 		return t.fail(ctx, err)
@@ -81,22 +81,21 @@ func reorderCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			want := api.Reorder{To: api.ToFirst}
+			want := client.Reorder{To: client.ToFirst}
 			if *last {
-				want.To = api.ToLast
+				want.To = client.ToLast
 			}
 			if *before != "" {
-				other, err := c.resolve(ctx, *before)
+				other, err := resolve(ctx, c, *before)
 				if err != nil {
 					return t.fail(ctx, err)
 				}
-				want = api.Reorder{Before: other}
+				want = client.Reorder{Before: other}
 			}
-			body, err := json.Marshal(want)
-			if err != nil {
-				return t.fail(ctx, err)
+			move := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
+				return c.Reorder(ctx, id, want)
 			}
-			return t.ask(ctx, c, args[0], "reorder", body, "has its place", *asJSON)
+			return t.ask(ctx, c, args[0], move, "has its place", *asJSON)
 		},
 	}
 }

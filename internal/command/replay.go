@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/replay"
@@ -253,7 +254,7 @@ func (t *terminal) explainReplayed(e *scheduler.Engine, id gang.ID, history [][]
 		t.section("History", table(history))
 		return
 	}
-	t.showOutlook(o)
+	t.showOutlook(api.ExplanationView(o))
 	if len(history) > 1 {
 		t.section("History", table(history))
 	}

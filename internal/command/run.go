@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/cli"
 	"golang.org/x/term"
+
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // Exit codes.
@@ -46,7 +48,7 @@ func standardTerminal() *terminal {
 			return width
 		},
 		getenv:   os.Getenv,
-		patience: 15 * time.Second,
+		patience: client.DefaultRetryTimeout,
 		redraw:   redrawInterval,
 	}
 }
@@ -81,7 +83,7 @@ func run(ctx context.Context, t *terminal, args []string) int {
 func help(commands map[string]cli.CommandFactory) string {
 	return strings.TrimRight(cli.BasicHelpFunc("gangd")(commands), "\n") + "\n\n" +
 		"gangd COMMAND -h tells what a command does, and its options. Commands speak to the\n" +
-		"agent that -address names, else GANGD_ADDR in the environment, else " + defaultAddress + "."
+		"agent that -address names, else GANGD_ADDR in the environment, else " + client.DefaultAddress + "."
 }
 
 func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {

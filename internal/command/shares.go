@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func sharesCommand(t *terminal) *command {
@@ -28,8 +28,8 @@ func sharesCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			var s gang.Shares
-			if err := c.call(ctx, "GET", "/v1/shares", "", nil, &s); err != nil {
+			s, err := c.Shares(ctx)
+			if err != nil {
 				return t.fail(ctx, err)
 			}
 			if *asJSON {
@@ -41,9 +41,9 @@ func sharesCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) showShares(s gang.Shares) {
+func (t *terminal) showShares(s client.Shares) {
 	rows := [][]string{{"Tenant", "Weight", "Guaranteed", "Cap", "Running", "Waiting", "Wanted", "Entitled", "Past", "Charged"}}
-	var sum gang.TenantShare
+	var sum client.TenantShare
 	for _, r := range s.Tenants {
 		rows = append(rows, []string{
 			r.Name, strconv.FormatFloat(r.Weight, 'g', -1, 64), some(r.Guaranteed), some(r.MaxGPUs),
@@ -65,7 +65,7 @@ func (t *terminal) showShares(s gang.Shares) {
 	fmt.Fprintf(t.out, "\n%d GPUs in order, %d of them free\n", s.Capacity, s.Free)
 }
 
-func tierRows(s gang.Shares) [][]string {
+func tierRows(s client.Shares) [][]string {
 	rows := [][]string{{"Tier", "Priority", "Min share", "Credit", "Running", "Waiting", "Wanted", "Oldest", "Median wait", "Target", "Met"}}
 	for _, r := range s.Tiers {
 		share, met := "", ""

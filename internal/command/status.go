@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 func statusCommand(t *terminal) *command {
@@ -45,9 +43,9 @@ func statusCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) listGangs(ctx context.Context, c *client, asJSON bool) error {
-	var list api.Gangs
-	if err := c.call(ctx, "GET", "/v1/gangs", "", nil, &list); err != nil {
+func (t *terminal) listGangs(ctx context.Context, c *client.Client, asJSON bool) error {
+	list, err := c.Gangs(ctx, client.GangFilter{})
+	if err != nil {
 		return err
 	}
 	if asJSON {
@@ -62,7 +60,7 @@ func (t *terminal) listGangs(ctx context.Context, c *client, asJSON bool) error 
 	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Age", "Why"}}
 	for _, g := range list.Gangs {
 		rows = append(rows, []string{
-			string(g.ID), g.Tier, g.Tenant, fmt.Sprint(g.Size()), stateText(g), stepText(g.Progress),
+			g.ID, g.Tier, g.Tenant, fmt.Sprint(g.Size()), stateText(g), stepText(g.Progress),
 			duration(t.now().Sub(millis(g.Accepted))), whyText(g),
 		})
 	}
@@ -75,22 +73,22 @@ func (t *terminal) listGangs(ctx context.Context, c *client, asJSON bool) error 
 
 // sortQueue puts the gangs that wait behind the others that live, by their places
 // in the queue: the API lists them as they were accepted.
-func sortQueue(gangs []gang.Status) {
-	live := slices.IndexFunc(gangs, func(g gang.Status) bool { return g.State.Terminal() })
+func sortQueue(gangs []client.Gang) {
+	live := slices.IndexFunc(gangs, func(g client.Gang) bool { return g.State.Terminal() })
 	if live < 0 {
 		live = len(gangs)
 	}
-	slices.SortStableFunc(gangs[:live], func(a, b gang.Status) int { return cmp.Compare(a.Position, b.Position) })
+	slices.SortStableFunc(gangs[:live], func(a, b client.Gang) int { return cmp.Compare(a.Position, b.Position) })
 }
 
-func stateText(g gang.Status) string {
+func stateText(g client.Gang) string {
 	if g.Position > 0 {
 		return fmt.Sprintf("%s #%d", g.State, g.Position)
 	}
 	return string(g.State)
 }
 
-func stepText(p *gang.Progress) string {
+func stepText(p *client.Progress) string {
 	if p == nil || p.Steps == 0 {
 		return ""
 	}
@@ -98,7 +96,7 @@ func stepText(p *gang.Progress) string {
 }
 
 // whyText is the sentence that says most: why it waits, else what led here.
-func whyText(g gang.Status) string {
+func whyText(g client.Gang) string {
 	switch {
 	case g.Reason != "":
 		return g.Reason
@@ -110,21 +108,21 @@ func whyText(g gang.Status) string {
 
 // overcome tells that what a gang says of itself ended its last attempt, and it
 // goes on.
-func overcome(g gang.Status) bool {
+func overcome(g client.Gang) bool {
 	switch g.State {
-	case gang.Queued, gang.Reserved, gang.Launching, gang.Running, gang.Finishing, gang.Succeeded:
+	case client.Queued, client.Reserved, client.Launching, client.Running, client.Finishing, client.Succeeded:
 		return true
 	}
 	return false
 }
 
-func (t *terminal) showGang(ctx context.Context, c *client, prefix string, asJSON bool) error {
-	id, err := c.resolve(ctx, prefix)
+func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string, asJSON bool) error {
+	id, err := resolve(ctx, c, prefix)
 	if err != nil {
 		return err
 	}
-	var g gang.Status
-	if err := c.call(ctx, "GET", "/v1/gangs/"+url.PathEscape(string(id)), "", nil, &g); err != nil {
+	g, err := c.Gang(ctx, id)
+	if err != nil {
 		return err
 	}
 	if asJSON {
@@ -148,7 +146,7 @@ func (t *terminal) showGang(ctx context.Context, c *client, prefix string, asJSO
 	return nil
 }
 
-func positionText(g gang.Status) string {
+func positionText(g client.Gang) string {
 	if g.Position == 0 {
 		return ""
 	}
@@ -156,19 +154,19 @@ func positionText(g gang.Status) string {
 }
 
 // facts are the lines at the top.
-func (t *terminal) facts(g gang.Status) [][2]string {
+func (t *terminal) facts(g client.Gang) [][2]string {
 	why := "Why"
 	if overcome(g) {
 		why = "Last attempt ended"
 	}
 	pairs := [][2]string{
-		{"ID", string(g.ID)}, {"State", targetText(g)}, {why, g.Why}, {"Logs", logsText(g)},
+		{"ID", g.ID}, {"State", targetText(g)}, {why, g.Why}, {"Logs", logsText(g)},
 		{"Tier", g.Tier}, {"Tenant", g.Tenant}, {"Template", g.Template}, {"GPUs", gpusText(g)},
 	}
 	if s := g.Spec; s != nil {
 		pairs = append(pairs, [][2]string{
 			{"GPU", s.GPU}, {"GPU memory", atLeast(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer},
-			{"Estimate", set(s.Estimate)}, {"Max run", set(s.MaxRun)}, {"Reuse", string(s.Reuse)},
+			{"Estimate", set(s.Estimate)}, {"Max run", set(s.MaxRun)}, {"Reuse", s.Reuse},
 		}...)
 	}
 	return append(pairs, [][2]string{
@@ -177,19 +175,19 @@ func (t *terminal) facts(g gang.Status) [][2]string {
 	}...)
 }
 
-func targetText(g gang.Status) string {
+func targetText(g client.Gang) string {
 	if g.Target != "" {
 		return fmt.Sprintf("%s (then %s)", g.State, g.Target)
 	}
 	return string(g.State)
 }
 
-func gpusText(g gang.Status) string {
+func gpusText(g client.Gang) string {
 	return fmt.Sprint(g.Size()) + shapeText(g)
 }
 
 // shapeText says how the GPUs of a gang lie, where it takes several nodes.
-func shapeText(g gang.Status) string {
+func shapeText(g client.Gang) string {
 	if g.PerNode <= 0 || g.PerNode >= g.Size() {
 		return ""
 	}
@@ -210,7 +208,7 @@ func set(d time.Duration) string {
 	return d.String()
 }
 
-func attemptText(g gang.Status) string {
+func attemptText(g client.Gang) string {
 	if g.Attempt == 0 {
 		return ""
 	}
@@ -226,7 +224,7 @@ func attemptText(g gang.Status) string {
 }
 
 // endOf is the end of a gang, not of an attempt after which it goes on.
-func endOf(g gang.Status) int64 {
+func endOf(g client.Gang) int64 {
 	if !g.State.Terminal() {
 		return 0
 	}
@@ -234,7 +232,7 @@ func endOf(g gang.Status) int64 {
 }
 
 // runText is the run time of all attempts, with what the present one has run.
-func (t *terminal) runText(g gang.Status) string {
+func (t *terminal) runText(g client.Gang) string {
 	run := time.Duration(g.RunMillis) * time.Millisecond
 	if g.Times.Started != 0 && g.Times.Ended == 0 {
 		run += max(0, t.now().Sub(millis(g.Times.Started)))
@@ -246,8 +244,8 @@ func (t *terminal) runText(g gang.Status) string {
 }
 
 // savedText is the checkpoint that the next attempt would go on from.
-func (t *terminal) savedText(g gang.Status) string {
-	s := g.Newest()
+func (t *terminal) savedText(g client.Gang) string {
+	s := g.LatestCheckpoint()
 	if s == nil {
 		return ""
 	}
@@ -258,7 +256,7 @@ func (t *terminal) savedText(g gang.Status) string {
 	return fmt.Sprintf("step %d of %d, %s", s.Step, s.Steps, ago)
 }
 
-func paramsText(s *gang.Spec) string {
+func paramsText(s *client.Spec) string {
 	if s == nil {
 		return ""
 	}
@@ -267,13 +265,13 @@ func paramsText(s *gang.Spec) string {
 
 // domains asks where the nodes of a gang lie. The answer is a help to the
 // reader, and left out where it cannot be had.
-func domains(ctx context.Context, c *client, g gang.Status) map[string]string {
-	query := url.Values{}
+func domains(ctx context.Context, c *client.Client, g client.Gang) map[string]string {
+	var nodes []string
 	for _, m := range g.Lanes {
-		query.Add("node", m.Node)
+		nodes = append(nodes, m.Node)
 	}
-	var answer api.Cluster
-	if c.once(ctx, "GET", "/v1/cluster?"+query.Encode(), "", nil, &answer) != nil {
+	answer, err := c.Cluster(ctx, nodes...)
+	if err != nil {
 		return nil
 	}
 	out := map[string]string{}
@@ -283,22 +281,22 @@ func domains(ctx context.Context, c *client, g gang.Status) map[string]string {
 	return out
 }
 
-func placementRows(g gang.Status, domains map[string]string) [][]string {
+func placementRows(g client.Gang, domains map[string]string) [][]string {
 	rows := [][]string{{"Member", "Node", "Domain", "GPUs", "Lane", "Lane state", "Allocation"}}
 	for _, m := range g.Lanes {
 		rows = append(rows, []string{
 			fmt.Sprint(m.Member), m.NodeName, domains[m.Node], ranges(m.GPUs),
-			short(string(m.Lane)), string(m.LaneState), short(m.Allocation),
+			short(m.Lane), m.LaneState, short(m.Allocation),
 		})
 	}
 	return rows
 }
 
-func startTitle(g gang.Status) string { return fmt.Sprintf("Start of attempt %d", g.Attempt) }
+func startTitle(g client.Gang) string { return fmt.Sprintf("Start of attempt %d", g.Attempt) }
 
 // startTable shows the parts of a start: when each was reached after the gang
 // was accepted, or queued again, and how long it took.
-func startTable(g gang.Status) string {
+func startTable(g client.Gang) string {
 	parts := []struct {
 		name string
 		at   int64
@@ -325,7 +323,7 @@ func startTable(g gang.Status) string {
 	return table(rows)
 }
 
-func artifactText(a *gang.Artifact) string {
+func artifactText(a *client.Artifact) string {
 	if a == nil {
 		return ""
 	}

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -53,12 +53,12 @@ func submitCommand(t *terminal) *command {
 	}
 }
 
-func (t *terminal) submit(ctx context.Context, c *client, path string, s submission) int {
+func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s submission) int {
 	src, err := t.read(path)
 	if err != nil {
 		return t.fail(ctx, err)
 	}
-	kind, specs, err := parseGangs(path, src)
+	specs, err := parseGangs(path, src)
 	if err != nil {
 		fmt.Fprintln(t.err, err)
 		if refused := new(gang.RefusedError); errors.As(err, &refused) {
@@ -76,8 +76,8 @@ func (t *terminal) submit(ctx context.Context, c *client, path string, s submiss
 			return exitUsage
 		}
 	}
-	var accepted api.Gangs
-	if err := c.call(ctx, "POST", "/v1/gangs", kind, src, &accepted); err != nil {
+	accepted, err := c.SubmitFile(ctx, src)
+	if err != nil {
 		return t.refuse(ctx, err, path, src)
 	}
 	if s.detach {
@@ -89,6 +89,7 @@ func (t *terminal) submit(ctx context.Context, c *client, path string, s submiss
 // refuse prints why an agent did not take a file: what it refuses one of the
 // gangs for is shown where that stands in the file.
 func (t *terminal) refuse(ctx context.Context, err error, path string, src []byte) int {
+	err = asRefusal(err)
 	if located := config.Locate(fileName(path), src, err); located != err {
 		fmt.Fprintln(t.err, clean(located.Error()))
 		return exitRefused
@@ -96,7 +97,21 @@ func (t *terminal) refuse(ctx context.Context, err error, path string, src []byt
 	return t.fail(ctx, err)
 }
 
-func (t *terminal) printIDs(accepted api.Gangs, asJSON bool) int {
+// asRefusal converts an agent's rejection to the error that config.Locate accepts.
+func asRefusal(err error) error {
+	e, ok := errors.AsType[*client.Error](err)
+	if !ok || e.Code != client.CodeRefused || e.Gang == "" {
+		return err
+	}
+	refused := &gang.RefusedError{Gang: e.Gang}
+	if e.Param != nil {
+		refused.Field = *e.Param
+	}
+	refused.Reason = strings.TrimPrefix(e.Message, refused.Error()) // the message repeats gang and field
+	return refused
+}
+
+func (t *terminal) printIDs(accepted client.Gangs, asJSON bool) int {
 	if asJSON {
 		return t.printJSON(accepted)
 	}
@@ -107,7 +122,7 @@ func (t *terminal) printIDs(accepted api.Gangs, asJSON bool) int {
 }
 
 // await follows the gangs to their end.
-func (t *terminal) await(ctx context.Context, c *client, accepted api.Gangs, s submission) int {
+func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.Gangs, s submission) int {
 	f := newFollower(t, c, accepted.Gangs, s.asJSON)
 	ended, err := f.follow(ctx)
 	if err != nil {
@@ -115,17 +130,17 @@ func (t *terminal) await(ctx context.Context, c *client, accepted api.Gangs, s s
 		return t.fail(ctx, err)
 	}
 	if s.asJSON {
-		t.printJSON(api.Gangs{Gangs: ended, Total: len(ended)})
+		t.printJSON(client.Gangs{Gangs: ended, Total: len(ended)})
 	}
 	for _, g := range ended {
-		if g.State != gang.Succeeded {
+		if g.State != client.Succeeded {
 			return exitRefused
 		}
 	}
 	if s.output == "" {
 		return exitOK
 	}
-	if err := c.download(ctx, ended[0], s.output); err != nil {
+	if err := download(ctx, c, ended[0], s.output); err != nil {
 		return t.fail(ctx, err)
 	}
 	if !s.asJSON {
@@ -136,7 +151,7 @@ func (t *terminal) await(ctx context.Context, c *client, accepted api.Gangs, s s
 
 // otherKind says what an artifact is that was saved under a name for another kind
 // of file; it is empty where the name fits, or tells nothing.
-func otherKind(path string, a *gang.Artifact) string {
+func otherKind(path string, a *client.Artifact) string {
 	named, is := filepath.Ext(path), filepath.Ext(a.Key)
 	if named == "" || is == "" || strings.EqualFold(named, is) || mime.TypeByExtension(named) == mime.TypeByExtension(is) && mime.TypeByExtension(is) != "" {
 		return ""
@@ -165,13 +180,11 @@ func (t *terminal) read(path string) ([]byte, error) {
 
 // parseGangs reads the file here too, so that its faults are told with its
 // name, and without an agent.
-func parseGangs(path string, src []byte) (contentType string, specs []gang.Spec, err error) {
+func parseGangs(path string, src []byte) ([]gang.Spec, error) {
 	if config.IsJSON(src) {
-		specs, err = config.ParseGangsJSON(fileName(path), src)
-		return "application/json", specs, err
+		return config.ParseGangsJSON(fileName(path), src)
 	}
-	specs, err = config.ParseGangs(fileName(path), src)
-	return "application/hcl", specs, err
+	return config.ParseGangs(fileName(path), src)
 }
 
 func fileName(path string) string {

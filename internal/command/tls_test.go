@@ -76,7 +76,7 @@ func TestACommandOverTLS(t *testing.T) {
 	}{
 		"all right":      {map[string]string{"GANGD_TOKEN_FILE": write("own", operator), "GANGD_CACERT": house.File}, "sea-k3v9qd2m"},
 		"without a CA":   {map[string]string{"GANGD_TOKEN": operator}, "GANGD_CACERT"},
-		"without TLS":    {map[string]string{"GANGD_ADDR": strings.Replace(follower, "https", "http", 1)}, "with https://"},
+		"without TLS":    {map[string]string{"GANGD_ADDR": strings.Replace(follower, "https", "http", 1)}, "https://"},
 		"another name":   {map[string]string{"GANGD_TOKEN": operator, "GANGD_CACERT": house.File, "GANGD_TLS_SERVER_NAME": "consul"}, "certificate"},
 		"without token":  {map[string]string{"GANGD_CACERT": house.File}, "a token is needed"},
 		"another token":  {map[string]string{"GANGD_TOKEN": other, "GANGD_CACERT": house.File}, "not valid"},

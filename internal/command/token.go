@@ -2,16 +2,13 @@ package command
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
-	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tokens"
 )
 
@@ -60,36 +57,42 @@ func tokenCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
+			var all client.Tokens
 			switch {
 			case len(args) == 1 && args[0] == "create":
 				return t.createToken(ctx, c, o)
 			case len(args) == 1 && args[0] == "list":
-				return t.listTokens(ctx, c, "GET", "", o.asJSON)
+				all, err = c.Tokens(ctx)
 			case len(args) == 2 && args[0] == "revoke":
-				return t.listTokens(ctx, c, "DELETE", "/"+url.PathEscape(args[1]), o.asJSON)
+				all, err = c.RevokeToken(ctx, args[1])
+			default:
+				return t.misuse("say one of create, list and revoke ID")
 			}
-			return t.misuse("say one of create, list and revoke ID")
+			if err != nil {
+				return t.fail(ctx, err)
+			}
+			return t.showTokens(all, o.asJSON)
 		},
 	}
 }
 
-func (o *tokenFlags) body() (api.NewToken, error) {
-	role := auth.Role(o.role)
+func (o *tokenFlags) body() (client.TokenRequest, error) {
+	role := client.Role(o.role)
 	switch {
 	case o.tenant != "" && role == "":
-		role = auth.Tenant
+		role = client.RoleTenant
 	case o.node != "" && role == "":
-		role = auth.Node
+		role = client.RoleNode
 	case role == "":
-		return api.NewToken{}, errors.New("-role is missing: operator, tenant or node")
+		return client.TokenRequest{}, errors.New("-role is missing: operator, tenant or node")
 	}
 	if o.asJSON && o.out == "" {
-		return api.NewToken{}, errors.New("with -json the secret needs a file: name one with -out")
+		return client.TokenRequest{}, errors.New("with -json the secret needs a file: name one with -out")
 	}
-	return api.NewToken{Name: o.name, Role: role, Tenant: o.tenant, Node: o.node, TTLMillis: o.ttl.Milliseconds()}, nil
+	return client.TokenRequest{Name: o.name, Role: role, Tenant: o.tenant, Node: o.node, TTLMillis: o.ttl.Milliseconds()}, nil
 }
 
-func (t *terminal) createToken(ctx context.Context, c *client, o tokenFlags) int {
+func (t *terminal) createToken(ctx context.Context, c *client.Client, o tokenFlags) int {
 	wanted, err := o.body()
 	if err != nil {
 		return t.misuse("%v", err)
@@ -121,15 +124,11 @@ func (t *terminal) createToken(ctx context.Context, c *client, o tokenFlags) int
 }
 
 // makeToken asks for a token, and writes its secret into file, if there is one.
-func makeToken(ctx context.Context, c *client, wanted api.NewToken, file io.WriteCloser) (made api.MadeToken, err error) {
+func makeToken(ctx context.Context, c *client.Client, wanted client.TokenRequest, file io.WriteCloser) (made client.CreatedToken, err error) {
 	if file != nil {
 		defer func() { err = errors.Join(err, file.Close()) }()
 	}
-	body, err := json.Marshal(wanted)
-	if err != nil {
-		return made, err
-	}
-	if err := c.call(ctx, "POST", "/v1/tokens", "application/json", body, &made); err != nil {
+	if made, err = c.CreateToken(ctx, wanted); err != nil {
 		return made, err
 	}
 	if file != nil {
@@ -140,19 +139,14 @@ func makeToken(ctx context.Context, c *client, wanted api.NewToken, file io.Writ
 	return made, nil
 }
 
-func (t *terminal) expires(token auth.Token) string {
+func (t *terminal) expires(token client.Token) string {
 	if token.Expires == 0 {
 		return "never"
 	}
 	return "in " + duration(millis(token.Expires).Sub(t.now()))
 }
 
-// listTokens shows what there is, after one was revoked.
-func (t *terminal) listTokens(ctx context.Context, c *client, method, path string, asJSON bool) int {
-	var all api.Tokens
-	if err := c.call(ctx, method, "/v1/tokens"+path, "", nil, &all); err != nil {
-		return t.fail(ctx, err)
-	}
+func (t *terminal) showTokens(all client.Tokens, asJSON bool) int {
 	if asJSON {
 		return t.printJSON(all)
 	}
@@ -163,7 +157,7 @@ func (t *terminal) listTokens(ctx context.Context, c *client, method, path strin
 	rows := [][]string{{"ID", "Name", "Role", "Tenant", "Node", "Made", "Expires"}}
 	for _, token := range all.Tokens {
 		rows = append(rows, []string{token.ID, token.Name, string(token.Role), token.Tenant, token.Node,
-			duration(t.now().Sub(millis(token.Made))) + " ago", t.expires(token)})
+			duration(t.now().Sub(millis(token.Created))) + " ago", t.expires(token)})
 	}
 	fmt.Fprintln(t.out, t.fit(table(rows)))
 	return exitOK

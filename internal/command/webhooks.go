@@ -2,13 +2,11 @@ package command
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/url"
 	"strconv"
 	"strings"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // webhookFlags say what an endpoint is to be.
@@ -43,34 +41,31 @@ func webhooksCommand(t *terminal) *command {
 			case len(args) == 1 && verb == "sent":
 				return t.listSent(ctx, c, o.asJSON)
 			case len(args) == 2 && verb == "add":
-				return t.makeWebhook(ctx, c, "/v1/webhooks", o.body(args[1]), o.asJSON)
+				made, err := c.CreateWebhook(ctx, o.body(args[1]))
+				return t.showWebhook(ctx, made, err, o.asJSON)
 			case len(args) == 2 && verb == "rotate":
-				return t.makeWebhook(ctx, c, "/v1/webhooks/"+url.PathEscape(args[1])+"/rotate", nil, o.asJSON)
+				made, err := c.RotateWebhook(ctx, args[1])
+				return t.showWebhook(ctx, made, err, o.asJSON)
 			case len(args) == 2 && verb == "remove":
-				return t.changeWebhook(ctx, c, "DELETE", "/v1/webhooks/"+url.PathEscape(args[1]), args[1]+" is removed")
+				return t.confirm(ctx, c.DeleteWebhook(ctx, args[1]), args[1]+" is removed")
 			case len(args) == 2 && verb == "resend":
-				return t.changeWebhook(ctx, c, "POST", "/v1/webhooks/deliveries/"+url.PathEscape(args[1])+"/resend", args[1]+" is sent again")
+				return t.confirm(ctx, c.ResendDelivery(ctx, args[1]), args[1]+" is sent again")
 			}
 			return t.misuse("say one of list, add URL, remove ID, rotate ID, sent and resend ID")
 		},
 	}
 }
 
-func (o *webhookFlags) body(endpoint string) any {
+func (o *webhookFlags) body(endpoint string) client.WebhookRequest {
 	var events []string
 	if o.events != "" {
 		events = strings.Split(o.events, ",")
 	}
-	return map[string]any{"url": endpoint, "events": events, "tenant": o.tenant}
+	return client.WebhookRequest{URL: endpoint, Events: events, Tenant: o.tenant}
 }
 
-func (t *terminal) makeWebhook(ctx context.Context, c *client, path string, body any, asJSON bool) int {
-	encoded, err := json.Marshal(body)
+func (t *terminal) showWebhook(ctx context.Context, made client.Webhook, err error, asJSON bool) int {
 	if err != nil {
-		return t.fail(ctx, err)
-	}
-	var made api.Webhook
-	if err := c.call(ctx, "POST", path, "application/json", encoded, &made); err != nil {
 		return t.fail(ctx, err)
 	}
 	if asJSON {
@@ -82,17 +77,17 @@ func (t *terminal) makeWebhook(ctx context.Context, c *client, path string, body
 	return exitOK
 }
 
-func (t *terminal) changeWebhook(ctx context.Context, c *client, method, path, done string) int {
-	if err := c.call(ctx, method, path, "", nil, new(json.RawMessage)); err != nil {
+func (t *terminal) confirm(ctx context.Context, err error, done string) int {
+	if err != nil {
 		return t.fail(ctx, err)
 	}
 	fmt.Fprintln(t.out, done)
 	return exitOK
 }
 
-func (t *terminal) listWebhooks(ctx context.Context, c *client, asJSON bool) int {
-	var all api.WebhookList
-	if err := c.call(ctx, "GET", "/v1/webhooks", "", nil, &all); err != nil {
+func (t *terminal) listWebhooks(ctx context.Context, c *client.Client, asJSON bool) int {
+	all, err := c.Webhooks(ctx)
+	if err != nil {
 		return t.fail(ctx, err)
 	}
 	if asJSON {
@@ -110,9 +105,9 @@ func (t *terminal) listWebhooks(ctx context.Context, c *client, asJSON bool) int
 	return exitOK
 }
 
-func (t *terminal) listSent(ctx context.Context, c *client, asJSON bool) int {
-	var all api.DeliveryList
-	if err := c.call(ctx, "GET", "/v1/webhooks/deliveries", "", nil, &all); err != nil {
+func (t *terminal) listSent(ctx context.Context, c *client.Client, asJSON bool) int {
+	all, err := c.Deliveries(ctx)
+	if err != nil {
 		return t.fail(ctx, err)
 	}
 	if asJSON {

@@ -1,0 +1,53 @@
+package client
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+)
+
+// Artifact is an object in the blob store.
+type Artifact struct {
+	Key         string `json:"key"`
+	SHA256      string `json:"sha256"`
+	Bytes       int64  `json:"bytes"`
+	ContentType string `json:"type,omitempty" jsonschema:"Media type"`
+}
+
+// ErrChecksum means that a download does not match its SHA-256.
+var ErrChecksum = errors.New("checksum mismatch")
+
+// DownloadArtifact copies a gang's result to w and verifies its checksum. On any
+// error, discard what was written.
+func (c *Client) DownloadArtifact(ctx context.Context, g Gang, w io.Writer) error {
+	return c.download(ctx, g.ID, "artifact", g.Artifact, w)
+}
+
+// DownloadThumbnail is like DownloadArtifact for the result's thumbnail.
+func (c *Client) DownloadThumbnail(ctx context.Context, g Gang, w io.Writer) error {
+	return c.download(ctx, g.ID, "thumbnail", g.Thumbnail, w)
+}
+
+func (c *Client) download(ctx context.Context, id, kind string, want *Artifact, w io.Writer) error {
+	if want == nil {
+		return &Error{StatusCode: http.StatusNotFound, ErrorDetail: ErrorDetail{Code: CodeNoArtifact, Message: fmt.Sprintf("%s has no %s", id, kind)}}
+	}
+	resp, err := c.open(ctx, request{method: http.MethodGet, path: gangPath(id) + "/" + kind})
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	sum := sha256.New()
+	// One extra byte makes an oversized body fail the checksum.
+	if _, err := io.Copy(io.MultiWriter(w, sum), io.LimitReader(resp.Body, want.Bytes+1)); err != nil {
+		return fmt.Errorf("download %s of %s: %w", kind, id, err)
+	}
+	if got := hex.EncodeToString(sum.Sum(nil)); got != want.SHA256 {
+		return fmt.Errorf("download %s of %s: %w: got SHA-256 %s, expected %s", kind, id, ErrChecksum, got, want.SHA256)
+	}
+	return nil
+}

@@ -1,0 +1,184 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+)
+
+// Defaults for Config.
+const (
+	DefaultAddress      = "http://127.0.0.1:4750"
+	DefaultRetryTimeout = 15 * time.Second
+)
+
+// maxResponseBytes fits the largest response: 10,000 gangs of a few KiB each.
+const maxResponseBytes = 64 << 20
+
+// Config configures a Client. Every field is optional.
+type Config struct {
+	// Address is the URL of any agent; followers forward to the leader. The
+	// scheme defaults to http.
+	Address string
+	// Token is the bearer token, if authentication is enabled.
+	Token string
+	// TLS configures HTTPS. It is ignored if HTTPClient is set.
+	TLS *tls.Config
+	// HTTPClient replaces the default. Its Timeout also cuts off streams, so
+	// prefer context deadlines.
+	HTTPClient *http.Client
+	// RetryTimeout limits how long a request is retried after a 429 or 503
+	// response with Retry-After. A negative value disables retries. A request
+	// that may have taken effect is never retried.
+	RetryTimeout time.Duration
+	// UserAgent is sent with every request.
+	UserAgent string
+}
+
+// Client calls a gangd agent. It is safe for concurrent use.
+type Client struct {
+	address      string
+	token        string
+	userAgent    string
+	http         *http.Client
+	retryTimeout time.Duration
+}
+
+// New returns a client. It does not contact the agent.
+func New(cfg Config) (*Client, error) {
+	address := cmp.Or(cfg.Address, DefaultAddress)
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	u, err := url.Parse(address)
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.RawQuery != "" || u.Fragment != "" {
+		return nil, fmt.Errorf("invalid agent address %q: expected a URL such as %s", address, DefaultAddress)
+	}
+	if cfg.HTTPClient == nil {
+		cfg.HTTPClient = &http.Client{Transport: &http.Transport{
+			TLSClientConfig:       cfg.TLS,
+			Proxy:                 http.ProxyFromEnvironment,
+			DialContext:           (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
+			TLSHandshakeTimeout:   30 * time.Second,
+			ResponseHeaderTimeout: time.Minute,
+			IdleConnTimeout:       90 * time.Second,
+			MaxIdleConnsPerHost:   32,
+		}}
+	}
+	return &Client{
+		address:      strings.TrimSuffix(u.String(), "/"),
+		token:        cfg.Token,
+		userAgent:    cmp.Or(cfg.UserAgent, "gangd-go-client"),
+		http:         cfg.HTTPClient,
+		retryTimeout: cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout),
+	}, nil
+}
+
+// request is an API call that can be sent more than once.
+type request struct {
+	method, path string
+	contentType  string
+	body         []byte
+	lastEventID  string
+}
+
+// call sends body as JSON, unless it is nil, and decodes the response.
+func call[T any](ctx context.Context, c *Client, method, path string, body any) (out T, err error) {
+	req := request{method: method, path: path}
+	if body != nil {
+		req.contentType = "application/json"
+		if req.body, err = json.Marshal(body); err != nil {
+			return out, fmt.Errorf("encode request for %s %s: %w", method, path, err)
+		}
+	}
+	return fetch[T](ctx, c, req)
+}
+
+// fetch sends req and decodes the JSON response.
+func fetch[T any](ctx context.Context, c *Client, req request) (out T, err error) {
+	resp, err := c.open(ctx, req)
+	if err != nil {
+		return out, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
+	if err != nil {
+		return out, fmt.Errorf("read response from %s: %w", c.address, err)
+	}
+	if len(body) > maxResponseBytes {
+		return out, fmt.Errorf("response to %s %s exceeds %d bytes", req.method, req.path, maxResponseBytes)
+	}
+	if err := json.Unmarshal(body, &out); err != nil {
+		return out, fmt.Errorf("decode response to %s %s (is %s a gangd agent?): %w", req.method, req.path, c.address, err)
+	}
+	return out, nil
+}
+
+// open is send with retries. The caller closes the response body.
+func (c *Client) open(ctx context.Context, req request) (*http.Response, error) {
+	if c.retryTimeout < 0 {
+		return c.send(ctx, req)
+	}
+	delay := new(backoff.ConstantBackOff) // set by each response
+	return backoff.Retry(ctx, func() (*http.Response, error) {
+		resp, err := c.send(ctx, req)
+		if e, ok := errors.AsType[*Error](err); ok && e.safeToRetry() {
+			delay.Interval = e.RetryAfter
+			return nil, err
+		}
+		return resp, backoff.Permanent(err)
+	}, backoff.WithBackOff(delay), backoff.WithMaxElapsedTime(c.retryTimeout))
+}
+
+// send makes one attempt, and turns any status but 2xx into an error.
+func (c *Client) send(ctx context.Context, req request) (*http.Response, error) {
+	r, err := http.NewRequestWithContext(ctx, req.method, c.address+req.path, bytes.NewReader(req.body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("User-Agent", c.userAgent)
+	if req.contentType != "" {
+		r.Header.Set("Content-Type", req.contentType)
+	}
+	if req.lastEventID != "" {
+		r.Header.Set("Last-Event-ID", req.lastEventID)
+	}
+	if c.token != "" {
+		r.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	resp, err := c.http.Do(r)
+	if err != nil {
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		if e, ok := errors.AsType[*url.Error](err); ok {
+			err = e.Err
+		}
+		return nil, &ConnectionError{Address: c.address, Err: err}
+	}
+	if resp.StatusCode/100 == 2 {
+		return resp, nil
+	}
+	defer resp.Body.Close()
+	return nil, c.responseError(resp)
+}
+
+// withQuery appends query to path, unless it is empty.
+func withQuery(path string, query url.Values) string {
+	if len(query) == 0 {
+		return path
+	}
+	return path + "?" + query.Encode()
+}

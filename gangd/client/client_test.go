@@ -1,0 +1,169 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"go/build"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// transport answers in memory, so that tests can run on synctest's clock.
+type transport func(*http.Request) (*http.Response, error)
+
+func (f transport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// fake returns a client whose nth request, counting from 1, is answered by serve.
+func fake(t *testing.T, serve func(n int, r *http.Request) *http.Response) (c *Client, requests *int) {
+	t.Helper()
+	requests = new(int)
+	c, err := New(Config{HTTPClient: &http.Client{Transport: transport(func(r *http.Request) (*http.Response, error) {
+		*requests++
+		if resp := serve(*requests, r); resp != nil {
+			return resp, nil
+		}
+		return nil, io.ErrUnexpectedEOF
+	})}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, requests
+}
+
+func success(body io.Reader) *http.Response {
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(body)}
+}
+
+func failure(status int, code, retryAfter string) *http.Response {
+	resp := success(strings.NewReader(fmt.Sprintf(`{"error":{"message":"m","code":%q}}`, code)))
+	resp.StatusCode, resp.Header = status, http.Header{"Retry-After": {retryAfter}}
+	return resp
+}
+
+func TestOnlyRequestsWithoutEffectAreRetried(t *testing.T) {
+	for _, tc := range []struct {
+		status           int
+		code, retryAfter string
+		want             int
+	}{
+		{429, CodeOverloaded, "4", 4}, // at 0, 4, 8 and 12 s
+		{503, CodeNotLeading, "10", 2},
+		{429, CodeOverloaded, "", 1},
+		{502, CodeNotLeading, "1", 1},
+		{504, CodeTimeout, "1", 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, requests := fake(t, func(int, *http.Request) *http.Response { return failure(tc.status, tc.code, tc.retryAfter) })
+			if _, err := c.Submit(t.Context(), GangRequest{}); ErrorCode(err) != tc.code || *requests != tc.want {
+				t.Errorf("%+v: %d requests, error %v", tc, *requests, err)
+			}
+		})
+	}
+	c, requests := fake(t, func(int, *http.Request) *http.Response { return nil })
+	if _, err := c.Submit(t.Context(), GangRequest{}); !errors.As(err, new(*ConnectionError)) || *requests != 1 {
+		t.Errorf("lost connection: %d requests, error %v", *requests, err)
+	}
+}
+
+const (
+	runningEvent = "id: 1\nevent: status\ndata: {\"state\":\"running\"}\n\nevent: future\ndata: ?\n\n"
+	doneEvent    = "id: 2\nevent: done\ndata: {\"state\":\"succeeded\"}\n\n"
+)
+
+// stalled sends one status, and then blocks until the request is cancelled.
+func stalled(r *http.Request) *http.Response {
+	rest, w := io.Pipe()
+	context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
+	return success(io.MultiReader(strings.NewReader(runningEvent), rest))
+}
+
+func TestWatchSurvivesAFrozenLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := fake(t, func(n int, r *http.Request) *http.Response {
+			switch n {
+			case 1:
+				return stalled(r)
+			case 2:
+				return failure(503, CodeNotLeading, "1")
+			}
+			if id := r.Header.Get("Last-Event-ID"); id != "1" {
+				t.Errorf("resumed after event %q, want 1", id)
+			}
+			return success(strings.NewReader(doneEvent))
+		})
+		var outages []error
+		g, err := c.Watch(t.Context(), "g", func(u Update) {
+			if u.Reconnecting != nil {
+				outages = append(outages, u.Reconnecting)
+			}
+		})
+		if err != nil || g.State != Succeeded || len(outages) != 1 || !errors.Is(outages[0], errStreamIdle) {
+			t.Errorf("state %q, error %v, outages %v", g.State, err, outages)
+		}
+	})
+}
+
+func TestWatchGivesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, requests := fake(t, func(int, *http.Request) *http.Response { return failure(404, CodeNotFound, "") })
+		if _, err := c.Wait(t.Context(), "g"); ErrorCode(err) != CodeNotFound || *requests != 1 {
+			t.Errorf("unknown gang: %d requests, error %v", *requests, err)
+		}
+
+		c, _ = fake(t, func(int, *http.Request) *http.Response { return nil })
+		start := time.Now()
+		if _, err := c.Wait(t.Context(), "g"); !errors.As(err, new(*ConnectionError)) || time.Since(start) < maxOutage {
+			t.Errorf("outage: error %v after %s", err, time.Since(start))
+		}
+
+		c, _ = fake(t, func(_ int, r *http.Request) *http.Response { return stalled(r) })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Wait(ctx, "g"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("deadline: error %v", err)
+		}
+	})
+}
+
+func TestDownloadErrors(t *testing.T) {
+	c, _ := fake(t, func(int, *http.Request) *http.Response { return success(strings.NewReader("corrupt")) })
+	g := Gang{ID: "g", Artifact: &Artifact{SHA256: strings.Repeat("0", 64), Bytes: 7}}
+	if err := c.DownloadArtifact(t.Context(), g, io.Discard); !errors.Is(err, ErrChecksum) {
+		t.Errorf("corrupt artifact: %v", err)
+	}
+	if err := c.DownloadThumbnail(t.Context(), g, io.Discard); ErrorCode(err) != CodeNoArtifact {
+		t.Errorf("missing thumbnail: %v", err)
+	}
+}
+
+func TestAddresses(t *testing.T) {
+	for address, want := range map[string]string{
+		"": DefaultAddress, "agent:4750": "http://agent:4750", "https://proxy/gangd/": "https://proxy/gangd",
+		"ftp://agent": "", "http://": "", "http://agent?x=1": "",
+	} {
+		got := ""
+		if c, err := New(Config{Address: address}); err == nil {
+			got = c.address
+		}
+		if got != want {
+			t.Errorf("%q: got %q, want %q", address, got, want)
+		}
+	}
+}
+
+func TestNoServerDependencies(t *testing.T) {
+	pkg, err := build.ImportDir(".", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range pkg.Imports {
+		if strings.Contains(path, ".") && path != "github.com/cenkalti/backoff/v5" {
+			t.Errorf("the client imports %s", path)
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Cluster is the node inventory.
+type Cluster struct {
+	Levels []string     `json:"levels" jsonschema:"Topology levels, widest first"`
+	Nodes  []NodeStatus `json:"nodes"`
+}
+
+// NodeStatus is the status of a node.
+type NodeStatus struct {
+	ID                 string         `json:"id" jsonschema:"Nomad node ID"`
+	Name               string         `json:"name"`
+	Domains            []string       `json:"domains" jsonschema:"The node's domain at each topology level"`
+	State              string         `json:"state" jsonschema:"ready, draining, ineligible, down, maintenance, silent, leaving, full or unknown"`
+	Why                string         `json:"why,omitempty" jsonschema:"Why the node is not ready"`
+	GPUs               []GPUStatus    `json:"gpus"`
+	Free               int            `json:"free" jsonschema:"Number of free GPUs"`
+	Resources          *NodeResources `json:"room,omitempty" jsonschema:"CPU and memory, if Nomad reports them"`
+	HeartbeatAgeMillis int64          `json:"heard_ms" jsonschema:"Time since the last heartbeat; -1 if there was none"`
+	Plugin             string         `json:"plugin,omitempty" jsonschema:"Version of the driver plugin"`
+	ClockAheadMillis   int64          `json:"clock_ahead_ms,omitempty" jsonschema:"Clock skew relative to the leader"`
+}
+
+// NodeResources is a node's CPU and memory.
+type NodeResources struct {
+	Capacity  Resources `json:"capacity" jsonschema:"Total allocatable"`
+	OtherJobs Resources `json:"foreign" jsonschema:"Allocated to Nomad jobs that gangd does not manage"`
+	Free      Resources `json:"left" jsonschema:"Unallocated"`
+}
+
+// Resources is an amount of CPU and memory.
+type Resources struct {
+	CPUMHz    int `json:"cpu_mhz"`
+	MemoryMiB int `json:"memory_mib"`
+}
+
+// GPUStatus is the status of a GPU.
+type GPUStatus struct {
+	Index     int    `json:"index"`
+	UUID      string `json:"uuid"`
+	Model     string `json:"model"`
+	MemoryMiB int    `json:"memory_mib"`
+	Island    int    `json:"island" jsonschema:"Group of directly interconnected GPUs"`
+	NUMA      int    `json:"numa"`
+	Healthy   bool   `json:"healthy"`
+	Reason    string `json:"reason,omitempty" jsonschema:"Why the GPU is unavailable"`
+	Faults    int    `json:"faults_24h,omitempty" jsonschema:"Faults in the last 24 hours"`
+	Job       string `json:"job,omitempty" jsonschema:"Nomad job outside gangd that holds the GPU"`
+	Gang      string `json:"gang,omitempty" jsonschema:"Gang that holds the GPU"`
+	Lane      string `json:"lane,omitempty" jsonschema:"Lane that holds the GPU; idle if gang is absent"`
+}
+
+// Cluster returns the nodes with the given IDs or names, or all nodes if none is
+// given. It requires an operator token.
+func (c *Client) Cluster(ctx context.Context, nodes ...string) (Cluster, error) {
+	query := url.Values{}
+	for _, node := range nodes {
+		query.Add("node", node)
+	}
+	return call[Cluster](ctx, c, http.MethodGet, withQuery("/v1/cluster", query), nil)
+}

@@ -1,0 +1,10 @@
+// Package client is the Go client for gangd's HTTP API, and defines the API's
+// request and response types. It imports no server code.
+//
+// It covers gangs, cluster operations, tokens and webhooks. Videos are created
+// with any OpenAI SDK.
+//
+// A request that the agent rejects returns an [*Error]; branch on its code, not
+// on its message. Timestamps are Unix milliseconds unless a field says otherwise.
+// The jsonschema tags document the fields, both here and in /openapi.json.
+package client

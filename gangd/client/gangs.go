@@ -1,0 +1,85 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+)
+
+// Gangs is a list of gangs.
+type Gangs struct {
+	Gangs []Gang `json:"gangs"`
+	Total int    `json:"total" jsonschema:"Number of matching gangs, including those beyond the limit"`
+}
+
+// GangFilter selects gangs. Empty fields match every gang.
+type GangFilter struct {
+	State  State
+	Tenant string
+	// Prefix matches the start of the ID.
+	Prefix string
+	// Limit defaults to 1,000 and may be up to 10,000.
+	Limit int
+}
+
+// Reorder says where to move a pending gang. Set exactly one field.
+type Reorder struct {
+	Before string `json:"before,omitempty" jsonschema:"ID of a pending gang of the same tenant and tier"`
+	To     string `json:"to,omitempty" jsonschema:"first or last"`
+}
+
+// Values of Reorder.To.
+const (
+	ToFirst = "first"
+	ToLast  = "last"
+)
+
+func gangPath(id string) string { return "/v1/gangs/" + url.PathEscape(id) }
+
+// Gangs lists active gangs in order of acceptance, followed by recently finished
+// ones. Archived gangs are available only through Gang.
+func (c *Client) Gangs(ctx context.Context, filter GangFilter) (Gangs, error) {
+	query := url.Values{}
+	for name, value := range map[string]string{"state": string(filter.State), "tenant": filter.Tenant, "prefix": filter.Prefix} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	if filter.Limit != 0 {
+		query.Set("limit", strconv.Itoa(filter.Limit))
+	}
+	return call[Gangs](ctx, c, http.MethodGet, withQuery("/v1/gangs", query), nil)
+}
+
+// Gang returns a gang by its full ID.
+func (c *Client) Gang(ctx context.Context, id string) (Gang, error) {
+	return call[Gang](ctx, c, http.MethodGet, gangPath(id), nil)
+}
+
+// Explain returns why a gang is pending, and when it should start or end.
+func (c *Client) Explain(ctx context.Context, id string) (Explanation, error) {
+	return call[Explanation](ctx, c, http.MethodGet, gangPath(id)+"/explain", nil)
+}
+
+// Cancel cancels a gang without waiting for its processes to exit. It is
+// idempotent, and fails with CodeEnded if the gang has succeeded or failed.
+func (c *Client) Cancel(ctx context.Context, id string) (Gang, error) {
+	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/cancel", nil)
+}
+
+// Hold prevents a pending gang from starting. It fails with CodeNotWaiting if the
+// gang is not pending.
+func (c *Client) Hold(ctx context.Context, id string) (Gang, error) {
+	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/hold", nil)
+}
+
+// Release undoes Hold.
+func (c *Client) Release(ctx context.Context, id string) (Gang, error) {
+	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/release", nil)
+}
+
+// Reorder moves a pending gang within its tenant and tier.
+func (c *Client) Reorder(ctx context.Context, id string, to Reorder) (Gang, error) {
+	return call[Gang](ctx, c, http.MethodPost, gangPath(id)+"/reorder", to)
+}

@@ -1,0 +1,47 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// Readiness is the status of an agent that can serve requests.
+type Readiness struct {
+	Status  string `json:"status"`
+	Leading bool   `json:"leading" jsonschema:"Whether this agent is the leader"`
+	Leader  string `json:"leader" jsonschema:"HTTP address of the leader"`
+}
+
+// Report is the result of the cluster diagnostics.
+type Report struct {
+	By       string    `json:"by,omitempty" jsonschema:"Agent that ran the checks"`
+	Findings []Finding `json:"findings"`
+}
+
+// Finding is a problem that the diagnostics found.
+type Finding struct {
+	Where       string `json:"where" jsonschema:"consul, nomad, blob, gangd or a node name"`
+	Problem     string `json:"problem"`
+	Advice      string `json:"do" jsonschema:"Recommended action"`
+	Repaired    string `json:"mended,omitempty" jsonschema:"Repair that was applied"`
+	Job         string `json:"job,omitempty" jsonschema:"Orphaned Nomad job"`
+	Checkpoints string `json:"checkpoints,omitempty" jsonschema:"Finished gang whose checkpoints remain"`
+	Lane        string `json:"lane,omitempty" jsonschema:"Lane whose Nomad job is missing"`
+}
+
+// Ready checks that the agent is the leader or knows the leader. It fails with
+// CodeNotReady if that is still not so after Config.RetryTimeout.
+func (c *Client) Ready(ctx context.Context) (Readiness, error) {
+	return call[Readiness](ctx, c, http.MethodGet, "/readyz", nil)
+}
+
+// Diagnose checks Consul, Nomad, the nodes and the blob store. It requires an
+// operator token.
+func (c *Client) Diagnose(ctx context.Context) (Report, error) {
+	return call[Report](ctx, c, http.MethodGet, "/v1/doctor", nil)
+}
+
+// Repair is like Diagnose, and also applies the repairs that are safe.
+func (c *Client) Repair(ctx context.Context) (Report, error) {
+	return call[Report](ctx, c, http.MethodPost, "/v1/doctor", nil)
+}

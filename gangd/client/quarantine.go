@@ -1,0 +1,36 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Quarantine lists quarantined GPUs.
+type Quarantine struct {
+	GPUs []QuarantineStatus `json:"gpus"`
+}
+
+// QuarantineStatus is a GPU that is excluded from scheduling.
+type QuarantineStatus struct {
+	Version int    `json:"v,omitempty" jsonschema:"Schema version"`
+	UUID    string `json:"uuid"`
+	Since   int64  `json:"since_ms" jsonschema:"Unix milliseconds"`
+	Why     string `json:"why"`
+	Gang    string `json:"gang,omitempty" jsonschema:"Gang that was using the GPU"`
+	Attempt int    `json:"attempt,omitempty"`
+	Lane    string `json:"lane,omitempty" jsonschema:"Lane with unkillable processes; the quarantine ends when they exit"`
+	Node    string `json:"node,omitempty" jsonschema:"Absent if no node reports the GPU"`
+	Index   int    `json:"index"`
+}
+
+// Quarantine lists quarantined GPUs. It requires an operator token.
+func (c *Client) Quarantine(ctx context.Context) (Quarantine, error) {
+	return call[Quarantine](ctx, c, http.MethodGet, "/v1/quarantine", nil)
+}
+
+// ReleaseGPU ends the quarantine of the GPU with this UUID or unique UUID prefix,
+// and returns the remaining GPUs. It requires an operator token.
+func (c *Client) ReleaseGPU(ctx context.Context, uuid string) (Quarantine, error) {
+	return call[Quarantine](ctx, c, http.MethodDelete, "/v1/quarantine/"+url.PathEscape(uuid), nil)
+}

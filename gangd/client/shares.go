@@ -1,0 +1,50 @@
+package client
+
+import (
+	"context"
+	"net/http"
+)
+
+// Shares is GPU usage and demand by tenant and tier.
+type Shares struct {
+	Capacity int           `json:"capacity" jsonschema:"Usable GPUs"`
+	Running  int           `json:"running" jsonschema:"GPUs held by gangs"`
+	Free     int           `json:"free"`
+	Tenants  []TenantShare `json:"tenants" jsonschema:"Sorted by name"`
+	Tiers    []TierShare   `json:"tiers" jsonschema:"Highest priority first"`
+}
+
+// TenantShare is one tenant's usage, demand and fair share.
+type TenantShare struct {
+	Name       string  `json:"name"`
+	Weight     float64 `json:"weight"`
+	Guaranteed int     `json:"guaranteed,omitempty" jsonschema:"Guaranteed GPUs"`
+	MaxGPUs    int     `json:"max_gpus,omitempty" jsonschema:"GPU quota"`
+	Running    int     `json:"running" jsonschema:"GPUs in use"`
+	Waiting    int     `json:"waiting" jsonschema:"Pending gangs, excluding held ones"`
+	Wanted     int     `json:"wanted" jsonschema:"GPUs requested by those gangs"`
+	Entitled   float64 `json:"entitled" jsonschema:"Weighted max-min fair share in GPUs"`
+	Past       float64 `json:"past" jsonschema:"Decayed past usage in GPUs"`
+	GPUMillis  int64   `json:"gpu_ms" jsonschema:"Total GPU time charged"`
+}
+
+// TierShare is one tier's usage, demand and queue times.
+type TierShare struct {
+	Name             string  `json:"name"`
+	Priority         int     `json:"priority"`
+	MinShare         float64 `json:"min_share,omitempty" jsonschema:"Minimum fraction of the cluster"`
+	CreditGPUSeconds float64 `json:"credit_gpu_s,omitempty" jsonschema:"Unused min_share accumulated"`
+	Running          int     `json:"running" jsonschema:"GPUs in use"`
+	Waiting          int     `json:"waiting" jsonschema:"Pending gangs"`
+	Wanted           int     `json:"wanted" jsonschema:"GPUs requested by those gangs"`
+	OldestMillis     int64   `json:"oldest_ms,omitempty" jsonschema:"Queue time of the oldest pending gang"`
+	Starts           int     `json:"starts,omitempty" jsonschema:"Number of recent starts sampled"`
+	MedianMillis     int64   `json:"median_wait_ms,omitempty" jsonschema:"Median queue time of the sample"`
+	TargetMillis     int64   `json:"target_wait_ms,omitempty" jsonschema:"Target queue time"`
+	Met              int     `json:"met,omitempty" jsonschema:"Sampled starts that met the target"`
+}
+
+// Shares returns usage by tenant and tier. A tenant token sees no other tenant.
+func (c *Client) Shares(ctx context.Context) (Shares, error) {
+	return call[Shares](ctx, c, http.MethodGet, "/v1/shares", nil)
+}

@@ -1,0 +1,63 @@
+package client
+
+import (
+	"encoding/json"
+	"time"
+)
+
+// Spec is an accepted gang specification, with defaults and template settings
+// filled in. To submit a gang, use GangRequest.
+type Spec struct {
+	Version         int                 `json:"v,omitempty" jsonschema:"Schema version"`
+	Name            string              `json:"name"`
+	Template        string              `json:"template"`
+	Tenant          string              `json:"tenant"`
+	Tier            string              `json:"tier"`
+	GPUs            int                 `json:"gpus"`
+	GPUsPerNode     int                 `json:"gpus_per_node,omitempty"`
+	GPU             string              `json:"gpu,omitempty" jsonschema:"Required GPU model"`
+	GPUMemoryMiB    int                 `json:"gpu_memory_mib,omitempty" jsonschema:"Minimum memory per GPU"`
+	Topology        Topology            `json:"topology,omitzero"`
+	Estimate        time.Duration       `json:"estimate_ns,omitempty" jsonschema:"Expected run time"`
+	MaxRun          time.Duration       `json:"max_run_ns,omitempty" jsonschema:"Run time limit across all attempts"`
+	ReadyTimeout    time.Duration       `json:"ready_timeout_ns,omitempty" jsonschema:"Startup time limit, from the template"`
+	MemberResources MemberResources     `json:"member_need,omitzero" jsonschema:"CPU and memory per member, from the template"`
+	InfraRetries    int                 `json:"infra_retries"`
+	Elastic         []Size              `json:"elastic,omitempty" jsonschema:"Allowed sizes in ascending order"`
+	Model           string              `json:"model,omitempty"`
+	Checkpoint      *Checkpoint         `json:"checkpoint,omitempty"`
+	Pinned          bool                `json:"pinned,omitempty" jsonschema:"The gang is not preemptible"`
+	Reuse           string              `json:"reuse,omitempty"`
+	Params          json.RawMessage     `json:"params,omitempty"`
+	Inputs          map[string]Artifact `json:"inputs,omitempty" jsonschema:"Files provided to the runner, by name"`
+	Video           string              `json:"video,omitempty" jsonschema:"ID of the video that this gang generates"`
+	Overrides       *Overrides          `json:"overrides,omitempty" jsonschema:"Parts of the program that the gang supplies instead of its template"`
+}
+
+// Overrides is the command, arguments, environment and files that a gang supplies.
+type Overrides struct {
+	Command string              `json:"command,omitempty"`
+	Args    []string            `json:"args,omitzero"`
+	Env     map[string]string   `json:"env,omitempty"`
+	Files   map[string]Artifact `json:"files,omitempty" jsonschema:"Uploaded files by relative path"`
+}
+
+// MemberResources is the CPU and memory that each member requires.
+type MemberResources struct {
+	CPUMHz    int `json:"cpu_mhz,omitempty"`
+	Cores     int `json:"cores,omitempty" jsonschema:"Reserved cores"`
+	MemoryMiB int `json:"memory_mib,omitempty"`
+}
+
+// Size is one size of an elastic gang.
+type Size struct {
+	GPUs int           `json:"gpus"`
+	Run  time.Duration `json:"run_ns" jsonschema:"Expected run time at this size"`
+}
+
+// Checkpoint is the accepted form of a CheckpointRequest.
+type Checkpoint struct {
+	Every   time.Duration `json:"every_ns,omitempty"`
+	Cost    time.Duration `json:"cost_ns,omitempty"`
+	Restore time.Duration `json:"restore_ns,omitempty"`
+}

@@ -1,0 +1,50 @@
+package client
+
+// State is a gang's lifecycle state.
+type State string
+
+// Gang states.
+const (
+	Queued     State = "queued"     // waiting to be placed
+	Reserved   State = "reserved"   // waiting, with a reservation
+	Launching  State = "launching"  // placed; members are starting
+	Running    State = "running"    // all members have started
+	Finishing  State = "finishing"  // the result is stored; members are exiting
+	Preempting State = "preempting" // stopping in order to be requeued
+	Recovering State = "recovering" // a member failed; the others are stopping
+	Stopping   State = "stopping"   // stopping for good; see Gang.Target
+	Succeeded  State = "succeeded"
+	Failed     State = "failed"
+	Cancelled  State = "cancelled"
+)
+
+// Terminal reports whether the state is final.
+func (s State) Terminal() bool { return s == Succeeded || s == Failed || s == Cancelled }
+
+// Placed reports whether a gang in this state holds GPUs.
+func (s State) Placed() bool {
+	switch s {
+	case Launching, Running, Finishing, Preempting, Recovering, Stopping:
+		return true
+	}
+	return false
+}
+
+// WaitCode says why a gang is pending. Later releases may add codes.
+type WaitCode string
+
+// Wait codes.
+const (
+	WaitStarting    WaitCode = "starting"            // a new leader is reconciling
+	WaitHeld        WaitCode = "held"                // held by its user
+	WaitVictims     WaitCode = "waiting_for_victims" // preempted gangs are still stopping
+	WaitQuota       WaitCode = "quota"               // the tenant is at its GPU limit
+	WaitBackoff     WaitCode = "backoff"             // backing off after a failure
+	WaitReserved    WaitCode = "reserved_for_other"  // would delay another gang's reservation
+	WaitMaintenance WaitCode = "maintenance"         // would overlap a maintenance window
+	WaitFairShare   WaitCode = "fair_share"          // a tenant with less usage went first
+	WaitCapacity    WaitCode = "capacity"            // too few free GPUs
+	WaitGPUModel    WaitCode = "gpu_model"           // too few of one suitable model
+	WaitTopology    WaitCode = "topology"            // too few in one required domain
+	WaitFragmented  WaitCode = "fragmented"          // too few on individual nodes
+)

@@ -1,0 +1,172 @@
+package client
+
+// Gang is the status of a gang. Lists omit Spec and Attempts.
+type Gang struct {
+	Version           int               `json:"v" jsonschema:"Schema version"`
+	ID                string            `json:"id" jsonschema:"The gang's name and a unique suffix, such as sea-k3v9qd2m"`
+	State             State             `json:"state"`
+	Seq               uint64            `json:"seq" jsonschema:"Unique number that increases in order of acceptance"`
+	Order             uint64            `json:"order,omitempty" jsonschema:"Replaces seq in the queue order after a reorder"`
+	Held              bool              `json:"held,omitempty" jsonschema:"The gang will not start until it is released"`
+	Tenant            string            `json:"tenant"`
+	Tier              string            `json:"tier"`
+	Template          string            `json:"tmpl"`
+	GPUs              int               `json:"gpus" jsonschema:"Requested GPUs; an elastic gang may run at another size"`
+	PerNode           int               `json:"per_node" jsonschema:"GPUs per member"`
+	Accepted          int64             `json:"accepted" jsonschema:"Time of acceptance in Unix milliseconds"`
+	Attempt           int               `json:"attempt,omitempty" jsonschema:"Current attempt, starting at 1"`
+	Fence             Fence             `json:"fence,omitzero" jsonschema:"Leader term that placed the current attempt"`
+	Members           []Member          `json:"members,omitempty" jsonschema:"Placement in rank order"`
+	Avoid             []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes on which earlier attempts failed"`
+	BackoffUntil      int64             `json:"rest_until_ms,omitempty" jsonschema:"End of the retry backoff in Unix milliseconds"`
+	Failures          int               `json:"failures,omitempty" jsonschema:"Failed attempts that count against infra_retries"`
+	RunMillis         int64             `json:"run_ms,omitempty" jsonschema:"Total run time of finished attempts"`
+	GPUMillis         int64             `json:"gpu_ms,omitempty" jsonschema:"GPU time charged to the tenant"`
+	FixedSize         bool              `json:"rigid,omitempty" jsonschema:"The runner can resume only at the size of its checkpoint"`
+	Guaranteed        bool              `json:"owed,omitempty" jsonschema:"The attempt started within a tenant guarantee or a tier's min_share"`
+	Why               string            `json:"why,omitempty" jsonschema:"Why the gang or its last attempt was stopped"`
+	Times             Times             `json:"times,omitzero"`
+	Checkpoints       []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
+	HasCheckpointData bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
+	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
+	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
+	Thumbnail         *Artifact         `json:"thumbnail,omitempty"`
+	Target            State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
+	Spec              *Spec             `json:"spec,omitempty"`
+	Code              WaitCode          `json:"code,omitempty" jsonschema:"Why the gang is pending, as a stable code"`
+	Reason            string            `json:"reason,omitempty" jsonschema:"Why the gang is pending, as human-readable text"`
+	Position          int               `json:"position,omitempty" jsonschema:"Queue position, starting at 1"`
+	Progress          *Progress         `json:"progress,omitempty"`
+	Lanes             []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`
+	AvoidNames        []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
+}
+
+// Size returns the GPUs that the gang was placed on, or else those it requested.
+func (g Gang) Size() int {
+	if len(g.Members) == 0 {
+		return g.GPUs
+	}
+	n := 0
+	for _, m := range g.Members {
+		n += len(m.GPUs)
+	}
+	return n
+}
+
+// EndedAttempt returns the current attempt if it has finished, or else nil.
+func (g Gang) EndedAttempt() *Attempt {
+	if n := len(g.Attempts); n > 0 && g.Attempts[n-1].N == g.Attempt {
+		return &g.Attempts[n-1]
+	}
+	return nil
+}
+
+// LatestCheckpoint returns the checkpoint that the next attempt would resume
+// from, or nil.
+func (g Gang) LatestCheckpoint() *SavedCheckpoint {
+	if len(g.Checkpoints) == 0 {
+		return nil
+	}
+	return &g.Checkpoints[0]
+}
+
+// Fence identifies a leader's term.
+type Fence struct {
+	Epoch uint64 `json:"epoch"`
+	Index uint64 `json:"index"`
+}
+
+// Member is the part of a gang on one node.
+type Member struct {
+	Node string `json:"node" jsonschema:"Nomad node ID"`
+	GPUs []int  `json:"gpus" jsonschema:"GPU indexes in rank order"`
+	Lane string `json:"lane,omitempty"`
+}
+
+// MemberStatus is the status of a member and its lane.
+type MemberStatus struct {
+	Member     int      `json:"member"`
+	Node       string   `json:"node" jsonschema:"Nomad node ID"`
+	NodeName   string   `json:"node_name"`
+	GPUs       []int    `json:"gpus" jsonschema:"GPU indexes in rank order"`
+	UUIDs      []string `json:"uuids,omitempty" jsonschema:"GPU UUIDs in rank order"`
+	Lane       string   `json:"lane,omitempty"`
+	LaneState  string   `json:"lane_state,omitempty" jsonschema:"opening, idle, busy, closing, lost or closed"`
+	Job        string   `json:"job,omitempty" jsonschema:"Nomad job ID"`
+	Allocation string   `json:"allocation,omitempty" jsonschema:"Nomad allocation ID"`
+}
+
+// Times holds the timestamps of the current attempt. Zero means not yet reached.
+type Times struct {
+	Queued     int64 `json:"queued,omitempty" jsonschema:"Requeued; absent in the first attempt. All times are Unix milliseconds"`
+	Decided    int64 `json:"decided,omitempty" jsonschema:"Placed by the scheduler"`
+	Dispatched int64 `json:"dispatched,omitempty" jsonschema:"Dispatched to Nomad"`
+	Allocated  int64 `json:"allocated,omitempty" jsonschema:"Allocated by Nomad"`
+	Admitted   int64 `json:"admitted,omitempty" jsonschema:"Keepers admitted"`
+	Ready      int64 `json:"ready,omitempty" jsonschema:"Runners ready"`
+	Started    int64 `json:"started,omitempty" jsonschema:"Members started"`
+	Stepped    int64 `json:"stepped,omitempty" jsonschema:"First step reported"`
+	Ended      int64 `json:"ended,omitempty"`
+}
+
+// Progress is the latest progress that a gang's ranks reported.
+type Progress struct {
+	Stage      string  `json:"stage,omitempty"`
+	Step       int     `json:"step" jsonschema:"Steps completed by the slowest rank"`
+	Steps      int     `json:"steps" jsonschema:"Total steps"`
+	StepMillis float64 `json:"step_ms,omitempty" jsonschema:"Duration of one step"`
+}
+
+// SavedCheckpoint is a checkpoint that was committed to the blob store.
+type SavedCheckpoint struct {
+	Attempt   int   `json:"n" jsonschema:"Attempt that wrote the checkpoint"`
+	Step      int   `json:"step"`
+	Steps     int   `json:"steps" jsonschema:"Total steps; 0 if the program reports none"`
+	RunMillis int64 `json:"run_ms" jsonschema:"Run time preserved, at the preferred size"`
+	At        int64 `json:"at" jsonschema:"Unix milliseconds"`
+	GPUs      int   `json:"gpus,omitempty" jsonschema:"Size of the gang at the time"`
+}
+
+// Attempt is a finished run of a gang.
+type Attempt struct {
+	N             int             `json:"n" jsonschema:"Attempt number, starting at 1"`
+	Decided       int64           `json:"decided" jsonschema:"Time of placement. All times are Unix milliseconds"`
+	Started       int64           `json:"started,omitempty"`
+	Ended         int64           `json:"ended"`
+	Why           string          `json:"why,omitempty" jsonschema:"Why the attempt was stopped; absent if it completed"`
+	WrongFrom     int             `json:"wrong_from,omitempty" jsonschema:"First step known to have incorrect results"`
+	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, resized or drained"`
+	For           string          `json:"for,omitempty" jsonschema:"ID of the preempting gang; hidden from other tenants"`
+	Mode          string          `json:"mode,omitempty" jsonschema:"graceful (checkpointed first) or hard"`
+	SavedStep     int             `json:"saved_step,omitempty" jsonschema:"Step that the next attempt resumes from"`
+	SavedOf       int             `json:"saved_of,omitempty" jsonschema:"Total steps; if absent, saved_step counts checkpoints"`
+	LostGPUMillis int64           `json:"lost_gpu_ms,omitempty" jsonschema:"GPU time since the last checkpoint"`
+	Members       []AttemptMember `json:"members,omitempty" jsonschema:"Up to 16 members; the one that ended the attempt is first"`
+}
+
+// AttemptMember says where one member of a finished attempt ran.
+type AttemptMember struct {
+	Member     int    `json:"member"`
+	Node       string `json:"node" jsonschema:"Nomad node ID"`
+	NodeName   string `json:"node_name,omitempty"`
+	Allocation string `json:"allocation,omitempty" jsonschema:"Nomad allocation ID"`
+}
+
+// Explanation is a gang's status with the scheduler's forecast.
+type Explanation struct {
+	Gang
+	Waiting   int     `json:"waiting,omitempty" jsonschema:"Number of pending gangs"`
+	Ahead     []Ahead `json:"ahead,omitempty" jsonschema:"The first five gangs ahead of this one"`
+	Starts    int64   `json:"starts,omitempty" jsonschema:"Reserved start in Unix milliseconds"`
+	Ends      int64   `json:"ends,omitempty" jsonschema:"Estimated end in Unix milliseconds"`
+	Protected int64   `json:"protected,omitempty" jsonschema:"End of preemption protection in Unix milliseconds"`
+}
+
+// Ahead is a gang that precedes another in the queue.
+type Ahead struct {
+	ID     string   `json:"id" jsonschema:"Empty for another tenant's gang"`
+	Tier   string   `json:"tier"`
+	Tenant string   `json:"tenant" jsonschema:"Empty for another tenant's gang"`
+	GPUs   int      `json:"gpus"`
+	Code   WaitCode `json:"code,omitempty"`
+}

@@ -1,0 +1,74 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"time"
+)
+
+// GangRequest is a gang to submit. It has the attributes of a gang file.
+type GangRequest struct {
+	Name         string              `json:"name" jsonschema:"Up to 40 lowercase letters, digits and hyphens; the prefix of the gang's ID"`
+	Template     string              `json:"template" jsonschema:"Parameterized Nomad job that defines how a member runs"`
+	GPUs         int                 `json:"gpus" jsonschema:"Total GPUs, from 1 to 1024; the preferred size of an elastic gang"`
+	GPUsPerNode  int                 `json:"gpus_per_node,omitempty" jsonschema:"Must divide gpus. Default: the largest divisor that fits the largest node"`
+	GPU          string              `json:"gpu,omitempty" jsonschema:"Required GPU model, such as H100-80GB. Default: any single model"`
+	GPUMemory    string              `json:"gpu_memory,omitempty" jsonschema:"Minimum memory per GPU, such as 60GiB or 80GB"`
+	Tenant       string              `json:"tenant,omitempty" jsonschema:"Default: the token's tenant, or else default"`
+	Tier         string              `json:"tier,omitempty" jsonschema:"Priority tier. Default: production"`
+	Estimate     Duration            `json:"estimate,omitempty" jsonschema:"Expected run time, used for reservations and backfill; not a limit"`
+	MaxRun       Duration            `json:"max_run,omitempty" jsonschema:"The gang fails when its run time across all attempts reaches this limit"`
+	InfraRetries *int                `json:"infra_retries,omitempty" jsonschema:"Restarts after the loss of a node, GPU or runner, from 0 to 100. Default: 3"`
+	Elastic      map[string]Duration `json:"elastic,omitempty" jsonschema:"Expected run time by GPU count, for each allowed size; must include gpus"`
+	Model        string              `json:"model,omitempty" jsonschema:"Model that the runner loads; placement prefers lanes that have it loaded"`
+	Preemptible  *bool               `json:"preemptible,omitempty" jsonschema:"Whether other gangs may preempt this one. Default: true"`
+	Reuse        string              `json:"reuse,omitempty" jsonschema:"Who may reuse the gang's lanes: any, tenant or never"`
+	Topology     Topology            `json:"topology,omitzero" jsonschema:"Placement constraints"`
+	Checkpoint   *CheckpointRequest  `json:"checkpoint,omitempty" jsonschema:"Declares that the gang can checkpoint and resume"`
+	Params       map[string]any      `json:"params,omitempty" jsonschema:"Passed to the runner; up to 64 KiB as JSON"`
+}
+
+// Topology constrains where a gang's members are placed.
+type Topology struct {
+	Require string `json:"require,omitempty" jsonschema:"All members must be in one domain of this level"`
+	Prefer  string `json:"prefer,omitempty" jsonschema:"Narrowest level to try for. Default: the cluster's narrowest"`
+	Segment int    `json:"segment,omitempty" jsonschema:"Each group of this many consecutive members shares a domain of the narrowest level"`
+}
+
+// CheckpointRequest configures checkpointing.
+type CheckpointRequest struct {
+	Every   Duration `json:"every,omitempty" jsonschema:"Run time between periodic checkpoints"`
+	Cost    Duration `json:"cost,omitempty" jsonschema:"Expected time to write a checkpoint"`
+	Restore Duration `json:"restore,omitempty" jsonschema:"Expected time to resume from a checkpoint"`
+}
+
+// Duration is a time.Duration that is encoded as a string, such as "1h30m".
+type Duration time.Duration
+
+// MarshalText implements encoding.TextMarshaler.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *Duration) UnmarshalText(text []byte) error {
+	parsed, err := time.ParseDuration(string(text))
+	if err == nil {
+		*d = Duration(parsed)
+	}
+	return err
+}
+
+// Submit submits gangs atomically, and returns them in the same order once they
+// are durable.
+func (c *Client) Submit(ctx context.Context, gangs ...GangRequest) (Gangs, error) {
+	return call[Gangs](ctx, c, http.MethodPost, "/v1/gangs", gangs)
+}
+
+// SubmitFile is like Submit for the contents of a gang file in HCL or JSON.
+func (c *Client) SubmitFile(ctx context.Context, src []byte) (Gangs, error) {
+	req := request{method: http.MethodPost, path: "/v1/gangs", contentType: "application/hcl", body: src}
+	if start := bytes.TrimSpace(src); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
+		req.contentType = "application/json"
+	}
+	return fetch[Gangs](ctx, c, req)
+}

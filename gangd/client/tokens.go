@@ -1,0 +1,64 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Role determines what a token may do.
+type Role string
+
+// Roles.
+const (
+	RoleOperator Role = "operator" // full access
+	RoleTenant   Role = "tenant"   // one tenant's gangs, videos and webhooks
+	RoleNode     Role = "node"     // the node link only
+)
+
+// Token describes an access token, without its secret.
+type Token struct {
+	ID      string `json:"id" jsonschema:"Public identifier, used in logs"`
+	Name    string `json:"name,omitempty"`
+	Role    Role   `json:"role"`
+	Tenant  string `json:"tenant,omitempty"`
+	Node    string `json:"node,omitempty" jsonschema:"Node that a node token is restricted to"`
+	Created int64  `json:"made_ms,omitempty" jsonschema:"Unix milliseconds"`
+	Expires int64  `json:"expires_ms,omitempty" jsonschema:"Unix milliseconds; absent if the token never expires"`
+}
+
+// Tokens is a list of tokens.
+type Tokens struct {
+	Tokens []Token `json:"tokens"`
+}
+
+// TokenRequest is a token to create.
+type TokenRequest struct {
+	Name      string `json:"name,omitempty" jsonschema:"Descriptive name"`
+	Role      Role   `json:"role"`
+	Tenant    string `json:"tenant,omitempty" jsonschema:"Required for the tenant role"`
+	Node      string `json:"node,omitempty" jsonschema:"Restricts a node token to this Nomad node name or ID"`
+	TTLMillis int64  `json:"ttl_ms,omitempty" jsonschema:"Lifetime. Default: no expiry"`
+}
+
+// CreatedToken is a new token with its secret.
+type CreatedToken struct {
+	Token
+	Secret string `json:"secret" jsonschema:"Cannot be retrieved later"`
+}
+
+// Tokens lists the tokens. Like the calls that change them, it requires an
+// operator token.
+func (c *Client) Tokens(ctx context.Context) (Tokens, error) {
+	return call[Tokens](ctx, c, http.MethodGet, "/v1/tokens", nil)
+}
+
+// CreateToken creates a token.
+func (c *Client) CreateToken(ctx context.Context, req TokenRequest) (CreatedToken, error) {
+	return call[CreatedToken](ctx, c, http.MethodPost, "/v1/tokens", req)
+}
+
+// RevokeToken revokes a token, and returns the remaining ones.
+func (c *Client) RevokeToken(ctx context.Context, id string) (Tokens, error) {
+	return call[Tokens](ctx, c, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil)
+}

@@ -1,0 +1,60 @@
+package api
+
+import (
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// The CLI's golden tests cover the other client methods against this server.
+
+func (a *guardedAgent) client(t *testing.T, token string) *client.Client {
+	t.Helper()
+	c, err := client.New(client.Config{Address: a.url, Token: token})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestClientSubmitsAndLists(t *testing.T) {
+	a := newGuarded(t)
+	c, ctx := a.client(t, a.acme), t.Context()
+	if ready, err := c.Ready(ctx); err != nil || !ready.Leading {
+		t.Errorf("Ready: %+v, %v", ready, err)
+	}
+	accepted, err := c.Submit(ctx, client.GangRequest{Name: "sea", Template: "ddim", GPUs: 8})
+	if err != nil {
+		t.Fatal(err)
+	}
+	list, err := c.Gangs(ctx, client.GangFilter{State: client.Queued, Tenant: "acme", Prefix: "sea", Limit: 5})
+	if err != nil || list.Total != 1 || list.Gangs[0].ID != accepted.Gangs[0].ID {
+		t.Errorf("Gangs: %+v, %v", list, err)
+	}
+	if _, err := c.Cluster(ctx); client.ErrorCode(err) != client.CodeForbidden {
+		t.Errorf("Cluster as a tenant: %v", err)
+	}
+}
+
+func TestClientManagesWebhooks(t *testing.T) {
+	a := newGuardedWith(t, Options{Videos: newVideos()})
+	c, ctx := a.client(t, a.acme), t.Context()
+	created, err := c.CreateWebhook(ctx, client.WebhookRequest{URL: "https://acme.example/hook"})
+	if err != nil || created.Secret == "" {
+		t.Fatalf("CreateWebhook: %+v, %v", created, err)
+	}
+	if rotated, err := c.RotateWebhook(ctx, created.ID); err != nil || rotated.ID != created.ID || rotated.Secret == "" {
+		t.Errorf("RotateWebhook: %+v, %v", rotated, err)
+	}
+	if list, err := c.Webhooks(ctx); err != nil || len(list.Data) != 1 || list.Data[0].Secret != "" {
+		t.Errorf("Webhooks: %+v, %v", list, err)
+	}
+	if list, err := c.Deliveries(ctx); err != nil || list.Object != "list" {
+		t.Errorf("Deliveries: %+v, %v", list, err)
+	}
+	for _, want := range []string{"", client.CodeNotFound} {
+		if err := c.DeleteWebhook(ctx, created.ID); client.ErrorCode(err) != want {
+			t.Errorf("DeleteWebhook: %v, want code %q", err, want)
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package api
+
+import (
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+func nodeView(n cluster.NodeStatus) client.NodeStatus {
+	return client.NodeStatus{
+		ID: n.ID, Name: n.Name, Domains: n.Domains, State: string(n.State), Why: n.Why,
+		GPUs: viewAll(n.GPUs, gpuView), Free: n.Free, Resources: viewOptional(n.Room, nodeResourcesView),
+		HeartbeatAgeMillis: n.HeardMillis, Plugin: n.Plugin, ClockAheadMillis: n.ClockAheadMillis,
+	}
+}
+
+func nodeResourcesView(r cluster.RoomStatus) client.NodeResources {
+	view := func(r cluster.Room) client.Resources {
+		return client.Resources{CPUMHz: r.CPUMHz, MemoryMiB: r.MemoryMiB}
+	}
+	return client.NodeResources{Capacity: view(r.Capacity), OtherJobs: view(r.Foreign), Free: view(r.Left)}
+}
+
+func gpuView(g cluster.GPUStatus) client.GPUStatus {
+	return client.GPUStatus{
+		Index: g.Index, UUID: g.UUID, Model: g.Model, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA,
+		Healthy: g.Healthy, Reason: g.Reason, Faults: g.Faults, Job: g.Job, Gang: g.Gang, Lane: g.Lane,
+	}
+}
+
+func sharesView(s gang.Shares) client.Shares {
+	return client.Shares{
+		Capacity: s.Capacity, Running: s.Running, Free: s.Free,
+		Tenants: viewAll(s.Tenants, tenantShareView), Tiers: viewAll(s.Tiers, tierShareView),
+	}
+}
+
+func tenantShareView(t gang.TenantShare) client.TenantShare {
+	return client.TenantShare{
+		Name: t.Name, Weight: t.Weight, Guaranteed: t.Guaranteed, MaxGPUs: t.MaxGPUs,
+		Running: t.Running, Waiting: t.Waiting, Wanted: t.Wanted, Entitled: t.Entitled, Past: t.Past, GPUMillis: t.GPUMillis,
+	}
+}
+
+func tierShareView(t gang.TierShare) client.TierShare {
+	return client.TierShare{
+		Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.CreditGPUSeconds,
+		Running: t.Running, Waiting: t.Waiting, Wanted: t.Wanted, OldestMillis: t.OldestMillis,
+		Starts: t.Starts, MedianMillis: t.MedianMillis, TargetMillis: t.TargetMillis, Met: t.Met,
+	}
+}
+
+func windowView(w gang.WindowStatus) client.WindowStatus {
+	return client.WindowStatus{
+		Window:    client.Window{Version: w.Version, Name: w.Name, From: w.From, Until: w.Until, Nodes: w.Nodes, Level: w.Level, Domain: w.Domain},
+		NodeNames: w.NodeNames,
+	}
+}
+
+func windowRecord(w client.Window) gang.Window {
+	return gang.Window{Version: w.Version, Name: w.Name, From: w.From, Until: w.Until, Nodes: w.Nodes, Level: w.Level, Domain: w.Domain}
+}
+
+func quarantineView(q gang.QuarantineStatus) client.QuarantineStatus {
+	return client.QuarantineStatus{
+		Version: q.Version, UUID: q.UUID, Since: q.Since, Why: q.Why,
+		Gang: string(q.Gang), Attempt: q.Attempt, Lane: string(q.Lane), Node: q.Node, Index: q.Index,
+	}
+}
+
+func tokenView(t auth.Token) client.Token {
+	return client.Token{ID: t.ID, Name: t.Name, Role: client.Role(t.Role), Tenant: t.Tenant, Node: t.Node, Created: t.Made, Expires: t.Expires}
+}
+
+// ReportView converts a diagnostic report to its API type.
+func ReportView(r doctor.Report) client.Report {
+	return client.Report{By: r.By, Findings: viewAll(r.Findings, findingView)}
+}
+
+func findingView(f doctor.Finding) client.Finding {
+	return client.Finding{
+		Where: f.Where, Problem: f.Problem, Advice: f.Do, Repaired: f.Mended,
+		Job: f.Job, Checkpoints: string(f.Checkpoints), Lane: string(f.Lane),
+	}
+}

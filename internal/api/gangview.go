@@ -1,0 +1,171 @@
+package api
+
+import (
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// The views convert stored records to API types field by field, so that a new
+// stored field is never published by accident. TestViewsMapEveryField fails until
+// it is mapped here or listed as omitted.
+
+// viewAll converts a slice. The result is never nil, so that it encodes as [].
+func viewAll[From, To any](in []From, view func(From) To) []To {
+	out := make([]To, len(in))
+	for i := range in {
+		out[i] = view(in[i])
+	}
+	return out
+}
+
+func viewOptional[From, To any](in *From, view func(From) To) *To {
+	if in == nil {
+		return nil
+	}
+	return new(view(*in))
+}
+
+// GangView converts a gang's status to its API type. It does not redact.
+func GangView(g gang.Status) client.Gang {
+	return client.Gang{
+		Version:           g.Version,
+		ID:                string(g.ID),
+		State:             client.State(g.State),
+		Seq:               g.Seq,
+		Order:             g.Order,
+		Held:              g.Held,
+		Tenant:            g.Tenant,
+		Tier:              g.Tier,
+		Template:          g.Template,
+		GPUs:              g.GPUs,
+		PerNode:           g.PerNode,
+		Accepted:          g.Accepted,
+		Attempt:           g.Attempt,
+		Fence:             client.Fence{Epoch: g.Fence.Epoch, Index: g.Fence.Index},
+		Members:           viewAll(g.Members, memberView),
+		Avoid:             g.Avoid,
+		BackoffUntil:      g.RestUntil,
+		Failures:          g.Failures,
+		RunMillis:         g.RunMillis,
+		GPUMillis:         g.GPUMillis,
+		FixedSize:         g.Rigid,
+		Guaranteed:        g.Owed,
+		Why:               g.Why,
+		Times:             timesView(g.Times),
+		Checkpoints:       viewAll(g.Saved, savedView),
+		HasCheckpointData: g.Saves,
+		Attempts:          viewAll(g.Attempts, attemptView),
+		Artifact:          viewOptional(g.Artifact, artifactView),
+		Thumbnail:         viewOptional(g.Thumbnail, artifactView),
+		Target:            client.State(g.Target),
+		Spec:              viewOptional(g.Spec, specView),
+		Code:              client.WaitCode(g.Code),
+		Reason:            g.Reason,
+		Position:          g.Position,
+		Progress:          viewOptional(g.Progress, progressView),
+		Lanes:             viewAll(g.Lanes, memberStatusView),
+		AvoidNames:        g.AvoidNames,
+	}
+}
+
+func specView(s gang.Spec) client.Spec {
+	return client.Spec{
+		Version:         s.Version,
+		Name:            s.Name,
+		Template:        s.Template,
+		Tenant:          s.Tenant,
+		Tier:            s.Tier,
+		GPUs:            s.GPUs,
+		GPUsPerNode:     s.GPUsPerNode,
+		GPU:             s.GPU,
+		GPUMemoryMiB:    s.GPUMemoryMiB,
+		Topology:        client.Topology{Require: s.Topology.Require, Prefer: s.Topology.Prefer, Segment: s.Topology.Segment},
+		Estimate:        s.Estimate,
+		MaxRun:          s.MaxRun,
+		ReadyTimeout:    s.ReadyTimeout,
+		MemberResources: client.MemberResources{CPUMHz: s.MemberNeed.CPUMHz, Cores: s.MemberNeed.Cores, MemoryMiB: s.MemberNeed.MemoryMiB},
+		InfraRetries:    s.InfraRetries,
+		Elastic:         viewAll(s.Elastic, sizeView),
+		Model:           s.Model,
+		Checkpoint:      viewOptional(s.Checkpoint, checkpointView),
+		Pinned:          s.Pinned,
+		Reuse:           string(s.Reuse),
+		Params:          s.Params,
+		Inputs:          filesView(s.Inputs),
+		Video:           s.Video,
+		Overrides:       viewOptional(s.Overrides, overridesView),
+	}
+}
+
+func overridesView(o gang.Overrides) client.Overrides {
+	return client.Overrides{Command: o.Command, Args: o.Args, Env: o.Env, Files: filesView(o.Files)}
+}
+
+func filesView(files map[string]gang.Artifact) map[string]client.Artifact {
+	out := make(map[string]client.Artifact, len(files))
+	for name, a := range files {
+		out[name] = artifactView(a)
+	}
+	return out
+}
+
+func sizeView(s gang.Size) client.Size { return client.Size{GPUs: s.GPUs, Run: s.Run} }
+
+func checkpointView(c gang.Checkpoint) client.Checkpoint {
+	return client.Checkpoint{Every: c.Every, Cost: c.Cost, Restore: c.Restore}
+}
+
+func memberView(m gang.Member) client.Member {
+	return client.Member{Node: m.Node, GPUs: m.GPUs, Lane: string(m.Lane)}
+}
+
+func memberStatusView(m gang.MemberStatus) client.MemberStatus {
+	return client.MemberStatus{
+		Member: m.Member, Node: m.Node, NodeName: m.NodeName, GPUs: m.GPUs, UUIDs: m.UUIDs,
+		Lane: string(m.Lane), LaneState: string(m.LaneState), Job: m.Job, Allocation: m.Allocation,
+	}
+}
+
+func timesView(t gang.Times) client.Times {
+	return client.Times{
+		Queued: t.Queued, Decided: t.Decided, Dispatched: t.Dispatched, Allocated: t.Allocated,
+		Admitted: t.Admitted, Ready: t.Ready, Started: t.Started, Stepped: t.Stepped, Ended: t.Ended,
+	}
+}
+
+func savedView(s gang.Saved) client.SavedCheckpoint {
+	return client.SavedCheckpoint{Attempt: s.Attempt, Step: s.Step, Steps: s.Steps, RunMillis: s.RunMillis, At: s.At, GPUs: s.GPUs}
+}
+
+func attemptView(a gang.Attempt) client.Attempt {
+	return client.Attempt{
+		N: a.N, Decided: a.Decided, Started: a.Started, Ended: a.Ended,
+		Why: a.Why, WrongFrom: a.WrongFrom, Cause: a.Cause, For: string(a.For), Mode: a.Mode,
+		SavedStep: a.SavedStep, SavedOf: a.SavedOf, LostGPUMillis: a.LostGPUMillis,
+		Members: viewAll(a.Members, attemptMemberView),
+	}
+}
+
+func attemptMemberView(m gang.AttemptMember) client.AttemptMember {
+	return client.AttemptMember{Member: m.Member, Node: m.Node, NodeName: m.NodeName, Allocation: m.Allocation}
+}
+
+func artifactView(a gang.Artifact) client.Artifact {
+	return client.Artifact{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType}
+}
+
+func progressView(p gang.Progress) client.Progress {
+	return client.Progress{Stage: p.Stage, Step: p.Step, Steps: p.Steps, StepMillis: p.StepMillis}
+}
+
+// ExplanationView converts a gang's outlook to its API type. It does not redact.
+func ExplanationView(o gang.Outlook) client.Explanation {
+	return client.Explanation{
+		Gang: GangView(o.Status), Waiting: o.Waiting, Ahead: viewAll(o.Ahead, aheadView),
+		Starts: o.Starts, Ends: o.Ends, Protected: o.Protected,
+	}
+}
+
+func aheadView(a gang.Ahead) client.Ahead {
+	return client.Ahead{ID: string(a.ID), Tier: a.Tier, Tenant: a.Tenant, GPUs: a.GPUs, Code: client.WaitCode(a.Code)}
+}

@@ -1,0 +1,172 @@
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// omitted lists the stored fields that the API deliberately does not serve, as
+// "package.Type.Field", with the reason.
+var omitted = map[string]string{}
+
+// serverSet lists the specification fields that a submission cannot set.
+var serverSet = map[string]string{
+	"gang.Spec.Version":      "set on acceptance",
+	"gang.Spec.ReadyTimeout": "read from the template",
+	"gang.Spec.MemberNeed":   "read from the template",
+	"gang.Spec.Inputs":       "set by the video service",
+	"gang.Spec.Overrides":    "gang files have no attributes for it",
+	"gang.Spec.Video":        "set by the video service",
+}
+
+func TestViewsMapEveryField(t *testing.T) {
+	checkView(t, ExplanationView) // includes the status, record and specification
+	checkView(t, nodeView)
+	checkView(t, sharesView)
+	checkView(t, windowView)
+	checkView(t, windowRecord)
+	checkView(t, quarantineView)
+	checkView(t, tokenView)
+	checkView(t, ReportView)
+	checkView(t, failureView)
+	checkView(t, verdictView)
+}
+
+// checkView sets one field at a time, and expects its value at the same JSON path
+// of the view. That also catches two fields that are swapped.
+func checkView[From, To any](t *testing.T, view func(From) To) {
+	t.Helper()
+	var in From
+	setEachField(reflect.ValueOf(&in).Elem(), "", func(field string) {
+		served := flatJSON(t, view(in))
+		for path, want := range flatJSON(t, in) {
+			if served[path] != want {
+				t.Errorf("%s: %s is served as %v, want %v: map it to a client type, or add it to omitted", field, path, served[path], want)
+			}
+		}
+	})
+}
+
+// setEachField calls check once per leaf of v, with only that leaf non-zero.
+func setEachField(v reflect.Value, name string, check func(field string)) {
+	defer v.SetZero()
+	switch {
+	case v.Kind() == reflect.Struct:
+		for field, value := range v.Fields() {
+			if name := v.Type().String() + "." + field.Name; field.IsExported() && omitted[name] == "" {
+				setEachField(value, name, check)
+			}
+		}
+	case v.Kind() == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		setEachField(v.Elem(), name, check)
+	case v.Kind() == reflect.Slice && v.Type() != reflect.TypeFor[json.RawMessage]():
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		setEachField(v.Index(0), name, check)
+	case v.Kind() == reflect.Map:
+		v.Set(reflect.MakeMap(v.Type()))
+		elem := reflect.New(v.Type().Elem()).Elem()
+		setEachField(elem, name, func(field string) {
+			v.SetMapIndex(nonZero(v.Type().Key()), elem)
+			check(field)
+		})
+	default:
+		v.Set(nonZero(v.Type()))
+		check(name)
+	}
+}
+
+func nonZero(t reflect.Type) reflect.Value {
+	switch t.Kind() {
+	case reflect.Bool:
+		return reflect.ValueOf(true).Convert(t)
+	case reflect.String, reflect.Slice:
+		return reflect.ValueOf("7").Convert(t)
+	}
+	return reflect.ValueOf(7).Convert(t)
+}
+
+// flatJSON returns the scalars of a value's JSON encoding by path.
+func flatJSON(t *testing.T, value any) map[string]any {
+	t.Helper()
+	var decoded any
+	if err := json.Unmarshal(gang.Encode(value), &decoded); err != nil {
+		t.Fatal(err)
+	}
+	flat := map[string]any{}
+	var walk func(path string, v any)
+	walk = func(path string, v any) {
+		switch v := v.(type) {
+		case map[string]any:
+			for key, child := range v {
+				walk(path+"."+key, child)
+			}
+		case []any:
+			for i, child := range v {
+				walk(fmt.Sprintf("%s[%d]", path, i), child)
+			}
+		default:
+			flat[path] = v
+		}
+	}
+	walk("", decoded)
+	return flat
+}
+
+// fullRequest sets every attribute of a gang.
+func fullRequest() client.GangRequest {
+	const minute = client.Duration(time.Minute)
+	return client.GangRequest{
+		Name: "sea", Template: "ddim", Tenant: "acme", Tier: "background", Model: "wan", Reuse: "tenant",
+		GPUs: 16, GPUsPerNode: 8, GPU: "H100-80GB", GPUMemory: "60GiB",
+		Estimate: minute, MaxRun: 90 * minute, InfraRetries: new(5), Preemptible: new(false),
+		Elastic:    map[string]client.Duration{"8": 2 * minute, "16": minute},
+		Topology:   client.Topology{Require: "spine", Prefer: "leaf", Segment: 2},
+		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute},
+		Params:     map[string]any{"prompt": "a ${literal} boat"},
+	}
+}
+
+// The OpenAPI request schema is generated from GangRequest, so it is complete if
+// GangRequest can set every field of a specification.
+func TestGangRequestCoversTheSpecification(t *testing.T) {
+	body := gang.Encode(fullRequest())
+	specs, err := config.ParseGangsJSON("request", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkAllSet(t, reflect.ValueOf(fullRequest()))
+	checkAllSet(t, reflect.ValueOf(specs[0]))
+	holdEventAgainstDocument(t, "GangFile", string(body))
+}
+
+func checkAllSet(t *testing.T, v reflect.Value) {
+	t.Helper()
+	if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+		return
+	}
+	for field, value := range v.Fields() {
+		switch name := v.Type().String() + "." + field.Name; {
+		case serverSet[name] != "":
+		case value.IsZero():
+			t.Errorf("%s is not set: add it to client.GangRequest and fullRequest, or to serverSet", name)
+		default:
+			checkAllSet(t, value)
+		}
+	}
+}
+
+func TestClientStatesMatchTheServer(t *testing.T) {
+	for _, row := range gang.Transitions() {
+		if s := client.State(row.From); s.Terminal() != row.From.Terminal() || s.Placed() != row.From.Placed() {
+			t.Errorf("client and server classify %s differently", s)
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package command
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"flag"
+	"fmt"
+	"net/http"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/auth/tlsconfig"
+)
+
+// addressFlag declares -address. Call the result after the flags are parsed.
+func (t *terminal) addressFlag(f *flag.FlagSet) func() (*client.Client, error) {
+	address := f.String("address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
+	return func() (*client.Client, error) {
+		token, err := t.ownToken()
+		if err != nil {
+			return nil, err
+		}
+		// Without a server name, net/http verifies the host of the address.
+		secure, err := tlsconfig.Files{CA: t.getenv("GANGD_CACERT")}.Client(t.getenv("GANGD_TLS_SERVER_NAME"))
+		if err != nil {
+			return nil, fmt.Errorf("GANGD_CACERT: %w", err)
+		}
+		c, err := client.New(client.Config{
+			Address: cmp.Or(*address, t.getenv("GANGD_ADDR")), Token: token, TLS: secure,
+			RetryTimeout: cmp.Or(t.patience, -1), UserAgent: "gangd/" + version,
+		})
+		if err != nil {
+			return nil, fmt.Errorf("%w; check -address and GANGD_ADDR", err)
+		}
+		return c, nil
+	}
+}
+
+// connectionHint suggests a fix for a connection error. It is empty for other errors.
+func connectionHint(err error) string {
+	switch {
+	case !errors.As(err, new(*client.ConnectionError)):
+		return ""
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return "Set GANGD_CACERT to the CA certificate that signed the agent's certificate."
+	case errors.As(err, new(x509.HostnameError)):
+		return "Set GANGD_TLS_SERVER_NAME to a name in the agent's certificate."
+	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
+		return "The agent may not have TLS enabled. Try an http:// address."
+	}
+	return `Set the address with -address or GANGD_ADDR, start an agent with "gangd agent", or start a dev cluster with "make dev".`
+}
