@@ -156,7 +156,7 @@ func TestACheckpointThatCannotBeUsed(t *testing.T) {
 			}
 			key, shards := l.commit(saved, c.model)
 			if c.damage != nil {
-				if err := c.damage(filepath.Join(l.blobDir, shards[1].Key)); err != nil {
+				if err := c.damage(filepath.Join(l.blobDir, filepath.Dir(key), shards[1].SHA256+".state")); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -172,9 +172,9 @@ func TestRunnersThatFail(t *testing.T) {
 	t.Run("with a file that is not its own", func(t *testing.T) {
 		l := newLab(t)
 		l.running(l.task("serve", ""), "escape")
-		ended := l.await("the end", isEnded).GetEnded()
-		if ended.Outcome != linkpb.Outcome_OUTCOME_STORE_FAILED || !strings.Contains(ended.Message, "must lie below the run's output_dir") {
-			t.Errorf("ended with %v", ended)
+		failure := l.await("an error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
+		if failure.Class != "bad_output" || failure.Retryable {
+			t.Errorf("ended with %v", failure)
 		}
 	})
 }

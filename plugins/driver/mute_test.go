@@ -44,7 +44,7 @@ func isSaved(r *linkpb.KeeperReport) bool     { return r.GetSaved() != nil }
 func isCommitted(r *linkpb.KeeperReport) bool { return r.GetCommitted() != nil }
 
 // commit makes a checkpoint of what the lane's ranks saved, and returns its key and what it is made of.
-func (l *lab) commit(saved *linkpb.ShardsSaved, model string) (key string, of []checkpoint.Shard) {
+func (l *lab) commit(saved *linkpb.ShardsSaved, model string) (key string, of []checkpoint.File) {
 	l.t.Helper()
 	m := checkpoint.Manifest{Gang: "sea-1", Model: model, Saved: gang.Saved{Attempt: int(saved.Attempt), Step: int(saved.Step)}}
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: &linkpb.Commit{
@@ -57,10 +57,13 @@ func (l *lab) commit(saved *linkpb.ShardsSaved, model string) (key string, of []
 		defer store.Close()
 		err = store.ReadManifest(l.t.Context(), m.Point().Key(), &m)
 	}
+	if err == nil {
+		of, err = m.Files(l.t.Context(), store)
+	}
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	return m.Point().Key(), m.Shards
+	return m.Point().Key(), of
 }
 
 // resume has the lane go on from a checkpoint, in the second attempt.
@@ -84,7 +87,7 @@ func TestAProgramWithoutProtocolSavesAndGoesOn(t *testing.T) {
 	l.save(1, 1)
 	saved := l.await("that it is saved", isSaved).GetSaved()
 	key, shards := l.commit(saved, "")
-	if len(shards) != 2 || !strings.HasPrefix(shards[1].Name, "state-") {
+	if len(shards) != 2 || !strings.HasPrefix(shards[1].Path, "state-") {
 		t.Fatalf("saved: %v", shards)
 	}
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1, Reason: "preempted"}}})
@@ -93,7 +96,7 @@ func TestAProgramWithoutProtocolSavesAndGoesOn(t *testing.T) {
 	}
 	l.resume(key)
 	for _, s := range shards {
-		want := regexp.MustCompile(fmt.Sprintf(`(?m)rank %d \| from %s$`, s.Rank, strings.TrimPrefix(s.Name, "state-")))
+		want := regexp.MustCompile(fmt.Sprintf(`(?m)rank %d \| from %s$`, s.Rank, strings.TrimPrefix(s.Path, "state-")))
 		eventually(t, want.String(), func() bool { return want.MatchString(l.output(c.ID)) })
 	}
 }

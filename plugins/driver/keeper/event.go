@@ -36,6 +36,7 @@ type (
 		OutOfMemory bool
 		LastLine    string // of its standard error
 		Unasked     bool   // it had ended before the lane's processes were to
+		HasState    bool   // the lane has checkpoint files
 		// Of is the run that it was started for, where it does not stay.
 		Of runner.Attempt
 	}
@@ -126,6 +127,10 @@ type (
 	Collect struct {
 		Run  *linkpb.Run
 		Step int
+		// Fallback is sent if the ranks handle it and not Signal; 0 is no signal.
+		Signal, Fallback syscall.Signal
+		// Barrier delays the upload until Release.
+		Barrier bool
 	}
 	// Commit publishes the manifest of a gang checkpoint, with the shards that are to be
 	// added to it, and removes old ones. Answered by Committed.

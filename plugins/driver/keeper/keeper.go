@@ -262,9 +262,9 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 			k.ranks.commits.giveUp()
 		}
 	case Collect:
-		for local := range k.cfg.Ranks() {
-			k.ranks.uploads.begin(ctx, func(ctx context.Context) { k.post(k.ranks.collect(ctx, a, local)) })
-		}
+		k.ranks.beginCollect(ctx, a)
+	case Release:
+		close(k.ranks.collector.release)
 	case Commit:
 		k.ranks.commits.begin(ctx, func(ctx context.Context) {
 			err := k.ranks.commit(ctx, a)

@@ -32,6 +32,7 @@ type Machine struct {
 	resident     bool // the runner speaks the protocol and stays between runs
 	killGrace    time.Duration
 	readyTimeout time.Duration
+	checkpoints  taskconfig.Checkpoint
 
 	state      linkpb.LaneState
 	term       gang.Sealed // the newest that was seen
@@ -66,6 +67,7 @@ type run struct {
 	storing  bool
 	departed string // how a rank ended after its result
 	saving   *saving
+	signals  signalSaves
 	own      *saving // the newest whose shards gangd was not told, since this is member 0
 	// moving is how many shards and manifests are on their way to the blob store. The
 	// run has not ended before: gangd then removes what lies there.
@@ -116,6 +118,7 @@ func NewMachine(c lane.Config, now time.Time) *Machine {
 		resident:     c.Protocol != taskconfig.ProtocolNone,
 		killGrace:    c.KillGrace,
 		readyTimeout: c.ReadyTimeout,
+		checkpoints:  checkpointSettings(c),
 		state:        linkpb.LaneState_LANE_STATE_NEW,
 		admitBy:      now.Add(admitTimeout),
 		ready:        make([]bool, c.Ranks()),
@@ -140,6 +143,8 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 		m.dispatched(e)
 	case Stored:
 		m.stored(e)
+	case SaveObserved:
+		m.saveObserved(e)
 	case Uploaded:
 		m.uploaded(e)
 	case Committed:

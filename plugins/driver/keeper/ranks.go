@@ -59,6 +59,7 @@ type ranks struct {
 	log     hclog.Logger
 
 	uploads, commits transfers
+	collector        collector
 	downloadedBytes  atomic.Int64
 	downloading      *download // the latest; guarded by mu
 
@@ -166,6 +167,7 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	r.post(Exited{
 		Local: local, Exit: exit, LastLine: outputs[len(outputs)-1].lastLine(),
 		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
+		HasState: directoryBytes(filepath.Join(r.cfg.TaskDir, checkpointDir)) > 0,
 	})
 }
 
@@ -281,7 +283,7 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 	if err := awaitFree(ctx, r.gpus, r.cfg.GPUs); err != nil {
 		return err
 	}
-	if err := r.putBack(run, from); err != nil {
+	if err := r.openCheckpointDirs(run, from.plan); err != nil {
 		return err
 	}
 	for local := range r.cfg.Ranks() {

@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
 // fetched is the downloaded part of a checkpoint. The zero value means a fresh start.
@@ -20,6 +21,7 @@ type fetched struct {
 	manifest checkpoint.Manifest
 	dir      string // relative to the task directory
 	files    []checkpoint.File
+	plan     savedir.Plan // for protocol "none"
 }
 
 // restoreDir is where a run's checkpoint is downloaded, relative to the task directory.
@@ -46,6 +48,12 @@ func (r *ranks) restore(ctx context.Context, a Dispatch) (f fetched, err error) 
 	}
 	if f.files, err = r.neededFiles(ctx, from, a, f.manifest); err != nil {
 		return f, err
+	}
+	if r.cfg.Protocol == taskconfig.ProtocolNone {
+		if f.plan, err = r.member(a.Run).Plan(f.files, len(f.manifest.Shards)); err != nil {
+			return f, err
+		}
+		f.files = f.plan.Downloads
 	}
 	f.dir = r.restoreDir(a.Run)
 	if err := makeDir(r.cfg.TaskDir, f.dir, nil); err != nil {
@@ -75,7 +83,7 @@ func (r *ranks) neededFiles(ctx context.Context, from *blob.Store, a Dispatch, m
 		return nil, fmt.Errorf("%w: it is empty, or was saved by a template with a different protocol", checkpoint.ErrUnusable)
 	}
 	if plain {
-		return r.selectFiles(a.Run, m, files)
+		return files, nil
 	}
 	files = selectShards(files, a.Shards, a.Run, r.cfg.Ranks())
 	for i, f := range files {

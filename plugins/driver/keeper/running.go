@@ -240,6 +240,10 @@ func (m *Machine) exited(e Exited) {
 	if e.LastLine != "" {
 		how += fmt.Sprintf(" (its last line: %s)", e.LastLine)
 	}
+	if m.run != nil && m.answersSignal(e) {
+		m.interrupt(e, how)
+		return
+	}
 	if m.run != nil && !m.resident && e.Exit.Signal == 0 {
 		if e.Exit.Code == 0 {
 			m.result(e.Local, runner.Result{Attempt: m.run.attempt()})

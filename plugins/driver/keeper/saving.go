@@ -24,9 +24,7 @@ func (m *Machine) save(order *linkpb.KeeperOrder, s *linkpb.Save) {
 		return
 	}
 	if !m.resident { // which waits at no step
-		m.run.saving = &saving{step: int(s.GetAtStep()), shards: make([]*linkpb.Shard, m.ranks)}
-		m.run.moving += m.ranks
-		m.do(Collect{m.run.order, m.run.saving.step})
+		m.saveBySignal(s)
 		return
 	}
 	m.run.held = 0
@@ -98,7 +96,7 @@ func (m *Machine) uploaded(e Uploaded) {
 	}
 	defer m.moved()
 	r := m.run
-	if r.saving == nil || r.saving.step != e.Step || r.leaving != nil {
+	if r.saving == nil || r.saving.step != e.Step || r.leaving != nil || !m.resident && (r.whole() || m.ending != nil) {
 		return
 	}
 	if e.Err != nil {
@@ -106,8 +104,7 @@ func (m *Machine) uploaded(e Uploaded) {
 			m.tell("Gang %s attempt %d: step %d is not saved: %s", e.Attempt.Gang, e.Attempt.Number, e.Step, why)
 			r.unsaved = why
 		}
-		m.do(Report{m.savedReport(uint32(e.Step), e.Err)})
-		r.saving = nil
+		m.saveEnded(m.savedReport(uint32(e.Step), e.Err), e.Err)
 		return
 	}
 	r.saving.shards[e.Local] = e.Shard
@@ -123,8 +120,7 @@ func (m *Machine) uploaded(e Uploaded) {
 	if m.protocol >= link.OwnShardsUntold && r.order.GetMember() == 0 {
 		r.own, said.Shards = r.saving, nil
 	}
-	m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: said}}})
-	r.saving = nil
+	m.saveEnded(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: said}}, nil)
 }
 
 // commit has the manifest written that makes the shards of all members a
