@@ -8,6 +8,14 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 SOAK    ?= 30m
 FUZZ    ?= 5s
 
+# go-nvml binds deprecated NVML functions, and the C compiler warns about each. The rest is Go's default.
+export CGO_CFLAGS ?= -O2 -g -Wno-deprecated-declarations
+
+# Packages whose goroutines share state. `make soak` runs the race detector on all packages.
+CONCURRENT := $(addprefix ./internal/,api auth/audit auth/connlimit auth/tlsconfig auth/tokens coordinator/leader mailbox \
+	node/... nomad nomad/plugin store/archive store/consul video/service) \
+	./plugins/device ./plugins/driver/keeper ./plugins/driver/task ./jobspecs/ddim/allreduce
+
 # Commands, and the package that each is made of.
 gangd        := ./gangd
 gangd-device := ./plugins/device
@@ -17,7 +25,7 @@ COMMANDS     := gangd gangd-device gangd-driver gangd-ddim
 
 .PHONY: help
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: cc
 cc:
@@ -37,8 +45,14 @@ build: cc ## Build gangd, both Nomad plugins and the reference runner into .bin
 	@mkdir -p .bin
 	$(foreach c,$(COMMANDS),go build -buildvcs=false -ldflags '$(LDFLAGS)' -o .bin/$(c) $($(c)) &&) true
 
+.PHONY: release-binaries
+release-binaries: cc ## Build the last release into .bin/release, for the upgrade test
+	@.tools/release-binaries
+
 .PHONY: demo
-demo: tools build ## From an HCL file to a video: start a cluster, run a gang of 16 GPUs, end the cluster
+demo: ## From an HCL file to a video: start a cluster, run a gang of 16 GPUs, end the cluster
+	@.tools/packages demo
+	@$(MAKE) --no-print-directory tools build
 	@.tools/demo
 
 .PHONY: dev
@@ -50,22 +64,33 @@ down: ## End the development cluster
 	@.tools/cluster down dev
 
 .PHONY: test
-test: test-unit fuzz lint vuln test-e2e ## Unit and end-to-end tests, fuzz, lint, vuln: what CI runs
+test: ## Install what is missing, then run unit, race and end-to-end tests, fuzz, lint and vuln: what CI runs
+	@.tools/packages test
+	@$(MAKE) --no-print-directory tools torch build release-binaries
+	@.tools/test
 
 .PHONY: test-unit
 test-unit: tools torch ## Tests that need no cluster; some run a Nomad or a Consul alone
-	go test $$(go list ./... | grep -v '/e2e$$')
+	go test $(UNIT_FLAGS) $$(go list ./... | grep -vxF "$$(go list ./e2e/... $(UNIT_EXCEPT))")
 	go -C .tools/vulndb test .
+
+.PHONY: test-race
+test-race: tools ## Tests of the concurrent packages, with the race detector
+	GORACE=atexit_sleep_ms=0 go test -race -vet=off $(CONCURRENT)
+
+.PHONY: build-race
+build-race: cc
+	@go list -race -test -deps -export $(CONCURRENT) >/dev/null
 
 .PHONY: fuzz
 fuzz: cc ## Fuzz each decoder of what others write, for 5 s: make fuzz FUZZ=1h
 	@.tools/fuzz $(FUZZ)
 
 .PHONY: test-e2e
-test-e2e: tools torch build ## Tests against real Nomad and Consul, with real clients
+test-e2e: tools torch build release-binaries ## Tests against real Nomad and Consul, with real clients
 	@.tools/clients
 	go test -count=1 -tags browser ./internal/ui
-	go test -count=1 -parallel 16 -timeout 30m -v ./e2e/...
+	go test -count=1 -vet=off -parallel 16 -timeout 30m -v ./e2e/...
 
 .PHONY: lint
 lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-scripts
@@ -88,7 +113,7 @@ bench: tools build ## Benchmarks, those against a real cluster included
 	go test -run '^$$' -bench . -benchmem ./...
 
 .PHONY: soak
-soak: tools build ## Run all tests again and again: make soak SOAK=2h
+soak: tools build release-binaries ## Run all tests again and again: make soak SOAK=2h
 	@.tools/soak $(SOAK)
 
 # Each property prints its first seed and the number of its events; -rapid.seed=SEED begins there again.
@@ -99,4 +124,4 @@ properties: cc ## Try each property of the engine, and the whole control plane, 
 .PHONY: clean
 clean: ## Remove what was built; tools and videos stay
 	rm -f $(addprefix .bin/,$(COMMANDS) staticcheck govulncheck judge-vulnerabilities)
-	rm -rf .bin/vulndb
+	rm -rf .bin/vulndb .bin/release
