@@ -22,6 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/leader"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -48,7 +49,7 @@ const (
 // checkup gathers the facts for the doctor, as an agent of a configuration sees them.
 type checkup struct {
 	cfg    *config.Agent
-	loop   *coordinator.Loop // nil where no agent looks
+	loop   *leader.Loop // nil where no agent looks
 	consul *consul.Store
 	nomad  *nomad.Client
 	blobs  *blob.Store // nil where it cannot be opened
@@ -56,7 +57,7 @@ type checkup struct {
 }
 
 // checkUp looks at everything, and with fix mends what can be mended safely.
-func checkUp(ctx context.Context, cfg *config.Agent, loop *coordinator.Loop, version string, fix bool) (doctor.Report, error) {
+func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version string, fix bool) (doctor.Report, error) {
 	log := hclog.NewNullLogger()
 	c := &checkup{cfg: cfg, loop: loop, facts: doctor.Facts{Version: version}}
 	for _, level := range cfg.Topology.Levels {

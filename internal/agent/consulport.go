@@ -4,18 +4,19 @@ import (
 	"context"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/leader"
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
 // consulPort makes Consul the coordinator's store.
 type consulPort struct{ store *consul.Store }
 
-// Campaign implements coordinator.Store.
-func (p consulPort) Campaign(ctx context.Context) (coordinator.Term, error) {
+// Campaign implements leader.Store.
+func (p consulPort) Campaign(ctx context.Context) (leader.Term, error) {
 	return p.store.Campaign(ctx)
 }
 
-// Load implements coordinator.Store.
+// Load implements leader.Store.
 func (p consulPort) Load(ctx context.Context, prefix string) ([]coordinator.KV, error) {
 	found, err := p.store.Load(ctx, prefix)
 	return records(found), err
@@ -32,7 +33,7 @@ func records(found []consul.KV) []coordinator.KV {
 // mirrorPort makes a mirror of Consul what a follower keeps of the records.
 type mirrorPort struct{ *consul.Mirror }
 
-// Take implements coordinator.Follower.
+// Take implements leader.Follower.
 func (p mirrorPort) Take(ctx context.Context) ([]coordinator.KV, error) {
 	found, err := p.Mirror.Take(ctx)
 	return records(found), err

@@ -16,16 +16,16 @@ type nodesPort struct {
 	blobURL string
 }
 
-// Lead implements coordinator.Nodes.
+// Lead implements leader.Nodes.
 func (p nodesPort) Lead(leads bool, term gang.Sealed) { p.agent.lead(leads, term) }
 
-// Heard implements coordinator.Nodes.
+// Heard implements leader.Nodes.
 func (p nodesPort) Heard(uuid string) (time.Duration, bool) {
 	at, known := p.server.LastHeard(uuid)
 	return time.Since(at), known
 }
 
-// Order implements coordinator.Nodes.
+// Order implements leader.Nodes.
 func (p nodesPort) Order(a coordinator.Action) bool {
 	to, order := linkadapter.Order(a, p.blobURL)
 	return order != nil && p.server.Send(to, order)

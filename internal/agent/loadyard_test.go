@@ -200,17 +200,17 @@ func (y *yard) watch(w http.ResponseWriter, r *http.Request) {
 // remoteYard is the yard to an agent.
 type remoteYard struct{ address string }
 
-// CheckTemplate implements coordinator.Nomad: there is one template.
+// CheckTemplate implements leader.Nomad: there is one template.
 func (remoteYard) CheckTemplate(context.Context, string) (coordinator.Template, error) {
 	return coordinator.Template{Version: 1, Estimate: time.Minute}, nil
 }
 
-// OpenLane implements coordinator.Nomad.
+// OpenLane implements leader.Nomad.
 func (y remoteYard) OpenLane(ctx context.Context, o coordinator.OpenLane) (uint64, error) {
 	return 1, y.post(ctx, "/open", gang.Encode(o))
 }
 
-// PurgeLane implements coordinator.Nomad.
+// PurgeLane implements leader.Nomad.
 func (y remoteYard) PurgeLane(ctx context.Context, job string) error {
 	return y.post(ctx, "/purge", []byte(job))
 }
@@ -231,7 +231,7 @@ func (y remoteYard) post(ctx context.Context, path string, body []byte) error {
 	return nil
 }
 
-// Watch implements coordinator.Nomad.
+// Watch implements leader.Nomad.
 func (y remoteYard) Watch(ctx context.Context, observe func(coordinator.Input)) error {
 	for ctx.Err() == nil {
 		if err := y.follow(ctx, observe); err != nil && ctx.Err() == nil {

@@ -20,13 +20,13 @@ type nomadPort struct {
 	log      hclog.Logger
 }
 
-// CheckTemplate implements coordinator.Nomad.
+// CheckTemplate implements leader.Nomad.
 func (p *nomadPort) CheckTemplate(ctx context.Context, name string) (coordinator.Template, error) {
 	t, err := p.client.Template(ctx, name)
 	return coordinator.Template(t), templateError(err)
 }
 
-// OpenLane implements coordinator.Nomad.
+// OpenLane implements leader.Nomad.
 func (p *nomadPort) OpenLane(ctx context.Context, o coordinator.OpenLane) (uint64, error) {
 	opened, err := p.client.OpenLane(ctx, nomad.LaneOrder{
 		Lane: o.Lane, Template: o.Template, TemplateVersion: o.TemplateVersion, Node: o.Node, UUIDs: o.UUIDs,
@@ -34,7 +34,7 @@ func (p *nomadPort) OpenLane(ctx context.Context, o coordinator.OpenLane) (uint6
 	return opened.TemplateVersion, templateError(err)
 }
 
-// PurgeLane implements coordinator.Nomad.
+// PurgeLane implements leader.Nomad.
 func (p *nomadPort) PurgeLane(ctx context.Context, job string) error {
 	return p.client.PurgeLane(ctx, job)
 }
@@ -65,7 +65,7 @@ func (f templateFault) Is(target error) bool { return target == f.kind }
 // Unwrap returns the error as Nomad's adapter made it.
 func (f templateFault) Unwrap() error { return f.error }
 
-// Watch implements coordinator.Nomad.
+// Watch implements leader.Nomad.
 func (p *nomadPort) Watch(ctx context.Context, observe func(coordinator.Input)) error {
 	warnings, err := p.client.CheckScheduler(ctx)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/leader"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad"
@@ -56,7 +57,7 @@ func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logge
 }
 
 // serveWith serves with what opens lanes.
-func serveWith(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, opts Options, log hclog.Logger) error {
+func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts Options, log hclog.Logger) error {
 	a, err := newAgent(ctx, cfg, lanes, opts.Recorder, log)
 	if err != nil {
 		return err
@@ -112,7 +113,7 @@ type agent struct {
 	guards  *guards
 	store   *consul.Store
 	blobs   *blob.Store
-	loop    *coordinator.Loop
+	loop    *leader.Loop
 	link    *link.Server
 	http    *api.Server
 	videos  *videoService // nil without a videos block
@@ -134,7 +135,7 @@ func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
 	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, Log: log})
 }
 
-func newAgent(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
+func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
 	a := &agent{cfg: cfg}
 	var err error
 	if a.guards, err = newGuards(cfg, log); err != nil {
@@ -160,10 +161,10 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, r
 	}
 	if cfg.Videos != nil {
 		// It is made below, of the loop, which runs later.
-		loop.Beside = func(ctx context.Context, held coordinator.Term) { a.videos.Lead(ctx, held) }
+		loop.Beside = func(ctx context.Context, held leader.Term) { a.videos.Lead(ctx, held) }
 		loop.Changed = func(id gang.ID) { a.videos.GangChanged(id) }
 	}
-	a.loop = coordinator.NewLoop(loop)
+	a.loop = leader.NewLoop(loop)
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if err := loop.Metrics.Register(registry); err != nil {
 		return nil, err
@@ -188,9 +189,9 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes coordinator.Nomad, r
 }
 
 // loopConfig is what the coordinator's loop is made of: its rules, and the adapters.
-func (a *agent) loopConfig(lanes coordinator.Nomad, log hclog.Logger) coordinator.LoopConfig {
+func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConfig {
 	cfg := a.cfg
-	return coordinator.LoopConfig{
+	return leader.LoopConfig{
 		Core: coordinator.Config{
 			Rules: cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease,
 			MaxQueue: cfg.Limits.Queue, MaxFinished: maxFinished, Retention: cfg.Retention.Gangs,
@@ -203,7 +204,7 @@ func (a *agent) loopConfig(lanes coordinator.Nomad, log hclog.Logger) coordinato
 		Saved:       checkpoints{a.blobs},
 		Archive:     &archive.Archive{Store: a.blobs, Results: cfg.Retention.Artifacts},
 		Log:         log,
-		Metrics:     coordinator.NewMetrics(),
+		Metrics:     leader.NewMetrics(),
 		MaxRequests: cfg.Limits.SubmissionsInFlight,
 	}
 }
@@ -290,7 +291,7 @@ func (a *agent) tellLink() {
 
 // apiScheduler adds to the loop what the API asks of the whole agent.
 type apiScheduler struct {
-	*coordinator.Loop
+	*leader.Loop
 	agent *agent
 }
 
@@ -336,12 +337,12 @@ func (o blobObjects) Open(ctx context.Context, key string) (io.ReadSeekCloser, e
 // checkpoints finds and removes those of gangs for the coordinator.
 type checkpoints struct{ store *blob.Store }
 
-// Find implements coordinator.Checkpoints.
+// Find implements leader.Checkpoints.
 func (c checkpoints) Find(ctx context.Context, run coordinator.Run) ([]gang.Saved, error) {
 	return checkpoint.Committed(ctx, c.store, run.Gang, run.Attempt)
 }
 
-// Drop implements coordinator.Checkpoints.
+// Drop implements leader.Checkpoints.
 func (c checkpoints) Drop(ctx context.Context, id gang.ID) error {
 	return checkpoint.Drop(ctx, c.store, id)
 }
@@ -349,7 +350,7 @@ func (c checkpoints) Drop(ctx context.Context, id gang.ID) error {
 // publisher writes manifests for the coordinator.
 type publisher struct{ store *blob.Store }
 
-// Publish implements coordinator.Publisher.
+// Publish implements leader.Publisher.
 func (p publisher) Publish(ctx context.Context, key string, m coordinator.Manifest) (coordinator.Manifest, error) {
 	err := p.store.Publish(ctx, key, m)
 	var there *blob.PublishedError

@@ -131,6 +131,13 @@ type Answer struct {
 	Err      error
 }
 
+// QueryResult carries a value that was read from a View. The loop queues it
+// behind earlier effects, so that a caller only sees durable state.
+type QueryResult struct {
+	Reply int
+	Value any
+}
+
 // Changed tells watchers that a gang's status is another.
 type Changed struct{ ID gang.ID }
 
@@ -168,6 +175,7 @@ func (DropSaved) action()   {}
 func (ArchiveGang) action() {}
 func (ExpireGangs) action() {}
 func (Answer) action()      {}
+func (QueryResult) action() {}
 func (Changed) action()     {}
 func (Fault) action()       {}
 func (Note) action()        {}

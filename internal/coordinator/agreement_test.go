@@ -20,9 +20,9 @@ var plays = map[string]func(t *testing.T, w *world){
 	},
 	JobVanished: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(16, 8))
-		lane := w.core.gangs[id].rec.Members[1].Lane
-		w.until(2, "dispatched", func() bool { return w.core.lanes[lane].reached == partDispatched })
-		w.purgedBy(w.core.lanes[lane].rec.Job, lane)
+		lane := w.core.gangs.get(id).rec.Members[1].Lane
+		w.until(2, "dispatched", func() bool { return w.core.lanes.get(lane).reached == partDispatched })
+		w.purgedBy(w.core.lanes.get(lane).rec.Job, lane)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 	},
@@ -33,13 +33,13 @@ var plays = map[string]func(t *testing.T, w *world){
 	},
 	AllocationWithoutKeeper: func(t *testing.T, w *world) {
 		id := w.submit(simSpec(8, 8))
-		m := w.core.gangs[id].rec.Members[0]
+		m := w.core.gangs.get(id).rec.Members[0]
 		w.until(2, "a job", func() bool { return len(w.jobs) == 1 })
-		job := w.core.lanes[m.Lane].rec.Job
+		job := w.core.lanes.get(m.Lane).rec.Job
 		w.jobs[job].started = true // and nothing starts
 		w.post("nomad", LaneJobChanged{w.jobs[job].shown(job)})
 		w.succeedsIn(id, 2)
-		if avoid := w.core.gangs[id].rec.Avoid; !slices.Contains(avoid, m.Node) {
+		if avoid := w.core.gangs.get(id).rec.Avoid; !slices.Contains(avoid, m.Node) {
 			t.Errorf("it avoids %v, and not %s", avoid, m.Node)
 		}
 	},
@@ -57,14 +57,14 @@ var plays = map[string]func(t *testing.T, w *world){
 	KeeperWithoutJob: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		w.succeedsIn(w.submit(simSpec(8, 8)), 1)
 		idle := w.keepersInOrder()[0]
 		w.purgedBy(idle.job, idle.lane)
 		w.until(2, "the end of the idle one", func() bool { return w.keepers[idle.lane] == nil })
 		w.laneIdle = 0
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		id := w.submit(simSpec(16, 8))
 		w.until(2, "running", func() bool { return w.state(id) == gang.Running })
 		for _, k := range w.keepersInOrder() {
@@ -103,7 +103,7 @@ var plays = map[string]func(t *testing.T, w *world){
 	LaneRanAnother: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		id, _ := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
 		w.succeedsIn(id, 1)
@@ -116,11 +116,11 @@ var plays = map[string]func(t *testing.T, w *world){
 	EndedInPart: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		id := w.submit(simSpec(16, 8))
 		var snapshot map[string][]byte
 		w.until(2, "running", func() bool {
-			if g := w.core.gangs[id]; g.rec.State == gang.Launching && g.lanes[0].reached < partAccepted {
+			if g := w.core.gangs.get(id); g.rec.State == gang.Launching && g.lanes[0].reached < partAccepted {
 				snapshot = maps.Clone(w.kv)
 			}
 			return w.state(id) == gang.Running
@@ -131,7 +131,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.setBack(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
-		if why := w.core.gangs[id].rec.Attempts[0].Why; !strings.Contains(why, "others would begin it") {
+		if why := w.core.gangs.get(id).rec.Attempts[0].Why; !strings.Contains(why, "others would begin it") {
 			t.Errorf("its first attempt ended so: %s", why)
 		}
 	},
@@ -140,9 +140,9 @@ var plays = map[string]func(t *testing.T, w *world){
 		next := w.submit(simSpec(16, 8))
 		w.succeedsIn(runs, 1)
 		w.until(2, "the next one's launch", func() bool { return w.state(next) == gang.Launching })
-		w.tell(LaneOpened{Lane: w.core.gangs[next].rec.Members[0].Lane, Err: ErrTemplate})
+		w.tell(LaneOpened{Lane: w.core.gangs.get(next).rec.Members[0].Lane, Err: ErrTemplate})
 		w.until(2, "the next one's end", func() bool { return w.state(next) == gang.Failed })
-		if why := w.core.gangs[next].rec.Why; !strings.Contains(why, "template ddim") {
+		if why := w.core.gangs.get(next).rec.Why; !strings.Contains(why, "template ddim") {
 			t.Errorf("why = %q", why)
 		}
 	},
@@ -174,7 +174,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		id, _ := w.running(2, simSpec(16, 8))
 		w.setBack(snapshot)
 		w.until(2, "nothing is left of it", func() bool { return len(w.keepers) == 0 && len(w.jobs) == 0 })
-		if w.core.gangs[id] != nil {
+		if w.core.gangs.get(id) != nil {
 			t.Errorf("it is %s", w.state(id))
 		}
 		w.succeedsIn(w.submit(simSpec(16, 8)), 1)
@@ -186,14 +186,14 @@ var plays = map[string]func(t *testing.T, w *world){
 		first := w.manifest[id]
 		w.setBack(snapshot)
 		w.succeedsIn(id, 2)
-		if got := w.core.gangs[id].rec.Artifact; w.manifest[id] != first || *got != *first.Artifact {
+		if got := w.core.gangs.get(id).rec.Artifact; w.manifest[id] != first || *got != *first.Artifact {
 			t.Errorf("its result is %+v, the first one was %+v", got, first.Artifact)
 		}
 	},
 	ConsulForgotStop: func(t *testing.T, w *world) {
 		w.laneIdle = time.Minute
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		id, keepers := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
 		k := keepers[0]
@@ -206,7 +206,7 @@ var plays = map[string]func(t *testing.T, w *world){
 	ConsulInNewServers: func(t *testing.T, w *world) {
 		w.fence = 100
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		id, _ := w.running(2, simSpec(16, 8))
 		w.fence = 0 // indexes begin anew
 		w.restart(2)
@@ -274,14 +274,14 @@ func TestWhatDoesNotAgreeIsMended(t *testing.T) {
 func (w *world) succeedsIn(id gang.ID, attempts int) {
 	w.t.Helper()
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	if n := w.core.gangs[id].rec.Attempt; n != attempts {
-		w.t.Errorf("gang %s took %d attempts, not %d: %+v", id, n, attempts, w.core.gangs[id].rec.Attempts)
+	if n := w.core.gangs.get(id).rec.Attempt; n != attempts {
+		w.t.Errorf("gang %s took %d attempts, not %d: %+v", id, n, attempts, w.core.gangs.get(id).rec.Attempts)
 	}
 }
 
 func (w *world) wantFailures(id gang.ID, n int) {
 	w.t.Helper()
-	if got := w.core.gangs[id].rec.Failures; got != n {
+	if got := w.core.gangs.get(id).rec.Failures; got != n {
 		w.t.Errorf("gang %s counts %d failures, not %d", id, got, n)
 	}
 }
@@ -307,7 +307,7 @@ func (w *world) setBack(snapshot map[string][]byte) {
 	clear(w.ended)
 	clear(w.finished) // who begins such a run anew finds nobody
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding })
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 }
 
 // runsOnThrough sets the clock between two terms, while one gang runs and one rests.
@@ -317,22 +317,22 @@ func (w *world) runsOnThrough(t *testing.T, step time.Duration) {
 	rests, others := w.running(2, simSpec(8, 8))
 	k := others[0]
 	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted"}})
-	w.until(2, "a rest", func() bool { return w.state(rests) == gang.Queued && w.core.gangs[rests].rec.RestUntil > 0 })
+	w.until(2, "a rest", func() bool { return w.state(rests) == gang.Queued && w.core.gangs.get(rests).rec.RestUntil > 0 })
 	w.now = w.now.Add(step)
 	for _, k := range w.keepersInOrder() {
 		k.leaseTo = w.now.Add(simLease) // by a clock that nobody sets
 	}
 	before := w.now
 	w.restart(2)
-	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs[rests].rec.Attempt == 2 })
+	w.until(2, "the other one's second attempt", func() bool { return w.core.gangs.get(rests).rec.Attempt == 2 })
 	if waited := w.now.Sub(before); waited > time.Minute {
 		t.Errorf("it rested for %s more", waited)
 	}
 	w.succeedsIn(runs, 1)
 	w.succeedsIn(rests, 2)
-	w.until(2, "no lane", func() bool { return len(w.core.lanes) == 0 })
+	w.until(2, "no lane", func() bool { return w.core.lanes.count() == 0 })
 	hour := 8 * time.Hour.Milliseconds()
-	if used := w.core.gangs[runs].rec.GPUMillis; used < 0 || (used >= hour) != (step > 0) {
+	if used := w.core.gangs.get(runs).rec.GPUMillis; used < 0 || (used >= hour) != (step > 0) {
 		t.Errorf("it was charged %d GPU-milliseconds", used)
 	}
 }

@@ -19,14 +19,14 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 	for name, news := range map[string]func(*world) Input{
 		"lanes that ended": func(w *world) Input {
 			var jobs []LaneJob
-			for _, l := range w.core.lanesInOrder() {
+			for _, l := range w.core.lanes.all() {
 				jobs = append(jobs, LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "a", Ended: true, Message: "exit code 1"})
 			}
 			return LaneJobsListed{jobs}
 		},
 		"jobs that are gone": func(w *world) Input {
 			w.now = w.now.Add(blockedAfter + time.Second)
-			for _, l := range w.core.lanes {
+			for _, l := range w.core.lanes.all() {
 				l.reached = partDispatched
 			}
 			return LaneJobsListed{}
@@ -49,7 +49,7 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 		for range 8 * nodes {
 			w.submit(simSpec(1, 1))
 		}
-		before := len(w.core.lanes)
+		before := w.core.lanes.count()
 		decisions, events := 0, 0
 		w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
 			decisions++

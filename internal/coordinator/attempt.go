@@ -31,29 +31,27 @@ type attempt struct {
 	// mute: its ranks tell of no steps. What is ordered to be saved counts as one.
 	mute bool
 
-	saving *saving
-	// writing are the checkpoints whose manifests are being written.
-	writing []gang.Saved
-	// saveAt is when the next checkpoint may begin.
-	saveAt time.Time
-	grace  *grace
+	checkpointState
+	grace *grace
 
 	watch *rankhealth.Watch
-	// hung: nobody was to blame for it when nothing was heard of its ranks any more.
-	hung bool
+	cause causeState
 	// wrongFrom is the first step whose results were wrong.
 	wrongFrom int
-	// guessed: only a peer told of the rank whose loss stopped it.
-	guessed bool
 	// kill: its processes are to end at once, and not to stay for others.
 	kill bool
 
-	published bool
-	// publishAt is when a manifest that could not be written is tried again,
-	// publishPause the pause before that, publishBy the last time.
-	publishAt, publishBy time.Time
-	publishPause         time.Duration
+	publication publication
 }
+
+// causeState says whether the recorded cause of an attempt's end may still be corrected.
+type causeState int
+
+const (
+	causeKnown   causeState = iota
+	causeGuessed            // only a peer reported the lost rank
+	causeHang               // all ranks stalled; the culprit may show when they are stopped
+)
 
 // begin has the next attempt begin.
 func (g *entry) begin() {
@@ -100,7 +98,7 @@ func (c *Core) keepAttempt(g *entry, why string, of *lane) {
 }
 
 func (c *Core) attemptMember(member int, l *lane) gang.AttemptMember {
-	return gang.AttemptMember{Member: member, Node: l.rec.Node, NodeName: c.nodeName(l.rec.Node), Allocation: l.allocation()}
+	return gang.AttemptMember{Member: member, Node: l.rec.Node, NodeName: c.nodes.Name(l.rec.Node), Allocation: l.allocation()}
 }
 
 // allocation is the one that was admitted, else the one that Nomad made.
@@ -108,7 +106,7 @@ func (l *lane) allocation() string { return cmp.Or(l.rec.Allocation, l.placed) }
 
 // correct tells better than what was guessed why an attempt ended.
 func (c *Core) correct(g *entry, l *lane, why string) {
-	g.guessed = false
+	g.cause = causeKnown
 	g.rec.Why = clip(why)
 	c.keepAttempt(g, g.rec.Why, l)
 }

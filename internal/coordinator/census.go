@@ -1,10 +1,6 @@
 package coordinator
 
-import (
-	"context"
-
-	"github.com/gangd/gangd/internal/gang"
-)
+import "github.com/gangd/gangd/internal/gang"
 
 // Census is what the leader has, for who compares it with what there is.
 type Census struct {
@@ -18,23 +14,15 @@ type Census struct {
 
 const censusResults = 5
 
-// Census takes one, of an agent that has the lock still.
-func (l *Loop) Census(ctx context.Context) (Census, error) { return ask(ctx, l, (*Core).census) }
-
-func (c *Core) census() Census {
-	out := Census{Gangs: make(map[gang.ID]bool, len(c.gangs)), Templates: make(map[string]bool), Results: make(map[gang.ID]gang.Artifact)}
-	for _, l := range c.byID {
+func (v View) Census() Census {
+	out := Census{Gangs: make(map[gang.ID]bool, len(v.core.gangs.all())), Templates: make(map[string]bool), Results: v.core.retention.latestResults(censusResults)}
+	for _, l := range v.core.lanes.all() {
 		out.Lanes = append(out.Lanes, l.rec)
 	}
-	for _, g := range c.bySeq {
+	for _, g := range v.core.gangs.all() {
 		out.Gangs[g.rec.ID] = true
 		if g.rec.State == gang.Queued {
 			out.Templates[g.rec.Template] = true
-		}
-	}
-	for i := len(c.ended) - 1; i >= 0 && len(out.Results) < censusResults; i-- {
-		if r := c.ended[i].rec; r.State == gang.Succeeded && r.Artifact != nil {
-			out.Results[r.ID] = *r.Artifact
 		}
 	}
 	return out

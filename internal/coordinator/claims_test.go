@@ -15,7 +15,7 @@ func TestAKeeperSpeaksForItsOwnGang(t *testing.T) {
 	_, forgers := w.running(2, simSpec(8, 8))
 	victim, keepers := w.running(2, simSpec(8, 8))
 	w.ignores(victim, forged(forgers[0].id(), keepers[0].run))
-	if l := w.core.lanes[keepers[0].lane]; l.rec.State != gang.LaneBusy {
+	if l := w.core.lanes.get(keepers[0].lane); l.rec.State != gang.LaneBusy {
 		t.Errorf("its lane is %s", l.rec.State)
 	}
 }
@@ -60,7 +60,7 @@ func TestARestoreEndsOneTerm(t *testing.T) {
 	w := ready(t, 310, 2, 2)
 	w.fence = 100
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding })
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 	id, keepers := w.running(2, simSpec(8, 8))
 	old := keepers[0].term
 	w.fence = 0 // of new servers
@@ -96,10 +96,10 @@ func forged(as Keeper, of Run) []Input {
 // ignores expects that nothing of what is said changes a gang.
 func (w *world) ignores(id gang.ID, said []Input) {
 	w.t.Helper()
-	before := w.core.gangs[id].rec
+	before := w.core.gangs.get(id).rec
 	for _, in := range said {
 		w.tell(in)
-		if after := w.core.gangs[id].rec; !reflect.DeepEqual(after, before) {
+		if after := w.core.gangs.get(id).rec; !reflect.DeepEqual(after, before) {
 			w.t.Fatalf("%T changes the gang to %+v", in, after)
 		}
 	}
@@ -110,9 +110,9 @@ func TestANodeOwnsItsLanesAndGPUs(t *testing.T) {
 	w := ready(t, 307, 2, 2)
 	_, keepers := w.running(2, simSpec(8, 8))
 	k := keepers[0]
-	uuids := w.core.lanes[k.lane].rec.UUIDs
+	uuids := w.core.lanes.get(k.lane).rec.UUIDs
 	other := "client-0"
-	if w.core.nodeName(k.node.id) == other {
+	if w.core.nodes.Name(k.node.id) == other {
 		other = "client-1"
 	}
 	for _, c := range []struct {
@@ -122,23 +122,23 @@ func TestANodeOwnsItsLanesAndGPUs(t *testing.T) {
 		owned bool
 	}{
 		{k.node.id, k.lane, uuids, true},
-		{w.core.nodeName(k.node.id), k.lane, uuids, true},
+		{w.core.nodes.Name(k.node.id), k.lane, uuids, true},
 		{other, k.lane, nil, false},
 		{other, "", uuids, false},
 		{"client-9", "", uuids[:1], false},
 		{other, "unknown", []string{"GPU-unknown"}, true},
 	} {
-		if why := w.core.notOwned(c.node, c.lane, c.uuids); (why == "") != c.owned {
+		if why := w.core.View().NotOwned(c.node, c.lane, c.uuids); (why == "") != c.owned {
 			t.Errorf("%s, lane %q, GPUs %v: %q", c.node, c.lane, c.uuids, why)
 		}
 	}
 
 	// The next leader has the lanes' records before Nomad tells it of any node.
 	next := NewCore(w.core.cfg)
-	lane := w.core.lanes[k.lane].rec
+	lane := w.core.lanes.get(k.lane).rec
 	next.Step(w.core.now, Restored{Lanes: []*gang.Lane{&lane}})
-	for node, owned := range map[string]bool{k.node.id: true, w.core.nodeName(k.node.id): true, other: false} {
-		if why := next.notOwned(node, k.lane, uuids); (why == "") != owned {
+	for node, owned := range map[string]bool{k.node.id: true, w.core.nodes.Name(k.node.id): true, other: false} {
+		if why := next.View().NotOwned(node, k.lane, uuids); (why == "") != owned {
 			t.Errorf("%s, before Nomad tells what nodes are called: %q", node, why)
 		}
 	}

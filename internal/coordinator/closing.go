@@ -20,7 +20,7 @@ func (c *Core) endLane(l *lane, why string) {
 			l.rec.Why = clip(why)
 			c.touch(l)
 		}
-		c.moveLane(l, gang.LaneClosing)
+		c.lanes.moveTo(l, gang.LaneClosing)
 		if l.closeBy.IsZero() {
 			l.closeBy = c.now.Add(closeWithin)
 		}
@@ -36,7 +36,7 @@ func (c *Core) endLane(l *lane, why string) {
 }
 
 func (c *Core) finishing(l *lane) bool {
-	g := c.entryOf(l.laneRun())
+	g := c.gangs.ofRun(l.laneRun())
 	return g != nil && (g.rec.State == gang.Finishing || g.rec.State == gang.Succeeded)
 }
 
@@ -44,7 +44,7 @@ func (c *Core) finishing(l *lane) bool {
 // so that nothing of it starts anew when the node comes back, and its GPUs are
 // held until the keeper's lease has run out.
 func (c *Core) loseLane(l *lane, why string) {
-	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !c.moveLane(l, gang.LaneLost) {
+	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !c.lanes.moveTo(l, gang.LaneLost) {
 		return
 	}
 	if l.connected {
@@ -56,13 +56,10 @@ func (c *Core) loseLane(l *lane, why string) {
 	l.heldUntil = c.now.Add(c.cfg.Lease + leaseMargin)
 	l.closeBy = zeroTime // what was ordered before may not have reached it
 	c.touch(l)
-	c.purge(l)
-	for _, u := range l.rec.UUIDs {
-		c.faults.add(u, c.now)
-	}
-	c.refresh(l.rec.UUIDs)
+	c.lanes.purge(l)
+	c.nodes.AddFaults(l.rec.UUIDs)
 	c.lost(l, why)
-	if g := c.entryOf(l.laneRun()); g != nil {
+	if g := c.gangs.ofRun(l.laneRun()); g != nil {
 		c.settle(g)
 	}
 }
@@ -72,16 +69,16 @@ func (c *Core) loseLane(l *lane, why string) {
 // when they are given away.
 func (c *Core) closed(l *lane) {
 	lost := l.rec.State == gang.LaneLost
-	if l.rec.State == gang.LaneClosed || !c.moveLane(l, gang.LaneClosed) {
+	if l.rec.State == gang.LaneClosed || !c.lanes.moveTo(l, gang.LaneClosed) {
 		return
 	}
 	if lost {
-		c.dropLate(l.rec.Gang)
+		c.checkpoints.dropLate(l.rec.Gang)
 	}
 	l.connected = false
 	c.touch(l)
-	c.purge(l)
-	if g := c.entryOf(l.laneRun()); g != nil {
+	c.lanes.purge(l)
+	if g := c.gangs.ofRun(l.laneRun()); g != nil {
 		c.settle(g)
 	}
 	l.freeBy = c.now.Add(nomadFrees)
@@ -95,33 +92,26 @@ func (c *Core) release(l *lane) {
 		return
 	}
 	nomadKnows := l.terminal || l.purge == purgeDone && l.reached < partAllocated || !c.now.Before(l.freeBy)
-	if !l.freed && nomadKnows {
-		c.cool(l)
-		c.free(l)
+	if !l.freed() && nomadKnows {
+		c.lanes.cool(l)
+		c.lanes.free(l)
 		if l.rec.Gang != "" {
-			if err := c.tellEngine(scheduler.Release{Seat: l.place()}); err != nil {
+			if err := c.engine.tell(scheduler.Release{Seat: l.place()}); err != nil {
 				c.fault("free the GPUs of lane %s: %w", l.rec.ID, err)
 			}
 		}
-		c.unblock(l)
-		c.endQuarantines(func(q *gang.Quarantine) bool { return q.Lane == l.rec.ID })
-		c.refresh(l.rec.UUIDs) // its node may have another ID by now
+		c.lanes.unblock(l)
+		c.endQuarantines(func(q gang.Quarantine) bool { return q.Lane == l.rec.ID })
+		c.nodes.Refresh(l.rec.UUIDs) // its node may have another ID by now
 		c.dropNode(l.rec.Node)
 	}
-	c.forget(l)
-}
-
-func (c *Core) purge(l *lane) {
-	if l.purge == purgeNone {
-		l.purge = purgeUnderWay
-		c.act(PurgeLane{Lane: l.rec.ID, Job: l.rec.Job})
-	}
+	c.lanes.forget(l)
 }
 
 func (c *Core) lanePurged(in LanePurged) {
-	l := c.lanes[in.Lane]
+	l := c.lanes.get(in.Lane)
 	if l == nil {
-		c.strayPurged(in)
+		c.strays.purged(in)
 		return
 	}
 	l.purge = purgeDone
@@ -133,25 +123,15 @@ func (c *Core) lanePurged(in LanePurged) {
 	c.release(l)
 }
 
-// forget drops a closed lane that has left nothing in Nomad.
-func (c *Core) forget(l *lane) {
-	if l.purge == purgeDone && l.freed && !l.gone {
-		l.gone = true
-		c.touch(l)
-		c.dropLane(l.rec.ID)
-		c.forgotten[l.rec.ID] = pastLane{l.rec.Node, c.now.Add(lateNews)}
-	}
-}
-
 // abandon: a lane that was told to close has not. Its gang goes on without it, as
 // that of a lost one has; its GPUs are held until the keeper, or Nomad, says that its processes ended.
 func (c *Core) abandon(l *lane) {
 	l.abandoned = true
-	l.rec.Why = clip(fmt.Sprintf("its processes did not end when they were told to; look for what they hang in on %s", c.nodeName(l.rec.Node)))
+	l.rec.Why = clip(fmt.Sprintf("its processes did not end when they were told to; look for what they hang in on %s", c.nodes.Name(l.rec.Node)))
 	c.touch(l)
-	c.note("a lane does not close; its GPUs stay held", "lane", l.rec.ID, "gang", l.rec.Gang, "node", c.nodeName(l.rec.Node))
+	c.note("a lane does not close; its GPUs stay held", "lane", l.rec.ID, "gang", l.rec.Gang, "node", c.nodes.Name(l.rec.Node))
 	c.isolate(l.rec.UUIDs, gang.Quarantine{Why: l.rec.Why, Gang: l.rec.Gang, Attempt: l.rec.Attempt, Lane: l.rec.ID})
-	if g := c.entryOf(l.laneRun()); g != nil {
+	if g := c.gangs.ofRun(l.laneRun()); g != nil {
 		c.settle(g)
 	}
 }

@@ -2,86 +2,38 @@ package coordinator
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // tick lets deadlines pass.
 func (c *Core) tick() {
-	maps.DeleteFunc(c.forgotten, func(_ gang.LaneID, l pastLane) bool { return c.now.After(l.until) })
-	c.sweepHosts()
-	c.endRests()
-	c.publishAgain()
-	c.dropLeft()
-	c.archiveOld()
-	c.expire()
-	c.tryNodesAgain()
-	c.purgeStraysAgain()
-	c.refresh(c.faults.forget(c.now))
+	c.lanes.expireDeleted()
+	c.nodes.SweepHosts()
+	c.queue.endRests()
+	c.results.publishAgain()
+	c.checkpoints.dropLeft()
+	c.retention.archiveOld()
+	c.retention.expire()
+	c.nodes.ExpireBackoffs()
+	c.strays.retry()
+	c.nodes.ExpireFaults()
 	c.deadlines()
-	c.endWindows()
-	c.endTokens()
-	c.tellSaved()
-	c.passTime()
-}
-
-// passTime has the engine decide when time alone changes something.
-func (c *Core) passTime() {
-	if at, any := c.engine.Next(); any && c.deciding && !c.now.Before(at) {
-		if err := c.tellEngine(scheduler.Tick{}); err != nil {
-			c.fault("let time pass: %w", err)
-		}
-	}
-}
-
-// endRests queues the gangs whose pause after a failure is over.
-func (c *Core) endRests() {
-	for _, id := range sortedIDs(c.resting) {
-		g := c.resting[id]
-		if c.now.Before(g.notBefore) {
-			continue
-		}
-		delete(c.resting, id)
-		if g.rec.State == gang.Queued && !g.inEngine {
-			c.enqueue(g)
-		}
-	}
-}
-
-// publishAgain has manifests written that could not be.
-func (c *Core) publishAgain() {
-	for _, id := range sortedIDs(c.unpublished) {
-		g := c.unpublished[id]
-		if c.now.Before(g.publishAt) {
-			continue
-		}
-		delete(c.unpublished, id)
-		if g.rec.State == gang.Finishing && !g.published {
-			c.act(g.manifest())
-		}
-	}
-}
-
-// tryNodesAgain lets nodes have lanes again on which Nomad found no room.
-func (c *Core) tryNodesAgain() {
-	for _, id := range sortedIDs(c.noRoom) {
-		if n := c.noRoom[id]; !c.now.Before(n.noRoomUntil) {
-			c.roomAgain(n)
-		}
-	}
+	c.maintenance.expire()
+	c.tokens.Expire(c.now)
+	c.engine.tellSaved()
+	c.engine.passTime()
 }
 
 // deadlines are those of all lanes, and of the gangs in them.
 func (c *Core) deadlines() {
 	c.sweep++
-	for _, l := range c.lanesInOrder() {
+	for _, l := range c.lanes.all() {
 		c.laneDeadlines(l)
 		// Any lane will do: member 0's may be done and gone.
-		if g := c.active(l.laneRun()); g != nil && g.sweep != c.sweep {
+		if g := c.gangs.active(l.laneRun()); g != nil && g.sweep != c.sweep {
 			g.sweep = c.sweep
 			c.gangDeadlines(g)
 		}
@@ -90,7 +42,7 @@ func (c *Core) deadlines() {
 
 func (c *Core) laneDeadlines(l *lane) {
 	switch {
-	case l.rec.State == gang.LaneLost && l.connected && !c.silent(l):
+	case l.rec.State == gang.LaneLost && l.connected && !c.nodes.Silent(l.rec.UUIDs):
 		// It was cancelled when it was heard again, and says when that is done.
 		if l.closeBy.IsZero() {
 			l.closeBy = c.now.Add(closeWithin)
@@ -106,8 +58,8 @@ func (c *Core) laneDeadlines(l *lane) {
 		c.release(l)
 	case l.rec.State == gang.LaneOpening && l.waitsForNomad() && c.now.Sub(l.blockedSince) > blockedAfter:
 		c.noRoomOn(l.rec.Node, l.blockedWhy)
-		c.unfit(l, fmt.Sprintf("Nomad finds no room for it on %s: %s", c.nodeName(l.rec.Node), l.blockedWhy))
-	case (l.rec.State == gang.LaneClosing || l.yielding) && l.connected && !l.abandoned && !c.now.Before(l.closeBy):
+		c.unfit(l, fmt.Sprintf("Nomad finds no room for it on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy))
+	case (l.rec.State == gang.LaneClosing || l.yielding()) && l.connected && !l.abandoned && !c.now.Before(l.closeBy):
 		c.abandon(l)
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
 		c.idleDeadline(l)
@@ -116,7 +68,7 @@ func (c *Core) laneDeadlines(l *lane) {
 	}
 	if !l.purgeAt.IsZero() && c.now.After(l.purgeAt) {
 		l.purgeAt = zeroTime
-		c.purge(l)
+		c.lanes.purge(l)
 	}
 }
 
@@ -133,7 +85,7 @@ func (c *Core) gangDeadlines(g *entry) {
 	case g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun:
 		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("it ran for %s, which is its max_run", g.spec.MaxRun), nil)
 	case g.rec.State == gang.Running:
-		c.savingDeadlines(g)
+		c.checkpoints.deadlines(g)
 		if g.rec.State == gang.Running {
 			c.judgeSilence(g)
 		}
@@ -154,12 +106,12 @@ func (c *Core) notReady(g *entry) {
 			blame = l
 		}
 		if l.reached < partReady {
-			late = append(late, fmt.Sprintf("member %d on %s", l.rec.Member, c.nodeName(l.rec.Node)))
+			late = append(late, fmt.Sprintf("member %d on %s", l.rec.Member, c.nodes.Name(l.rec.Node)))
 			g.avoid(l.rec.Node)
 		}
 	}
 	if len(late) == 0 { // all were, and one was told to run and did not answer
-		late = append(late, fmt.Sprintf("member %d on %s does not answer the order to run", blame.rec.Member, c.nodeName(blame.rec.Node)))
+		late = append(late, fmt.Sprintf("member %d on %s does not answer the order to run", blame.rec.Member, c.nodes.Name(blame.rec.Node)))
 	}
 	c.recover(g, fmt.Sprintf("not all members were ready within %s: %s; if they load that long, raise %s",
 		c.readyTimeout(g), strings.Join(late, ", "), g.whoseTimeout()), blame)

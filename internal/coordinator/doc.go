@@ -1,10 +1,8 @@
-// Package coordinator is the one loop that decides: it observes, asks the
-// engine, writes what it intends to Consul, and then acts.
+// Package coordinator is the leader's deterministic state machine.
 //
-// Core is the loop's inside, a deterministic state machine: Step takes what
-// has happened, and the time, and returns what is to be written and, after that, done.
-// Loop is its outside: leadership, the writer, and the workers that call
-// Nomad. The package owns the small interfaces that it needs of its adapters.
+// Core.Step takes the time and a list of inputs, and returns Effects: batches to
+// commit, then actions to perform. The package has no clock, I/O or concurrency;
+// package leader supplies them. View reads the state between two steps.
 package coordinator
 
 import "time"

@@ -1,8 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -10,11 +8,10 @@ import (
 
 // entry is a gang.
 type entry struct {
-	rec    gang.Record
-	spec   *gang.Spec
-	isNew  bool // its specification is not written yet
-	noSpec bool // its specification is lost: it cannot run again
-	gone   bool // its records are to be deleted
+	rec     gang.Record
+	spec    *gang.Spec
+	storage storageState
+	noSpec  bool // its specification is lost: it cannot run again
 
 	// notBefore ends the pause after a failure; inEngine says whether the engine
 	// has it among those that wait.
@@ -28,34 +25,14 @@ type entry struct {
 	attempt
 }
 
-// entryOf returns the gang of a run, if it is of its present attempt.
-func (c *Core) entryOf(r Run) *entry {
-	if g := c.gangs[r.Gang]; g != nil && g.rec.Attempt == r.Attempt {
-		return g
-	}
-	return nil
-}
-
 // run names the present attempt.
 func (g *entry) run() Run { return Run{g.rec.ID, g.rec.Attempt} }
 
-// insert puts a gang among all, by its Seq.
-func (c *Core) insert(g *entry) {
-	c.gangs[g.rec.ID] = g
-	at, _ := slices.BinarySearchFunc(c.bySeq, g.rec.Seq, func(e *entry, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
-	c.bySeq = slices.Insert(c.bySeq, at, g)
-	if !g.rec.State.Terminal() {
-		c.live[g.rec.Tenant]++
-		c.needTemplate(g.rec.Template)
-	}
-}
+// storageState says what the next write of a gang does.
+type storageState int
 
-// retire counts a gang that has ended.
-func (c *Core) retire(g *entry) {
-	g.lanes = nil
-	if c.live[g.rec.Tenant]--; c.live[g.rec.Tenant] == 0 {
-		delete(c.live, g.rec.Tenant)
-	}
-	c.dropTemplate(g.rec.Template)
-	c.ended = append(c.ended, g)
-}
+const (
+	storageWritten storageState = iota // update the record
+	storageNew                         // create the record and the specification
+	storageDeleted                     // delete both
+)

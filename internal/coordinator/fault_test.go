@@ -23,7 +23,7 @@ func TestATakeOverThatForgetsGangsPassesNoneOver(t *testing.T) {
 	for key, value := range w.kv {
 		records = append(records, KV{Key: key, Value: value})
 	}
-	found, err := inherit(records)
+	found, err := Reconcile(records)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestATakeOverThatForgetsGangsPassesNoneOver(t *testing.T) {
 	cfg.MaxFinished, cfg.Applied = 0, nil
 	core := NewCore(cfg)
 	core.Step(w.now, found.Restored)
-	if g := core.gangs[other]; g == nil || g.lanes == nil {
+	if g := core.gangs.get(other); g == nil || g.lanes == nil {
 		t.Errorf("the other gang was skipped: %+v", g)
 	}
 }
@@ -61,7 +61,7 @@ func TestANodeThatComesBackWithAnotherIDHasItsLanes(t *testing.T) {
 			}
 			next := w.submit(simSpec(8, 8))
 			if w.state(next) != gang.Queued {
-				t.Errorf("on the GPUs %v on which %s runs in lane %s, %s is %s in %+v", k.uuids, id, k.lane, next, w.state(next), w.core.gangs[next].rec.Members)
+				t.Errorf("on the GPUs %v on which %s runs in lane %s, %s is %s in %+v", k.uuids, id, k.lane, next, w.state(next), w.core.gangs.get(next).rec.Members)
 			}
 		})
 	}
@@ -77,7 +77,7 @@ func TestAPreemptionThatTheKeeperTellsFirst(t *testing.T) {
 	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.tell(KeeperClosed{Keeper: k.id(), Reason: "killing", ByNomad: true})
 	delete(w.keepers, k.lane)
-	rec := w.core.gangs[id].rec
+	rec := w.core.gangs.get(id).rec
 	if !slices.Contains(rec.Avoid, k.node.id) || rec.RestUntil == 0 || !strings.Contains(rec.Why, "1234") {
 		t.Errorf("it avoids %v, rests until %d, why %q", rec.Avoid, rec.RestUntil, rec.Why)
 	}
@@ -88,12 +88,12 @@ func TestAPreemptionBeforeAdmission(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.InfraRetries = 0
 	id := w.submit(spec)
-	m := w.core.gangs[id].rec.Members[0]
+	m := w.core.gangs.get(id).rec.Members[0]
 	j := LaneJob{Job: "x", Lane: m.Lane, Allocation: "alloc", Preempted: true, Message: "preempted by allocation 1234"}
 	w.tell(LaneJobChanged{j})
 	j.Ended = true
 	w.tell(LaneJobChanged{j})
-	rec := w.core.gangs[id].rec
+	rec := w.core.gangs.get(id).rec
 	if rec.Failures != 0 || rec.State == gang.Failed {
 		t.Errorf("%s, failures %d: %s", rec.State, rec.Failures, rec.Why)
 	}
@@ -105,7 +105,7 @@ func TestWhyAGangRestsAfterAPreemption(t *testing.T) {
 	k := keepers[0]
 	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.until(2, "queued", func() bool { return w.state(id) == gang.Queued })
-	s := w.core.status(w.core.gangs[id], false)
+	s := w.core.View().status(w.core.gangs.get(id), false)
 	if strings.Contains(s.Reason, "failure 0") {
 		t.Errorf("%s", s.Reason)
 	}
@@ -118,12 +118,12 @@ func TestTheRunnersMessageBehindAPeersWordWithoutRetries(t *testing.T) {
 	spec.InfraRetries = 0
 	id := w.submit(spec)
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	members := w.core.gangs[id].rec.Members
+	members := w.core.gangs.get(id).rec.Members
 	peer, culprit := w.keepers[members[0].Lane], w.keepers[members[1].Lane]
 	w.tell(KeeperError{Keeper: peer.id(), Run: peer.run, Rank: 2, Class: ClassPeerLost, Retryable: true, Message: "rank 9 is gone"})
 	w.tell(KeeperError{Keeper: culprit.id(), Run: culprit.run, Rank: 9, Class: "bad_prompt", Message: "no such clip"})
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
-	if rec := w.core.gangs[id].rec; !strings.Contains(rec.Why, "bad_prompt") {
+	if rec := w.core.gangs.get(id).rec; !strings.Contains(rec.Why, "bad_prompt") {
 		t.Errorf("it is %s: %s", rec.State, rec.Why)
 	}
 }
@@ -147,7 +147,7 @@ func TestALongGangIsNotForgottenAsItEnds(t *testing.T) {
 	w := newWorld(t, 108, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding })
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 	long, keepers := w.running(2, simSpec(8, 8))
 	hung := keepers[0]
 	hung.hung = true // it works on
@@ -156,8 +156,8 @@ func TestALongGangIsNotForgottenAsItEnds(t *testing.T) {
 		w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
 	}
 	hung.hung = false
-	w.until(2, "the end of the long one", func() bool { return w.ended[long] != "" || w.core.gangs[long] == nil })
-	if w.ended[long] != gang.Succeeded || w.core.gangs[long] == nil {
-		t.Errorf("its record never said how it ended (%q), and it is gone: %t; published: %v", w.ended[long], w.core.gangs[long] == nil, w.manifest[long].Artifact != nil)
+	w.until(2, "the end of the long one", func() bool { return w.ended[long] != "" || w.core.gangs.get(long) == nil })
+	if w.ended[long] != gang.Succeeded || w.core.gangs.get(long) == nil {
+		t.Errorf("its record never said how it ended (%q), and it is gone: %t; published: %v", w.ended[long], w.core.gangs.get(long) == nil, w.manifest[long].Artifact != nil)
 	}
 }

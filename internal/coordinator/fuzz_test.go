@@ -84,7 +84,7 @@ func FuzzTakeOver(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string, place, what uint16) {
 		kv := storeOf(spoiled(text, place, what))
-		found, err := inherit(recordsOf(kv))
+		found, err := Reconcile(recordsOf(kv))
 		if err != nil {
 			if !errors.Is(err, gang.ErrLaterSchema) {
 				t.Fatalf("the take-over ends with %v", err)
@@ -92,10 +92,10 @@ func FuzzTakeOver(f *testing.F) {
 			return
 		}
 		h := &heir{t: t, kv: kv, now: time.Unix(1_800_000_100, 0), damaged: make(map[string]bool)}
-		for _, d := range found.damages {
+		for _, d := range found.Damages {
 			h.damaged[d.Key] = true
 		}
-		h.write(found.repairs)
+		h.write(found.Repairs)
 		h.leads(found.Restored)
 	})
 }

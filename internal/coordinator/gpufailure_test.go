@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -17,9 +18,9 @@ func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
 	w.laneIdle = simLease
 	w.boot(4)
 	w.runSteps = 40
-	w.until(4, "deciding", func() bool { return w.core.deciding })
+	w.until(4, "deciding", func() bool { return w.core.deciding() })
 	id := w.submit(saver("production", 16, 8))
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	w.until(4, "a checkpoint", func() bool { return len(g.rec.Saved) > 0 })
 	kept, lost := g.rec.Members[0], g.rec.Members[1]
 	n := w.nodes[w.nodeIndex(lost.Node)]
@@ -33,7 +34,7 @@ func TestAFailedGPUStopsWhatRunsOnIt(t *testing.T) {
 	gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
 	w.tell(Inventory{gpus})
 	w.until(4, "the second attempt", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Running })
-	if why := g.rec.Attempts[0].Why; !strings.Contains(why, "GPU 5 of member 1 on "+w.core.nodeName(lost.Node)+" failed: XID 79") {
+	if why := g.rec.Attempts[0].Why; !strings.Contains(why, "GPU 5 of member 1 on "+w.core.nodes.Name(lost.Node)+" failed: XID 79") {
 		t.Errorf("why = %q", why)
 	}
 	if g.resumed == nil || g.rec.Failures != 1 {
@@ -60,14 +61,14 @@ func TestAGPUFailedBeforeThisLeaderWas(t *testing.T) {
 	w.runSteps = 400
 	id := w.submit(saver("production", 8, 8))
 	w.until(2, "the start", func() bool { return w.state(id) == gang.Running })
-	node := w.core.gangs[id].rec.Members[0].Node
+	node := w.core.gangs.get(id).rec.Members[0].Node
 	w.restart(2)
 	delete(w.mail, "device "+node)
-	w.until(2, "deciding", func() bool { return w.core.deciding && w.state(id) == gang.Running })
+	w.until(2, "deciding", func() bool { return w.core.deciding() && w.state(id) == gang.Running })
 	gpus := w.nodes[w.nodeIndex(node)].gpus()
 	gpus[5].Healthy, gpus[5].Failed, gpus[5].Reason = false, true, "XID 79"
 	w.tell(Inventory{gpus})
-	w.until(2, "the second attempt", func() bool { return w.core.gangs[id].rec.Attempt == 2 })
+	w.until(2, "the second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
 }
 
 // Nomad's word for a node's GPUs does not do for ever: it is slow, and tells of no failure.
@@ -82,11 +83,11 @@ func TestANodeWhoseDevicePluginIsNotHeard(t *testing.T) {
 	if state() != cluster.NodeReady {
 		t.Errorf("at first it is %s", state())
 	}
-	c.Step(w.now.Add(inventoryTimeout+hostForgotten), Tick{})
+	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), Tick{})
 	if state() != cluster.NodeUnknown {
 		t.Errorf("without a word of its device plugin it is %s", state())
 	}
-	c.Step(w.now.Add(inventoryTimeout+hostForgotten), Inventory{n.gpus()})
+	c.Step(w.now.Add(nodes.InventoryTimeout+nodes.HostForgotten), Inventory{n.gpus()})
 	if state() != cluster.NodeReady {
 		t.Errorf("when that has spoken it is %s", state())
 	}
@@ -103,7 +104,7 @@ func TestNothingKeepsAGangOnAFailedGPU(t *testing.T) {
 			w := ready(t, 71, 4, 4)
 			w.runSteps = 40
 			id := w.submit(saver("production", 16, 8))
-			g := w.core.gangs[id]
+			g := w.core.gangs.get(id)
 			w.until(4, "a step that is being saved", func() bool { return g.saving != nil && g.saving.of.At > 0 })
 			lost := g.rec.Members[1].Node
 			gpus := w.nodes[w.nodeIndex(lost)].gpus()

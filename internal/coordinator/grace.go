@@ -12,27 +12,41 @@ import (
 // because the engine wants that, to leave a slow GPU, or since one of a lane failed, as
 // why says.
 type grace struct {
+	kind graceKind
 	stop scheduler.Stop
 	by   time.Time
 	lost *lane
 	why  string
-	// patient: nobody waits for its GPUs. Where its state cannot be saved in time, it runs
-	// on, and ends with the next checkpoint that can.
-	patient bool
 }
+
+// graceKind decides what happens if the state is not saved in time.
+type graceKind int
+
+const (
+	graceDeadline  graceKind = iota // the GPUs are needed: the attempt is killed
+	gracePatient                    // nothing waits for the GPUs: it ends at a later checkpoint
+	graceStraggler                  // it is leaving a slow GPU: the move is abandoned
+	graceGPUFailed                  // a GPU of the lane grace.lost failed: the attempt fails
+)
+
+// is reports whether there is a grace period of the given kind.
+func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 
 // saveAndStop has an attempt end once its state is saved, if there is time for that.
 func (c *Core) saveAndStop(g *entry, d scheduler.Stop) {
-	if g.grace != nil && g.grace.lost != nil {
+	if g.grace.is(graceGPUFailed) {
 		return // it ends in a moment anyhow
 	}
 	patient := d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
-	g.grace = &grace{stop: d, by: d.By, patient: patient}
+	g.grace = &grace{kind: graceDeadline, stop: d, by: d.By}
+	if patient {
+		g.grace.kind = gracePatient
+	}
 	if patient && g.canSave() && g.progress.Steps > 0 && g.fastest >= g.progress.Steps {
 		g.grace.by = c.now.Add(saveWithin)
 		return // all its steps are done: it ends sooner than it would elsewhere
 	}
-	if !g.canSave() || !c.save(g, true) || !patient && g.savedBy(c.now).After(d.By) {
+	if !g.canSave() || !c.checkpoints.save(g, true) || !patient && g.savedBy(c.now).After(d.By) {
 		c.stopAsDecided(g, d, scheduler.Hard)
 		return
 	}
@@ -43,7 +57,7 @@ func (c *Core) saveAndStop(g *entry, d scheduler.Stop) {
 
 // endGrace stops an attempt whose state is saved, or whose time for that is over.
 func (c *Core) endGrace(g *entry, mode scheduler.Mode) {
-	if left := g.grace; left.lost != nil {
+	if left := g.grace; left.is(graceGPUFailed) {
 		c.recover(g, left.why, left.lost)
 		return
 	}
@@ -66,23 +80,23 @@ func (g *entry) savedBy(now time.Time) time.Time {
 }
 
 // carryOn has an attempt go on that was to end, unless it cannot.
-func (c *Core) carryOn(g *entry) {
-	if g.grace == nil || g.grace.lost != nil {
+func (k *checkpointer) carryOn(g *entry) {
+	if g.grace == nil || g.grace.is(graceGPUFailed) {
 		return
 	}
 	g.grace = nil
-	c.letGoOn(g)
+	k.letGoOn(g)
 }
 
 // letGoOn ends the wait of a gang's ranks at the step that is being saved.
-func (c *Core) letGoOn(g *entry) {
+func (k *checkpointer) letGoOn(g *entry) {
 	if s := g.saving; s != nil && s.hold {
 		s.hold = false
 		if g.mute { // its ranks wait for nothing
 			return
 		}
 		for _, l := range g.lanes {
-			c.act(SaveRun{To: l.keeper(), Run: g.run(), Step: s.step})
+			k.act(SaveRun{To: l.keeper(), Run: g.run(), Step: s.step})
 		}
 	}
 }
@@ -91,22 +105,22 @@ func (c *Core) letGoOn(g *entry) {
 // elsewhere. Where all ranks have completed a step that is being saved, it may still
 // become durable.
 func (c *Core) gpuFailed(gpu GPUView) {
-	l := c.holder(gpu.UUID)
+	l := c.lanes.holder(gpu.UUID)
 	if l == nil {
 		return
 	}
 	// Its runner may hang with the GPU, and outlive any kill.
 	l.doomed, l.closeBy = true, c.now.Add(lastSave+closeSoon)
-	g := c.active(l.laneRun())
+	g := c.gangs.active(l.laneRun())
 	if g == nil {
 		return // an idle lane closes with the next tick
 	}
-	why := fmt.Sprintf("GPU %d of member %d on %s failed: %s", gpu.Index, l.rec.Member, c.nodeName(l.rec.Node), gpu.Reason)
-	if g.grace != nil && g.grace.lost != nil {
+	why := fmt.Sprintf("GPU %d of member %d on %s failed: %s", gpu.Index, l.rec.Member, c.nodes.Name(l.rec.Node), gpu.Reason)
+	if g.grace.is(graceGPUFailed) {
 		return // its state is being saved since another failed
 	}
-	if s := g.saving; s != nil && s.of.At > 0 && g.rec.State == gang.Running {
-		g.grace = &grace{by: c.now.Add(lastSave), lost: l, why: why}
+	if s := g.saving; s != nil && s.phase != saveOrdered && g.rec.State == gang.Running {
+		g.grace = &grace{kind: graceGPUFailed, by: c.now.Add(lastSave), lost: l, why: why}
 		return
 	}
 	c.recover(g, why, l)

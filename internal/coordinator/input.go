@@ -1,12 +1,12 @@
 package coordinator
 
 import (
-	"time"
+	"errors"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Input is something that the core is told. Each is one of the types below.
@@ -42,24 +42,12 @@ type CancelRequest struct {
 	Reply int
 }
 
-// NodeView is a node as Nomad shows it.
-type NodeView struct {
-	ID   string
-	Name string
-	// Ready: Nomad's status is ready. Down: Nomad has given the node up.
-	Ready, Down, Eligible, Draining bool
-	// Domains has one name for each level, widest first.
-	Domains []string
-	// Devices are the GPUs that Nomad can pin, by UUID, as it shows them: their
-	// health is seconds old.
-	Devices map[string]GPUView
-	// Capacity is what the node has for tasks beside GPUs, CoreMHz the CPU of one
-	// of its cores, Foreign what other jobs hold of that; 0 where it is not known.
-	// HeldBy names the job that holds a GPU, by the GPU's UUID.
-	Capacity, Foreign cluster.Room
-	CoreMHz           int
-	HeldBy            map[string]string
-}
+// Types of package nodes that appear in inputs.
+type (
+	NodeView   = nodes.View
+	GPUView    = nodes.GPU
+	SpotNotice = nodes.SpotNotice
+)
 
 // NodesListed is the whole list of Nomad's nodes, after a start and whenever
 // its event stream was lost. NodeChanged is one of them; NodeRemoved says that
@@ -70,46 +58,17 @@ type (
 	NodeRemoved struct{ ID string }
 )
 
-// GPUView is a GPU as its device plugin shows it, or showed it to Nomad.
-type GPUView struct {
-	UUID         string
-	Index        int
-	Model        string
-	MemoryMiB    int
-	Island, NUMA int
-	Healthy      bool
-	Reason       string
-	// Failed: what runs on it cannot go on. Else an unhealthy GPU only takes nothing
-	// new.
-	Failed bool
-}
-
 // Inventory is all GPUs of a host. DriverUp and DriverDown tell whether the
 // host's driver plugin, which starts keepers, can be reached; DriverUp comes again
 // when what it says has changed. HostSilent: nothing of the host was heard for the
 // time that makes it suspect; HostHeard ends that.
 type (
-	Inventory struct{ GPUs []GPUView }
-	DriverUp  struct {
-		UUIDs []string
-		// Spot hosts may be taken away. Notice is there once it is known when.
-		Spot   bool
-		Notice *SpotNotice
-		// Plugin is the version of the driver plugin; ClockAhead how far the host's clock
-		// is before gangd's. They are for people to see.
-		Plugin     string
-		ClockAhead time.Duration
-	}
+	Inventory  struct{ GPUs []GPUView }
+	DriverUp   nodes.Driver
 	DriverDown struct{ UUIDs []string }
 	HostSilent struct{ UUIDs []string }
 	HostHeard  struct{ UUIDs []string }
 )
-
-// SpotNotice says how long a spot host will still be there, and why not longer.
-type SpotNotice struct {
-	Left   time.Duration
-	Reason string
-}
 
 // KeeperState is what a lane does by its keeper's word.
 type KeeperState int
@@ -425,3 +384,7 @@ func (SavedDropped) input()    {}
 func (GangArchived) input()    {}
 func (GangsExpired) input()    {}
 func (Tick) input()            {}
+
+// ErrPublished is wrapped where a manifest cannot be published because something
+// lies at its key that is none of the gang.
+var ErrPublished = errors.New("something else is published there already")

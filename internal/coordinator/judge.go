@@ -48,7 +48,7 @@ func (c *Core) judgeSilence(g *entry) { c.judge(g, c.watched(g).Silence(c.now, g
 func (g *entry) busy() rankhealth.Busy {
 	unheard := func(l *lane) bool { return !l.connected && l.reached < partDone }
 	switch {
-	case g.grace != nil && !g.grace.patient || g.saving != nil && g.saving.hold || slices.ContainsFunc(g.lanes, unheard):
+	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold || slices.ContainsFunc(g.lanes, unheard):
 		return rankhealth.Held
 	case g.saving != nil && g.fastest >= g.saving.step:
 		return rankhealth.Saving
@@ -65,17 +65,17 @@ func (c *Core) hangs(g *entry, f rankhealth.Finding) {
 			return
 		}
 	}
-	g.hung = true
+	g.cause = causeHang
 	c.retry(g, f.Why, nil)
 }
 
 // unmoved blames the one lane of a gang that hung whose ranks did not stop when they
 // were told to: those of the others only waited for them.
 func (c *Core) unmoved(g *entry) {
-	if !g.hung {
+	if g.cause != causeHang {
 		return
 	}
-	g.hung = false
+	g.cause = causeKnown
 	var deaf []*lane
 	for _, l := range g.lanes {
 		if l.deaf && l.laneRun() == g.run() {
@@ -84,7 +84,7 @@ func (c *Core) unmoved(g *entry) {
 	}
 	if len(deaf) == 1 && len(g.lanes) > 1 {
 		l := deaf[0]
-		c.blame(g, l, fmt.Sprintf("%s; alone the ranks of member %d on %s did not stop when they were told to", g.rec.Why, l.rec.Member, c.nodeName(l.rec.Node)))
+		c.blame(g, l, fmt.Sprintf("%s; alone the ranks of member %d on %s did not stop when they were told to", g.rec.Why, l.rec.Member, c.nodes.Name(l.rec.Node)))
 	}
 }
 
@@ -115,21 +115,18 @@ func (c *Core) slow(g *entry, f rankhealth.Finding) {
 		return
 	}
 	gain, cost := time.Duration(g.progress.Steps-g.fastest)*f.Lost, c.moveCost(g)
-	if gain <= cost || !c.roomBeside(l) || !c.save(g, true) {
+	if gain <= cost || !c.engine.roomBeside(l) || !c.checkpoints.save(g, true) {
 		return
 	}
-	why := fmt.Sprintf("%s; that is GPU %v on %s", f.Why, l.indexes(uuids), c.nodeName(l.rec.Node))
+	why := fmt.Sprintf("%s; that is GPU %v on %s", f.Why, l.indexes(uuids), c.nodes.Name(l.rec.Node))
 	for _, u := range uuids {
 		if by := l.clocks[u]; len(by) > 0 {
 			why += ", whose clocks are held down by " + strings.Join(by, " and ")
 		}
 	}
 	c.note("a gang leaves a slow GPU", "gang", g.rec.ID, "why", why, "gain", gain, "cost", cost)
-	g.grace = &grace{stop: scheduler.Stop{ID: g.rec.ID, Attempt: g.rec.Attempt, Cause: leaveSlow}, by: c.now.Add(saveWithin), why: why}
-	for _, u := range uuids {
-		c.faults.add(u, c.now)
-	}
-	c.refresh(uuids)
+	g.grace = &grace{kind: graceStraggler, stop: scheduler.Stop{ID: g.rec.ID, Attempt: g.rec.Attempt, Cause: leaveSlow}, by: c.now.Add(saveWithin), why: why}
+	c.nodes.AddFaults(uuids)
 }
 
 // noteClocks notes what holds down the clocks of a GPU.
@@ -157,13 +154,13 @@ func (c *Core) moveCost(g *entry) time.Duration {
 
 // roomBeside reports whether a member could have other GPUs than those of its lane: one
 // more on its node, or as many on another.
-func (c *Core) roomBeside(l *lane) bool {
+func (f *engineFeed) roomBeside(l *lane) bool {
 	model := func(n *cluster.Node) string { return n.GPUs[0].Model }
-	own := c.engine.Cluster().Node(l.rec.Node)
+	own := f.Cluster().Node(l.rec.Node)
 	if own == nil || len(own.GPUs) == 0 {
 		return false
 	}
-	return slices.ContainsFunc(c.engine.Cluster().Nodes(), func(n *cluster.Node) bool {
+	return slices.ContainsFunc(f.Cluster().Nodes(), func(n *cluster.Node) bool {
 		free := n.Free().Count()
 		return free > 0 && (n == own || free >= len(l.rec.GPUs) && model(n) == model(own))
 	})
@@ -195,7 +192,7 @@ func (c *Core) wrong(g *entry, from int, ranks []int, why string, of *lane) {
 	g.wrongFrom = max(1, from)
 	g.rec.UnsaveFrom(g.rec.Attempt, g.wrongFrom)
 	if before >= maxWrong {
-		c.endQuarantinesOf(g.rec.ID)
+		c.endQuarantines(func(q gang.Quarantine) bool { return q.Gang == g.rec.ID && q.Lane == "" })
 		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("%s; %d attempts before it ended so, on other GPUs: its program or its params are wrong", why, before), of)
 		return
 	}
@@ -212,9 +209,9 @@ func (c *Core) wrong(g *entry, from int, ranks []int, why string, of *lane) {
 	c.isolate(blamed, gang.Quarantine{Why: why, Gang: run.Gang, Attempt: run.Attempt})
 	switch {
 	case g.run() != run: // the engine, which was told, has stopped and started it
-	case c.active(run) != nil:
+	case c.gangs.active(run) != nil:
 		c.stop(g, gang.Preempting, "", why, of)
-	case g.guessed && of != nil:
+	case g.cause == causeGuessed && of != nil:
 		c.acquit(g, of, why)
 	}
 }
@@ -223,12 +220,9 @@ func (c *Core) wrong(g *entry, from int, ranks []int, why string, of *lane) {
 func (c *Core) suspectAll(g *entry) {
 	var all []string
 	for _, l := range g.lanes {
-		for _, u := range l.rec.UUIDs {
-			c.faults.add(u, c.now)
-			all = append(all, u)
-		}
+		all = append(all, l.rec.UUIDs...)
 	}
-	c.refresh(all)
+	c.nodes.AddFaults(all)
 }
 
 // wrongResult takes in that a runner itself found its results wrong.

@@ -14,7 +14,7 @@ import (
 // told has every rank of a gang tell of a step; spoil changes what one says.
 func (w *world) told(id gang.ID, step, steps int, spoil func(rank int, s *RankStep)) {
 	w.t.Helper()
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	run, first := g.run(), 0
 	for _, l := range slices.Clone(g.lanes) {
 		said := KeeperStep{Keeper: l.keeper(), Run: run, N: steps}
@@ -45,7 +45,7 @@ func well(int, *RankStep) {}
 // inQuarantine are the UUIDs of GPUs that are.
 func (w *world) inQuarantine() []string {
 	var out []string
-	for _, q := range w.core.quarantineStatuses() {
+	for _, q := range w.core.View().Quarantines() {
 		out = append(out, q.UUID)
 	}
 	slices.Sort(out)
@@ -57,7 +57,7 @@ func (w *world) inQuarantine() []string {
 func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 	w := ready(t, 400, 2, 2)
 	id := w.still(saver("production", 4, 4))
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	ill := g.lanes[0].rec.UUIDs[2]
 	g.rec.Saved = []gang.Saved{{Attempt: 1, Step: 102, Steps: 200}, {Attempt: 1, Step: 100, Steps: 200}}
 	w.saved[id] = slices.Clone(g.rec.Saved)
@@ -71,11 +71,11 @@ func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 	}
 	w.restart(2)
 	w.until(2, "it runs again", func() bool { return w.state(id) == gang.Running })
-	g = w.core.gangs[id]
+	g = w.core.gangs.get(id)
 	if g.resumed == nil || g.resumed.Step != 100 || slices.Contains(g.lanes[0].rec.UUIDs, ill) {
 		t.Errorf("it goes on from %+v on %v", g.resumed, g.lanes[0].rec.UUIDs)
 	}
-	for _, n := range w.core.nodeStatuses() {
+	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {
 			if want := gpu.UUID != ill; gpu.Healthy != want || !want && !strings.HasPrefix(gpu.Reason, "in quarantine: rank 2") {
 				t.Errorf("shown is %+v", gpu)
@@ -110,7 +110,7 @@ func TestAProgramThatIsWrongTakesNoGPUsAway(t *testing.T) {
 	}
 	w.told(id, 900, 1000, func(r int, s *RankStep) { s.CRC = uint32(r) })
 	w.until(2, "its end", func() bool { return w.state(id) == gang.Failed })
-	if why := w.core.gangs[id].rec.Why; len(w.inQuarantine()) > 0 || !strings.Contains(why, "its program or its params are wrong") {
+	if why := w.core.gangs.get(id).rec.Why; len(w.inQuarantine()) > 0 || !strings.Contains(why, "its program or its params are wrong") {
 		t.Errorf("in quarantine are %v; it failed as %s", w.inQuarantine(), why)
 	}
 }
@@ -130,7 +130,7 @@ func TestARunnerNamesTheRankThatIsWrong(t *testing.T) {
 		w := ready(t, 402, 2, 2)
 		id := w.still(simSpec(16, 8))
 		w.told(id, 900, 1000, well)
-		g := w.core.gangs[id]
+		g := w.core.gangs.get(id)
 		var want []string
 		for _, r := range c.wrong {
 			want = append(want, g.lanes[r/8].rec.UUIDs[r%8])
@@ -148,7 +148,7 @@ func ptr(i int) *int { return &i }
 func TestAGangLeavesAGPUThatIsPutIntoQuarantine(t *testing.T) {
 	w := ready(t, 407, 1, 1)
 	id := w.still(saver("production", 4, 4))
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	w.told(id, 900, 1000, well)
 	g.rec.Saved = []gang.Saved{{Attempt: 1, Step: 900, Steps: 1000}}
 	ill := g.lanes[0].rec.UUIDs[1]
@@ -173,7 +173,7 @@ func TestAGangThatHangs(t *testing.T) {
 			}
 		})
 	}
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	g.saving.step = 905
 	node := g.rec.Members[1].Node
 	w.pass(29 * time.Second)
@@ -190,13 +190,13 @@ func TestWhoDoesNotStopHung(t *testing.T) {
 	w := newWorld(t, 404, 3, 3)
 	w.laneIdle = time.Minute
 	w.restart(3)
-	w.until(3, "deciding", func() bool { return w.core.deciding })
+	w.until(3, "deciding", func() bool { return w.core.deciding() })
 	id := w.still(simSpec(16, 8))
 	for i := range 5 {
 		w.pass(time.Second)
 		w.told(id, 900+i, 1000, well)
 	}
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	lanes := slices.Clone(g.lanes)
 	w.core.judge(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
 	w.tell(Tick{})
@@ -229,7 +229,7 @@ func TestAGangLeavesASlowGPU(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := ready(t, 405, c.nodes, 2)
 			id := w.still(c.spec)
-			g := w.core.gangs[id]
+			g := w.core.gangs.get(id)
 			g.rec.Times.Decided = g.rec.Times.Started - 10_000 // it took that to start
 			slow := g.lanes[0].rec.UUIDs[3]
 			w.tell(KeeperClocks{Keeper: g.lanes[0].keeper(), GPU: slow, HeldBy: []string{"hardware thermal slowdown"}})
@@ -241,8 +241,8 @@ func TestAGangLeavesASlowGPU(t *testing.T) {
 					}
 				})
 			}
-			if (g.grace != nil) != c.want || (w.core.faults.of(slow) > 0) != c.want {
-				t.Fatalf("it leaves: %t; the GPU has %d faults", g.grace != nil, w.core.faults.of(slow))
+			if (g.grace != nil) != c.want || (w.faultsOf(slow) > 0) != c.want {
+				t.Fatalf("it leaves: %t; the GPU has %d faults", g.grace != nil, w.faultsOf(slow))
 			}
 			if !c.want {
 				return
@@ -276,11 +276,11 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 		k.hung = true
 		w.tell(CancelRequest{ID: id, Reply: 900})
 		w.pass(closeWithin + time.Second)
-		if got := w.core.quarantineStatuses(); len(got) != 2 || got[0].Lane != k.lane || !strings.Contains(got[0].Why, "its processes did not end") || got[0].Node != "client-0" {
+		if got := w.core.View().Quarantines(); len(got) != 2 || got[0].Lane != k.lane || !strings.Contains(got[0].Why, "its processes did not end") || got[0].Node != "client-0" {
 			t.Fatalf("in quarantine are %+v", got)
 		}
 		w.boot(1)
-		w.until(1, "deciding", func() bool { return w.core.deciding })
+		w.until(1, "deciding", func() bool { return w.core.deciding() })
 		if len(w.inQuarantine()) != 2 {
 			t.Fatalf("to the next leader, %v are in quarantine", w.inQuarantine())
 		}
@@ -300,8 +300,8 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 // sound: no lane is opened on a GPU that nobody is to have.
 func (w *world) sound(a OpenLane) {
 	for _, u := range a.UUIDs {
-		if q := w.core.quarantines[u]; q != nil {
-			w.t.Fatalf("lane %s is opened on GPU %s, which is in quarantine: %s\n%s", a.Lane, u, q.rec.Why, w.tail())
+		if q, err := w.core.quarantine.Find(u); err == nil {
+			w.t.Fatalf("lane %s is opened on GPU %s, which is in quarantine: %s\n%s", a.Lane, u, q.Why, w.tail())
 		}
 	}
 }

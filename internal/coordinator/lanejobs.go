@@ -3,7 +3,6 @@ package coordinator
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -16,11 +15,11 @@ func (c *Core) observeNomad(in Input) {
 	case LaneJobChanged:
 		c.laneJob(in.Job)
 	case LaneJobRemoved:
-		if l := c.lanes[in.Lane]; l != nil && l.purge == purgeNone {
+		if l := c.lanes.get(in.Lane); l != nil && l.purge == purgeNone {
 			c.laneJobGone(l)
 		}
 	case LaneBlocked:
-		if l := c.lanes[in.Lane]; l != nil && l.rec.State == gang.LaneOpening && l.blockedSince.IsZero() {
+		if l := c.lanes.get(in.Lane); l != nil && l.rec.State == gang.LaneOpening && l.blockedSince.IsZero() {
 			l.blockedSince, l.blockedWhy = c.now, in.Reason
 			c.makeRoom(l)
 		}
@@ -37,17 +36,17 @@ func (c *Core) listLaneJobs(jobs []LaneJob) {
 	listed := make(map[gang.LaneID]bool, len(jobs))
 	for _, j := range jobs {
 		listed[j.Lane] = true
-		l := c.lanes[j.Lane]
+		l := c.lanes.get(j.Lane)
 		if l == nil {
-			c.purgeStray(j)
+			c.strays.purge(j)
 			continue
 		}
 		if l.purge == purgeDone {
-			c.purgeAnew(l)
+			c.lanes.purgeAnew(l)
 		}
 		c.laneJob(j)
 	}
-	for _, l := range c.lanesInOrder() {
+	for _, l := range c.lanes.all() {
 		if !listed[l.rec.ID] && l.reached >= partDispatched && c.now.Sub(l.openedAt) > blockedAfter {
 			c.laneJobGone(l)
 		}
@@ -58,29 +57,29 @@ func (c *Core) listLaneJobs(jobs []LaneJob) {
 // comes after its lane is forgotten; only one that is to live is then a stray: a call of a
 // leader that was deposed may open a lane after it was purged.
 func (c *Core) laneJob(j LaneJob) {
-	l := c.lanes[j.Lane]
+	l := c.lanes.get(j.Lane)
 	if l == nil {
-		past, late := c.forgotten[j.Lane]
+		node, late := c.lanes.recentlyDeleted(j.Lane)
 		if late && j.Allocation != "" {
-			c.roomFound(past.node)
+			c.nodes.EndBackoff(node)
 		}
 		if !j.Ended && !j.Ending && (!late || j.Allocation != "") {
-			c.purgeStray(j)
+			c.strays.purge(j)
 		}
 		return
 	}
 	if anew := j.Allocation != l.placed && j.Allocation != l.rec.Allocation; anew && !j.Ended && !j.Ending && l.purge != purgeNone {
-		c.purgeAnew(l)
+		c.lanes.purgeAnew(l)
 	}
-	c.reach(l, partDispatched)
+	c.lanes.reach(l, partDispatched)
 	if j.Allocation != "" {
 		if l.placed == "" || j.Ended {
-			c.roomFound(l.rec.Node)
+			c.nodes.EndBackoff(l.rec.Node)
 		}
 		l.placed = j.Allocation
-		c.reach(l, partAllocated)
+		c.lanes.reach(l, partAllocated)
 	}
-	if j.Lost && c.mayReturn(l) {
+	if j.Lost && c.lanes.mayReturn(l) {
 		return // Nomad lost its agent there; the keeper speaks for itself
 	}
 	if j.Preempted && (l.rec.Allocation == "" || j.Allocation == l.rec.Allocation) {
@@ -93,7 +92,7 @@ func (c *Core) laneJob(j LaneJob) {
 		return
 	}
 	l.terminal, l.doomed = true, true
-	why := fmt.Sprintf("its allocation on %s ended: %s", c.nodeName(l.rec.Node), j.Message)
+	why := fmt.Sprintf("its allocation on %s ended: %s", c.nodes.Name(l.rec.Node), j.Message)
 	if j.Invalid {
 		c.invalid(l, "refuse its config", why)
 	}
@@ -126,65 +125,24 @@ func (c *Core) laneJobGone(l *lane) {
 		c.closeIdle(l, why) // Nomad may give its GPUs to others
 		return
 	}
-	c.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.rec.Member, c.nodeName(l.rec.Node), why))
+	c.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why))
 	if l.rec.Allocation == "" {
 		c.closed(l)
 	}
 }
 
-// purgeAnew: Nomad has jobs of a lane after these were purged, as a leader that was
-// deposed may still have opened it. One more purge than is needed does no harm, and so
-// it does not matter whether the news is late.
-func (c *Core) purgeAnew(l *lane) {
-	l.purge = purgeNone
-	c.purge(l)
-}
-
-// stray is a job of a lane that gangd does not have, until it is purged.
-type stray struct {
-	job string
-	// again is when to call for that again; zero while a call is under way.
-	again time.Time
-}
-
-func (c *Core) purgeStray(j LaneJob) {
-	c.note("purging jobs of a lane that gangd does not have", "job", j.Job, "lane", j.Lane)
-	c.strays[j.Lane] = stray{job: j.Job}
-	c.act(PurgeLane{Lane: j.Lane, Job: j.Job})
-}
-
-// strayPurged: Nomad tells no more of a job that has ended, so that one which could not be
-// purged would stay there until the next list.
-func (c *Core) strayPurged(in LanePurged) {
-	s, is := c.strays[in.Lane]
-	if !is || in.Err == nil {
-		delete(c.strays, in.Lane)
-		return
-	}
-	c.strays[in.Lane] = stray{s.job, c.now.Add(purgeAgain)}
-}
-
-// purgeStraysAgain tries again what failed.
-func (c *Core) purgeStraysAgain() {
-	for _, id := range sortedIDs(c.strays) {
-		if s := c.strays[id]; !s.again.IsZero() && !c.now.Before(s.again) {
-			c.purgeStray(LaneJob{Job: s.job, Lane: id})
-		}
-	}
-}
-
 func (c *Core) laneOpened(in LaneOpened) {
-	l := c.lanes[in.Lane]
+	l := c.lanes.get(in.Lane)
 	if l == nil {
 		return
 	}
 	if in.Err == nil {
 		l.rec.TemplateVersion = in.Version
-		c.reach(l, partDispatched)
+		c.lanes.reach(l, partDispatched)
 		l.openedAt = c.now
 		return
 	}
-	g := c.entryOf(l.laneRun())
+	g := c.gangs.ofRun(l.laneRun())
 	switch {
 	case g == nil || l.rec.State != gang.LaneOpening:
 	case errors.Is(in.Err, ErrTemplateVersion) && l.rec.TemplateVersion != 0:
@@ -192,30 +150,8 @@ func (c *Core) laneOpened(in LaneOpened) {
 	case errors.Is(in.Err, ErrTemplate):
 		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("template %s: %v", g.rec.Template, in.Err), nil)
 	case errors.Is(in.Err, ErrTemplateVersion): // of the newest, which cannot be gone
-		c.unfit(l, fmt.Sprintf("its lane on %s could not be opened: %v", c.nodeName(l.rec.Node), in.Err))
+		c.unfit(l, fmt.Sprintf("its lane on %s could not be opened: %v", c.nodes.Name(l.rec.Node), in.Err))
 	default:
 		c.notOpened(g, l, in.Err)
-	}
-}
-
-// reach notes how far a lane has come; its gang's time of a part is that of its
-// last lane. News of Nomad and of keepers comes on two ways: a lane that was
-// admitted was allocated before, whoever tells of it first.
-func (c *Core) reach(l *lane, to part) {
-	times := new(gang.Times) // which nobody reads
-	if g := c.entryOf(l.laneRun()); g != nil && g.rec.State == gang.Launching {
-		times = &g.rec.Times
-	}
-	for l.reached < to {
-		l.reached++
-		switch l.reached {
-		case partDispatched:
-			l.openedAt = c.now
-			times.Dispatched = gang.Millis(c.now)
-		case partAllocated:
-			times.Allocated = gang.Millis(c.now)
-		case partAdmitted:
-			times.Admitted = gang.Millis(c.now)
-		}
 	}
 }

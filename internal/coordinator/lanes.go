@@ -16,14 +16,13 @@ type lane struct {
 	// since is when its gang had it, whatever the clock was set to meanwhile; zero
 	// where that was in an earlier term.
 	since time.Time
-	gone  bool
 
 	reached   part
 	purge     purge
 	connected bool
 	placed    string // the allocation that Nomad made, once it told of it
 	terminal  bool   // Nomad calls that ended
-	freed     bool   // the engine has its GPUs back
+	tenure    tenure
 	port      int
 	address   string
 	// openedAt is when its jobs came into being, as far as is known: an older
@@ -39,12 +38,11 @@ type lane struct {
 	closeBy   time.Time
 	abandoned bool
 	preempted bool // by Nomad, which was told of
-	ordered   bool // it was told to run its member
 	ended     Run  // what its keeper had run last when it came, if it was idle then
-	yielding  bool // it is to end the run, as why says, and to stay
-	why       string
-	deaf      bool // its ranks did not end the run when they were told to
-	doomed    bool // it is known to close, whatever gangd wants
+	order     runOrder
+	why       string // the reason of orderYield
+	deaf      bool   // its ranks did not end the run when they were told to
+	doomed    bool   // it is known to close, whatever gangd wants
 	// idleUntil is when it closes if no gang has had it by then.
 	idleUntil time.Time
 	// clocks are why those of its GPUs are held down, by UUID.
@@ -79,6 +77,28 @@ const (
 	purgeDone
 )
 
+// tenure is how much of a lane is left; it never goes back.
+type tenure int
+
+const (
+	tenureHolding tenure = iota // it holds its GPUs
+	tenureFreed                 // the engine has the GPUs back
+	tenureDeleted               // its jobs and its record are gone too
+)
+
+func (l *lane) freed() bool { return l.tenure != tenureHolding }
+
+// runOrder is the last order that a lane was given for its member.
+type runOrder int
+
+const (
+	orderNone  runOrder = iota
+	orderRun            // start the run
+	orderYield          // end the run and stay open
+)
+
+func (l *lane) yielding() bool { return l.order == orderYield }
+
 // laneRun names the attempt that has the lane; none has an idle one.
 func (l *lane) laneRun() Run { return Run{l.rec.Gang, l.rec.Attempt} }
 
@@ -89,14 +109,14 @@ func (l *lane) place() scheduler.Seat {
 	return scheduler.Seat{ID: l.rec.Gang, Attempt: l.rec.Attempt, Member: l.rec.Member}
 }
 
-// moveLane is move for lanes.
-func (c *Core) moveLane(l *lane, to gang.LaneState) bool {
+// moveTo is move for lanes.
+func (p *lanePool) moveTo(l *lane, to gang.LaneState) bool {
 	if l.rec.State == to {
 		return true
 	}
 	next, err := l.rec.State.Next(to)
 	if err != nil {
-		c.act(Fault{fmt.Errorf("move lane %s of gang %s: %w", l.rec.ID, l.rec.Gang, err)})
+		p.act(Fault{fmt.Errorf("move lane %s of gang %s: %w", l.rec.ID, l.rec.Gang, err)})
 		return false
 	}
 	l.rec.State = next
@@ -109,13 +129,13 @@ func (c *Core) moveLane(l *lane, to gang.LaneState) bool {
 
 // fitting is the idle lane that is what a member of a gang needs; nil where there is
 // none.
-func (c *Core) fitting(g *entry, m gang.Member) *lane {
-	uuids := c.uuids(m)
+func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
+	uuids := p.engine.uuids(m)
 	if len(uuids) == 0 {
 		return nil
 	}
-	l := c.holder(uuids[0])
-	version := c.templates[g.rec.Template].version
+	l := p.holder(uuids[0])
+	version := p.gangs.templateVersion(g.rec.Template)
 	switch {
 	case l == nil || l.rec.Gang != "" || l.rec.State != gang.LaneIdle || !l.connected || l.doomed:
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
@@ -129,11 +149,11 @@ func (c *Core) fitting(g *entry, m gang.Member) *lane {
 }
 
 // take gives an idle lane to a member of a gang.
-func (c *Core) take(l *lane, g *entry, member int) {
-	l.seat(g, member, c.now)
-	l.rec.Fence, l.rec.Why = c.cfg.Fence, ""
-	l.reached, l.port, l.ordered = partReady, 0, false
-	c.touch(l)
+func (p *lanePool) take(l *lane, g *entry, member int) {
+	l.seat(g, member, p.now)
+	l.rec.Fence, l.rec.Why = p.cfg.Fence, ""
+	l.reached, l.port, l.order = partReady, 0, orderNone
+	p.touch(l)
 }
 
 // seat notes whose lane it is from now on, and who pays for it.
@@ -143,14 +163,14 @@ func (l *lane) seat(g *entry, member int, now time.Time) {
 	r.Tenant, r.Model, r.Reuse = g.rec.Tenant, g.spec.Model, g.spec.Reuse
 	r.Held, r.Charged = gang.Millis(now), false
 	l.since = now.Add(-time.Duration(now.Nanosecond()) % time.Millisecond) // as is written
-	l.yielding, l.deaf = false, false
+	l.deaf = false
 }
 
 // openWhenFree opens a lane once Nomad has the GPUs back that others hold of it: idle
 // ones in the way are closed.
 func (c *Core) openWhenFree(l *lane) {
 	for _, u := range l.rec.UUIDs {
-		for _, o := range c.holders[u] {
+		for _, o := range c.lanes.holdersOf(u) {
 			if o == l || slices.Contains(o.blocks, l) {
 				continue
 			}
@@ -167,7 +187,7 @@ func (c *Core) openWhenFree(l *lane) {
 // makeRoom closes the idle lanes of a node on which Nomad finds no room for another:
 // they hold CPU and memory there that the engine takes for free.
 func (c *Core) makeRoom(l *lane) {
-	for _, o := range c.lanesInOrder() {
+	for _, o := range c.lanes.all() {
 		if o.rec.Node == l.rec.Node {
 			c.closeIdle(o, fmt.Sprintf("its CPU and memory are wanted for gang %s", l.rec.Gang))
 		}
@@ -175,33 +195,33 @@ func (c *Core) makeRoom(l *lane) {
 }
 
 // unblock opens the lanes that waited for one to be gone from Nomad.
-func (c *Core) unblock(l *lane) {
+func (p *lanePool) unblock(l *lane) {
 	for _, next := range l.blocks {
 		if next.behind--; next.behind == 0 && next.rec.State == gang.LaneOpening {
-			c.act(next.open())
+			p.act(next.open())
 		}
 	}
 	l.blocks = nil
 }
 
 // keeps reports whether a lane can be had by another gang when its own leaves it.
-func (c *Core) keeps(l *lane) bool {
-	if c.cfg.LaneIdle == 0 || !l.connected || l.doomed || l.rec.Reuse == gang.ReuseNever {
+func (p *lanePool) keeps(l *lane) bool {
+	if p.cfg.LaneIdle == 0 || !l.connected || l.doomed || l.rec.Reuse == gang.ReuseNever {
 		return false
 	}
 	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy {
 		return false
 	}
-	return c.outdated(l) == ""
+	return p.outdated(l) == ""
 }
 
 // outdated says why nobody should have an idle lane any more; it is empty where there
 // is no such reason.
-func (c *Core) outdated(l *lane) string {
-	if t := c.templates[l.rec.Template]; t != nil && t.version > l.rec.TemplateVersion {
+func (p *lanePool) outdated(l *lane) string {
+	if p.gangs.templateVersion(l.rec.Template) > l.rec.TemplateVersion {
 		return "its template was changed"
 	}
-	n := c.engine.Cluster().Node(l.rec.Node)
+	n := p.engine.Cluster().Node(l.rec.Node)
 	if n == nil || !n.Schedulable {
 		return "its node takes no more members"
 	}
@@ -219,12 +239,12 @@ func (c *Core) outdated(l *lane) string {
 func (c *Core) vacate(g *entry, l *lane, why string) {
 	switch {
 	case l.laneRun() != g.run(): // it has left
-	case g.kill || l.reached < partReady || !c.keeps(l):
+	case g.kill || l.reached < partReady || !c.lanes.keeps(l):
 		c.endLane(l, why)
-	case l.reached == partDone || !l.ordered:
+	case l.reached == partDone || l.order == orderNone:
 		c.vacated(l)
 	default:
-		l.yielding, l.why = true, clip(why)
+		l.order, l.why = orderYield, clip(why)
 		l.closeBy = c.now.Add(closeWithin)
 		c.act(l.yield())
 	}
@@ -239,22 +259,22 @@ func (c *Core) vacated(l *lane) {
 	if l.rec.Gang == "" {
 		return
 	}
-	if !c.keeps(l) {
-		l.yielding = false
+	if !c.lanes.keeps(l) {
+		l.order = min(l.order, orderRun) // no yield is pending any more
 		c.endLane(l, "its gang has left it")
 		return
 	}
-	c.charge(l)
-	g, seat := c.entryOf(l.laneRun()), l.place()
+	c.lanes.charge(l)
+	g, seat := c.gangs.ofRun(l.laneRun()), l.place()
 	l.rec.Gang, l.rec.Attempt, l.rec.Member, l.rec.Why = "", 0, 0, ""
-	l.yielding, l.closeBy = false, zeroTime
+	l.order, l.closeBy = orderNone, zeroTime
 	l.reached, l.idleUntil = partReady, c.now.Add(c.cfg.LaneIdle)
-	c.moveLane(l, gang.LaneIdle)
+	c.lanes.moveTo(l, gang.LaneIdle)
 	c.touch(l)
 	if g != nil {
 		c.settle(g)
 	}
-	if err := c.tellEngine(scheduler.Release{Seat: seat}); err != nil {
+	if err := c.engine.tell(scheduler.Release{Seat: seat}); err != nil {
 		c.fault("free the GPUs of lane %s: %w", l.rec.ID, err)
 	}
 }
@@ -262,7 +282,7 @@ func (c *Core) vacated(l *lane) {
 // closeIdle ends a lane that no gang has.
 func (c *Core) closeIdle(l *lane, why string) {
 	if l.rec.Gang == "" && l.rec.State == gang.LaneIdle {
-		c.cool(l)
+		c.lanes.cool(l)
 		c.endLane(l, why)
 	}
 }
@@ -270,10 +290,10 @@ func (c *Core) closeIdle(l *lane, why string) {
 // idleDeadline closes an idle lane that no gang had for long, or will not do for
 // any.
 func (c *Core) idleDeadline(l *lane) {
-	if !c.deciding {
+	if !c.deciding() {
 		return // its node may not have spoken yet
 	}
-	if why := c.outdated(l); why != "" {
+	if why := c.lanes.outdated(l); why != "" {
 		c.closeIdle(l, why)
 	} else if !c.now.Before(l.idleUntil) {
 		c.closeIdle(l, fmt.Sprintf("no gang had it for %s", c.cfg.LaneIdle))
@@ -281,24 +301,16 @@ func (c *Core) idleDeadline(l *lane) {
 }
 
 // cool tells the engine that the weights of a lane are gone.
-func (c *Core) cool(l *lane) { c.heat(l, "") }
+func (p *lanePool) cool(l *lane) { p.heat(l, "") }
 
-func (c *Core) heat(l *lane, model string) {
+func (p *lanePool) heat(l *lane, model string) {
 	for _, u := range l.rec.UUIDs {
-		if c.holder(u) != l {
+		if p.holder(u) != l {
 			return // others run there by now, or will
 		}
 	}
 	warm := scheduler.Warm{Place: gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs}, Model: model}
-	if err := c.tellEngine(warm); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
-		c.fault("tell what is warm in lane %s: %w", l.rec.ID, err)
+	if err := p.engine.tell(warm); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
+		p.fault("tell what is warm in lane %s: %w", l.rec.ID, err)
 	}
-}
-
-// holder is the newest lane that holds a GPU; nil for none.
-func (c *Core) holder(uuid string) *lane {
-	if all := c.holders[uuid]; len(all) > 0 {
-		return all[len(all)-1]
-	}
-	return nil
 }

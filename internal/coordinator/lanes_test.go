@@ -13,7 +13,7 @@ func warmWorld(t testing.TB, seed uint64, nodes, perLeaf int) *world {
 	w := newWorld(t, seed, nodes, perLeaf)
 	w.laneIdle = 10 * time.Second
 	w.boot(perLeaf)
-	w.until(perLeaf, "deciding", func() bool { return w.core.deciding })
+	w.until(perLeaf, "deciding", func() bool { return w.core.deciding() })
 	return w
 }
 
@@ -47,16 +47,16 @@ func TestWhoHasALaneNext(t *testing.T) {
 			w := warmWorld(t, 80, 1, 1)
 			first := w.submit(spec(c.first))
 			w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
-			lane := w.core.gangs[first].rec.Members[0].Lane
+			lane := w.core.gangs.get(first).rec.Members[0].Lane
 			if c.change {
 				w.changeTemplate(w.version)
 			}
 			next := w.submit(spec(c.next))
 			w.until(1, "success of the next", func() bool { return w.state(next) == gang.Succeeded })
-			if r := w.core.gangs[next].rec; (r.Members[0].Lane == lane) != c.same || r.Attempt != 1 {
+			if r := w.core.gangs.get(next).rec; (r.Members[0].Lane == lane) != c.same || r.Attempt != 1 {
 				t.Errorf("the lanes are %s and %s, attempt %d", lane, r.Members[0].Lane, r.Attempt)
 			}
-			w.until(1, "no lane is left", func() bool { return len(w.core.lanes) == 0 && len(w.jobs) == 0 })
+			w.until(1, "no lane is left", func() bool { return w.core.lanes.count() == 0 && len(w.jobs) == 0 })
 		})
 	}
 }
@@ -71,16 +71,16 @@ func TestAMemberThatIsDoneLeavesItsLane(t *testing.T) {
 	last.state, last.steps = KeeperIdle, w.runSteps+1
 	w.finished[last.run] += len(last.uuids)
 	next := w.submit(simSpec(8, 8))
-	if r := w.core.gangs[next].rec; w.state(id) != gang.Running || r.State != gang.Launching || r.Members[0].Lane != last.lane {
+	if r := w.core.gangs.get(next).rec; w.state(id) != gang.Running || r.State != gang.Launching || r.Members[0].Lane != last.lane {
 		t.Fatalf("one is %s; the next is %s on %+v", w.state(id), r.State, r.Members)
 	}
 	w.until(2, "success of both", func() bool { return w.state(id) == gang.Succeeded && w.state(next) == gang.Succeeded })
-	for i, m := range w.core.gangs[id].rec.Attempts[0].Members {
+	for i, m := range w.core.gangs.get(id).rec.Attempts[0].Members {
 		if m.Member != i || m.Allocation != keepers[i].alloc {
 			t.Errorf("member %d is kept as %+v", i, m)
 		}
 	}
-	w.until(2, "no lane is left", func() bool { return len(w.core.lanes) == 0 })
+	w.until(2, "no lane is left", func() bool { return w.core.lanes.count() == 0 })
 	w.checkLedger()
 }
 
@@ -89,7 +89,7 @@ func TestAMemberThatIsDoneLeavesItsLane(t *testing.T) {
 func TestHowALeftLaneIsShown(t *testing.T) {
 	w := warmWorld(t, 84, 1, 1)
 	first := w.submit(simSpec(8, 8))
-	shown := func() gang.LaneState { return w.core.status(w.core.gangs[first], true).Lanes[0].LaneState }
+	shown := func() gang.LaneState { return w.core.View().status(w.core.gangs.get(first), true).Lanes[0].LaneState }
 	w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
 	if s := shown(); s != gang.LaneIdle {
 		t.Errorf("the lane waits for another gang, and is shown as %q", s)
@@ -99,7 +99,7 @@ func TestHowALeftLaneIsShown(t *testing.T) {
 	if s := shown(); s != "" {
 		t.Errorf("another gang has the lane, and it is shown as %q", s)
 	}
-	w.until(1, "no lane is left", func() bool { return len(w.core.lanes) == 0 })
+	w.until(1, "no lane is left", func() bool { return w.core.lanes.count() == 0 })
 	if s := shown(); s != gang.LaneClosed {
 		t.Errorf("the lane is closed, and shown as %q", s)
 	}
@@ -111,7 +111,7 @@ func TestALaneThatIsOpenedTooLateIsPurged(t *testing.T) {
 	w := ready(t, 34, 1, 1)
 	id, keepers := w.running(1, simSpec(8, 8))
 	order := w.jobs[keepers[0].job].order
-	gone := func() bool { return len(w.jobs) == 0 && len(w.core.lanes) == 0 && len(w.keepers) == 0 }
+	gone := func() bool { return len(w.jobs) == 0 && w.core.lanes.count() == 0 && len(w.keepers) == 0 }
 	w.until(1, "success, and nothing left", func() bool { return w.state(id) == gang.Succeeded && gone() })
 	w.jobs[order.Job] = &simJob{order: order, alloc: "late"}
 	w.until(1, "nothing left again", gone)
@@ -125,7 +125,7 @@ func TestALostLaneThatIsOpenedAnewIsPurged(t *testing.T) {
 	} {
 		w := ready(t, 34, 1, 1)
 		_, keepers := w.running(1, simSpec(8, 8))
-		l := w.core.lanes[keepers[0].lane]
+		l := w.core.lanes.get(keepers[0].lane)
 		w.core.loseLane(l, "its node is down")
 		w.tell(LanePurged{Lane: l.rec.ID})
 		if l.rec.State != gang.LaneLost || l.purge != purgeDone {

@@ -11,14 +11,14 @@ import (
 // launch begins an attempt that the engine decided on: the gang's record says
 // where, then the lanes are opened side by side.
 func (c *Core) launch(d scheduler.Start) {
-	g := c.gangs[d.ID]
+	g := c.gangs.get(d.ID)
 	if g == nil || d.Attempt != g.rec.Attempt+1 {
 		c.fault("launch gang %s, attempt %d: the engine started what the coordinator does not wait for", d.ID, d.Attempt)
 		return
 	}
 	g.inEngine = false
 	if g.rec.Attempt == 0 {
-		c.waitOver(g)
+		c.queue.waitOver(g)
 	}
 	if !c.move(g, gang.Launching) {
 		return
@@ -33,8 +33,8 @@ func (c *Core) launch(d scheduler.Start) {
 	g.lanes = make([]*lane, len(d.Placement))
 	for i := range d.Placement {
 		m := &g.rec.Members[i]
-		if l := c.fitting(g, *m); l != nil {
-			c.take(l, g, i)
+		if l := c.lanes.fitting(g, *m); l != nil {
+			c.lanes.take(l, g, i)
 			m.Lane, g.lanes[i] = l.rec.ID, l
 			continue
 		}
@@ -47,13 +47,13 @@ func (c *Core) launch(d scheduler.Start) {
 func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
 	l := &lane{rec: gang.Lane{
 		Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneOpening,
-		Node: m.Node, NodeName: c.nodeName(m.Node), GPUs: m.GPUs, UUIDs: c.uuids(m),
-		Template: g.rec.Template, TemplateVersion: c.templates[g.rec.Template].version, Fence: c.cfg.Fence,
+		Node: m.Node, NodeName: c.nodes.Name(m.Node), GPUs: m.GPUs, UUIDs: c.engine.uuids(m),
+		Template: g.rec.Template, TemplateVersion: c.gangs.templateVersion(g.rec.Template), Fence: c.cfg.Fence,
 		Job: gang.LaneJobID(g.rec.Template, m.Node, m.Lane),
 	}}
 	l.seat(g, member, c.now)
-	c.addLane(l)
-	c.holds(l)
+	c.lanes.add(l)
+	c.lanes.holds(l)
 	c.touch(l)
 	c.openWhenFree(l)
 	return l
@@ -72,7 +72,7 @@ func (c *Core) admit(in KeeperAdmit) {
 		return
 	}
 	c.outrank(in)
-	l := c.letIn(in)
+	l := c.lanes.letIn(in)
 	if l == nil {
 		return
 	}
@@ -87,7 +87,7 @@ func (c *Core) admit(in KeeperAdmit) {
 		c.runsAnother(l, in.Run)
 	case l.rec.Gang == "" && l.rec.State == gang.LaneIdle && in.State == KeeperIdle:
 		c.act(AdmitLane{l.keeper()})
-	case l.yielding:
+	case l.yielding():
 		c.act(AdmitLane{l.keeper()})
 		c.act(l.yield())
 	default:
@@ -96,26 +96,26 @@ func (c *Core) admit(in KeeperAdmit) {
 }
 
 // letIn returns the lane of a keeper that may be let in, and refuses any other.
-func (c *Core) letIn(in KeeperAdmit) *lane {
-	l := c.lanes[in.Lane]
+func (p *lanePool) letIn(in KeeperAdmit) *lane {
+	l := p.get(in.Lane)
 	if l != nil && l.rec.Allocation == lostRecord && l.rec.State == gang.LaneLost {
 		l.rec.Allocation = in.Allocation // what its damaged record said: it is to end
-		c.touch(l)
+		p.touch(l)
 	}
 	if l == nil {
-		c.act(RefuseLane{in.Keeper, "gangd has no such lane: it was closed, or another cluster's gangd opened it"})
+		p.act(RefuseLane{in.Keeper, "gangd has no such lane: it was closed, or another cluster's gangd opened it"})
 		return nil
 	}
 	switch {
 	case l.rec.State == gang.LaneClosed:
-		c.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is closed: %s", l.rec.ID, l.rec.Why)})
+		p.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is closed: %s", l.rec.ID, l.rec.Why)})
 		return nil
 	case l.rec.Allocation == "" && l.rec.State == gang.LaneOpening:
 		l.rec.Allocation = in.Allocation
-		c.touch(l)
-		c.reach(l, partAdmitted)
+		p.touch(l)
+		p.reach(l, partAdmitted)
 	case l.rec.Allocation != in.Allocation:
-		c.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is %s and admitted the allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
+		p.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is %s and admitted the allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
 		return nil
 	}
 	return l
@@ -123,11 +123,11 @@ func (c *Core) letIn(in KeeperAdmit) *lane {
 
 // admitForGang lets the keeper of a lane in that has a gang, and has it go on with that.
 func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
-	if c.active(l.laneRun()) == nil || l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneLost {
+	if c.gangs.active(l.laneRun()) == nil || l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneLost {
 		c.endLane(l, "its gang has been stopped")
 		return
 	}
-	if in.State == KeeperIdle && c.endedInPart(c.active(l.laneRun())) {
+	if in.State == KeeperIdle && c.endedInPart(c.gangs.active(l.laneRun())) {
 		return
 	}
 	c.act(AdmitLane{l.keeper()})
@@ -135,17 +135,17 @@ func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 	case KeeperIdle:
 		c.ready(l)
 	case KeeperBusy:
-		c.remind(c.active(l.laneRun()), l)
+		c.checkpoints.remind(c.gangs.active(l.laneRun()), l)
 	}
 }
 
 // ready: all ranks of a lane are up.
 func (c *Core) ready(l *lane) {
-	g := c.entryOf(l.laneRun())
-	if g == nil || g.rec.State != gang.Launching || l.reached >= partAccepted || !c.moveLane(l, gang.LaneIdle) {
+	g := c.gangs.ofRun(l.laneRun())
+	if g == nil || g.rec.State != gang.Launching || l.reached >= partAccepted || !c.lanes.moveTo(l, gang.LaneIdle) {
 		return
 	}
-	c.reach(l, partReady)
+	c.lanes.reach(l, partReady)
 	c.startMembers(g)
 }
 
@@ -177,7 +177,7 @@ func (c *Core) startMembers(g *entry) {
 
 func (c *Core) startMember(g *entry, member int) {
 	l := g.lanes[member]
-	l.ordered = true
+	l.order = orderRun
 	order := StartRun{
 		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
 		Params: g.spec.Params, Inputs: g.spec.Inputs, Resume: g.resumed,
@@ -195,16 +195,16 @@ func (c *Core) startMember(g *entry, member int) {
 
 // accepted: a lane handed the order to run to its ranks.
 func (c *Core) accepted(l *lane, in KeeperAccepted) {
-	g := c.entryOf(in.Run)
+	g := c.gangs.ofRun(in.Run)
 	if g != nil && in.Mute {
 		g.becomeMute(c.now)
 	}
 	if g == nil || l.reached >= partAccepted || g.rec.State != gang.Launching || l.laneRun() != in.Run {
 		return
 	}
-	c.reach(l, partAccepted)
-	c.moveLane(l, gang.LaneIdle)
-	c.moveLane(l, gang.LaneBusy)
+	c.lanes.reach(l, partAccepted)
+	c.lanes.moveTo(l, gang.LaneIdle)
+	c.lanes.moveTo(l, gang.LaneBusy)
 	c.touch(l)
 	if l.rec.Member == 0 {
 		l.port = in.MasterPort
@@ -218,7 +218,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	if c.move(g, gang.Running) {
 		g.rec.Times.Started = gang.Millis(c.now)
 		g.runBegan = c.now
-		if err := c.tellEngine(scheduler.Began{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil {
+		if err := c.engine.tell(scheduler.Began{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil {
 			c.fault("tell that a gang runs: %w", err)
 		}
 	}

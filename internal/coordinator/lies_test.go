@@ -36,7 +36,7 @@ func TestAKeeperMaySayAnything(t *testing.T) {
 			}
 		}
 		for range 1 + rng.IntN(5) {
-			if all := w.core.lanesInOrder(); len(all) > 0 {
+			if all := w.core.lanes.all(); len(all) > 0 {
 				step(lie(rng, all[rng.IntN(len(all))]))
 			}
 		}

@@ -21,7 +21,7 @@ func (w *world) running(perLeaf int, spec gang.Spec) (gang.ID, []*simKeeper) {
 	id := w.submit(spec)
 	w.until(perLeaf, "running", func() bool { return w.state(id) == gang.Running })
 	var keepers []*simKeeper
-	for _, m := range w.core.gangs[id].rec.Members {
+	for _, m := range w.core.gangs.get(id).rec.Members {
 		keepers = append(keepers, w.keepers[m.Lane])
 	}
 	return id, keepers
@@ -51,7 +51,7 @@ func TestAGangGoesOnWithoutALaneThatDoesNotClose(t *testing.T) {
 	if w.state(id) != gang.Cancelled {
 		t.Fatalf("after %s it is %s", closeWithin, w.state(id))
 	}
-	l := w.core.lanes[k.lane]
+	l := w.core.lanes.get(k.lane)
 	if l == nil || l.rec.State != gang.LaneClosing || !strings.Contains(l.rec.Why, "did not end when they were told to") {
 		t.Fatalf("its lane is %+v", l)
 	}
@@ -59,7 +59,7 @@ func TestAGangGoesOnWithoutALaneThatDoesNotClose(t *testing.T) {
 	w.keepers[k.lane] = k
 	k.cut = true
 	w.reconnect(k)
-	w.until(2, "all is heard", func() bool { return w.core.deciding && len(w.mail) == 0 })
+	w.until(2, "all is heard", func() bool { return w.core.deciding() && len(w.mail) == 0 })
 	w.pass(2 * closeWithin)
 	node := w.core.engine.Cluster().Node(k.node.id)
 	if node.Free() != 0 {
@@ -87,10 +87,10 @@ func TestAManifestIsWrittenOnceTheStoreIsBack(t *testing.T) {
 			w := ready(t, 31, 1, 1)
 			id := w.submit(simSpec(8, 8))
 			w.until(1, "finishing", func() bool { return w.state(id) == gang.Finishing })
-			run := w.core.gangs[id].run()
+			run := w.core.gangs.get(id).run()
 			w.until(1, "no lane", func() bool {
 				maps.DeleteFunc(w.calls, func(_ string, calls []Action) bool { _, publish := calls[0].(Publish); return publish })
-				return len(w.core.lanes) == 0
+				return w.core.lanes.count() == 0
 			})
 			w.tell(Published{Run: run, Err: down})
 			w.pass(time.Second)
@@ -104,9 +104,9 @@ func TestAManifestIsWrittenOnceTheStoreIsBack(t *testing.T) {
 			}
 			w.tell(c.answer)
 			if w.state(id) != c.want {
-				t.Errorf("it is %s: %s", w.state(id), w.core.gangs[id].rec.Why)
+				t.Errorf("it is %s: %s", w.state(id), w.core.gangs.get(id).rec.Why)
 			}
-			if got := w.core.gangs[id].rec.Artifact != nil; got != (c.want == gang.Succeeded) {
+			if got := w.core.gangs.get(id).rec.Artifact != nil; got != (c.want == gang.Succeeded) {
 				t.Errorf("it is %s, and its record has an artifact: %t", w.state(id), got)
 			}
 		})
@@ -119,7 +119,7 @@ func TestAStoppedAttemptLeavesNoArtifact(t *testing.T) {
 	id, keepers := w.running(2, simSpec(16, 8))
 	w.tell(KeeperResult{Keeper: keepers[0].id(), Run: keepers[0].run, Artifact: &gang.Artifact{Key: "artifacts/first", SHA256: "first"}})
 	w.tell(LaneJobRemoved{keepers[1].lane})
-	if rec := w.core.gangs[id].rec; rec.State != gang.Preempting || rec.Artifact != nil {
+	if rec := w.core.gangs.get(id).rec; rec.State != gang.Preempting || rec.Artifact != nil {
 		t.Errorf("it is %s, and has the artifact %v", rec.State, rec.Artifact)
 	}
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
@@ -133,7 +133,7 @@ func TestAKeeperThatReturnsToAClosedLaneIsRefused(t *testing.T) {
 	id, keepers := w.running(1, simSpec(8, 8))
 	w.tell(CancelRequest{ID: id, Reply: 900})
 	w.tell(KeeperClosed{Keeper: keepers[0].id(), Reason: "cancelled"})
-	if l := w.core.lanes[keepers[0].lane]; l == nil || l.rec.State != gang.LaneClosed {
+	if l := w.core.lanes.get(keepers[0].lane); l == nil || l.rec.State != gang.LaneClosed {
 		t.Fatalf("the lane is %+v", l)
 	}
 	out := w.core.Step(w.now, KeeperAdmit{Keeper: keepers[0].id(), Address: "10.0.0.1", State: KeeperIdle})
@@ -147,17 +147,17 @@ func TestAKeeperThatReturnsToAClosedLaneIsRefused(t *testing.T) {
 func TestANodeWithoutRoomIsLeftAlone(t *testing.T) {
 	w := ready(t, 34, 2, 2)
 	first := w.submit(simSpec(8, 8))
-	m := w.core.gangs[first].rec.Members[0]
+	m := w.core.gangs.get(first).rec.Members[0]
 	w.tell(LaneBlocked{m.Lane, "memory exhausted"})
 	w.pass(blockedAfter + time.Second)
 	next := w.submit(simSpec(16, 8))
-	if got := w.core.gangs[first].rec; got.Members[0].Node == m.Node {
+	if got := w.core.gangs.get(first).rec; got.Members[0].Node == m.Node {
 		t.Errorf("it is placed on %s again", m.Node)
 	}
 	if w.state(next) != gang.Queued {
 		t.Errorf("the next one is %s", w.state(next))
 	}
-	status := w.core.nodeStatuses()[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id == m.Node })]
+	status := w.core.View().Nodes()[slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.id == m.Node })]
 	if status.State != cluster.NodeFull || !strings.Contains(status.Why, "memory exhausted") {
 		t.Errorf("the node is %q: %s", status.State, status.Why)
 	}
@@ -174,11 +174,11 @@ func TestAGangWhoseLaneIsNotOpenedIsStoppedOnce(t *testing.T) {
 	spec := simSpec(16, 8)
 	spec.Tier = "background"
 	id := w.submit(spec)
-	m := w.core.gangs[id].rec.Members[0]
+	m := w.core.gangs.get(id).rec.Members[0]
 	next := w.submit(simSpec(8, 8)) // which may not stop it yet
 	w.now = w.now.Add(time.Second)
 	w.tell(LaneOpened{Lane: m.Lane, Err: errors.New("500: No cluster leader")})
-	if rec := w.core.gangs[id].rec; rec.State != gang.Queued || !strings.Contains(rec.Why, "No cluster leader") {
+	if rec := w.core.gangs.get(id).rec; rec.State != gang.Queued || !strings.Contains(rec.Why, "No cluster leader") {
 		t.Errorf("it is %s: %s", rec.State, rec.Why)
 	}
 	w.until(2, "the other one's launch", func() bool { return w.state(next) == gang.Launching })
@@ -191,14 +191,14 @@ func TestANodeOnWhichNomadWasLateIsTriedAgain(t *testing.T) {
 		w := ready(t, 48, 1, 1)
 		w.withoutKeepers()
 		id := w.submit(simSpec(8, 8))
-		j.Lane = w.core.gangs[id].rec.Members[0].Lane
+		j.Lane = w.core.gangs.get(id).rec.Members[0].Lane
 		w.tell(LaneBlocked{j.Lane, "devices exhausted"})
 		w.pass(blockedAfter + time.Second)
-		if len(w.core.noRoom) != 1 {
-			t.Fatalf("%d nodes are left alone", len(w.core.noRoom))
+		if sizes(w.core)["Registry.noRoom"] != 1 {
+			t.Fatalf("%d nodes are left alone", sizes(w.core)["Registry.noRoom"])
 		}
 		w.tell(LaneJobChanged{j})
-		if len(w.core.noRoom) != 0 {
+		if sizes(w.core)["Registry.noRoom"] != 0 {
 			t.Errorf("after %+v the node is still left alone", j)
 		}
 	}
@@ -212,8 +212,8 @@ func TestANodeThatNomadForgotIsForgotten(t *testing.T) {
 	if w.core.engine.Cluster().Node(k.node.id) == nil {
 		t.Fatal("a node is forgotten while a lane is on it")
 	}
-	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes) == 0 })
-	if n := w.core.engine.Cluster().Node(k.node.id); n != nil || w.core.nodes[k.node.id] != nil {
+	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.count() == 0 })
+	if n := w.core.engine.Cluster().Node(k.node.id); n != nil || w.core.nodes.Removed(k.node.id) {
 		t.Error("it is kept after the lane has closed")
 	}
 	w.tell(SubmitRequest{Specs: []gang.Spec{simSpec(16, 8)}, Reply: 900})
@@ -261,9 +261,9 @@ func TestAnIDIsGivenOnce(t *testing.T) {
 				w.tell(CancelRequest{ID: g.ID})
 			}
 		}
-		w.until(2, "most have left Consul", func() bool { return len(w.core.gangs) <= 2 })
+		w.until(2, "most have left Consul", func() bool { return len(w.core.gangs.all()) <= 2 })
 		w.restart(2)
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		w.now = w.now.Add(-time.Second)
 	}
 	if len(seen) != 120 {
@@ -285,7 +285,7 @@ func TestWhatASubmissionMayHold(t *testing.T) {
 			s.Params = fmt.Appendf(nil, `{"x":"%s"}`, strings.Repeat("<", pad))
 			in.Specs = append(in.Specs, s)
 		}
-		if err := checkSize(in.Specs); err != nil {
+		if err := CheckSize(in.Specs); err != nil {
 			if !strings.Contains(err.Error(), "submit fewer at a time") {
 				t.Errorf("with params of %d bytes: %v", pad, err)
 			}
@@ -310,7 +310,7 @@ func TestWhatASubmissionMayHold(t *testing.T) {
 	large := simSpec(8, 8)
 	large.Params = fmt.Appendf(nil, `{"x":"%s"}`, strings.Repeat("<", 60<<10))
 	var no *gang.RefusedError
-	if err := errors.Join(large.Validate(), checkSize([]gang.Spec{large})); !errors.As(err, &no) || no.Gang != "sim" || no.Field != "params" {
+	if err := errors.Join(large.Validate(), CheckSize([]gang.Spec{large})); !errors.As(err, &no) || no.Gang != "sim" || no.Field != "params" {
 		t.Errorf("one gang that is too large alone: %v", err)
 	}
 }
@@ -318,10 +318,10 @@ func TestWhatASubmissionMayHold(t *testing.T) {
 func TestWhoDoesNotTakeTheOrderToRunIsNamed(t *testing.T) {
 	w := ready(t, 37, 1, 1)
 	id := w.submit(simSpec(8, 8))
-	m := w.core.gangs[id].rec.Members[0]
+	m := w.core.gangs.get(id).rec.Members[0]
 	w.tell(KeeperAdmit{Keeper: Keeper{m.Lane, "alloc"}, Address: "10.0.0.1", State: KeeperIdle})
 	w.pass(21 * time.Second)
-	if why := w.core.gangs[id].rec.Why; !strings.Contains(why, "member 0 on client-0 does not answer the order to run") {
+	if why := w.core.gangs.get(id).rec.Why; !strings.Contains(why, "member 0 on client-0 does not answer the order to run") {
 		t.Errorf("why = %q", why)
 	}
 }
@@ -351,7 +351,7 @@ func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 	if node.Free() != 0 {
 		t.Errorf("GPUs %v are free", node.Free().Indexes())
 	}
-	l := w.core.lanes[k.lane]
+	l := w.core.lanes.get(k.lane)
 	if l.abandoned {
 		t.Errorf("it is given up within its time: %s", l.rec.Why)
 	}
@@ -382,10 +382,10 @@ func TestARunningGangWhoseRecordsAreMissing(t *testing.T) {
 	delete(w.kv, gang.SpecKey(id))
 	w.faults = true
 	w.restart(2)
-	w.until(2, "all is heard", func() bool { return w.core.deciding && len(w.mail) == 0 })
+	w.until(2, "all is heard", func() bool { return w.core.deciding() && len(w.mail) == 0 })
 	w.tell(LaneJobRemoved{keepers[0].lane})
 	w.until(2, "failed", func() bool { return w.state(id) == gang.Failed })
-	if why := w.core.gangs[id].rec.Why; !strings.Contains(why, "its specification is missing") {
+	if why := w.core.gangs.get(id).rec.Why; !strings.Contains(why, "its specification is missing") {
 		t.Errorf("why = %q", why)
 	}
 
@@ -394,7 +394,7 @@ func TestARunningGangWhoseRecordsAreMissing(t *testing.T) {
 		delete(w.kv, gang.LaneKey(k.node.id, k.lane))
 	}
 	w.restart(2)
-	w.until(2, "success in another attempt", func() bool { return w.state(id) == gang.Succeeded && w.core.gangs[id].rec.Attempt == 2 })
+	w.until(2, "success in another attempt", func() bool { return w.state(id) == gang.Succeeded && w.core.gangs.get(id).rec.Attempt == 2 })
 }
 
 // Nomad preempts by priorities of its own: the gang rests, goes elsewhere, and
@@ -405,12 +405,12 @@ func TestAGangThatNomadPreemptsGoesElsewhere(t *testing.T) {
 	k := keepers[0]
 	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true, Message: "preempted by allocation 1234"}})
 	w.until(2, "queued", func() bool { return w.state(id) == gang.Queued })
-	s := w.core.status(w.core.gangs[id], false)
+	s := w.core.View().status(w.core.gangs.get(id), false)
 	if s.Code != gang.CodeBackoff || !strings.Contains(s.Why, "preempted by allocation 1234") {
 		t.Errorf("it waits for %q, why = %q", s.Code, s.Why)
 	}
 	w.until(2, "running again", func() bool { return w.state(id) == gang.Running })
-	if rec := w.core.gangs[id].rec; rec.Failures != 0 || rec.Members[0].Node == k.node.id {
+	if rec := w.core.gangs.get(id).rec; rec.Failures != 0 || rec.Members[0].Node == k.node.id {
 		t.Errorf("failures %d, on %s again", rec.Failures, rec.Members[0].Node)
 	}
 }
@@ -420,7 +420,7 @@ func TestAGangThatNomadPreemptsGoesElsewhere(t *testing.T) {
 func TestAnAdmittedLanesGPUsWaitForNomadThoughItSaidNothingYet(t *testing.T) {
 	w := ready(t, 41, 1, 1)
 	id := w.submit(simSpec(8, 8))
-	m := w.core.gangs[id].rec.Members[0]
+	m := w.core.gangs.get(id).rec.Members[0]
 	k := Keeper{m.Lane, "alloc"}
 	w.tell(KeeperAdmit{Keeper: k, Address: "10.0.0.1"})
 	w.tell(CancelRequest{ID: id, Reply: 900})

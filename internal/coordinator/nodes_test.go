@@ -2,7 +2,9 @@ package coordinator
 
 import (
 	"testing"
+	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -36,7 +38,7 @@ func TestTheStateOfANode(t *testing.T) {
 	} {
 		w := ready(t, 50, 1, 1)
 		c.befell(w)
-		n := w.core.nodeStatuses()[0]
+		n := w.core.View().Nodes()[0]
 		if n.State != c.want || (n.Why == "") != (c.want == cluster.NodeReady) || (n.Free == 8) != (c.want == cluster.NodeReady) {
 			t.Errorf("it is %s with %d GPUs free (%s), want %s", n.State, n.Free, n.Why, c.want)
 		}
@@ -48,7 +50,7 @@ func TestASilentNodeCostsNothingBeforeAKeeperIsLetIn(t *testing.T) {
 	for _, admitted := range []bool{false, true} {
 		w := ready(t, 52, 2, 2)
 		id := w.submit(simSpec(8, 8))
-		g := w.core.gangs[id]
+		g := w.core.gangs.get(id)
 		l := g.lanes[0]
 		if admitted {
 			w.until(2, "a keeper is let in", func() bool { return l.rec.Allocation != "" })
@@ -65,7 +67,7 @@ func TestANodeOfWhichOnlyALaneTells(t *testing.T) {
 	c := NewCore(Config{Rules: scheduler.Config{Levels: []string{"leaf"}}})
 	lane := &gang.Lane{Version: 1, ID: "l", State: gang.LaneLost, Node: "n", GPUs: []int{0}, Gang: "sim-00000000", Job: "gangd.x"}
 	c.Step(simStart, Restored{Lanes: []*gang.Lane{lane}})
-	if n := c.nodeStatuses(); len(n) != 1 || n[0].State != cluster.NodeUnknown || n[0].Why == "" {
+	if n := c.View().Nodes(); len(n) != 1 || n[0].State != cluster.NodeUnknown || n[0].Why == "" {
 		t.Errorf("it is shown as %+v", n)
 	}
 }
@@ -77,27 +79,27 @@ func TestNothingIsKeptOfWhatIsGone(t *testing.T) {
 	w.tell(TemplateSeen{"foreign", 3})
 	w.until(2, "the first one's success", func() bool { return w.state(first) == gang.Succeeded })
 	w.tell(CancelRequest{ID: second, Reply: 900})
-	w.until(2, "the second one's end", func() bool { return w.state(second).Terminal() && len(w.core.lanes) == 0 && len(w.mail) == 0 })
-	if len(w.core.templates) != 0 {
-		t.Errorf("templates %v are kept, though no gang is left that needs them", w.core.templates)
+	w.until(2, "the second one's end", func() bool { return w.state(second).Terminal() && w.core.lanes.count() == 0 && len(w.mail) == 0 })
+	if len(w.core.gangs.templates) != 0 {
+		t.Errorf("templates %v are kept, though no gang is left that needs them", w.core.gangs.templates)
 	}
 	n := w.nodes[0]
 	w.tell(NodeRemoved{n.id})
 	w.tell(Tick{})
-	if len(w.core.hosts) != 16 {
-		t.Errorf("%d GPUs of living hosts are known, want 16: the node may come back", len(w.core.hosts))
+	if sizes(w.core)["Registry.hosts"] != 16 {
+		t.Errorf("%d GPUs of living hosts are known, want 16: the node may come back", sizes(w.core)["Registry.hosts"])
 	}
 	w.tell(HostSilent{n.uuids})
 	w.tell(DriverDown{n.uuids})
-	w.now = w.now.Add(hostForgotten)
+	w.now = w.now.Add(nodes.HostForgotten)
 	w.tell(Tick{})
-	if len(w.core.hosts) != 8 {
-		t.Errorf("%d GPUs of hosts are known, want 8", len(w.core.hosts))
+	if sizes(w.core)["Registry.hosts"] != 8 {
+		t.Errorf("%d GPUs of hosts are known, want 8", sizes(w.core)["Registry.hosts"])
 	}
 	w.tell(HostSilent{w.nodes[1].uuids})
-	w.now = w.now.Add(hostForgotten)
+	w.now = w.now.Add(nodes.HostForgotten)
 	w.tell(Tick{})
-	if len(w.core.hosts) != 8 {
+	if sizes(w.core)["Registry.hosts"] != 8 {
 		t.Errorf("a host that is silent for a while is forgotten")
 	}
 }
@@ -128,9 +130,11 @@ func TestAHostIsSilentBeforeItsNodeIsKnown(t *testing.T) {
 		for _, in := range []Input{NodeRemoved{n.id}, silent, DriverDown{n.uuids}} {
 			c.Step(w.now, in)
 		}
-		c.Step(w.now.Add(hostForgotten), Tick{})
-		if len(c.hosts) != 0 {
-			t.Errorf("%d GPUs of a machine that was taken away are remembered", len(c.hosts))
+		c.Step(w.now.Add(nodes.HostForgotten), Tick{})
+		if sizes(c)["Registry.hosts"] != 0 {
+			t.Errorf("%d GPUs of a machine that was taken away are remembered", sizes(c)["Registry.hosts"])
 		}
 	}
 }
+
+var simStart = time.Unix(1_800_000_000, 0)

@@ -58,7 +58,7 @@ func TestAGangMakesRoomForAnother(t *testing.T) {
 	}
 	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
 	w.until(2, "success of both", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Succeeded })
-	rec := w.core.gangs[low].rec
+	rec := w.core.gangs.get(low).rec
 	first := rec.Attempts[0]
 	if rec.Failures != 0 || rec.Attempt != 2 || first.Cause != "preempted" || first.For != high || first.LostGPUMillis < 16_000 {
 		t.Errorf("failures %d, attempt %d, the first one is kept as %+v", rec.Failures, rec.Attempt, first)
@@ -66,7 +66,7 @@ func TestAGangMakesRoomForAnother(t *testing.T) {
 	if !strings.Contains(first.Why, "to make room for gang "+string(high)+" (tier interactive, 8 GPUs)") {
 		t.Errorf("why = %q", first.Why)
 	}
-	w.until(2, "nothing left", func() bool { return len(w.core.lanes) == 0 })
+	w.until(2, "nothing left", func() bool { return w.core.lanes.count() == 0 })
 	w.checkLedger()
 }
 
@@ -84,7 +84,7 @@ func TestAnElasticGangShrinksForAnother(t *testing.T) {
 	w.until(2, "both run", func() bool {
 		return w.state(high) == gang.Running && w.state(low) == gang.Running || w.state(high).Terminal()
 	})
-	rec := w.core.gangs[low].rec
+	rec := w.core.gangs.get(low).rec
 	if a := rec.Attempts[0]; a.Cause != "resized" || a.For != high || rec.Members.GPUs() != 8 || rec.GPUs != 16 {
 		t.Errorf("it runs on %v, the first attempt is kept as %+v", rec.Members, a)
 	}
@@ -104,7 +104,7 @@ func TestAnElasticGangThatGrewTellsOfItsSteps(t *testing.T) {
 	spec.Estimate = 20 * time.Minute
 	id := w.submit(spec)
 	w.until(20, "steps on 16 GPUs", func() bool {
-		g := w.core.gangs[id]
+		g := w.core.gangs.get(id)
 		return g.rec.Members.GPUs() == 16 && g.progress.Step > 0
 	})
 }
@@ -112,7 +112,7 @@ func TestAnElasticGangThatGrewTellsOfItsSteps(t *testing.T) {
 // uses is what each tenant holds, and held in the past, in GPUs.
 func (w *world) uses() map[string]float64 {
 	out := make(map[string]float64)
-	for _, r := range w.core.shares().Tenants {
+	for _, r := range w.core.View().Shares().Tenants {
 		if use := float64(r.Running) + r.Past; use > 0 {
 			out[r.Name] = use
 		}
@@ -125,7 +125,7 @@ func (w *world) uses() map[string]float64 {
 func TestATakeOverKnowsWhatRunsAndWasUsed(t *testing.T) {
 	w := ready(t, 32, 2, 2)
 	done := w.submit(tiered("production", 16, 8))
-	w.until(2, "success", func() bool { return w.state(done) == gang.Succeeded && len(w.core.lanes) == 0 })
+	w.until(2, "success", func() bool { return w.state(done) == gang.Succeeded && w.core.lanes.count() == 0 })
 	spec := tiered("background", 16, 8)
 	spec.Tenant = "a"
 	low := w.submit(spec)
@@ -140,13 +140,13 @@ func TestATakeOverKnowsWhatRunsAndWasUsed(t *testing.T) {
 			t.Errorf("tenant %s uses %f, and %f once gangd was taken over", tenant, want, got)
 		}
 	}
-	w.until(2, "deciding", func() bool { return w.core.deciding })
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 	high := w.submit(tiered("interactive", 8, 8))
 	if w.state(low) != gang.Preempting {
 		t.Errorf("the take-over left gang %s %s when another needs its room", low, w.state(low))
 	}
 	w.until(2, "the other's start", func() bool { return w.state(high) == gang.Running })
-	w.until(2, "all ended", func() bool { return len(w.ended) == 4 && len(w.core.lanes) == 0 })
+	w.until(2, "all ended", func() bool { return len(w.ended) == 4 && w.core.lanes.count() == 0 })
 	w.checkLedger()
 }
 
@@ -161,8 +161,8 @@ func TestAGangThatEndsIsNotStoppedAgain(t *testing.T) {
 	}
 	w.tell(CancelRequest{ID: low, Reply: 900})
 	high := w.submit(tiered("interactive", 8, 8))
-	if w.state(low) != gang.Stopping || w.core.gangs[low].rec.Why != "cancelled" {
-		t.Errorf("it is %s: %s", w.state(low), w.core.gangs[low].rec.Why)
+	if w.state(low) != gang.Stopping || w.core.gangs.get(low).rec.Why != "cancelled" {
+		t.Errorf("it is %s: %s", w.state(low), w.core.gangs.get(low).rec.Why)
 	}
 	w.wakeAll()
 	w.until(2, "success", func() bool { return w.state(high) == gang.Succeeded && w.state(low) == gang.Cancelled })

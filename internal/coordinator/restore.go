@@ -6,34 +6,31 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // restore takes over what the last term left in Consul. Lanes hold their GPUs;
 // what was being opened is opened again, which finds what is there already;
 // what was ending is ended; and everybody else is expected to be heard soon.
 func (c *Core) restore(in Restored) {
-	c.restored, c.spoilt = true, in.Spoilt
+	c.gangs.setDamaged(in.Spoilt)
+	c.phase = phaseWarmingUp
 	c.warmUntil = c.now.Add(warmUp)
 	for _, rec := range in.Gangs {
 		c.restoreGang(rec, in.Specs[rec.ID])
 	}
-	slices.SortStableFunc(c.ended, func(a, b *entry) int { return cmp.Compare(a.rec.Times.Ended, b.rec.Times.Ended) })
-	c.restoreWindows(in.Windows)
-	c.restoreTokens(in.Tokens)
-	for _, rec := range in.Accounts {
-		c.accounts[rec.Tenant] = &account{rec: *rec}
-	}
+	c.retention.sort()
+	c.maintenance.restore(in.Windows)
+	c.tokens.Restore(in.Tokens)
+	c.ledger.Restore(in.Accounts)
 	// Of two lanes on a GPU the one that came later is to have it.
 	slices.SortStableFunc(in.Lanes, func(a, b *gang.Lane) int { return cmp.Compare(a.Held, b.Held) })
 	for _, rec := range in.Lanes {
-		c.restoreLane(*rec)
+		c.lanes.restore(*rec)
 	}
 	c.restoreQuarantines(in.Quarantines)
-	c.adopt()
-	c.restoreLedger()
-	for _, g := range slices.Clone(c.bySeq) { // some may end by it, and be forgotten
+	c.lanes.adopt()
+	c.lanes.restoreLedger()
+	for _, g := range slices.Clone(c.gangs.all()) { // some may end by it, and be forgotten
 		if g.rec.State.Placed() {
 			c.restorePlaced(g)
 		}
@@ -62,71 +59,66 @@ func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 	if g.rec.RestUntil > 0 {
 		g.notBefore = c.now.Add(min(time.UnixMilli(g.rec.RestUntil).Sub(c.now), gang.Pause(g.rec.Failures+2)))
 	}
-	c.insert(g)
+	c.gangs.insert(g)
 	switch {
 	case g.rec.State.Terminal():
-		c.ended = append(c.ended, g)
-		c.dropSaved(g)
+		c.retention.add(g)
+		c.checkpoints.dropSaved(g)
 	case g.rec.State == gang.Queued && c.now.Before(g.notBefore):
-		c.resting[g.rec.ID] = g
+		c.queue.backOff(g)
 	}
 }
 
 // restoreIdle has the idle lanes wait for gangs as before, and ends those whose gang has
 // ended.
 func (c *Core) restoreIdle() {
-	for _, l := range c.lanesInOrder() {
+	for _, l := range c.lanes.all() {
 		if l.rec.Gang == "" && l.rec.State == gang.LaneIdle && c.cfg.LaneIdle > 0 {
 			l.reached, l.idleUntil = partReady, c.now.Add(c.cfg.LaneIdle)
-			c.heat(l, l.rec.Model)
+			c.lanes.heat(l, l.rec.Model)
 			continue
 		}
-		if g := c.entryOf(l.laneRun()); g == nil || !g.rec.State.Placed() {
+		if g := c.gangs.ofRun(l.laneRun()); g == nil || !g.rec.State.Placed() {
 			c.endLane(l, "its gang has been stopped")
 			if l.rec.State != gang.LaneClosed {
-				c.purge(l)
+				c.lanes.purge(l)
 			}
 		}
 	}
 }
 
-func (c *Core) restoreLane(rec gang.Lane) {
+func (p *lanePool) restore(rec gang.Lane) {
 	// Whether it had the order to run went with the last term.
-	l := &lane{rec: rec, awayUntil: c.now.Add(keeperReturn), ordered: rec.Gang != "" && rec.Allocation != ""}
-	c.addLane(l)
+	l := &lane{rec: rec, awayUntil: p.now.Add(keeperReturn)}
+	if rec.Gang != "" && rec.Allocation != "" {
+		l.order = orderRun
+	}
+	p.add(l)
 	if rec.Allocation != "" {
-		c.reach(l, partAdmitted) // when exactly went with the last term
+		p.reach(l, partAdmitted) // when exactly went with the last term
 		l.openedAt = zeroTime    // no list of jobs is older
 	}
 	switch rec.State {
 	case gang.LaneClosed:
-		c.free(l)
-		c.purge(l)
+		p.free(l)
+		p.purge(l)
 		return
 	case gang.LaneLost:
-		l.heldUntil = c.now.Add(c.cfg.Lease + leaseMargin)
-		c.purge(l)
+		l.heldUntil = p.now.Add(p.cfg.Lease + leaseMargin)
+		p.purge(l)
 	}
-	if c.engine.Cluster().Node(rec.Node) == nil {
-		c.placeholder(rec.Node)
+	if p.engine.Cluster().Node(rec.Node) == nil {
+		p.engine.placeholder(rec.Node)
 	}
-	c.holds(l)
-}
-
-// placeholder makes a node known of which only lanes tell so far.
-func (c *Core) placeholder(id string) {
-	spec := cluster.Spec{ID: id, Domains: make([]string, len(c.cfg.Rules.Levels)), State: cluster.NodeUnknown, Why: "Nomad has not told of it yet"}
-	if err := c.tellEngine(scheduler.NodeSet{Node: spec}); err != nil {
-		c.fault("restore node %s: %w", id, err)
-	}
+	p.holds(l)
 }
 
 // restorePlaced joins a gang with its lanes, and goes on where the last term
 // was.
 func (c *Core) restorePlaced(g *entry) {
-	written := c.joinLanes(g)
+	written := c.lanes.join(g)
 	if g.rec.Saves {
-		c.lookForSaved(g)
+		c.checkpoints.lookForSaved(g)
 	}
 	switch g.rec.State {
 	case gang.Launching:
@@ -140,9 +132,9 @@ func (c *Core) restorePlaced(g *entry) {
 		}
 	case gang.Finishing:
 		for _, l := range g.lanes {
-			c.reach(l, partDone)
+			c.lanes.reach(l, partDone)
 		}
-		c.publish(g)
+		c.results.publish(g)
 		c.endLanes(g)
 	case gang.Preempting, gang.Recovering, gang.Stopping:
 		c.endLanes(g)
@@ -150,17 +142,17 @@ func (c *Core) restorePlaced(g *entry) {
 	c.settle(g)
 }
 
-// joinLanes gives a gang its lanes, and reports whether all have a record that says
+// join gives a gang its lanes, and reports whether all have a record that says
 // so. One that has none was never opened where the gang is launching, and is closed and
 // forgotten elsewhere.
-func (c *Core) joinLanes(g *entry) (written bool) {
+func (p *lanePool) join(g *entry) (written bool) {
 	written = true
 	g.lanes = make([]*lane, len(g.rec.Members))
 	for i, m := range g.rec.Members {
-		l := c.lanes[m.Lane]
+		l := p.get(m.Lane)
 		if l == nil || l.laneRun() != g.run() { // it is gone, or another gang's by now
 			written = false
-			l = &lane{freed: true, purge: purgeDone, gone: true, rec: gang.Lane{
+			l = &lane{tenure: tenureDeleted, purge: purgeDone, rec: gang.Lane{
 				Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneClosed, Node: m.Node, GPUs: m.GPUs,
 				Gang: g.rec.ID, Attempt: g.rec.Attempt, Member: i,
 			}}
@@ -171,9 +163,9 @@ func (c *Core) joinLanes(g *entry) (written bool) {
 		}
 		switch l.rec.State {
 		case gang.LaneBusy:
-			c.reach(l, partAccepted)
+			p.reach(l, partAccepted)
 		case gang.LaneClosed, gang.LaneLost:
-			c.reach(l, partDone) // else its loss would have stopped the gang
+			p.reach(l, partDone) // else its loss would have stopped the gang
 		}
 	}
 	return written

@@ -2,12 +2,12 @@ package coordinator
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/quarantine"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -21,155 +21,148 @@ const (
 	// maxLeaving bounds the gangs that wait for an archive that is away. Beyond it the
 	// oldest are forgotten.
 	maxLeaving = 10_000
-	// expireEvery is how often the archive is looked through for what is to leave it.
-	expireEvery = 10 * time.Minute
+	// ExpireEvery is how often the archive is looked through for what is to leave it.
+	ExpireEvery = 10 * time.Minute
 	// maxClockError is much more than clocks differ by that anybody looks after.
 	maxClockError = time.Hour
 )
 
-// archiveOld begins to archive those that are too many, and tries again where that
-// failed.
-func (c *Core) archiveOld() {
-	if !c.deciding {
-		return // the names of nodes are not known yet
-	}
-	for ; len(c.ended)-c.leaving > max(1, c.cfg.MaxFinished); c.leaving++ {
-		c.archive(c.ended[c.leaving])
-	}
-	for _, id := range sortedIDs(c.unarchived) {
-		if !c.now.Before(c.unarchived[id]) {
-			delete(c.unarchived, id)
-			c.archive(c.gangs[id])
+// retention moves ended gangs from Consul to the archive, and expires archived
+// gangs, unused accounts and the quarantines of replaced GPUs.
+type retention struct {
+	*env
+	gangs      *gangTable
+	lanes      *lanePool
+	nodes      *nodes.Registry
+	ledger     *ledger.Ledger
+	quarantine *quarantine.Set
+	view       View
+
+	// ended is ordered by end time. Its first leaving gangs are being archived.
+	ended   []*entry
+	leaving int
+	// unarchived says when to retry the gangs that could not be archived.
+	unarchived map[gang.ID]time.Time
+	expireAt   time.Time // next scan of the archive
+}
+
+// add takes over a gang that has just ended.
+func (r *retention) add(g *entry) { r.ended = append(r.ended, g) }
+
+// sort restores the order after gangs were added from their records.
+func (r *retention) sort() {
+	slices.SortStableFunc(r.ended, func(a, b *entry) int { return cmp.Compare(a.rec.Times.Ended, b.rec.Times.Ended) })
+}
+
+// latestResults returns the artifacts of the last n gangs that produced one.
+func (r *retention) latestResults(n int) map[gang.ID]gang.Artifact {
+	out := make(map[gang.ID]gang.Artifact)
+	for i := len(r.ended) - 1; i >= 0 && len(out) < n; i-- {
+		if rec := &r.ended[i].rec; rec.State == gang.Succeeded && rec.Artifact != nil {
+			out[rec.ID] = *rec.Artifact
 		}
 	}
-	for c.leaving > maxLeaving {
-		c.fault("archive gang %s: %d gangs wait for the blob store already: it is forgotten", c.ended[0].rec.ID, maxLeaving)
-		c.forgetGang(c.ended[0])
+	return out
+}
+
+// archiveOld begins to archive those that are too many, and tries again where that
+// failed.
+func (r *retention) archiveOld() {
+	if !r.deciding() {
+		return // the names of nodes are not known yet
+	}
+	for ; len(r.ended)-r.leaving > max(1, r.cfg.MaxFinished); r.leaving++ {
+		r.archive(r.ended[r.leaving])
+	}
+	for _, id := range sortedIDs(r.unarchived) {
+		if !r.now.Before(r.unarchived[id]) {
+			delete(r.unarchived, id)
+			r.archive(r.gangs.get(id))
+		}
+	}
+	for r.leaving > maxLeaving {
+		r.fault("archive gang %s: %d gangs wait for the blob store already: it is forgotten", r.ended[0].rec.ID, maxLeaving)
+		r.forgetGang(r.ended[0])
 	}
 }
 
-func (c *Core) archive(g *entry) {
+func (r *retention) archive(g *entry) {
 	// Its checkpoints are to go first, as nobody would look for them later, and all that its
 	// lanes used is to be in its record.
-	owes := func(l *lane) bool { return l.rec.Gang == g.rec.ID && !l.rec.Charged }
-	if g.rec.Saves || slices.ContainsFunc(c.byID, owes) {
-		c.unarchived[g.rec.ID] = c.now.Add(archiveAgain)
+	if g.rec.Saves || r.lanes.uncharged(g.rec.ID) {
+		r.unarchived[g.rec.ID] = r.now.Add(archiveAgain)
 		return
 	}
-	c.act(ArchiveGang{c.status(g, true)})
+	r.act(ArchiveGang{r.view.status(g, true)})
 }
 
-func (c *Core) gangArchived(in GangArchived) {
-	g := c.gangs[in.Gang]
+func (r *retention) gangArchived(in GangArchived) {
+	g := r.gangs.get(in.Gang)
 	switch {
 	case g == nil:
 	case in.Err != nil:
-		c.note("a gang that has ended could not be archived; it is tried again", "gang", in.Gang, "waiting", c.leaving, "error", in.Err)
-		c.unarchived[in.Gang] = c.now.Add(archiveAgain)
+		r.note("a gang that has ended could not be archived; it is tried again", "gang", in.Gang, "waiting", r.leaving, "error", in.Err)
+		r.unarchived[in.Gang] = r.now.Add(archiveAgain)
 	default:
-		c.forgetGang(g)
+		r.forgetGang(g)
 	}
 }
 
 // forgetGang removes a gang that was leaving.
-func (c *Core) forgetGang(g *entry) {
-	i := slices.Index(c.ended, g)
-	c.ended = slices.Delete(c.ended, i, i+1)
-	c.leaving--
-	g.gone = true
-	c.touch(g)
-	delete(c.unarchived, g.rec.ID)
-	delete(c.gangs, g.rec.ID)
-	at, _ := slices.BinarySearchFunc(c.bySeq, g.rec.Seq, func(e *entry, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
-	c.bySeq = slices.Delete(c.bySeq, at, at+1)
+func (r *retention) forgetGang(g *entry) {
+	i := slices.Index(r.ended, g)
+	r.ended = slices.Delete(r.ended, i, i+1)
+	r.leaving--
+	r.touch(g)
+	delete(r.unarchived, g.rec.ID)
+	r.gangs.remove(g)
 }
 
 // expire has those removed from the archive that have been there for long enough. After a
 // restore of Consul some of them may live again.
-func (c *Core) expire() {
-	if c.cfg.Retention == 0 || c.now.Before(c.expireAt) {
+func (r *retention) expire() {
+	if r.cfg.Retention == 0 || r.now.Before(r.expireAt) {
 		return
 	}
-	c.expireAt = c.now.Add(expireEvery)
-	if wrong := c.clockError(); wrong.Abs() > maxClockError {
-		c.note("nothing is removed for its age: this agent's clock is not that of the nodes", "nodes ahead by", wrong)
+	r.expireAt = r.now.Add(ExpireEvery)
+	if wrong := r.nodes.ClockError(); wrong.Abs() > maxClockError {
+		r.note("nothing is removed for its age: this agent's clock is not that of the nodes", "nodes ahead by", wrong)
 		return
 	}
-	before := c.now.Add(-c.cfg.Retention)
-	c.forgetAccounts(before)
-	c.forgetReplaced(before)
+	before := r.now.Add(-r.cfg.Retention)
+	r.forgetAccounts(before)
+	r.forgetReplaced(before)
 	lives := make(map[gang.ID]bool)
-	for _, g := range c.bySeq { // by acceptance, which was before their end
+	for _, g := range r.gangs.all() { // by acceptance, which was before their end
 		if g.rec.Accepted >= gang.Millis(before) {
 			break
 		}
 		lives[g.rec.ID] = true
 	}
-	c.act(ExpireGangs{before, lives})
-}
-
-// clockError is how far the clocks of nodes are before this agent's, as the one in the middle
-// has it: a leader whose clock is months ahead would remove what is to stay.
-func (c *Core) clockError() time.Duration {
-	var ahead []time.Duration
-	seen := make(map[*host]bool)
-	for _, h := range c.hosts {
-		if h.driver && !seen[h] {
-			seen[h] = true
-			ahead = append(ahead, h.clockAhead)
-		}
-	}
-	if len(ahead) == 0 {
-		return 0
-	}
-	slices.Sort(ahead)
-	return ahead[len(ahead)/2]
+	r.act(ExpireGangs{before, lives})
 }
 
 // forgetAccounts ends those of tenants that the configuration does not name, and that
 // were not charged since a time: their gangs are forgotten as well.
-func (c *Core) forgetAccounts(before time.Time) {
-	for _, name := range sortedIDs(c.accounts) {
-		a := c.accounts[name]
-		named := slices.ContainsFunc(c.cfg.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == name })
-		if !named && a.rec.At < gang.Millis(before) {
-			a.gone = true
-			delete(c.accounts, name)
-			c.touch(a)
-		}
-	}
+func (r *retention) forgetAccounts(before time.Time) {
+	r.ledger.Expire(before, func(name string) bool {
+		return slices.ContainsFunc(r.cfg.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == name })
+	})
 }
 
 // forgetReplaced ends the quarantines of GPUs that no node has, and that are that old:
 // somebody has put others into their place.
-func (c *Core) forgetReplaced(before time.Time) {
-	c.endQuarantines(func(q *gang.Quarantine) bool { return q.Since < gang.Millis(before) && len(c.shown[q.UUID]) == 0 })
+func (r *retention) forgetReplaced(before time.Time) {
+	replaced := func(q gang.Quarantine) bool {
+		return q.Since < gang.Millis(before) && len(r.nodes.Showing(q.UUID)) == 0
+	}
+	r.nodes.Refresh(r.quarantine.Release(replaced))
 }
 
-func (c *Core) gangsExpired(in GangsExpired) {
+func (r *retention) gangsExpired(in GangsExpired) {
 	if in.Err != nil {
-		c.note("the archive could not be tidied; it is tried again", "at", c.expireAt, "error", in.Err)
+		r.note("the archive could not be tidied; it is tried again", "at", r.expireAt, "error", in.Err)
 	} else if in.More {
-		c.expireAt = c.now
+		r.expireAt = r.now
 	}
-}
-
-// archived looks for a gang that the core does not have.
-func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
-	g, err := l.cfg.Archive.Find(ctx, id)
-	if err != nil && !errors.Is(err, gang.ErrNotFound) {
-		err = fmt.Errorf("%w: it is not in Consul, and the archive does not answer: %w", gang.ErrNotNow, err)
-	}
-	return g, err
-}
-
-// noArchive has nothing, and forgets what it is given.
-type noArchive struct{}
-
-func (noArchive) Keep(context.Context, gang.Status) error { return nil }
-func (noArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
-	return gang.Status{}, fmt.Errorf("look for gang %s: %w", id, gang.ErrNotFound)
-}
-func (noArchive) Expire(context.Context, time.Time, func(gang.ID) bool) (bool, error) {
-	return false, nil
 }

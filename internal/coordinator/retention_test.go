@@ -1,13 +1,10 @@
 package coordinator
 
 import (
-	"context"
-	"errors"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -18,7 +15,7 @@ func keepsTwo(t *testing.T, seed uint64) *world {
 	w := newWorld(t, seed, 2, 2)
 	w.maxFinished = 2
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding })
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 	return w
 }
 
@@ -44,9 +41,9 @@ func (w *world) recordsOfGangs() (n int) {
 func TestAnOldGangMovesToTheArchive(t *testing.T) {
 	w := keepsTwo(t, 800)
 	first := w.ends(1)[0]
-	want := w.core.status(w.core.gangs[first], true)
+	want := w.core.View().status(w.core.gangs.get(first), true)
 	w.ends(2)
-	w.until(2, "it has left Consul", func() bool { return w.core.gangs[first] == nil })
+	w.until(2, "it has left Consul", func() bool { return w.core.gangs.get(first) == nil })
 	got := w.archived[first]
 	want.Lanes, want.GPUMillis, got.Lanes, got.GPUMillis = nil, 0, nil, 0 // its lane has closed since
 	if !reflect.DeepEqual(got, want) {
@@ -80,7 +77,7 @@ func TestAWrongClockRemovesNothing(t *testing.T) {
 		for _, gpu := range []string{"a", "b", "c"} {
 			c.Step(simStart, DriverUp{UUIDs: []string{gpu}, ClockAhead: ahead})
 		}
-		out := c.Step(simStart.Add(expireEvery), Tick{})
+		out := c.Step(simStart.Add(ExpireEvery), Tick{})
 		removes := slices.ContainsFunc(out.Actions, func(a Action) bool { _, is := a.(ExpireGangs); return is })
 		if removes != want {
 			t.Errorf("with the nodes' clocks ahead by %s, what is old is removed: %t", ahead, removes)
@@ -92,7 +89,7 @@ func TestGangsWaitForAnArchiveThatIsAway(t *testing.T) {
 	w := keepsTwo(t, 802)
 	w.storeDown = true
 	w.ends(4)
-	w.until(2, "both failed", func() bool { return len(w.core.unarchived) == 2 })
+	w.until(2, "both failed", func() bool { return len(w.core.retention.unarchived) == 2 })
 	if n := w.recordsOfGangs(); n != 4 || len(w.archived) != 0 {
 		t.Errorf("Consul has %d, the archive %d", n, len(w.archived))
 	}
@@ -126,8 +123,8 @@ func TestTooManyGangsThatWaitForTheArchive(t *testing.T) {
 			written++
 		}
 	}
-	if faults != 3 || written != maxLeaving+3 || len(core.gangs) != maxLeaving+10 || core.gangs[in.Gangs[2].ID] != nil || core.gangs[in.Gangs[3].ID] == nil {
-		t.Errorf("%d faults, %d on their way, %d are left", faults, written, len(core.gangs))
+	if faults != 3 || written != maxLeaving+3 || len(core.gangs.all()) != maxLeaving+10 || core.gangs.get(in.Gangs[2].ID) != nil || core.gangs.get(in.Gangs[3].ID) == nil {
+		t.Errorf("%d faults, %d on their way, %d are left", faults, written, len(core.gangs.all()))
 	}
 }
 
@@ -135,7 +132,7 @@ func TestTheArchiveIsTidied(t *testing.T) {
 	w := keepsTwo(t, 803)
 	w.retention = time.Hour
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding })
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 	w.ends(4)
 	w.until(2, "two are archived", func() bool { return len(w.archived) == 2 })
 	w.now = w.now.Add(time.Hour)
@@ -157,57 +154,4 @@ func TestWhatLivesAgainStaysInTheArchive(t *testing.T) {
 	if out := core.Step(now, Tick{}); len(out.Actions) != 1 || !reflect.DeepEqual(out.Actions[0], want) {
 		t.Errorf("it is told %+v, want %+v", out.Actions, want)
 	}
-}
-
-// shelf is an archive with one gang.
-type shelf struct {
-	noArchive
-	g    gang.Status
-	away error
-}
-
-func (s shelf) Find(_ context.Context, id gang.ID) (gang.Status, error) {
-	if id != s.g.ID && s.away == nil {
-		return s.noArchive.Find(context.Background(), id)
-	}
-	return s.g, s.away
-}
-
-// Whoever asks does not see where a gang is.
-func TestAnArchivedGangIsAnsweredAsBefore(t *testing.T) {
-	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		old := gang.Status{}
-		old.ID, old.State = "old-00000000", gang.Succeeded
-		b.loop.cfg.Archive = shelf{g: old}
-		if g, err := b.loop.Gang(ctx, old.ID); err != nil || g.State != gang.Succeeded {
-			t.Errorf("get: %+v, %v", g, err)
-		}
-		if o, err := b.loop.Outlook(ctx, old.ID); err != nil || o.State != gang.Succeeded {
-			t.Errorf("explain: %+v, %v", o, err)
-		}
-		events, err := b.loop.Watch(ctx, old.ID)
-		if err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		if g := <-events; g.State != gang.Succeeded {
-			t.Errorf("events: %+v", g)
-		}
-		if _, more := <-events; more {
-			t.Error("there are events after the last one")
-		}
-		for what, ask := range map[error]func() (gang.Status, error){
-			gang.ErrTerminal:   func() (gang.Status, error) { return b.loop.Cancel(ctx, old.ID) },
-			gang.ErrNotWaiting: func() (gang.Status, error) { return b.loop.Hold(ctx, old.ID, true) },
-			gang.ErrNotFound:   func() (gang.Status, error) { return b.loop.Gang(ctx, "other-00000000") },
-		} {
-			if _, err := ask(); !errors.Is(err, what) {
-				t.Errorf("%v, not %v", err, what)
-			}
-		}
-		b.loop.cfg.Archive = shelf{away: errors.New("connection refused")}
-		if _, err := b.loop.Gang(ctx, old.ID); !errors.Is(err, gang.ErrNotNow) {
-			t.Errorf("while the archive is away: %v", err)
-		}
-	})
 }

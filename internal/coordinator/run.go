@@ -13,17 +13,17 @@ import (
 // observeKeeper takes in what a lane's keeper says. What is said by one that was
 // not admitted, or of an attempt that is not the present one, is ignored.
 func (c *Core) observeKeeper(in keeperWord) {
-	l := c.lanes[in.keeper().Lane]
+	l := c.lanes.get(in.keeper().Lane)
 	if l == nil || l.rec.Allocation == "" || l.keeper() != in.keeper() {
 		return
 	}
-	if r := spokenOf(in); c.foreign(l, r) {
-		c.note("a keeper speaks of a gang that its lane does not run: is that node to be trusted?", "lane", l.rec.ID, "node", c.nodeName(l.rec.Node), "gang", r.Gang)
+	if r := spokenOf(in); c.gangs.foreign(l, r) {
+		c.note("a keeper speaks of a gang that its lane does not run: is that node to be trusted?", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node), "gang", r.Gang)
 		return
 	}
 	switch in := in.(type) {
 	case KeeperGone:
-		c.keeperGone(l)
+		c.lanes.keeperGone(l)
 	case KeeperReady:
 		c.ready(l)
 	case KeeperAccepted:
@@ -33,11 +33,11 @@ func (c *Core) observeKeeper(in keeperWord) {
 	case KeeperStep:
 		c.steps(l, in)
 	case KeeperSaved:
-		c.shardsSaved(l, in)
+		c.checkpoints.shardsSaved(l, in)
 	case KeeperMissed:
-		c.saveMissed(in)
+		c.checkpoints.saveMissed(in)
 	case KeeperCommitted:
-		c.checkpointCommitted(in)
+		c.checkpoints.committed(in)
 	case KeeperClocks:
 		l.noteClocks(in)
 	case KeeperResult:
@@ -57,26 +57,8 @@ func (c *Core) observeKeeper(in keeperWord) {
 	}
 }
 
-// keeperGone: a keeper's stream broke; it is expected back soon.
-func (c *Core) keeperGone(l *lane) {
-	if l.connected {
-		l.connected = false
-		l.awayUntil = c.now.Add(keeperAway)
-		l.heldUntil = c.now.Add(c.cfg.Lease + leaseMargin)
-	}
-}
-
-// active returns the gang of a run that is launching or running.
-func (c *Core) active(r Run) *entry {
-	g := c.entryOf(r)
-	if g == nil || (g.rec.State != gang.Launching && g.rec.State != gang.Running) {
-		return nil
-	}
-	return g
-}
-
 func (c *Core) stage(l *lane, in KeeperStage) {
-	g := c.active(in.Run)
+	g := c.gangs.active(in.Run)
 	if g == nil || !g.speaks(in.Rank, l) {
 		return
 	}
@@ -107,7 +89,7 @@ func (c *Core) steps(l *lane, in KeeperStep) {
 
 // step takes in what a rank has done of n steps, and has it compared with the others.
 func (c *Core) step(l *lane, run Run, n int, in RankStep) {
-	g := c.active(run)
+	g := c.gangs.active(run)
 	if g == nil || !g.speaks(in.Rank, l) || in.I <= g.ranks[in.Rank] {
 		return
 	}
@@ -134,8 +116,8 @@ func (c *Core) progress(g *entry, n int, in RankStep) {
 	if slowest > g.progress.Step {
 		g.progress.Step, g.progress.Steps, g.progress.StepMillis = slowest, n, in.Millis
 		c.act(Changed{g.rec.ID})
-		c.stepDone(g, slowest)
-		c.saveInTurn(g)
+		c.checkpoints.stepDone(g, slowest)
+		c.checkpoints.saveInTurn(g)
 	}
 }
 
@@ -174,7 +156,7 @@ func (g *entry) stepped(done int, now time.Time, work time.Duration) {
 func (g *entry) reporting() int { return len(g.rec.Members) }
 
 func (c *Core) result(in KeeperResult) {
-	g := c.active(in.Run)
+	g := c.gangs.active(in.Run)
 	if g == nil || in.Artifact == nil {
 		return
 	}
@@ -191,8 +173,8 @@ func (c *Core) result(in KeeperResult) {
 // say that they lost one; the word of the one that is to blame goes before that.
 func (c *Core) runnerError(l *lane, in KeeperError) {
 	l.doomed = l.doomed || in.Class != ClassPeerLost && l.laneRun() == in.Run
-	g := c.entryOf(in.Run)
-	if g == nil || c.active(in.Run) == nil && !g.guessed {
+	g := c.gangs.ofRun(in.Run)
+	if g == nil || c.gangs.active(in.Run) == nil && g.cause != causeGuessed {
 		return
 	}
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
@@ -201,16 +183,18 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 		c.unusable(g, l, why)
 	case in.Class == ClassCorrupt || in.Class == ClassDisputed || in.Class == ClassNotFinite:
 		c.wrongResult(g, l, in, why)
-	case in.Class == ClassPeerLost && g.guessed:
+	case in.Class == ClassPeerLost && g.cause == causeGuessed:
 	case in.Class == ClassPeerLost:
 		c.retry(g, why, l)
-		g.guessed = g.rec.State == gang.Recovering
+		if g.rec.State == gang.Recovering {
+			g.cause = causeGuessed
+		}
 	case !in.Retryable:
-		if g.guessed {
+		if g.cause == causeGuessed {
 			c.acquit(g, l, why)
 		}
 		c.stop(g, gang.Stopping, gang.Failed, why, l)
-	case g.guessed:
+	case g.cause == causeGuessed:
 		c.blame(g, l, why)
 	default:
 		c.recover(g, why, l)
@@ -221,12 +205,12 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 // lost one: what is known of the one that is to blame goes before that.
 func (c *Core) rankExit(l *lane, in KeeperRankExit) {
 	l.doomed = true
-	why := fmt.Sprintf("rank %d on %s ended in the midst of the run: %s", in.Rank, c.nodeName(l.rec.Node), in.Message)
-	if g := c.active(in.Run); g != nil {
+	why := fmt.Sprintf("rank %d on %s ended in the midst of the run: %s", in.Rank, c.nodes.Name(l.rec.Node), in.Message)
+	if g := c.gangs.active(in.Run); g != nil {
 		c.recover(g, why, l)
 		return
 	}
-	if g := c.entryOf(in.Run); g != nil && g.guessed {
+	if g := c.gangs.ofRun(in.Run); g != nil && g.cause == causeGuessed {
 		c.blame(g, l, why)
 	}
 }
@@ -238,9 +222,9 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 		return
 	}
 	l.doomed = l.doomed || in.Closing
-	where := fmt.Sprintf("member %d on %s", l.rec.Member, c.nodeName(l.rec.Node))
-	if in.Outcome == OutcomeYielded || l.yielding && in.Outcome == OutcomeSucceeded {
-		if g := c.active(in.Run); g != nil { // who told it to leave is forgotten, as Consul was set back
+	where := fmt.Sprintf("member %d on %s", l.rec.Member, c.nodes.Name(l.rec.Node))
+	if in.Outcome == OutcomeYielded || l.yielding() && in.Outcome == OutcomeSucceeded {
+		if g := c.gangs.active(in.Run); g != nil { // who told it to leave is forgotten, as Consul was set back
 			c.stop(g, gang.Preempting, "", where+" has left the run, and nobody told it to as far as Consul knows", l)
 		}
 		if l.laneRun() == in.Run {
@@ -248,12 +232,12 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 		}
 		return
 	}
-	l.deaf = l.yielding && in.Outcome == OutcomeCancelled
+	l.deaf = l.yielding() && in.Outcome == OutcomeCancelled
 	if in.Outcome == OutcomeTaskStopped {
 		c.endedByNomad(l, fmt.Sprintf("%s was stopped through Nomad (a job stop, a drain, or a heartbeat that the node missed): %s", where, in.Message))
 		return
 	}
-	g := c.active(in.Run)
+	g := c.gangs.active(in.Run)
 	if g == nil {
 		return
 	}
@@ -261,7 +245,7 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 	case in.Outcome == OutcomeSucceeded && l.reached < partAccepted:
 		c.recover(g, where+" says that it has done what it never began", l)
 	case in.Outcome == OutcomeSucceeded:
-		c.reach(l, partDone)
+		c.lanes.reach(l, partDone)
 		c.finish(g)
 		c.doneEarly(g, l)
 	case in.Outcome == OutcomeStoreFailed:
@@ -274,7 +258,7 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 // refused: a keeper does not run what it was told to cancel. Its member was
 // done already, or came to its end meanwhile; the lane is to close all the same.
 func (c *Core) refused(l *lane, in KeeperRefused) {
-	if l.yielding && l.laneRun() == in.Run {
+	if l.yielding() && l.laneRun() == in.Run {
 		c.vacated(l)
 		return
 	}
@@ -299,12 +283,12 @@ func (c *Core) finish(g *entry) {
 	}
 	c.countRun(g)
 	c.keepAttempt(g, "", nil)
-	c.publish(g)
-	c.ending(g)
+	c.results.publish(g)
+	c.engine.ending(g)
 	for _, l := range g.lanes {
 		switch {
 		case l.laneRun() != g.run(): // it was done early
-		case c.keeps(l):
+		case c.lanes.keeps(l):
 			c.vacated(l)
 		default:
 			c.endLane(l, "its gang has finished")
@@ -315,29 +299,17 @@ func (c *Core) finish(g *entry) {
 // doneEarly lets others have the lane of a member that has done its part: the first one
 // may still decode the video, while the others have nothing to do.
 func (c *Core) doneEarly(g *entry, l *lane) {
-	if g.rec.State != gang.Running || !c.keeps(l) {
+	if g.rec.State != gang.Running || !c.lanes.keeps(l) {
 		return
 	}
-	c.ending(g) // what is left of it is soon free, too
+	c.engine.ending(g) // what is left of it is soon free, too
 	c.vacated(l)
-}
-
-// publish has a finished gang's manifest written, for the first time.
-func (c *Core) publish(g *entry) {
-	g.publishPause, g.publishBy = publishFirst, c.now.Add(publishWithin)
-	c.act(g.manifest())
-}
-
-func (g *entry) manifest() Publish {
-	return Publish{Run: g.run(), Manifest: Manifest{
-		Gang: g.rec.ID, Attempt: g.rec.Attempt, Fence: g.rec.Fence, Artifact: g.rec.Artifact, Thumbnail: g.rec.Thumbnail,
-	}}
 }
 
 // published: a store that cannot be reached costs a finished gang nothing but
 // time. It holds no GPUs meanwhile.
 func (c *Core) published(in Published) {
-	g := c.entryOf(in.Run)
+	g := c.gangs.ofRun(in.Run)
 	if g == nil || g.rec.State != gang.Finishing {
 		return
 	}
@@ -348,17 +320,13 @@ func (c *Core) published(in Published) {
 			g.rec.Artifact, g.rec.Thumbnail = stands.Artifact, stands.Thumbnail
 			c.touch(g)
 		}
-		g.published = true
-		delete(c.unpublished, g.rec.ID)
+		c.results.complete(g)
 		c.settle(g)
-	case errors.Is(in.Err, ErrPublished) || !c.now.Before(g.publishBy):
-		delete(c.unpublished, g.rec.ID)
+	case errors.Is(in.Err, ErrPublished) || !c.now.Before(g.publication.deadline):
+		c.results.abandon(g)
 		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("its result could not be published: %v", in.Err), nil)
 	default:
-		g.publishAt = c.now.Add(g.publishPause)
-		g.publishPause = min(2*g.publishPause, publishMost)
-		c.unpublished[g.rec.ID] = g
-		c.note("the result of a gang could not be published; it is tried again", "gang", g.rec.ID, "at", g.publishAt, "error", in.Err)
+		c.results.retryLater(g, in.Err)
 	}
 }
 
@@ -380,9 +348,9 @@ func (c *Core) keeperClosed(l *lane, in KeeperClosed) {
 	}
 	switch {
 	case in.ByNomad:
-		c.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.rec.Member, c.nodeName(l.rec.Node), in.Reason))
+		c.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.rec.Member, c.nodes.Name(l.rec.Node), in.Reason))
 	case l.rec.State == gang.LaneOpening || l.rec.State == gang.LaneIdle:
-		c.unfit(l, fmt.Sprintf("its lane on %s closed: %s", c.nodeName(l.rec.Node), in.Reason))
+		c.unfit(l, fmt.Sprintf("its lane on %s closed: %s", c.nodes.Name(l.rec.Node), in.Reason))
 	default:
 		c.lost(l, in.Reason)
 	}

@@ -29,10 +29,42 @@ const (
 	muteEvery = time.Minute
 )
 
+// checkpointer runs the checkpoint protocol: it orders saves, commits them, and
+// finds and deletes checkpoints in the blob store. It owns the checkpointState
+// of each attempt.
+type checkpointer struct {
+	*env
+	gangs *gangTable
+	// endGrace stops an attempt that was waiting for its last checkpoint.
+	endGrace func(*entry, scheduler.Mode)
+
+	// undropped says when to retry deleting the checkpoints of ended gangs.
+	undropped map[gang.ID]time.Time
+}
+
+// checkpointState is the checkpoint activity of one attempt.
+type checkpointState struct {
+	saving *saving // nil if no checkpoint is in progress
+	// writing are the checkpoints whose manifests are being written.
+	writing []gang.Saved
+	// saveAt is when the next checkpoint may begin.
+	saveAt time.Time
+}
+
+// savePhase is how far a checkpoint has come.
+type savePhase int
+
+const (
+	saveOrdered    savePhase = iota // some ranks have not reached the step
+	saveUploading                   // all have; their shards are becoming durable
+	saveCommitting                  // member 0 is writing the manifest
+)
+
 // saving is a gang checkpoint on its way: ordered, its shards durable member by
 // member, committed.
 type saving struct {
-	step int
+	phase savePhase
+	step  int
 	// hold: the ranks wait at the step, since the attempt is to end there.
 	hold  bool
 	began time.Time
@@ -43,8 +75,6 @@ type saving struct {
 	doneAt time.Time
 	model  string
 	shards [][]Shard // by member
-	// committing: member 0 was told to write the manifest.
-	committing bool
 }
 
 // canSave reports whether a gang can save what it does now.
@@ -52,29 +82,29 @@ func (g *entry) canSave() bool { return g.spec.Checkpoint != nil && g.rec.State 
 
 // saveInTurn begins a checkpoint where one is due: after each step where that costs
 // little, else as often as it may, or as its user wants it.
-func (c *Core) saveInTurn(g *entry) {
-	if g.canSave() && g.saving == nil && (g.grace == nil || g.grace.patient) && !c.now.Before(g.saveAt) {
-		c.save(g, false)
+func (k *checkpointer) saveInTurn(g *entry) {
+	if g.canSave() && g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && !k.now.Before(g.saveAt) {
+		k.save(g, false)
 	}
 }
 
 // save orders a checkpoint at the first step that no rank will have completed when
 // the order arrives. It reports false where there is none.
-func (c *Core) save(g *entry, hold bool) bool {
-	step := g.stepAhead(c.now)
+func (k *checkpointer) save(g *entry, hold bool) bool {
+	step := g.stepAhead(k.now)
 	if step == 0 {
 		return false
 	}
 	g.saving = &saving{
-		step: step, hold: hold, began: c.now, shards: make([][]Shard, len(g.lanes)),
-		by: c.now.Add(time.Duration(step-g.fastest)*g.pace + saveWithin),
+		step: step, hold: hold, began: k.now, shards: make([][]Shard, len(g.lanes)),
+		by: k.now.Add(time.Duration(step-g.fastest)*g.pace + saveWithin),
 	}
 	if g.mute {
 		g.fastest = step
-		c.noteSaved(g)
+		k.noteSaved(g)
 	}
 	for _, l := range g.lanes {
-		c.act(SaveRun{To: l.keeper(), Run: g.run(), Step: step, Hold: hold})
+		k.act(SaveRun{To: l.keeper(), Run: g.run(), Step: step, Hold: hold})
 	}
 	return true
 }
@@ -120,24 +150,24 @@ func (g *entry) stepAhead(now time.Time) int {
 }
 
 // stepDone notes what is saved with a step, once all ranks have completed it.
-func (c *Core) stepDone(g *entry, slowest int) {
-	if s := g.saving; s != nil && s.of.At == 0 && slowest >= s.step {
-		c.noteSaved(g)
+func (k *checkpointer) stepDone(g *entry, slowest int) {
+	if s := g.saving; s != nil && s.phase == saveOrdered && slowest >= s.step {
+		k.noteSaved(g)
 	}
 }
 
-func (c *Core) noteSaved(g *entry) {
+func (k *checkpointer) noteSaved(g *entry) {
 	s := g.saving
-	s.doneAt = c.now
+	s.phase, s.doneAt = saveUploading, k.now
 	s.of = gang.Saved{
-		Attempt: g.rec.Attempt, Step: s.step, Steps: g.progress.Steps, At: gang.Millis(c.now), GPUs: g.rec.Members.GPUs(),
-		RunMillis: c.engine.Done(g.rec.ID, c.now).Milliseconds(),
+		Attempt: g.rec.Attempt, Step: s.step, Steps: g.progress.Steps, At: gang.Millis(k.now), GPUs: g.rec.Members.GPUs(),
+		RunMillis: k.engine.Done(g.rec.ID, k.now).Milliseconds(),
 	}
 }
 
 // savingOf returns the checkpoint that news of a run is about, if it is awaited.
-func (c *Core) savingOf(r Run, step int) (*entry, *saving) {
-	g := c.active(r)
+func (k *checkpointer) savingOf(r Run, step int) (*entry, *saving) {
+	g := k.gangs.active(r)
 	if g == nil || g.saving == nil || g.saving.step != step {
 		return nil, nil
 	}
@@ -146,48 +176,48 @@ func (c *Core) savingOf(r Run, step int) (*entry, *saving) {
 
 // saveMissed: the step that was named is past for one rank. A later one is named,
 // until the time for it is over.
-func (c *Core) saveMissed(in KeeperMissed) {
-	g := c.active(in.Run)
+func (k *checkpointer) saveMissed(in KeeperMissed) {
+	g := k.gangs.active(in.Run)
 	if g == nil || g.saving == nil || in.Done < g.saving.step {
 		return
 	}
-	g.stepped(in.Done, c.now, 0)
-	c.retrySave(g)
+	g.stepped(in.Done, k.now, 0)
+	k.retrySave(g)
 }
 
 // remind tells a keeper whose stream was broken what is being saved: it may have missed
 // the order, or gangd its answer.
-func (c *Core) remind(g *entry, l *lane) {
+func (k *checkpointer) remind(g *entry, l *lane) {
 	switch s := g.saving; {
 	case s == nil:
-	case !s.committing && s.shards[l.rec.Member] == nil:
-		c.act(SaveRun{To: l.keeper(), Run: g.run(), Step: s.step, Hold: s.hold})
-	case s.committing && l.rec.Member == 0:
-		c.retrySave(g)
+	case s.phase != saveCommitting && s.shards[l.rec.Member] == nil:
+		k.act(SaveRun{To: l.keeper(), Run: g.run(), Step: s.step, Hold: s.hold})
+	case s.phase == saveCommitting && l.rec.Member == 0:
+		k.retrySave(g)
 	}
 }
 
 // retrySave orders a checkpoint anew that did not come to be, or gives it up.
-func (c *Core) retrySave(g *entry) {
-	old, patient := g.saving, g.grace != nil && g.grace.patient
+func (k *checkpointer) retrySave(g *entry) {
+	old, patient := g.saving, g.grace.is(gracePatient)
 	if g.mute { // it would fail again, and at once
-		g.saving, g.saveAt = nil, c.now.Add(g.saveEvery())
+		g.saving, g.saveAt = nil, k.now.Add(g.saveEvery())
 		if g.grace != nil && !patient {
-			c.endGrace(g, scheduler.Hard)
+			k.endGrace(g, scheduler.Hard)
 		}
 		return
 	}
-	if c.now.Before(old.by) && c.save(g, old.hold && !patient) {
+	if k.now.Before(old.by) && k.save(g, old.hold && !patient) {
 		g.saving.began, g.saving.by = old.began, old.by
 		return
 	}
-	g.saving, g.saveAt = nil, c.now.Add(saveAgain)
+	g.saving, g.saveAt = nil, k.now.Add(saveAgain)
 }
 
 // shardsSaved: once those of all members are durable, member 0 makes a checkpoint
 // of them.
-func (c *Core) shardsSaved(l *lane, in KeeperSaved) {
-	g, s := c.savingOf(in.Run, in.Step)
+func (k *checkpointer) shardsSaved(l *lane, in KeeperSaved) {
+	g, s := k.savingOf(in.Run, in.Step)
 	if g == nil || l.rec.Member >= len(s.shards) {
 		return
 	}
@@ -199,44 +229,44 @@ func (c *Core) shardsSaved(l *lane, in KeeperSaved) {
 		}
 		all = append(all, shards...)
 	}
-	if s.of.At == 0 { // its steps were not heard of yet
-		c.noteSaved(g)
+	if s.phase == saveOrdered { // its steps were not heard of yet
+		k.noteSaved(g)
 	}
-	s.committing = true
+	s.phase = saveCommitting
 	g.writing = append(g.writing[max(0, len(g.writing)-gang.MaxSaved+1):], s.of)
-	c.act(CommitRun{
-		To: g.lanes[0].keeper(), Run: in.Run, Fence: c.cfg.Fence, Saved: s.of, Model: s.model,
+	k.act(CommitRun{
+		To: g.lanes[0].keeper(), Run: in.Run, Fence: k.cfg.Fence, Saved: s.of, Model: s.model,
 		Shards: all, AddOwn: len(s.shards[0]) == 0, Keep: g.rec.Saved[:min(len(g.rec.Saved), gang.MaxSaved-1)],
 	})
 }
 
-// checkpointCommitted: a checkpoint is committed, or will not be. It counts also where
+// committed: a checkpoint is committed, or will not be. It counts also where
 // another was ordered meanwhile, or the attempt was stopped.
-func (c *Core) checkpointCommitted(in KeeperCommitted) {
-	if g := c.entryOf(in.Run); g != nil && !g.rec.State.Terminal() {
+func (k *checkpointer) committed(in KeeperCommitted) {
+	if g := k.gangs.ofRun(in.Run); g != nil && !g.rec.State.Terminal() {
 		if of := g.written(in.Step); of != nil && in.Err == "" {
-			c.noteCommitted(g, *of)
+			k.noteCommitted(g, *of)
 		}
 	}
-	g, s := c.savingOf(in.Run, in.Step)
+	g, s := k.savingOf(in.Run, in.Step)
 	if g == nil {
 		return
 	}
 	if in.Err != "" {
-		c.note("a checkpoint was not saved", "gang", g.rec.ID, "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
-		c.retrySave(g)
+		k.note("a checkpoint was not saved", "gang", g.rec.ID, "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
+		k.retrySave(g)
 		return
 	}
 	g.saving = nil
-	took := c.now.Sub(s.doneAt)
-	g.saveAt = c.now.Add(savePause * took)
+	took := k.now.Sub(s.doneAt)
+	g.saveAt = k.now.Add(savePause * took)
 	if next := s.began.Add(g.saveEvery()); next.After(g.saveAt) {
 		g.saveAt = next
 	}
-	c.saved = append(c.saved, scheduler.Saved{ID: g.rec.ID, Attempt: g.rec.Attempt, Done: time.Duration(s.of.RunMillis) * time.Millisecond})
-	c.act(Changed{g.rec.ID})
-	if g.grace != nil && (s.hold || g.grace.patient || g.grace.lost != nil) {
-		c.endGrace(g, scheduler.Graceful)
+	k.engine.queueSaved(scheduler.Saved{ID: g.rec.ID, Attempt: g.rec.Attempt, Done: time.Duration(s.of.RunMillis) * time.Millisecond})
+	k.act(Changed{g.rec.ID})
+	if g.grace != nil && (s.hold || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
+		k.endGrace(g, scheduler.Graceful)
 	}
 }
 
@@ -253,33 +283,33 @@ func (g *entry) written(step int) *gang.Saved {
 
 // noteCommitted notes checkpoints, the newest first. They are written with the next
 // change of the record; a gang that has not begun to run goes on from the newest.
-func (c *Core) noteCommitted(g *entry, saved ...gang.Saved) {
+func (k *checkpointer) noteCommitted(g *entry, saved ...gang.Saved) {
 	for _, s := range slices.Backward(saved) {
 		g.rec.Save(s)
 	}
 	if len(saved) > 0 && (!g.rec.State.Placed() || g.rec.State == gang.Launching && g.rec.Times.Ready == 0) {
 		g.resume()
-		c.touch(g)
+		k.touch(g)
 	}
 }
 
-// savingDeadlines give up what takes too long.
-func (c *Core) savingDeadlines(g *entry) {
+// deadlines give up what takes too long.
+func (k *checkpointer) deadlines(g *entry) {
 	switch left := g.grace; {
-	case left == nil || c.now.Before(left.by):
-	case left.stop.Cause == leaveSlow:
-		c.carryOn(g) // a faster GPU is not worth all that it has done
-	case left.patient:
-		c.letGoOn(g)
+	case left == nil || k.now.Before(left.by):
+	case left.kind == graceStraggler:
+		k.carryOn(g) // a faster GPU is not worth all that it has done
+	case left.kind == gracePatient:
+		k.letGoOn(g)
 	default:
-		c.endGrace(g, scheduler.Hard)
+		k.endGrace(g, scheduler.Hard)
 		return
 	}
-	if g.saving != nil && !c.now.Before(g.saving.by) {
-		c.note("a checkpoint is given up: it was not saved in time", "gang", g.rec.ID, "attempt", g.rec.Attempt, "step", g.saving.step)
-		g.saving, g.saveAt = nil, c.now.Add(saveAgain)
+	if g.saving != nil && !k.now.Before(g.saving.by) {
+		k.note("a checkpoint is given up: it was not saved in time", "gang", g.rec.ID, "attempt", g.rec.Attempt, "step", g.saving.step)
+		g.saving, g.saveAt = nil, k.now.Add(saveAgain)
 	}
-	c.saveInTurn(g)
+	k.saveInTurn(g)
 }
 
 // unusable: a checkpoint cannot be resumed from. The one before it counts then, and
@@ -303,55 +333,55 @@ func (c *Core) unusable(g *entry, l *lane, why string) {
 
 // lookForSaved: whether a checkpoint was committed is not known where the attempt
 // ended, or the last term did, before the word of it came.
-func (c *Core) lookForSaved(g *entry) { c.act(FindSaved{g.run()}) }
+func (k *checkpointer) lookForSaved(g *entry) { k.act(FindSaved{g.run()}) }
 
 // savedFound takes in what was looked for. By then the next attempt may be on its
 // way: it goes on from there if none of its members was told to run.
-func (c *Core) savedFound(in SavedFound) {
-	g := c.gangs[in.Run.Gang]
+func (k *checkpointer) savedFound(in SavedFound) {
+	g := k.gangs.get(in.Run.Gang)
 	if g == nil || g.rec.State.Terminal() {
 		return
 	}
 	if in.Err != nil {
-		c.note("the checkpoints of a gang could not be looked for; those of its record count", "gang", in.Run.Gang, "error", in.Err)
+		k.note("the checkpoints of a gang could not be looked for; those of its record count", "gang", in.Run.Gang, "error", in.Err)
 		return
 	}
-	c.noteCommitted(g, in.Saved...)
+	k.noteCommitted(g, in.Saved...)
 }
 
 // dropSaved removes the checkpoints of a gang that has ended.
-func (c *Core) dropSaved(g *entry) {
+func (k *checkpointer) dropSaved(g *entry) {
 	if g.rec.Saves {
-		c.act(DropSaved{g.rec.ID})
+		k.act(DropSaved{g.rec.ID})
 	}
 }
 
 // dropLate removes what a keeper that was cut off may have saved after its gang ended
 // elsewhere.
-func (c *Core) dropLate(id gang.ID) {
-	if g := c.gangs[id]; g != nil && g.rec.State.Terminal() && g.spec.Checkpoint != nil {
-		c.act(DropSaved{id})
+func (k *checkpointer) dropLate(id gang.ID) {
+	if g := k.gangs.get(id); g != nil && g.rec.State.Terminal() && g.spec.Checkpoint != nil {
+		k.act(DropSaved{id})
 	}
 }
 
 // dropLeft tries again to remove what could not be removed.
-func (c *Core) dropLeft() {
-	for _, id := range sortedIDs(c.undropped) {
-		if !c.now.Before(c.undropped[id]) {
-			delete(c.undropped, id)
-			c.act(DropSaved{id})
+func (k *checkpointer) dropLeft() {
+	for _, id := range sortedIDs(k.undropped) {
+		if !k.now.Before(k.undropped[id]) {
+			delete(k.undropped, id)
+			k.act(DropSaved{id})
 		}
 	}
 }
 
-func (c *Core) savedDropped(in SavedDropped) {
+func (k *checkpointer) savedDropped(in SavedDropped) {
 	if in.Err != nil {
-		c.note("the checkpoints of a gang that has ended could not be removed; it is tried again", "gang", in.Gang, "error", in.Err)
-		c.undropped[in.Gang] = c.now.Add(dropAgain)
+		k.note("the checkpoints of a gang that has ended could not be removed; it is tried again", "gang", in.Gang, "error", in.Err)
+		k.undropped[in.Gang] = k.now.Add(dropAgain)
 		return
 	}
-	if g := c.gangs[in.Gang]; g != nil && g.rec.State.Terminal() {
+	if g := k.gangs.get(in.Gang); g != nil && g.rec.State.Terminal() {
 		g.rec.Saves, g.rec.Saved = false, nil
-		c.touch(g)
+		k.touch(g)
 	}
 }

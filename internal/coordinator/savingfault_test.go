@@ -22,10 +22,10 @@ func TestACheckpointCountsWhereAnotherWasOrdered(t *testing.T) {
 	w := ready(t, 90, 2, 2)
 	w.runSteps = 40
 	id, keepers := w.running(2, saver("background", 16, 8))
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	w.now = w.now.Add(time.Second)
 	w.until(2, "a manifest is written, and nobody knows", func() bool {
-		return g.saving != nil && g.saving.committing && len(w.saved[id]) > 0 && w.saved[id][0] == g.saving.of
+		return g.saving != nil && g.saving.phase == saveCommitting && len(w.saved[id]) > 0 && w.saved[id][0] == g.saving.of
 	})
 	written := w.saved[id][0]
 	w.submit(tiered("interactive", 8, 8))
@@ -47,7 +47,7 @@ func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
 	w := ready(t, 91, 2, 2)
 	w.runSteps = 40
 	id, keepers := w.running(2, saver("background", 16, 8))
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	w.steps(id, 1)
 	w.now = w.now.Add(time.Second)
 	high := w.submit(tiered("interactive", 8, 8))
@@ -67,13 +67,13 @@ func TestAFailedGPUIsLeftWhateverIsCalledOff(t *testing.T) {
 func TestWhatIsLeftOfAGangIsRemovedLater(t *testing.T) {
 	w := ready(t, 92, 1, 1)
 	id, _ := w.running(1, saver("production", 8, 8))
-	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs[id].rec.Saved) > 0 })
+	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.get(id).rec.Saved) > 0 })
 	w.storeDown = true
 	w.tell(CancelRequest{ID: id, Reply: 900})
 	w.until(1, "a call that fails", func() bool { return w.state(id) == gang.Cancelled && w.counts["coordinator.SavedDropped"] > 0 })
 	w.storeDown = false
 	w.pass(2 * dropAgain)
-	w.until(1, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs[id].rec.Saves })
+	w.until(1, "its checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.get(id).rec.Saves })
 }
 
 // A runner that cannot go on at another size keeps what it did: its gang waits for the old
@@ -82,7 +82,7 @@ func TestARunnerThatCannotBeResizedLosesNothing(t *testing.T) {
 	w := ready(t, 93, 2, 2)
 	w.runSteps, w.rigid = 40, true
 	id, _ := w.running(2, elastic("background"))
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	w.steps(id, 5)
 	w.now = w.now.Add(time.Second)
 	high := w.submit(tiered("interactive", 8, 8))
@@ -107,7 +107,7 @@ func TestNothingIsLostToGrow(t *testing.T) {
 	w.runSteps = 100_000
 	other, _ := w.running(2, tiered("production", 8, 8))
 	id, _ := w.running(2, elastic("production"))
-	g := w.core.gangs[id]
+	g := w.core.gangs.get(id)
 	w.steps(id, 3)
 	w.storeDown = true
 	w.tell(CancelRequest{ID: other, Reply: 900})
@@ -135,7 +135,7 @@ func TestAKeeperThatWasAwayHearsWhatToSave(t *testing.T) {
 	w := ready(t, 95, 2, 2)
 	w.runSteps = 100_000
 	id, keepers := w.running(2, saver("production", 16, 8))
-	g, k := w.core.gangs[id], keepers[1]
+	g, k := w.core.gangs.get(id), keepers[1]
 	w.steps(id, 2)
 	w.until(2, "none is being saved", func() bool { return g.saving == nil })
 	k.cut = true
@@ -158,7 +158,7 @@ func TestIdleLanesOutliveALeader(t *testing.T) {
 	w.until(1, "success", func() bool { return w.state(first) == gang.Succeeded })
 	next := w.submit(simSpec(4, 4)) // it is in the way of the last one
 	w.until(1, "success", func() bool { return w.state(next) == gang.Succeeded })
-	lane := w.core.gangs[next].rec.Members[0].Lane
+	lane := w.core.gangs.get(next).rec.Members[0].Lane
 	w.restart(1)
 	w.tell(Tick{}) // before anybody has spoken
 
@@ -168,10 +168,10 @@ func TestIdleLanesOutliveALeader(t *testing.T) {
 		}
 		delete(w.mail, source)
 	}
-	w.until(1, "deciding", func() bool { return w.core.deciding })
+	w.until(1, "deciding", func() bool { return w.core.deciding() })
 	last := w.submit(simSpec(4, 4))
 	w.until(1, "success of the last", func() bool { return w.state(last) == gang.Succeeded })
-	if m := w.core.gangs[last].rec.Members[0]; m.Lane != lane {
+	if m := w.core.gangs.get(last).rec.Members[0]; m.Lane != lane {
 		t.Errorf("lane %s was idle, and it ran in %s", lane, m.Lane)
 	}
 }
@@ -180,8 +180,8 @@ func TestIdleLanesOutliveALeader(t *testing.T) {
 func TestACheckpointWaitsForAnotherReasonToDecide(t *testing.T) {
 	w := ready(t, 97, 1, 1)
 	w.runSteps = 40
-	g := w.core.gangs[w.submit(saver("production", 8, 8))]
-	w.until(1, "a checkpoint that is being committed", func() bool { return g.saving != nil && g.saving.committing })
+	g := w.core.gangs.get(w.submit(saver("production", 8, 8)))
+	w.until(1, "a checkpoint that is being committed", func() bool { return g.saving != nil && g.saving.phase == saveCommitting })
 	var told []scheduler.Event
 	w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) { told = append(told, ev) }
 	w.tell(KeeperCommitted{Keeper: g.lanes[0].keeper(), Run: g.run(), Step: g.saving.step})

@@ -35,7 +35,7 @@ func (c *Core) outrank(in KeeperAdmit) {
 // was one. It would refuse each order, if it says the truth: only Nomad can end it.
 func (c *Core) obeysNobody(l *lane, in KeeperAdmit) {
 	why := fmt.Sprintf("its keeper obeys term %v only, which never was as far as gangd knows", in.Term)
-	c.note("a lane is ended through Nomad that claims to obey a later term: is that node to be trusted?", "lane", l.rec.ID, "node", c.nodeName(l.rec.Node), "its term", in.Term, "term", c.cfg.Fence)
+	c.note("a lane is ended through Nomad that claims to obey a later term: is that node to be trusted?", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node), "its term", in.Term, "term", c.cfg.Fence)
 	c.loseLane(l, why)
 }
 
@@ -56,11 +56,11 @@ func (c *Core) endedInPart(g *entry) bool {
 // Neither can be trusted with its GPUs: the lane ends, and the gang that should have it starts
 // anew.
 func (c *Core) runsAnother(l *lane, runs Run) {
-	why := fmt.Sprintf("lane %s on %s runs attempt %d of gang %s, and nobody ordered that as far as Consul knows", l.rec.ID, c.nodeName(l.rec.Node), runs.Attempt, runs.Gang)
+	why := fmt.Sprintf("lane %s on %s runs attempt %d of gang %s, and nobody ordered that as far as Consul knows", l.rec.ID, c.nodes.Name(l.rec.Node), runs.Attempt, runs.Gang)
 	c.note("a lane is ended that runs another gang than its own", "lane", l.rec.ID, "gang", l.rec.Gang, "runs", runs.Gang, "attempt", runs.Attempt)
 	l.doomed = true
 	c.act(RefuseLane{l.keeper(), why})
-	if g := c.active(l.laneRun()); g != nil {
+	if g := c.gangs.active(l.laneRun()); g != nil {
 		c.stop(g, gang.Preempting, "", why, l)
 		return
 	}

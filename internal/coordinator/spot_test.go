@@ -20,7 +20,7 @@ func TestAGangLeavesASpotNodeInTime(t *testing.T) {
 	w.runSteps = 60
 	w.laneIdle = time.Hour
 	w.boot(3)
-	w.until(3, "deciding", func() bool { return w.core.deciding })
+	w.until(3, "deciding", func() bool { return w.core.deciding() })
 	for _, n := range w.nodes {
 		w.isSpot(n, nil)
 	}
@@ -30,14 +30,14 @@ func TestAGangLeavesASpotNodeInTime(t *testing.T) {
 	left := w.nodes[1]
 	goneAt := w.now.Add(30 * time.Second)
 	w.isSpot(left, &SpotNotice{Left: 30 * time.Second, Reason: "the price rose"})
-	if w.state(id) != gang.Running || w.core.gangs[id].grace == nil {
+	if w.state(id) != gang.Running || w.core.gangs.get(id).grace == nil {
 		t.Fatalf("it is %s, and should save what it did", w.state(id))
 	}
-	w.until(3, "the second attempt runs", func() bool { return w.core.gangs[id].rec.Attempt == 2 && w.state(id) == gang.Running })
+	w.until(3, "the second attempt runs", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 && w.state(id) == gang.Running })
 	if !w.now.Before(goneAt) {
 		t.Errorf("it left %s too late", w.now.Sub(goneAt))
 	}
-	rec := w.core.gangs[id].rec
+	rec := w.core.gangs.get(id).rec
 	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || a.Mode != string(scheduler.Graceful) || a.SavedStep == 0 || rec.Failures != 0 {
 		t.Errorf("after %d failures the first attempt is kept as %+v", rec.Failures, a)
 	}
@@ -64,7 +64,7 @@ func TestWhatASpotNodeTakesWithItIsNoFailure(t *testing.T) {
 	w.runSteps = 60
 	id := w.submit(simSpec(8, 8)) // it cannot save, and began before the node was known to be one
 	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs[id].rec.Members[0].Lane]
+	k := w.keepers[w.core.gangs.get(id).rec.Members[0].Lane]
 	w.isSpot(k.node, &SpotNotice{Left: time.Second, Reason: "the price rose"})
 	if w.state(id) != gang.Running {
 		t.Fatalf("it is %s, and can run until the node is gone", w.state(id))
@@ -72,7 +72,7 @@ func TestWhatASpotNodeTakesWithItIsNoFailure(t *testing.T) {
 	w.cut(k.node)
 	w.tell(HostSilent{k.node.uuids})
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-	rec := w.core.gangs[id].rec
+	rec := w.core.gangs.get(id).rec
 	if a := rec.Attempts[0]; a.Cause != string(scheduler.Spot) || rec.Failures != 0 || len(rec.Avoid) != 0 {
 		t.Errorf("after %d failures, avoiding %v, the first attempt is kept as %+v", rec.Failures, rec.Avoid, a)
 	}
@@ -89,7 +89,7 @@ func TestOnlySaversRunOnSpotNodes(t *testing.T) {
 			t.Errorf("a gang that can save its state (%t) is %s", spec.Checkpoint != nil, w.state(id))
 		}
 	}
-	if m := w.core.gangs[other].rec.Members; m[0].Node != w.nodes[1].id {
+	if m := w.core.gangs.get(other).rec.Members; m[0].Node != w.nodes[1].id {
 		t.Errorf("a gang that cannot save its state runs on %+v", m)
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// listing is what a list shows of the gangs, and how many matched.
-type listing struct {
-	gangs []gang.Status
-	total int
+// Listing is what a list shows of the gangs, and how many matched.
+type Listing struct {
+	Gangs []gang.Status
+	Total int
 }
 
-// list makes no more than what is shown: it runs within the loop, which renews
+// List makes no more than what is shown: it runs within the loop, which renews
 // the leader's lock.
-func (c *Core) list(want gang.Selection) listing {
+func (v View) List(want gang.Selection) Listing {
 	var shown []*entry
 	total := 0
 	add := func(g *entry, ended bool) {
@@ -28,16 +28,16 @@ func (c *Core) list(want gang.Selection) listing {
 			shown = append(shown, g)
 		}
 	}
-	for _, g := range c.bySeq {
+	for _, g := range v.core.gangs.all() {
 		add(g, false)
 	}
-	for _, g := range slices.Backward(c.bySeq) {
+	for _, g := range slices.Backward(v.core.gangs.all()) {
 		add(g, true)
 	}
-	out := listing{make([]gang.Status, len(shown)), total}
-	reasons := c.engine.Explainer(c.now)
+	out := Listing{make([]gang.Status, len(shown)), total}
+	reasons := v.core.engine.Explainer(v.core.now)
 	for i, g := range shown {
-		out.gangs[i] = c.describe(g, false, reasons)
+		out.Gangs[i] = v.describe(g, false, reasons)
 	}
 	return out
 }
@@ -57,7 +57,7 @@ func (c *Core) answer() {
 	for _, a := range c.answers {
 		out := Answer{Reply: a.reply, Err: a.err}
 		for _, g := range a.gangs {
-			out.Statuses = append(out.Statuses, c.describe(g, true, reasons))
+			out.Statuses = append(out.Statuses, c.View().describe(g, true, reasons))
 		}
 		c.act(out)
 	}
@@ -66,11 +66,11 @@ func (c *Core) answer() {
 
 // status is a gang as its user sees it; full with its specification and its
 // attempts.
-func (c *Core) status(g *entry, full bool) gang.Status {
-	return c.describe(g, full, c.engine.Explainer(c.now))
+func (v View) status(g *entry, full bool) gang.Status {
+	return v.describe(g, full, v.core.engine.Explainer(v.core.now))
 }
 
-func (c *Core) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.Status {
+func (v View) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.Status {
 	s := gang.Status{Record: g.rec}
 	if full {
 		s.Spec = g.spec
@@ -78,10 +78,10 @@ func (c *Core) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.
 		s.Attempts = nil
 	}
 	for _, id := range g.rec.Avoid {
-		s.AvoidNames = append(s.AvoidNames, c.nodeName(id))
+		s.AvoidNames = append(s.AvoidNames, v.core.nodes.Name(id))
 	}
 	switch {
-	case g.rec.State == gang.Queued && !c.deciding:
+	case g.rec.State == gang.Queued && !v.core.deciding():
 		s.Code, s.Reason = gang.CodeNotReconciled, "gangd has just taken over and still learns what runs where"
 	case g.rec.State == gang.Queued && !g.inEngine:
 		s.Code = gang.CodeBackoff
@@ -94,8 +94,8 @@ func (c *Core) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.
 		s.Progress = &p
 	}
 	for i, m := range g.rec.Members {
-		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: c.nodeName(m.Node), GPUs: m.GPUs, Lane: m.Lane}
-		if l := c.lanes[m.Lane]; l != nil && l.laneRun() == g.run() {
+		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.core.nodes.Name(m.Node), GPUs: m.GPUs, Lane: m.Lane}
+		if l := v.core.lanes.get(m.Lane); l != nil && l.laneRun() == g.run() {
 			ms.LaneState, ms.Job, ms.Allocation, ms.UUIDs = l.rec.State, l.rec.Job, l.allocation(), l.rec.UUIDs
 		} else if g.rec.State == gang.Running { // it was done early
 			ms.LaneState, ms.Allocation = gang.LaneIdle, g.lanes[i].allocation()

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -29,9 +28,8 @@ func (c *Core) stop(g *entry, to, target gang.State, why string, of *lane) {
 	if g.rec.EndedAttempt() == nil {
 		c.keepAttempt(g, g.rec.Why, of)
 	}
-	g.published = false
 	g.grace = nil
-	c.ending(g)
+	c.engine.ending(g)
 	g.kill = g.kill || to == gang.Stopping
 	for _, l := range g.lanes {
 		c.vacate(g, l, why)
@@ -42,7 +40,7 @@ func (c *Core) stop(g *entry, to, target gang.State, why string, of *lane) {
 // obeyStop ends an attempt because the engine wants its GPUs, or wants it to run
 // elsewhere or at another size. One that ends already gives them back anyhow.
 func (c *Core) obeyStop(d scheduler.Stop) {
-	g := c.active(Run{d.ID, d.Attempt})
+	g := c.gangs.active(Run{d.ID, d.Attempt})
 	if g == nil {
 		return
 	}
@@ -69,18 +67,10 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 	default:
 		why = "preempted"
 	}
-	if by := c.gangs[d.For]; by != nil {
+	if by := c.gangs.get(d.For); by != nil {
 		why += fmt.Sprintf(", to make room for gang %s (tier %s, %d GPUs)", d.For, by.rec.Tier, by.rec.GPUs)
 	}
 	return why
-}
-
-// ending tells the engine that the GPUs of the present attempt should be free
-// soon.
-func (c *Core) ending(g *entry) {
-	if err := c.tellEngine(scheduler.Ending{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
-		c.fault("tell that a gang ends: %w", err) // unknown: all its GPUs are free
-	}
 }
 
 // recover stops a gang that has lost a member, as retry does; the node of that
@@ -95,7 +85,6 @@ func (c *Core) recover(g *entry, why string, of *lane) {
 // the failure was none.
 func (c *Core) retry(g *entry, why string, of *lane) {
 	g.rec.Failures++
-	g.guessed = false
 	g.rest(c.now.Add(gang.Pause(g.rec.Failures)))
 	c.stop(g, gang.Recovering, "", why, of)
 }
@@ -106,19 +95,19 @@ func (g *entry) avoid(node string) { g.rec.Avoid = gang.AddAvoided(g.rec.Avoid, 
 // unfit: a lane will not become ready. The gang is stopped whole, and avoids
 // the node.
 func (c *Core) unfit(l *lane, why string) {
-	if g := c.active(l.laneRun()); g != nil {
+	if g := c.gangs.active(l.laneRun()); g != nil {
 		c.recover(g, fmt.Sprintf("member %d was not ready: %s", l.rec.Member, why), l)
 	}
 }
 
 // lost: a lane that was busy is gone.
 func (c *Core) lost(l *lane, why string) {
-	g := c.active(l.laneRun())
+	g := c.gangs.active(l.laneRun())
 	if g == nil || l.reached >= partDone {
 		return
 	}
-	why = fmt.Sprintf("member %d on %s was lost: %s", l.rec.Member, c.nodeName(l.rec.Node), why)
-	if h := c.hostOfLane(l); h == nil || h.goneAt.IsZero() {
+	why = fmt.Sprintf("member %d on %s was lost: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why)
+	if !c.nodes.Leaving(l.rec.UUIDs) {
 		c.recover(g, why, l)
 		return
 	}
@@ -134,12 +123,12 @@ func (c *Core) lost(l *lane, why string) {
 // of the gang. Its peers may have been quicker to say that they lost one; what
 // gangd itself had Nomad end is no news.
 func (c *Core) endedByNomad(l *lane, why string) {
-	g := c.entryOf(l.laneRun())
+	g := c.gangs.ofRun(l.laneRun())
 	switch {
 	case g == nil || l.reached >= partDone:
-	case c.active(l.laneRun()) != nil && l.rec.State != gang.LaneClosing:
+	case c.gangs.active(l.laneRun()) != nil && l.rec.State != gang.LaneClosing:
 		c.stop(g, gang.Preempting, "", why, l)
-	case g.guessed && l.purge == purgeNone:
+	case g.cause == causeGuessed && l.purge == purgeNone:
 		c.acquit(g, l, why)
 	}
 }
@@ -148,12 +137,12 @@ func (c *Core) endedByNomad(l *lane, why string) {
 // stops, which is no failure of it, rests, and avoids the node: else it might be
 // taken again and again.
 func (c *Core) preempted(l *lane, by string) {
-	g := c.entryOf(l.laneRun())
-	why := fmt.Sprintf("member %d on %s was preempted by Nomad: %s", l.rec.Member, c.nodeName(l.rec.Node), by)
+	g := c.gangs.ofRun(l.laneRun())
+	why := fmt.Sprintf("member %d on %s was preempted by Nomad: %s", l.rec.Member, c.nodes.Name(l.rec.Node), by)
 	switch {
 	case g == nil || l.reached >= partDone || l.preempted:
 		return
-	case c.active(l.laneRun()) != nil:
+	case c.gangs.active(l.laneRun()) != nil:
 		g.avoid(l.rec.Node)
 		g.rest(c.now.Add(gang.Pause(2)))
 		c.stop(g, gang.Preempting, "", why, l)
@@ -171,12 +160,6 @@ func (g *entry) rest(until time.Time) {
 	if !until.IsZero() {
 		g.rec.RestUntil = gang.Millis(until)
 	}
-}
-
-// pastLane is what is known of a lane that was forgotten, and until when.
-type pastLane struct {
-	node  string
-	until time.Time
 }
 
 // settle moves a gang on once all its lanes are closed, lost, or given up on:
@@ -201,7 +184,7 @@ func (c *Core) settle(g *entry) {
 	case gang.Stopping:
 		c.end(g, g.rec.Target)
 	case gang.Finishing:
-		if g.published {
+		if g.publication.done {
 			c.end(g, gang.Succeeded)
 		}
 	}
@@ -209,15 +192,16 @@ func (c *Core) settle(g *entry) {
 
 func (c *Core) end(g *entry, outcome gang.State) {
 	if c.move(g, outcome) {
-		g.rec.Target, g.guessed = "", false
+		g.rec.Target, g.cause = "", causeKnown
 		if outcome == gang.Succeeded {
 			g.rec.Why = "" // what befell an earlier attempt is overcome
 		}
 		if g.rec.Times.Ended == 0 {
 			g.rec.Times.Ended = g.endedAt(c.now)
 		}
-		c.dropSaved(g)
-		c.retire(g)
+		c.checkpoints.dropSaved(g)
+		c.retention.add(g)
+		c.gangs.retire(g)
 	}
 }
 
@@ -234,25 +218,15 @@ func (c *Core) requeue(g *entry) {
 		again = g.notBefore
 	}
 	g.rec.Members, g.rec.Times, g.lanes = nil, gang.Times{Queued: gang.Millis(again)}, nil
-	g.guessed = false
+	g.cause = causeKnown
 	if len(g.writing) > 0 {
-		c.lookForSaved(g)
+		c.checkpoints.lookForSaved(g)
 	}
 	g.ranks = nil
 	g.resume()
 	if c.now.Before(g.notBefore) {
-		c.resting[g.rec.ID] = g
+		c.queue.backOff(g)
 		return
 	}
-	c.enqueue(g)
-}
-
-func (c *Core) enqueue(g *entry) {
-	if !c.deciding {
-		return // it goes with the whole queue
-	}
-	g.inEngine = true
-	if err := c.tellEngine(scheduler.Submit{Gang: g.forEngine()}); err != nil {
-		c.fault("queue gang %s again: %w", g.rec.ID, err)
-	}
+	c.queue.enqueue(g)
 }

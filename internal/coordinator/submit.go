@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -18,10 +17,10 @@ func (c *Core) submit(in SubmitRequest) {
 }
 
 func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
-	if !c.deciding {
+	if !c.deciding() {
 		return nil, fmt.Errorf("accept gangs: gangd has just taken over and still learns what runs where: %w", gang.ErrNotNow)
 	}
-	if err := c.roomFor(in.Specs); err != nil {
+	if err := c.gangs.roomFor(in.Specs, c.cfg.MaxQueue); err != nil {
 		return nil, fmt.Errorf("accept gangs: %w", err)
 	}
 	tenants := make([]string, len(in.Specs))
@@ -35,11 +34,11 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	var accepted []*entry
 	for i := range in.Specs {
 		spec := in.Specs[i]
-		g := newEntry(spec, c.nextSeq()+uint64(i)*gang.SeqStep, c.now)
-		if there := c.gangs[g.rec.ID]; there != nil && spec.Video != "" && len(in.Specs) == 1 {
+		g := newEntry(spec, c.gangs.nextSeq(c.now)+uint64(i)*gang.SeqStep, c.now)
+		if there := c.gangs.get(g.rec.ID); there != nil && spec.Video != "" && len(in.Specs) == 1 {
 			return []*entry{there}, nil // it was asked for before
 		}
-		if _, is := slices.BinarySearch(c.spoilt, g.rec.ID); is {
+		if c.gangs.isDamaged(g.rec.ID) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse("it was accepted before, and what Consul has of it is damaged: an operator can put gangs/%s and specs/%[1]s right, or delete both, and restart the leader", g.rec.ID))
 		}
 		perNode, err := c.engine.Check(spec)
@@ -52,13 +51,13 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	}
 	c.cut()
 	for _, g := range accepted {
-		c.insert(g)
-		c.seeTemplate(g.rec.Template, in.Templates[g.rec.Template].Version)
+		c.gangs.insert(g)
+		c.gangs.seeTemplate(g.rec.Template, in.Templates[g.rec.Template].Version)
 		c.touch(g)
 		g.inEngine = true
 	}
 	c.cut() // all or none, whatever is decided on them
-	if err := c.tellEngine(together); err != nil {
+	if err := c.engine.tell(together); err != nil {
 		c.fault("queue accepted gangs: %w", err)
 	}
 	return accepted, nil
@@ -69,19 +68,19 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 const overFree = 9
 
 // roomFor finds whether so many gangs more may live.
-func (c *Core) roomFor(specs []gang.Spec) error {
-	live := len(c.bySeq) - len(c.ended)
-	free := c.cfg.MaxQueue - live - len(specs)
+func (t *gangTable) roomFor(specs []gang.Spec, limit int) error {
+	live := t.liveTotal
+	free := limit - live - len(specs)
 	if free < 0 {
-		return fmt.Errorf("%d gangs live already, the limit is %d: %w", live, c.cfg.MaxQueue, gang.ErrOverloaded)
+		return fmt.Errorf("%d gangs live already, the limit is %d: %w", live, limit, gang.ErrOverloaded)
 	}
 	more := make(map[string]int)
 	for _, s := range specs {
 		more[s.Tenant]++
 	}
 	for _, tenant := range sortedIDs(more) {
-		if has := c.live[tenant]; has+more[tenant] > overFree*(free+1) {
-			return fmt.Errorf("tenant %q has %d of the %d gangs that may live: what is left is for others: %w", tenant, has, c.cfg.MaxQueue, gang.ErrOverloaded)
+		if has := t.live[tenant]; has+more[tenant] > overFree*(free+1) {
+			return fmt.Errorf("tenant %q has %d of the %d gangs that may live: what is left is for others: %w", tenant, has, limit, gang.ErrOverloaded)
 		}
 	}
 	return nil
@@ -95,7 +94,7 @@ func newEntry(spec gang.Spec, seq uint64, now time.Time) *entry {
 	if spec.Video != "" {
 		id = spec.GangOfVideo()
 	}
-	return &entry{spec: &spec, isNew: true, rec: gang.Record{
+	return &entry{spec: &spec, storage: storageNew, rec: gang.Record{
 		Version: gang.SchemaVersion, ID: id, State: gang.Queued, Seq: seq,
 		Tenant: spec.Tenant, Tier: spec.Tier, Template: spec.Template,
 		GPUs: spec.GPUs, Accepted: gang.Millis(now),
@@ -110,10 +109,10 @@ func (g *entry) creation() []gang.Change {
 	}
 }
 
-// checkSize refuses gangs whose records do not fit one transaction: they could
+// CheckSize refuses gangs whose records do not fit one transaction: they could
 // not be accepted all or none. JSON in Consul can be larger than it was sent,
 // since it has '<', '>' and '&' escaped.
-func checkSize(specs []gang.Spec) error {
+func CheckSize(specs []gang.Spec) error {
 	size := 0
 	for _, s := range specs {
 		g := newEntry(s, math.MaxUint64, time.UnixMilli(0))
@@ -136,16 +135,6 @@ func checkSize(specs []gang.Spec) error {
 	return nil
 }
 
-// nextSeq is larger by a step than every Seq that was given before: microseconds, but never
-// back, whatever the clock does.
-func (c *Core) nextSeq() uint64 {
-	seq := uint64(c.now.UnixMicro())
-	if n := len(c.bySeq); n > 0 {
-		seq = max(seq, c.bySeq[n-1].rec.Seq+gang.SeqStep)
-	}
-	return seq
-}
-
 // forEngine is the gang as the engine wants it for its next attempt.
 func (g *entry) forEngine() scheduler.Gang {
 	out := scheduler.Gang{
@@ -164,7 +153,7 @@ func (g *entry) forEngine() scheduler.Gang {
 // cancel ends a gang for good. What waits ends at once; what is placed ends
 // when its processes are gone.
 func (c *Core) cancel(in CancelRequest) {
-	g := c.gangs[in.ID]
+	g := c.gangs.get(in.ID)
 	if g == nil {
 		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("cancel gang %s: %w", in.ID, gang.ErrNotFound)})
 		return
@@ -180,12 +169,13 @@ func (c *Core) cancelEntry(g *entry) error {
 	case g.rec.State.Terminal():
 		return fmt.Errorf("cancel gang %s: it has %s already: %w", g.rec.ID, g.rec.State, gang.ErrTerminal)
 	case !g.rec.State.Placed():
-		c.dequeue(g)
+		c.queue.dequeue(g)
 		g.rec.Why = "cancelled while it waited"
 		g.rec.Times.Ended = g.endedAt(c.now)
 		if c.move(g, gang.Cancelled) {
-			c.dropSaved(g) // of an earlier attempt
-			c.retire(g)
+			c.checkpoints.dropSaved(g) // of an earlier attempt
+			c.retention.add(g)
+			c.gangs.retire(g)
 		}
 		return nil
 	case g.rec.State == gang.Stopping:
@@ -197,13 +187,6 @@ func (c *Core) cancelEntry(g *entry) error {
 	return nil
 }
 
-// dequeue takes a gang that waits from the engine.
-func (c *Core) dequeue(g *entry) {
-	if !g.inEngine {
-		return
-	}
-	g.inEngine = false
-	if err := c.tellEngine(scheduler.Withdraw{ID: g.rec.ID}); err != nil {
-		c.fault("dequeue: %w", err)
-	}
-}
+// MaxSpecs bounds the gangs of one submission: with their specifications they
+// fit one transaction.
+const MaxSpecs = gang.MaxBatch / 2

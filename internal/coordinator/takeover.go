@@ -1,28 +1,24 @@
 package coordinator
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// inheritance is what a term takes over: what is whole of the records in the
+// Inheritance is what a term takes over: what is whole of the records in the
 // store.
-type inheritance struct {
+type Inheritance struct {
 	Restored
-	// repairs are records that had to be changed so that the others make sense;
+	// Repairs are records that had to be changed so that the others make sense;
 	// they are written before anything else.
-	repairs []gang.Change
-	damages []Damage
+	Repairs []gang.Change
+	Damages []Damage
 }
 
 // Damage is a record that a take-over sets aside.
@@ -33,61 +29,6 @@ type Damage struct {
 	Then string
 }
 
-// maxDamages bounds the damaged records that the log names one by one.
-const maxDamages = 100
-
-// readWithin is how long a new leader may keep the lock without deciding. 100,000 gangs take 10 s.
-const readWithin = 3 * time.Minute
-
-// load reads what the last term left, and keeps the lock meanwhile.
-func (l *Loop) load(ctx context.Context, held Term) (inheritance, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, readWithin, fmt.Errorf("the records were not read within %s: another agent may read them sooner", readWithin))
-	defer cancel()
-	type result struct {
-		inheritance
-		err error
-	}
-	done := make(chan result, 1)
-	go func() {
-		found, err := l.read(ctx)
-		done <- result{found, err}
-	}()
-	tick := time.NewTicker(tickEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case r := <-done:
-			return r.inheritance, r.err
-		case <-tick.C:
-			held.Pulse()
-		case <-held.Lost():
-			return inheritance{}, errors.New("the lock in Consul was lost while the records were read")
-		case <-ctx.Done():
-			return inheritance{}, context.Cause(ctx)
-		}
-	}
-}
-
-func (l *Loop) read(ctx context.Context) (inheritance, error) {
-	found, err := l.readFollowed(ctx)
-	if err == nil && found == nil {
-		found, err = l.readAll(ctx)
-	}
-	if err != nil {
-		return inheritance{}, fmt.Errorf("take over: %w", err)
-	}
-	for i, damage := range found.damages {
-		l.cfg.Metrics.faults.Inc()
-		if i < maxDamages {
-			l.cfg.Log.Error("a damaged record is set aside", "key", damage.Key, "error", damage.Err, "then", damage.Then)
-		}
-	}
-	if more := len(found.damages) - maxDamages; more > 0 {
-		l.cfg.Log.Error("more damaged records are set aside", "number", more)
-	}
-	return *found, nil
-}
-
 // Prefixes are those of all records that a take-over reads.
 func Prefixes() []string {
 	return []string{"gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/"}
@@ -95,71 +36,41 @@ func Prefixes() []string {
 
 // Damages finds those among the records as they lie in the store.
 func Damages(records []KV) ([]Damage, error) {
-	found, err := inherit(records)
-	return found.damages, err
+	found, err := Reconcile(records)
+	return found.Damages, err
 }
 
 // Inherit makes sense of the records that a term takes over. The core is told of them
 // first; the repairs are written before anything that follows from that. The error
 // wraps gang.ErrLaterSchema.
 func Inherit(records []KV) (found Restored, repairs []gang.Batch, err error) {
-	all, err := inherit(records)
-	return all.Restored, pack(all.repairs), err
+	all, err := Reconcile(records)
+	return all.Restored, writeset.Pack(all.Repairs), err
 }
 
-// readFollowed takes what this agent has followed. It returns nil where nothing
-// was, and where a record is damaged: it may have been put right by hand since,
-// which a follower does not hear of.
-func (l *Loop) readFollowed(ctx context.Context) (*inheritance, error) {
-	if l.cfg.Follower == nil {
-		return nil, nil
-	}
-	all, err := l.cfg.Follower.Take(ctx)
-	if err != nil {
-		return nil, err
-	}
-	found, err := inherit(all)
-	if err != nil || len(found.damages) > 0 {
-		return nil, err
-	}
-	return &found, nil
-}
-
-func (l *Loop) readAll(ctx context.Context) (*inheritance, error) {
-	var all []KV
-	for _, prefix := range Prefixes() {
-		kvs, err := l.cfg.Store.Load(ctx, prefix)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, kvs...)
-	}
-	found, err := inherit(all)
-	return &found, err
-}
-
-// inherit makes sense of the records. A damaged one is set aside, so that it
+// Reconcile makes sense of the records. A damaged one is set aside, so that it
 // costs its own gang and no other. One of a later schema is not damaged: its
 // error, which wraps gang.ErrLaterSchema, ends the take-over, since this gangd
 // would act on a part of the truth.
-func inherit(kvs []KV) (inheritance, error) {
-	out := inheritance{Restored: Restored{Specs: make(map[gang.ID]*gang.Spec)}}
-	for i, r := range decodeAll(kvs) {
-		if errors.Is(r.err, gang.ErrLaterSchema) {
-			return inheritance{}, r.err
+func Reconcile(kvs []KV) (Inheritance, error) {
+	out := Inheritance{Restored: Restored{Specs: make(map[gang.ID]*gang.Spec)}}
+	for _, kv := range kvs {
+		value, err := decode(kv)
+		if errors.Is(err, gang.ErrLaterSchema) {
+			return Inheritance{}, err
 		}
-		if r.err != nil {
-			out.setAside(kvs[i], r.err)
+		if err != nil {
+			out.setAside(kv, err)
 			continue
 		}
-		out.take(kvs[i].Key, r.value)
+		out.take(kv.Key, value)
 	}
 	out.withoutSpec()
 	out.noteSpoilt()
 	out.withoutLanes()
 	damaged := make(map[string]*Damage) // by key
-	for i := range out.damages {
-		damaged[out.damages[i].Key] = &out.damages[i]
+	for i := range out.Damages {
+		damaged[out.Damages[i].Key] = &out.Damages[i]
 	}
 	has := out.whoHas()
 	for _, g := range out.Gangs {
@@ -177,9 +88,9 @@ type gpu struct {
 // whoHas finds the gang that has each GPU without a lane's record that says so: of those that
 // name it, and have not ended, the one that was placed last. The others have left it: a member
 // that is done leaves its lane to others, or that is closed, and its GPUs go to another lane.
-func (h *inheritance) whoHas() map[gpu]*gang.Record {
+func (h *Inheritance) whoHas() map[gpu]*gang.Record {
 	has := make(map[gpu]*gang.Record)
-	if len(h.damages) == 0 {
+	if len(h.Damages) == 0 {
 		return has // nobody asks
 	}
 	for _, g := range h.Gangs {
@@ -210,37 +121,6 @@ func placedBefore(g, o *gang.Record) bool {
 	return g.Fence.Before(o.Fence) || g.Fence == o.Fence && g.Times.Decided < o.Times.Decided
 }
 
-// decoded is what a record says, or why it says nothing.
-type decoded struct {
-	value any
-	err   error
-}
-
-// decodeAll decodes records with all processors that there are: nobody decides meanwhile.
-func decodeAll(kvs []KV) []decoded {
-	out := make([]decoded, len(kvs))
-	const some = 256
-	var next atomic.Int64
-	var workers sync.WaitGroup
-	for range min(runtime.GOMAXPROCS(0), len(kvs)/some+1) {
-		workers.Go(func() {
-			for {
-				from := int(next.Add(some)) - some
-				if from >= len(kvs) {
-					return
-				}
-				for i := from; i < min(from+some, len(kvs)); i++ {
-					if out[i].value = kvs[i].Read; out[i].value == nil {
-						out[i].value, out[i].err = decode(kvs[i])
-					}
-				}
-			}
-		})
-	}
-	workers.Wait()
-	return out
-}
-
 // ReadAhead decodes a record while another agent leads, so that nothing waits for that when
 // this one does. It returns nil for a record that a take-over is to look at itself.
 func ReadAhead(key string, value []byte) any {
@@ -252,6 +132,9 @@ func ReadAhead(key string, value []byte) any {
 }
 
 func decode(kv KV) (any, error) {
+	if kv.Read != nil {
+		return kv.Read, nil
+	}
 	kind, _, _ := strings.Cut(kv.Key, "/")
 	switch kind {
 	case "gangs":
@@ -271,7 +154,7 @@ func decode(kv KV) (any, error) {
 	}
 }
 
-func (h *inheritance) take(key string, value any) {
+func (h *Inheritance) take(key string, value any) {
 	switch v := value.(type) {
 	case *gang.Record:
 		h.Gangs = append(h.Gangs, v)
@@ -299,25 +182,25 @@ func (h *inheritance) take(key string, value any) {
 // its allocation has ended Nomad gives its GPUs to no other. And on the node no
 // runner starts on a GPU that has another one's processes or memory. A lane that
 // is opened there too early waits, or fails; it shares nothing.
-func (h *inheritance) setAside(kv KV, err error) {
+func (h *Inheritance) setAside(kv KV, err error) {
 	then := "put it right before the next take-over, or delete it: what it said is forgotten then"
 	switch kind, id, _ := strings.Cut(kv.Key, "/"); kind {
 	case "gangs", "specs":
 		then = fmt.Sprintf("put it right before the next take-over, or delete gangs/%s and specs/%[1]s, and have the gang submitted again", id)
 	}
-	h.damages = append(h.damages, Damage{kv.Key, fmt.Errorf("%w: its %d bytes begin with %.100q", err, len(kv.Value), kv.Value), then})
+	h.Damages = append(h.Damages, Damage{kv.Key, fmt.Errorf("%w: its %d bytes begin with %.100q", err, len(kv.Value), kv.Value), then})
 }
 
 // withoutSpec sets those gangs aside that could not run, or not run again, as
 // their users wanted it, since their specifications are missing or damaged.
 // Lanes of theirs are ended, as those of all gangs that are not there.
-func (h *inheritance) withoutSpec() {
+func (h *Inheritance) withoutSpec() {
 	var kept []*gang.Record
 	for _, g := range h.Gangs {
 		switch g.State {
 		case gang.Queued, gang.Reserved, gang.Launching, gang.Preempting, gang.Recovering:
 			if h.Specs[g.ID] == nil {
-				h.damages = append(h.damages, Damage{gang.RecordKey(g.ID), fmt.Errorf("the gang is %s, and %s is missing or damaged", g.State, gang.SpecKey(g.ID)),
+				h.Damages = append(h.Damages, Damage{gang.RecordKey(g.ID), fmt.Errorf("the gang is %s, and %s is missing or damaged", g.State, gang.SpecKey(g.ID)),
 					"put that right before the next take-over, or delete both, and have the gang submitted again"})
 				continue
 			}
@@ -329,7 +212,7 @@ func (h *inheritance) withoutSpec() {
 
 // noteSpoilt finds the gangs of which something is left, and that are not here. The gang of a video is asked for again,
 // under the same ID.
-func (h *inheritance) noteSpoilt() {
+func (h *Inheritance) noteSpoilt() {
 	there := make(map[gang.ID]bool, len(h.Gangs))
 	for _, g := range h.Gangs {
 		there[g.ID] = true
@@ -342,7 +225,7 @@ func (h *inheritance) noteSpoilt() {
 	for id := range h.Specs {
 		note(id)
 	}
-	for _, d := range h.damages {
+	for _, d := range h.Damages {
 		if kind, id, _ := strings.Cut(d.Key, "/"); kind == "gangs" || kind == "specs" {
 			note(gang.ID(id))
 		}
@@ -353,12 +236,12 @@ func (h *inheritance) noteSpoilt() {
 
 // withoutLanes counts the lanes of a running gang, none of which has a record,
 // among the damaged ones: it would run for ever.
-func (h *inheritance) withoutLanes() {
+func (h *Inheritance) withoutLanes() {
 	known := make(map[string]bool)
 	for _, l := range h.Lanes {
 		known[gang.LaneKey(l.Node, l.ID)] = true
 	}
-	for _, d := range h.damages {
+	for _, d := range h.Damages {
 		known[d.Key] = true
 	}
 	for _, g := range h.Gangs {
@@ -367,7 +250,7 @@ func (h *inheritance) withoutLanes() {
 			continue
 		}
 		for _, m := range g.Members {
-			h.damages = append(h.damages, Damage{Key: gang.LaneKey(m.Node, m.Lane), Err: fmt.Errorf("gang %s runs there, and there is no record", g.ID)})
+			h.Damages = append(h.Damages, Damage{Key: gang.LaneKey(m.Node, m.Lane), Err: fmt.Errorf("gang %s runs there, and there is no record", g.ID)})
 		}
 	}
 }
@@ -381,7 +264,7 @@ const lostRecord = "unknown"
 // are held until their keepers' lease has run out. A gang that is starting or
 // running is stopped, and queued again, as nobody knows what those members have
 // done; that is written first.
-func (h *inheritance) repair(g *gang.Record, damaged map[string]*Damage, has map[gpu]*gang.Record) {
+func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, has map[gpu]*gang.Record) {
 	var lanes []gang.Change
 	for i, m := range g.Members {
 		key := gang.LaneKey(m.Node, m.Lane)
@@ -406,7 +289,15 @@ func (h *inheritance) repair(g *gang.Record, damaged map[string]*Damage, has map
 		if h.Specs[g.ID] == nil { // it cannot run again
 			g.State, g.Target, g.Why = gang.Stopping, gang.Failed, g.Why+", and its specification is missing"
 		}
-		h.repairs = append(h.repairs, gang.Change{Key: gang.RecordKey(g.ID), Value: gang.Encode(g)})
+		h.Repairs = append(h.Repairs, gang.Change{Key: gang.RecordKey(g.ID), Value: gang.Encode(g)})
 	}
-	h.repairs = append(h.repairs, lanes...)
+	h.Repairs = append(h.Repairs, lanes...)
+}
+
+// KV is a record as it lies in the durable store, its key below gangd's prefix.
+type KV struct {
+	Key   string
+	Value []byte
+	// Read is what ReadAhead has made of the value, which then need not be here.
+	Read any
 }

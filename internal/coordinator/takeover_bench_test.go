@@ -37,9 +37,9 @@ func takeOver(b *testing.B, records []KV) {
 		b.ReportMetric(float64(time.Since(began).Milliseconds()), unit)
 		began = time.Now()
 	}
-	found, err := inherit(records)
-	if err != nil || len(found.damages) > 0 {
-		b.Fatalf("%v, %v", err, found.damages)
+	found, err := Reconcile(records)
+	if err != nil || len(found.Damages) > 0 {
+		b.Fatalf("%v, %v", err, found.Damages)
 	}
 	lap("decode-ms")
 	rules := worldRules
@@ -49,7 +49,7 @@ func takeOver(b *testing.B, records []KV) {
 	core.Step(now, found.Restored)
 	lap("restore-ms")
 	showNode(func(in Input) { core.Step(now, in) })
-	if !core.deciding {
+	if !core.deciding() {
 		b.Fatal("it does not decide")
 	}
 	lap("decide-ms")

@@ -23,8 +23,8 @@ type Template struct {
 	Need gang.Need
 }
 
-// fill gives a specification what its template says.
-func (t Template) fill(s *gang.Spec) {
+// Fill gives a specification what its template says.
+func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout, s.MemberNeed = t.ReadyTimeout, t.Need
 }
@@ -43,17 +43,17 @@ type known struct {
 
 // needTemplate notes that one more gang is of a template: as long as there is
 // one, its version is kept. dropTemplate notes that one of them has ended.
-func (c *Core) needTemplate(name string) {
-	if c.templates[name] == nil {
-		c.templates[name] = new(known)
+func (t *gangTable) needTemplate(name string) {
+	if t.templates[name] == nil {
+		t.templates[name] = new(known)
 	}
-	c.templates[name].gangs++
+	t.templates[name].gangs++
 }
 
-func (c *Core) dropTemplate(name string) {
-	if t := c.templates[name]; t != nil {
-		if t.gangs--; t.gangs == 0 {
-			delete(c.templates, name)
+func (t *gangTable) dropTemplate(name string) {
+	if k := t.templates[name]; k != nil {
+		if k.gangs--; k.gangs == 0 {
+			delete(t.templates, name)
 		}
 	}
 }
@@ -62,9 +62,24 @@ func (c *Core) dropTemplate(name string) {
 // opened from the one that is known when it begins; where none is known, each
 // lane is made from what is the newest when it is opened. News of a submission
 // and of Nomad's stream come on two ways, and versions only grow.
-func (c *Core) seeTemplate(name string, version uint64) {
-	if t := c.templates[name]; t != nil {
-		t.version = max(t.version, version)
+func (t *gangTable) seeTemplate(name string, version uint64) {
+	if k := t.templates[name]; k != nil {
+		k.version = max(k.version, version)
+	}
+}
+
+// templateVersion returns the newest known version of a template, or 0.
+func (t *gangTable) templateVersion(name string) uint64 {
+	if k := t.templates[name]; k != nil {
+		return k.version
+	}
+	return 0
+}
+
+// forgetTemplateVersion discards a version that Nomad no longer has.
+func (t *gangTable) forgetTemplateVersion(name string, version uint64) {
+	if k := t.templates[name]; k != nil && k.version == version {
+		k.version = 0
 	}
 }
 
@@ -73,9 +88,7 @@ func (c *Core) seeTemplate(name string, version uint64) {
 // whole, from another. The one that is gone is forgotten, lest it be tried
 // again before Nomad tells of the next.
 func (c *Core) templateChanged(g *entry, l *lane, err error) {
-	if t := c.templates[l.rec.Template]; t != nil && t.version == l.rec.TemplateVersion {
-		t.version = 0
-	}
+	c.gangs.forgetTemplateVersion(l.rec.Template, l.rec.TemplateVersion)
 	c.stop(g, gang.Preempting, "", fmt.Sprintf("template %s was changed while its lanes were opened: %v", l.rec.Template, err), nil)
 }
 
@@ -83,14 +96,14 @@ func (c *Core) templateChanged(g *entry, l *lane, err error) {
 // plugin is of another version, or it lacks a value or a program that the template names. Where two
 // of them fail, no third would do, and each further try could stop others: the gang fails.
 func (c *Core) invalid(l *lane, what, why string) {
-	g := c.entryOf(l.laneRun())
+	g := c.gangs.ofRun(l.laneRun())
 	if g == nil {
 		return
 	}
 	if len(g.invalidOn) < 2 && !slices.Contains(g.invalidOn, l.rec.Node) {
 		g.invalidOn = append(g.invalidOn, l.rec.Node)
 	}
-	if len(g.invalidOn) == 2 && c.active(l.laneRun()) != nil {
+	if len(g.invalidOn) == 2 && c.gangs.active(l.laneRun()) != nil {
 		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("template %s: two nodes %s: %s", g.rec.Template, what, why), l)
 	}
 }
@@ -108,3 +121,6 @@ func (g *entry) whoseTimeout() string {
 	}
 	return "start.ready_timeout of gangd's agents, or give the template a ready_timeout in its config"
 }
+
+// ErrTemplate is wrapped by errors of Nomad that a template is to blame for.
+var ErrTemplate = errors.New("the template will not do")

@@ -2,10 +2,12 @@ package coordinator
 
 import (
 	"errors"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/tokenstore"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -27,12 +29,12 @@ func TestTokensOutliveTheirLeader(t *testing.T) {
 		}
 	}
 	w.restart(1)
-	w.until(1, "the new leader decides", func() bool { return w.core.deciding })
-	if all := w.core.tokenList(); len(all) != 2 || all[0] != long.Token || all[1] != short.Token {
+	w.until(1, "the new leader decides", func() bool { return w.core.deciding() })
+	if all := w.core.tokens.List(); len(all) != 2 || all[0] != long.Token || all[1] != short.Token {
 		t.Fatalf("the next leader knows %+v", all)
 	}
 	began := w.now
-	w.until(1, "one expires", func() bool { return len(w.core.tokens) == 1 })
+	w.until(1, "one expires", func() bool { return len(w.core.tokens.List()) == 1 })
 	if left := w.now.Sub(began); left > time.Minute+time.Second || w.kv[auth.Key(short.ID)] != nil || w.kv[auth.Key(long.ID)] == nil {
 		t.Errorf("after %s Consul has %s and %s", left, w.kv[auth.Key(short.ID)], w.kv[auth.Key(long.ID)])
 	}
@@ -56,8 +58,8 @@ func TestTokensThatAreRefused(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	for len(w.core.tokens) < maxTokens {
-		w.core.tokens[time.Duration(len(w.core.tokens)).String()] = &token{}
+	for i := range tokenstore.MaxTokens {
+		w.core.tokens.Restore([]*auth.Record{{Token: auth.Token{ID: strconv.Itoa(i)}}})
 	}
 	if err := w.asks(TokenRequest{Record: tokenOf(4, auth.Token{Role: auth.Operator}), Reply: 901}); !errors.As(err, &refused) {
 		t.Errorf("one more than may be: %v", err)

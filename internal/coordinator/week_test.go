@@ -24,13 +24,30 @@ func (w *world) countsOfAll() map[string]int {
 		out["records of "+kind]++
 	}
 	_, engine := w.core.Engine()
-	for name, of := range map[string]reflect.Value{"core": reflect.ValueOf(*w.core), "engine": reflect.ValueOf(engine)} {
-		for i := range of.NumField() {
-			if f := of.Field(i); f.Kind() == reflect.Map || f.Kind() == reflect.Slice {
-				out[name+"."+of.Type().Field(i).Name] = f.Len()
+	maps.Copy(out, sizes(w.core))
+	maps.Copy(out, sizes(engine))
+	return out
+}
+
+// sizes returns the lengths of the maps and slices in a struct and in the
+// coordinator's structs that it refers to, keyed by "Type.field".
+func sizes(root any) map[string]int {
+	out, seen := make(map[string]int), make(map[reflect.Type]bool)
+	var walk func(reflect.Value)
+	walk = func(v reflect.Value) {
+		seen[v.Type()] = true
+		for i := range v.NumField() {
+			switch f := reflect.Indirect(v.Field(i)); f.Kind() {
+			case reflect.Map, reflect.Slice:
+				out[v.Type().Name()+"."+v.Type().Field(i).Name] = f.Len()
+			case reflect.Struct:
+				if !seen[f.Type()] && strings.Contains(f.Type().PkgPath(), "/coordinator") {
+					walk(f)
+				}
 			}
 		}
 	}
+	walk(reflect.Indirect(reflect.ValueOf(root)))
 	return out
 }
 
@@ -58,7 +75,7 @@ var troubles = []func(w *world, id gang.ID, k *simKeeper){
 // quarantine and be replaced with its node; then it is night.
 func (w *world) aDay(day int) {
 	for i, trouble := range troubles {
-		w.until(2, "deciding", func() bool { return w.core.deciding })
+		w.until(2, "deciding", func() bool { return w.core.deciding() })
 		spec := tiered([]string{"interactive", "production", "background"}[i%3], 16, 8)
 		spec.Tenant, spec.Checkpoint = fmt.Sprintf("user-%d-%d", day, i), &gang.Checkpoint{}
 		id, keepers := w.running(2, spec)
@@ -67,7 +84,7 @@ func (w *world) aDay(day int) {
 		w.until(2, "its end", func() bool { return w.ended[id] != "" })
 	}
 	w.replace(w.nodes[day%len(w.nodes)], day)
-	w.until(2, "the lanes are closed", func() bool { return len(w.core.lanes) == 0 && len(w.keepers) == 0 && len(w.mail) == 0 })
+	w.until(2, "the lanes are closed", func() bool { return w.core.lanes.count() == 0 && len(w.keepers) == 0 && len(w.mail) == 0 })
 	for range 24 * 6 {
 		w.now = w.now.Add(10 * time.Minute)
 		w.tell(Tick{})

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -28,53 +30,53 @@ type WindowGoneRequest struct {
 func (WindowRequest) input()     {}
 func (WindowGoneRequest) input() {}
 
-// window is one that is planned.
-type window struct {
-	rec  gang.Window
-	gone bool
+// maintenance owns the planned maintenance windows and mirrors them in the engine.
+type maintenance struct {
+	*env
+	nodes *nodes.Registry
+
+	windows *writeset.Table[gang.Window]
 }
 
-func (w *window) forEngine() scheduler.Window {
+func engineWindow(w *gang.Window) scheduler.Window {
 	return scheduler.Window{
-		Name: w.rec.Name, From: time.UnixMilli(w.rec.From).UTC(), Until: time.UnixMilli(w.rec.Until).UTC(),
-		Nodes: w.rec.Nodes, Level: w.rec.Level, Domain: w.rec.Domain,
+		Name: w.Name, From: time.UnixMilli(w.From).UTC(), Until: time.UnixMilli(w.Until).UTC(),
+		Nodes: w.Nodes, Level: w.Level, Domain: w.Domain,
 	}
 }
 
-func (c *Core) planWindow(in WindowRequest) {
+func (m *maintenance) plan(in WindowRequest) {
 	rec := in.Window
 	rec.Version = gang.SchemaVersion
 	err := rec.Validate()
-	if err == nil && !c.listed {
+	if err == nil && !m.nodes.Listed() {
 		err = fmt.Errorf("gangd has just taken over and knows no nodes yet: %w", gang.ErrNotNow)
 	}
 	if err == nil {
-		rec.Nodes, err = c.nodesNamed(rec.Nodes)
+		rec.Nodes, err = m.nodesNamed(rec.Nodes)
 	}
 	if err == nil && rec.Level != "" {
-		err = c.findDomain(rec.Level, rec.Domain)
+		err = m.findDomain(rec.Level, rec.Domain)
 	}
-	w := &window{rec: rec}
 	if err == nil {
-		if refused := c.tellEngine(scheduler.WindowSet{Window: w.forEngine()}); refused != nil {
+		if refused := m.engine.tell(scheduler.WindowSet{Window: engineWindow(&rec)}); refused != nil {
 			err = gang.Refuse("%v", refused)
 		}
 	}
 	if err != nil {
-		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("plan maintenance: %w", err)})
+		m.act(Answer{Reply: in.Reply, Err: fmt.Errorf("plan maintenance: %w", err)})
 		return
 	}
-	c.windows[rec.Name] = w
-	c.touch(w)
-	c.act(Answer{Reply: in.Reply})
+	m.windows.Put(rec.Name, rec)
+	m.act(Answer{Reply: in.Reply})
 }
 
 // nodesNamed are the IDs of nodes that are named by them, or by their names.
-func (c *Core) nodesNamed(names []string) ([]string, error) {
+func (m *maintenance) nodesNamed(names []string) ([]string, error) {
 	var out []string
 	for _, name := range names {
 		ids := make([]string, 0, 1)
-		for _, n := range c.engine.Cluster().Nodes() {
+		for _, n := range m.engine.Cluster().Nodes() {
 			if n.ID == name || n.Name == name {
 				ids = append(ids, n.ID)
 			}
@@ -96,14 +98,14 @@ func (c *Core) nodesNamed(names []string) ([]string, error) {
 const maxDomainsNamed = 20
 
 // findDomain refuses a domain in which no node is, and names those that there are.
-func (c *Core) findDomain(level, name string) error {
-	levels := c.engine.Cluster().Levels()
-	at, known := c.engine.Cluster().Level(level)
+func (m *maintenance) findDomain(level, name string) error {
+	levels := m.engine.Cluster().Levels()
+	at, known := m.engine.Cluster().Level(level)
 	if !known {
 		return gang.RefuseField("level", "the cluster has no level %q: it has %s, widest first", level, strings.Join(levels, ", "))
 	}
 	var there []string
-	for _, n := range c.engine.Cluster().Nodes() {
+	for _, n := range m.engine.Cluster().Nodes() {
 		if n.Domains[at] == name {
 			return nil
 		}
@@ -120,57 +122,43 @@ func (c *Core) findDomain(level, name string) error {
 	return gang.RefuseField("domain", "the cluster has no %s %q: it has %s%s", level, name, cmp.Or(strings.Join(there, ", "), "none"), more)
 }
 
-func (c *Core) callWindowOff(in WindowGoneRequest) {
-	w := c.windows[in.Name]
-	if w == nil {
-		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("call maintenance window %q off: %w", in.Name, gang.ErrNoWindow)})
+func (m *maintenance) cancel(in WindowGoneRequest) {
+	if !m.windows.Delete(in.Name) {
+		m.act(Answer{Reply: in.Reply, Err: fmt.Errorf("call maintenance window %q off: %w", in.Name, gang.ErrNoWindow)})
 		return
 	}
-	c.forgetWindow(w)
-	if err := c.tellEngine(scheduler.WindowGone{Name: in.Name}); err != nil && !errors.Is(err, scheduler.ErrUnknown) { // it may be over
-		c.fault("call maintenance off: %w", err)
+	if err := m.engine.tell(scheduler.WindowGone{Name: in.Name}); err != nil && !errors.Is(err, scheduler.ErrUnknown) { // it may be over
+		m.fault("call maintenance off: %w", err)
 	}
-	c.act(Answer{Reply: in.Reply})
+	m.act(Answer{Reply: in.Reply})
 }
 
-// endWindows forgets the windows that are over; the engine has by itself.
-func (c *Core) endWindows() {
-	for _, name := range sortedIDs(c.windows) {
-		if w := c.windows[name]; !c.now.Before(time.UnixMilli(w.rec.Until)) {
-			c.forgetWindow(w)
-		}
-	}
+// expire forgets the windows that are over; the engine has by itself.
+func (m *maintenance) expire() {
+	m.windows.DeleteFunc(func(w gang.Window) bool { return !m.now.Before(time.UnixMilli(w.Until)) })
 }
 
-func (c *Core) forgetWindow(w *window) {
-	delete(c.windows, w.rec.Name)
-	w.gone = true
-	c.touch(w)
-}
-
-// restoreWindows takes over what was planned and is not over.
-func (c *Core) restoreWindows(recs []*gang.Window) {
+// restore takes over what was planned and is not over.
+func (m *maintenance) restore(recs []*gang.Window) {
 	for _, rec := range recs {
-		w := &window{rec: *rec}
-		c.windows[rec.Name] = w
-		if !c.now.Before(time.UnixMilli(rec.Until)) {
+		m.windows.Load(rec.Name, *rec)
+		if !m.now.Before(time.UnixMilli(rec.Until)) {
 			continue // the next tick forgets it
 		}
-		if err := c.tellEngine(scheduler.WindowSet{Window: w.forEngine()}); err != nil {
-			c.fault("take a maintenance window over: %w", err)
+		if err := m.engine.tell(scheduler.WindowSet{Window: engineWindow(rec)}); err != nil {
+			m.fault("take a maintenance window over: %w", err)
 		}
 	}
 }
 
-// windowStatuses lists the windows by their beginning.
-func (c *Core) windowStatuses() []gang.WindowStatus {
+// statuses lists the windows by their beginning.
+func (m *maintenance) statuses() []gang.WindowStatus {
 	out := []gang.WindowStatus{}
-	for _, name := range sortedIDs(c.windows) {
-		w := c.windows[name]
-		s := gang.WindowStatus{Window: w.rec}
-		for _, id := range w.rec.Nodes {
+	for _, w := range m.windows.All() {
+		s := gang.WindowStatus{Window: w}
+		for _, id := range w.Nodes {
 			name := id
-			if n := c.engine.Cluster().Node(id); n != nil {
+			if n := m.engine.Cluster().Node(id); n != nil {
 				name = cmp.Or(n.Name, id)
 			}
 			s.NodeNames = append(s.NodeNames, name)

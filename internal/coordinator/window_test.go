@@ -39,21 +39,21 @@ func TestAWindowOutlivesItsLeader(t *testing.T) {
 	id := w.submit(spec)
 	check := func() {
 		t.Helper()
-		if s := w.core.status(w.core.gangs[id], true); s.State != gang.Queued || s.Code != gang.CodeMaintenance {
+		if s := w.core.View().status(w.core.gangs.get(id), true); s.State != gang.Queued || s.Code != gang.CodeMaintenance {
 			t.Fatalf("it is %s, for %s: %s", s.State, s.Code, s.Reason)
 		}
 	}
 	check()
 	w.restart(1)
-	w.until(1, "the new leader decides", func() bool { return w.core.deciding })
+	w.until(1, "the new leader decides", func() bool { return w.core.deciding() })
 	check()
-	if all := w.core.windowStatuses(); len(all) != 1 || all[0].NodeNames[0] != "client-0" || all[0].Nodes[0] != "node-0" {
+	if all := w.core.maintenance.statuses(); len(all) != 1 || all[0].NodeNames[0] != "client-0" || all[0].Nodes[0] != "node-0" {
 		t.Errorf("the windows are %+v", all)
 	}
 	began := w.now
 	w.until(1, "it runs", func() bool { return w.state(id).Placed() })
-	if waited := w.now.Sub(began); waited < time.Minute || len(w.core.windows) > 0 || w.kv["maintenance/night"] != nil {
-		t.Errorf("it starts %s after the crash; left are %v", waited, w.core.windows)
+	if waited := w.now.Sub(began); waited < time.Minute || len(w.core.maintenance.statuses()) > 0 || w.kv["maintenance/night"] != nil {
+		t.Errorf("it starts %s after the crash; left are %v", waited, w.core.maintenance.statuses())
 	}
 }
 

@@ -36,12 +36,12 @@ const maxReordered = gang.MaxBatch - 10
 const orderBytes = 32
 
 // waits returns a gang that waits.
-func (c *Core) waits(id gang.ID) (*entry, error) {
-	g := c.gangs[id]
+func (q *gangQueue) waits(id gang.ID) (*entry, error) {
+	g := q.gangs.get(id)
 	switch {
 	case g == nil:
 		return nil, gang.ErrNotFound
-	case !c.deciding:
+	case !q.deciding():
 		return nil, fmt.Errorf("gangd has just taken over and still learns what runs where: %w", gang.ErrNotNow)
 	case g.rec.State != gang.Queued:
 		return nil, fmt.Errorf("it is %s: %w", g.rec.State, gang.ErrNotWaiting)
@@ -51,7 +51,7 @@ func (c *Core) waits(id gang.ID) (*entry, error) {
 
 // hold keeps a gang from starting, or no longer does.
 func (c *Core) hold(in HoldRequest) {
-	g, err := c.waits(in.ID)
+	g, err := c.queue.waits(in.ID)
 	if err != nil {
 		verb := "release"
 		if in.Held {
@@ -64,7 +64,7 @@ func (c *Core) hold(in HoldRequest) {
 		g.rec.Held = in.Held
 		c.touch(g)
 		if g.inEngine {
-			if err := c.tellEngine(scheduler.Hold{ID: in.ID, Held: in.Held}); err != nil {
+			if err := c.engine.tell(scheduler.Hold{ID: in.ID, Held: in.Held}); err != nil {
 				c.fault("hold or release: %w", err)
 			}
 		}
@@ -73,9 +73,9 @@ func (c *Core) hold(in HoldRequest) {
 }
 
 func (c *Core) reorder(in ReorderRequest) {
-	g, err := c.waits(in.ID)
+	g, err := c.queue.waits(in.ID)
 	if err == nil {
-		err = c.moveTo(g, in)
+		err = c.queue.moveTo(g, in)
 	}
 	if err != nil {
 		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("reorder gang %s: %w", in.ID, err)})
@@ -86,11 +86,11 @@ func (c *Core) reorder(in ReorderRequest) {
 
 // moveTo gives a gang its new place. It and those between that and its old one
 // exchange theirs, so that nobody else is before or behind more of them.
-func (c *Core) moveTo(g *entry, in ReorderRequest) error {
+func (q *gangQueue) moveTo(g *entry, in ReorderRequest) error {
 	if !g.inEngine {
 		return fmt.Errorf("it rests until %s, and has no place before that: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)
 	}
-	line := c.lineOf(g)
+	line := q.lineOf(g)
 	from, to := slices.Index(line, g), 0
 	switch {
 	case in.Before == in.ID:
@@ -116,14 +116,14 @@ func (c *Core) moveTo(g *entry, in ReorderRequest) error {
 	if bytes > gang.MaxBatchBytes {
 		return gang.Refuse("%d gangs would change their places, whose records have %d bytes, and at most %d can be written at once: move it in steps", high-low+1, bytes, gang.MaxBatchBytes)
 	}
-	c.exchange(line[low:high+1], from-low, to-low)
+	q.exchange(line[low:high+1], from-low, to-low)
 	return nil
 }
 
 // lineOf lists the gangs of a tenant and tier that wait, by their places.
-func (c *Core) lineOf(g *entry) []*entry {
+func (q *gangQueue) lineOf(g *entry) []*entry {
 	var line []*entry
-	for _, o := range c.bySeq {
+	for _, o := range q.gangs.all() {
 		if o.inEngine && o.rec.Tenant == g.rec.Tenant && o.rec.Tier == g.rec.Tier {
 			line = append(line, o)
 		}
@@ -136,7 +136,7 @@ func (c *Core) lineOf(g *entry) []*entry {
 func (g *entry) place() uint64 { return cmp.Or(g.rec.Order, g.rec.Seq) }
 
 // exchange moves one of some gangs among them.
-func (c *Core) exchange(some []*entry, from, to int) {
+func (q *gangQueue) exchange(some []*entry, from, to int) {
 	if from == to {
 		return
 	}
@@ -147,16 +147,16 @@ func (c *Core) exchange(some []*entry, from, to int) {
 	moved := some[from]
 	after := slices.Insert(slices.Delete(slices.Clone(some), from, from+1), to, moved)
 	ev := make(scheduler.Reorder, len(after))
-	c.cut()
+	q.cut()
 	for i, o := range after {
 		ev[i] = scheduler.Place{ID: o.rec.ID, Seq: places[i]}
 		if o.rec.Order = places[i]; o.rec.Order == o.rec.Seq {
 			o.rec.Order = 0
 		}
-		c.touch(o)
+		q.touch(o)
 	}
-	c.cut() // all or none
-	if err := c.tellEngine(ev); err != nil {
-		c.fault("reorder: %w", err)
+	q.cut() // all or none
+	if err := q.engine.tell(ev); err != nil {
+		q.fault("reorder: %w", err)
 	}
 }

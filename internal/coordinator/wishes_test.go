@@ -63,16 +63,16 @@ func TestGangsAreReordered(t *testing.T) {
 	places := func() string {
 		names := map[gang.ID]string{one: "1", two: "2", three: "3"}
 		out := ""
-		for _, g := range w.core.lineOf(w.core.gangs[one]) {
+		for _, g := range w.core.queue.lineOf(w.core.gangs.get(one)) {
 			out += names[g.rec.ID]
 		}
 		return out
 	}
 	seqs := map[uint64]bool{}
 	for _, id := range []gang.ID{one, two, three} {
-		seqs[w.core.gangs[id].place()] = true
+		seqs[w.core.gangs.get(id).place()] = true
 	}
-	was := w.core.gangs[other].place()
+	was := w.core.gangs.get(other).place()
 	for _, c := range []struct {
 		in   ReorderRequest
 		want string
@@ -89,23 +89,23 @@ func TestGangsAreReordered(t *testing.T) {
 		}
 	}
 	for _, id := range []gang.ID{one, two, three} {
-		if !seqs[w.core.gangs[id].place()] {
-			t.Errorf("gang %s has the place %d, which none of them had", id, w.core.gangs[id].place())
+		if !seqs[w.core.gangs.get(id).place()] {
+			t.Errorf("gang %s has the place %d, which none of them had", id, w.core.gangs.get(id).place())
 		}
 	}
-	if w.core.gangs[other].place() != was {
+	if w.core.gangs.get(other).place() != was {
 		t.Error("another tenant's gang was moved")
 	}
 	if a := w.asked(ReorderRequest{ID: one, Before: other, Reply: 900}); a.Err == nil || !strings.Contains(a.Err.Error(), "is no gang of tenant default and tier production that waits") {
 		t.Errorf("before another tenant's: %v", a.Err)
 	}
 	w.restart(2)
-	w.until(2, "deciding", func() bool { return w.core.deciding })
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 	if got := places(); got != "321" {
 		t.Errorf("after a take-over the places are %s", got)
 	}
 	w.until(2, "all ended", func() bool { return len(w.ended) == 5 })
-	if a, b := w.core.gangs[three].rec.Times.Decided, w.core.gangs[one].rec.Times.Decided; a >= b {
+	if a, b := w.core.gangs.get(three).rec.Times.Decided, w.core.gangs.get(one).rec.Times.Decided; a >= b {
 		t.Errorf("the last one of them was moved to the front, and started at %d, the first at %d", a, b)
 	}
 }
@@ -130,7 +130,7 @@ func TestGangsWithLongRecordsExchangePlacesInOneTransaction(t *testing.T) {
 	for range maxReordered {
 		id := w.submit(simSpec(8, 8))
 		ids = append(ids, id)
-		g := &w.core.gangs[id].rec
+		g := &w.core.gangs.get(id).rec
 		for n := range gang.MaxAttempts {
 			g.Keep(gang.Attempt{N: n, Cause: "preempted", For: busy, Why: strings.Repeat("to make room ", 10), Members: make([]gang.AttemptMember, gang.MaxAttemptMembers)})
 		}
@@ -152,17 +152,17 @@ func TestGangsWithLongRecordsExchangePlacesInOneTransaction(t *testing.T) {
 func TestShares(t *testing.T) {
 	w := ready(t, 43, 2, 2)
 	first := w.submit(simSpec(8, 8))
-	w.until(2, "success", func() bool { return w.state(first) == gang.Succeeded && len(w.core.lanes) == 0 })
+	w.until(2, "success", func() bool { return w.state(first) == gang.Succeeded && w.core.lanes.count() == 0 })
 	w.submit(simSpec(8, 8))
 	w.submit(simSpec(16, 8))
 	w.now = w.now.Add(time.Second)
 	w.tell(Tick{})
-	s := w.core.shares()
+	s := w.core.View().Shares()
 	if s.Capacity != 16 || s.Running != 8 || s.Free != 8 {
 		t.Errorf("%+v", s)
 	}
 	for _, r := range s.Tenants {
-		if want := w.core.gangs[first].rec.GPUMillis; r.Name == "default" && (r.GPUMillis != want || r.Running != 8 || r.Wanted != 16) {
+		if want := w.core.gangs.get(first).rec.GPUMillis; r.Name == "default" && (r.GPUMillis != want || r.Running != 8 || r.Wanted != 16) {
 			t.Errorf("%+v, of which %d are charged", r, want)
 		}
 	}
@@ -179,8 +179,8 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 	spec := simSpec(8, 8)
 	spec.Tenant = "once"
 	id := w.submit(spec)
-	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes) == 0 })
-	want := w.core.gangs[id].rec.GPUMillis
+	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded && w.core.lanes.count() == 0 })
+	want := w.core.gangs.get(id).rec.GPUMillis
 	w.now = w.now.Add(30 * 24 * time.Hour)
 	w.tell(Tick{})
 	w.submit(simSpec(8, 8)) // has the engine reckon with the time that passed
@@ -190,7 +190,7 @@ func TestChargesOutliveTheirTenant(t *testing.T) {
 		}
 	}
 	names := ""
-	for _, r := range w.core.shares().Tenants {
+	for _, r := range w.core.View().Shares().Tenants {
 		if names += r.Name + " "; r.Name == "once" && (r.GPUMillis != want || r.Weight != 1) {
 			t.Errorf("%+v, want %d GPU-ms", r, want)
 		}
@@ -211,11 +211,11 @@ func TestASubmissionOfTooManyTenants(t *testing.T) {
 			s.Tenant = fmt.Sprint("t", n+i)
 			in.Specs = append(in.Specs, s)
 		}
-		waiting := len(w.core.bySeq)
+		waiting := len(w.core.gangs.all())
 		if a := w.asked(in); a.Err == nil && n < 10_000 {
 			continue
-		} else if refused := new(gang.RefusedError); !errors.As(a.Err, &refused) || refused.Field != "tenant" || len(w.core.bySeq) != waiting {
-			t.Errorf("with %d tenants: %v; %d gangs were accepted", n, a.Err, len(w.core.bySeq)-waiting)
+		} else if refused := new(gang.RefusedError); !errors.As(a.Err, &refused) || refused.Field != "tenant" || len(w.core.gangs.all()) != waiting {
+			t.Errorf("with %d tenants: %v; %d gangs were accepted", n, a.Err, len(w.core.gangs.all())-waiting)
 		}
 		return
 	}

@@ -144,9 +144,9 @@ func (w *world) boot(perLeaf int) {
 			records = append(records, KV{Key: key, Value: w.kv[key]})
 		}
 	}
-	found, err := inherit(records)
+	found, err := Reconcile(records)
 	w.must(err)
-	w.commit(found.repairs)
+	w.commit(found.Repairs)
 	w.tell(found.Restored)
 	var views []NodeView
 	for i := range w.nodes {
@@ -383,24 +383,24 @@ func (w *world) check() {
 			holders[u] = k.lane
 		}
 	}
-	for _, l := range w.core.lanesInOrder() {
-		if l.freed || l.behind > 0 || l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneClosed || l.rec.State == gang.LaneLost {
+	for _, l := range w.core.lanes.all() {
+		if l.freed() || l.behind > 0 || l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneClosed || l.rec.State == gang.LaneLost {
 			continue
 		}
 		for _, u := range l.rec.UUIDs {
 			user, has := holders[u]
-			if w.faults && w.core.lanes[user] == nil {
+			if w.faults && w.core.lanes.get(user) == nil {
 				continue // its record was damaged, and nobody named it: it is refused, and ends
 			}
 			// What hangs longer than its lease, unheard, nobody can know of but
 			// its node, where nothing starts beside it.
 			if has && user != l.rec.ID && !(w.keepers[user].hung && w.now.After(w.keepers[user].leaseTo)) {
-				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.rec, w.core.lanes[user], w.tail())
+				w.t.Fatalf("GPU %s is placed in lane %+v, and lane %+v still runs on it\n%s", u, l.rec, w.core.lanes.get(user), w.tail())
 			}
 		}
 	}
 	versions := make(map[Run]uint64)
-	for _, l := range w.core.lanesInOrder() {
+	for _, l := range w.core.lanes.all() {
 		if j := w.jobs[l.rec.Job]; j != nil {
 			from := cmp.Or(j.order.TemplateVersion, l.rec.TemplateVersion) // of one that was to be the newest
 			if from == 0 || l.rec.Gang == "" {
@@ -495,7 +495,7 @@ func (w *world) until(perLeaf int, what string, done func() bool) {
 		}
 		w.advance(perLeaf)
 	}
-	for _, g := range w.core.bySeq {
+	for _, g := range w.core.gangs.all() {
 		if !g.rec.State.Terminal() {
 			w.trace = append(w.trace, fmt.Sprintf("gang %s is %s: %s; lanes %v", g.rec.ID, g.rec.State, g.rec.Why, g.lanes))
 		}
@@ -504,8 +504,22 @@ func (w *world) until(perLeaf int, what string, done func() bool) {
 }
 
 func (w *world) state(id gang.ID) gang.State {
-	if g := w.core.gangs[id]; g != nil {
+	if g := w.core.gangs.get(id); g != nil {
 		return g.rec.State
 	}
 	return ""
+}
+
+func showNode(observe func(Input)) {
+	v := NodeView{ID: "node-0", Name: "n", Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]GPUView)}
+	var gpus []GPUView
+	var uuids []string
+	for i := range 8 {
+		g := GPUView{UUID: fmt.Sprint("GPU-", i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
+		v.Devices[g.UUID] = g
+		gpus, uuids = append(gpus, g), append(uuids, g.UUID)
+	}
+	observe(NodesListed{[]NodeView{v}})
+	observe(Inventory{gpus})
+	observe(DriverUp{UUIDs: uuids})
 }

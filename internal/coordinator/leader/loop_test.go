@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -34,10 +35,10 @@ type bench struct {
 	opening chan struct{} // OpenLane waits while it is set
 	purging chan struct{} // PurgeLane, too
 	inNomad int           // calls under way
-	opened  []OpenLane
+	opened  []coordinator.OpenLane
 	refuse  error // OpenLane's answer where a version is ordered
 	check   error // CheckTemplate's answer
-	orders  []Action
+	orders  []coordinator.Action
 	pulses  int
 	away    error        // Watch's answer, at once
 	log     bytes.Buffer // what is logged as an error
@@ -46,7 +47,7 @@ type bench struct {
 func newBench() *bench {
 	b := &bench{kv: make(map[string][]byte)}
 	b.loop = NewLoop(LoopConfig{
-		Core: Config{
+		Core: coordinator.Config{
 			Rules:        scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}},
 			ReadyTimeout: time.Minute, Lease: 15 * time.Second, MaxQueue: 100, MaxFinished: 100,
 		},
@@ -63,13 +64,13 @@ func (b *bench) Campaign(ctx context.Context) (Term, error) {
 	return &benchTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, b.lost}, ctx.Err()
 }
 
-func (b *bench) Load(_ context.Context, prefix string) ([]KV, error) {
+func (b *bench) Load(_ context.Context, prefix string) ([]coordinator.KV, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var out []KV
+	var out []coordinator.KV
 	for key, value := range b.kv {
 		if len(key) > len(prefix) && key[:len(prefix)] == prefix {
-			out = append(out, KV{Key: key, Value: value})
+			out = append(out, coordinator.KV{Key: key, Value: value})
 		}
 	}
 	return out, nil
@@ -127,17 +128,17 @@ func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, erro
 	return len(batches), fail
 }
 
-func (b *bench) CheckTemplate(_ context.Context, name string) (Template, error) {
+func (b *bench) CheckTemplate(_ context.Context, name string) (coordinator.Template, error) {
 	if b.check != nil {
-		return Template{}, b.check
+		return coordinator.Template{}, b.check
 	}
 	if name != "ddim" {
-		return Template{}, fmt.Errorf("no job %q: %w", name, ErrTemplate)
+		return coordinator.Template{}, fmt.Errorf("no job %q: %w", name, coordinator.ErrTemplate)
 	}
-	return Template{Version: 7, Estimate: 90 * time.Second, ReadyTimeout: 10 * time.Minute}, nil
+	return coordinator.Template{Version: 7, Estimate: 90 * time.Second, ReadyTimeout: 10 * time.Minute}, nil
 }
 
-func (b *bench) OpenLane(_ context.Context, o OpenLane) (uint64, error) {
+func (b *bench) OpenLane(_ context.Context, o coordinator.OpenLane) (uint64, error) {
 	b.called("open "+o.Job, &b.opening)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -168,7 +169,7 @@ func (b *bench) called(what string, gate *chan struct{}) {
 }
 
 // Watch shows one node with 8 GPUs.
-func (b *bench) Watch(ctx context.Context, observe func(Input)) error {
+func (b *bench) Watch(ctx context.Context, observe func(coordinator.Input)) error {
 	b.mu.Lock()
 	away := b.away
 	b.mu.Unlock()
@@ -180,21 +181,21 @@ func (b *bench) Watch(ctx context.Context, observe func(Input)) error {
 	return ctx.Err()
 }
 
-func showNode(observe func(Input)) {
-	v := NodeView{ID: "node-0", Name: "n", Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]GPUView)}
-	var gpus []GPUView
+func showNode(observe func(coordinator.Input)) {
+	v := coordinator.NodeView{ID: "node-0", Name: "n", Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]coordinator.GPUView)}
+	var gpus []coordinator.GPUView
 	var uuids []string
 	for i := range 8 {
-		g := GPUView{UUID: fmt.Sprint("GPU-", i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
+		g := coordinator.GPUView{UUID: fmt.Sprint("GPU-", i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
 		v.Devices[g.UUID] = g
 		gpus, uuids = append(gpus, g), append(uuids, g.UUID)
 	}
-	observe(NodesListed{[]NodeView{v}})
-	observe(Inventory{gpus})
-	observe(DriverUp{UUIDs: uuids})
+	observe(coordinator.NodesListed{Nodes: []coordinator.NodeView{v}})
+	observe(coordinator.Inventory{GPUs: gpus})
+	observe(coordinator.DriverUp{UUIDs: uuids})
 }
 
-func (b *bench) Order(a Action) bool {
+func (b *bench) Order(a coordinator.Action) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.orders = append(b.orders, a)
@@ -204,7 +205,7 @@ func (b *bench) Order(a Action) bool {
 func (b *bench) Lead(bool, gang.Sealed)             {}
 func (b *bench) Heard(string) (time.Duration, bool) { return time.Second, true }
 
-func (b *bench) Publish(_ context.Context, key string, m Manifest) (Manifest, error) {
+func (b *bench) Publish(_ context.Context, key string, m coordinator.Manifest) (coordinator.Manifest, error) {
 	b.set(func() { b.calls = append(b.calls, "publish "+key) })
 	return m, nil
 }
@@ -453,7 +454,7 @@ func TestALoopThatIsStuckLosesTheLock(t *testing.T) {
 		free := make(chan struct{})
 		stuck := make(chan error, 1)
 		go func() {
-			_, err := ask(ctx, b.loop, func(*Core) int { <-free; return 0 })
+			_, err := ask(ctx, b.loop, func(coordinator.View) int { <-free; return 0 })
 			stuck <- err
 		}()
 		synctest.Wait()
@@ -480,7 +481,7 @@ func TestTheLoopPulsesWhileTheWriterWaits(t *testing.T) {
 		b.set(func() { b.hold = hold })
 		submitted := b.submits(ctx)
 		for range maxEffects + 100 {
-			b.loop.Observe(CancelRequest{ID: "nobody-00000000"}) // which is answered
+			b.loop.Observe(coordinator.CancelRequest{ID: "nobody-00000000"}) // which is answered
 		}
 		synctest.Wait()
 		b.set(func() { b.pulses = 0 })
@@ -531,7 +532,7 @@ func TestAWatcherSeesTheEnd(t *testing.T) {
 
 func TestWhatIsRefused(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
-		many := make([]gang.Spec, MaxSpecs+1)
+		many := make([]gang.Spec, coordinator.MaxSpecs+1)
 		for i := range many {
 			many[i] = simSpec(1, 1)
 		}

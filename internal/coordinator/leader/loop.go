@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 )
@@ -39,7 +41,7 @@ const (
 
 // LoopConfig is what a loop needs.
 type LoopConfig struct {
-	Core  Config // Fence and SealKey are filled in with each term
+	Core  coordinator.Config // Fence and SealKey are filled in with each term
 	Store Store
 	Nomad Nomad
 	Nodes Nodes
@@ -96,12 +98,12 @@ func NewLoop(cfg LoopConfig) *Loop {
 type term struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
-	inputs  chan Input
+	inputs  chan coordinator.Input
 	queries chan query
 	replies *mailbox.Replies
 	// requests are those of users. The loop takes them and what nodes and Nomad say in
 	// turn: a flood of submissions holds up nothing else.
-	requests chan Input
+	requests chan coordinator.Input
 	deciding chan struct{}      // closed once the core decides
 	full     func(queue string) // counts
 }
@@ -109,7 +111,7 @@ type term struct {
 // query reads the core within the loop; what it returns is delivered once all
 // that came before it is durable.
 type query struct {
-	read  func(*Core) any
+	read  func(coordinator.View) any
 	reply int
 }
 
@@ -168,12 +170,12 @@ func (l *Loop) campaign(ctx context.Context) (Term, *sights, error) {
 
 // Observe hands an input to the core, and reports whether this agent leads. It blocks while the
 // loop is behind.
-func (l *Loop) Observe(in Input) bool {
+func (l *Loop) Observe(in coordinator.Input) bool {
 	t := l.leading()
 	return t != nil && t.observe(in)
 }
 
-func (t *term) observe(in Input) bool {
+func (t *term) observe(in coordinator.Input) bool {
 	select {
 	case t.inputs <- in:
 		return true
@@ -189,7 +191,7 @@ func (t *term) observe(in Input) bool {
 }
 
 // tell is observe for who does not mind the end of the term.
-func (t *term) tell(in Input) { t.observe(in) }
+func (t *term) tell(in coordinator.Input) { t.observe(in) }
 
 // HandOver ends the term of this agent, if it leads: another one may be better placed
 // to. It stands for the lock again after a rest, once it has the records again.
@@ -214,8 +216,8 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	defer end(nil)
 	t := &term{
 		ctx: termCtx, end: end, full: l.cfg.Metrics.full,
-		inputs: make(chan Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
-		requests: make(chan Input), deciding: make(chan struct{}),
+		inputs: make(chan coordinator.Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
+		requests: make(chan coordinator.Input), deciding: make(chan struct{}),
 	}
 	began := time.Now()
 	found, err := l.load(termCtx, held)
@@ -239,7 +241,7 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	// they speak for, and a node that waits to be let in would be taken for silent.
 	l.cfg.Nodes.Lead(true, held.SealKey().Seal(held.Fence()))
 
-	effects := make(chan Effects, maxEffects)
+	effects := make(chan coordinator.Effects, maxEffects)
 	workers.Go(func() { newWriter(l, t, held).run(effects) })
 	if l.cfg.Beside != nil {
 		workers.Go(func() { l.cfg.Beside(termCtx, held) })
@@ -256,11 +258,11 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 }
 
 // turn is the loop itself.
-func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- Effects) {
+func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects chan<- coordinator.Effects) {
 	s := l.newStepper(t, held, effects)
 	endPulse := pulseFor(held, beginWithin)
 	defer endPulse()
-	hand(t, held, effects, Effects{Batches: pack(found.repairs)})
+	hand(t, held, effects, coordinator.Effects{Batches: writeset.Pack(found.Repairs)})
 	s.step(found.Restored)
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
@@ -272,7 +274,7 @@ func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- Effect
 	inputs, more := t.inputs, time.NewTimer(0)
 	defer more.Stop()
 	for {
-		if s.core.deciding {
+		if s.core.View().Deciding() {
 			began()
 		}
 		held.Pulse()
@@ -286,10 +288,10 @@ func (l *Loop) turn(t *term, held Term, found inheritance, effects chan<- Effect
 		case in := <-t.requests:
 			s.step(t.waiting(in)...)
 		case q := <-t.queries:
-			hand(t, held, effects, Effects{Actions: []Action{delivery{q.reply, q.read(s.core)}}})
+			hand(t, held, effects, coordinator.Effects{Actions: []coordinator.Action{coordinator.QueryResult{Reply: q.reply, Value: q.read(s.core.View())}}})
 		case <-tick.C:
-			s.step(Tick{})
-			l.cfg.Metrics.observe(s.core)
+			s.step(coordinator.Tick{})
+			l.cfg.Metrics.observe(s.core.View())
 		case <-held.Lost():
 			t.end(errors.New("the lock in Consul is lost"))
 			return
@@ -304,18 +306,18 @@ type stepper struct {
 	cfg     *LoopConfig
 	term    *term
 	held    Term
-	effects chan<- Effects
-	core    *Core
+	effects chan<- coordinator.Effects
+	core    *coordinator.Core
 	began   time.Time
 }
 
-func (l *Loop) newStepper(t *term, held Term, effects chan<- Effects) *stepper {
+func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects) *stepper {
 	cfg := l.cfg.Core
 	cfg.Fence, cfg.SealKey = held.Fence(), held.SealKey()
 	if l.cfg.Recorder != nil {
 		cfg.Applied = l.cfg.Recorder.Take
 	}
-	s := &stepper{cfg: &l.cfg, term: t, held: held, effects: effects, core: NewCore(cfg), began: time.Now()}
+	s := &stepper{cfg: &l.cfg, term: t, held: held, effects: effects, core: coordinator.NewCore(cfg), began: time.Now()}
 	if l.cfg.Recorder != nil {
 		l.cfg.Recorder.Begin(s.core.Engine())
 	}
@@ -323,7 +325,7 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- Effects) *stepper {
 }
 
 // step has the core take in what has happened, and hands on what follows.
-func (s *stepper) step(happened ...Input) {
+func (s *stepper) step(happened ...coordinator.Input) {
 	began := time.Now()
 	// Time goes on as the monotonic clock has it, without its reading: what is
 	// recorded is all that the core knows of the time. A step of the wall clock
@@ -339,7 +341,7 @@ func (s *stepper) step(happened ...Input) {
 }
 
 // waiting is the first input with those that wait behind it.
-func (t *term) waiting(first Input) []Input {
+func (t *term) waiting(first coordinator.Input) []coordinator.Input {
 	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
 }
 
@@ -365,7 +367,7 @@ func pulseFor(held Term, limit time.Duration) (stop func()) {
 // hand gives effects to the writer. While that is behind, as when Consul elects a
 // leader of its own, the loop is not stuck, and says so: how long the writer may
 // take for a commit is bounded by the store.
-func hand(t *term, held Term, effects chan<- Effects, out Effects) {
+func hand(t *term, held Term, effects chan<- coordinator.Effects, out coordinator.Effects) {
 	select {
 	case effects <- out:
 		return

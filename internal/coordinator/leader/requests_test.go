@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -212,8 +213,8 @@ func TestNothingIsWrittenAfterTheEndOfATerm(t *testing.T) {
 		b := newBench()
 		ctx, end := context.WithCancelCause(t.Context())
 		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1)}, &benchTerm{bench: b})
-		effects := make(chan Effects, 1)
-		effects <- Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
+		effects := make(chan coordinator.Effects, 1)
+		effects <- coordinator.Effects{Batches: []gang.Batch{{{Key: "gangs/a-1", Value: []byte("{}")}}}}
 		end(errors.New("over"))
 		w.run(effects)
 		if len(b.kv) > 0 {
@@ -246,10 +247,10 @@ func TestALimitIsToldApartFromWhatPasses(t *testing.T) {
 }
 
 func TestALeaderThatStillLearnsSaysSo(t *testing.T) {
-	c := NewCore(Config{Rules: scheduler.Config{Levels: []string{"leaf"}}, MaxQueue: 10})
-	c.Step(simStart, Restored{})
-	out := c.Step(simStart, SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}})
-	if err := out.Actions[0].(Answer).Err; !errors.Is(err, gang.ErrNotNow) || errors.Is(err, gang.ErrOverloaded) {
+	c := coordinator.NewCore(coordinator.Config{Rules: scheduler.Config{Levels: []string{"leaf"}}, MaxQueue: 10})
+	c.Step(simStart, coordinator.Restored{})
+	out := c.Step(simStart, coordinator.SubmitRequest{Specs: []gang.Spec{simSpec(8, 8)}})
+	if err := out.Actions[0].(coordinator.Answer).Err; !errors.Is(err, gang.ErrNotNow) || errors.Is(err, gang.ErrOverloaded) {
 		t.Errorf("it says %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -7,20 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// MaxSpecs bounds the gangs of one submission: with their specifications they
-// fit one transaction.
-const MaxSpecs = gang.MaxBatch / 2
-
 // Submit accepts all gangs or none; what it returns is durable.
 func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
-	if len(specs) == 0 || len(specs) > MaxSpecs {
-		return nil, gang.Refuse("a submission has 1 to %d gangs, this one has %d", MaxSpecs, len(specs))
+	if len(specs) == 0 || len(specs) > coordinator.MaxSpecs {
+		return nil, gang.Refuse("a submission has 1 to %d gangs, this one has %d", coordinator.MaxSpecs, len(specs))
 	}
-	checked := make(map[string]Template)
+	checked := make(map[string]coordinator.Template)
 	for _, s := range specs {
 		if err := s.Validate(); err != nil {
 			return nil, gang.NameRefused(s.Name, gang.Refuse("%v", err))
@@ -30,7 +27,7 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 		}
 		template, err := l.checks.template(ctx, s.Template)
 		switch {
-		case errors.Is(err, ErrTemplate):
+		case errors.Is(err, coordinator.ErrTemplate):
 			return nil, gang.NameRefused(s.Name, gang.RefuseField("template", "%v", err))
 		case err != nil:
 			return nil, fmt.Errorf("check template %s: %w: %w", s.Template, err, gang.ErrNotNow)
@@ -39,70 +36,66 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 	}
 	specs = slices.Clone(specs)
 	for i := range specs {
-		checked[specs[i].Template].fill(&specs[i])
+		checked[specs[i].Template].Fill(&specs[i])
 	}
-	if err := checkSize(specs); err != nil {
+	if err := coordinator.CheckSize(specs); err != nil {
 		return nil, err
 	}
-	return l.request(ctx, func(reply int) Input {
-		return SubmitRequest{Specs: specs, Templates: checked, Reply: reply}
+	return l.request(ctx, func(reply int) coordinator.Input {
+		return coordinator.SubmitRequest{Specs: specs, Templates: checked, Reply: reply}
 	})
 }
 
 // Cancel ends a gang for good.
 func (l *Loop) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
-	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) Input { return CancelRequest{ID: id, Reply: reply} })
+	return l.requestOne(ctx, id, gang.ErrTerminal, func(reply int) coordinator.Input { return coordinator.CancelRequest{ID: id, Reply: reply} })
 }
 
 // Hold keeps a gang that waits from starting, or no longer does.
 func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool) (gang.Status, error) {
-	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) Input { return HoldRequest{ID: id, Held: held, Reply: reply} })
+	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) coordinator.Input { return coordinator.HoldRequest{ID: id, Held: held, Reply: reply} })
 }
 
 // Reorder moves a gang that waits before another of its tenant and tier; where
 // none is named, before or behind all of them.
 func (l *Loop) Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error) {
-	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) Input { return ReorderRequest{ID: id, Before: before, Last: last, Reply: reply} })
+	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) coordinator.Input {
+		return coordinator.ReorderRequest{ID: id, Before: before, Last: last, Reply: reply}
+	})
 }
 
 // Windows lists the maintenance windows that are planned, by their beginning.
 func (l *Loop) Windows(ctx context.Context) ([]gang.WindowStatus, error) {
-	return ask(ctx, l, (*Core).windowStatuses)
+	return ask(ctx, l, coordinator.View.Windows)
 }
 
 // PlanWindow plans a maintenance window, or another than before under its name.
 func (l *Loop) PlanWindow(ctx context.Context, w gang.Window) error {
-	_, err := l.request(ctx, func(reply int) Input { return WindowRequest{Window: w, Reply: reply} })
+	_, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.WindowRequest{Window: w, Reply: reply} })
 	return err
 }
 
 // CallWindowOff ends a maintenance window, or one that was to be.
 func (l *Loop) CallWindowOff(ctx context.Context, name string) error {
-	_, err := l.request(ctx, func(reply int) Input { return WindowGoneRequest{Name: name, Reply: reply} })
+	_, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.WindowGoneRequest{Name: name, Reply: reply} })
 	return err
 }
 
 // Quarantines lists the GPUs in quarantine, the latest first.
 func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error) {
-	return ask(ctx, l, (*Core).quarantineStatuses)
+	return ask(ctx, l, coordinator.View.Quarantines)
 }
 
 // EndQuarantine gives a GPU free again, which is named by its UUID or the beginning of
 // that.
 func (l *Loop) EndQuarantine(ctx context.Context, gpu string) error {
-	_, err := l.request(ctx, func(reply int) Input { return EndQuarantineRequest{GPU: gpu, Reply: reply} })
+	_, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.EndQuarantineRequest{GPU: gpu, Reply: reply} })
 	return err
 }
 
 // Outlook returns a gang with what is to be expected of it.
 func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
-	found, err := ask(ctx, l, func(c *Core) *gang.Outlook {
-		if g := c.gangs[id]; g != nil {
-			out := c.outlook(g)
-			return &out
-		}
-		return nil
-	})
+	found, err := ask(ctx, l, func(v coordinator.View) *gang.Outlook { return v.Outlook(id) })
 	switch {
 	case err != nil:
 		return gang.Outlook{}, err
@@ -115,12 +108,12 @@ func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
 
 // Shares says who has how much of the cluster.
 func (l *Loop) Shares(ctx context.Context) (gang.Shares, error) {
-	return ask(ctx, l, (*Core).shares)
+	return ask(ctx, l, coordinator.View.Shares)
 }
 
 // requestOne sends an input that is answered with one gang. Of one that is in the archive
 // too late says what is the matter.
-func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(reply int) Input) (gang.Status, error) {
+func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(reply int) coordinator.Input) (gang.Status, error) {
 	statuses, err := l.request(ctx, in)
 	if len(statuses) == 1 {
 		return statuses[0], err
@@ -138,7 +131,7 @@ func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(r
 const takenWithin = 2 * time.Second
 
 // request sends an input that is answered.
-func (l *Loop) request(ctx context.Context, in func(reply int) Input) ([]gang.Status, error) {
+func (l *Loop) request(ctx context.Context, in func(reply int) coordinator.Input) ([]gang.Status, error) {
 	t := l.leading()
 	if t == nil {
 		return nil, gang.ErrNotLeading
@@ -165,7 +158,7 @@ func (l *Loop) request(ctx context.Context, in func(reply int) Input) ([]gang.St
 	if err != nil {
 		return nil, err
 	}
-	a := value.(Answer)
+	a := value.(coordinator.Answer)
 	return a.Statuses, a.Err
 }
 
@@ -194,11 +187,11 @@ func (t *term) notTaken() error {
 }
 
 // ask reads the core for a user.
-func ask[T any](ctx context.Context, l *Loop, read func(*Core) T) (T, error) {
+func ask[T any](ctx context.Context, l *Loop, read func(coordinator.View) T) (T, error) {
 	return askAs(ctx, l, (*term).expect, read)
 }
 
-func askAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan any, error), read func(*Core) T) (T, error) {
+func askAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan any, error), read func(coordinator.View) T) (T, error) {
 	var zero T
 	t := l.leading()
 	if t == nil {
@@ -210,7 +203,7 @@ func askAs[T any](ctx context.Context, l *Loop, expect func(*term) (int, <-chan 
 	}
 	defer t.replies.Drop(reply)
 	select {
-	case t.queries <- query{func(c *Core) any { return read(c) }, reply}:
+	case t.queries <- query{func(v coordinator.View) any { return read(v) }, reply}:
 	case <-ctx.Done():
 		return zero, ctx.Err()
 	case <-t.ctx.Done():
@@ -248,13 +241,7 @@ var (
 
 // Gang returns one gang, with its specification.
 func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
-	found, err := ask(ctx, l, func(c *Core) *gang.Status {
-		if g := c.gangs[id]; g != nil {
-			s := c.status(g, true)
-			return &s
-		}
-		return nil
-	})
+	found, err := ask(ctx, l, func(v coordinator.View) *gang.Status { return v.Gang(id) })
 	switch {
 	case err != nil:
 		return gang.Status{}, err
@@ -267,42 +254,25 @@ func (l *Loop) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
 // Statuses returns those of some gangs that this agent knows and that are not in the archive,
 // without specifications.
 func (l *Loop) Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error) {
-	return ask(ctx, l, func(c *Core) []gang.Status {
-		var out []gang.Status
-		reasons := c.engine.Explainer(c.now)
-		for _, id := range ids {
-			if g := c.gangs[id]; g != nil {
-				out = append(out, c.describe(g, false, reasons))
-			}
-		}
-		return out
-	})
+	return ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Statuses(ids) })
 }
 
 // Gangs lists the gangs that are wanted: those that live by acceptance, then
 // those that have ended, the latest first. Total counts those beyond the limit
 // too.
 func (l *Loop) Gangs(ctx context.Context, want gang.Selection) (gangs []gang.Status, total int, err error) {
-	found, err := ask(ctx, l, func(c *Core) listing { return c.list(want) })
-	return found.gangs, found.total, err
+	found, err := ask(ctx, l, func(v coordinator.View) coordinator.Listing { return v.List(want) })
+	return found.Gangs, found.Total, err
 }
 
 // Owners are the tenants of those of the gangs that are known.
 func (l *Loop) Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error) {
-	return ask(ctx, l, func(c *Core) map[gang.ID]string {
-		out := make(map[gang.ID]string, len(of))
-		for id := range of {
-			if g := c.gangs[id]; g != nil {
-				out[id] = g.rec.Tenant
-			}
-		}
-		return out
-	})
+	return ask(ctx, l, func(v coordinator.View) map[gang.ID]string { return v.Owners(of) })
 }
 
 // Nodes returns the nodes in the order in which they were first seen.
 func (l *Loop) Nodes(ctx context.Context) ([]cluster.NodeStatus, error) {
-	nodes, err := ask(ctx, l, (*Core).nodeStatuses)
+	nodes, err := ask(ctx, l, coordinator.View.Nodes)
 	for i := range nodes {
 		for _, g := range nodes[i].GPUs {
 			if age, known := l.cfg.Nodes.Heard(g.UUID); known {
@@ -316,3 +286,24 @@ func (l *Loop) Nodes(ctx context.Context) ([]cluster.NodeStatus, error) {
 
 // Leading reports whether this agent leads.
 func (l *Loop) Leading() bool { return l.leading() != nil }
+
+// Census takes one, of an agent that has the lock still.
+func (l *Loop) Census(ctx context.Context) (coordinator.Census, error) {
+	return ask(ctx, l, coordinator.View.Census)
+}
+
+// Owns returns an error if a lane, or one of some GPUs, is known to belong to another node than
+// this one, which is given by its name or its ID in Nomad. An agent that does not lead knows no
+// owners, and acts on nothing that it hears.
+func (l *Loop) Owns(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
+	whose, err := askAs(ctx, l, (*term).expectNode, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
+	switch {
+	case errors.Is(err, gang.ErrNotLeading):
+		return nil
+	case err != nil:
+		return err
+	case whose != "":
+		return errors.New(whose)
+	}
+	return nil
+}

@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -37,44 +38,44 @@ type call struct {
 
 // callFor begins the call to Nomad or to the blob store that an action asks for. The core hears how
 // it ended.
-func (w *writer) callFor(a Action) {
+func (w *writer) callFor(a coordinator.Action) {
 	cfg := &w.loop.cfg
 	switch a := a.(type) {
-	case OpenLane:
-		w.call(laneCalls(a.Lane), &call{}, w.nomad, func(ctx context.Context) Input {
+	case coordinator.OpenLane:
+		w.call(laneCalls(a.Lane), &call{}, w.nomad, func(ctx context.Context) coordinator.Input {
 			version, err := retry(ctx, func() (uint64, error) { return cfg.Nomad.OpenLane(ctx, a) })
-			return LaneOpened{Lane: a.Lane, Version: version, Err: err}
+			return coordinator.LaneOpened{Lane: a.Lane, Version: version, Err: err}
 		})
-	case PurgeLane:
-		w.call(laneCalls(a.Lane), &call{purges: a.Job}, w.nomad, func(ctx context.Context) Input {
+	case coordinator.PurgeLane:
+		w.call(laneCalls(a.Lane), &call{purges: a.Job}, w.nomad, func(ctx context.Context) coordinator.Input {
 			err := retryAlone(ctx, func() error { return cfg.Nomad.PurgeLane(ctx, a.Job) })
-			return LanePurged{Lane: a.Lane, Err: err}
+			return coordinator.LanePurged{Lane: a.Lane, Err: err}
 		})
-	case Publish:
-		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) Input {
+	case coordinator.Publish:
+		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			key := fmt.Sprintf("gangs/%s.json", a.Run.Gang)
-			stands, err := retry(ctx, func() (Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
-			return Published{Run: a.Run, Manifest: stands, Err: err}
+			stands, err := retry(ctx, func() (coordinator.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
+			return coordinator.Published{Run: a.Run, Manifest: stands, Err: err}
 		})
-	case FindSaved:
-		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) Input {
+	case coordinator.FindSaved:
+		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			found, err := retry(ctx, func() ([]gang.Saved, error) { return cfg.Saved.Find(ctx, a.Run) })
-			return SavedFound{Run: a.Run, Saved: found, Err: err}
+			return coordinator.SavedFound{Run: a.Run, Saved: found, Err: err}
 		})
-	case DropSaved:
-		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) Input {
+	case coordinator.DropSaved:
+		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			err := retryAlone(ctx, func() error { return cfg.Saved.Drop(ctx, a.Gang) })
-			return SavedDropped{Gang: a.Gang, Err: err}
+			return coordinator.SavedDropped{Gang: a.Gang, Err: err}
 		})
-	case ArchiveGang:
-		w.call(gangCalls(a.Gang.ID), &call{}, w.blobs, func(ctx context.Context) Input {
+	case coordinator.ArchiveGang:
+		w.call(gangCalls(a.Gang.ID), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			err := retryAlone(ctx, func() error { return cfg.Archive.Keep(ctx, a.Gang) })
-			return GangArchived{Gang: a.Gang.ID, Err: err}
+			return coordinator.GangArchived{Gang: a.Gang.ID, Err: err}
 		})
-	case ExpireGangs:
-		w.call("archive", &call{}, w.blobs, func(ctx context.Context) Input {
+	case coordinator.ExpireGangs:
+		w.call("archive", &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			more, err := cfg.Archive.Expire(ctx, a.Before, func(id gang.ID) bool { return a.Lives[id] })
-			return GangsExpired{More: more, Err: err}
+			return coordinator.GangsExpired{More: more, Err: err}
 		})
 	}
 }
@@ -82,7 +83,7 @@ func (w *writer) callFor(a Action) {
 // call runs one call beside the writer, after the last one of the same key. A
 // job that is to be purged already, as Nomad may tell of a stray one again and
 // again, is not purged a second time.
-func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.Context) Input) {
+func (w *writer) call(key callKey, c *call, slots chan struct{}, f func(context.Context) coordinator.Input) {
 	c.done = make(chan struct{})
 	w.mu.Lock()
 	before := w.last[key]
@@ -145,7 +146,7 @@ func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	pause := callPause
 	for try := 1; ; try++ {
 		out, err := f()
-		final := errors.Is(err, ErrTemplate) || errors.Is(err, ErrTemplateVersion) || errors.Is(err, ErrPublished)
+		final := errors.Is(err, coordinator.ErrTemplate) || errors.Is(err, coordinator.ErrTemplateVersion) || errors.Is(err, coordinator.ErrPublished)
 		if err == nil || try == callTries || final || ctx.Err() != nil {
 			return out, err
 		}

@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 )
@@ -23,18 +24,18 @@ type counter struct {
 	version uint64
 }
 
-func (c *counter) CheckTemplate(context.Context, string) (Template, error) {
+func (c *counter) CheckTemplate(context.Context, string) (coordinator.Template, error) {
 	c.mu.Lock()
 	c.open++
 	c.reads++
-	refused, found := c.open > c.takes, Template{Version: c.version}
+	refused, found := c.open > c.takes, coordinator.Template{Version: c.version}
 	c.mu.Unlock()
 	time.Sleep(20 * time.Millisecond) // virtual
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open--
 	if refused {
-		return Template{}, errors.New("connection reset by peer")
+		return coordinator.Template{}, errors.New("connection reset by peer")
 	}
 	return found, nil
 }
@@ -97,7 +98,7 @@ func TestWhoWaitsForALoopThatIsBehind(t *testing.T) {
 		b := newBench()
 		behind := &term{
 			ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, replies: mailbox.NewReplies(1),
-			inputs: make(chan Input), requests: make(chan Input), queries: make(chan query, 1), deciding: make(chan struct{}),
+			inputs: make(chan coordinator.Input), requests: make(chan coordinator.Input), queries: make(chan query, 1), deciding: make(chan struct{}),
 		}
 		b.loop.term = behind
 		began := time.Now()
@@ -120,7 +121,7 @@ func TestWhoWaitsForALoopThatIsBehind(t *testing.T) {
 		synctest.Wait()
 		for range 2 {
 			q := <-behind.queries
-			behind.replies.Give(q.reply, q.read(NewCore(Config{})))
+			behind.replies.Give(q.reply, q.read(coordinator.NewCore(coordinator.Config{}).View()))
 		}
 		if err := <-owns; err != nil {
 			t.Errorf("a node is told %v", err)

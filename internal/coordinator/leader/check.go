@@ -1,10 +1,11 @@
-package coordinator
+package leader
 
 import (
 	"context"
 	"fmt"
 	"sync"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -31,7 +32,7 @@ type checks struct {
 
 type check struct {
 	done     chan struct{} // closed once what follows is known
-	template Template
+	template coordinator.Template
 	err      error
 }
 
@@ -40,16 +41,16 @@ func newChecks(nomad Nomad) *checks {
 }
 
 // template reads one, as Nomad.CheckTemplate does.
-func (c *checks) template(ctx context.Context, name string) (Template, error) {
+func (c *checks) template(ctx context.Context, name string) (coordinator.Template, error) {
 	k, err := c.share(name)
 	if err != nil {
-		return Template{}, err
+		return coordinator.Template{}, err
 	}
 	select {
 	case <-k.done:
 		return k.template, k.err
 	case <-ctx.Done():
-		return Template{}, ctx.Err()
+		return coordinator.Template{}, ctx.Err()
 	}
 }
 

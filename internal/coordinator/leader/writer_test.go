@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -9,15 +9,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // aWriter is a writer of a term that goes on as long as f.
-func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan Input)) {
+func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan coordinator.Input)) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench()
 		ctx, end := context.WithCancelCause(t.Context())
-		inputs := make(chan Input, maxInputs)
+		inputs := make(chan coordinator.Input, maxInputs)
 		w := newWriter(b.loop, &term{ctx: ctx, end: end, full: b.loop.cfg.Metrics.full, inputs: inputs}, &benchTerm{bench: b})
 		f(b, w, inputs)
 		end(nil)
@@ -31,14 +32,14 @@ func aWriter(t *testing.T, f func(b *bench, w *writer, inputs <-chan Input)) {
 // Nomad may be away for long: it is asked for so many lanes at a time, and what
 // goes elsewhere does not wait for it.
 func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, inputs <-chan Input) {
+	aWriter(t, func(b *bench, w *writer, inputs <-chan coordinator.Input) {
 		opening := make(chan struct{})
 		b.opening = opening
 		for i := range maxCalls + 10 {
-			w.do(OpenLane{Lane: gang.LaneID(fmt.Sprint(i)), Job: fmt.Sprint(i)})
+			w.do(coordinator.OpenLane{Lane: gang.LaneID(fmt.Sprint(i)), Job: fmt.Sprint(i)})
 		}
 		synctest.Wait()
-		w.do(Publish{Run: Run{Gang: "sea-00000000", Attempt: 1}})
+		w.do(coordinator.Publish{Run: coordinator.Run{Gang: "sea-00000000", Attempt: 1}})
 		synctest.Wait()
 		b.set(func() {
 			if b.inNomad != maxCalls || !slices.Equal(b.calls, []string{"publish gangs/sea-00000000.json"}) {
@@ -56,14 +57,14 @@ func TestCallsHaveALimitAndDoNotWaitForOneAnother(t *testing.T) {
 // Nomad tells of a stray lane with each change of it, whether its servers can be
 // asked to purge it or not.
 func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, inputs <-chan Input) {
+	aWriter(t, func(b *bench, w *writer, inputs <-chan coordinator.Input) {
 		purging := make(chan struct{})
 		b.purging = purging
 		for range 100 {
-			w.do(PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"})
+			w.do(coordinator.PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"})
 			synctest.Wait()
 		}
-		w.do(PurgeLane{Lane: "other", Job: "gangd.ddim.n.other"})
+		w.do(coordinator.PurgeLane{Lane: "other", Job: "gangd.ddim.n.other"})
 		close(purging)
 		synctest.Wait()
 		// One was under way: what came after it may be news that it missed.
@@ -75,12 +76,12 @@ func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
 
 // A leader that was stopped for a while tries again what the next one may have given up.
 func TestADeposedLeaderPublishesNothing(t *testing.T) {
-	for _, a := range []Action{
-		Publish{Run: Run{Gang: "sea-00000000", Attempt: 1}}, DropSaved{"sea-00000000"}, PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"}, ExpireGangs{},
+	for _, a := range []coordinator.Action{
+		coordinator.Publish{Run: coordinator.Run{Gang: "sea-00000000", Attempt: 1}}, coordinator.DropSaved{Gang: "sea-00000000"}, coordinator.PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"}, coordinator.ExpireGangs{},
 	} {
-		aWriter(t, func(b *bench, w *writer, inputs <-chan Input) {
+		aWriter(t, func(b *bench, w *writer, inputs <-chan coordinator.Input) {
 			b.fail = errors.New("another agent leads")
-			err := w.write([]Effects{{Actions: []Action{a}}})
+			err := w.write([]coordinator.Effects{{Actions: []coordinator.Action{a}}})
 			synctest.Wait()
 			if err == nil || len(b.calls)+len(inputs) > 0 {
 				t.Errorf("%T without the lock: %v; done is %v", a, err, b.calls)
@@ -90,11 +91,11 @@ func TestADeposedLeaderPublishesNothing(t *testing.T) {
 }
 
 func TestCallsEndWithTheirTerm(t *testing.T) {
-	aWriter(t, func(b *bench, w *writer, _ <-chan Input) {
+	aWriter(t, func(b *bench, w *writer, _ <-chan coordinator.Input) {
 		opening := make(chan struct{})
 		b.opening = opening
 		for i := range 3 * maxCalls {
-			w.do(OpenLane{Lane: gang.LaneID(fmt.Sprint(i % (2 * maxCalls))), Job: fmt.Sprint(i)})
+			w.do(coordinator.OpenLane{Lane: gang.LaneID(fmt.Sprint(i % (2 * maxCalls))), Job: fmt.Sprint(i)})
 		}
 		synctest.Wait()
 		w.term.end(context.Canceled)
@@ -109,29 +110,29 @@ func TestCallsEndWithTheirTerm(t *testing.T) {
 // What nobody waits for is written with what comes within a moment, and at once with what somebody
 // does wait for.
 func TestEffectsLinger(t *testing.T) {
-	record := Effects{Batches: []gang.Batch{{{Key: "gangs/a"}}}, Actions: []Action{Changed{"a"}, SaveRun{}}}
-	order := Effects{Batches: []gang.Batch{{{Key: "gangs/b"}}}, Actions: []Action{Changed{"b"}, StartRun{}}}
+	record := coordinator.Effects{Batches: []gang.Batch{{{Key: "gangs/a"}}}, Actions: []coordinator.Action{coordinator.Changed{ID: "a"}, coordinator.SaveRun{}}}
+	order := coordinator.Effects{Batches: []gang.Batch{{{Key: "gangs/b"}}}, Actions: []coordinator.Action{coordinator.Changed{ID: "b"}, coordinator.StartRun{}}}
 	for name, c := range map[string]struct {
 		next  time.Duration // until the next commit may begin
-		first Effects
-		then  []Effects // one each 15 ms
+		first coordinator.Effects
+		then  []coordinator.Effects // one each 15 ms
 		group int
 		after time.Duration
 	}{
 		"an order goes at once":     {first: order, group: 1},
 		"a record waits":            {first: record, group: 1, after: linger},
-		"not longer for another":    {first: record, then: []Effects{record, record}, group: 2, after: linger},
-		"an order takes it along":   {first: record, then: []Effects{order}, group: 2, after: 15 * time.Millisecond},
-		"an order after a commit":   {next: 16 * time.Millisecond, first: order, then: []Effects{record, record}, group: 2, after: 16 * time.Millisecond},
-		"what writes nothing goes":  {first: Effects{Actions: []Action{SaveRun{}}}, group: 1},
-		"somebody asked a question": {first: record, then: []Effects{{Actions: []Action{delivery{}}}}, group: 2, after: 15 * time.Millisecond},
+		"not longer for another":    {first: record, then: []coordinator.Effects{record, record}, group: 2, after: linger},
+		"an order takes it along":   {first: record, then: []coordinator.Effects{order}, group: 2, after: 15 * time.Millisecond},
+		"an order after a commit":   {next: 16 * time.Millisecond, first: order, then: []coordinator.Effects{record, record}, group: 2, after: 16 * time.Millisecond},
+		"what writes nothing goes":  {first: coordinator.Effects{Actions: []coordinator.Action{coordinator.SaveRun{}}}, group: 1},
+		"somebody asked a question": {first: record, then: []coordinator.Effects{{Actions: []coordinator.Action{coordinator.QueryResult{}}}}, group: 2, after: 15 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, end := context.WithCancel(t.Context())
 				defer end()
 				w := &writer{term: &term{ctx: ctx}, next: time.Now().Add(c.next)}
-				effects := make(chan Effects, 10)
+				effects := make(chan coordinator.Effects, 10)
 				go func() {
 					for _, e := range c.then {
 						time.Sleep(15 * time.Millisecond)
@@ -152,7 +153,7 @@ func TestATermThatEndsDoesNotLinger(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	end()
 	w := &writer{term: &term{ctx: ctx}}
-	if group := w.gather(Effects{Batches: []gang.Batch{{}}}, nil); len(group) != 1 {
+	if group := w.gather(coordinator.Effects{Batches: []gang.Batch{{}}}, nil); len(group) != 1 {
 		t.Errorf("%d effects", len(group))
 	}
 }

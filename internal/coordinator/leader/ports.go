@@ -1,28 +1,20 @@
-package coordinator
+package leader
 
 import (
 	"context"
-	"errors"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
-
-// KV is a record as it lies in the durable store, its key below gangd's prefix.
-type KV struct {
-	Key   string
-	Value []byte
-	// Read is what ReadAhead has made of the value, which then need not be here.
-	Read any
-}
 
 // Store is the durable state, and the lock that makes one agent its writer.
 type Store interface {
 	// Campaign blocks until this agent leads.
 	Campaign(ctx context.Context) (Term, error)
 	// Load reads all records below a prefix.
-	Load(ctx context.Context, prefix string) ([]KV, error)
+	Load(ctx context.Context, prefix string) ([]coordinator.KV, error)
 }
 
 // Follower keeps a copy of all records while another agent leads, so that a
@@ -33,7 +25,7 @@ type Follower interface {
 	// Follow keeps the copy up to date until ctx ends.
 	Follow(ctx context.Context)
 	// Take returns all records as they are now, and forgets the copy.
-	Take(ctx context.Context) ([]KV, error)
+	Take(ctx context.Context) ([]coordinator.KV, error)
 }
 
 // Term is the time in which this agent leads.
@@ -51,29 +43,26 @@ type Term interface {
 	Resign(ctx context.Context) error
 }
 
-// ErrTemplate is wrapped by errors of Nomad that a template is to blame for.
-var ErrTemplate = errors.New("the template will not do")
-
 // Nomad opens and purges lanes, and tells what it sees. Its calls, as those of
 // Publisher and Checkpoints, end soon after ctx: a term is over only when the last of them is.
 type Nomad interface {
 	// CheckTemplate reads a template; the error wraps ErrTemplate where Nomad
 	// itself answered that it will not do.
-	CheckTemplate(ctx context.Context, name string) (Template, error)
+	CheckTemplate(ctx context.Context, name string) (coordinator.Template, error)
 	// OpenLane returns the version of the template that the lane was made from.
 	// The error wraps ErrTemplate or ErrTemplateVersion where that is the cause.
-	OpenLane(ctx context.Context, order OpenLane) (version uint64, err error)
+	OpenLane(ctx context.Context, order coordinator.OpenLane) (version uint64, err error)
 	PurgeLane(ctx context.Context, job string) error
 	// Watch hands on all that Nomad shows of nodes and lanes, the whole first,
 	// until ctx ends.
-	Watch(ctx context.Context, observe func(Input)) error
+	Watch(ctx context.Context, observe func(coordinator.Input)) error
 }
 
 // Nodes carries orders to keepers.
 type Nodes interface {
 	// Order reports false where the lane's keeper cannot be reached; it will
 	// come back and say where it stands.
-	Order(a Action) bool
+	Order(a coordinator.Action) bool
 	// Lead tells the nodes that this agent leads, or no longer does. When it
 	// begins to lead, all processes of the nodes say again where they stand.
 	Lead(leads bool, term gang.Sealed)
@@ -81,20 +70,16 @@ type Nodes interface {
 	Heard(uuid string) (time.Duration, bool)
 }
 
-// ErrPublished is wrapped where a manifest cannot be published because something
-// lies at its key that is none of the gang.
-var ErrPublished = errors.New("something else is published there already")
-
 // Publisher writes manifests: once for each key. It returns the one that stands,
 // which is an earlier one of the same gang where there is such.
 type Publisher interface {
-	Publish(ctx context.Context, key string, manifest Manifest) (stands Manifest, err error)
+	Publish(ctx context.Context, key string, manifest coordinator.Manifest) (stands coordinator.Manifest, err error)
 }
 
 // Checkpoints are the gang checkpoints in the blob store.
 type Checkpoints interface {
 	// Find lists those of one run, the newest first, at most gang.MaxSaved.
-	Find(ctx context.Context, run Run) ([]gang.Saved, error)
+	Find(ctx context.Context, run coordinator.Run) ([]gang.Saved, error)
 	// Drop removes all of a gang.
 	Drop(ctx context.Context, id gang.ID) error
 }

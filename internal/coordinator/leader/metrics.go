@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -27,10 +28,8 @@ type Metrics struct {
 	broken  prometheus.Counter
 	cut     prometheus.Counter
 
-	// observed is when the gauges were read last; states is where the gangs are
-	// counted. Both belong to the loop.
+	// observed is when the gauges were read last. It belongs to the loop.
 	observed time.Time
-	states   map[gang.State]int
 	// counted is what the engine of this term had counted by then.
 	counted scheduler.Counts
 }
@@ -39,7 +38,6 @@ type Metrics struct {
 func NewMetrics() *Metrics {
 	latency := prometheus.ExponentialBuckets(10e-6, 2, 18) // 10 us to 1.3 s
 	return &Metrics{
-		states: make(map[gang.State]int),
 		steps: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "gangd_step_seconds", Help: "Time to take in what has happened, and to decide on it.", Buckets: latency}),
 		inputs: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -70,7 +68,7 @@ func (m *Metrics) Register(r prometheus.Registerer) error {
 	return nil
 }
 
-func (m *Metrics) stepped(happened []Input, took time.Duration) {
+func (m *Metrics) stepped(happened []coordinator.Input, took time.Duration) {
 	m.steps.Observe(took.Seconds())
 	for _, in := range happened {
 		m.inputs.WithLabelValues(strings.TrimPrefix(reflect.TypeOf(in).String(), "coordinator.")).Inc()
@@ -89,26 +87,23 @@ func (m *Metrics) full(queue string) { m.queues.WithLabelValues(queue).Inc() }
 const observeEvery = time.Second
 
 // observe reads the gauges off the core; it runs within the loop.
-func (m *Metrics) observe(c *Core) {
-	if c.now.Sub(m.observed) < observeEvery {
+func (m *Metrics) observe(v coordinator.View) {
+	if v.Now().Sub(m.observed) < observeEvery {
 		return
 	}
-	m.observed = c.now
-	clear(m.states)
-	for _, g := range c.bySeq {
-		m.states[g.rec.State]++
-	}
+	m.observed = v.Now()
+	states := v.GangsByState()
 	for _, row := range gang.Transitions() {
-		m.gangs.WithLabelValues(string(row.From)).Set(float64(m.states[row.From]))
+		m.gangs.WithLabelValues(string(row.From)).Set(float64(states[row.From]))
 	}
-	root := c.engine.Cluster().Root()
-	for _, model := range c.engine.Cluster().Models() {
+	root := v.Cluster().Root()
+	for _, model := range v.Cluster().Models() {
 		m.gpus.WithLabelValues(model, "total").Set(float64(root.GPUs(cluster.Total, model)))
 		m.gpus.WithLabelValues(model, "usable").Set(float64(root.GPUs(cluster.Usable, model)))
 		m.gpus.WithLabelValues(model, "free").Set(float64(root.GPUs(cluster.Free, model)))
 	}
-	m.lanes.Set(float64(len(c.lanes)))
-	counts := c.engine.Counts
+	m.lanes.Set(float64(v.LaneCount()))
+	counts := v.EngineCounts()
 	m.broken.Add(float64(counts.BrokenPlans - m.counted.BrokenPlans))
 	m.cut.Add(float64(counts.CutSearches - m.counted.CutSearches))
 	m.counted = counts

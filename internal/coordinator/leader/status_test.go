@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"fmt"
@@ -8,18 +8,19 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // queuedCore is a core with one node, on which the first of n gangs starts, and
 // the others wait for it.
-func queuedCore(tb testing.TB, n int) *Core {
-	c := NewCore(Config{
+func queuedCore(tb testing.TB, n int) *coordinator.Core {
+	c := coordinator.NewCore(coordinator.Config{
 		Rules: scheduler.Config{Levels: []string{"leaf"}, Tiers: []scheduler.Tier{{Name: "production", Priority: 200}}}, Fence: gang.Fence{Epoch: 1, Index: 1},
-		ReadyTimeout: time.Minute, Lease: simLease, MaxQueue: n, MaxFinished: n,
+		ReadyTimeout: time.Minute, Lease: 15 * time.Second, MaxQueue: n, MaxFinished: n,
 	})
-	in := Restored{Specs: make(map[gang.ID]*gang.Spec)}
+	in := coordinator.Restored{Specs: make(map[gang.ID]*gang.Spec)}
 	for i := range n {
 		spec := simSpec(8, 8)
 		id := gang.ID(fmt.Sprintf("sim-%08d", i))
@@ -29,8 +30,8 @@ func queuedCore(tb testing.TB, n int) *Core {
 		})
 	}
 	c.Step(simStart, in)
-	showNode(func(in Input) { c.Step(simStart, in) })
-	if !c.deciding {
+	showNode(func(in coordinator.Input) { c.Step(simStart, in) })
+	if !c.View().Deciding() {
 		tb.Fatal("it does not decide")
 	}
 	return c
@@ -41,7 +42,7 @@ var simStart = time.Unix(1_800_000_000, 0)
 func TestAListHasWhatIsWanted(t *testing.T) {
 	c := queuedCore(t, 8)
 	for _, id := range []gang.ID{"sim-00000003", "sim-00000001"} {
-		c.Step(simStart, CancelRequest{ID: id})
+		c.Step(simStart, coordinator.CancelRequest{ID: id})
 	}
 	for _, l := range []struct {
 		want  gang.Selection
@@ -55,16 +56,16 @@ func TestAListHasWhatIsWanted(t *testing.T) {
 		{gang.Selection{Limit: 10, Tenant: "nobody"}, nil, 0},
 		{gang.Selection{Limit: 10, Prefix: "sim-00000007"}, []gang.ID{"sim-00000007"}, 1},
 	} {
-		got := c.list(l.want)
+		got := c.View().List(l.want)
 		var ids []gang.ID
-		for _, g := range got.gangs {
+		for _, g := range got.Gangs {
 			ids = append(ids, g.ID)
-			if alone := c.status(c.gangs[g.ID], false); g.Position != alone.Position || g.Reason != alone.Reason || g.Code != alone.Code {
+			if alone := c.View().Gang(g.ID); g.Position != alone.Position || g.Reason != alone.Reason || g.Code != alone.Code {
 				t.Errorf("%+v: listed %+v, alone %+v", l.want, g, alone)
 			}
 		}
-		if !slices.Equal(ids, l.ids) || got.total != l.total {
-			t.Errorf("%+v: %v of %d, want %v of %d", l.want, ids, got.total, l.ids, l.total)
+		if !slices.Equal(ids, l.ids) || got.Total != l.total {
+			t.Errorf("%+v: %v of %d, want %v of %d", l.want, ids, got.Total, l.ids, l.total)
 		}
 	}
 }
@@ -76,13 +77,13 @@ func TestALongQueueIsShownCheaply(t *testing.T) {
 	m := NewMetrics()
 	for _, c := range []struct {
 		name string
-		show func(*Core)
+		show func(*coordinator.Core)
 	}{
-		{"ten", func(c *Core) { c.list(gang.Selection{Limit: 10}) }},
-		{"one by its ID", func(c *Core) { c.list(gang.Selection{Limit: 10, Prefix: "sim-00000019"}) }},
-		{"gauges", func(c *Core) {
-			c.now = c.now.Add(observeEvery)
-			m.observe(c)
+		{"ten", func(c *coordinator.Core) { c.View().List(gang.Selection{Limit: 10}) }},
+		{"one by its ID", func(c *coordinator.Core) { c.View().List(gang.Selection{Limit: 10, Prefix: "sim-00000019"}) }},
+		{"gauges", func(c *coordinator.Core) {
+			m.observed = time.Time{}
+			m.observe(c.View())
 		}},
 	} {
 		few := testing.AllocsPerRun(3, func() { c.show(short) })
@@ -92,7 +93,7 @@ func TestALongQueueIsShownCheaply(t *testing.T) {
 		}
 	}
 	const n = 9_999
-	perGang := testing.AllocsPerRun(1, func() { long.list(gang.Selection{Limit: n, State: gang.Queued}) }) / n
+	perGang := testing.AllocsPerRun(1, func() { long.View().List(gang.Selection{Limit: n, State: gang.Queued}) }) / n
 	if perGang > 0.1 {
 		t.Errorf("a list of all that wait makes %v allocations for each", perGang)
 	}
@@ -124,14 +125,14 @@ func TestGauges(t *testing.T) {
 			t.Errorf("%s: %v gangs are %s, shown: %t", when, value, label, shown)
 		}
 	}
-	m.observe(c)
+	m.observe(c.View())
 	expect("first", "queued", 4, true)
 	expect("first", "running", 0, true)
-	c.Step(simStart.Add(observeEvery/2), CancelRequest{ID: "sim-00000004"})
-	m.observe(c)
+	c.Step(simStart.Add(observeEvery/2), coordinator.CancelRequest{ID: "sim-00000004"})
+	m.observe(c.View())
 	expect("half a second later", "queued", 4, true)
-	c.Step(simStart.Add(observeEvery), Tick{})
-	m.observe(c)
+	c.Step(simStart.Add(observeEvery), coordinator.Tick{})
+	m.observe(c.View())
 	expect("a second later", "queued", 3, true)
 	expect("a second later", "cancelled", 1, true)
 	m.deposed()
@@ -146,8 +147,8 @@ func BenchmarkGangs(b *testing.B) {
 		b.Run(fmt.Sprint(limit), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if got := c.list(gang.Selection{Limit: limit}); len(got.gangs) != limit || got.total != 10_000 {
-					b.Fatalf("%d of %d", len(got.gangs), got.total)
+				if got := c.View().List(gang.Selection{Limit: limit}); len(got.Gangs) != limit || got.Total != 10_000 {
+					b.Fatalf("%d of %d", len(got.Gangs), got.Total)
 				}
 			}
 		})
@@ -160,7 +161,7 @@ func BenchmarkObserve(b *testing.B) {
 	c, m := queuedCore(b, 10_000), NewMetrics()
 	b.ReportAllocs()
 	for b.Loop() {
-		c.now = c.now.Add(observeEvery)
-		m.observe(c)
+		m.observed = time.Time{}
+		m.observe(c.View())
 	}
 }

@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -11,26 +11,27 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestWhatAFollowerHasSeenIsToldAsAList(t *testing.T) {
 	s := newSights()
-	var told []Input
-	s.tell(func(in Input) { told = append(told, in) })
+	var told []coordinator.Input
+	s.tell(func(in coordinator.Input) { told = append(told, in) })
 	if len(told) > 0 {
 		t.Errorf("before Nomad was heard it tells %v", told)
 	}
-	for _, in := range []Input{
-		NodeChanged{NodeView{ID: "old"}}, TemplateSeen{Name: "wan", Version: 3}, TemplateSeen{Name: "ddim", Version: 7},
-		NodesListed{[]NodeView{{ID: "b", Ready: true}, {ID: "a"}, {ID: "c"}}},
-		LaneJobsListed{}, // older than what the leader wrote
-		NodeChanged{NodeView{ID: "a", Ready: true}}, NodeRemoved{ID: "c"}, TemplateSeen{Name: "wan", Version: 9},
+	for _, in := range []coordinator.Input{
+		coordinator.NodeChanged{Node: coordinator.NodeView{ID: "old"}}, coordinator.TemplateSeen{Name: "wan", Version: 3}, coordinator.TemplateSeen{Name: "ddim", Version: 7},
+		coordinator.NodesListed{Nodes: []coordinator.NodeView{{ID: "b", Ready: true}, {ID: "a"}, {ID: "c"}}},
+		coordinator.LaneJobsListed{}, // older than what the leader wrote
+		coordinator.NodeChanged{Node: coordinator.NodeView{ID: "a", Ready: true}}, coordinator.NodeRemoved{ID: "c"}, coordinator.TemplateSeen{Name: "wan", Version: 9},
 	} {
 		s.see(in)
 	}
-	s.tell(func(in Input) { told = append(told, in) })
-	want := []Input{TemplateSeen{Name: "ddim", Version: 7}, TemplateSeen{Name: "wan", Version: 9}, NodesListed{[]NodeView{{ID: "a", Ready: true}, {ID: "b", Ready: true}}}}
+	s.tell(func(in coordinator.Input) { told = append(told, in) })
+	want := []coordinator.Input{coordinator.TemplateSeen{Name: "ddim", Version: 7}, coordinator.TemplateSeen{Name: "wan", Version: 9}, coordinator.NodesListed{Nodes: []coordinator.NodeView{{ID: "a", Ready: true}, {ID: "b", Ready: true}}}}
 	if !reflect.DeepEqual(told, want) {
 		t.Errorf("it tells %+v, want %+v", told, want)
 	}
@@ -38,14 +39,14 @@ func TestWhatAFollowerHasSeenIsToldAsAList(t *testing.T) {
 
 // copied is a follower that has what a store had when it was made.
 type copied struct {
-	records []KV
+	records []coordinator.KV
 	taken   atomic.Int64
 }
 
 func (c *copied) Fill(context.Context) error { return nil }
 func (c *copied) Follow(ctx context.Context) { <-ctx.Done() }
 
-func (c *copied) Take(context.Context) ([]KV, error) {
+func (c *copied) Take(context.Context) ([]coordinator.KV, error) {
 	c.taken.Add(1)
 	return c.records, nil
 }
@@ -62,7 +63,7 @@ func TestATakeOverReadsWhatWasFollowed(t *testing.T) {
 			want := gang.NewID("copy", [5]byte{})
 			for i, kv := range followed.records {
 				if name == "read ahead" {
-					followed.records[i] = KV{Key: kv.Key, Read: ReadAhead(kv.Key, kv.Value)}
+					followed.records[i] = coordinator.KV{Key: kv.Key, Read: coordinator.ReadAhead(kv.Key, kv.Value)}
 				}
 			}
 			if damage {
@@ -87,7 +88,7 @@ func TestAStrayLaneIsPurgedByTheLeaderAlone(t *testing.T) {
 			defer b.mu.Unlock()
 			return slices.ContainsFunc(b.calls, func(c string) bool { return strings.HasPrefix(c, "purge ") })
 		}
-		stray := LaneJobChanged{LaneJob{Job: "gangd.ddim.n.stray", Lane: "stray", Allocation: "alloc"}}
+		stray := coordinator.LaneJobChanged{Job: coordinator.LaneJob{Job: "gangd.ddim.n.stray", Lane: "stray", Allocation: "alloc"}}
 		b.set(func() { b.fail = errors.New("deposed") })
 		b.loop.Observe(stray)
 		time.Sleep(linger) // for what nobody waits for
@@ -145,7 +146,7 @@ func TestTheArchiveIsTidiedByTheLeaderAlone(t *testing.T) {
 		synctest.Wait()
 		before := archive.calls.Load()
 		b.set(func() { b.hold = hold })
-		time.Sleep(expireEvery) // virtual
+		time.Sleep(coordinator.ExpireEvery) // virtual
 		synctest.Wait()
 		if n := archive.calls.Load(); n != before {
 			t.Error("it is tidied before it is known who leads")

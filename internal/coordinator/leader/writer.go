@@ -1,4 +1,4 @@
-package coordinator
+package leader
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -49,13 +50,13 @@ func newWriter(l *Loop, t *term, held Term) *writer {
 
 // run writes until the term ends, or Commit fails, which ends it. From then on
 // nobody is answered; calls under way may take until they notice.
-func (w *writer) run(effects <-chan Effects) {
+func (w *writer) run(effects <-chan coordinator.Effects) {
 	w.term.end(w.writeAll(effects))
 	w.term.replies.Abandon(errTermEnded)
 	w.calls.Wait()
 }
 
-func (w *writer) writeAll(effects <-chan Effects) error {
+func (w *writer) writeAll(effects <-chan coordinator.Effects) error {
 	for {
 		select {
 		case first := <-effects:
@@ -76,8 +77,8 @@ func (w *writer) writeAll(effects <-chan Effects) error {
 
 // gather takes what waits already, so that one transaction serves many, and what comes until the next
 // commit may begin, or, if nobody waits for any of it, for linger.
-func (w *writer) gather(first Effects, effects <-chan Effects) []Effects {
-	group, pressing := []Effects{first}, presses(first)
+func (w *writer) gather(first coordinator.Effects, effects <-chan coordinator.Effects) []coordinator.Effects {
+	group, pressing := []coordinator.Effects{first}, presses(first)
 	lingers := time.Now().Add(linger)
 	for n := 1 + len(first.Batches); n < maxGroup; {
 		until := lingers
@@ -98,7 +99,7 @@ func (w *writer) gather(first Effects, effects <-chan Effects) []Effects {
 }
 
 // await takes what waits already, or comes by then.
-func (w *writer) await(effects <-chan Effects, then time.Time) (next Effects, found bool) {
+func (w *writer) await(effects <-chan coordinator.Effects, then time.Time) (next coordinator.Effects, found bool) {
 	select {
 	case next = <-effects:
 		return next, true
@@ -122,19 +123,19 @@ func (w *writer) await(effects <-chan Effects, then time.Time) (next Effects, fo
 // presses reports whether somebody waits for effects: who asked, or a lane whose GPUs are idle, or are
 // wanted for another gang. Nobody minds if a checkpoint of a gang that runs on, a result's manifest or
 // a purge comes 20 ms later.
-func presses(e Effects) bool {
-	return slices.ContainsFunc(e.Actions, func(a Action) bool {
+func presses(e coordinator.Effects) bool {
+	return slices.ContainsFunc(e.Actions, func(a coordinator.Action) bool {
 		switch a := a.(type) {
-		case SaveRun:
+		case coordinator.SaveRun:
 			return a.Hold
-		case Answer, delivery, OpenLane, AdmitLane, RefuseLane, StartRun, YieldRun, CancelRun, CloseLane:
+		case coordinator.Answer, coordinator.QueryResult, coordinator.OpenLane, coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane:
 			return true
 		}
 		return false
 	})
 }
 
-func (w *writer) write(group []Effects) error {
+func (w *writer) write(group []coordinator.Effects) error {
 	var batches []gang.Batch
 	for _, e := range group {
 		batches = append(batches, e.Batches...)
@@ -158,27 +159,27 @@ func (w *writer) write(group []Effects) error {
 }
 
 // writes reports whether effects take a transaction.
-func writes(e Effects) bool { return len(e.Batches) > 0 || needsLock(e) }
+func writes(e coordinator.Effects) bool { return len(e.Batches) > 0 || needsLock(e) }
 
 // needsLock reports whether something is to be removed or published by what the core knows, or
 // a census given by which somebody may do that. It needs the lock, also where nothing is written
 // for it: an agent that was stopped for a while takes the lanes of the next leader for strays,
 // gangs that live again for ones that have ended long since, and tries again to publish what
 // the next leader has given up.
-func needsLock(e Effects) bool {
-	return slices.ContainsFunc(e.Actions, func(a Action) bool {
+func needsLock(e coordinator.Effects) bool {
+	return slices.ContainsFunc(e.Actions, func(a coordinator.Action) bool {
 		switch a.(type) {
-		case PurgeLane, Publish, DropSaved, ExpireGangs:
+		case coordinator.PurgeLane, coordinator.Publish, coordinator.DropSaved, coordinator.ExpireGangs:
 			return true
 		}
 		return isCensus(a)
 	})
 }
 
-func isCensus(a Action) bool {
-	d, is := a.(delivery)
+func isCensus(a coordinator.Action) bool {
+	d, is := a.(coordinator.QueryResult)
 	if is {
-		_, is = d.value.(Census)
+		_, is = d.Value.(coordinator.Census)
 	}
 	return is
 }
@@ -186,20 +187,20 @@ func isCensus(a Action) bool {
 // answer tells those who wait for a group whose commit failed what is known. What
 // the first committed batches made is durable, and answered as ever. What came
 // after them may be durable or not, where it was to be written at all.
-func (w *writer) answer(group []Effects, committed int) {
+func (w *writer) answer(group []coordinator.Effects, committed int) {
 	for _, e := range group {
 		committed -= len(e.Batches)
 		for _, a := range e.Actions {
 			switch a := a.(type) {
-			case Answer:
+			case coordinator.Answer:
 				if committed >= 0 {
 					w.term.replies.Give(a.Reply, a)
 				} else if len(e.Batches) > 0 {
 					w.term.replies.Give(a.Reply, errUndecided)
 				}
-			case delivery:
+			case coordinator.QueryResult:
 				if committed >= 0 && !isCensus(a) {
-					w.term.replies.Give(a.reply, a.value)
+					w.term.replies.Give(a.Reply, a.Value)
 				}
 			}
 		}
@@ -207,37 +208,29 @@ func (w *writer) answer(group []Effects, committed int) {
 }
 
 // do carries out an action: it tells who is to know, or begins a call.
-func (w *writer) do(a Action) {
+func (w *writer) do(a coordinator.Action) {
 	log := w.loop.cfg.Log
 	switch a := a.(type) {
-	case AdmitLane, RefuseLane, StartRun, SaveRun, CommitRun, YieldRun, CancelRun, CloseLane:
+	case coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.SaveRun, coordinator.CommitRun, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane:
 		if !w.loop.cfg.Nodes.Order(a) {
 			log.Debug("the keeper is away; it will say where it stands when it is back", "order", fmt.Sprintf("%T", a))
 		}
-	case Answer:
+	case coordinator.Answer:
 		if errors.Is(a.Err, gang.ErrOverloaded) {
 			w.term.full("gangs")
 		}
 		w.term.replies.Give(a.Reply, a)
-	case delivery:
-		w.term.replies.Give(a.reply, a.value)
-	case Changed:
+	case coordinator.QueryResult:
+		w.term.replies.Give(a.Reply, a.Value)
+	case coordinator.Changed:
 		w.loop.watchers.Poke(a.ID)
 		w.loop.cfg.Changed(a.ID)
-	case Fault:
+	case coordinator.Fault:
 		w.loop.cfg.Metrics.faults.Inc()
 		log.Error("this should not have happened", "error", a.Err)
-	case Note:
+	case coordinator.Note:
 		log.Info(a.Text, a.Args...)
 	default:
 		w.callFor(a)
 	}
 }
-
-// delivery hands the result of a query to its asker.
-type delivery struct {
-	reply int
-	value any
-}
-
-func (delivery) action() {}

@@ -1,15 +1,15 @@
-package coordinator
+package nodes
 
 import "time"
 
 const (
-	// faultsFor is how long a GPU's fault counts.
-	faultsFor = 24 * time.Hour
+	// FaultsFor is how long a GPU's fault counts.
+	FaultsFor = 24 * time.Hour
 	// maxFaults bounds those that are kept: beyond it the oldest are forgotten.
 	maxFaults = 1 << 16
 )
 
-// faultLog counts what befell GPUs within faultsFor, as far as this leader saw
+// faultLog counts what befell GPUs within FaultsFor, as far as this leader saw
 // it: that they fell ill, or were of a member that was lost. Another leader
 // begins anew.
 type faultLog struct {
@@ -38,7 +38,7 @@ func (f *faultLog) of(uuid string) int { return f.counts[uuid] }
 
 // forget drops those that no longer count, and returns their GPUs.
 func (f *faultLog) forget(now time.Time) (uuids []string) {
-	for len(f.told) > 0 && now.Sub(f.told[0].at) >= faultsFor {
+	for len(f.told) > 0 && now.Sub(f.told[0].at) >= FaultsFor {
 		uuids = append(uuids, f.told[0].uuid)
 		f.drop()
 	}
@@ -52,3 +52,14 @@ func (f *faultLog) drop() {
 		delete(f.counts, uuid)
 	}
 }
+
+// AddFaults counts one fault against each GPU, so that placement prefers others.
+func (r *Registry) AddFaults(uuids []string) {
+	for _, u := range uuids {
+		r.faults.add(u, r.hooks.Now())
+	}
+	r.Refresh(uuids)
+}
+
+// ExpireFaults drops the faults that are older than FaultsFor.
+func (r *Registry) ExpireFaults() { r.Refresh(r.faults.forget(r.hooks.Now())) }

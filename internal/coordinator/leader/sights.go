@@ -1,9 +1,11 @@
-package coordinator
+package leader
 
 import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/gangd/gangd/internal/coordinator"
 )
 
 // sights are the nodes and templates as Nomad has shown them while another agent
@@ -13,7 +15,7 @@ import (
 type sights struct {
 	mu        sync.Mutex
 	listed    bool
-	nodes     map[string]NodeView
+	nodes     map[string]coordinator.NodeView
 	templates map[string]uint64 // their versions
 }
 
@@ -22,25 +24,25 @@ type sights struct {
 const maxSeen = 10_000
 
 func newSights() *sights {
-	return &sights{nodes: make(map[string]NodeView), templates: make(map[string]uint64)}
+	return &sights{nodes: make(map[string]coordinator.NodeView), templates: make(map[string]uint64)}
 }
 
 // see takes in what Nomad shows.
-func (s *sights) see(in Input) {
+func (s *sights) see(in coordinator.Input) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch in := in.(type) {
-	case NodesListed:
+	case coordinator.NodesListed:
 		s.listed = true
 		clear(s.nodes)
 		for _, n := range in.Nodes {
 			s.nodes[n.ID] = n
 		}
-	case NodeChanged:
+	case coordinator.NodeChanged:
 		s.nodes[in.Node.ID] = in.Node
-	case NodeRemoved:
+	case coordinator.NodeRemoved:
 		delete(s.nodes, in.ID)
-	case TemplateSeen:
+	case coordinator.TemplateSeen:
 		if _, is := s.templates[in.Name]; is || len(s.templates) < maxSeen {
 			s.templates[in.Name] = in.Version
 		}
@@ -49,17 +51,17 @@ func (s *sights) see(in Input) {
 
 // tell hands all of it on, as Nomad's lists would: the templates first, since what is
 // decided with the nodes needs them. Nothing is told where Nomad was not heard.
-func (s *sights) tell(observe func(Input)) {
+func (s *sights) tell(observe func(coordinator.Input)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.listed {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.templates)) {
-		observe(TemplateSeen{Name: name, Version: s.templates[name]})
+		observe(coordinator.TemplateSeen{Name: name, Version: s.templates[name]})
 	}
-	var all NodesListed
-	for _, id := range sortedIDs(s.nodes) {
+	var all coordinator.NodesListed
+	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
 		all.Nodes = append(all.Nodes, s.nodes[id])
 	}
 	observe(all)

@@ -1,0 +1,32 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// archived looks for a gang that the core does not have.
+func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
+	g, err := l.cfg.Archive.Find(ctx, id)
+	if err != nil && !errors.Is(err, gang.ErrNotFound) {
+		err = fmt.Errorf("%w: it is not in Consul, and the archive does not answer: %w", gang.ErrNotNow, err)
+	}
+	return g, err
+}
+
+// noArchive has nothing, and forgets what it is given.
+type noArchive struct{}
+
+func (noArchive) Keep(context.Context, gang.Status) error { return nil }
+
+func (noArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
+	return gang.Status{}, fmt.Errorf("look for gang %s: %w", id, gang.ErrNotFound)
+}
+
+func (noArchive) Expire(context.Context, time.Time, func(gang.ID) bool) (bool, error) {
+	return false, nil
+}

@@ -1,0 +1,124 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+)
+
+// maxDamages bounds the damaged records that the log names one by one.
+const maxDamages = 100
+
+// readWithin is how long a new leader may keep the lock without deciding. 100,000 gangs take 10 s.
+const readWithin = 3 * time.Minute
+
+// load reads what the last term left, and keeps the lock meanwhile.
+func (l *Loop) load(ctx context.Context, held Term) (coordinator.Inheritance, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, readWithin, fmt.Errorf("the records were not read within %s: another agent may read them sooner", readWithin))
+	defer cancel()
+	type result struct {
+		coordinator.Inheritance
+		err error
+	}
+	done := make(chan result, 1)
+	go func() {
+		found, err := l.read(ctx)
+		done <- result{found, err}
+	}()
+	tick := time.NewTicker(tickEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case r := <-done:
+			return r.Inheritance, r.err
+		case <-tick.C:
+			held.Pulse()
+		case <-held.Lost():
+			return coordinator.Inheritance{}, errors.New("the lock in Consul was lost while the records were read")
+		case <-ctx.Done():
+			return coordinator.Inheritance{}, context.Cause(ctx)
+		}
+	}
+}
+
+func (l *Loop) read(ctx context.Context) (coordinator.Inheritance, error) {
+	found, err := l.readFollowed(ctx)
+	if err == nil && found == nil {
+		found, err = l.readAll(ctx)
+	}
+	if err != nil {
+		return coordinator.Inheritance{}, fmt.Errorf("take over: %w", err)
+	}
+	for i, damage := range found.Damages {
+		l.cfg.Metrics.faults.Inc()
+		if i < maxDamages {
+			l.cfg.Log.Error("a damaged record is set aside", "key", damage.Key, "error", damage.Err, "then", damage.Then)
+		}
+	}
+	if more := len(found.Damages) - maxDamages; more > 0 {
+		l.cfg.Log.Error("more damaged records are set aside", "number", more)
+	}
+	return *found, nil
+}
+
+// readFollowed takes what this agent has followed. It returns nil where nothing
+// was, and where a record is damaged: it may have been put right by hand since,
+// which a follower does not hear of.
+func (l *Loop) readFollowed(ctx context.Context) (*coordinator.Inheritance, error) {
+	if l.cfg.Follower == nil {
+		return nil, nil
+	}
+	all, err := l.cfg.Follower.Take(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := coordinator.Reconcile(decodeAll(all))
+	if err != nil || len(found.Damages) > 0 {
+		return nil, err
+	}
+	return &found, nil
+}
+
+func (l *Loop) readAll(ctx context.Context) (*coordinator.Inheritance, error) {
+	var all []coordinator.KV
+	for _, prefix := range coordinator.Prefixes() {
+		kvs, err := l.cfg.Store.Load(ctx, prefix)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, kvs...)
+	}
+	found, err := coordinator.Reconcile(decodeAll(all))
+	return &found, err
+}
+
+// decodeAll fills in KV.Read on all processors, because nothing is scheduled
+// until the records are decoded. It returns its argument.
+func decodeAll(kvs []coordinator.KV) []coordinator.KV {
+	const chunk = 256
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(runtime.GOMAXPROCS(0), len(kvs)/chunk+1) {
+		workers.Go(func() {
+			for {
+				from := int(next.Add(chunk)) - chunk
+				if from >= len(kvs) {
+					return
+				}
+				for i := from; i < min(from+chunk, len(kvs)); i++ {
+					if kvs[i].Read == nil {
+						kvs[i].Read = coordinator.ReadAhead(kvs[i].Key, kvs[i].Value)
+					}
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return kvs
+}

@@ -1,0 +1,144 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (b *bench) faults(t *testing.T) float64 { return b.counted(t, "gangd_faults_total") }
+
+// counted is the sum of a counter, whatever its labels.
+func (b *bench) counted(t *testing.T, name string) (n float64) {
+	t.Helper()
+	r := prometheus.NewRegistry()
+	if err := b.loop.cfg.Metrics.Register(r); err != nil {
+		t.Fatal(err)
+	}
+	families, err := r.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			if f.GetName() == name {
+				n += m.GetCounter().GetValue()
+			}
+		}
+	}
+	return n
+}
+
+func TestADamagedRecordIsAFaultThatTheLogNames(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		b.set(func() {
+			maps.Copy(b.kv, aGang("whole", gang.Queued, ""))
+			b.kv["gangs/torn-00000000"] = []byte(`{"v":1,"id":"to`)
+		})
+		b.loses()
+		b.decidesAgain(t, ctx)
+		if a := answered(t, b.reads(ctx, "whole-00000000")); a.err != nil {
+			t.Errorf("the whole gang: %v", a.err)
+		}
+		if a := answered(t, b.reads(ctx, "torn-00000000")); !errors.Is(a.err, gang.ErrNotFound) {
+			t.Errorf("the damaged gang: %v", a.err)
+		}
+		if n := b.faults(t); n != 1 {
+			t.Errorf("%v faults are counted", n)
+		}
+		for _, words := range []string{"gangs/torn-00000000", "its 15 bytes begin with", "delete gangs/torn-00000000 and specs/torn-00000000"} {
+			if !strings.Contains(b.log.String(), words) {
+				t.Errorf("%q is not in the log: %s", words, b.log.String())
+			}
+		}
+		if string(b.kv["gangs/torn-00000000"]) != `{"v":1,"id":"to` {
+			t.Error("the damaged record is gone, or another")
+		}
+	})
+}
+
+// The desk asks again for the gang of a video that nobody knows, under the same ID: where that is damaged, it costs
+// the video, and no leader its term.
+func TestTheGangOfAVideoIsAskedForAgainAndIsDamaged(t *testing.T) {
+	for what, spoil := range map[string]func(kv map[string][]byte, id gang.ID){
+		"its record is damaged":        func(kv map[string][]byte, id gang.ID) { kv[gang.RecordKey(id)] = []byte("{") },
+		"its record is deleted":        func(kv map[string][]byte, id gang.ID) { delete(kv, gang.RecordKey(id)) },
+		"its specification is damaged": func(kv map[string][]byte, id gang.ID) { kv[gang.SpecKey(id)] = []byte("{") },
+		"its specification is deleted": func(kv map[string][]byte, id gang.ID) { delete(kv, gang.SpecKey(id)) },
+	} {
+		t.Run(what, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+				spec := simSpec(8, 8)
+				spec.Name, spec.Video = "video-3o0im9bc6v1k2f8q0a", "video_3o0im9bc6v1k2f8q0a5r7t4s9e"
+				made, err := b.loop.Submit(ctx, []gang.Spec{spec})
+				if err != nil {
+					t.Fatal(err)
+				}
+				b.set(func() { spoil(b.kv, made[0].ID) })
+				b.loses()
+				b.decidesAgain(t, ctx)
+				time.Sleep(time.Minute) // virtual: it learns what runs where
+				terms := b.campaigns()
+				var refused *gang.RefusedError
+				if _, err := b.loop.Submit(ctx, []gang.Spec{spec}); !errors.As(err, &refused) {
+					t.Errorf("asked for again: %v", err)
+				}
+				if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
+					t.Errorf("another gang: %v", err)
+				}
+				if after := b.campaigns(); after != terms {
+					t.Errorf("%d leaders have lost their terms", after-terms)
+				}
+			})
+		})
+	}
+}
+
+// The next term, too, must find that its GPUs are held.
+func TestWhatIsRepairedIsWritten(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		b.set(func() {
+			maps.Copy(b.kv, aGang("0", gang.Running, gang.LaneBusy))
+			b.kv[aLane("0")] = []byte("{")
+		})
+		b.loses()
+		time.Sleep(2 * restFirst) // virtual
+		synctest.Wait()
+		b.set(func() {
+			if l, err := gang.DecodeLane(aLane("0"), b.kv[aLane("0")]); err != nil || l.State != gang.LaneLost {
+				t.Errorf("the lane's record is %s, %v", b.kv[aLane("0")], err)
+			}
+			if r, err := gang.DecodeRecord("gangs/0-00000000", b.kv["gangs/0-00000000"]); err != nil || r.State == gang.Running {
+				t.Errorf("the gang's record is %+v, %v", r, err)
+			}
+		})
+	})
+}
+
+// An agent that is too old goes on asking, seldom, and leads once the record is
+// gone.
+func TestAnOlderGangdDoesNotLeadOverNewerRecords(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		b.set(func() { b.kv["gangs/new-00000000"] = []byte(`{"v":2}`) })
+		b.loses()
+		before := b.campaigns()
+		time.Sleep(time.Minute) // virtual
+		synctest.Wait()
+		if b.loop.Leading() {
+			t.Error("it leads")
+		}
+		if n := b.campaigns() - before; n > 20 {
+			t.Errorf("%d campaigns in a minute", n)
+		}
+		b.set(func() { delete(b.kv, "gangs/new-00000000") })
+		b.decidesAgain(t, ctx)
+	})
+}

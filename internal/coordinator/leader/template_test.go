@@ -1,0 +1,53 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestAGangTakesWhatItsTemplateSays(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		own := simSpec(1, 1)
+		own.Estimate = time.Minute
+		specs := []gang.Spec{simSpec(1, 1), own}
+		statuses, err := b.loop.Submit(ctx, specs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, want := range []time.Duration{90 * time.Second, time.Minute} {
+			spec, err := gang.DecodeSpec("", b.kv[gang.SpecKey(statuses[i].ID)])
+			if err != nil || spec.Estimate != want || statuses[i].Spec.Estimate != want {
+				t.Errorf("gang %d has the estimate %s, and %s in the store, want %s (%v)", i, statuses[i].Spec.Estimate, spec.Estimate, want, err)
+			}
+			if spec.ReadyTimeout != 10*time.Minute {
+				t.Errorf("gang %d may load for %s by the store", i, spec.ReadyTimeout)
+			}
+		}
+		if specs[0].Estimate != 0 {
+			t.Error("the caller's specification was changed")
+		}
+	})
+}
+
+func TestLanesAreOpenedFromTheTemplateThatWasChecked(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		b.set(func() { b.refuse = fmt.Errorf("open lane: %w", coordinator.ErrTemplateVersion) })
+		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(linger + 2*commitEvery) // until all is written
+		synctest.Wait()
+		b.set(func() {
+			// The one that is gone is not asked for again.
+			if len(b.opened) != 2 || b.opened[0].TemplateVersion != 7 || b.opened[1].TemplateVersion != 0 {
+				t.Errorf("opened %+v", b.opened)
+			}
+		})
+	})
+}

@@ -1,0 +1,60 @@
+// Package ledger accounts for the GPU time that tenants have used.
+package ledger
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Ledger holds one account for each tenant that has been charged.
+type Ledger struct {
+	accounts *writeset.Table[gang.Account]
+	halfLife time.Duration
+}
+
+// New returns an empty ledger whose past usage decays with the given half-life.
+func New(writes *writeset.Set, halfLife time.Duration) *Ledger {
+	return &Ledger{writeset.NewTable[gang.Account](writes, writeset.Account, gang.AccountKey), halfLife}
+}
+
+// Restore loads stored accounts.
+func (l *Ledger) Restore(accounts []*gang.Account) {
+	for _, a := range accounts {
+		l.accounts.Load(a.Tenant, *a)
+	}
+}
+
+// Charge records that a tenant held GPUs for an interval.
+func (l *Ledger) Charge(tenant string, gpus int, from, until time.Time) {
+	a, ok := l.accounts.Get(tenant)
+	if !ok {
+		a = gang.Account{Version: gang.SchemaVersion, Tenant: tenant}
+	}
+	a.Charge(gpus, from, until, l.halfLife)
+	l.accounts.Put(tenant, a)
+}
+
+// Decayed returns each tenant's decayed past usage, in GPUs.
+func (l *Ledger) Decayed(now time.Time) map[string]float64 {
+	out := make(map[string]float64, l.accounts.Len())
+	for tenant, a := range l.accounts.All() {
+		out[tenant] = a.PastAt(now, l.halfLife)
+	}
+	return out
+}
+
+// Totals returns each tenant's total usage, in GPU-milliseconds.
+func (l *Ledger) Totals() map[string]int64 {
+	out := make(map[string]int64, l.accounts.Len())
+	for tenant, a := range l.accounts.All() {
+		out[tenant] = a.GPUMillis
+	}
+	return out
+}
+
+// Expire deletes the accounts last charged before a time, except those to keep.
+func (l *Ledger) Expire(before time.Time, keep func(tenant string) bool) {
+	l.accounts.DeleteFunc(func(a gang.Account) bool { return a.At < gang.Millis(before) && !keep(a.Tenant) })
+}

@@ -1,0 +1,220 @@
+package nodes
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// host is what the processes of a machine say, found by the GPUs it has.
+type host struct {
+	uuids  []string // of all GPUs that it ever had: some may be another host's by now
+	gpus   []GPU
+	driver bool // its driver plugin can be reached
+	silent bool
+	// inventoryDueSince is when inventory became inventoryAwaited.
+	inventory         inventoryState
+	inventoryDueSince time.Time
+	// silentSince is when it became silent last.
+	silentSince time.Time
+	// spot: it may be taken away; goneAt is when it will be, as notice says.
+	spot   bool
+	goneAt time.Time
+	notice string
+	// plugin and clockAhead are as DriverUp has them.
+	plugin     string
+	clockAhead time.Duration
+}
+
+// inventoryState says whether a report from a host's device plugin is outstanding.
+type inventoryState int
+
+const (
+	inventoryNotDue  inventoryState = iota // received, or no driver plugin has connected
+	inventoryAwaited                       // only the driver plugin has reported
+	inventoryOverdue                       // awaited for longer than InventoryTimeout
+)
+
+// host finds the host that has one of the GPUs, or makes it.
+func (r *Registry) host(uuids []string) *host {
+	var h *host
+	for _, u := range uuids {
+		if h = r.hosts[u]; h != nil {
+			break
+		}
+	}
+	if h == nil {
+		h = new(host)
+	}
+	for _, u := range uuids {
+		if r.hosts[u] == h {
+			continue
+		}
+		r.hosts[u] = h
+		if !slices.Contains(h.uuids, u) { // else another host had it meanwhile
+			h.uuids = append(h.uuids, u)
+		}
+	}
+	return h
+}
+
+// noticeSlack is how much the way of a notice to gangd may move its time.
+const noticeSlack = time.Second
+
+// DriverUp takes in what a host's driver plugin says. A notice that is told again
+// is reckoned anew, and stands as it was first told if that is about the same.
+func (r *Registry) DriverUp(in Driver) {
+	h := r.host(in.UUIDs)
+	h.driver, h.spot = true, in.Spot
+	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
+		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
+	}
+	h.plugin, h.clockAhead = in.Plugin, in.ClockAhead
+	if in.Notice == nil {
+		h.goneAt, h.notice = time.Time{}, ""
+	} else if goneAt := r.hooks.Now().Add(in.Notice.Left); in.Notice.Reason != h.notice || goneAt.Sub(h.goneAt).Abs() > noticeSlack {
+		h.goneAt, h.notice = goneAt, in.Notice.Reason
+	}
+	r.Refresh(in.UUIDs)
+}
+
+// SetInventory applies a device plugin's report and returns the newly failed GPUs.
+func (r *Registry) SetInventory(gpus []GPU) (failed []GPU) {
+	uuids := make([]string, len(gpus))
+	for i, g := range gpus {
+		uuids[i] = g.UUID
+	}
+	h := r.host(uuids)
+	for _, g := range gpus {
+		was := r.lastKnown(h, g.UUID)
+		if was.Healthy && !g.Healthy {
+			r.faults.add(g.UUID, r.hooks.Now())
+		}
+		if g.Failed && !was.Failed {
+			failed = append(failed, g)
+		}
+	}
+	h.gpus, h.inventory = gpus, inventoryNotDue
+	r.Refresh(uuids)
+	return failed
+}
+
+// lastKnown is a GPU as its device plugin told it last, or else as Nomad shows it: what an earlier
+// leader was told of it may not have been acted on.
+func (r *Registry) lastKnown(h *host, uuid string) (was GPU) {
+	if i := slices.IndexFunc(h.gpus, func(g GPU) bool { return g.UUID == uuid }); i >= 0 {
+		return h.gpus[i]
+	}
+	for _, n := range r.shown[uuid] {
+		was = n.view.Devices[uuid]
+	}
+	return was
+}
+
+// HostForgotten is for how long nothing is heard of a host before what it said may be
+// forgotten. One that is heard again says it again: its driver plugin with a new stream, since streams
+// that carry nothing are ended soon, and its device plugin within minutes.
+const HostForgotten = time.Minute
+
+// InventoryTimeout is how long Nomad's word is taken for the GPUs of a host whose device plugin says nothing.
+// It says them again within four minutes (link.RunDevice), and is the only one who tells of failures.
+const InventoryTimeout = 5 * time.Minute
+
+// missInventories looks for hosts whose device plugins have never reached this leader.
+func (r *Registry) missInventories() {
+	for _, u := range sortedIDs(r.hosts) {
+		if h := r.hosts[u]; h.inventory == inventoryAwaited && r.hooks.Now().Sub(h.inventoryDueSince) >= InventoryTimeout {
+			h.inventory = inventoryOverdue
+			r.Refresh([]string{u})
+		}
+	}
+}
+
+// SweepHosts looks at all hosts once a minute, and drops what those said whose machines were taken away:
+// nothing is heard of them, and Nomad shows none of their GPUs, which no lane is on.
+func (r *Registry) SweepHosts() {
+	if r.hooks.Now().Before(r.hostsSwept.Add(HostForgotten)) {
+		return
+	}
+	r.hostsSwept = r.hooks.Now()
+	r.missInventories()
+	maps.DeleteFunc(r.hosts, func(u string, h *host) bool {
+		return h.silent && !h.driver && r.hooks.Now().Sub(h.silentSince) >= HostForgotten && len(r.shown[u]) == 0 && r.hooks.Holder(u) == nil
+	})
+}
+
+func (r *Registry) hostOf(n *node) *host {
+	for _, u := range sortedIDs(n.view.Devices) {
+		if h := r.hosts[u]; h != nil {
+			return h
+		}
+	}
+	return nil
+}
+
+// ClockError is how far the clocks of nodes are before this agent's, as the one in the middle
+// has it: a leader whose clock is months ahead would remove what is to stay.
+func (r *Registry) ClockError() time.Duration {
+	var ahead []time.Duration
+	seen := make(map[*host]bool)
+	for _, h := range r.hosts {
+		if h.driver && !seen[h] {
+			seen[h] = true
+			ahead = append(ahead, h.clockAhead)
+		}
+	}
+	if len(ahead) == 0 {
+		return 0
+	}
+	slices.Sort(ahead)
+	return ahead[len(ahead)/2]
+}
+
+// DriverDown records that the driver plugin of the host with these GPUs disconnected.
+func (r *Registry) DriverDown(uuids []string) {
+	r.host(uuids).driver = false
+	r.Refresh(uuids)
+}
+
+// MarkSilent records that the host with these GPUs has missed its heartbeats.
+// It returns the UUIDs of all GPUs of that host.
+func (r *Registry) MarkSilent(uuids []string) []string {
+	h := r.host(uuids)
+	if !h.silent {
+		h.silent, h.silentSince = true, r.hooks.Now()
+	}
+	r.Refresh(uuids)
+	return slices.DeleteFunc(slices.Clone(h.uuids), func(u string) bool { return r.hosts[u] != h })
+}
+
+// MarkHeard reverses MarkSilent.
+func (r *Registry) MarkHeard(uuids []string) {
+	r.host(uuids).silent = false
+	r.Refresh(uuids)
+}
+
+// Silent reports whether any of the GPUs is on a silent host.
+func (r *Registry) Silent(uuids []string) bool {
+	return slices.ContainsFunc(uuids, func(u string) bool { h := r.hosts[u]; return h != nil && h.silent })
+}
+
+// Leaving reports whether the host with these GPUs has a spot termination notice.
+func (r *Registry) Leaving(uuids []string) bool {
+	for _, u := range uuids {
+		if h := r.hosts[u]; h != nil {
+			return !h.goneAt.IsZero()
+		}
+	}
+	return false
+}
+
+// Plugin returns a node's driver plugin version and how far its clock is ahead,
+// or zero values if the plugin has not reported.
+func (r *Registry) Plugin(id string) (version string, clockAhead time.Duration) {
+	if n := r.nodes[id]; n != nil {
+		if h := r.hostOf(n); h != nil {
+			return h.plugin, h.clockAhead
+		}
+	}
+	return "", 0
+}

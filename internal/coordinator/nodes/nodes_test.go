@@ -1,0 +1,45 @@
+package nodes
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+func TestOnlySoManyFaultsAreKept(t *testing.T) {
+	var f faultLog
+	at := time.Unix(0, 0)
+	for i := range maxFaults + 3 {
+		f.add(fmt.Sprint("GPU-", i/2), at)
+	}
+	if len(f.told) != maxFaults || f.of("GPU-0") != 0 || f.of("GPU-1") != 1 || f.of("GPU-2") != 2 {
+		t.Errorf("%d are kept; of the oldest %d, %d and %d", len(f.told), f.of("GPU-0"), f.of("GPU-1"), f.of("GPU-2"))
+	}
+	if f.forget(at.Add(FaultsFor)); len(f.told) != 0 || len(f.counts) != 0 {
+		t.Errorf("a day later %d are kept, of %d GPUs", len(f.told), len(f.counts))
+	}
+}
+
+func TestAFullNodeIsTriedAgainOnceOthersHoldLess(t *testing.T) {
+	v := View{ID: "n", Ready: true, Foreign: cluster.Room{CPUMHz: 500, MemoryMiB: 100}, HeldBy: map[string]string{"GPU-0": "web"}}
+	for _, c := range []struct {
+		name   string
+		change func(*View)
+		want   bool
+	}{
+		{"nothing", func(*View) {}, false},
+		{"they hold more", func(v *View) { v.Foreign.MemoryMiB = 200 }, false},
+		{"they hold another GPU", func(v *View) { v.HeldBy = map[string]string{"GPU-0": "web", "GPU-1": "web"} }, false},
+		{"they hold less memory", func(v *View) { v.Foreign.MemoryMiB = 50 }, true},
+		{"they hold less CPU", func(v *View) { v.Foreign.CPUMHz = 50 }, true},
+		{"they hold no GPU", func(v *View) { v.HeldBy = nil }, true},
+		{"it has more memory", func(v *View) { v.Capacity.MemoryMiB = 1000 }, true},
+	} {
+		now := v
+		if c.change(&now); mayHaveRoom(v, now) != c.want {
+			t.Errorf("%s: it may have room now: %t", c.name, !c.want)
+		}
+	}
+}

@@ -1,0 +1,202 @@
+// Package nodes merges what Nomad and the node plugins report into the
+// scheduler's description of each node.
+package nodes
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Hooks connect a Registry to the rest of the coordinator. All are required.
+type Hooks struct {
+	// Now returns the time of the current step.
+	Now func() time.Time
+	// Holder returns the newest lane that holds a GPU, or nil.
+	Holder func(uuid string) *gang.Lane
+	// Quarantined returns why a GPU is quarantined, and whether it is.
+	Quarantined func(uuid string) (string, bool)
+	// Down is called when Nomad gives up on a node, before Changed.
+	Down func(id string)
+	// Changed is called whenever the scheduler's description of a node changes.
+	Changed func(cluster.Spec)
+}
+
+// Registry owns what is known about nodes, their hosts and their GPUs.
+type Registry struct {
+	hooks  Hooks
+	levels int // number of topology levels
+
+	nodes   map[string]*node   // by ID
+	shown   map[string][]*node // by the GPU UUIDs that Nomad lists for them
+	noRoom  map[string]*node   // nodes in backoff, by ID
+	changes uint64             // counts updates from Nomad
+	listed  bool
+
+	hosts      map[string]*host // by the UUID of each of their GPUs
+	hostsSwept time.Time
+	faults     faultLog
+}
+
+// New returns an empty registry for a topology with the given number of levels.
+func New(levels int, hooks Hooks) *Registry {
+	return &Registry{
+		hooks: hooks, levels: levels,
+		nodes: make(map[string]*node), shown: make(map[string][]*node),
+		noRoom: make(map[string]*node), hosts: make(map[string]*host),
+	}
+}
+
+// node is a node as Nomad shows it, with the last thing that the engine was
+// told of it.
+type node struct {
+	view View
+	gone bool
+	// changed orders nodes by when Nomad told of them last.
+	changed uint64
+	told    cluster.Spec
+	// noRoomUntil ends the time in which nothing is placed here because Nomad
+	// found no room, or opened no lane, as noRoomWhy says.
+	noRoomUntil time.Time
+	noRoomWhy   string
+}
+
+// SetAll applies a full listing from Nomad. It does not remove unlisted nodes.
+func (r *Registry) SetAll(views []View) {
+	r.listed = true
+	r.nomadIsBack()
+	for _, v := range views {
+		r.Set(v)
+	}
+}
+
+// Listed reports whether a full listing has been applied.
+func (r *Registry) Listed() bool { return r.listed }
+
+// Set adds or updates a node.
+func (r *Registry) Set(v View) {
+	n := r.nodes[v.ID]
+	if n == nil {
+		n = new(node)
+		r.nodes[v.ID] = n
+	}
+	if !n.noRoomUntil.IsZero() && mayHaveRoom(n.view, v) {
+		n.noRoomUntil, n.noRoomWhy = time.Time{}, "" // it may be another matter now
+		delete(r.noRoom, v.ID)
+	}
+	r.show(n, v)
+	if v.Down {
+		r.hooks.Down(v.ID)
+	}
+	r.tell(n)
+}
+
+// show notes what Nomad shows of a node. A node that was set up anew has
+// another ID and the same GPUs: whoever else shows them is told again.
+func (r *Registry) show(n *node, v View) {
+	r.changes++
+	for u := range n.view.Devices {
+		if _, still := v.Devices[u]; !still {
+			r.hide(n, u)
+		}
+	}
+	n.view, n.gone, n.changed = v, false, r.changes
+	shared := make(map[string]*node)
+	for u := range v.Devices {
+		if !slices.Contains(r.shown[u], n) {
+			r.shown[u] = append(r.shown[u], n)
+		}
+		for _, other := range r.shown[u] {
+			if other != n {
+				shared[other.view.ID] = other
+			}
+		}
+	}
+	for _, id := range sortedIDs(shared) {
+		r.tell(shared[id])
+	}
+}
+
+func (r *Registry) hide(n *node, uuid string) {
+	r.shown[uuid] = slices.DeleteFunc(r.shown[uuid], func(o *node) bool { return o == n })
+	if len(r.shown[uuid]) == 0 {
+		delete(r.shown, uuid)
+	}
+}
+
+// Name is the name of a node, or its ID where none is known.
+func (r *Registry) Name(id string) string {
+	if n := r.nodes[id]; n != nil && n.view.Name != "" {
+		return n.view.Name
+	}
+	return id
+}
+
+// Remove marks a node as removed from Nomad, and reports whether that is new.
+// The node stays in the registry until Forget.
+func (r *Registry) Remove(id string) bool {
+	n := r.nodes[id]
+	if n == nil {
+		n = &node{view: View{ID: id, Domains: make([]string, r.levels)}}
+		r.nodes[id] = n
+	}
+	if n.gone {
+		return false
+	}
+	n.gone = true
+	r.hooks.Down(id)
+	r.tell(n)
+	return true
+}
+
+// Removed reports whether a node is removed and not yet forgotten.
+func (r *Registry) Removed(id string) bool { return r.nodes[id] != nil && r.nodes[id].gone }
+
+// Forget drops a node for which Removed is true.
+func (r *Registry) Forget(id string) {
+	n := r.nodes[id]
+	delete(r.nodes, id)
+	delete(r.noRoom, id)
+	for u := range n.view.Devices {
+		r.hide(n, u)
+	}
+}
+
+// Showing returns the IDs of the nodes for which Nomad lists a GPU. There are
+// several if a machine has registered again under a new ID.
+func (r *Registry) Showing(uuid string) (ids []string) {
+	for _, n := range r.shown[uuid] {
+		ids = append(ids, n.view.ID)
+	}
+	return ids
+}
+
+// Locate returns the node name and index of a GPU, or "" if no node has it.
+func (r *Registry) Locate(uuid string) (name string, index int) {
+	for _, n := range r.shown[uuid] {
+		if !n.gone {
+			name, index = cmp.Or(n.view.Name, n.view.ID), n.view.Devices[uuid].Index
+		}
+	}
+	return name, index
+}
+
+// Unreported describes a node that is ready in Nomad but not yet schedulable.
+// It returns "" if there is none.
+func (r *Registry) Unreported() string {
+	if len(r.nodes) == 0 {
+		return "all nodes"
+	}
+	for _, id := range sortedIDs(r.nodes) {
+		if n := r.nodes[id]; n.view.Ready && n.view.Eligible && !n.told.Schedulable {
+			return "node " + r.Name(id)
+		}
+	}
+	return ""
+}
+
+func sortedIDs[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

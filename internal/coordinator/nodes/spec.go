@@ -1,0 +1,133 @@
+package nodes
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Refresh tells the engine of the nodes that have these GPUs.
+func (r *Registry) Refresh(uuids []string) {
+	found := make(map[string]*node)
+	for _, u := range uuids {
+		for _, n := range r.shown[u] {
+			found[n.view.ID] = n
+		}
+	}
+	for _, id := range sortedIDs(found) {
+		r.tell(found[id])
+	}
+}
+
+// tell hands a node to the engine, if what counts has changed.
+func (r *Registry) tell(n *node) {
+	spec := r.compose(n)
+	if reflect.DeepEqual(spec, n.told) {
+		return
+	}
+	n.told = spec
+	r.hooks.Changed(spec)
+}
+
+// compose makes one description of a node out of Nomad's view and its host's
+// words.
+func (r *Registry) compose(n *node) cluster.Spec {
+	spec := cluster.Spec{ID: n.view.ID, Name: n.view.Name, Domains: n.view.Domains, Draining: n.view.Draining,
+		Capacity: n.view.Capacity, CoreMHz: n.view.CoreMHz, Foreign: n.view.Foreign}
+	h := r.hostOf(n)
+	if h != nil && len(h.gpus) > 0 {
+		for _, g := range h.gpus {
+			spec.GPUs = append(spec.GPUs, r.gpu(n, g))
+		}
+	} else { // what Nomad remembers, until the device plugin speaks again, which may take minutes
+		for _, u := range sortedIDs(n.view.Devices) {
+			spec.GPUs = append(spec.GPUs, r.gpu(n, n.view.Devices[u]))
+		}
+		slices.SortStableFunc(spec.GPUs, func(a, b cluster.GPU) int { return cmp.Compare(a.Index, b.Index) }) // as it will tell them
+	}
+	if h != nil {
+		spec.Spot, spec.GoneAt = h.spot, h.goneAt
+	}
+	spec.State, spec.Why = n.state(h)
+	spec.Schedulable = spec.State == cluster.NodeReady
+	return spec
+}
+
+// gpu is a GPU as the engine should see it: in order if its host and Nomad say
+// so. A client tells Nomad's servers of its devices 5 to 10 s after a change
+// (nodeUpdateRetryIntv in client/client.go of Nomad 1.6, and up to as much at
+// random): until then Nomad would not place a lane there.
+func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
+	out := cluster.GPU{UUID: g.UUID, Index: g.Index, Model: g.Model, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Faults: r.faults.of(g.UUID)}
+	if why, is := r.hooks.Quarantined(g.UUID); is {
+		out.Healthy, out.Reason = false, "in quarantine: "+why
+	}
+	if !out.Healthy {
+		return out
+	}
+	if device, listed := n.view.Devices[g.UUID]; !listed {
+		out.Healthy, out.Reason = false, "Nomad does not list it yet"
+	} else if !device.Healthy {
+		out.Healthy, out.Reason = false, "it is sound again; its Nomad client tells the servers so within 10 s"
+	} else if job := n.view.HeldBy[g.UUID]; job != "" {
+		out.Healthy, out.Reason, out.Job = false, "held by Nomad job "+job, job
+	} else if by := r.elsewhere(n, g.UUID); by != "" {
+		out.Healthy, out.Reason = false, by
+	}
+	return out
+}
+
+// state is that of a node; why says why it may take no new members, and is empty
+// when it may.
+func (n *node) state(h *host) (state cluster.NodeState, why string) {
+	switch {
+	case n.gone:
+		return cluster.NodeDown, "Nomad no longer knows it"
+	case n.view.Down:
+		return cluster.NodeDown, "Nomad calls it down"
+	case !n.view.Ready:
+		return cluster.NodeDown, "Nomad does not call it ready"
+	case n.view.Draining:
+		return cluster.NodeDraining, "a drain was ordered in Nomad"
+	case !n.view.Eligible:
+		return cluster.NodeIneligible, "it was made ineligible in Nomad"
+	case h == nil:
+		return cluster.NodeUnknown, "no plugin of gangd has spoken for it; see the logs of its Nomad agent"
+	case h.silent:
+		return cluster.NodeSilent, "nothing is heard from its plugins and keepers"
+	case !h.goneAt.IsZero():
+		return cluster.NodeLeaving, fmt.Sprintf("it will be taken away at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
+	case !h.driver:
+		return cluster.NodeUnknown, "its driver plugin is not connected; see the logs of its Nomad agent"
+	case h.inventory == inventoryOverdue:
+		return cluster.NodeUnknown, "its device plugin does not tell its GPUs; see the logs of its Nomad agent"
+	case !n.noRoomUntil.IsZero():
+		return cluster.NodeFull, n.noRoomWhy
+	}
+	return cluster.NodeReady, ""
+}
+
+// elsewhere says who has a GPU that a node shows: a lane that was opened while
+// its node had another ID, or the node that shows it by now; empty for nobody.
+func (r *Registry) elsewhere(n *node, uuid string) string {
+	if l := r.hooks.Holder(uuid); l != nil && l.Node != n.view.ID {
+		return fmt.Sprintf("lane %s holds it, from when this was node %s", l.ID, l.Node)
+	}
+	for _, o := range r.shown[uuid] {
+		if o != n && !o.gone && o.newer(n) {
+			return fmt.Sprintf("node %s shows it too, and later", o.view.ID)
+		}
+	}
+	return ""
+}
+
+// newer reports whether of two nodes with one GPU this one has it.
+func (n *node) newer(o *node) bool {
+	if n.view.Ready != o.view.Ready {
+		return n.view.Ready
+	}
+	return n.changed > o.changed
+}

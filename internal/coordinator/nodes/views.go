@@ -1,0 +1,58 @@
+package nodes
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// View is a node as Nomad shows it.
+type View struct {
+	ID   string
+	Name string
+	// Ready: Nomad's status is ready. Down: Nomad has given the node up.
+	Ready, Down, Eligible, Draining bool
+	// Domains has one name for each level, widest first.
+	Domains []string
+	// Devices are the GPUs that Nomad can pin, by UUID, as it shows them: their
+	// health is seconds old.
+	Devices map[string]GPU
+	// Capacity is what the node has for tasks beside GPUs, CoreMHz the CPU of one
+	// of its cores, Foreign what other jobs hold of that; 0 where it is not known.
+	// HeldBy names the job that holds a GPU, by the GPU's UUID.
+	Capacity, Foreign cluster.Room
+	CoreMHz           int
+	HeldBy            map[string]string
+}
+
+// GPU is a GPU as its device plugin shows it, or showed it to Nomad.
+type GPU struct {
+	UUID         string
+	Index        int
+	Model        string
+	MemoryMiB    int
+	Island, NUMA int
+	Healthy      bool
+	Reason       string
+	// Failed: what runs on it cannot go on. Else an unhealthy GPU only takes nothing
+	// new.
+	Failed bool
+}
+
+// SpotNotice says how long a spot host will still be there, and why not longer.
+type SpotNotice struct {
+	Left   time.Duration
+	Reason string
+}
+
+// Driver is what a host's driver plugin reports.
+type Driver struct {
+	UUIDs []string
+	// Spot hosts may be taken away. Notice is there once it is known when.
+	Spot   bool
+	Notice *SpotNotice
+	// Plugin is the version of the driver plugin; ClockAhead how far the host's clock
+	// is before gangd's. They are for people to see.
+	Plugin     string
+	ClockAhead time.Duration
+}

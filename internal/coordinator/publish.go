@@ -1,0 +1,61 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// publisher writes the manifests of finished gangs, and retries with backoff.
+type publisher struct {
+	*env
+
+	unpublished map[gang.ID]*entry // waiting for a retry
+}
+
+// publication is the publisher's state for one attempt.
+type publication struct {
+	done              bool
+	retryAt, deadline time.Time
+	pause             time.Duration // before the next retry
+}
+
+func (p *publisher) complete(g *entry) {
+	g.publication.done = true
+	delete(p.unpublished, g.rec.ID)
+}
+
+func (p *publisher) abandon(g *entry) { delete(p.unpublished, g.rec.ID) }
+
+func (p *publisher) retryLater(g *entry, err error) {
+	s := &g.publication
+	s.retryAt, s.pause = p.now.Add(s.pause), min(2*s.pause, publishMost)
+	p.unpublished[g.rec.ID] = g
+	p.note("the result of a gang could not be published; it is tried again", "gang", g.rec.ID, "at", s.retryAt, "error", err)
+}
+
+func (g *entry) manifest() Publish {
+	return Publish{Run: g.run(), Manifest: Manifest{
+		Gang: g.rec.ID, Attempt: g.rec.Attempt, Fence: g.rec.Fence, Artifact: g.rec.Artifact, Thumbnail: g.rec.Thumbnail,
+	}}
+}
+
+// publish has a finished gang's manifest written, for the first time.
+func (p *publisher) publish(g *entry) {
+	g.publication = publication{pause: publishFirst, deadline: p.now.Add(publishWithin)}
+	p.act(g.manifest())
+}
+
+// publishAgain has manifests written that could not be.
+func (p *publisher) publishAgain() {
+	for _, id := range sortedIDs(p.unpublished) {
+		g := p.unpublished[id]
+		if p.now.Before(g.publication.retryAt) {
+			continue
+		}
+		delete(p.unpublished, id)
+		if g.rec.State == gang.Finishing && !g.publication.done {
+			p.act(g.manifest())
+		}
+	}
+}
