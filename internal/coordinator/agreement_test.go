@@ -131,7 +131,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.setBack(snapshot)
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
-		if why := w.core.gangs.get(id).rec.Attempts[0].Why; !strings.Contains(why, "others would begin it") {
+		if why := w.core.gangs.get(id).rec.Attempts[0].Why; !mentions(why, "Consul", "snapshot") {
 			t.Errorf("its first attempt ended so: %s", why)
 		}
 	},

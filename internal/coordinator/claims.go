@@ -16,10 +16,10 @@ func (v View) NotOwned(who string, lane gang.LaneID, uuids []string) string {
 	}
 	for _, u := range uuids {
 		if shown := v.core.nodes.Showing(u); len(shown) > 0 && !slices.ContainsFunc(shown, func(id string) bool { return is(id, id) }) {
-			return fmt.Sprintf("GPU %s is of %s", u, v.core.nodes.Name(shown[0]))
+			return fmt.Sprintf("GPU %s belongs to %s", u, v.core.nodes.Name(shown[0]))
 		}
 		if l := v.core.lanes.holder(u); l != nil && !is(l.rec.Node, l.rec.NodeName) {
-			return fmt.Sprintf("GPU %s is of %s", u, v.core.nodes.Name(l.rec.Node))
+			return fmt.Sprintf("GPU %s belongs to %s", u, v.core.nodes.Name(l.rec.Node))
 		}
 	}
 	return ""

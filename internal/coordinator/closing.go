@@ -117,7 +117,7 @@ func (c *Core) lanePurged(in LanePurged) {
 	l.purge = purgeDone
 	if in.Err != nil {
 		l.purge, l.purgeAt = purgeNone, c.now.Add(purgeAgain)
-		c.note("jobs of a lane could not be purged; it is tried again", "lane", in.Lane, "job", l.rec.Job, "error", in.Err)
+		c.note("failed to purge lane jobs; will retry", "lane", in.Lane, "job", l.rec.Job, "error", in.Err)
 		return
 	}
 	c.release(l)
@@ -127,9 +127,9 @@ func (c *Core) lanePurged(in LanePurged) {
 // that of a lost one has; its GPUs are held until the keeper, or Nomad, says that its processes ended.
 func (c *Core) abandon(l *lane) {
 	l.abandoned = true
-	l.rec.Why = clip(fmt.Sprintf("its processes did not end when they were told to; look for what they hang in on %s", c.nodes.Name(l.rec.Node)))
+	l.rec.Why = clip(fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", c.nodes.Name(l.rec.Node)))
 	c.touch(l)
-	c.note("a lane does not close; its GPUs stay held", "lane", l.rec.ID, "gang", l.rec.Gang, "node", c.nodes.Name(l.rec.Node))
+	c.note("lane did not close; its GPUs remain reserved", "lane", l.rec.ID, "gang", l.rec.Gang, "node", c.nodes.Name(l.rec.Node))
 	c.isolate(l.rec.UUIDs, gang.Quarantine{Why: l.rec.Why, Gang: l.rec.Gang, Attempt: l.rec.Attempt, Lane: l.rec.ID})
 	if g := c.gangs.ofRun(l.laneRun()); g != nil {
 		c.settle(g)

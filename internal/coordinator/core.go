@@ -167,7 +167,7 @@ func (c *Core) dispatch(in Input) {
 	case keeperWord:
 		c.observeKeeper(in)
 	default:
-		c.fault("take in %T: the core does not know it", in)
+		c.fault("unknown input type %T", in)
 	}
 }
 
@@ -199,7 +199,7 @@ func (c *Core) carryOut(d scheduler.Decision) {
 			c.checkpoints.carryOn(g) // who it was to make room for needs it no more
 		}
 	default:
-		c.fault("carry out %T: the core does not know it", d)
+		c.fault("unknown decision type %T", d)
 	}
 }
 

@@ -58,13 +58,13 @@ func (c *Core) laneDeadlines(l *lane) {
 		c.release(l)
 	case l.rec.State == gang.LaneOpening && l.waitsForNomad() && c.now.Sub(l.blockedSince) > blockedAfter:
 		c.noRoomOn(l.rec.Node, l.blockedWhy)
-		c.unfit(l, fmt.Sprintf("Nomad finds no room for it on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy))
+		c.unfit(l, fmt.Sprintf("Nomad could not place the allocation on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy))
 	case (l.rec.State == gang.LaneClosing || l.yielding()) && l.connected && !l.abandoned && !c.now.Before(l.closeBy):
 		c.abandon(l)
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
 		c.idleDeadline(l)
 	case !l.connected && l.rec.Allocation != "" && !l.awayUntil.IsZero() && c.now.After(l.awayUntil):
-		c.loseLane(l, "its keeper is gone")
+		c.loseLane(l, "keeper disconnected")
 	}
 	if !l.purgeAt.IsZero() && c.now.After(l.purgeAt) {
 		l.purgeAt = zeroTime
@@ -83,7 +83,7 @@ func (c *Core) gangDeadlines(g *entry) {
 	case g.rec.State == gang.Launching && c.now.After(g.readyBy):
 		c.notReady(g)
 	case g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun:
-		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("it ran for %s, which is its max_run", g.spec.MaxRun), nil)
+		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("exceeded max_run of %s", g.spec.MaxRun), nil)
 	case g.rec.State == gang.Running:
 		c.checkpoints.deadlines(g)
 		if g.rec.State == gang.Running {
@@ -111,8 +111,8 @@ func (c *Core) notReady(g *entry) {
 		}
 	}
 	if len(late) == 0 { // all were, and one was told to run and did not answer
-		late = append(late, fmt.Sprintf("member %d on %s does not answer the order to run", blame.rec.Member, c.nodes.Name(blame.rec.Node)))
+		late = append(late, fmt.Sprintf("member %d on %s did not acknowledge the start order", blame.rec.Member, c.nodes.Name(blame.rec.Node)))
 	}
-	c.recover(g, fmt.Sprintf("not all members were ready within %s: %s; if they load that long, raise %s",
+	c.recover(g, fmt.Sprintf("not all members were ready within %s: %s; if loading takes longer, increase %s",
 		c.readyTimeout(g), strings.Join(late, ", "), g.whoseTimeout()), blame)
 }

@@ -67,7 +67,7 @@ func (f *engineFeed) tellSaved() {
 	f.saved = nil
 	for _, s := range saved {
 		if err := f.tell(s); err != nil {
-			f.env.fault("tell of a checkpoint: %w", err)
+			f.env.fault("report checkpoint to scheduler: %w", err)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func (f *engineFeed) tellSaved() {
 func (f *engineFeed) passTime() {
 	if at, any := f.Next(); any && f.env.deciding() && !f.env.now.Before(at) {
 		if err := f.tell(scheduler.Tick{}); err != nil {
-			f.env.fault("let time pass: %w", err)
+			f.env.fault("advance scheduler clock: %w", err)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func (f *engineFeed) passTime() {
 // soon.
 func (f *engineFeed) ending(g *entry) {
 	if err := f.tell(scheduler.Ending{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
-		f.env.fault("tell that a gang ends: %w", err) // unknown: all its GPUs are free
+		f.env.fault("report gang stop to scheduler: %w", err) // unknown: all its GPUs are free
 	}
 }
 
@@ -105,7 +105,7 @@ func (f *engineFeed) uuids(m gang.Member) []string {
 
 // placeholder makes a node known of which only lanes tell so far.
 func (f *engineFeed) placeholder(id string) {
-	spec := cluster.Spec{ID: id, Domains: make([]string, len(f.env.cfg.Rules.Levels)), State: cluster.NodeUnknown, Why: "Nomad has not told of it yet"}
+	spec := cluster.Spec{ID: id, Domains: make([]string, len(f.env.cfg.Rules.Levels)), State: cluster.NodeUnknown, Why: "not yet reported by Nomad"}
 	if err := f.tell(scheduler.NodeSet{Node: spec}); err != nil {
 		f.env.fault("restore node %s: %w", id, err)
 	}

@@ -43,7 +43,7 @@ func (e *env) note(text string, args ...any) { e.act(Note{text, args}) }
 func (e *env) move(g *entry, to gang.State) bool {
 	next, err := g.rec.State.Next(to)
 	if err != nil {
-		e.act(Fault{fmt.Errorf("move gang %s: %w", g.rec.ID, err)})
+		e.act(Fault{fmt.Errorf("change state of gang %s: %w", g.rec.ID, err)})
 		return false
 	}
 	g.rec.State = next

@@ -387,4 +387,4 @@ func (Tick) input()            {}
 
 // ErrPublished is wrapped where a manifest cannot be published because something
 // lies at its key that is none of the gang.
-var ErrPublished = errors.New("something else is published there already")
+var ErrPublished = errors.New("a conflicting manifest is already published")

@@ -84,7 +84,7 @@ func (c *Core) unmoved(g *entry) {
 	}
 	if len(deaf) == 1 && len(g.lanes) > 1 {
 		l := deaf[0]
-		c.blame(g, l, fmt.Sprintf("%s; alone the ranks of member %d on %s did not stop when they were told to", g.rec.Why, l.rec.Member, c.nodes.Name(l.rec.Node)))
+		c.blame(g, l, fmt.Sprintf("%s; only the ranks of member %d on %s ignored the stop request", g.rec.Why, l.rec.Member, c.nodes.Name(l.rec.Node)))
 	}
 }
 
@@ -118,13 +118,13 @@ func (c *Core) slow(g *entry, f rankhealth.Finding) {
 	if gain <= cost || !c.engine.roomBeside(l) || !c.checkpoints.save(g, true) {
 		return
 	}
-	why := fmt.Sprintf("%s; that is GPU %v on %s", f.Why, l.indexes(uuids), c.nodes.Name(l.rec.Node))
+	why := fmt.Sprintf("%s; GPU %v on %s", f.Why, l.indexes(uuids), c.nodes.Name(l.rec.Node))
 	for _, u := range uuids {
 		if by := l.clocks[u]; len(by) > 0 {
-			why += ", whose clocks are held down by " + strings.Join(by, " and ")
+			why += ", throttled by " + strings.Join(by, " and ")
 		}
 	}
-	c.note("a gang leaves a slow GPU", "gang", g.rec.ID, "why", why, "gain", gain, "cost", cost)
+	c.note("migrating gang off a straggler GPU", "gang", g.rec.ID, "why", why, "gain", gain, "cost", cost)
 	g.grace = &grace{kind: graceStraggler, stop: scheduler.Stop{ID: g.rec.ID, Attempt: g.rec.Attempt, Cause: leaveSlow}, by: c.now.Add(saveWithin), why: why}
 	c.nodes.AddFaults(uuids)
 }
@@ -188,12 +188,12 @@ func (c *Core) wrong(g *entry, from int, ranks []int, why string, of *lane) {
 			before++
 		}
 	}
-	why = fmt.Sprintf("%s; found at step %d", why, g.fastest)
+	why = fmt.Sprintf("%s; detected at step %d", why, g.fastest)
 	g.wrongFrom = max(1, from)
 	g.rec.UnsaveFrom(g.rec.Attempt, g.wrongFrom)
 	if before >= maxWrong {
 		c.endQuarantines(func(q gang.Quarantine) bool { return q.Gang == g.rec.ID && q.Lane == "" })
-		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("%s; %d attempts before it ended so, on other GPUs: its program or its params are wrong", why, before), of)
+		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("%s; %d earlier attempts failed the same way on other GPUs; check the program and its params", why, before), of)
 		return
 	}
 	run := g.run()

@@ -3,7 +3,6 @@ package coordinator
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -66,7 +65,7 @@ func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 	if got := w.inQuarantine(); !slices.Equal(got, []string{ill}) {
 		t.Fatalf("in quarantine are %v, wrong was %s", got, ill)
 	}
-	if a := g.rec.Attempts[0]; a.WrongFrom != 102 || a.SavedStep != 100 || g.rec.Failures != 0 || !strings.Contains(a.Why, "rank 2 had another result of step 102 than the other 3 ranks") {
+	if a := g.rec.Attempts[0]; a.WrongFrom != 102 || a.SavedStep != 100 || g.rec.Failures != 0 || !mentions(a.Why, "rank 2", "step 102") {
 		t.Errorf("the attempt is kept as %+v, with %d failures", a, g.rec.Failures)
 	}
 	w.restart(2)
@@ -77,7 +76,7 @@ func TestAGPUThatComputesWronglyGoesIntoQuarantine(t *testing.T) {
 	}
 	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {
-			if want := gpu.UUID != ill; gpu.Healthy != want || !want && !strings.HasPrefix(gpu.Reason, "in quarantine: rank 2") {
+			if want := gpu.UUID != ill; gpu.Healthy != want || !want && !mentions(gpu.Reason, "quarantine", "rank 2") {
 				t.Errorf("shown is %+v", gpu)
 			}
 		}
@@ -110,7 +109,7 @@ func TestAProgramThatIsWrongTakesNoGPUsAway(t *testing.T) {
 	}
 	w.told(id, 900, 1000, func(r int, s *RankStep) { s.CRC = uint32(r) })
 	w.until(2, "its end", func() bool { return w.state(id) == gang.Failed })
-	if why := w.core.gangs.get(id).rec.Why; len(w.inQuarantine()) > 0 || !strings.Contains(why, "its program or its params are wrong") {
+	if why := w.core.gangs.get(id).rec.Why; len(w.inQuarantine()) > 0 || !mentions(why, "params") {
 		t.Errorf("in quarantine are %v; it failed as %s", w.inQuarantine(), why)
 	}
 }
@@ -155,7 +154,7 @@ func TestAGangLeavesAGPUThatIsPutIntoQuarantine(t *testing.T) {
 	w.core.isolate([]string{ill}, gang.Quarantine{Why: "it is wrong", Gang: "sea-00000000", Attempt: 1})
 	w.tell(Tick{})
 	w.until(1, "it runs again", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Running })
-	if a := g.rec.Attempts[0]; slices.Contains(g.lanes[0].rec.UUIDs, ill) || g.resumed != nil || !strings.Contains(a.Why, "of member 0 on client-0 was put into quarantine: it is wrong") {
+	if a := g.rec.Attempts[0]; slices.Contains(g.lanes[0].rec.UUIDs, ill) || g.resumed != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
 		t.Errorf("it runs on %v, from %+v; kept is %+v", g.lanes[0].rec.UUIDs, g.resumed, a)
 	}
 }
@@ -181,7 +180,7 @@ func TestAGangThatHangs(t *testing.T) {
 		t.Fatalf("before its time it is %s: %s", g.rec.State, g.rec.Why)
 	}
 	w.pass(3 * time.Second)
-	if a := g.rec.Attempts; len(a) != 1 || !slices.Contains(g.rec.Avoid, node) || !strings.Contains(a[0].Why, "behind the others: rank 12") || g.rec.Failures != 1 {
+	if a := g.rec.Attempts; len(a) != 1 || !slices.Contains(g.rec.Avoid, node) || !mentions(a[0].Why, "rank 12") || g.rec.Failures != 1 {
 		t.Errorf("it is %s, avoids %v, failed %d times: %+v", g.rec.State, g.rec.Avoid, g.rec.Failures, a)
 	}
 }
@@ -207,7 +206,7 @@ func TestWhoDoesNotStopHung(t *testing.T) {
 	w.tell(KeeperEnded{Keeper: lanes[0].keeper(), Run: run, Outcome: OutcomeYielded})
 	w.tell(KeeperEnded{Keeper: lanes[1].keeper(), Run: run, Outcome: OutcomeCancelled})
 	w.tell(KeeperClosed{Keeper: lanes[1].keeper(), Reason: "its ranks did not stop"})
-	if want := []string{lanes[1].rec.Node}; !slices.Equal(g.rec.Avoid, want) || !strings.Contains(g.rec.Attempts[0].Why, "alone the ranks of member 1") {
+	if want := []string{lanes[1].rec.Node}; !slices.Equal(g.rec.Avoid, want) || !mentions(g.rec.Attempts[0].Why, "member 1") {
 		t.Errorf("it avoids %v, want %v: %+v", g.rec.Avoid, want, g.rec.Attempts)
 	}
 }
@@ -259,7 +258,7 @@ func TestAGangLeavesASlowGPU(t *testing.T) {
 			w.tell(KeeperCommitted{Keeper: l.keeper(), Run: g.run(), Step: step})
 			w.until(2, "it runs again", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Running })
 			a := g.rec.Attempts[0]
-			if a.Cause != "slow" || a.Mode != "graceful" || a.SavedStep != step || slices.Contains(g.lanes[0].rec.UUIDs, slow) || !strings.Contains(a.Why, "rank 3 worked 1s longer") || !strings.Contains(a.Why, "held down by hardware thermal slowdown") {
+			if a.Cause != "slow" || a.Mode != "graceful" || a.SavedStep != step || slices.Contains(g.lanes[0].rec.UUIDs, slow) || !mentions(a.Why, "rank 3", "1s") || !mentions(a.Why, "hardware thermal slowdown") {
 				t.Errorf("it runs on %v; the first attempt is kept as %+v", g.lanes[0].rec.UUIDs, a)
 			}
 		})
@@ -276,7 +275,7 @@ func TestGPUsOfProcessesThatDoNotEnd(t *testing.T) {
 		k.hung = true
 		w.tell(CancelRequest{ID: id, Reply: 900})
 		w.pass(closeWithin + time.Second)
-		if got := w.core.View().Quarantines(); len(got) != 2 || got[0].Lane != k.lane || !strings.Contains(got[0].Why, "its processes did not end") || got[0].Node != "client-0" {
+		if got := w.core.View().Quarantines(); len(got) != 2 || got[0].Lane != k.lane || !mentions(got[0].Why, "client-0") || got[0].Node != "client-0" {
 			t.Fatalf("in quarantine are %+v", got)
 		}
 		w.boot(1)

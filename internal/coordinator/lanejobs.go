@@ -92,9 +92,9 @@ func (c *Core) laneJob(j LaneJob) {
 		return
 	}
 	l.terminal, l.doomed = true, true
-	why := fmt.Sprintf("its allocation on %s ended: %s", c.nodes.Name(l.rec.Node), j.Message)
+	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.rec.Node), j.Message)
 	if j.Invalid {
-		c.invalid(l, "refuse its config", why)
+		c.invalid(l, "rejected its config", why)
 	}
 	switch {
 	case l.rec.State == gang.LaneClosed:
@@ -115,7 +115,7 @@ func (c *Core) laneJob(j LaneJob) {
 // pinned parent is stopped. A keeper that cannot be reached may run until its
 // lease ends.
 func (c *Core) laneJobGone(l *lane) {
-	const why = "its job was stopped or purged"
+	const why = "Nomad job was stopped or purged"
 	l.doomed = true
 	if l.rec.Allocation != "" && !l.connected {
 		c.loseLane(l, why)
@@ -150,7 +150,7 @@ func (c *Core) laneOpened(in LaneOpened) {
 	case errors.Is(in.Err, ErrTemplate):
 		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("template %s: %v", g.rec.Template, in.Err), nil)
 	case errors.Is(in.Err, ErrTemplateVersion): // of the newest, which cannot be gone
-		c.unfit(l, fmt.Sprintf("its lane on %s could not be opened: %v", c.nodes.Name(l.rec.Node), in.Err))
+		c.unfit(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.rec.Node), in.Err))
 	default:
 		c.notOpened(g, l, in.Err)
 	}

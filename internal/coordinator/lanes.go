@@ -116,7 +116,7 @@ func (p *lanePool) moveTo(l *lane, to gang.LaneState) bool {
 	}
 	next, err := l.rec.State.Next(to)
 	if err != nil {
-		p.act(Fault{fmt.Errorf("move lane %s of gang %s: %w", l.rec.ID, l.rec.Gang, err)})
+		p.act(Fault{fmt.Errorf("change state of lane %s of gang %s: %w", l.rec.ID, l.rec.Gang, err)})
 		return false
 	}
 	l.rec.State = next
@@ -176,7 +176,7 @@ func (c *Core) openWhenFree(l *lane) {
 			}
 			o.blocks = append(o.blocks, l)
 			l.behind++
-			c.closeIdle(o, fmt.Sprintf("its GPUs are wanted for gang %s", l.rec.Gang))
+			c.closeIdle(o, fmt.Sprintf("GPUs are needed for gang %s", l.rec.Gang))
 		}
 	}
 	if l.behind == 0 {
@@ -189,7 +189,7 @@ func (c *Core) openWhenFree(l *lane) {
 func (c *Core) makeRoom(l *lane) {
 	for _, o := range c.lanes.all() {
 		if o.rec.Node == l.rec.Node {
-			c.closeIdle(o, fmt.Sprintf("its CPU and memory are wanted for gang %s", l.rec.Gang))
+			c.closeIdle(o, fmt.Sprintf("CPU and memory are needed for gang %s", l.rec.Gang))
 		}
 	}
 }
@@ -219,16 +219,16 @@ func (p *lanePool) keeps(l *lane) bool {
 // is no such reason.
 func (p *lanePool) outdated(l *lane) string {
 	if p.gangs.templateVersion(l.rec.Template) > l.rec.TemplateVersion {
-		return "its template was changed"
+		return "template changed"
 	}
 	n := p.engine.Cluster().Node(l.rec.Node)
 	if n == nil || !n.Schedulable {
-		return "its node takes no more members"
+		return "node is unschedulable"
 	}
 	for _, index := range l.rec.GPUs {
 		for _, g := range n.GPUs {
 			if g.Index == index && !g.Healthy {
-				return fmt.Sprintf("its GPU %d is out of order: %s", index, g.Reason)
+				return fmt.Sprintf("GPU %d is unhealthy: %s", index, g.Reason)
 			}
 		}
 	}
@@ -261,7 +261,7 @@ func (c *Core) vacated(l *lane) {
 	}
 	if !c.lanes.keeps(l) {
 		l.order = min(l.order, orderRun) // no yield is pending any more
-		c.endLane(l, "its gang has left it")
+		c.endLane(l, "gang released the lane")
 		return
 	}
 	c.lanes.charge(l)
@@ -296,7 +296,7 @@ func (c *Core) idleDeadline(l *lane) {
 	if why := c.lanes.outdated(l); why != "" {
 		c.closeIdle(l, why)
 	} else if !c.now.Before(l.idleUntil) {
-		c.closeIdle(l, fmt.Sprintf("no gang had it for %s", c.cfg.LaneIdle))
+		c.closeIdle(l, fmt.Sprintf("idle for %s (lane_idle)", c.cfg.LaneIdle))
 	}
 }
 
@@ -311,6 +311,6 @@ func (p *lanePool) heat(l *lane, model string) {
 	}
 	warm := scheduler.Warm{Place: gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs}, Model: model}
 	if err := p.engine.tell(warm); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
-		p.fault("tell what is warm in lane %s: %w", l.rec.ID, err)
+		p.fault("report warm state of lane %s to scheduler: %w", l.rec.ID, err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 func (c *Core) launch(d scheduler.Start) {
 	g := c.gangs.get(d.ID)
 	if g == nil || d.Attempt != g.rec.Attempt+1 {
-		c.fault("launch gang %s, attempt %d: the engine started what the coordinator does not wait for", d.ID, d.Attempt)
+		c.fault("launch gang %s, attempt %d: unexpected start decision", d.ID, d.Attempt)
 		return
 	}
 	g.inEngine = false
@@ -68,7 +68,7 @@ func (l *lane) open() OpenLane {
 // that was admitted before is let go on.
 func (c *Core) admit(in KeeperAdmit) {
 	if in.Allocation == "" { // a lane without one counts as one that nobody was let into
-		c.act(RefuseLane{in.Keeper, "it does not say which allocation it is"})
+		c.act(RefuseLane{in.Keeper, "missing allocation ID"})
 		return
 	}
 	c.outrank(in)
@@ -103,7 +103,7 @@ func (p *lanePool) letIn(in KeeperAdmit) *lane {
 		p.touch(l)
 	}
 	if l == nil {
-		p.act(RefuseLane{in.Keeper, "gangd has no such lane: it was closed, or another cluster's gangd opened it"})
+		p.act(RefuseLane{in.Keeper, "unknown lane: it was closed or belongs to another gangd cluster"})
 		return nil
 	}
 	switch {
@@ -115,7 +115,7 @@ func (p *lanePool) letIn(in KeeperAdmit) *lane {
 		p.touch(l)
 		p.reach(l, partAdmitted)
 	case l.rec.Allocation != in.Allocation:
-		p.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is %s and admitted the allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
+		p.act(RefuseLane{in.Keeper, fmt.Sprintf("lane %s is %s and belongs to allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
 		return nil
 	}
 	return l
@@ -124,7 +124,7 @@ func (p *lanePool) letIn(in KeeperAdmit) *lane {
 // admitForGang lets the keeper of a lane in that has a gang, and has it go on with that.
 func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 	if c.gangs.active(l.laneRun()) == nil || l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneLost {
-		c.endLane(l, "its gang has been stopped")
+		c.endLane(l, "gang was stopped")
 		return
 	}
 	if in.State == KeeperIdle && c.endedInPart(c.gangs.active(l.laneRun())) {
@@ -219,7 +219,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 		g.rec.Times.Started = gang.Millis(c.now)
 		g.runBegan = c.now
 		if err := c.engine.tell(scheduler.Began{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil {
-			c.fault("tell that a gang runs: %w", err)
+			c.fault("report gang start to scheduler: %w", err)
 		}
 	}
 }

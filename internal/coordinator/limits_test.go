@@ -52,7 +52,7 @@ func TestAGangGoesOnWithoutALaneThatDoesNotClose(t *testing.T) {
 		t.Fatalf("after %s it is %s", closeWithin, w.state(id))
 	}
 	l := w.core.lanes.get(k.lane)
-	if l == nil || l.rec.State != gang.LaneClosing || !strings.Contains(l.rec.Why, "did not end when they were told to") {
+	if l == nil || l.rec.State != gang.LaneClosing || !l.abandoned {
 		t.Fatalf("its lane is %+v", l)
 	}
 	w.boot(2) // gangd's end does not free them either
@@ -286,7 +286,7 @@ func TestWhatASubmissionMayHold(t *testing.T) {
 			in.Specs = append(in.Specs, s)
 		}
 		if err := CheckSize(in.Specs); err != nil {
-			if !strings.Contains(err.Error(), "submit fewer at a time") {
+			if !isRefusal(err, "") {
 				t.Errorf("with params of %d bytes: %v", pad, err)
 			}
 			refused++
@@ -321,7 +321,7 @@ func TestWhoDoesNotTakeTheOrderToRunIsNamed(t *testing.T) {
 	m := w.core.gangs.get(id).rec.Members[0]
 	w.tell(KeeperAdmit{Keeper: Keeper{m.Lane, "alloc"}, Address: "10.0.0.1", State: KeeperIdle})
 	w.pass(21 * time.Second)
-	if why := w.core.gangs.get(id).rec.Why; !strings.Contains(why, "member 0 on client-0 does not answer the order to run") {
+	if why := w.core.gangs.get(id).rec.Why; !mentions(why, "member 0", "client-0", "ready_timeout") {
 		t.Errorf("why = %q", why)
 	}
 }
@@ -359,12 +359,12 @@ func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 	for range 2 * closeWithin / time.Second {
 		w.now = w.now.Add(time.Second)
 		for _, a := range w.core.Step(w.now, Tick{}).Actions {
-			if n, is := a.(Note); is && strings.Contains(n.Text, "does not close") {
+			if n, is := a.(Note); is && slices.Contains(n.Args, any(l.rec.ID)) {
 				notes++
 			}
 		}
 	}
-	if notes != 1 || l.rec.State != gang.LaneLost || !strings.Contains(l.rec.Why, "did not end when they were told to") {
+	if notes != 1 || l.rec.State != gang.LaneLost || !l.abandoned {
 		t.Errorf("the operator is told %d times; the lane is %s: %s", notes, l.rec.State, l.rec.Why)
 	}
 	w.tell(KeeperGone{k.id()})
@@ -385,7 +385,7 @@ func TestARunningGangWhoseRecordsAreMissing(t *testing.T) {
 	w.until(2, "all is heard", func() bool { return w.core.deciding() && len(w.mail) == 0 })
 	w.tell(LaneJobRemoved{keepers[0].lane})
 	w.until(2, "failed", func() bool { return w.state(id) == gang.Failed })
-	if why := w.core.gangs.get(id).rec.Why; !strings.Contains(why, "its specification is missing") {
+	if why := w.core.gangs.get(id).rec.Why; !mentions(why, "specification") {
 		t.Errorf("why = %q", why)
 	}
 

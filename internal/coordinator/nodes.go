@@ -66,7 +66,7 @@ func (c *Core) dropNode(id string) {
 		return
 	}
 	if err := c.engine.tell(scheduler.NodeGone{ID: id}); err != nil {
-		c.fault("forget node %s: %w", id, err)
+		c.fault("remove node %s: %w", id, err)
 		return
 	}
 	c.nodes.Forget(id)
@@ -75,14 +75,14 @@ func (c *Core) dropNode(id string) {
 // noRoomOn keeps a node from taking lanes for a while: Nomad places none
 // there, which may be for what other jobs of its hold.
 func (c *Core) noRoomOn(id, why string) {
-	c.nodes.BackOff(id, noRoomFor, "Nomad finds no room for lanes there: "+why)
+	c.nodes.BackOff(id, noRoomFor, "Nomad could not place a lane on this node: "+why)
 }
 
 // notOpened: Nomad's servers did not open a lane, as while they cannot be reached. That
 // is no failure of the gang, nor of the node: both rest, so that few are tried while
 // that lasts.
 func (c *Core) notOpened(g *entry, l *lane, err error) {
-	why := fmt.Sprintf("Nomad did not open a lane on %s: %v", c.nodes.Name(l.rec.Node), err)
+	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", c.nodes.Name(l.rec.Node), err)
 	g.rest(c.now.Add(nomadRests))
 	c.nodes.BackOff(l.rec.Node, nomadRests, clip(why))
 	c.stop(g, gang.Preempting, "", why, l)
@@ -95,7 +95,7 @@ func (c *Core) nodeDown(id string) {
 		if l.rec.Node != id || c.lanes.mayReturn(l) {
 			continue
 		}
-		c.loseLane(l, "its node is down")
+		c.loseLane(l, "node is down")
 	}
 }
 
@@ -106,7 +106,7 @@ func (c *Core) unreported() string {
 	}
 	for _, l := range c.lanes.all() { // who is not heard yet cannot take a gang
 		if l.rec.State == gang.LaneIdle && l.rec.Gang == "" && !l.connected {
-			return fmt.Sprintf("the idle lane %s on %s", l.rec.ID, c.nodes.Name(l.rec.Node))
+			return fmt.Sprintf("idle lane %s on %s", l.rec.ID, c.nodes.Name(l.rec.Node))
 		}
 	}
 	return ""
@@ -123,7 +123,7 @@ func (c *Core) beginDeciding() {
 		if c.now.Before(c.warmUntil) {
 			return
 		}
-		c.note("gangs are decided on though not all have reported since this agent leads", "after", warmUp, "missing", missing)
+		c.note("warm-up timed out; scheduling without reports from all nodes", "after", warmUp, "missing", missing)
 	}
 	c.phase = phaseDeciding
 	c.queue.enqueueAll()
@@ -155,7 +155,7 @@ func (v View) Nodes() []cluster.NodeStatus {
 // own GPUs wait until it answers, its lease has run out, or Nomad gives it up.
 func (c *Core) silence(uuids []string) {
 	for _, l := range c.lanes.holding(c.nodes.MarkSilent(uuids)) {
-		const why = "its node went silent"
+		const why = "node missed its heartbeats"
 		if g := c.gangs.active(l.laneRun()); g != nil && l.rec.State == gang.LaneOpening && l.rec.Allocation == "" {
 			// Nobody was let in, so that nothing is lost: Nomad's agent may only start anew.
 			c.stop(g, gang.Preempting, "", fmt.Sprintf("member %d could not start on %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why), l)

@@ -31,7 +31,7 @@ func (p *publisher) retryLater(g *entry, err error) {
 	s := &g.publication
 	s.retryAt, s.pause = p.now.Add(s.pause), min(2*s.pause, publishMost)
 	p.unpublished[g.rec.ID] = g
-	p.note("the result of a gang could not be published; it is tried again", "gang", g.rec.ID, "at", s.retryAt, "error", err)
+	p.note("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
 }
 
 func (g *entry) manifest() Publish {

@@ -21,7 +21,7 @@ func (c *Core) isolate(uuids []string, why gang.Quarantine) {
 	cause.Why = clip(why.Why)
 	for _, u := range uuids {
 		if c.quarantine.Add(u, cause, c.now) {
-			c.note("a GPU is put into quarantine", "gpu", u, "gang", why.Gang, "why", cause.Why)
+			c.note("GPU quarantined", "gpu", u, "gang", why.Gang, "why", cause.Why)
 		}
 	}
 	c.nodes.Refresh(uuids)
@@ -44,7 +44,7 @@ func (c *Core) evict(uuids []string, why gang.Quarantine) {
 			g.wrongFrom = 1
 			g.rec.UnsaveFrom(g.rec.Attempt, g.wrongFrom)
 		}
-		c.stop(g, gang.Preempting, "", fmt.Sprintf("GPU %v of member %d on %s was put into quarantine: %s", l.indexes([]string{u}), l.rec.Member, c.nodes.Name(l.rec.Node), why.Why), l)
+		c.stop(g, gang.Preempting, "", fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.indexes([]string{u}), l.rec.Member, c.nodes.Name(l.rec.Node), why.Why), l)
 	}
 }
 
@@ -62,7 +62,7 @@ func (c *Core) endQuarantine(in EndQuarantineRequest) {
 		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("release GPU %q from quarantine: %w", in.GPU, err)})
 		return
 	}
-	c.note("an operator ends the quarantine of a GPU", "gpu", q.UUID, "was", q.Why)
+	c.note("GPU released from quarantine by operator", "gpu", q.UUID, "was", q.Why)
 	c.endQuarantines(func(o gang.Quarantine) bool { return o.UUID == q.UUID || q.Lane != "" && o.Lane == q.Lane })
 	if l := c.lanes.get(q.Lane); l != nil && !l.freed() {
 		l.terminal = true

@@ -42,7 +42,7 @@ func (q *gangQueue) enqueueAll() {
 		}
 	}
 	if err := q.engine.tell(together); err != nil {
-		q.fault("take the queue over: %w", err)
+		q.fault("restore the queue: %w", err)
 	}
 }
 
@@ -62,7 +62,7 @@ func (q *gangQueue) enqueue(g *entry) {
 	}
 	g.inEngine = true
 	if err := q.engine.tell(scheduler.Submit{Gang: g.forEngine()}); err != nil {
-		q.fault("queue gang %s again: %w", g.rec.ID, err)
+		q.fault("requeue gang %s: %w", g.rec.ID, err)
 	}
 }
 

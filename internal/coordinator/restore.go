@@ -79,7 +79,7 @@ func (c *Core) restoreIdle() {
 			continue
 		}
 		if g := c.gangs.ofRun(l.laneRun()); g == nil || !g.rec.State.Placed() {
-			c.endLane(l, "its gang has been stopped")
+			c.endLane(l, "gang was stopped")
 			if l.rec.State != gang.LaneClosed {
 				c.lanes.purge(l)
 			}
@@ -123,7 +123,7 @@ func (c *Core) restorePlaced(g *entry) {
 	switch g.rec.State {
 	case gang.Launching:
 		if !written { // nothing runs in a lane that was not written down
-			c.stop(g, gang.Preempting, "", "gangd ended before all its lanes were written down", nil)
+			c.stop(g, gang.Preempting, "", "leader failover before all lanes were persisted", nil)
 			return
 		}
 		g.readyBy = c.now.Add(c.readyTimeout(g))

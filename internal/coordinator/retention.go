@@ -81,7 +81,7 @@ func (r *retention) archiveOld() {
 		}
 	}
 	for r.leaving > maxLeaving {
-		r.fault("archive gang %s: %d gangs wait for the blob store already: it is forgotten", r.ended[0].rec.ID, maxLeaving)
+		r.fault("archive gang %s: dropped because %d gangs are already waiting for the blob store", r.ended[0].rec.ID, maxLeaving)
 		r.forgetGang(r.ended[0])
 	}
 }
@@ -101,7 +101,7 @@ func (r *retention) gangArchived(in GangArchived) {
 	switch {
 	case g == nil:
 	case in.Err != nil:
-		r.note("a gang that has ended could not be archived; it is tried again", "gang", in.Gang, "waiting", r.leaving, "error", in.Err)
+		r.note("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.leaving, "error", in.Err)
 		r.unarchived[in.Gang] = r.now.Add(archiveAgain)
 	default:
 		r.forgetGang(g)
@@ -126,7 +126,7 @@ func (r *retention) expire() {
 	}
 	r.expireAt = r.now.Add(ExpireEvery)
 	if wrong := r.nodes.ClockError(); wrong.Abs() > maxClockError {
-		r.note("nothing is removed for its age: this agent's clock is not that of the nodes", "nodes ahead by", wrong)
+		r.note("skipping retention because of clock skew between this agent and the nodes", "nodes_ahead_by", wrong)
 		return
 	}
 	before := r.now.Add(-r.cfg.Retention)
@@ -161,7 +161,7 @@ func (r *retention) forgetReplaced(before time.Time) {
 
 func (r *retention) gangsExpired(in GangsExpired) {
 	if in.Err != nil {
-		r.note("the archive could not be tidied; it is tried again", "at", r.expireAt, "error", in.Err)
+		r.note("failed to expire archived gangs; will retry", "at", r.expireAt, "error", in.Err)
 	} else if in.More {
 		r.expireAt = r.now
 	}

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -116,7 +117,7 @@ func TestTooManyGangsThatWaitForTheArchive(t *testing.T) {
 		switch a := a.(type) {
 		case Fault:
 			faults++
-			if !strings.Contains(a.Err.Error(), "10000 gangs wait") {
+			if !mentions(a.Err.Error(), strconv.Itoa(maxLeaving)) {
 				t.Error(a.Err)
 			}
 		case ArchiveGang:

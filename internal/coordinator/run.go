@@ -18,7 +18,7 @@ func (c *Core) observeKeeper(in keeperWord) {
 		return
 	}
 	if r := spokenOf(in); c.gangs.foreign(l, r) {
-		c.note("a keeper speaks of a gang that its lane does not run: is that node to be trusted?", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node), "gang", r.Gang)
+		c.note("ignoring keeper report for a gang outside its lane; the node may be compromised", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node), "gang", r.Gang)
 		return
 	}
 	switch in := in.(type) {
@@ -53,7 +53,7 @@ func (c *Core) observeKeeper(in keeperWord) {
 	case KeeperClosed:
 		c.keeperClosed(l, in)
 	default:
-		c.fault("take in %T: the core does not know it", in)
+		c.fault("unknown input type %T", in)
 	}
 }
 
@@ -161,7 +161,7 @@ func (c *Core) result(in KeeperResult) {
 		return
 	}
 	if g.rec.Artifact != nil && g.rec.Artifact.SHA256 != in.Artifact.SHA256 {
-		c.note("a second member made an artifact; the first one counts", "gang", g.rec.ID, "lane", in.Lane)
+		c.note("multiple members produced an artifact; keeping the first", "gang", g.rec.ID, "lane", in.Lane)
 		return
 	}
 	// Written now: the lane may be gone before the gang finishes.
@@ -205,7 +205,7 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 // lost one: what is known of the one that is to blame goes before that.
 func (c *Core) rankExit(l *lane, in KeeperRankExit) {
 	l.doomed = true
-	why := fmt.Sprintf("rank %d on %s ended in the midst of the run: %s", in.Rank, c.nodes.Name(l.rec.Node), in.Message)
+	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.rec.Node), in.Message)
 	if g := c.gangs.active(in.Run); g != nil {
 		c.recover(g, why, l)
 		return
@@ -225,7 +225,7 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 	where := fmt.Sprintf("member %d on %s", l.rec.Member, c.nodes.Name(l.rec.Node))
 	if in.Outcome == OutcomeYielded || l.yielding() && in.Outcome == OutcomeSucceeded {
 		if g := c.gangs.active(in.Run); g != nil { // who told it to leave is forgotten, as Consul was set back
-			c.stop(g, gang.Preempting, "", where+" has left the run, and nobody told it to as far as Consul knows", l)
+			c.stop(g, gang.Preempting, "", where+" left the run, but Consul has no record of a stop request", l)
 		}
 		if l.laneRun() == in.Run {
 			c.vacated(l)
@@ -234,7 +234,7 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 	}
 	l.deaf = l.yielding() && in.Outcome == OutcomeCancelled
 	if in.Outcome == OutcomeTaskStopped {
-		c.endedByNomad(l, fmt.Sprintf("%s was stopped through Nomad (a job stop, a drain, or a heartbeat that the node missed): %s", where, in.Message))
+		c.endedByNomad(l, fmt.Sprintf("%s was stopped through Nomad (job stop, drain or missed heartbeat): %s", where, in.Message))
 		return
 	}
 	g := c.gangs.active(in.Run)
@@ -243,7 +243,7 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 	}
 	switch {
 	case in.Outcome == OutcomeSucceeded && l.reached < partAccepted:
-		c.recover(g, where+" says that it has done what it never began", l)
+		c.recover(g, where+" reported success for a run that it never started", l)
 	case in.Outcome == OutcomeSucceeded:
 		c.lanes.reach(l, partDone)
 		c.finish(g)
@@ -267,7 +267,7 @@ func (c *Core) refused(l *lane, in KeeperRefused) {
 		c.act(CloseLane{l.keeper(), l.rec.Why})
 		return
 	}
-	c.note("a keeper refused an order", "lane", in.Lane, "gang", in.Run.Gang, "attempt", in.Run.Attempt, "reason", in.Reason)
+	c.note("keeper rejected an order", "lane", in.Lane, "gang", in.Run.Gang, "attempt", in.Run.Attempt, "reason", in.Reason)
 }
 
 // finish: once every member ended well, the result is noted, published, and
@@ -291,7 +291,7 @@ func (c *Core) finish(g *entry) {
 		case c.lanes.keeps(l):
 			c.vacated(l)
 		default:
-			c.endLane(l, "its gang has finished")
+			c.endLane(l, "gang finished")
 		}
 	}
 }
@@ -316,7 +316,7 @@ func (c *Core) published(in Published) {
 	switch {
 	case in.Err == nil:
 		if stands := in.Manifest; stands.Fence != g.rec.Fence || stands.Attempt != g.rec.Attempt {
-			c.note("a gang had its result already, which stands: Consul was set back since", "gang", g.rec.ID, "attempt", stands.Attempt, "term", stands.Fence)
+			c.note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", stands.Attempt, "term", stands.Fence)
 			g.rec.Artifact, g.rec.Thumbnail = stands.Artifact, stands.Thumbnail
 			c.touch(g)
 		}
@@ -324,7 +324,7 @@ func (c *Core) published(in Published) {
 		c.settle(g)
 	case errors.Is(in.Err, ErrPublished) || !c.now.Before(g.publication.deadline):
 		c.results.abandon(g)
-		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("its result could not be published: %v", in.Err), nil)
+		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
 	default:
 		c.results.retryLater(g, in.Err)
 	}
@@ -344,13 +344,13 @@ func (c *Core) countRun(g *entry) {
 func (c *Core) keeperClosed(l *lane, in KeeperClosed) {
 	l.doomed = true
 	if in.NoProgram {
-		c.invalid(l, "cannot start its program", in.Reason)
+		c.invalid(l, "could not start its program", in.Reason)
 	}
 	switch {
 	case in.ByNomad:
 		c.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.rec.Member, c.nodes.Name(l.rec.Node), in.Reason))
 	case l.rec.State == gang.LaneOpening || l.rec.State == gang.LaneIdle:
-		c.unfit(l, fmt.Sprintf("its lane on %s closed: %s", c.nodes.Name(l.rec.Node), in.Reason))
+		c.unfit(l, fmt.Sprintf("lane on %s closed: %s", c.nodes.Name(l.rec.Node), in.Reason))
 	default:
 		c.lost(l, in.Reason)
 	}

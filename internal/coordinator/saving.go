@@ -253,7 +253,7 @@ func (k *checkpointer) committed(in KeeperCommitted) {
 		return
 	}
 	if in.Err != "" {
-		k.note("a checkpoint was not saved", "gang", g.rec.ID, "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
+		k.note("checkpoint failed", "gang", g.rec.ID, "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
 		k.retrySave(g)
 		return
 	}
@@ -306,7 +306,7 @@ func (k *checkpointer) deadlines(g *entry) {
 		return
 	}
 	if g.saving != nil && !k.now.Before(g.saving.by) {
-		k.note("a checkpoint is given up: it was not saved in time", "gang", g.rec.ID, "attempt", g.rec.Attempt, "step", g.saving.step)
+		k.note("checkpoint timed out", "gang", g.rec.ID, "attempt", g.rec.Attempt, "step", g.saving.step)
 		g.saving, g.saveAt = nil, k.now.Add(saveAgain)
 	}
 	k.saveInTurn(g)
@@ -319,16 +319,16 @@ func (c *Core) unusable(g *entry, l *lane, why string) {
 	s := g.resumed
 	if s.GPUs > 0 && s.GPUs != g.rec.Members.GPUs() {
 		g.rec.Rigid = true
-		c.stop(g, gang.Preempting, "", fmt.Sprintf("what it saved on %d GPUs cannot be used on %d; it goes on at its size from now on: %s", s.GPUs, g.rec.Members.GPUs(), why), l)
+		c.stop(g, gang.Preempting, "", fmt.Sprintf("checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s", s.GPUs, g.rec.Members.GPUs(), why), l)
 		return
 	}
 	g.rec.Rigid = false // it is not for its size
 	g.rec.Unsave(s.Attempt, s.Step)
-	next := "it begins anew"
+	next := "restarting from the beginning"
 	if n := g.rec.Newest(); n != nil {
-		next = fmt.Sprintf("it goes on from step %d", n.Step)
+		next = fmt.Sprintf("resuming from step %d", n.Step)
 	}
-	c.stop(g, gang.Preempting, "", fmt.Sprintf("the checkpoint of step %d cannot be used, %s: %s", s.Step, next, why), l)
+	c.stop(g, gang.Preempting, "", fmt.Sprintf("checkpoint at step %d is unusable, %s: %s", s.Step, next, why), l)
 }
 
 // lookForSaved: whether a checkpoint was committed is not known where the attempt
@@ -343,7 +343,7 @@ func (k *checkpointer) savedFound(in SavedFound) {
 		return
 	}
 	if in.Err != nil {
-		k.note("the checkpoints of a gang could not be looked for; those of its record count", "gang", in.Run.Gang, "error", in.Err)
+		k.note("failed to list checkpoints; using those in the gang record", "gang", in.Run.Gang, "error", in.Err)
 		return
 	}
 	k.noteCommitted(g, in.Saved...)
@@ -376,7 +376,7 @@ func (k *checkpointer) dropLeft() {
 
 func (k *checkpointer) savedDropped(in SavedDropped) {
 	if in.Err != nil {
-		k.note("the checkpoints of a gang that has ended could not be removed; it is tried again", "gang", in.Gang, "error", in.Err)
+		k.note("failed to delete checkpoints of an ended gang; will retry", "gang", in.Gang, "error", in.Err)
 		k.undropped[in.Gang] = k.now.Add(dropAgain)
 		return
 	}

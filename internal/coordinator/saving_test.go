@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -128,7 +127,7 @@ func TestADamagedCheckpointMakesTheOneBeforeItCount(t *testing.T) {
 	k = w.keepers[g.rec.Members[0].Lane]
 	w.tell(KeeperError{Keeper: k.id(), Run: k.run, Class: ClassBadCheckpoint, Retryable: true, Message: "shard 3 is damaged"})
 	w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: "its run failed"})
-	if !strings.Contains(g.rec.Why, "cannot be used") || len(g.rec.Avoid) != 0 || g.rec.Failures != 0 {
+	if !mentions(g.rec.Why, ClassBadCheckpoint) || len(g.rec.Avoid) != 0 || g.rec.Failures != 0 {
 		t.Errorf("failures %d, avoided %v, why: %s", g.rec.Failures, g.rec.Avoid, g.rec.Why)
 	}
 	w.until(2, "the third attempt", func() bool { return g.rec.Attempt == 3 })

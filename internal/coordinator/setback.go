@@ -26,7 +26,7 @@ func (c *Core) outrank(in KeeperAdmit) {
 	}
 	c.outranked = true
 	epoch := max(in.Term.Epoch, c.cfg.Fence.Epoch) + 1
-	c.note("Consul was set back: a lane obeyed a later term than this one; the epoch is raised, and this term ends", "lane", in.Lane, "its term", in.Term, "term", c.cfg.Fence, "epoch", epoch)
+	c.note("Consul snapshot restore detected: a keeper has seen a later term; raising the epoch and stepping down", "lane", in.Lane, "keeper_term", in.Term, "term", c.cfg.Fence, "epoch", epoch)
 	c.cut()
 	c.out.Batches = append(c.out.Batches, gang.Batch{{Key: gang.EpochKey, Value: strconv.AppendUint(nil, epoch, 10)}})
 }
@@ -34,8 +34,8 @@ func (c *Core) outrank(in KeeperAdmit) {
 // obeysNobody: a keeper holds to a later term than this one, and cannot prove that there
 // was one. It would refuse each order, if it says the truth: only Nomad can end it.
 func (c *Core) obeysNobody(l *lane, in KeeperAdmit) {
-	why := fmt.Sprintf("its keeper obeys term %v only, which never was as far as gangd knows", in.Term)
-	c.note("a lane is ended through Nomad that claims to obey a later term: is that node to be trusted?", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node), "its term", in.Term, "term", c.cfg.Fence)
+	why := fmt.Sprintf("keeper claims term %v, which cannot be verified", in.Term)
+	c.note("stopping a lane that claims an unverified later term; the node may be compromised", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node), "keeper_term", in.Term, "term", c.cfg.Fence)
 	c.loseLane(l, why)
 }
 
@@ -48,7 +48,7 @@ func (c *Core) endedInPart(g *entry) bool {
 	if g.rec.State != gang.Launching || !slices.ContainsFunc(g.lanes, ended) || !slices.ContainsFunc(g.lanes, begins) {
 		return false
 	}
-	c.stop(g, gang.Preempting, "", "some of its members have ended this attempt, and others would begin it: Consul was set back", nil)
+	c.stop(g, gang.Preempting, "", "some members already completed this attempt before Consul was restored from a snapshot", nil)
 	return true
 }
 
@@ -56,8 +56,8 @@ func (c *Core) endedInPart(g *entry) bool {
 // Neither can be trusted with its GPUs: the lane ends, and the gang that should have it starts
 // anew.
 func (c *Core) runsAnother(l *lane, runs Run) {
-	why := fmt.Sprintf("lane %s on %s runs attempt %d of gang %s, and nobody ordered that as far as Consul knows", l.rec.ID, c.nodes.Name(l.rec.Node), runs.Attempt, runs.Gang)
-	c.note("a lane is ended that runs another gang than its own", "lane", l.rec.ID, "gang", l.rec.Gang, "runs", runs.Gang, "attempt", runs.Attempt)
+	why := fmt.Sprintf("lane %s on %s is running attempt %d of gang %s, which does not match its record in Consul", l.rec.ID, c.nodes.Name(l.rec.Node), runs.Attempt, runs.Gang)
+	c.note("closing a lane that is running an unexpected gang", "lane", l.rec.ID, "gang", l.rec.Gang, "runs", runs.Gang, "attempt", runs.Attempt)
 	l.doomed = true
 	c.act(RefuseLane{l.keeper(), why})
 	if g := c.gangs.active(l.laneRun()); g != nil {

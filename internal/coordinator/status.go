@@ -82,10 +82,10 @@ func (v View) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.S
 	}
 	switch {
 	case g.rec.State == gang.Queued && !v.core.deciding():
-		s.Code, s.Reason = gang.CodeNotReconciled, "gangd has just taken over and still learns what runs where"
+		s.Code, s.Reason = gang.CodeNotReconciled, "the new leader is still reconciling cluster state"
 	case g.rec.State == gang.Queued && !g.inEngine:
 		s.Code = gang.CodeBackoff
-		s.Reason = fmt.Sprintf("rests until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
+		s.Reason = fmt.Sprintf("backing off until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
 	case g.rec.State == gang.Queued:
 		s.Code, s.Reason, s.Position, _ = reasons.Explain(g.rec.ID)
 	}

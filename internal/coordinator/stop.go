@@ -16,14 +16,14 @@ var zeroTime time.Time
 func (c *Core) stop(g *entry, to, target gang.State, why string, of *lane) {
 	if g.noSpec && (to == gang.Preempting || to == gang.Recovering) {
 		to, target = gang.Stopping, gang.Failed
-		why += "; it cannot run again, since its specification is missing from Consul"
+		why += "; cannot retry because the specification is missing from Consul"
 	}
 	if g.rec.State == to || !c.move(g, to) {
 		return
 	}
 	g.rec.Target, g.rec.Why = target, clip(why)
 	g.rec.Artifact, g.rec.Thumbnail = nil, nil // an attempt's own, and it is over
-	c.note("an attempt is stopped", "gang", g.rec.ID, "attempt", g.rec.Attempt, "state", to, "why", g.rec.Why)
+	c.note("stopping attempt", "gang", g.rec.ID, "attempt", g.rec.Attempt, "state", to, "why", g.rec.Why)
 	c.countRun(g)
 	if g.rec.EndedAttempt() == nil {
 		c.keepAttempt(g, g.rec.Why, of)
@@ -55,20 +55,20 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 	var why string
 	switch d.Cause {
 	case scheduler.Resized:
-		why = fmt.Sprintf("stopped to run on %d GPUs", d.To)
+		why = fmt.Sprintf("stopped to resize to %d GPUs", d.To)
 	case scheduler.Drained:
-		why = "stopped because a node of it is drained"
+		why = "stopped by a node drain"
 	case scheduler.Maintained:
-		why = "stopped because the maintenance of a node of it begins"
+		why = "stopped by a maintenance window"
 	case scheduler.Spot:
-		why = "stopped because a node of it is taken away"
+		why = "stopped by a spot termination notice"
 	case leaveSlow:
-		why = "stopped to leave a slow GPU: " + g.grace.why
+		why = "stopped to migrate off a straggler GPU: " + g.grace.why
 	default:
 		why = "preempted"
 	}
 	if by := c.gangs.get(d.For); by != nil {
-		why += fmt.Sprintf(", to make room for gang %s (tier %s, %d GPUs)", d.For, by.rec.Tier, by.rec.GPUs)
+		why += fmt.Sprintf(", to free GPUs for gang %s (tier %s, %d GPUs)", d.For, by.rec.Tier, by.rec.GPUs)
 	}
 	return why
 }
@@ -174,7 +174,7 @@ func (c *Core) settle(g *entry) {
 	case gang.Recovering:
 		c.unmoved(g)
 		if g.rec.Failures > g.spec.InfraRetries {
-			g.rec.Why += fmt.Sprintf("; that was attempt %d, and infra_retries = %d allows no more", g.rec.Attempt, g.spec.InfraRetries)
+			g.rec.Why += fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.rec.Attempt, g.spec.InfraRetries)
 			c.end(g, gang.Failed)
 			return
 		}

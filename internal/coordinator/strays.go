@@ -21,7 +21,7 @@ type stray struct {
 }
 
 func (j *strayJobs) purge(job LaneJob) {
-	j.note("purging jobs of a lane that gangd does not have", "job", job.Job, "lane", job.Lane)
+	j.note("purging jobs of an unknown lane", "job", job.Job, "lane", job.Lane)
 	j.jobs[job.Lane] = stray{job: job.Job}
 	j.act(PurgeLane{Lane: job.Lane, Job: job.Job})
 }

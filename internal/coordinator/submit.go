@@ -18,7 +18,7 @@ func (c *Core) submit(in SubmitRequest) {
 
 func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	if !c.deciding() {
-		return nil, fmt.Errorf("accept gangs: gangd has just taken over and still learns what runs where: %w", gang.ErrNotNow)
+		return nil, fmt.Errorf("accept gangs: the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
 	}
 	if err := c.gangs.roomFor(in.Specs, c.cfg.MaxQueue); err != nil {
 		return nil, fmt.Errorf("accept gangs: %w", err)
@@ -39,7 +39,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 			return []*entry{there}, nil // it was asked for before
 		}
 		if c.gangs.isDamaged(g.rec.ID) {
-			return nil, gang.NameRefused(spec.Name, gang.Refuse("it was accepted before, and what Consul has of it is damaged: an operator can put gangs/%s and specs/%[1]s right, or delete both, and restart the leader", g.rec.ID))
+			return nil, gang.NameRefused(spec.Name, gang.Refuse("the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.rec.ID))
 		}
 		perNode, err := c.engine.Check(spec)
 		if err != nil {
@@ -72,7 +72,7 @@ func (t *gangTable) roomFor(specs []gang.Spec, limit int) error {
 	live := t.liveTotal
 	free := limit - live - len(specs)
 	if free < 0 {
-		return fmt.Errorf("%d gangs live already, the limit is %d: %w", live, limit, gang.ErrOverloaded)
+		return fmt.Errorf("queue is full: %d active gangs (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
 	}
 	more := make(map[string]int)
 	for _, s := range specs {
@@ -80,7 +80,7 @@ func (t *gangTable) roomFor(specs []gang.Spec, limit int) error {
 	}
 	for _, tenant := range sortedIDs(more) {
 		if has := t.live[tenant]; has+more[tenant] > overFree*(free+1) {
-			return fmt.Errorf("tenant %q has %d of the %d gangs that may live: what is left is for others: %w", tenant, has, limit, gang.ErrOverloaded)
+			return fmt.Errorf("tenant %q uses %d of %d queue slots; the rest are reserved for other tenants: %w", tenant, has, limit, gang.ErrOverloaded)
 		}
 	}
 	return nil
@@ -123,13 +123,13 @@ func CheckSize(specs []gang.Spec) error {
 			alone += len(change.Key) + len(change.Value)
 		}
 		if alone > gang.MaxBatchBytes {
-			return gang.NameRefused(s.Name, gang.RefuseField("params", "the gang takes %d bytes as it is stored, %d fit a transaction: put large input into the blob store",
+			return gang.NameRefused(s.Name, gang.RefuseField("params", "the stored gang is %d bytes, over the transaction limit of %d; put large inputs in the blob store",
 				alone, gang.MaxBatchBytes))
 		}
 		size += alone
 	}
 	if size > gang.MaxBatchBytes {
-		return gang.Refuse("the gangs of this submission take %d bytes as they are stored, %d fit a transaction: submit fewer at a time, or put large input into the blob store",
+		return gang.Refuse("the stored gangs total %d bytes, over the transaction limit of %d; submit fewer at a time, or put large inputs in the blob store",
 			size, gang.MaxBatchBytes)
 	}
 	return nil
@@ -167,10 +167,10 @@ func (c *Core) cancelEntry(g *entry) error {
 	case g.rec.State == gang.Stopping && g.rec.Target == gang.Cancelled, g.rec.State == gang.Cancelled:
 		return nil
 	case g.rec.State.Terminal():
-		return fmt.Errorf("cancel gang %s: it has %s already: %w", g.rec.ID, g.rec.State, gang.ErrTerminal)
+		return fmt.Errorf("cancel gang %s: state is %s: %w", g.rec.ID, g.rec.State, gang.ErrTerminal)
 	case !g.rec.State.Placed():
 		c.queue.dequeue(g)
-		g.rec.Why = "cancelled while it waited"
+		g.rec.Why = "cancelled while queued"
 		g.rec.Times.Ended = g.endedAt(c.now)
 		if c.move(g, gang.Cancelled) {
 			c.checkpoints.dropSaved(g) // of an earlier attempt
@@ -181,7 +181,7 @@ func (c *Core) cancelEntry(g *entry) error {
 	case g.rec.State == gang.Stopping:
 		return nil // it fails already
 	case g.rec.State == gang.Finishing:
-		return fmt.Errorf("cancel gang %s: its result is durable already: %w", g.rec.ID, gang.ErrTerminal)
+		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.rec.ID, gang.ErrTerminal)
 	}
 	c.stop(g, gang.Stopping, gang.Cancelled, "cancelled", nil)
 	return nil

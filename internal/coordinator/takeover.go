@@ -183,10 +183,10 @@ func (h *Inheritance) take(key string, value any) {
 // runner starts on a GPU that has another one's processes or memory. A lane that
 // is opened there too early waits, or fails; it shares nothing.
 func (h *Inheritance) setAside(kv KV, err error) {
-	then := "put it right before the next take-over, or delete it: what it said is forgotten then"
+	then := "repair the record before the next failover, or delete it to discard its contents"
 	switch kind, id, _ := strings.Cut(kv.Key, "/"); kind {
 	case "gangs", "specs":
-		then = fmt.Sprintf("put it right before the next take-over, or delete gangs/%s and specs/%[1]s, and have the gang submitted again", id)
+		then = fmt.Sprintf("repair the record before the next failover, or delete gangs/%s and specs/%[1]s and resubmit the gang", id)
 	}
 	h.Damages = append(h.Damages, Damage{kv.Key, fmt.Errorf("%w: its %d bytes begin with %.100q", err, len(kv.Value), kv.Value), then})
 }
@@ -200,8 +200,8 @@ func (h *Inheritance) withoutSpec() {
 		switch g.State {
 		case gang.Queued, gang.Reserved, gang.Launching, gang.Preempting, gang.Recovering:
 			if h.Specs[g.ID] == nil {
-				h.Damages = append(h.Damages, Damage{gang.RecordKey(g.ID), fmt.Errorf("the gang is %s, and %s is missing or damaged", g.State, gang.SpecKey(g.ID)),
-					"put that right before the next take-over, or delete both, and have the gang submitted again"})
+				h.Damages = append(h.Damages, Damage{gang.RecordKey(g.ID), fmt.Errorf("the gang is %s, but %s is missing or corrupt", g.State, gang.SpecKey(g.ID)),
+					"repair the specification before the next failover, or delete both records and resubmit the gang"})
 				continue
 			}
 		}
@@ -250,7 +250,7 @@ func (h *Inheritance) withoutLanes() {
 			continue
 		}
 		for _, m := range g.Members {
-			h.Damages = append(h.Damages, Damage{Key: gang.LaneKey(m.Node, m.Lane), Err: fmt.Errorf("gang %s runs there, and there is no record", g.ID)})
+			h.Damages = append(h.Damages, Damage{Key: gang.LaneKey(m.Node, m.Lane), Err: fmt.Errorf("missing lane record for running gang %s", g.ID)})
 		}
 	}
 }
@@ -272,11 +272,11 @@ func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, has map
 		if damaged[key] == nil || slices.ContainsFunc(m.GPUs, left) {
 			continue
 		}
-		damaged[key].Then = fmt.Sprintf("gang %s names the lane: it is taken for lost, and its record written anew", g.ID)
+		damaged[key].Then = fmt.Sprintf("the lane is marked lost and its record is rebuilt from gang %s", g.ID)
 		l := &gang.Lane{
 			Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneLost, Node: m.Node, GPUs: m.GPUs, Template: g.Template,
 			Gang: g.ID, Attempt: g.Attempt, Member: i, Fence: g.Fence, Job: gang.LaneJobID(g.Template, m.Node, m.Lane),
-			Allocation: lostRecord, Why: "its record in Consul was damaged",
+			Allocation: lostRecord, Why: "lane record in Consul was corrupt",
 		}
 		h.Lanes = append(h.Lanes, l)
 		lanes = append(lanes, gang.Change{Key: key, Value: gang.Encode(l)})
@@ -285,7 +285,7 @@ func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, has map
 		return
 	}
 	if g.State == gang.Launching || g.State == gang.Running {
-		g.State, g.Why = gang.Preempting, "the record of one of its lanes in Consul was damaged"
+		g.State, g.Why = gang.Preempting, "one of its lane records in Consul was corrupt"
 		if h.Specs[g.ID] == nil { // it cannot run again
 			g.State, g.Target, g.Why = gang.Stopping, gang.Failed, g.Why+", and its specification is missing"
 		}

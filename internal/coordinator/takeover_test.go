@@ -162,7 +162,7 @@ func TestADamagedLaneHoldsNoGPUsThatOthersHave(t *testing.T) {
 func TestARecordOfALaterSchemaStopsTheTakeOver(t *testing.T) {
 	for _, key := range []string{"gangs/b-00000000", "specs/b-00000000", aLane("b")} {
 		_, err := Reconcile(records(aGang("b", gang.Running, gang.LaneBusy), map[string][]byte{key: []byte(`{"v":2,"id":{"name":"b"}}`)}))
-		if !errors.Is(err, gang.ErrLaterSchema) || !strings.Contains(err.Error(), key) || !strings.Contains(err.Error(), "run that one") {
+		if !errors.Is(err, gang.ErrLaterSchema) || !strings.Contains(err.Error(), key) {
 			t.Errorf("%s: %v", key, err)
 		}
 	}

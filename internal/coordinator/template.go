@@ -31,7 +31,7 @@ func (t Template) Fill(s *gang.Spec) {
 
 // ErrTemplateVersion is wrapped by errors of Nomad where a template is no
 // longer to be had in the version that was ordered.
-var ErrTemplateVersion = errors.New("the template was changed")
+var ErrTemplateVersion = errors.New("template version changed")
 
 // known is what the core keeps of a template.
 type known struct {
@@ -89,7 +89,7 @@ func (t *gangTable) forgetTemplateVersion(name string, version uint64) {
 // again before Nomad tells of the next.
 func (c *Core) templateChanged(g *entry, l *lane, err error) {
 	c.gangs.forgetTemplateVersion(l.rec.Template, l.rec.TemplateVersion)
-	c.stop(g, gang.Preempting, "", fmt.Sprintf("template %s was changed while its lanes were opened: %v", l.rec.Template, err), nil)
+	c.stop(g, gang.Preempting, "", fmt.Sprintf("template %s changed while lanes were opening: %v", l.rec.Template, err), nil)
 }
 
 // invalid: a node could do nothing with a lane's template. One node alone may be the reason: its
@@ -119,8 +119,8 @@ func (g *entry) whoseTimeout() string {
 	if g.spec.ReadyTimeout > 0 {
 		return fmt.Sprintf("ready_timeout in the config of template %s", g.rec.Template)
 	}
-	return "start.ready_timeout of gangd's agents, or give the template a ready_timeout in its config"
+	return "start.ready_timeout in the agent configuration, or set ready_timeout in the template's config"
 }
 
 // ErrTemplate is wrapped by errors of Nomad that a template is to blame for.
-var ErrTemplate = errors.New("the template will not do")
+var ErrTemplate = errors.New("invalid template")

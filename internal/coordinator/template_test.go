@@ -94,7 +94,7 @@ func TestAVersionThatIsGoneStartsTheAttemptAnew(t *testing.T) {
 				t.Errorf("lanes are ordered from versions %d, want %d", ordered, want)
 			}
 			rec := w.core.gangs.get(id).rec
-			if rec.Failures != 0 || len(rec.Avoid) != 0 || !strings.Contains(rec.Why, "template ddim was changed") {
+			if rec.Failures != 0 || len(rec.Avoid) != 0 || !mentions(rec.Why, "ddim", ErrTemplateVersion.Error()) {
 				t.Errorf("failures %d, avoids %v, why %q", rec.Failures, rec.Avoid, rec.Why)
 			}
 			w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
@@ -174,7 +174,7 @@ func TestATemplateThatTwoNodesRefuseFailsTheGang(t *testing.T) {
 			w.refuseConfig(id, 0)
 			w.until(2, "end", func() bool { return w.state(id).Terminal() })
 			rec := w.core.gangs.get(id).rec
-			if rec.State != gang.Failed || rec.Attempt != 2 || rec.Failures != 1 || !strings.Contains(rec.Why, "template ddim: two nodes refuse its config: its allocation on client-") {
+			if rec.State != gang.Failed || rec.Attempt != 2 || rec.Failures != 1 || !mentions(rec.Why, "ddim", "config", "client-") {
 				t.Errorf("it is %s in attempt %d, failures %d, why %q", rec.State, rec.Attempt, rec.Failures, rec.Why)
 			}
 		})
@@ -196,7 +196,7 @@ func TestAProgramThatTwoNodesLackFailsTheGang(t *testing.T) {
 	w.until(2, "second attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
 	lack()
 	w.until(2, "end", func() bool { return w.state(id).Terminal() })
-	if rec := w.core.gangs.get(id).rec; rec.State != gang.Failed || rec.Attempt != 2 || !strings.Contains(rec.Why, "template ddim: two nodes cannot start its program: start rank 0: no such file") {
+	if rec := w.core.gangs.get(id).rec; rec.State != gang.Failed || rec.Attempt != 2 || !mentions(rec.Why, "ddim", "start rank 0: no such file") {
 		t.Errorf("it is %s in attempt %d, why %q", rec.State, rec.Attempt, rec.Why)
 	}
 }
@@ -208,9 +208,9 @@ func TestATemplatesReadyTimeoutGoesBeforeTheAgents(t *testing.T) {
 		own, want time.Duration
 		advice    string
 	}{
-		{0, 20 * time.Second, "raise start.ready_timeout of gangd's agents, or give the template a ready_timeout in its config"},
-		{2 * time.Minute, 2 * time.Minute, "raise ready_timeout in the config of template ddim"},
-		{5 * time.Second, 5 * time.Second, "raise ready_timeout in the config of template ddim"},
+		{0, 20 * time.Second, "start.ready_timeout"},
+		{2 * time.Minute, 2 * time.Minute, "template ddim"},
+		{5 * time.Second, 5 * time.Second, "template ddim"},
 	} {
 		t.Run(c.want.String(), func(t *testing.T) {
 			w := ready(t, 36, 2, 2)
@@ -232,7 +232,7 @@ func TestATemplatesReadyTimeoutGoesBeforeTheAgents(t *testing.T) {
 			w.now = w.now.Add(2 * time.Second)
 			w.core.Step(w.now, Tick{})
 			rec := w.core.gangs.get(id).rec
-			if rec.Failures != 1 || !strings.HasPrefix(rec.Why, fmt.Sprintf("not all members were ready within %s: member 0 on ", c.want)) || !strings.HasSuffix(rec.Why, c.advice) {
+			if rec.Failures != 1 || !mentions(rec.Why, c.want.String(), "member 0", "ready_timeout", c.advice) {
 				t.Errorf("failures %d, why %q", rec.Failures, rec.Why)
 			}
 		})

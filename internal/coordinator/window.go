@@ -50,7 +50,7 @@ func (m *maintenance) plan(in WindowRequest) {
 	rec.Version = gang.SchemaVersion
 	err := rec.Validate()
 	if err == nil && !m.nodes.Listed() {
-		err = fmt.Errorf("gangd has just taken over and knows no nodes yet: %w", gang.ErrNotNow)
+		err = fmt.Errorf("the new leader has not listed the nodes yet: %w", gang.ErrNotNow)
 	}
 	if err == nil {
 		rec.Nodes, err = m.nodesNamed(rec.Nodes)
@@ -64,7 +64,7 @@ func (m *maintenance) plan(in WindowRequest) {
 		}
 	}
 	if err != nil {
-		m.act(Answer{Reply: in.Reply, Err: fmt.Errorf("plan maintenance: %w", err)})
+		m.act(Answer{Reply: in.Reply, Err: fmt.Errorf("schedule maintenance: %w", err)})
 		return
 	}
 	m.windows.Put(rec.Name, rec)
@@ -83,11 +83,11 @@ func (m *maintenance) nodesNamed(names []string) ([]string, error) {
 		}
 		switch len(ids) {
 		case 0:
-			return nil, gang.RefuseField("nodes", "there is no node %q: gangd nodes lists them", name)
+			return nil, gang.RefuseField("nodes", "unknown node %q; list nodes with gangd nodes", name)
 		case 1:
 			out = append(out, ids[0])
 		default:
-			return nil, gang.RefuseField("nodes", "%d nodes have the name %q: name one by its ID, %s", len(ids), name, strings.Join(ids, " or "))
+			return nil, gang.RefuseField("nodes", "%d nodes are named %q; use an ID: %s", len(ids), name, strings.Join(ids, " or "))
 		}
 	}
 	slices.Sort(out)
@@ -102,7 +102,7 @@ func (m *maintenance) findDomain(level, name string) error {
 	levels := m.engine.Cluster().Levels()
 	at, known := m.engine.Cluster().Level(level)
 	if !known {
-		return gang.RefuseField("level", "the cluster has no level %q: it has %s, widest first", level, strings.Join(levels, ", "))
+		return gang.RefuseField("level", "unknown topology level %q; valid levels, widest first: %s", level, strings.Join(levels, ", "))
 	}
 	var there []string
 	for _, n := range m.engine.Cluster().Nodes() {
@@ -119,16 +119,16 @@ func (m *maintenance) findDomain(level, name string) error {
 	if others := len(there) - maxDomainsNamed; others > 0 {
 		there, more = there[:maxDomainsNamed], fmt.Sprintf(" and %d more", others)
 	}
-	return gang.RefuseField("domain", "the cluster has no %s %q: it has %s%s", level, name, cmp.Or(strings.Join(there, ", "), "none"), more)
+	return gang.RefuseField("domain", "unknown %s %q; valid values: %s%s", level, name, cmp.Or(strings.Join(there, ", "), "none"), more)
 }
 
 func (m *maintenance) cancel(in WindowGoneRequest) {
 	if !m.windows.Delete(in.Name) {
-		m.act(Answer{Reply: in.Reply, Err: fmt.Errorf("call maintenance window %q off: %w", in.Name, gang.ErrNoWindow)})
+		m.act(Answer{Reply: in.Reply, Err: fmt.Errorf("cancel maintenance window %q: %w", in.Name, gang.ErrNoWindow)})
 		return
 	}
 	if err := m.engine.tell(scheduler.WindowGone{Name: in.Name}); err != nil && !errors.Is(err, scheduler.ErrUnknown) { // it may be over
-		m.fault("call maintenance off: %w", err)
+		m.fault("cancel maintenance window: %w", err)
 	}
 	m.act(Answer{Reply: in.Reply})
 }
@@ -146,7 +146,7 @@ func (m *maintenance) restore(recs []*gang.Window) {
 			continue // the next tick forgets it
 		}
 		if err := m.engine.tell(scheduler.WindowSet{Window: engineWindow(rec)}); err != nil {
-			m.fault("take a maintenance window over: %w", err)
+			m.fault("restore maintenance window: %w", err)
 		}
 	}
 }

@@ -61,14 +61,13 @@ func TestAWindowOutlivesItsLeader(t *testing.T) {
 // nodes in use.
 func TestWindowsOfDomains(t *testing.T) {
 	w := ready(t, 303, 2, 2)
-	for _, c := range []struct{ level, domain, want string }{
-		{"leaf", "l3", `domain: the cluster has no leaf "l3": it has l0`},
-		{"rack", "l3", `level: the cluster has no level "rack": it has leaf, widest first`},
-		{"leaf", "l0", ""},
+	for _, c := range []struct{ level, domain, field, want string }{
+		{"leaf", "l3", "domain", "l0"},
+		{"rack", "l3", "level", "leaf"},
+		{"leaf", "l0", "", ""},
 	} {
 		err := w.asks(WindowRequest{Window: gang.Window{Name: "w", From: gang.Millis(w.now), Until: gang.Millis(w.now.Add(time.Hour)), Level: c.level, Domain: c.domain}, Reply: 901})
-		refused := new(gang.RefusedError)
-		if c.want == "" && err != nil || c.want != "" && (!errors.As(err, &refused) || refused.Error() != c.want) {
+		if c.want == "" && err != nil || c.want != "" && (!isRefusal(err, c.field) || !mentions(err.Error(), c.want)) {
 			t.Errorf("%s %s: %v, want %s", c.level, c.domain, err, c.want)
 		}
 	}

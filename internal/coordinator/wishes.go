@@ -42,9 +42,9 @@ func (q *gangQueue) waits(id gang.ID) (*entry, error) {
 	case g == nil:
 		return nil, gang.ErrNotFound
 	case !q.deciding():
-		return nil, fmt.Errorf("gangd has just taken over and still learns what runs where: %w", gang.ErrNotNow)
+		return nil, fmt.Errorf("the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
 	case g.rec.State != gang.Queued:
-		return nil, fmt.Errorf("it is %s: %w", g.rec.State, gang.ErrNotWaiting)
+		return nil, fmt.Errorf("state is %s: %w", g.rec.State, gang.ErrNotWaiting)
 	}
 	return g, nil
 }
@@ -88,7 +88,7 @@ func (c *Core) reorder(in ReorderRequest) {
 // exchange theirs, so that nobody else is before or behind more of them.
 func (q *gangQueue) moveTo(g *entry, in ReorderRequest) error {
 	if !g.inEngine {
-		return fmt.Errorf("it rests until %s, and has no place before that: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)
+		return fmt.Errorf("no queue position while backing off until %s: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)
 	}
 	line := q.lineOf(g)
 	from, to := slices.Index(line, g), 0
@@ -97,7 +97,7 @@ func (q *gangQueue) moveTo(g *entry, in ReorderRequest) error {
 		to = from
 	case in.Before != "":
 		if to = slices.IndexFunc(line, func(o *entry) bool { return o.rec.ID == in.Before }); to < 0 {
-			return gang.Refuse("%s is no gang of tenant %s and tier %s that waits: only gangs of one tenant and tier exchange their places", in.Before, g.rec.Tenant, g.rec.Tier)
+			return gang.Refuse("%s is not a queued gang of tenant %s in tier %s; gangs can only be reordered within one tenant and tier", in.Before, g.rec.Tenant, g.rec.Tier)
 		}
 		if to > from {
 			to--
@@ -107,14 +107,14 @@ func (q *gangQueue) moveTo(g *entry, in ReorderRequest) error {
 	}
 	low, high := min(from, to), max(from, to)
 	if high-low >= maxReordered {
-		return gang.Refuse("%d gangs would change their places, and at most %d can at once: move it in steps", high-low+1, maxReordered)
+		return gang.Refuse("the move would reorder %d gangs, over the limit of %d; use several smaller moves", high-low+1, maxReordered)
 	}
 	bytes := 0
 	for _, o := range line[low : high+1] {
 		bytes += len(gang.RecordKey(o.rec.ID)) + len(gang.Encode(&o.rec)) + orderBytes
 	}
 	if bytes > gang.MaxBatchBytes {
-		return gang.Refuse("%d gangs would change their places, whose records have %d bytes, and at most %d can be written at once: move it in steps", high-low+1, bytes, gang.MaxBatchBytes)
+		return gang.Refuse("the move would rewrite %d gangs totaling %d bytes, over the transaction limit of %d; use several smaller moves", high-low+1, bytes, gang.MaxBatchBytes)
 	}
 	q.exchange(line[low:high+1], from-low, to-low)
 	return nil

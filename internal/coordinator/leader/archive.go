@@ -13,7 +13,7 @@ import (
 func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
 	g, err := l.cfg.Archive.Find(ctx, id)
 	if err != nil && !errors.Is(err, gang.ErrNotFound) {
-		err = fmt.Errorf("%w: it is not in Consul, and the archive does not answer: %w", gang.ErrNotNow, err)
+		err = fmt.Errorf("%w: the gang is not in Consul and the archive is unavailable: %w", gang.ErrNotNow, err)
 	}
 	return g, err
 }
@@ -24,7 +24,7 @@ type noArchive struct{}
 func (noArchive) Keep(context.Context, gang.Status) error { return nil }
 
 func (noArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
-	return gang.Status{}, fmt.Errorf("look for gang %s: %w", id, gang.ErrNotFound)
+	return gang.Status{}, fmt.Errorf("find gang %s: %w", id, gang.ErrNotFound)
 }
 
 func (noArchive) Expire(context.Context, time.Time, func(gang.ID) bool) (bool, error) {

@@ -63,7 +63,7 @@ func (c *checks) share(name string) (*check, error) {
 		return k, nil
 	}
 	if len(c.next) == maxNext {
-		return nil, fmt.Errorf("%d other templates are to be read from Nomad first: %w", maxNext, gang.ErrOverloaded)
+		return nil, fmt.Errorf("%d template reads from Nomad are already pending: %w", maxNext, gang.ErrOverloaded)
 	}
 	k := &check{done: make(chan struct{})}
 	c.next[name] = k

@@ -129,10 +129,10 @@ func (l *Loop) Run(ctx context.Context) error {
 		if isClosed(held.Lost()) || time.Since(began) >= longTerm {
 			rest = restFirst // it ended as terms do
 		}
-		l.cfg.Log.Warn("no longer leading", "reason", reason, "rest", rest)
+		l.cfg.Log.Warn("no longer leading", "reason", reason, "backoff", rest)
 		resign, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		if err := held.Resign(resign); err != nil {
-			l.cfg.Log.Debug("the lock was not given back; it will expire", "error", err)
+			l.cfg.Log.Debug("failed to release the leader lock; it will expire", "error", err)
 		}
 		cancel()
 		select {
@@ -153,7 +153,7 @@ func (l *Loop) campaign(ctx context.Context) (Term, *sights, error) {
 	seen := newSights()
 	go func() {
 		if err := l.cfg.Nomad.Watch(following, seen.see); err != nil && following.Err() == nil {
-			l.cfg.Log.Warn("Nomad is not watched until this agent leads", "error", err)
+			l.cfg.Log.Warn("failed to watch Nomad as a follower; will retry on becoming leader", "error", err)
 		}
 	}()
 	if l.cfg.Follower != nil {
@@ -224,7 +224,7 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	if err != nil {
 		return err
 	}
-	l.cfg.Log.Info("took the records over", "gangs", len(found.Gangs), "lanes", len(found.Lanes), "took", time.Since(began).Round(time.Millisecond))
+	l.cfg.Log.Info("loaded records", "gangs", len(found.Gangs), "lanes", len(found.Lanes), "took", time.Since(began).Round(time.Millisecond))
 	l.mu.Lock()
 	l.term = t
 	l.mu.Unlock()
@@ -293,7 +293,7 @@ func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects c
 			s.step(coordinator.Tick{})
 			l.cfg.Metrics.observe(s.core.View())
 		case <-held.Lost():
-			t.end(errors.New("the lock in Consul is lost"))
+			t.end(errors.New("lost the leader lock in Consul"))
 			return
 		case <-t.ctx.Done():
 			return
@@ -383,7 +383,7 @@ func hand(t *term, held Term, effects chan<- coordinator.Effects, out coordinato
 		case <-tick.C:
 			held.Pulse()
 		case <-held.Lost():
-			t.end(errors.New("the lock in Consul is lost"))
+			t.end(errors.New("lost the leader lock in Consul"))
 			return
 		case <-t.ctx.Done():
 			return

@@ -39,22 +39,22 @@ func NewMetrics() *Metrics {
 	latency := prometheus.ExponentialBuckets(10e-6, 2, 18) // 10 us to 1.3 s
 	return &Metrics{
 		steps: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "gangd_step_seconds", Help: "Time to take in what has happened, and to decide on it.", Buckets: latency}),
+			Name: "gangd_step_seconds", Help: "Time to process a batch of inputs and make scheduling decisions.", Buckets: latency}),
 		inputs: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "gangd_inputs_total", Help: "Things that the leader was told, by kind; one step takes in what waits."}, []string{"input"}),
+			Name: "gangd_inputs_total", Help: "Inputs processed by the leader, by type."}, []string{"input"}),
 		commits: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "gangd_commit_seconds", Help: "Time to make a group of batches durable in Consul.", Buckets: latency}),
-		batches: prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_batches_total", Help: "Batches made durable in Consul."}),
-		faults:  prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_faults_total", Help: "Things that should not have happened; each is in the log."}),
-		gangs:   prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gangs", Help: "Gangs by state, ended ones as long as they are kept; at the leader."}, []string{"state"}),
-		gpus:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gpus", Help: "GPUs by model and by what they are: total, usable, free."}, []string{"model", "kind"}),
+			Name: "gangd_commit_seconds", Help: "Time to commit a group of batches to Consul.", Buckets: latency}),
+		batches: prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_batches_total", Help: "Batches committed to Consul."}),
+		faults:  prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_faults_total", Help: "Internal errors and corrupt records. See the log for details."}),
+		gangs:   prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gangs", Help: "Gangs by state, excluding archived gangs. Reported by the leader only."}, []string{"state"}),
+		gpus:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gpus", Help: "GPUs by model and kind (total, usable or free)."}, []string{"model", "kind"}),
 		queues: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "gangd_queue_full_total", Help: "Times that one came to a queue that was full: inputs and effects of the loop, and calls, wait; requests, followers and gangs are refused."}, []string{"queue"}),
+			Name: "gangd_queue_full_total", Help: "Times an internal queue was full. The inputs, effects and calls queues block; requests, followers and gangs reject."}, []string{"queue"}),
 		broken: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "gangd_broken_plans_total", Help: "Preemptions whose room was lost before the gang that they were for had it."}),
+			Name: "gangd_broken_plans_total", Help: "Preemptions whose freed GPUs were lost before the preempting gang started."}),
 		cut: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "gangd_cut_searches_total", Help: "Searches of the engine that a bound ended before all was looked at: for victims, sizes, or a settled queue."}),
-		lanes: prometheus.NewGauge(prometheus.GaugeOpts{Name: "gangd_lanes", Help: "Lanes that are not yet forgotten."}),
+			Name: "gangd_cut_searches_total", Help: "Scheduler searches (for victims, elastic sizes or a fixed point) that stopped at their limit."}),
+		lanes: prometheus.NewGauge(prometheus.GaugeOpts{Name: "gangd_lanes", Help: "Lanes tracked by the leader, including closed lanes awaiting cleanup."}),
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // Submit accepts all gangs or none; what it returns is durable.
 func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
 	if len(specs) == 0 || len(specs) > coordinator.MaxSpecs {
-		return nil, gang.Refuse("a submission has 1 to %d gangs, this one has %d", coordinator.MaxSpecs, len(specs))
+		return nil, gang.Refuse("a submission must contain 1 to %d gangs, got %d", coordinator.MaxSpecs, len(specs))
 	}
 	checked := make(map[string]coordinator.Template)
 	for _, s := range specs {
@@ -120,7 +120,7 @@ func (l *Loop) requestOne(ctx context.Context, id gang.ID, late error, in func(r
 	}
 	if errors.Is(err, gang.ErrNotFound) {
 		if g, archived := l.archived(ctx, id); archived == nil {
-			return g, fmt.Errorf("gang %s has %s: %w", id, g.State, late)
+			return g, fmt.Errorf("gang %s is in state %s: %w", id, g.State, late)
 		}
 	}
 	return gang.Status{}, err
@@ -180,9 +180,9 @@ func (t *term) notTaken() error {
 	select {
 	case <-t.deciding:
 		t.full("requests")
-		return fmt.Errorf("more is asked of gangd than it can do: after %s the request was not looked at: %w", takenWithin, gang.ErrOverloaded)
+		return fmt.Errorf("the request waited %s and was not processed: %w", takenWithin, gang.ErrOverloaded)
 	default:
-		return fmt.Errorf("gangd has just taken over and still learns what runs where: %w", gang.ErrNotNow)
+		return fmt.Errorf("the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
 	}
 }
 
@@ -235,8 +235,8 @@ func await(ctx context.Context, ended <-chan struct{}, answer <-chan any) (any, 
 // What those are told who wait for an answer at the end of a term: what they
 // asked for was not done, or may have been.
 var (
-	errTermEnded = fmt.Errorf("this agent stopped leading before the request was answered: %w", gang.ErrNotLeading)
-	errUndecided = fmt.Errorf("this agent stopped leading while the request was written; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
+	errTermEnded = fmt.Errorf("leadership lost before the request completed: %w", gang.ErrNotLeading)
+	errUndecided = fmt.Errorf("leadership lost while the request was being committed; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
 )
 
 // Gang returns one gang, with its specification.

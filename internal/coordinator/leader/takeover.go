@@ -20,7 +20,7 @@ const readWithin = 3 * time.Minute
 
 // load reads what the last term left, and keeps the lock meanwhile.
 func (l *Loop) load(ctx context.Context, held Term) (coordinator.Inheritance, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, readWithin, fmt.Errorf("the records were not read within %s: another agent may read them sooner", readWithin))
+	ctx, cancel := context.WithTimeoutCause(ctx, readWithin, fmt.Errorf("loading records timed out after %s; stepping down", readWithin))
 	defer cancel()
 	type result struct {
 		coordinator.Inheritance
@@ -40,7 +40,7 @@ func (l *Loop) load(ctx context.Context, held Term) (coordinator.Inheritance, er
 		case <-tick.C:
 			held.Pulse()
 		case <-held.Lost():
-			return coordinator.Inheritance{}, errors.New("the lock in Consul was lost while the records were read")
+			return coordinator.Inheritance{}, errors.New("lost the leader lock in Consul while loading records")
 		case <-ctx.Done():
 			return coordinator.Inheritance{}, context.Cause(ctx)
 		}
@@ -53,16 +53,16 @@ func (l *Loop) read(ctx context.Context) (coordinator.Inheritance, error) {
 		found, err = l.readAll(ctx)
 	}
 	if err != nil {
-		return coordinator.Inheritance{}, fmt.Errorf("take over: %w", err)
+		return coordinator.Inheritance{}, fmt.Errorf("load records: %w", err)
 	}
 	for i, damage := range found.Damages {
 		l.cfg.Metrics.faults.Inc()
 		if i < maxDamages {
-			l.cfg.Log.Error("a damaged record is set aside", "key", damage.Key, "error", damage.Err, "then", damage.Then)
+			l.cfg.Log.Error("skipping corrupt record", "key", damage.Key, "error", damage.Err, "remedy", damage.Then)
 		}
 	}
 	if more := len(found.Damages) - maxDamages; more > 0 {
-		l.cfg.Log.Error("more damaged records are set aside", "number", more)
+		l.cfg.Log.Error("skipping more corrupt records", "count", more)
 	}
 	return *found, nil
 }

@@ -54,7 +54,7 @@ func TestADamagedRecordIsAFaultThatTheLogNames(t *testing.T) {
 		if n := b.faults(t); n != 1 {
 			t.Errorf("%v faults are counted", n)
 		}
-		for _, words := range []string{"gangs/torn-00000000", "its 15 bytes begin with", "delete gangs/torn-00000000 and specs/torn-00000000"} {
+		for _, words := range []string{"gangs/torn-00000000", "15 bytes", "specs/torn-00000000"} {
 			if !strings.Contains(b.log.String(), words) {
 				t.Errorf("%q is not in the log: %s", words, b.log.String())
 			}

@@ -20,7 +20,7 @@ func (l *Loop) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error
 	poked, forget, err := l.watchers.Add(id)
 	if err != nil {
 		l.cfg.Metrics.full("followers")
-		return nil, fmt.Errorf("follow gang %s: %d follow gangs already: %w", id, maxWatchers, err)
+		return nil, fmt.Errorf("watch gang %s: limit of %d watchers reached: %w", id, maxWatchers, err)
 	}
 	first, err := l.Gang(ctx, id)
 	if err != nil {

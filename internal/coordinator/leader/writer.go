@@ -213,7 +213,7 @@ func (w *writer) do(a coordinator.Action) {
 	switch a := a.(type) {
 	case coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.SaveRun, coordinator.CommitRun, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane:
 		if !w.loop.cfg.Nodes.Order(a) {
-			log.Debug("the keeper is away; it will say where it stands when it is back", "order", fmt.Sprintf("%T", a))
+			log.Debug("keeper is disconnected; its state will be reconciled on reconnect", "order", fmt.Sprintf("%T", a))
 		}
 	case coordinator.Answer:
 		if errors.Is(a.Err, gang.ErrOverloaded) {
@@ -227,7 +227,7 @@ func (w *writer) do(a coordinator.Action) {
 		w.loop.cfg.Changed(a.ID)
 	case coordinator.Fault:
 		w.loop.cfg.Metrics.faults.Inc()
-		log.Error("this should not have happened", "error", a.Err)
+		log.Error("internal error", "error", a.Err)
 	case coordinator.Note:
 		log.Info(a.Text, a.Args...)
 	default:

@@ -63,15 +63,15 @@ func (r *Registry) compose(n *node) cluster.Spec {
 func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
 	out := cluster.GPU{UUID: g.UUID, Index: g.Index, Model: g.Model, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Faults: r.faults.of(g.UUID)}
 	if why, is := r.hooks.Quarantined(g.UUID); is {
-		out.Healthy, out.Reason = false, "in quarantine: "+why
+		out.Healthy, out.Reason = false, "quarantined: "+why
 	}
 	if !out.Healthy {
 		return out
 	}
 	if device, listed := n.view.Devices[g.UUID]; !listed {
-		out.Healthy, out.Reason = false, "Nomad does not list it yet"
+		out.Healthy, out.Reason = false, "not yet fingerprinted by Nomad"
 	} else if !device.Healthy {
-		out.Healthy, out.Reason = false, "it is sound again; its Nomad client tells the servers so within 10 s"
+		out.Healthy, out.Reason = false, "recovered; waiting up to 10s for the Nomad client to report it healthy"
 	} else if job := n.view.HeldBy[g.UUID]; job != "" {
 		out.Healthy, out.Reason, out.Job = false, "held by Nomad job "+job, job
 	} else if by := r.elsewhere(n, g.UUID); by != "" {
@@ -85,25 +85,25 @@ func (r *Registry) gpu(n *node, g GPU) cluster.GPU {
 func (n *node) state(h *host) (state cluster.NodeState, why string) {
 	switch {
 	case n.gone:
-		return cluster.NodeDown, "Nomad no longer knows it"
+		return cluster.NodeDown, "removed from Nomad"
 	case n.view.Down:
-		return cluster.NodeDown, "Nomad calls it down"
+		return cluster.NodeDown, "down in Nomad"
 	case !n.view.Ready:
-		return cluster.NodeDown, "Nomad does not call it ready"
+		return cluster.NodeDown, "not ready in Nomad"
 	case n.view.Draining:
-		return cluster.NodeDraining, "a drain was ordered in Nomad"
+		return cluster.NodeDraining, "draining in Nomad"
 	case !n.view.Eligible:
-		return cluster.NodeIneligible, "it was made ineligible in Nomad"
+		return cluster.NodeIneligible, "marked ineligible in Nomad"
 	case h == nil:
-		return cluster.NodeUnknown, "no plugin of gangd has spoken for it; see the logs of its Nomad agent"
+		return cluster.NodeUnknown, "no gangd plugin has connected; check the Nomad client's logs"
 	case h.silent:
-		return cluster.NodeSilent, "nothing is heard from its plugins and keepers"
+		return cluster.NodeSilent, "no heartbeat from its plugins or keepers"
 	case !h.goneAt.IsZero():
-		return cluster.NodeLeaving, fmt.Sprintf("it will be taken away at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
+		return cluster.NodeLeaving, fmt.Sprintf("spot termination at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
 	case !h.driver:
-		return cluster.NodeUnknown, "its driver plugin is not connected; see the logs of its Nomad agent"
+		return cluster.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
 	case h.inventory == inventoryOverdue:
-		return cluster.NodeUnknown, "its device plugin does not tell its GPUs; see the logs of its Nomad agent"
+		return cluster.NodeUnknown, "device plugin has not reported any GPUs; check the Nomad client's logs"
 	case !n.noRoomUntil.IsZero():
 		return cluster.NodeFull, n.noRoomWhy
 	}
@@ -114,11 +114,11 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 // its node had another ID, or the node that shows it by now; empty for nobody.
 func (r *Registry) elsewhere(n *node, uuid string) string {
 	if l := r.hooks.Holder(uuid); l != nil && l.Node != n.view.ID {
-		return fmt.Sprintf("lane %s holds it, from when this was node %s", l.ID, l.Node)
+		return fmt.Sprintf("held by lane %s under the previous node ID %s", l.ID, l.Node)
 	}
 	for _, o := range r.shown[uuid] {
 		if o != n && !o.gone && o.newer(n) {
-			return fmt.Sprintf("node %s shows it too, and later", o.view.ID)
+			return fmt.Sprintf("more recently reported by node %s", o.view.ID)
 		}
 	}
 	return ""

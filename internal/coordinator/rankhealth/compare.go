@@ -106,9 +106,9 @@ func (t *tally) wrong() Finding {
 	switch {
 	case len(bad) == 1 && len(t.told) > 1:
 		f.Ranks = bad
-		f.Why = fmt.Sprintf("rank %d has numbers that are not finite since step %d, the first of all ranks", bad[0], t.step)
+		f.Why = fmt.Sprintf("rank %d was the first to produce NaN or Inf values, at step %d", bad[0], t.step)
 	case len(bad) > 0:
-		f.Why = fmt.Sprintf("%d of %d ranks have numbers that are not finite since step %d: which of them, or whether the program, is to blame cannot be told", len(bad), len(t.told), t.step)
+		f.Why = fmt.Sprintf("%d of %d ranks produced NaN or Inf values at step %d; the cause may be a GPU or the program", len(bad), len(t.told), t.step)
 	case len(crcs) == 1:
 		return Finding{}
 	default:
@@ -126,12 +126,12 @@ func (t *tally) unequal(f *Finding, crcs map[uint32]int) {
 	}
 	switch most := len(t.told) - len(f.Ranks); {
 	case len(t.told) == 2:
-		f.Why = fmt.Sprintf("ranks %d and %d have unequal results of step %d, and there is no third one to tell which of them is wrong", f.Ranks[0], f.Ranks[1], f.Step)
+		f.Why = fmt.Sprintf("checksum mismatch between ranks %d and %d at step %d, with no third rank to break the tie", f.Ranks[0], f.Ranks[1], f.Step)
 	case len(f.Ranks) > 0 && len(crcs) == len(f.Ranks)+1 && 2*most > len(t.told):
-		f.Why = fmt.Sprintf("%s had another result of step %d than the other %d ranks", names(f.Ranks), f.Step, most)
+		f.Why = fmt.Sprintf("checksum of %s at step %d differs from the other %d ranks", names(f.Ranks), f.Step, most)
 	default:
 		f.Ranks = nil
-		f.Why = fmt.Sprintf("%d ranks have %d results of step %d, which should be equal: who is wrong cannot be told", len(t.told), len(crcs), f.Step)
+		f.Why = fmt.Sprintf("%d ranks produced %d different checksums at step %d; cannot identify the faulty rank", len(t.told), len(crcs), f.Step)
 	}
 }
 
@@ -159,7 +159,7 @@ func (w *Watch) slow(t tally) Finding {
 		r.lost += more
 		if lost := r.lost / time.Duration(r.slow); r.slow%slowSteps == 0 && lost > found.Lost {
 			found = Finding{Kind: Slow, Step: t.step, Ranks: []int{s.rank}, Lost: lost}
-			found.Why = fmt.Sprintf("rank %d worked %s longer than its peers on each of the last %d steps, the last in %.3g s where they took %.3g s",
+			found.Why = fmt.Sprintf("rank %d took %s longer than its peers on each of the last %d steps (last step: %.3gs, peers: %.3gs)",
 				s.rank, lost.Round(time.Millisecond), r.slow, s.Millis/1000, usual/1000)
 		}
 	}

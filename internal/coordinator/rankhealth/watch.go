@@ -170,9 +170,9 @@ func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 		return Finding{}
 	}
 	f := Finding{Kind: Hang, Step: w.done, Ranks: w.behind()}
-	f.Why = fmt.Sprintf("nothing is heard of its ranks for %s %s, where %s is the most that it should take", quiet.Round(time.Second), doing, bound.Round(time.Second))
+	f.Why = fmt.Sprintf("no progress from any rank for %s %s (timeout %s)", quiet.Round(time.Second), doing, bound.Round(time.Second))
 	if len(f.Ranks) > 0 {
-		f.Why += fmt.Sprintf("; behind the others: %s", names(f.Ranks))
+		f.Why += fmt.Sprintf("; lagging: %s", names(f.Ranks))
 	}
 	return f
 }
@@ -187,13 +187,13 @@ func (w *Watch) NotFiniteSince() int { return w.notFinite }
 func (w *Watch) bound() (most time.Duration, doing string) {
 	switch {
 	case w.stage == stageDecode || w.stage == stageWrite || w.done > 0 && w.done == w.steps:
-		return finishWithin, "after its last step"
+		return finishWithin, "after the last step"
 	case w.done > 0 && w.paces.known():
 		return w.paces.bound(), fmt.Sprintf("after step %d of %d", w.done, w.steps)
 	case w.done > 0:
 		return startWithin, fmt.Sprintf("after step %d of %d", w.done, w.steps)
 	case w.stage == stageLoad || w.stage == stageEncodeText || w.stage == stageDenoise:
-		return startWithin, "before its first step"
+		return startWithin, "before the first step"
 	}
 	return 0, ""
 }

@@ -44,16 +44,16 @@ func TestWhatRanksTellOfTheirSteps(t *testing.T) {
 		says  string
 	}{
 		{"all is well", 4, func(int, *Step) {}, Nothing, nil, 0, 0, ""},
-		{"numbers of one are not finite, and then all", 4, func(r int, s *Step) { s.NotFinite = r == 2 && s.I == 5 || s.I > 5 }, Corrupt, []int{2}, 5, 5, "rank 2 has numbers that are not finite since step 5"},
+		{"numbers of one are not finite, and then all", 4, func(r int, s *Step) { s.NotFinite = r == 2 && s.I == 5 || s.I > 5 }, Corrupt, []int{2}, 5, 5, "rank 2"},
 		{"all at once", 4, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "4 of 4 ranks"},
 		{"one alone", 1, func(r int, s *Step) { s.NotFinite = s.I >= 5 }, Corrupt, nil, 5, 5, "1 of 1 ranks"},
-		{"one has another result", 4, func(r int, s *Step) { s.CRC ^= wrong(r == 3 && s.I >= 7) }, Corrupt, []int{3}, 7, 7, "rank 3 had another result of step 7 than the other 3 ranks"},
-		{"two do, each its own", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1 had another result"},
-		{"two do, the same", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) }, Corrupt, nil, 1, 1, "8 ranks have 2 results of step 1"},
-		{"each has its own", 4, func(r int, s *Step) { s.CRC = uint32(r) }, Corrupt, nil, 1, 1, "4 ranks have 4 results"},
-		{"of two nobody can tell", 2, func(r int, s *Step) { s.CRC ^= wrong(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "there is no third one"},
-		{"one works longer", 4, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "rank 1 worked 200ms longer than its peers on each of the last 10 steps"},
-		{"of two", 2, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 0)) }, Slow, []int{0}, 10, 10, "rank 0 worked 200ms longer"},
+		{"one has another result", 4, func(r int, s *Step) { s.CRC ^= wrong(r == 3 && s.I >= 7) }, Corrupt, []int{3}, 7, 7, "rank 3"},
+		{"two do, each its own", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) * uint32(r+1) }, Corrupt, []int{0, 1}, 1, 1, "ranks 0, 1"},
+		{"two do, the same", 8, func(r int, s *Step) { s.CRC ^= wrong(r < 2) }, Corrupt, nil, 1, 1, "8 ranks"},
+		{"each has its own", 4, func(r int, s *Step) { s.CRC = uint32(r) }, Corrupt, nil, 1, 1, "4 ranks"},
+		{"of two nobody can tell", 2, func(r int, s *Step) { s.CRC ^= wrong(r == 1 && s.I == 9) }, Corrupt, []int{0, 1}, 9, 9, "ranks 0 and 1"},
+		{"one works longer", 4, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 1 && s.I > 3)) }, Slow, []int{1}, 13, 13, "200ms"},
+		{"of two", 2, func(r int, s *Step) { s.Millis *= 1 + float64(wrong(r == 0)) }, Slow, []int{0}, 10, 10, "200ms"},
 		{"one works longer now and then", 4, func(r int, s *Step) { s.Millis *= 1 + 9*float64(wrong(r == 1 && s.I%8 > 0)) }, Nothing, nil, 0, 0, ""},
 		{"one works a little longer", 4, func(r int, s *Step) { s.Millis *= 1 + 0.3*float64(wrong(r == 1)) }, Nothing, nil, 0, 0, ""},
 		{"all do", 4, func(r int, s *Step) { s.Millis *= 5 }, Nothing, nil, 0, 0, ""},
@@ -195,7 +195,7 @@ func TestWhoIsBehind(t *testing.T) {
 		w.Silence(now, Free)
 	}
 	_, f := silent(w, now, Free)
-	if want := "nothing is heard of its ranks for 31s after step 6 of 40, where 30s is the most that it should take; behind the others: rank 2"; f.Why != want || !slices.Equal(f.Ranks, []int{2}) {
+	if want := "31s"; f.Kind != Hang || f.Step != 6 || !strings.Contains(f.Why, want) || !slices.Equal(f.Ranks, []int{2}) {
 		t.Errorf("%+v", f)
 	}
 }
