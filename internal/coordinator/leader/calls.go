@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -43,33 +46,33 @@ func (w *writer) callFor(a coordinator.Action) {
 	switch a := a.(type) {
 	case coordinator.OpenLane:
 		w.call(laneCalls(a.Lane), &call{}, w.nomad, func(ctx context.Context) coordinator.Input {
-			version, err := retry(ctx, func() (uint64, error) { return cfg.Nomad.OpenLane(ctx, a) })
+			version, err := withRetries(ctx, func() (uint64, error) { return cfg.Nomad.OpenLane(ctx, a) })
 			return coordinator.LaneOpened{Lane: a.Lane, Version: version, Err: err}
 		})
 	case coordinator.PurgeLane:
 		w.call(laneCalls(a.Lane), &call{purges: a.Job}, w.nomad, func(ctx context.Context) coordinator.Input {
-			err := retryAlone(ctx, func() error { return cfg.Nomad.PurgeLane(ctx, a.Job) })
+			err := doWithRetries(ctx, func() error { return cfg.Nomad.PurgeLane(ctx, a.Job) })
 			return coordinator.LanePurged{Lane: a.Lane, Err: err}
 		})
 	case coordinator.Publish:
 		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			key := fmt.Sprintf("gangs/%s.json", a.Run.Gang)
-			stands, err := retry(ctx, func() (coordinator.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
+			stands, err := withRetries(ctx, func() (coordinator.Manifest, error) { return cfg.Blobs.Publish(ctx, key, a.Manifest) })
 			return coordinator.Published{Run: a.Run, Manifest: stands, Err: err}
 		})
 	case coordinator.FindSaved:
 		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
-			found, err := retry(ctx, func() ([]gang.Saved, error) { return cfg.Saved.Find(ctx, a.Run) })
+			found, err := withRetries(ctx, func() ([]gang.Saved, error) { return cfg.Saved.Find(ctx, a.Run) })
 			return coordinator.SavedFound{Run: a.Run, Saved: found, Err: err}
 		})
 	case coordinator.DropSaved:
 		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
-			err := retryAlone(ctx, func() error { return cfg.Saved.Drop(ctx, a.Gang) })
+			err := doWithRetries(ctx, func() error { return cfg.Saved.Drop(ctx, a.Gang) })
 			return coordinator.SavedDropped{Gang: a.Gang, Err: err}
 		})
 	case coordinator.ArchiveGang:
 		w.call(gangCalls(a.Gang.ID), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
-			err := retryAlone(ctx, func() error { return cfg.Archive.Keep(ctx, a.Gang) })
+			err := doWithRetries(ctx, func() error { return cfg.Archive.Keep(ctx, a.Gang) })
 			return coordinator.GangArchived{Gang: a.Gang.ID, Err: err}
 		})
 	case coordinator.ExpireGangs:
@@ -140,27 +143,24 @@ func (w *writer) finished(key callKey, c *call) {
 	}
 }
 
-// retry calls f until it succeeds, a template is the cause, or the tries are
-// used up.
-func retry[T any](ctx context.Context, f func() (T, error)) (T, error) {
-	pause := callPause
-	for try := 1; ; try++ {
-		out, err := f()
-		final := errors.Is(err, coordinator.ErrTemplate) || errors.Is(err, coordinator.ErrTemplateVersion) || errors.Is(err, coordinator.ErrPublished)
-		if err == nil || try == callTries || final || ctx.Err() != nil {
-			return out, err
+// withRetries calls f until it succeeds, fails permanently, has run callTries
+// times or ctx ends. It returns f's last error, which says more than ctx's.
+func withRetries[T any](ctx context.Context, f func() (T, error)) (out T, err error) {
+	_, _ = backoff.Retry(ctx, func() (T, error) {
+		if out, err = f(); permanent(err) {
+			return out, backoff.Permanent(err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return out, err
-		}
-		pause *= 2
-	}
+		return out, err
+	}, backoff.WithBackOff(retry.Exponential(callPause, callTime)), backoff.WithMaxTries(callTries))
+	return out, err
 }
 
-// retryAlone is retry for what returns nothing but an error.
-func retryAlone(ctx context.Context, f func() error) error {
-	_, err := retry(ctx, func() (struct{}, error) { return struct{}{}, f() })
+func permanent(err error) bool {
+	return errors.Is(err, coordinator.ErrTemplate) || errors.Is(err, coordinator.ErrTemplateVersion) || errors.Is(err, coordinator.ErrPublished)
+}
+
+// doWithRetries is withRetries for a call without a result.
+func doWithRetries(ctx context.Context, f func() error) error {
+	_, err := withRetries(ctx, func() (struct{}, error) { return struct{}{}, f() })
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -117,7 +118,7 @@ type query struct {
 
 // Run campaigns and leads until ctx ends; it then hands over.
 func (l *Loop) Run(ctx context.Context) error {
-	rest := restFirst
+	delays := retry.Exponential(restFirst, restMost)
 	for ctx.Err() == nil {
 		held, seen, err := l.campaign(ctx)
 		if err != nil {
@@ -127,18 +128,17 @@ func (l *Loop) Run(ctx context.Context) error {
 		began := time.Now()
 		reason := l.lead(ctx, held, seen)
 		if isClosed(held.Lost()) || time.Since(began) >= longTerm {
-			rest = restFirst // it ended as terms do
+			delays.Reset() // it ended as terms do
 		}
+		rest := delays.NextBackOff()
 		l.cfg.Log.Warn("no longer leading", "reason", reason, "backoff", rest)
 		resign, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		if err := held.Resign(resign); err != nil {
 			l.cfg.Log.Debug("failed to release the leader lock; it will expire", "error", err)
 		}
 		cancel()
-		select {
-		case <-time.After(rest):
-			rest = min(2*rest, restMost)
-		case <-ctx.Done():
+		if retry.Sleep(ctx, rest) != nil {
+			break
 		}
 	}
 	return nil

@@ -1,0 +1,40 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+)
+
+func TestCallsAreRetriedWithBackoff(t *testing.T) {
+	transient := errors.New("connection refused")
+	for name, c := range map[string]struct {
+		err     error
+		timeout time.Duration
+		tries   int
+		took    time.Duration
+	}{
+		"success":                 {nil, callTime, 1, 0},
+		"transient error":         {transient, callTime, callTries, (1 + 2 + 4) * callPause},
+		"invalid template":        {coordinator.ErrTemplate, callTime, 1, 0},
+		"changed template":        {coordinator.ErrTemplateVersion, callTime, 1, 0},
+		"conflicting manifest":    {coordinator.ErrPublished, callTime, 1, 0},
+		"timeout keeps the cause": {transient, 2 * callPause, 2, 2 * callPause},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+				defer cancel()
+				began, tries := time.Now(), 0
+				err := doWithRetries(ctx, func() error { tries++; return c.err })
+				if took := time.Since(began); !errors.Is(err, c.err) || tries != c.tries || took != c.took {
+					t.Errorf("got %v after %d tries in %s, want %v after %d in %s", err, tries, took, c.err, c.tries, c.took)
+				}
+			})
+		})
+	}
+}
