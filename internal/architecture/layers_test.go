@@ -1,0 +1,110 @@
+package architecture
+
+// layer is a group of packages with the same import rules. The rules apply to
+// non-test files. Packages are named by directory, without "internal/".
+type layer struct {
+	name     string
+	packages []string
+	// uses lists the layers that it may import, besides itself.
+	uses []string
+	// pure forbids clocks, I/O, randomness, logging and concurrency.
+	pure bool
+	// libraries lists the third-party packages that it may import. If empty, a
+	// pure layer may import none and any other layer may import all.
+	libraries []string
+}
+
+// layers is ordered from the bottom up: a layer uses only those before it.
+var layers = []layer{
+	// Pure cores.
+	{name: "model", pure: true, packages: []string{"gang", "auth", "scheduler/cluster"}},
+	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
+		"scheduler",
+	}},
+	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
+		"coordinator", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",
+		"coordinator/rankhealth", "coordinator/tokenstore", "coordinator/writeset",
+	}},
+	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},
+		libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}},
+
+	// Programs that import the public client must not pull in the server.
+	{name: "client", packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5"}},
+
+	// Libraries.
+	{name: "base", uses: []string{"model"}, packages: []string{
+		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
+		"mailbox", "retry", "node/gpu", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
+	}},
+	{name: "config", uses: []string{"model", "scheduler", "video"}, packages: []string{"config"}},
+	{name: "doctor", uses: []string{"model"}, packages: []string{"agent/doctor"}},
+	{name: "replay", uses: []string{"model", "scheduler", "base"}, packages: []string{"scheduler/replay"}},
+
+	// Adapters import neither each other nor the coordinator.
+	{name: "consul", uses: []string{"model", "base"}, packages: []string{"store/consul"}},
+	{name: "nomad", uses: []string{"model", "base"}, packages: []string{"nomad"}},
+	{name: "link", uses: []string{"model", "base"}, packages: []string{"node/link", "node/link/linkpb"}},
+	{name: "blob", uses: []string{"model", "video", "base"}, packages: []string{
+		"store/archive", "store/blob", "store/checkpoint", "store/ranklog", "store/upload",
+	}},
+	{name: "api", uses: []string{"model", "video", "client", "base", "config", "doctor"}, packages: []string{"api", "ui"}},
+
+	// I/O loops. The leader reaches the adapters through its own interfaces.
+	{name: "leader", uses: []string{"model", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
+	{name: "video service", uses: []string{"model", "video", "base", "blob"}, packages: []string{
+		"video/media", "video/moderation", "video/service", "video/webhook",
+	}},
+
+	// Programs.
+	{name: "simulator", uses: []string{"model", "scheduler", "config"}, packages: []string{
+		"sim", "sim/armada", "sim/chart", "sim/report", "sim/trace",
+	}},
+	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{
+		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
+		"consul", "nomad", "link", "blob", "api", "leader", "video service",
+	}},
+	{name: "command", packages: []string{"command"}, uses: []string{
+		"model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent",
+	}},
+	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
+	{name: "plugin protocol", uses: []string{"base"}, packages: []string{
+		"nomad/plugin", "nomad/plugin/schema", "nomad/plugin/proto/basepb", "nomad/plugin/proto/devicepb",
+		"nomad/plugin/proto/driverpb", "nomad/plugin/proto/hclspecpb", "nomad/plugin/proto/structspb",
+	}},
+	{name: "plugins", uses: []string{"model", "base", "link", "blob", "plugin protocol"}, packages: []string{
+		"plugins/device", "plugins/driver", "plugins/driver/cgroup", "plugins/driver/keeper", "plugins/driver/lane",
+		"plugins/driver/process", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task",
+	}},
+	{name: "runners", uses: []string{"base"}, packages: []string{
+		"jobspecs/ddim", "jobspecs/ddim/allreduce", "jobspecs/ddim/bank", "jobspecs/ddim/sampler", "jobspecs/ddim/video",
+	}},
+
+	// Test suites and their helpers, which only tests may import.
+	{name: "tests", uses: []string{"model", "plugin protocol"}, packages: []string{
+		"architecture",
+		"auth/tlsconfig/tlstest",
+		"coordinator/simtest",
+		"docs",
+		"e2e",
+		"jobspecs/wan",
+		"nomad/plugin/plugintest",
+		"sim/soak",
+		"store/blob/blobtest",
+		"store/consul/consultest",
+		"ui/uitest",
+	}},
+}
+
+// pureStandard lists the standard packages that a pure layer may import.
+var pureStandard = []string{
+	"bytes", "cmp", "container/heap", "container/list", "crypto/hmac", "crypto/sha256", "crypto/subtle",
+	"encoding/base32", "encoding/base64", "encoding/binary", "encoding/hex", "encoding/json", "errors", "fmt",
+	"hash/fnv", "iter", "maps", "math", "math/big", "math/bits", "path", "reflect", "regexp", "slices", "sort", "strconv",
+	"strings", "time", "unicode", "unicode/utf8",
+}
+
+// impureNames lists what a pure layer may not use from those packages.
+var impureNames = map[string][]string{
+	"fmt":  {"Print", "Printf", "Println", "Scan", "Scanf", "Scanln"},
+	"time": {"After", "AfterFunc", "LoadLocation", "NewTicker", "NewTimer", "Now", "Since", "Sleep", "Tick", "Until"},
+}
