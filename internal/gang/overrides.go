@@ -133,7 +133,7 @@ func (o *Overrides) validateFiles(f *faults) {
 	}
 }
 
-// OverridePolicy is what a template lets gangs override. The zero value allows nothing.
+// OverridePolicy is what a template lets gangs override. A nil policy allows nothing.
 type OverridePolicy struct {
 	Allow []string `json:"allow,omitempty"`
 	// Tenants restricts overrides to these tenants. If empty, every tenant may use them.
@@ -141,9 +141,9 @@ type OverridePolicy struct {
 }
 
 // Check returns a RefusedError if the policy forbids one of the tenant's overrides.
-func (p OverridePolicy) Check(tenant string, o *Overrides) error {
+func (p *OverridePolicy) Check(tenant string, o *Overrides) error {
 	for _, name := range o.Names() {
-		if !slices.Contains(p.Allow, name) {
+		if p == nil || !slices.Contains(p.Allow, name) {
 			return forbiddenOverride(name, "the template does not list it in allow_overrides")
 		}
 		if len(p.Tenants) > 0 && !slices.Contains(p.Tenants, tenant) {
@@ -155,7 +155,7 @@ func (p OverridePolicy) Check(tenant string, o *Overrides) error {
 
 // Admit checks a submitted gang. A gang with overrides gets lanes of its own, because its code can
 // read what earlier gangs left in a lane and can leave things behind for later ones.
-func (p OverridePolicy) Admit(s *Spec) error {
+func (p *OverridePolicy) Admit(s *Spec) error {
 	if s.Overrides == nil {
 		return nil
 	}
@@ -169,6 +169,9 @@ func (p OverridePolicy) Admit(s *Spec) error {
 	return nil
 }
 
+// RefusalForbiddenOverride means that the template does not allow one of the gang's overrides.
+const RefusalForbiddenOverride RefusalCode = "forbidden_override"
+
 func forbiddenOverride(field, reason string) error {
-	return &RefusedError{Field: field, Reason: "forbidden override: " + reason}
+	return &RefusedError{Code: RefusalForbiddenOverride, Field: field, Reason: "forbidden override: " + reason}
 }

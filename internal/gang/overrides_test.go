@@ -7,17 +7,17 @@ import (
 
 func TestOverridePolicy(t *testing.T) {
 	args := &Overrides{Args: []string{}}
-	open := OverridePolicy{Allow: []string{OverrideArgs}}
+	open := &OverridePolicy{Allow: []string{OverrideArgs}}
 	for name, c := range map[string]struct {
-		policy  OverridePolicy
+		policy  *OverridePolicy
 		spec    Spec
 		refused string
 		reuse   Reuse
 	}{
 		"no overrides":     {policy: open, spec: Spec{Reuse: ReuseAny}, reuse: ReuseAny},
 		"allowed":          {policy: open, spec: Spec{Overrides: args, Reuse: ReuseTenant}, reuse: ReuseNever},
-		"listed tenant":    {policy: OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
-		"unlisted tenant":  {policy: OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
+		"listed tenant":    {policy: &OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
+		"unlisted tenant":  {policy: &OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
 		"no opt-in":        {spec: Spec{Overrides: args}, refused: "args"},
 		"another override": {policy: open, spec: Spec{Overrides: &Overrides{Command: "x"}}, refused: "command"},
 		"shared lane":      {policy: open, spec: Spec{Overrides: args, Reuse: ReuseAny}, refused: "reuse", reuse: ReuseAny},

@@ -45,6 +45,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is what each member takes of its node beside GPUs.
 	Need gang.Need
+	// Overrides is nil if gangs may override nothing.
+	Overrides *gang.OverridePolicy
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -85,7 +87,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t := Template{Version: value(job.JobModifyIndex)}
 	t.Estimate, _ = time.ParseDuration(job.Meta[MetaEstimate])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
-	t.ReadyTimeout = settings.ReadyTimeout
+	t.ReadyTimeout, t.Overrides = settings.ReadyTimeout, settings.Overrides
 	t.Need = need(job.TaskGroups[0].Tasks[0].Resources)
 	return t, nil
 }
@@ -247,7 +249,10 @@ func (r *reviewer) task(group string, t *api.Task) {
 	if t.Driver != r.driver {
 		r.fault(where, "driver is %q: set driver = %q", t.Driver, r.driver)
 	} else {
-		_, faults := taskconfig.Review(t.Config)
+		settings, faults := taskconfig.Review(t.Config)
+		if settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0") {
+			r.fault(where, "allow_overrides requires an unprivileged user: set user to an account other than root")
+		}
 		for _, f := range faults {
 			r.fault(where+" > config", "%v", f)
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // Whom a rank stands for.
@@ -49,6 +51,7 @@ type Attribute struct {
 
 // Attributes are all that the block may have, by name.
 var Attributes = []Attribute{
+	{Name: "allow_overrides", Kind: List},
 	{Name: "args", Kind: List},
 	{Name: "checkpoint_layout", Kind: Text},
 	{Name: "checkpoint_settle", Kind: Text},
@@ -57,6 +60,7 @@ var Attributes = []Attribute{
 	{Name: "env", Kind: Variables},
 	{Name: "kill_grace", Kind: Text, Default: "5s"},
 	{Name: "launcher", Kind: List},
+	{Name: "override_tenants", Kind: List},
 	{Name: "processes", Kind: Text, Default: PerGPU},
 	{Name: "protocol", Kind: Text, Default: ProtocolGangd},
 	{Name: "ready_timeout", Kind: Text},
@@ -73,6 +77,9 @@ type Config struct {
 	KillGrace    string            `codec:"kill_grace"`
 	Launcher     []string          `codec:"launcher"`
 	ReadyTimeout string            `codec:"ready_timeout"`
+
+	AllowOverrides  []string `codec:"allow_overrides"`
+	OverrideTenants []string `codec:"override_tenants"`
 
 	CheckpointLayout string `codec:"checkpoint_layout"`
 	CheckpointSettle string `codec:"checkpoint_settle"`
@@ -123,6 +130,10 @@ func (c *Config) list(name string) *[]string {
 		return &c.Args
 	case "launcher":
 		return &c.Launcher
+	case "allow_overrides":
+		return &c.AllowOverrides
+	case "override_tenants":
+		return &c.OverrideTenants
 	}
 	return nil
 }
@@ -140,6 +151,7 @@ type Settings struct {
 	// ReadyTimeout is how long a gang may take until all its members are ready;
 	// 0 where the block does not say.
 	ReadyTimeout time.Duration
+	Overrides    *gang.OverridePolicy
 	Checkpoint   Checkpoint
 }
 
@@ -158,6 +170,7 @@ func (c Config) Settings() (Settings, []Fault) {
 			faults = append(faults, Fault{attribute, problem})
 		}
 	}
+	s.Overrides = c.overridePolicy(check)
 	s.Checkpoint = c.checkpoint(check)
 	if c.Command == "" {
 		check("command", "it is missing: name the runner's program, by a path or as it is found in the node's PATH")

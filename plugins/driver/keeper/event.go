@@ -97,7 +97,9 @@ type (
 	Tell struct{ Message string }
 	// Prepare waits until nobody uses the GPUs, and starts the runner if it is
 	// one that stays. Answered by Prepared.
-	Prepare struct{}
+	Prepare struct {
+		For *linkpb.Run // what the lane was opened for; nil from older agents
+	}
 	// Dispatch hands a run, whose ranks are processes, to them, with the checkpoint to
 	// go on from if the same model made it. Answered by Dispatched.
 	Dispatch struct {

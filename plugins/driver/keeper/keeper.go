@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
@@ -201,6 +202,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 				k.relay.flush(now, true)
 				return f.Exit
 			}
+			k.output.gangLog.observe(ctx, a)
 			k.perform(ctx, now, a)
 		}
 		k.relay.flush(now, false)
@@ -229,7 +231,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 		k.journal.add(now, a.Message)
 		k.output.note(now, a.Message)
 	case Prepare:
-		go func() { k.post(Prepared{k.ranks.prepare(ctx)}) }()
+		go func() { k.post(Prepared{k.ranks.prepare(ctx, a.For)}) }()
 	case Prefetch:
 		k.ranks.prefetch(ctx, a)
 	case DiscardPrefetch:
@@ -286,7 +288,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 // publish shows others what the machine is at.
 func (k *keeper) publish() {
 	hello := k.machine.Hello()
-	hello.Protocol = link.Protocol
+	hello.Protocol, hello.Capabilities = link.Protocol, gang.KeeperCapabilities().Names()
 	hello.Lane, hello.Allocation = k.cfg.Lane, k.cfg.AllocID
 	hello.NomadNode, hello.NomadJob = k.cfg.NodeID, k.cfg.JobID
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), link.BootID()
@@ -334,6 +336,7 @@ func (k *keeper) status() lane.Status {
 // part says the last words, to gangd first, and leaves the lane.
 func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Exit) error {
 	k.awaitHeard()
+	k.output.gangLog.flush()
 	flush, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	k.output.flush(flush)

@@ -38,6 +38,7 @@ type Machine struct {
 	term       gang.Sealed // the newest that was seen
 	protocol   uint32      // the leader's
 	admitBy    time.Time
+	openedFor  *linkpb.Run
 	admittedAt time.Time
 	leaseUntil time.Time
 	lease      time.Duration
@@ -255,6 +256,7 @@ func (m *Machine) prepared(err error) {
 	switch {
 	case m.ending != nil:
 	case err != nil:
+		m.reportBadOverrides(err)
 		m.fail(ending{runnerFailed: true, reason: err.Error(), exit: lane.Exit{Code: notStarted(err)}})
 	case !m.resident:
 		m.idle("")

@@ -33,7 +33,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	m.term = term
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Admitted:
-		m.admitted(o.Admitted.GetLeaseMillis())
+		m.admitted(o.Admitted.GetLeaseMillis(), o.Admitted.GetOpenedFor())
 	case *linkpb.KeeperOrder_NotAdmitted:
 		m.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED,
 			reason: fmt.Sprintf("gangd refused lane %s: %s", m.name, o.NotAdmitted.GetReason())})
@@ -88,12 +88,15 @@ func (m *Machine) renew(millis uint32) {
 	m.leaseUntil = m.now.Add(m.lease)
 }
 
-func (m *Machine) admitted(leaseMillis uint32) {
+func (m *Machine) admitted(leaseMillis uint32, openedFor *linkpb.Run) {
 	if m.state == linkpb.LaneState_LANE_STATE_NEW && m.ending == nil {
 		m.state = linkpb.LaneState_LANE_STATE_LOADING
 		m.admittedAt = m.now
 		m.tell("Admitted by gangd (lane %s)", m.name)
-		m.do(Prepare{})
+		if openedFor != nil {
+			m.openedFor = ofProcesses(openedFor, m.gpusPerRank)
+		}
+		m.do(Prepare{m.openedFor})
 	}
 	m.renew(leaseMillis)
 }
@@ -125,6 +128,8 @@ func (m *Machine) cannotBegin(r *linkpb.Run) string {
 		return "the lane is not ready"
 	case r.GetGang() == "" || r.GetAttempt() == 0:
 		return "the order names no gang and attempt"
+	case !overridesFit(m.openedFor, r):
+		return "a gang with overrides cannot share a lane"
 	case r.GetMember() != 0 && (r.GetMasterAddress() == "" || r.GetMasterPort() == 0):
 		return "the order names no master for a member other than the first"
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/store/logfile"
+	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -27,6 +28,7 @@ const (
 // output takes the lines of all ranks: into files of the lane, and on to Nomad.
 type output struct {
 	streams map[string]*stream // stdout and stderr
+	gangLog *gangLog
 	// first is the global number of the lane's first rank; before the first
 	// run, ranks are called by their local number.
 	first atomic.Int64
@@ -39,7 +41,7 @@ type stream struct {
 }
 
 func newOutput(dir lane.Dir, c lane.Config, log hclog.Logger) *output {
-	return &output{streams: map[string]*stream{
+	return &output{gangLog: newGangLog(log), streams: map[string]*stream{
 		"stdout": {newKeptFile(dir.Output("stdout"), log), newForwarder(c.StdoutPath)},
 		"stderr": {newKeptFile(dir.Output("stderr"), log), newForwarder(c.StderrPath)},
 	}}
@@ -63,9 +65,15 @@ func (o *output) flush(ctx context.Context) {
 
 // rankOutput is the reading end of one output of a rank.
 type rankOutput struct {
-	pipe *os.File
+	pipe *tap
 	done chan struct{} // closed at the end of the output
-	last atomic.Pointer[string]
+	last atomic.Pointer[periodLine]
+}
+
+// periodLine is a line with the tap period in which it was written.
+type periodLine struct {
+	period int
+	text   string
 }
 
 // attach makes a pipe for a rank's output and returns its writing end.
@@ -74,10 +82,15 @@ func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("make a pipe for the %s of rank %d: %w", name, local, err)
 	}
-	r := &rankOutput{pipe: read, done: make(chan struct{})}
+	raw, err := read.SyscallConn()
+	if err != nil {
+		return nil, nil, errors.Join(err, read.Close(), write.Close())
+	}
+	r := &rankOutput{pipe: o.gangLog.attach(raw, logSource{local, ranklog.Kind(name)}), done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
 		defer read.Close()
+		defer o.gangLog.detach(r.pipe)
 		o.copyLines(o.streams[name], local, r)
 	}()
 	return r, write, nil
@@ -86,6 +99,7 @@ func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 	reader := bufio.NewReaderSize(r.pipe, maxLineBytes)
 	for {
+		period := r.pipe.reading
 		text, err := reader.ReadSlice('\n')
 		if len(text) > 0 {
 			text = bytes.TrimRight(text, "\r\n")
@@ -95,20 +109,19 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 				s.forward.put(line)
 			}
 			if text = bytes.TrimSpace(text); len(text) > 0 {
-				last := clip(string(text), maxLastLineBytes)
-				r.last.Store(&last)
+				r.last.Store(&periodLine{period, clip(string(text), maxLastLineBytes)})
 			}
 		}
-		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+		if err != nil && !errors.Is(err, bufio.ErrBufferFull) && !errors.Is(err, errBoundary) {
 			return // io.EOF, or closed
 		}
 	}
 }
 
-// lastLine is the newest line that was not empty.
+// lastLine is the newest line of the current run that was not empty.
 func (r *rankOutput) lastLine() string {
-	if last := r.last.Load(); last != nil {
-		return *last
+	if last := r.last.Load(); last != nil && last.period == r.pipe.current() {
+		return last.text
 	}
 	return ""
 }

@@ -58,6 +58,8 @@ type ranks struct {
 	post    func(Event)
 	log     hclog.Logger
 
+	overridden atomic.Pointer[rankProgram] // nil unless the gang has overrides
+
 	uploads, commits transfers
 	collector        collector
 	downloadedBytes  atomic.Int64
@@ -71,7 +73,10 @@ type ranks struct {
 }
 
 // prepare answers the action prepare.
-func (r *ranks) prepare(ctx context.Context) error {
+func (r *ranks) prepare(ctx context.Context, run *linkpb.Run) error {
+	if err := r.applyOverrides(ctx, run); err != nil {
+		return err
+	}
 	if err := r.awaitGPUs(ctx); err != nil {
 		return err
 	}
@@ -142,7 +147,7 @@ func (r *ranks) start(local int, of runner.Attempt, env map[string]string) (*pro
 	kills := r.group.OOMKills()
 	child, err := reached.Start(out, errOut)
 	if err != nil {
-		return nil, fmt.Errorf("start rank %d: %w: %w", local, errNotStarted, err)
+		return nil, fmt.Errorf("start rank %d: %w: %w", local, errNotStarted, r.blameOverrides(err))
 	}
 	r.children[local] = child
 	go r.watch(local, of, child, kills, stdout, stderr)
@@ -172,9 +177,10 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 }
 
 func (r *ranks) command(local int, env map[string]string) process.Command {
+	p := r.program()
 	return process.Command{
-		Path: r.cfg.Command, Argv: append([]string{r.cfg.Command}, r.cfg.Args...),
-		Env: r.env(local, env), Dir: r.cfg.TaskDir,
+		Path: p.argv[0], Argv: p.argv,
+		Env: r.env(local, env), Dir: p.dir,
 		Credential: r.user, OOMScoreAdj: r.cfg.OOMScoreAdj,
 	}
 }
@@ -183,7 +189,7 @@ func (r *ranks) command(local int, env map[string]string) process.Command {
 // LOCAL_RANK selects one.
 func (r *ranks) env(local int, more map[string]string) []string {
 	env := r.defaultEnv()
-	maps.Copy(env, r.cfg.Env)
+	maps.Copy(env, r.program().env)
 	maps.Copy(env, map[string]string{
 		"LOCAL_RANK":           strconv.Itoa(local),
 		"LOCAL_WORLD_SIZE":     strconv.Itoa(r.cfg.Ranks()),

@@ -40,6 +40,7 @@ func (r *ranks) runEnv(run *linkpb.Run, local int, address string, port uint32) 
 // defaultEnv returns the variables of torchrun that a template may override.
 func (r *ranks) defaultEnv() map[string]string {
 	env := map[string]string{"ROLE_NAME": "default"}
+	env["PYTHONUNBUFFERED"] = "1" // buffered output would end up in the log of the lane's next gang
 	if r.cfg.Ranks() > 1 {
 		env["OMP_NUM_THREADS"] = "1"
 	}
@@ -48,7 +49,6 @@ func (r *ranks) defaultEnv() map[string]string {
 		env["TORCHELASTIC_MAX_RESTARTS"] = "0"
 		env["TORCHELASTIC_USE_AGENT_STORE"] = "False"
 		env["TORCH_NCCL_ASYNC_ERROR_HANDLING"] = "1"
-		env["PYTHONUNBUFFERED"] = "1" // torchrun starts python -u
 	}
 	return env
 }

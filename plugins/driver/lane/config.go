@@ -3,6 +3,7 @@ package lane
 import (
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
@@ -23,6 +24,10 @@ type Config struct {
 	Env     map[string]string `json:"env"`
 	TaskDir string            `json:"task_dir"`
 	User    string            `json:"user,omitempty"`
+
+	// LauncherLen is how many words of Command and Args belong to the launcher.
+	LauncherLen int                  `json:"launcher_len,omitempty"`
+	Overrides   *gang.OverridePolicy `json:"overrides,omitempty"`
 
 	// Processes and Protocol are of the constants of internal/nomad/taskconfig.
 	Processes    string        `json:"processes"`

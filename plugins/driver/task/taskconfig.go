@@ -97,6 +97,7 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 		check("config."+f.Attribute, errors.New(f.Problem))
 	}
 	c.KillGrace, c.Checkpoint = settings.KillGrace, settings.Checkpoint
+	c.Overrides, c.LauncherLen = settings.Overrides, len(own.Launcher)
 	// A gang whose template does not say how long it may load has its end from gangd.
 	c.ReadyTimeout = cmp.Or(settings.ReadyTimeout, taskconfig.MaxReadyTimeout)
 	_, err = process.Lookup(task.User)

@@ -1213,7 +1213,9 @@ type Admit struct {
 	Gang    string `protobuf:"bytes,11,opt,name=gang,proto3" json:"gang,omitempty"`
 	Attempt uint32 `protobuf:"varint,12,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The newest term whose order this keeper obeyed.
-	Fence         *Fence `protobuf:"bytes,13,opt,name=fence,proto3" json:"fence,omitempty"`
+	Fence *Fence `protobuf:"bytes,13,opt,name=fence,proto3" json:"fence,omitempty"`
+	// Optional features that this keeper supports, as named by gang.Capability.
+	Capabilities  []string `protobuf:"bytes,14,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1335,6 +1337,13 @@ func (x *Admit) GetAttempt() uint32 {
 func (x *Admit) GetFence() *Fence {
 	if x != nil {
 		return x.Fence
+	}
+	return nil
+}
+
+func (x *Admit) GetCapabilities() []string {
+	if x != nil {
+		return x.Capabilities
 	}
 	return nil
 }
@@ -3257,8 +3266,11 @@ func (*KeeperOrder_Prefetch) isKeeperOrder_Order() {}
 
 // Admitted lets the keeper start its runner, or go on with it.
 type Admitted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LeaseMillis   uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	LeaseMillis uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
+	// The run that a new lane was opened for, without peers, parameters or checkpoint. Its overrides
+	// apply to the lane, and its log receives the runner's startup output.
+	OpenedFor     *Run `protobuf:"bytes,20,opt,name=opened_for,json=openedFor,proto3" json:"opened_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3298,6 +3310,13 @@ func (x *Admitted) GetLeaseMillis() uint32 {
 		return x.LeaseMillis
 	}
 	return 0
+}
+
+func (x *Admitted) GetOpenedFor() *Run {
+	if x != nil {
+		return x.OpenedFor
+	}
+	return nil
 }
 
 // Refused: this lane may not run. The keeper ends its runner, if it has one,
@@ -3416,7 +3435,12 @@ type Run struct {
 	// for a start from the beginning.
 	Resume string `protobuf:"bytes,11,opt,name=resume,proto3" json:"resume,omitempty"`
 	// Objects of that store which the ranks are to find as files, by their names.
-	Inputs        map[string]*Artifact `protobuf:"bytes,12,rep,name=inputs,proto3" json:"inputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Inputs map[string]*Artifact `protobuf:"bytes,12,rep,name=inputs,proto3" json:"inputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The blob store prefix of the attempt's logs. If empty, no logs are stored.
+	LogPrefix string `protobuf:"bytes,20,opt,name=log_prefix,json=logPrefix,proto3" json:"log_prefix,omitempty"`
+	// gang.Overrides as JSON, or empty. Requires the capability "overrides".
+	Overrides     []byte `protobuf:"bytes,21,opt,name=overrides,proto3" json:"overrides,omitempty"`
+	Tenant        string `protobuf:"bytes,22,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3533,6 +3557,27 @@ func (x *Run) GetInputs() map[string]*Artifact {
 		return x.Inputs
 	}
 	return nil
+}
+
+func (x *Run) GetLogPrefix() string {
+	if x != nil {
+		return x.LogPrefix
+	}
+	return ""
+}
+
+func (x *Run) GetOverrides() []byte {
+	if x != nil {
+		return x.Overrides
+	}
+	return nil
+}
+
+func (x *Run) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
 }
 
 // Save has every rank write its shard of the state after one step, which lies
@@ -3976,7 +4021,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"prefetched\x18( \x01(\v2\x19.gangd.link.v1.PrefetchedH\x00R\n" +
 	"prefetched\x12T\n" +
 	"\x13checkpoint_progress\x18) \x01(\v2!.gangd.link.v1.CheckpointProgressH\x00R\x12checkpointProgressB\b\n" +
-	"\x06report\"\x8c\x03\n" +
+	"\x06report\"\xb0\x03\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -3995,7 +4040,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\x0e2\x18.gangd.link.v1.LaneStateR\x05state\x12\x12\n" +
 	"\x04gang\x18\v \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x12*\n" +
-	"\x05fence\x18\r \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\"\x12\n" +
+	"\x05fence\x18\r \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\"\n" +
+	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\"\x12\n" +
 	"\n" +
 	"KeeperBeatJ\x04\b\x01\x10\x02\".\n" +
 	"\tLaneReady\x12!\n" +
@@ -4142,13 +4188,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\v2\x15.gangd.link.v1.CommitH\x00R\x06commit\x12,\n" +
 	"\x05yield\x18\v \x01(\v2\x14.gangd.link.v1.YieldH\x00R\x05yield\x120\n" +
 	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetchB\a\n" +
-	"\x05order\"-\n" +
+	"\x05order\"`\n" +
 	"\bAdmitted\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"!\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x121\n" +
+	"\n" +
+	"opened_for\x18\x14 \x01(\v2\x12.gangd.link.v1.RunR\topenedFor\"!\n" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xb5\x03\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x8a\x04\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -4164,7 +4212,11 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\bblob_url\x18\n" +
 	" \x01(\tR\ablobUrl\x12\x16\n" +
 	"\x06resume\x18\v \x01(\tR\x06resume\x126\n" +
-	"\x06inputs\x18\f \x03(\v2\x1e.gangd.link.v1.Run.InputsEntryR\x06inputs\x1aR\n" +
+	"\x06inputs\x18\f \x03(\v2\x1e.gangd.link.v1.Run.InputsEntryR\x06inputs\x12\x1d\n" +
+	"\n" +
+	"log_prefix\x18\x14 \x01(\tR\tlogPrefix\x12\x1c\n" +
+	"\toverrides\x18\x15 \x01(\fR\toverrides\x12\x16\n" +
+	"\x06tenant\x18\x16 \x01(\tR\x06tenant\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"\xad\x01\n" +
@@ -4326,19 +4378,20 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	42, // 44: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
 	44, // 45: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
 	40, // 46: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	46, // 47: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	21, // 48: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 49: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	8,  // 50: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	11, // 51: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	7,  // 52: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	10, // 53: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	36, // 54: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	52, // [52:55] is the sub-list for method output_type
-	49, // [49:52] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	40, // 47: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	46, // 48: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	21, // 49: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 50: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	8,  // 51: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	11, // 52: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	7,  // 53: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	10, // 54: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	36, // 55: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	53, // [53:56] is the sub-list for method output_type
+	50, // [50:53] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }

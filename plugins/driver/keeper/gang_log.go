@@ -1,0 +1,191 @@
+package keeper
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/ranklog"
+)
+
+const (
+	// maxLogUploads limits the logs held in memory while the blob store is slow.
+	maxLogUploads = 8
+	// logFlushTimeout limits how long a closing lane holds its GPUs to upload logs.
+	logFlushTimeout = 3 * time.Second
+)
+
+// gangLog stores the output of a lane's ranks as the log of the gang that has the lane.
+type gangLog struct {
+	log hclog.Logger
+
+	// Only the keeper's loop uses these. An upload's context ends when the upload does.
+	uploads  []logUpload
+	storeURL string
+	store    func() (*blob.Store, error)
+
+	mu     sync.Mutex
+	taps   map[*tap]logSource
+	run    *linkpb.Run     // nil between runs
+	writer *ranklog.Writer // nil unless the run is logged
+}
+
+type logSource struct {
+	local int
+	kind  ranklog.Kind
+}
+
+type logUpload struct {
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+func newGangLog(log hclog.Logger) *gangLog {
+	return &gangLog{log: log, taps: make(map[*tap]logSource)}
+}
+
+// attach starts copying a pipe into the logs of the current run and later ones.
+func (g *gangLog) attach(pipe syscall.RawConn, from logSource) *tap {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t := newTap(pipe, g.destination(from))
+	g.taps[t] = from
+	return t
+}
+
+func (g *gangLog) detach(t *tap) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.taps, t)
+	t.close()
+}
+
+func (g *gangLog) destination(from logSource) io.WriteCloser {
+	if g.writer == nil {
+		return unlogged{}
+	}
+	return g.writer.Stream(int(g.run.GetFirstRank())+from.local, from.kind)
+}
+
+// observe follows the machine's actions. It must see each one before it is performed.
+func (g *gangLog) observe(ctx context.Context, a Action) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch a := a.(type) {
+	case Prepare:
+		g.switchTo(ctx, a.For)
+	case Dispatch:
+		g.switchTo(ctx, a.Run)
+	case Report:
+		if g.writer != nil {
+			g.recordFailure(a.KeeperReport)
+		}
+		if a.GetEnded() != nil || a.GetClosed() != nil {
+			g.switchTo(ctx, nil)
+		}
+	}
+}
+
+// switchTo completes the current log and starts that of run, which may be nil.
+func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
+	if attemptOf(run) == attemptOf(g.run) {
+		return
+	}
+	if g.writer != nil {
+		g.writer.Close()
+	}
+	g.run, g.writer = run, nil
+	if run.GetLogPrefix() != "" {
+		g.writer = ranklog.NewWriter(run.GetLogPrefix(), int(run.GetFirstRank()))
+		g.startUpload(ctx, run, g.writer)
+	}
+	for t, from := range g.taps {
+		t.redirect(g.destination(from))
+	}
+}
+
+func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.Writer) {
+	if url := run.GetBlobUrl(); g.store == nil || url != g.storeURL {
+		g.storeURL, g.store = url, lazyStore(ctx, url)
+	}
+	g.uploads = slices.DeleteFunc(g.uploads, func(u logUpload) bool { return u.ctx.Err() != nil })
+	if len(g.uploads) >= maxLogUploads {
+		g.uploads[0].cancel()
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	g.uploads = append(g.uploads, logUpload{ctx, cancel})
+	open := g.store
+	go func() {
+		defer cancel()
+		store, err := open()
+		if err == nil {
+			err = w.Run(ctx, store)
+		}
+		if err != nil {
+			g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", err)
+		}
+	}()
+}
+
+// lazyStore opens a store on first use and keeps it, so that short gangs share its connections.
+func lazyStore(ctx context.Context, url string) func() (*blob.Store, error) {
+	var mu sync.Mutex
+	var store *blob.Store
+	return func() (_ *blob.Store, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if store == nil {
+			store, err = blob.Open(ctx, url)
+		}
+		return store, err
+	}
+}
+
+func (g *gangLog) recordFailure(r *linkpb.KeeperReport) {
+	switch e, exit := r.GetError(), r.GetRankExit(); {
+	case e.GetClass() == runner.ClassPeerLost:
+		g.writer.Event(int(e.GetRank()), ranklog.PeerLost, e.GetMessage())
+	case e != nil:
+		g.writer.Event(int(e.GetRank()), ranklog.Failed, e.GetClass()+": "+e.GetMessage())
+	case exit != nil:
+		kind, text := describeExit(exit)
+		g.writer.Event(int(exit.GetRank()), kind, text)
+	case r.GetClosed().GetRunnerFailed():
+		g.writer.Event(int(g.run.GetFirstRank()), ranklog.Failed, r.GetClosed().GetReason())
+	}
+}
+
+func describeExit(exit *linkpb.RankExit) (ranklog.Kind, string) {
+	switch signal := syscall.Signal(exit.GetSignal()); {
+	case exit.GetOutOfMemory():
+		return ranklog.Killed, "OOM-killed"
+	case signal == 0:
+		return ranklog.Failed, fmt.Sprintf("exited with code %d", exit.GetExitCode())
+	case signal == syscall.SIGABRT: // NCCL aborts the process when a peer fails
+		return ranklog.Failed, "aborted"
+	default:
+		return ranklog.Killed, fmt.Sprintf("received signal %d (%v)", int(signal), signal)
+	}
+}
+
+// flush waits for the uploads of a closed lane.
+func (g *gangLog) flush() {
+	timeout := time.After(logFlushTimeout)
+	for _, u := range g.uploads {
+		select {
+		case <-u.ctx.Done():
+		case <-timeout:
+			g.log.Warn("timed out storing a gang's log", "timeout", logFlushTimeout)
+			return
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package keeper
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+type recordedStream struct{ strings.Builder }
+
+func (s *recordedStream) Close() error { return s.WriteByte('$') }
+
+func TestUnreadOutputStaysWithItsRun(t *testing.T) {
+	read, write, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer read.Close()
+	raw, err := read.SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	outputs := []string{"first\nunterminated", "", "third\n", "fourth"}
+	streams := make([]recordedStream, len(outputs))
+	pipe := newTap(raw, unlogged{})
+	for i, text := range outputs {
+		pipe.redirect(&streams[i])
+		write.WriteString(text)
+	}
+	write.Close()
+	for err == nil || errors.Is(err, errBoundary) {
+		_, err = pipe.Read(make([]byte, 5))
+	}
+	pipe.close()
+	for i, want := range outputs {
+		if got := streams[i].String(); got != want+"$" || err != io.EOF {
+			t.Errorf("run %d got %q and %v, want %q and one Close", i, got, err, want)
+		}
+	}
+}
+
+// A rank's last line is quoted in the status of the gang during which it dies.
+func TestLastLineIsNeverAnEarlierGangs(t *testing.T) {
+	for _, want := range []string{"", "own"} {
+		o := newOutput(lane.Dir(t.TempDir()), lane.Config{}, hclog.NewNullLogger())
+		r, write, err := o.attach(0, "stderr")
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.gangLog.observe(t.Context(), Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1}})
+		write.WriteString("secret\nunterminated")
+		o.gangLog.observe(t.Context(), Dispatch{Run: &linkpb.Run{Gang: "b", Attempt: 1}})
+		write.WriteString(want)
+		write.Close()
+		if <-r.done; r.lastLine() != want {
+			t.Errorf("the last line is %q, want %q", r.lastLine(), want)
+		}
+	}
+}

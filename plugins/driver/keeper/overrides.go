@@ -1,0 +1,197 @@
+package keeper
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const (
+	// filesDir holds a gang's uploaded files, below the task's directory.
+	filesDir      = "local/gang-files"
+	envFilesDir   = "GANGD_FILES_DIR"
+	parallelFiles = 8
+)
+
+// rankProgram is what a lane's ranks execute.
+type rankProgram struct {
+	argv []string // argv[0] is an absolute path
+	env  map[string]string
+	dir  string
+}
+
+func templateProgram(c lane.Config) rankProgram {
+	return rankProgram{argv: append([]string{c.Command}, c.Args...), env: c.Env, dir: c.TaskDir}
+}
+
+func (r *ranks) program() rankProgram {
+	if p := r.overridden.Load(); p != nil {
+		return *p
+	}
+	return templateProgram(r.cfg)
+}
+
+// overridesFit reports whether a lane that was opened for one run may take another. Overrides
+// apply to a whole lane, which then serves no other gang.
+func overridesFit(openedFor, run *linkpb.Run) bool {
+	return bytes.Equal(openedFor.GetOverrides(), run.GetOverrides()) && (len(run.GetOverrides()) == 0 || openedFor.GetGang() == run.GetGang())
+}
+
+// reportBadOverrides fails the gang for good if its own overrides kept the lane from starting.
+func (m *Machine) reportBadOverrides(err error) {
+	if run := m.openedFor; errors.Is(err, errInput) {
+		m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: &linkpb.RunnerError{
+			Gang: run.GetGang(), Attempt: run.GetAttempt(), Rank: run.GetFirstRank(),
+			Class: classInput, Message: clip(err.Error(), maxMessageBytes),
+		}}})
+	}
+}
+
+// blameOverrides marks an error of execve as bad input if the gang chose the program.
+func (r *ranks) blameOverrides(err error) error {
+	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
+	if unusable && r.program().argv[0] != r.cfg.Command {
+		return fmt.Errorf("%w: %w", errInput, err)
+	}
+	return err
+}
+
+// applyOverrides downloads the gang's files and sets the lane's program, before any rank starts.
+func (r *ranks) applyOverrides(ctx context.Context, run *linkpb.Run) error {
+	if len(run.GetOverrides()) == 0 {
+		return nil
+	}
+	o, err := r.checkOverrides(run)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errInput, err)
+	}
+	if err := r.fetchFiles(ctx, run.GetBlobUrl(), o.Files); err != nil {
+		return err
+	}
+	p, err := overrideProgram(r.cfg, o)
+	if err != nil {
+		return fmt.Errorf("%w: command: %w", errInput, err)
+	}
+	r.overridden.Store(&p)
+	return nil
+}
+
+// checkOverrides repeats the checks of the submission: the template may have changed since, and only
+// the node knows which IDs the task's user has.
+func (r *ranks) checkOverrides(run *linkpb.Run) (*gang.Overrides, error) {
+	o := new(gang.Overrides)
+	if err := json.Unmarshal(run.GetOverrides(), o); err != nil {
+		return nil, fmt.Errorf("decode overrides: %w", err)
+	}
+	user := r.user
+	if user == nil {
+		user = &process.Credential{UID: os.Geteuid(), GID: os.Getegid()}
+	}
+	if user.UID == 0 || user.GID == 0 || slices.Contains(user.Groups, 0) {
+		return nil, errors.New("forbidden override: the template's user is root or in the root group")
+	}
+	return o, errors.Join(o.Validate(), r.cfg.Overrides.Check(run.GetTenant(), o))
+}
+
+// overrideProgram applies a gang's overrides to the template's program.
+func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error) {
+	p = templateProgram(c)
+	launcher, command, args := p.argv[:c.LauncherLen], p.argv[c.LauncherLen], p.argv[c.LauncherLen+1:]
+	ownArgs, files := o.Command != "" || o.Args != nil, filepath.Join(c.TaskDir, filesDir)
+	if ownArgs {
+		command, args = cmp.Or(o.Command, command), deferVariables(o.Args)
+	}
+	p.env = map[string]string{envFilesDir: files}
+	maps.Copy(p.env, c.Env)
+	if len(launcher) > 0 {
+		// A launcher may be a sandbox, so the gang controls neither its environment nor its directory.
+		if len(o.Env) > 0 {
+			launcher = slices.Concat(launcher, []string{"env"}, deferVariables(o.Environ()))
+		}
+		p.argv = slices.Concat(launcher, []string{command}, args)
+		return p, nil
+	}
+	for name, value := range o.Env {
+		p.env[name] = taskconfig.DeferRunVariables(value, nil)
+	}
+	if ownArgs {
+		p.dir = files
+	}
+	if o.Command != "" {
+		command, err = process.LookPath(command, p.env["PATH"], p.dir)
+	}
+	p.argv = append([]string{command}, args...)
+	return p, err
+}
+
+func deferVariables(texts []string) []string {
+	marked := make([]string, len(texts))
+	for i, text := range texts {
+		marked[i] = taskconfig.DeferRunVariables(text, nil)
+	}
+	return marked
+}
+
+// fetchFiles fills filesDir, and hands it to the task's user only when it is complete.
+func (r *ranks) fetchFiles(ctx context.Context, blobURL string, files map[string]gang.Artifact) error {
+	if err := makeDir(r.cfg.TaskDir, filesDir, nil); err != nil {
+		return err
+	}
+	dir, err := openDir(r.cfg.TaskDir, filesDir)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := dir.Chmod(".", 0o700); err != nil {
+		return err
+	}
+	store, err := blob.Open(ctx, blobURL)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelFiles)
+	for name, a := range files {
+		group.Go(func() error { return r.fetchFile(ctx, store, a, dir, name) })
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	return own(dir, ".", r.user)
+}
+
+func (r *ranks) fetchFile(ctx context.Context, store *blob.Store, a gang.Artifact, dir *os.Root, name string) error {
+	if err := dir.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+		return err
+	}
+	err := fetchInput(ctx, store, a, dir, name)
+	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged) {
+		err = fmt.Errorf("%w: %w", errInput, err)
+	}
+	if err != nil {
+		return fmt.Errorf("download file %s: %w", name, err)
+	}
+	err = dir.Chmod(name, 0o700) // any file may be the command
+	for path := name; path != "." && err == nil; path = filepath.Dir(path) {
+		err = own(dir, path, r.user)
+	}
+	return err
+}
