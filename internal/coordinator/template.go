@@ -21,6 +21,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is what each member takes of its node beside GPUs.
 	Need gang.Need
+	// Overrides is nil if gangs may override nothing.
+	Overrides *gang.OverridePolicy
 }
 
 // Fill gives a specification what its template says.

@@ -37,6 +37,9 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 	specs = slices.Clone(specs)
 	for i := range specs {
 		checked[specs[i].Template].Fill(&specs[i])
+		if err := checked[specs[i].Template].Overrides.Admit(&specs[i]); err != nil {
+			return nil, gang.NameRefused(specs[i].Name, err)
+		}
 	}
 	if err := coordinator.CheckSize(specs); err != nil {
 		return nil, err
