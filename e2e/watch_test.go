@@ -24,15 +24,12 @@ func watched(t *testing.T, c *testCluster) {
 		why   string
 		wrong bool
 	}{
-		{"numbers that are not finite", "nan = { rank = 3, step = 8, attempt = 1 }", "rank 3 has numbers that are not finite since step 9", true},
-		{"a wrong sum", "wrong = { rank = 3, step = 8, attempt = 1, reduced = true }", "rank 3 had another result of step 9 than the other 7 ranks", true},
+		{"numbers that are not finite", "nan = { rank = 3, step = 8, attempt = 1 }", "NaN", true},
+		{"a wrong sum", "wrong = { rank = 3, step = 8, attempt = 1, reduced = true }", "checksum", true},
 		{"wrong latents", "wrong = { rank = 3, step = 8, attempt = 1 }\n    verify_every = 4", "rank 3 computed step 12 otherwise", true},
-		{"a straggler", "slow = { rank = 3, step = 2, ms = 1500, attempt = 1 }", "stopped to leave a slow GPU: rank 3 worked", false},
-		{"a hang", "hang = { rank = 3, step = 8, attempt = 1 }", "nothing is heard of its ranks for", false},
+		{"a straggler", "slow = { rank = 3, step = 2, ms = 800, attempt = 1 }", "straggler", false},
+		{"a hang", "hang = { rank = 3, step = 8, attempt = 1 }", "(step_timeout)", false},
 	} {
-		if !s.wrong && !*everything {
-			continue
-		}
 		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
 			t.Cleanup(c.cancelAll)
@@ -56,7 +53,7 @@ func watched(t *testing.T, c *testCluster) {
 
 // faultyGang makes the same film whatever breaks in it.
 func faultyGang(name string, step time.Duration, fault string) string {
-	return ofTemplate("patient", gangFile(name, shape(8, 8, "checkpoint {}"),
+	return ofTemplate("patient", gangFile(name, shape(8, 8, `step_timeout = "10s"`, "checkpoint {}"),
 		fmt.Sprintf("    seed = 5\n    steps = 50\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64\n    %s", step.Milliseconds(), fault)))
 }
 
@@ -65,7 +62,7 @@ func faultyGang(name string, step time.Duration, fault string) string {
 func (c *testCluster) isInQuarantine(uuid string, a gang.Attempt) {
 	c.t.Helper()
 	var found int
-	if _, err := fmt.Sscanf(a.Why[strings.LastIndex(a.Why, "found at step"):], "found at step %d", &found); err != nil || found-9 >= maxStepsLate {
+	if _, err := fmt.Sscanf(a.Why[strings.LastIndex(a.Why, "step"):], "step %d", &found); err != nil || found-9 >= maxStepsLate {
 		c.t.Errorf("what is wrong since step 9 is found at step %d (%v)", found, err)
 	}
 	bad := func() bool {

@@ -50,6 +50,8 @@ type (
 		Inputs        map[string]gang.Artifact
 		// Resume is the checkpoint to go on from; nil for the beginning.
 		Resume *gang.Saved
+		// Prefetch only downloads that checkpoint. It is answered with KeeperPrefetched.
+		Prefetch bool
 	}
 	// SaveRun has the ranks save the state after one step, which lies ahead of them
 	// all, and with Hold wait there. A later one replaces it.

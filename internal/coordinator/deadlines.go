@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ func (c *Core) tick() {
 	c.queue.endRests()
 	c.results.publishAgain()
 	c.checkpoints.dropLeft()
+	c.checkpoints.expireRetained(c.nodes.ClockError)
 	c.retention.archiveOld()
 	c.retention.expire()
 	c.nodes.ExpireBackoffs()
@@ -99,6 +101,10 @@ func (c *Core) ranFor(g *entry) time.Duration {
 // notReady ends the start barrier: the nodes of all members that are late are
 // noted.
 func (c *Core) notReady(g *entry) {
+	if slices.ContainsFunc(g.lanes, (*lane).prefetching) {
+		c.prefetchStalled(g)
+		return
+	}
 	var late []string
 	var blame *lane
 	for _, l := range g.lanes {

@@ -43,7 +43,7 @@ func (c *Core) saveAndStop(g *entry, d scheduler.Stop) {
 		g.grace.kind = gracePatient
 	}
 	if patient && g.canSave() && g.progress.Steps > 0 && g.fastest >= g.progress.Steps {
-		g.grace.by = c.now.Add(saveWithin)
+		g.grace.by = c.now.Add(g.spec.StallTimeout())
 		return // all its steps are done: it ends sooner than it would elsewhere
 	}
 	if !g.canSave() || !c.checkpoints.save(g, true) || !patient && g.savedBy(c.now).After(d.By) {

@@ -123,6 +123,8 @@ type (
 		// Run is what it runs, or ran last if it is idle, and Term the newest that it obeyed.
 		Run  Run
 		Term gang.Sealed
+
+		Capabilities gang.Capabilities
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }

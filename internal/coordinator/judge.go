@@ -25,6 +25,7 @@ const (
 func (c *Core) watched(g *entry) *rankhealth.Watch {
 	if g.watch == nil {
 		g.watch = rankhealth.New(g.rec.Members.GPUs(), c.now)
+		g.watch.Timeouts = g.spec.Timeouts
 	}
 	return g.watch
 }
@@ -125,7 +126,7 @@ func (c *Core) slow(g *entry, f rankhealth.Finding) {
 		}
 	}
 	c.note("migrating gang off a straggler GPU", "gang", g.rec.ID, "why", why, "gain", gain, "cost", cost)
-	g.grace = &grace{kind: graceStraggler, stop: scheduler.Stop{ID: g.rec.ID, Attempt: g.rec.Attempt, Cause: leaveSlow}, by: c.now.Add(saveWithin), why: why}
+	g.grace = &grace{kind: graceStraggler, stop: scheduler.Stop{ID: g.rec.ID, Attempt: g.rec.Attempt, Cause: leaveSlow}, by: c.now.Add(g.spec.StallTimeout()), why: why}
 	c.nodes.AddFaults(uuids)
 }
 

@@ -175,7 +175,7 @@ func TestAGangThatHangs(t *testing.T) {
 	g := w.core.gangs.get(id)
 	g.saving.step = 905
 	node := g.rec.Members[1].Node
-	w.pass(29 * time.Second)
+	w.pass(10*time.Minute - time.Second)
 	if g.rec.State != gang.Running {
 		t.Fatalf("before its time it is %s: %s", g.rec.State, g.rec.Why)
 	}

@@ -52,7 +52,11 @@ func (w *world) order(a Action) {
 			k.state = KeeperLoading
 		}
 	case StartRun:
-		w.startRun(k, a)
+		if !a.Prefetch {
+			w.startRun(k, a)
+		} else if !w.slowPrefetch {
+			w.post(string(lane), KeeperPrefetched{Keeper: k.id(), Run: a.Run})
+		}
 	case SaveRun:
 		w.askedToSave(k, a)
 	case CommitRun:
@@ -157,7 +161,7 @@ func (k *simKeeper) id() Keeper { return Keeper{k.lane, k.alloc} }
 
 func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // it was another term's
-	in := KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term}
+	in := KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: gang.KeeperCapabilities()}
 	if k.state == KeeperBusy || k.state == KeeperIdle {
 		in.Run = k.run
 	}

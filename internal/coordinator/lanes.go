@@ -13,6 +13,9 @@ import (
 // lane is a lane with what was observed of it.
 type lane struct {
 	rec gang.Lane
+	// capabilities are those of its keeper, once that has connected.
+	capabilities gang.Capabilities
+	prefetch     prefetchState
 	// since is when its gang had it, whatever the clock was set to meanwhile; zero
 	// where that was in an earlier term.
 	since time.Time
@@ -163,7 +166,7 @@ func (l *lane) seat(g *entry, member int, now time.Time) {
 	r.Tenant, r.Model, r.Reuse = g.rec.Tenant, g.spec.Model, g.spec.Reuse
 	r.Held, r.Charged = gang.Millis(now), false
 	l.since = now.Add(-time.Duration(now.Nanosecond()) % time.Millisecond) // as is written
-	l.deaf = false
+	l.deaf, l.prefetch = false, prefetchNone
 }
 
 // openWhenFree opens a lane once Nomad has the GPUs back that others hold of it: idle

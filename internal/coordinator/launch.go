@@ -77,6 +77,7 @@ func (c *Core) admit(in KeeperAdmit) {
 		return
 	}
 	l.address, l.connected, l.ended = in.Address, true, Run{}
+	l.capabilities = in.Capabilities
 	if in.State == KeeperIdle {
 		l.ended = in.Run
 	}
@@ -133,6 +134,7 @@ func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 	c.act(AdmitLane{l.keeper()})
 	switch in.State {
 	case KeeperIdle:
+		l.prefetch = prefetchNone // the order or its answer may be lost
 		c.ready(l)
 	case KeeperBusy:
 		c.checkpoints.remind(c.gangs.active(l.laneRun()), l)
@@ -164,6 +166,9 @@ func (c *Core) startMembers(g *entry) {
 	if g.rec.Times.Ready == 0 {
 		g.rec.Times.Ready = gang.Millis(c.now)
 	}
+	if !c.prefetchAll(g) {
+		return
+	}
 	if g.lanes[0].reached < partAccepted {
 		c.startMember(g, 0)
 		return
@@ -180,7 +185,7 @@ func (c *Core) startMember(g *entry, member int) {
 	l.order = orderRun
 	order := StartRun{
 		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
-		Params: g.spec.Params, Inputs: g.spec.Inputs, Resume: g.resumed,
+		Params: g.spec.Params, Inputs: g.spec.Inputs, Resume: g.resumed, Prefetch: l.prefetching(),
 	}
 	if member > 0 {
 		order.MasterAddress, order.MasterPort = g.lanes[0].address, g.lanes[0].port

@@ -38,6 +38,10 @@ func (c *Core) observeKeeper(in keeperWord) {
 		c.checkpoints.saveMissed(in)
 	case KeeperCommitted:
 		c.checkpoints.committed(in)
+	case KeeperPrefetched:
+		c.prefetched(l, in)
+	case KeeperCheckpointProgress:
+		c.checkpoints.progressed(l, in)
 	case KeeperClocks:
 		l.noteClocks(in)
 	case KeeperResult:

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -16,8 +15,6 @@ const (
 	// savePause is how much longer than a checkpoint took to save gangd leaves a gang
 	// alone after it: at most so much of its time it writes.
 	savePause = 4
-	// saveWithin bounds the wait for a checkpoint beyond the step that it is of.
-	saveWithin = 2 * time.Minute
 	// lastSave bounds the wait for a checkpoint that was on its way when a GPU failed.
 	lastSave = time.Second
 	// dropAgain is the pause after checkpoints could not be removed.
@@ -40,6 +37,9 @@ type checkpointer struct {
 
 	// undropped says when to retry deleting the checkpoints of ended gangs.
 	undropped map[gang.ID]time.Time
+	// retained are the ended gangs that keep their checkpoints; expireAt is their next check.
+	retained []*entry
+	expireAt time.Time
 }
 
 // checkpointState is the checkpoint activity of one attempt.
@@ -49,6 +49,8 @@ type checkpointState struct {
 	writing []gang.Saved
 	// saveAt is when the next checkpoint may begin.
 	saveAt time.Time
+	// listingCheckpoints: the blob store may hold checkpoints that the record lacks.
+	listingCheckpoints bool
 }
 
 // savePhase is how far a checkpoint has come.
@@ -97,7 +99,7 @@ func (k *checkpointer) save(g *entry, hold bool) bool {
 	}
 	g.saving = &saving{
 		step: step, hold: hold, began: k.now, shards: make([][]Shard, len(g.lanes)),
-		by: k.now.Add(time.Duration(step-g.fastest)*g.pace + saveWithin),
+		by: k.now.Add(time.Duration(step-g.fastest)*g.pace + g.spec.StallTimeout()),
 	}
 	if g.mute {
 		g.fastest = step
@@ -254,10 +256,11 @@ func (k *checkpointer) committed(in KeeperCommitted) {
 	}
 	if in.Err != "" {
 		k.note("checkpoint failed", "gang", g.rec.ID, "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
+		k.noteError(g, "checkpoint save failed: %s", in.Err)
 		k.retrySave(g)
 		return
 	}
-	g.saving = nil
+	g.saving, g.rec.CheckpointError = nil, ""
 	took := k.now.Sub(s.doneAt)
 	g.saveAt = k.now.Add(savePause * took)
 	if next := s.began.Add(g.saveEvery()); next.After(g.saveAt) {
@@ -307,41 +310,27 @@ func (k *checkpointer) deadlines(g *entry) {
 	}
 	if g.saving != nil && !k.now.Before(g.saving.by) {
 		k.note("checkpoint timed out", "gang", g.rec.ID, "attempt", g.rec.Attempt, "step", g.saving.step)
+		k.noteError(g, "checkpoint save made no progress for %s (stall_timeout)", g.spec.StallTimeout())
 		g.saving, g.saveAt = nil, k.now.Add(saveAgain)
 	}
 	k.saveInTurn(g)
 }
 
-// unusable: a checkpoint cannot be resumed from. The one before it counts then, and
-// where there is none, the gang begins anew. Where it was made at another size, that may be
-// why: then it counts, and the gang goes on at that size.
-func (c *Core) unusable(g *entry, l *lane, why string) {
-	s := g.resumed
-	if s.GPUs > 0 && s.GPUs != g.rec.Members.GPUs() {
-		g.rec.Rigid = true
-		c.stop(g, gang.Preempting, "", fmt.Sprintf("checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s", s.GPUs, g.rec.Members.GPUs(), why), l)
-		return
-	}
-	g.rec.Rigid = false // it is not for its size
-	g.rec.Unsave(s.Attempt, s.Step)
-	next := "restarting from the beginning"
-	if n := g.rec.Newest(); n != nil {
-		next = fmt.Sprintf("resuming from step %d", n.Step)
-	}
-	c.stop(g, gang.Preempting, "", fmt.Sprintf("checkpoint at step %d is unusable, %s: %s", s.Step, next, why), l)
-}
-
 // lookForSaved: whether a checkpoint was committed is not known where the attempt
 // ended, or the last term did, before the word of it came.
-func (k *checkpointer) lookForSaved(g *entry) { k.act(FindSaved{g.run()}) }
+func (k *checkpointer) lookForSaved(g *entry) {
+	g.listingCheckpoints = true
+	k.act(FindSaved{g.run()})
+}
 
 // savedFound takes in what was looked for. By then the next attempt may be on its
 // way: it goes on from there if none of its members was told to run.
 func (k *checkpointer) savedFound(in SavedFound) {
 	g := k.gangs.get(in.Run.Gang)
-	if g == nil || g.rec.State.Terminal() {
+	if g == nil || g.rec.State.Terminal() && g.rec.RetainedUntil == 0 {
 		return
 	}
+	g.listingCheckpoints = false
 	if in.Err != nil {
 		k.note("failed to list checkpoints; using those in the gang record", "gang", in.Run.Gang, "error", in.Err)
 		return
@@ -349,9 +338,11 @@ func (k *checkpointer) savedFound(in SavedFound) {
 	k.noteCommitted(g, in.Saved...)
 }
 
-// dropSaved removes the checkpoints of a gang that has ended.
+// dropSaved removes the checkpoints of a gang that has ended, now or when their retention ends.
 func (k *checkpointer) dropSaved(g *entry) {
-	if g.rec.Saves {
+	if g.rec.RetainedUntil != 0 {
+		k.retained = append(k.retained, g)
+	} else if g.rec.Saves {
 		k.act(DropSaved{g.rec.ID})
 	}
 }
@@ -359,7 +350,7 @@ func (k *checkpointer) dropSaved(g *entry) {
 // dropLate removes what a keeper that was cut off may have saved after its gang ended
 // elsewhere.
 func (k *checkpointer) dropLate(id gang.ID) {
-	if g := k.gangs.get(id); g != nil && g.rec.State.Terminal() && g.spec.Checkpoint != nil {
+	if g := k.gangs.get(id); g != nil && g.rec.State.Terminal() && g.spec.Checkpoint != nil && g.rec.RetainedUntil == 0 {
 		k.act(DropSaved{id})
 	}
 }

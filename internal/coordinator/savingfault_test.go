@@ -112,7 +112,7 @@ func TestNothingIsLostToGrow(t *testing.T) {
 	w.storeDown = true
 	w.tell(CancelRequest{ID: other, Reply: 900})
 	w.until(2, "it is to grow", func() bool { return g.grace != nil })
-	for range 2 * saveWithin / time.Second {
+	for range 2 * gang.DefaultStallTimeout / time.Second {
 		w.now = w.now.Add(time.Second)
 		w.tell(Tick{})
 		for range 20 {
@@ -145,7 +145,7 @@ func TestAKeeperThatWasAwayHearsWhatToSave(t *testing.T) {
 	k.cut = false
 	w.reconnect(k)
 	w.until(2, "a checkpoint", func() bool { return len(g.rec.Saved) > 0 && g.rec.Saved[0].At > began.UnixMilli() })
-	if took := w.now.Sub(began); took > saveWithin/2 {
+	if took := w.now.Sub(began); took > gang.DefaultStallTimeout/2 {
 		t.Errorf("it was saved after %s", took)
 	}
 }

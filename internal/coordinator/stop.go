@@ -199,7 +199,7 @@ func (c *Core) end(g *entry, outcome gang.State) {
 		if g.rec.Times.Ended == 0 {
 			g.rec.Times.Ended = g.endedAt(c.now)
 		}
-		c.checkpoints.dropSaved(g)
+		c.checkpoints.gangEnded(g)
 		c.retention.add(g)
 		c.gangs.retire(g)
 	}

@@ -42,6 +42,9 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse("the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.rec.ID))
 		}
 		perNode, err := c.engine.Check(spec)
+		if err == nil {
+			err = c.checkpoints.inherit(g)
+		}
 		if err != nil {
 			return nil, gang.NameRefused(spec.Name, err)
 		}
@@ -173,7 +176,7 @@ func (c *Core) cancelEntry(g *entry) error {
 		g.rec.Why = "cancelled while queued"
 		g.rec.Times.Ended = g.endedAt(c.now)
 		if c.move(g, gang.Cancelled) {
-			c.checkpoints.dropSaved(g) // of an earlier attempt
+			c.checkpoints.gangEnded(g) // of an earlier attempt
 			c.retention.add(g)
 			c.gangs.retire(g)
 		}

@@ -21,6 +21,8 @@ import (
 // do. What is under way between them is delivered in any order that keeps each
 // source's own.
 type world struct {
+	slowPrefetch bool // the test answers prefetch orders itself
+
 	t     testing.TB
 	rng   *rand.Rand
 	now   time.Time

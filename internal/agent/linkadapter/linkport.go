@@ -101,6 +101,11 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 	case *linkpb.KeeperReport_Committed:
 		m := r.Committed
 		return coordinator.KeeperCommitted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Err: m.Error}
+	case *linkpb.KeeperReport_Prefetched:
+		m := r.Prefetched
+		return coordinator.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable}
+	case *linkpb.KeeperReport_CheckpointProgress:
+		return coordinator.KeeperCheckpointProgress{Keeper: from, Run: runOf(r.CheckpointProgress.Gang, r.CheckpointProgress.Attempt)}
 	case *linkpb.KeeperReport_Clocks:
 		return coordinator.KeeperClocks{Keeper: from, GPU: r.Clocks.GpuUuid, HeldBy: r.Clocks.Reasons}
 	case *linkpb.KeeperReport_Result:
@@ -269,6 +274,9 @@ func resumeKey(a coordinator.StartRun) string {
 	if a.Resume == nil {
 		return ""
 	}
+	if s := a.Resume; s.FromGang != "" {
+		return checkpoint.Point{Gang: s.FromGang, Attempt: s.FromAttempt, Step: s.Step}.Key()
+	}
 	return checkpoint.Point{Gang: a.Run.Gang, Attempt: a.Resume.Attempt, Step: a.Resume.Step}.Key()
 }
 
@@ -294,11 +302,15 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 	case coordinator.RefuseLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: a.Reason}}}
 	case coordinator.StartRun:
-		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
+		run := &linkpb.Run{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
 			MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
 			Inputs: inputs(a.Inputs), Resume: resumeKey(a),
-		}}}
+		}
+		if a.Prefetch {
+			return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Prefetch{Prefetch: run}}
+		}
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}}
 	case coordinator.SaveRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold}}}

@@ -13,9 +13,9 @@ const (
 	// savingMore is added while the ranks save their state: they copy it before they go
 	// on, and write it beside their steps.
 	savingMore = 30 * time.Second
-	// hangFloor is the least silence that counts, however fast the steps are: a machine
-	// may be busy with other things.
-	hangFloor = 30 * time.Second
+	// hangFloor is the shortest default step_timeout. It covers a recompile or an evaluation
+	// pass, and equals the default timeout of PyTorch's NCCL process group.
+	hangFloor = 10 * time.Minute
 	// hangSteps is how many steps of the usual length may pass, and hangSlowest how many of
 	// the second longest: some runs change their model in the midst of it.
 	hangSteps, hangSlowest = 10, 3

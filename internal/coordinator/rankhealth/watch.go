@@ -1,12 +1,15 @@
 package rankhealth
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // The stages of a run that have bounds of their own. Programs may have others.
@@ -74,11 +77,15 @@ const (
 
 // Watch follows one attempt.
 type Watch struct {
+	// Timeouts replace the defaults where they are not zero.
+	Timeouts gang.HangTimeouts
+
 	world int // at most so many ranks; fewer where each has more than one GPU
 	ranks map[int]*rank
 
 	began  time.Time // when the first step was heard of
 	last   time.Time // when something was heard that shows that it goes on
+	saved  time.Time // when a checkpoint last made progress
 	looked time.Time
 	stage  string
 	// done and steps: the most steps that a rank has completed, of all.
@@ -145,6 +152,9 @@ func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
 	return w.compare(now)
 }
 
+// SaveProgressed notes that checkpoint data is moving, which the ranks may be waiting for.
+func (w *Watch) SaveProgressed(now time.Time) { w.saved = now }
+
 // Silence says whether nothing was heard for too long. It is to be asked from time to
 // time: a time in which it was not is nobody's fault but the asker's.
 func (w *Watch) Silence(now time.Time, busy Busy) Finding {
@@ -158,19 +168,20 @@ func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 		w.last = now
 		return Finding{}
 	}
-	quiet := now.Sub(w.last)
-	if quiet <= hangFloor {
+	quiet := min(now.Sub(w.last), now.Sub(w.saved))
+	if quiet <= min(cmp.Or(w.Timeouts.Start, startWithin), cmp.Or(w.Timeouts.Step, hangFloor), cmp.Or(w.Timeouts.Finish, finishWithin)) {
 		return Finding{} // no bound is shorter, and to find it takes longer
 	}
-	bound, doing := w.bound()
-	if busy == Saving {
-		bound += savingMore
-	}
-	if bound == 0 || quiet <= bound {
+	bound, setting := w.bound()
+	if bound == 0 || quiet <= bound || busy == Saving && quiet <= bound+savingMore {
 		return Finding{}
 	}
 	f := Finding{Kind: Hang, Step: w.done, Ranks: w.behind()}
-	f.Why = fmt.Sprintf("no progress from any rank for %s %s (timeout %s)", quiet.Round(time.Second), doing, bound.Round(time.Second))
+	position := "before the first step"
+	if w.done > 0 {
+		position = fmt.Sprintf("after step %d of %d", w.done, w.steps)
+	}
+	f.Why = fmt.Sprintf("no progress from any rank for %s %s; the limit is %s (%s)", quiet.Round(time.Second), position, bound.Round(time.Second), setting)
 	if len(f.Ranks) > 0 {
 		f.Why += fmt.Sprintf("; lagging: %s", names(f.Ranks))
 	}
@@ -184,16 +195,14 @@ func (w *Watch) NotFiniteSince() int { return w.notFinite }
 // bound is how long a gang may be silent at what it does; 0 for ever. One that tells of
 // no step and of no stage that is known here is not judged: it may be a program that
 // never tells anything.
-func (w *Watch) bound() (most time.Duration, doing string) {
+func (w *Watch) bound() (most time.Duration, setting string) {
 	switch {
 	case w.stage == stageDecode || w.stage == stageWrite || w.done > 0 && w.done == w.steps:
-		return finishWithin, "after the last step"
+		return cmp.Or(w.Timeouts.Finish, max(finishWithin, w.Timeouts.Step)), "finish_timeout"
 	case w.done > 0 && w.paces.known():
-		return w.paces.bound(), fmt.Sprintf("after step %d of %d", w.done, w.steps)
-	case w.done > 0:
-		return startWithin, fmt.Sprintf("after step %d of %d", w.done, w.steps)
-	case w.stage == stageLoad || w.stage == stageEncodeText || w.stage == stageDenoise:
-		return startWithin, "before the first step"
+		return cmp.Or(w.Timeouts.Step, w.paces.bound()), "step_timeout"
+	case w.done > 0 || w.stage == stageLoad || w.stage == stageEncodeText || w.stage == stageDenoise:
+		return cmp.Or(w.Timeouts.Start, max(startWithin, w.Timeouts.Step)), "start_timeout"
 	}
 	return 0, ""
 }

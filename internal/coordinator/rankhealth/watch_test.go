@@ -159,7 +159,7 @@ func TestHangs(t *testing.T) {
 		{"the first step", stageDenoise, 0, 0, Free, startWithin},
 		{"the second step", stageDenoise, 1, time.Minute, Free, startWithin},
 		{"quick steps", stageDenoise, 5, 50 * time.Millisecond, Free, hangFloor},
-		{"slow steps", stageDenoise, 5, time.Minute, Free, 10 * time.Minute},
+		{"slow steps", stageDenoise, 5, 2 * time.Minute, Free, 20 * time.Minute},
 		{"while it saves", stageDenoise, 5, 50 * time.Millisecond, Saving, hangFloor + savingMore},
 		{"while it is held", stageDenoise, 5, 50 * time.Millisecond, Held, 0},
 		{"after the last step", stageDenoise, 10, 50 * time.Millisecond, Free, finishWithin},
@@ -195,7 +195,7 @@ func TestWhoIsBehind(t *testing.T) {
 		w.Silence(now, Free)
 	}
 	_, f := silent(w, now, Free)
-	if want := "31s"; f.Kind != Hang || f.Step != 6 || !strings.Contains(f.Why, want) || !slices.Equal(f.Ranks, []int{2}) {
+	if want := "10m1s"; f.Kind != Hang || f.Step != 6 || !strings.Contains(f.Why, want) || !slices.Equal(f.Ranks, []int{2}) {
 		t.Errorf("%+v", f)
 	}
 }

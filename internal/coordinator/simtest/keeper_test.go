@@ -172,6 +172,12 @@ func (k *keeper) perform(a real.Action) {
 	case real.Prepare:
 		k.w.checkAdmitted(k)
 		k.awaitGPUs(k.w.now.Add(freeTimeout), k.prepared)
+	case real.Prefetch:
+		call(k.w, k, atBlobs, func() (checkpoint.Manifest, error) {
+			m, _, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
+			return m, err
+		}, func(_ checkpoint.Manifest, err error) { k.handle(real.Prefetched{Run: a.Run, Err: err}) })
+	case real.DiscardPrefetch:
 	case real.Dispatch:
 		k.dispatch(a)
 	case real.Store:

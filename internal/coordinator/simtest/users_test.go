@@ -38,6 +38,7 @@ func (u *users) anyGang() *wish {
 		Name: "g", Template: templates[min(w.rng.IntN(5), 1)^1], GPUs: shape[0], GPUsPerNode: shape[1], InfraRetries: 100,
 		Tier: []string{"interactive", "production", "background"}[w.rng.IntN(3)], Tenant: []string{"a", "b", "default"}[w.rng.IntN(3)],
 		Estimate: time.Duration(1+w.rng.IntN(100)) * time.Second, Params: fmt.Appendf(nil, `{"steps":%d}`, x.steps),
+		Timeouts: gang.HangTimeouts{Step: 30 * time.Second},
 	}
 	if x.spec.Tenant == "b" && x.spec.GPUs > 16 {
 		x.spec.Tenant = "a"
@@ -46,7 +47,7 @@ func (u *users) anyGang() *wish {
 		x.spec.Elastic = []gang.Size{{GPUs: x.spec.GPUs / 2, Run: 20 * time.Second}, {GPUs: x.spec.GPUs, Run: 10 * time.Second}}
 	}
 	if x.spec.Template == "ddim" && w.rng.IntN(2) == 0 {
-		x.spec.Checkpoint = &gang.Checkpoint{}
+		x.spec.Checkpoint = &gang.Checkpoint{Retain: new(10 * time.Second)}
 	}
 	return x
 }

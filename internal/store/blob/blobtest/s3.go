@@ -36,7 +36,7 @@ type S3 struct {
 }
 
 // NewS3 starts a server with an empty bucket.
-func NewS3(t *testing.T) *S3 {
+func NewS3(t testing.TB) *S3 {
 	t.Helper()
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")

@@ -1,0 +1,113 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// KeeperPrefetched answers a StartRun with Prefetch set.
+type KeeperPrefetched struct {
+	Keeper
+	Run Run
+	// Err is empty if the checkpoint is on the node.
+	Err string
+	// Unusable means that this attempt cannot use the checkpoint; Damaged, that none can.
+	Unusable, Damaged bool
+}
+
+func (KeeperPrefetched) input() {}
+
+// prefetchState is how far a lane has come with the checkpoint of its current attempt.
+type prefetchState int
+
+const (
+	prefetchNone prefetchState = iota
+	prefetchOrdered
+	prefetchDone
+)
+
+func (l *lane) prefetching() bool { return l.prefetch == prefetchOrdered && l.reached < partAccepted }
+
+// prefetchAll has all members download the checkpoint at the same time, so that no rank waits
+// for a peer's download in its rendezvous. It reports whether the members can start. A keeper
+// without the capability downloads when it is told to run.
+func (c *Core) prefetchAll(g *entry) bool {
+	if g.resumed == nil {
+		return true
+	}
+	for member, l := range g.lanes {
+		started := l.reached >= partAccepted || l.ended == g.run()
+		if started || l.prefetch != prefetchNone || !l.capabilities.Has(gang.CapabilityPrefetch) {
+			continue
+		}
+		l.prefetch = prefetchOrdered
+		g.readyBy = c.now.Add(g.spec.StallTimeout())
+		c.startMember(g, member)
+	}
+	return !slices.ContainsFunc(g.lanes, (*lane).prefetching)
+}
+
+func (c *Core) prefetched(l *lane, in KeeperPrefetched) {
+	g := c.gangs.active(in.Run)
+	if g == nil || l.laneRun() != in.Run || !l.prefetching() {
+		return
+	}
+	why := fmt.Sprintf("member %d on %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), in.Err)
+	switch {
+	case in.Err == "":
+		l.prefetch = prefetchDone
+		g.readyBy = c.now.Add(g.spec.StallTimeout())
+		if !slices.ContainsFunc(g.lanes, (*lane).prefetching) {
+			g.readyBy = c.now.Add(c.readyTimeout(g))
+			c.startMembers(g)
+		}
+	case in.Damaged:
+		c.discardCheckpoint(g, l, why)
+	case in.Unusable:
+		c.unusable(g, l, why)
+	default:
+		c.recover(g, c.checkpoints.noteError(g, "checkpoint download failed: %s", why), l)
+	}
+}
+
+// prefetchStalled ends an attempt whose downloads have stopped. The node is avoided only if
+// another member's download shows that the blob store works.
+func (c *Core) prefetchStalled(g *entry) {
+	l := g.lanes[slices.IndexFunc(g.lanes, (*lane).prefetching)]
+	if slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.prefetch == prefetchDone }) {
+		g.avoid(l.rec.Node)
+	}
+	c.retry(g, c.checkpoints.noteError(g, "checkpoint download on %s made no progress for %s (stall_timeout)", c.nodes.Name(l.rec.Node), g.spec.StallTimeout()), l)
+}
+
+// unusable ends an attempt that cannot resume from its checkpoint. If a change of size may be
+// the cause, the gang returns to the size at which it saved.
+func (c *Core) unusable(g *entry, l *lane, why string) {
+	saved, current := g.resumed.GPUs, g.rec.Members.GPUs()
+	if saved == current || !slices.ContainsFunc(g.spec.Elastic, func(s gang.Size) bool { return s.GPUs == saved }) {
+		c.discardCheckpoint(g, l, why)
+		return
+	}
+	g.rec.Rigid = true
+	why = c.checkpoints.noteError(g, "checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s", saved, current, why)
+	c.stop(g, gang.Preempting, "", why, l)
+}
+
+// discardCheckpoint falls back to the previous checkpoint, without counting a failure. If there
+// is none, the gang starts over, unless its user asked to continue another gang's work.
+func (c *Core) discardCheckpoint(g *entry, l *lane, why string) {
+	s := *g.resumed
+	g.rec.Rigid = false
+	g.rec.Unsave(s.Attempt, s.Step)
+	next := "restarting from the beginning"
+	if previous := g.rec.Newest(); previous != nil {
+		next = fmt.Sprintf("resuming from step %d", previous.Step)
+	} else if g.resumeFrom() != "" {
+		why = c.checkpoints.noteError(g, "checkpoint at step %d is unusable, and a gang with resume_from does not start over: %s", s.Step, why)
+		c.stop(g, gang.Stopping, gang.Failed, why, l)
+		return
+	}
+	c.stop(g, gang.Preempting, "", c.checkpoints.noteError(g, "checkpoint at step %d is unusable, %s: %s", s.Step, next, why), l)
+}
