@@ -80,7 +80,7 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 	case *linkpb.KeeperReport_Admit:
 		m := r.Admit
 		return coordinator.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
-			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence)}
+			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities)}
 	case *linkpb.KeeperReport_Ready:
 		return coordinator.KeeperReady{Keeper: from}
 	case *linkpb.KeeperReport_Accepted:
@@ -103,7 +103,7 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 		return coordinator.KeeperCommitted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Err: m.Error}
 	case *linkpb.KeeperReport_Prefetched:
 		m := r.Prefetched
-		return coordinator.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable}
+		return coordinator.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable, Damaged: m.Damaged}
 	case *linkpb.KeeperReport_CheckpointProgress:
 		return coordinator.KeeperCheckpointProgress{Keeper: from, Run: runOf(r.CheckpointProgress.Gang, r.CheckpointProgress.Attempt)}
 	case *linkpb.KeeperReport_Clocks:

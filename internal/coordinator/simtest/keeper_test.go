@@ -86,6 +86,7 @@ func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.mine(do)) }
 // greet asks to be admitted, and says again what the agent may not have heard.
 func (k *keeper) greet(st *stream) {
 	hello := k.machine.Hello()
+	hello.Capabilities = gang.KeeperCapabilities().Names()
 	hello.Protocol, hello.Lane, hello.Allocation, hello.Address = link.Protocol, k.cfg.Lane, k.cfg.AllocID, k.node.id
 	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
@@ -47,6 +48,7 @@ func (m *Machine) reportPrefetch(run *linkpb.Run, err error) {
 	report := &linkpb.Prefetched{Gang: run.GetGang(), Attempt: run.GetAttempt()}
 	if err != nil {
 		report.Error, report.Unusable = clip(err.Error(), maxMessageBytes), errors.Is(err, checkpoint.ErrUnusable)
+		report.Damaged = errors.Is(err, blob.ErrDamaged) || errors.Is(err, blob.ErrNotFound)
 	}
 	m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Prefetched{Prefetched: report}}})
 }

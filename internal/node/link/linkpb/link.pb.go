@@ -2448,7 +2448,9 @@ type Prefetched struct {
 	// Empty if the checkpoint is on the node.
 	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// Whether the checkpoint itself is at fault, so that a retry cannot help.
-	Unusable      bool `protobuf:"varint,4,opt,name=unusable,proto3" json:"unusable,omitempty"`
+	Unusable bool `protobuf:"varint,4,opt,name=unusable,proto3" json:"unusable,omitempty"`
+	// Whether an object is missing or corrupt, so that another world size cannot help either.
+	Damaged       bool `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2507,6 +2509,13 @@ func (x *Prefetched) GetError() string {
 func (x *Prefetched) GetUnusable() bool {
 	if x != nil {
 		return x.Unusable
+	}
+	return false
+}
+
+func (x *Prefetched) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
 	}
 	return false
 }
@@ -4126,13 +4135,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\rR\x04step\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"l\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\x86\x01\n" +
 	"\n" +
 	"Prefetched\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1a\n" +
-	"\bunusable\x18\x04 \x01(\bR\bunusable\"B\n" +
+	"\bunusable\x18\x04 \x01(\bR\bunusable\x12\x18\n" +
+	"\adamaged\x18\x05 \x01(\bR\adamaged\"B\n" +
 	"\x12CheckpointProgress\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\"=\n" +
