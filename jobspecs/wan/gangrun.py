@@ -14,15 +14,19 @@
 Run.diffusers leads a diffusers pipeline: progress, checkpoints, resuming. A loop of one's own calls Run.step after each
 step, and begins with what Run.resumed holds. A cancelled run ends by the exception Cancelled, raised wherever the main
 thread is. Started by hand, the program renders one gang for the flags that it is given; -h lists them.
+Run.init_process_group connects the ranks of one run through torch.distributed.
 
 The protocol is in gangd's internal/node/runner: JSON objects, one a line, over the Unix socket GANGD_RUNNER_SOCKET.
 """
+
+from __future__ import annotations
 
 import argparse
 import collections
 import contextlib
 import copy
 import ctypes
+import datetime
 import gc
 import hashlib
 import json
@@ -38,6 +42,8 @@ import threading
 import time
 import traceback
 import zlib
+from types import ModuleType
+from typing import Any, Callable
 
 __all__ = ["Cancelled", "Error", "Run", "get_rng_state", "serve", "set_rng_state"]
 
@@ -48,6 +54,9 @@ CONNECT_SECONDS = 5
 SEND_SECONDS = 10  # a keeper that reads nothing for so long is taken for dead
 LEAVE_SECONDS = 5  # how long a run may take to end once the keeper is gone
 NUDGE_SECONDS = 0.05  # between two attempts to end a cancelled run
+GROUP_TIMEOUT = datetime.timedelta(minutes=30)  # of a rendezvous or a collective; longer than gangd's default step_timeout
+RENDEZVOUS_POLL_SECONDS = 0.005
+FINGERPRINT_DEPTH = 4  # levels of containers and objects that are searched for changed state
 
 
 class Error(Exception):
@@ -66,15 +75,20 @@ class ProtocolError(Exception):
     """The keeper sent what this file does not understand."""
 
 
-def serve(load, render, model=""):
+def serve(load, render, model="", resume_shards="all"):
     """Calls load() once, and then render(what load gave, run) for each gang, until the keeper ends the lane.
 
     render gives the path of the file that it made below run.output_dir, or a dict with path, thumbnail and content_type,
     or None on ranks that made none. model names the weights, exactly: a checkpoint is only resumed with the same ones.
     Both are called in the main thread, which has to be the caller's.
+
+    resume_shards says which shards a node downloads to resume: "all", those of its "own" ranks, or "any" single one, if all
+    ranks save the same state.
     """
+    if resume_shards not in ("all", "own", "any"):
+        raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
     path = os.environ.get("GANGD_RUNNER_SOCKET")
-    server = _Server(_Keeper(path) if path else _Terminal(), load, render, model)
+    server = _Server(_Keeper(path) if path else _Terminal(), load, render, model, resume_shards)
     sys.exit(server.serve() if path else server.once(_order_by_hand()))
 
 
@@ -100,6 +114,7 @@ class Run:
         self._waited = 0.0  # seconds of it, for other ranks
         self._spoiled = False  # the last step left numbers that are not finite
         self._afterwards = []  # what is to be called when the run is over
+        self._group = None  # the _ProcessGroup, once the program has asked for one
 
     def stage(self, name):
         """Says which part of the run begins: load, encode_text, denoise, decode, write, or another word."""
@@ -114,6 +129,7 @@ class Run:
         finite, and equal on all ranks: mostly the latents.
         """
         finite, crc = self._examine(check)
+        self._go_on()  # an aborted collective leaves garbage, which must not be reported as a wrong result
         millis = 1000 * (time.monotonic() - self._began - self._waited)
         with self._server.changed:
             self._done = i
@@ -140,6 +156,24 @@ class Run:
             yield
         finally:
             self._waited += time.monotonic() - began
+
+    def init_process_group(self, backend: str | None = None, timeout: datetime.timedelta = GROUP_TIMEOUT) -> None:
+        """Creates torch.distributed's default process group from the ranks of this run. Every rank must call it.
+
+        The group is destroyed however the run ends, so the next run may have other peers. The default backend is "nccl" if
+        CUDA is available, else "gloo". Further calls in the same run do nothing.
+        """
+        if self._group is None:
+            self._group = _ProcessGroup(self, backend, timeout)
+            self._group.open()
+
+    def wait(self, work: Any) -> None:
+        """Waits for a collective that was started with async_op=True. Unlike a blocking gloo call, the wait can be cancelled
+        while a peer is unresponsive, which keeps the lane warm. It does not count as this rank's step time."""
+        if self._group is None:
+            raise RuntimeError("call run.init_process_group before run.wait")
+        with self.waiting():
+            self._group.wait(work)
 
     @property
     def resumed(self):
@@ -271,18 +305,110 @@ class Run:
                 self._send("checkpoint", i=self._done)
 
 
+class _ProcessGroup:
+    """The default process group of torch.distributed, for the duration of one run."""
+
+    def __init__(self, run: Run, backend: str | None, timeout: datetime.timedelta) -> None:
+        import torch.distributed
+
+        self.dist, self.run, self.timeout = torch.distributed, run, timeout
+        if self.dist.is_initialized():
+            raise RuntimeError("a process group already exists: call run.init_process_group instead of torch.distributed's")
+        self.backend = backend or ("nccl" if torch.cuda.is_available() else "gloo")
+        self.nccl = "nccl" in self.backend
+        self.device = torch.device("cuda", torch.cuda.current_device()) if self.nccl else None
+        self.excepthook = sys.excepthook  # torch wraps it again for every group
+        self.abort_lock = threading.Lock()
+        self.aborted = False
+
+    def open(self) -> None:
+        if self.nccl and isinstance(self.run._server.keeper, _Keeper):
+            # By default the NCCL watchdog kills the process when a peer dies. gangd cancels the run instead: see abort.
+            os.environ["TORCH_NCCL_ASYNC_ERROR_HANDLING"] = "0"
+        store = self.rendezvous() if self.run.world > 1 else self.dist.HashStore()
+        self.dist.init_process_group(self.backend, store=store, rank=self.run.rank, world_size=self.run.world,
+                                     timeout=self.timeout, device_id=self.device)
+        self.wait(self.dist.barrier(async_op=True))  # rank 0 must keep the store until all ranks are connected
+
+    def rendezvous(self) -> Any:
+        """Returns the store once all ranks have reached it. It polls, because torch's own rendezvous cannot be cancelled."""
+        host, port = os.environ["MASTER_ADDR"], int(os.environ["MASTER_PORT"])
+        is_server = self.run.rank == 0 and os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True"  # else torchrun is
+        if not is_server:
+            self.poll(lambda: _is_listening(host, port), f"rank 0 did not listen on {host}:{port}")
+        store = self.dist.TCPStore(host, port, is_master=is_server, timeout=self.timeout, wait_for_workers=False)
+        store = self.dist.PrefixStore(f"{self.run.gang}/{self.run.attempt}", store)
+        store.add("joined", 1)
+        self.poll(lambda: store.add("joined", 0) >= self.run.world, f"not all {self.run.world} ranks joined")
+        return store
+
+    def poll(self, done: Callable[[], bool], failure: str) -> None:
+        deadline = time.monotonic() + self.timeout.total_seconds()
+        while not done():
+            self.run._go_on()
+            if time.monotonic() > deadline:
+                raise Error("peer_lost", f"{failure} within {self.timeout} (timeout of init_process_group)", retryable=True)
+            time.sleep(RENDEZVOUS_POLL_SECONDS)
+
+    def wait(self, work: Any) -> None:
+        while not self.nccl and not work.is_completed():  # NCCL's wait only orders CUDA streams
+            self.run._go_on()
+            with contextlib.suppress(RuntimeError):  # a timeout, or a failure that the last wait raises again
+                work.wait(datetime.timedelta(seconds=NUDGE_SECONDS))
+        work.wait()
+
+    def abort(self) -> None:
+        """Ends the NCCL kernels that wait for a peer, which releases a main thread blocked in CUDA. Any thread may call it."""
+        with self.abort_lock:
+            group = self.dist.group.WORLD
+            if self.nccl and group is not None and not self.aborted:
+                self.aborted = True
+                group.abort()
+
+    def close(self, succeeded: bool) -> None:
+        if not succeeded:
+            self.abort()
+        if not self.dist.is_initialized():
+            # torch names groups by a counter that a failed init advances and only a destroy resets. Ranks whose counters
+            # differ never find each other.
+            self.dist.init_process_group("gloo", store=self.dist.HashStore(), rank=0, world_size=1)
+        last_reference = [self.dist.group.WORLD]
+        self.dist.destroy_process_group()
+        sys.excepthook = self.excepthook
+        with self.abort_lock:
+            self.aborted = True  # a late cancel must not reach the group of the next run
+        if not succeeded:
+            # gloo's destructor waits for pending collectives: until their timeout, if a peer is unresponsive.
+            destructor = threading.Thread(target=last_reference.clear, daemon=True)
+            destructor.start()
+            destructor.join(NUDGE_SECONDS)
+
+
+def _is_listening(host: str, port: int) -> bool:
+    try:
+        socket.create_connection((host, port), timeout=0.5).close()
+    except OSError:
+        return False
+    return True
+
+
 class _Sampling:
     """Leads one call of a diffusers pipeline.
 
     A pipeline asks itself before each step whether it was interrupted, and then leaves the step out (`if self.interrupt:
     continue`). So the steps that a checkpoint has are left out, and all indexes stay as they are in an undisturbed run. The
     first time it asks, all is prepared: set_timesteps, which empties the solver's history, was called, and the noise was
-    drawn. That is the moment to restore.
+    drawn. Whatever changes from then on, in the loop's local variables or in the pipeline's attributes, is state. It is saved,
+    and restored at the last skipped step. If any of it cannot be saved, no checkpoint is written.
     """
 
     def __init__(self, run, pipe, generator):
         self.run, self.pipe, self.generator = run, pipe, generator
         self.asked = 0
+        self.frame = None  # of the denoising loop
+        self.locals = self.attributes = None  # _Variables, as they were before the first step
+        self.latents_only = False  # the shard is from a gangrun that saved no other variable of the loop
+        self.unverified = None  # _Variables, before the first step after such a shard
         # The solver works on a copy, so that the next gang finds it as it was loaded.
         original, pipe.scheduler = pipe.scheduler, copy.deepcopy(pipe.scheduler)
         run._afterwards.append(lambda: setattr(pipe, "scheduler", original))
@@ -295,22 +421,40 @@ class _Sampling:
         if self.generator is not None:
             arguments["generator"] = self.generator
         self.run.stage("encode_text")
-        if self.run.resumed:
-            arguments["latents"] = self.run.resumed["latents"]
+        if self.run.resumed:  # reading it here refuses a bad shard before any work is done
+            self.latents_only = "locals" not in self.run.resumed
         return arguments
 
-    def leave_out(self):
+    def leave_out(self, frame):
         self.run._go_on()
         if self.asked == 0:
-            self.restore()
+            self.frame = frame
+            self.run._afterwards.append(vars(self).clear)  # the frame refers back to this object, and holds GPU memory
+            self.locals, self.attributes = self.track(frame.f_locals), self.track(vars(self.pipe))
             self.run.stage("denoise")
         self.asked += 1
+        if self.asked == self.run.resumed_step:
+            self.restore()
+        elif self.latents_only and self.asked == self.run.resumed_step + 1:
+            self.unverified = self.track(frame.f_locals)
         return self.asked <= self.run.resumed_step
+
+    def track(self, variables: Any) -> _Variables:
+        return _Variables(variables, ignored=[self, self.run, self.pipe, self.pipe.scheduler, *self.generators()])
+
+    def verify_latents_only(self) -> None:
+        """Refuses the shard if the step after it shows that the loop has more state than the shard held."""
+        missing = set(self.unverified.changed(self.unverified.without_new(self.frame.f_locals))) - {"latents"}
+        self.unverified = None
+        if missing:
+            raise Error("bad_checkpoint", f"the checkpoint is from an older gangrun and lacks {', '.join(sorted(missing))}")
 
     def after_step(self, pipe, index, timestep, tensors):
         if index + 1 != self.asked:
             raise RuntimeError(f"step {index + 1} of {type(pipe).__name__} is over, but it asked {self.asked} times whether to go "
                                "on: its loop is not as gangrun expects it; call run.step by yourself")
+        if self.unverified:
+            self.verify_latents_only()
         steps = len(pipe.scheduler.timesteps)
         self.run.step(index + 1, steps, lambda: self.state(tensors["latents"]), check=tensors["latents"])
         if index + 1 == steps:
@@ -318,25 +462,114 @@ class _Sampling:
         return {}
 
     def state(self, latents):
-        # All that the solver has, but for its configuration: what changes in a step differs from solver to solver.
-        solver = {name: value for name, value in vars(self.pipe.scheduler).items() if name != "_internal_dict"}
-        generators = [g.get_state() for g in self.generators()]
-        return {"latents": latents, "solver": solver, "rng": get_rng_state(), "generators": generators}
+        variables = dict(self.frame.f_locals)
+        if not any(value is latents for value in variables.values()):
+            raise TypeError(f"{type(self.pipe).__name__} does not keep its latents in the function that reads self.interrupt")
+        _refuse_step_caches(self.pipe)
+        variables = self.locals.without_new(variables)
+        latents = variables.pop("latents", None)
+        return {
+            "latents": latents, "solver": _solver_state(self.pipe.scheduler), "rng": get_rng_state(),
+            "generators": [g.get_state() for g in self.generators()],
+            "locals": self.locals.save(variables), "attributes": self.attributes.save(vars(self.pipe)),
+        }
 
     def restore(self):
         saved = self.run.resumed
-        if not saved:
-            return
+        variables = self.frame.f_locals
+        state = dict(saved.get("locals", {}))
+        if saved["latents"] is not None:
+            state["latents"] = ("value", saved["latents"])
+        unknown = sorted(name for name in state if name not in variables)
+        if unknown:
+            raise Error("bad_checkpoint", f"the checkpoint is of another denoising loop: this one has no {', '.join(unknown)}")
+        _Variables.restore(variables, state)
+        if sys.version_info < (3, 13):  # from then on f_locals writes through (PEP 667)
+            ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self.frame), ctypes.c_int(0))
+        _Variables.restore(vars(self.pipe), saved.get("attributes", {}))
         vars(self.pipe.scheduler).update(saved["solver"])
         set_rng_state(saved["rng"])
         for generator, state in zip(self.generators(), saved["generators"]):
             generator.set_state(state)
         self.run._resumed = None  # so that its memory is free during the run
+        if self.asked == len(self.pipe.scheduler.timesteps):
+            self.run.stage("decode")
 
     def generators(self):
         if self.generator is None:
             return []
         return self.generator if isinstance(self.generator, list) else [self.generator]
+
+
+class _Variables:
+    """Finds, saves and restores the variables of a namespace that changed after this object was created."""
+
+    def __init__(self, variables: Any, ignored: list[Any]) -> None:
+        self.ignored = {id(value) for value in ignored}
+        self.originals: list[Any] = []  # kept alive, so that no new object gets the id of one
+        self.before = {name: self.fingerprint(value, self.originals) for name, value in dict(variables).items()}
+
+    def fingerprint(self, value: Any, seen: list[Any], depth: int = FINGERPRINT_DEPTH) -> Any:
+        """Returns a value that differs once its argument is replaced or modified in place. It reads no tensor data."""
+        seen.append(value)
+        torch, numpy = sys.modules.get("torch"), sys.modules.get("numpy")
+        is_progress_bar = any(c.__module__.startswith("tqdm") for c in type(value).__mro__)
+        if depth == 0 or id(value) in self.ignored or is_progress_bar or isinstance(value, (type, ModuleType)):
+            return id(value)
+        if value is None or isinstance(value, (bool, int, float, str)):
+            return repr(value)
+        if torch and isinstance(value, torch.Tensor):
+            if not value.is_inference():
+                return id(value), value._version
+            # An inference tensor has no version counter, so one that is a variable itself counts as changed.
+            return object() if depth == FINGERPRINT_DEPTH else id(value)
+        if numpy and isinstance(value, numpy.ndarray):
+            return id(value), zlib.crc32(value.tobytes())
+        if torch and isinstance(value, torch.Generator):
+            return value.get_state().tolist()
+        if isinstance(value, (list, tuple, set, collections.deque)):
+            members = dict(enumerate(value))
+        elif isinstance(value, dict):
+            members = value
+        elif hasattr(value, "named_modules"):  # the private attributes of a model are its weights and hooks
+            members = {name: member for name, member in vars(value).items() if not name.startswith("_")}
+        else:
+            members = getattr(value, "__dict__", {})
+        return id(value), {name: self.fingerprint(member, seen, depth - 1) for name, member in members.items()}
+
+    def without_new(self, variables: Any) -> dict[str, Any]:
+        """Drops the variables that did not exist at first. In a loop, those are the temporaries of one step."""
+        return {name: value for name, value in variables.items() if name in self.before}
+
+    def changed(self, variables: dict[str, Any]) -> dict[str, Any]:
+        return {name: value for name, value in variables.items() if self.fingerprint(value, []) != self.before.get(name)}
+
+    def save(self, variables: Any) -> dict[str, tuple[str, Any]]:
+        return {name: ("solver", _solver_state(value)) if hasattr(value, "set_timesteps") else ("value", value)
+                for name, value in self.changed(variables).items()}
+
+    @staticmethod
+    def restore(variables: Any, saved: dict[str, tuple[str, Any]]) -> None:
+        for name, (kind, value) in saved.items():
+            if kind == "solver":
+                vars(variables[name]).update(value)
+            else:
+                variables[name] = value
+
+
+def _solver_state(scheduler: Any) -> dict[str, Any]:
+    """Everything but the configuration, because solvers differ in what a step changes."""
+    return {name: value for name, value in vars(scheduler).items() if name != "_internal_dict"}
+
+
+def _refuse_step_caches(pipe: Any) -> None:
+    """Raises TypeError if a diffusers hook, such as FirstBlockCache, carries results from one step to the next."""
+    for component, model in vars(pipe).items():
+        for _, module in model.named_modules() if hasattr(model, "named_modules") else ():
+            registry = getattr(module, "_diffusers_hook", None)
+            for name, hook in registry.hooks.items() if registry else ():
+                if hook._is_stateful:
+                    raise TypeError(f"the step cache {name} of {component} cannot be saved")
 
 
 def _let_ask(pipe):
@@ -350,7 +583,7 @@ def _let_ask(pipe):
 
     def interrupt(self):
         sampling = self.__dict__.get("_gangrun")
-        return loaded.interrupt.fget(self) or (sampling is not None and sampling.leave_out())
+        return loaded.interrupt.fget(self) or (sampling is not None and sampling.leave_out(sys._getframe(1)))
 
     pipe.__class__ = type(loaded.__name__, (loaded,), {
         "__module__": loaded.__module__, "__doc__": loaded.__doc__, "interrupt": property(interrupt), "_gangrun_asks": True,
@@ -396,8 +629,9 @@ def _seed(gang):
 class _Server:
     """Carries out the keeper's orders. A thread hears them; the main thread loads and renders."""
 
-    def __init__(self, keeper, load, render, model):
+    def __init__(self, keeper, load, render, model, resume_shards):
         self.keeper, self.load, self.render, self.model = keeper, load, render, model
+        self.resume_shards = resume_shards
         self.changed = threading.Condition()  # guards what follows, and the orders of the runs
         self.current = self.next = None
         self.recent = collections.deque(maxlen=64)  # the newest attempts that were taken, to tell a stale order
@@ -431,9 +665,16 @@ class _Server:
         """Carries out one order without a keeper."""
         if not self._prepare():
             return 1
+        if order["verify_resume"]:
+            verdict, detail = _verify_resume(self, order)
+            print(f"{verdict}: {detail}")
+            return 0 if verdict == "exact" else 1
+        return 0 if self.run_by_hand(order) else 1
+
+    def run_by_hand(self, order: dict[str, Any]) -> bool:
         self.current = Run(self, order)
         self.current._ordered = (order["checkpoint_at"], False)
-        return 0 if self._carry_out(self.current) else 1
+        return self._carry_out(self.current)
 
     def send(self, kind, **fields):
         try:
@@ -449,10 +690,14 @@ class _Server:
         try:
             self.loaded = self.load()
         except Exception as e:
-            traceback.print_exc()
-            self.send("error", gang="", attempt=0, **{"class": "load", "retryable": False, "message": _words(e)})
+            if isinstance(e, Error) and e.kind == "bad_model":
+                self.send("error", gang="", attempt=0, **_error(e.kind, str(e)))
+            else:
+                traceback.print_exc()
+                self.send("error", gang="", attempt=0, **_error("load", _words(e)))
             return False
-        self.send("ready", model_digest=self.model)
+        _flush_output()
+        self.send("ready", model_digest=self.model, resume_shards=self.resume_shards)
         return True
 
     def _carry_out(self, run):
@@ -473,12 +718,22 @@ class _Server:
             undo()
         if kind == "error":
             _free_memory()
+        self._close_group(run, succeeded=kind == "result")
+        _flush_output()
         with self.changed:
             if run.cancelled:
                 kind, outcome = "error", _error("cancelled", "cancelled by the keeper")
             self.current = None
             run._send(kind, **outcome)
         return kind == "result"
+
+    def _close_group(self, run: Run, succeeded: bool) -> None:
+        try:
+            if run._group:
+                run._group.close(succeeded)
+        except Exception:
+            traceback.print_exc()
+            self.failed = True  # this process cannot join another group
 
     def _judge(self, run, error):
         """What to tell of an error. Libraries that may not be installed are known by the names of their errors."""
@@ -494,6 +749,10 @@ class _Server:
             return _error("device_failed", _words(error), retryable=True)
         if run.world > 1 and names & {"ConnectionError", "DistBackendError", "DistNetworkError", "DistStoreError"}:
             return _error("peer_lost", _words(error), retryable=True)
+        if run.world > 1 and type(error) is RuntimeError and "gloo/transport" in str(error):  # gloo has no class of its own
+            return _error("peer_lost", _words(error), retryable=True)
+        if run._resume and run._afterwards and isinstance(error, UnboundLocalError):  # only a skipped step would have set it
+            return _error("bad_checkpoint", _words(error))
         return _error("internal", _words(error))
 
     def _hear(self):
@@ -565,6 +824,8 @@ class _Server:
         """Has the main thread raise Cancelled, until the run is over: a library may have swallowed it."""
         while self.current is run:
             signal.pthread_kill(threading.main_thread().ident, signal.SIGURG)
+            if run._group:
+                run._group.abort()
             time.sleep(NUDGE_SECONDS)
 
     def _interrupt(self, number, frame):
@@ -608,6 +869,14 @@ def _leave(why):
     time.sleep(LEAVE_SECONDS)
     print(f"gangrun: {why}; the run did not end within {LEAVE_SECONDS} s", file=sys.stderr, flush=True)
     os._exit(1)
+
+
+def _flush_output() -> None:
+    """Flushes Python's and C's streams, so that no line of one gang ends up in the log of the next."""
+    for stream in (sys.stdout, sys.stderr):
+        with contextlib.suppress(AttributeError, OSError, ValueError):  # the program replaced or closed it
+            stream.flush()
+    ctypes.CDLL(None).fflush(None)
 
 
 def _free_memory():
@@ -677,6 +946,66 @@ class _Terminal:
         print(f"{kind}:", *(f"{name}={fields[name]}" for name in shown if name in fields), file=sys.stderr, flush=True)
 
 
+class _Trial(_Terminal):
+    """One run of --verify-resume, and what it reported."""
+
+    def __init__(self, server: _Server, order: dict[str, Any], name: str, **overrides: Any) -> None:
+        self.crcs: dict[int, int] = {}  # by step
+        self.shard = self.output_digest = None
+        directory = os.path.join(order["output_dir"], name)
+        os.makedirs(directory, exist_ok=True)
+        server.keeper = self
+        self.succeeded = server.run_by_hand({**order, "output_dir": directory, "checkpoint_dir": directory, **overrides})
+
+    def send(self, kind: str, **fields: Any) -> None:
+        super().send(kind, **fields)
+        if kind == "step":
+            self.crcs[fields["i"]] = fields["crc"]
+        elif kind == "checkpoint":
+            self.shard = fields.get("path")
+        elif kind == "result" and os.path.isfile(fields.get("path", "")):
+            digest = hashlib.sha256()
+            with open(fields["path"], "rb") as file:
+                while chunk := file.read(1 << 20):
+                    digest.update(chunk)
+            self.output_digest = digest.digest()
+
+    def difference(self, reference: _Trial, after_step: int = 0) -> str:
+        """Says where this run first differs from the reference; empty if it does not."""
+        expected = {step: crc for step, crc in reference.crcs.items() if step > after_step}
+        for step in sorted(expected.keys() | self.crcs.keys()):
+            if self.crcs.get(step) != expected.get(step):
+                return f"at step {step}"
+        return "" if self.output_digest == reference.output_digest else "in the output file"
+
+
+def _verify_resume(server: _Server, order: dict[str, Any]) -> tuple[str, str]:
+    """Compares an undisturbed run, one that writes a checkpoint, and one resumed from it. Returns a verdict and its reason."""
+    reference = _Trial(server, order, "undisturbed", checkpoint_at=0)
+    if not reference.succeeded:
+        return "failed", "the undisturbed run failed"
+    steps = sorted(reference.crcs)
+    if len(steps) < 2 or not (reference.output_digest or any(reference.crcs.values())):
+        return "failed", "nothing to compare: a run must report two steps or more, and pass check= to run.step or return a file"
+    step = order["checkpoint_at"] or steps[len(steps) // 2 - 1]
+    if step not in steps:
+        return "failed", f"--checkpoint-at must be a step of the run, from {steps[0]} to {steps[-1]}"
+    control = _Trial(server, order, "checkpointed", checkpoint_at=step)
+    if not control.succeeded:
+        return "failed", "the second run in the same process failed"
+    if not control.shard:
+        return "refused", f"no checkpoint of step {step} was written (see above); a stopped gang would start over"
+    if where := control.difference(reference):
+        return "nondeterministic", f"two uninterrupted runs differ {where}"
+    resume = {"step": step, "shards": [{"path": control.shard, "rank": 0}]}
+    resumed = _Trial(server, order, "resumed", checkpoint_at=0, resume=resume)
+    if not resumed.succeeded:
+        return "failed", f"the run resumed after step {step} failed"
+    if where := resumed.difference(reference, step):
+        return "differs", f"the run resumed after step {step} differs {where}: some state is missing from the checkpoint"
+    return "exact", f"the run resumed after step {step} of {steps[-1]} equals the undisturbed run"
+
+
 def _order_by_hand():
     """An order made of flags. Under torchrun each process takes its rank from the environment."""
     flags = argparse.ArgumentParser(description="Renders one gang. Under a keeper of gangd the flags have no meaning.")
@@ -685,7 +1014,10 @@ def _order_by_hand():
     flags.add_argument("--out", default=".", metavar="DIR", help="where the result and checkpoints go; by default here")
     flags.add_argument("--checkpoint-at", type=int, default=0, metavar="STEP", help="write a checkpoint after this step")
     flags.add_argument("--resume", nargs="+", default=[], metavar="SHARD", help="go on from the files of a checkpoint")
+    flags.add_argument("--verify-resume", action="store_true", help="check that a resumed run equals an undisturbed run")
     given = flags.parse_args()
+    if given.verify_resume and (given.resume or int(os.environ.get("WORLD_SIZE", 1)) > 1):
+        flags.error("--verify-resume runs on one rank, and without --resume")
     os.makedirs(given.out, exist_ok=True)
     resume = None
     if given.resume:
@@ -697,7 +1029,7 @@ def _order_by_hand():
     return {
         "gang": "by-hand", "attempt": 1, "rank": int(os.environ.get("RANK", 0)), "world": int(os.environ.get("WORLD_SIZE", 1)),
         "params": given.params, "inputs": dict(given.input), "output_dir": given.out, "checkpoint_dir": given.out,
-        "resume": resume, "checkpoint_at": given.checkpoint_at,
+        "resume": resume, "checkpoint_at": given.checkpoint_at, "verify_resume": given.verify_resume,
     }
 
 

@@ -26,7 +26,7 @@ const (
 	steps = 6
 )
 
-// python is the interpreter under test: that of the variable PYTHON, else the one on PATH.
+// python is the interpreter for tests without PyTorch: that of the variable PYTHON, else the one on PATH.
 func python() string {
 	if p := os.Getenv("PYTHON"); p != "" {
 		return p
@@ -42,22 +42,16 @@ const (
 	real     torch = true
 )
 
-// withEachTorch runs the test without torch, and with it where Python can import it.
+// withEachTorch runs the test without torch and with it.
 func withEachTorch(t *testing.T, test func(t *testing.T, torch torch)) {
 	t.Run("torch imitated", func(t *testing.T) { test(t, imitated) })
-	t.Run("torch", func(t *testing.T) {
-		if out, err := exec.Command(python(), "-c", "import torch").CombinedOutput(); err != nil {
-			lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-			t.Skipf("PyTorch is not tested: %s cannot import torch: %s", python(), lines[len(lines)-1])
-		}
-		test(t, real)
-	})
+	t.Run("torch", func(t *testing.T) { test(t, real) })
 }
 
-// render is the command render.py, with an imitation of diffusers.
+// render is the released render.py, with an imitation of diffusers.
 func render(t *testing.T, torch torch, args ...string) *exec.Cmd {
 	t.Helper()
-	return script(t, torch, "render.py", args...)
+	return script(t, torch, "testdata/released_render.py", args...)
 }
 
 func script(t *testing.T, torch torch, name string, args ...string) *exec.Cmd {
@@ -73,7 +67,11 @@ func script(t *testing.T, torch torch, name string, args ...string) *exec.Cmd {
 	if more := os.Getenv("PYTHONPATH"); more != "" {
 		path = append(path, more)
 	}
-	cmd := exec.CommandContext(t.Context(), python(), append([]string{name}, args...)...)
+	interpreter := python()
+	if torch == real {
+		interpreter = torchPython(t)
+	}
+	cmd := exec.CommandContext(t.Context(), interpreter, append([]string{name}, args...)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+strings.Join(path, ":"), "PYTHONDONTWRITEBYTECODE=1", "WAN_MODEL=wan@1")
 	return cmd
 }

@@ -1,70 +1,154 @@
-"""Renders videos with Wan, as a runner of gangd. README.md says how to use it, and how to adapt code of one's own."""
+"""A gangd runner that renders videos with Wan, on CUDA with NCCL or on the CPU with gloo. See docs/pytorch.md."""
 
+import gc
+import math
 import os
+from typing import Any
 
+import imageio
+import numpy
 import torch
-from diffusers import ContextParallelConfig, DiffusionPipeline, WanImageToVideoPipeline
-from diffusers.utils import export_to_video, load_image
+from diffusers import DiffusionPipeline, WanImageToVideoPipeline, WanPipeline
+from diffusers import __version__ as diffusers_version
+from diffusers.utils import load_image
+from huggingface_hub.errors import HFValidationError, OfflineModeIsEnabled, RepositoryNotFoundError
 from PIL import ImageOps
+from safetensors import SafetensorError
 
 import gangrun
+from sequence_parallel import SequenceParallel
 
-MODEL = os.environ.get("WAN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")  # a name, or a directory
-PRECISIONS = {"vae": torch.float32, "image_encoder": torch.float32, "default": torch.bfloat16}
+MODEL = os.environ.get("WAN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")  # a Hub name or a directory
+# The default follows the build of PyTorch, so that a node with a broken GPU driver fails instead of rendering on its CPU.
+DEVICE = os.environ.get("WAN_DEVICE") or ("cuda" if torch.backends.cuda.is_built() else "cpu")
+BACKENDS = {"cuda": "nccl", "cpu": "gloo"}
+CUDA_DTYPES = {"vae": torch.float32, "image_encoder": torch.float32, "default": torch.bfloat16}
 
 DEFAULTS = {
     "prompt": "", "negative_prompt": "", "seed": 0, "width": 1280, "height": 720, "num_frames": 81, "fps": 16,
     "num_inference_steps": 40, "guidance_scale": 4.0,
 }
-
-# What gangd's video service calls them.
-NAMES = {"frames": "num_frames", "steps": "num_inference_steps"}
-
-
-def load():
-    # The model says which pipeline it is for: WanPipeline, or WanImageToVideoPipeline.
-    return DiffusionPipeline.from_pretrained(MODEL, torch_dtype=PRECISIONS).to("cuda")
+ALIASES = {"frames": "num_frames", "steps": "num_inference_steps"}  # the names that the video service uses
+RANGES = {
+    "seed": (-2**63, 2**64 - 1), "width": (1, 8192), "height": (1, 8192), "num_frames": (1, 100_000), "fps": (1, 240),
+    "num_inference_steps": (1, 10_000), "guidance_scale": (0, 1000),
+}
+FRACTIONAL = {"fps", "guidance_scale"}
 
 
-def spread(pipe, ranks):
-    """Gives each rank its heads of every attention. This cannot be undone: such lanes serve one gang."""
-    torch.distributed.init_process_group("nccl")
-    for model in filter(None, (pipe.transformer, pipe.transformer_2)):
-        model.enable_parallelism(config=ContextParallelConfig(ulysses_degree=ranks))
+def load() -> tuple[DiffusionPipeline, SequenceParallel]:
+    if DEVICE not in BACKENDS:
+        raise ValueError(f"WAN_DEVICE must be cuda or cpu, not {DEVICE!r}")
+    if DEVICE == "cuda" and not torch.cuda.is_available():
+        raise RuntimeError("CUDA is not available: check the driver, or set WAN_DEVICE=cpu")
+    pipe = load_pipeline()
+    if not isinstance(pipe, WanPipeline | WanImageToVideoPipeline):
+        raise gangrun.Error("bad_model", f"WAN_MODEL: {MODEL} is a {type(pipe).__name__}, which this runner does not support")
+    # Tiling bounds the memory of a decode. diffusers 0.35 cannot tile the patched VAE of Wan 2.2 TI2V.
+    if pipe.vae.config.patch_size is None or not diffusers_version.startswith("0.35."):
+        pipe.vae.enable_tiling()
+    pipe.set_progress_bar_config(disable=True)
+    # A stopped run ends with a garbage collection, which then skips the libraries and the model.
+    gc.collect()
+    gc.freeze()
+    print(f"loaded {MODEL} on {DEVICE}", flush=True)
+    return pipe, SequenceParallel(transformers_of(pipe))
 
 
-def first_frame(pipe, run, size):
-    """The picture that the video begins with, as an argument of the pipeline. A model either needs one, or takes none."""
-    path = run.inputs.get("image")
+def load_pipeline() -> DiffusionPipeline:
+    is_local = MODEL.startswith(("/", ".")) or MODEL.count("/") > 1 or os.path.exists(MODEL)
+    if is_local and not os.path.isfile(os.path.join(MODEL, "model_index.json")):
+        raise gangrun.Error("bad_model", f"WAN_MODEL: {MODEL} is not a directory with a model_index.json")
+    # device_map moves each tensor to the GPU as it is read. Without it, every rank holds the whole model in host memory.
+    options = {"torch_dtype": CUDA_DTYPES, "device_map": "cuda"} if DEVICE == "cuda" else {"torch_dtype": torch.float32}
+    try:
+        return DiffusionPipeline.from_pretrained(MODEL, **options)
+    except (OSError, ValueError, SafetensorError) as e:
+        if is_local or isinstance(e.__cause__ or e, HFValidationError | OfflineModeIsEnabled | RepositoryNotFoundError):
+            raise gangrun.Error("bad_model", f"WAN_MODEL: cannot load {MODEL}: {e}") from e
+        raise  # a download may succeed next time
+
+
+def read_params(given: dict[str, Any]) -> dict[str, Any]:
+    """Validates a gang's params and fills in the defaults."""
+    params = dict(DEFAULTS)
+    for alias, value in given.items():
+        name = ALIASES.get(alias, alias)
+        if name not in DEFAULTS:
+            raise gangrun.Error("bad_params", f"unknown param {alias}: use {', '.join(DEFAULTS)}")
+        if name in RANGES:
+            low, high = RANGES[name]
+            kind, types = ("a number", (int, float)) if name in FRACTIONAL else ("an integer", (int,))
+            if type(value) not in types or not low <= value <= high:
+                raise gangrun.Error("bad_params", f"{alias} must be {kind} from {low} to {high}, not {value!r}")
+        elif value is not None and not isinstance(value, str):
+            raise gangrun.Error("bad_params", f"{alias} must be a string, not {value!r}")
+        if value is not None:
+            params[name] = value
+    return params
+
+
+def transformers_of(pipe: DiffusionPipeline) -> list[torch.nn.Module]:
+    return [model for model in (pipe.transformer, pipe.transformer_2) if model is not None]
+
+
+def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, int]:
+    """Returns the smallest video that the model can make and that contains the requested one."""
+    config = transformers_of(pipe)[0].config
+    shape = {}
+    for name, stride, offset in (
+        ("num_frames", pipe.vae_scale_factor_temporal, 1),  # the first frame is encoded alone
+        ("height", pipe.vae_scale_factor_spatial * config.patch_size[1], 0),
+        ("width", pipe.vae_scale_factor_spatial * config.patch_size[2], 0),
+    ):
+        limit = (config.rope_max_seq_len - offset) * stride + offset
+        if params[name] > limit:
+            raise gangrun.Error("bad_params", f"{name} must be at most {limit} for {MODEL}, not {params[name]}")
+        shape[name] = math.ceil((params[name] - offset) / stride) * stride + offset
+    return shape
+
+
+def first_frame(pipe: DiffusionPipeline, path: str | None, size: tuple[int, int]) -> dict[str, Any]:
+    """Returns the pipeline's image argument. A model either requires an image or accepts none."""
     if isinstance(pipe, WanImageToVideoPipeline) != bool(path):
-        raise gangrun.Error("bad_params", f"{MODEL} " + ("takes no image" if path else "needs an image to begin with"))
+        raise gangrun.Error("bad_params", f"{MODEL} " + ("takes no image" if path else "needs an input image"))
     if not path:
         return {}
     try:
         return {"image": ImageOps.fit(load_image(path), size)}
-    except Exception as e:  # Pillow has many for what it cannot read
-        raise gangrun.Error("bad_params", f"the image cannot be read: {e}")
+    except Exception as e:  # Pillow's decoders raise many types
+        raise gangrun.Error("bad_params", f"the image cannot be read: {e}") from e
 
 
-def render(pipe, run):
-    given = {NAMES.get(name, name): value for name, value in run.params.items()}
-    unknown = given.keys() - DEFAULTS.keys()
-    if unknown:
-        raise gangrun.Error("bad_params", f"there is no {', '.join(sorted(unknown))}; there are {', '.join(DEFAULTS)}")
-    params = {**DEFAULTS, **given}
-    if "frames" in run.params:
-        params["num_frames"] += -(params["num_frames"] - 1) % 4  # the model makes 4 n + 1
-    seed, fps = params.pop("seed"), params.pop("fps")
-    image = first_frame(pipe, run, (params["width"], params["height"]))
+def write_video(path: str, frames: numpy.ndarray, params: dict[str, Any]) -> None:
+    """Crops the frames to the requested video, and encodes them as H.264."""
+    width, height = params["width"], params["height"]
+    top, left = (frames.shape[1] - height) // 2, (frames.shape[2] - width) // 2
+    pixel_format = "yuv444p" if width % 2 or height % 2 else "yuv420p"  # chroma subsampling needs even dimensions
+    with imageio.get_writer(path, fps=params["fps"], macro_block_size=1, pixelformat=pixel_format) as writer:
+        for frame in frames[:params["num_frames"], top:top + height, left:left + width]:
+            writer.append_data((frame * 255).astype(numpy.uint8))
+
+
+def render(loaded: tuple[DiffusionPipeline, SequenceParallel], run: gangrun.Run) -> str | None:
+    pipe, parallel = loaded
+    params = read_params(run.params)
+    shape = padded_shape(pipe, params)
+    image = first_frame(pipe, run.inputs.get("image"), (shape["width"], shape["height"]))
+    sampling = {name: params[name] for name in ("prompt", "negative_prompt", "num_inference_steps", "guidance_scale")}
+    generator = torch.Generator().manual_seed(params["seed"])  # on the CPU, for the same noise on every GPU
+    output_type = "np" if run.rank == 0 else "latent"  # only rank 0 decodes
     if run.world > 1:
-        spread(pipe, run.world)
-    generator = torch.Generator().manual_seed(seed)  # the CPU's: the same noise on every GPU
-    frames = pipe(**params, **image, output_type="np" if run.rank == 0 else "latent", **run.diffusers(pipe, generator)).frames[0]
-    if run.rank == 0:
-        run.stage("write")
-        path = os.path.join(run.output_dir, "video.mp4")
-        export_to_video(frames, path, fps=fps)
-        return path
+        run.init_process_group(BACKENDS[DEVICE])
+    parallel.configure(run.rank, run.world, run.wait)
+    frames = pipe(**sampling, **shape, **image, output_type=output_type, **run.diffusers(pipe, generator)).frames[0]
+    if run.rank != 0:
+        return None
+    run.stage("write")
+    path = os.path.join(run.output_dir, "video.mp4")
+    write_video(path, frames, params)
+    return path
 
 
-gangrun.serve(load, render, model=MODEL)
+if __name__ == "__main__":
+    gangrun.serve(load, render, model=MODEL, resume_shards="any")

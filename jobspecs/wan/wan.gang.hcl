@@ -1,11 +1,10 @@
-# A video on eight GPUs of one node. With gpus = 1 and without reuse, the weights stay loaded for the next gang.
+# A video on eight GPUs of one node. The weights stay loaded for the next gang.
 gang "lighthouse" {
   template      = "wan"
   gpus          = 8
   gpus_per_node = 8
   gpu_memory    = "70GiB"
   estimate      = "160s"
-  reuse         = "never"
 
   # What it costs to stop it: a step takes some 4 s, and saving its 86 MB a fraction of one.
   checkpoint {

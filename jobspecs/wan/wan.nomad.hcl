@@ -1,5 +1,5 @@
-# The template of the Wan runner. Put render.py and gangrun.py into one directory, at the same path on every GPU node, beside a
-# virtual environment with torch and diffusers, and register the template once:
+# The template of the Wan runner. Put render.py, sequence_parallel.py and gangrun.py into one directory, at the same path on every
+# GPU node, beside a virtual environment with the packages of requirements.txt, and register the template once:
 #
 #   nomad job run -var model=/models/Wan2.2-T2V-A14B-Diffusers jobspecs/wan/wan.nomad.hcl
 #
@@ -20,6 +20,12 @@ variable "model" {
   type        = string
   default     = "Wan-AI/Wan2.2-T2V-A14B-Diffusers"
   description = "The weights: a directory on every node, or a name that diffusers downloads."
+}
+
+variable "env" {
+  type        = map(string)
+  default     = {}
+  description = "More environment variables for the ranks, such as WAN_DEVICE, HF_HOME or NCCL_SOCKET_IFNAME."
 }
 
 variable "datacenters" {
@@ -54,6 +60,7 @@ job "wan" {
 
     task "runner" {
       driver = "gang"
+      env    = var.env
 
       config {
         command       = var.python
@@ -66,7 +73,7 @@ job "wan" {
         }
       }
 
-      # For all ranks of a member together. They read the weights through this memory, and decode the video in it.
+      # For all ranks of a member together. The weights only pass through it on their way to the GPUs.
       resources {
         cpu    = 8000
         memory = 131072

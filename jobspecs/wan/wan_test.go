@@ -1,5 +1,5 @@
-// Package wan tests render.py and gangrun.py: the test is the keeper, at the other end of a real socket. They render with an
-// imitation of diffusers (testdata), and with PyTorch's tensors where PyTorch is installed.
+// Package wan tests render.py and gangrun.py. In the protocol tests, the test is the keeper at the other end of a real socket,
+// and an imitation of diffusers (testdata) injects the faults. The tests with real diffusers are in Python (tests).
 package wan
 
 import (

@@ -1,0 +1,89 @@
+"""render.py on one rank: sizes, inputs and errors."""
+
+import pathlib
+import shutil
+import tempfile
+import unittest
+from unittest import mock
+
+import diffusers
+import imageio
+from PIL import Image
+
+import gangrun
+import render
+import tiny_model
+
+
+def load(model):
+    with mock.patch("render.MODEL", str(model)):
+        return render.load()
+
+
+class RenderTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.dir = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        tiny_model.wan().save_pretrained(cls.dir / "text")
+        tiny_model.wan(image_to_video=True).save_pretrained(cls.dir / "image")
+        cls.from_text, cls.from_image = load(cls.dir / "text"), load(cls.dir / "image")
+
+    def render(self, model, image=None, **params):
+        run = gangrun.Run(mock.MagicMock(), {
+            "gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": self.dir, "checkpoint_dir": self.dir,
+            "inputs": {"image": image and str(image)}, "params": {"width": 32, "height": 32, "frames": 5, "steps": 2, **params},
+        })
+        return pathlib.Path(render.render(model, run))
+
+    def assert_shape(self, path, frames, height, width):
+        self.assertEqual([frame.shape for frame in imageio.mimread(path)], [(height, width, 3)] * frames)
+
+    def assert_refused(self, kind, function, *args, **kwargs):
+        with self.subTest(args=args[-1:], kwargs=kwargs):
+            with self.assertRaises(gangrun.Error) as raised:
+                function(*args, **kwargs)
+            self.assertEqual((raised.exception.kind, raised.exception.retryable), (kind, False))
+
+    def test_video_has_the_requested_shape(self):
+        for frames, height, width in ((6, 18, 40), (1, 17, 33)):
+            self.assert_shape(self.render(self.from_text, frames=frames, height=height, width=width), frames, height, width)
+
+    def test_large_frames_are_decoded_in_tiles(self):
+        widths = []
+        with self.from_text[0].vae.decoder.register_forward_hook(lambda _, __, tile: widths.append(tile.shape[-1])):
+            self.assert_shape(self.render(self.from_text, width=400, height=16), 5, 16, 400)
+        self.assertEqual(max(widths), 256)
+
+    def test_patched_vae(self):
+        vae = diffusers.AutoencoderKLWan(
+            base_dim=4, dim_mult=[1, 1, 1, 1], num_res_blocks=1, is_residual=True, in_channels=12, out_channels=12,
+            patch_size=2, scale_factor_spatial=16)
+        tiny_model.wan(vae=vae, expand_timesteps=True).save_pretrained(self.dir / "ti2v")
+        self.assert_shape(self.render(load(self.dir / "ti2v"), width=560, height=16), 5, 16, 560)
+
+    def test_weights_go_straight_to_the_gpu(self):
+        with mock.patch("render.DEVICE", "cuda"), mock.patch("render.DiffusionPipeline") as pipeline:
+            render.load_pipeline()
+        self.assertEqual(pipeline.from_pretrained.call_args.kwargs["device_map"], "cuda")
+
+    def test_video_depends_on_its_image(self):
+        def video(colour):
+            Image.new("RGB", (50, 20), colour).save(self.dir / "first.png")
+            return self.render(self.from_image, self.dir / "first.png").read_bytes()
+
+        self.assertNotEqual(video("red"), video("blue"))
+
+    def test_bad_params(self):
+        for params in ({"promt": ""}, {"prompt": 1}, {"width": 0}, {"width": "32"}, {"steps": 1.5}, {"frames": 5000}):
+            self.assert_refused("bad_params", self.render, self.from_text, **params)
+        self.assert_refused("bad_params", self.render, self.from_text, __file__)
+        self.assert_refused("bad_params", self.render, self.from_image, __file__)
+        self.assert_refused("bad_params", self.render, self.from_image, None)
+
+    def test_bad_model(self):
+        for model in (self.dir / "missing", self.dir, "not/cached", "not/a/name"):
+            self.assert_refused("bad_model", load, model)
+        for component in ("transformer", "text_encoder"):
+            damaged = shutil.copytree(self.dir / "text", self.dir / component)
+            next(damaged.glob(f"{component}/*.safetensors")).write_bytes(b"truncated")
+            self.assert_refused("bad_model", load, damaged)

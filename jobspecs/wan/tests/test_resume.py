@@ -1,0 +1,148 @@
+"""Real diffusers pipelines resume exactly, or refuse to."""
+
+import contextlib
+import io
+import os
+import pathlib
+import tempfile
+import unittest
+from unittest import mock
+
+import diffusers
+import torch
+from PIL import Image
+
+import gangrun
+import tiny_model
+
+IMAGE = Image.radial_gradient("L").resize((32, 32)).convert("RGB")
+
+
+def cogvideo(scheduler):
+    torch.manual_seed(0)
+    return diffusers.CogVideoXPipeline(
+        **tiny_model.text_components(),
+        scheduler=scheduler(prediction_type="v_prediction", timestep_spacing="trailing", clip_sample=False),
+        vae=diffusers.AutoencoderKLCogVideoX(block_out_channels=[4] * 4, layers_per_block=1, norm_num_groups=2),
+        transformer=diffusers.CogVideoXTransformer3DModel(
+            num_layers=1, num_attention_heads=2, attention_head_dim=8, time_embed_dim=4,
+            text_embed_dim=tiny_model.TEXT_CHANNELS, sample_width=4, sample_height=4, sample_frames=9,
+        ),
+    )
+
+
+def ltx(pipeline):
+    torch.manual_seed(0)
+    return pipeline(
+        **tiny_model.text_components(),
+        scheduler=diffusers.FlowMatchEulerDiscreteScheduler(),
+        vae=diffusers.AutoencoderKLLTXVideo(
+            latent_channels=4, patch_size=1, block_out_channels=[4] * 4, decoder_block_out_channels=[4] * 4,
+            layers_per_block=[1] * 5, decoder_layers_per_block=[1] * 5,
+        ),
+        transformer=diffusers.LTXVideoTransformer3DModel(
+            num_layers=1, in_channels=4, out_channels=4, num_attention_heads=2, attention_head_dim=8,
+            cross_attention_dim=16, caption_channels=tiny_model.TEXT_CHANNELS,
+        ),
+    )
+
+
+def sample(pipe, **arguments):
+    return pipe(prompt="a cat", width=32, height=32, num_frames=9, num_inference_steps=6, output_type="latent", **arguments)
+
+
+def sampler(pipe, **arguments):
+    def render(_, run):
+        latents = sample(pipe, **arguments, **run.diffusers(pipe, torch.Generator().manual_seed(1))).frames
+        path = os.path.join(run.output_dir, "latents")
+        latents.numpy().tofile(path)
+        return path
+
+    return render
+
+
+class ResumeTest(unittest.TestCase):
+    def setUp(self):
+        self.out = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def serve(self, render, *flags):
+        """Returns the exit code and the output of a runner started by hand."""
+        log = io.StringIO()
+        with (mock.patch("sys.argv", ["runner", "--out", str(self.out), *flags]), contextlib.redirect_stdout(log),
+              contextlib.redirect_stderr(log), self.assertRaises(SystemExit) as ended):
+            gangrun.serve(lambda: None, render)
+        return ended.exception.code, log.getvalue()
+
+    def assert_verdict(self, verdict, render, *flags):
+        code, log = self.serve(render, "--verify-resume", *flags)
+        self.assertEqual((log.splitlines()[-1].split(":")[0], code), (verdict, int(verdict != "exact")), log)
+
+    def test_exact(self):
+        euler = diffusers.FlowMatchEulerDiscreteScheduler(stochastic_sampling=True)
+        dpm = diffusers.DPMSolverMultistepScheduler(
+            prediction_type="flow_prediction", use_flow_sigmas=True, algorithm_type="sde-dpmsolver++")
+        for name, render in {
+            "Wan, UniPC": sampler(tiny_model.wan()),
+            "Wan, stochastic Euler": sampler(tiny_model.wan(scheduler=euler)),
+            "Wan, SDE DPM++": sampler(tiny_model.wan(scheduler=dpm)),
+            "Wan, image": sampler(tiny_model.wan(image_to_video=True), image=IMAGE),
+            "Wan, inference mode": torch.inference_mode()(sampler(tiny_model.wan())),
+            "CogVideoX, DDIM": sampler(cogvideo(diffusers.CogVideoXDDIMScheduler)),
+            "CogVideoX, DPM": sampler(cogvideo(diffusers.CogVideoXDPMScheduler), use_dynamic_cfg=True),
+            "LTX": sampler(ltx(diffusers.LTXPipeline)),
+            "LTX, image": sampler(ltx(diffusers.LTXImageToVideoPipeline), image=IMAGE),
+            "LTX, condition": sampler(ltx(diffusers.LTXConditionPipeline), image=IMAGE),
+        }.items():
+            with self.subTest(name):
+                self.assert_verdict("exact", render)
+                self.assertEqual((self.out / "resumed/latents").read_bytes(), (self.out / "undisturbed/latents").read_bytes())
+
+    def test_first_and_last_step(self):
+        for step in ("1", "6"):
+            self.assert_verdict("exact", sampler(cogvideo(diffusers.CogVideoXDPMScheduler)), "--checkpoint-at", step)
+
+    def test_step_cache_is_refused(self):
+        pipe = tiny_model.wan()
+        pipe.transformer_2.enable_cache(diffusers.FirstBlockCacheConfig(threshold=0.5))
+        self.assert_verdict("refused", sampler(pipe))
+
+    def test_state_on_a_model_is_refused(self):
+        pipe = tiny_model.wan()
+        pipe.transformer.register_forward_hook(lambda model, _, output: setattr(model, "previous", output))
+        self.assert_verdict("refused", sampler(pipe))
+
+    def test_undeclared_generator_is_refused(self):
+        pipe = cogvideo(diffusers.CogVideoXDPMScheduler)
+
+        def render(_, run):
+            sample(pipe, generator=torch.Generator().manual_seed(1), **run.diffusers(pipe))
+
+        self.assert_verdict("refused", render)
+
+    def test_shard_of_the_first_release(self):
+        def resume(render):
+            self.serve(render, "--checkpoint-at", "3")
+            undisturbed = (self.out / "latents").read_bytes()
+            path = str(next(self.out.glob("*.gangrun")))
+            header, state = gangrun._read_shard({"path": path})
+            released = {name: state[name] for name in ("latents", "solver", "rng", "generators")}
+            gangrun._write_synced(path, gangrun._pack_shard(header, released)[0])
+            code, log = self.serve(render, "--resume", path)
+            self.assertEqual((self.out / "latents").read_bytes(), undisturbed)
+            return code, "class=bad_checkpoint" in log
+
+        self.assertEqual(resume(sampler(tiny_model.wan())), (0, False))
+        self.assertEqual(resume(sampler(cogvideo(diffusers.CogVideoXDPMScheduler))), (1, True))
+
+    def test_verdicts_on_faulty_loops(self):
+        def loop(check):
+            def render(_, run):
+                for done, i in enumerate(range(run.resumed_step, 4)):
+                    run.step(i + 1, 4, {}, check=check(done))
+
+            return render
+
+        self.assert_verdict("differs", loop(lambda done: done))
+        self.assert_verdict("nondeterministic", loop(lambda _: os.urandom(16)))
+        self.assert_verdict("failed", loop(lambda _: None))
+        self.assert_verdict("failed", loop(lambda _: 1), "--checkpoint-at", "5")
