@@ -31,6 +31,7 @@ type Gang struct {
 	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
 	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
 	Thumbnail         *Artifact         `json:"thumbnail,omitempty"`
+	Outputs           []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
 	Target            State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
 	Spec              *Spec             `json:"spec,omitempty"`
 	Code              WaitCode          `json:"code,omitempty" jsonschema:"Why the gang is pending, as a stable code"`

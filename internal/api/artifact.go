@@ -18,6 +18,9 @@ import (
 )
 
 func (s *Server) artifact(w http.ResponseWriter, r *http.Request) error {
+	if r.URL.Query().Has("member") {
+		return s.memberOutput(w, r)
+	}
 	return s.object(w, r, "artifact", func(g gang.Status) *gang.Artifact { return g.Artifact })
 }
 

@@ -57,6 +57,7 @@ func GangView(g gang.Status) client.Gang {
 		Attempts:          viewAll(g.Attempts, attemptView),
 		Artifact:          viewOptional(g.Artifact, artifactView),
 		Thumbnail:         viewOptional(g.Thumbnail, artifactView),
+		Outputs:           viewAll(g.Outputs, outputView),
 		Target:            client.State(g.Target),
 		Spec:              viewOptional(g.Spec, specView),
 		Code:              client.WaitCode(g.Code),

@@ -69,7 +69,7 @@ var operations = map[string]operation{
 	"POST /v1/gangs/{id}/release":  {"releaseGang", "Let a gang start that was held", nil, answers{200: client.Gang{}}, "", fails{400, 404, 409}},
 	"POST /v1/gangs/{id}/reorder":  {"reorderGang", "Move a gang among those of its tenant and tier that wait", client.Reorder{}, answers{200: client.Gang{}}, "", fails{400, 404, 409, 422}},
 	"GET /v1/gangs/{id}/events":    {"followGang", "Follow a gang: events status, progress and done", nil, answers{200: events{client.Gang{}}}, "Last-Event-ID", fails{400, 404}},
-	"GET /v1/gangs/{id}/artifact":  {"getArtifact", "Download the result of a gang, or a part of it", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "Range", fails{400, 404}},
+	"GET /v1/gangs/{id}/artifact":  {"getArtifact", "Download the result of a gang, or a part of it", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "member Range", fails{400, 404}},
 	"GET /v1/gangs/{id}/thumbnail": {"getThumbnail", "Download a picture of the result", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "Range", fails{400, 404}},
 	"GET /v1/shares":               {"getShares", "Say what tenants and tiers have, want and are entitled to", nil, answers{200: client.Shares{}}, "", nil},
 
@@ -101,6 +101,7 @@ var parameters = map[string]object{
 	"after":           query("after", "the last ID of the page before", object{"type": "string"}),
 	"limit":           query("limit", "how many a page has", object{"type": "integer", "minimum": 1, "maximum": maxPage, "default": defaultPage}),
 	"order":           query("order", "by the time of the request", object{"type": "string", "enum": []string{"asc", "desc"}, "default": "desc"}),
+	"member":          query("member", "Download the output directory of this member", object{"type": "integer", "minimum": 0}),
 	"variant":         query("variant", "which file", object{"type": "string", "enum": []string{"video", "thumbnail", "spritesheet"}, "default": "video"}),
 	"expires":         query("expires", "of a link: how long it is good, in Unix time", object{"type": "integer", "format": "int64"}),
 	"signature":       query("signature", "of a link: it stands for a token", object{"type": "string"}),

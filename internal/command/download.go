@@ -12,6 +12,9 @@ import (
 
 // download atomically writes a gang's artifact to path.
 func download(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	if len(g.Outputs) > 0 {
+		return downloadDirectory(ctx, c, g, path)
+	}
 	if g.Artifact == nil {
 		return fmt.Errorf("%s succeeded but produced no artifact; %s was not written", g.ID, path)
 	}

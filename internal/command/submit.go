@@ -70,7 +70,7 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 		fmt.Fprintf(t.err, "Error: -o takes the artifact of one gang, and %s holds %d\n", path, len(specs))
 		return exitUsage
 	}
-	if dir := filepath.Dir(s.output); s.output != "" { // found out now, and not once the gang has run
+	if dir := filepath.Dir(filepath.Clean(s.output)); s.output != "" { // found out now, and not once the gang has run
 		if _, err := os.Stat(dir); err != nil {
 			fmt.Fprintf(t.err, "Error: -o %s cannot be written: %v\n", s.output, err)
 			return exitUsage
@@ -152,6 +152,9 @@ func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.
 // otherKind says what an artifact is that was saved under a name for another kind
 // of file; it is empty where the name fits, or tells nothing.
 func otherKind(path string, a *client.Artifact) string {
+	if a.ContentType == gang.DirectoryType {
+		return " (a directory)"
+	}
 	named, is := filepath.Ext(path), filepath.Ext(a.Key)
 	if named == "" || is == "" || strings.EqualFold(named, is) || mime.TypeByExtension(named) == mime.TypeByExtension(is) && mime.TypeByExtension(is) != "" {
 		return ""

@@ -169,6 +169,8 @@ type Record struct {
 	// Artifact and Thumbnail are the result, once it is durable.
 	Artifact  *Artifact `json:"artifact,omitempty"`
 	Thumbnail *Artifact `json:"thumbnail,omitempty"`
+	// Outputs are the output directories, by member.
+	Outputs []Output `json:"outputs,omitempty"`
 	// Target is where a gang in Stopping goes once its processes are gone.
 	Target State `json:"target,omitempty"`
 }

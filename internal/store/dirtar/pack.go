@@ -14,12 +14,8 @@ import (
 	"time"
 )
 
-const (
-	// ContentType distinguishes a directory from a tar file that a runner wrote.
-	ContentType = "application/x-tar; content=directory"
-	// MaxEntries limits the files, links and subdirectories of a directory.
-	MaxEntries = 1_000_000
-)
+// MaxEntries limits the files, links and subdirectories of a directory.
+const MaxEntries = 1_000_000
 
 // ErrInvalid is wrapped by errors that the content causes, so a retry cannot help.
 var ErrInvalid = errors.New("invalid output")

@@ -67,7 +67,7 @@ func storeDirectory(ctx context.Context, to *blob.Store, of gang.ID, dir *os.Roo
 	if err := errors.Join(os.Remove(staged.Name()), dirtar.Pack(w, dir, path), w.Flush()); err != nil {
 		return nil, fmt.Errorf("archive the output directory: %w", err)
 	}
-	a, err := to.PutContent(ctx, gang.ResultPrefix(of), staged, ".tar", dirtar.ContentType)
+	a, err := to.PutContent(ctx, gang.ResultPrefix(of), staged, ".tar", gang.DirectoryType)
 	if err != nil {
 		return nil, fmt.Errorf("store the output directory: %w", err)
 	}

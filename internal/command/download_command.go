@@ -1,0 +1,97 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/store/dirtar"
+)
+
+func downloadCommand(t *terminal) *command {
+	flags := newFlags("download")
+	connect := t.addressFlag(flags)
+	return &command{
+		name: "download", arguments: " ID PATH", flags: flags,
+		synopsis: "Download the output of a gang",
+		text: "Writes the output of a gang that has succeeded to PATH. If the output is a directory,\n" +
+			"PATH must be new or empty, and receives the files of all members. Where members wrote\n" +
+			"different content under one name, later ones get the suffix .member-N.\n" +
+			"The ID may be shortened.",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) != 2 {
+				return t.misuse("download takes an ID and a path")
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			if err := downloadByID(ctx, c, args[0], args[1]); err != nil {
+				return t.fail(ctx, err)
+			}
+			return exitOK
+		},
+	}
+}
+
+func downloadByID(ctx context.Context, c *client.Client, prefix, path string) error {
+	id, err := resolve(ctx, c, prefix)
+	if err != nil {
+		return err
+	}
+	g, err := c.Gang(ctx, id)
+	if err != nil {
+		return err
+	}
+	if g.State != client.Succeeded {
+		return fmt.Errorf("%s is %s; only a gang that has succeeded has an output", id, g.State)
+	}
+	return download(ctx, c, g, path)
+}
+
+// downloadDirectory atomically creates path with the outputs of all members.
+func downloadDirectory(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	if entries, err := os.ReadDir(path); len(entries) > 0 || errors.Is(err, syscall.ENOTDIR) {
+		return fmt.Errorf("%s exists and is not an empty directory; run gangd download %s with another path", path, g.ID)
+	}
+	staging, err := os.MkdirTemp(filepath.Dir(path), ".gangd-*")
+	if err != nil {
+		return fmt.Errorf("write output to %s: %w", path, err)
+	}
+	defer os.RemoveAll(staging) // already renamed on success
+	dir, err := os.OpenRoot(staging)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	for _, o := range g.Outputs {
+		if err := unpackOutput(ctx, c, g, o, dir); err != nil {
+			return fmt.Errorf("output of member %d: %w", o.Member, err)
+		}
+	}
+	// Unlike os.Rename, the system call replaces an empty directory.
+	if err := errors.Join(os.Chmod(staging, 0o755), syscall.Rename(staging, path)); err != nil {
+		return fmt.Errorf("write output to %s: %w", path, err)
+	}
+	return nil
+}
+
+func unpackOutput(ctx context.Context, c *client.Client, g client.Gang, o client.Output, dir *os.Root) error {
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() { w.CloseWithError(c.DownloadOutput(ctx, g, o, w)) }()
+	if err := dirtar.Unpack(r, dir, fmt.Sprintf(".member-%d", o.Member)); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, r) // a checksum error follows the last byte
+	return err
+}

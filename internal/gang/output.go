@@ -1,0 +1,41 @@
+package gang
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+const (
+	// DirectoryType is the content type of an artifact that is a directory, stored as a tar archive.
+	DirectoryType = "application/x-tar; content=directory"
+	// MaxOutputs limits the members that leave an output directory, since the record lists them.
+	MaxOutputs = 256
+)
+
+// Output is the output directory of one member.
+type Output struct {
+	Member int    `json:"member"`
+	SHA256 string `json:"sha256"`
+	Bytes  int64  `json:"bytes"`
+}
+
+// Artifact returns the object that holds the output.
+func (o Output) Artifact(of ID) *Artifact {
+	return &Artifact{Key: ResultPrefix(of) + o.SHA256 + ".tar", SHA256: o.SHA256, Bytes: o.Bytes, ContentType: DirectoryType}
+}
+
+// AddOutput records a member's output directory. That of the lowest member is also
+// the gang's artifact. Copies of the record keep their old slice.
+func (r *Record) AddOutput(o Output) error {
+	i, known := slices.BinarySearchFunc(r.Outputs, o, func(a, b Output) int { return cmp.Compare(a.Member, b.Member) })
+	if known {
+		return nil
+	}
+	if len(r.Outputs) == MaxOutputs {
+		return fmt.Errorf("more than %d members left an output directory; write outputs from fewer nodes", MaxOutputs)
+	}
+	r.Outputs = slices.Concat(r.Outputs[:i], []Output{o}, r.Outputs[i:])
+	r.Artifact = r.Outputs[0].Artifact(r.ID)
+	return nil
+}
