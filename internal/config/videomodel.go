@@ -12,6 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -42,6 +43,7 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 		{name: "steps", required: true, set: numberBetween(&m.Steps, 1, 10_000)},
 		{name: "max_prompt", set: numberBetween(&m.MaxPromptBytes, 1, video.MaxPromptBytes)},
 		{name: "takes_image", set: boolean(&m.TakesImage)},
+		{name: "gpus_per_node", set: numberBetween(&m.GPUsPerNode, 1, cluster.MaxGPUsPerNode)},
 		{name: "gpu", set: nameOf(&m.GPU)},
 		{name: "gpu_memory", set: size(&m.GPUMemoryMiB)},
 		{name: "require", set: nameOf(&m.Require)},

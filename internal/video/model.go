@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +31,9 @@ type Model struct {
 	Tiers []Tier
 	// Params go to the runner as they are, beside those that follow from the request.
 	Params map[string]json.RawMessage
+	// GPUsPerNode limits the GPUs of each member, so that videos of different world sizes
+	// share lanes. If 0, a member takes as many as a node has.
+	GPUsPerNode int
 	// GPU, GPUMemoryMiB and Require are as in a gang.
 	GPU          string
 	GPUMemoryMiB int
@@ -135,6 +139,13 @@ func (m *Model) check() error {
 	}
 	if err := m.Measured.Check(); err != nil {
 		bad("%w", err)
+	}
+	for _, measured := range m.Measured {
+		for _, gpus := range slices.Sorted(maps.Keys(measured.Took)) {
+			if m.GPUsPerNode > 0 && gpus > m.GPUsPerNode && gpus%m.GPUsPerNode != 0 {
+				bad("measured %s: %d GPUs is not a multiple of gpus_per_node = %d", measured.Size, gpus, m.GPUsPerNode)
+			}
+		}
 	}
 	for i, t := range m.Tiers {
 		if slices.ContainsFunc(m.Tiers[:i], func(o Tier) bool { return o.Name == t.Name }) {

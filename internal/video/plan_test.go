@@ -91,6 +91,28 @@ func TestTheGangOfAVideo(t *testing.T) {
 	}
 }
 
+func TestGPUsPerNodeLimitsMembers(t *testing.T) {
+	catalog := *models
+	catalog.Models = []Model{models.Models[0]}
+	catalog.Models[0].GPUsPerNode = 4
+	if err := catalog.Check(); err != nil {
+		t.Fatal(err)
+	}
+	for tier, want := range map[string]int{"batch": 1, "production": 4, "interactive": 4} {
+		p, err := catalog.Plan(&Request{Prompt: "a sea", Tier: tier})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if p.Gang.GPUsPerNode != want {
+			t.Errorf("%d GPUs: %d per node, want %d", p.GPUs, p.Gang.GPUsPerNode, want)
+		}
+	}
+	catalog.Models[0].GPUsPerNode = 3
+	if catalog.Check() == nil {
+		t.Error("a model may offer 4 GPUs in members of 3")
+	}
+}
+
 func TestRequestsThatAreRefused(t *testing.T) {
 	many := make(map[string]string)
 	for i := range maxMetadata + 1 {
