@@ -20,6 +20,10 @@ const (
 	ClassLoad      = "load"      // the weights could not be loaded
 	ClassInternal  = "internal"  // the program gave an error without a class
 
+	// ClassBadModel says, in place of ClassLoad, that the model is missing or invalid, so that loading it again on this
+	// node cannot help. gangd treats it like a missing program.
+	ClassBadModel = "bad_model"
+
 	// ClassPeerLost is for programs: another rank is gone, and this one is not
 	// to blame. gangd looks for the one that is.
 	ClassPeerLost = "peer_lost"

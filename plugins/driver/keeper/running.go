@@ -174,8 +174,12 @@ func (m *Machine) store() {
 // ready.
 func (m *Machine) failure(local int, msg runner.Failure) {
 	if msg.Attempt == (runner.Attempt{}) {
+		var exit lane.Exit
+		if msg.Class == runner.ClassBadModel {
+			exit.Code = runner.ExitNotFound
+		}
 		m.fail(ending{
-			outcome: linkpb.Outcome_OUTCOME_ERROR, runnerFailed: m.run == nil,
+			outcome: linkpb.Outcome_OUTCOME_ERROR, runnerFailed: m.run == nil, exit: exit,
 			reason: fmt.Sprintf("rank %d failed (%s): %s", local, msg.Class, msg.Message),
 		})
 		return
