@@ -55,6 +55,10 @@ demo: ## From an HCL file to a video: start a cluster, run a gang of 16 GPUs, en
 	@$(MAKE) --no-print-directory tools build
 	@.tools/demo
 
+.PHONY: demo-wan
+demo-wan: tools build ## Three videos through /v1/videos from a real diffusers pipeline with tiny weights, on the CPU
+	@.tools/demo-wan
+
 .PHONY: dev
 dev: tools build ## Start a development cluster and leave it running
 	@.tools/dev
