@@ -236,7 +236,7 @@ func (c *checkup) damages(ctx context.Context) ([]coordinator.Damage, error) {
 			c.facts.Consul.Gangs[gang.ID(id)] = true
 		}
 	}
-	return coordinator.Damages(all)
+	return coordinator.Damages(leader.DecodeAll(all))
 }
 
 func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {

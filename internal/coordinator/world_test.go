@@ -511,17 +511,3 @@ func (w *world) state(id gang.ID) gang.State {
 	}
 	return ""
 }
-
-func showNode(observe func(Input)) {
-	v := NodeView{ID: "node-0", Name: "n", Ready: true, Eligible: true, Domains: []string{"l0"}, Devices: make(map[string]GPUView)}
-	var gpus []GPUView
-	var uuids []string
-	for i := range 8 {
-		g := GPUView{UUID: fmt.Sprint("GPU-", i), Index: i, Model: "H100-80GB", MemoryMiB: 81559, Healthy: true}
-		v.Devices[g.UUID] = g
-		gpus, uuids = append(gpus, g), append(uuids, g.UUID)
-	}
-	observe(NodesListed{[]NodeView{v}})
-	observe(Inventory{gpus})
-	observe(DriverUp{UUIDs: uuids})
-}

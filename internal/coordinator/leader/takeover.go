@@ -78,7 +78,7 @@ func (l *Loop) readFollowed(ctx context.Context) (*coordinator.Inheritance, erro
 	if err != nil {
 		return nil, err
 	}
-	found, err := coordinator.Reconcile(decodeAll(all))
+	found, err := coordinator.Reconcile(DecodeAll(all))
 	if err != nil || len(found.Damages) > 0 {
 		return nil, err
 	}
@@ -94,13 +94,13 @@ func (l *Loop) readAll(ctx context.Context) (*coordinator.Inheritance, error) {
 		}
 		all = append(all, kvs...)
 	}
-	found, err := coordinator.Reconcile(decodeAll(all))
+	found, err := coordinator.Reconcile(DecodeAll(all))
 	return &found, err
 }
 
-// decodeAll fills in KV.Read on all processors, because nothing is scheduled
+// DecodeAll fills in KV.Read on all processors, because nothing is scheduled
 // until the records are decoded. It returns its argument.
-func decodeAll(kvs []coordinator.KV) []coordinator.KV {
+func DecodeAll(kvs []coordinator.KV) []coordinator.KV {
 	const chunk = 256
 	var next atomic.Int64
 	var workers sync.WaitGroup

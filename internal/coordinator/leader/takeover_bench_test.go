@@ -1,11 +1,14 @@
-package coordinator
+package leader
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // BenchmarkTakeOver measures what a new leader does itself, from records as they lie in
@@ -13,7 +16,7 @@ import (
 func BenchmarkTakeOver(b *testing.B) {
 	for _, queued := range []int{10_000, 100_000} {
 		b.Run(fmt.Sprint(queued), func(b *testing.B) {
-			var records []KV
+			var records []coordinator.KV
 			for i := range queued {
 				spec := simSpec(8*(1+i%10), 8)
 				spec.Version, spec.Tenant, spec.Estimate = gang.SchemaVersion, fmt.Sprint("t", i%50), time.Duration(1+i%10)*time.Minute
@@ -21,7 +24,7 @@ func BenchmarkTakeOver(b *testing.B) {
 					Version: gang.SchemaVersion, ID: gang.ID(fmt.Sprintf("g-%08d", i)), State: gang.Queued, Seq: uint64(i + 1), Tenant: spec.Tenant,
 					Tier: spec.Tier, Template: spec.Template, GPUs: spec.GPUs, PerNode: 8,
 				}
-				records = append(records, KV{Key: gang.RecordKey(r.ID), Value: gang.Encode(&r)}, KV{Key: gang.SpecKey(r.ID), Value: gang.Encode(&spec)})
+				records = append(records, coordinator.KV{Key: gang.RecordKey(r.ID), Value: gang.Encode(&r)}, coordinator.KV{Key: gang.SpecKey(r.ID), Value: gang.Encode(&spec)})
 			}
 			b.ResetTimer()
 			for range b.N {
@@ -31,25 +34,32 @@ func BenchmarkTakeOver(b *testing.B) {
 	}
 }
 
-func takeOver(b *testing.B, records []KV) {
+func takeOver(b *testing.B, records []coordinator.KV) {
 	began := time.Now()
 	lap := func(unit string) {
 		b.ReportMetric(float64(time.Since(began).Milliseconds()), unit)
 		began = time.Now()
 	}
-	found, err := Reconcile(records)
+	found, err := coordinator.Reconcile(DecodeAll(slices.Clone(records)))
 	if err != nil || len(found.Damages) > 0 {
 		b.Fatalf("%v, %v", err, found.Damages)
 	}
 	lap("decode-ms")
-	rules := worldRules
-	rules.Tenants = nil
-	core := NewCore(Config{Rules: rules, ReadyTimeout: time.Minute, Lease: simLease, LaneIdle: time.Minute, MaxQueue: 1_000_000, MaxFinished: 1000})
+	rules := scheduler.Config{
+		Levels: []string{"leaf"},
+		Tiers: []scheduler.Tier{
+			{Name: "interactive", Priority: 300, Preempts: []string{"background"}, Grace: 5 * time.Second},
+			{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: 5 * time.Second},
+			{Name: "background", Priority: 100, MinShare: 0.1, Protected: 100 * time.Millisecond},
+		},
+		HalfLife: time.Hour,
+	}
+	core := coordinator.NewCore(coordinator.Config{Rules: rules, ReadyTimeout: time.Minute, Lease: 15 * time.Second, LaneIdle: time.Minute, MaxQueue: 1_000_000, MaxFinished: 1000})
 	now := time.Now().Round(0)
 	core.Step(now, found.Restored)
 	lap("restore-ms")
-	showNode(func(in Input) { core.Step(now, in) })
-	if !core.deciding() {
+	showNode(func(in coordinator.Input) { core.Step(now, in) })
+	if !core.View().Deciding() {
 		b.Fatal("it does not decide")
 	}
 	lap("decide-ms")
