@@ -8,6 +8,8 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
 )
 
 func (ev Occupy) apply(e *Engine) error {
@@ -17,8 +19,8 @@ func (ev Occupy) apply(e *Engine) error {
 	}
 	e.cluster.Expect(ev.Need, max(1, gpus.Count()))
 	e.cluster.Take(n, gpus, ev.Need)
-	e.seats[ev.Seat] = &seat{node: n, gpus: gpus, need: ev.Need}
-	e.setUntil(n, gpus, e.now.Add(defaultEstimate))
+	e.seats[ev.Seat] = &seat{Holding: preemption.Holding{Node: n, GPUs: gpus, Need: ev.Need}}
+	e.calendar.SetUntil(n, gpus, e.now.Add(defaultEstimate))
 	return nil
 }
 
@@ -69,7 +71,7 @@ func (ev Adopt) apply(e *Engine) error {
 			return err
 		}
 		taken[n.ID] |= gpus
-		seats[i] = &seat{r, n, gpus, g.Spec.MemberNeed}
+		seats[i] = &seat{r, preemption.Holding{Node: n, GPUs: gpus, Need: g.Spec.MemberNeed}}
 	}
 	for i, member := range ev.Held {
 		e.sit(Seat{g.ID, g.Attempt, member}, seats[i])
@@ -97,9 +99,9 @@ func (e *Engine) adopted(ev Adopt, w *waiter) *run {
 	if n := e.cluster.Node(ev.Placement[0].Node); n != nil {
 		r.gpu = n.Model
 	}
-	r.rate = w.shape.speedOn(r.gpu) / z.slower
+	r.rate = w.shape.speedOn(r.gpu) / z.Slower
 	if r.ready.IsZero() {
-		r.ready = ev.Began.Add(w.startup(false))
+		r.ready = ev.Began.Add(w.timing(e.now).Startup(false))
 	}
 	r.reckon(e.now)
 	if ev.Ending {
@@ -128,27 +130,27 @@ func (ev Ending) apply(e *Engine) error {
 
 // sized is the size of a shape that a placement has; one that it would no longer
 // be offered, where the shape has none such.
-func (s *shape) sized(p gang.Placement) size {
+func (s *shape) sized(p gang.Placement) placement.Size {
 	members := slices.DeleteFunc(slices.Clone(p), func(m gang.Member) bool { return len(m.GPUs) == 0 })
-	at := slices.IndexFunc(s.sizes, func(z size) bool { return z.members == len(p) && z.gpus() == p.GPUs() })
+	at := slices.IndexFunc(s.sizes, func(z placement.Size) bool { return z.Members == len(p) && z.GPUs() == p.GPUs() })
 	if at >= 0 {
 		return s.sizes[at]
 	}
 	z := s.sizes[0]
-	z.members, z.perNode = len(members), len(members[0].GPUs)
+	z.Members, z.PerNode = len(members), len(members[0].GPUs)
 	return z
 }
 
 // sit has a seat of a run hold its GPUs.
 func (e *Engine) sit(at Seat, s *seat) {
-	e.cluster.Expect(s.need, max(1, s.gpus.Count()))
-	e.cluster.Take(s.node, s.gpus, s.need)
+	e.cluster.Expect(s.Need, max(1, s.GPUs.Count()))
+	e.cluster.Take(s.Node, s.GPUs, s.Need)
 	e.seats[at] = s
-	e.setUntil(s.node, s.gpus, s.run.end)
+	e.calendar.SetUntil(s.Node, s.GPUs, s.run.end)
 	s.run.seats[at.Member] = s
 	s.run.left++
-	s.run.tenant.running += s.gpus.Count()
-	s.run.tier.running += s.gpus.Count()
+	s.run.tenant.Running += s.GPUs.Count()
+	s.run.tier.running += s.GPUs.Count()
 }
 
 func (ev Began) apply(e *Engine) error {
@@ -169,7 +171,7 @@ func (ev Began) apply(e *Engine) error {
 
 func (ev Past) apply(e *Engine) error {
 	if e.cfg.HalfLife > 0 { // else it would never fade
-		e.tenant(ev.Tenant).past = ev.GPUs
+		e.ledger.Account(ev.Tenant).Past = ev.GPUs
 	}
 	return nil
 }

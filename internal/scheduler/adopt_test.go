@@ -33,16 +33,16 @@ func (p *player) TakeOver(t *rapid.T) {
 		g.Accepted = true
 		all = append(all, Submit{g})
 	}
-	for _, tenant := range slices.Sorted(maps.Keys(p.e.tenants)) {
-		all = append(all, Past{tenant, p.e.tenants[tenant].past})
+	for _, tenant := range slices.Sorted(maps.Keys(p.e.ledger.Accounts())) {
+		all = append(all, Past{tenant, p.e.ledger.Accounts()[tenant].Past})
 	}
-	past := p.e.tenants
+	past := p.e.ledger.Accounts()
 	p.e, p.twin = New(p.cfg), nil
 	p.stopping = make(map[gang.ID]Stop)
 	must(t, p.take(t, timed{at: p.now, ev: all, anew: true}))
-	for name, tenant := range p.e.tenants {
-		if old := past[name]; old != nil && old.past != tenant.past {
-			t.Fatalf("tenant %s used %f, and %f once it was taken over", name, old.past, tenant.past)
+	for name, tenant := range p.e.ledger.Accounts() {
+		if old := past[name]; old != nil && old.Past != tenant.Past {
+			t.Fatalf("tenant %s used %f, and %f once it was taken over", name, old.Past, tenant.Past)
 		}
 	}
 }

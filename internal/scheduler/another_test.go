@@ -48,7 +48,7 @@ func TestNobodyStartsOnANodeThatIsAnother(t *testing.T) {
 	}
 }
 
-// Nor does a gang keep a claim to them, be it late or not.
+// Nor does a gang keep a reservation on them, be it late or not.
 func TestNobodyHasAClaimToANodeThatIsAnother(t *testing.T) {
 	for how, change := range others {
 		for _, late := range []time.Duration{0, 2 * time.Hour} {
@@ -63,7 +63,7 @@ func TestNobodyHasAClaimToANodeThatIsAnother(t *testing.T) {
 			change(&n)
 			b.apply(NodeSet{n})
 			if in := w.start.Sub(b.now); in != 10*time.Hour {
-				t.Errorf("n-1 comes back %s, and it should start in %s on %s and %s", how, in, w.claim.at[0].bay.node.ID, w.claim.at[1].bay.node.ID)
+				t.Errorf("n-1 comes back %s, and it should start in %s on %s and %s", how, in, w.claim.Holds[0].Timeline.Node.ID, w.claim.Holds[1].Timeline.Node.ID)
 			}
 		}
 	}

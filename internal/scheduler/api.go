@@ -5,6 +5,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
 // Tier is a service class.
@@ -26,16 +27,8 @@ type Tier struct {
 	Protected time.Duration `json:"protected_ns,omitempty"`
 }
 
-// Tenant is who pays.
-type Tenant struct {
-	Name string `json:"name"`
-	// Weight of its fair share; 0 reads as 1.
-	Weight float64 `json:"weight,omitempty"`
-	// Guaranteed GPUs come back from borrowers when it asks.
-	Guaranteed int `json:"guaranteed,omitempty"`
-	// MaxGPUs bounds what it runs at one time; 0 means no bound.
-	MaxGPUs int `json:"max_gpus,omitempty"`
-}
+// Tenant is a tenant's weight, guarantee and cap.
+type Tenant = fairshare.Tenant
 
 // Model is what a runner loads into GPU memory.
 type Model struct {
@@ -73,7 +66,7 @@ type Policy struct {
 	Arrival bool `json:"arrival,omitempty"`
 	// Head lets only the first blocked gang hold a reservation, as EASY does.
 	Head bool `json:"head,omitempty"`
-	// NoReservations lets no gang hold a future start.
+	// NoReservations lets no gang hold a reservation.
 	NoReservations bool `json:"no_reservations,omitempty"`
 	// NoBackfill starts nothing behind a blocked gang.
 	NoBackfill bool `json:"no_backfill,omitempty"`
@@ -304,7 +297,7 @@ type Wait struct {
 	For gang.ID `json:"for,omitempty"`
 }
 
-// Reserve: the gang holds a future start. It is told when that is new or has
+// Reserve: the gang holds a reservation. It is told when that is new or has
 // changed, and where it moved later, by what: order, overrun or capacity.
 type Reserve struct {
 	ID      gang.ID   `json:"id"`

@@ -6,6 +6,8 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
 // forRoom stands for the codes that are found at the end of a decision: what
@@ -20,7 +22,7 @@ func (e *Engine) waits(w *waiter, code gang.Code) verdict {
 
 // standsAside is the code of a gang that waits for another thing than room, and
 // so blocks nobody; empty for others.
-func (e *Engine) standsAside(w *waiter, sizes []size) gang.Code {
+func (e *Engine) standsAside(w *waiter, sizes []placement.Size) gang.Code {
 	switch {
 	case w.Held:
 		return gang.CodeHeld
@@ -50,7 +52,7 @@ func (e *Engine) tellCodes() {
 	changed := e.changed[:0]
 	for _, w := range looked {
 		w.seen = false
-		if w.pile != nil && e.changes(w) { // it still waits
+		if w.class != nil && e.changes(w) { // it still waits
 			changed = append(changed, w)
 		}
 	}
@@ -61,7 +63,7 @@ func (e *Engine) tellCodes() {
 	clear(looked)
 	clear(changed)
 	e.changed = changed
-	e.tellPiles()
+	e.tellClasses()
 }
 
 func byLine(a, b *waiter) int {
@@ -71,10 +73,10 @@ func byLine(a, b *waiter) int {
 // changes finds the code of one gang, and reports whether that is news.
 func (e *Engine) changes(w *waiter) bool {
 	before := w.told()
-	w.stack.own -= btoi(w.own)
+	w.subqueue.own -= btoi(w.own)
 	w.code, w.own = e.findCode(w)
-	w.stack.own += btoi(w.own)
-	w.judged, w.stack.judged = e.decision, e.decision
+	w.subqueue.own += btoi(w.own)
+	w.judged, w.subqueue.judged = e.decision, e.decision
 	if w.own {
 		e.look(w)
 	}
@@ -86,13 +88,13 @@ func (w *waiter) told() gang.Code {
 	if w.own {
 		return w.code
 	}
-	return w.pile.code
+	return w.class.code
 }
 
-// tellPiles tells those together who have no code of their own.
-func (e *Engine) tellPiles() {
+// tellClasses tells those together who have no code of their own.
+func (e *Engine) tellClasses() {
 	for _, t := range e.tiers {
-		for _, p := range t.piles {
+		for _, p := range t.classes {
 			if p.next == p.code {
 				continue
 			}
@@ -116,32 +118,32 @@ func (e *Engine) look(w *waiter) {
 }
 
 // lookAtAll looks at the gangs of a tier, of one tenant unless that is nil.
-func (e *Engine) lookAtAll(t *tier, of *tenant) {
+func (e *Engine) lookAtAll(t *tier, of *fairshare.Account) {
 	for _, l := range t.lines {
 		if of == nil || l.tenant == of {
-			for _, w := range l.waiters {
+			for _, w := range l.All() {
 				e.look(w)
 			}
 		}
 	}
 }
 
-// lookAtShapes finds for each pile the code that its gangs have in common. It
-// looks at those of piles of which only some would delay others.
+// lookAtShapes finds for each class the code that its gangs have in common. It
+// looks at those of classes of which only some would delay others.
 func (e *Engine) lookAtShapes() {
 	e.findLosers()
 	for _, s := range e.shapes {
-		for _, p := range s.piles {
+		for _, p := range s.classes {
 			if p.next = e.common(p); p.next == "" {
-				e.lookAtPile(p)
+				e.lookAtClass(p)
 			}
 		}
 	}
 }
 
-// common is the code of the gangs of a pile that have none of their own; empty
+// common is the code of the gangs of a class that have none of their own; empty
 // where each has its own.
-func (e *Engine) common(p *pile) gang.Code {
+func (e *Engine) common(p *class) gang.Code {
 	switch s := p.shape; {
 	case s.longRound == e.round && p.least < s.long:
 		return ""
@@ -154,7 +156,7 @@ func (e *Engine) common(p *pile) gang.Code {
 	}
 }
 
-// findLosers notes the piles whose gangs would have fitted when this decision
+// findLosers notes the classes whose gangs would have fitted when this decision
 // began, and that lost that room to another tenant of their tier.
 func (e *Engine) findLosers() {
 	if e.cfg.Policy.Arrival || len(e.begun) == 0 {
@@ -162,24 +164,24 @@ func (e *Engine) findLosers() {
 	}
 	mark := e.cluster.Mark()
 	for _, r := range e.begun {
-		e.vacate(r)
+		e.selector.Vacate(r)
 	}
 	for _, s := range e.shapes {
 		if s.failed == e.room && s.failedIn < e.decision || // it did not fit even then
-			!slices.ContainsFunc(s.sizes, func(z size) bool { return e.anyDomain(e.relax(z.request), cluster.Free) }) {
+			!slices.ContainsFunc(s.sizes, func(z placement.Size) bool { return e.placer.Fits(e.placer.Relax(z.Request), cluster.Free) }) {
 			continue
 		}
-		for _, p := range s.piles {
+		for _, p := range s.classes {
 			e.lose(p)
 		}
 	}
 	e.cluster.Rollback(mark)
 }
 
-// lose notes that a pile lost its room to those who started in its tier: if these
+// lose notes that a class lost its room to those who started in its tier: if these
 // are of one tenant, then its own gangs did not.
-func (e *Engine) lose(p *pile) {
-	var to *tenant
+func (e *Engine) lose(p *class) {
+	var to *fairshare.Account
 	several, any := false, false
 	for _, r := range e.begun {
 		if r.tier == p.tier {
@@ -197,8 +199,8 @@ func (e *Engine) lose(p *pile) {
 		to = nil
 	}
 	if p.spared != to || p.lostIn != e.room {
-		e.lookAtStack(p, p.spared)
-		e.lookAtStack(p, to)
+		e.lookAtSubqueue(p, p.spared)
+		e.lookAtSubqueue(p, to)
 	}
 	p.lostIn, p.lostAt, p.spared = e.room, e.decision, to
 }
@@ -206,24 +208,24 @@ func (e *Engine) lose(p *pile) {
 // lostToShare reports whether a gang would have fitted if another tenant of its
 // tier had not taken the room, and there has been none since.
 func (e *Engine) lostToShare(w *waiter) bool {
-	p := w.pile
+	p := w.class
 	return p.lostIn == e.room && p.spared != w.tenant && w.entered <= p.lostAt
 }
 
-func (e *Engine) lookAtStack(p *pile, of *tenant) {
+func (e *Engine) lookAtSubqueue(p *class, of *fairshare.Account) {
 	if of == nil {
 		return
 	}
 	if at, found := p.find(of.Name); found {
-		for _, w := range p.stacks[at].waiters {
+		for _, w := range p.subqueues[at].All() {
 			e.look(w)
 		}
 	}
 }
 
-func (e *Engine) lookAtPile(p *pile) {
-	for _, s := range p.stacks {
-		for _, w := range s.waiters {
+func (e *Engine) lookAtClass(p *class) {
+	for _, s := range p.subqueues {
+		for _, w := range s.All() {
 			e.look(w)
 		}
 	}
@@ -233,8 +235,8 @@ func (e *Engine) lookAtPile(p *pile) {
 // no longer does.
 func (e *Engine) lookAtTenants() {
 	for _, t := range e.limited {
-		if uses := t.running + t.planned; uses != t.told {
-			t.told = uses
+		if uses := t.Running + t.Planned; uses != t.Reported {
+			t.Reported = uses
 			for _, tier := range e.tiers {
 				e.lookAtAll(tier, t)
 			}
@@ -255,7 +257,7 @@ func (e *Engine) findCode(w *waiter) (code gang.Code, own bool) {
 		code, w.ahead = gang.CodeReservedOther, e.head.ID
 	default:
 		code = e.codeFor(w)
-		own = code != w.pile.next
+		own = code != w.class.next
 	}
 	if code != gang.CodeReservedOther {
 		w.ahead = ""
@@ -277,7 +279,7 @@ func (e *Engine) codeFor(w *waiter) gang.Code {
 // shapeCode is why a shape has no room, found once for a state of the cluster.
 func (e *Engine) shapeCode(s *shape) gang.Code {
 	if s.coded != e.cluster.Version() {
-		s.coded, s.code = e.cluster.Version(), e.code(s.sizes[0].request)
+		s.coded, s.code = e.cluster.Version(), e.placer.WaitCode(s.sizes[0].Request)
 	}
 	return s.code
 }

@@ -91,7 +91,7 @@ func BenchmarkFixture(b *testing.B) {
 	}
 	for _, name := range []string{"frag90", "infeasible90", "empty"} {
 		b.Run(name, func(b *testing.B) {
-			y := readYard(b, filepath.Join(dir, name+".csv"))
+			y := readLot(b, filepath.Join(dir, name+".csv"))
 			b.ResetTimer()
 			for range b.N {
 				var c clock
@@ -319,7 +319,7 @@ func (s *site) on(n *cluster.Node) []*run {
 			continue
 		}
 		for m := range r.place {
-			if seat := s.e.seats[Seat{r.id, r.attempt, m}]; seat != nil && seat.node == n {
+			if seat := s.e.seats[Seat{r.id, r.attempt, m}]; seat != nil && seat.Node == n {
 				out = append(out, r)
 				break
 			}
@@ -354,12 +354,12 @@ func BenchmarkPlacements(b *testing.B) {
 		}
 		placed++
 		mark := s.e.cluster.Mark()
-		for _, m := range f.place {
+		for _, m := range f.Members {
 			s.e.cluster.Take(s.e.cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
 		}
 		s.e.cluster.Commit()
 		_ = mark
-		for _, m := range f.place {
+		for _, m := range f.Members {
 			s.e.cluster.Release(s.e.cluster.Node(m.Node), cluster.MaskOf(m.GPUs), gang.Need{})
 		}
 	}
@@ -522,7 +522,7 @@ func benchGang(b *testing.B, nodes int, p pattern) {
 	}
 }
 
-func readYard(b *testing.B, path string) *lot {
+func readLot(b *testing.B, path string) *lot {
 	f, err := os.Open(path)
 	if err != nil {
 		b.Fatal(err)

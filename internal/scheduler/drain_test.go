@@ -32,7 +32,7 @@ func TestADrainedGangLeavesSooner(t *testing.T) {
 		}
 	}
 	drained := other // the one on which nothing is held for the preemptor
-	if e.waiting["preemptor"].plan.at[0].bay.node.ID == other.ID {
+	if e.waiting["preemptor"].plan.at[0].Timeline.Node.ID == other.ID {
 		drained = aNode()
 	}
 	drained.Draining, drained.Schedulable = true, false

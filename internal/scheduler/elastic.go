@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // maxGrowths bounds the gangs that are tried for a larger size in a decision.
@@ -23,13 +25,13 @@ func (e *Engine) mayResize(r *run) {
 	e.elastic = slices.Insert(e.elastic, at, r)
 }
 
-// grow gives GPUs that no gang that waits can use, and none has a claim to, to
+// grow gives GPUs that no gang that waits can use, and none has a reservation on, to
 // elastic gangs that run at less than they prefer, where that has them end
 // sooner.
 func (e *Engine) grow() {
 	tried := 0
 	for _, r := range e.elastic {
-		if r.stop != nil || !e.saves(r) || r.size.gpus() >= r.spec.GPUs {
+		if r.stop != nil || !e.saves(r) || r.size.GPUs() >= r.spec.GPUs {
 			continue
 		}
 		if tried++; tried > maxGrowths {
@@ -37,10 +39,10 @@ func (e *Engine) grow() {
 			return
 		}
 		if f := e.larger(r); f != nil {
-			p := &plan{owner: r.id, resizes: true, found: f, at: e.holdsOf(f.place), tenant: r.tenant, more: f.size.gpus() - r.size.gpus()}
+			p := &plan{owner: r.id, resizes: true, found: f, at: e.calendar.HoldsOf(f.Members), tenant: r.tenant, more: f.Size.GPUs() - r.size.GPUs()}
 			e.keep(p)
-			e.addClaim(p.claim(nil, r))
-			e.orderStop(r, Stop{Cause: Resized, Mode: Graceful, To: f.size.gpus(), By: e.now.Add(r.spec.Checkpoint.Cost)})
+			e.calendar.Add(p.claim(nil, r))
+			e.orderStop(r, Stop{Cause: Resized, Mode: Graceful, To: f.Size.GPUs(), By: e.now.Add(r.spec.Checkpoint.Cost)})
 		}
 	}
 }
@@ -49,27 +51,27 @@ func (e *Engine) grow() {
 func (e *Engine) saves(r *run) bool { return r.spec.Checkpoint != nil && !e.cfg.Policy.NoCheckpoints }
 
 // larger finds a larger size at which a run ends sooner, all counted.
-func (e *Engine) larger(r *run) *found {
+func (e *Engine) larger(r *run) *placement.Result {
 	c := r.spec.Checkpoint
 	next := e.afterStop(r)
 	sizes := slices.Clone(r.shape.sizes)
-	slices.SortFunc(sizes, func(a, b size) int { return cmp.Compare(b.gpus(), a.gpus()) })
-	var best *found
+	slices.SortFunc(sizes, func(a, b placement.Size) int { return cmp.Compare(b.GPUs(), a.GPUs()) })
+	var best *placement.Result
 	for _, z := range sizes {
-		if z.gpus() <= r.size.gpus() || z.gpus() > r.spec.GPUs || r.tenant.MaxGPUs > 0 && r.tenant.running+r.tenant.planned-r.size.gpus()+z.gpus() > r.tenant.MaxGPUs {
+		if z.GPUs() <= r.size.GPUs() || z.GPUs() > r.spec.GPUs || r.tenant.MaxGPUs > 0 && r.tenant.Running+r.tenant.Planned-r.size.GPUs()+z.GPUs() > r.tenant.MaxGPUs {
 			continue
 		}
 		mark := e.cluster.Mark()
-		e.vacate(r)
-		e.fence(nil, never)
-		e.bar(e.latest(next, z, c.Cost))
-		f := e.place(next, z)
+		e.selector.Vacate(r)
+		e.calendar.Fence(reservation.Never)
+		e.calendar.FenceWindows(e.latest(next, z, c.Cost))
+		f := e.placer.Place(next.timing(e.now), z)
 		e.cluster.Rollback(mark)
 		if f == nil {
 			continue
 		}
-		f.end = nanos(f.end, c.Cost)
-		if time.Unix(0, f.end).Before(r.end) && (best == nil || f.end < best.end) {
+		f.End = reservation.After(f.End, c.Cost)
+		if time.Unix(0, f.End).Before(r.end) && (best == nil || f.End < best.End) {
 			best = f
 		}
 	}
@@ -97,10 +99,10 @@ func (e *Engine) leaveNodes() {
 			continue
 		}
 		for _, s := range r.seats {
-			if s == nil || !e.leaving[s.node.ID] {
+			if s == nil || !e.leaving[s.Node.ID] {
 				continue
 			}
-			if stop, leaves := e.leave(r, s.node); leaves {
+			if stop, leaves := e.leave(r, s.Node); leaves {
 				e.orderStop(r, stop)
 				break
 			}

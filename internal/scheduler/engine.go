@@ -10,18 +10,24 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // Engine holds the cluster, the queue, and who is placed where.
 type Engine struct {
-	cfg     Config
-	cluster *cluster.Cluster
-	tiers   []*tier // by priority, highest first
-	tenants map[string]*tenant
-	// strangers are the tenants that the configuration does not name.
-	strangers []*tenant
-	models    map[string]Model
-	shapes    map[string]*shape
+	cfg      Config
+	cluster  *cluster.Cluster
+	ledger   *fairshare.Ledger
+	placer   *placement.Placer
+	calendar *reservation.Calendar
+	selector *preemption.Selector
+
+	tiers  []*tier // by priority, highest first
+	models map[string]Model
+	shapes map[string]*shape
 
 	waiting map[gang.ID]*waiter
 	resting []*waiter        // those with a NotBefore, which may be over
@@ -29,7 +35,6 @@ type Engine struct {
 	seats   map[Seat]*seat
 	ends    runQueue // runs by expected end
 	plans   []*plan
-	calendar
 
 	// now is the time of the event that is applied. round numbers the passes over the
 	// queue: a decision makes one or more, and who only looks at the order one too.
@@ -49,12 +54,12 @@ type Engine struct {
 	// starts counts the starts.
 	starts uint64
 	// stopped counts the orders to stop. called counts those that were called off, and
-	// all else that gives up a claim to GPUs, or ends a window.
+	// all else that gives up a reservation on GPUs, or ends a window.
 	stopped, called uint64
 	// lessRoom and overran say what this decision heard of that moves reservations.
 	lessRoom, overran bool
 	// passed is about the runs that overran in this event: when the first of them
-	// began, if all were let go before gangs that held a future start, else zero.
+	// began, if all were let go before gangs that held a reservation, else zero.
 	passed time.Time
 	// ordered: gangs that had their turn in this round might fare otherwise now, and
 	// so get another one.
@@ -84,29 +89,20 @@ type Engine struct {
 	lineup  []*waiter
 	linedUp uint64
 
-	// scratch, alone, singles, choices, firsts and heads are memory that is used again.
-	scratch []opening
-	alone   []*cluster.Node
-	singles []choice
-	choices []*choice
-	firsts  []int64
-	heads   heads
+	// heads is a buffer that passes reuse.
+	heads heads
 	// reclaim is what could be freed for a gang that asks for its guarantee,
 	// borrowers those who would be stopped for it.
-	reclaim   potential
+	reclaim   preemption.Bound
 	borrowers []*run
-	lenders   []candidate // the same with what their end costs
-	// hunt is the search for victims, one at a time, in what the last one used.
-	hunt search
+	lenders   []preemption.Candidate // the same with what their end costs
 	// looked are the gangs whose codes are to be found anew, limited the tenants
-	// that have a cap. spots and codes keep where gangs would lie, and why they have
-	// no room, while the cluster is the same; spare and changed are memory.
+	// that have a cap. spare
+	// and changed are memory.
 	looked  []*waiter
-	spots   map[outline]spot
-	codes   map[outline]codeOf
 	spare   []*waiter
 	changed []*waiter
-	limited []*tenant
+	limited []*fairshare.Account
 
 	// Counts of what was cut off, or came to nothing.
 	Counts Counts
@@ -124,8 +120,7 @@ type Counts struct {
 func New(c Config) *Engine {
 	e := &Engine{
 		cfg:     c,
-		cluster: cluster.New(c.Levels),
-		tenants: make(map[string]*tenant),
+		ledger:  fairshare.NewLedger(c.Tenants, c.HalfLife),
 		models:  make(map[string]Model),
 		shapes:  make(map[string]*shape),
 		waiting: make(map[gang.ID]*waiter),
@@ -133,11 +128,10 @@ func New(c Config) *Engine {
 		seats:   make(map[Seat]*seat),
 		leaving: make(map[string]bool),
 		shut:    make(map[string]*cluster.Spec),
-		spots:   make(map[outline]spot),
-		codes:   make(map[outline]codeOf),
 		room:    1,
 		fleet:   1,
 	}
+	e.attach(cluster.New(c.Levels))
 	for _, t := range c.Tiers {
 		e.tiers = append(e.tiers, newTier(t))
 	}
@@ -146,15 +140,22 @@ func New(c Config) *Engine {
 		t.rank = i
 	}
 	for _, t := range c.Tenants {
-		e.tenants[t.Name] = newTenant(t)
 		if t.MaxGPUs > 0 {
-			e.limited = append(e.limited, e.tenants[t.Name])
+			e.limited = append(e.limited, e.ledger.Account(t.Name))
 		}
 	}
 	for _, m := range c.Models {
 		e.models[m.Name] = m
 	}
 	return e
+}
+
+// attach builds the stages that work on a cluster.
+func (e *Engine) attach(c *cluster.Cluster) {
+	e.cluster = c
+	e.placer = placement.New(c, placement.Options{LaneOpening: e.cfg.Opening, FirstFit: e.cfg.Policy.NoTopology})
+	e.calendar = reservation.NewCalendar(c, e.placer)
+	e.selector = preemption.NewSelector(c, e.placer, e.calendar)
 }
 
 // Cluster gives access to what is where, for reading.
@@ -190,7 +191,7 @@ func (e *Engine) Take(event Event, now time.Time) error {
 func (e *Engine) Decide() []Decision {
 	e.took = false
 	e.settle()
-	e.forgetTenants()
+	e.ledger.Prune(e.now)
 	return e.out
 }
 
@@ -209,7 +210,7 @@ func (e *Engine) open(now time.Time) error {
 // settle is the way of a decision: what was planned is carried out, what must
 // move is told to, then each gang that waits is considered in order. Each that
 // fits starts, unless it would move the start of one before it; the first ones
-// that do not fit hold a future start. Codes are found last, by what all that
+// that do not fit hold a reservation. Codes are found last, by what all that
 // left.
 func (e *Engine) settle() {
 	e.learnShapes()
@@ -255,10 +256,11 @@ func (e *Engine) considerAll() {
 // unsettled reports whether those who were considered may have more, or less,
 // than was supposed: a gang started behind a blocked one, a run was ordered to
 // end sooner, or a start brought a tenant to its cap whose other gangs hold
-// future starts.
+// reservations.
 func (e *Engine) unsettled() bool {
-	return e.ordered || slices.ContainsFunc(e.claims, func(c *claim) bool {
-		return c.owner != nil && c.owner.plan == nil && len(e.withinCap(c.owner)) == 0
+	return e.ordered || slices.ContainsFunc(e.calendar.All(), func(c *reservation.Reservation) bool {
+		w := e.ownerOf(c)
+		return w != nil && w.plan == nil && e.capped(w)
 	})
 }
 
@@ -267,9 +269,9 @@ func (e *Engine) unsettled() bool {
 func (e *Engine) begin() {
 	e.ordered = false
 	e.round++
-	e.clearCalendar()
+	e.calendar.Reset(e.now)
 	for _, p := range e.plans {
-		e.addClaim(p.claim(e.waiting[p.owner], e.runs[p.owner]))
+		e.calendar.Add(p.claim(e.waiting[p.owner], e.runs[p.owner]))
 	}
 }
 
@@ -284,9 +286,9 @@ func (e *Engine) consider(w *waiter) verdict {
 		found = e.sidestep(w, found)
 		// Its tenant has more of its share now: who was blocked before may come
 		// behind others.
-		e.ordered = e.ordered || len(e.claims) > len(e.plans) || e.anyOwed()
+		e.ordered = e.ordered || len(e.calendar.All()) > len(e.plans) || e.anyOwed()
 		e.start(w, found)
-		e.runs[w.ID].passing = len(e.claims) > len(e.plans)
+		e.runs[w.ID].passing = len(e.calendar.All()) > len(e.plans)
 		e.notePassed(w)
 		return started
 	}
@@ -311,8 +313,8 @@ func (e *Engine) setNode(observed cluster.Spec) error {
 		return err
 	}
 	n := e.cluster.Node(observed.ID)
-	e.setBay(n)
-	e.foresee(e.bay(n))
+	e.calendar.SetNode(n)
+	e.foresee(e.calendar.Timeline(n))
 	e.room++
 	e.fleet++
 	e.lessRoom = e.lessRoom || n.Usable().Count() < before || old != nil && hasLess(had, n.Left(cluster.Usable))
@@ -337,7 +339,7 @@ func (ev NodeGone) apply(e *Engine) error {
 	if err := e.cluster.Remove(ev.ID); err != nil {
 		return err
 	}
-	e.dropBay(n)
+	e.calendar.RemoveNode(n)
 	delete(e.leaving, ev.ID)
 	delete(e.shut, ev.ID)
 	e.room++ // what only this node could have run holds nobody back now
@@ -377,7 +379,7 @@ func (ev Withdraw) apply(e *Engine) error {
 		e.callOff(w.plan)
 	}
 	e.dequeue(w)
-	e.called++ // what it had a claim to is there for others
+	e.called++ // what it had a reservation on is there for others
 	return nil
 }
 

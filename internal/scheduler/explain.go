@@ -9,176 +9,8 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 )
-
-// shortage is what keeps a request from being placed now.
-type shortage struct {
-	code gang.Code
-	near
-}
-
-// near is the domain that comes nearest to having room for a request.
-type near struct {
-	domain *cluster.Domain
-	model  string
-	nodes  int // with enough free GPUs there
-}
-
-// code finds in one word why a request that does not fit does not: for plain ones
-// of an outline it is the same word.
-func (e *Engine) code(r request) gang.Code {
-	r = e.relax(r)
-	if !e.counted(&r) {
-		return e.lacks(r)
-	}
-	key := outline{members: r.members, perNode: r.perNode, require: r.require, model: r.model}
-	c, known := e.codes[key]
-	if !known || c.version != e.cluster.Version() {
-		c = codeOf{e.cluster.Version(), e.lacks(r)}
-		if len(e.codes) >= maxSpots {
-			clear(e.codes)
-		}
-		e.codes[key] = c
-	}
-	return c.code
-}
-
-// counted requests are answered by the counts of the domains, whichever model
-// they get.
-func (e *Engine) counted(r *request) bool {
-	return r.perNode > 0 && r.missing == "" &&
-		!slices.ContainsFunc(e.modelsFor(*r), func(model string) bool { return !e.exact(r, model) })
-}
-
-// codeOf is why the requests of an outline have no room in a state of the cluster.
-type codeOf struct {
-	version uint64
-	code    gang.Code
-}
-
-func (e *Engine) shortage(r request) shortage {
-	r = e.relax(r)
-	return shortage{e.lacks(r), e.nearest(r)}
-}
-
-// lacks finds what a request has too little of.
-func (e *Engine) lacks(r request) gang.Code {
-	switch {
-	case r.perNode == 0: // no node was ever seen that could tell
-		return gang.CodeCapacity
-	case r.missing != "":
-		return gang.CodeTopology
-	case r.model != "" && e.cluster.Root().GPUs(cluster.Usable, r.model) == 0:
-		return gang.CodeGPUModel
-	}
-	var free room
-	models := e.modelsFor(r)
-	for _, model := range models {
-		free.all = max(free.all, e.suitable(e.cluster.Root(), r, model))
-	}
-	anyMemory := r
-	anyMemory.memoryMiB = 0
-	e.descend(e.cluster.Root(), -1, r.require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
-		mixed := 0
-		for _, model := range models {
-			free.near = max(free.near, e.suitable(d, r, model))
-			n := e.enough(d, r, model)
-			free.fits = free.fits || n >= r.members
-			if r.memoryMiB > 0 {
-				n = e.enough(d, anyMemory, model)
-			}
-			mixed += n
-		}
-		free.mixed = free.mixed || mixed >= r.members
-	})
-	return free.code(r.members * r.perNode)
-}
-
-// room is how many GPUs are free of the one model that has most with memory
-// enough: in all, and in one domain of the level that is required. Such a domain
-// has nodes enough that could take a member: of one model with that memory (fits),
-// or if neither model nor memory mattered (mixed).
-type room struct {
-	all, near   int
-	fits, mixed bool
-}
-
-func (f room) code(need int) gang.Code {
-	switch {
-	case f.mixed && !f.fits:
-		return gang.CodeGPUModel
-	case f.all < need:
-		return gang.CodeCapacity
-	case f.near < need:
-		return gang.CodeTopology
-	default:
-		return gang.CodeFragmented
-	}
-}
-
-// nearest finds the domain that comes nearest to having room, of the models that
-// could hold the request: others have nothing that it waits for.
-func (e *Engine) nearest(r request) near {
-	root := e.cluster.Root()
-	best := near{domain: root, model: r.model, nodes: -1}
-	if r.perNode == 0 || r.missing != "" {
-		return best
-	}
-	for _, model := range e.holders(r) {
-		e.descend(root, -1, r.require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
-			if n := e.enough(d, r, model); n > best.nodes {
-				best = near{domain: d, model: model, nodes: n}
-			}
-		})
-	}
-	return best
-}
-
-// holders lists the models that could hold a request: with what is in order now,
-// or else with all that there is.
-func (e *Engine) holders(r request) []string {
-	models := e.modelsFor(r)
-	for _, v := range []cluster.View{cluster.Usable, cluster.Total} {
-		could := slices.DeleteFunc(slices.Clone(models), func(model string) bool {
-			return len(e.sufficient(r.anywhere(), model, r.require, v)) == 0
-		})
-		if len(could) > 0 {
-			return could
-		}
-	}
-	return models // of nodes that are gone
-}
-
-// suitable counts the free GPUs of a domain that the request could use if their
-// number on each node did not matter; enough counts the nodes that could take a
-// member.
-func (e *Engine) suitable(d *cluster.Domain, r request, model string) int {
-	if e.exact(&r, model) {
-		return d.GPUs(cluster.Free, model)
-	}
-	gpus := 0
-	anywhere := r
-	anywhere.perNode, anywhere.need = 1, gang.Need{}
-	for _, n := range e.eligible(d, anywhere, model, cluster.Free) {
-		if !lacksRoom(n, r) {
-			gpus += n.Free().Count()
-		}
-	}
-	return gpus
-}
-
-// lacksRoom reports whether a node has GPUs for a member of a request, and not
-// the CPU and memory.
-func lacksRoom(n *cluster.Node, r request) bool {
-	return n.Free().Count() >= r.perNode && !n.Fits(cluster.Free, r.need)
-}
-
-func (e *Engine) enough(d *cluster.Domain, r request, model string) int {
-	if e.exact(&r, model) {
-		return d.NodesWith(cluster.Free, model, r.perNode)
-	}
-	return len(e.eligible(d, r, model, cluster.Free))
-}
 
 // Explainer says why gangs wait. What many of them share it finds out once, so
 // that to explain the whole queue costs little more than to walk over it. It
@@ -281,7 +113,7 @@ func (x *Explainer) detail(w *waiter) string {
 	case gang.CodeBackoff:
 		return fmt.Sprintf("backing off for %s", x.until(w.NotBefore))
 	case gang.CodeQuota:
-		return fmt.Sprintf("tenant %s uses %d GPUs of its quota of %d (max_gpus)", w.tenant.Name, w.tenant.running, w.tenant.MaxGPUs)
+		return fmt.Sprintf("tenant %s uses %d GPUs of its quota of %d (max_gpus)", w.tenant.Name, w.tenant.Running, w.tenant.MaxGPUs)
 	case gang.CodeVictims:
 		if len(w.plan.victims) == 0 {
 			return fmt.Sprintf("resizing; restarts within %s", x.until(w.plan.by))
@@ -299,8 +131,8 @@ func (x *Explainer) detail(w *waiter) string {
 	}
 	text, known := x.shapes[w.shape]
 	if !known {
-		r := w.shape.sizes[0].request
-		text = e.sentence(r, e.shortage(r)) + e.roomless(r)
+		r := w.shape.sizes[0].Request
+		text = e.sentence(r, e.placer.Diagnose(r)) + e.roomless(r)
 		x.shapes[w.shape] = text
 	}
 	return text
@@ -330,9 +162,9 @@ func (x *Explainer) windowFor(s *shape) *Window {
 	}
 	e := x.engine
 	for _, z := range s.sizes {
-		r := e.relax(z.request)
-		for _, model := range e.modelsFor(r) {
-			for _, n := range e.eligible(e.cluster.Root(), r, model, cluster.Free) {
+		r := e.placer.Relax(z.Request)
+		for _, model := range e.placer.ModelsFor(r) {
+			for _, n := range e.placer.Eligible(e.cluster.Root(), r, model, cluster.Free) {
 				if w := e.nextWindow(n); w != nil && (next == nil || w.From.Before(next.From)) {
 					next = w
 				}
@@ -345,18 +177,18 @@ func (x *Explainer) windowFor(s *shape) *Window {
 
 // roomless tells of the node that comes nearest of those that have GPUs for a
 // member, and not the CPU or memory; it is empty where none is such.
-func (e *Engine) roomless(r request) string {
-	r = e.relax(r)
+func (e *Engine) roomless(r placement.Request) string {
+	r = e.placer.Relax(r)
 	var best *cluster.Node
 	others := 0
-	for _, model := range e.modelsFor(r) {
-		if r.perNode == 0 || !e.scarce(&r, model) {
+	for _, model := range e.placer.ModelsFor(r) {
+		if r.PerNode == 0 || !e.placer.Scarce(&r, model) {
 			continue
 		}
 		free := r
-		free.need = gang.Need{}
-		for _, n := range e.eligible(e.cluster.Root(), free, model, cluster.Free) {
-			if !lacksRoom(n, r) {
+		free.Need = gang.Need{}
+		for _, n := range e.placer.Eligible(e.cluster.Root(), free, model, cluster.Free) {
+			if !placement.LacksRoom(n, r) {
 				continue
 			}
 			others++
@@ -372,7 +204,7 @@ func (e *Engine) roomless(r request) string {
 	if others--; others > 0 {
 		more = fmt.Sprintf(" (likewise on %s more)", nodes(others))
 	}
-	left, takes := beside(best, r.need)
+	left, takes := beside(best, r.Need)
 	return fmt.Sprintf("; %s has %d free GPUs and %s left, a member takes %s%s", best.Name, best.Free().Count(), left, takes, more)
 }
 
@@ -391,35 +223,35 @@ func beside(n *cluster.Node, need gang.Need) (left, takes string) {
 }
 
 // sentence says what the request needs, what is there, and so what is short.
-func (e *Engine) sentence(r request, s shortage) string {
-	if r.missing != "" {
-		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.missing, e.cluster.Levels())
+func (e *Engine) sentence(r placement.Request, s placement.Shortage) string {
+	if r.Missing != "" {
+		return fmt.Sprintf("topology.require: the cluster no longer has the level %q: it has %v, widest first", r.Missing, e.cluster.Levels())
 	}
-	have := e.have(s.model)
-	switch s.code {
+	have := e.have(s.Model)
+	switch s.Code {
 	case gang.CodeTopology, gang.CodeFragmented:
 		each := ""
-		if r.members > 1 {
+		if r.Members > 1 {
 			each = " each"
 		}
-		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.members), r.perNode, each, e.bounds(r), e.comesNear(r, s), have)
+		return fmt.Sprintf("needs %s with %d free GPUs%s%s; %s (%s)", nodes(r.Members), r.PerNode, each, e.bounds(r), e.comesNear(r, s), have)
 	case gang.CodeGPUModel:
 		kind := " of one model"
-		if r.model != "" {
-			kind = ofModel(r.model)
+		if r.GPU != "" {
+			kind = ofModel(r.GPU)
 		}
 		switch {
-		case e.cluster.Root().GPUs(cluster.Usable, s.model) == 0:
-		case r.memoryMiB == 0:
+		case e.cluster.Root().GPUs(cluster.Usable, s.Model) == 0:
+		case r.MemoryMiB == 0:
 			have = fmt.Sprintf("it fits only across different GPU models (%s)", have)
 		default:
 			have = fmt.Sprintf("the free GPUs have too little memory or are of different models (%s)", have)
 		}
-		return "needs " + gpusOf(r, kind+withMemory(r.memoryMiB)) + e.bounds(r) + "; " + have
+		return "needs " + gpusOf(r, kind+withMemory(r.MemoryMiB)) + e.bounds(r) + "; " + have
 	}
 	bare := r
-	bare.need = gang.Need{} // that is told by itself
-	if !e.couldRun(bare) {
+	bare.Need = gang.Need{} // that is told by itself
+	if !e.placer.CouldRun(bare) {
 		have += "; it cannot start until unavailable nodes or GPUs recover"
 	}
 	return "needs " + gpusOf(r, "") + e.bounds(r) + "; " + have
@@ -437,13 +269,13 @@ func (e *Engine) have(model string) string {
 }
 
 // bounds says where the members of a request may lie, as the end of a phrase.
-func (e *Engine) bounds(r request) string {
+func (e *Engine) bounds(r placement.Request) string {
 	text := ""
-	if r.require >= 0 {
-		text = " in one " + e.cluster.Levels()[r.require]
+	if r.Require >= 0 {
+		text = " in one " + e.cluster.Levels()[r.Require]
 	}
 	var avoid []string
-	for _, id := range e.relax(r).avoid {
+	for _, id := range e.placer.Relax(r).Avoid {
 		if n := e.cluster.Node(id); n != nil {
 			id = n.Name
 		}
@@ -452,38 +284,38 @@ func (e *Engine) bounds(r request) string {
 	if len(avoid) > 0 {
 		text += fmt.Sprintf(" outside %s, where it failed", strings.Join(avoid, ", "))
 	}
-	if r.noSpot && e.cluster.Spots() > 0 {
+	if r.NoSpot && e.cluster.Spots() > 0 {
 		text += " outside spot nodes, which require a checkpoint block"
 	}
 	return text
 }
 
 // comesNear says how far the best domain is from what the request needs.
-func (e *Engine) comesNear(r request, s shortage) string {
+func (e *Engine) comesNear(r placement.Request, s placement.Shortage) string {
 	switch {
-	case s.nodes <= 0:
+	case s.Nodes <= 0:
 		return "no node qualifies"
-	case r.require < 0 && s.nodes == 1:
+	case r.Require < 0 && s.Nodes == 1:
 		return "only 1 qualifies"
-	case r.require < 0:
-		return fmt.Sprintf("only %d qualify", s.nodes)
+	case r.Require < 0:
+		return fmt.Sprintf("only %d qualify", s.Nodes)
 	}
-	return fmt.Sprintf("%s is the best match, with %d", path(s.domain), s.nodes)
+	return fmt.Sprintf("%s is the best match, with %d", path(s.Domain), s.Nodes)
 }
 
 // gpusOf names the GPUs of a request, of a kind, and how they are to lie.
-func gpusOf(r request, kind string) string {
-	gpus := fmt.Sprintf("%d GPUs%s", r.members*max(r.perNode, 1), kind)
-	if r.members*r.perNode == 1 {
+func gpusOf(r placement.Request, kind string) string {
+	gpus := fmt.Sprintf("%d GPUs%s", r.Members*max(r.PerNode, 1), kind)
+	if r.Members*r.PerNode == 1 {
 		gpus = "1 GPU" + kind
 	}
 	switch {
-	case r.perNode == 0: // unknown yet
+	case r.PerNode == 0: // unknown yet
 		return gpus
-	case r.members == 1:
+	case r.Members == 1:
 		return gpus + " on one node"
 	}
-	return fmt.Sprintf("%s (%s x %d)", gpus, nodes(r.members), r.perNode)
+	return fmt.Sprintf("%s (%s x %d)", gpus, nodes(r.Members), r.PerNode)
 }
 
 func nodes(n int) string {

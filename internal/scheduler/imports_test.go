@@ -60,7 +60,12 @@ func TestTheCoreIsPure(t *testing.T) {
 	for name, below := range map[string][]string{
 		"gang":                   nil,
 		"scheduler/cluster":      {"gang"},
-		"scheduler":              {"gang", "scheduler/cluster"},
+		"scheduler":              {"gang", "scheduler/cluster", "scheduler/fairshare", "scheduler/queue", "scheduler/placement", "scheduler/reservation", "scheduler/preemption"},
+		"scheduler/fairshare":    {"gang"},
+		"scheduler/queue":        nil,
+		"scheduler/placement":    {"gang", "scheduler/cluster"},
+		"scheduler/reservation":  {"gang", "scheduler/cluster", "scheduler/placement"},
+		"scheduler/preemption":   {"gang", "scheduler/cluster", "scheduler/fairshare", "scheduler/placement", "scheduler/reservation"},
 		"coordinator/rankhealth": nil,
 		"auth":                   {"gang"},
 		"video":                  {"gang", "github.com/tidwall/btree", "golang.org/x/time/rate"},

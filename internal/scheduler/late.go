@@ -3,11 +3,11 @@ package scheduler
 import (
 	"container/heap"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // Who starts on GPUs to which a gang that waits has a claim is let there because
@@ -18,16 +18,16 @@ import (
 // A gang is due at the start that it was told. What moves that start later makes it
 // due later too, but for one thing: runs that overran, and were let go before claims
 // when it had one already. Once it has been due for as long as it is estimated to
-// take, it is late. The GPUs that it has a claim to from then on are held for it, and
+// take, it is late. The GPUs that it has a reservation on from then on are held for it, and
 // it keeps to them for as long as they are.
 //
 // So it starts within its own estimate and the longest run of when it is due. For
-// let it be late, and see what it has a claim to. In each decision its turn comes
+// let it be late, and see what it has a reservation on. In each decision its turn comes
 // before that of those behind it, and these start on none of its GPUs, however
 // short they say they are. Let those before it not do so either, and no GPU be
 // lost: then each of its GPUs becomes free at most once more, when the run ends
 // that has it, and stays free; and when the last one has, it starts. Where one
-// before it does start there, or a GPU is lost, it has a claim to others, and this
+// before it does start there, or a GPU is lost, it has a reservation on others, and this
 // begins anew: how often the order may do that is bounded by shares, and by the
 // place that the first blocked gang keeps.
 
@@ -85,7 +85,7 @@ func (e *Engine) overruns(r *run) {
 	e.overran = true
 }
 
-// promise notes, where a gang's future start is told to be at another time than
+// promise notes, where a gang's reservation is told to be at another time than
 // before, when it is due.
 func (e *Engine) promise(w *waiter, at time.Time) {
 	due := e.dueAt(w, at)
@@ -113,82 +113,31 @@ func (e *Engine) late(w *waiter, at time.Time) bool {
 	return !w.start.IsZero() && e.now.Sub(e.dueAt(w, at)) >= w.estimate-w.Done
 }
 
-// claimFor is what a blocked gang has a claim to; nil where there is nothing.
-func (e *Engine) claimFor(w *waiter, sizes []size) *claim {
-	c := e.keepsTo(w, sizes)
+// claimFor is what a blocked gang has a reservation on; nil where there is nothing.
+func (e *Engine) claimFor(w *waiter, sizes []placement.Size) *reservation.Reservation {
+	c := e.calendar.Renew(e.lastClaim(w), sizes)
 	late := c != nil
 	if c == nil {
-		c = e.earliest(w, sizes)
+		c = e.calendar.Earliest(w.timing(e.now), sizes, e.lastClaim(w))
 		late = c != nil && e.late(w, e.startOf(c))
 	}
 	if late {
-		c.from, c.idle = math.MinInt64, c.free()
+		c.From, c.Idle = math.MinInt64, c.Free()
+	}
+	if c != nil {
+		c.Owner, c.Need = w.ID, w.Spec.MemberNeed
 	}
 	w.claim = c
 	return c
 }
 
-// keepsTo is a claim to the GPUs that were held for a gang, since it was late, in
-// the last decision; nil if there are none, or it has to choose again.
-func (e *Engine) keepsTo(w *waiter, sizes []size) *claim {
-	c := e.lastClaim(w)
-	if c == nil || c.from != math.MinInt64 || c.free() < c.idle {
-		return nil
-	}
-	if !slices.ContainsFunc(sizes, func(z size) bool {
-		return z.gpus() == c.gpus() && z.heldBy(c.at, z.model)
-	}) {
-		return nil // that would break its tenant's cap by now, or a node is another
-	}
-	at := e.now.UnixNano()
-	for _, h := range c.at {
-		n := h.bay.node
-		if e.bay(n) != h.bay || !n.GoneAt.IsZero() || !n.Usable().Has(h.gpus) {
-			return nil
-		}
-		at = max(at, e.roomy(h.bay, w.Spec.MemberNeed))
-	}
-	takes := time.Duration(c.until - c.start)
-	for before := int64(0); before < at; { // until it is free on all nodes at once
-		before = at
-		for _, h := range c.at {
-			at = h.bay.next(h.gpus, at, takes)
-		}
-	}
-	if at == never {
-		return nil
-	}
-	until := nanos(at, takes)
-	if shuts(c.at, until) {
-		return nil // there is time after the window, and perhaps elsewhere before it
-	}
-	return &claim{owner: w, start: at, until: until, at: c.at}
-}
-
-// lastClaim is what a gang had a claim to in the last decision, or has in this one;
+// lastClaim is what a gang had a reservation on in the last decision, or has in this one;
 // nil where it had none.
-func (e *Engine) lastClaim(w *waiter) *claim {
+func (e *Engine) lastClaim(w *waiter) *reservation.Reservation {
 	if w.claims < e.decided {
 		return nil
 	}
 	return w.claim
-}
-
-// gpus counts those of a claim, free those of them that nobody holds.
-func (c *claim) gpus() int {
-	return c.count(func(h hold) cluster.Mask { return h.gpus })
-}
-
-func (c *claim) free() int {
-	return c.count(func(h hold) cluster.Mask { return h.gpus & h.bay.node.Free() })
-}
-
-func (c *claim) count(of func(hold) cluster.Mask) int {
-	n := 0
-	for _, h := range c.at {
-		n += of(h).Count()
-	}
-	return n
 }
 
 // estimateOf is a gang's whole run time, by its user.

@@ -101,7 +101,7 @@ func TestALateGangThatIsPutOffByAWindow(t *testing.T) {
 	}
 }
 
-// A gang that is late keeps to its GPUs also where others have a claim to them after it.
+// A gang that is late keeps to its GPUs also where others have a reservation on them after it.
 func TestALateGangInAGap(t *testing.T) {
 	b := newBout(t, benchNode("n-0", "l0"), benchNode("n-1", "l0"))
 	b.submitOf("", "short", 1, time.Hour)
@@ -116,7 +116,7 @@ func TestALateGangInAGap(t *testing.T) {
 	w.due = w.due.Add(-2 * time.Hour) // as if others had put it off for so long
 	for range 2 {
 		b.apply(Tick{})
-		if in() != time.Hour || w.claim.from != math.MinInt64 {
+		if in() != time.Hour || w.claim.From != math.MinInt64 {
 			t.Errorf("what is held for it is said to be free in %s: %+v", in(), w.claim)
 		}
 	}

@@ -37,7 +37,7 @@ func (e *Engine) inOrder() []*waiter {
 func (e *Engine) merge(t *tier) {
 	var lines fronts
 	for _, l := range t.lines {
-		if f := (front{rest: l.waiters}); f.advance(e) {
+		if f := (front{rest: l.All()}); f.advance(e) {
 			lines = append(lines, f)
 		}
 	}

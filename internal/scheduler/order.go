@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/queue"
 )
 
 const (
-	// maxReserved is how many blocked gangs of a tier hold a future start.
+	// maxReserved is how many blocked gangs of a tier hold a reservation.
 	maxReserved = 4
 	// keepsPlace is how long a gang must have been the first blocked one of its
 	// tier to keep that place.
@@ -20,20 +24,21 @@ type tier struct {
 	rank    int    // by priority, from 0
 	over    []bool // whether it preempts a tier, by the rank of that
 	lines   []*line
-	piles   []*pile
+	classes []*class
 	gangs   int
 	running int // GPUs
 	// protected are its runs that nobody may stop for another gang yet, by start.
 	protected []*run
-	// reserved counts the future starts in a decision.
+	// reserved counts the reservations in a decision.
 	reserved int
 	// below are the runs that may be stopped for its gangs, as they were listed last,
 	// and candidates what the end of each costs, as of the listing weighed.
 	below      []*run
 	listing    listing
-	candidates []candidate
+	candidates []preemption.Candidate
 	weighed    listing
-	potential  potential
+	potential  preemption.Bound
+	bounded    uint64 // the decision for which potential was computed
 	// credit is the shortfall of its min_share, in GPU-seconds, over the time in
 	// which it had gangs waiting, less what was spent.
 	credit float64
@@ -43,12 +48,11 @@ type tier struct {
 }
 
 // line is the gangs of one tenant and tier that wait, by arrival. In a decision,
-// those before at have had their turn, or would not start in it.
+// those before the cursor have had their turn, or would not start in it.
 type line struct {
-	tenant  *tenant
-	waiters []*waiter
-	at      int
-	round   uint64
+	tenant *fairshare.Account
+	queue.Queue[*waiter]
+	round uint64
 }
 
 func newTier(t Tier) *tier { return &tier{Tier: t} }
@@ -59,27 +63,18 @@ func (t *tier) insert(w *waiter) {
 		t.lines = slices.Insert(t.lines, at, &line{tenant: w.tenant})
 	}
 	l := t.lines[at]
-	i, _ := l.find(w.Seq)
-	l.waiters = slices.Insert(l.waiters, i, w)
-	t.pile(w)
+	l.Insert(w.Seq, w, w.shortest)
+	t.joinClass(w)
 	t.gangs++
-}
-
-func (l *line) find(seq uint64) (int, bool) {
-	return slices.BinarySearchFunc(l.waiters, seq, func(w *waiter, seq uint64) int { return cmp.Compare(w.Seq, seq) })
 }
 
 func (t *tier) remove(w *waiter) {
 	at, _ := slices.BinarySearchFunc(t.lines, w.tenant.Name, func(l *line, name string) int { return cmp.Compare(l.tenant.Name, name) })
 	l := t.lines[at]
-	i, _ := l.find(w.Seq)
-	l.waiters = slices.Delete(l.waiters, i, i+1)
-	if i < l.at {
-		l.at--
-	}
-	t.unpile(w)
+	l.Remove(w.Seq)
+	t.leaveClass(w)
 	t.gangs--
-	if len(l.waiters) == 0 {
+	if len(l.All()) == 0 {
 		t.lines = slices.Delete(t.lines, at, at+1)
 	}
 }
@@ -119,7 +114,7 @@ type order struct {
 	done        bool
 	// all hands out even those that wait for another thing than room.
 	all bool
-	// heads are those of a tier that holds all its future starts.
+	// heads are those of a tier that holds all its reservations.
 	hopeful *tier
 	heads   heads
 }
@@ -154,7 +149,7 @@ func (o *order) next() *waiter {
 			o.owed = o.owed[1:]
 		case len(o.asked) > 0:
 			o.phase = byGuarantee
-			if w := o.first(o.asked[0], func(t *tenant) bool { return t.Guaranteed > 0 }, o.guaranteed); w != nil {
+			if w := o.first(o.asked[0], func(t *fairshare.Account) bool { return t.Guaranteed > 0 }, o.guaranteed); w != nil {
 				return o.turn(w)
 			}
 			o.asked = o.asked[1:]
@@ -216,7 +211,7 @@ func (o *order) keptPlace(t *tier) *waiter {
 	if o.e.cfg.Policy.Arrival || !o.e.isWaiting(kept) || kept.round == o.e.round {
 		return nil
 	}
-	return o.first(t, func(t *tenant) bool { return t == kept.tenant }, func(w *waiter) bool { return w.Seq <= kept.Seq })
+	return o.first(t, func(t *fairshare.Account) bool { return t == kept.tenant }, func(w *waiter) bool { return w.Seq <= kept.Seq })
 }
 
 // byShare is the gang of a tier whose turn is next by the shares of tenants.
@@ -231,7 +226,7 @@ func (o *order) byShare(t *tier) *waiter {
 // the least share for its weight, then the one that came first. Gangs that
 // cannot fit, whatever their place, are passed over once all reservations of
 // the tier are made. Of and want say whose gangs, and which, are looked for.
-func (o *order) first(t *tier, of func(*tenant) bool, want func(*waiter) bool) *waiter {
+func (o *order) first(t *tier, of func(*fairshare.Account) bool, want func(*waiter) bool) *waiter {
 	var best *waiter
 	var bestShare float64
 	for _, l := range t.lines {
@@ -259,18 +254,14 @@ const maxLook = 256
 func (o *order) firstOf(t *tier, l *line, want func(*waiter) bool) *waiter {
 	e := o.e
 	if l.round != e.round {
-		l.round, l.at = e.round, 0
+		l.round = e.round
+		l.Rewind()
 	}
-	for l.at < len(l.waiters) && o.passed(t, l.waiters[l.at]) {
-		l.at++
-	}
+	first, _ := l.Seek(func(w *waiter) bool { return o.passed(t, w) })
 	if want == nil {
-		if l.at == len(l.waiters) {
-			return nil
-		}
-		return l.waiters[l.at]
+		return first
 	}
-	for _, w := range l.waiters[l.at:min(len(l.waiters), l.at+maxLook)] {
+	for _, w := range l.Rest()[:min(len(l.Rest()), maxLook)] {
 		if want(w) && !o.passed(t, w) {
 			return w
 		}
@@ -283,7 +274,7 @@ func (o *order) passed(t *tier, w *waiter) bool {
 	return w.round == o.e.round || !o.all && o.e.aside(w) || o.hopeless(t, w)
 }
 
-// hopeless gangs would not start in their turn, and hold no future start.
+// hopeless gangs would not start in their turn, and hold no reservation.
 func (o *order) hopeless(t *tier, w *waiter) bool {
 	if o.blocked[t] < o.e.maxReserved() {
 		return false

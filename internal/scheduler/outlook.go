@@ -1,17 +1,17 @@
 package scheduler
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
 // Expect is, at a time since the engine's last event, when a gang that waits
-// should start, where it holds a future start, and when one that runs should be
+// should start, where it holds a reservation, and when one that runs should be
 // over, and until when it is protected; the zero time where that is not known, or
 // not so.
 func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time.Time) {
@@ -55,14 +55,14 @@ func (x *Explainer) Ahead(id gang.ID, most int) (ahead []gang.Ahead, waiting int
 // engine's last event. What tiers have saved up is as of that event.
 func (e *Engine) Shares(now time.Time) gang.Shares {
 	out := gang.Shares{Capacity: e.capacity()}
-	waiting, wanted := make(map[*tenant]int), make(map[*tenant]int)
+	waiting, wanted := make(map[*fairshare.Account]int), make(map[*fairshare.Account]int)
 	for _, t := range e.tiers {
 		row := gang.TierShare{
 			Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.credit, Running: t.running,
 			TargetMillis: t.TargetWait.Milliseconds(),
 		}
 		for _, l := range t.lines {
-			for _, w := range l.waiters {
+			for _, w := range l.All() {
 				if w.Held {
 					continue
 				}
@@ -78,53 +78,13 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 	for _, m := range e.cluster.Models() {
 		out.Free += e.cluster.Root().GPUs(cluster.Free, m)
 	}
-	for _, name := range slices.Sorted(maps.Keys(e.tenants)) {
-		t := e.tenants[name]
+	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
+		t := e.ledger.Accounts()[name]
 		out.Tenants = append(out.Tenants, gang.TenantShare{
 			Name: name, Weight: t.Weight, Guaranteed: t.Guaranteed, MaxGPUs: t.MaxGPUs,
-			Running: t.running, Waiting: waiting[t], Wanted: wanted[t], Past: e.pastAt(t, now),
+			Running: t.Running, Waiting: waiting[t], Wanted: wanted[t], Past: e.ledger.PastAt(t, now),
 		})
 	}
-	entitle(out.Tenants, out.Capacity)
+	fairshare.Entitle(out.Tenants, out.Capacity)
 	return out
-}
-
-// entitle gives each tenant its weighted max-min share of so many GPUs.
-func entitle(tenants []gang.TenantShare, gpus int) {
-	wants := make([]Want, len(tenants))
-	for i, t := range tenants {
-		d := t.Running + t.Wanted
-		if t.MaxGPUs > 0 {
-			d = min(d, t.MaxGPUs)
-		}
-		wants[i] = Want{float64(d), t.Weight}
-	}
-	for i, share := range MaxMin(wants, float64(gpus)) {
-		tenants[i].Entitled = share
-	}
-}
-
-// Want is what somebody could use, and the weight that counts for it.
-type Want struct{ Demand, Weight float64 }
-
-// MaxMin gives each its weighted max-min share of so much, by filling: those
-// whose demand is met first, for their weight, leave the rest to the others.
-func MaxMin(wants []Want, much float64) []float64 {
-	order := make([]int, len(wants))
-	weights := 0.0
-	for i, w := range wants {
-		order[i] = i
-		weights += w.Weight
-	}
-	slices.SortStableFunc(order, func(a, b int) int {
-		return cmp.Compare(wants[a].Demand/wants[a].Weight, wants[b].Demand/wants[b].Weight)
-	})
-	shares := make([]float64, len(wants))
-	for _, i := range order {
-		w := wants[i]
-		shares[i] = min(w.Demand, much*w.Weight/weights)
-		much -= shares[i]
-		weights -= w.Weight
-	}
-	return shares
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
 func TestEntitlements(t *testing.T) {
@@ -21,7 +22,7 @@ func TestEntitlements(t *testing.T) {
 		{"a cap bounds what is wanted", 100, []gang.TenantShare{{Weight: 3, Wanted: 900, MaxGPUs: 20}, {Weight: 1, Wanted: 900}}, []float64{20, 80}},
 		{"no GPU is in order", 0, []gang.TenantShare{{Weight: 1, Wanted: 3}}, []float64{0}},
 	} {
-		entitle(c.tenants, c.gpus)
+		fairshare.Entitle(c.tenants, c.gpus)
 		for i, want := range c.want {
 			if got := c.tenants[i].Entitled; math.Abs(got-want) > 1e-9 {
 				t.Errorf("%s: tenant %d is entitled to %f, want %f", c.name, i, got, want)

@@ -24,7 +24,7 @@ func movesWide(out []Decision) bool {
 	return slices.ContainsFunc(out, func(d Decision) bool { r, is := d.(Reserve); return is && r.ID == "wide" })
 }
 
-// What a tenant starts from behind a gang that holds a future start does not put
+// What a tenant starts from behind a gang that holds a reservation does not put
 // that gang behind those of others.
 func TestAPassedGangKeepsItsPlace(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
@@ -33,7 +33,7 @@ func TestAPassedGangKeepsItsPlace(t *testing.T) {
 	if start, is := out[0].(Start); err != nil || !is || start.ID != "small" {
 		t.Fatalf("decided %+v, %v", out, err)
 	}
-	e.tenants["b"].Weight = 2
+	e.ledger.Accounts()["b"].Weight = 2
 	other := aGang("other", 4, 8) // its tenant has less for its weight now
 	other.Spec.Tenant = "b"
 	out, err = e.Apply(Submit{other}, now)
@@ -53,7 +53,7 @@ func TestAGangKeepsThePlaceThatItHadOffAndOn(t *testing.T) {
 		led += 2 * time.Minute
 		newcomer := aGang("newcomer", uint64(10+i), 8)
 		newcomer.Spec.Tenant = "c"
-		e.tenants["a"].past, e.tenants["c"] = 1, newTenant(Tenant{Name: "c"})
+		e.ledger.Account("a").Past, e.ledger.Account("c").Past = 1, 0
 		out, err := e.Apply(Submit{newcomer}, now)
 		if moved := movesWide(out); err != nil || moved != (led < keepsPlace) {
 			t.Errorf("after %s as the first blocked one: decided %+v, %v", led, out, err)

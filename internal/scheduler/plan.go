@@ -7,6 +7,9 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // plan is GPUs that are held for a gang until all of them are free: what its
@@ -15,19 +18,19 @@ type plan struct {
 	owner gang.ID
 	// resizes: the owner runs, and is to run on with another size.
 	resizes bool
-	found   *found
-	at      []hold
+	found   *placement.Result
+	at      []reservation.Hold
 	victims []*run
 	by      time.Time // the end of the grace
 	// more is how many GPUs its tenant will have more than it has.
-	tenant *tenant
+	tenant *fairshare.Account
 	more   int
 }
 
 // keep holds a plan until it is honoured or dropped. Its GPUs count against the
 // cap of its tenant from now on.
 func (e *Engine) keep(p *plan) {
-	p.tenant.planned += p.more
+	p.tenant.Planned += p.more
 	e.plans = append(e.plans, p)
 }
 
@@ -57,26 +60,32 @@ func (e *Engine) honourPlans() {
 	}
 }
 
-func (p *plan) claim(w *waiter, r *run) *claim {
-	return &claim{owner: w, run: r, from: math.MinInt64, until: p.found.end, at: p.at}
+func (p *plan) claim(w *waiter, r *run) *reservation.Reservation {
+	c := &reservation.Reservation{Owner: p.owner, Resizing: w == nil, From: math.MinInt64, Until: p.found.End, Holds: p.at}
+	if w != nil {
+		c.Need = w.Spec.MemberNeed
+	} else {
+		c.Need = r.spec.MemberNeed
+	}
+	return c
 }
 
 // startPlanned starts a gang on what was held for it, where weights may be that a
 // victim left.
 func (e *Engine) startPlanned(w *waiter, p *plan) {
 	f := *p.found
-	f.warm = w.shape.load == 0 || !slices.ContainsFunc(p.at, func(h hold) bool { return !h.bay.node.Warm(w.shape.model, h.gpus) })
+	f.Warm = w.shape.load == 0 || !slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return !h.Timeline.Node.Warm(w.shape.model, h.GPUs) })
 	e.start(w, &f)
 }
 
 // sound reports whether all that is held can still be had.
 func (e *Engine) sound(p *plan) bool {
 	for _, h := range p.at {
-		if e.bay(h.bay.node) != h.bay || !h.bay.node.Usable().Has(h.gpus) {
+		if e.calendar.Timeline(h.Timeline.Node) != h.Timeline || !h.Timeline.Node.Usable().Has(h.GPUs) {
 			return false
 		}
 	}
-	if !p.found.size.heldBy(p.at, p.found.gpu) || len(e.closing) > 0 && shuts(p.at, e.wouldEnd(p)) {
+	if !reservation.Satisfies(p.found.Size.Request, p.at, p.found.GPU) || reservation.HitsWindow(p.at, e.wouldEnd(p)) {
 		return false
 	}
 	return p.roomy() || !p.vacated() || e.leavesFor(p)
@@ -85,13 +94,13 @@ func (e *Engine) sound(p *plan) bool {
 // avoids reports whether a gang cannot go on at the size that it was to have, or has
 // failed on what it was to go on with, and could run elsewhere.
 func (e *Engine) avoids(w *waiter, p *plan) bool {
-	if w.Only > 0 && w.Only != p.found.size.gpus() {
+	if w.Only > 0 && w.Only != p.found.Size.GPUs() {
 		return true
 	}
-	r := p.found.size.request
-	r.avoid = w.Avoid
-	r = e.relax(r)
-	return slices.ContainsFunc(p.at, func(h hold) bool { return slices.Contains(r.avoid, h.bay.node.ID) })
+	r := p.found.Size.Request
+	r.Avoid = w.Avoid
+	r = e.placer.Relax(r)
+	return slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return slices.Contains(r.Avoid, h.Timeline.Node.ID) })
 }
 
 // leavesFor reports whether one who is to make room for a plan is there still: a
@@ -103,7 +112,7 @@ func (e *Engine) leavesFor(p *plan) bool {
 // roomy reports whether the nodes have the CPU and memory too. Once those have
 // left who were to, only others' tasks can have taken it.
 func (p *plan) roomy() bool {
-	return !slices.ContainsFunc(p.at, func(h hold) bool { return !h.bay.node.Fits(cluster.Free, p.found.size.need) })
+	return !slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return !h.Timeline.Node.Fits(cluster.Free, p.found.Size.Need) })
 }
 
 func (p *plan) free() bool { return p.vacated() && p.roomy() }
@@ -111,7 +120,7 @@ func (p *plan) free() bool { return p.vacated() && p.roomy() }
 // vacated reports whether nobody holds the GPUs.
 func (p *plan) vacated() bool {
 	for _, h := range p.at {
-		if !h.bay.node.Free().Has(h.gpus) {
+		if !h.Timeline.Node.Free().Has(h.GPUs) {
 			return false
 		}
 	}
@@ -121,7 +130,7 @@ func (p *plan) vacated() bool {
 // forget drops a plan.
 func (e *Engine) forget(p *plan) {
 	if slices.Contains(e.plans, p) {
-		p.tenant.planned -= p.more
+		p.tenant.Planned -= p.more
 	}
 	e.plans = slices.DeleteFunc(e.plans, func(q *plan) bool { return q == p })
 	if w := e.waiting[p.owner]; w != nil && w.plan == p {
@@ -199,7 +208,7 @@ func (e *Engine) loss(r *run, grace time.Duration) (float64, Mode) {
 		}
 		again = max(again, c.Restore)
 	}
-	return float64(r.size.gpus()) * (lost + again).Seconds(), mode
+	return float64(r.size.GPUs()) * (lost + again).Seconds(), mode
 }
 
 // stopFor orders a victim to stop, or to shrink to what the preemptor leaves
@@ -208,8 +217,8 @@ func (e *Engine) stopFor(p *plan, v *run, grace time.Duration) {
 	_, mode := e.loss(v, grace)
 	v.plan = p
 	if keep := e.shrunk(v, p); keep != nil {
-		e.orderStop(v, Stop{Cause: Resized, Mode: mode, For: p.owner, To: keep.size.gpus(), By: p.by})
-		e.keep(&plan{owner: v.id, resizes: true, found: keep, at: e.holdsOf(keep.place), by: p.by, tenant: v.tenant})
+		e.orderStop(v, Stop{Cause: Resized, Mode: mode, For: p.owner, To: keep.Size.GPUs(), By: p.by})
+		e.keep(&plan{owner: v.id, resizes: true, found: keep, at: e.calendar.HoldsOf(keep.Members), by: p.by, tenant: v.tenant})
 		return
 	}
 	e.orderStop(v, Stop{Cause: Preempted, Mode: mode, For: p.owner, By: p.by})
@@ -217,18 +226,18 @@ func (e *Engine) stopFor(p *plan, v *run, grace time.Duration) {
 
 // shrunk is the largest smaller size at which a victim can go on with what a
 // plan leaves it; nil where there is none.
-func (e *Engine) shrunk(v *run, p *plan) *found {
-	var best *found
+func (e *Engine) shrunk(v *run, p *plan) *placement.Result {
+	var best *placement.Result
 	for _, z := range v.shape.sizes {
-		if z.gpus() >= v.size.gpus() || best != nil && z.gpus() <= best.size.gpus() {
+		if z.GPUs() >= v.size.GPUs() || best != nil && z.GPUs() <= best.Size.GPUs() {
 			continue
 		}
 		if place := e.remains(v.place, p, z); place != nil {
-			end := e.now.Add(time.Duration(float64(v.estimate-v.progress(e.now)) * z.slower)).UnixNano()
-			if at := e.holdsOf(place); shuts(at, end) || !z.heldBy(at, v.gpu) {
+			end := e.now.Add(time.Duration(float64(v.estimate-v.progress(e.now)) * z.Slower)).UnixNano()
+			if at := e.calendar.HoldsOf(place); reservation.HitsWindow(at, end) || !reservation.Satisfies(z.Request, at, v.gpu) {
 				continue
 			}
-			best = &found{place: place, size: z, gpu: v.gpu, end: end}
+			best = &placement.Result{Members: place, Size: z, GPU: v.gpu, End: end}
 		}
 	}
 	return best
@@ -236,7 +245,7 @@ func (e *Engine) shrunk(v *run, p *plan) *found {
 
 // remains chooses members of a size from what a placement keeps besides what a plan
 // takes from it, and what is out of order by now.
-func (e *Engine) remains(place gang.Placement, p *plan, z size) gang.Placement {
+func (e *Engine) remains(place gang.Placement, p *plan, z placement.Size) gang.Placement {
 	var out gang.Placement
 	for _, m := range place {
 		n := e.cluster.Node(m.Node)
@@ -245,37 +254,22 @@ func (e *Engine) remains(place gang.Placement, p *plan, z size) gang.Placement {
 		}
 		gpus := cluster.MaskOf(m.GPUs) & n.Usable()
 		for _, h := range p.at {
-			if h.bay.node.ID != m.Node {
+			if h.Timeline.Node.ID != m.Node {
 				continue
 			}
-			if gpus &^= h.gpus; h.bay.node.Tight() && !h.bay.node.Fits(cluster.Free, p.found.size.need) {
+			if gpus &^= h.GPUs; h.Timeline.Node.Tight() && !h.Timeline.Node.Fits(cluster.Free, p.found.Size.Need) {
 				gpus = 0 // both together may be too much
 			}
 		}
-		if gpus.Count() >= z.perNode {
-			out = append(out, gang.Member{Node: m.Node, GPUs: gpus.Lowest(z.perNode).Indexes()})
+		if gpus.Count() >= z.PerNode {
+			out = append(out, gang.Member{Node: m.Node, GPUs: gpus.Lowest(z.PerNode).Indexes()})
 		}
 	}
-	if z.segment > 0 {
-		out = e.inSegments(out, z.segment)
+	if z.Segment > 0 {
+		out = e.placer.InSegments(out, z.Segment)
 	}
-	if len(out) < z.members {
+	if len(out) < z.Members {
 		return nil
 	}
-	return out[:z.members]
-}
-
-// inSegments leaves out of a placement the members that make no whole segment in their
-// domain of the narrowest level.
-func (e *Engine) inSegments(p gang.Placement, segment int) gang.Placement {
-	var out gang.Placement
-	for len(p) > 0 {
-		n := 1
-		for n < len(p) && sameLeaf(e.cluster.Node(p[n].Node), e.cluster.Node(p[0].Node)) {
-			n++
-		}
-		out = append(out, p[:n/segment*segment]...)
-		p = p[n:]
-	}
-	return out
+	return out[:z.Members]
 }

@@ -1,66 +1,16 @@
 package scheduler
 
 import (
-	"cmp"
+	"iter"
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
-
-const (
-	// maxExact is the number of candidates of a domain up to which every set of
-	// victims is weighed. Beyond it the cheapest nodes are taken one by one, and
-	// what is not needed is spared again.
-	maxExact = 12
-	// maxRepairs bounds how often a plan is made again without a victim that it
-	// turned out not to need.
-	maxRepairs = 8
-)
-
-// candidate is a run that may be stopped for another gang.
-type candidate struct {
-	run  *run
-	loss float64 // GPU-seconds
-	// gives is how many GPUs, or more, its tenant gives back with it; 0 where it
-	// may be stopped whatever that tenant is left with.
-	gives int
-}
-
-// compare prefers less loss, then the younger.
-func (c candidate) compare(o candidate) int {
-	if by := cmp.Compare(c.loss, o.loss); by != 0 {
-		return by
-	}
-	return cmp.Or(-c.run.began.Compare(o.run.began), cmp.Compare(c.run.seq, o.run.seq))
-}
-
-// victims is a set of candidates with what it costs.
-type victims struct {
-	runs []*run
-	loss float64
-}
-
-// better prefers less loss, then fewer, then younger victims.
-func (v *victims) better(o *victims) bool {
-	if o == nil {
-		return true
-	}
-	return cmp.Or(cmp.Compare(v.loss, o.loss), cmp.Compare(len(v.runs), len(o.runs)), -v.age().Compare(o.age())) < 0
-}
-
-// age is when the oldest of them began: of two sets the one whose oldest is
-// younger.
-func (v *victims) age() time.Time {
-	var oldest time.Time
-	for _, r := range v.runs {
-		if oldest.IsZero() || r.began.Before(oldest) {
-			oldest = r.began
-		}
-	}
-	return oldest
-}
 
 // mayPreempt reports whether others may be stopped for a gang.
 func (e *Engine) mayPreempt(w *waiter) bool {
@@ -77,7 +27,7 @@ func (e *Engine) withinGuarantee(w *waiter, gpus int) bool {
 	if t.Guaranteed == 0 || e.cfg.Policy.Arrival {
 		return false
 	}
-	has := t.running + t.planned
+	has := t.Running + t.Planned
 	if w.plan != nil {
 		has -= w.plan.more
 	}
@@ -86,27 +36,27 @@ func (e *Engine) withinGuarantee(w *waiter, gpus int) bool {
 
 // preempt makes a plan for a gang that does not fit: the victims that cost
 // least and after whose end it starts. Nothing else starts on what they leave.
-func (e *Engine) preempt(w *waiter, sizes []size) bool {
+func (e *Engine) preempt(w *waiter, sizes []placement.Size) bool {
 	if !e.mayPreempt(w) || e.futile(w) || !e.mayPlan() {
 		return false
 	}
 	below, lent := stoppable{e: e, tier: w.tier}, e.stoppable(w)
 	for _, z := range sizes {
 		from := below
-		if e.withinGuarantee(w, z.gpus()) {
+		if e.withinGuarantee(w, z.GPUs()) {
 			from = lent
 		}
-		z.request = e.relax(z.request)
-		if z.perNode == 0 || z.missing != "" || !from.any() {
+		z.Request = e.placer.Relax(z.Request)
+		if z.PerNode == 0 || z.Missing != "" || !from.any() {
 			continue
 		}
-		if v, f := e.cheapest(w, z, from); f != nil {
+		if v, f := e.chooseVictims(w, z, from); f != nil {
 			e.carryOut(w, f, v)
 			return true
 		}
 	}
 	w.shape.futile[w.tier] = e.stand()
-	w.pile.triedIn, w.pile.behind = e.decision, len(e.claims)
+	w.class.triedIn, w.class.behind = e.decision, len(e.calendar.All())
 	return false
 }
 
@@ -117,7 +67,7 @@ func (e *Engine) stand() uint64 { return e.room + e.starts + e.called }
 // nothing has changed since that could. Gangs that ask for a guarantee differ, and so
 // does one that is behind fewer claims than that one was in this decision.
 func (e *Engine) futile(w *waiter) bool {
-	if w.pile.triedIn == e.decision && len(e.claims) < w.pile.behind {
+	if w.class.triedIn == e.decision && len(e.calendar.All()) < w.class.behind {
 		return false
 	}
 	return w.shape.futile[w.tier] == e.stand() && !e.withinGuarantee(w, smallest(w.Spec))
@@ -131,15 +81,15 @@ func (e *Engine) mayPlan() bool {
 	return e.cfg.PlansPerMinute == 0 || len(e.plansAt) < e.cfg.PlansPerMinute
 }
 
-func (e *Engine) carryOut(w *waiter, f *found, v *victims) {
+func (e *Engine) carryOut(w *waiter, f *placement.Result, victims []*run) {
 	by := e.now.Add(w.tier.Grace)
-	f.end = nanos(f.end, w.tier.Grace)
-	p := &plan{owner: w.ID, found: f, at: e.holdsOf(f.place), victims: v.runs, by: by, tenant: w.tenant, more: f.size.gpus()}
+	f.End = reservation.After(f.End, w.tier.Grace)
+	p := &plan{owner: w.ID, found: f, at: e.calendar.HoldsOf(f.Members), victims: victims, by: by, tenant: w.tenant, more: f.Size.GPUs()}
 	e.plansAt = append(e.plansAt, e.now)
 	e.keep(p)
 	w.plan = p
-	e.addClaim(p.claim(w, nil))
-	for _, r := range v.runs {
+	e.calendar.Add(p.claim(w, nil))
+	for _, r := range victims {
 		e.stopFor(p, r, w.tier.Grace)
 	}
 }
@@ -151,7 +101,7 @@ type stoppable struct {
 	tier *tier
 	// borrowers are the latter, back what their end would make room for.
 	borrowers []*run
-	back      *potential
+	back      *preemption.Bound
 }
 
 func (e *Engine) stoppable(w *waiter) stoppable {
@@ -161,16 +111,16 @@ func (e *Engine) stoppable(w *waiter) stoppable {
 	}
 	e.borrowers = e.listStoppable(e.borrowers[:0], e.ends, w.tier, func(r *run) bool {
 		lower := r.tier.Priority < w.tier.Priority && !r.owed // what a tier is owed is not taken by those above
-		return r.tenant != w.tenant && (lower || r.tier.Priority == w.tier.Priority) && r.tenant.running-r.gives() >= r.tenant.Guaranteed
+		return r.tenant != w.tenant && (lower || r.tier.Priority == w.tier.Priority) && r.tenant.Running-r.gives() >= r.tenant.Guaranteed
 	})
 	s.borrowers, s.back = e.borrowers, &e.reclaim
-	e.findPotential(s.back, s.borrowers)
+	e.selector.ComputeBound(s.back, holdings(s.borrowers))
 	return s
 }
 
 // any reports whether there is somebody, or was when a potential was found.
 func (s stoppable) any() bool {
-	return s.back == nil && s.tier.potential.decision == s.e.decision || len(s.runs()) > 0
+	return s.back == nil && s.tier.bounded == s.e.decision || len(s.runs()) > 0
 }
 
 func (s stoppable) runs() []*run {
@@ -181,7 +131,7 @@ func (s stoppable) runs() []*run {
 }
 
 // candidates are the runs with what their end costs, cheapest first.
-func (s stoppable) candidates() []candidate {
+func (s stoppable) candidates() []preemption.Candidate {
 	runs, t := s.runs(), s.tier
 	switch {
 	case s.back != nil:
@@ -191,7 +141,7 @@ func (s stoppable) candidates() []candidate {
 	case t.weighed.decision != t.listing.decision || t.weighed.called != t.listing.called:
 		t.candidates = s.e.weigh(t.candidates[:0], runs, t)
 	default: // all others cost what they did
-		t.candidates = slices.DeleteFunc(t.candidates, func(c candidate) bool { return c.run.stop != nil })
+		t.candidates = slices.DeleteFunc(t.candidates, func(c preemption.Candidate) bool { return c.Run.(*run).stop != nil })
 		fresh := s.e.listStoppable(nil, s.e.begun[t.weighed.begun:], t, nobody)
 		t.candidates = s.e.weigh(t.candidates, fresh, t)
 	}
@@ -200,19 +150,19 @@ func (s stoppable) candidates() []candidate {
 }
 
 // weigh adds to a list what the end of runs costs for the sake of a tier's gangs.
-func (e *Engine) weigh(out []candidate, runs []*run, t *tier) []candidate {
+func (e *Engine) weigh(out []preemption.Candidate, runs []*run, t *tier) []preemption.Candidate {
 	for _, r := range runs {
-		c := candidate{run: r}
-		if c.loss, _ = e.loss(r, t.Grace); !t.stops(r) {
-			c.gives = r.gives()
+		c := preemption.Candidate{Run: r}
+		if c.Loss, _ = e.loss(r, t.Grace); !t.stops(r) {
+			c.Gives = r.gives()
 		}
 		out = append(out, c)
 	}
-	slices.SortFunc(out, candidate.compare)
+	slices.SortFunc(out, preemption.Candidate.Compare)
 	return out
 }
 
-func (s stoppable) potential() *potential {
+func (s stoppable) potential() *preemption.Bound {
 	if s.back != nil {
 		return s.back
 	}
@@ -269,130 +219,49 @@ func (e *Engine) listStoppable(out, of []*run, t *tier, borrowed func(*run) bool
 	return out
 }
 
-// cheapest weighs the domains one by one: victims that are spread over several
-// free as much, and help nobody.
-func (e *Engine) cheapest(w *waiter, z size, from stoppable) (best *victims, at *found) {
-	end := e.latest(w, z, w.tier.Grace)
-	for _, model := range e.modelsFor(z.request) {
-		domains := e.clearable(from.potential(), z, model)
-		if len(domains) == 0 {
-			continue
-		}
-		in := e.byDomain(z.request, model, domains, from, end)
-		for i, d := range domains {
-			if v, f := e.cheapestIn(w, z, d, model, in[i], end, best); f != nil {
-				best, at = v, f
+// victimQuery describes a gang's search for victims, without domains and candidates.
+func (e *Engine) victimQuery(w *waiter, z placement.Size) *preemption.Query {
+	return &preemption.Query{
+		Timing: w.timing(e.now), Size: z, End: e.latest(w, z, w.tier.Grace), Borrowed: e.lentTo,
+		Veto: func(v []preemption.Candidate, f *placement.Result) preemption.Run { return e.due(w, runsOf(v), f) },
+	}
+}
+
+func (e *Engine) chooseVictims(w *waiter, z placement.Size, from stoppable) ([]*run, *placement.Result) {
+	q := e.victimQuery(w, z)
+	q.Domains = func(model string) []*cluster.Domain { return e.selector.Clearable(from.potential(), z, model) }
+	q.Candidates = from.candidates
+	chosen, f, truncated := e.selector.ChooseVictims(q)
+	e.Counts.CutSearches += truncated
+	return runsOf(chosen), f
+}
+
+func runsOf(chosen []preemption.Candidate) []*run {
+	var runs []*run
+	for _, c := range chosen {
+		runs = append(runs, c.Run.(*run))
+	}
+	return runs
+}
+
+func holdings(runs []*run) iter.Seq[*preemption.Holding] {
+	return func(yield func(*preemption.Holding) bool) {
+		for _, r := range runs {
+			for _, s := range r.seats {
+				if s != nil && !yield(&s.Holding) {
+					return
+				}
 			}
 		}
 	}
-	return best, at
-}
-
-// cheapestIn looks for victims in one domain, that are better than others.
-func (e *Engine) cheapestIn(w *waiter, z size, d *cluster.Domain, model string, from []leaving, end int64, than *victims) (*victims, *found) {
-	for range maxRepairs {
-		if len(from) == 0 {
-			return nil, nil
-		}
-		v := e.newSearch(z, d, model, from, end).victims(than)
-		if v == nil || !v.better(than) {
-			return nil, nil
-		}
-		v, f := e.proven(w, z, v)
-		if f == nil || !v.better(than) {
-			return nil, nil
-		}
-		needs := e.due(w, v, f)
-		if needs == nil {
-			return v, f
-		}
-		from = slices.DeleteFunc(from, func(l leaving) bool { return l.run == needs })
-	}
-	e.Counts.CutSearches++
-	return nil, nil
-}
-
-// byDomain parts what runs would leave, on nodes that would do, by those of the
-// domains of the level that is required that are looked at: cheapest first. Nodes
-// that will be out of use before an end would not do.
-func (e *Engine) byDomain(r request, model string, domains []*cluster.Domain, from stoppable, end int64) [][]leaving {
-	places := make(map[*cluster.Domain]int)
-	if r.require >= 0 {
-		for i, d := range domains {
-			places[d] = i
-		}
-	}
-	in := func(s *seat) (place int, is bool) {
-		if s == nil || r.require < 0 {
-			return 0, s != nil
-		}
-		place, is = places[s.node.Domain(r.require)]
-		return place, is
-	}
-	all := from.candidates()
-	out := make([][]leaving, len(domains))
-	for i := range all {
-		for _, s := range all[i].run.seats {
-			d, is := in(s)
-			if !is || s.node.Model != model || s.node.MemoryMiB < r.memoryMiB || s.node.Usable().Count() < r.perNode || !r.takes(s.node, cluster.Usable) {
-				continue
-			}
-			if gpus := s.gpus & s.node.Usable() &^ e.bay(s.node).claimed; gpus != 0 && !e.bay(s.node).shuts(end) {
-				out[d] = append(out[d], leaving{&all[i], s, gpus})
-			}
-		}
-	}
-	return out
-}
-
-// leaving is what the end of a candidate frees on one node.
-type leaving struct {
-	*candidate
-	seat *seat
-	gpus cluster.Mask
-}
-
-// proven places the gang on what the victims leave, and spares those that it
-// does not need.
-func (e *Engine) proven(w *waiter, z size, v *victims) (*victims, *found) {
-	var f *found
-	for range maxRepairs {
-		mark := e.cluster.Mark()
-		for _, r := range v.runs {
-			e.vacate(r)
-		}
-		e.fence(w, never)
-		e.bar(e.latest(w, z, w.tier.Grace))
-		f = e.place(w, z)
-		e.cluster.Rollback(mark)
-		if f == nil {
-			return v, nil
-		}
-		needed := slices.DeleteFunc(slices.Clone(v.runs), func(r *run) bool { return !e.overlaps(r.place, f.place) })
-		if len(needed) == len(v.runs) {
-			return v, f
-		}
-		v = e.newVictims(w, needed)
-	}
-	e.Counts.CutSearches++
-	return v, f
-}
-
-func (e *Engine) newVictims(w *waiter, runs []*run) *victims {
-	v := &victims{runs: runs}
-	for _, r := range runs {
-		loss, _ := e.loss(r, w.tier.Grace)
-		v.loss += loss
-	}
-	return v
 }
 
 // gives is how many GPUs a run gives up for another gang, or more: all of them,
 // unless it can go on with less.
 func (r *run) gives() int {
-	least := r.size.gpus()
+	least := r.size.GPUs()
 	for _, z := range r.shape.sizes {
-		if less := r.size.gpus() - z.gpus(); less > 0 {
+		if less := r.size.GPUs() - z.GPUs(); less > 0 {
 			least = min(least, less)
 		}
 	}
@@ -401,8 +270,8 @@ func (r *run) gives() int {
 
 // lentTo is how many GPUs a tenant has beyond what is guaranteed to it, and keeps
 // when all have stopped who were told to.
-func (e *Engine) lentTo(t *tenant) int {
-	return t.running - t.Guaranteed - e.givenUp(func(r *run) bool { return r.tenant == t })
+func (e *Engine) lentTo(t *fairshare.Account) int {
+	return t.Running - t.Guaranteed - e.givenUp(func(r *run) bool { return r.tenant == t })
 }
 
 // givenUp is how many GPUs those of some runs leave who have been told to.
@@ -410,7 +279,7 @@ func (e *Engine) givenUp(of func(*run) bool) int {
 	n := 0
 	for _, r := range e.ends {
 		if r.stop != nil && of(r) {
-			n += max(0, r.size.gpus()-r.stop.To)
+			n += max(0, r.size.GPUs()-r.stop.To)
 		}
 	}
 	return n
@@ -420,14 +289,14 @@ func (e *Engine) givenUp(of func(*run) bool) int {
 // guaranteed to another, and would have less than is to itself; or an elastic gang
 // could not go on with what its tier or its tenant is owed. It is nil if there is
 // none.
-func (e *Engine) due(w *waiter, v *victims, f *found) *run {
-	p := &plan{found: f, at: e.holdsOf(f.place)}
-	byTenant, byTier := make(map[*tenant]int), make(map[*tier]int) // what they give
-	for _, r := range v.runs {
-		gives, least := r.size.gpus(), smallest(r.spec)
+func (e *Engine) due(w *waiter, victims []*run, f *placement.Result) preemption.Run {
+	p := &plan{found: f, at: e.calendar.HoldsOf(f.Members)}
+	byTenant, byTier := make(map[*fairshare.Account]int), make(map[*tier]int) // what they give
+	for _, r := range victims {
+		gives, least := r.size.GPUs(), smallest(r.spec)
 		keep := e.shrunk(r, p)
 		if keep != nil {
-			gives -= keep.size.gpus()
+			gives -= keep.Size.GPUs()
 		}
 		byTenant[r.tenant] += gives
 		byTier[r.tier] += gives
@@ -435,7 +304,7 @@ func (e *Engine) due(w *waiter, v *victims, f *found) *run {
 		switch {
 		case lends && r.tenant.Guaranteed > 0 && byTenant[r.tenant] > e.lentTo(r.tenant):
 			return r
-		case lends || keep != nil || least == r.size.gpus() || e.cfg.Policy.Arrival:
+		case lends || keep != nil || least == r.size.GPUs() || e.cfg.Policy.Arrival:
 		case least <= byTenant[r.tenant]-e.lentTo(r.tenant),
 			float64(least-byTier[r.tier]-e.givenUp(func(o *run) bool { return o.tier == r.tier })) <= e.missing(r.tier):
 			return r
@@ -444,24 +313,12 @@ func (e *Engine) due(w *waiter, v *victims, f *found) *run {
 	return nil
 }
 
-// vacate frees, within a trial, what a run holds.
-func (e *Engine) vacate(r *run) {
-	for _, s := range r.seats {
-		if s != nil {
-			e.cluster.Release(s.node, s.gpus, s.need)
-		}
+// potentialOf is the potential of those who may be stopped for gangs of a tier,
+// found once in a decision.
+func (e *Engine) potentialOf(t *tier) *preemption.Bound {
+	if t.bounded != e.decision {
+		t.bounded = e.decision
+		e.selector.ComputeBound(&t.potential, holdings(e.below(t)))
 	}
-}
-
-// overlaps reports whether two placements share GPUs, or a node on which their
-// CPU and memory may be what is short.
-func (e *Engine) overlaps(a, b gang.Placement) bool {
-	for _, m := range a {
-		for _, o := range b {
-			if m.Node == o.Node && (cluster.MaskOf(m.GPUs)&cluster.MaskOf(o.GPUs) != 0 || e.cluster.Node(m.Node).Tight()) {
-				return true
-			}
-		}
-	}
-	return false
+	return &t.potential
 }

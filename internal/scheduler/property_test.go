@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"reflect"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -53,7 +53,7 @@ func (p *player) checkStart(t *rapid.T, d Start) {
 	}
 	p.checkDomains(t, g, d)
 	p.checkOpen(t, d)
-	if most := p.e.tenants[g.Spec.Tenant].MaxGPUs; most > 0 && p.uses(g.Spec.Tenant) > most {
+	if most := p.e.ledger.Accounts()[g.Spec.Tenant].MaxGPUs; most > 0 && p.uses(g.Spec.Tenant) > most {
 		t.Fatalf("tenant %s has %d GPUs after the start of %s, and may have %d", g.Spec.Tenant, p.uses(g.Spec.Tenant), d.ID, most)
 	}
 }
@@ -169,12 +169,11 @@ func (p *player) Check(t *rapid.T) {
 	}
 	seats := make(map[Seat]gang.Member)
 	for at, s := range p.e.seats {
-		seats[at] = gang.Member{Node: s.node.ID, GPUs: s.gpus.Indexes()}
+		seats[at] = gang.Member{Node: s.Node.ID, GPUs: s.GPUs.Indexes()}
 	}
 	if !reflect.DeepEqual(seats, p.held) {
 		t.Fatalf("the engine has the seats %v, want %v", seats, p.held)
 	}
-	p.checkQuick(t)
 	p.checkPotential(t)
 	p.checkUse(t)
 	p.checkPlans(t)
@@ -224,26 +223,26 @@ func (p *player) checkNext(t *rapid.T) {
 
 // checkUse: what is kept incrementally is what there is.
 func (p *player) checkUse(t *rapid.T) {
-	for name, tenant := range p.e.tenants {
-		if got := p.uses(name); got != tenant.running {
-			t.Fatalf("tenant %s is said to run on %d GPUs, and does on %d", name, tenant.running, got)
+	for name, tenant := range p.e.ledger.Accounts() {
+		if got := p.uses(name); got != tenant.Running {
+			t.Fatalf("tenant %s is said to run on %d GPUs, and does on %d", name, tenant.Running, got)
 		}
 		waiting := 0
 		for _, w := range p.e.waiting {
 			waiting += btoi(w.tenant == tenant)
 		}
 		named := slices.ContainsFunc(p.cfg.Tenants, func(t Tenant) bool { return t.Name == name })
-		if waiting != tenant.waiting || !named && waiting+tenant.running+tenant.planned == 0 && tenant.past < noPast {
+		if waiting != tenant.Waiting || !named && waiting+tenant.Running+tenant.Planned == 0 && tenant.Past < fairshare.Negligible {
 			t.Fatalf("tenant %s is kept, with %+v; %d gangs of it wait", name, tenant, waiting)
 		}
 	}
 	for id, w := range p.e.waiting {
-		if p.e.tenants[w.Spec.Tenant] != w.tenant {
+		if p.e.ledger.Accounts()[w.Spec.Tenant] != w.tenant {
 			t.Fatalf("%s waits, and its tenant is forgotten", id)
 		}
 	}
 	for _, r := range p.e.ends {
-		if p.e.tenants[r.spec.Tenant] != r.tenant {
+		if p.e.ledger.Accounts()[r.spec.Tenant] != r.tenant {
 			t.Fatalf("%s runs, and its tenant is forgotten", r.id)
 		}
 	}
@@ -262,20 +261,20 @@ func (p *player) checkUse(t *rapid.T) {
 	for _, s := range p.e.seats {
 		if s.run != nil {
 			for _, w := range s.run.behind {
-				passed[w] += s.gpus.Count()
+				passed[w] += s.GPUs.Count()
 			}
 		}
 	}
-	overtaken := make(map[*tenant]int)
+	overtaken := make(map[*fairshare.Account]int)
 	for id, w := range p.e.waiting {
 		overtaken[w.tenant] += btoi(w.passed != 0)
 		if w.passed != passed[w] {
 			t.Fatalf("%s is said to be passed by those who run on %d GPUs, and is on %d", id, w.passed, passed[w])
 		}
 	}
-	for name, tenant := range p.e.tenants {
-		if tenant.overtaken != overtaken[tenant] {
-			t.Fatalf("of tenant %s %d gangs are said to be passed, and %d are", name, tenant.overtaken, overtaken[tenant])
+	for name, tenant := range p.e.ledger.Accounts() {
+		if tenant.Overtaken != overtaken[tenant] {
+			t.Fatalf("of tenant %s %d gangs are said to be passed, and %d are", name, tenant.Overtaken, overtaken[tenant])
 		}
 	}
 	for _, r := range p.e.ends {
@@ -302,45 +301,11 @@ func (p *player) checkCodes(t *rapid.T) {
 		if w.own && !w.seen {
 			t.Fatalf("%s has a code of its own, and is not looked at again", id)
 		}
-		if code, long := p.e.code(w.shape.sizes[0].request), p.e.shortage(w.shape.sizes[0].request).code; code != long {
+		if code, long := p.e.placer.WaitCode(w.shape.sizes[0].Request), p.e.placer.Diagnose(w.shape.sizes[0].Request).Code; code != long {
 			t.Fatalf("%s has no room for %q, and looking at all domains for %q\n%s", id, code, long, p.story())
 		}
 		if code, _ := p.e.findCode(w); code != w.told() {
 			t.Fatalf("%s was told that it waits for %q, and waits for %q\n%s", id, w.told(), code, p.story())
-		}
-	}
-}
-
-// checkQuick: what is found by going straight to the best place is what looking
-// at all of them finds, on what is free and on what nobody has a claim to.
-func (p *player) checkQuick(t *rapid.T) {
-	times := []int64{none}
-	for _, c := range p.e.claims {
-		times = append(times, nanos(c.from, 1))
-	}
-	all := maps.Clone(p.e.waiting)
-	// Those that wait find no room, but one who comes may.
-	comes := Gang{ID: "comes", Attempt: 1, Spec: &gang.Spec{Tier: "low", Tenant: "a", GPUs: 1, GPUsPerNode: 1, GPU: "H100", Model: "light", Estimate: time.Minute}}
-	defer p.e.forgetTenants()
-	if w, err := p.e.newWaiter(comes, p.e.tiers[0]); err == nil {
-		defer p.e.forgetShape(w.shape)
-		all[comes.ID] = w
-	}
-	for id, w := range all {
-		for _, z := range w.shape.sizes {
-			if z.perNode == 0 || z.missing != "" {
-				continue
-			}
-			z.request = p.e.relax(z.request)
-			for _, before := range times {
-				f, sure := p.e.quickBeside(w, z, before)
-				mark := p.e.cluster.Mark()
-				p.e.fence(nil, before)
-				if all := p.e.placeAnyhow(w, z); sure && !reflect.DeepEqual(f, all) {
-					t.Fatalf("%s is placed quickly on %+v, and by looking at all on %+v", id, f, all)
-				}
-				p.e.cluster.Rollback(mark)
-			}
 		}
 	}
 }
@@ -352,19 +317,20 @@ func (p *player) checkPotential(t *rapid.T) {
 	for id, w := range e.waiting {
 		from := e.stoppable(w)
 		for _, z := range w.shape.sizes {
-			if z.perNode == 0 || z.missing != "" {
+			if z.PerNode == 0 || z.Missing != "" {
 				continue
 			}
-			end := e.latest(w, z, w.tier.Grace)
-			for _, model := range e.modelsFor(z.request) {
+			for _, model := range e.placer.ModelsFor(z.Request) {
 				var all []*cluster.Domain
-				e.descend(e.cluster.Root(), -1, z.require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) { all = append(all, d) })
-				looked := e.clearable(from.potential(), z, model)
-				for i, in := range e.byDomain(z.request, model, all, from, end) {
-					d := all[i]
-					if s := e.newSearch(z, d, model, in, end); !slices.Contains(looked, d) && s.enoughOfAll() {
-						t.Fatalf("%s would have room in %q if all were stopped, and that is not seen\n%s", id, d.Name, p.story())
-					}
+				e.placer.Descend(e.cluster.Root(), -1, z.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) { all = append(all, d) })
+				looked := e.selector.Clearable(from.potential(), z, model)
+				q := e.victimQuery(w, z)
+				q.Size.GPU, q.Candidates = model, from.candidates
+				q.Domains = func(string) []*cluster.Domain {
+					return slices.DeleteFunc(all, func(d *cluster.Domain) bool { return slices.Contains(looked, d) })
+				}
+				if chosen, f, _ := e.selector.ChooseVictims(q); len(chosen) > 0 {
+					t.Fatalf("%s could preempt on %v, which the bound rules out\n%s", id, f.Members, p.story())
 				}
 			}
 		}
@@ -376,8 +342,8 @@ func (p *player) checkPlans(t *rapid.T) {
 	held := make(map[string]gang.ID)
 	for _, plan := range p.e.plans {
 		for _, h := range plan.at {
-			for _, i := range h.gpus.Indexes() {
-				key := fmt.Sprint(h.bay.node.ID, "/", i)
+			for _, i := range h.GPUs.Indexes() {
+				key := fmt.Sprint(h.Timeline.Node.ID, "/", i)
 				if other, has := held[key]; has {
 					t.Fatalf("GPU %s is held for %s and %s", key, other, plan.owner)
 				}

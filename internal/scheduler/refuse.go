@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
 // noTier is the refusal of a gang of a tier that there is not.
@@ -17,15 +18,15 @@ func (e *Engine) noTier(name string) error {
 // neverFits is the refusal of what could not run on the idle cluster with
 // everything in order: of the reasons the first, from the GPUs themselves to the
 // places of all.
-func (e *Engine) neverFits(s *gang.Spec, r request) error {
+func (e *Engine) neverFits(s *gang.Spec, r placement.Request) error {
 	models := e.cluster.Models()
 	if len(models) == 0 {
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but no node has reported a GPU yet", s.GPUs)
 	}
-	if r.model != "" && !slices.Contains(models, r.model) {
-		return gang.Unschedulable.Refuse("gpu", "unknown GPU model %q; the cluster has %s", r.model, strings.Join(models, ", "))
+	if r.GPU != "" && !slices.Contains(models, r.GPU) {
+		return gang.Unschedulable.Refuse("gpu", "unknown GPU model %q; the cluster has %s", r.GPU, strings.Join(models, ", "))
 	}
-	if r.noSpot && e.cluster.Spots() > 0 {
+	if r.NoSpot && e.cluster.Spots() > 0 {
 		saving := *s
 		if saving.Checkpoint = new(gang.Checkpoint); e.wouldRun(saving) {
 			return gang.Unschedulable.Refuse("checkpoint", "the gang fits only with spot nodes, which require a checkpoint block")
@@ -33,34 +34,34 @@ func (e *Engine) neverFits(s *gang.Spec, r request) error {
 	}
 	have := e.survey(r)
 	switch {
-	case have.memoryMiB < r.memoryMiB && r.model != "":
-		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.memoryMiB), r.model, memory(have.memoryMiB))
-	case have.memoryMiB < r.memoryMiB:
-		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.memoryMiB), memory(have.memoryMiB), have.memoryModel)
+	case have.memoryMiB < r.MemoryMiB && r.GPU != "":
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.MemoryMiB), r.GPU, memory(have.memoryMiB))
+	case have.memoryMiB < r.MemoryMiB:
+		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.MemoryMiB), memory(have.memoryMiB), have.memoryModel)
 	case !e.roomFor(r):
-		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.need))
+		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.Need))
 	case have.gpus < s.GPUs:
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has %d%s%s on %s",
-			s.GPUs, have.gpus, ofModel(r.model), withMemory(r.memoryMiB), nodes(have.nodes))
+			s.GPUs, have.gpus, ofModel(r.GPU), withMemory(r.MemoryMiB), nodes(have.nodes))
 	case have.ofOne < s.GPUs:
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has at most %d of one model (%s): a gang cannot mix GPU models",
 			s.GPUs, have.ofOne, have.oneModel)
-	case have.widest < r.perNode:
+	case have.widest < r.PerNode:
 		return gang.Unschedulable.Refuse("gpus_per_node", "%d requested, but the largest node has %d GPUs%s%s",
-			r.perNode, have.widest, ofModel(r.model), withMemory(r.memoryMiB))
+			r.PerNode, have.widest, ofModel(r.GPU), withMemory(r.MemoryMiB))
 	}
 	return e.noPlaces(s, r, have.widest)
 }
 
 // roomFor reports whether a node that has GPUs for a member has the CPU and
 // memory too, or none has the GPUs.
-func (e *Engine) roomFor(r request) bool {
+func (e *Engine) roomFor(r placement.Request) bool {
 	some := false
 	for _, n := range e.cluster.Nodes() {
-		if (r.model != "" && n.Model != r.model) || n.All().Count() < max(1, r.perNode) {
+		if (r.GPU != "" && n.Model != r.GPU) || n.All().Count() < max(1, r.PerNode) {
 			continue
 		}
-		if n.Fits(cluster.Total, r.need) {
+		if n.Fits(cluster.Total, r.Need) {
 			return true
 		}
 		some = true
@@ -94,9 +95,9 @@ type survey struct {
 	widest      int // of one node
 }
 
-func (e *Engine) survey(r request) survey {
+func (e *Engine) survey(r placement.Request) survey {
 	var out survey
-	for _, model := range e.modelsFor(r) {
+	for _, model := range e.placer.ModelsFor(r) {
 		gpus := 0
 		for _, n := range e.cluster.Nodes() {
 			if n.Model != model {
@@ -105,7 +106,7 @@ func (e *Engine) survey(r request) survey {
 			if n.MemoryMiB > out.memoryMiB {
 				out.memoryMiB, out.memoryModel = n.MemoryMiB, model
 			}
-			if n.MemoryMiB >= r.memoryMiB {
+			if n.MemoryMiB >= r.MemoryMiB {
 				gpus += len(n.GPUs)
 				out.nodes++
 				out.widest = max(out.widest, len(n.GPUs))
@@ -121,40 +122,40 @@ func (e *Engine) survey(r request) survey {
 
 // noPlaces is the refusal of a request that has GPUs enough, and not in its
 // shape.
-func (e *Engine) noPlaces(s *gang.Spec, r request, widest int) error {
+func (e *Engine) noPlaces(s *gang.Spec, r placement.Request, widest int) error {
 	most := 0
-	for _, m := range e.modelsFor(r) {
-		e.descend(e.cluster.Root(), -1, r.require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
-			most = max(most, len(e.eligible(d, r, m, cluster.Total)))
+	for _, m := range e.placer.ModelsFor(r) {
+		e.placer.Descend(e.cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
+			most = max(most, len(e.placer.Eligible(d, r, m, cluster.Total)))
 		})
 	}
-	needs := fmt.Sprintf("%d as %d x %d need", s.GPUs, r.members, r.perNode)
-	if s.GPUsPerNode == 0 && r.perNode < widest {
+	needs := fmt.Sprintf("%d as %d x %d need", s.GPUs, r.Members, r.PerNode)
+	if s.GPUsPerNode == 0 && r.PerNode < widest {
 		needs = fmt.Sprintf("%d divide only into members of %s GPUs on nodes of %d; gpus_per_node = %d was chosen, which needs",
-			s.GPUs, alternatives(divisors(s.GPUs, widest)), widest, r.perNode)
+			s.GPUs, alternatives(divisors(s.GPUs, widest)), widest, r.PerNode)
 	}
 	there := fmt.Sprintf("there are %d", most)
 	if most == 1 {
 		there = "there is 1"
 	}
-	if r.require >= 0 {
-		there = fmt.Sprintf("no %s has more than %d", e.cluster.Levels()[r.require], most)
+	if r.Require >= 0 {
+		there = fmt.Sprintf("no %s has more than %d", e.cluster.Levels()[r.Require], most)
 	}
 	return gang.Unschedulable.Refuse("gpus", "%s %s with %d GPUs each%s%s%s, and %s%s",
-		needs, nodes(r.members), r.perNode, ofModel(r.model), withMemory(r.memoryMiB), e.bounds(r), there, e.wouldFit(s, r, most))
+		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), e.bounds(r), there, e.wouldFit(s, r, most))
 }
 
 // wouldFit names the changes of one attribute with which the gang could run.
-func (e *Engine) wouldFit(s *gang.Spec, r request, most int) string {
+func (e *Engine) wouldFit(s *gang.Spec, r placement.Request, most int) string {
 	var ways []string
 	for _, k := range slices.Backward(divisors(s.GPUs, cluster.MaxGPUsPerNode)) {
 		other := *s
-		if other.GPUsPerNode = k; k != r.perNode && e.wouldRun(other) {
+		if other.GPUsPerNode = k; k != r.PerNode && e.wouldRun(other) {
 			ways = append(ways, fmt.Sprintf("gpus_per_node = %d", k))
 			break
 		}
 	}
-	for level := r.require - 1; level >= -1; level-- {
+	for level := r.Require - 1; level >= -1; level-- {
 		other := *s
 		way := "no topology.require"
 		if other.Topology.Require = ""; level >= 0 {
@@ -181,7 +182,7 @@ const maxCountsTried = 8
 
 // countsNear finds the next smaller and the next larger number of GPUs that
 // would fit.
-func (e *Engine) countsNear(s *gang.Spec, r request, most int) []int {
+func (e *Engine) countsNear(s *gang.Spec, r placement.Request, most int) []int {
 	try := func(n int) bool {
 		other := *s
 		other.GPUs = n
@@ -193,7 +194,7 @@ func (e *Engine) countsNear(s *gang.Spec, r request, most int) []int {
 			out = append(out, s.GPUs-by)
 		}
 	}
-	if whole := most * r.perNode; len(out) == 0 && whole < s.GPUs && try(whole) {
+	if whole := most * r.PerNode; len(out) == 0 && whole < s.GPUs && try(whole) {
 		out = append(out, whole)
 	}
 	for by := 1; by <= maxCountsTried; by++ {
@@ -208,7 +209,7 @@ func (e *Engine) countsNear(s *gang.Spec, r request, most int) []int {
 // order.
 func (e *Engine) wouldRun(s gang.Spec) bool {
 	r, err := e.request(Gang{Spec: &s, Accepted: true}, s.GPUs)
-	return err == nil && r.perNode > 0 && r.members*r.perNode == s.GPUs && e.everFits(r)
+	return err == nil && r.PerNode > 0 && r.Members*r.PerNode == s.GPUs && e.placer.EverFits(r)
 }
 
 // divisors lists those of n up to most, in ascending order.

@@ -8,6 +8,9 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // Restore makes an engine that goes on from a snapshot, under the rules of the
@@ -22,9 +25,9 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 		}
 	}
 	e := x.e
-	e.accounted, e.plansAt, e.Counts = s.Accounted, slices.Clone(s.PlansAt), s.Counts
+	e.plansAt, e.Counts = slices.Clone(s.PlansAt), s.Counts
 	e.decision, e.room, e.starts, e.stopped, e.called = s.Decisions, s.Room, s.Starts, s.Stops, s.CalledOff
-	e.forgetTenants() // of whom only a pile has the name
+	e.ledger.Prune(e.now) // of whom only a class has the name
 	return e, nil
 }
 
@@ -44,15 +47,15 @@ func (x *restoration) nodes() error {
 	if err != nil {
 		return err
 	}
-	x.e.cluster = c
+	x.e.attach(c)
 	x.e.round, x.e.decided = theRound, theRound
 	x.e.findTurn()
 	for _, spec := range x.snapshot.Shut {
 		x.e.shut[spec.ID] = &spec
 	}
 	for _, n := range c.Nodes() {
-		x.e.setBay(n)
-		x.e.foresee(x.e.bay(n))
+		x.e.calendar.SetNode(n)
+		x.e.foresee(x.e.calendar.Timeline(n))
 		if isLeft(n) {
 			x.e.leaving[n.ID] = true
 		}
@@ -61,9 +64,10 @@ func (x *restoration) nodes() error {
 }
 
 func (x *restoration) tenants() error {
+	x.e.ledger.Advance(x.snapshot.Accounted)
 	for _, t := range x.snapshot.Tenants {
-		of := x.e.tenant(t.Name)
-		of.past, of.told = t.Past, t.Told
+		of := x.e.ledger.Account(t.Name)
+		of.Past, of.Reported = t.Past, t.Told
 	}
 	for i, t := range x.snapshot.Tiers {
 		of := x.e.tierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
@@ -118,11 +122,11 @@ func (x *restoration) sound(z SizeState) error {
 	return nil
 }
 
-func (z SizeState) size() size {
-	return size{request{
-		members: z.Members, perNode: z.PerNode, model: z.Model, memoryMiB: z.MemoryMiB, need: z.Need, require: z.Require, narrowest: z.Narrowest,
-		warm: z.Warm, avoid: z.Avoid, segment: z.Segment, noSpot: z.NoSpot, missing: z.Missing,
-	}, z.Slower}
+func (z SizeState) size() placement.Size {
+	return placement.Size{Request: placement.Request{
+		Members: z.Members, PerNode: z.PerNode, GPU: z.Model, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
+		Warm: z.Warm, Avoid: z.Avoid, Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
+	}, Slower: z.Slower}
 }
 
 // errPlace is that of a place that a list does not have.
@@ -146,7 +150,7 @@ func (x *restoration) runs() error {
 		}
 		e := x.e
 		of := &run{
-			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.tenant(r.Spec.Tenant), shape: sh,
+			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
 			place: r.Place, size: r.Size.size(), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
 			saved: r.Saved, tellsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, owed: r.Owed, passing: r.Passing, at: len(e.ends),
 		}
@@ -188,7 +192,7 @@ func (x *restoration) seats() error {
 		if err != nil {
 			return err
 		}
-		taken := &seat{node: n, gpus: s.GPUs, need: s.Need}
+		taken := &seat{Holding: preemption.Holding{Node: n, GPUs: s.GPUs, Need: s.Need}}
 		if s.Run != nil {
 			taken.run = x.running[*s.Run]
 			if s.Seat.Member < 0 || s.Seat.Member >= len(taken.run.seats) {
@@ -200,14 +204,14 @@ func (x *restoration) seats() error {
 		x.e.cluster.Expect(s.Need, max(1, s.GPUs.Count()))
 		x.e.cluster.Take(n, s.GPUs, s.Need)
 		x.e.seats[s.Seat] = taken
-		x.e.setUntil(n, s.GPUs, time.Unix(0, s.Until))
+		x.e.calendar.SetUntil(n, s.GPUs, time.Unix(0, s.Until))
 	}
 	return nil
 }
 
 // queue restores who waits, and what they were told.
 func (x *restoration) queue() error {
-	if err := x.piles(); err != nil {
+	if err := x.classes(); err != nil {
 		return err
 	}
 	for _, w := range x.snapshot.Waiting {
@@ -230,18 +234,18 @@ func (x *restoration) queue() error {
 	return nil
 }
 
-func (x *restoration) piles() error {
+func (x *restoration) classes() error {
 	for i, t := range x.snapshot.Tiers {
-		for _, p := range t.Piles {
+		for _, p := range t.Classes {
 			sh, err := x.shape(p.Shape)
 			if err != nil {
 				return fmt.Errorf("those of one shape in tier %q: %w", t.Name, err)
 			}
-			of := &pile{shape: sh, tier: x.e.tiers[i], least: p.Least, code: p.Code, next: p.Code, lostIn: p.LostIn, lostAt: p.LostAt}
+			of := &class{shape: sh, tier: x.e.tiers[i], least: p.Least, code: p.Code, next: p.Code, lostIn: p.LostIn, lostAt: p.LostAt}
 			if p.Spared != "" {
-				of.spared = x.e.tenant(p.Spared)
+				of.spared = x.e.ledger.Account(p.Spared)
 			}
-			sh.piles, of.tier.piles = append(sh.piles, of), append(of.tier.piles, of)
+			sh.classes, of.tier.classes = append(sh.classes, of), append(of.tier.classes, of)
 		}
 	}
 	return nil
@@ -263,7 +267,7 @@ func (x *restoration) waiter(s WaiterState) error {
 		return fmt.Errorf("tier %q is not among the tiers", s.Gang.Spec.Tier)
 	}
 	w := &waiter{
-		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.tenant(s.Gang.Spec.Tenant), shape: sh, estimate: s.Estimate,
+		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), shape: sh, estimate: s.Estimate,
 		code: s.Code, own: s.Own, ahead: s.For, entered: s.Entered, phase: phase(s.Phase), start: s.Start,
 		since: s.Since, due: s.Due, passed: s.Passed, leading: s.Leading,
 	}
@@ -283,24 +287,24 @@ func (x *restoration) waiter(s WaiterState) error {
 }
 
 func (x *restoration) plans() error {
-	planned := make(map[*bay]cluster.Mask)
+	planned := make(map[*reservation.Timeline]cluster.Mask)
 	for i, p := range x.snapshot.Plans {
 		at, err := x.holds(p.Place)
 		if err == nil {
 			err = x.sound(p.Size)
 		}
 		for _, h := range at {
-			if planned[h.bay]&h.gpus != 0 && err == nil {
-				err = fmt.Errorf("GPUs %v of node %s are held twice", (planned[h.bay] & h.gpus).Indexes(), h.bay.node.ID)
+			if planned[h.Timeline]&h.GPUs != 0 && err == nil {
+				err = fmt.Errorf("GPUs %v of node %s are held twice", (planned[h.Timeline] & h.GPUs).Indexes(), h.Timeline.Node.ID)
 			}
-			planned[h.bay] |= h.gpus
+			planned[h.Timeline] |= h.GPUs
 		}
 		if err != nil {
 			return fmt.Errorf("what is held for gang %s: %w", p.Owner, err)
 		}
 		of := &plan{
-			owner: p.Owner, resizes: p.Resizes, found: &found{place: p.Place, size: p.Size.size(), gpu: p.GPU, warm: p.Warm, end: p.End},
-			at: at, by: p.By, tenant: x.e.tenant(p.Tenant), more: p.More,
+			owner: p.Owner, resizes: p.Resizes, found: &placement.Result{Members: p.Place, Size: p.Size.size(), GPU: p.GPU, Warm: p.Warm, End: p.End},
+			at: at, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
 		}
 		for _, v := range p.Victims {
 			if v < 0 || v >= len(x.running) {
@@ -321,22 +325,25 @@ func (x *restoration) plans() error {
 	return nil
 }
 
-func (x *restoration) holds(p gang.Placement) ([]hold, error) {
+func (x *restoration) holds(p gang.Placement) ([]reservation.Hold, error) {
 	for _, m := range p {
 		if x.e.cluster.Node(m.Node) == nil {
 			return nil, fmt.Errorf("there is no node %s", m.Node)
 		}
 	}
-	return x.e.holdsOf(p), nil
+	return x.e.calendar.HoldsOf(p), nil
 }
 
 func (x *restoration) claims() error {
 	for _, s := range x.snapshot.Claims {
-		c := &claim{from: s.From, until: s.Until, start: s.Start}
-		if c.owner = x.e.waiting[s.Owner]; s.Run {
-			c.owner, c.run = nil, x.e.runs[s.Owner]
-		}
-		if c.owner == nil && c.run == nil {
+		c := &reservation.Reservation{Owner: s.Owner, Resizing: s.Run, From: s.From, Until: s.Until, Start: s.Start}
+		w, r := x.e.ownerOf(c), x.e.runs[s.Owner]
+		switch {
+		case w != nil:
+			c.Need = w.Spec.MemberNeed
+		case s.Run && r != nil:
+			c.Need = r.spec.MemberNeed
+		default:
 			return fmt.Errorf("gang %s has a claim, and neither waits nor runs", s.Owner)
 		}
 		for _, h := range s.At {
@@ -344,11 +351,11 @@ func (x *restoration) claims() error {
 			if n == nil {
 				return fmt.Errorf("gang %s has a claim on node %s, which there is not", s.Owner, h.Node)
 			}
-			c.at = append(c.at, hold{x.e.bay(n), h.GPUs})
+			c.Holds = append(c.Holds, reservation.Hold{Timeline: x.e.calendar.Timeline(n), GPUs: h.GPUs})
 		}
-		x.e.addClaim(c)
-		if c.owner != nil && c.owner.plan == nil {
-			c.idle, c.owner.claim = c.free(), c
+		x.e.calendar.Add(c)
+		if w != nil && w.plan == nil {
+			c.Idle, w.claim = c.Free(), c
 		}
 	}
 	return nil

@@ -111,7 +111,7 @@ func TestWhoFindsGPUsAndNoMemoryWaitsAndIsToldSo(t *testing.T) {
 	}
 }
 
-// A future start reckons with the memory, and nothing that starts before it
+// A reservation reckons with the memory, and nothing that starts before it
 // takes what it was promised.
 func TestFutureStartsReckonWithMemory(t *testing.T) {
 	b := newBout(t, roomyNode("n"))
@@ -278,7 +278,7 @@ func TestADrainBringsStartsForwardBesideAPlan(t *testing.T) {
 	for _, g := range []Gang{both, pinned, needing("victim", "low", 4, gang.Need{}, 2*time.Hour), needing("urgent", "high", 4, gang.Need{}, 3*time.Hour)} {
 		b.submit(g)
 	}
-	if len(b.e.plans) != 1 || b.e.plans[0].at[0].bay.node.ID != "b" {
+	if len(b.e.plans) != 1 || b.e.plans[0].at[0].Timeline.Node.ID != "b" {
 		t.Fatalf("plans %+v, want one on b", b.e.plans)
 	}
 	a.Schedulable, a.Draining = false, true

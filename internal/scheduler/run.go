@@ -8,6 +8,9 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
 )
 
 // run is an attempt that holds GPUs.
@@ -25,10 +28,10 @@ type run struct {
 	id      gang.ID
 	seq     uint64
 	attempt int
-	tenant  *tenant
+	tenant  *fairshare.Account
 	shape   *shape
 	place   gang.Placement
-	size    size
+	size    placement.Size
 	gpu     string  // model
 	seats   []*seat // by member; nil where it is released, or was never known
 	left    int     // seats that are held
@@ -47,7 +50,7 @@ type run struct {
 	end      time.Time
 	at       int // in the queue of ends
 
-	// passing: it was let go before gangs that held a future start.
+	// passing: it was let go before gangs that held a reservation.
 	passing bool
 	// behind are the gangs that it passed: older ones of its tenant that waited.
 	behind []*waiter
@@ -56,24 +59,34 @@ type run struct {
 
 // seat is one member of a run; its run is nil where nothing is known of it.
 type seat struct {
-	run  *run
-	node *cluster.Node
-	gpus cluster.Mask
-	need gang.Need
+	run *run
+	preemption.Holding
+}
+
+// These methods implement preemption.Run.
+
+func (r *run) Started() (time.Time, uint64) { return r.began, r.seq }
+func (r *run) Account() *fairshare.Account  { return r.tenant }
+func (r *run) Placement() gang.Placement    { return r.place }
+func (r *run) Holding(member int) *preemption.Holding {
+	if s := r.seats[member]; s != nil {
+		return &s.Holding
+	}
+	return nil
 }
 
 // start carries out what was found for a gang.
-func (e *Engine) start(w *waiter, f *found) {
+func (e *Engine) start(w *waiter, f *placement.Result) {
 	r := &run{
 		id: w.ID, seq: w.Seq, attempt: w.Attempt, spec: w.Spec, tier: w.tier, tenant: w.tenant, shape: w.shape,
-		place: f.place, size: f.size, gpu: f.gpu, seats: make([]*seat, len(f.place)), left: len(f.place),
-		began: e.now, ready: e.now.Add(w.startup(f.warm)), done: w.Done, saved: w.Done,
-		rate: w.shape.speedOn(f.gpu) / f.size.slower, estimate: w.estimate,
+		place: f.Members, size: f.Size, gpu: f.GPU, seats: make([]*seat, len(f.Members)), left: len(f.Members),
+		began: e.now, ready: e.now.Add(w.timing(e.now).Startup(f.Warm)), done: w.Done, saved: w.Done,
+		rate: w.shape.speedOn(f.GPU) / f.Size.Slower, estimate: w.estimate,
 	}
-	r.owed = e.owes(w, f.size.gpus())
+	r.owed = e.owes(w, f.Size.GPUs())
 	r.end = r.expectedEnd()
 	warm := 0
-	for i, m := range f.place {
+	for i, m := range f.Members {
 		n, gpus := e.cluster.Node(m.Node), cluster.MaskOf(m.GPUs)
 		if w.Spec.Model != "" && n.Warm(w.Spec.Model, gpus) {
 			warm++
@@ -81,12 +94,12 @@ func (e *Engine) start(w *waiter, f *found) {
 		n.Heat(w.Spec.Model, gpus)
 		e.cluster.Expect(w.Spec.MemberNeed, gpus.Count())
 		e.cluster.Take(n, gpus, w.Spec.MemberNeed)
-		r.seats[i] = &seat{r, n, gpus, w.Spec.MemberNeed}
+		r.seats[i] = &seat{r, preemption.Holding{Node: n, GPUs: gpus, Need: w.Spec.MemberNeed}}
 		e.seats[Seat{w.ID, w.Attempt, i}] = r.seats[i]
-		e.setUntil(n, gpus, r.end)
+		e.calendar.SetUntil(n, gpus, r.end)
 	}
-	w.tenant.running += f.size.gpus()
-	w.tier.running += f.size.gpus()
+	w.tenant.Running += f.Size.GPUs()
+	w.tier.running += f.Size.GPUs()
 	e.runs[w.ID] = r
 	e.begun = append(e.begun, r)
 	e.starts++
@@ -95,7 +108,7 @@ func (e *Engine) start(w *waiter, f *found) {
 	e.protect(r)
 	e.use(r.shape)
 	e.dequeue(w)
-	e.decide(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.place, GPUs: f.size.gpus(), Warm: warm, Done: w.Done, Owed: r.owed})
+	e.decide(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.owed})
 }
 
 // owes reports whether a gang starts with so many GPUs under the min_share of its
@@ -116,20 +129,20 @@ func (e *Engine) owes(w *waiter, gpus int) bool {
 
 // release takes back the GPUs of a seat.
 func (e *Engine) release(at Seat, s *seat) {
-	e.cluster.Release(s.node, s.gpus, s.need)
-	e.cluster.Dismiss(s.need, max(1, s.gpus.Count()))
-	e.setUntil(s.node, s.gpus, time.Time{})
+	e.cluster.Release(s.Node, s.GPUs, s.Need)
+	e.cluster.Dismiss(s.Need, max(1, s.GPUs.Count()))
+	e.calendar.SetUntil(s.Node, s.GPUs, time.Time{})
 	delete(e.seats, at)
-	e.gained = append(e.gained, s.node)
+	e.gained = append(e.gained, s.Node)
 	r := s.run
 	if r == nil {
 		return
 	}
 	for _, w := range r.behind {
-		e.pass(w, -s.gpus.Count())
+		e.pass(w, -s.GPUs.Count())
 	}
-	r.tenant.running -= s.gpus.Count()
-	r.tier.running -= s.gpus.Count()
+	r.tenant.Running -= s.GPUs.Count()
+	r.tier.running -= s.GPUs.Count()
 	r.seats[at.Member] = nil
 	if r.left--; r.left > 0 {
 		return
@@ -178,7 +191,7 @@ func (r *run) expectedEnd() time.Time {
 func (e *Engine) holdUntil(r *run, end time.Time) {
 	for _, s := range r.seats {
 		if s != nil {
-			e.setUntil(s.node, s.gpus, end)
+			e.calendar.SetUntil(s.Node, s.GPUs, end)
 		}
 	}
 }
@@ -233,9 +246,9 @@ func (e *Engine) wantsVictims() bool {
 			planned[w.tier]++
 		}
 	}
-	guaranteed := func(p *pile) bool { return p.guaranteed > 0 }
+	guaranteed := func(p *class) bool { return p.guaranteed > 0 }
 	return slices.ContainsFunc(e.tiers, func(t *tier) bool {
-		return t.gangs > planned[t] && (len(t.Preempts) > 0 || slices.ContainsFunc(t.piles, guaranteed))
+		return t.gangs > planned[t] && (len(t.Preempts) > 0 || slices.ContainsFunc(t.classes, guaranteed))
 	})
 }
 

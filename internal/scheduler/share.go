@@ -1,116 +1,27 @@
 package scheduler
 
 import (
-	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
-
-// tenant is who pays, with what it has used.
-type tenant struct {
-	Tenant
-	waiting int // gangs
-	running int // GPUs
-	planned int // GPUs more that plans hold for it
-	told    int // how many both were when its gangs were told why they wait
-	// overtaken counts its gangs that wait and were passed by younger ones that run:
-	// for each of the others its share is the same.
-	overtaken int
-	// past is its decayed use in GPUs: ln 2 / half_life times the integral of its
-	// GPUs x 2^(-age / half_life). While it runs r GPUs it approaches r.
-	past float64
-}
-
-func newTenant(t Tenant) *tenant {
-	if t.Weight == 0 {
-		t.Weight = 1
-	}
-	return &tenant{Tenant: t}
-}
-
-// tenant is the one of a name. One that the configuration does not name is there
-// until forgetTenants.
-func (e *Engine) tenant(name string) *tenant {
-	t := e.tenants[name]
-	if t == nil {
-		t = newTenant(Tenant{Name: name})
-		e.tenants[name] = t
-		e.strangers = append(e.strangers, t)
-	}
-	return t
-}
-
-const (
-	// maxStrangers bounds the tenants that the configuration does not name: any word
-	// in a submission makes one, and each event looks at all.
-	maxStrangers = 1000
-	// noPast is the past use, in GPUs, below which a tenant is as one that never had
-	// any.
-	noPast = 0.001
-)
-
-// forgetTenants drops those that the configuration does not name, once they have
-// nothing, and had nothing that counts still. A pile may go on naming one as spared:
-// that matters only until GPUs are free again, which those were that it had.
-func (e *Engine) forgetTenants() {
-	e.strangers = slices.DeleteFunc(e.strangers, func(t *tenant) bool {
-		if e.matters(t, e.now) {
-			return false
-		}
-		delete(e.tenants, t.Name)
-		return true
-	})
-}
-
-// matters reports whether a tenant has, wants or lately had something, at a time
-// since the last event.
-func (e *Engine) matters(t *tenant, now time.Time) bool {
-	return t.waiting > 0 || t.running > 0 || t.planned > 0 || e.pastAt(t, now) >= noPast
-}
 
 // CheckTenants tells whether gangs of these tenants may come together, at a time
 // since the last event: there is a limit to those that the configuration does not
 // name. Its error is a *gang.RefusedError.
 func (e *Engine) CheckTenants(now time.Time, names ...string) error {
-	fresh := make(map[string]bool)
-	for _, name := range names {
-		if e.tenants[name] == nil {
-			fresh[name] = true
-		}
-	}
-	if len(fresh) == 0 || len(e.strangers)+len(fresh) <= maxStrangers {
-		return nil
-	}
-	there := 0
-	for _, t := range e.strangers {
-		there += btoi(e.matters(t, now))
-	}
-	if there+len(fresh) <= maxStrangers {
-		return nil
-	}
-	return gang.TooManyTenants.Refuse("tenant", "%s no tenant block, and %d unconfigured tenants are already active (limit %d); add a block or use an existing tenant",
-		lacking(slices.Sorted(maps.Keys(fresh))), there, maxStrangers)
-}
-
-// lacking names the first of some tenants as the subject of a sentence.
-func lacking(names []string) string {
-	if len(names) == 1 {
-		return fmt.Sprintf("%q has", names[0])
-	}
-	return fmt.Sprintf("%q and %d more have", names[0], len(names)-1)
+	return e.ledger.Admit(now, names)
 }
 
 // share is what a tenant has, and had, for its weight.
-func (e *Engine) share(t *tenant) float64 {
+func (e *Engine) share(t *fairshare.Account) float64 {
 	if e.cfg.Policy.Arrival {
 		return 0
 	}
-	return (float64(t.running) + t.past) / t.Weight
+	return t.Usage(0)
 }
 
 // shareOf is the share that decides on the place of a gang that waits: its
@@ -119,17 +30,17 @@ func (e *Engine) shareOf(w *waiter) float64 {
 	if w.passed == 0 || e.cfg.Policy.Arrival {
 		return e.share(w.tenant)
 	}
-	return (float64(w.tenant.running-w.passed) + w.tenant.past) / w.tenant.Weight
+	return w.tenant.Usage(w.passed)
 }
 
-// notePassed has the older gangs of a tenant that hold a future start keep their
+// notePassed has the older gangs of a tenant that hold a reservation keep their
 // places when a younger one starts: what may not take the room that they have a
 // claim to must not put them behind others either.
 func (e *Engine) notePassed(w *waiter) {
 	r := e.runs[w.ID]
-	for _, c := range e.claims {
-		if o := c.owner; o != nil && o.tier == w.tier && o.tenant == w.tenant && o.Seq < w.Seq {
-			e.pass(o, r.size.gpus())
+	for _, c := range e.calendar.All() {
+		if o := e.ownerOf(c); o != nil && o.tier == w.tier && o.tenant == w.tenant && o.Seq < w.Seq {
+			e.pass(o, r.size.GPUs())
 			r.behind = append(r.behind, o)
 		}
 	}
@@ -139,7 +50,7 @@ func (e *Engine) notePassed(w *waiter) {
 // are held.
 func (e *Engine) pass(w *waiter, gpus int) {
 	if e.isWaiting(w) {
-		w.tenant.overtaken += btoi(w.passed+gpus != 0) - btoi(w.passed != 0)
+		w.tenant.Overtaken += btoi(w.passed+gpus != 0) - btoi(w.passed != 0)
 	}
 	w.passed += gpus
 }
@@ -150,18 +61,11 @@ const maxSaved = 10 * time.Minute
 
 // account brings the past of tenants and the credit of tiers up to now.
 func (e *Engine) account() {
-	passed := e.now.Sub(e.accounted)
-	e.accounted = e.now
+	passed := e.ledger.Advance(e.now)
 	if passed <= 0 {
 		return
 	}
 	e.keepPlaces(passed)
-	if e.cfg.HalfLife > 0 {
-		kept := e.kept(passed)
-		for _, t := range e.tenants {
-			t.past = t.fades(kept)
-		}
-	}
 	for _, t := range e.tiers {
 		if t.MinShare == 0 || t.gangs == 0 {
 			continue
@@ -172,25 +76,6 @@ func (e *Engine) account() {
 		}
 		t.credit = min(t.credit+max(e.missing(t), 0)*passed.Seconds(), max(most, t.credit))
 	}
-}
-
-// kept is the part of past use that counts once more time has passed.
-func (e *Engine) kept(passed time.Duration) float64 {
-	return math.Exp2(-passed.Seconds() / e.cfg.HalfLife.Seconds())
-}
-
-// fades is the past of a tenant of which a part is kept, while it ran what it
-// runs.
-func (t *tenant) fades(kept float64) float64 {
-	return float64(t.running) + (t.past-float64(t.running))*kept
-}
-
-// pastAt is the past of a tenant at a time since the last event.
-func (e *Engine) pastAt(t *tenant, now time.Time) float64 {
-	if passed := now.Sub(e.accounted); passed > 0 && e.cfg.HalfLife > 0 {
-		return t.fades(e.kept(passed))
-	}
-	return t.past
 }
 
 // missing is how many GPUs a tier holds less than its min_share; negative
@@ -228,7 +113,7 @@ func (e *Engine) firstOf(t *tier) *waiter {
 	var best *waiter
 	var bestShare float64
 	for _, l := range t.lines {
-		look := l.waiters[:min(len(l.waiters), maxLook)]
+		look := l.All()[:min(len(l.All()), maxLook)]
 		at := slices.IndexFunc(look, func(w *waiter) bool { return !e.aside(w) })
 		if at < 0 {
 			continue

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -38,7 +39,7 @@ func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 				t.Fatal(err, again)
 			}
 		}
-		there := func() string { return strings.Join(slices.Sorted(maps.Keys(e.tenants)), " ") }
+		there := func() string { return strings.Join(slices.Sorted(maps.Keys(e.ledger.Accounts())), " ") }
 		_, _ = e.Apply(NodeSet{aNode()}, now)
 		_, _ = e.Apply(Submit{ofTenant("x", 1)}, now)
 		_, _ = e.Apply(Submit{ofTenant("y", 2)}, now)
@@ -54,7 +55,7 @@ func TestATenantIsForgottenOnceItsPastDoesNotMatter(t *testing.T) {
 		apply(Release{Seat{"of-x", 1, 0}})
 		ended := now
 		twin = restored(t, e, e.cfg)
-		for e.tenants["x"] != nil && now.Before(ended.Add(time.Hour)) {
+		for e.ledger.Accounts()["x"] != nil && now.Before(ended.Add(time.Hour)) {
 			now = now.Add(time.Minute)
 			apply(Tick{})
 			if one, other := e.Snapshot().Tenants, twin.Snapshot().Tenants; !slices.Equal(one, other) {
@@ -74,36 +75,36 @@ func TestTenantsHaveALimit(t *testing.T) {
 	e := anEngine(t, now)
 	large := ofTenant("large", 1)
 	large.Spec.GPUs = 16
-	if _, err := e.Apply(Submit{large}, now); err == nil || len(e.tenants) > 0 {
-		t.Fatalf("of a refused gang (%v) there are %d tenants", err, len(e.tenants))
+	if _, err := e.Apply(Submit{large}, now); err == nil || len(e.ledger.Accounts()) > 0 {
+		t.Fatalf("of a refused gang (%v) there are %d tenants", err, len(e.ledger.Accounts()))
 	}
-	if _, err := e.Check(*ofTenant("checked", 1).Spec); err != nil || len(e.tenants) > 0 {
-		t.Fatalf("of a gang that was only looked at (%v) there are %d tenants", err, len(e.tenants))
+	if _, err := e.Check(*ofTenant("checked", 1).Spec); err != nil || len(e.ledger.Accounts()) > 0 {
+		t.Fatalf("of a gang that was only looked at (%v) there are %d tenants", err, len(e.ledger.Accounts()))
 	}
 	var all Together
-	for i := range maxStrangers {
+	for i := range fairshare.MaxUnconfigured {
 		all = append(all, Submit{ofTenant(fmt.Sprint("t", i), uint64(i+1))})
 	}
 	if _, err := e.Apply(all, now); err != nil {
 		t.Fatal(err)
 	}
 	refused := new(gang.RefusedError)
-	_, err := e.Apply(Submit{ofTenant("more", maxStrangers+1)}, now)
+	_, err := e.Apply(Submit{ofTenant("more", fairshare.MaxUnconfigured+1)}, now)
 	if want := `"more" has no tenant block, and 1000 unconfigured tenants are already active (limit 1000); add a block`; !errors.As(err, &refused) ||
 		refused.Field != "tenant" || !strings.Contains(err.Error(), want) {
 		t.Errorf("one more: %v", err)
 	}
-	again := ofTenant("t7", maxStrangers+2)
+	again := ofTenant("t7", fairshare.MaxUnconfigured+2)
 	again.ID = "again"
-	accepted := ofTenant("accepted", maxStrangers+3)
+	accepted := ofTenant("accepted", fairshare.MaxUnconfigured+3)
 	accepted.Accepted = true
 	for _, g := range []Gang{again, accepted} {
 		if _, err := e.Apply(Submit{g}, now); err != nil {
 			t.Errorf("%s of %s: %v", g.ID, g.Spec.Tenant, err)
 		}
 	}
-	if len(e.tenants) != maxStrangers+1 {
-		t.Errorf("there are %d tenants", len(e.tenants))
+	if len(e.ledger.Accounts()) != fairshare.MaxUnconfigured+1 {
+		t.Errorf("there are %d tenants", len(e.ledger.Accounts()))
 	}
 }
 
@@ -113,7 +114,7 @@ func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	e := New(Config{Tiers: []Tier{{Name: "production"}}, HalfLife: time.Minute})
 	all := Together{NodeSet{aNode()}}
-	for i := range maxStrangers {
+	for i := range fairshare.MaxUnconfigured {
 		all = append(all, Past{fmt.Sprint("t", i), 1})
 	}
 	if _, err := e.Apply(all, now); err != nil {
@@ -126,8 +127,8 @@ func TestAFadedPastLeavesRoomForOthers(t *testing.T) {
 	if err := e.CheckTenants(now, "x", "y"); err != nil {
 		t.Errorf("ten half-lives later: %v", err)
 	}
-	if _, err := e.Apply(Submit{ofTenant("x", 1)}, now); err != nil || len(e.tenants) != 1 {
-		t.Errorf("ten half-lives later: %v; there are %d tenants", err, len(e.tenants))
+	if _, err := e.Apply(Submit{ofTenant("x", 1)}, now); err != nil || len(e.ledger.Accounts()) != 1 {
+		t.Errorf("ten half-lives later: %v; there are %d tenants", err, len(e.ledger.Accounts()))
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // Snapshot is all of an engine between two events that its next decisions depend
@@ -47,16 +49,16 @@ type Snapshot struct {
 // TierState is a tier's credit in GPU-seconds, its first blocked gang and the one
 // that keeps its place, and the gangs of a shape that wait in it, together.
 type TierState struct {
-	Name   string      `json:"name"`
-	Credit float64     `json:"credit,omitempty"`
-	First  gang.ID     `json:"first,omitempty"`
-	Kept   gang.ID     `json:"kept,omitempty"`
-	Piles  []PileState `json:"piles,omitempty"`
+	Name    string       `json:"name"`
+	Credit  float64      `json:"credit,omitempty"`
+	First   gang.ID      `json:"first,omitempty"`
+	Kept    gang.ID      `json:"kept,omitempty"`
+	Classes []ClassState `json:"piles,omitempty"`
 }
 
-// PileState is what those of one shape and tier were told, and to whom they lost
+// ClassState is what those of one shape and tier were told, and to whom they lost
 // their room.
-type PileState struct {
+type ClassState struct {
 	Shape  int           `json:"shape"`
 	Least  time.Duration `json:"least_ns"`
 	Code   gang.Code     `json:"code,omitempty"`
@@ -118,7 +120,7 @@ type WaiterState struct {
 	Entered uint64        `json:"entered"`
 	Phase   int           `json:"phase,omitempty"`
 	Start   time.Time     `json:"start,omitzero"`
-	Holds   bool          `json:"holds,omitempty"` // a future start
+	Holds   bool          `json:"holds,omitempty"` // a reservation
 	Since   time.Time     `json:"since,omitzero"`  // when it came to hold one
 	Due     time.Time     `json:"due,omitzero"`
 	Passed  int           `json:"passed,omitempty"`
@@ -200,7 +202,7 @@ type HoldState struct {
 func (e *Engine) Snapshot() Snapshot {
 	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int), plans: make(map[*plan]int)}
 	s := Snapshot{
-		Now: e.now, Accounted: e.accounted, Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plansAt),
+		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plansAt),
 		Decisions: e.decision, Room: e.room, Starts: e.starts, Stops: e.stopped, CalledOff: e.called, Counts: e.Counts,
 	}
 	for i, p := range e.plans {
@@ -216,9 +218,9 @@ func (e *Engine) Snapshot() Snapshot {
 	for _, t := range e.tiers {
 		s.Tiers = append(s.Tiers, x.tier(t))
 	}
-	for _, name := range slices.Sorted(maps.Keys(e.tenants)) {
-		t := e.tenants[name]
-		s.Tenants = append(s.Tenants, TenantState{name, t.past, t.told})
+	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
+		t := e.ledger.Accounts()[name]
+		s.Tenants = append(s.Tenants, TenantState{name, t.Past, t.Reported})
 	}
 	for _, at := range slices.SortedFunc(maps.Keys(e.seats), Seat.compare) {
 		s.Seats = append(s.Seats, x.seat(at, e.seats[at]))
@@ -230,7 +232,7 @@ func (e *Engine) Snapshot() Snapshot {
 	for _, p := range e.plans {
 		s.Plans = append(s.Plans, x.plan(p))
 	}
-	for _, c := range e.claims {
+	for _, c := range e.calendar.All() {
 		s.Claims = append(s.Claims, x.claim(c))
 	}
 	s.Shapes = x.list
@@ -260,7 +262,7 @@ func (x *capture) shape(s *shape) int {
 	}
 	out := ShapeState{Key: s.key, Model: s.model, Listed: x.e.shapes[s.key] == s, Failed: s.failed, Stuck: s.stuck}
 	for _, z := range s.sizes {
-		out.Sizes = append(out.Sizes, z.state())
+		out.Sizes = append(out.Sizes, sizeState(z))
 	}
 	for t, stand := range s.futile {
 		if out.Futile == nil {
@@ -270,13 +272,6 @@ func (x *capture) shape(s *shape) int {
 	}
 	x.shapes[s], x.list = len(x.list), append(x.list, out)
 	return x.shapes[s]
-}
-
-func (z size) state() SizeState {
-	return SizeState{
-		Members: z.members, PerNode: z.perNode, Model: z.model, MemoryMiB: z.memoryMiB, Need: z.need, Require: z.require, Narrowest: z.narrowest,
-		Warm: z.warm, Avoid: z.avoid, Segment: z.segment, NoSpot: z.noSpot, Missing: z.missing, Slower: z.slower,
-	}
 }
 
 func (x *capture) waiter(w *waiter) WaiterState {
@@ -296,19 +291,19 @@ func (x *capture) tier(t *tier) TierState {
 	if x.e.isWaiting(t.kept) {
 		out.Kept = t.kept.ID
 	}
-	for _, p := range t.piles {
-		state := PileState{Shape: x.shape(p.shape), Least: p.least, Code: p.code, LostIn: p.lostIn, LostAt: p.lostAt}
+	for _, p := range t.classes {
+		state := ClassState{Shape: x.shape(p.shape), Least: p.least, Code: p.code, LostIn: p.lostIn, LostAt: p.lostAt}
 		if p.spared != nil {
 			state.Spared = p.spared.Name
 		}
-		out.Piles = append(out.Piles, state)
+		out.Classes = append(out.Classes, state)
 	}
 	return out
 }
 
 func (x *capture) run(r *run) RunState {
 	out := RunState{
-		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs[r.id] == r, Spec: r.spec.WithoutParams(), Shape: x.shape(r.shape), Place: r.place, Size: r.size.state(),
+		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs[r.id] == r, Spec: r.spec.WithoutParams(), Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.tellsSaves,
 		Estimate: r.estimate, End: r.end, Owed: r.owed, Passing: r.passing,
 	}
@@ -328,18 +323,18 @@ func (x *capture) run(r *run) RunState {
 }
 
 func (x *capture) seat(at Seat, s *seat) SeatState {
-	out := SeatState{Seat: at, Node: s.node.ID, GPUs: s.gpus, Need: s.need}
+	out := SeatState{Seat: at, Node: s.Node.ID, GPUs: s.GPUs, Need: s.Need}
 	if run, has := x.runs[s.run]; has {
 		out.Run = &run
-	} else if s.gpus != 0 {
-		out.Until = x.e.bay(s.node).until[s.gpus.First()]
+	} else if s.GPUs != 0 {
+		out.Until = x.e.calendar.Timeline(s.Node).BusyUntil(s.GPUs.First())
 	}
 	return out
 }
 
 func (x *capture) plan(p *plan) PlanState {
 	out := PlanState{
-		Owner: p.owner, Resizes: p.resizes, Place: p.found.place, Size: p.found.size.state(), GPU: p.found.gpu, Warm: p.found.warm, End: p.found.end,
+		Owner: p.owner, Resizes: p.resizes, Place: p.found.Members, Size: sizeState(p.found.Size), GPU: p.found.GPU, Warm: p.found.Warm, End: p.found.End,
 		By: p.by, Tenant: p.tenant.Name, More: p.more,
 	}
 	if w := x.e.waiting[p.owner]; w != nil {
@@ -353,10 +348,17 @@ func (x *capture) plan(p *plan) PlanState {
 	return out
 }
 
-func (x *capture) claim(c *claim) ClaimState {
-	out := ClaimState{Owner: c.id(), Run: c.owner == nil, From: c.from, Until: c.until, Start: c.start}
-	for _, h := range c.at {
-		out.At = append(out.At, HoldState{h.bay.node.ID, h.gpus})
+func (x *capture) claim(c *reservation.Reservation) ClaimState {
+	out := ClaimState{Owner: c.Owner, Run: c.Resizing, From: c.From, Until: c.Until, Start: c.Start}
+	for _, h := range c.Holds {
+		out.At = append(out.At, HoldState{h.Timeline.Node.ID, h.GPUs})
 	}
 	return out
+}
+
+func sizeState(z placement.Size) SizeState {
+	return SizeState{
+		Members: z.Members, PerNode: z.PerNode, Model: z.GPU, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
+		Warm: z.Warm, Avoid: z.Avoid, Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
+	}
 }

@@ -12,6 +12,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // restored is the engine that a snapshot of another gives, by way of its JSON.
@@ -77,33 +80,33 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			derived: "cfg strangers models resting shapes leaving elastic unknown limited decided round fleet spots codes windowsTurn",
 			passing: "gained took lessRoom overran ordered leaves head passed begun out scratch alone singles choices firsts heads reclaim borrowers lenders hunt spare changed lineup linedUp",
 		},
-		reflect.TypeFor[calendar](): {kept: "accounted claims", derived: "bays claimed edition times stale closing gaps"},
-		reflect.TypeFor[bay]():      {kept: "until", derived: "node after overlaid claimed stakes lastClaim dirty closed", passing: "scratch"},
-		reflect.TypeFor[claim]():    {kept: "owner run from until start at", derived: "idle place"},
+		reflect.TypeFor[reservation.Calendar]():    {kept: "accounted claims", derived: "timelines claimed edition times stale closing gaps"},
+		reflect.TypeFor[reservation.Timeline]():    {kept: "until", derived: "node after overlaid claimed bookings lastClaim dirty closed", passing: "scratch"},
+		reflect.TypeFor[reservation.Reservation](): {kept: "owner run from until start at", derived: "idle place"},
 		reflect.TypeFor[tier](): {
-			kept: "Tier piles credit first kept", derived: "rank over lines gangs running protected",
+			kept: "Tier classes credit first kept", derived: "rank over lines gangs running protected",
 			passing: "reserved below listing candidates weighed potential",
 		},
-		reflect.TypeFor[line]():   {derived: "tenant waiters", passing: "at round"},
-		reflect.TypeFor[tenant](): {kept: "Tenant told past", derived: "waiting running planned overtaken"},
-		reflect.TypeFor[pile]():   {kept: "shape tier least code lostIn lostAt spared", derived: "stacks tenants guaranteed next", passing: "triedIn behind"},
-		reflect.TypeFor[stack]():  {derived: "tenant waiters ids own", passing: "at judged"},
+		reflect.TypeFor[line]():              {derived: "tenant waiters", passing: "at round"},
+		reflect.TypeFor[fairshare.Account](): {kept: "Tenant told past", derived: "waiting running planned overtaken"},
+		reflect.TypeFor[class]():             {kept: "shape tier least code lostIn lostAt spared", derived: "subqueues tenants guaranteed next", passing: "triedIn behind"},
+		reflect.TypeFor[subqueue]():          {derived: "tenant waiters ids own", passing: "at judged"},
 		reflect.TypeFor[shape](): {
-			kept: "key sizes model failed stuck futile", derived: "load speed gangs users piles coded code tried", passing: "failedIn longRound long longWhy",
+			kept: "key sizes model failed stuck futile", derived: "load speed gangs users classes coded code tried", passing: "failedIn longRound long longWhy",
 		},
-		reflect.TypeFor[size]():    {kept: "request slower"},
-		reflect.TypeFor[request](): {kept: "members perNode model memoryMiB need require narrowest warm avoid segment noSpot missing"},
+		reflect.TypeFor[placement.Size]():    {kept: "request slower"},
+		reflect.TypeFor[placement.Request](): {kept: "members perNode model memoryMiB need require narrowest warm avoid segment noSpot missing"},
 		reflect.TypeFor[waiter](): {
-			kept: "Gang shape estimate code own ahead seen entered phase start claims since due passed leading plan", derived: "tier tenant shortest pile stack claim",
+			kept: "Gang shape estimate code own ahead seen entered phase start claims since due passed leading plan", derived: "tier tenant shortest class subqueue claim",
 			passing: "judged why round place",
 		},
 		reflect.TypeFor[run](): {
 			kept:    "id seq attempt spec shape place size gpu began ready done rate saved tellsSaves estimate end owed passing behind stop plan",
 			derived: "tier tenant seats left at",
 		},
-		reflect.TypeFor[seat]():  {kept: "run node gpus need"},
-		reflect.TypeFor[plan]():  {kept: "owner resizes found victims by tenant more", derived: "at"},
-		reflect.TypeFor[found](): {kept: "place size gpu warm end"},
+		reflect.TypeFor[seat]():             {kept: "run node gpus need"},
+		reflect.TypeFor[plan]():             {kept: "owner resizes found victims by tenant more", derived: "at"},
+		reflect.TypeFor[placement.Result](): {kept: "place size gpu warm end"},
 	}
 	for of, said := range fields {
 		names := strings.Fields(said[kept] + " " + said[derived] + " " + said[passing])

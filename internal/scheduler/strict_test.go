@@ -152,7 +152,7 @@ func rebuilt(e *Engine) *Engine {
 		all = append(all, WindowSet{w})
 	}
 	for at, s := range e.seats {
-		all = append(all, Occupy{at, gang.Member{Node: s.node.ID, GPUs: s.gpus.Indexes()}, s.need})
+		all = append(all, Occupy{at, gang.Member{Node: s.Node.ID, GPUs: s.GPUs.Indexes()}, s.Need})
 	}
 	for _, id := range e.queue() {
 		g := e.waiting[id].Gang

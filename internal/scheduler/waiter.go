@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // defaultEstimate is supposed of a gang that gives none.
@@ -18,19 +21,19 @@ const defaultEstimate = 10 * time.Minute
 type waiter struct {
 	Gang
 	tier   *tier
-	tenant *tenant
+	tenant *fairshare.Account
 	shape  *shape
 	// estimate of its whole run, at the preferred size and at speed 1.
 	estimate time.Duration
 	shortest time.Duration // that it can take
 
-	// code is why it waits where own is set; else its pile has that. judged is the
+	// code is why it waits where own is set; else its class has that. judged is the
 	// decision in which it was last looked at by itself.
-	code   gang.Code
-	own    bool
-	judged uint64
-	pile   *pile
-	stack  *stack
+	code     gang.Code
+	own      bool
+	judged   uint64
+	class    *class
+	subqueue *subqueue
 	// why is the code that this decision found.
 	why   gang.Code
 	ahead gang.ID // who is ahead of it, where the code is about that
@@ -40,7 +43,7 @@ type waiter struct {
 	// entered is the decision in which it came to wait.
 	entered uint64
 	phase   phase // of the order, in which that was
-	// start is when its future start was told last to be; zero where it never
+	// start is when its reservation was told last to be; zero where it never
 	// held one. claims is the round in which it held one last.
 	start  time.Time
 	claims uint64
@@ -48,7 +51,7 @@ type waiter struct {
 	// that were let go before it since then had kept to their estimates.
 	since, due time.Time
 	// claim is the one that it held last.
-	claim *claim
+	claim *reservation.Reservation
 	// passed counts the GPUs of those that started from behind it, and run.
 	passed int
 	// leading is how long it has been the first blocked one of its tier.
@@ -62,14 +65,14 @@ type waiter struct {
 // shape is all of a gang that decides where it fits: gangs of one shape fit,
 // or do not, together.
 type shape struct {
-	key   string
-	sizes []size // the preferred one first, then the others, largest first
-	load  time.Duration
-	model string
-	speed map[string]float64
-	gangs int // that wait
-	users int // gangs that wait or run
-	piles []*pile
+	key     string
+	sizes   []placement.Size // the preferred one first, then the others, largest first
+	load    time.Duration
+	model   string
+	speed   map[string]float64
+	gangs   int // that wait
+	users   int // gangs that wait or run
+	classes []*class
 
 	// failed is the engine's room when no size of it fitted last; stuck says
 	// that not even an idle cluster would have done, of the edition tried.
@@ -90,26 +93,17 @@ type shape struct {
 	longWhy   gang.Code
 }
 
-// size is one that a gang can run at: what placement needs to know of it, and
-// its run time, as a multiple of that at the preferred size.
-type size struct {
-	request
-	slower float64
-}
-
-func (z size) gpus() int { return z.members * z.perNode }
-
 // newWaiter checks a gang against the cluster as it would be with everything
 // in order and idle. Its error is a *gang.RefusedError: the gang can never run
 // here.
 func (e *Engine) newWaiter(g Gang, t *tier) (*waiter, error) {
-	w := &waiter{Gang: g, own: true, tier: t, tenant: e.tenant(g.Spec.Tenant), estimate: estimateOf(g.Spec)}
+	w := &waiter{Gang: g, own: true, tier: t, tenant: e.ledger.Account(g.Spec.Tenant), estimate: estimateOf(g.Spec)}
 	for w.estimate <= g.Done {
 		w.estimate = grown(w.estimate)
 	}
 	var err error
 	if w.shape, err = e.shapeOf(g); err == nil {
-		least := slices.MinFunc(w.shape.sizes, func(a, b size) int { return cmp.Compare(a.gpus(), b.gpus()) }).gpus()
+		least := slices.MinFunc(w.shape.sizes, func(a, b placement.Size) int { return cmp.Compare(a.GPUs(), b.GPUs()) }).GPUs()
 		if most := w.tenant.MaxGPUs; most > 0 && !g.Accepted && least > most {
 			e.forgetShape(w.shape)
 			return nil, gang.OverQuota.Refuse("gpus", "%d requested, but tenant %q has a quota of %d (max_gpus)", least, g.Spec.Tenant, most)
@@ -161,14 +155,14 @@ func (e *Engine) shapeOf(g Gang) (*shape, error) {
 	var refused error
 	for _, z := range sizes {
 		r, err := e.request(g, z.GPUs)
-		if err == nil && r.perNode > 0 && r.members*r.perNode != z.GPUs {
+		if err == nil && r.PerNode > 0 && r.Members*r.PerNode != z.GPUs {
 			continue // not so many members as the nodes' size suggests
 		}
 		if err != nil {
 			refused = cmp.Or(refused, err)
 			continue
 		}
-		sh.sizes = append(sh.sizes, size{r, float64(z.Run) / float64(preferred)})
+		sh.sizes = append(sh.sizes, placement.Size{Request: r, Slower: float64(z.Run) / float64(preferred)})
 	}
 	if len(sh.sizes) == 0 {
 		return nil, cmp.Or(refused, gang.Unschedulable.Refuse("gpus_per_node", "no size of the gang is a multiple of %d", s.GPUsPerNode))
@@ -193,7 +187,7 @@ func btoi(b bool) int {
 
 // unknown shapes were made before a node was there that could tell how large
 // their members are.
-func (s *shape) unknown() bool { return s.sizes[0].perNode == 0 }
+func (s *shape) unknown() bool { return s.sizes[0].PerNode == 0 }
 
 // learnShapes gives gangs that came before any node a shape.
 func (e *Engine) learnShapes() {
@@ -215,24 +209,27 @@ func (e *Engine) learnShapes() {
 }
 
 // withinCap lists the sizes at which a gang breaks no cap of its tenant.
-func (e *Engine) withinCap(w *waiter) []size {
+func (e *Engine) withinCap(w *waiter) []placement.Size {
 	most := w.tenant.MaxGPUs
 	if most == 0 {
 		return w.shape.sizes
 	}
-	var out []size
+	var out []placement.Size
 	for _, z := range w.shape.sizes {
-		if w.tenant.running+w.tenant.planned+z.gpus() <= most {
+		if w.tenant.Running+w.tenant.Planned+z.GPUs() <= most {
 			out = append(out, z)
 		}
 	}
 	return out
 }
 
-// left is how long a gang still runs at a size on GPUs of a model, once it is
-// loaded.
-func (w *waiter) left(z size, gpu string) time.Duration {
-	return time.Duration(math.Ceil(float64(w.estimate-w.Done) * z.slower / w.shape.speedOn(gpu)))
+// timing describes the gang's remaining work for a start at now.
+func (w *waiter) timing(now time.Time) placement.Timing {
+	t := placement.Timing{Now: now, Model: w.shape.model, Load: w.shape.load, Work: w.estimate - w.Done, Speed: w.shape.speed}
+	if c := w.Spec.Checkpoint; c != nil && w.Done > 0 {
+		t.Restore = c.Restore
+	}
+	return t
 }
 
 func (s *shape) speedOn(gpu string) float64 {
@@ -240,19 +237,6 @@ func (s *shape) speedOn(gpu string) float64 {
 		return v
 	}
 	return 1
-}
-
-// startup is the time from a start until a gang runs: its members load, if not
-// all of them are warm, and restore, whichever is longer.
-func (w *waiter) startup(warm bool) time.Duration {
-	var d time.Duration
-	if !warm {
-		d = w.shape.load
-	}
-	if c := w.Spec.Checkpoint; c != nil && w.Done > 0 {
-		d = max(d, c.Restore)
-	}
-	return d
 }
 
 // atLeast is a lower bound of how long a gang takes at any size, anywhere.
@@ -263,7 +247,7 @@ func (w *waiter) atLeast() time.Duration {
 		for _, v := range w.shape.speed {
 			fastest = max(fastest, v)
 		}
-		best = min(best, time.Duration(float64(w.estimate-w.Done)*z.slower/fastest))
+		best = min(best, time.Duration(float64(w.estimate-w.Done)*z.Slower/fastest))
 	}
 	return best
 }
@@ -281,8 +265,8 @@ func (e *Engine) enqueue(w *waiter) {
 // await has a gang among those that wait.
 func (e *Engine) await(w *waiter) {
 	e.waiting[w.ID] = w
-	w.tenant.waiting++
-	w.tenant.overtaken += btoi(w.passed != 0)
+	w.tenant.Waiting++
+	w.tenant.Overtaken += btoi(w.passed != 0)
 	if !w.NotBefore.IsZero() {
 		e.resting = append(e.resting, w)
 	}
@@ -291,8 +275,8 @@ func (e *Engine) await(w *waiter) {
 func (e *Engine) dequeue(w *waiter) {
 	w.tier.remove(w)
 	delete(e.waiting, w.ID)
-	w.tenant.waiting--
-	w.tenant.overtaken -= btoi(w.passed != 0)
+	w.tenant.Waiting--
+	w.tenant.Overtaken -= btoi(w.passed != 0)
 	if !w.NotBefore.IsZero() {
 		e.resting = slices.DeleteFunc(e.resting, func(o *waiter) bool { return o == w })
 	}
@@ -317,8 +301,8 @@ func (e *Engine) disuse(s *shape) {
 
 func (s *shape) eachNeed(tell func(need gang.Need, gpus int)) {
 	for _, z := range s.sizes {
-		if z.perNode > 0 {
-			tell(z.need, z.perNode)
+		if z.PerNode > 0 {
+			tell(z.Need, z.PerNode)
 		}
 	}
 }
@@ -327,7 +311,7 @@ func (s *shape) eachNeed(tell func(need gang.Need, gpus int)) {
 // the shape.
 func (e *Engine) stuckNow(s *shape) bool {
 	for _, z := range s.sizes {
-		if e.couldRun(z.request) {
+		if e.placer.CouldRun(z.Request) {
 			return false
 		}
 	}

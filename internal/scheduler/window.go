@@ -7,8 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // Window is a time in which nodes are out of use, known ahead: a maintenance
@@ -89,7 +90,7 @@ func (e *Engine) heedWindows() error {
 		if spec := e.seen(n); e.during(&spec) != nil || e.shut[n.ID] != nil {
 			refused = append(refused, e.setNode(spec))
 		} else {
-			e.foresee(e.bay(n))
+			e.foresee(e.calendar.Timeline(n))
 		}
 	}
 	e.called++ // what ends may start who could not
@@ -157,7 +158,7 @@ func (e *Engine) during(s *cluster.Spec) *Window {
 
 // nextWindow is the first window that lies ahead of a node; nil for none.
 func (e *Engine) nextWindow(n *cluster.Node) *Window {
-	if len(e.bay(n).closed) == 0 {
+	if !e.calendar.Timeline(n).HitsWindow(reservation.Never) {
 		return nil // as of most nodes
 	}
 	for i := range e.windows {
@@ -168,53 +169,26 @@ func (e *Engine) nextWindow(n *cluster.Node) *Window {
 	return nil
 }
 
-// span is a time in which a node will be out of use, in nanoseconds of Unix time.
-type span struct{ from, until int64 }
-
 // foresee notes the windows that lie ahead of a node.
-func (e *Engine) foresee(b *bay) {
-	b.closed = b.closed[:0]
+func (e *Engine) foresee(b *reservation.Timeline) {
+	var closed []reservation.Span
 	for i := range e.windows {
 		w := &e.windows[i]
-		if w.From.After(e.now) && w.covers(&b.node.Spec, e.cluster) {
-			b.closed = append(b.closed, span{w.From.UnixNano(), w.Until.UnixNano()})
+		if w.From.After(e.now) && w.covers(&b.Node.Spec, e.cluster) {
+			closed = append(closed, reservation.Span{From: w.From.UnixNano(), Until: w.Until.UnixNano()})
 		}
 	}
-	at := slices.Index(e.closing, b)
-	switch {
-	case at < 0 && len(b.closed) > 0:
-		e.closing = append(e.closing, b)
-	case at >= 0 && len(b.closed) == 0:
-		e.closing = slices.Delete(e.closing, at, at+1)
-	}
-}
-
-// shuts reports whether one of the nodes of a placement will be out of use before
-// an end.
-func shuts(p []hold, end int64) bool {
-	return slices.ContainsFunc(p, func(h hold) bool { return h.bay.shuts(end) })
-}
-
-func (b *bay) shuts(end int64) bool { return len(b.closed) > 0 && b.closed[0].from < end }
-
-// bar takes, within a trial, what is free of nodes that will be out of use before
-// an end.
-func (e *Engine) bar(end int64) {
-	for _, b := range e.closing {
-		if free := b.node.Free(); free != 0 && b.shuts(end) {
-			e.cluster.Take(b.node, free, gang.Need{})
-		}
-	}
+	e.calendar.SetWindows(b, closed)
 }
 
 // latest is when a gang would be over at a size, on whatever GPUs, if it began
 // after a delay.
-func (e *Engine) latest(w *waiter, z size, delay time.Duration) int64 {
+func (e *Engine) latest(w *waiter, z placement.Size, delay time.Duration) int64 {
 	var takes time.Duration
-	for _, model := range e.modelsFor(z.request) {
-		takes = max(takes, w.left(z, model))
+	for _, model := range e.placer.ModelsFor(z.Request) {
+		takes = max(takes, w.timing(e.now).RunTime(z, model))
 	}
-	return e.now.Add(delay + w.startup(false) + takes).UnixNano()
+	return e.now.Add(delay + w.timing(e.now).Startup(false) + takes).UnixNano()
 }
 
 // wouldEnd is when the gang of a plan would be over if it started now.
@@ -223,64 +197,5 @@ func (e *Engine) wouldEnd(p *plan) int64 {
 	if w == nil {
 		w = e.afterStop(e.runs[p.owner])
 	}
-	return e.now.Add(w.startup(false) + w.left(p.found.size, p.found.gpu)).UnixNano()
-}
-
-// change is a time from which so many nodes more of a group, or less, could take
-// a member.
-type change struct {
-	at    int64
-	group int
-	by    int
-}
-
-// whenOpen is the first time at which so many nodes are free, and stay in use for
-// so long, as a request has members; each segment is within one leaf.
-func (e *Engine) whenOpen(open []opening, z bid, by int64) int64 {
-	segment := max(1, z.segment)
-	groups := make(map[*cluster.Domain]int)
-	var changes []change
-	for _, o := range open {
-		group := 0
-		if last := len(e.cluster.Levels()) - 1; z.segment > 0 && last >= 0 {
-			leaf := o.bay.node.Domain(last)
-			if _, known := groups[leaf]; !known {
-				groups[leaf] = len(groups)
-			}
-			group = groups[leaf]
-		}
-		changes = o.bay.changes(changes, group, z.perNode, max(o.at, e.now.UnixNano()), z.lasts)
-	}
-	slices.SortFunc(changes, func(a, b change) int {
-		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.group, b.group), cmp.Compare(b.by, a.by))
-	})
-	counts := make([]int, max(1, len(groups)))
-	members := 0
-	for i, c := range changes {
-		members -= counts[c.group] / segment * segment
-		counts[c.group] += c.by
-		members += counts[c.group] / segment * segment
-		if members >= z.members && c.at <= by && (i+1 == len(changes) || changes[i+1].at > c.at) {
-			return c.at
-		}
-	}
-	return never
-}
-
-// changes appends when a node that is free from a time could take a member that
-// takes so long, and when no longer.
-func (b *bay) changes(out []change, group, k int, from int64, takes time.Duration) []change {
-	if !b.overlaid && len(b.closed) == 0 {
-		return append(out, change{from, group, 1})
-	}
-	for _, s := range b.slots(k, takes) {
-		if s.until < from {
-			continue
-		}
-		out = append(out, change{max(s.from, from), group, 1})
-		if s.until != never {
-			out = append(out, change{s.until + 1, group, -1})
-		}
-	}
-	return out
+	return e.now.Add(w.timing(e.now).Startup(false) + w.timing(e.now).RunTime(p.found.Size, p.found.GPU)).UnixNano()
 }

@@ -74,7 +74,7 @@ func (p *player) checkOpen(t *rapid.T, d Start) {
 	}
 }
 
-// checkWindows: nodes within a window take nothing, and future starts are held
+// checkWindows: nodes within a window take nothing, and reservations are held
 // outside of windows.
 func (p *player) checkWindows(t *rapid.T) {
 	for _, n := range p.e.cluster.Nodes() {
@@ -83,15 +83,15 @@ func (p *player) checkWindows(t *rapid.T) {
 			t.Fatalf("%s is within a window: %t; it takes members: %t\n%s", n.ID, shut, n.Schedulable, p.story())
 		}
 	}
-	for _, c := range p.e.claims {
-		if c.owner == nil || c.owner.plan != nil {
+	for _, c := range p.e.calendar.All() {
+		if w := p.e.ownerOf(c); w == nil || w.plan != nil {
 			continue
 		}
-		for _, h := range c.at {
+		for _, h := range c.Holds {
 			for _, w := range p.windows {
-				from, until := max(c.start, p.now.UnixNano()), c.until
-				if p.covers(w, h.bay.node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
-					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.id(), h.bay.node.ID, time.Unix(0, from), time.Unix(0, until), w, p.story())
+				from, until := max(c.Start, p.now.UnixNano()), c.Until
+				if p.covers(w, h.Timeline.Node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
+					t.Fatalf("%s holds a start on %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, p.story())
 				}
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/sim"
 )
 
@@ -188,15 +189,15 @@ func (r *Recorder) entitled() [][]float64 {
 		demand[i] = sum(t.held.averages(r.at), t.wanted.averages(r.at))
 		out[i] = make([]float64, len(capacity))
 	}
-	wants := make([]scheduler.Want, len(r.tenants))
+	wants := make([]fairshare.Want, len(r.tenants))
 	for column := range capacity {
 		for i, t := range r.tenants {
-			wants[i] = scheduler.Want{Demand: demand[i][column], Weight: t.tenant.Weight}
+			wants[i] = fairshare.Want{Demand: demand[i][column], Weight: t.tenant.Weight}
 			if most := float64(t.tenant.MaxGPUs); most > 0 {
 				wants[i].Demand = min(wants[i].Demand, most)
 			}
 		}
-		for i, share := range scheduler.MaxMin(wants, capacity[column]) {
+		for i, share := range fairshare.MaxMin(wants, capacity[column]) {
 			out[i][column] = share
 		}
 	}

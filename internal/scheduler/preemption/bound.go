@@ -1,24 +1,26 @@
-package scheduler
+package preemption
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// potential bounds what preemption could do: the GPUs that nodes would have if
+// Bound bounds what preemption could do: the GPUs that nodes would have if
 // all that may be stopped were gone, and how many nodes of each domain would have
 // so many. What is decided after it was found only makes that less: what starts
 // takes what was free, and who is told to stop is no candidate any more.
-type potential struct {
-	decision uint64 // for which it was found, by its number
-	free     []cluster.Mask
-	at       []int // the place of a node's narrowest domain in its tree
-	trees    []tree
-	// claims of the round are taken off, touched are the bays that they are on.
+type Bound struct {
+	free  []cluster.Mask
+	at    []int // the place of a node's narrowest domain in its tree
+	trees []tree
+	// claims of the round are taken off, touched are the timelines that they are on.
 	round   uint64
 	claims  int
-	touched []*bay
+	touched []*reservation.Timeline
 	counted []int // the GPUs with which a node is counted
 }
 
@@ -39,38 +41,26 @@ type branch struct {
 	with   []int
 }
 
-// mayFree reports whether the end of all that may be stopped for a tier could
-// make room for a gang, if nobody had a claim to it.
-func (e *Engine) mayFree(t *tier, z size) bool {
-	p := e.potentialOf(t)
+// MayFree reports whether the end of all that may be stopped for a tier could
+// make room for a gang, if nobody had a reservation on it.
+func (p *Bound) MayFree(z placement.Size) bool {
 	return slices.ContainsFunc(p.trees, func(tr tree) bool {
-		most := tr.most[z.require+1]
-		return z.takes(tr.model) && z.perNode < len(most) && most[z.perNode] >= z.members
+		most := tr.most[z.Require+1]
+		return (z.GPU == "" || z.GPU == tr.model) && z.PerNode < len(most) && most[z.PerNode] >= z.Members
 	})
 }
 
-func (z size) takes(model string) bool { return z.model == "" || z.model == model }
-
-// potentialOf is the potential of those who may be stopped for gangs of a tier,
-// found once in a decision.
-func (e *Engine) potentialOf(t *tier) *potential {
-	if t.potential.decision != e.decision {
-		e.findPotential(&t.potential, e.below(t))
-	}
-	return &t.potential
-}
-
-// clearable lists the domains of a model in which a gang could have room beside
+// Clearable lists the domains of a model in which a gang could have room beside
 // what is claimed: in no other are victims worth a search.
-func (e *Engine) clearable(p *potential, z size, model string) []*cluster.Domain {
-	e.takeOff(p)
+func (sel *Selector) Clearable(p *Bound, z placement.Size, model string) []*cluster.Domain {
+	sel.takeOff(p)
 	var out []*cluster.Domain
 	for _, tr := range p.trees {
 		if tr.model != model {
 			continue
 		}
-		for _, b := range tr.levels[z.require+1] {
-			if z.perNode < len(b.with) && b.with[z.perNode] >= z.members {
+		for _, b := range tr.levels[z.Require+1] {
+			if z.PerNode < len(b.with) && b.with[z.PerNode] >= z.Members {
 				out = append(out, b.domain)
 			}
 		}
@@ -78,43 +68,40 @@ func (e *Engine) clearable(p *potential, z size, model string) []*cluster.Domain
 	return out
 }
 
-// findPotential makes a potential anew, in what the last one used.
-func (e *Engine) findPotential(p *potential, all []*run) {
-	p.decision, p.round, p.claims, p.touched = e.decision, e.round, 0, p.touched[:0]
-	p.free = slices.Grow(p.free[:0], len(e.bays))[:len(e.bays)]
-	p.at = slices.Grow(p.at[:0], len(e.bays))[:len(e.bays)]
-	p.counted = slices.Grow(p.counted[:0], len(e.bays))[:len(e.bays)]
+// ComputeBound makes a potential anew, in what the last one used.
+func (sel *Selector) ComputeBound(p *Bound, all iter.Seq[*Holding]) {
+	p.round, p.claims, p.touched = sel.calendar.Generation(), 0, p.touched[:0]
+	nodes, gpus := sel.calendar.Extent()
+	p.free = slices.Grow(p.free[:0], nodes)[:nodes]
+	p.at = slices.Grow(p.at[:0], nodes)[:nodes]
+	p.counted = slices.Grow(p.counted[:0], nodes)[:nodes]
 	clear(p.free)
 	clear(p.counted)
 	for i := range p.at {
 		p.at[i] = -1 // where nothing may run it is in no tree
 	}
-	for _, r := range all {
-		for _, s := range r.seats {
-			if s != nil {
-				p.free[s.node.Index()] |= s.gpus
-			}
-		}
+	for s := range all {
+		p.free[s.Node.Index()] |= s.GPUs
 	}
-	models := e.cluster.Models()
+	models := sel.cluster.Models()
 	p.trees = slices.Grow(p.trees[:0], len(models))[:len(models)]
 	for i, model := range models {
 		tr := &p.trees[i]
 		tr.model = model
-		levels := len(e.cluster.Levels()) + 1
+		levels := len(sel.cluster.Levels()) + 1
 		tr.levels = slices.Grow(tr.levels[:0], levels)[:levels]
 		tr.most = make([][]int, levels)
 		for i := range tr.levels {
 			tr.levels[i] = tr.levels[i][:0]
-			tr.most[i] = make([]int, len(e.calendar.times)+1)
+			tr.most[i] = make([]int, gpus+1)
 		}
-		p.count(tr, e.cluster.Root(), 0, -1)
+		p.count(tr, sel.cluster.Root(), 0, -1)
 	}
 }
 
 // count counts the nodes of a domain, and of those in it, by the GPUs that they
 // would have.
-func (p *potential) count(tr *tree, d *cluster.Domain, level, up int) {
+func (p *Bound) count(tr *tree, d *cluster.Domain, level, up int) {
 	if d.NodesWith(cluster.Usable, tr.model, 1) == 0 {
 		return
 	}
@@ -157,35 +144,35 @@ func (tr *tree) add(level int, b branch) []int {
 }
 
 // takeOff takes off what is claimed since, and puts back what no longer is.
-func (e *Engine) takeOff(p *potential) {
-	if p.round != e.round { // all were dropped, and some may have come again
+func (sel *Selector) takeOff(p *Bound) {
+	if p.round != sel.calendar.Generation() { // all were dropped, and some may have come again
 		for _, b := range p.touched {
 			p.recount(b)
 		}
-		p.round, p.claims, p.touched = e.round, 0, p.touched[:0]
+		p.round, p.claims, p.touched = sel.calendar.Generation(), 0, p.touched[:0]
 	}
-	for _, c := range e.claims[p.claims:] {
-		for _, h := range c.at {
-			p.recount(h.bay)
-			p.touched = append(p.touched, h.bay)
+	for _, c := range sel.calendar.All()[p.claims:] {
+		for _, h := range c.Holds {
+			p.recount(h.Timeline)
+			p.touched = append(p.touched, h.Timeline)
 		}
 	}
-	p.claims = len(e.claims)
+	p.claims = len(sel.calendar.All())
 }
 
 // recount counts a node with what it would have beside what is claimed.
-func (p *potential) recount(b *bay) {
-	i := b.node.Index()
+func (p *Bound) recount(b *reservation.Timeline) {
+	i := b.Node.Index()
 	if p.at[i] < 0 {
 		return
 	}
-	before, after := p.counted[i], (p.free[i] &^ b.claimed).Count()
+	before, after := p.counted[i], (p.free[i] &^ b.Reserved()).Count()
 	if before == after {
 		return
 	}
 	p.counted[i] = after
 	for t := range p.trees {
-		if p.trees[t].model == b.node.Model {
+		if p.trees[t].model == b.Node.Model {
 			p.trees[t].move(p.at[i], before, after)
 		}
 	}

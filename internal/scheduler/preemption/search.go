@@ -1,4 +1,4 @@
-package scheduler
+package preemption
 
 import (
 	"cmp"
@@ -8,69 +8,72 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
 // search looks for victims within one domain.
 type search struct {
-	e    *Engine
+	sel  *Selector
 	want int // members
 	k    int // GPUs of each
 	// segment is how many members must have room in one leaf; 0 where that is not
-	// asked for. The yards are in the order of their leaves then.
+	// asked for. The hosts are in the order of their leaves then.
 	segment int
 	need    gang.Need
 	// scarce: something else than GPUs may be short.
 	scarce bool
-	yards  []*yard
-	// room counts the yards that have room for a member as they are, with nobody
+	hosts  []*host
+	// room counts the hosts that have room for a member as they are, with nobody
 	// to leave; crowded are the others.
 	room    int
-	crowded []*yard
-	cands   []candidate
+	crowded []*host
+	cands   []Candidate
 	// at lists, for each candidate, where its end frees something.
-	at   [][]*yard
+	at   [][]*host
 	gone []bool // of the candidates, those that are chosen
 	// lent is how many GPUs more tenants can give back, as far as that was asked.
-	lent map[*tenant]int
+	lent     map[*fairshare.Account]int
+	borrowed func(*fairshare.Account) int
 
-	// all, where and guests are what yards, at and on are parts of; byNode has the
-	// yards by the index of their nodes, first to last, while they are found.
-	all         []yard
-	where       []*yard
-	guests      []guest
-	byNode      []*yard
+	// all, where and occupants are what hosts, at and on are parts of; byNode has the
+	// hosts by the index of their nodes, first to last, while they are found.
+	all         []host
+	where       []*host
+	occupants   []occupant
+	byNode      []*host
 	first, last int
 }
 
-// yard is a node with what is free on it, or would be.
-type yard struct {
+// host is a node with what is free on it, or would be.
+type host struct {
 	node *cluster.Node
 	free cluster.Mask
 	left cluster.Room
 	// on are the candidates that hold something here, cheapest first.
-	on     []guest
-	guests int // how many they will be, at most
+	on        []occupant
+	occupants int // how many they will be, at most
 	// price is the loss for which a member would have room here beside those that
 	// are gone; infinite where it would not. taken is for one that will have it.
 	price float64
 	taken bool
 }
 
-// guest is what the end of a candidate frees on a node.
-type guest struct {
+// occupant is what the end of a candidate frees on a node.
+type occupant struct {
 	cand int
 	gpus cluster.Mask
 	need gang.Need
 }
 
-// vacancy is what a yard would have.
+// vacancy is what a host would have.
 type vacancy struct {
 	free cluster.Mask
 	left cluster.Room
 }
 
-// with is a vacancy of a yard once a guest is gone.
-func (y *yard) with(v vacancy, g guest) vacancy {
+// with is a vacancy of a host once an occupant is gone.
+func (y *host) with(v vacancy, g occupant) vacancy {
 	v.free |= g.gpus
 	if g.need != (gang.Need{}) {
 		v.left = v.left.Plus(y.node.Cost(g.need))
@@ -78,83 +81,87 @@ func (y *yard) with(v vacancy, g guest) vacancy {
 	return v
 }
 
-// suffices reports whether a vacancy of a yard has room for a member.
-func (s *search) suffices(y *yard, v vacancy) bool {
+// suffices reports whether a vacancy of a host has room for a member.
+func (s *search) suffices(y *host, v vacancy) bool {
 	return v.free.Count() >= s.k && (!s.scarce || y.node.Holds(v.left, s.need))
 }
 
 // newSearch begins with the nodes that have room, and those where somebody may
 // leave; what one candidate leaves comes in a row. Nodes that will be out of use
 // before an end would not do. It ends the last search.
-func (e *Engine) newSearch(z size, d *cluster.Domain, model string, from []leaving, end int64) *search {
-	s := &e.hunt
-	s.e, s.want, s.k, s.segment, s.need, s.scarce = e, z.members, z.perNode, z.segment, z.need, e.scarce(&z.request, model)
-	free := e.eligible(d, z.request, model, cluster.Free)
-	s.begin(len(free)+len(from), len(e.bays))
+func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
+	s, z, end := &sel.search, q.Size, q.End
+	s.borrowed = q.Borrowed
+	s.sel, s.want, s.k, s.segment, s.need, s.scarce = sel, z.Members, z.PerNode, z.Segment, z.Need, sel.placer.Scarce(&z.Request, model)
+	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
+	nodes, _ := sel.calendar.Extent()
+	s.begin(len(free)+len(from), nodes)
 	for _, n := range free {
-		if !e.bay(n).shuts(end) {
-			s.yardOf(n)
+		if !sel.calendar.Timeline(n).HitsWindow(end) {
+			s.hostOf(n)
 		}
 	}
 	for _, l := range from {
-		s.yardOf(l.seat.node).guests++
+		s.hostOf(l.seat.Node).occupants++
 	}
-	s.invite(from)
+	s.addCandidates(from)
 	s.line()
 	if s.segment > 0 {
-		slices.SortStableFunc(s.yards, func(a, b *yard) int { return cmp.Compare(e.leaf(a.node).First(), e.leaf(b.node).First()) })
+		slices.SortStableFunc(s.hosts, func(a, b *host) int {
+			return cmp.Compare(sel.placer.Leaf(a.node).First(), sel.placer.Leaf(b.node).First())
+		})
 	}
 	return s
 }
 
-// begin drops what was found, and makes room for so many yards on so many nodes.
-func (s *search) begin(yards, nodes int) {
-	s.all = slices.Grow(s.all[:0], yards)
+// begin drops what was found, and makes room for so many hosts on so many nodes.
+func (s *search) begin(hosts, nodes int) {
+	s.all = slices.Grow(s.all[:0], hosts)
 	s.byNode = slices.Grow(s.byNode[:0], nodes)[:nodes] // nil, each of them
-	s.yards, s.crowded, s.room = s.yards[:0], s.crowded[:0], 0
+	s.hosts, s.crowded, s.room = s.hosts[:0], s.crowded[:0], 0
 	s.cands, s.at, s.where, s.gone = s.cands[:0], s.at[:0], s.where[:0], s.gone[:0]
 	s.first, s.last = nodes, -1
 	clear(s.lent)
 }
 
-// yardOf finds or makes the yard of a node.
-func (s *search) yardOf(n *cluster.Node) *yard {
+// hostOf finds or makes the host of a node.
+func (s *search) hostOf(n *cluster.Node) *host {
 	i := n.Index()
 	if s.byNode[i] == nil {
-		s.all = append(s.all, yard{node: n, free: n.Free() &^ s.e.bay(n).claimed, left: n.Left(cluster.Free)})
+		s.all = append(s.all, host{node: n, free: n.Free() &^ s.sel.calendar.Timeline(n).Reserved(), left: n.Left(cluster.Free)})
 		s.byNode[i] = &s.all[len(s.all)-1]
 		s.first, s.last = min(s.first, i), max(s.last, i)
 	}
 	return s.byNode[i]
 }
 
-// invite notes the candidates, and what each has on which yard.
-func (s *search) invite(from []leaving) {
-	s.where, s.guests = slices.Grow(s.where, len(from)), slices.Grow(s.guests[:0], len(from))
+// addCandidates notes the candidates, and what each has on which host.
+func (s *search) addCandidates(from []leaving) {
+	s.where, s.occupants = slices.Grow(s.where, len(from)), slices.Grow(s.occupants[:0], len(from))
 	for _, l := range from {
-		y := s.yardOf(l.seat.node)
+		y := s.hostOf(l.seat.Node)
 		c := len(s.cands) - 1
-		if c < 0 || s.cands[c].run != l.run {
+		if c < 0 || s.cands[c].Run != l.Run {
 			c++
-			s.cands, s.at, s.gone = append(s.cands, *l.candidate), append(s.at, nil), append(s.gone, false)
+			s.cands, s.at, s.gone = append(s.cands, *l.Candidate), append(s.at, nil), append(s.gone, false)
 		}
 		if y.on == nil {
-			at := len(s.guests)
-			s.guests = s.guests[:at+y.guests]
-			y.on = s.guests[at:at]
+			at := len(s.occupants)
+			s.occupants = s.occupants[:at+y.occupants]
+			y.on = s.occupants[at:at]
 		}
 		if last := len(y.on) - 1; last >= 0 && y.on[last].cand == c { // two members of it are here
 			y.on[last].gpus |= l.gpus
-			y.on[last].need = y.on[last].need.Plus(l.seat.need)
+			y.on[last].need = y.on[last].need.Plus(l.seat.Need)
 			continue
 		}
-		y.on = append(y.on, guest{c, l.gpus, l.seat.need})
+		y.on = append(y.on, occupant{c, l.gpus, l.seat.Need})
 		s.where = append(s.where, y)
 		s.at[c] = s.where[len(s.where)-len(s.at[c])-1:]
 	}
 }
 
-// line puts the yards in the order of their nodes, and parts those that have room.
+// line puts the hosts in the order of their nodes, and parts those that have room.
 func (s *search) line() {
 	for i := s.first; i <= s.last; i++ {
 		y := s.byNode[i]
@@ -162,7 +169,7 @@ func (s *search) line() {
 			continue
 		}
 		s.byNode[i] = nil
-		s.yards = append(s.yards, y)
+		s.hosts = append(s.hosts, y)
 		if s.suffices(y, vacancy{y.free, y.left}) {
 			s.room++
 		} else {
@@ -172,14 +179,14 @@ func (s *search) line() {
 }
 
 // victims is the cheapest set that frees enough, if it is better than another.
-func (s *search) victims(than *victims) *victims {
+func (s *search) victims(than *victimSet) *victimSet {
 	if !s.enoughOfAll() {
 		return nil
 	}
 	if len(s.cands) <= maxExact {
 		return s.exact(than)
 	}
-	s.e.Counts.CutSearches++
+	s.sel.truncated++
 	return s.oneByOne()
 }
 
@@ -225,12 +232,12 @@ func (s *search) inSegments() int {
 	return n
 }
 
-// leaves parts the yards by their leaves.
-func (s *search) leaves() iter.Seq[[]*yard] {
-	return func(yield func([]*yard) bool) {
-		for rest := s.yards; len(rest) > 0; {
+// leaves parts the hosts by their leaves.
+func (s *search) leaves() iter.Seq[[]*host] {
+	return func(yield func([]*host) bool) {
+		for rest := s.hosts; len(rest) > 0; {
 			n := 1
-			for n < len(rest) && sameLeaf(rest[n].node, rest[0].node) {
+			for n < len(rest) && placement.SameLeaf(rest[n].node, rest[0].node) {
 				n++
 			}
 			if !yield(rest[:n]) {
@@ -241,8 +248,8 @@ func (s *search) leaves() iter.Seq[[]*yard] {
 	}
 }
 
-// vacant is what a yard has once those are gone who are chosen.
-func (s *search) vacant(y *yard) vacancy {
+// vacant is what a host has once those are gone who are chosen.
+func (s *search) vacant(y *host) vacancy {
 	v := vacancy{y.free, y.left}
 	for _, g := range y.on {
 		if s.gone[g.cand] {
@@ -255,15 +262,15 @@ func (s *search) vacant(y *yard) vacancy {
 // may reports whether the tenant of a candidate keeps what is guaranteed to it
 // when that one is gone too.
 func (s *search) may(c int) bool {
-	gives, t := s.cands[c].gives, s.cands[c].run.tenant
+	gives, t := s.cands[c].Gives, s.cands[c].Run.Account()
 	if gives == 0 || t.Guaranteed == 0 {
 		return true
 	}
 	if _, known := s.lent[t]; !known {
 		if s.lent == nil {
-			s.lent = make(map[*tenant]int)
+			s.lent = make(map[*fairshare.Account]int)
 		}
-		s.lent[t] = s.e.lentTo(t)
+		s.lent[t] = s.borrowed(t)
 	}
 	return gives <= s.lent[t]
 }
@@ -271,13 +278,13 @@ func (s *search) may(c int) bool {
 // choose has a candidate go, or stay after all.
 func (s *search) choose(c int, gone bool) {
 	s.gone[c] = gone
-	if gives, t := s.cands[c].gives, s.cands[c].run.tenant; gives > 0 && t.Guaranteed > 0 {
+	if gives, t := s.cands[c].Gives, s.cands[c].Run.Account(); gives > 0 && t.Guaranteed > 0 {
 		s.lent[t] -= gives * (2*btoi(gone) - 1)
 	}
 }
 
 // exact weighs every set of candidates.
-func (s *search) exact(than *victims) *victims {
+func (s *search) exact(than *victimSet) *victimSet {
 	best := than
 	var try func(i int, loss float64)
 	try = func(i int, loss float64) {
@@ -285,10 +292,10 @@ func (s *search) exact(than *victims) *victims {
 			return
 		}
 		if s.enough() {
-			v := &victims{loss: loss}
+			v := &victimSet{loss: loss}
 			for c, gone := range s.gone {
 				if gone {
-					v.runs = append(v.runs, s.cands[c].run)
+					v.runs = append(v.runs, s.cands[c])
 				}
 			}
 			if v.better(best) {
@@ -301,7 +308,7 @@ func (s *search) exact(than *victims) *victims {
 				continue
 			}
 			s.choose(c, true)
-			try(c+1, loss+s.cands[c].loss)
+			try(c+1, loss+s.cands[c].Loss)
 			s.choose(c, false)
 		}
 	}
@@ -315,8 +322,8 @@ func (s *search) exact(than *victims) *victims {
 // oneByOne takes the cheapest nodes one after another; a gang that is stopped for
 // one is free of charge on the others. Who is not needed is spared in the end,
 // the dearest first.
-func (s *search) oneByOne() *victims {
-	for _, y := range s.yards {
+func (s *search) oneByOne() *victimSet {
+	for _, y := range s.hosts {
 		y.price = s.priceOf(y)
 	}
 	for n := 0; n < s.want; {
@@ -331,20 +338,20 @@ func (s *search) oneByOne() *victims {
 	return s.spare()
 }
 
-// take clears yards, all of them or none: a tenant may have too little to give back for
-// a whole segment. The yard that this shows at is not looked at again.
-func (s *search) take(yards []*yard) bool {
+// take clears hosts, all of them or none: a tenant may have too little to give back for
+// a whole segment. The host that this shows at is not looked at again.
+func (s *search) take(hosts []*host) bool {
 	var before []bool
-	if len(yards) > 1 {
+	if len(hosts) > 1 {
 		before = slices.Clone(s.gone)
 	}
-	for i, y := range yards {
+	for i, y := range hosts {
 		y.taken = true
 		s.clear(y)
 		if before == nil || s.suffices(y, s.vacant(y)) {
 			continue
 		}
-		for _, o := range yards[:i] {
+		for _, o := range hosts[:i] {
 			o.taken = false
 		}
 		s.restore(before)
@@ -369,23 +376,23 @@ func (s *search) restore(before []bool) {
 	}
 }
 
-// next is the cheapest yard, or those of the cheapest segment; nil where there is
+// next is the cheapest host, or those of the cheapest segment; nil where there is
 // none.
-func (s *search) next() []*yard {
+func (s *search) next() []*host {
 	if s.segment == 0 {
 		if best := s.cheapest(); best != nil {
-			return []*yard{best}
+			return []*host{best}
 		}
 		return nil
 	}
-	var best []*yard
+	var best []*host
 	least := math.Inf(1)
 	for leaf := range s.leaves() {
-		left := slices.DeleteFunc(slices.Clone(leaf), func(y *yard) bool { return y.taken })
+		left := slices.DeleteFunc(slices.Clone(leaf), func(y *host) bool { return y.taken })
 		if len(left) < s.segment {
 			continue
 		}
-		slices.SortStableFunc(left, func(a, b *yard) int { return cmp.Compare(a.price, b.price) })
+		slices.SortStableFunc(left, func(a, b *host) int { return cmp.Compare(a.price, b.price) })
 		left = left[:s.segment]
 		price := 0.0
 		for _, y := range left {
@@ -398,12 +405,12 @@ func (s *search) next() []*yard {
 	return best
 }
 
-// cheapest is the yard with the least price of those that are not taken; nil
+// cheapest is the host with the least price of those that are not taken; nil
 // where there is none.
-func (s *search) cheapest() *yard {
+func (s *search) cheapest() *host {
 	for {
-		var best *yard
-		for _, y := range s.yards {
+		var best *host
+		for _, y := range s.hosts {
 			if !y.taken && !math.IsInf(y.price, 1) && (best == nil || y.price < best.price) {
 				best = y
 			}
@@ -418,9 +425,9 @@ func (s *search) cheapest() *yard {
 	}
 }
 
-// priceOf is the least loss for which a yard has room, beside those that are gone
+// priceOf is the least loss for which a host has room, beside those that are gone
 // already.
-func (s *search) priceOf(y *yard) float64 {
+func (s *search) priceOf(y *host) float64 {
 	v := s.vacant(y)
 	price := 0.0
 	for _, g := range y.on {
@@ -429,7 +436,7 @@ func (s *search) priceOf(y *yard) float64 {
 		}
 		if !s.gone[g.cand] && s.may(g.cand) {
 			v = y.with(v, g)
-			price += s.cands[g.cand].loss
+			price += s.cands[g.cand].Loss
 		}
 	}
 	if s.suffices(y, v) {
@@ -438,8 +445,8 @@ func (s *search) priceOf(y *yard) float64 {
 	return math.Inf(1)
 }
 
-// clear has those of a yard go for whom that price is paid.
-func (s *search) clear(y *yard) {
+// clear has those of a host go for whom that price is paid.
+func (s *search) clear(y *host) {
 	v := s.vacant(y)
 	for _, g := range y.on {
 		if s.suffices(y, v) {
@@ -456,12 +463,12 @@ func (s *search) clear(y *yard) {
 	}
 }
 
-func (s *search) spare() *victims {
+func (s *search) spare() *victimSet {
 	room := s.room
 	for _, y := range s.crowded {
 		room += btoi(s.suffices(y, s.vacant(y)))
 	}
-	v := &victims{}
+	v := &victimSet{}
 	for i := len(s.cands) - 1; i >= 0; i-- {
 		if s.gone[i] {
 			room = s.spareOne(i, room)
@@ -469,15 +476,15 @@ func (s *search) spare() *victims {
 	}
 	for i, c := range s.cands {
 		if s.gone[i] {
-			v.runs = append(v.runs, c.run)
-			v.loss += c.loss
+			v.runs = append(v.runs, c)
+			v.loss += c.Loss
 		}
 	}
 	return v
 }
 
 // spareOne has a candidate stay if there is still room for all members then. So
-// many yards have room; it returns how many do after it.
+// many hosts have room; it returns how many do after it.
 func (s *search) spareOne(i, room int) int {
 	if s.segment > 0 {
 		s.gone[i] = false

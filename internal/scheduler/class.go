@@ -7,18 +7,20 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/queue"
 )
 
-// pile is the gangs of one shape that wait in one tier: once a tier holds all
-// its future starts, most of its shapes are known not to fit, and their gangs are
+// class is the gangs of one shape that wait in one tier: once a tier holds all
+// its reservations, most of its shapes are known not to fit, and their gangs are
 // passed over together.
-type pile struct {
-	shape  *shape
-	tier   *tier
-	stacks []*stack // by the name of their tenant
-	// tenants are those of the stacks: to compare shares, these need not be touched.
-	tenants []*tenant
-	// guaranteed counts the stacks of tenants to which GPUs are.
+type class struct {
+	shape     *shape
+	tier      *tier
+	subqueues []*subqueue // by the name of their tenant
+	// tenants are those of the subqueues: to compare shares, these need not be touched.
+	tenants []*fairshare.Account
+	// guaranteed counts the subqueues of tenants to which GPUs are.
 	guaranteed int
 	// least is no more than any of its gangs takes.
 	least time.Duration
@@ -29,19 +31,18 @@ type pile struct {
 	// fitted in, lostAt the decision, and spared the tenant that took it, if it was
 	// one.
 	lostIn, lostAt uint64
-	spared         *tenant
+	spared         *fairshare.Account
 	// triedIn is the decision in which no victims helped one of its gangs, behind the
 	// number of claims that were before that one.
 	triedIn uint64
 	behind  int
 }
 
-// stack is those of one tenant, by their places. In a decision, those before at
+// subqueue is those of one tenant, by their places. In a decision, those before the cursor
 // have had their turn, or would not start in it.
-type stack struct {
-	tenant  *tenant
-	waiters []*waiter
-	at      int
+type subqueue struct {
+	tenant *fairshare.Account
+	queue.Queue[*waiter]
 	// ids are those of the waiters: all are told of at once, as a rule. Own counts
 	// those who have a code of their own, and judged is the decision in which one was
 	// last looked at by itself.
@@ -50,24 +51,24 @@ type stack struct {
 	judged uint64
 }
 
-// told lists the gangs to which the code of their pile is news in a decision.
-func (p *pile) told(decision uint64) []gang.ID {
+// told lists the gangs to which the code of their class is news in a decision.
+func (p *class) told(decision uint64) []gang.ID {
 	n := 0
-	for _, s := range p.stacks {
+	for _, s := range p.subqueues {
 		n += len(s.ids)
 	}
 	out := make([]gang.ID, 0, n)
-	for _, s := range p.stacks {
+	for _, s := range p.subqueues {
 		out = s.told(out, decision)
 	}
 	return out
 }
 
-func (s *stack) told(out []gang.ID, decision uint64) []gang.ID {
+func (s *subqueue) told(out []gang.ID, decision uint64) []gang.ID {
 	if s.own == 0 && s.judged != decision {
 		return append(out, s.ids...)
 	}
-	for _, w := range s.waiters {
+	for _, w := range s.All() {
 		if !w.own && w.judged != decision {
 			out = append(out, w.ID)
 		}
@@ -75,72 +76,64 @@ func (s *stack) told(out []gang.ID, decision uint64) []gang.ID {
 	return out
 }
 
-func (s *stack) find(seq uint64) (int, bool) {
-	return slices.BinarySearchFunc(s.waiters, seq, func(w *waiter, seq uint64) int { return cmp.Compare(w.Seq, seq) })
+func (p *class) find(tenant string) (int, bool) {
+	return slices.BinarySearchFunc(p.subqueues, tenant, func(s *subqueue, name string) int { return cmp.Compare(s.tenant.Name, name) })
 }
 
-func (p *pile) find(tenant string) (int, bool) {
-	return slices.BinarySearchFunc(p.stacks, tenant, func(s *stack, name string) int { return cmp.Compare(s.tenant.Name, name) })
-}
-
-// pile puts a gang among those of its shape.
-func (t *tier) pile(w *waiter) {
-	var p *pile
-	for _, o := range w.shape.piles {
+// joinClass puts a gang among those of its shape.
+func (t *tier) joinClass(w *waiter) {
+	var p *class
+	for _, o := range w.shape.classes {
 		if o.tier == t {
 			p = o
 		}
 	}
 	if p == nil {
-		p = &pile{shape: w.shape, tier: t, least: w.shortest}
-		w.shape.piles = append(w.shape.piles, p)
-		t.piles = append(t.piles, p)
+		p = &class{shape: w.shape, tier: t, least: w.shortest}
+		w.shape.classes = append(w.shape.classes, p)
+		t.classes = append(t.classes, p)
 	}
 	at, found := p.find(w.tenant.Name)
 	if !found {
-		p.stacks, p.tenants = slices.Insert(p.stacks, at, &stack{tenant: w.tenant}), slices.Insert(p.tenants, at, w.tenant)
+		p.subqueues, p.tenants = slices.Insert(p.subqueues, at, &subqueue{tenant: w.tenant}), slices.Insert(p.tenants, at, w.tenant)
 		p.guaranteed += btoi(w.tenant.Guaranteed > 0)
 	}
 	p.least = min(p.least, w.shortest)
-	s := p.stacks[at]
-	w.pile, w.stack = p, s
-	i, _ := s.find(w.Seq)
-	s.waiters, s.ids = slices.Insert(s.waiters, i, w), slices.Insert(s.ids, i, w.ID)
+	s := p.subqueues[at]
+	w.class, w.subqueue = p, s
+	s.ids = slices.Insert(s.ids, s.Insert(w.Seq, w, w.shortest), w.ID)
 	s.own += btoi(w.own)
 }
 
-// unpile takes a gang from among those of its shape.
-func (t *tier) unpile(w *waiter) {
-	p, s := w.pile, w.stack
+// leaveClass takes a gang from among those of its shape.
+func (t *tier) leaveClass(w *waiter) {
+	p, s := w.class, w.subqueue
 	s.own -= btoi(w.own)
-	w.code, w.own, w.pile, w.stack = w.told(), true, nil, nil
-	i, _ := s.find(w.Seq)
-	s.waiters, s.ids = slices.Delete(s.waiters, i, i+1), slices.Delete(s.ids, i, i+1)
-	if i < s.at {
-		s.at--
-	}
-	if len(s.waiters) > 0 {
+	w.code, w.own, w.class, w.subqueue = w.told(), true, nil, nil
+	i := s.Remove(w.Seq)
+	s.ids = slices.Delete(s.ids, i, i+1)
+	if len(s.All()) > 0 {
 		return
 	}
 	at, _ := p.find(w.tenant.Name)
-	p.stacks, p.tenants = slices.Delete(p.stacks, at, at+1), slices.Delete(p.tenants, at, at+1)
+	p.subqueues, p.tenants = slices.Delete(p.subqueues, at, at+1), slices.Delete(p.tenants, at, at+1)
 	p.guaranteed -= btoi(w.tenant.Guaranteed > 0)
-	if len(p.stacks) == 0 {
-		same := func(o *pile) bool { return o == p }
-		w.shape.piles = slices.DeleteFunc(w.shape.piles, same)
-		t.piles = slices.DeleteFunc(t.piles, same)
+	if len(p.subqueues) == 0 {
+		same := func(o *class) bool { return o == p }
+		w.shape.classes = slices.DeleteFunc(w.shape.classes, same)
+		t.classes = slices.DeleteFunc(t.classes, same)
 	}
 }
 
-// heads are the piles of a tier with the gang of each whose turn is next, as a
+// heads are the classes of a tier with the gang of each whose turn is next, as a
 // heap: the least share of a tenant first, then the place.
 type heads []head
 
 type head struct {
-	pile  *pile
-	stack *stack
-	first *waiter
-	share float64 // of its tenant, which may have grown since
+	class    *class
+	subqueue *subqueue
+	first    *waiter
+	share    float64 // of its tenant, which may have grown since
 }
 
 func (h heads) Len() int { return len(h) }
@@ -159,7 +152,7 @@ func (h *heads) Pop() any {
 	return x
 }
 
-// firstHopeful is first for a tier that holds all its future starts: of the gangs
+// firstHopeful is first for a tier that holds all its reservations: of the gangs
 // that might start, the one whose turn is next.
 func (o *order) firstHopeful(t *tier) *waiter {
 	if o.hopeful != t {
@@ -171,7 +164,7 @@ func (o *order) firstHopeful(t *tier) *waiter {
 		w := top.first
 		fresh := top.share == o.e.shareOf(w)
 		if fresh {
-			top.stack.at++
+			top.subqueue.Advance()
 		}
 		if o.best(top) {
 			heap.Fix(&o.heads, 0)
@@ -188,59 +181,56 @@ func (o *order) firstHopeful(t *tier) *waiter {
 // gather makes the heads of a tier.
 func (o *order) gather(t *tier) {
 	o.heads = o.heads[:0]
-	for _, p := range t.piles {
+	for _, p := range t.classes {
 		o.e.despair(p)
-		for _, s := range p.stacks {
-			s.at = 0
+		for _, s := range p.subqueues {
+			s.Rewind()
 		}
-		if h := (head{pile: p}); o.best(&h) {
+		if h := (head{class: p}); o.best(&h) {
 			o.heads = append(o.heads, h)
 		}
 	}
 	heap.Init(&o.heads)
 }
 
-// best finds whose turn is next of a pile, and reports whether there is anybody.
+// best finds whose turn is next of a class, and reports whether there is anybody.
 func (o *order) best(h *head) bool {
 	h.first = nil
-	if o.e.dead(h.pile) {
+	if o.e.dead(h.class) {
 		return false
 	}
-	for i, t := range h.pile.tenants {
-		if h.first != nil && t.overtaken == 0 && o.e.share(t) > h.share {
+	for i, t := range h.class.tenants {
+		if h.first != nil && t.Overtaken == 0 && o.e.share(t) > h.share {
 			continue // whichever of its gangs is next
 		}
-		s := h.pile.stacks[i]
-		for s.at < len(s.waiters) && s.waiters[s.at].round == o.e.round {
-			s.at++
-		}
-		if s.at == len(s.waiters) {
+		s := h.class.subqueues[i]
+		w, found := s.Seek(func(w *waiter) bool { return w.round == o.e.round })
+		if !found {
 			continue
 		}
-		w := s.waiters[s.at]
 		share := o.e.shareOf(w)
 		if h.first == nil || share < h.share || share == h.share && w.Seq < h.first.Seq {
-			h.stack, h.first, h.share = s, w, share
+			h.subqueue, h.first, h.share = s, w, share
 		}
 	}
 	return h.first != nil
 }
 
 // despair notes that nobody's end could make room for a shape.
-func (e *Engine) despair(p *pile) {
+func (e *Engine) despair(p *class) {
 	if p.shape.failed != e.room || !e.preempts(p.tier) || p.shape.futile[p.tier] == e.stand() {
 		return
 	}
 	for _, z := range p.shape.sizes {
-		if z.perNode > 0 && z.missing == "" && e.mayFree(p.tier, z) {
+		if z.PerNode > 0 && z.Missing == "" && e.potentialOf(p.tier).MayFree(z) {
 			return
 		}
 	}
 	p.shape.futile[p.tier] = e.stand()
 }
 
-// dead reports whether no gang of a pile could start, whoever were stopped.
-func (e *Engine) dead(p *pile) bool {
+// dead reports whether no gang of a class could start, whoever were stopped.
+func (e *Engine) dead(p *class) bool {
 	s := p.shape
 	if s.longRound == e.round && p.least >= s.long {
 		return true
@@ -263,7 +253,7 @@ func (e *Engine) capped(w *waiter) bool {
 	}
 	least := most + 1
 	for _, z := range w.shape.sizes {
-		least = min(least, z.gpus())
+		least = min(least, z.GPUs())
 	}
-	return w.tenant.running+w.tenant.planned+least > most
+	return w.tenant.Running+w.tenant.Planned+least > most
 }

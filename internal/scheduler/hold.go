@@ -18,7 +18,7 @@ func (ev Hold) apply(e *Engine) error {
 		e.callOff(w.plan)
 	}
 	e.forgetPlace(w)
-	e.called++ // what it had a claim to is there for others
+	e.called++ // what it had a reservation on is there for others
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package scheduler
+package placement
 
 import (
 	"cmp"
@@ -23,21 +23,21 @@ var aims = []aim{{true, true}, {false, true}, {true, false}, {false, false}}
 
 // within places the request inside one of the domains that suffice: the first
 // of those where the best aim can be met.
-func (e *Engine) within(r request, found []*choice) (gang.Placement, *choice) {
+func (pl *Placer) within(r Request, found []*choice) (gang.Placement, *choice) {
 	order := (*choice).compare
-	if e.cfg.Policy.NoTopology {
+	if pl.options.FirstFit {
 		order = func(a, b *choice) int { return cmp.Compare(a.first(), b.first()) }
 	}
 	// Mostly the first will do: then the others need no order.
 	if c := slices.MinFunc(found, order); len(found) > 1 {
-		if p := e.placeIn(c, r, aims[0]); p != nil {
+		if p := pl.placeIn(c, r, aims[0]); p != nil {
 			return p, c
 		}
 	}
 	slices.SortStableFunc(found, order)
 	for _, aim := range aims {
 		for _, c := range found {
-			if p := e.placeIn(c, r, aim); p != nil {
+			if p := pl.placeIn(c, r, aim); p != nil {
 				return p, c
 			}
 		}
@@ -46,13 +46,13 @@ func (e *Engine) within(r request, found []*choice) (gang.Placement, *choice) {
 }
 
 // placeIn places the request inside one domain that suffices, if the aim can be met there.
-func (e *Engine) placeIn(c *choice, r request, aim aim) gang.Placement {
+func (pl *Placer) placeIn(c *choice, r Request, aim aim) gang.Placement {
 	if c.nodes == nil {
 		own := r
-		own.warm = c.warm
-		c.nodes = e.eligible(c.domain, own, c.model, cluster.Free)
-		if r.segment > 0 {
-			c.nodes = wholeSegments(c.nodes, r.segment)
+		own.Warm = c.warm
+		c.nodes = pl.Eligible(c.domain, own, c.model, cluster.Free)
+		if r.Segment > 0 {
+			c.nodes = wholeSegments(c.nodes, r.Segment)
 		}
 	}
 	return c.place(r, aim)
@@ -65,7 +65,7 @@ func (c *choice) first() int {
 	return c.domain.First()
 }
 
-func (c *choice) place(r request, aim aim) gang.Placement {
+func (c *choice) place(r Request, aim aim) gang.Placement {
 	if !aim.rail {
 		return c.anyIndexes(r, aim.island)
 	}
@@ -74,7 +74,7 @@ func (c *choice) place(r request, aim aim) gang.Placement {
 		offers = []offer{c.warmOf}
 	}
 	for _, offer := range offers {
-		if p := c.onOneRail(r, masks(c.nodes, r.perNode, aim.island, offer), aim.island); p != nil {
+		if p := c.onOneRail(r, masks(c.nodes, r.PerNode, aim.island, offer), aim.island); p != nil {
 			return p
 		}
 	}
@@ -95,20 +95,20 @@ func (c *choice) warmOf(n *cluster.Node, k int, island bool) []cluster.Mask {
 
 // onOneRail looks for the set of GPU indexes among masks that enough nodes have
 // free, so that rank i of each member sits on the same rail.
-func (c *choice) onOneRail(r request, masks []cluster.Mask, island bool) gang.Placement {
+func (c *choice) onOneRail(r Request, masks []cluster.Mask, island bool) gang.Placement {
 	var best []*cluster.Node
 	var bestMask cluster.Mask
 	for _, mask := range masks {
 		fit := filter(c.nodes, func(n *cluster.Node) bool {
 			return n.Free().Has(mask) && (!island || inOneIsland(n, mask)) && (c.warm == "" || n.Warm(c.warm, mask))
 		})
-		if r.segment > 0 {
-			fit = wholeSegments(fit, r.segment)
+		if r.Segment > 0 {
+			fit = wholeSegments(fit, r.Segment)
 		}
-		if len(fit) < r.members {
+		if len(fit) < r.Members {
 			continue
 		}
-		picked := pick(c.domain, fit, r.members, c.lanes(func(*cluster.Node) cluster.Mask { return mask }))
+		picked := pick(c.domain, fit, r.Members, c.lanes(func(*cluster.Node) cluster.Mask { return mask }))
 		if best == nil || compactness(picked, mask).compare(compactness(best, bestMask)) < 0 {
 			best, bestMask = picked, mask
 		}
@@ -116,29 +116,29 @@ func (c *choice) onOneRail(r request, masks []cluster.Mask, island bool) gang.Pl
 	if best == nil {
 		return nil
 	}
-	return placement(best, func(*cluster.Node) cluster.Mask { return bestMask })
+	return membersOn(best, func(*cluster.Node) cluster.Mask { return bestMask })
 }
 
 // anyIndexes lets each member have indexes of its own.
-func (c *choice) anyIndexes(r request, island bool) gang.Placement {
+func (c *choice) anyIndexes(r Request, island bool) gang.Placement {
 	from := masksOf
 	if c.warm != "" {
 		from = c.warmOf
 	}
 	best := func(n *cluster.Node) cluster.Mask {
-		for _, m := range from(n, r.perNode, island) {
+		for _, m := range from(n, r.PerNode, island) {
 			return m
 		}
 		return 0
 	}
 	fit := filter(c.nodes, func(n *cluster.Node) bool { return best(n) != 0 })
-	if r.segment > 0 {
-		fit = wholeSegments(fit, r.segment)
+	if r.Segment > 0 {
+		fit = wholeSegments(fit, r.Segment)
 	}
-	if len(fit) < r.members {
+	if len(fit) < r.Members {
 		return nil
 	}
-	return placement(pick(c.domain, fit, r.members, c.lanes(best)), best)
+	return membersOn(pick(c.domain, fit, r.Members, c.lanes(best)), best)
 }
 
 // lanes tells the nodes where a member would find a runner that is up; nil where
@@ -150,7 +150,7 @@ func (c *choice) lanes(gpus func(*cluster.Node) cluster.Mask) func(*cluster.Node
 	return func(n *cluster.Node) bool { return n.Warm(c.runner, gpus(n)) }
 }
 
-func placement(nodes []*cluster.Node, gpus func(*cluster.Node) cluster.Mask) gang.Placement {
+func membersOn(nodes []*cluster.Node, gpus func(*cluster.Node) cluster.Mask) gang.Placement {
 	p := make(gang.Placement, len(nodes))
 	for i, n := range nodes {
 		p[i] = gang.Member{Node: n.ID, GPUs: gpus(n).Indexes()}

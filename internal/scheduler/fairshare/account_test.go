@@ -1,0 +1,29 @@
+package fairshare
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestUsageDecaysByHalfLifeAndIsWeighted(t *testing.T) {
+	l, now := NewLedger([]Tenant{{Name: "a", Weight: 2}}, time.Hour), time.Unix(0, 0)
+	l.Advance(now)
+	a := l.Account("a")
+	a.Running = 8
+	l.Advance(now.Add(time.Hour))
+	if got := a.Usage(0); got != (8+4)/2 {
+		t.Errorf("after running for a half-life: %g", got)
+	}
+	a.Running = 0
+	l.Advance(now.Add(2 * time.Hour))
+	if got := a.Usage(0); got != 1 {
+		t.Errorf("after idling for a half-life: %g", got)
+	}
+}
+
+func TestMaxMinRedistributesUnusedShares(t *testing.T) {
+	if got := MaxMin([]Want{{100, 1}, {4, 1}, {100, 3}}, 44); !slices.Equal(got, []float64{10, 4, 30}) {
+		t.Errorf("shares %v", got)
+	}
+}

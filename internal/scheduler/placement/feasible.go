@@ -1,0 +1,187 @@
+package placement
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// LargestNode is the most GPUs that a node has which the gang may use; 0 where
+// there is no node.
+func (pl *Placer) LargestNode(s *gang.Spec) int {
+	largest := 0
+	for _, model := range pl.ModelsFor(Request{GPU: s.GPU}) {
+		for k := cluster.MaxGPUsPerNode; k > largest; k-- {
+			if pl.cluster.Root().NodesWith(cluster.Total, model, k) > 0 {
+				largest = k
+			}
+		}
+	}
+	return largest
+}
+
+// ModelsFor lists those that would do.
+func (pl *Placer) ModelsFor(r Request) []string {
+	if r.GPU != "" {
+		return []string{r.GPU}
+	}
+	return pl.cluster.Models()
+}
+
+// EverFits reports whether the cluster could run the request with everything
+// in order and idle; couldRun whether it could with what is in order now.
+func (pl *Placer) EverFits(r Request) bool { return pl.Fits(r.anywhere(), cluster.Total) }
+
+func (pl *Placer) CouldRun(r Request) bool {
+	return r.PerNode > 0 && pl.Fits(r.anywhere(), cluster.Usable)
+}
+
+// Fits reports whether a domain that is wide enough suffices.
+func (pl *Placer) Fits(r Request, v cluster.View) bool {
+	if r.Missing != "" {
+		return false
+	}
+	for _, model := range pl.ModelsFor(r) {
+		if len(pl.sufficient(r, model, r.Require, v)) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Relax drops what is to be avoided where the gang could not run without it.
+func (pl *Placer) Relax(r Request) Request {
+	if len(r.Avoid) > 0 && !pl.Fits(r, cluster.Usable) {
+		r.Avoid = nil
+	}
+	return r
+}
+
+// Leaf returns the domain of the narrowest level that the node is in.
+func (pl *Placer) Leaf(n *cluster.Node) *cluster.Domain {
+	if levels := len(pl.cluster.Levels()); levels > 0 {
+		return n.Domain(levels - 1)
+	}
+	return pl.cluster.Root()
+}
+
+// sufficient lists the domains of a level that have enough nodes for the whole
+// request; -1 is the cluster.
+func (pl *Placer) sufficient(r Request, model string, level int, v cluster.View) []*cluster.Domain {
+	var out []*cluster.Domain
+	willing := r // to run anywhere: of the nodes that it avoids, all may be in one domain
+	willing.Avoid = nil
+	exact := pl.Exact(&willing, model)
+	pl.Descend(pl.cluster.Root(), -1, level, func(d *cluster.Domain) bool {
+		return d.NodesWith(v, model, r.PerNode) >= r.Members
+	}, func(d *cluster.Domain) {
+		if exact && d.NodesWith(v, model, r.PerNode)-len(r.Avoid) >= r.Members || r.holds(pl.Eligible(d, r, model, v)) {
+			out = append(out, d)
+		}
+	})
+	return out
+}
+
+// Exact requests are answered by the counts of the domains alone.
+func (pl *Placer) Exact(r *Request, model string) bool {
+	return (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model) && len(r.Avoid) == 0 && r.Segment == 0 && r.Warm == "" && (!r.NoSpot || pl.cluster.Spots() == 0)
+}
+
+// Scarce reports whether nodes may run out of CPU or memory for the request
+// before they run out of GPUs.
+func (pl *Placer) Scarce(r *Request, model string) bool {
+	return r.Need != gang.Need{} && (pl.cluster.Tight(model) > 0 || !pl.cluster.Expects(r.Need, r.PerNode))
+}
+
+// wholeSegments leaves out of each domain of the narrowest level the nodes that
+// make no whole segment: those with the most room.
+func wholeSegments(fit []*cluster.Node, segment int) []*cluster.Node {
+	var out []*cluster.Node
+	for len(fit) > 0 {
+		n := 1
+		for n < len(fit) && SameLeaf(fit[n], fit[0]) {
+			n++
+		}
+		leaf := slices.Clone(fit[:n])
+		slices.SortStableFunc(leaf, func(a, b *cluster.Node) int {
+			return cmp.Or(cmp.Compare(a.Free().Count(), b.Free().Count()), cmp.Compare(a.Faults(), b.Faults()))
+		})
+		leaf = leaf[:n/segment*segment]
+		slices.SortFunc(leaf, func(a, b *cluster.Node) int { return cmp.Compare(a.Index(), b.Index()) })
+		out = append(out, leaf...)
+		fit = fit[n:]
+	}
+	return out
+}
+
+func SameLeaf(a, b *cluster.Node) bool {
+	last := len(a.Domains) - 1
+	return last < 0 || a.Domain(last) == b.Domain(last)
+}
+
+// Descend visits the domains of a level, below those that pass.
+func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.Domain) bool, visit func(*cluster.Domain)) {
+	if !pass(d) {
+		return
+	}
+	if at == level {
+		visit(d)
+		return
+	}
+	for _, k := range d.Children() {
+		pl.Descend(k, at+1, level, pass, visit)
+	}
+}
+
+// Eligible lists the nodes of a domain that could each take a member.
+func (pl *Placer) Eligible(d *cluster.Domain, r Request, model string, v cluster.View) []*cluster.Node {
+	return appendEligible(make([]*cluster.Node, 0, d.NodesWith(v, model, r.PerNode)), d, r, model, v)
+}
+
+func appendEligible(out []*cluster.Node, d *cluster.Domain, r Request, model string, v cluster.View) []*cluster.Node {
+	var walk func(*cluster.Domain)
+	walk = func(d *cluster.Domain) {
+		if d.NodesWith(v, model, r.PerNode) == 0 {
+			return
+		}
+		for _, k := range d.Children() {
+			walk(k)
+		}
+		for _, n := range d.Nodes() {
+			if n.Model == model && n.MemoryMiB >= r.MemoryMiB && n.In(v).Count() >= r.PerNode && r.Accepts(n, v) {
+				out = append(out, n)
+			}
+		}
+	}
+	walk(d)
+	return out
+}
+
+// InSegments leaves out of a placement the members that make no whole segment in their
+// domain of the narrowest level.
+func (pl *Placer) InSegments(p gang.Placement, segment int) gang.Placement {
+	var out gang.Placement
+	for len(p) > 0 {
+		n := 1
+		for n < len(p) && SameLeaf(pl.cluster.Node(p[n].Node), pl.cluster.Node(p[0].Node)) {
+			n++
+		}
+		out = append(out, p[:n/segment*segment]...)
+		p = p[n:]
+	}
+	return out
+}
+
+// LevelOf is the narrowest level with a domain that has all members; -1 where only
+// the cluster has.
+func (pl *Placer) LevelOf(p gang.Placement) int {
+	level, first := len(pl.cluster.Levels())-1, pl.cluster.Node(p[0].Node)
+	for ; level >= 0; level-- {
+		if !slices.ContainsFunc(p, func(m gang.Member) bool { return pl.cluster.Node(m.Node).Domain(level) != first.Domain(level) }) {
+			break
+		}
+	}
+	return level
+}

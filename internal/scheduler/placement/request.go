@@ -1,0 +1,103 @@
+package placement
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Request is what placement needs to know of a gang.
+type Request struct {
+	Members   int
+	PerNode   int
+	GPU       string // empty for any one model
+	MemoryMiB int
+	Need      gang.Need // of each member, beside GPUs
+	Require   int       // level within one domain of which all must lie; -1: the cluster
+	Narrowest int       // the level at which the search begins
+	Warm      string    // a model that all members must find in memory
+	Avoid     []string
+	// Segment is a number of members that share a domain of the narrowest level;
+	// 0 for none. noSpot keeps off nodes that may be taken away.
+	Segment int
+	NoSpot  bool
+	// Missing is a level that is required and that the cluster no longer has.
+	Missing string
+}
+
+// Result is where a gang could start now.
+type Result struct {
+	Members gang.Placement
+	Size    Size
+	GPU     string // model
+	Warm    bool   // all members are
+	End     int64  // when it should be over
+}
+
+// Timing tells how long a gang takes on a candidate placement.
+type Timing struct {
+	Now   time.Time
+	Model string // whose weights it needs
+	// Load is the startup time on cold GPUs. A checkpoint restore runs in parallel.
+	Load, Restore time.Duration
+	// Work is the remaining run time at the preferred size and speed 1.
+	Work  time.Duration
+	Speed map[string]float64 // by GPU model; 1 if absent
+}
+
+// Size is one that a gang can run at: what placement needs to know of it, and
+// its run time, as a multiple of that at the preferred size.
+type Size struct {
+	Request
+	Slower float64
+}
+
+// anywhere is the request without anything that is to be avoided.
+func (r Request) anywhere() Request {
+	r.Avoid = nil
+	return r
+}
+
+// holds reports whether nodes, each of which could take a member, are enough.
+func (r Request) holds(fit []*cluster.Node) bool {
+	if r.Segment == 0 {
+		return len(fit) >= r.Members
+	}
+	return len(wholeSegments(fit, r.Segment)) >= r.Members
+}
+
+// Accepts reports whether the request may have members on a node, however many
+// GPUs the view shows there.
+func (r Request) Accepts(n *cluster.Node, v cluster.View) bool {
+	return n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || n.HasWarm(r.Warm, r.PerNode))
+}
+
+// Startup is the time from a start to the first step.
+func (t Timing) Startup(warm bool) time.Duration {
+	if warm {
+		return t.Restore
+	}
+	return max(t.Load, t.Restore)
+}
+
+// RunTime is the run time at a size on a GPU model, excluding startup.
+func (t Timing) RunTime(z Size, gpu string) time.Duration {
+	speed, has := t.Speed[gpu]
+	if !has {
+		speed = 1
+	}
+	return time.Duration(math.Ceil(float64(t.Work) * z.Slower / speed))
+}
+
+// warmModel is the model if a warm start saves time, and otherwise empty.
+func (t Timing) warmModel() string {
+	if t.Load > 0 {
+		return t.Model
+	}
+	return ""
+}
+
+func (z Size) GPUs() int { return z.Members * z.PerNode }

@@ -1,0 +1,236 @@
+package preemption
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+const (
+	// maxExact is the number of candidates of a domain up to which every set of
+	// victims is weighed. Beyond it the cheapest nodes are taken one by one, and
+	// what is not needed is spared again.
+	maxExact = 12
+	// maxRepairs bounds how often a plan is made again without a victim that it
+	// turned out not to need.
+	maxRepairs = 8
+)
+
+// Candidate is a run that may be stopped for another gang.
+type Candidate struct {
+	Run  Run
+	Loss float64 // GPU-seconds
+	// Gives is how many GPUs, or more, its tenant gives back with it; 0 where it
+	// may be stopped whatever that tenant is left with.
+	Gives int
+}
+
+// victimSet is a set of candidates with what it costs.
+type victimSet struct {
+	runs []Candidate
+	loss float64
+}
+
+// Query describes one search for victims.
+type Query struct {
+	Timing placement.Timing
+	Size   placement.Size
+	// End is the latest time at which the preemptor would finish, in Unix nanoseconds.
+	End int64
+	// Domains lists the domains worth searching for a GPU model.
+	Domains func(model string) []*cluster.Domain
+	// Candidates lists the preemptible runs, cheapest first.
+	Candidates func() []Candidate
+	// Borrowed returns how many GPUs a tenant holds beyond its guarantee.
+	Borrowed func(*fairshare.Account) int
+	// Veto returns a victim that the proposed plan must not stop, or nil.
+	Veto func([]Candidate, *placement.Result) Run
+}
+
+// leaving is what the end of a candidate frees on one node.
+type leaving struct {
+	*Candidate
+	seat *Holding
+	gpus cluster.Mask
+}
+
+// Holding is what one member occupies on its node.
+type Holding struct {
+	Node *cluster.Node
+	GPUs cluster.Mask
+	Need gang.Need
+}
+
+// Run is a running gang, as victim selection sees it.
+type Run interface {
+	// Started returns the start time and the arrival number, which break ties.
+	Started() (time.Time, uint64)
+	Account() *fairshare.Account
+	Placement() gang.Placement
+	// Holding returns nil for a member that has released its GPUs.
+	Holding(member int) *Holding
+}
+
+// Compare prefers less loss, then the younger.
+func (c Candidate) Compare(o Candidate) int {
+	if by := cmp.Compare(c.Loss, o.Loss); by != 0 {
+		return by
+	}
+	began, seq := c.Run.Started()
+	otherBegan, otherSeq := o.Run.Started()
+	return cmp.Or(otherBegan.Compare(began), cmp.Compare(seq, otherSeq))
+}
+
+// better prefers less loss, then fewer, then younger victims.
+func (v *victimSet) better(o *victimSet) bool {
+	if o == nil {
+		return true
+	}
+	return cmp.Or(cmp.Compare(v.loss, o.loss), cmp.Compare(len(v.runs), len(o.runs)), -v.age().Compare(o.age())) < 0
+}
+
+// age is when the oldest of them began: of two sets the one whose oldest is
+// younger.
+func (v *victimSet) age() time.Time {
+	var oldest time.Time
+	for _, c := range v.runs {
+		if began, _ := c.Run.Started(); oldest.IsZero() || began.Before(oldest) {
+			oldest = began
+		}
+	}
+	return oldest
+}
+
+// ChooseVictims returns the victims with the least loss and the placement they free, or
+// nil if no set suffices. truncated counts the searches that reached a limit.
+func (sel *Selector) ChooseVictims(q *Query) (chosen []Candidate, at *placement.Result, truncated uint64) {
+	sel.truncated = 0
+	var best *victimSet
+	for _, model := range sel.placer.ModelsFor(q.Size.Request) {
+		domains := q.Domains(model)
+		if len(domains) == 0 {
+			continue
+		}
+		in := sel.byDomain(q.Size.Request, model, domains, q.Candidates(), q.End)
+		for i, d := range domains {
+			if v, f := sel.cheapestIn(q, d, model, in[i], best); f != nil {
+				best, chosen, at = v, v.runs, f
+			}
+		}
+	}
+	return chosen, at, sel.truncated
+}
+
+// cheapestIn looks for victims in one domain, that are better than others.
+func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from []leaving, than *victimSet) (*victimSet, *placement.Result) {
+	for range maxRepairs {
+		if len(from) == 0 {
+			return nil, nil
+		}
+		v := sel.newSearch(q, d, model, from).victims(than)
+		if v == nil || !v.better(than) {
+			return nil, nil
+		}
+		v, f := sel.verify(q, v)
+		if f == nil || !v.better(than) {
+			return nil, nil
+		}
+		needs := q.Veto(v.runs, f)
+		if needs == nil {
+			return v, f
+		}
+		from = slices.DeleteFunc(from, func(l leaving) bool { return l.Run == needs })
+	}
+	sel.truncated++
+	return nil, nil
+}
+
+// byDomain parts what runs would leave, on nodes that would do, by those of the
+// domains of the level that is required that are looked at: cheapest first. Nodes
+// that will be out of use before an end would not do.
+func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, end int64) [][]leaving {
+	places := make(map[*cluster.Domain]int)
+	if r.Require >= 0 {
+		for i, d := range domains {
+			places[d] = i
+		}
+	}
+	in := func(s *Holding) (place int, is bool) {
+		if s == nil || r.Require < 0 {
+			return 0, s != nil
+		}
+		place, is = places[s.Node.Domain(r.Require)]
+		return place, is
+	}
+	out := make([][]leaving, len(domains))
+	for i := range all {
+		for member := range all[i].Run.Placement() {
+			s := all[i].Run.Holding(member)
+			d, is := in(s)
+			if !is || s.Node.Model != model || s.Node.MemoryMiB < r.MemoryMiB || s.Node.Usable().Count() < r.PerNode || !r.Accepts(s.Node, cluster.Usable) {
+				continue
+			}
+			if gpus := s.GPUs & s.Node.Usable() &^ sel.calendar.Timeline(s.Node).Reserved(); gpus != 0 && !sel.calendar.Timeline(s.Node).HitsWindow(end) {
+				out[d] = append(out[d], leaving{&all[i], s, gpus})
+			}
+		}
+	}
+	return out
+}
+
+// verify places the gang on what the victims leave, and spares those that it
+// does not need.
+func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Result) {
+	var f *placement.Result
+	for range maxRepairs {
+		mark := sel.cluster.Mark()
+		for _, c := range v.runs {
+			sel.Vacate(c.Run)
+		}
+		sel.calendar.Fence(reservation.Never)
+		sel.calendar.FenceWindows(q.End)
+		f = sel.placer.Place(q.Timing, q.Size)
+		sel.cluster.Rollback(mark)
+		if f == nil {
+			return v, nil
+		}
+		needed := slices.DeleteFunc(slices.Clone(v.runs), func(c Candidate) bool { return !sel.overlaps(c.Run.Placement(), f.Members) })
+		if len(needed) == len(v.runs) {
+			return v, f
+		}
+		v = &victimSet{runs: needed}
+		for _, c := range needed {
+			v.loss += c.Loss
+		}
+	}
+	sel.truncated++
+	return v, f
+}
+
+// Vacate frees, within a trial, what a run holds.
+func (sel *Selector) Vacate(r Run) {
+	for member := range r.Placement() {
+		if s := r.Holding(member); s != nil {
+			sel.cluster.Release(s.Node, s.GPUs, s.Need)
+		}
+	}
+}
+
+// overlaps reports whether two placements share GPUs, or a node on which their
+// CPU and memory may be what is short.
+func (sel *Selector) overlaps(a, b gang.Placement) bool {
+	for _, m := range a {
+		for _, o := range b {
+			if m.Node == o.Node && (cluster.MaskOf(m.GPUs)&cluster.MaskOf(o.GPUs) != 0 || sel.cluster.Node(m.Node).Tight()) {
+				return true
+			}
+		}
+	}
+	return false
+}

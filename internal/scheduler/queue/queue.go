@@ -1,0 +1,71 @@
+// Package queue keeps pending gangs in arrival order, with a cursor for a scheduling pass.
+package queue
+
+import (
+	"slices"
+	"time"
+)
+
+// Queue holds items ordered by arrival number. The zero value is an empty queue.
+type Queue[T any] struct {
+	items []T
+	seqs  []uint64
+	// runTimes is separate from items so that SkipLong reads contiguous memory.
+	runTimes []time.Duration
+	cursor   int
+}
+
+// Insert adds an item with a lower bound on its run time, and returns its index.
+func (q *Queue[T]) Insert(seq uint64, item T, runTime time.Duration) int {
+	i, _ := slices.BinarySearch(q.seqs, seq)
+	q.items = slices.Insert(q.items, i, item)
+	q.seqs = slices.Insert(q.seqs, i, seq)
+	q.runTimes = slices.Insert(q.runTimes, i, runTime)
+	return i
+}
+
+// Remove deletes an item, which must be present, and returns the index that it had.
+// The cursor neither skips nor repeats any other item.
+func (q *Queue[T]) Remove(seq uint64) int {
+	i, _ := slices.BinarySearch(q.seqs, seq)
+	q.items = slices.Delete(q.items, i, i+1)
+	q.seqs = slices.Delete(q.seqs, i, i+1)
+	q.runTimes = slices.Delete(q.runTimes, i, i+1)
+	if i < q.cursor {
+		q.cursor--
+	}
+	return i
+}
+
+// All returns every item. The slice is valid until the queue changes.
+func (q *Queue[T]) All() []T { return q.items }
+
+// Rest returns the items from the cursor on.
+func (q *Queue[T]) Rest() []T { return q.items[q.cursor:] }
+
+// Rewind moves the cursor to the first item.
+func (q *Queue[T]) Rewind() { q.cursor = 0 }
+
+// Advance moves the cursor past one item.
+func (q *Queue[T]) Advance() { q.cursor++ }
+
+// Seek advances to the first item that skip rejects, and reports whether there is one.
+func (q *Queue[T]) Seek(skip func(T) bool) (item T, found bool) {
+	for ; q.cursor < len(q.items); q.cursor++ {
+		if !skip(q.items[q.cursor]) {
+			return q.items[q.cursor], true
+		}
+	}
+	return item, false
+}
+
+// SkipLong advances to the first item whose run time is below limit.
+func (q *Queue[T]) SkipLong(limit time.Duration) {
+	for i, d := range q.runTimes[q.cursor:] {
+		if d < limit {
+			q.cursor += i
+			return
+		}
+	}
+	q.cursor = len(q.items)
+}

@@ -1,0 +1,359 @@
+// Package reservation predicts when GPUs become free and reserves them for blocked
+// gangs, so that backfill cannot delay those. Times are Unix nanoseconds.
+package reservation
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// Never is later than any time that is expected.
+const Never = int64(math.MaxInt64)
+
+// Calendar is what is expected of each GPU: until when its holder runs, and
+// which gangs that wait have a reservation on it.
+type Calendar struct {
+	cluster *cluster.Cluster
+	placer  *placement.Placer
+	now     time.Time // of the last Reset
+	// Buffers that searches reuse.
+	scratch []availability
+	firsts  []int64
+
+	timelines    []*Timeline // by the index of their node
+	reservations []*Reservation
+	claimed      []*Timeline
+	resets       uint64
+	// times[k-1] has, by the index of nodes, when k GPUs of each should be free at
+	// once; never where it has not so many in order. Those of stale timelines are to be
+	// found anew.
+	times [][]int64
+	stale []*Timeline
+	// closing are the timelines of nodes that a window lies ahead of.
+	closing []*Timeline
+	// gaps are the timelines that count as free before others have a reservation on them.
+	gaps []*Timeline
+}
+
+// NewCalendar returns an empty calendar. Add each node with SetNode.
+func NewCalendar(c *cluster.Cluster, p *placement.Placer) *Calendar {
+	return &Calendar{cluster: c, placer: p}
+}
+
+// Timeline is the expected use of one node.
+type Timeline struct {
+	Node *cluster.Node
+	// until is when the holder of each GPU should end, in nanoseconds of Unix
+	// time, 0 where it is free; after adds what those have a reservation on who were
+	// considered so far.
+	until, after [cluster.MaxGPUsPerNode]int64
+	overlaid     bool
+	claimed      cluster.Mask // what anybody has a reservation on
+	bookings     []booking    // by whom, in their order
+	lastStart    int64        // when the last of them begins
+	dirty        bool         // it is among the stale ones
+	// closed are the windows that lie ahead, by their beginning.
+	closed []Span
+	// scratch is the memory that busy returns its result in.
+	scratch []Span
+}
+
+// Reservation is the hold of a gang that waits on GPUs from one time to another.
+type Reservation struct {
+	Owner gang.ID
+	// Resizing is set while the owner still runs at its old size.
+	Resizing    bool
+	Need        gang.Need // CPU and memory of each member
+	From, Until int64
+	// Start is when the owner should start: at from, unless the GPUs are held for
+	// it before that. Of those idle are free already.
+	Start int64
+	Idle  int
+	Holds []Hold
+	place int // among the claims
+}
+
+// Hold is the part of a reservation on one node.
+type Hold struct {
+	Timeline *Timeline
+	GPUs     cluster.Mask
+}
+
+// booking is what one claim holds of a timeline.
+type booking struct {
+	by   *Reservation
+	gpus cluster.Mask
+}
+
+// SetNode adds a node or notes that it changed.
+func (cal *Calendar) SetNode(n *cluster.Node) {
+	for len(cal.timelines) <= n.Index() {
+		cal.timelines = append(cal.timelines, nil)
+	}
+	if cal.timelines[n.Index()] == nil {
+		cal.timelines[n.Index()] = &Timeline{Node: n}
+	}
+	for len(cal.times) < len(n.GPUs) {
+		cal.times = append(cal.times, nil)
+	}
+	for k := range cal.times {
+		for len(cal.times[k]) < len(cal.timelines) {
+			cal.times[k] = append(cal.times[k], Never)
+		}
+	}
+	cal.invalidate(cal.timelines[n.Index()])
+}
+
+// RemoveNode forgets a node.
+func (cal *Calendar) RemoveNode(n *cluster.Node) {
+	b := cal.timelines[n.Index()]
+	cal.closing = slices.DeleteFunc(cal.closing, func(o *Timeline) bool { return o == b })
+	cal.timelines[n.Index()] = nil
+	for k := range cal.times {
+		cal.times[k][n.Index()] = Never
+	}
+}
+
+// invalidate notes that the times of a timeline are to be found anew.
+func (cal *Calendar) invalidate(b *Timeline) {
+	if !b.dirty {
+		b.dirty = true
+		cal.stale = append(cal.stale, b)
+	}
+}
+
+// refresh finds the times of stale timelines.
+func (cal *Calendar) refresh() {
+	for _, b := range cal.stale {
+		b.dirty = false
+		at := b.Node.Index()
+		if cal.timelines[at] != b {
+			continue // its node is gone
+		}
+		var free [cluster.MaxGPUsPerNode]int64
+		n := 0
+		if b.Node.GoneAt.IsZero() {
+			for m := b.Node.Usable(); m != 0; m &= m - 1 {
+				free[n] = b.expected(m.First())
+				n++
+			}
+			slices.Sort(free[:n])
+		}
+		for k := range cal.times {
+			if cal.times[k][at] = Never; k < n {
+				cal.times[k][at] = free[k]
+			}
+		}
+	}
+	cal.stale = cal.stale[:0]
+}
+
+// Timeline returns the timeline of a node.
+func (cal *Calendar) Timeline(n *cluster.Node) *Timeline { return cal.timelines[n.Index()] }
+
+// SetUntil notes when the holder of GPUs should end; the zero time where there
+// is none.
+func (cal *Calendar) SetUntil(n *cluster.Node, gpus cluster.Mask, end time.Time) {
+	at := int64(0)
+	if !end.IsZero() {
+		at = end.UnixNano()
+	}
+	b := cal.Timeline(n)
+	for m := gpus; m != 0; m &= m - 1 {
+		i := m.First()
+		b.until[i] = at
+		b.after[i] = max(b.after[i], at) // within a decision times only grow
+	}
+	cal.invalidate(b)
+}
+
+// Reset drops all claims.
+func (cal *Calendar) Reset(now time.Time) {
+	cal.now = now
+	cal.resets++
+	for _, b := range cal.claimed {
+		b.overlaid, b.claimed, b.bookings, b.lastStart = false, 0, b.bookings[:0], 0
+		cal.invalidate(b)
+	}
+	cal.reservations, cal.claimed = cal.reservations[:0], cal.claimed[:0]
+}
+
+// Add has the gangs that come after in the order reckon with one.
+func (cal *Calendar) Add(c *Reservation) {
+	c.place = len(cal.reservations)
+	cal.reservations = append(cal.reservations, c)
+	for _, h := range c.Holds {
+		if !h.Timeline.overlaid {
+			h.Timeline.after = h.Timeline.until
+			h.Timeline.overlaid = true
+			cal.claimed = append(cal.claimed, h.Timeline)
+		}
+		for m := h.GPUs; m != 0; m &= m - 1 {
+			h.Timeline.after[m.First()] = max(h.Timeline.after[m.First()], c.Until)
+		}
+		h.Timeline.claimed |= h.GPUs
+		h.Timeline.lastStart = max(h.Timeline.lastStart, c.From)
+		h.Timeline.bookings = append(h.Timeline.bookings, booking{c, h.GPUs})
+		cal.invalidate(h.Timeline)
+	}
+}
+
+// expected is when the holder of a GPU, and those with a reservation on it, should
+// be through with it.
+func (b *Timeline) expected(gpu int) int64 {
+	if b.overlaid {
+		return b.after[gpu]
+	}
+	return b.until[gpu]
+}
+
+// HoldsOf turns a placement into what is held of the calendar.
+func (cal *Calendar) HoldsOf(p gang.Placement) []Hold {
+	out := make([]Hold, len(p))
+	for i, m := range p {
+		out[i] = Hold{cal.Timeline(cal.cluster.Node(m.Node)), cluster.MaskOf(m.GPUs)}
+	}
+	return out
+}
+
+// Conflict reports whether a gang that holds a placement from now until its
+// end would keep another from what it has a reservation on: the first of those.
+func (cal *Calendar) Conflict(need gang.Need, p []Hold, end int64) *Reservation {
+	var first *Reservation
+	for _, h := range p {
+		if h.GPUs&h.Timeline.claimed == 0 {
+			continue
+		}
+		for _, o := range h.Timeline.bookings {
+			if o.gpus&h.GPUs != 0 && o.by.From < end && (first == nil || o.by.place < first.place) {
+				first = o.by
+			}
+		}
+	}
+	if first != nil {
+		return first
+	}
+	for _, h := range p {
+		if c := cal.squeezed(need, h.Timeline, end); c != nil {
+			return c
+		}
+	}
+	return nil
+}
+
+// squeezed is a claim for which a tight node might have too little CPU or memory
+// if one more member of a gang ran there until a time. What those leave who run
+// there now does not count for it: that may be needed by others.
+func (cal *Calendar) squeezed(need gang.Need, b *Timeline, end int64) *Reservation {
+	if b.claimed == 0 || !b.Node.Tight() || need == (gang.Need{}) {
+		return nil
+	}
+	needs, last := claimedOf(b, end)
+	if last == nil || b.Node.Holds(b.Node.Left(cluster.Free).Less(b.Node.Cost(needs)), need) {
+		return nil
+	}
+	return last
+}
+
+// claimedOf sums what others have a reservation on of a node before a time, beside
+// GPUs, and returns the last of them.
+func claimedOf(b *Timeline, before int64) (needs gang.Need, last *Reservation) {
+	for _, o := range b.bookings {
+		c := o.by
+		if c.From >= before || c.Need == (gang.Need{}) {
+			continue
+		}
+		needs, last = needs.Plus(c.Need), c
+	}
+	return needs, last
+}
+
+// resourcesAt is when a member with a need should find it on a node: at once where
+// that is left beside all that runs there and has a claim, else, to be sure,
+// when all of them should be through.
+func (cal *Calendar) resourcesAt(b *Timeline, need gang.Need) int64 {
+	if !b.Node.Tight() || need == (gang.Need{}) {
+		return math.MinInt64 // no later than the GPUs
+	}
+	needs, _ := claimedOf(b, Never)
+	if b.Node.Holds(b.Node.Left(cluster.Free).Less(b.Node.Cost(needs)), need) {
+		return math.MinInt64
+	}
+	at := int64(0)
+	for m := b.Node.Used() | b.claimed; m != 0; m &= m - 1 {
+		at = max(at, b.expected(m.First()))
+	}
+	return at
+}
+
+// All lists the reservations of the current pass, in queue order.
+func (cal *Calendar) All() []*Reservation { return cal.reservations }
+
+// Extent returns an upper bound on node indexes, and the most GPUs of any node.
+func (cal *Calendar) Extent() (nodes, gpus int) { return len(cal.timelines), len(cal.times) }
+
+// Reserved returns the GPUs that any reservation covers.
+func (b *Timeline) Reserved() cluster.Mask { return b.claimed }
+
+// BusyUntil returns when a GPU's current holder is expected to end, or 0 if it is free.
+func (b *Timeline) BusyUntil(gpu int) int64 { return b.until[gpu] }
+
+// Generation changes whenever the reservations are dropped.
+func (cal *Calendar) Generation() uint64 { return cal.resets }
+
+// Fence takes, within a trial, what others have a reservation on before a time.
+func (cal *Calendar) Fence(end int64) {
+	for _, c := range cal.reservations {
+		if c.From >= end {
+			continue
+		}
+		for _, h := range c.Holds {
+			n := h.Timeline.Node
+			need := gang.Need{}
+			if n.Tight() {
+				need = c.Need
+			}
+			if free := h.GPUs & n.Free(); free != 0 || need != (gang.Need{}) {
+				cal.cluster.Take(n, free, need)
+			}
+		}
+	}
+}
+
+// After adds a duration to a time of the calendar.
+func After(at int64, d time.Duration) int64 {
+	if at > math.MaxInt64-int64(d) {
+		return Never
+	}
+	return at + int64(d)
+}
+
+// gpus counts those of a claim, free those of them that nobody holds.
+func (c *Reservation) gpus() int {
+	return c.count(func(h Hold) cluster.Mask { return h.GPUs })
+}
+
+func (c *Reservation) Free() int {
+	return c.count(func(h Hold) cluster.Mask { return h.GPUs & h.Timeline.Node.Free() })
+}
+
+func (c *Reservation) count(of func(Hold) cluster.Mask) int {
+	n := 0
+	for _, h := range c.Holds {
+		n += of(h).Count()
+	}
+	return n
+}
+
+func (c *Reservation) Overlaps(p gang.Placement) bool {
+	return slices.ContainsFunc(c.Holds, func(h Hold) bool {
+		return slices.ContainsFunc(p, func(m gang.Member) bool {
+			return m.Node == h.Timeline.Node.ID && cluster.MaskOf(m.GPUs)&h.GPUs != 0
+		})
+	})
+}

@@ -1,0 +1,149 @@
+package reservation
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// A reserved GPU may be free before or between its reservations. A gang that fits
+// into such a gap reserves it.
+
+// intoGap finds whether a gang can start sooner than at a slot, which is behind all
+// claims, if it is through before others start.
+func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best slot) slot {
+	for z := range cal.options(t, sizes) {
+		cal.openGaps(z)
+		var seen *cluster.Domain
+		for _, b := range cal.gaps {
+			d := cal.cluster.Root()
+			if z.Require >= 0 {
+				d = b.Node.Domain(z.Require)
+			}
+			if d != seen {
+				best = best.or(slot{option: z, domain: d, at: cal.whenOpen(cal.available(d, z, best.from), z, best.from), inGap: true}, cal.now)
+			}
+			seen = d
+		}
+		cal.closeGaps()
+	}
+	return best
+}
+
+// openGaps has those timelines count as free from their first gap on that have one in
+// which a member finds its GPUs for so long. They are few of those that are claimed.
+func (cal *Calendar) openGaps(z option) {
+	if z.PerNode > len(cal.times) {
+		return
+	}
+	times := cal.times[z.PerNode-1]
+	for _, b := range cal.claimed {
+		i, before := b.Node.Index(), b.lastStart-int64(z.lasts)
+		if b.Node.Model != z.on || before < cal.now.UnixNano() || b.freeBy(before) < z.PerNode {
+			continue
+		}
+		if first := b.slots(z.PerNode, z.lasts)[0].From; first < times[i] {
+			times[i] = first
+			cal.gaps = append(cal.gaps, b)
+		}
+	}
+	slices.SortFunc(cal.gaps, func(a, b *Timeline) int { return cmp.Compare(a.Node.Index(), b.Node.Index()) })
+}
+
+func (cal *Calendar) closeGaps() {
+	for _, b := range cal.gaps {
+		cal.invalidate(b)
+	}
+	cal.gaps = cal.gaps[:0]
+	cal.refresh()
+}
+
+// freeBy counts the GPUs whose holders should have gone by a time.
+func (b *Timeline) freeBy(at int64) int {
+	n := 0
+	for m := b.Node.Usable(); m != 0; m &= m - 1 {
+		if b.until[m.First()] <= at {
+			n++
+		}
+	}
+	return n
+}
+
+// slots are the times at which k GPUs of a timeline could be had for so long, beside
+// those who run there, claims, and windows: each span has the first and the last.
+func (b *Timeline) slots(k int, takes time.Duration) []Span {
+	var changes []change // from when one GPU more, or less, could be had
+	for m := b.Node.Usable(); m != 0; m &= m - 1 {
+		at := b.until[m.First()]
+		for _, s := range b.busy(m.First()) {
+			if s.From > at && s.From-int64(takes) >= at {
+				changes = append(changes, change{at: at, by: 1}, change{at: s.From - int64(takes) + 1, by: -1})
+			}
+			at = max(at, s.Until)
+		}
+		changes = append(changes, change{at: at, by: 1})
+	}
+	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.by, b.by)) })
+	var out []Span
+	gpus := 0
+	for i, c := range changes {
+		gpus += c.by
+		if i+1 < len(changes) && changes[i+1].at == c.at {
+			continue // what counts is how many there are in the end
+		}
+		switch open := len(out) > 0 && out[len(out)-1].Until == Never; {
+		case !open && gpus >= k:
+			out = append(out, Span{c.at, Never})
+		case open && gpus < k:
+			out[len(out)-1].Until = c.at - 1
+		}
+	}
+	return out
+}
+
+// busy is when others have a reservation on a GPU, or its node is out of use, by the
+// beginning. The result is valid until the next call.
+func (b *Timeline) busy(gpu int) []Span {
+	out := append(b.scratch[:0], b.closed...)
+	for _, s := range b.bookings {
+		if s.gpus.Has(cluster.MaskOf([]int{gpu})) {
+			out = append(out, Span{s.by.From, s.by.Until})
+		}
+	}
+	slices.SortFunc(out, func(x, y Span) int { return cmp.Compare(x.From, y.From) })
+	b.scratch = out
+	return out
+}
+
+// since is from when on a GPU is free that is so at a time.
+func (b *Timeline) since(gpu int, at int64) int64 {
+	from := b.until[gpu]
+	for _, s := range b.busy(gpu) {
+		if s.Until <= at {
+			from = max(from, s.Until)
+		}
+	}
+	return from
+}
+
+// next is a time from one on before which nobody can have GPUs for so long: that one
+// where they are free then.
+func (b *Timeline) next(gpus cluster.Mask, at int64, takes time.Duration) int64 {
+	for m := gpus; m != 0; m &= m - 1 {
+		at = max(at, b.until[m.First()])
+		for _, s := range b.busy(m.First()) {
+			if s.From < After(at, takes) && at < s.Until {
+				at = s.Until
+			}
+		}
+	}
+	return at
+}
+
+// leaves reports whether nobody else needs a GPU from a time on for so long.
+func (b *Timeline) leaves(gpu int, at int64, takes time.Duration) bool {
+	return b.until[gpu] <= at && !slices.ContainsFunc(b.busy(gpu), func(s Span) bool { return s.From < After(at, takes) && at < s.Until })
+}

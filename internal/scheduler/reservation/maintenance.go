@@ -1,0 +1,102 @@
+package reservation
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Span is a time in which a node will be out of use, in nanoseconds of Unix time.
+type Span struct{ From, Until int64 }
+
+// SetWindows replaces a node's upcoming maintenance windows, which are ordered by start.
+func (cal *Calendar) SetWindows(b *Timeline, closed []Span) {
+	b.closed = closed
+	at := slices.Index(cal.closing, b)
+	switch {
+	case at < 0 && len(b.closed) > 0:
+		cal.closing = append(cal.closing, b)
+	case at >= 0 && len(b.closed) == 0:
+		cal.closing = slices.Delete(cal.closing, at, at+1)
+	}
+}
+
+// HitsWindow reports whether one of the nodes of a placement will be out of use before
+// an end.
+func HitsWindow(p []Hold, end int64) bool {
+	return slices.ContainsFunc(p, func(h Hold) bool { return h.Timeline.HitsWindow(end) })
+}
+
+func (b *Timeline) HitsWindow(end int64) bool { return len(b.closed) > 0 && b.closed[0].From < end }
+
+// FenceWindows takes, within a trial, what is free of nodes that will be out of use before
+// an end.
+func (cal *Calendar) FenceWindows(end int64) {
+	for _, b := range cal.closing {
+		if free := b.Node.Free(); free != 0 && b.HitsWindow(end) {
+			cal.cluster.Take(b.Node, free, gang.Need{})
+		}
+	}
+}
+
+// change is a time from which so many nodes more of a group, or less, could take
+// a member.
+type change struct {
+	at    int64
+	group int
+	by    int
+}
+
+// whenOpen is the first time at which so many nodes are free, and stay in use for
+// so long, as a request has members; each segment is within one leaf.
+func (cal *Calendar) whenOpen(open []availability, z option, by int64) int64 {
+	segment := max(1, z.Segment)
+	groups := make(map[*cluster.Domain]int)
+	var changes []change
+	for _, o := range open {
+		group := 0
+		if last := len(cal.cluster.Levels()) - 1; z.Segment > 0 && last >= 0 {
+			leaf := o.timeline.Node.Domain(last)
+			if _, known := groups[leaf]; !known {
+				groups[leaf] = len(groups)
+			}
+			group = groups[leaf]
+		}
+		changes = o.timeline.changes(changes, group, z.PerNode, max(o.at, cal.now.UnixNano()), z.lasts)
+	}
+	slices.SortFunc(changes, func(a, b change) int {
+		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.group, b.group), cmp.Compare(b.by, a.by))
+	})
+	counts := make([]int, max(1, len(groups)))
+	members := 0
+	for i, c := range changes {
+		members -= counts[c.group] / segment * segment
+		counts[c.group] += c.by
+		members += counts[c.group] / segment * segment
+		if members >= z.Members && c.at <= by && (i+1 == len(changes) || changes[i+1].at > c.at) {
+			return c.at
+		}
+	}
+	return Never
+}
+
+// changes appends when a node that is free from a time could take a member that
+// takes so long, and when no longer.
+func (b *Timeline) changes(out []change, group, k int, from int64, takes time.Duration) []change {
+	if !b.overlaid && len(b.closed) == 0 {
+		return append(out, change{from, group, 1})
+	}
+	for _, s := range b.slots(k, takes) {
+		if s.Until < from {
+			continue
+		}
+		out = append(out, change{max(s.From, from), group, 1})
+		if s.Until != Never {
+			out = append(out, change{s.Until + 1, group, -1})
+		}
+	}
+	return out
+}
