@@ -58,6 +58,7 @@ func (m *Machine) checkpoint(local int, msg runner.Checkpoint) {
 		return // no checkpoint will be made of it; it goes with the run's files
 	}
 	if r.saving == nil || r.saving.step < msg.I {
+		m.giveUp() // uploads of an abandoned step would delay this one
 		r.saving = &saving{step: msg.I, shards: make([]*linkpb.Shard, m.ranks)}
 	}
 	if r.moving >= maxMoving*m.ranks {
