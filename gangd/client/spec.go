@@ -20,6 +20,7 @@ type Spec struct {
 	Topology        Topology            `json:"topology,omitzero"`
 	Estimate        time.Duration       `json:"estimate_ns,omitempty" jsonschema:"Expected run time"`
 	MaxRun          time.Duration       `json:"max_run_ns,omitempty" jsonschema:"Run time limit across all attempts"`
+	Timeouts        HangTimeouts        `json:"timeouts,omitzero" jsonschema:"Hang timeouts that the gang sets"`
 	ReadyTimeout    time.Duration       `json:"ready_timeout_ns,omitempty" jsonschema:"Startup time limit, from the template"`
 	MemberResources MemberResources     `json:"member_need,omitzero" jsonschema:"CPU and memory per member, from the template"`
 	InfraRetries    int                 `json:"infra_retries"`
@@ -60,4 +61,15 @@ type Checkpoint struct {
 	Every   time.Duration `json:"every_ns,omitempty"`
 	Cost    time.Duration `json:"cost_ns,omitempty"`
 	Restore time.Duration `json:"restore_ns,omitempty"`
+
+	StallTimeout time.Duration  `json:"stall_timeout_ns,omitempty"`
+	Retain       *time.Duration `json:"retain_ns,omitempty"`
+	ResumeFrom   string         `json:"resume_from,omitempty"`
+}
+
+// HangTimeouts bound how long a runner may report no progress. Zero means the default.
+type HangTimeouts struct {
+	Start  time.Duration `json:"start_ns,omitempty"`
+	Step   time.Duration `json:"step_ns,omitempty"`
+	Finish time.Duration `json:"finish_ns,omitempty"`
 }

@@ -28,6 +28,8 @@ type Gang struct {
 	Times             Times             `json:"times,omitzero"`
 	Checkpoints       []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
 	HasCheckpointData bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
+	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds"`
+	CheckpointError   string            `json:"checkpoint_error,omitempty" jsonschema:"Why the latest save or restore failed"`
 	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
 	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
 	Thumbnail         *Artifact         `json:"thumbnail,omitempty"`
@@ -126,6 +128,9 @@ type SavedCheckpoint struct {
 	RunMillis int64 `json:"run_ms" jsonschema:"Run time preserved, at the preferred size"`
 	At        int64 `json:"at" jsonschema:"Unix milliseconds"`
 	GPUs      int   `json:"gpus,omitempty" jsonschema:"Size of the gang at the time"`
+
+	FromGang    string `json:"from_gang,omitempty" jsonschema:"Gang that wrote a checkpoint inherited through resume_from; n is then 0"`
+	FromAttempt int    `json:"from_attempt,omitempty" jsonschema:"Attempt of that gang"`
 }
 
 // Attempt is a finished run of a gang.

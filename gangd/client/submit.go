@@ -27,6 +27,10 @@ type GangRequest struct {
 	Topology     Topology            `json:"topology,omitzero" jsonschema:"Placement constraints"`
 	Checkpoint   *CheckpointRequest  `json:"checkpoint,omitempty" jsonschema:"Declares that the gang can checkpoint and resume"`
 	Params       map[string]any      `json:"params,omitempty" jsonschema:"Passed to the runner; up to 64 KiB as JSON"`
+
+	StartTimeout  Duration `json:"start_timeout,omitempty" jsonschema:"Longest time without progress during the first steps. Default: 15m"`
+	StepTimeout   Duration `json:"step_timeout,omitempty" jsonschema:"Longest time between later steps. Default: 10m, or more if steps are slow"`
+	FinishTimeout Duration `json:"finish_timeout,omitempty" jsonschema:"Longest time without progress after the last step. Default: 15m"`
 }
 
 // Topology constrains where a gang's members are placed.
@@ -41,6 +45,10 @@ type CheckpointRequest struct {
 	Every   Duration `json:"every,omitempty" jsonschema:"Run time between periodic checkpoints"`
 	Cost    Duration `json:"cost,omitempty" jsonschema:"Expected time to write a checkpoint"`
 	Restore Duration `json:"restore,omitempty" jsonschema:"Expected time to resume from a checkpoint"`
+
+	StallTimeout Duration  `json:"stall_timeout,omitempty" jsonschema:"How long a save or download may make no progress; at least 15s. Default: 2m"`
+	Retain       *Duration `json:"retain,omitempty" jsonschema:"How long checkpoints outlive a failed or cancelled gang; at most 720h. Default: 24h after a failure only"`
+	ResumeFrom   string    `json:"resume_from,omitempty" jsonschema:"ID of an ended gang of the same tenant whose retained checkpoint to start from"`
 }
 
 // Duration is a time.Duration that is encoded as a string, such as "1h30m".

@@ -54,6 +54,8 @@ func GangView(g gang.Status) client.Gang {
 		Times:             timesView(g.Times),
 		Checkpoints:       viewAll(g.Saved, savedView),
 		HasCheckpointData: g.Saves,
+		RetainedUntil:     g.RetainedUntil,
+		CheckpointError:   g.CheckpointError,
 		Attempts:          viewAll(g.Attempts, attemptView),
 		Artifact:          viewOptional(g.Artifact, artifactView),
 		Thumbnail:         viewOptional(g.Thumbnail, artifactView),
@@ -89,6 +91,7 @@ func specView(s gang.Spec) client.Spec {
 		Elastic:         viewAll(s.Elastic, sizeView),
 		Model:           s.Model,
 		Checkpoint:      viewOptional(s.Checkpoint, checkpointView),
+		Timeouts:        client.HangTimeouts(s.Timeouts),
 		Pinned:          s.Pinned,
 		Reuse:           string(s.Reuse),
 		Params:          s.Params,
@@ -113,7 +116,7 @@ func filesView(files map[string]gang.Artifact) map[string]client.Artifact {
 func sizeView(s gang.Size) client.Size { return client.Size{GPUs: s.GPUs, Run: s.Run} }
 
 func checkpointView(c gang.Checkpoint) client.Checkpoint {
-	return client.Checkpoint{Every: c.Every, Cost: c.Cost, Restore: c.Restore}
+	return client.Checkpoint{Every: c.Every, Cost: c.Cost, Restore: c.Restore, StallTimeout: c.StallTimeout, Retain: c.Retain, ResumeFrom: string(c.ResumeFrom)}
 }
 
 func memberView(m gang.Member) client.Member {
@@ -135,7 +138,10 @@ func timesView(t gang.Times) client.Times {
 }
 
 func savedView(s gang.Saved) client.SavedCheckpoint {
-	return client.SavedCheckpoint{Attempt: s.Attempt, Step: s.Step, Steps: s.Steps, RunMillis: s.RunMillis, At: s.At, GPUs: s.GPUs}
+	return client.SavedCheckpoint{
+		Attempt: s.Attempt, Step: s.Step, Steps: s.Steps, RunMillis: s.RunMillis, At: s.At, GPUs: s.GPUs,
+		FromGang: string(s.FromGang), FromAttempt: s.FromAttempt,
+	}
 }
 
 func attemptView(a gang.Attempt) client.Attempt {

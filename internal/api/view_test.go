@@ -127,9 +127,10 @@ func fullRequest() client.GangRequest {
 		Name: "sea", Template: "ddim", Tenant: "acme", Tier: "background", Model: "wan", Reuse: "tenant",
 		GPUs: 16, GPUsPerNode: 8, GPU: "H100-80GB", GPUMemory: "60GiB",
 		Estimate: minute, MaxRun: 90 * minute, InfraRetries: new(5), Preemptible: new(false),
+		StartTimeout: minute, StepTimeout: minute, FinishTimeout: minute,
 		Elastic:    map[string]client.Duration{"8": 2 * minute, "16": minute},
 		Topology:   client.Topology{Require: "spine", Prefer: "leaf", Segment: 2},
-		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute},
+		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc"},
 		Params:     map[string]any{"prompt": "a ${literal} boat"},
 	}
 }

@@ -65,6 +65,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 	t.section("Run", keyValues([][2]string{
 		{"GPUs", runsOn(o)}, {"Started", t.started(o)}, {"Should end, by its estimate", t.ahead(o.Ends)}, {"Not stopped for others before", t.ahead(o.Protected)},
 	}))
+	t.section("Checkpoint", t.checkpointDetails(o.Gang))
 	t.section("Attempts", t.priceTable(o.Gang))
 }
 
