@@ -83,6 +83,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	group.Go(func() error { return a.loop.Run(ctx) })
 	group.Go(func() error { return a.http.Serve(ctx, httpListener) })
 	group.Go(func() error { return a.followLeader(ctx) })
+	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
 	// The link ends last: this agent sends the nodes on to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })

@@ -92,13 +92,19 @@ type Topology struct {
 type Start struct{ ReadyTimeout, LaneIdle time.Duration }
 
 // Limits bound what an agent holds at once.
-type Limits struct{ Queue, SubmissionsInFlight int }
+type Limits struct {
+	Queue, SubmissionsInFlight int
+	// UploadsPerDayMiB limits the files that one tenant uploads per UTC day.
+	UploadsPerDayMiB int
+}
 
 // Retention is for how long gangs are kept after their end, 0 for good, and whether
 // their artifacts go with them.
 type Retention struct {
 	Gangs     time.Duration
 	Artifacts bool
+	// Logs is how long the logs of an ended gang are kept; 0 keeps them forever.
+	Logs time.Duration
 }
 
 func defaultAgent() *Agent {
@@ -118,9 +124,9 @@ func defaultAgent() *Agent {
 		},
 		Topology: Topology{Levels: []string{"spine", "leaf"}, MetaPrefix: "gangd_"},
 		Start:    Start{ReadyTimeout: time.Minute, LaneIdle: 5 * time.Minute},
-		Limits:   Limits{Queue: 100_000, SubmissionsInFlight: 1024},
+		Limits:   Limits{Queue: 100_000, SubmissionsInFlight: 1024, UploadsPerDayMiB: 4096},
 
-		Retention: Retention{Gangs: 90 * 24 * time.Hour},
+		Retention: Retention{Gangs: 90 * 24 * time.Hour, Logs: 7 * 24 * time.Hour},
 		Auth:      Auth{NodeTokens: true},
 	}
 }
@@ -248,9 +254,11 @@ func (r *agentReader) file(body hcl.Body) {
 				attribute{name: "lane_idle", set: duration(&a.Start.LaneIdle)}),
 			one("retention",
 				attribute{name: "gangs", set: duration(&a.Retention.Gangs)},
+				attribute{name: "logs", set: duration(&a.Retention.Logs)},
 				attribute{name: "artifacts", set: boolean(&a.Retention.Artifacts)}),
 			one("limits",
 				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000)},
+				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB)},
 				attribute{name: "submissions_in_flight", set: numberBetween(&a.Limits.SubmissionsInFlight, 1, 65_536)}),
 			one("auth",
 				attribute{name: "operator_token_file", required: true, set: nameOf(&a.Auth.OperatorTokenFile)},

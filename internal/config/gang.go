@@ -77,6 +77,8 @@ func (r *gangReader) verdict() error {
 // of the gang's name.
 func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range, more ...attribute) {
 	var reuse string
+	var overrides overrideReader
+	more = append(more, overrides.attributes()...)
 	found := r.demand(body, spec, append(more,
 		attribute{name: "template", required: true, set: text(&spec.Template)},
 		attribute{name: "reuse", set: text(&reuse)},
@@ -89,12 +91,12 @@ func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range,
 		refused("every", ofScenarios),
 		refused("duration", "belongs to scenarios: a submitted gang gives its estimate"),
 	), r.refusedBlock("exit", ofScenarios))
-	spec.Reuse = gang.Reuse(reuse)
+	spec.Reuse, spec.Overrides = gang.Reuse(reuse), overrides.result()
 	if _, ok := found.at["name"]; !ok {
 		found.at["name"] = name
 	}
 	r.check(spec.Validate(), found, whole)
-	r.gangs = append(r.gangs, located{spec.Name, whole, found.at})
+	r.gangs = append(r.gangs, located{spec.Name, whole, found.at, overrides.sources})
 }
 
 const ofScenarios = "belongs to scenarios, and says nothing of a gang that is submitted"
@@ -134,6 +136,7 @@ type located struct {
 	name  string
 	whole hcl.Range
 	at    map[string]hcl.Range
+	files map[string]string // the files attribute, as written
 }
 
 func (r *gangReader) topology(body hcl.Body, into *gang.Topology) places {

@@ -31,7 +31,11 @@ type (
 
 // Orders to a lane's keeper.
 type (
-	AdmitLane struct{ To Keeper }
+	AdmitLane struct {
+		To Keeper
+		// OpenedFor tells a new keeper which member it starts its runner for.
+		OpenedFor *StartRun
+	}
 	// RefuseLane ends a keeper that may not run.
 	RefuseLane struct {
 		To     Keeper
@@ -48,6 +52,10 @@ type (
 		Peers         []string
 		Params        []byte
 		Inputs        map[string]gang.Artifact
+		Tenant        string
+		Overrides     *gang.Overrides
+		// Accepted is the gang's time of acceptance, which locates its logs.
+		Accepted int64
 		// Resume is the checkpoint to go on from; nil for the beginning.
 		Resume *gang.Saved
 		// Prefetch only downloads that checkpoint. It is answered with KeeperPrefetched.

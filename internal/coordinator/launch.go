@@ -87,9 +87,9 @@ func (c *Core) admit(in KeeperAdmit) {
 	case in.Run.Gang != "" && in.Run != l.laneRun() && (in.State == KeeperBusy || in.State == KeeperIdle && l.rec.State == gang.LaneBusy):
 		c.runsAnother(l, in.Run)
 	case l.rec.Gang == "" && l.rec.State == gang.LaneIdle && in.State == KeeperIdle:
-		c.act(AdmitLane{l.keeper()})
+		c.act(AdmitLane{To: l.keeper()})
 	case l.yielding():
-		c.act(AdmitLane{l.keeper()})
+		c.act(AdmitLane{To: l.keeper()})
 		c.act(l.yield())
 	default:
 		c.admitForGang(l, in)
@@ -131,7 +131,15 @@ func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 	if in.State == KeeperIdle && c.endedInPart(c.gangs.active(l.laneRun())) {
 		return
 	}
-	c.act(AdmitLane{l.keeper()})
+	g, admit := c.gangs.active(l.laneRun()), AdmitLane{To: l.keeper()}
+	if in.State != KeeperBusy && in.Run != g.run() && len(l.lacks(g)) > 0 {
+		c.outdatedKeeper(g, l)
+		return
+	}
+	if in.State == KeeperNew {
+		admit.OpenedFor = new(g.memberRun(l, l.rec.Member))
+	}
+	c.act(admit)
 	switch in.State {
 	case KeeperIdle:
 		l.prefetch = prefetchNone // the order or its answer may be lost
@@ -180,13 +188,19 @@ func (c *Core) startMembers(g *entry) {
 	}
 }
 
+// memberRun is the part of a member's run order that is known when its lane opens.
+func (g *entry) memberRun(l *lane, member int) StartRun {
+	return StartRun{
+		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
+		Tenant: g.rec.Tenant, Overrides: g.spec.Overrides, Accepted: g.rec.Accepted,
+	}
+}
+
 func (c *Core) startMember(g *entry, member int) {
 	l := g.lanes[member]
 	l.order = orderRun
-	order := StartRun{
-		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
-		Params: g.spec.Params, Inputs: g.spec.Inputs, Resume: g.resumed, Prefetch: l.prefetching(),
-	}
+	order := g.memberRun(l, member)
+	order.Params, order.Inputs, order.Resume, order.Prefetch = g.spec.Params, g.spec.Inputs, g.resumed, l.prefetching()
 	if member > 0 {
 		order.MasterAddress, order.MasterPort = g.lanes[0].address, g.lanes[0].port
 	}

@@ -26,6 +26,9 @@ const (
 	OverrideFiles   = "files"
 )
 
+// ErrUploadQuota is wrapped when a tenant has used up the day's upload quota.
+var ErrUploadQuota = errors.New("daily upload quota exceeded")
+
 // Overrides is the part of a rank's program that the gang supplies instead of its template.
 type Overrides struct {
 	// Command replaces the template's command and arguments.

@@ -16,6 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/ranklog"
 )
 
 // Input translates what nodes say into the coordinator's words; nil for what it
@@ -298,15 +299,11 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 	switch a := a.(type) {
 	case coordinator.AdmitLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{
-			Admitted: &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds())}}}
+			Admitted: &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), OpenedFor: runOrder(a.OpenedFor, blobURL)}}}
 	case coordinator.RefuseLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: a.Reason}}}
 	case coordinator.StartRun:
-		run := &linkpb.Run{
-			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
-			MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
-			Inputs: inputs(a.Inputs), Resume: resumeKey(a),
-		}
+		run := runOrder(&a, blobURL)
 		if a.Prefetch {
 			return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Prefetch{Prefetch: run}}
 		}
@@ -326,4 +323,19 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: a.Reason}}}
 	}
 	return link.Keeper{}, nil
+}
+
+func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
+	if a == nil {
+		return nil
+	}
+	run := &linkpb.Run{
+		Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
+		MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
+		Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
+	}
+	if a.Overrides != nil {
+		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides)
+	}
+	return run
 }

@@ -109,6 +109,11 @@ func (l *Loop) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
 	return *found, nil
 }
 
+// References returns what live gangs need from the blob store.
+func (l *Loop) References(ctx context.Context) (coordinator.References, error) {
+	return ask(ctx, l, coordinator.View.References)
+}
+
 // Shares says who has how much of the cluster.
 func (l *Loop) Shares(ctx context.Context) (gang.Shares, error) {
 	return ask(ctx, l, coordinator.View.Shares)

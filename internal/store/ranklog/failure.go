@@ -31,28 +31,18 @@ const (
 // tracebackStart matches the first line of a Python, Go, Rust or C++ crash report.
 var tracebackStart = regexp.MustCompile(`Traceback \(most recent call last\):|Fatal Python error: |^panic: |^fatal error: |panicked at |terminate called `)
 
-// Failure describes the rank that failed first in an attempt.
-type Failure struct {
-	Rank int
-	Time time.Time
-	// Message is how the rank ended. It is empty if gangd stopped the rank before it could exit.
-	Message string
-	// Traceback is the rank's crash report, or else the end of its stderr.
-	Traceback []string
-}
-
 // suspect is a rank that failed or printed a traceback.
 type suspect struct {
-	Failure
+	gang.RankFailure
 	// event is the rank's first recorded failure. Its Kind is empty if there is none.
-	event Line
+	event gang.LogLine
 }
 
 // FirstFailure returns the rank that failed first in an attempt, or nil if no rank failed.
 //
 // Exit order does not tell: when a rank of a collective raises, its peers often exit before it does.
 // Ranks are therefore compared by the time at which their traceback began.
-func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*Failure, error) {
+func (r Reader) FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*gang.RankFailure, error) {
 	var wait cursor
 	for {
 		members, err := listMembers(ctx, r.Store, Prefix(g.ID, g.Accepted, attempt))
@@ -93,9 +83,9 @@ func (r Reader) findSuspects(ctx context.Context, members []member) ([]suspect, 
 }
 
 func suspectsIn(lines []positioned) []suspect {
-	byRank := make(map[int][]Line)
+	byRank := make(map[int][]gang.LogLine)
 	for _, l := range lines {
-		byRank[l.Rank] = append(byRank[l.Rank], l.Line)
+		byRank[l.Rank] = append(byRank[l.Rank], l.LogLine)
 	}
 	var suspects []suspect
 	for _, own := range byRank {
@@ -107,26 +97,26 @@ func suspectsIn(lines []positioned) []suspect {
 }
 
 // examine looks for a failure in the lines of one rank.
-func examine(lines []Line) (suspect, bool) {
-	var event Line
-	var stderr []Line
+func examine(lines []gang.LogLine) (suspect, bool) {
+	var event gang.LogLine
+	var stderr []gang.LogLine
 	var survived, last time.Time
 	for _, l := range lines {
 		switch {
-		case l.Kind == Stderr:
+		case l.Kind == gang.LogStderr:
 			stderr, last = append(stderr, l), l.Time
 		case event.Kind != "":
-		case l.Kind == Stdout:
+		case l.Kind == gang.LogStdout:
 			survived = l.Time.Add(-survivedAfter)
-		case l.Kind == Failed || l.Kind == Killed || l.Kind == PeerLost:
+		case l.Kind == gang.LogFailed || l.Kind == gang.LogKilled || l.Kind == gang.LogPeerLost:
 			event = l
 		}
 	}
 	oldest := cmp.Or(event.Time, last).Add(-tracebackWindow)
-	start := slices.IndexFunc(stderr, func(l Line) bool {
+	start := slices.IndexFunc(stderr, func(l gang.LogLine) bool {
 		return l.Time.After(survived) && l.Time.After(oldest) && tracebackStart.MatchString(l.Text)
 	})
-	s := suspect{Failure{Rank: lines[0].Rank, Time: event.Time, Message: strings.Clone(event.Text)}, Line{Time: event.Time, Kind: event.Kind}}
+	s := suspect{gang.RankFailure{Rank: lines[0].Rank, Time: event.Time, Message: strings.Clone(event.Text)}, gang.LogLine{Time: event.Time, Kind: event.Kind}}
 	if start < 0 {
 		s.Traceback = excerpt(stderr[max(0, len(stderr)-tailLines):])
 		return s, event.Kind != ""
@@ -139,9 +129,9 @@ func examine(lines []Line) (suspect, bool) {
 }
 
 // excerpt keeps both ends of a long report: Go names the error first, and Python last.
-func excerpt(lines []Line) []string {
+func excerpt(lines []gang.LogLine) []string {
 	if len(lines) > maxTracebackLines {
-		lines = slices.Concat(lines[:maxTracebackLines/2], []Line{{Text: "..."}}, lines[len(lines)-maxTracebackLines/2:])
+		lines = slices.Concat(lines[:maxTracebackLines/2], []gang.LogLine{{Text: "..."}}, lines[len(lines)-maxTracebackLines/2:])
 	}
 	texts := make([]string, len(lines))
 	for i, l := range lines {
@@ -150,7 +140,7 @@ func excerpt(lines []Line) []string {
 	return texts
 }
 
-func earliest(suspects []suspect) *Failure {
+func earliest(suspects []suspect) *gang.RankFailure {
 	var first time.Time
 	for _, s := range suspects {
 		if s.event.Kind != "" && (first.IsZero() || s.event.Time.Before(first)) {
@@ -158,19 +148,19 @@ func earliest(suspects []suspect) *Failure {
 		}
 	}
 	suspects = slices.DeleteFunc(suspects, func(s suspect) bool {
-		return s.event.Kind == PeerLost || s.Time.Before(first.Add(-tracebackWindow))
+		return s.event.Kind == gang.LogPeerLost || s.Time.Before(first.Add(-tracebackWindow))
 	})
 	if first.IsZero() || len(suspects) == 0 {
 		return nil
 	}
 	found := slices.MinFunc(suspects, func(a, b suspect) int { return cmp.Or(a.onset().Compare(b.onset()), cmp.Compare(a.Rank, b.Rank)) })
-	return &found.Failure
+	return &found.RankFailure
 }
 
 // onset is the earliest time at which the rank may have failed. The kernel closes the sockets of a
 // killed process before its parent learns of the exit.
 func (s suspect) onset() time.Time {
-	if s.event.Kind == Killed {
+	if s.event.Kind == gang.LogKilled {
 		return s.Time.Add(-reapWindow)
 	}
 	return s.Time

@@ -48,7 +48,7 @@ func listMembers(ctx context.Context, store *blob.Store, prefix string) ([]membe
 
 // positioned is a line with the position that follows it. A damaged record has an empty Kind.
 type positioned struct {
-	Line
+	gang.LogLine
 	next int64
 }
 
@@ -85,7 +85,7 @@ func (m member) read(ctx context.Context, store *blob.Store, position, budget in
 		b.more = from+length < s.end
 		lines := parseRecords(string(data), from, b.more)
 		if from > position && !m.continues(position, s) {
-			notice := Line{Time: lines[0].Time, Rank: m.firstRank, Kind: Dropped, Text: "lines were dropped here: the log reached its size limit"}
+			notice := gang.LogLine{Time: lines[0].Time, Rank: m.firstRank, Kind: gang.LogDropped, Text: "lines were dropped here: the log reached its size limit"}
 			b.lines = append(b.lines, positioned{notice, from})
 		}
 		b.lines = append(b.lines, lines...)

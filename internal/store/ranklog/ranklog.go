@@ -30,32 +30,8 @@ const (
 	maxSegments = 32
 )
 
-// Kind is the source of a line.
-type Kind string
-
-const (
-	Stdout Kind = "stdout"
-	Stderr Kind = "stderr"
-	// Failed records that a rank reported an error or exited with a nonzero status.
-	Failed Kind = "failed"
-	// Killed records that a rank died of a signal that neither it nor gangd sent.
-	Killed Kind = "killed"
-	// PeerLost records that a rank gave up because another one failed.
-	PeerLost Kind = "peer_lost"
-	// Dropped stands in for lines that were dropped at the size limit. It is not stored.
-	Dropped Kind = "dropped"
-	// end is the last record of a complete log. Readers do not return it.
-	end Kind = "end"
-)
-
-// Line is one line of a rank's output, or an event in the rank's life.
-type Line struct {
-	// Time is when the keeper read the line, by its node's clock.
-	Time time.Time
-	Rank int
-	Kind Kind
-	Text string
-}
+// end is the last record of a complete log. Readers do not return it.
+const end gang.LogKind = "end"
 
 // Prefix returns the key prefix of an attempt's logs.
 func Prefix(id gang.ID, acceptedMillis int64, attempt int) string {
@@ -66,7 +42,7 @@ func segmentKey(prefix string, firstRank, segment int) string {
 	return fmt.Sprintf("%s%04d.%010d", prefix, firstRank, segment)
 }
 
-func appendRecord(to []byte, at time.Time, rank int, kind Kind, text []byte) []byte {
+func appendRecord(to []byte, at time.Time, rank int, kind gang.LogKind, text []byte) []byte {
 	to = append(strconv.AppendInt(to, at.UnixMicro(), 10), ' ')
 	to = append(strconv.AppendInt(to, int64(rank), 10), ' ')
 	to = append(append(to, kind...), ' ')
@@ -74,13 +50,13 @@ func appendRecord(to []byte, at time.Time, rank int, kind Kind, text []byte) []b
 }
 
 // parseRecord decodes a record with its newline.
-func parseRecord(record string) (Line, bool) {
+func parseRecord(record string) (gang.LogLine, bool) {
 	fields := strings.SplitN(strings.TrimSuffix(record, "\n"), " ", 4)
 	if len(fields) != 4 {
-		return Line{}, false
+		return gang.LogLine{}, false
 	}
 	micros, timeErr := strconv.ParseUint(fields[0], 10, 56) // within the years that RFC 3339 can express
 	rank, rankErr := strconv.ParseUint(fields[1], 10, 16)
-	line := Line{Time: time.UnixMicro(int64(micros)).UTC(), Rank: int(rank), Kind: Kind(fields[2]), Text: fields[3]}
+	line := gang.LogLine{Time: time.UnixMicro(int64(micros)).UTC(), Rank: int(rank), Kind: gang.LogKind(fields[2]), Text: fields[3]}
 	return line, timeErr == nil && rankErr == nil
 }

@@ -45,7 +45,7 @@ func (f *fixture) prefix() string { return Prefix(f.gang.ID, f.gang.Accepted, f.
 func (f *fixture) flush(w *Writer) { f.check(w.flush(f.Context(), f.Store)) }
 
 // drain reads all available pages and advances the query.
-func (f *fixture) drain(q *Query) (lines []Line, complete bool) {
+func (f *fixture) drain(q *gang.LogQuery) (lines []gang.LogLine, complete bool) {
 	f.Helper()
 	for {
 		page, err := f.Read(f.Context(), &f.gang, *q)
@@ -57,21 +57,21 @@ func (f *fixture) drain(q *Query) (lines []Line, complete bool) {
 	}
 }
 
-func (f *fixture) expect(q *Query, complete bool, want ...string) {
+func (f *fixture) expect(q *gang.LogQuery, complete bool, want ...string) {
 	f.Helper()
 	lines, done := f.drain(q)
-	if !slices.EqualFunc(lines, want, func(l Line, text string) bool { return l.Text == text }) || done != complete {
+	if !slices.EqualFunc(lines, want, func(l gang.LogLine, text string) bool { return l.Text == text }) || done != complete {
 		f.Fatalf("got %.40v, complete %v; want %.40q, complete %v", lines, done, want, complete)
 	}
 }
 
 func TestFollowAcrossAttempts(t *testing.T) {
 	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
-		var follow Query
+		var follow gang.LogQuery
 		f.expect(&follow, false)
 		w := NewWriter(f.prefix(), 0)
 		for rank, text := range []string{"one", "two"} {
-			w.Event(rank, Stdout, text)
+			w.Event(rank, gang.LogStdout, text)
 			f.flush(w)
 			f.expect(&follow, false, text)
 		}
@@ -79,15 +79,15 @@ func TestFollowAcrossAttempts(t *testing.T) {
 		f.expect(&follow, false)
 		f.gang.State, f.gang.Attempt = gang.Succeeded, 2
 		w = NewWriter(f.prefix(), 0)
-		w.Event(0, Stderr, "three")
+		w.Event(0, gang.LogStderr, "three")
 		w.Close()
 		f.check(w.Run(t.Context(), f.Store))
 		f.expect(&follow, true, "three")
-		f.expect(&Query{}, true, "three")
-		f.expect(&Query{Attempt: 1, Rank: new(1)}, true, "two")
-		for _, q := range []Query{{Cursor: "?"}, {Attempt: 1, Cursor: follow.Cursor}} {
-			if _, err := f.Read(t.Context(), &f.gang, q); !errors.Is(err, ErrCursor) {
-				t.Errorf("%+v: got %v, want ErrCursor", q, err)
+		f.expect(&gang.LogQuery{}, true, "three")
+		f.expect(&gang.LogQuery{Attempt: 1, Rank: new(1)}, true, "two")
+		for _, q := range []gang.LogQuery{{Cursor: "?"}, {Attempt: 1, Cursor: follow.Cursor}} {
+			if _, err := f.Read(t.Context(), &f.gang, q); !errors.Is(err, gang.ErrLogCursor) {
+				t.Errorf("%+v: got %v, want gang.ErrLogCursor", q, err)
 			}
 		}
 	}
@@ -96,14 +96,14 @@ func TestFollowAcrossAttempts(t *testing.T) {
 func TestLineSplitting(t *testing.T) {
 	f := newFixture(t)
 	w := NewWriter(f.prefix(), 0)
-	s, long := w.Stream(0, Stdout), strings.Repeat("x", maxTextBytes-1)
+	s, long := w.Stream(0, gang.LogStdout), strings.Repeat("x", maxTextBytes-1)
 	w.Close()
 	for _, chunk := range []string{"a", " b\r", "\n\n\r1%\r2%\n", long + "é\n", "\xff\x00"} {
 		io.WriteString(s, chunk)
 	}
 	s.Close()
 	f.check(w.Run(t.Context(), f.Store))
-	f.expect(&Query{}, false, "a b", "", "1%", "2%", long, "é", "\xff\x00")
+	f.expect(&gang.LogQuery{}, false, "a b", "", "1%", "2%", long, "é", "\xff\x00")
 }
 
 func TestPagesMergeMembersByTime(t *testing.T) {
@@ -114,13 +114,13 @@ func TestPagesMergeMembersByTime(t *testing.T) {
 		for i := range 3000 {
 			w := writers[min(i%3, 1)]
 			want = append(want, fmt.Sprintf("%-1000d", i))
-			w.Event(w.firstRank, Stdout, want[i])
+			w.Event(w.firstRank, gang.LogStdout, want[i])
 			time.Sleep(time.Millisecond)
 		}
 		f.flush(writers[0])
 		f.flush(writers[1])
-		f.expect(&Query{}, false, want...)
-		if lines, _ := f.drain(&Query{Rank: new(8)}); len(lines) != 2000 {
+		f.expect(&gang.LogQuery{}, false, want...)
+		if lines, _ := f.drain(&gang.LogQuery{Rank: new(8)}); len(lines) != 2000 {
 			t.Errorf("rank 8 has %d lines, want 2000", len(lines))
 		}
 	})
@@ -132,7 +132,7 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 		f := newFixture(t)
 		w := NewWriter(f.prefix(), 0)
 		for i := 1; i <= total; i++ {
-			if w.Event(0, Stdout, fmt.Sprintf("%-4000d", i)); len(w.pending) > maxSegments {
+			if w.Event(0, gang.LogStdout, fmt.Sprintf("%-4000d", i)); len(w.pending) > maxSegments {
 				t.Fatalf("%d segments are in memory", len(w.pending))
 			}
 			if i%flushEvery == 0 {
@@ -142,9 +142,9 @@ func TestLargeLogKeepsItsStartAndEnd(t *testing.T) {
 		if keys, err := f.Store.Keys(t.Context(), root); err != nil || len(keys) != maxSegments {
 			t.Errorf("%d segments are stored, want %d: %v", len(keys), maxSegments, err)
 		}
-		lines, _ := f.drain(&Query{})
+		lines, _ := f.drain(&gang.LogQuery{})
 		first, last := strings.TrimSpace(lines[0].Text), strings.TrimSpace(lines[len(lines)-1].Text)
-		gaps := slices.DeleteFunc(lines, func(l Line) bool { return l.Kind != Dropped })
+		gaps := slices.DeleteFunc(lines, func(l gang.LogLine) bool { return l.Kind != gang.LogDropped })
 		if first != "1" || last != fmt.Sprint(total) || len(gaps) != 1 {
 			t.Errorf("got lines %s to %s with %d gaps", first, last, len(gaps))
 		}
@@ -156,13 +156,13 @@ func TestReaderWaitsForTheFinalUpload(t *testing.T) {
 		f := newFixture(t)
 		f.gang.State = gang.Failed
 		f.gang.Keep(gang.Attempt{N: 1, Ended: time.Now().UnixMilli(), Members: make([]gang.AttemptMember, 1)})
-		f.expect(&Query{}, true) // gives up, as for a lost node
+		f.expect(&gang.LogQuery{}, true) // gives up, as for a lost node
 		w := NewWriter(f.prefix(), 0)
-		w.Event(0, Stdout, "late")
+		w.Event(0, gang.LogStdout, "late")
 		time.AfterFunc(2*time.Second, w.Close)
 		go w.Run(t.Context(), f.Store)
 		began := time.Now()
-		f.expect(&Query{}, true, "late")
+		f.expect(&gang.LogQuery{}, true, "late")
 		if waited := time.Since(began); waited < 2*time.Second || waited >= uploadWait {
 			t.Errorf("waited %v for a log that was complete after 2s", waited)
 		}
@@ -190,7 +190,7 @@ func TestUploadsAreRateLimitedAndRetried(t *testing.T) {
 		go func() {
 			defer w.Close()
 			for range 3600 {
-				w.Event(0, Stdout, "step")
+				w.Event(0, gang.LogStdout, "step")
 				time.Sleep(time.Second)
 			}
 			time.Sleep(time.Hour) // silence costs nothing
@@ -242,18 +242,18 @@ func TestDamagedRecordsAreSkipped(t *testing.T) {
 	for _, key := range []string{segmentKey(f.prefix(), 0, 0), f.prefix() + "stray"} {
 		f.check(f.Store.Replace(t.Context(), key, []byte(damaged), "text/plain"))
 	}
-	f.expect(&Query{}, false, "kept")
+	f.expect(&gang.LogQuery{}, false, "kept")
 }
 
 func TestExpire(t *testing.T) {
 	for _, f := range []*fixture{newFixture(t), fixtureAt(t, blobtest.NewS3(t).URL)} {
 		w := NewWriter(f.prefix(), 0)
-		w.Event(0, Stdout, "kept")
+		w.Event(0, gang.LogStdout, "kept")
 		f.flush(w)
 		f.check(Expire(t.Context(), f.Store, time.Now().Add(-time.Hour), nil))
 		f.check(Expire(t.Context(), f.Store, time.Now().Add(time.Hour), map[gang.ID]bool{f.gang.ID: true}))
-		f.expect(&Query{}, false, "kept")
+		f.expect(&gang.LogQuery{}, false, "kept")
 		f.check(Expire(t.Context(), f.Store, time.Now().Add(time.Hour), nil))
-		f.expect(&Query{}, false)
+		f.expect(&gang.LogQuery{}, false)
 	}
 }

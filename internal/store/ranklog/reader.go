@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -29,32 +28,8 @@ const (
 	settledAfter = 15 * time.Minute
 )
 
-// ErrCursor is returned for a cursor that did not come from the same query.
-var ErrCursor = errors.New("invalid log cursor")
-
 // Reader reads logs. It holds no state, so a cursor works on any agent.
 type Reader struct{ Store *blob.Store }
-
-// Query selects lines of a gang.
-type Query struct {
-	// Attempt is 0 to start at the latest attempt and continue with those that follow.
-	Attempt int
-	// Rank is nil for all ranks.
-	Rank *int
-	// Cursor is that of the previous page, or empty.
-	Cursor string
-}
-
-// Page is a bounded run of lines from one attempt, ordered by time.
-type Page struct {
-	Attempt int
-	Lines   []Line
-	Cursor  string
-	// More means that the next page should be requested at once.
-	More bool
-	// Complete means that no line will ever follow.
-	Complete bool
-}
 
 type cursor struct {
 	Attempt int `json:"a"`
@@ -64,32 +39,32 @@ type cursor struct {
 	WaitUntil int64 `json:"w,omitempty"`
 }
 
-func (q Query) start(g *gang.Record) (cursor, error) {
+func startCursor(g *gang.Record, q gang.LogQuery) (cursor, error) {
 	c := cursor{Attempt: cmp.Or(q.Attempt, g.Attempt, 1), Positions: map[int]int64{}}
 	if q.Cursor == "" {
 		return c, nil
 	}
 	data, err := base64.RawURLEncoding.DecodeString(q.Cursor)
 	if err != nil || json.Unmarshal(data, &c) != nil || c.Attempt < 1 || c.Positions == nil || q.Attempt != 0 && q.Attempt != c.Attempt {
-		return c, ErrCursor
+		return c, gang.ErrLogCursor
 	}
 	return c, nil
 }
 
 // Read returns the next page of a gang's logs.
-func (r Reader) Read(ctx context.Context, g *gang.Record, q Query) (Page, error) {
-	c, err := q.start(g)
+func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang.LogPage, error) {
+	c, err := startCursor(g, q)
 	if err != nil {
-		return Page{}, err
+		return gang.LogPage{}, err
 	}
-	page := Page{Attempt: c.Attempt}
+	page := gang.LogPage{Attempt: c.Attempt}
 	members, err := listMembers(ctx, r.Store, Prefix(g.ID, g.Accepted, c.Attempt))
 	if err != nil {
-		return Page{}, err
+		return gang.LogPage{}, err
 	}
 	batches, err := r.readMembers(ctx, holding(members, q.Rank), c.Positions)
 	if err != nil {
-		return Page{}, err
+		return gang.LogPage{}, err
 	}
 	page.Lines, page.More = merge(batches, c.Positions, q.Rank)
 	unfinished := func(m member) bool { return c.Positions[m.firstRank] != finished }
@@ -175,7 +150,7 @@ func (r Reader) readMembers(ctx context.Context, members []member, positions map
 
 // merge interleaves batches by time and advances positions. It stops at the end of the first batch
 // that was cut short, because that member's next line may precede the remaining lines.
-func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []Line, more bool) {
+func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []gang.LogLine, more bool) {
 	type entry struct {
 		*positioned
 		member int
@@ -194,8 +169,8 @@ func merge(batches map[int]*batch, positions map[int]int64, rank *int) (lines []
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.order, b.order) })
 	for _, e := range entries {
 		positions[e.member] = e.next
-		if e.Kind != "" && e.Kind != end && (rank == nil || *rank == e.Rank || e.Kind == Dropped) {
-			lines = append(lines, e.Line)
+		if e.Kind != "" && e.Kind != end && (rank == nil || *rank == e.Rank || e.Kind == gang.LogDropped) {
+			lines = append(lines, e.LogLine)
 		}
 		if e.cut {
 			return lines, true

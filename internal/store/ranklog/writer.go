@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/time/rate"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // A line is uploaded after flushDelay. After flushBurst uploads in quick succession, a member that
@@ -60,7 +62,7 @@ func NewWriter(prefix string, firstRank int) *Writer {
 }
 
 // Stream returns a writer for one output of a rank. It must not be called after Close.
-func (w *Writer) Stream(rank int, kind Kind) io.WriteCloser {
+func (w *Writer) Stream(rank int, kind gang.LogKind) io.WriteCloser {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.users++
@@ -68,7 +70,7 @@ func (w *Writer) Stream(rank int, kind Kind) io.WriteCloser {
 }
 
 // Event records something that happened to a rank. It must not be called after Close.
-func (w *Writer) Event(rank int, kind Kind, text string) {
+func (w *Writer) Event(rank int, kind gang.LogKind, text string) {
 	s := stream{log: w, rank: rank, kind: kind}
 	_, _ = s.Write([]byte(text + "\n")) // a stream never fails
 }
@@ -87,7 +89,7 @@ func (w *Writer) release() {
 	}
 }
 
-func (w *Writer) add(rank int, kind Kind, text []byte) {
+func (w *Writer) add(rank int, kind gang.LogKind, text []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.record = appendRecord(w.record[:0], time.Now(), rank, kind, text)
@@ -178,7 +180,7 @@ func (w *Writer) markSent(sent segment) {
 type stream struct {
 	log     *Writer
 	rank    int
-	kind    Kind
+	kind    gang.LogKind
 	partial []byte
 	afterCR bool
 }

@@ -27,12 +27,7 @@ const (
 	maxDailyFiles = 10_000
 )
 
-var (
-	// ErrTooLarge is returned for a file over gang.MaxFileBytes.
-	ErrTooLarge = fmt.Errorf("the file exceeds the limit of %d MiB", gang.MaxFileBytes>>20)
-	// ErrQuota is wrapped when an owner has used up the day's quota.
-	ErrQuota = errors.New("daily upload quota exceeded")
-)
+var errTooLarge = fmt.Errorf("the file exceeds the limit of %d MiB", gang.MaxFileBytes>>20)
 
 // Store keeps uploads by owner, which is a tenant, or empty for operators.
 type Store struct {
@@ -62,7 +57,7 @@ func (s Store) Put(ctx context.Context, now time.Time, owner string, content io.
 		return gang.Artifact{}, err
 	}
 	if size > gang.MaxFileBytes {
-		return gang.Artifact{}, ErrTooLarge
+		return gang.Artifact{}, errTooLarge
 	}
 	prefix := folder(owner, now)
 	if err := s.checkQuota(ctx, prefix, hex.EncodeToString(hash.Sum(nil)), size); err != nil {
@@ -83,7 +78,7 @@ func (s Store) checkQuota(ctx context.Context, prefix, sum string, size int64) e
 		size += o.Bytes
 	}
 	if size > s.DailyBytes || len(objects) >= maxDailyFiles {
-		return fmt.Errorf("%w: the limit is %d MiB (limits.uploads_per_day) in %d files", ErrQuota, s.DailyBytes>>20, maxDailyFiles)
+		return fmt.Errorf("%w: the limit is %d MiB (limits.uploads_per_day) in %d files", gang.ErrUploadQuota, s.DailyBytes>>20, maxDailyFiles)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func TestLimits(t *testing.T) {
 	put(t, s, noon, "a", "0123456789")
 	put(t, s, noon, "b", "x")
 	put(t, s, noon.Add(day), "a", "x")
-	for size, want := range map[int]error{1: ErrQuota, gang.MaxFileBytes + 1: ErrTooLarge} {
+	for size, want := range map[int]error{1: gang.ErrUploadQuota, gang.MaxFileBytes + 1: errTooLarge} {
 		if _, err := s.Put(t.Context(), noon, "a", strings.NewReader(strings.Repeat("x", size))); !errors.Is(err, want) {
 			t.Errorf("%d bytes: got %v, want %v", size, err, want)
 		}

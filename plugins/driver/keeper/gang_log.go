@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -41,7 +42,7 @@ type gangLog struct {
 
 type logSource struct {
 	local int
-	kind  ranklog.Kind
+	kind  gang.LogKind
 }
 
 type logUpload struct {
@@ -91,6 +92,24 @@ func (g *gangLog) observe(ctx context.Context, a Action) {
 		}
 		if a.GetEnded() != nil || a.GetClosed() != nil {
 			g.switchTo(ctx, nil)
+		}
+	}
+}
+
+// observeStartup records which rank fails while the runner loads. The machine reports only the lane.
+func (g *gangLog) observeStartup(e Event) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.writer == nil {
+		return
+	}
+	switch e := e.(type) {
+	case Exited:
+		kind, text := describeExit(killedBy(e))
+		g.writer.Event(int(g.run.GetFirstRank())+e.Local, kind, text)
+	case Said:
+		if f, ok := e.Message.(runner.Failure); ok {
+			g.writer.Event(int(g.run.GetFirstRank())+e.Local, gang.LogFailed, clip(f.Class+": "+f.Message, maxMessageBytes))
 		}
 	}
 }
@@ -153,27 +172,27 @@ func lazyStore(ctx context.Context, url string) func() (*blob.Store, error) {
 func (g *gangLog) recordFailure(r *linkpb.KeeperReport) {
 	switch e, exit := r.GetError(), r.GetRankExit(); {
 	case e.GetClass() == runner.ClassPeerLost:
-		g.writer.Event(int(e.GetRank()), ranklog.PeerLost, e.GetMessage())
+		g.writer.Event(int(e.GetRank()), gang.LogPeerLost, e.GetMessage())
 	case e != nil:
-		g.writer.Event(int(e.GetRank()), ranklog.Failed, e.GetClass()+": "+e.GetMessage())
+		g.writer.Event(int(e.GetRank()), gang.LogFailed, e.GetClass()+": "+e.GetMessage())
 	case exit != nil:
 		kind, text := describeExit(exit)
 		g.writer.Event(int(exit.GetRank()), kind, text)
 	case r.GetClosed().GetRunnerFailed():
-		g.writer.Event(int(g.run.GetFirstRank()), ranklog.Failed, r.GetClosed().GetReason())
+		g.writer.Event(int(g.run.GetFirstRank()), gang.LogFailed, r.GetClosed().GetReason())
 	}
 }
 
-func describeExit(exit *linkpb.RankExit) (ranklog.Kind, string) {
+func describeExit(exit *linkpb.RankExit) (gang.LogKind, string) {
 	switch signal := syscall.Signal(exit.GetSignal()); {
 	case exit.GetOutOfMemory():
-		return ranklog.Killed, "OOM-killed"
+		return gang.LogKilled, "OOM-killed"
 	case signal == 0:
-		return ranklog.Failed, fmt.Sprintf("exited with code %d", exit.GetExitCode())
+		return gang.LogFailed, fmt.Sprintf("exited with code %d", exit.GetExitCode())
 	case signal == syscall.SIGABRT: // NCCL aborts the process when a peer fails
-		return ranklog.Failed, "aborted"
+		return gang.LogFailed, "aborted"
 	default:
-		return ranklog.Killed, fmt.Sprintf("received signal %d (%v)", int(signal), signal)
+		return gang.LogKilled, fmt.Sprintf("received signal %d (%v)", int(signal), signal)
 	}
 }
 

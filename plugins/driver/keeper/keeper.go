@@ -195,6 +195,9 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			e = Tick{}
 		}
 		now := time.Now()
+		if k.machine.state == linkpb.LaneState_LANE_STATE_LOADING {
+			k.output.gangLog.observeStartup(e)
+		}
 		actions := k.machine.Apply(now, e)
 		k.publish() // before gangd can hear of it
 		for _, a := range actions {

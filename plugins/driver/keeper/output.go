@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/logfile"
-	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -86,7 +86,7 @@ func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 	if err != nil {
 		return nil, nil, errors.Join(err, read.Close(), write.Close())
 	}
-	r := &rankOutput{pipe: o.gangLog.attach(raw, logSource{local, ranklog.Kind(name)}), done: make(chan struct{})}
+	r := &rankOutput{pipe: o.gangLog.attach(raw, logSource{local, gang.LogKind(name)}), done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
 		defer read.Close()

@@ -1,0 +1,46 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/ranklog"
+	"github.com/gangd/gangd/internal/store/upload"
+)
+
+// expiryInterval keeps a pass short: at 14 gangs a second it removes the logs of 12,600 gangs.
+const expiryInterval = 15 * time.Minute
+
+func (a *agent) uploads() upload.Store {
+	return upload.Store{Blobs: a.blobs, DailyBytes: int64(a.cfg.Limits.UploadsPerDayMiB) << 20}
+}
+
+// runExpiry removes old logs and uploads whenever this agent leads, until ctx ends. A pass that
+// outlasts the term is harmless, because nothing that it removes can come into use again.
+func (a *agent) runExpiry(ctx context.Context, log hclog.Logger) error {
+	for retry.Sleep(ctx, expiryInterval) == nil {
+		if !a.loop.Leading() {
+			continue
+		}
+		if err := a.expire(ctx, time.Now()); err != nil && ctx.Err() == nil {
+			log.Warn("failed to remove expired logs or uploads", "error", err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (a *agent) expire(ctx context.Context, now time.Time) error {
+	refs, err := a.loop.References(ctx)
+	if err != nil {
+		return err
+	}
+	err = a.uploads().Expire(ctx, now, refs.Uploads)
+	if keep := a.cfg.Retention.Logs; keep > 0 {
+		err = errors.Join(err, ranklog.Expire(ctx, a.blobs, now.Add(-keep), refs.Gangs))
+	}
+	return err
+}

@@ -1,0 +1,21 @@
+package coordinator
+
+import (
+	"fmt"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// lacks returns the capabilities that the gang requires and the lane's keeper does not have.
+func (l *lane) lacks(g *entry) gang.Capabilities {
+	return l.capabilities.Missing(g.spec.RequiredCapabilities())
+}
+
+// outdatedKeeper requeues a gang away from a node whose keeper would run it incorrectly. This is not a
+// failure of the gang, which waits with growing pauses for an upgraded node.
+func (c *Core) outdatedKeeper(g *entry, l *lane) {
+	l.doomed = true
+	g.avoid(l.rec.Node)
+	g.rest(c.now.Add(gang.Pause(g.rec.Attempt)))
+	c.stop(g, gang.Preempting, "", fmt.Sprintf("node %s does not support %v: upgrade its gangd-driver", c.nodes.Name(l.rec.Node), l.lacks(g)), l)
+}
