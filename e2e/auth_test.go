@@ -11,6 +11,16 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// clientAs returns an API client with the token in a file of the cluster's directory.
+func (c *testCluster) clientAs(file string) *client.Client {
+	c.t.Helper()
+	secret, err := os.ReadFile(filepath.Join(c.dir, file))
+	must(c.t, err)
+	out, err := client.New(client.Config{Address: c.gangd, Token: strings.TrimSpace(string(secret))})
+	must(c.t, err)
+	return out
+}
+
 // as runs gangd with the token in a file of the cluster's directory.
 func (c *testCluster) as(file string, args ...string) (string, error) {
 	other := *c
@@ -36,11 +46,11 @@ func tokens(t *testing.T, c *testCluster) {
 			t.Errorf("another tenant: gangd %s: %v\n%s", verb, err, out)
 		}
 	}
-	if out, err := c.as("acme", "nodes"); err == nil || !strings.Contains(out, "has the role tenant") {
-		t.Errorf("a tenant: gangd nodes: %v\n%s", err, out)
+	if _, err := c.clientAs("acme").Cluster(t.Context()); client.ErrorCode(err) != client.CodeForbidden {
+		t.Errorf("a tenant lists nodes: %v", err)
 	}
-	if out, err := c.as("client-0/gangd.token", "status"); err == nil || !strings.Contains(out, "has the role node") {
-		t.Errorf("a node's token: gangd status: %v\n%s", err, out)
+	if _, err := c.clientAs("client-0/gangd.token").Gangs(t.Context(), client.GangFilter{}); client.ErrorCode(err) != client.CodeForbidden {
+		t.Errorf("a node lists gangs: %v", err)
 	}
 	anonymous := *c
 	anonymous.client.Transport = nil

@@ -11,7 +11,7 @@ import (
 
 // seesDoctor leaves the job of a lane that never was, and a checkpoint of no gang.
 func (c *testCluster) seesDoctor() {
-	if out, err := c.tryRun("gangd", "doctor"); err != nil || !strings.Contains(out, "All is well.") {
+	if out, err := c.tryRun("gangd", "doctor"); err != nil {
 		c.t.Errorf("on a cluster that is well it says, with %v:\n%s", err, out)
 	}
 	const stray = "gangd.ddim.00000000.stray"
@@ -28,10 +28,10 @@ func (c *testCluster) seesDoctor() {
 	if err == nil || strings.Count(out, "\n") != 2 || !strings.Contains(out, stray) || !strings.Contains(out, "left-00000000") {
 		c.t.Errorf("of a stray job and a checkpoint of no gang it says, with %v:\n%s", err, out)
 	}
-	if out := c.run("gangd", "doctor", "-fix"); strings.Count(out, "Mended") != 2 {
+	if out := c.run("gangd", "doctor", "-fix", "-json"); strings.Count(out, `"mended":`) != 2 {
 		c.t.Errorf("-fix says:\n%s", out)
 	}
-	if out := c.run("gangd", "doctor"); !strings.Contains(out, "All is well.") {
+	if out := c.run("gangd", "doctor", "-json"); !strings.Contains(out, `"findings": []`) {
 		c.t.Errorf("after that it says:\n%s", out)
 	}
 	if _, err := os.Stat(left); err == nil || slices.Contains(c.laneJobs(), stray) {

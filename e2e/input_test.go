@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -45,18 +45,18 @@ func (c *testCluster) post(path, hcl string) answer {
 func (c *testCluster) accepted(a answer) gang.ID {
 	c.t.Helper()
 	must(c.t, a.err)
-	var out api.Gangs
+	var out client.Gangs
 	if err := json.Unmarshal(a.body, &out); err != nil || a.status != http.StatusCreated || len(out.Gangs) != 1 {
 		c.t.Fatalf("the submission was answered with %d: %s", a.status, a.body)
 	}
-	return out.Gangs[0].ID
+	return gang.ID(out.Gangs[0].ID)
 }
 
 // said is the code and the message of an answer that is not a success.
 func (c *testCluster) said(a answer) (code, message string) {
 	c.t.Helper()
 	must(c.t, a.err)
-	var out api.ErrorBody
+	var out client.ErrorBody
 	if err := json.Unmarshal(a.body, &out); err != nil {
 		c.t.Fatalf("HTTP %d: %s: %v", a.status, a.body, err)
 	}
@@ -94,7 +94,7 @@ func (c *testCluster) write(name, text string) string {
 // total counts the gangs that gangd knows.
 func (c *testCluster) total() int {
 	c.t.Helper()
-	var all api.Gangs
+	var all client.Gangs
 	must(c.t, c.get("/v1/gangs?limit=1", &all))
 	return all.Total
 }
@@ -115,7 +115,7 @@ func (c *testCluster) unreadable() {
 		c.contains(c.exits(2, "gangd", "submit", file), bad.words...)
 		a := c.post("/v1/gangs", bad.text)
 		code, message := c.said(a)
-		if a.status != http.StatusBadRequest || code != api.CodeUnreadable {
+		if a.status != http.StatusBadRequest || code != client.CodeUnreadable {
 			c.t.Errorf("HTTP answers %d, %s", a.status, code)
 		}
 		c.contains(message, strings.Replace(bad.words[0], file, "request", 1))
@@ -143,7 +143,7 @@ func (c *testCluster) refused() {
 		c.contains(c.exits(1, "gangd", "submit", "-detach", c.write("refused.hcl", bad.text)), bad.words)
 		a := c.post("/v1/gangs", bad.text)
 		code, message := c.said(a)
-		if a.status != http.StatusUnprocessableEntity || code != api.CodeRefused {
+		if a.status != http.StatusUnprocessableEntity || code != client.CodeRefused {
 			c.t.Errorf("HTTP answers %d, %s", a.status, code)
 		}
 		c.contains(message, bad.words)

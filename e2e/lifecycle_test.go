@@ -138,7 +138,7 @@ func (c *testCluster) runnerError() {
 	}
 	const words = "rank 3: bad_prompt: no clip shows a sea without water"
 	c.contains(c.run("gangd", "status", string(id)), "State    = failed", words)
-	c.contains(c.exits(1, "gangd", "cancel", string(id)), "has failed already")
+	c.contains(c.exits(1, "gangd", "cancel", string(id)), string(gang.Failed))
 }
 
 // soon is what Nomad may take to count the GPUs of an allocation as free after
@@ -218,7 +218,7 @@ func (c *testCluster) cancelAnyTime() {
 	c.contains(c.run("gangd", "cancel", string(id)), string(id)+" is cancelled")
 	done := c.submit(gangFile("done", shape(1, 1), brief))
 	c.reaches(done, patience, gang.Succeeded)
-	c.contains(c.exits(1, "gangd", "cancel", string(done)), string(done)+" has succeeded already")
+	c.contains(c.exits(1, "gangd", "cancel", string(done)), string(done), string(gang.Succeeded))
 	a := c.post("/v1/gangs/"+string(done)+"/cancel", "")
 	if code, _ := c.said(a); a.status != http.StatusConflict || code != client.CodeEnded {
 		c.t.Errorf("cancel after the end is answered with %d: %s", a.status, a.body)
@@ -289,7 +289,7 @@ func (c *testCluster) notReady() {
 	}
 	out := c.run("gangd", "status", string(id))
 	out = strings.Join(strings.Fields(out), " ") // columns are as wide as their names
-	c.contains(out, fmt.Sprintf("not all members were ready within %s: member %d on %s", readyTimeout, late.Member, late.NodeName), "Avoids nodes = "+late.NodeName)
+	c.contains(out, fmt.Sprintf("not all members were ready within %s: member %d on %s", readyTimeout, late.Member, late.NodeName), "= "+late.NodeName)
 	if strings.Contains(out, fmt.Sprintf("member %d on", 1-late.Member)) {
 		c.t.Errorf("a member that was ready is blamed too:\n%s", out)
 	}

@@ -47,7 +47,7 @@ func TestNoFalseAlarm(t *testing.T) {
 		}
 		rest()
 	}
-	if out := c.run("gangd", "quarantine"); !strings.Contains(out, "No GPU") {
+	if out := c.run("gangd", "quarantine", "-json"); !strings.Contains(out, `"gpus": []`) {
 		t.Errorf("GPUs were blamed:\n%s", out)
 	}
 	t.Logf("%d gangs in %s, all in their first attempt", gangs, normalFor)

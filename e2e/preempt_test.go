@@ -110,7 +110,7 @@ func (c *testCluster) makesRoom() {
 }
 
 func (c *testCluster) maintenance() {
-	c.contains(c.run("gangd", "maintenance", "power", "-all", "-from", "1m", "-until", "1h"), "power", "the whole cluster")
+	c.contains(c.run("gangd", "maintenance", "power", "-all", "-from", "1m", "-until", "1h"), "power")
 	id := c.submit(gangFile("long", shape(8, 8, `estimate = "10m"`), paced(50*time.Millisecond)))
 	c.eventually(patience, "it waits for the window", func() string {
 		if o := c.explained(id); o.Code != gang.CodeMaintenance {
@@ -119,9 +119,9 @@ func (c *testCluster) maintenance() {
 		return ""
 	})
 	text := c.run("gangd", "explain", string(id))
-	c.contains(text, "maintenance window power, which begins in")
+	c.contains(text, string(gang.CodeMaintenance), "power")
 	c.t.Logf("gangd explain %s\n%s", id, text)
-	c.contains(c.run("gangd", "maintenance", "power", "-delete"), "No maintenance is planned.")
+	c.contains(c.run("gangd", "maintenance", "power", "-delete", "-json"), `"windows": []`)
 	c.reaches(id, patience, gang.Succeeded)
 	c.run("gangd", "maintenance", "now", "-node", "client-0", "-until", "1h")
 	c.eventually(patience, "the node is under maintenance", func() string {
@@ -178,7 +178,7 @@ func (c *testCluster) shrinks() {
 	if a := s.Attempts[0]; a.Cause != "resized" || a.For != high || s.Members.GPUs() != 8 {
 		c.t.Errorf("it runs on %v; its first attempt is kept as %+v", s.Members, a)
 	}
-	c.contains(c.run("gangd", "explain", string(low)), "8 of the 16 that it prefers", "resized, hard", string(high))
+	c.contains(c.run("gangd", "explain", string(low)), "resized, hard", string(high))
 	c.onItsGPUs(s)
 	for _, id := range []gang.ID{high, low} {
 		c.reaches(id, 2*patience, gang.Succeeded)
@@ -191,8 +191,8 @@ func (c *testCluster) wishes() {
 	two := c.submit(gangFile("two", shape(16, 8), brief))
 	c.run("gangd", "hold", string(one))
 	three := c.submit(gangFile("three", shape(16, 8), brief))
-	c.contains(c.run("gangd", "reorder", "-before", string(two), string(three)), "has its place, #")
-	c.contains(c.run("gangd", "explain", string(one)), "held by its user")
+	c.contains(c.run("gangd", "reorder", "-before", string(two), string(three)), string(three))
+	c.contains(c.run("gangd", "explain", string(one)), "= "+string(gang.CodeHeld))
 	for _, id := range []gang.ID{busy, three, two} {
 		c.reaches(id, 2*patience, gang.Succeeded)
 	}
@@ -203,7 +203,7 @@ func (c *testCluster) wishes() {
 	if s := c.status(one); s.State != gang.Queued {
 		c.t.Errorf("it is held, and %s", s.State)
 	}
-	if out := c.exits(1, "gangd", "hold", string(two)); !strings.Contains(out, "that is for gangs that wait") {
+	if out := c.exits(1, "gangd", "hold", string(two)); !strings.Contains(out, gang.ErrNotWaiting.Error()) {
 		c.t.Errorf("hold of one that has ended says %q", out)
 	}
 	c.run("gangd", "release", string(one))

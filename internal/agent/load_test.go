@@ -29,7 +29,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
@@ -320,7 +320,7 @@ func (b *loadBench) unready() string {
 		return err.Error()
 	}
 	defer resp.Body.Close()
-	var answer api.Cluster
+	var answer client.Cluster
 	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
 		return err.Error()
 	}
@@ -335,7 +335,7 @@ func (b *loadBench) unready() string {
 
 // list is all gangs, as the agent has them.
 func (b *loadBench) list() []gang.Status {
-	var answer api.Gangs
+	var answer struct{ Gangs []gang.Status }
 	resp, err := http.Get(b.address + "/v1/gangs")
 	if err != nil {
 		return nil
@@ -381,13 +381,13 @@ func (b *loadBench) submit(ctx context.Context, file string) reply {
 	}
 	defer resp.Body.Close()
 	var answer struct {
-		api.Gangs
-		api.ErrorBody
+		Gangs []gang.Status
+		client.ErrorBody
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
 		return reply{took: time.Since(began)}
 	}
-	return reply{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), answer.Error.Message, answer.Gangs.Gangs}
+	return reply{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), answer.Error.Message, answer.Gangs}
 }
 
 // submitMany has n gangs accepted, however often it is told to come again.

@@ -39,9 +39,9 @@ func (a access) may(role auth.Role) bool {
 // whose tells those who were refused whose token they need.
 func (a access) whose() string {
 	if a == tenants || a == linked {
-		return "a tenant or an operator"
+		return "tenant or operator"
 	}
-	return "an operator"
+	return "operator"
 }
 
 // Gate knows who has which token. The errors of Enter wrap auth.ErrMissing,
@@ -101,7 +101,7 @@ func (s *Server) enter(r *http.Request, to access, v *visit) (err error) {
 	}
 	if !to.may(v.who.Role) {
 		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
-			message: fmt.Sprintf("%s %s is not for the token %s, which has the role %s: use that of %s", r.Method, r.URL.Path, v.who.ID, v.who.Role, to.whose())}
+			message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.who.ID, v.who.Role, to.whose())}
 	}
 	return nil
 }
@@ -114,13 +114,13 @@ var sameSite = http.NewCrossOriginProtection()
 func fromElsewhere(r *http.Request) error {
 	if host := domainOf(r); host != "" {
 		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
-			message: fmt.Sprintf("gangd has no tokens, and listens on loopback, where no page of %s is to reach it: ask it by its address or as localhost, or use tokens", host)}
+			message: fmt.Sprintf("host %s is not allowed while authentication is disabled (DNS rebinding protection): use an IP address or localhost, or enable authentication", host)}
 	}
 	if r.Header.Get(forwardedHeader) != "" { // no page can send it without being asked first
 		return nil
 	}
 	if err := sameSite.Check(r); err != nil {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: fmt.Sprintf("a page of another site asks for it: %v", err)}
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: fmt.Sprintf("cross-origin request rejected: %v", err)}
 	}
 	return nil
 }
@@ -176,5 +176,5 @@ func deniedProblem(err error) *problem {
 		return nil
 	}
 	return &problem{status: http.StatusUnauthorized, code: client.CodeUnauthenticated,
-		message: err.Error() + `: send the header "Authorization: Bearer TOKEN"; the gangd command takes it from GANGD_TOKEN, or a file that GANGD_TOKEN_FILE names`}
+		message: err.Error() + `: send the header "Authorization: Bearer TOKEN", or set GANGD_TOKEN or GANGD_TOKEN_FILE for the CLI`}
 }

@@ -37,12 +37,12 @@ func (s *Server) object(w http.ResponseWriter, r *http.Request, what string, of 
 	if v, makes := video.OfGang(g.ID); makes { // also where its specification is lost
 		// Nobody has looked at it yet, or it was found to be what nobody is to see.
 		return &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id",
-			message: fmt.Sprintf("%s makes a video: ask for /v1/videos/%s/content", g.ID, v)}
+			message: fmt.Sprintf("%s belongs to a video: download it from /v1/videos/%s/content", g.ID, v)}
 	}
 	a := of(g)
 	if a == nil {
 		return &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id",
-			message: fmt.Sprintf("%s is %s and has no %s", g.ID, g.State, what)}
+			message: fmt.Sprintf("%s (%s) has no %s", g.ID, g.State, what)}
 	}
 	body, err := s.blobs.Open(r.Context(), a.Key)
 	if err != nil {
@@ -69,7 +69,7 @@ func (s *Server) sendFile(w http.ResponseWriter, r *http.Request, name string, a
 	content := whileAllowed{ReadSeeker: body, ctx: r.Context()}
 	http.ServeContent(w, r, "", time.Time{}, &content)
 	if content.err != nil {
-		s.log.Warn("a file was not sent whole", "of", name, "key", a.Key, "error", content.err)
+		s.log.Warn("download interrupted", "id", name, "key", a.Key, "error", content.err)
 		panic(http.ErrAbortHandler) // the only way to tell a client that has its header
 	}
 }
@@ -98,5 +98,5 @@ func blobProblem(id gang.ID, what, key string, err error) *problem {
 			message: fmt.Sprintf("the %s of %s is no longer in the blob store (key %s)", what, id, key)}
 	}
 	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1,
-		message: fmt.Sprintf("the blob store did not give the %s of %s (key %s)", what, id, key)}
+		message: fmt.Sprintf("cannot read the %s of %s from the blob store (key %s)", what, id, key)}
 }

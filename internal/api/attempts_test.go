@@ -171,8 +171,8 @@ func (a *guardedAgent) sendsAway(t *testing.T, rt route) {
 		if status != want || detail(t, body).Message == "" {
 			t.Errorf("%s %s by %s: %d, want %d: %s", rt.method, rt.path, who, status, want, body)
 		}
-		if said := detail(t, body).Message; want == http.StatusForbidden && !strings.HasSuffix(said, "an operator") {
-			t.Errorf("%s %s by %s does not say who may: %s", rt.method, rt.path, who, said)
+		if code := detail(t, body).Code; want == http.StatusForbidden && code != client.CodeForbidden {
+			t.Errorf("%s %s by %s: code %s", rt.method, rt.path, who, code)
 		}
 	}
 }
@@ -191,7 +191,7 @@ func TestAnotherTenantsGangIsNotThere(t *testing.T) {
 				return status, strings.ReplaceAll(body, string(id), "ID")
 			}
 			status, body := ask(theirs)
-			if none, noBody := ask(fresh); status != http.StatusNotFound || none != status || detail(t, noBody).Code != detail(t, body).Code {
+			if none, noBody := ask(fresh); status != http.StatusNotFound || none != status || noBody != body {
 				t.Errorf("theirs: %d %s\nnone: %d %s", status, body, none, noBody)
 			}
 		})

@@ -29,7 +29,7 @@ func init() {
 		Estimate{"video.estimate", "wan", "wan-2.2", 8, 51.5, 412, price},
 		Usage{"usage", "acme", UsageDay{"2026-12-19", 31, 2, 12_931.5, Amount{"3.72", "USD"}}, UsageBudget{Cost: &Amount{"50.00", "USD"}}, []UsageDay{}},
 		client.WebhookRequest{URL: "https://acme.example/hooks/videos", Events: []string{video.EventCompleted, video.EventFailed}},
-		client.ErrorBody{Error: client.ErrorDetail{Message: `size: wan-2.2 makes no videos of "1x1": there are 1280x720`, Type: "invalid_request_error", Param: new("size"), Code: "invalid_value"}},
+		client.ErrorBody{Error: client.ErrorDetail{Message: `size: must be one of 1280x720`, Type: "invalid_request_error", Param: new("size"), Code: "invalid_value"}},
 	} {
 		examples[reflect.TypeOf(example)] = example
 	}

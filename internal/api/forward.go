@@ -41,9 +41,9 @@ func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve handlerF
 	target, err := s.leaderURL(address)
 	switch {
 	case address == "":
-		s.fail(w, r, fmt.Errorf("%w, and knows of none that does: try again in a moment", gang.ErrNotLeading))
+		s.fail(w, r, fmt.Errorf("%w and no leader is known; retry shortly", gang.ErrNotLeading))
 	case r.Header.Get(forwardedHeader) != "":
-		s.fail(w, r, fmt.Errorf("%w, though another agent took it for the leader: try again in a moment", gang.ErrNotLeading))
+		s.fail(w, r, fmt.Errorf("%w but received a forwarded request; retry shortly", gang.ErrNotLeading))
 	case err != nil:
 		s.fail(w, r, fmt.Errorf("forward to the leader at %q: %w", address, err))
 	default:
@@ -115,8 +115,8 @@ func forwardProblem(r *http.Request, err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
 		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotLeading, cause: err, retryAfter: 1,
-			message: fmt.Sprintf("the leader at %s cannot be reached: try again in a moment", leader)}
+			message: fmt.Sprintf("the leader at %s is unreachable; retry shortly", leader)}
 	}
 	return &problem{status: http.StatusBadGateway, code: client.CodeNotLeading, cause: err, retryAfter: 1,
-		message: fmt.Sprintf("the leader at %s did not answer; what was asked may have been done", leader)}
+		message: fmt.Sprintf("the leader at %s did not respond; the request may have taken effect", leader)}
 }

@@ -73,11 +73,11 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 		parse = config.ParseGangs
 	default:
 		return nil, &problem{status: http.StatusUnsupportedMediaType, code: client.CodeUnsupportedMediaType, param: "Content-Type",
-			message: fmt.Sprintf("Content-Type %q is not understood: send application/json or application/hcl", r.Header.Get("Content-Type"))}
+			message: fmt.Sprintf("unsupported Content-Type %q: use application/json or application/hcl", r.Header.Get("Content-Type"))}
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return nil, fmt.Errorf("read the body: %w", asBadRequest(err))
+		return nil, fmt.Errorf("read request body: %w", asBadRequest(err))
 	}
 	late := time.NewTimer(parsedWithin)
 	defer late.Stop()
@@ -85,7 +85,7 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 	case s.parsing <- struct{}{}:
 		defer func() { <-s.parsing }()
 	case <-late.C:
-		return nil, fmt.Errorf("more is submitted than can be read: after %s the body was not looked at: %w", parsedWithin, gang.ErrOverloaded)
+		return nil, fmt.Errorf("submission was not processed within %s: %w", parsedWithin, gang.ErrOverloaded)
 	case <-r.Context().Done():
 		return nil, r.Context().Err()
 	}
@@ -108,7 +108,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 func selection(q url.Values) (gang.Selection, error) {
 	for _, name := range slices.Sorted(maps.Keys(q)) {
 		if !slices.Contains([]string{"state", "tenant", "prefix", "limit"}, name) {
-			return gang.Selection{}, invalid(name, "%q is no filter: use state, tenant, prefix or limit", name)
+			return gang.Selection{}, invalid(name, "unknown filter %q: use state, tenant, prefix or limit", name)
 		}
 	}
 	want := gang.Selection{State: gang.State(q.Get("state")), Tenant: q.Get("tenant"), Prefix: q.Get("prefix"), Limit: DefaultListLimit}
@@ -117,12 +117,12 @@ func selection(q url.Values) (gang.Selection, error) {
 		states = append(states, string(row.From))
 	}
 	if want.State != "" && !slices.Contains(states, string(want.State)) {
-		return gang.Selection{}, invalid("state", "%q is no state of a gang: there are %s", want.State, strings.Join(states, ", "))
+		return gang.Selection{}, invalid("state", "invalid state %q: must be one of %s", want.State, strings.Join(states, ", "))
 	}
 	if text := q.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
 		if err != nil || limit < 1 || limit > MaxListLimit {
-			return gang.Selection{}, invalid("limit", "%q is no number between 1 and %d", text, MaxListLimit)
+			return gang.Selection{}, invalid("limit", "invalid limit %q: must be an integer between 1 and %d", text, MaxListLimit)
 		}
 		want.Limit = limit
 	}
@@ -162,7 +162,7 @@ func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	if g.State.Terminal() && g.State != gang.Cancelled {
-		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: fmt.Sprintf("%s has %s already", g.ID, g.State)}
+		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: fmt.Sprintf("%s has already %s", g.ID, g.State)}
 	}
 	writeJSON(w, status, GangView(g))
 	return nil
@@ -213,5 +213,5 @@ func asBadRequest(err error) error {
 	if p := problemOf(err); p.code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err
 	}
-	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: "the body ended before it was complete", cause: err}
+	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: "the request body is truncated", cause: err}
 }

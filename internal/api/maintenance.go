@@ -17,12 +17,12 @@ func (s *Server) windows(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
 	var body client.Window
-	if err := readJSON(r, &body, `{"from_ms": .., "until_ms": .., "nodes": [..]}, or with "level" and "domain"`); err != nil {
+	if err := readJSON(r, &body, `{"from_ms": N, "until_ms": N} with optional "nodes", or "level" and "domain"`); err != nil {
 		return err
 	}
 	name := r.PathValue("name")
 	if body.Name != "" && body.Name != name {
-		return invalid("name", "%q is not the window's name in the path", body.Name)
+		return invalid("name", "name %q does not match the window name in the path", body.Name)
 	}
 	body.Name = name
 	if err := s.scheduler.PlanWindow(r.Context(), windowRecord(body)); err != nil {

@@ -64,7 +64,7 @@ func (s *Server) recovered(out *response, r *http.Request, broken any) {
 	if broken == http.ErrAbortHandler {
 		panic(broken)
 	}
-	s.log.Error("a request made the server panic", "method", r.Method, "path", auth.Hide(r.URL.Path), "panic", broken, "stack", string(debug.Stack()))
+	s.log.Error("panic while handling request", "method", r.Method, "path", auth.Hide(r.URL.Path), "panic", broken, "stack", string(debug.Stack()))
 	if out.status == 0 {
 		writeProblem(out, internalProblem())
 		return
@@ -115,14 +115,14 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer) (*metrics, error) {
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "gangd_http_requests_total", Help: "Requests answered, by route and status.",
+			Name: "gangd_http_requests_total", Help: "Total HTTP requests by method, route and status.",
 		}, []string{"method", "route", "status"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "gangd_http_request_seconds", Help: "Time to answer a request, by route; streams included.",
+			Name: "gangd_http_request_seconds", Help: "HTTP request duration in seconds by method and route, including streams.",
 			Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 60},
 		}, []string{"method", "route"}),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "gangd_http_event_streams", Help: "Clients that follow a gang.",
+			Name: "gangd_http_event_streams", Help: "Number of open gang and video event streams.",
 		}),
 	}
 	for _, c := range []prometheus.Collector{m.requests, m.seconds, m.streams} {

@@ -22,7 +22,7 @@ type Model struct {
 	Version        string   `json:"version"`
 	Aliases        []string `json:"aliases"`
 	Default        bool     `json:"default,omitempty"`
-	Sizes          []string `json:"sizes" jsonschema:"the first of sizes, seconds and tiers is what a request has that names none"`
+	Sizes          []string `json:"sizes" jsonschema:"Supported sizes. The first entry of sizes, seconds and tiers is the default"`
 	Seconds        []string `json:"seconds"`
 	Tiers          []string `json:"tiers"`
 	MaxPromptBytes int      `json:"max_prompt_bytes"`
@@ -89,8 +89,8 @@ type Usage struct {
 
 // UsageDay is what was used on one day.
 type UsageDay struct {
-	Day        string  `json:"day" jsonschema:"by UTC, as 2026-12-19"`
-	Videos     int     `json:"videos" jsonschema:"those that succeeded"`
+	Day        string  `json:"day" jsonschema:"UTC date, such as 2026-12-19"`
+	Videos     int     `json:"videos" jsonschema:"Number of successful videos"`
 	Others     int     `json:"not_succeeded"`
 	GPUSeconds float64 `json:"gpu_seconds"`
 	Cost       Amount  `json:"cost"`

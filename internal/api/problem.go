@@ -36,7 +36,7 @@ func invalid(param, format string, args ...any) *problem {
 }
 
 func internalProblem() *problem {
-	return &problem{status: http.StatusInternalServerError, code: client.CodeInternal, message: "gangd failed to answer; its log says why"}
+	return &problem{status: http.StatusInternalServerError, code: client.CodeInternal, message: "internal server error; see the agent's log"}
 }
 
 // problemOf decides the answer to an error.
@@ -56,7 +56,7 @@ func problemOf(err error) *problem {
 		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeRefused, param: refused.Field, gang: refused.Gang, message: err.Error()}
 	case errors.As(err, &tooLarge):
 		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
-			message: fmt.Sprintf("the body is larger than %d bytes: put large input into the blob store, or submit in parts", tooLarge.Limit)}
+			message: fmt.Sprintf("the request body exceeds %d bytes: put large inputs in the blob store, or split the submission", tooLarge.Limit)}
 	case deniedProblem(err) != nil:
 		return deniedProblem(err)
 	case errors.Is(err, auth.ErrNoToken):
@@ -65,8 +65,8 @@ func problemOf(err error) *problem {
 		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "gpu", message: err.Error()}
 	case errors.Is(err, gang.ErrNoWindow):
 		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "name", message: err.Error()}
-	case errors.Is(err, gang.ErrNotFound):
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
+	case errors.Is(err, gang.ErrNotFound): // a fixed message, so that hidden and missing gangs look alike
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: gang.ErrNotFound.Error()}
 	case errors.Is(err, gang.ErrNotWaiting):
 		return &problem{status: http.StatusConflict, code: client.CodeNotWaiting, param: "id", message: err.Error()}
 	case errors.Is(err, gang.ErrTerminal):
@@ -81,7 +81,7 @@ func problemOf(err error) *problem {
 		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotLeading, message: err.Error(), retryAfter: 1}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &problem{status: http.StatusGatewayTimeout, code: client.CodeTimeout, cause: err, retryAfter: 1,
-			message: fmt.Sprintf("gangd did not finish within %s; what was asked may still be done", requestTimeout)}
+			message: fmt.Sprintf("the request timed out after %s and may still take effect", requestTimeout)}
 	}
 	p := internalProblem()
 	p.cause = err
@@ -125,7 +125,7 @@ func writeProblem(w http.ResponseWriter, p *problem) {
 func writeJSON(w http.ResponseWriter, status int, value any) {
 	body, err := encode(value)
 	if err != nil {
-		status, body = http.StatusInternalServerError, []byte(`{"error":{"message":"the answer cannot be encoded","type":"server_error","param":null,"code":"internal"}}`)
+		status, body = http.StatusInternalServerError, []byte(`{"error":{"message":"cannot encode the response","type":"server_error","param":null,"code":"internal"}}`)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
@@ -139,7 +139,7 @@ func readJSON(r *http.Request, into any, shape string) error {
 	in.DisallowUnknownFields()
 	if err := in.Decode(into); err != nil {
 		return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, cause: asBadRequest(err),
-			message: fmt.Sprintf("the body is to be %s: %v", shape, err)}
+			message: fmt.Sprintf("invalid request body (expected %s): %v", shape, err)}
 	}
 	return nil
 }
@@ -157,10 +157,10 @@ func methodNotAllowed(methods []string) handlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Allow", allow)
 		return &problem{status: http.StatusMethodNotAllowed, code: "method_not_allowed",
-			message: fmt.Sprintf("%s is not for %s: use %s", r.Method, r.URL.Path, allow)}
+			message: fmt.Sprintf("method %s is not allowed for %s: use %s", r.Method, r.URL.Path, allow)}
 	}
 }
 
 func noSuchPath(_ http.ResponseWriter, r *http.Request) error {
-	return &problem{status: http.StatusNotFound, code: client.CodeNotFound, message: fmt.Sprintf("there is nothing at %s", r.URL.Path)}
+	return &problem{status: http.StatusNotFound, code: client.CodeNotFound, message: fmt.Sprintf("path %s not found", r.URL.Path)}
 }

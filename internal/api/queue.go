@@ -47,7 +47,7 @@ func (s *Server) reorder(w http.ResponseWriter, r *http.Request) error {
 	}
 	switch {
 	case (body.Before == "") == (body.To == ""), body.To != "" && body.To != client.ToFirst && body.To != client.ToLast:
-		return invalid("to", `say one of {"before": "ID"}, {"to": "first"} and {"to": "last"}`)
+		return invalid("to", `specify exactly one of {"before": "ID"}, {"to": "first"} and {"to": "last"}`)
 	case body.Before != "":
 		if _, err := gang.ParseID(body.Before); err != nil {
 			return invalid("before", "%v", err)

@@ -31,7 +31,7 @@ func newSchemas() *schemas {
 		reflect.TypeFor[time.Duration]():   {Type: "integer", Format: "int64"},
 		reflect.TypeFor[client.Duration](): {Type: "string", Examples: []any{"90s", "1h30m"}},
 		reflect.TypeFor[number]():          {Types: []string{"string", "integer"}},
-		reflect.TypeFor[json.RawMessage](): {Description: "any JSON"},
+		reflect.TypeFor[json.RawMessage](): {Description: "Arbitrary JSON"},
 	}}
 	for t, values := range enumerations {
 		s.written[t] = &jsonschema.Schema{Type: "string", Enum: values}
@@ -130,7 +130,7 @@ func (s *schemas) content(body any) object {
 		return out
 	case events:
 		s.of(reflect.TypeOf(body.of))
-		text := fmt.Sprintf("id: 1\nevent: status\ndata: {..}\n\nThe data is a %s.", schemaName(reflect.TypeOf(body.of)))
+		text := fmt.Sprintf("id: 1\nevent: status\ndata: {...}\n\nThe data of a status or done event is a %s object.", schemaName(reflect.TypeOf(body.of)))
 		return object{"text/event-stream": object{"schema": object{"type": "string", "description": text}}}
 	case client.GangRequest:
 		one := s.of(reflect.TypeOf(body))
@@ -160,6 +160,6 @@ func (s *schemas) ofForm(t reflect.Type) *jsonschema.Schema {
 	}
 	out := *made
 	out.Properties = maps.Clone(made.Properties)
-	out.Properties["input_reference"] = &jsonschema.Schema{Type: "string", Format: "binary", Description: "the image that the video begins with: JPEG, PNG or WebP, up to 10 MiB"}
+	out.Properties["input_reference"] = &jsonschema.Schema{Type: "string", Format: "binary", Description: "First frame: a JPEG, PNG or WebP image of up to 10 MiB"}
 	return &out
 }

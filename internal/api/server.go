@@ -181,7 +181,7 @@ func New(o Options) (*Server, error) {
 	o.InFlight = cmp.Or(o.InFlight, 1024)
 	m, err := newMetrics(o.Registry)
 	if err != nil {
-		return nil, fmt.Errorf("register the metrics of the HTTP server: %w", err)
+		return nil, fmt.Errorf("register HTTP metrics: %w", err)
 	}
 	s := &Server{
 		scheduler: o.Scheduler,
@@ -243,7 +243,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
 	if err := server.Shutdown(grace); errors.Is(err, context.DeadlineExceeded) {
-		s.log.Warn("requests were still in progress at the end", "grace", shutdownGrace)
+		s.log.Warn("shutdown grace period expired with requests in flight", "grace", shutdownGrace)
 		return server.Close()
 	} else if err != nil {
 		return fmt.Errorf("shut down HTTP on %s: %w", l.Addr(), err)
@@ -362,12 +362,12 @@ func (s *Server) own(rt route) http.HandlerFunc {
 func (s *Server) stream(rt route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if who := visitOf(r).who; s.gate != nil {
-			open, by := s.streams, "the token "+who.ID
+			open, by := s.streams, "token "+who.ID
 			if isLink(r) {
-				open, by = s.linked, "a link to "+r.PathValue("id")
+				open, by = s.linked, "signed URLs of "+r.PathValue("id")
 			}
 			if !open.Take(by) {
-				s.fail(w, r, fmt.Errorf("as many streams are open as may be with %s: %w", by, gang.ErrOverloaded))
+				s.fail(w, r, fmt.Errorf("concurrent stream limit reached for %s: %w", by, gang.ErrOverloaded))
 				return
 			}
 			defer open.Give(by)
@@ -405,11 +405,11 @@ func (s *Server) quick(rt route) http.HandlerFunc {
 // tenant, and an operator beside all of them.
 func (s *Server) roomForTenant(who auth.Token) error {
 	if !s.askedBy.Take(who.ID) {
-		return fmt.Errorf("the token %s has as many requests under way as it may: %w", who.ID, gang.ErrOverloaded)
+		return fmt.Errorf("concurrent request limit reached for token %s: %w", who.ID, gang.ErrOverloaded)
 	}
 	if !s.asked.Take("") {
 		s.askedBy.Give(who.ID)
-		return fmt.Errorf("tenants have as many requests under way as they may: %w", gang.ErrOverloaded)
+		return fmt.Errorf("concurrent request limit reached across all tenants: %w", gang.ErrOverloaded)
 	}
 	return nil
 }

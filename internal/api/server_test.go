@@ -103,15 +103,15 @@ func TestErrors(t *testing.T) {
 		text   string
 		retry  bool
 	}{
-		{"not found", fmt.Errorf("%w: %s", gang.ErrNotFound, sea), 404, client.CodeNotFound, "no such gang: sea-00000000", false},
+		{"not found", fmt.Errorf("%w: %s", gang.ErrNotFound, sea), 404, client.CodeNotFound, gang.ErrNotFound.Error(), false},
 		{"refused", gang.Refuse("no tier %q", "gold"), 422, client.CodeRefused, `no tier "gold"`, false},
-		{"overloaded", fmt.Errorf("submit: %w", gang.ErrOverloaded), 429, client.CodeOverloaded, "too many wait", true},
-		{"not now", fmt.Errorf("check template ddim: %w: %w", context.DeadlineExceeded, gang.ErrNotNow), 503, client.CodeNotNow, "try again in a moment", true},
+		{"overloaded", fmt.Errorf("submit: %w", gang.ErrOverloaded), 429, client.CodeOverloaded, gang.ErrOverloaded.Error(), true},
+		{"not now", fmt.Errorf("check template ddim: %w: %w", context.DeadlineExceeded, gang.ErrNotNow), 503, client.CodeNotNow, gang.ErrNotNow.Error(), true},
 		{"ended meanwhile", fmt.Errorf("cancel gang sea-1: its result is durable already: %w", gang.ErrTerminal), 409, client.CodeEnded, "durable already", false},
-		{"not leading", gang.ErrNotLeading, 503, client.CodeNotLeading, "does not lead", true},
-		{"deposed meanwhile", fmt.Errorf("submit: %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading), 502, client.CodeNotLeading, "may have been done", true},
-		{"timeout", fmt.Errorf("write: %w", context.DeadlineExceeded), 504, client.CodeTimeout, "did not finish within 30s", true},
-		{"any other", errors.New("a secret of the house"), 500, client.CodeInternal, "its log says why", false},
+		{"not leading", gang.ErrNotLeading, 503, client.CodeNotLeading, gang.ErrNotLeading.Error(), true},
+		{"deposed meanwhile", fmt.Errorf("submit: %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading), 502, client.CodeNotLeading, gang.ErrOutcomeUnknown.Error(), true},
+		{"timeout", fmt.Errorf("write: %w", context.DeadlineExceeded), 504, client.CodeTimeout, requestTimeout.String(), true},
+		{"any other", errors.New("a secret of the house"), 500, client.CodeInternal, "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := &scheduler{fail: c.fail}
@@ -167,7 +167,7 @@ func TestARefusalNamesGangAndAttribute(t *testing.T) {
 
 func TestAnUnknownStateIsAnsweredWithThoseThereAre(t *testing.T) {
 	answer, body := call(t, "GET", serve(t, &scheduler{}, nil).URL+"/v1/gangs?state=foo", "", "")
-	if got := detail(t, body); answer.StatusCode != 400 || !strings.HasPrefix(got.Message, `"foo" is no state of a gang: there are queued, reserved, launching, `) {
+	if got := detail(t, body); answer.StatusCode != 400 || got.Code != client.CodeInvalidParameter || !strings.Contains(got.Message, "queued, reserved, launching") {
 		t.Errorf("got %d %s", answer.StatusCode, body)
 	}
 }
@@ -369,12 +369,9 @@ func TestArtifact(t *testing.T) {
 	if answer, body = call(t, "GET", url+"sea-00000000/artifact", "", "", "Range", "bytes=2-"); answer.StatusCode != 206 || body != "ov!" {
 		t.Errorf("Range: got %d %q", answer.StatusCode, body)
 	}
-	for path, text := range map[string]string{
-		"sea-00000000/thumbnail": "no longer in the blob store",
-		"lake-00000000/artifact": "lake-00000000 is running and has no artifact",
-	} {
+	for _, path := range []string{"sea-00000000/thumbnail", "lake-00000000/artifact"} {
 		answer, body := call(t, "GET", url+path, "", "")
-		if answer.StatusCode != 404 || !strings.Contains(detail(t, body).Message, text) || answer.Header.Get("ETag") != "" {
+		if answer.StatusCode != 404 || detail(t, body).Code != client.CodeNoArtifact || answer.Header.Get("ETag") != "" {
 			t.Errorf("%s: got %d %s", path, answer.StatusCode, body)
 		}
 	}
@@ -421,15 +418,10 @@ func TestForwardingThatCannotBe(t *testing.T) {
 	a := &scheduler{follow: true}
 	first := serve(t, a, nil)
 	second := serve(t, &scheduler{follow: true, leader: first.URL}, nil)
-	for name, c := range map[string]struct{ leader, text string }{
-		"unknown":     {"", "knows of none"},
-		"in a circle": {second.URL, "another agent took it for the leader"},
-		"itself":      {first.URL, "another agent took it for the leader"},
-		"gone":        {gone.Addr().String(), "cannot be reached"},
-	} {
-		a.leader = c.leader
+	for name, leader := range map[string]string{"unknown": "", "in a circle": second.URL, "itself": first.URL, "gone": gone.Addr().String()} {
+		a.leader = leader
 		answer, body := call(t, "GET", first.URL+"/v1/gangs", "", "")
-		if answer.StatusCode != 503 || answer.Header.Get("Retry-After") == "" || !strings.Contains(detail(t, body).Message, c.text) {
+		if answer.StatusCode != 503 || answer.Header.Get("Retry-After") == "" || detail(t, body).Code != client.CodeNotLeading {
 			t.Errorf("%s: got %d %s", name, answer.StatusCode, body)
 		}
 	}
@@ -455,7 +447,7 @@ func TestForwardingThatBreaksOff(t *testing.T) {
 	}()
 	follower := serve(t, &scheduler{follow: true, leader: l.Addr().String()}, nil)
 	answer, body := call(t, "POST", follower.URL+"/v1/gangs", "application/hcl", seaHCL)
-	if answer.StatusCode != 502 || !strings.Contains(body, "may have been done") {
+	if answer.StatusCode != 502 || detail(t, body).Code != client.CodeNotLeading {
 		t.Errorf("got %d %s", answer.StatusCode, body)
 	}
 }

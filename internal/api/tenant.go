@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 	"regexp"
 	"slices"
@@ -37,10 +36,10 @@ func own(specs []gang.Spec, who auth.Token) error {
 		spec := &specs[i]
 		spec.Tenant = cmp.Or(spec.Tenant, who.Tenant, config.DefaultTenant)
 		if who.Role == auth.Tenant && spec.Tenant != who.Tenant {
-			return gang.NameRefused(spec.Name, gang.RefuseField("tenant", "it names %q, and the token %s is of %q: leave it out", spec.Tenant, who.ID, who.Tenant))
+			return gang.NameRefused(spec.Name, gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", spec.Tenant, who.ID, who.Tenant))
 		}
 		if video.IsGangName(spec.Name) {
-			return gang.NameRefused(spec.Name, gang.RefuseField("name", "gangs that make videos are called so: choose another"))
+			return gang.NameRefused(spec.Name, gang.RefuseField("name", "this name is reserved for the video service"))
 		}
 	}
 	return nil
@@ -62,7 +61,7 @@ func (q tenantQueue) Gang(ctx context.Context, id gang.ID) (gang.Status, error) 
 		return gang.Status{}, err
 	}
 	if g.Tenant != q.tenant {
-		return gang.Status{}, fmt.Errorf("look for gang %s: %w", id, gang.ErrNotFound)
+		return gang.Status{}, gang.ErrNotFound
 	}
 	return q.veil(ctx, g)
 }
@@ -122,7 +121,7 @@ func (q tenantQueue) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, err
 		return gang.Outlook{}, err
 	}
 	if out.Tenant != q.tenant {
-		return gang.Outlook{}, fmt.Errorf("look for gang %s: %w", id, gang.ErrNotFound)
+		return gang.Outlook{}, gang.ErrNotFound
 	}
 	out.Ahead = slices.Clone(out.Ahead)
 	for i := range out.Ahead {

@@ -23,11 +23,11 @@ func (s *Server) tokens(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
 	var body client.TokenRequest
-	if err := readJSON(r, &body, `{"role": "tenant", "tenant": "NAME"}, or with "operator" or "node", and may have "name" and "ttl_ms"`); err != nil {
+	if err := readJSON(r, &body, `{"role": "operator", "tenant" or "node"} with optional "tenant", "node", "name" and "ttl_ms"`); err != nil {
 		return err
 	}
 	if body.TTLMillis < 0 || body.TTLMillis > maxTokenTTL.Milliseconds() {
-		return invalid("ttl_ms", "%d is not between 0 and %d", body.TTLMillis, maxTokenTTL.Milliseconds())
+		return invalid("ttl_ms", "invalid ttl_ms %d: must be between 0 and %d", body.TTLMillis, maxTokenTTL.Milliseconds())
 	}
 	token := auth.Token{Name: body.Name, Role: auth.Role(body.Role), Tenant: body.Tenant, Node: body.Node, Made: gang.Millis(time.Now())}
 	if body.TTLMillis > 0 {

@@ -38,29 +38,29 @@ const (
 // VideoRequest is the body of a request for a video, in the words of OpenAI's API; what follows
 // InputReference is gangd's own.
 type VideoRequest struct {
-	Prompt         string          `json:"prompt" jsonschema:"what is to be seen"`
-	Model          string          `json:"model,omitempty" jsonschema:"a model or an alias, as /v1/models lists them; the default one if left out"`
-	Seconds        number          `json:"seconds,omitempty" jsonschema:"the length, one of those that the model makes; as a string or a number"`
-	Size           string          `json:"size,omitempty" jsonschema:"width and height, such as 1280x720, of those that the model makes"`
-	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"the image that the video begins with"`
+	Prompt         string          `json:"prompt" jsonschema:"Description of the video"`
+	Model          string          `json:"model,omitempty" jsonschema:"Model name or alias from /v1/models. If omitted, the default model is used"`
+	Seconds        number          `json:"seconds,omitempty" jsonschema:"Duration in seconds, as a string or number; must be supported by the model"`
+	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720; must be supported by the model"`
+	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"Image to use as the first frame"`
 
-	Tier            string            `json:"tier,omitempty" jsonschema:"the service class, of those that the model has"`
-	Seed            *int64            `json:"seed,omitempty" jsonschema:"the same seed and request give the same video; drawn if left out"`
-	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"what is not to be seen"`
-	DeadlineSeconds number            `json:"deadline_seconds,omitempty" jsonschema:"a video that is not done so long after it was accepted expires"`
-	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"up to 16 pairs of your own, kept with the video"`
-	WebhookURL      string            `json:"webhook_url,omitempty" jsonschema:"is told of the end of this video, beside the webhooks that are registered"`
-	Tenant          string            `json:"tenant,omitempty" jsonschema:"whose video it is, where an operator asks"`
+	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier; must be supported by the model"`
+	Seed            *int64            `json:"seed,omitempty" jsonschema:"The same request and seed produce the same video. Default: random"`
+	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"Content to avoid"`
+	DeadlineSeconds number            `json:"deadline_seconds,omitempty" jsonschema:"The video expires if it is not finished this long after acceptance"`
+	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"Up to 16 key-value pairs stored with the video"`
+	WebhookURL      string            `json:"webhook_url,omitempty" jsonschema:"URL to notify when this video finishes, in addition to registered webhooks"`
+	Tenant          string            `json:"tenant,omitempty" jsonschema:"Default: the token's tenant; operators may name any tenant"`
 }
 
 // ImageReference is an image inside JSON.
 type ImageReference struct {
-	ImageURL string `json:"image_url" jsonschema:"a JPEG, PNG or WebP of up to 10 MiB as a data: URL in base64; other addresses are not fetched"`
+	ImageURL string `json:"image_url" jsonschema:"Base64 data: URL of a JPEG, PNG or WebP image of up to 10 MiB. Remote URLs are not fetched"`
 }
 
 // RemixRequest is the body of a request for another version of a video.
 type RemixRequest struct {
-	Prompt string `json:"prompt" jsonschema:"what is to be seen now"`
+	Prompt string `json:"prompt" jsonschema:"The new prompt"`
 }
 
 // number is an integer, also where it is written as a string.
@@ -115,7 +115,7 @@ func (s *Server) readAsk(r *http.Request) (video.Ask, error) {
 func (s *Server) readVideoBody(r *http.Request, into any) (ask video.Ask, err error) {
 	ask.Key = r.Header.Get("Idempotency-Key")
 	if len(ask.Key) > maxKeyBytes {
-		return ask, invalid("Idempotency-Key", "it is longer than %d bytes", maxKeyBytes)
+		return ask, invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", maxKeyBytes)
 	}
 	retries, err := strconv.Atoi(r.Header.Get("X-Stainless-Retry-Count"))
 	ask.Again = err == nil && retries > 0 && ask.Key == "" // a key says itself what is the same
@@ -129,7 +129,7 @@ func (s *Server) readVideoBody(r *http.Request, into any) (ask video.Ask, err er
 		err = bodyProblem(json.NewDecoder(body).Decode(into))
 	default:
 		err = &problem{status: http.StatusUnsupportedMediaType, code: client.CodeUnsupportedMediaType, param: "Content-Type",
-			message: fmt.Sprintf("Content-Type %.80q is not understood: send application/json or multipart/form-data", r.Header.Get("Content-Type"))}
+			message: fmt.Sprintf("unsupported Content-Type %.80q: use application/json or multipart/form-data", r.Header.Get("Content-Type"))}
 	}
 	return ask, err
 }
@@ -158,11 +158,11 @@ func (b *bulkyBody) Read(p []byte) (int, error) {
 func (s *Server) roomForBulk(r *http.Request) error {
 	of := visitOf(r).who.ID
 	if !s.bulkyOf.Take(of) {
-		return fmt.Errorf("%d requests with large images are under way with this token, as many as may be: %w", maxBulkyOf, gang.ErrOverloaded)
+		return fmt.Errorf("limit of %d concurrent large uploads per token reached: %w", maxBulkyOf, gang.ErrOverloaded)
 	}
 	if !s.bulky.Take("") {
 		s.bulkyOf.Give(of)
-		return fmt.Errorf("%d requests with large images are under way, as many as may be: %w", maxBulky, gang.ErrOverloaded)
+		return fmt.Errorf("limit of %d concurrent large uploads reached: %w", maxBulky, gang.ErrOverloaded)
 	}
 	context.AfterFunc(r.Context(), func() {
 		s.bulky.Give("")
@@ -182,11 +182,22 @@ func bodyProblem(err error) error {
 		return err
 	case errors.As(err, &tooLarge):
 		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
-			message: fmt.Sprintf("the body is larger than %d MiB: send a smaller image", tooLarge.Limit>>20)}
+			message: fmt.Sprintf("the request body exceeds %d MiB: use a smaller image", tooLarge.Limit>>20)}
 	case errors.As(err, &mistyped) && mistyped.Field != "":
-		return invalid(mistyped.Field, "it cannot be this: %s", mistyped.Value)
+		return invalid(mistyped.Field, "%s must be %s, got %s", mistyped.Field, jsonType(mistyped.Type), mistyped.Value)
 	}
-	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: fmt.Sprintf("the body cannot be read: %v", err)}
+	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: fmt.Sprintf("invalid request body: %v", err)}
+}
+
+// jsonType names the JSON type of a video request's field.
+func jsonType(t reflect.Type) string {
+	switch t.Kind() {
+	case reflect.String:
+		return "a string"
+	case reflect.Int, reflect.Int64:
+		return "an integer"
+	}
+	return "an object"
 }
 
 // readForm takes the fields of a form as those of JSON, and returns the image if one is a file.
@@ -210,7 +221,7 @@ func readForm(form *multipart.Reader, into any) (image []byte, err error) {
 		case err != nil:
 			return nil, bodyProblem(err)
 		case len(content) > limit:
-			return nil, invalid(name, "it has more than %d KiB", limit>>10)
+			return nil, invalid(name, "%.80s exceeds %d KiB", name, limit>>10)
 		case isImage:
 			image = content
 		default:
@@ -243,11 +254,11 @@ func addField(fields map[string]any, name string, content []byte) {
 func (i *ImageReference) image() ([]byte, error) {
 	head, encoded, _ := strings.Cut(i.ImageURL, ",")
 	if !strings.HasPrefix(head, "data:") || !strings.HasSuffix(head, ";base64") {
-		return nil, invalid("input_reference", `send a file, or {"image_url": "data:image/png;base64,.."}: gangd fetches no images, and keeps none under IDs`)
+		return nil, invalid("input_reference", `input_reference must be a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs and file IDs are not supported`)
 	}
 	content, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil {
-		return nil, invalid("input_reference", "image_url is no base64: %v", err)
+		return nil, invalid("input_reference", "image_url is not valid base64: %v", err)
 	}
 	return content, nil
 }
@@ -257,9 +268,9 @@ func imageType(content []byte) (string, error) {
 	kind := http.DetectContentType(content)
 	switch {
 	case len(content) > maxImageBytes:
-		return "", invalid("input_reference", "the image has more than %d MiB", maxImageBytes>>20)
+		return "", invalid("input_reference", "the image exceeds %d MiB", maxImageBytes>>20)
 	case !slices.Contains([]string{"image/jpeg", "image/png", "image/webp"}, kind):
-		return "", invalid("input_reference", "it is no image in JPEG, PNG or WebP")
+		return "", invalid("input_reference", "the image must be JPEG, PNG or WebP")
 	}
 	return kind, nil
 }
@@ -270,7 +281,7 @@ func (s *Server) remixVideo(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if old.State != video.Succeeded {
-		return &problem{status: http.StatusConflict, code: "not_completed", param: "id", message: fmt.Sprintf("%s is %s: only a video that is there can be remixed", old.ID, old.State)}
+		return &problem{status: http.StatusConflict, code: "not_completed", param: "id", message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
 	}
 	var body RemixRequest
 	ask, err := s.readVideoBody(r, &body)

@@ -44,15 +44,15 @@ func (s *Server) videoContent(w http.ResponseWriter, r *http.Request) error {
 
 func fileProblem(id video.ID, what string, err error) *problem {
 	if errors.Is(err, video.ErrNotFound) {
-		return &problem{status: http.StatusNotFound, code: "expired", param: "id", message: fmt.Sprintf("the %s of %s is no longer there", what, id)}
+		return &problem{status: http.StatusNotFound, code: "expired", param: "id", message: fmt.Sprintf("the %s of %s is no longer available", what, id)}
 	}
-	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1, message: fmt.Sprintf("the blob store did not give the %s of %s", what, id)}
+	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1, message: fmt.Sprintf("cannot read the %s of %s from the blob store", what, id)}
 }
 
 // fileOf is a file of a video that is done. Of any other nothing is readable, whatever was made.
 func (s *Server) fileOf(v *video.View, variant string) (*gang.Artifact, error) {
 	if v.State != video.Succeeded || v.Files == nil {
-		p := &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id", message: fmt.Sprintf("%s is %s, and has nothing to download", v.ID, v.State)}
+		p := &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "id", message: fmt.Sprintf("%s (%s) has no content to download", v.ID, v.State)}
 		if !v.State.Terminal() {
 			p.retryAfter = int(pollAfter / time.Second)
 		}
@@ -60,7 +60,7 @@ func (s *Server) fileOf(v *video.View, variant string) (*gang.Artifact, error) {
 	}
 	a, known := variants(v.Files)[variant]
 	if !known || a == nil {
-		return nil, &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "variant", message: fmt.Sprintf("%s has no %.40q: there are video, thumbnail and spritesheet", v.ID, variant)}
+		return nil, &problem{status: http.StatusNotFound, code: client.CodeNoArtifact, param: "variant", message: fmt.Sprintf("%s has no variant %.40q: use video, thumbnail or spritesheet", v.ID, variant)}
 	}
 	return a, nil
 }
@@ -75,7 +75,7 @@ func (s *Server) checkLink(r *http.Request, variant string) error {
 		}
 	}
 	if err != nil || subtle.ConstantTimeCompare([]byte(want), []byte(q.Get("signature"))) != 1 || time.Now().Unix() > expires {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: "the link has expired, or was changed: ask for the video again, it has new ones"}
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: "the signed URL is invalid or has expired: retrieve the video again for new links"}
 	}
 	return nil
 }

@@ -74,10 +74,10 @@ func (s *Server) videoRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 func tenantOf(r *http.Request, named string) (string, error) {
 	who := visitOf(r).who
 	if who.Role == auth.Tenant && named != "" && named != who.Tenant {
-		return "", gang.RefuseField("tenant", "it names %q, and the token %s is of %q: leave it out", named, who.ID, who.Tenant)
+		return "", gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", named, who.ID, who.Tenant)
 	}
 	if named != "" && !gang.IsLabel(named) {
-		return "", gang.RefuseField("tenant", "%.80q is no name: use up to %d letters, digits and . _ - /", named, gang.MaxLabelLen)
+		return "", gang.RefuseField("tenant", "invalid name %.80q: use up to %d letters, digits and . _ - /", named, gang.MaxLabelLen)
 	}
 	return cmp.Or(named, who.Tenant, config.DefaultTenant), nil
 }
@@ -96,8 +96,8 @@ func videoProblem(err error) error {
 		return &problem{status: http.StatusTooManyRequests, code: "rate_limit_exceeded", message: limit.Reason, retryAfter: max(1, int(limit.After/time.Second))}
 	case errors.Is(err, video.ErrKeyTaken):
 		return &problem{status: http.StatusUnprocessableEntity, code: "idempotency_key_reused", param: "Idempotency-Key", message: err.Error()}
-	case errors.Is(err, video.ErrNotFound):
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
+	case errors.Is(err, video.ErrNotFound): // a fixed message, so that hidden and missing objects look alike
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: "no resource with this ID exists"}
 	case errors.Is(err, video.ErrEnded):
 		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: err.Error()}
 	}
@@ -142,7 +142,7 @@ func (s *Server) video(r *http.Request) (video.View, error) {
 		return v, videoProblem(err)
 	}
 	if who := visitOf(r).who; who.Role == auth.Tenant && who.Tenant != v.Tenant {
-		return v, videoProblem(fmt.Errorf("look for video %s: %w", id, video.ErrNotFound))
+		return v, videoProblem(video.ErrNotFound)
 	}
 	return v, nil
 }
@@ -191,7 +191,7 @@ func (s *Server) listVideos(w http.ResponseWriter, r *http.Request) error {
 	}
 	page, err := s.videos.List(r.Context(), want)
 	if errors.Is(err, video.ErrNotFound) {
-		return invalid("after", "there is no video %s", want.After)
+		return invalid("after", "video %s not found", want.After)
 	}
 	if err != nil {
 		return videoProblem(err)
@@ -213,7 +213,7 @@ func videoSelection(r *http.Request) (video.Selection, error) {
 	if text := q.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
 		if err != nil || limit < 1 || limit > maxPage {
-			return want, invalid("limit", "%.20q is no number between 1 and %d", text, maxPage)
+			return want, invalid("limit", "invalid limit %.20q: must be an integer between 1 and %d", text, maxPage)
 		}
 		want.Limit = limit
 	}
@@ -222,7 +222,7 @@ func videoSelection(r *http.Request) (video.Selection, error) {
 	case "asc":
 		want.Oldest = true
 	default:
-		return want, invalid("order", "%.20q is neither asc nor desc", order)
+		return want, invalid("order", "invalid order %.20q: must be asc or desc", order)
 	}
 	if after := q.Get("after"); after != "" {
 		id, err := video.ParseID(after)
@@ -257,7 +257,7 @@ func (s *Server) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case before:
 	case v.State.Terminal(): // perhaps for so long that it is in the archive alone
-		err = fmt.Errorf("cancel video %s, which is %s: %w", v.ID, v.State, video.ErrEnded)
+		err = fmt.Errorf("cancel video %s (%s): %w", v.ID, v.State, video.ErrEnded)
 	default:
 		v, before, err = s.videos.Cancel(r.Context(), v.ID)
 	}

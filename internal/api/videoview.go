@@ -24,38 +24,38 @@ const (
 // ignore.
 type Video struct {
 	ID          video.ID  `json:"id"`
-	Object      string    `json:"object" jsonschema:"always video"`
-	Status      Status    `json:"status" jsonschema:"in OpenAI's words: stage says more"`
-	Progress    int       `json:"progress" jsonschema:"percent; it never goes back"`
-	CreatedAt   int64     `json:"created_at" jsonschema:"seconds of Unix time, as all times here"`
+	Object      string    `json:"object" jsonschema:"Always video"`
+	Status      Status    `json:"status" jsonschema:"OpenAI-compatible status; see stage for more detail"`
+	Progress    int       `json:"progress" jsonschema:"Percent complete; never decreases"`
+	CreatedAt   int64     `json:"created_at" jsonschema:"Unix seconds, like the other top-level timestamps"`
 	CompletedAt *int64    `json:"completed_at"`
-	ExpiresAt   *int64    `json:"expires_at" jsonschema:"when the files go; null if they stay"`
-	Model       string    `json:"model" jsonschema:"the model or alias that was asked for"`
+	ExpiresAt   *int64    `json:"expires_at" jsonschema:"When the files will be deleted; null if they do not expire"`
+	Model       string    `json:"model" jsonschema:"Requested model or alias"`
 	Prompt      string    `json:"prompt"`
 	Seconds     string    `json:"seconds"`
 	Size        string    `json:"size"`
 	RemixedFrom *video.ID `json:"remixed_from_video_id"`
-	Error       *Failure  `json:"error" jsonschema:"why there is no video"`
+	Error       *Failure  `json:"error" jsonschema:"Why the video failed"`
 
-	Stage         video.State       `json:"stage" jsonschema:"where it stands in its life"`
-	Outcome       *video.State      `json:"outcome" jsonschema:"the stage in which it ended; null before"`
-	Reason        string            `json:"reason,omitempty" jsonschema:"why it waits, in a sentence"`
-	QueuePosition int               `json:"queue_position,omitempty" jsonschema:"its place among all that wait for GPUs, from 1"`
+	Stage         video.State       `json:"stage" jsonschema:"Current lifecycle stage"`
+	Outcome       *video.State      `json:"outcome" jsonschema:"Terminal stage; null until the video finishes"`
+	Reason        string            `json:"reason,omitempty" jsonschema:"Why the video is pending, as human-readable text"`
+	QueuePosition int               `json:"queue_position,omitempty" jsonschema:"Position in the GPU queue, starting at 1"`
 	ExpectedStart int64             `json:"expected_start_at,omitempty"`
 	ExpectedEnd   int64             `json:"expected_end_at,omitempty"`
-	Step          int               `json:"step,omitempty" jsonschema:"denoising steps that are done, of steps"`
+	Step          int               `json:"step,omitempty" jsonschema:"Denoising steps completed"`
 	Steps         int               `json:"steps,omitempty"`
-	Attempt       int               `json:"attempt,omitempty" jsonschema:"from 1; another one goes on where the last was saved"`
+	Attempt       int               `json:"attempt,omitempty" jsonschema:"Attempt number, starting at 1. A retry resumes from the last checkpoint"`
 	GPUs          int               `json:"gpus"`
-	GPUSeconds    float64           `json:"gpu_seconds" jsonschema:"used so far"`
-	Cost          Amount            `json:"cost" jsonschema:"what is charged; nothing for a video that failed"`
-	ModelVersion  string            `json:"model_version" jsonschema:"the model that model stood for when it was accepted"`
+	GPUSeconds    float64           `json:"gpu_seconds" jsonschema:"GPU time used so far"`
+	Cost          Amount            `json:"cost" jsonschema:"Amount charged; zero for a failed video"`
+	ModelVersion  string            `json:"model_version" jsonschema:"Model that the requested name resolved to on acceptance"`
 	Tier          string            `json:"tier"`
 	Tenant        string            `json:"tenant"`
-	Gang          gang.ID           `json:"gang,omitempty" jsonschema:"what runs it, at /v1/gangs"`
+	Gang          gang.ID           `json:"gang,omitempty" jsonschema:"ID of the gang that generates the video"`
 	Metadata      map[string]string `json:"metadata,omitempty"`
-	Moderation    []Verdict         `json:"moderation,omitempty" jsonschema:"what moderation said of the request and of the video"`
-	Links         map[string]string `json:"links,omitempty" jsonschema:"paths of the video, its thumbnail and its spritesheet; they need no token, and are good for an hour"`
+	Moderation    []Verdict         `json:"moderation,omitempty" jsonschema:"Moderation results for the input and output"`
+	Links         map[string]string `json:"links,omitempty" jsonschema:"Signed paths of the video, thumbnail and spritesheet; valid for one hour without a token"`
 }
 
 // Failure says why a video failed.
@@ -90,7 +90,7 @@ type Deleted struct {
 
 // Amount is a sum of money; its number is exact.
 type Amount struct {
-	Amount   string `json:"amount" jsonschema:"a decimal number, such as 0.1200"`
+	Amount   string `json:"amount" jsonschema:"Decimal number, such as 0.1200"`
 	Currency string `json:"currency"`
 }
 
@@ -100,7 +100,7 @@ type VideoList struct {
 	Data    []Video   `json:"data"`
 	FirstID *video.ID `json:"first_id"`
 	LastID  *video.ID `json:"last_id"`
-	HasMore bool      `json:"has_more" jsonschema:"ask for the next page with after=last_id"`
+	HasMore bool      `json:"has_more" jsonschema:"If true, pass last_id as after to get the next page"`
 }
 
 // Estimate says what a video would take.
@@ -109,7 +109,7 @@ type Estimate struct {
 	Model        string  `json:"model"`
 	ModelVersion string  `json:"model_version"`
 	GPUs         int     `json:"gpus"`
-	RunSeconds   float64 `json:"run_seconds" jsonschema:"once it has its GPUs"`
+	RunSeconds   float64 `json:"run_seconds" jsonschema:"Expected run time, excluding time in the queue"`
 	GPUSeconds   float64 `json:"gpu_seconds"`
 	Cost         Amount  `json:"cost"`
 }
@@ -154,7 +154,7 @@ func (s *Server) show(v *video.View, g *gang.Outlook) Video {
 		out.Gang = v.ID.GangID()
 	}
 	if v.Target != "" {
-		out.Reason = "it is " + string(v.Target) + ": its processes are ending"
+		out.Reason = "stopping (" + string(v.Target) + "): waiting for its processes to exit"
 	}
 	if g != nil && !v.State.Terminal() {
 		out.QueuePosition, out.ExpectedStart, out.ExpectedEnd = g.Position, g.Starts/1000, g.Ends/1000

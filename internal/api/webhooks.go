@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/base32"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -78,7 +77,7 @@ func (s *Server) addWebhook(w http.ResponseWriter, r *http.Request) error {
 	}
 	for _, event := range body.Events {
 		if !slices.Contains(video.Events, event) {
-			return invalid("events", "there is no event %.40q: there are %s", event, strings.Join(video.Events, ", "))
+			return invalid("events", "unknown event %.40q: must be one of %s", event, strings.Join(video.Events, ", "))
 		}
 	}
 	tenant, err := tenantOf(r, body.Tenant)
@@ -115,7 +114,7 @@ func (s *Server) webhook(r *http.Request) (video.Endpoint, error) {
 	e, err := s.videos.Endpoint(r.Context(), r.PathValue("id"))
 	who := visitOf(r).who
 	if errors.Is(err, video.ErrNotFound) || err == nil && who.Role == auth.Tenant && who.Tenant != e.Tenant {
-		err = fmt.Errorf("look for webhook %s: %w", r.PathValue("id"), video.ErrNotFound) // in the same words
+		err = video.ErrNotFound
 	}
 	return e, videoProblem(err)
 }
@@ -186,7 +185,7 @@ func (s *Server) resendDelivery(w http.ResponseWriter, r *http.Request) error {
 	tenant, err := s.videos.TenantOfDelivery(r.Context(), id)
 	who := visitOf(r).who
 	if errors.Is(err, video.ErrNotFound) || err == nil && who.Role == auth.Tenant && who.Tenant != tenant {
-		err = fmt.Errorf("look for delivery %s: %w", id, video.ErrNotFound)
+		err = video.ErrNotFound
 	}
 	if err == nil {
 		err = s.videos.Resend(r.Context(), id)

@@ -29,19 +29,19 @@ func agentCommand(t *terminal) *command {
 	flags, files := newFlags("agent"), new(paths)
 	var rec recordFlags
 	rec.declare(flags)
-	flags.Var(files, "config", "The configuration: an HCL `FILE`, or a directory of *.hcl files, read as one.\nMay be given several times.")
+	flags.Var(files, "config", "Path to an HCL configuration `FILE`, or to a directory of *.hcl files. May be\nrepeated.")
 	return &command{
 		name: "agent", flags: flags,
 		synopsis: "Run an agent",
-		text: "Runs an agent until it gets SIGINT or SIGTERM. Of several agents one leads; the\n" +
-			"others forward to it, renew the leases of keepers, and take over when it is gone.\n\n" +
-			"What the leader's engine is told and decides can be recorded, for gangd sim -replay.",
+		text: "Runs an agent until it receives SIGINT or SIGTERM. One agent is elected leader.\n" +
+			"Followers forward requests to it, renew keeper leases, and take over if it fails.\n\n" +
+			"Use -record to record the scheduler's events and decisions for gangd sim -replay.",
 		action: func(ctx context.Context, args []string) int {
 			switch {
 			case len(args) > 0:
-				return t.misuse("agent takes no argument %q", args[0])
+				return t.misuse("unexpected argument %q", args[0])
 			case len(*files) == 0:
-				return t.misuse("-config is missing")
+				return t.misuse("-config is required")
 			}
 			if err := rec.wrong(); err != nil {
 				return t.misuse("%v", err)
@@ -58,17 +58,19 @@ type recordFlags struct {
 }
 
 func (r *recordFlags) declare(f *flag.FlagSet) {
-	f.StringVar(&r.path, "record", "", "While this agent leads, record what the engine is told and decides into this `FILE`. Each\ntime that it is full, and each time that this agent begins to lead, it becomes FILE.1, that\nFILE.2, and so on; each begins with the whole state, and can be replayed alone.")
-	f.IntVar(&r.mib, "record-mib", 64, "A file of the recording is full with so many `MIB`, beside the state at its beginning.")
-	f.IntVar(&r.keep, "record-keep", 4, "Keep the last `N` full files of the recording.")
+	f.StringVar(&r.path, "record", "", "Record scheduler events and decisions to `FILE` while this agent is the leader. The\n"+
+		"file rotates to FILE.1, FILE.2 and so on when it is full and when the agent becomes\n"+
+		"leader. Each file starts with a snapshot and can be replayed on its own.")
+	f.IntVar(&r.mib, "record-mib", 64, "Rotate the recording at this size in `MIB`, not counting the initial snapshot.")
+	f.IntVar(&r.keep, "record-keep", 4, "Keep `N` rotated recording files.")
 }
 
 func (r *recordFlags) wrong() error {
 	if r.mib < 1 || r.mib > 1<<20 {
-		return fmt.Errorf("-record-mib %d is not between 1 and %d", r.mib, 1<<20)
+		return fmt.Errorf("invalid -record-mib %d: must be between 1 and %d", r.mib, 1<<20)
 	}
 	if r.keep < 0 || r.keep > 1000 {
-		return fmt.Errorf("-record-keep %d is not between 0 and 1000", r.keep)
+		return fmt.Errorf("invalid -record-keep %d: must be between 0 and 1000", r.keep)
 	}
 	return nil
 }

@@ -10,13 +10,12 @@ import (
 func cancelCommand(t *terminal) *command {
 	flags := newFlags("cancel")
 	connect := t.addressFlag(flags)
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "cancel", arguments: " ID", flags: flags,
 		synopsis: "Cancel a gang",
-		text: "Takes a gang out of the queue, or ends its processes. The ID may be shortened, as\n" +
-			"long as it fits one gang, or one that has not ended. It returns once the order is\n" +
-			"given.",
+		text: "Removes a gang from the queue or stops its processes. Does not wait for the\n" +
+			"processes to exit. ID may be a prefix that matches one gang, or one active gang.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) != 1 {
 				return t.misuse("cancel takes one ID")
@@ -35,7 +34,7 @@ func cancelCommand(t *terminal) *command {
 			if g.State == client.Cancelled {
 				fmt.Fprintf(t.out, "%s is cancelled\n", g.ID)
 			} else {
-				fmt.Fprintf(t.out, "%s is stopping; its GPUs are free once its processes are gone\n", g.ID)
+				fmt.Fprintf(t.out, "%s is stopping; its GPUs will be released when its processes exit\n", g.ID)
 			}
 			return exitOK
 		},

@@ -91,7 +91,7 @@ func (c *command) mistake(err error) string {
 	if f := c.flags.Lookup(name); f != nil {
 		if get, is := f.Value.(flag.Getter); is {
 			if _, is := get.Get().(time.Duration); is {
-				return strings.TrimSuffix(text, "parse error") + "write it as 90s or 1h30m"
+				return strings.TrimSuffix(text, "parse error") + "expected a duration such as 90s or 1h30m"
 			}
 		}
 	}
@@ -117,7 +117,7 @@ const exitUsageShown = -1
 
 // usage follows an error, which a whole help would push off the screen.
 func (c *command) usage() int {
-	fmt.Fprintf(c.terminal.err, "\n%s\ngangd %s -h tells what it does, and its options.\n", c.usageLine(), c.name)
+	fmt.Fprintf(c.terminal.err, "\n%s\nRun \"gangd %s -h\" for help.\n", c.usageLine(), c.name)
 	return exitUsage
 }
 
@@ -147,7 +147,7 @@ func (t *terminal) misuse(format string, args ...any) int {
 }
 
 // errUnreadable marks input that cannot be read, which is a usage error.
-var errUnreadable = errors.New("the input cannot be read")
+var errUnreadable = errors.New("cannot read input")
 
 // fail prints an error and chooses the exit code for it.
 func (t *terminal) fail(ctx context.Context, err error) int {

@@ -11,8 +11,8 @@ import (
 
 // showReports tables how gangs fared under each policy.
 func (t *terminal) showReports(reports []report.Report) {
-	rows := [][]string{{"Policy", "Held", "Preempted", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p99",
-		"Unfinished", "Failed", "Rejected", "Lost", "Loading", "Widest: worst wait", "Took"}}
+	rows := [][]string{{"Policy", "Utilization", "Preempted", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p99",
+		"Unfinished", "Failed", "Rejected", "Lost", "Loading", "Max wait (largest)", "Elapsed"}}
 	for _, r := range reports {
 		a := r.All
 		rows = append(rows, []string{
@@ -31,13 +31,15 @@ func (t *terminal) showReports(reports []report.Report) {
 // legend says what the numbers are, and what the policies.
 func legend(reports []report.Report) string {
 	var b strings.Builder
-	b.WriteString("Held is the part of the GPU time in order that gangs had. p50 and p99 are of what stands before them.\n" +
-		"Delay is the time from submission to the end, less the run time with the cluster to itself.\n" +
-		"Slowdown is the time from submission to the end, divided by that run time or 10s, whichever is longer; the mean.\n" +
-		"Wait is all time in the queue, also after a preemption or a failure. Widest are the gangs of the most GPUs.\n" +
-		"Lost had to be run again, Loading went into weights and checkpoints.\n")
+	b.WriteString("Utilization: share of healthy GPU time allocated to gangs.\n" +
+		"Delay: time from submission to completion, minus the run time on an idle cluster.\n" +
+		"Slowdown: mean time from submission to completion, divided by that run time (at least 10s).\n" +
+		"Wait: total time queued, including after preemptions and failures.\n" +
+		"p50, p99: percentiles of the preceding column.\n" +
+		"Max wait (largest): longest wait among the gangs with the most GPUs.\n" +
+		"Lost: GPU time that had to be repeated. Loading: GPU time spent loading weights and checkpoints.\n")
 	if slices.ContainsFunc(reports, func(r report.Report) bool { return r.All.Rejected > 0 }) {
-		b.WriteString("Rejected are gangs that the cluster could never run.\n")
+		b.WriteString("Rejected: gangs that can never fit the cluster.\n")
 	}
 	if len(reports) > 1 {
 		b.WriteString("\n")

@@ -14,15 +14,15 @@ import (
 func doctorCommand(t *terminal) *command {
 	flags, files := newFlags("doctor"), new(paths)
 	connect := t.addressFlag(flags)
-	fix := flags.Bool("fix", false, "Mend what can be mended without harm, and say so.")
+	fix := flags.Bool("fix", false, "Apply safe repairs and report them.")
 	asJSON := flags.Bool("json", false, "Print the findings as JSON.")
-	flags.Var(files, "config", "Look from here, with the configuration of an agent: an HCL `FILE` or a directory.\nFor when no agent answers.")
+	flags.Var(files, "config", "Run the checks locally, using an agent's configuration `FILE` or directory. Use this\nwhen no agent is reachable.")
 	return &command{
 		name: "doctor", flags: flags,
-		synopsis: "Find what is wrong or does not agree, and say what to do",
-		text: "Has the agent look at Consul, Nomad, the nodes and the blob store, and shows what is\n" +
-			"set up wrongly and what does not agree, each with what to do. Most of what does\n" +
-			"not agree gangd mends itself, within seconds. The exit code is 0 when all is well.",
+		synopsis: "Diagnose configuration and consistency problems",
+		text: "Checks Consul, Nomad, the nodes and the blob store, and prints each problem with a\n" +
+			"recommended action. gangd reconciles most inconsistencies automatically within\n" +
+			"seconds. Exits with 0 if no problems remain.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("doctor takes no arguments")
@@ -73,13 +73,13 @@ func (t *terminal) lookFromHere(ctx context.Context, files []string, fix bool) (
 
 func (t *terminal) showFindings(found []client.Finding) {
 	if len(found) == 0 {
-		fmt.Fprintln(t.out, "All is well.")
+		fmt.Fprintln(t.out, "No problems found.")
 		return
 	}
 	for _, f := range found {
 		then := f.Advice
 		if f.Repaired != "" {
-			then = "mended: " + f.Repaired
+			then = "repaired: " + f.Repaired
 		}
 		fmt.Fprintln(t.out, clean(fmt.Sprintf("%s: %s. %s", f.Where, strings.TrimSuffix(f.Problem, "."), sentence(then))))
 	}

@@ -12,16 +12,16 @@ import (
 func explainCommand(t *terminal) *command {
 	flags := newFlags("explain")
 	connect := t.addressFlag(flags)
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "explain", arguments: " ID", flags: flags,
-		synopsis: "Say why a gang waits, or was stopped",
-		text: "Of a gang that waits: why, in numbers, who is before it, and when it should start.\n" +
-			"Of one that runs: until when, by its estimate. And how each of its attempts ended:\n" +
-			"for whom it was stopped, and the GPU time that was lost by that: little where it was\n" +
-			"graceful, after the gang had saved its state, more where it was hard, at once. When\n" +
-			"gangs start and end goes by their estimates; one that gives none counts as 10 minutes.\n" +
-			"The ID may be shortened.",
+		synopsis: "Explain why a gang is pending or was stopped",
+		text: "For a pending gang, shows the reason, the gangs ahead of it and its expected start.\n" +
+			"For a running gang, shows its expected end. For each finished attempt, shows why it\n" +
+			"stopped, which gang preempted it, and the GPU time lost. A graceful stop takes a\n" +
+			"checkpoint first; a hard stop does not.\n\n" +
+			"Expected times are based on each gang's estimate, which defaults to 10 minutes. ID\n" +
+			"may be a prefix.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) != 1 {
 				return t.misuse("explain takes one ID")
@@ -50,10 +50,10 @@ func explainCommand(t *terminal) *command {
 func (t *terminal) showOutlook(o client.Explanation) {
 	fmt.Fprintln(t.out, clean(t.verdict(o)))
 	t.section("Queue", keyValues([][2]string{
-		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Should start", t.ahead(o.Starts)},
+		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Expected start", t.ahead(o.Starts)},
 	}))
 	if len(o.Ahead) > 0 {
-		rows := [][]string{{"Before it", "Tier", "Tenant", "GPUs", "Code"}}
+		rows := [][]string{{"Gang ahead", "Tier", "Tenant", "GPUs", "Code"}}
 		for _, a := range o.Ahead {
 			rows = append(rows, []string{a.ID, a.Tier, a.Tenant, fmt.Sprint(a.GPUs), string(a.Code)})
 		}
@@ -63,7 +63,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 		}
 	}
 	t.section("Run", keyValues([][2]string{
-		{"GPUs", runsOn(o)}, {"Started", t.started(o)}, {"Should end, by its estimate", t.ahead(o.Ends)}, {"Not stopped for others before", t.ahead(o.Protected)},
+		{"GPUs", runsOn(o)}, {"Started", t.started(o)}, {"Expected end", t.ahead(o.Ends)}, {"Preemptible", t.ahead(o.Protected)},
 	}))
 	t.section("Checkpoint", t.checkpointDetails(o.Gang))
 	t.section("Attempts", t.priceTable(o.Gang))
@@ -73,7 +73,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 func (t *terminal) verdict(o client.Explanation) string {
 	switch {
 	case o.Reason != "":
-		return fmt.Sprintf("%s waits: %s", o.ID, o.Reason)
+		return fmt.Sprintf("%s is pending: %s", o.ID, o.Reason)
 	case o.State == client.Cancelled:
 		return fmt.Sprintf("%s was %s", o.ID, cmp.Or(o.Why, string(o.State)))
 	case o.State.Terminal() && o.Why != "":
@@ -90,7 +90,7 @@ func ofWaiting(o client.Explanation) string {
 	if o.Position == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d that wait", o.Position, o.Waiting)
+	return fmt.Sprintf("%d of %d", o.Position, o.Waiting)
 }
 
 // ahead is a moment to come, as a duration from now.
@@ -120,7 +120,7 @@ func runsOn(o client.Explanation) string {
 	case gpus == o.GPUs:
 		return fmt.Sprint(gpus)
 	default:
-		return fmt.Sprintf("%d of the %d that it prefers", gpus, o.GPUs)
+		return fmt.Sprintf("%d (preferred: %d)", gpus, o.GPUs)
 	}
 }
 
@@ -129,7 +129,7 @@ func (t *terminal) priceTable(g client.Gang) string {
 	if len(g.Attempts) == 0 {
 		return ""
 	}
-	rows := [][]string{{"Attempt", "Ended", "Ran", "Cause", "For", "Saved", "GPU time lost", "Why"}}
+	rows := [][]string{{"Attempt", "Ended", "Ran", "Cause", "For", "Checkpoint", "GPU time lost", "Reason"}}
 	for _, a := range g.Attempts {
 		ran := ""
 		if a.Started > 0 {

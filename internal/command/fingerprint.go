@@ -12,14 +12,14 @@ import (
 func fingerprintCommand(t *terminal) *command {
 	return &command{
 		name: "fingerprint", arguments: " CATEGORY IMAGE...", flags: newFlags("fingerprint"),
-		synopsis: "Write images for a moderation policy's list of known ones",
-		text: "Prints a line for each JPEG, PNG, WebP or GIF: how it looks, and the category for which\n" +
-			"what looks like it is rejected. Such lines make up the file that `images` of a moderation\n" +
-			"policy names. No agent is asked.\n\n" +
+		synopsis: "Compute image fingerprints for a moderation blocklist",
+		text: "Prints a perceptual hash and a rejection category for each JPEG, PNG, WebP or GIF\n" +
+			"image. Append the output to the file named by `images` in the moderation policy.\n" +
+			"Does not require an agent.\n\n" +
 			"  gangd fingerprint violence reported/*.jpg >>images.txt",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) < 2 {
-				return t.misuse("name a category, and the images that are of it")
+				return t.misuse("fingerprint takes a category and at least one image")
 			}
 			code := exitOK
 			for _, path := range args[1:] {

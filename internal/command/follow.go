@@ -128,7 +128,7 @@ func (f *follower) apply(u update) bool {
 		return false
 	}
 	if u.Reconnecting != nil {
-		f.say(g, fmt.Sprintf("out of reach, trying again: %v", u.Reconnecting))
+		f.say(g, fmt.Sprintf("connection lost, retrying: %v", u.Reconnecting))
 		return false
 	}
 	if u.Progress != nil {
@@ -263,7 +263,7 @@ func spentText(g client.Gang) string {
 func (f *follower) goesOn() {
 	for _, g := range f.gangs {
 		if !g.ended {
-			fmt.Fprintf(f.t.err, "%s goes on. Look at it with: gangd status %s\nEnd it with: gangd cancel %s\n", g.ID, g.ID, g.ID)
+			fmt.Fprintf(f.t.err, "%s was not cancelled.\nTo check it: gangd status %s\nTo cancel it: gangd cancel %s\n", g.ID, g.ID, g.ID)
 		}
 	}
 }

@@ -72,7 +72,7 @@ func TestAGangIsFollowedFromOneLeaderToTheNext(t *testing.T) {
 	w.broken.Store(1)
 	w.leaderless.Store(2)
 	code, out, errOut := play(t.Context(), session{args: []string{"submit", "-"}, stdin: seaHCL, address: start(t, w)})
-	if code != exitOK || strings.Count(out, "succeeded") != 1 || w.leaderless.Load() > 0 || strings.Count(out, "trying again: this agent does not lead") != 1 {
+	if code != exitOK || strings.Count(out, "succeeded") != 1 || w.leaderless.Load() > 0 || strings.Count(out, gang.ErrNotLeading.Error()) != 1 {
 		t.Errorf("exit %d:\n%s%s", code, out, errOut)
 	}
 }

@@ -20,21 +20,20 @@ func maintenanceCommand(t *terminal) *command {
 	flags := newFlags("maintenance")
 	connect := t.addressFlag(flags)
 	var o windowFlags
-	flags.StringVar(&o.from, "from", "now", "The window begins at this `TIME`: now, in so long, as 90m, or at a time such as\n2026-12-24T22:00:00Z.")
-	flags.StringVar(&o.until, "until", "", "It ends at this `TIME`, or so long after its beginning, as 4h.")
-	flags.Var(&o.nodes, "node", "It is of the node with this `NAME` or ID. May be given several times.")
-	flags.StringVar(&o.domain, "domain", "", "It is of all nodes of a domain, as `LEVEL=NAME`, those that come later too.")
-	flags.BoolVar(&o.all, "all", false, "It is of the whole cluster.")
-	flags.BoolVar(&o.remove, "delete", false, "Call it off, or end it now.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print what the API answers.")
+	flags.StringVar(&o.from, "from", "now", "Start `TIME`: now, a delay such as 90m, or a timestamp such as 2026-12-24T22:00:00Z.")
+	flags.StringVar(&o.until, "until", "", "End `TIME`: a timestamp, or a duration from the start such as 4h.")
+	flags.Var(&o.nodes, "node", "Apply the window to the node with this `NAME` or ID. May be repeated.")
+	flags.StringVar(&o.domain, "domain", "", "Apply the window to the topology domain `LEVEL=NAME`, including nodes that join it\nlater.")
+	flags.BoolVar(&o.all, "all", false, "Apply the window to the whole cluster.")
+	flags.BoolVar(&o.remove, "delete", false, "Delete the window, even if it is active.")
+	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON.")
 	return &command{
 		name: "maintenance", arguments: " [NAME]", flags: flags,
-		synopsis: "Show, plan and call off maintenance windows",
-		text: "Without NAME, lists the windows. With NAME, plans one, or another than before under\n" +
-			"that name. What would run into it, by its estimate, does not start there; from its\n" +
-			"beginning to its end its nodes take nothing new. What runs there then goes on elsewhere\n" +
-			"if it can save its state, and is not stopped else: drain the node in Nomad when the\n" +
-			"work on it begins.",
+		synopsis: "Manage maintenance windows",
+		text: "Lists maintenance windows, or creates or replaces the window NAME.\n\n" +
+			"A gang does not start on a node if its estimated run would overlap a window there.\n" +
+			"During the window, the nodes accept no new gangs. Running gangs that can checkpoint\n" +
+			"are moved; the others keep running, so drain the nodes in Nomad before work begins.",
 		action: func(ctx context.Context, args []string) int {
 			c, err := connect()
 			if err != nil {
@@ -45,7 +44,7 @@ func maintenanceCommand(t *terminal) *command {
 			case len(args) > 1:
 				return t.misuse("maintenance takes one NAME")
 			case len(args) == 0 && (o.until != "" || o.remove || o.all || o.domain != "" || len(o.nodes) > 0):
-				return t.misuse("which window is this? NAME is missing")
+				return t.misuse("a window NAME is required")
 			case len(args) == 0:
 				m, err = c.Maintenance(ctx)
 			case o.remove:
@@ -70,10 +69,10 @@ func maintenanceCommand(t *terminal) *command {
 func (o *windowFlags) window(now time.Time) (client.Window, error) {
 	var w client.Window
 	if given := btoi(len(o.nodes) > 0) + btoi(o.domain != "") + btoi(o.all); given != 1 {
-		return w, fmt.Errorf("say what it is of, with one of -node, -domain and -all")
+		return w, fmt.Errorf("specify exactly one of -node, -domain and -all")
 	}
 	if o.until == "" {
-		return w, fmt.Errorf("-until is missing")
+		return w, fmt.Errorf("-until is required")
 	}
 	from, err := timeOrDelay(o.from, now)
 	if err != nil {
@@ -87,7 +86,7 @@ func (o *windowFlags) window(now time.Time) (client.Window, error) {
 	if o.domain != "" {
 		var found bool
 		if w.Level, w.Domain, found = strings.Cut(o.domain, "="); !found || w.Level == "" || w.Domain == "" {
-			return w, fmt.Errorf("-domain %q is not of the form LEVEL=NAME, as leaf=l3", o.domain)
+			return w, fmt.Errorf("invalid -domain %q: expected LEVEL=NAME, such as leaf=l3", o.domain)
 		}
 	}
 	return w, nil
@@ -103,7 +102,7 @@ func timeOrDelay(text string, after time.Time) (time.Time, error) {
 	}
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return at, fmt.Errorf("%q is neither a time such as 2026-12-24T22:00:00Z nor a duration such as 90m", text)
+		return at, fmt.Errorf("invalid time %q: expected a timestamp such as 2026-12-24T22:00:00Z or a duration such as 90m", text)
 	}
 	return at, nil
 }
@@ -113,10 +112,10 @@ func (t *terminal) showWindows(m client.Maintenance, asJSON bool) int {
 		return t.printJSON(m)
 	}
 	if len(m.Windows) == 0 {
-		fmt.Fprintln(t.out, "No maintenance is planned.")
+		fmt.Fprintln(t.out, "No maintenance windows")
 		return exitOK
 	}
-	rows := [][]string{{"Window", "From", "Until", "Begins", "Of"}}
+	rows := [][]string{{"Window", "From", "Until", "Starts", "Scope"}}
 	for _, w := range m.Windows {
 		rows = append(rows, []string{w.Name, windowTime(w.From), windowTime(w.Until), t.begins(w), windowOf(w)})
 	}
@@ -130,7 +129,7 @@ func (t *terminal) begins(w client.WindowStatus) string {
 	if left := millis(w.From).Sub(t.now()); left > 0 {
 		return "in " + duration(left)
 	}
-	return "it has begun, ends in " + duration(millis(w.Until).Sub(t.now()))
+	return "active, ends in " + duration(millis(w.Until).Sub(t.now()))
 }
 
 func windowOf(w client.WindowStatus) string {
@@ -138,7 +137,7 @@ func windowOf(w client.WindowStatus) string {
 	case w.Level != "":
 		return w.Level + " " + w.Domain
 	case len(w.NodeNames) == 0:
-		return "the whole cluster"
+		return "all nodes"
 	case len(w.NodeNames) > maxMembersShown:
 		return fmt.Sprintf("%s and %d more", strings.Join(w.NodeNames[:maxMembersShown], ", "), len(w.NodeNames)-maxMembersShown)
 	}

@@ -14,12 +14,12 @@ import (
 func nodesCommand(t *terminal) *command {
 	flags := newFlags("nodes")
 	connect := t.addressFlag(flags)
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "nodes", arguments: " [NAME|ID]", flags: flags,
 		synopsis: "Show nodes and their GPUs",
-		text: "Without an argument, lists the nodes. With the name of one, or its ID or the\n" +
-			"beginning of that, shows its GPUs and who holds them.",
+		text: "Lists the nodes. Given a node name, ID or ID prefix, shows that node's GPUs and the\n" +
+			"gangs that use them.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 1 {
 				return t.misuse("nodes takes one name or ID")
@@ -79,7 +79,7 @@ func findNode(nodes []client.NodeStatus, name string) (client.NodeStatus, error)
 	}
 	switch ambiguous.total {
 	case 0:
-		return found, fmt.Errorf("no node has the name %q, or an ID that begins with it", name)
+		return found, fmt.Errorf("no node matches the name or ID prefix %q", name)
 	case 1:
 		return found, nil
 	}
@@ -91,7 +91,7 @@ func (t *terminal) nodeRows(c client.Cluster) [][]string {
 	for _, level := range c.Levels {
 		title = append(title, titled(level))
 	}
-	rows := [][]string{append(title, "State", "GPUs", "Free", "Warm", "Bad", "Model", "Heard", "Why")}
+	rows := [][]string{append(title, "State", "GPUs", "Free", "Warm", "Unhealthy", "Model", "Heartbeat", "Reason")}
 	for _, n := range slices.SortedFunc(slices.Values(c.Nodes), byPlace) {
 		row := []string{short(n.ID), n.Name}
 		for i := range c.Levels {
@@ -183,13 +183,13 @@ func heard(n client.NodeStatus) string {
 }
 
 func (t *terminal) showNode(n client.NodeStatus, levels []string) {
-	pairs := [][2]string{{"ID", n.ID}, {"Name", n.Name}, {"State", n.State}, {"Why", n.Why}}
+	pairs := [][2]string{{"ID", n.ID}, {"Name", n.Name}, {"State", n.State}, {"Reason", n.Why}}
 	for i, level := range levels {
 		pairs = append(pairs, [2]string{titled(level), domainAt(n, i)})
 	}
 	fmt.Fprintln(t.out, keyValues(append(pairs, [][2]string{
-		{"GPUs", fmt.Sprintf("%d%s (%d free%s, %d bad%s)", len(n.GPUs), alike(n.GPUs), n.Free, ofWarm(n), bad(n), ofJobs(n))},
-		{"CPU", room(n, cpuText)}, {"Memory", room(n, roomMemoryText)}, {"Heard", heard(n)},
+		{"GPUs", fmt.Sprintf("%d%s (%d free%s, %d unhealthy%s)", len(n.GPUs), alike(n.GPUs), n.Free, ofWarm(n), bad(n), ofJobs(n))},
+		{"CPU", room(n, cpuText)}, {"Memory", room(n, roomMemoryText)}, {"Heartbeat", heard(n)},
 	}...)))
 	if len(n.GPUs) == 0 {
 		return
@@ -214,7 +214,7 @@ func (t *terminal) showNode(n client.NodeStatus, levels []string) {
 		})
 	}
 	t.section("GPUs", table(rows))
-	t.section("Why bad", strings.Join(reasons, "\n"))
+	t.section("Unhealthy GPUs", strings.Join(reasons, "\n"))
 }
 
 // alike names the model and the memory of GPUs that all have the same: the table then
@@ -232,7 +232,7 @@ func alike(gpus []client.GPUStatus) string {
 // for the next gang.
 func gangOn(g client.GPUStatus) string {
 	if g.Gang == "" && g.Lane != "" {
-		return "none: warm"
+		return "(warm)"
 	}
 	return g.Gang
 }
@@ -267,7 +267,7 @@ func ofJobs(n client.NodeStatus) string {
 	if held == 0 {
 		return ""
 	}
-	return fmt.Sprintf(", %d of other jobs", held)
+	return fmt.Sprintf(", %d used by other jobs", held)
 }
 
 // room says what is left of something that a node has; it is empty where Nomad
@@ -276,9 +276,9 @@ func room(n client.NodeStatus, text func(client.Resources) string) string {
 	if n.Resources == nil {
 		return ""
 	}
-	s := fmt.Sprintf("%s of %s left", text(n.Resources.Free), text(n.Resources.Capacity))
+	s := fmt.Sprintf("%s of %s free", text(n.Resources.Free), text(n.Resources.Capacity))
 	if n.Resources.OtherJobs != (client.Resources{}) {
-		s += fmt.Sprintf("; other jobs hold %s", text(n.Resources.OtherJobs))
+		s += fmt.Sprintf("; other jobs use %s", text(n.Resources.OtherJobs))
 	}
 	return s
 }
@@ -297,5 +297,5 @@ func health(g client.GPUStatus) string {
 	case g.Job != "":
 		return g.Reason
 	}
-	return "bad"
+	return "unhealthy"
 }

@@ -29,20 +29,20 @@ type playFlags struct {
 }
 
 func (p *playFlags) declare(f *flag.FlagSet) {
-	f.BoolVar(&p.compare, "compare", false, "Play it once with each policy, and table how gangs fared under them.")
+	f.BoolVar(&p.compare, "compare", false, "Simulate every policy and compare the results.")
 	policies := report.PolicyNames()
 	half := (len(policies) + 1) / 2
-	f.StringVar(&p.policy, "policy", report.Ours, "Play it with the policy of this `NAME`: "+strings.Join(policies[:half], ", ")+",\n"+strings.Join(policies[half:], ", ")+". What each is, -compare says.")
-	f.StringVar(&p.html, "html", "", "Draw the play into this `FILE`, a page that needs nothing else to be seen: who held and who\nwanted the GPUs, waits, shares, the cluster over time, lost work.")
-	f.DurationVar(&p.until, "until", sim.Forever, "End the play after this `DURATION` of virtual time, such as 90s or 1.5h, and not when\nnothing can change any more.")
-	f.Uint64Var(&p.failures.Seed, "seed", 1, "The seed `N` of the failures at random. There are none without -gpu-mtbf, -node-mtbf,\n-slow-mtbf or -spot-mtbf.")
-	f.DurationVar(&p.failures.GPUMean, "gpu-mtbf", 0, "Let each GPU fail at random, after this `TIME` on average.")
-	f.DurationVar(&p.failures.NodeMean, "node-mtbf", 0, "Let each node fail at random, after this `TIME` on average.")
-	f.DurationVar(&p.failures.Repair, "repair", time.Hour, "What failed, or is slow, is in order again after this `TIME`.")
-	f.DurationVar(&p.failures.SlowMean, "slow-mtbf", 0, "Let each node become slow at random, after this `TIME` on average.")
-	f.Float64Var(&p.failures.SlowFactor, "slow-factor", 2, "Runs on a slow node take longer by this `FACTOR`.")
-	f.DurationVar(&p.failures.SpotMean, "spot-mtbf", 0, "Let each spot node get notice at random, after this `TIME` on average.")
-	f.DurationVar(&p.failures.Notice, "spot-notice", 2*time.Minute, "A spot node is gone this `TIME` after its notice.")
+	f.StringVar(&p.policy, "policy", report.Ours, "Scheduling policy `NAME`: "+strings.Join(policies[:half], ", ")+",\n"+strings.Join(policies[half:], ", ")+". -compare describes each policy.")
+	f.StringVar(&p.html, "html", "", "Write a self-contained HTML report to `FILE`, with charts of allocation, demand,\nwait times, shares and lost work.")
+	f.DurationVar(&p.until, "until", sim.Forever, "Stop after this `DURATION` of simulated time, such as 90s or 1.5h. By default, the\nsimulation runs until no events remain.")
+	f.Uint64Var(&p.failures.Seed, "seed", 1, "Random seed `N` for the failures injected by -gpu-mtbf, -node-mtbf, -slow-mtbf and\n-spot-mtbf.")
+	f.DurationVar(&p.failures.GPUMean, "gpu-mtbf", 0, "Mean `TIME` between random failures of each GPU.")
+	f.DurationVar(&p.failures.NodeMean, "node-mtbf", 0, "Mean `TIME` between random failures of each node.")
+	f.DurationVar(&p.failures.Repair, "repair", time.Hour, "Recovery `TIME` after a failure or slowdown.")
+	f.DurationVar(&p.failures.SlowMean, "slow-mtbf", 0, "Mean `TIME` between random slowdowns of each node.")
+	f.Float64Var(&p.failures.SlowFactor, "slow-factor", 2, "Multiply run times on a slow node by this `FACTOR`.")
+	f.DurationVar(&p.failures.SpotMean, "spot-mtbf", 0, "Mean `TIME` between random interruption notices for each spot node.")
+	f.DurationVar(&p.failures.Notice, "spot-notice", 2*time.Minute, "The `TIME` from a spot interruption notice to termination.")
 }
 
 // wrong says what is wrong with the options; nil for nothing.
@@ -54,10 +54,10 @@ func (p *playFlags) wrong() error {
 		return err
 	}
 	if p.until < 0 {
-		return fmt.Errorf("-until %s lies before the start", p.until)
+		return fmt.Errorf("invalid -until %s: must not be negative", p.until)
 	}
 	if !(p.failures.SlowFactor >= 0.01 && p.failures.SlowFactor <= 1000) {
-		return fmt.Errorf("-slow-factor %g is not between 0.01 and 1000", p.failures.SlowFactor)
+		return fmt.Errorf("invalid -slow-factor %g: must be between 0.01 and 1000", p.failures.SlowFactor)
 	}
 	_, err := report.PolicyNamed(p.policy)
 	return err
@@ -73,7 +73,7 @@ type durationFlag struct {
 func negative(flags []durationFlag) error {
 	for _, f := range flags {
 		if f.value < 0 {
-			return fmt.Errorf("-%s %s is less than no time", f.name, f.value)
+			return fmt.Errorf("invalid -%s %s: must not be negative", f.name, f.value)
 		}
 	}
 	return nil
@@ -185,7 +185,7 @@ func (p *plays) recorder(rules scheduler.Config) (sim.Engine, func() error, erro
 	}
 	f, err := os.Create(p.record)
 	if err != nil {
-		return nil, nil, fmt.Errorf("record the play: %w", err)
+		return nil, nil, fmt.Errorf("create recording: %w", err)
 	}
 	out := bufio.NewWriter(f)
 	tape, err := replay.NewTape(out, version, rules, e.Snapshot())

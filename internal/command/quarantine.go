@@ -10,17 +10,17 @@ import (
 func quarantineCommand(t *terminal) *command {
 	flags := newFlags("quarantine")
 	connect := t.addressFlag(flags)
-	end := flags.String("end", "", "Let gangs have the `GPU` again that has this UUID, or one that begins so.")
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	end := flags.String("end", "", "Release the `GPU` with this UUID or UUID prefix.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "quarantine", flags: flags,
-		synopsis: "Show GPUs that nobody is to have, and end that",
-		text: "Lists the GPUs that gangd has taken out of use: those that computed wrongly, until\n" +
-			"an operator has looked at them and says -end, and those with processes that cannot\n" +
-			"be killed, until they are gone.",
+		synopsis: "List or release quarantined GPUs",
+		text: "Lists the GPUs that are excluded from scheduling. A GPU that produced incorrect\n" +
+			"results stays quarantined until an operator releases it with -end. A GPU with\n" +
+			"unkillable processes is released when they exit.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
-				return t.misuse("quarantine takes no arguments: name a GPU with -end")
+				return t.misuse("quarantine takes no arguments; use -end to release a GPU")
 			}
 			c, err := connect()
 			if err != nil {
@@ -46,12 +46,12 @@ func quarantineCommand(t *terminal) *command {
 
 func (t *terminal) showQuarantine(q client.Quarantine) {
 	if len(q.GPUs) == 0 {
-		fmt.Fprintln(t.out, "No GPU is in quarantine.")
+		fmt.Fprintln(t.out, "No quarantined GPUs")
 		return
 	}
-	rows := [][]string{{"GPU", "Node", "Index", "Since", "Gang", "Why"}}
+	rows := [][]string{{"GPU", "Node", "Index", "Since", "Gang", "Reason"}}
 	for _, g := range q.GPUs {
-		node, index := "none has it", ""
+		node, index := "(unknown)", ""
 		if g.Node != "" {
 			node, index = g.Node, fmt.Sprint(g.Index)
 		}

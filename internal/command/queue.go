@@ -8,14 +8,14 @@ import (
 )
 
 func holdCommand(t *terminal) *command {
-	return t.wish("hold", "Keep a gang that waits from starting",
-		"The gang keeps its place in the queue, and does not start before \"gangd release\". The\n"+
-			"ID may be shortened.", "is held in its place", (*client.Client).Hold)
+	return t.wish("hold", "Hold a pending gang",
+		"Prevents a pending gang from starting until \"gangd release\". The gang keeps its\n"+
+			"queue position. ID may be a prefix.", "is held", (*client.Client).Hold)
 }
 
 func releaseCommand(t *terminal) *command {
-	return t.wish("release", "Let a gang start that was held",
-		"Ends what \"gangd hold\" began. The ID may be shortened.", "is released", (*client.Client).Release)
+	return t.wish("release", "Release a held gang",
+		"Allows a gang held by \"gangd hold\" to start. ID may be a prefix.", "is released", (*client.Client).Release)
 }
 
 // queueChange is a client method that changes a pending gang.
@@ -25,7 +25,7 @@ type queueChange func(c *client.Client, ctx context.Context, id string) (client.
 func (t *terminal) wish(name, synopsis, text, done string, change queueChange) *command {
 	flags := newFlags(name)
 	connect := t.addressFlag(flags)
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: name, arguments: " ID", flags: flags, synopsis: synopsis, text: text,
 		action: func(ctx context.Context, args []string) int {
@@ -64,18 +64,18 @@ func (t *terminal) ask(ctx context.Context, c *client.Client, prefix string, cha
 func reorderCommand(t *terminal) *command {
 	flags := newFlags("reorder")
 	connect := t.addressFlag(flags)
-	before := flags.String("before", "", "Move it before the gang with this `ID`.")
-	first := flags.Bool("first", false, "Move it before all of its tenant and tier.")
-	last := flags.Bool("last", false, "Move it behind all of its tenant and tier.")
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	before := flags.String("before", "", "Move the gang ahead of the gang with this `ID`.")
+	first := flags.Bool("first", false, "Move the gang to the front of its tenant and tier.")
+	last := flags.Bool("last", false, "Move the gang to the back of its tenant and tier.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "reorder", arguments: " ID", flags: flags,
-		synopsis: "Move a gang among those of its tenant and tier",
-		text: "The gangs of one tenant and tier that wait exchange their places: no other tenant\n" +
-			"is before or behind more of them than it was. IDs may be shortened.",
+		synopsis: "Move a pending gang within its tenant and tier",
+		text: "Changes the order of the pending gangs of one tenant and tier. The queue positions\n" +
+			"of other tenants do not change. IDs may be prefixes.",
 		action: func(ctx context.Context, args []string) int {
 			if chosen := btoi(*before != "") + btoi(*first) + btoi(*last); len(args) != 1 || chosen != 1 {
-				return t.misuse("reorder takes one ID, and one of -before, -first and -last")
+				return t.misuse("reorder takes one ID and exactly one of -before, -first and -last")
 			}
 			c, err := connect()
 			if err != nil {
@@ -95,7 +95,7 @@ func reorderCommand(t *terminal) *command {
 			move := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
 				return c.Reorder(ctx, id, want)
 			}
-			return t.ask(ctx, c, args[0], move, "has its place", *asJSON)
+			return t.ask(ctx, c, args[0], move, "was moved", *asJSON)
 		},
 	}
 }

@@ -25,25 +25,28 @@ type replayFlags struct {
 
 func (r *replayFlags) declare(f *flag.FlagSet) {
 	r.all = f
-	f.StringVar(&r.record, "record", "", "Record what the engine is told and decides into this `FILE`.")
-	f.StringVar(&r.replay, "replay", "", "Instead of a scenario, decide again what is recorded in this `FILE`, as gangd agent -record\nwrites it, and hold each decision against the one that was made. With - it is read from\nstandard input.")
-	f.StringVar(&r.at, "at", "", "With -replay, stop after this `MOMENT`, and print who runs and who waits then. It is the number of\nan event, as -replay alone lists them, a time such as 2026-12-01T14:20:27Z, or so long after the\nbeginning, as 95s.")
-	f.StringVar(&r.explain, "explain", "", "With -replay, print why the gang with this `ID`, which may be shortened, waits at the end, or at the moment of -at, and\nall that happened to it until then.")
+	f.StringVar(&r.record, "record", "", "Record scheduler events and decisions to `FILE`.")
+	f.StringVar(&r.replay, "replay", "", "Replay the recording in `FILE`, written by gangd agent -record, and compare each\n"+
+		"decision with the recorded one. Use - for standard input.")
+	f.StringVar(&r.at, "at", "", "With -replay, stop at `MOMENT` and list the running and pending gangs. Accepts an\n"+
+		"event number from the replay log, a timestamp such as 2026-12-01T14:20:27Z, or an\n"+
+		"offset from the start such as 95s.")
+	f.StringVar(&r.explain, "explain", "", "With -replay, show the status and history of the gang with this `ID` or ID prefix,\nas of -at or the end of the recording.")
 }
 
 // wrong says what is wrong with the options; nil for nothing.
 func (r *replayFlags) wrong(p *playFlags, files int) error {
 	switch {
 	case r.replay == "" && (r.at != "" || r.explain != ""):
-		return fmt.Errorf("-at and -explain are of a recording: -replay is missing")
+		return fmt.Errorf("-at and -explain require -replay")
 	case r.replay != "" && files > 0:
-		return fmt.Errorf("-replay takes no scenario beside the recording")
+		return fmt.Errorf("-replay cannot be used with a scenario file")
 	case r.replay != "" && r.foreign() != "":
-		return fmt.Errorf("-replay shows what was decided: it takes no -%s", r.foreign())
+		return fmt.Errorf("-replay cannot be used with -%s", r.foreign())
 	case r.explain != "" && p.asJSON:
-		return fmt.Errorf("-explain is for people: it takes no -json")
+		return fmt.Errorf("-explain cannot be used with -json")
 	case r.record != "" && p.compare:
-		return fmt.Errorf("-record is of one policy, and -compare plays several")
+		return fmt.Errorf("-record cannot be used with -compare")
 	}
 	_, err := r.moment()
 	return err
@@ -90,7 +93,7 @@ func (r *replayFlags) moment() (moment, error) {
 	}
 	at, err := time.Parse(time.RFC3339Nano, r.at)
 	if err != nil {
-		return moment{}, fmt.Errorf("-at %q is neither the number of an event, nor a time such as 2026-12-01T14:20:27Z, nor so long after the beginning, as 95s", r.at)
+		return moment{}, fmt.Errorf("invalid -at %q: expected an event number, a timestamp such as 2026-12-01T14:20:27Z, or an offset such as 95s", r.at)
 	}
 	return moment{at: at}, nil
 }
@@ -118,7 +121,7 @@ func (t *terminal) replay(ctx context.Context, o *replayFlags, asJSON bool) int 
 	name := fileName(o.replay)
 	r, err := replay.NewReader(in)
 	if err == nil && !until.at.IsZero() && until.at.Before(r.Head.Snapshot.Now) {
-		err = fmt.Errorf("the recording begins at %s, after that: what was before may be in %s.1", r.Head.Snapshot.Now.UTC().Format(time.RFC3339Nano), name)
+		err = fmt.Errorf("-at is before the start of the recording (%s); earlier events may be in %s.1", r.Head.Snapshot.Now.UTC().Format(time.RFC3339Nano), name)
 	}
 	if err != nil {
 		return t.fail(ctx, fmt.Errorf("%s: %w", name, err))
@@ -141,7 +144,7 @@ func (t *terminal) replay(ctx context.Context, o *replayFlags, asJSON bool) int 
 		err = flushed
 	}
 	if err == nil && log.last.N < until.n {
-		err = fmt.Errorf("the recording ends with event %d", log.last.N)
+		err = fmt.Errorf("-at is after the last event of the recording (%d)", log.last.N)
 	}
 	if err != nil {
 		return t.fail(ctx, fmt.Errorf("%s: %w", name, hinted(err, r, log)))
@@ -157,9 +160,9 @@ func hinted(err error, r *replay.Reader, log *replayLog) error {
 	var other *replay.DifferenceError
 	switch {
 	case errors.Is(err, replay.ErrUnreadable) && log.last.N > 0:
-		return fmt.Errorf("%w; what is before that can be seen with -at %d", err, log.last.N)
+		return fmt.Errorf("%w; use -at %d to replay the intact part", err, log.last.N)
 	case errors.As(err, &other) && r.Head.Version != version:
-		return fmt.Errorf("%w\ngangd %s recorded it, and this is gangd %s: replay it with that one, to see what it decided", err, r.Head.Version, version)
+		return fmt.Errorf("%w\nThe recording is from gangd %s and this is gangd %s; replay it with the version that recorded it", err, r.Head.Version, version)
 	}
 	return err
 }
@@ -180,13 +183,13 @@ func (t *terminal) replayed(e *scheduler.Engine, r *replay.Reader, log *replayLo
 		then.showReplayed(e)
 	}
 	if log.last.N == 0 {
-		fmt.Fprintf(t.out, "\nThat is how gangd %s began to record: no event comes before.\n", r.Head.Version)
+		fmt.Fprintf(t.out, "\nThis is the initial snapshot recorded by gangd %s; no events were replayed.\n", r.Head.Version)
 	} else {
-		fmt.Fprintf(t.out, "\n%d events up to %s, %d decisions: all came out as gangd %s recorded them.\n",
+		fmt.Fprintf(t.out, "\nReplayed %d events up to %s. All %d decisions match the recording from gangd %s.\n",
 			log.last.N, log.last.At.UTC().Format("2006-01-02 15:04:05.000 UTC"), log.decisions, r.Head.Version)
 	}
 	if r.CutOff {
-		fmt.Fprintln(t.out, "The last line of the recording is cut off, and left out.")
+		fmt.Fprintln(t.out, "The last line of the recording is truncated and was ignored.")
 	}
 	return exitOK
 }
@@ -197,7 +200,7 @@ const maxShown = 100
 // showReplayed prints who runs and who waits.
 func (t *terminal) showReplayed(e *scheduler.Engine) {
 	s, reasons := e.Snapshot(), e.Explainer(t.now())
-	runs := [][]string{{"Runs", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Should end"}}
+	runs := [][]string{{"Running", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Expected end"}}
 	for _, r := range s.Runs[:min(len(s.Runs), maxShown)] {
 		_, ends, _ := e.Expect(r.ID, t.now())
 		stops := t.ahead(atMillis(ends))
@@ -208,7 +211,7 @@ func (t *terminal) showReplayed(e *scheduler.Engine) {
 		}
 		runs = append(runs, []string{string(r.ID), r.Spec.Tier, r.Spec.Tenant, fmt.Sprint(r.Place.GPUs()), fmt.Sprint(r.Attempt), t.moment(atMillis(r.Began)), stops})
 	}
-	waits := [][]string{{"Waits", "Tier", "Tenant", "GPUs", "Position", "Code", "Should start", "Reason"}}
+	waits := [][]string{{"Pending", "Tier", "Tenant", "GPUs", "Position", "Code", "Expected start", "Reason"}}
 	for _, w := range s.Waiting[:min(len(s.Waiting), maxShown)] {
 		code, reason, place, _ := reasons.Explain(w.Gang.ID)
 		starts, _, _ := e.Expect(w.Gang.ID, t.now())
@@ -221,9 +224,9 @@ func (t *terminal) showReplayed(e *scheduler.Engine) {
 			fmt.Fprintf(t.out, "\n%s\n", t.fit(table(rows)))
 		}
 	}
-	fmt.Fprintf(t.out, "\n%d run and %d wait", len(s.Runs), len(s.Waiting))
+	fmt.Fprintf(t.out, "\n%d running, %d pending", len(s.Runs), len(s.Waiting))
 	if len(s.Runs) > maxShown || len(s.Waiting) > maxShown {
-		fmt.Fprintf(t.out, "; of each at most %d are shown", maxShown)
+		fmt.Fprintf(t.out, "; showing at most %d of each", maxShown)
 	}
 	fmt.Fprintln(t.out, ".")
 }
@@ -250,7 +253,7 @@ func (t *terminal) explainReplayed(e *scheduler.Engine, id gang.ID, history [][]
 	case !ends.IsZero():
 		o.Ends, o.Protected = atMillis(ends), atMillis(protected)
 	default:
-		fmt.Fprintf(t.out, "%s neither waits nor runs on\n", id)
+		fmt.Fprintf(t.out, "%s is not pending or running\n", id)
 		t.section("History", table(history))
 		return
 	}

@@ -106,7 +106,7 @@ func (l *replayLog) mayMean(id gang.ID) bool {
 func (l *replayLog) resolve(s scheduler.Snapshot) (gang.ID, error) {
 	found := make(map[gang.ID]string)
 	for id := range l.histories {
-		found[id] = "neither waits nor runs on"
+		found[id] = "inactive"
 	}
 	var live []gang.ID
 	note := func(id gang.ID, state string) {
@@ -115,17 +115,17 @@ func (l *replayLog) resolve(s scheduler.Snapshot) (gang.ID, error) {
 		}
 	}
 	for _, w := range s.Waiting {
-		note(w.Gang.ID, "waits")
+		note(w.Gang.ID, "pending")
 	}
 	for _, r := range s.Runs {
-		note(r.ID, "runs")
+		note(r.ID, "running")
 	}
 	ids := slices.Sorted(maps.Keys(found))
 	switch _, whole := found[gang.ID(l.only)]; {
 	case whole:
 		return gang.ID(l.only), nil
 	case len(ids) == 0:
-		return "", fmt.Errorf("gang %s neither waits nor runs then, and nothing happened to it before", l.only)
+		return "", fmt.Errorf("gang %s does not appear in the recording up to this point", l.only)
 	case len(ids) == 1:
 		return ids[0], nil
 	case len(live) == 1:
@@ -155,7 +155,7 @@ func (l *replayLog) told(s replay.Step, ev scheduler.Event) error {
 	case scheduler.Reorder:
 		line := slices.SortedFunc(slices.Values(ev), func(a, b scheduler.Place) int { return cmp.Compare(a.Seq, b.Seq) })
 		for i, place := range line {
-			if err := l.line(s.At, place.ID, "reorder", fmt.Sprintf("to place %d of the %d that change", i+1, len(line))); err != nil {
+			if err := l.line(s.At, place.ID, "reorder", fmt.Sprintf("to position %d of %d reordered gangs", i+1, len(line))); err != nil {
 				return err
 			}
 		}
@@ -211,7 +211,7 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		g := ev.Gang
 		text := fmt.Sprintf("%s, %s, tenant %s, for attempt %d", g.Spec.Tier, gpuCount(g.Spec.GPUs), g.Spec.Tenant, g.Attempt)
 		if g.Done > 0 {
-			text += ", from " + clockText(g.Done)
+			text += ", resuming from " + clockText(g.Done)
 		}
 		return g.ID, text
 	case scheduler.Withdraw:
@@ -226,11 +226,11 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		return ev.ID, attempt(ev.Attempt)
 	case scheduler.Hold:
 		if !ev.Held {
-			return ev.ID, "no longer"
+			return ev.ID, "released"
 		}
 		return ev.ID, ""
 	case scheduler.Past:
-		return "", fmt.Sprintf("tenant %s has used %.1f GPUs", ev.Tenant, ev.GPUs)
+		return "", fmt.Sprintf("tenant %s has a past usage of %.1f GPUs", ev.Tenant, ev.GPUs)
 	case scheduler.Release:
 		return ev.Seat.ID, releaseText(ev.Seat.Attempt, []int{ev.Seat.Member})
 	case scheduler.WindowSet:
@@ -245,7 +245,7 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 
 // windowText says when a window is, and where.
 func (l *replayLog) windowText(w scheduler.Window) string {
-	where := "the whole cluster"
+	where := "all nodes"
 	switch {
 	case len(w.Nodes) > 0:
 		names := make([]string, len(w.Nodes))
@@ -267,17 +267,17 @@ func nodeText(n cluster.Spec) string {
 			healthy++
 		}
 	}
-	text := fmt.Sprintf("%s in %s: %d of %d GPUs in order", n.Name, strings.Join(n.Domains, "/"), healthy, len(n.GPUs))
+	text := fmt.Sprintf("%s in %s: %d of %d GPUs healthy", n.Name, strings.Join(n.Domains, "/"), healthy, len(n.GPUs))
 	if n.Name == "" {
-		text = fmt.Sprintf("%s: no GPUs seen", short(n.ID))
+		text = fmt.Sprintf("%s: no GPUs reported", short(n.ID))
 	}
 	switch {
 	case !n.GoneAt.IsZero():
-		text += ", gone at " + n.GoneAt.UTC().Format("15:04:05")
+		text += ", terminates at " + n.GoneAt.UTC().Format("15:04:05")
 	case n.Draining:
 		text += ", draining"
 	case !n.Schedulable:
-		text += ", takes nothing"
+		text += ", unschedulable"
 	}
 	if n.Why != "" {
 		text += ": " + n.Why
@@ -334,7 +334,7 @@ func (l *replayLog) decided(at time.Time, d scheduler.Decision) error {
 		}
 		return l.line(at, d.ID, kind, text)
 	case scheduler.CallOff:
-		return l.line(at, d.ID, kind, "it carries on")
+		return l.line(at, d.ID, kind, "keeps running")
 	case scheduler.Reserve:
 		text := "to start at " + d.Start.UTC().Format("15:04:05.000")
 		if d.MovedBy != "" {

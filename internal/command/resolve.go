@@ -24,7 +24,7 @@ func (e *ambiguousError) Error() string {
 	if n := e.total - len(e.candidates); n > 0 {
 		more = fmt.Sprintf("\n  and %d more", n)
 	}
-	return fmt.Sprintf("%q fits %d %s:\n  %s%s", e.prefix, e.total, e.what, strings.Join(e.candidates, "\n  "), more)
+	return fmt.Sprintf("prefix %q matches %d %s:\n  %s%s", e.prefix, e.total, e.what, strings.Join(e.candidates, "\n  "), more)
 }
 
 // resolve finds the gang whose ID is, or begins with, prefix; of several, the
@@ -50,7 +50,7 @@ func resolve(ctx context.Context, c *client.Client, prefix string) (string, erro
 		if id, err := gang.ParseID(prefix); err == nil {
 			return string(id), nil // it may have ended long ago, and lists do not have it
 		}
-		return "", fmt.Errorf("no gang has an ID that begins with %q", prefix)
+		return "", fmt.Errorf("no gang matches the ID prefix %q", prefix)
 	case len(list.Gangs) == 1:
 		return list.Gangs[0].ID, nil
 	case len(live) == 1:

@@ -66,7 +66,7 @@ func run(ctx context.Context, t *terminal, args []string) int {
 	c.Commands = commands(ctx, t)
 	c.HelpFunc = help
 	if name := c.Subcommand(); name != "" && c.Commands[name] == nil {
-		fmt.Fprintf(t.err, "Error: no command %q\n\n", name)
+		fmt.Fprintf(t.err, "Error: unknown command %q\n\n", name)
 	}
 	code, err := c.Run()
 	switch {
@@ -82,8 +82,8 @@ func run(ctx context.Context, t *terminal, args []string) int {
 // help lists the commands, and says where to read on.
 func help(commands map[string]cli.CommandFactory) string {
 	return strings.TrimRight(cli.BasicHelpFunc("gangd")(commands), "\n") + "\n\n" +
-		"gangd COMMAND -h tells what a command does, and its options. Commands speak to the\n" +
-		"agent that -address names, else GANGD_ADDR in the environment, else " + client.DefaultAddress + "."
+		"Run \"gangd COMMAND -h\" for help on a command. Set the agent address with -address or\n" +
+		"GANGD_ADDR. The default is " + client.DefaultAddress + "."
 }
 
 func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {

@@ -12,17 +12,18 @@ import (
 func sharesCommand(t *terminal) *command {
 	flags := newFlags("shares")
 	connect := t.addressFlag(flags)
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "shares", flags: flags,
-		synopsis: "Show who has, wants and is entitled to how much",
-		text: "Tenants: the GPUs that they run on, those that their waiting gangs want, their\n" +
-			"weighted max-min share of the GPUs in order (Entitled), their use that fades\n" +
-			"(Past), and all GPU time that was charged. Tiers: what they run and want, and how\n" +
-			"long gangs waited for their first start, of the last 256 since gangd leads.",
+		synopsis: "Show GPU usage and fair share by tenant and tier",
+		text: "For each tenant, shows GPUs in use (Running), pending gangs and the GPUs they\n" +
+			"request, its weighted max-min fair share of the healthy GPUs, its decayed past\n" +
+			"usage, and the total GPU time charged.\n\n" +
+			"For each tier, shows usage, demand, and the wait before the first start, over the\n" +
+			"last 256 starts under the current leader.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
-				return t.misuse("shares takes no argument")
+				return t.misuse("shares takes no arguments")
 			}
 			c, err := connect()
 			if err != nil {
@@ -42,7 +43,7 @@ func sharesCommand(t *terminal) *command {
 }
 
 func (t *terminal) showShares(s client.Shares) {
-	rows := [][]string{{"Tenant", "Weight", "Guaranteed", "Cap", "Running", "Waiting", "Wanted", "Entitled", "Past", "Charged"}}
+	rows := [][]string{{"Tenant", "Weight", "Guaranteed", "Quota", "Running", "Pending", "Requested", "Fair share", "Past usage", "Charged"}}
 	var sum client.TenantShare
 	for _, r := range s.Tenants {
 		rows = append(rows, []string{
@@ -62,11 +63,11 @@ func (t *terminal) showShares(s client.Shares) {
 	fmt.Fprintln(t.out, table(rows))
 	fmt.Fprintln(t.out)
 	fmt.Fprintln(t.out, table(tierRows(s)))
-	fmt.Fprintf(t.out, "\n%d GPUs in order, %d of them free\n", s.Capacity, s.Free)
+	fmt.Fprintf(t.out, "\n%d healthy GPUs, %d free\n", s.Capacity, s.Free)
 }
 
 func tierRows(s client.Shares) [][]string {
-	rows := [][]string{{"Tier", "Priority", "Min share", "Credit", "Running", "Waiting", "Wanted", "Oldest", "Median wait", "Target", "Met"}}
+	rows := [][]string{{"Tier", "Priority", "Min share", "Credit", "Running", "Pending", "Requested", "Oldest", "Median wait", "Target", "Met"}}
 	for _, r := range s.Tiers {
 		share, met := "", ""
 		if r.MinShare > 0 {

@@ -16,17 +16,17 @@ func simCommand(t *terminal) *command {
 	flags := newFlags("sim")
 	o.declare(flags)
 	replay.declare(flags)
-	flags.BoolVar(&o.asJSON, "json", false, "Print one JSON object a line, and the summary last; with -compare a list with a report on\neach policy.")
+	flags.BoolVar(&o.asJSON, "json", false, "Print JSON Lines, ending with the summary. With -compare, print a JSON array with\none report per policy.")
 	return &command{
 		name: "sim", arguments: " FILE", flags: flags,
-		synopsis: "Play a scenario in virtual time, or replay a recording",
-		text: "Plays the scenario of a file with the decision engine of the agent, and prints what\n" +
-			"was decided: who started where, who waited and why, who was stopped for whom. With -\n" +
-			"the file is read from standard input. No agent is needed, and none is asked.\n\n" +
-			"With -replay, what an agent recorded is decided again: the log shows what it was told\n" +
-			"and what it decided, and -at and -explain a moment of it.\n\n" +
-			"The exit code is 0 when the scenario was played, whatever became of its gangs, 1 when a\n" +
-			"replay came out otherwise than recorded, and 2 when the file cannot be read.",
+		synopsis: "Simulate a scenario or replay a recording",
+		text: "Runs a scenario through the agent's scheduler in simulated time, and prints\n" +
+			"placements, wait reasons and preemptions. Use - to read from standard input. Does\n" +
+			"not require an agent.\n\n" +
+			"With -replay, replays an agent's recording and prints its events and decisions. Use\n" +
+			"-at and -explain to inspect a point in time.\n\n" +
+			"Exits with 0 if the simulation completed, even if gangs failed; 1 if a replay\n" +
+			"differs from the recording; and 2 if the file cannot be read.",
 		action: func(ctx context.Context, args []string) int {
 			if err := replay.wrong(&o, len(args)); err != nil {
 				return t.misuse("%v", err)

@@ -74,9 +74,9 @@ func befallText(e config.ScenarioEvent) string {
 	case config.GPUBad, config.GPUOK:
 		return fmt.Sprintf("%s[%d]", e.Node, e.GPU)
 	case config.SpotNotice:
-		return fmt.Sprintf("%s, gone in %s", e.Node, clockText(e.Notice))
+		return fmt.Sprintf("%s, terminates in %s", e.Node, clockText(e.Notice))
 	case config.Slow:
-		return fmt.Sprintf("%s, runs take %g times as long", e.Node, e.Factor)
+		return fmt.Sprintf("%s, slowdown factor %g", e.Node, e.Factor)
 	}
 	return e.Node
 }
@@ -100,7 +100,7 @@ func factText(f sim.Fact) string {
 	case sim.Preempting:
 		return fmt.Sprintf("for %s, %s", f.For, f.Mode)
 	case sim.CalledOff:
-		return "it carries on"
+		return "keeps running"
 	case sim.Checkpointed:
 		return clockText(time.Duration(f.Done)) + " done"
 	case sim.Resizing:
@@ -108,7 +108,7 @@ func factText(f sim.Fact) string {
 	case sim.Stopped:
 		text := string(f.Cause)
 		if f.Lost > 0 {
-			text += ", " + strconv.FormatFloat(math.Round(10*float64(f.Lost))/10, 'f', -1, 64) + " GPU-seconds to do again"
+			text += ", " + strconv.FormatFloat(math.Round(10*float64(f.Lost))/10, 'f', -1, 64) + " GPU-seconds lost"
 		}
 		return text
 	case sim.Finished:
@@ -134,7 +134,7 @@ func startedText(f sim.Started) string {
 		fmt.Fprintf(&b, ", %d warm", f.Warm)
 	}
 	if f.ResumedFrom > 0 {
-		fmt.Fprintf(&b, ", from %s", clockText(time.Duration(f.ResumedFrom)))
+		fmt.Fprintf(&b, ", resuming from %s", clockText(time.Duration(f.ResumedFrom)))
 	}
 	return b.String()
 }
@@ -144,10 +144,10 @@ func (l *simLog) summary(s *sim.Summary) error {
 	_, err := fmt.Fprintf(l.out, "\n%s\n", keyValues([][2]string{
 		{"Makespan", clockText(time.Duration(s.Makespan))},
 		{"Capacity", gpuAmount(g.Capacity)},
-		{"Held", fmt.Sprintf("%.1f%%", 100*float64(s.Utilization))},
+		{"Utilization", fmt.Sprintf("%.1f%%", 100*float64(s.Utilization))},
 		{"Useful", gpuAmount(g.Useful)}, {"Lost", gpuAmount(g.Lost)}, {"Wasted", gpuAmount(g.Wasted)},
 		{"Loading", gpuAmount(g.Loading)}, {"Saving", gpuAmount(g.Saving)},
-		{"Idle while gangs waited", gpuAmount(g.IdleWhilePending)},
+		{"Idle with gangs pending", gpuAmount(g.IdleWhilePending)},
 		{"Preemptions", fmt.Sprint(s.Preemptions)},
 	}))
 	if err != nil || len(s.PerTier) == 0 {

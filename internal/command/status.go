@@ -14,14 +14,13 @@ import (
 func statusCommand(t *terminal) *command {
 	flags := newFlags("status")
 	connect := t.addressFlag(flags)
-	asJSON := flags.Bool("json", false, "Print what the API answers.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "status", arguments: " [ID]", flags: flags,
-		synopsis: "Show gangs, or one of them",
-		text: "Without an ID, lists the gangs: those that live first, and of these the ones\n" +
-			"that wait last, in queue order. With the ID of one, or the beginning of its ID,\n" +
-			"shows all that is known of it. Of several that begin so, the only one that has\n" +
-			"not ended is shown.",
+		synopsis: "List gangs or show the status of one",
+		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs. Given an\n" +
+			"ID, shows that gang in detail. ID may be a prefix that matches one gang, or one\n" +
+			"active gang.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 1 {
 				return t.misuse("status takes one ID")
@@ -57,7 +56,7 @@ func (t *terminal) listGangs(ctx context.Context, c *client.Client, asJSON bool)
 		return nil
 	}
 	sortQueue(list.Gangs)
-	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Age", "Why"}}
+	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Age", "Reason"}}
 	for _, g := range list.Gangs {
 		rows = append(rows, []string{
 			g.ID, g.Tier, g.Tenant, fmt.Sprint(g.Size()), stateText(g), stepText(g.Progress),
@@ -66,7 +65,7 @@ func (t *terminal) listGangs(ctx context.Context, c *client.Client, asJSON bool)
 	}
 	fmt.Fprintln(t.out, t.fit(table(rows)))
 	if n := list.Total - len(list.Gangs); n > 0 {
-		fmt.Fprintf(t.out, "\n%d more are not shown; the API narrows the list with ?state=, ?tenant= and ?prefix=, and lengthens it with ?limit=\n", n)
+		fmt.Fprintf(t.out, "\n%d more not shown. Query /v1/gangs with state, tenant, prefix or limit to see them.\n", n)
 	}
 	return nil
 }
@@ -155,7 +154,7 @@ func positionText(g client.Gang) string {
 
 // facts are the lines at the top.
 func (t *terminal) facts(g client.Gang) [][2]string {
-	why := "Why"
+	why := "Reason"
 	if overcome(g) {
 		why = "Last attempt ended"
 	}
@@ -170,8 +169,8 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 		}...)
 	}
 	return append(pairs, [][2]string{
-		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Saved", t.savedText(g)},
-		{"Avoids nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)},
+		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Checkpoint", t.savedText(g)},
+		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)},
 	}...)
 }
 
@@ -216,7 +215,7 @@ func attemptText(g client.Gang) string {
 	switch s := g.Spec; {
 	case g.Failures == 0 || s == nil:
 	case g.Failures > s.InfraRetries:
-		text += fmt.Sprintf(" (infra_retries = %d is used up)", s.InfraRetries)
+		text += fmt.Sprintf(" (infra_retries = %d exhausted)", s.InfraRetries)
 	default:
 		text += fmt.Sprintf(" (%d of %d infra_retries used)", g.Failures, s.InfraRetries)
 	}
@@ -292,7 +291,7 @@ func placementRows(g client.Gang, domains map[string]string) [][]string {
 	return rows
 }
 
-func startTitle(g client.Gang) string { return fmt.Sprintf("Start of attempt %d", g.Attempt) }
+func startTitle(g client.Gang) string { return fmt.Sprintf("Startup of attempt %d", g.Attempt) }
 
 // startTable shows the parts of a start: when each was reached after the gang
 // was accepted, or queued again, and how long it took.
@@ -309,9 +308,9 @@ func startTable(g client.Gang) string {
 	}
 	from, begin := "accepted", g.Accepted
 	if g.Times.Queued != 0 {
-		from, begin = "queued again", g.Times.Queued
+		from, begin = "requeued", g.Times.Queued
 	}
-	rows := [][]string{{"Part", "Since " + from, "Took"}, {from, "0 ms", "-"}}
+	rows := [][]string{{"Phase", "Since " + from, "Duration"}, {from, "0 ms", "-"}}
 	last := begin
 	for _, p := range parts {
 		if p.at == 0 {

@@ -26,23 +26,23 @@ func submitCommand(t *terminal) *command {
 	flags := newFlags("submit")
 	connect := t.addressFlag(flags)
 	var s submission
-	flags.BoolVar(&s.detach, "detach", false, "Return once the gangs are accepted, and print their IDs only.")
-	flags.BoolVar(&s.asJSON, "json", false, "Print what the API answers: once the gangs have ended, or with -detach at once.")
-	flags.StringVar(&s.output, "o", "", "Write the artifact to `FILE` once the gang has succeeded.")
+	flags.BoolVar(&s.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
+	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
+	flags.StringVar(&s.output, "o", "", "Download the artifact to `FILE` when the gang succeeds.")
 	return &command{
 		name: "submit", arguments: " FILE", flags: flags,
-		synopsis: "Submit gangs, and follow them",
-		text: "Submits the gangs of a file: all of them, or none. The file holds HCL, or JSON with\n" +
-			"the same words; with - it is read from standard input. Then follows the gangs until\n" +
-			"they have ended. Interrupting that does not end the gangs.\n\n" +
-			"The exit code is 0 when all have succeeded, 1 when one was refused, has failed or\n" +
-			"was cancelled, and 2 when the file cannot be read.",
+		synopsis: "Submit gangs and follow their progress",
+		text: "Atomically submits all gangs in an HCL or JSON file, and follows them until they\n" +
+			"finish. Use - to read from standard input. Interrupting the command does not cancel\n" +
+			"the gangs.\n\n" +
+			"Exits with 0 if all gangs succeed; 1 if any is rejected, fails or is cancelled; and\n" +
+			"2 if the file cannot be read.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) != 1 {
 				return t.misuse("submit takes one FILE, or - for standard input")
 			}
 			if s.detach && s.output != "" {
-				return t.misuse("-o waits for the artifact, and -detach does not wait")
+				return t.misuse("-o cannot be used with -detach")
 			}
 			c, err := connect()
 			if err != nil {
@@ -67,12 +67,12 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 		return exitUsage
 	}
 	if s.output != "" && len(specs) > 1 {
-		fmt.Fprintf(t.err, "Error: -o takes the artifact of one gang, and %s holds %d\n", path, len(specs))
+		fmt.Fprintf(t.err, "Error: -o requires a single gang, but %s defines %d\n", path, len(specs))
 		return exitUsage
 	}
 	if dir := filepath.Dir(filepath.Clean(s.output)); s.output != "" { // found out now, and not once the gang has run
 		if _, err := os.Stat(dir); err != nil {
-			fmt.Fprintf(t.err, "Error: -o %s cannot be written: %v\n", s.output, err)
+			fmt.Fprintf(t.err, "Error: cannot write to %s: %v\n", s.output, err)
 			return exitUsage
 		}
 	}
@@ -159,7 +159,7 @@ func otherKind(path string, a *client.Artifact) string {
 	if named == "" || is == "" || strings.EqualFold(named, is) || mime.TypeByExtension(named) == mime.TypeByExtension(is) && mime.TypeByExtension(is) != "" {
 		return ""
 	}
-	return fmt.Sprintf(", which is %s in spite of its name", cmp.Or(a.ContentType, "a "+is+" file"))
+	return fmt.Sprintf(" (warning: the content is %s, which does not match the extension)", cmp.Or(a.ContentType, "a "+is+" file"))
 }
 
 // read takes one byte more than may be, so that the parser sees the limit

@@ -39,19 +39,20 @@ func tokenCommand(t *terminal) *command {
 	flags := newFlags("token")
 	connect := t.addressFlag(flags)
 	var o tokenFlags
-	flags.StringVar(&o.role, "role", "", "Of create: what it is for. An `operator` may do everything, a tenant sees and touches\nits own gangs, a node speaks to gangd for its GPUs and lanes.")
-	flags.StringVar(&o.tenant, "tenant", "", "Of create: the tenant with this `NAME`. It makes the role tenant.")
-	flags.StringVar(&o.node, "node", "", "Of create: the node with this `NAME` or ID in Nomad, and no other. It makes the role\nnode.")
-	flags.StringVar(&o.name, "name", "", "Of create: a `NAME` by which people know it.")
-	flags.DurationVar(&o.ttl, "ttl", 0, "Of create: it ends after so long a `TIME`, as 720h.")
-	flags.StringVar(&o.out, "out", "", "Of create: write the secret into a new `FILE` that nobody else can read, and not onto\nthe terminal.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print what the API answers, without the secret.")
+	flags.StringVar(&o.role, "role", "", "For create: the token's `ROLE`. An operator has full access, a tenant can access\n"+
+		"only its own gangs, and a node can only report its GPUs and lanes.")
+	flags.StringVar(&o.tenant, "tenant", "", "For create: the tenant's `NAME`. Implies -role=tenant.")
+	flags.StringVar(&o.node, "node", "", "For create: restrict the token to the Nomad node with this `NAME` or ID. Implies\n-role=node.")
+	flags.StringVar(&o.name, "name", "", "For create: a descriptive `NAME`.")
+	flags.DurationVar(&o.ttl, "ttl", 0, "For create: expire the token after this `TIME`, such as 720h.")
+	flags.StringVar(&o.out, "out", "", "For create: write the secret to a new `FILE` with mode 0600 instead of printing it.")
+	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON, without the secret.")
 	return &command{
 		name: "token", arguments: " create | list | revoke ID", flags: flags,
-		synopsis: "Make, list and revoke tokens",
-		text: "Tokens say who may do what, where the agents' configuration has an auth block. The\n" +
-			"secret of one is shown once, when it is made. Commands take it from GANGD_TOKEN, or\n" +
-			"from the file that GANGD_TOKEN_FILE names.",
+		synopsis: "Manage access tokens",
+		text: "Tokens are required if the agent configuration has an auth block. A token's secret\n" +
+			"is shown only once, on creation. Commands authenticate with the secret in\n" +
+			"GANGD_TOKEN, or in the file named by GANGD_TOKEN_FILE.",
 		action: func(ctx context.Context, args []string) int {
 			c, err := connect()
 			if err != nil {
@@ -66,7 +67,7 @@ func tokenCommand(t *terminal) *command {
 			case len(args) == 2 && args[0] == "revoke":
 				all, err = c.RevokeToken(ctx, args[1])
 			default:
-				return t.misuse("say one of create, list and revoke ID")
+				return t.misuse("expected create, list or revoke ID")
 			}
 			if err != nil {
 				return t.fail(ctx, err)
@@ -84,10 +85,10 @@ func (o *tokenFlags) body() (client.TokenRequest, error) {
 	case o.node != "" && role == "":
 		role = client.RoleNode
 	case role == "":
-		return client.TokenRequest{}, errors.New("-role is missing: operator, tenant or node")
+		return client.TokenRequest{}, errors.New("-role is required: operator, tenant or node")
 	}
 	if o.asJSON && o.out == "" {
-		return client.TokenRequest{}, errors.New("with -json the secret needs a file: name one with -out")
+		return client.TokenRequest{}, errors.New("-json requires -out, because the JSON output omits the secret")
 	}
 	return client.TokenRequest{Name: o.name, Role: role, Tenant: o.tenant, Node: o.node, TTLMillis: o.ttl.Milliseconds()}, nil
 }
@@ -100,7 +101,7 @@ func (t *terminal) createToken(ctx context.Context, c *client.Client, o tokenFla
 	var file io.WriteCloser
 	if o.out != "" { // before there is a secret that nobody could keep
 		if file, err = os.OpenFile(o.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
-			return t.fail(ctx, fmt.Errorf("write the token: %w", err))
+			return t.fail(ctx, fmt.Errorf("create token file: %w", err))
 		}
 	}
 	made, err := makeToken(ctx, c, wanted, file)
@@ -115,7 +116,7 @@ func (t *terminal) createToken(ctx context.Context, c *client.Client, o tokenFla
 	}
 	secret := [2]string{"Secret", made.Secret}
 	if file != nil {
-		secret = [2]string{"Secret in", o.out}
+		secret = [2]string{"Secret file", o.out}
 	}
 	fmt.Fprintln(t.out, keyValues([][2]string{
 		{"ID", made.ID}, {"Name", made.Name}, {"Role", string(made.Role)}, {"Tenant", made.Tenant}, {"Node", made.Node}, {"Expires", t.expires(made.Token)}, secret,
@@ -133,7 +134,7 @@ func makeToken(ctx context.Context, c *client.Client, wanted client.TokenRequest
 	}
 	if file != nil {
 		if _, err := fmt.Fprintln(file, made.Secret); err != nil {
-			return made, fmt.Errorf("write the secret of token %s, which is of no use now: revoke it: %w", made.ID, err)
+			return made, fmt.Errorf("token %s was created but its secret could not be saved; revoke it: %w", made.ID, err)
 		}
 	}
 	return made, nil
@@ -151,10 +152,10 @@ func (t *terminal) showTokens(all client.Tokens, asJSON bool) int {
 		return t.printJSON(all)
 	}
 	if len(all.Tokens) == 0 {
-		fmt.Fprintln(t.out, "No tokens were made.")
+		fmt.Fprintln(t.out, "No tokens")
 		return exitOK
 	}
-	rows := [][]string{{"ID", "Name", "Role", "Tenant", "Node", "Made", "Expires"}}
+	rows := [][]string{{"ID", "Name", "Role", "Tenant", "Node", "Created", "Expires"}}
 	for _, token := range all.Tokens {
 		rows = append(rows, []string{token.ID, token.Name, string(token.Role), token.Tenant, token.Node,
 			duration(t.now().Sub(millis(token.Created))) + " ago", t.expires(token)})

@@ -31,37 +31,41 @@ type traceFlags struct {
 
 func (o *traceFlags) declare(f *flag.FlagSet) {
 	o.playFlags.declare(f)
-	f.BoolVar(&o.asJSON, "json", false, "Print a JSON list with a report on each policy.")
-	f.BoolVar(&o.check, "check", false, "Hold every record of the plays against what must always hold. It takes its time.")
-	f.StringVar(&o.cluster, "cluster", "", "The scenario `FILE` that has the cluster, and tiers, tenants, models and what happens to\nnodes if need be. Its gangs are left out. Required.")
-	f.StringVar(&o.estimates, "estimates", "given", "What the engine is told of run times, of which it never sees the true ones. `WHAT` is:\n"+
-		"given, the column estimate, or the true time where there is none; exact, the true time;\n"+
-		"class-median, the median of the newest 101 gangs that have finished by then and are of the\n"+
-		"same tenant, tier, model and number of GPUs (of the same tier, model and number of GPUs,\n"+
-		"of the tier, or of all, where fewer than 5 have; 10m where hardly any has);\n"+
-		"factor:N, the true time, times N.")
+	f.BoolVar(&o.asJSON, "json", false, "Print a JSON array with one report per policy.")
+	f.BoolVar(&o.check, "check", false, "Check the scheduler's invariants after every event. Slows the simulation.")
+	f.StringVar(&o.cluster, "cluster", "", "Scenario `FILE` that defines the cluster and, optionally, tiers, tenants, models and\n"+
+		"node events. Its gangs are ignored. Required.")
+	f.StringVar(&o.estimates, "estimates", "given", "The `SOURCE` of the run time estimates that the scheduler sees:\n"+
+		"  given         the estimate column, or the true run time if it is missing\n"+
+		"  exact         the true run time\n"+
+		"  factor:N      the true run time multiplied by N\n"+
+		"  class-median  the median of the last 101 finished gangs with the same tenant,\n"+
+		"                tier, model and GPU count. With fewer than 5 samples, falls back\n"+
+		"                to all tenants, then the tier, then all gangs, then 10m.")
 	o.titles = make(map[string]string)
-	f.Func("column", "A `COLUMN=TITLE`, where a column has another title in the trace. Repeatable.", func(text string) error {
+	f.Func("column", "Map a column to a different CSV header, as `COLUMN=TITLE`. May be repeated.", func(text string) error {
 		column, title, _ := strings.Cut(text, "=")
 		if title == "" {
-			return errors.New("write COLUMN=TITLE, such as gpus=num_gpu")
+			return errors.New("expected COLUMN=TITLE, such as gpus=num_gpu")
 		}
 		o.titles[column] = title
 		return nil
 	})
-	f.Func("tier", "A `RULE` that gives a tier to jobs for which the trace names none: TIER, or TIER:BOUND,..\n"+
-		"with the bounds min-gpus=N, max-gpus=N, max-estimate=DURATION and tenant=NAME. Repeatable:\n"+
-		"the first that takes a job counts; else it is of "+config.DefaultTier+". The estimate is the given one,\n"+
-		"whatever -estimates says: tiers are the choice of users.", func(text string) error {
+	f.Func("tier", "A `RULE` that assigns a tier to jobs without one: TIER or TIER:CONDITION,...\n"+
+		"Conditions are min-gpus=N, max-gpus=N, max-estimate=DURATION and tenant=NAME.\n"+
+		"May be repeated; the first match wins. The default tier is "+config.DefaultTier+".\n"+
+		"max-estimate uses the trace's estimate, regardless of -estimates.", func(text string) error {
 		r, err := trace.ParseTierRule(text)
 		o.tiers = append(o.tiers, r)
 		return err
 	})
-	f.DurationVar(&o.saves.Every, "checkpoint-every", 0, "Gangs save their state each time that they have run for this `DURATION`; without it they\nsave nothing, and lose what they ran when they are stopped.")
-	f.DurationVar(&o.saves.Cost, "checkpoint-cost", 5*time.Second, "To save on demand takes this `DURATION`.")
-	f.DurationVar(&o.saves.Restore, "checkpoint-restore", 15*time.Second, "To start from what was saved takes this `DURATION`.")
-	f.StringVar(&o.export, "export", "", "Play nothing, and write the input as the simulator `NAME` reads it: armada, of which the\nfiles are cluster.yaml, workload.yaml and config.yaml.")
-	f.StringVar(&o.exportDir, "export-dir", ".", "The `DIR` for -export.")
+	f.DurationVar(&o.saves.Every, "checkpoint-every", 0, "Checkpoint each gang after every `DURATION` of run time. By default, gangs do not\n"+
+		"checkpoint and lose all progress when stopped.")
+	f.DurationVar(&o.saves.Cost, "checkpoint-cost", 5*time.Second, "The `DURATION` of an on-demand checkpoint.")
+	f.DurationVar(&o.saves.Restore, "checkpoint-restore", 15*time.Second, "The `DURATION` of restoring a checkpoint.")
+	f.StringVar(&o.export, "export", "", "Export the input for the simulator `NAME` instead of simulating. Only armada is\n"+
+		"supported; it writes cluster.yaml, workload.yaml and config.yaml.")
+	f.StringVar(&o.exportDir, "export-dir", ".", "Output `DIR` for -export.")
 }
 
 func (o *traceFlags) wrong() error {
@@ -74,10 +78,10 @@ func (o *traceFlags) wrong() error {
 		return err
 	}
 	if o.cluster == "" {
-		return errors.New("-cluster is missing: name the scenario file that has the cluster")
+		return errors.New("-cluster is required: specify a scenario file that defines the cluster")
 	}
 	if o.export != "" && o.export != "armada" {
-		return fmt.Errorf("-export %s: there is armada", o.export)
+		return fmt.Errorf("invalid -export %s: only armada is supported", o.export)
 	}
 	_, err := trace.NewEstimator(o.estimates)
 	return err
@@ -89,16 +93,16 @@ func traceCommand(t *terminal) *command {
 	o.declare(flags)
 	return &command{
 		name: "trace", arguments: " FILE.csv", flags: flags,
-		synopsis: "Play a recorded workload in virtual time",
-		text: "Plays the jobs of a CSV file on a cluster with the decision engine of the agent, and\n" +
-			"prints how they fared, by tier and by size. No agent is needed, and none is asked.\n\n" +
-			"The first line of the file has the titles of the columns: submit_s, gpus, duration_s, and\n" +
-			"if need be tenant, tier, model, estimate (in seconds) and elastic, the sizes at which a job\n" +
-			"can run with their seconds (4:120;8:70). Other columns are passed over. A job of more GPUs\n" +
-			"than a node has gets as few nodes as will do, and as many GPUs on each, a few more than\n" +
-			fmt.Sprintf("it asked for if need be. At most %d jobs, %d MiB, and %d KiB a line are read.\n\n", trace.MaxJobs, trace.MaxBytes>>20, trace.MaxLineBytes>>10) +
-			"The exit code is 0 when the trace was played, whatever became of its jobs, and 2 when\n" +
-			"something cannot be read.",
+		synopsis: "Simulate a workload trace",
+		text: "Runs the jobs in a CSV file through the agent's scheduler in simulated time, and\n" +
+			"prints the results by tier and size. Does not require an agent.\n\n" +
+			"The header row must have submit_s, gpus and duration_s. Optional columns are tenant,\n" +
+			"tier, model, estimate (seconds) and elastic (GPUS:SECONDS pairs, such as\n" +
+			"4:120;8:70). Other columns are ignored. A multi-node job uses as few nodes as\n" +
+			"possible, and its GPU count is rounded up to divide evenly among them.\n" +
+			fmt.Sprintf("The limits are %d jobs, %d MiB per file and %d KiB per line.\n\n", trace.MaxJobs, trace.MaxBytes>>20, trace.MaxLineBytes>>10) +
+			"Exits with 0 if the simulation completed, even if jobs failed, and 2 if an input\n" +
+			"cannot be read.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) != 1 {
 				return t.misuse("trace takes one FILE.csv, or - for standard input")
@@ -166,7 +170,7 @@ func (t *terminal) traced(path string, o *traceFlags) (*config.Scenario, error) 
 		return nil, err
 	}
 	if widened > 0 {
-		fmt.Fprintf(t.err, "Of %d jobs %d got a few more GPUs, so that they divide among the nodes.\n", len(jobs), widened)
+		fmt.Fprintf(t.err, "Read %d jobs; rounded up the GPU count of %d to divide evenly among nodes.\n", len(jobs), widened)
 	}
 	o.failures.Befall(s)
 	return s, nil

@@ -21,11 +21,11 @@ func versionText() string {
 
 func versionCommand(t *terminal) *command {
 	flags := newFlags("version")
-	asJSON := flags.Bool("json", false, "Print it as JSON.")
+	asJSON := flags.Bool("json", false, "Print the version as JSON.")
 	return &command{
 		name: "version", flags: flags,
 		synopsis: "Print the version",
-		text:     "Prints the version of gangd, and the commit that it was built from.",
+		text:     "Prints the gangd version and the commit it was built from.",
 		action: func(_ context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("version takes no arguments")

@@ -19,16 +19,16 @@ func webhooksCommand(t *terminal) *command {
 	flags := newFlags("webhooks")
 	connect := t.addressFlag(flags)
 	var o webhookFlags
-	flags.StringVar(&o.events, "events", "", "Of add: the `EVENTS` to send, parted by commas: video.in_progress, video.completed,\nvideo.failed. Default: the last two.")
-	flags.StringVar(&o.tenant, "tenant", "", "Of add: the `NAME` of the tenant whose videos it is told of. Default: that of the token.")
-	flags.BoolVar(&o.asJSON, "json", false, "Print what the API answers.")
+	flags.StringVar(&o.events, "events", "", "For add: comma-separated `EVENTS` to send: video.in_progress, video.completed,\nvideo.failed. Default: the last two.")
+	flags.StringVar(&o.tenant, "tenant", "", "For add: the `NAME` of the tenant whose events are sent. Default: the token's tenant.")
+	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON.")
 	return &command{
 		name: "webhooks", arguments: " [list | add URL | remove ID | rotate ID | sent | resend ID]", flags: flags,
-		synopsis: "Show and change who is told of videos",
-		text: "Endpoints are told when a video is done, by the Standard Webhooks scheme. list shows\n" +
-			"them, sent what they were sent, and resend sends that again. The secret that signs is\n" +
-			"shown once, by add, and by rotate, which makes a new one; the old one is good until the\n" +
-			"next rotate.",
+		synopsis: "Manage webhooks",
+		text: "Webhooks receive video events, signed according to the Standard Webhooks\n" +
+			"specification. Use list to show webhooks, sent to show deliveries, and resend to\n" +
+			"repeat a delivery. The signing secret is shown only by add and rotate. After a\n" +
+			"rotation, the previous secret stays valid until the next one.",
 		action: func(ctx context.Context, args []string) int {
 			c, err := connect()
 			if err != nil {
@@ -47,11 +47,11 @@ func webhooksCommand(t *terminal) *command {
 				made, err := c.RotateWebhook(ctx, args[1])
 				return t.showWebhook(ctx, made, err, o.asJSON)
 			case len(args) == 2 && verb == "remove":
-				return t.confirm(ctx, c.DeleteWebhook(ctx, args[1]), args[1]+" is removed")
+				return t.confirm(ctx, c.DeleteWebhook(ctx, args[1]), args[1]+" was removed")
 			case len(args) == 2 && verb == "resend":
-				return t.confirm(ctx, c.ResendDelivery(ctx, args[1]), args[1]+" is sent again")
+				return t.confirm(ctx, c.ResendDelivery(ctx, args[1]), args[1]+" is queued for redelivery")
 			}
-			return t.misuse("say one of list, add URL, remove ID, rotate ID, sent and resend ID")
+			return t.misuse("expected list, add URL, remove ID, rotate ID, sent or resend ID")
 		},
 	}
 }
@@ -94,7 +94,7 @@ func (t *terminal) listWebhooks(ctx context.Context, c *client.Client, asJSON bo
 		return t.printJSON(all)
 	}
 	if len(all.Data) == 0 {
-		fmt.Fprintln(t.out, "Nobody is told of videos. gangd webhooks add URL changes that.")
+		fmt.Fprintln(t.out, "No webhooks. Create one with \"gangd webhooks add URL\".")
 		return exitOK
 	}
 	rows := [][]string{{"ID", "Tenant", "URL", "Events", "Disabled"}}
@@ -114,10 +114,10 @@ func (t *terminal) listSent(ctx context.Context, c *client.Client, asJSON bool) 
 		return t.printJSON(all)
 	}
 	if len(all.Data) == 0 {
-		fmt.Fprintln(t.out, "Nothing was sent within a day.")
+		fmt.Fprintln(t.out, "No deliveries in the last 24 hours")
 		return exitOK
 	}
-	rows := [][]string{{"ID", "Event", "State", "Attempts", "Answer", "Made", "Next"}}
+	rows := [][]string{{"ID", "Event", "State", "Attempts", "Response", "Created", "Next"}}
 	for _, d := range all.Data {
 		answer, next := d.Error, ""
 		if d.Status != 0 {

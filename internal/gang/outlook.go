@@ -4,7 +4,7 @@ import "errors"
 
 // ErrNotWaiting is wrapped where what is asked for can be had of gangs that wait
 // alone.
-var ErrNotWaiting = errors.New("that is for gangs that wait")
+var ErrNotWaiting = errors.New("gang is not pending")
 
 // Outlook is a gang with what is to be expected of it.
 type Outlook struct {

@@ -85,19 +85,19 @@ var ErrNotFound = errors.New("no such gang")
 
 // ErrNotLeading is wrapped where this agent cannot answer because another one
 // leads, or none does.
-var ErrNotLeading = errors.New("this agent does not lead")
+var ErrNotLeading = errors.New("this agent is not the leader")
 
 // ErrOutcomeUnknown is wrapped where a request was under way when this agent
 // stopped leading: it may have been done, so that to repeat it is not safe.
-var ErrOutcomeUnknown = errors.New("it may have been done: look before you repeat it")
+var ErrOutcomeUnknown = errors.New("the request may have taken effect; check before retrying")
 
 // ErrOverloaded is wrapped where a limit is reached, of what waits or of what
 // is kept: the caller asks for more than can be taken now.
-var ErrOverloaded = errors.New("too many wait already")
+var ErrOverloaded = errors.New("overloaded, retry later")
 
 // ErrNotNow is wrapped where a request was not looked at, for a reason that
 // passes: the caller should try again in a moment.
-var ErrNotNow = errors.New("try again in a moment")
+var ErrNotNow = errors.New("temporarily unavailable")
 
 // RefusedError is the answer to a request that was understood and is not
 // granted.
@@ -147,4 +147,4 @@ func NameRefused(name string, err error) error {
 }
 
 // ErrTerminal is wrapped where a gang has ended, and can no longer be changed.
-var ErrTerminal = errors.New("it has ended")
+var ErrTerminal = errors.New("gang has finished")

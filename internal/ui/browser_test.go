@@ -76,6 +76,10 @@ func open(t *testing.T, s *standIn) func(...uitest.Action) {
 	return do
 }
 
+func shows(selector string) uitest.Action {
+	return uitest.Until(fmt.Sprintf(`document.querySelector(%q).checkVisibility()`, selector))
+}
+
 func says(id, text string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`document.getElementById(%q).innerText.includes(%q)`, id, text))
 }
@@ -83,7 +87,7 @@ func says(id, text string) uitest.Action {
 func TestAWishIsGrantedOnceThoughAnswersGetLost(t *testing.T) {
 	s := newStandIn(t, time.Hour)
 	do := open(t, s)
-	do(says("empty", "No videos yet"), uitest.Shot(shots("states"), "empty"))
+	do(shows("#empty"), uitest.Shot(shots("states"), "empty"))
 	s.set(func() { s.lose = 1 })
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
 	s.set(func() {
@@ -105,8 +109,8 @@ func TestThePageGoesOnWhereItWasWhenTheServerIsBack(t *testing.T) {
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
 	s.set(func() { s.away = true })
 	s.CloseClientConnections()
-	do(says("connection", "The server does not answer. Trying again in"),
-		uitest.Write("A balloon"), uitest.Submit(), says("composer", "The server does not answer. Trying again in"),
+	do(shows("#connection"),
+		uitest.Write("A balloon"), uitest.Submit(), shows("#composer .waiting"),
 		uitest.Shot(shots("states"), "away"))
 	s.set(func() { s.away = false })
 	do(uitest.Until(uitest.Card("A balloon")), uitest.Play("A kite"), uitest.Until(`!document.getElementById("connection").checkVisibility()`))
@@ -119,7 +123,7 @@ func TestATokenIsAskedForWhereTheServerWantsOne(t *testing.T) {
 	enter := func(token string) uitest.Action {
 		return chromedp.Steps(uitest.Until(`document.activeElement.id === "secret"`), chromedp.KeyEvent(token+kb.Enter))
 	}
-	do(enter("gangd-wrong"), says("token", "This token is not valid"), uitest.Shot(shots("states"), "token"), enter("gangd-right"),
+	do(enter("gangd-wrong"), shows("#token-error"), uitest.Shot(shots("states"), "token"), enter("gangd-right"),
 		uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")),
 		uitest.Until(`!location.href.includes("gangd-") && localStorage.length === 0 && document.cookie === "" && Object.values(sessionStorage).join() === "gangd-right"`))
 }
@@ -137,7 +141,7 @@ func TestErrorsStandWhereTheyBelong(t *testing.T) {
 	} {
 		s := newStandIn(t, time.Hour)
 		s.refuse["POST /v1/videos"] = tc.refusal
-		want := "The server answered with status 500 and no reason."
+		want := "500"
 		if tc.message != "" {
 			want = strings.ToUpper(tc.message[:1]) + tc.message[1:] + "."
 		}
@@ -241,13 +245,13 @@ func TestEveryStateHasItsWordsAndFits(t *testing.T) {
 	do := open(t, s)
 	do(uitest.Write("A kite"), says("estimate", "About 3\u00a0min on 8 GPUs for $0.12"))
 	for prompt, words := range map[string]string{
-		"Fog rolls over a pine forest":             "Not made in time",
+		"Fog rolls over a pine forest":             "Deadline exceeded",
 		"Paper boats on a canal":                   "Cancelled",
 		"A politician dances":                      "The prompt names a living person.",
 		"Rain on a tin roof":                       "out of GPU memory.",
-		"A lighthouse from last month":             "No longer kept",
+		"A lighthouse from last month":             "Files expired",
 		"A tram climbs a steep street in the snow": "Step 19 of 30",
-		"Wheat field from above, one red umbrella": "Place 4 in the queue",
+		"Wheat field from above, one red umbrella": "Position 4 in the queue",
 	} {
 		do(uitest.Until(fmt.Sprintf(`%s?.textContent.includes(%q)`, uitest.Card(prompt), words)))
 	}

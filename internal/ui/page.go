@@ -51,12 +51,12 @@ func Handler() http.Handler {
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			h.Set("Allow", "GET, HEAD")
-			http.Error(w, "the page can only be read", http.StatusMethodNotAllowed)
+			http.Error(w, "method not allowed", http.StatusMethodNotAllowed)
 			return
 		}
 		f, ok := files[r.URL.Path]
 		if !ok {
-			http.Error(w, "there is no such file; the page is at "+prefix, http.StatusNotFound)
+			http.Error(w, "not found; the web UI is at "+prefix, http.StatusNotFound)
 			return
 		}
 		// Another version of gangd has other files under the same names.
@@ -71,13 +71,13 @@ func Handler() http.Handler {
 func load() map[string]file {
 	entries, err := site.ReadDir("site")
 	if err != nil {
-		panic(fmt.Sprintf("list the page's files: %v", err)) // they are part of the program
+		panic(fmt.Sprintf("list UI assets: %v", err)) // they are part of the program
 	}
 	files := make(map[string]file)
 	for _, e := range entries {
 		content, err := site.ReadFile("site/" + e.Name())
 		if err != nil {
-			panic(fmt.Sprintf("read the page's file %s: %v", e.Name(), err))
+			panic(fmt.Sprintf("read UI asset %s: %v", e.Name(), err))
 		}
 		sum := sha256.Sum256(content)
 		files[prefix+strings.TrimSuffix(e.Name(), "index.html")] = file{

@@ -43,7 +43,7 @@ export async function compose(made) {
     return;
   }
   if (models.length === 0) {
-    refused(new Error("This server offers no model yet."));
+    refused(new Error("No models are configured."));
     return;
   }
   button.disabled = false;

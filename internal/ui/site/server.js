@@ -20,7 +20,7 @@ export class Refusal extends Error {
 async function refusal(answer) {
   const said = (await answer.json().catch(() => null))?.error;
   const words = typeof said?.message === "string" && said.message;
-  return new Refusal(words || `The server answered with status ${answer.status} and no reason.`, {
+  return new Refusal(words || `The request failed with status ${answer.status}.`, {
     status: answer.status,
     param: said?.param ?? "",
     waitMillis: Number(answer.headers.get("Retry-After")) * 1000 || 0,
@@ -58,7 +58,7 @@ async function reach(path, { headers = {}, millis = answerMillis, signal, ...req
       cache: "no-store",
     }).catch(() => {
       signal?.throwIfAborted();
-      throw new Refusal("The server does not answer.");
+      throw new Refusal("The server is not responding.");
     });
     if (answer.ok) {
       return answer;
@@ -83,7 +83,7 @@ export async function ask(method, path, { body, key, signal } = {}) {
   const answer = await reach(path, { method, headers, body, signal, millis: upload ? uploadMillis : answerMillis });
   return answer.json().catch(() => {
     signal?.throwIfAborted();
-    throw new Refusal("The server's answer broke off.");
+    throw new Refusal("The response was interrupted.");
   });
 }
 
@@ -112,7 +112,7 @@ export async function* events(path, { last, signal }) {
       const blocks = (text + value).replaceAll("\r\n", "\n").split("\n\n");
       text = blocks.pop();
       if (text.length > maxEventLength) {
-        throw new Refusal("An event of the server has no end.");
+        throw new Refusal("A server event exceeded the size limit.");
       }
       yield* blocks.map(event).filter((e) => e.data);
     }

@@ -57,7 +57,7 @@ export function submits(form, { request, made, refused }) {
       if (err.status < 500 && !err.passing) {
         key = ""; // a plain no: nothing was made, and the next attempt is another one
       }
-      refused(signal.aborted ? new Error("Stopped. If you send it again, it will still be made only once.") : err);
+      refused(signal.aborted ? new Error("Stopped. Submitting again will not create a duplicate.") : err);
       return;
     }
     key = "";
@@ -68,7 +68,7 @@ export function submits(form, { request, made, refused }) {
 /** send insists on an answer, and says while it waits for one. It returns the video, or else an error. */
 async function send(path, { body, key, signal }, waiting) {
   const say = (err, millis) => {
-    waiting.querySelector("span").textContent = `${err.message} Trying again in ${duration(millis / 1000)}.`;
+    waiting.querySelector("span").textContent = `${err.message} Retrying in ${duration(millis / 1000)}.`;
     waiting.hidden = false;
   };
   try {

@@ -93,7 +93,7 @@ export async function follow() {
 }
 
 function lost(err, millis) {
-  connection.querySelector("span").textContent = `${sentence(err.message)} Trying again in ${duration(millis / 1000)}.`;
+  connection.querySelector("span").textContent = `${sentence(err.message)} Retrying in ${duration(millis / 1000)}.`;
   connection.hidden = false;
 }
 

@@ -1,7 +1,7 @@
 // How the page says what the server tells in numbers and codes. Time is a parameter.
 
 const stages = {
-  queued: "In the queue",
+  queued: "Queued",
   moderating: "Checking the prompt",
   scheduled: "Preparing GPUs",
   running: "Starting",
@@ -10,11 +10,11 @@ const stages = {
   succeeded: "Done",
   failed: "Failed",
   cancelled: "Cancelled",
-  rejected: "Refused",
-  expired: "Not made in time",
+  rejected: "Rejected",
+  expired: "Deadline exceeded",
 };
 
-const statuses = { queued: "In the queue", in_progress: "In progress", completed: "Done", failed: "Failed" };
+const statuses = { queued: "Queued", in_progress: "In progress", completed: "Done", failed: "Failed" };
 
 /** ended: nothing more becomes of the video. */
 export const ended = (video) => video.status === "completed" || video.status === "failed";
@@ -22,10 +22,10 @@ export const ended = (video) => video.status === "completed" || video.status ===
 /** stage is where the video is on its way, in a few words. */
 export function stage(video) {
   if (video.status === "completed" && !video.links?.video) {
-    return "No longer kept";
+    return "Files expired";
   }
   if (video.stage === "queued" && video.queue_position > 0) {
-    return video.queue_position === 1 ? "Next in the queue" : `Place ${video.queue_position} in the queue`;
+    return video.queue_position === 1 ? "Next in the queue" : `Position ${video.queue_position} in the queue`;
   }
   if (video.stage === "running" && video.step > 0) {
     return `Step ${video.step} of ${video.steps}`;
