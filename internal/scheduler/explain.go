@@ -205,7 +205,7 @@ func (e *Engine) roomless(r placement.Request) string {
 		more = fmt.Sprintf(" (likewise on %s more)", nodes(others))
 	}
 	left, takes := beside(best, r.Need)
-	return fmt.Sprintf("; %s has %d free GPUs and %s left, a member takes %s%s", best.Name, best.Free().Count(), left, takes, more)
+	return fmt.Sprintf("; %s has %d free GPUs and %s left, but a member needs %s%s", best.Name, best.Free().Count(), left, takes, more)
 }
 
 // beside says what a node has left of what a member needs more of, and how much
@@ -265,7 +265,7 @@ func (e *Engine) have(model string) string {
 	if usable == 0 {
 		return fmt.Sprintf("no healthy %s is available", model)
 	}
-	return fmt.Sprintf("%d of %d usable %s are free in all", free, usable, model)
+	return fmt.Sprintf("%d of %d usable %s are free", free, usable, model)
 }
 
 // bounds says where the members of a request may lie, as the end of a phrase.

@@ -90,9 +90,9 @@ func TestWhoFindsGPUsAndNoMemoryWaitsAndIsToldSo(t *testing.T) {
 		need gang.Need
 		want string // empty where it starts
 	}{
-		{gang.Need{MemoryMiB: 64 * gib}, "n-3 has 8 free GPUs and 12 GiB of memory left, a member takes 64 GiB"},
-		{gang.Need{CPUMHz: 1500, MemoryMiB: 4 * gib}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, a member takes 1500 MHz"},
-		{gang.Need{Cores: 2}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, a member takes 2 cores (2000 MHz)"},
+		{gang.Need{MemoryMiB: 64 * gib}, "n-3 has 8 free GPUs and 12 GiB of memory left, but a member needs 64 GiB"},
+		{gang.Need{CPUMHz: 1500, MemoryMiB: 4 * gib}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, but a member needs 1500 MHz"},
+		{gang.Need{Cores: 2}, "n-3 has 8 free GPUs and 1000 MHz of CPU left, but a member needs 2 cores (2000 MHz)"},
 		{gang.Need{CPUMHz: 1000, MemoryMiB: 12 * gib}, ""},
 		{gang.Need{}, ""},
 	} {

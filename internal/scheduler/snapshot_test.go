@@ -76,26 +76,27 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	const kept, derived, passing = "kept", "derived", "passing"
 	fields := map[reflect.Type]map[string]string{
 		reflect.TypeFor[Engine](): {
-			kept:    "cluster tiers tenants waiting runs seats ends plans calendar now decision room starts stopped called plansAt looked Counts windows shut",
-			derived: "cfg strangers models resting shapes leaving elastic unknown limited decided round fleet spots codes windowsTurn",
-			passing: "gained took lessRoom overran ordered leaves head passed begun out scratch alone singles choices firsts heads reclaim borrowers lenders hunt spare changed lineup linedUp",
+			kept:    "cluster tiers ledger waiting runs seats ends plans calendar now decision room starts stopped called plansAt looked Counts windows shut",
+			derived: "cfg placer selector models resting shapes leaving elastic unknown limited decided round fleet windowsTurn",
+			passing: "gained took lessRoom overran ordered leaves head passed begun out heads reclaim borrowers lenders spare changed lineup linedUp",
 		},
-		reflect.TypeFor[reservation.Calendar]():    {kept: "accounted claims", derived: "timelines claimed edition times stale closing gaps"},
-		reflect.TypeFor[reservation.Timeline]():    {kept: "until", derived: "node after overlaid claimed bookings lastClaim dirty closed", passing: "scratch"},
-		reflect.TypeFor[reservation.Reservation](): {kept: "owner run from until start at", derived: "idle place"},
+		reflect.TypeFor[reservation.Calendar]():    {kept: "reservations", derived: "cluster placer timelines claimed resets times stale closing gaps", passing: "now scratch firsts"},
+		reflect.TypeFor[reservation.Timeline]():    {kept: "until", derived: "Node after overlaid claimed bookings lastStart dirty closed", passing: "scratch"},
+		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
 		reflect.TypeFor[tier](): {
 			kept: "Tier classes credit first kept", derived: "rank over lines gangs running protected",
-			passing: "reserved below listing candidates weighed potential",
+			passing: "reserved below listing candidates weighed potential bounded",
 		},
-		reflect.TypeFor[line]():              {derived: "tenant waiters", passing: "at round"},
-		reflect.TypeFor[fairshare.Account](): {kept: "Tenant told past", derived: "waiting running planned overtaken"},
+		reflect.TypeFor[line]():              {derived: "tenant Queue", passing: "round"},
+		reflect.TypeFor[fairshare.Account](): {kept: "Tenant Reported Past", derived: "Waiting Running Planned Overtaken"},
+		reflect.TypeFor[fairshare.Ledger]():  {kept: "tenants accounted", derived: "unconfigured halfLife"},
 		reflect.TypeFor[class]():             {kept: "shape tier least code lostIn lostAt spared", derived: "subqueues tenants guaranteed next", passing: "triedIn behind"},
-		reflect.TypeFor[subqueue]():          {derived: "tenant waiters ids own", passing: "at judged"},
+		reflect.TypeFor[subqueue]():          {derived: "tenant Queue ids own", passing: "judged"},
 		reflect.TypeFor[shape](): {
 			kept: "key sizes model failed stuck futile", derived: "load speed gangs users classes coded code tried", passing: "failedIn longRound long longWhy",
 		},
-		reflect.TypeFor[placement.Size]():    {kept: "request slower"},
-		reflect.TypeFor[placement.Request](): {kept: "members perNode model memoryMiB need require narrowest warm avoid segment noSpot missing"},
+		reflect.TypeFor[placement.Size]():    {kept: "Request Slower"},
+		reflect.TypeFor[placement.Request](): {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[waiter](): {
 			kept: "Gang shape estimate code own ahead seen entered phase start claims since due passed leading plan", derived: "tier tenant shortest class subqueue claim",
 			passing: "judged why round place",
@@ -104,9 +105,9 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			kept:    "id seq attempt spec shape place size gpu began ready done rate saved tellsSaves estimate end owed passing behind stop plan",
 			derived: "tier tenant seats left at",
 		},
-		reflect.TypeFor[seat]():             {kept: "run node gpus need"},
+		reflect.TypeFor[seat]():             {kept: "run Holding"},
 		reflect.TypeFor[plan]():             {kept: "owner resizes found victims by tenant more", derived: "at"},
-		reflect.TypeFor[placement.Result](): {kept: "place size gpu warm end"},
+		reflect.TypeFor[placement.Result](): {kept: "Members Size GPU Warm End"},
 	}
 	for of, said := range fields {
 		names := strings.Fields(said[kept] + " " + said[derived] + " " + said[passing])
