@@ -138,7 +138,7 @@ func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.S
 		Template: m.Template, Tier: p.Tier, GPUs: p.GPUs, GPU: m.GPU, GPUMemoryMiB: m.GPUMemoryMiB, Topology: gang.Topology{Require: m.Require},
 		Estimate: expected[p.GPUs], InfraRetries: infraRetries, Model: m.Weights, Checkpoint: m.Checkpoint, Reuse: cmp.Or(m.Reuse, gang.ReuseAny), Params: encoded,
 		GPUsPerNode: min(m.GPUsPerNode, p.GPUs),
-		Timeouts: m.Timeouts,
+		Timeouts:    m.Timeouts,
 	}
 	for _, gpus := range slices.Sorted(maps.Keys(expected)) {
 		if gpus <= p.GPUs {
