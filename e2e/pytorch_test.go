@@ -24,7 +24,7 @@ var pytorchParts []part
 func TestPyTorch(t *testing.T) {
 	t.Parallel()
 	torchPython(t)
-	videos, err := filepath.Abs("../terraform/dev/videos.hcl")
+	videos, err := filepath.Abs("../jobspecs/wan/tiny.videos.hcl")
 	must(t, err)
 	c := start(t, options{base: *pytorchPort, clients: 2, vars: map[string]string{
 		"auth": "true", "lane_idle": "5m", "protected": "1s", "videos": videos,

@@ -1,0 +1,225 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	// wanPatience covers four ranks that import PyTorch at once on a busy machine.
+	wanPatience = 5 * time.Minute
+	// minWanRun is how long a render must last for a test to disturb it.
+	minWanRun = 5 * time.Second
+	// minWanPSNR is the tolerance across world sizes, in dB. Matrix products of other shapes
+	// round differently, and H.264 amplifies a single changed pixel.
+	minWanPSNR = 35
+)
+
+func init() { pytorchParts = append(pytorchParts, part{"wan", 0, wanVideos}) }
+
+// wanVideos runs the shipped Wan runner and template with a tiny model, on two GPUs of each node.
+func wanVideos(t *testing.T, c *testCluster) {
+	model := t.TempDir()
+	if out, err := exec.Command(torchPython(t), "../jobspecs/wan/tiny_model.py", model).CombinedOutput(); err != nil {
+		t.Fatalf("build the model: %v\n%s", err, out)
+	}
+	c.registerWan(model)
+	c.occupyGPUs(12, 6)
+	t.Run("six videos on warm lanes", func(t *testing.T) { c.with(t).sixWanVideos(model) })
+	t.Run("disturbed", func(t *testing.T) {
+		want := c.with(t).undisturbedWan()
+		t.Run("preempted", func(t *testing.T) { c.with(t).preemptWan(want) })
+		t.Run("rank killed", func(t *testing.T) { c.with(t).killWanRank(want) })
+		t.Run("shrunk", func(t *testing.T) { c.with(t).shrinkWan(want) })
+	})
+	t.Run("missing model", func(t *testing.T) { c.with(t).missingWanModel() })
+}
+
+func (c *testCluster) registerWan(model string) {
+	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "model="+model,
+		"-var", "script="+filepath.Join(c.root, "jobspecs/wan/render.py"),
+		"-var", `env={WAN_DEVICE="cpu", HF_HUB_OFFLINE="1", GLOO_SOCKET_IFNAME="lo", OMP_NUM_THREADS="1"}`,
+		"jobspecs/wan/wan.nomad.hcl")
+}
+
+// submitForTest submits a gang that is cancelled if it outlives the test.
+func (c *testCluster) submitForTest(file string) gang.ID {
+	id := c.submit(file)
+	c.t.Cleanup(func() {
+		if !c.status(id).State.Terminal() {
+			c.run("gangd", "cancel", string(id))
+			c.reaches(id, patience, gang.Cancelled)
+		}
+	})
+	return id
+}
+
+// occupyGPUs holds GPUs until the test ends, with an interactive gang that mostly sleeps.
+func (c *testCluster) occupyGPUs(gpus, perNode int) {
+	file := gangFile("occupant", shape(gpus, perNode, `tier = "interactive"`, `estimate = "1h"`), small+"steps = 1000\nstep_ms = 5000")
+	c.reaches(c.submitForTest(file), wanPatience, gang.Running)
+}
+
+func (c *testCluster) submitWan(tier string, steps int, attributes ...string) gang.ID {
+	attributes = append(attributes, fmt.Sprintf("tier = %q", tier), `estimate = "10m"`, `reuse = "any"`, "checkpoint {}")
+	params := fmt.Sprintf("width = 48\nheight = 48\nframes = 9\nsteps = %d", steps)
+	return c.submitForTest(ofTemplate("wan", gangFile("wan", shape(4, 2, attributes...), params)))
+}
+
+func (c *testCluster) sixWanVideos(model string) {
+	u := c.user("wan")
+	lanes := make(map[gang.LaneID]bool)
+	var firstStep []int64
+	for i, v := range []struct {
+		tier, size string
+		nodes      int
+	}{
+		{"interactive", "48x48", 2}, {"production", "48x48", 1}, {"interactive", "48x48", 2},
+		{"interactive", "160x90", 2}, {"production", "160x90", 1}, {"interactive", "48x48", 2},
+	} {
+		var made api.Video
+		must(c.t, u.call("POST", "/v1/videos", "", map[string]any{"prompt": "a cat", "seed": i, "tier": v.tier, "size": v.size}, &made))
+		if made = u.ended(made.ID, wanPatience); *made.Outcome != video.Succeeded {
+			c.t.Fatalf("video %d is %s: %+v", i, *made.Outcome, made.Error)
+		}
+		s := c.status(made.ID.GangID())
+		nodes := make(map[string]bool)
+		for _, m := range s.Members {
+			lanes[m.Lane], nodes[m.Node] = true, true
+		}
+		if s.Attempt != 1 || len(nodes) != v.nodes || s.Members.GPUs() != 2*v.nodes {
+			c.t.Errorf("video %d ran on %+v in attempt %d, want 2 GPUs on each of %d nodes in attempt 1", i, s.Members, s.Attempt, v.nodes)
+		}
+		firstStep = append(firstStep, s.Times.Stepped-s.Accepted)
+		if i == 0 { // From here on, a lane that loads the weights again fails.
+			must(c.t, os.Rename(model, model+".hidden"))
+			defer func() { must(c.t, os.Rename(model+".hidden", model)) }()
+		}
+	}
+	if len(lanes) != 2 {
+		c.t.Errorf("the videos used the lanes %v, want one on each node", slices.Sorted(maps.Keys(lanes)))
+	}
+	cold, warm := firstStep[0], firstStep[1:]
+	c.t.Logf("submission to first step: cold %d ms, warm %v ms; slowest warm/cold = %.3f", cold, warm, float64(slices.Max(warm))/float64(cold))
+}
+
+// wanReference is an undisturbed render.
+type wanReference struct {
+	gang.Status
+	steps int
+}
+
+// undisturbedWan renders with as many steps as this machine needs for minWanRun.
+func (c *testCluster) undisturbedWan() wanReference {
+	for steps := 150; ; steps *= 2 {
+		s := c.reaches(c.submitWan("background", steps), wanPatience, gang.Succeeded)
+		if s.RunMillis >= minWanRun.Milliseconds() || steps >= 600 {
+			return wanReference{s, steps}
+		}
+	}
+}
+
+// wanCheckpointed submits a gang and waits until it runs with a checkpoint.
+func (c *testCluster) wanCheckpointed(steps int, attributes ...string) (s gang.Status) {
+	id := c.submitWan("background", steps, attributes...)
+	c.eventually(wanPatience, "the gang has a checkpoint", func() string {
+		if s = c.reaches(id, wanPatience, gang.Running); len(s.Saved) == 0 {
+			return fmt.Sprintf("it is at %+v", s.Progress)
+		}
+		return ""
+	})
+	return s
+}
+
+// wanResumed waits until a gang has succeeded from a checkpoint, and checks how many of its lanes stayed warm.
+func (c *testCluster) wanResumed(before gang.Status, wantWarm int) gang.Status {
+	c.t.Helper()
+	s := c.reaches(before.ID, wanPatience, gang.Succeeded)
+	if s.Attempt != 2 || s.Attempts[0].SavedStep == 0 {
+		c.t.Fatalf("the attempts are %+v, want one resume from a checkpoint", s.Attempts)
+	}
+	c.t.Logf("resumed after step %d: %s", s.Attempts[0].SavedStep, s.Attempts[0].Why)
+	warm := 0
+	for _, m := range s.Members {
+		if slices.ContainsFunc(before.Members, func(old gang.Member) bool { return old.Lane == m.Lane }) {
+			warm++
+		}
+	}
+	if warm != wantWarm {
+		c.t.Errorf("the gang moved from %+v to %+v, want %d lanes reused", before.Members, s.Members, wantWarm)
+	}
+	return s
+}
+
+func (c *testCluster) preemptWan(want wanReference) {
+	before := c.wanCheckpointed(want.steps)
+	c.reaches(c.submitWan("interactive", 2), wanPatience, gang.Succeeded)
+	if s := c.wanResumed(before, 2); s.Artifact.SHA256 != want.Artifact.SHA256 {
+		c.t.Errorf("the video differs from the undisturbed one: PSNR %.1f dB", c.psnr(s, want.Status))
+	}
+}
+
+func (c *testCluster) killWanRank(want wanReference) {
+	before := c.wanCheckpointed(want.steps)
+	c.ranks(before)[3].kill(c.t)
+	if s := c.wanResumed(before, 1); s.Artifact.SHA256 != want.Artifact.SHA256 {
+		c.t.Errorf("the video differs from the undisturbed one: PSNR %.1f dB", c.psnr(s, want.Status))
+	}
+}
+
+func (c *testCluster) shrinkWan(want wanReference) {
+	before := c.wanCheckpointed(want.steps, `elastic = { "2" = "20m", "4" = "10m" }`)
+	c.occupyGPUs(2, 2)
+	s := c.wanResumed(before, 1)
+	if before.Members.GPUs() != 4 || s.Members.GPUs() != 2 {
+		c.t.Errorf("the gang went from %d to %d GPUs, want 4 to 2", before.Members.GPUs(), s.Members.GPUs())
+	}
+	psnr := c.psnr(s, want.Status)
+	if c.t.Logf("PSNR against the undisturbed video: %.1f dB", psnr); psnr < minWanPSNR {
+		c.t.Errorf("want at least %d dB", minWanPSNR)
+	}
+}
+
+// psnr compares the decoded videos of two gangs, in dB. It is +Inf if they are equal.
+func (c *testCluster) psnr(a, b gang.Status) float64 {
+	decode := func(s gang.Status) []byte {
+		path := filepath.Join(filepath.Dir(c.dir), "blob", s.Artifact.Key)
+		pixels, err := exec.Command("ffmpeg", "-v", "error", "-i", path, "-f", "rawvideo", "-").Output()
+		must(c.t, err)
+		return pixels
+	}
+	x, y := decode(a), decode(b)
+	if len(x) == 0 || len(x) != len(y) {
+		c.t.Fatalf("the videos decode to %d and %d bytes", len(x), len(y))
+	}
+	var squares float64
+	for i := range x {
+		d := float64(x[i]) - float64(y[i])
+		squares += d * d
+	}
+	return 10 * math.Log10(255*255*float64(len(x))/squares)
+}
+
+// missingWanModel allows one attempt on each node, because a model may be missing on one node only.
+func (c *testCluster) missingWanModel() {
+	model := filepath.Join(c.dir, "no-such-model")
+	c.registerWan(model)
+	s := c.reaches(c.submitForTest(ofTemplate("wan", gangFile("missing", shape(1, 1), ""))), wanPatience, gang.Failed)
+	c.t.Log(s.Why)
+	if s.Attempt != 2 || !strings.Contains(s.Why, runner.ClassBadModel) || !strings.Contains(s.Why, model) {
+		c.t.Errorf("the gang failed in attempt %d, want attempt 2 with %s and the model's path", s.Attempt, runner.ClassBadModel)
+	}
+}
