@@ -20,6 +20,8 @@ const (
 	CodeForbidden            = "forbidden"              // the token's role is insufficient
 	CodeNotFound             = "not_found"              // also for another tenant's objects
 	CodeNoArtifact           = "no_artifact"            // there is nothing to download
+	CodeNoFailure            = "no_failure"             // the logs record no failed rank
+	CodeUploadQuota          = "upload_quota"           // the daily upload quota is used up
 	CodeEnded                = "already_ended"          // the gang is in a terminal state
 	CodeNotWaiting           = "not_waiting"            // the gang is not queued
 	CodeTooLarge             = "too_large"              // the body exceeds the size limit

@@ -28,6 +28,12 @@ type GangRequest struct {
 	Checkpoint   *CheckpointRequest  `json:"checkpoint,omitempty" jsonschema:"Declares that the gang can checkpoint and resume"`
 	Params       map[string]any      `json:"params,omitempty" jsonschema:"Passed to the runner; up to 64 KiB as JSON"`
 
+	// The template must list each of these in allow_overrides.
+	Command string            `json:"command,omitempty" jsonschema:"Replaces the template's command and arguments, if the template allows it"`
+	Args    []string          `json:"args,omitzero" jsonschema:"Replaces the template's arguments, if the template allows it; no shell interprets them"`
+	Env     map[string]string `json:"env,omitempty" jsonschema:"Merged into the template's environment, if the template allows it"`
+	Files   map[string]string `json:"files,omitempty" jsonschema:"Upload IDs by relative path, if the template allows it; up to 128"`
+
 	StartTimeout  Duration `json:"start_timeout,omitempty" jsonschema:"Longest time without progress during the first steps. Default: 15m"`
 	StepTimeout   Duration `json:"step_timeout,omitempty" jsonschema:"Longest time between later steps. Default: 10m, or more if steps are slow"`
 	FinishTimeout Duration `json:"finish_timeout,omitempty" jsonschema:"Longest time without progress after the last step. Default: 15m"`

@@ -31,6 +31,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/consul"
+	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/ui"
 	"github.com/gangd/gangd/internal/video/service"
 )
@@ -173,6 +174,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	options := api.Options{
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
+		Logs: ranklog.Reader{Store: a.blobs}, Uploads: a.uploads(),
 		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http,
 	}
 	if cfg.Videos != nil {

@@ -107,6 +107,7 @@ func newGuardedWith(t testing.TB, o Options, adjust ...func(*Server)) *guardedAg
 		{Record: gang.Record{ID: theirs, Tenant: "other", State: gang.Queued, GPUs: 8, Artifact: artifact, Thumbnail: artifact}},
 	}, watch: make(chan gang.Status)}
 	o.Scheduler, o.Blobs, o.Registry, o.Log, o.Gate, o.Audit = a.scheduler, blobs{"k": "moov"}, prometheus.NewRegistry(), hclog.NewNullLogger(), a.gate, a.notes
+	o.Logs, o.Uploads = tempStores(t)
 	if a.server, err = New(o); err != nil {
 		t.Fatal(err)
 	}

@@ -46,6 +46,9 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if err := own(specs, visitOf(r).who); err != nil {
 		return err
 	}
+	if err := s.bindUploads(r, specs); err != nil {
+		return err
+	}
 	accepted, err := s.queue(r).Submit(r.Context(), specs)
 	if err != nil {
 		return err

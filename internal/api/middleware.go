@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 const requestIDHeader = "X-Request-Id"
@@ -53,6 +54,9 @@ func (s *Server) outermost(next http.Handler) http.Handler {
 func maxBody(r *http.Request) int64 {
 	if strings.HasPrefix(r.URL.Path, "/v1/videos") {
 		return maxAskBytes
+	}
+	if r.URL.Path == uploadsPath {
+		return gang.MaxFileBytes
 	}
 	return config.MaxFileBytes
 }

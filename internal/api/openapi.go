@@ -73,6 +73,10 @@ var operations = map[string]operation{
 	"GET /v1/gangs/{id}/thumbnail": {"getThumbnail", "Download a gang's thumbnail", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "Range", fails{400, 404}},
 	"GET /v1/shares":               {"getShares", "Get GPU usage and fair share by tenant and tier", nil, answers{200: client.Shares{}}, "", nil},
 
+	"GET /v1/gangs/{id}/logs":    {"getLogs", "Get a page of the output of a gang's ranks", nil, answers{200: client.LogPage{}}, "attempt rank cursor", fails{400, 404}},
+	"GET /v1/gangs/{id}/failure": {"getFailure", "Get the traceback of the rank that failed first", nil, answers{200: client.RankFailure{}}, "attempt", fails{400, 404}},
+	"POST /v1/uploads":           {"createUpload", "Upload a file of up to 64 MiB for a gang's files attribute", file{"application/octet-stream"}, answers{201: client.Upload{}}, "", fails{400, 413}},
+
 	"GET /v1/cluster":               {"getCluster", "List nodes and their GPUs", nil, answers{200: client.Cluster{}}, "node", nil},
 	"GET /v1/maintenance":           {"listWindows", "List maintenance windows", nil, answers{200: client.Maintenance{}}, "", nil},
 	"PUT /v1/maintenance/{name}":    {"planWindow", "Create or replace a maintenance window", client.Window{}, answers{200: client.Maintenance{}}, "", fails{400, 422}},
@@ -110,6 +114,9 @@ var parameters = map[string]object{
 	"prefix":          query("prefix", "Filter by ID prefix", object{"type": "string"}),
 	"most":            query("limit", "Maximum number of results; total counts all matches", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
 	"node":            query("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
+	"attempt":         query("attempt", "Default: the latest attempt", object{"type": "integer", "minimum": 1}),
+	"rank":            query("rank", "Default: all ranks", object{"type": "integer", "minimum": 0}),
+	"cursor":          query("cursor", "The cursor of the previous page", object{"type": "string"}),
 	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key. Repeating a request with the same key returns the original video while it is retained, and for at least 24 hours", object{"type": "string", "maxLength": maxKeyBytes}),
 	"Last-Event-ID":   header("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),
 	"Range":           header("Range", "Byte range, such as bytes=0-1023", object{"type": "string"}),
@@ -285,7 +292,7 @@ func tagOf(rt route) string {
 		return "operators"
 	case part[2] == "usage":
 		return "videos"
-	case part[2] == "shares":
+	case part[2] == "shares", part[2] == "uploads":
 		return "gangs"
 	default:
 		return part[2]

@@ -118,6 +118,8 @@ type Registry interface {
 type Server struct {
 	scheduler Scheduler
 	blobs     Blobs
+	logs      Logs
+	uploads   Uploads
 	log       hclog.Logger
 	levels    []string
 	doctor    Doctor
@@ -159,6 +161,8 @@ type TLS struct {
 type Options struct {
 	Scheduler Scheduler
 	Blobs     Blobs
+	Logs      Logs
+	Uploads   Uploads
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -186,6 +190,8 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		scheduler: o.Scheduler,
 		blobs:     o.Blobs,
+		logs:      o.Logs,
+		uploads:   o.Uploads,
 		log:       o.Log,
 		levels:    o.Levels,
 		doctor:    o.Doctor,
@@ -314,6 +320,8 @@ func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 		route{"GET", "/v1/gangs/{id}", s.get, tenants},
 		route{"POST", "/v1/gangs/{id}/cancel", s.cancel, tenants},
 		route{"GET", "/v1/gangs/{id}/explain", s.explain, tenants},
+		route{"GET", "/v1/gangs/{id}/logs", limitConcurrency(maxLogReads, s.readLogs), tenants},
+		route{"GET", "/v1/gangs/{id}/failure", limitConcurrency(maxLogReads, s.firstFailure), tenants},
 		route{"POST", "/v1/gangs/{id}/hold", s.hold, tenants},
 		route{"POST", "/v1/gangs/{id}/release", s.release, tenants},
 		route{"POST", "/v1/gangs/{id}/reorder", s.reorder, tenants},
@@ -333,6 +341,7 @@ func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 		route{"GET", "/v1/gangs/{id}/artifact", s.artifact, tenants},
 		route{"GET", "/v1/gangs/{id}/thumbnail", s.thumbnail, tenants},
 	)
+	add(s.own, route{"POST", uploadsPath, limitConcurrency(maxUploads, s.upload), tenants})
 	add(s.anywhere,
 		route{"GET", "/v1/doctor", s.examine, operators},
 		route{"POST", "/v1/doctor", s.examine, operators},

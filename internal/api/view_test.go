@@ -22,7 +22,6 @@ var serverSet = map[string]string{
 	"gang.Spec.ReadyTimeout": "read from the template",
 	"gang.Spec.MemberNeed":   "read from the template",
 	"gang.Spec.Inputs":       "set by the video service",
-	"gang.Spec.Overrides":    "gang files have no attributes for it",
 	"gang.Spec.Video":        "set by the video service",
 }
 
@@ -132,6 +131,9 @@ func fullRequest() client.GangRequest {
 		Topology:   client.Topology{Require: "spine", Prefer: "leaf", Segment: 2},
 		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc"},
 		Params:     map[string]any{"prompt": "a ${literal} boat"},
+
+		Command: "python", Args: []string{"a.py"}, Env: map[string]string{"A": "b"},
+		Files: map[string]string{"a.py": fmt.Sprintf("sha256:%064d", 0)},
 	}
 }
 

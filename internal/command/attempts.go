@@ -42,5 +42,5 @@ func logsText(g client.Gang) string {
 	if g.Times.Admitted == 0 && g.Times.Started == 0 {
 		return "nomad alloc status " + short(a.Members[0].Allocation)
 	}
-	return "nomad alloc logs -stderr " + short(a.Members[0].Allocation)
+	return "gangd logs " + g.ID
 }

@@ -50,7 +50,7 @@ func TestWhereToLookForWhatWentWrong(t *testing.T) {
 		t.Errorf("it says %q, want %q", got, want)
 	}
 	g.Times.Admitted = 1
-	if got, want := logsText(g), "nomad alloc logs -stderr 4b0d571c"; got != want {
+	if got, want := logsText(g), "gangd logs "+g.ID; got != want {
 		t.Errorf("it says %q, want %q", got, want)
 	}
 }

@@ -257,7 +257,7 @@ func start(t *testing.T, w *world) string {
 	t.Helper()
 	s, err := api.New(api.Options{
 		Scheduler: w, Blobs: objects{"sea/video.mp4": "moov!", "sea/video.gif": "moov!"}, Registry: prometheus.NewRegistry(),
-		Log: hclog.NewNullLogger(), Levels: []string{"spine", "leaf"}, Doctor: w.examine,
+		Log: hclog.NewNullLogger(), Levels: []string{"spine", "leaf"}, Doctor: w.examine, Logs: failedLogs{},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -140,6 +140,7 @@ func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string
 	}
 	t.section(startTitle(g), startTable(g))
 	t.section("Attempts", t.attemptTable(g))
+	t.showTraceback(ctx, c, g)
 	t.section("Artifact", artifactText(g.Artifact))
 	t.section("Thumbnail", artifactText(g.Thumbnail))
 	return nil

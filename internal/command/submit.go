@@ -58,7 +58,12 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 	if err != nil {
 		return t.fail(ctx, err)
 	}
-	specs, err := parseGangs(path, src)
+	files := newLocalFiles(path)
+	resolved, err := config.ResolveFiles(fileName(path), src, files.resolve)
+	var specs []gang.Spec
+	if err == nil {
+		specs, err = parseGangs(path, resolved)
+	}
 	if err != nil {
 		fmt.Fprintln(t.err, err)
 		if refused := new(gang.RefusedError); errors.As(err, &refused) {
@@ -76,7 +81,10 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 			return exitUsage
 		}
 	}
-	accepted, err := c.SubmitFile(ctx, src)
+	if err := files.upload(ctx, c); err != nil {
+		return t.fail(ctx, err)
+	}
+	accepted, err := c.SubmitFile(ctx, resolved)
 	if err != nil {
 		return t.refuse(ctx, err, path, src)
 	}
@@ -134,6 +142,9 @@ func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.
 	}
 	for _, g := range ended {
 		if g.State != client.Succeeded {
+			if !s.asJSON {
+				t.showTraceback(ctx, c, g)
+			}
 			return exitRefused
 		}
 	}

@@ -1,0 +1,109 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// maxLogReads limits the pages of logs that are in memory at once.
+const maxLogReads = 32
+
+// Logs reads the stored output of ranks.
+type Logs interface {
+	// Read returns gang.ErrLogCursor for an invalid cursor.
+	Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang.LogPage, error)
+	// FirstFailure returns nil if no rank failed.
+	FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*gang.RankFailure, error)
+}
+
+func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.gang(r)
+	if err != nil {
+		return err
+	}
+	q, err := logQuery(r.URL.Query(), g, "attempt", "rank", "cursor")
+	if err != nil {
+		return err
+	}
+	page, err := s.logs.Read(r.Context(), &g.Record, q)
+	if errors.Is(err, gang.ErrLogCursor) {
+		return invalid("cursor", "%v", err)
+	}
+	if err != nil {
+		return storeProblem("read logs", err)
+	}
+	out := client.LogPage{Lines: make([]client.LogLine, len(page.Lines)), Cursor: page.Cursor, More: page.More, Complete: page.Complete}
+	for i, l := range page.Lines {
+		out.Lines[i] = client.LogLine{Time: l.Time.UnixMilli(), Attempt: page.Attempt, Rank: l.Rank, Kind: string(l.Kind), Text: l.Text}
+	}
+	writeJSON(w, http.StatusOK, out)
+	return nil
+}
+
+func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.gang(r)
+	if err != nil {
+		return err
+	}
+	q, err := logQuery(r.URL.Query(), g, "attempt")
+	if err != nil {
+		return err
+	}
+	if q.Attempt == 0 && len(g.Attempts) > 0 {
+		q.Attempt = g.Attempts[len(g.Attempts)-1].N
+	}
+	f, err := s.logs.FirstFailure(r.Context(), &g.Record, q.Attempt)
+	if err != nil {
+		return storeProblem("read logs", err)
+	}
+	if f == nil {
+		return &problem{status: http.StatusNotFound, code: client.CodeNoFailure, message: fmt.Sprintf("the logs of %s record no failed rank in this attempt", g.ID)}
+	}
+	writeJSON(w, http.StatusOK, client.RankFailure{Attempt: q.Attempt, Rank: f.Rank, Time: f.Time.UnixMilli(), Message: f.Message, Traceback: f.Traceback})
+	return nil
+}
+
+func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQuery, err error) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if !slices.Contains(allowed, name) {
+			return q, invalid(name, "unknown parameter %q: expected %s", name, strings.Join(allowed, ", "))
+		}
+	}
+	q.Cursor = values.Get("cursor")
+	if values.Has("attempt") {
+		if q.Attempt, err = intParameter(values, "attempt", 1, max(g.Attempt, 1)); err != nil {
+			return q, err
+		}
+	}
+	if values.Has("rank") {
+		ranks := g.GPUs
+		if g.Spec != nil && len(g.Spec.Elastic) > 0 {
+			ranks = g.Spec.Elastic[len(g.Spec.Elastic)-1].GPUs
+		}
+		q.Rank = new(int)
+		*q.Rank, err = intParameter(values, "rank", 0, ranks-1)
+	}
+	return q, err
+}
+
+func intParameter(values url.Values, name string, low, high int) (int, error) {
+	n, err := strconv.Atoi(values.Get(name))
+	if err != nil || n < low || n > high {
+		return 0, invalid(name, "%s must be an integer from %d to %d for this gang", name, low, high)
+	}
+	return n, nil
+}
+
+func storeProblem(action string, err error) *problem {
+	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1, message: action + ": the blob store is unavailable"}
+}

@@ -1,0 +1,90 @@
+package api
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/ranklog"
+	"github.com/gangd/gangd/internal/store/upload"
+)
+
+func tempStores(t testing.TB) (Logs, Uploads) {
+	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ranklog.Reader{Store: store}, upload.Store{Blobs: store, DailyBytes: 3 << 20}
+}
+
+func TestLogRoutes(t *testing.T) {
+	a := newGuarded(t)
+	c, ctx := a.client(t, a.acme), t.Context()
+	if _, err := c.Failure(ctx, string(ours), 0); client.ErrorCode(err) != client.CodeNoFailure {
+		t.Errorf("failure of a queued gang: %v", err)
+	}
+	a.gangs[0].State, a.gangs[0].Attempt, a.gangs[0].Attempts = gang.Failed, 1, []gang.Attempt{{N: 1}}
+	w := ranklog.NewWriter(ranklog.Prefix(ours, 0, 1), 0)
+	w.Event(0, gang.LogStdout, "step 1")
+	w.Event(1, gang.LogStderr, "panic: \xff")
+	w.Event(1, gang.LogFailed, "exit 2")
+	w.Close()
+	if err := w.Run(ctx, a.server.logs.(ranklog.Reader).Store); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for line, err := range c.Logs(ctx, string(ours), client.LogQuery{Rank: new(1)}, true) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, line.Kind+" "+line.Text)
+	}
+	if want := []string{"stderr panic: \ufffd", "failed exit 2"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if f, err := c.Failure(ctx, string(ours), 0); err != nil || f.Rank != 1 || f.Attempt != 1 || len(f.Traceback) != 1 {
+		t.Errorf("failure: %+v, %v", f, err)
+	}
+	for path, want := range map[string]int{
+		"logs": 200, "logs?rank=7&attempt=1": 200, "failure": 200,
+		"logs?rank=8": 400, "logs?rank=x": 400, "logs?attempt=2": 400, "logs?cursor=x": 400, "failure?rank=0": 400,
+	} {
+		if status, body := a.call(t, a.acme, "GET", "/v1/gangs/"+string(ours)+"/"+path, ""); status != want {
+			t.Errorf("%s: got %d %s, want %d", path, status, body, want)
+		}
+	}
+}
+
+func TestUploadsBelongToTheirTenant(t *testing.T) {
+	a := newGuarded(t)
+	acme, ctx := a.client(t, a.acme), t.Context()
+	file, err := acme.Upload(ctx, make([]byte, 2<<20))
+	if err != nil || file.Bytes != 2<<20 {
+		t.Fatalf("upload: %+v, %v", file, err)
+	}
+	request := client.GangRequest{Name: "sea", Template: "t", GPUs: 1, Files: map[string]string{"a": file.ID}}
+	if _, err := a.client(t, a.other).Submit(ctx, request); client.ErrorCode(err) != client.CodeRefused {
+		t.Errorf("another tenant names the upload: %v", err)
+	}
+	if _, err := acme.Submit(ctx, request); err != nil {
+		t.Error(err)
+	}
+	if _, err := acme.Upload(ctx, make([]byte, 3<<20)); client.ErrorCode(err) != client.CodeUploadQuota {
+		t.Errorf("over the quota: %v", err)
+	}
+}
+
+func TestOversizedUploadOfUnknownLength(t *testing.T) {
+	a, answer := newGuarded(t), httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(t.Context(), "POST", uploadsPath, io.MultiReader(strings.NewReader(strings.Repeat("x", gang.MaxFileBytes+1))))
+	r.Header.Set("Authorization", "Bearer "+a.acme)
+	if a.server.Handler().ServeHTTP(answer, r); answer.Code != http.StatusRequestEntityTooLarge {
+		t.Errorf("got %d %s", answer.Code, answer.Body)
+	}
+}

@@ -1,0 +1,96 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	uploadsPath = "/v1/uploads"
+	// maxUploads limits the files that an agent spools to disk at once.
+	maxUploads    = 16
+	uploadTimeout = 5 * time.Minute
+)
+
+// Uploads stores files for gangs. An owner is a tenant, or empty for operators.
+type Uploads interface {
+	// Put wraps gang.ErrUploadQuota if the owner may store no more today.
+	Put(ctx context.Context, now time.Time, owner string, content io.Reader) (gang.Artifact, error)
+	// Available returns the files that the owner can name, by SHA-256.
+	Available(ctx context.Context, now time.Time, owner string) (map[string]gang.Artifact, error)
+}
+
+// upload needs only the blob store, so every agent serves it.
+func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
+	if r.ContentLength > gang.MaxFileBytes {
+		return &http.MaxBytesError{Limit: gang.MaxFileBytes}
+	}
+	now := time.Now()
+	_ = http.NewResponseController(w).SetReadDeadline(now.Add(uploadTimeout))
+	_ = http.NewResponseController(w).SetWriteDeadline(now.Add(uploadTimeout + writeTimeout))
+	ctx, cancel := context.WithTimeout(r.Context(), uploadTimeout)
+	defer cancel()
+	body := &uploadBody{Reader: r.Body}
+	a, err := s.uploads.Put(ctx, now, visitOf(r).who.Tenant, body)
+	switch {
+	case body.err != nil:
+		return asBadRequest(body.err)
+	case errors.Is(err, gang.ErrUploadQuota):
+		return &problem{status: http.StatusTooManyRequests, code: client.CodeUploadQuota, message: err.Error()}
+	case err != nil:
+		return storeProblem("store upload", err)
+	}
+	out := client.Upload{ID: "sha256:" + a.SHA256, Bytes: a.Bytes}
+	visitOf(r).touched = append(visitOf(r).touched, out.ID)
+	writeJSON(w, http.StatusCreated, out)
+	return nil
+}
+
+// uploadBody tells the sender's errors from the store's.
+type uploadBody struct {
+	io.Reader
+	err error
+}
+
+// Read implements io.Reader.
+func (b *uploadBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	if err != io.EOF {
+		b.err = err
+	}
+	return n, err
+}
+
+// bindUploads replaces the digests in the gangs' files with the submitter's own uploads.
+func (s *Server) bindUploads(r *http.Request, specs []gang.Spec) error {
+	available := sync.OnceValues(func() (map[string]gang.Artifact, error) {
+		return s.uploads.Available(r.Context(), time.Now(), visitOf(r).who.Tenant)
+	})
+	for _, spec := range specs {
+		if spec.Overrides == nil {
+			continue
+		}
+		files := spec.Overrides.Files
+		for _, name := range slices.Sorted(maps.Keys(files)) {
+			uploads, err := available()
+			if err != nil {
+				return storeProblem("list uploads", err)
+			}
+			a, found := uploads[files[name].SHA256]
+			if !found {
+				return gang.NameRefused(spec.Name, gang.RefuseField(gang.OverrideFiles, "the upload for %q is unknown or has expired: upload it again", name))
+			}
+			files[name] = a
+		}
+	}
+	return nil
+}
