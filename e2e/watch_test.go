@@ -44,7 +44,7 @@ func watched(t *testing.T, c *testCluster) {
 			ill := first.Lanes[0].UUIDs[3]
 			if s.wrong {
 				c.isInQuarantine(ill, a)
-			} else if out := c.run("gangd", "quarantine"); !strings.Contains(out, "No GPU") {
+			} else if out := c.run("gangd", "quarantine", "-json"); !strings.Contains(out, `"gpus": []`) {
 				t.Errorf("gangd quarantine prints:\n%s", out)
 			}
 		})
@@ -78,7 +78,7 @@ func (c *testCluster) isInQuarantine(uuid string, a gang.Attempt) {
 	if out := c.run("gangd", "quarantine"); !strings.Contains(out, uuid) || !bad() || len(slices.Collect(strings.Lines(out))) != 2 {
 		c.t.Errorf("GPU %s computed wrongly; gangd quarantine prints:\n%s", uuid, out)
 	}
-	if out := c.run("gangd", "quarantine", "-end", uuid); !strings.Contains(out, "No GPU is in quarantine") || bad() {
+	if out := c.run("gangd", "quarantine", "-json", "-end", uuid); !strings.Contains(out, `"gpus": []`) || bad() {
 		c.t.Errorf("after its end gangd quarantine prints:\n%s", out)
 	}
 }
