@@ -68,6 +68,9 @@ type (
 		Run  Run
 		Step int
 		Hold bool
+		// For protocol "none": with Barrier, keepers upload only on Collect. Urgent
+		// means that the attempt ends even if the checkpoint fails.
+		Barrier, Collect, Urgent bool
 	}
 	// CommitRun has member 0 make a checkpoint of the shards of all members, and
 	// remove what is older and not to be kept. Its own may not be among them: it knows them.
@@ -131,6 +134,7 @@ type Manifest struct {
 	Fence     gang.Fence     `json:"fence"`
 	Artifact  *gang.Artifact `json:"artifact,omitempty"`
 	Thumbnail *gang.Artifact `json:"thumbnail,omitempty"`
+	Outputs   []gang.Output  `json:"outputs,omitempty"`
 }
 
 // Answer replies to a request. Statuses are as of the time of the answer; Err

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -186,7 +187,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		first := w.manifest[id]
 		w.setBack(snapshot)
 		w.succeedsIn(id, 2)
-		if got := w.core.gangs.get(id).rec.Artifact; w.manifest[id] != first || *got != *first.Artifact {
+		if got := w.core.gangs.get(id).rec.Artifact; !reflect.DeepEqual(w.manifest[id], first) || *got != *first.Artifact {
 			t.Errorf("its result is %+v, the first one was %+v", got, first.Artifact)
 		}
 	},

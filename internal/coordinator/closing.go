@@ -22,7 +22,7 @@ func (c *Core) endLane(l *lane, why string) {
 		}
 		c.lanes.moveTo(l, gang.LaneClosing)
 		if l.closeBy.IsZero() {
-			l.closeBy = c.now.Add(closeWithin)
+			l.closeBy = c.now.Add(closeWithin + l.killGrace)
 		}
 	}
 	switch {

@@ -47,7 +47,7 @@ func (c *Core) laneDeadlines(l *lane) {
 	case l.rec.State == gang.LaneLost && l.connected && !c.nodes.Silent(l.rec.UUIDs):
 		// It was cancelled when it was heard again, and says when that is done.
 		if l.closeBy.IsZero() {
-			l.closeBy = c.now.Add(closeWithin)
+			l.closeBy = c.now.Add(closeWithin + l.killGrace)
 		} else if !l.abandoned && !c.now.Before(l.closeBy) {
 			c.abandon(l)
 		}
@@ -84,8 +84,8 @@ func (c *Core) gangDeadlines(g *entry) {
 	switch {
 	case g.rec.State == gang.Launching && c.now.After(g.readyBy):
 		c.notReady(g)
-	case g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun:
-		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("exceeded max_run of %s", g.spec.MaxRun), nil)
+	case g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun && !c.checkpoints.saveAtMaxRun(g):
+		c.failAtMaxRun(g)
 	case g.rec.State == gang.Running:
 		c.checkpoints.deadlines(g)
 		if g.rec.State == gang.Running {

@@ -27,6 +27,7 @@ const (
 	gracePatient                    // nothing waits for the GPUs: it ends at a later checkpoint
 	graceStraggler                  // it is leaving a slow GPU: the move is abandoned
 	graceGPUFailed                  // a GPU of the lane grace.lost failed: the attempt fails
+	graceMaxRun                     // max_run is over: the gang fails
 )
 
 // is reports whether there is a grace period of the given kind.
@@ -34,7 +35,7 @@ func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 
 // saveAndStop has an attempt end once its state is saved, if there is time for that.
 func (c *Core) saveAndStop(g *entry, d scheduler.Stop) {
-	if g.grace.is(graceGPUFailed) {
+	if g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
 		return // it ends in a moment anyhow
 	}
 	patient := d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
@@ -61,6 +62,10 @@ func (c *Core) endGrace(g *entry, mode scheduler.Mode) {
 		c.recover(g, left.why, left.lost)
 		return
 	}
+	if g.grace.is(graceMaxRun) {
+		c.failAtMaxRun(g)
+		return
+	}
 	c.stopAsDecided(g, g.grace.stop, mode)
 }
 
@@ -81,7 +86,7 @@ func (g *entry) savedBy(now time.Time) time.Time {
 
 // carryOn has an attempt go on that was to end, unless it cannot.
 func (k *checkpointer) carryOn(g *entry) {
-	if g.grace == nil || g.grace.is(graceGPUFailed) {
+	if g.grace == nil || g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
 		return
 	}
 	g.grace = nil

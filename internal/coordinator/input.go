@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"time"
+
 	"errors"
 
 	"github.com/gangd/gangd/internal/auth"
@@ -135,6 +137,7 @@ type (
 		Run        Run
 		MasterPort int
 		Mute       bool
+		KillGrace  time.Duration
 	}
 	KeeperStage struct {
 		Keeper

@@ -43,9 +43,10 @@ type lane struct {
 	preempted bool // by Nomad, which was told of
 	ended     Run  // what its keeper had run last when it came, if it was idle then
 	order     runOrder
-	why       string // the reason of orderYield
-	deaf      bool   // its ranks did not end the run when they were told to
-	doomed    bool   // it is known to close, whatever gangd wants
+	why       string        // the reason of orderYield
+	deaf      bool          // its ranks did not end the run when they were told to
+	doomed    bool          // it is known to close, whatever gangd wants
+	killGrace time.Duration // between SIGTERM and SIGKILL when its run is stopped
 	// idleUntil is when it closes if no gang has had it by then.
 	idleUntil time.Time
 	// clocks are why those of its GPUs are held down, by UUID.
@@ -248,7 +249,7 @@ func (c *Core) vacate(g *entry, l *lane, why string) {
 		c.vacated(l)
 	default:
 		l.order, l.why = orderYield, clip(why)
-		l.closeBy = c.now.Add(closeWithin)
+		l.closeBy = c.now.Add(closeWithin + l.killGrace)
 		c.act(l.yield())
 	}
 }

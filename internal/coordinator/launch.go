@@ -217,6 +217,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	g := c.gangs.ofRun(in.Run)
 	if g != nil && in.Mute {
 		g.becomeMute(c.now)
+		l.killGrace = in.KillGrace
 	}
 	if g == nil || l.reached >= partAccepted || g.rec.State != gang.Launching || l.laneRun() != in.Run {
 		return

@@ -36,7 +36,7 @@ func (p *publisher) retryLater(g *entry, err error) {
 
 func (g *entry) manifest() Publish {
 	return Publish{Run: g.run(), Manifest: Manifest{
-		Gang: g.rec.ID, Attempt: g.rec.Attempt, Fence: g.rec.Fence, Artifact: g.rec.Artifact, Thumbnail: g.rec.Thumbnail,
+		Gang: g.rec.ID, Attempt: g.rec.Attempt, Fence: g.rec.Fence, Artifact: g.rec.Artifact, Thumbnail: g.rec.Thumbnail, Outputs: g.rec.Outputs,
 	}}
 }
 

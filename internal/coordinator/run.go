@@ -34,6 +34,10 @@ func (c *Core) observeKeeper(in keeperWord) {
 		c.steps(l, in)
 	case KeeperSaved:
 		c.checkpoints.shardsSaved(l, in)
+	case KeeperSaveStatus:
+		c.checkpoints.saveStatus(l, in)
+	case KeeperInterrupted:
+		c.checkpoints.interrupted(l, in)
 	case KeeperMissed:
 		c.checkpoints.saveMissed(in)
 	case KeeperCommitted:
@@ -45,7 +49,7 @@ func (c *Core) observeKeeper(in keeperWord) {
 	case KeeperClocks:
 		l.noteClocks(in)
 	case KeeperResult:
-		c.result(in)
+		c.result(l, in)
 	case KeeperError:
 		c.runnerError(l, in)
 	case KeeperRankExit:
@@ -159,9 +163,19 @@ func (g *entry) stepped(done int, now time.Time, work time.Duration) {
 // one a member at least, since a runner may have one process a node.
 func (g *entry) reporting() int { return len(g.rec.Members) }
 
-func (c *Core) result(in KeeperResult) {
+func (c *Core) result(l *lane, in KeeperResult) {
 	g := c.gangs.active(in.Run)
 	if g == nil || in.Artifact == nil {
+		return
+	}
+	if in.Artifact.ContentType == gang.DirectoryType && (g.rec.Artifact == nil || g.rec.Outputs != nil) {
+		if in.Thumbnail != nil {
+			g.rec.Thumbnail = in.Thumbnail
+		}
+		if err := g.rec.AddOutput(gang.Output{Member: l.rec.Member, SHA256: in.Artifact.SHA256, Bytes: in.Artifact.Bytes}); err != nil {
+			c.stop(g, gang.Stopping, gang.Failed, err.Error(), nil)
+		}
+		c.touch(g)
 		return
 	}
 	if g.rec.Artifact != nil && g.rec.Artifact.SHA256 != in.Artifact.SHA256 {
@@ -321,7 +335,7 @@ func (c *Core) published(in Published) {
 	case in.Err == nil:
 		if stands := in.Manifest; stands.Fence != g.rec.Fence || stands.Attempt != g.rec.Attempt {
 			c.note("keeping the result that was published before Consul was restored from a snapshot", "gang", g.rec.ID, "attempt", stands.Attempt, "term", stands.Fence)
-			g.rec.Artifact, g.rec.Thumbnail = stands.Artifact, stands.Thumbnail
+			g.rec.Artifact, g.rec.Thumbnail, g.rec.Outputs = stands.Artifact, stands.Thumbnail, stands.Outputs
 			c.touch(g)
 		}
 		c.results.complete(g)

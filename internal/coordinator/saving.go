@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -51,6 +52,8 @@ type checkpointState struct {
 	saveAt time.Time
 	// listingCheckpoints: the blob store may hold checkpoints that the record lacks.
 	listingCheckpoints bool
+	// interruption is set once a rank has exited in response to a checkpoint signal.
+	interruption string
 }
 
 // savePhase is how far a checkpoint has come.
@@ -73,10 +76,11 @@ type saving struct {
 	by    time.Time
 	// of is what will be saved, once all ranks have completed the step, and doneAt when
 	// they had.
-	of     gang.Saved
-	doneAt time.Time
-	model  string
-	shards [][]Shard // by member
+	of      gang.Saved
+	doneAt  time.Time
+	model   string
+	shards  [][]Shard    // by member
+	barrier *saveBarrier // for protocol "none"
 }
 
 // canSave reports whether a gang can save what it does now.
@@ -93,6 +97,9 @@ func (k *checkpointer) saveInTurn(g *entry) {
 // save orders a checkpoint at the first step that no rank will have completed when
 // the order arrives. It reports false where there is none.
 func (k *checkpointer) save(g *entry, hold bool) bool {
+	if hold && g.adoptSave() {
+		return true
+	}
 	step := g.stepAhead(k.now)
 	if step == 0 {
 		return false
@@ -103,10 +110,11 @@ func (k *checkpointer) save(g *entry, hold bool) bool {
 	}
 	if g.mute {
 		g.fastest = step
+		g.saving.barrier = &saveBarrier{members: make([]*KeeperSaveStatus, len(g.lanes))}
 		k.noteSaved(g)
 	}
 	for _, l := range g.lanes {
-		k.act(SaveRun{To: l.keeper(), Run: g.run(), Step: step, Hold: hold})
+		k.act(g.saveOrder(l))
 	}
 	return true
 }
@@ -117,7 +125,8 @@ func (g *entry) becomeMute(now time.Time) {
 	if g.mute {
 		return
 	}
-	g.mute, g.saveAt = true, now.Add(g.saveEvery())
+	g.mute = true
+	g.saveAt = now.Add(g.saveEvery())
 	if s := g.rec.Newest(); s != nil {
 		g.fastest = s.Step
 	}
@@ -128,16 +137,19 @@ func (g *entry) saveEvery() time.Duration {
 	if g.spec.Checkpoint == nil {
 		return 0
 	}
-	if every := g.spec.Checkpoint.Every; every > 0 || !g.mute {
-		return every
+	if !g.mute {
+		return g.spec.Checkpoint.Every
 	}
-	return muteEvery
+	return g.signalInterval(cmp.Or(g.spec.Checkpoint.Every, muteEvery))
 }
 
 // stepAhead is the first step that lies ahead of all ranks for as long as an order
 // may take, or the last one; 0 where that is done, or none was heard of.
 func (g *entry) stepAhead(now time.Time) int {
 	if g.mute {
+		if s := g.rec.Newest(); s != nil { // a new leader may have found it since
+			return max(g.fastest, s.Step) + 1
+		}
 		return g.fastest + 1
 	}
 	if g.fastest == 0 || g.fastest >= g.progress.Steps {
@@ -193,7 +205,7 @@ func (k *checkpointer) remind(g *entry, l *lane) {
 	switch s := g.saving; {
 	case s == nil:
 	case s.phase != saveCommitting && s.shards[l.rec.Member] == nil:
-		k.act(SaveRun{To: l.keeper(), Run: g.run(), Step: s.step, Hold: s.hold})
+		k.act(g.saveOrder(l))
 	case s.phase == saveCommitting && l.rec.Member == 0:
 		k.retrySave(g)
 	}
@@ -298,6 +310,7 @@ func (k *checkpointer) noteCommitted(g *entry, saved ...gang.Saved) {
 
 // deadlines give up what takes too long.
 func (k *checkpointer) deadlines(g *entry) {
+	k.advanceBarrier(g)
 	switch left := g.grace; {
 	case left == nil || k.now.Before(left.by):
 	case left.kind == graceStraggler:
@@ -305,15 +318,20 @@ func (k *checkpointer) deadlines(g *entry) {
 	case left.kind == gracePatient:
 		k.letGoOn(g)
 	default:
+		if g.saving != nil && g.mustStop() {
+			k.noteError(g, "the last checkpoint did not complete within the grace period%s", g.saving.detail())
+		}
 		k.endGrace(g, scheduler.Hard)
 		return
 	}
 	if g.saving != nil && !k.now.Before(g.saving.by) {
 		k.note("checkpoint timed out", "gang", g.rec.ID, "attempt", g.rec.Attempt, "step", g.saving.step)
-		k.noteError(g, "checkpoint save made no progress for %s (stall_timeout)", g.spec.StallTimeout())
+		k.noteError(g, "checkpoint save made no progress for %s (stall_timeout)%s", g.spec.StallTimeout(), g.saving.detail())
 		g.saving, g.saveAt = nil, k.now.Add(saveAgain)
 	}
-	k.saveInTurn(g)
+	if g.rec.State == gang.Running && !k.restartInterrupted(g) {
+		k.saveInTurn(g)
+	}
 }
 
 // lookForSaved: whether a checkpoint was committed is not known where the attempt

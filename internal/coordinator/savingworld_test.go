@@ -19,6 +19,10 @@ func (w *world) askedToSave(k *simKeeper, a SaveRun) {
 	if k.state != KeeperBusy || k.run != a.Run || k.hung {
 		return
 	}
+	if w.onSave != nil {
+		w.onSave(k, a)
+		return
+	}
 	if w.mute {
 		w.savesAtOnce(k, a.Step)
 		return

@@ -22,7 +22,7 @@ func (c *Core) stop(g *entry, to, target gang.State, why string, of *lane) {
 		return
 	}
 	g.rec.Target, g.rec.Why = target, clip(why)
-	g.rec.Artifact, g.rec.Thumbnail = nil, nil // an attempt's own, and it is over
+	g.rec.Artifact, g.rec.Thumbnail, g.rec.Outputs = nil, nil, nil // an attempt's own, and it is over
 	c.note("stopping attempt", "gang", g.rec.ID, "attempt", g.rec.Attempt, "state", to, "why", g.rec.Why)
 	c.countRun(g)
 	if g.rec.EndedAttempt() == nil {
@@ -62,6 +62,8 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 		why = "stopped by a maintenance window"
 	case scheduler.Spot:
 		why = "stopped by a spot termination notice"
+	case causeSignalExit:
+		why = g.interruption
 	case leaveSlow:
 		why = "stopped to migrate off a straggler GPU: " + g.grace.why
 	default:

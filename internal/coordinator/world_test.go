@@ -63,6 +63,8 @@ type world struct {
 	storeDown bool
 	// mute: runners tell of no steps.
 	mute bool
+	// onSave, if set, answers SaveRun in place of the keeper model.
+	onSave func(*simKeeper, SaveRun)
 	// runSteps is how many steps a run has.
 	runSteps int
 	// wasSetBack: Consul has forgotten something.

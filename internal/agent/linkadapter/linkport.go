@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/internal/store/ranklog"
@@ -86,7 +87,8 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 		return coordinator.KeeperReady{Keeper: from}
 	case *linkpb.KeeperReport_Accepted:
 		m := r.Accepted
-		return coordinator.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute}
+		return coordinator.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute,
+			KillGrace: programWait(m.KillGraceMillis)}
 	case *linkpb.KeeperReport_Stage:
 		m := r.Stage
 		return coordinator.KeeperStage{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Stage: m.Stage}
@@ -96,6 +98,8 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 	case *linkpb.KeeperReport_Saved:
 		m := r.Saved
 		return coordinator.KeeperSaved{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Model: m.ModelDigest, Shards: shards(m.Shards)}
+	case *linkpb.KeeperReport_SaveStatus:
+		return saveStatus(from, r.SaveStatus)
 	case *linkpb.KeeperReport_Missed:
 		m := r.Missed
 		return coordinator.KeeperMissed{Keeper: from, Run: runOf(m.Gang, m.Attempt), Done: int(m.Done)}
@@ -124,6 +128,9 @@ func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
 		m := r.Error
 		return coordinator.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
 			Culprit: culprit(m), GoodStep: int(m.GoodStep)}
+	case *linkpb.KeeperReport_Interrupted:
+		m := r.Interrupted
+		return coordinator.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message}
 	case *linkpb.KeeperReport_RankExit:
 		m := r.RankExit
 		return coordinator.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m)}
@@ -310,7 +317,8 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}}
 	case coordinator.SaveRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
-			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold}}}
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
+			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent}}}
 	case coordinator.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case coordinator.YieldRun:
@@ -338,4 +346,16 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides)
 	}
 	return run
+}
+
+func saveStatus(from coordinator.Keeper, m *linkpb.SaveStatus) coordinator.KeeperSaveStatus {
+	return coordinator.KeeperSaveStatus{
+		Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step),
+		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Linger: programWait(m.LingerMillis),
+	}
+}
+
+// programWait bounds a wait that a keeper requests for its program.
+func programWait(millis uint32) time.Duration {
+	return min(time.Duration(millis)*time.Millisecond, taskconfig.MaxGrace)
 }

@@ -1,0 +1,96 @@
+package coordinator
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// barrierWorld runs a two-member gang with protocol "none". The test reports each member's status.
+type barrierWorld struct {
+	*world
+	id      gang.ID
+	members [2]*simKeeper
+	order   SaveRun // the latest
+}
+
+func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
+	w := &barrierWorld{world: ready(t, 45, 1, 2)}
+	w.mute, w.runSteps = true, 1_000_000
+	w.onSave = func(k *simKeeper, a SaveRun) {
+		if w.members[k.first/8], w.order = k, a; a.Collect {
+			w.storesShards(k, a.Step)
+		}
+	}
+	spec := saver("background", 16, 8)
+	spec.Checkpoint.Every, spec.MaxRun = every, maxRun
+	w.id = w.submit(spec)
+	w.until(2, "the order to save", func() bool { return w.members[0] != nil && w.members[1] != nil })
+	return w
+}
+
+func (w *barrierWorld) entry() *entry { return w.core.gangs.get(w.id) }
+
+func (w *barrierWorld) status(member int, s KeeperSaveStatus) {
+	k := w.members[member]
+	s.Keeper, s.Run, s.Step = k.id(), k.run, w.order.Step
+	w.post(string(k.lane), s)
+	w.pass(time.Second)
+}
+
+func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
+	w := newBarrierWorld(t, 0, 0)
+	if ran := w.core.ranFor(w.entry()); ran < muteEvery/2 {
+		t.Errorf("first signal after %v", ran)
+	}
+	w.status(0, KeeperSaveStatus{})
+	w.status(1, KeeperSaveStatus{})
+	w.status(1, KeeperSaveStatus{Waiting: "writing"})
+	w.status(0, KeeperSaveStatus{Written: true})
+	w.status(1, KeeperSaveStatus{Linger: 5 * time.Second})
+	if w.order.Collect {
+		t.Fatal("upload began early")
+	}
+	w.pass(6 * time.Second)
+	if len(w.entry().rec.Saved) != 1 {
+		t.Errorf("checkpoints: %v", w.entry().rec.Saved)
+	}
+}
+
+func TestStalledSaveKeepsTheKeepersReason(t *testing.T) {
+	w := newBarrierWorld(t, time.Second, 0)
+	w.status(0, KeeperSaveStatus{Waiting: "state.pt"})
+	w.pass(w.entry().spec.StallTimeout() + time.Second)
+	if rec := w.entry().rec; !strings.Contains(rec.CheckpointError, "state.pt") || rec.State != gang.Running {
+		t.Errorf("%s: %q", rec.State, rec.CheckpointError)
+	}
+}
+
+func TestExitOnPeriodicSignalRestartsAndBacksOff(t *testing.T) {
+	for written, interval := range map[bool]time.Duration{true: 20 * time.Second, false: longestInterval} {
+		w := newBarrierWorld(t, 10*time.Second, 0)
+		for member, k := range w.members {
+			w.post(string(k.lane), KeeperInterrupted{Keeper: k.id(), Run: k.run})
+			w.status(member, KeeperSaveStatus{Written: written, Exited: true})
+		}
+		g := w.entry()
+		w.until(1, "the second attempt", func() bool { return g.rec.Attempt == 2 && g.rec.State == gang.Running })
+		if (g.resumed != nil) != written || g.rec.Failures != 0 || g.saveEvery() != interval {
+			t.Errorf("written=%t: resumed from %v after %d failures, interval %v", written, g.resumed, g.rec.Failures, g.saveEvery())
+		}
+	}
+}
+
+func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
+	for _, written := range []bool{true, false} {
+		w := newBarrierWorld(t, time.Hour, 5*time.Second)
+		w.status(0, KeeperSaveStatus{Written: written})
+		w.status(1, KeeperSaveStatus{Linger: time.Minute})
+		w.pass(2 * maxRunGrace)
+		if rec := w.entry().rec; rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
+			t.Errorf("written=%t: %s with %v after %+v", written, rec.State, rec.Saved, w.order)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package coordinator
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// causeSignalExit ends an attempt whose program exited on a periodic checkpoint signal.
+	causeSignalExit scheduler.Cause = "checkpoint_exit"
+	// maxRunGrace is the least time for the last checkpoint after max_run.
+	maxRunGrace = 10 * time.Second
+	// longestInterval stands for no periodic checkpoints.
+	longestInterval = 365 * 24 * time.Hour
+)
+
+// KeeperInterrupted says that a rank has exited in response to a checkpoint signal.
+type KeeperInterrupted struct {
+	Keeper
+	Run     Run
+	Message string
+}
+
+func (KeeperInterrupted) input() {}
+
+func (k *checkpointer) interrupted(l *lane, in KeeperInterrupted) {
+	if g := k.gangs.active(in.Run); g != nil && l.laneRun() == in.Run && g.interruption == "" {
+		g.interruption = clip("restarted: " + in.Message)
+	}
+}
+
+// restartInterrupted requeues an interrupted gang once its checkpoint has succeeded or
+// failed, and reports whether it did. That is not a failure of the gang.
+func (k *checkpointer) restartInterrupted(g *entry) bool {
+	if g.interruption == "" || g.saving != nil {
+		return false
+	}
+	mode := scheduler.Hard
+	if s := g.rec.Newest(); s != nil && s.Attempt == g.rec.Attempt {
+		mode = scheduler.Graceful
+	}
+	if g.grace == nil {
+		g.grace = &grace{kind: graceDeadline, stop: scheduler.Stop{Cause: causeSignalExit}}
+	}
+	k.endGrace(g, mode)
+	return true
+}
+
+// signalInterval backs off the periodic signal for a program that exits on it: the
+// interval doubles with each such attempt. After one that saved nothing, the next
+// attempt gets no periodic signal, so that it can finish.
+func (g *entry) signalInterval(every time.Duration) time.Duration {
+	for _, a := range g.rec.Attempts {
+		if a.Cause != string(causeSignalExit) {
+			continue
+		}
+		if a.N == g.rec.Attempt-1 && a.Mode == string(scheduler.Hard) {
+			return longestInterval
+		}
+		every = 2 * min(every, longestInterval)
+	}
+	return every
+}
+
+// saveAtMaxRun orders a last checkpoint of a gang with protocol "none", whose periodic
+// ones may be hours apart. It reports whether the gang should wait for it.
+func (k *checkpointer) saveAtMaxRun(g *entry) bool {
+	if !g.grace.is(graceMaxRun) && g.mute && g.canSave() && !g.mustStop() {
+		g.grace = &grace{kind: graceMaxRun, by: k.now.Add(max(maxRunGrace, g.spec.Checkpoint.Cost))}
+		k.save(g, true)
+	}
+	return g.grace.is(graceMaxRun)
+}
+
+func (c *Core) failAtMaxRun(g *entry) {
+	c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("exceeded max_run of %s", g.spec.MaxRun), nil)
+}
