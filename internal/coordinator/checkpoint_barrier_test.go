@@ -17,7 +17,7 @@ type barrierWorld struct {
 }
 
 func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
-	w := &barrierWorld{world: ready(t, 45, 1, 2)}
+	w := &barrierWorld{world: ready(t, 45, 2, 1)}
 	w.mute, w.runSteps = true, 1_000_000
 	w.onSave = func(k *simKeeper, a SaveRun) {
 		if w.members[k.first/8], w.order = k, a; a.Collect {
@@ -33,11 +33,16 @@ func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
 
 func (w *barrierWorld) entry() *entry { return w.core.gangs.get(w.id) }
 
+func (w *barrierWorld) runFor(d time.Duration) {
+	end := w.now.Add(d)
+	w.until(2, "time has passed", func() bool { return !w.now.Before(end) })
+}
+
 func (w *barrierWorld) status(member int, s KeeperSaveStatus) {
 	k := w.members[member]
 	s.Keeper, s.Run, s.Step = k.id(), k.run, w.order.Step
 	w.post(string(k.lane), s)
-	w.pass(time.Second)
+	w.runFor(time.Second)
 }
 
 func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
@@ -53,7 +58,7 @@ func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
 	if w.order.Collect {
 		t.Fatal("upload began early")
 	}
-	w.pass(6 * time.Second)
+	w.runFor(6 * time.Second)
 	if len(w.entry().rec.Saved) != 1 {
 		t.Errorf("checkpoints: %v", w.entry().rec.Saved)
 	}
@@ -62,7 +67,7 @@ func TestUploadWaitsUntilAllMembersHaveSettled(t *testing.T) {
 func TestStalledSaveKeepsTheKeepersReason(t *testing.T) {
 	w := newBarrierWorld(t, time.Second, 0)
 	w.status(0, KeeperSaveStatus{Waiting: "state.pt"})
-	w.pass(w.entry().spec.StallTimeout() + time.Second)
+	w.runFor(w.entry().spec.StallTimeout() + time.Second)
 	if rec := w.entry().rec; !strings.Contains(rec.CheckpointError, "state.pt") || rec.State != gang.Running {
 		t.Errorf("%s: %q", rec.State, rec.CheckpointError)
 	}
@@ -88,7 +93,7 @@ func TestMaxRunWaitsBrieflyForALastCheckpoint(t *testing.T) {
 		w := newBarrierWorld(t, time.Hour, 5*time.Second)
 		w.status(0, KeeperSaveStatus{Written: written})
 		w.status(1, KeeperSaveStatus{Linger: time.Minute})
-		w.pass(2 * maxRunGrace)
+		w.runFor(2 * maxRunGrace)
 		if rec := w.entry().rec; rec.State != gang.Failed || (len(rec.Saved) == 1) != written || !w.order.Urgent {
 			t.Errorf("written=%t: %s with %v after %+v", written, rec.State, rec.Saved, w.order)
 		}

@@ -136,6 +136,8 @@ func describe(a Action) string {
 			return fmt.Sprintf("Ended/%s/%v", strings.TrimPrefix(r.Ended.Outcome.String(), "OUTCOME_"), r.Ended.ProcessesGone)
 		case *linkpb.KeeperReport_Closed:
 			return fmt.Sprintf("Closed/nomad=%v/failed=%v", r.Closed.StoppedByNomad, r.Closed.RunnerFailed)
+		case *linkpb.KeeperReport_Interrupted:
+			return "Interrupted"
 		case *linkpb.KeeperReport_Refused:
 			return "Refused"
 		case *linkpb.KeeperReport_Saved:

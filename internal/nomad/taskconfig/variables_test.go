@@ -1,0 +1,36 @@
+package taskconfig
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestOnlyRunVariablesAreDeferred(t *testing.T) {
+	args := []any{"${MASTER_ADDR}:${RANK}", "$${RANK} $RANK ${NOMAD_TASK_DIR}", "${MASTER_PORT}", 5}
+	DeferInBlock(map[string]any{"protocol": ProtocolNone, "args": args}, map[string]string{"MASTER_PORT": "1"})
+	want := []any{"$${gangd.MASTER_ADDR}:$${gangd.RANK}", "$${RANK} $RANK ${NOMAD_TASK_DIR}", "${MASTER_PORT}", 5}
+	if !slices.Equal(args, want) {
+		t.Errorf("got %v, want %v", args, want)
+	}
+}
+
+func TestRunVariablesExpandOnce(t *testing.T) {
+	text := DeferRunVariables("${RANK}/${GANGD_PARAM_x}", nil)
+	got, err := ExpandRunVariables(text, map[string]string{"RANK": "3", "GANGD_PARAM_x": "${gangd.RANK}"})
+	if err != nil || got != "3/${gangd.RANK}" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if _, err := ExpandRunVariables(text, map[string]string{"RANK": "3"}); err == nil {
+		t.Error("a missing param was accepted")
+	}
+}
+
+func TestInvalidCheckpointAttributes(t *testing.T) {
+	for attribute, value := range map[string]string{
+		"checkpoint_signal": "SIGKILL", "stop_signal": "15", "checkpoint_settle": "0s", "checkpoint_layout": "dcp",
+	} {
+		if _, faults := Review(map[string]any{"command": "sh", attribute: value}); len(faults) != 1 || faults[0].Attribute != attribute {
+			t.Errorf("%s = %q: got %v", attribute, value, faults)
+		}
+	}
+}

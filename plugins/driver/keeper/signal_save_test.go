@@ -1,0 +1,51 @@
+package keeper
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
+	order := func(step uint32, hold, collect bool) Event {
+		return orderOf(5, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: step, Hold: hold, Barrier: true, Collect: collect})
+	}
+	periodic, stop, collect := order(1, false, false), order(1, true, false), order(1, false, true)
+	once := []Event{periodic, collect, saved(0, 1), saved(1, 1)}
+	twice := slices.Concat(once, []Event{order(2, false, false), order(2, false, true), saved(0, 2), saved(1, 2)})
+	exits := func(code int) []Event {
+		return []Event{Exited{Local: 0, Exit: process.Exit{Code: code}}, Exited{Local: 1}}
+	}
+	unhandled := Uploaded{Attempt: sea1, Step: 1, Err: fmt.Errorf("rank 0: %w", process.ErrUnhandled)}
+	cancel := orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1})
+	for name, c := range map[string]struct {
+		before, events []Event
+		want           string
+	}{
+		"saves and exits 0":           {[]Event{periodic}, append(exits(0), once[1:]...), "Interrupted Release Saved/1"},
+		"exits soon after the upload": {once, exits(0), "Interrupted"},
+		"finishes later":              {once, append([]Event{minExitWindow}, exits(0)...), "store"},
+		"has outlived a signal":       {twice, exits(0), "store"},
+		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, exits(0), "store"},
+		"fails during a save":         {[]Event{periodic}, exits(1), "Error/exit end/0s"},
+		"exits on the stop signal":    {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},
+		"crashes on the stop signal":  {[]Event{stop}, append(exits(1), collect), "Interrupted give-up Committed/1/false Committed/1/false"},
+		"older leader":                {[]Event{saveAt(1, true)}, exits(0), "Error/exit end/0s"},
+		"repeated orders":             {nil, []Event{periodic, periodic, collect, collect, saved(0, 1), saved(1, 1), collect}, "Collect Release Saved/1 Saved/1"},
+		"cancel has one grace":        {nil, []Event{cancel, cancel}, "end/5s"},
+		"the lease bounds the grace":  {nil, []Event{14 * time.Second, cancel, time.Second, time.Second}, "end/5s end/0s"},
+		"yield outlasts the grace":    {nil, []Event{yield, 6 * time.Second, Swept{Attempt: sea1}}, "sweep Ended/YIELDED/true"},
+	} {
+		m := newTestMachine(taskconfig.ProtocolNone)
+		play(t, m, append([]Event{admit, Prepared{}, runIt, onAll}, c.before...))
+		if got := strings.ReplaceAll(play(t, m, c.events), "keeper.", ""); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
