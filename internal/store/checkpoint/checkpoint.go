@@ -26,7 +26,7 @@ const (
 
 // ErrUnusable is wrapped where a checkpoint is committed and cannot be resumed
 // from: an object of it is gone, or is not what the manifest says.
-var ErrUnusable = errors.New("the checkpoint cannot be used")
+var ErrUnusable = errors.New("invalid checkpoint")
 
 // Point names a gang checkpoint.
 type Point struct {
@@ -138,11 +138,15 @@ func Commit(ctx context.Context, to *blob.Store, m Manifest) error {
 	return nil
 }
 
+// fetchError describes a failed read of the object at key. For a missing or damaged object it
+// puts the cause first and omits the store's details, because users see a truncated message.
 func fetchError(key string, err error) error {
-	if errors.Is(err, blob.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {
-		err = fmt.Errorf("%w: %w", ErrUnusable, err)
+	for _, cause := range []error{blob.ErrDamaged, blob.ErrNotFound} {
+		if errors.Is(err, cause) {
+			return fmt.Errorf("%w: %w: %s", ErrUnusable, cause, key)
+		}
 	}
-	return fmt.Errorf("fetch the checkpoint %s: %w", key, err)
+	return err
 }
 
 // Prune removes all of a gang's checkpoints that are older than the newest one and

@@ -30,7 +30,7 @@ func Load(ctx context.Context, from *blob.Store, key string) (m Manifest, err er
 	default:
 		return m, nil
 	}
-	return m, fetchError(key, fmt.Errorf("%w: %w", ErrUnusable, err))
+	return m, fmt.Errorf("%w: %s: %w", ErrUnusable, key, err)
 }
 
 // Download streams files of the checkpoint to their paths below into, and verifies them. The
@@ -40,7 +40,7 @@ func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, 
 	paths := make(map[gang.Artifact][]string)
 	for _, f := range files {
 		if !validPath(f.Path) || !sha256Pattern.MatchString(f.SHA256) {
-			return fetchError(m.Point().Key(), fmt.Errorf("%w: invalid entry %q of rank %d", ErrUnusable, f.Path, f.Rank))
+			return fmt.Errorf("%w: malformed entry %q of rank %d", ErrUnusable, f.Path, f.Rank)
 		}
 		object := gang.Artifact{Key: m.Point().folder() + f.SHA256 + extension, SHA256: f.SHA256, Bytes: f.Bytes}
 		paths[object] = append(paths[object], f.Path)
@@ -50,10 +50,7 @@ func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, 
 	for object, names := range paths {
 		group.Go(func() error { return downloadObject(ctx, from, object, into, names) })
 	}
-	if err := group.Wait(); err != nil {
-		return fetchError(m.Point().Key(), err)
-	}
-	return nil
+	return group.Wait()
 }
 
 // downloadObject writes a separate copy for each name, because a rank may overwrite its file.
@@ -67,7 +64,7 @@ func downloadObject(ctx context.Context, from *blob.Store, object gang.Artifact,
 		defer func() { err = errors.Join(err, f.Close()) }()
 		copies = append(copies, f)
 	}
-	return from.Fetch(ctx, object, io.MultiWriter(copies...))
+	return fetchError(object.Key, from.Fetch(ctx, object, io.MultiWriter(copies...)))
 }
 
 func createFile(into *os.Root, name string) (f *os.File, err error) {

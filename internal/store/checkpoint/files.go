@@ -119,7 +119,7 @@ func (m Manifest) Files(ctx context.Context, from *blob.Store) ([]File, error) {
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return nil, fetchError(m.Point().Key(), err)
+		return nil, err
 	}
 	return slices.Concat(lists...), nil
 }
@@ -130,7 +130,7 @@ func readIndex(ctx context.Context, from *blob.Store, s Shard) ([]File, error) {
 	}
 	var index bytes.Buffer
 	if err := from.Fetch(ctx, gang.Artifact{Key: s.Key, SHA256: s.SHA256, Bytes: s.Bytes}, &index); err != nil {
-		return nil, err
+		return nil, fetchError(s.Key, err)
 	}
 	var files []File
 	if err := json.Unmarshal(index.Bytes(), &files); err != nil {
