@@ -19,7 +19,8 @@ var layers = []layer{
 	// Pure cores.
 	{name: "model", pure: true, packages: []string{"gang", "auth", "scheduler/cluster"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
-		"scheduler",
+		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
+		"scheduler/queue", "scheduler/reservation",
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
 		"coordinator", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",
@@ -88,6 +89,7 @@ var layers = []layer{
 		"e2e",
 		"jobspecs/wan",
 		"nomad/plugin/plugintest",
+		"scheduler/cluster/clustertest",
 		"sim/soak",
 		"store/blob/blobtest",
 		"store/consul/consultest",
