@@ -87,6 +87,7 @@ var layers = []layer{
 		"coordinator/simtest",
 		"docs",
 		"e2e",
+		"e2e/compat",
 		"jobspecs/wan",
 		"nomad/plugin/plugintest",
 		"scheduler/cluster/clustertest",

@@ -1,0 +1,46 @@
+package compat
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+)
+
+// Missing lists what a decoded JSON value of the release has and the current
+// one lacks or has changed. Objects may gain fields. Of the fields named in
+// volatile, only the type is compared.
+func Missing(released, current any, volatile ...string) []string {
+	return missing("", released, current, volatile)
+}
+
+func missing(path string, released, current any, volatile []string) (out []string) {
+	changed := []string{fmt.Sprintf("%s: was %v, is %v", path, released, current)}
+	switch was := released.(type) {
+	case map[string]any:
+		is, ok := current.(map[string]any)
+		if !ok {
+			return changed
+		}
+		for _, name := range slices.Sorted(maps.Keys(was)) {
+			if value, present := is[name]; !present {
+				out = append(out, path+"."+name+": removed")
+			} else if !slices.Contains(volatile, name) || reflect.TypeOf(value) != reflect.TypeOf(was[name]) {
+				out = append(out, missing(path+"."+name, was[name], value, volatile)...)
+			}
+		}
+	case []any:
+		is, ok := current.([]any)
+		if !ok || len(is) != len(was) {
+			return changed
+		}
+		for i := range was {
+			out = append(out, missing(fmt.Sprintf("%s[%d]", path, i), was[i], is[i], volatile)...)
+		}
+	default:
+		if released != current {
+			return changed
+		}
+	}
+	return out
+}

@@ -1,0 +1,35 @@
+package task
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/gangd/gangd/e2e/compat"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// Every field that the release's driver and keeper stored is read with its value.
+func TestReleasedDriverStateOpensWhole(t *testing.T) {
+	const dir = "../../../e2e/compat/testdata/lane/"
+	var handle driverState
+	text, readErr := os.ReadFile(dir + "handle.json")
+	config, configErr := lane.Dir(dir).Config()
+	keeper, keeperErr := lane.Dir(dir).Keeper()
+	exit, exitErr := lane.Dir(dir).Exit()
+	if err := errors.Join(readErr, json.Unmarshal(text, &handle), configErr, keeperErr, exitErr); err != nil {
+		t.Fatal(err)
+	}
+	for name, value := range map[string]any{"handle.json": handle, "config.json": config, "keeper.json": keeper, "exit.json": exit} {
+		var was, is any
+		stored, readErr := os.ReadFile(dir + name)
+		encoded, encodeErr := json.Marshal(value)
+		if err := errors.Join(readErr, encodeErr, json.Unmarshal(stored, &was), json.Unmarshal(encoded, &is)); err != nil {
+			t.Fatal(err)
+		}
+		for _, lost := range compat.Missing(was, is) {
+			t.Errorf("%s: %s", name, lost)
+		}
+	}
+}
