@@ -14,13 +14,16 @@ import (
 
 // omitted lists the stored fields that the API deliberately does not serve, as
 // "package.Type.Field", with the reason.
-var omitted = map[string]string{}
+var omitted = map[string]string{
+	"gang.Spec.Training": "only selects nodes during an upgrade",
+}
 
 // serverSet lists the specification fields that a submission cannot set.
 var serverSet = map[string]string{
 	"gang.Spec.Version":      "set on acceptance",
 	"gang.Spec.ReadyTimeout": "read from the template",
 	"gang.Spec.MemberNeed":   "read from the template",
+	"gang.Spec.Training":     "read from the template",
 	"gang.Spec.Inputs":       "set by the video service",
 	"gang.Spec.Video":        "set by the video service",
 }

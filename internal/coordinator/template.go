@@ -21,6 +21,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is what each member takes of its node beside GPUs.
 	Need gang.Need
+	// Training is true if it requires gang.CapabilityTraining.
+	Training bool
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
 }
@@ -28,7 +30,7 @@ type Template struct {
 // Fill gives a specification what its template says.
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
-	s.ReadyTimeout, s.MemberNeed = t.ReadyTimeout, t.Need
+	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.Need, t.Training
 }
 
 // ErrTemplateVersion is wrapped by errors of Nomad where a template is no

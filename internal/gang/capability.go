@@ -9,6 +9,9 @@ type Capability string
 const (
 	// CapabilityOverrides means that the keeper applies a gang's Overrides.
 	CapabilityOverrides Capability = "overrides"
+	// CapabilityTraining means that the keeper expands run variables and applies the
+	// checkpoint attributes of a template with protocol "none".
+	CapabilityTraining Capability = "training"
 	// CapabilityPrefetch means that the keeper downloads a checkpoint ahead of the run.
 	CapabilityPrefetch Capability = "prefetch"
 )
@@ -20,6 +23,7 @@ type Capabilities []Capability
 func KeeperCapabilities() Capabilities {
 	return Capabilities{
 		CapabilityOverrides,
+		CapabilityTraining,
 		CapabilityPrefetch,
 	}
 }
@@ -29,6 +33,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	var required Capabilities
 	if s.Overrides != nil {
 		required = append(required, CapabilityOverrides)
+	}
+	if s.Training {
+		required = append(required, CapabilityTraining)
 	}
 	return required
 }

@@ -119,6 +119,8 @@ type Spec struct {
 	// MemberNeed is what each member takes of its node beside GPUs, as the
 	// template said when the gang was accepted.
 	MemberNeed Need `json:"member_need,omitzero"`
+	// Training is true if the template requires CapabilityTraining.
+	Training bool `json:"training,omitempty"`
 	// InfraRetries bounds the restarts after the loss of a node, a GPU or a
 	// runner.
 	InfraRetries int `json:"infra_retries"`

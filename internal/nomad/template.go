@@ -45,6 +45,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is what each member takes of its node beside GPUs.
 	Need gang.Need
+	// Training is true if it requires gang.CapabilityTraining.
+	Training bool
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
 }
@@ -88,7 +90,8 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.Estimate, _ = time.ParseDuration(job.Meta[MetaEstimate])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides = settings.ReadyTimeout, settings.Overrides
-	t.Need = need(job.TaskGroups[0].Tasks[0].Resources)
+	task := job.TaskGroups[0].Tasks[0]
+	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil
 }
 

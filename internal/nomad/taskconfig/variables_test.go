@@ -34,3 +34,11 @@ func TestInvalidCheckpointAttributes(t *testing.T) {
 		}
 	}
 }
+
+func TestOlderTemplatesNeedNoNewKeeper(t *testing.T) {
+	for arg, want := range map[string]bool{"${RANK}": true, "$${RANK}": false, "${NOMAD_TASK_DIR}": false} {
+		if got := UsesTraining(map[string]any{"protocol": ProtocolNone, "args": []any{arg}}, nil); got != want {
+			t.Errorf("%s: got %t", arg, got)
+		}
+	}
+}
