@@ -4,8 +4,9 @@ import json
 import time
 from pathlib import Path
 
-import gangrun
 import torch
+
+import gangrun
 
 STEPS = 60
 
