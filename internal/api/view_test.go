@@ -15,6 +15,8 @@ import (
 // omitted lists the stored fields that the API deliberately does not serve, as
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
+	"gang.Saved.FileLists": "storage format",
+
 	"gang.Spec.Training": "only selects nodes during an upgrade",
 }
 

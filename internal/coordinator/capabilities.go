@@ -8,7 +8,11 @@ import (
 
 // lacks returns the capabilities that the gang requires and the lane's keeper does not have.
 func (l *lane) lacks(g *entry) gang.Capabilities {
-	return l.capabilities.Missing(g.spec.RequiredCapabilities())
+	required := g.spec.RequiredCapabilities()
+	if g.resumed != nil && g.resumed.FileLists {
+		required = append(required, gang.CapabilityFileCheckpoints)
+	}
+	return l.capabilities.Missing(required)
 }
 
 // outdatedKeeper requeues a gang away from a node whose keeper would run it incorrectly. This is not a

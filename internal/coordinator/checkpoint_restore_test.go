@@ -117,3 +117,19 @@ func TestGangWithoutProtocolIsNeverHung(t *testing.T) {
 		t.Errorf("gang is %s: %s", w.state(id), w.core.gangs.get(id).rec.Why)
 	}
 }
+
+// An older keeper would take a list of files for a corrupt checkpoint, and the gang would lose it.
+func TestFileCheckpointNeedsACapableKeeper(t *testing.T) {
+	for _, withoutProtocol := range []bool{false, true} {
+		w := ready(t, 6, 1, 1)
+		w.mute, w.runSteps = withoutProtocol, 1000
+		spec := saver("production", 8, 8)
+		spec.Checkpoint.Every = time.Second
+		g := w.core.gangs.get(w.submit(spec))
+		w.until(1, "a checkpoint", func() bool { return len(g.rec.Saved) > 0 })
+		g.resume()
+		if lacks := new(lane).lacks(g); lacks.Has(gang.CapabilityFileCheckpoints) != withoutProtocol {
+			t.Errorf("without protocol: %t; an older keeper lacks %v", withoutProtocol, lacks)
+		}
+	}
+}

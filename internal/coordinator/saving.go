@@ -176,6 +176,7 @@ func (k *checkpointer) noteSaved(g *entry) {
 	s.of = gang.Saved{
 		Attempt: g.rec.Attempt, Step: s.step, Steps: g.progress.Steps, At: gang.Millis(k.now), GPUs: g.rec.Members.GPUs(),
 		RunMillis: k.engine.Done(g.rec.ID, k.now).Milliseconds(),
+		FileLists: g.mute && slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.capabilities.Has(gang.CapabilityFileCheckpoints) }),
 	}
 }
 

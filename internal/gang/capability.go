@@ -14,6 +14,8 @@ const (
 	CapabilityTraining Capability = "training"
 	// CapabilityPrefetch means that the keeper downloads a checkpoint ahead of the run.
 	CapabilityPrefetch Capability = "prefetch"
+	// CapabilityFileCheckpoints means that the keeper reads and writes shards that are lists of files.
+	CapabilityFileCheckpoints Capability = "file_checkpoints"
 )
 
 // Capabilities is a set of capabilities.
@@ -25,6 +27,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityOverrides,
 		CapabilityTraining,
 		CapabilityPrefetch,
+		CapabilityFileCheckpoints,
 	}
 }
 

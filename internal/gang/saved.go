@@ -19,6 +19,8 @@ type Saved struct {
 	At int64 `json:"at"`
 	// GPUs is how many ran the gang then; 0 where that was not noted.
 	GPUs int `json:"gpus,omitempty"`
+	// FileLists means that only a keeper with CapabilityFileCheckpoints can restore it.
+	FileLists bool `json:"file_lists,omitempty"`
 	// FromGang and FromAttempt locate a checkpoint that another gang saved. Attempt is then 0.
 	FromGang    ID  `json:"from_gang,omitempty"`
 	FromAttempt int `json:"from_attempt,omitempty"`

@@ -226,7 +226,7 @@ func shards(all []*linkpb.Shard) []coordinator.Shard {
 func exitSentence(m *linkpb.RankExit) string {
 	switch {
 	case m.OutOfMemory:
-		return `killed for want of memory: all ranks of a member share the template's "memory"`
+		return `OOM-killed: increase the template's "memory", which all ranks of a member share`
 	case m.Signal != 0:
 		return fmt.Sprintf("killed by signal %d", m.Signal)
 	default:
