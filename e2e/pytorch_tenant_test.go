@@ -1,0 +1,211 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func init() {
+	pytorchParts = append(pytorchParts,
+		part{"tenant bad overrides", 0, tenantBadOverrides},
+		part{"tenant logs in a shared lane", 1, tenantSharedLane},
+		part{"tenant program", 0, tenantProgram},
+		part{"tenant runner", 0, tenantRunner},
+	)
+}
+
+const allowAllOverrides = `allow_overrides = ["command", "args", "env", "files"]`
+
+// tenantUser has a tenant token and nothing else.
+type tenantUser struct {
+	c    *testCluster
+	name string
+	api  *client.Client
+}
+
+func (c *testCluster) tenantUser(name string) tenantUser {
+	file := filepath.Join(c.dir, name)
+	c.run("gangd", "token", "create", "-tenant", name, "-out", file)
+	token, err := os.ReadFile(file)
+	must(c.t, err)
+	api, err := client.New(client.Config{Address: c.gangd, Token: strings.TrimSpace(string(token))})
+	must(c.t, err)
+	return tenantUser{c, name, api}
+}
+
+func (u tenantUser) run(args ...string) string {
+	u.c.t.Helper()
+	out, err := u.c.as(u.name, args...)
+	must(u.c.t, err)
+	return out
+}
+
+func (u tenantUser) submit(attributes string) string {
+	u.c.t.Helper()
+	file := u.c.write(u.name+".hcl", fmt.Sprintf("gang %q {\n%s\n}\n", u.name, attributes))
+	return strings.TrimSpace(u.run("submit", "-detach", file))
+}
+
+// unprivilegedUser returns an account that tasks can run as, and lets it reach its task directory.
+func (c *testCluster) unprivilegedUser() string {
+	if os.Geteuid() == 0 {
+		must(c.t, os.Chmod(filepath.Dir(c.dir), 0o711))
+		return "nobody"
+	}
+	return fmt.Sprint(os.Geteuid())
+}
+
+// tenantTemplate registers a template whose command is Python.
+func (c *testCluster) tenantTemplate(name, account, config string, args ...string) {
+	c.template(name, append([]string{}, args...),
+		`driver = "gang"`, fmt.Sprintf("driver = \"gang\"\nuser = %q", account),
+		"= var.command", fmt.Sprintf("= %q\nready_timeout = \"5m\"\n%s", torchPython(c.t), config))
+}
+
+func wantOutput(t *testing.T, output string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(output, part) {
+			t.Errorf("missing %q in:\n%.4000s", part, output)
+		}
+	}
+}
+
+// tenantProgram runs uploaded PyTorch code on two nodes. Rank 1 fails first, and rank 0 exits first.
+func tenantProgram(t *testing.T, c *testCluster) {
+	u := c.tenantUser("engineer")
+	c.tenantTemplate("own-program", c.unprivilegedUser(), "protocol = \"none\"\n"+allowAllOverrides)
+	c.write("value.txt", "21")
+	id := u.submit(fmt.Sprintf(`
+		template      = "own-program"
+		gpus          = 2
+		gpus_per_node = 1
+		infra_retries = 0
+		args          = ["main.py", "a b; $(id) *", "$${RANK}"]
+		env           = { FAILING_RANK = 1, GLOO_SOCKET_IFNAME = "lo" }
+		files         = { "main.py" = "%s/e2e/testdata/tenant/allreduce.py", "data/value.txt" = "value.txt" }`, c.root))
+	ended := c.reaches(gang.ID(id), 3*patience, gang.Failed)
+	wantOutput(t, u.run("status", id), "ValueError: empty batch", `main.py", line`)
+	if f, err := u.api.Failure(t.Context(), id, 0); err != nil || f.Rank != 1 {
+		t.Errorf("first failure: %+v, %v; want rank 1", f, err)
+	}
+
+	for _, m := range ended.EndedAttempt().Members {
+		c.eventually(patience, "Nomad has collected the allocation", func() string {
+			must(t, c.nomad.System().GarbageCollect())
+			if _, _, err := c.nomad.Allocations().Info(m.Allocation, nil); err == nil {
+				return m.Allocation + " still exists"
+			}
+			return ""
+		})
+	}
+	line := "rank %d | total=42 root=False args=['a b; $(id) *', '%[1]d']"
+	wantOutput(t, u.run("logs", id), fmt.Sprintf(line, 0), fmt.Sprintf(line, 1))
+	one := u.run("logs", "-rank", "1", "-attempt", "1", id)
+	if wantOutput(t, one, fmt.Sprintf(line, 1)); strings.Contains(one, "rank 0 |") {
+		t.Errorf("-rank 1 shows rank 0:\n%s", one)
+	}
+}
+
+// tenantSharedLane runs the gangs of two tenants back to back in the same runner processes.
+func tenantSharedLane(t *testing.T, c *testCluster) {
+	c.tenantTemplate("echo", "", fmt.Sprintf("env {\nPYTHONPATH = \"%s/jobspecs/wan\"\n}", c.root), "-B", c.root+"/e2e/testdata/tenant/echo.py")
+	users := []tenantUser{c.tenantUser("apple"), c.tenantUser("banana")}
+	var ids []string
+	for _, u := range users {
+		ids = append(ids, u.submit(fmt.Sprintf("template = \"echo\"\ngpus = 8\nparams = { words = %q, until = \"%s/go-on\" }", u.name, c.dir)))
+	}
+	followed := users[0].follow(ids[0], "rank 7 | begin apple", func() { c.write("go-on", "") })
+	var lanes []gang.LaneID
+	for i, u := range users {
+		lanes = append(lanes, c.reaches(gang.ID(ids[i]), patience, gang.Succeeded).Members[0].Lane)
+		logs := u.run("logs", ids[i])
+		if own, other := strings.Count(logs, u.name), strings.Count(logs, users[1-i].name); own != 8*2002 || other != 0 {
+			t.Errorf("%s sees %d of its own lines and %d of the other tenant's", u.name, own, other)
+		}
+		if i == 0 && followed != logs {
+			t.Errorf("logs -f printed %d bytes, and logs %d", len(followed), len(logs))
+		}
+		if _, err := u.api.LogPage(t.Context(), ids[1-i], client.LogQuery{}); client.ErrorCode(err) != client.CodeNotFound {
+			t.Errorf("%s requests the other tenant's logs: %v", u.name, err)
+		}
+	}
+	if lanes[0] != lanes[1] {
+		t.Errorf("the gangs ran in different lanes: %v", lanes)
+	}
+}
+
+// follow returns the output of gangd logs -f, and calls then when the marker appears.
+func (u tenantUser) follow(id, marker string, then func()) string {
+	ctx, cancel := context.WithTimeout(u.c.t.Context(), 3*patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, filepath.Join(u.c.root, ".bin/gangd"), "logs", "-f", id)
+	cmd.Env = []string{"GANGD_ADDR=" + u.c.gangd, "GANGD_TOKEN_FILE=" + filepath.Join(u.c.dir, u.name)}
+	stdout, err := cmd.StdoutPipe()
+	must(u.c.t, err)
+	must(u.c.t, cmd.Start())
+	var all strings.Builder
+	for lines := bufio.NewScanner(stdout); lines.Scan(); {
+		if fmt.Fprintln(&all, lines.Text()); lines.Text() == marker {
+			then()
+		}
+	}
+	must(u.c.t, cmd.Wait())
+	return all.String()
+}
+
+// tenantRunner uploads a resident runner. Each gang gets a new lane, and startup errors are logged.
+func tenantRunner(t *testing.T, c *testCluster) {
+	u := c.tenantUser("author")
+	c.tenantTemplate("own-runner", c.unprivilegedUser(), allowAllOverrides)
+	const common = "template = \"own-runner\"\ngpus = 1\ninfra_retries = 0\n"
+	good := u.submit(common + fmt.Sprintf(`
+		args   = ["echo.py"]
+		files  = { "echo.py" = "%s/e2e/testdata/tenant/echo.py", "gangrun.py" = "%[1]s/jobspecs/wan/gangrun.py" }
+		params = { words = "uploaded", until = "." }`, c.root))
+	lane := c.reaches(gang.ID(good), patience, gang.Succeeded).Members[0].Lane
+	wantOutput(t, u.run("logs", good), "rank 0 | end uploaded")
+
+	bad := u.submit(common + `args = ["-c", "import no_such_module"]`)
+	if c.reaches(gang.ID(bad), patience, gang.Failed).Members[0].Lane == lane {
+		t.Error("a lane that ran a tenant's code was reused")
+	}
+	wantOutput(t, u.run("logs", "-failure", bad), "Traceback", "ModuleNotFoundError")
+}
+
+// tenantBadOverrides checks that each mistake is reported once, without a retry.
+func tenantBadOverrides(t *testing.T, c *testCluster) {
+	u := c.tenantUser("careless")
+	c.tenantTemplate("open", c.unprivilegedUser(), "protocol = \"none\"\n"+allowAllOverrides)
+	c.tenantTemplate("as-root", "root", allowAllOverrides)
+	defer c.run("nomad", "job", "stop", "-purge", "-detach", "as-root")
+	for field, request := range map[string]client.GangRequest{
+		"command":  {Template: "ddim", Command: "true"},
+		"template": {Template: "as-root", Command: "true"},
+		"reuse":    {Template: "open", Command: "true", Reuse: "any"},
+		"env":      {Template: "open", Env: map[string]string{"RANK": "0"}},
+	} {
+		request.Name, request.GPUs = "refused", 1
+		_, err := u.api.Submit(t.Context(), request)
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != client.CodeRefused || e.Param == nil || *e.Param != field {
+			t.Errorf("got %v, want a refusal of %s", err, field)
+		}
+	}
+	c.write("no-shebang", "echo only a shell would run this\n")
+	for _, command := range []string{"no-such-program", "./no-shebang"} {
+		id := u.submit(fmt.Sprintf("template = \"open\"\ngpus = 1\nfiles = [\"no-shebang\"]\ncommand = %q", command))
+		if g := c.reaches(gang.ID(id), patience, gang.Failed); g.Attempt != 1 || !strings.Contains(g.Why, "bad_input") {
+			t.Errorf("%s: failed in attempt %d: %s", command, g.Attempt, g.Why)
+		}
+	}
+}
