@@ -53,6 +53,7 @@ type ErrorDetail struct {
 	Param   *string `json:"param" jsonschema:"The invalid field or parameter, if any"`
 	Code    string  `json:"code" jsonschema:"Stable machine-readable code"`
 	Gang    string  `json:"gang,omitempty" jsonschema:"Name of the rejected gang in a submission"`
+	Refusal string  `json:"refusal,omitempty" jsonschema:"With code refused, if the scheduler rejected the gang: unknown_tier, unknown_level, unschedulable, over_quota or too_many_tenants"`
 }
 
 // Error is an error response from an agent.

@@ -47,4 +47,18 @@ const (
 	WaitGPUModel    WaitCode = "gpu_model"           // too few of one suitable model
 	WaitTopology    WaitCode = "topology"            // too few in one required domain
 	WaitFragmented  WaitCode = "fragmented"          // too few on individual nodes
+	WaitWarmLane    WaitCode = "warm_lane"           // waiting for lanes that have its model loaded
 )
+
+// WaitReason explains why a gang is pending. For a tenant token, it omits the
+// gangs of other tenants.
+type WaitReason struct {
+	Code             WaitCode `json:"code"`
+	Detail           string   `json:"detail" jsonschema:"Human-readable cause"`
+	BlockedBy        string   `json:"blocked_by,omitempty" jsonschema:"Gang ahead in the queue that an immediate start would delay; hidden from other tenants"`
+	Victims          []string `json:"victims,omitempty" jsonschema:"Gangs being preempted for this one; hidden from other tenants"`
+	Model            string   `json:"model,omitempty" jsonschema:"With warm_lane: the model that is already loaded"`
+	SavesMillis      int64    `json:"saves_ms,omitempty" jsonschema:"With warm_lane: the load time that waiting avoids"`
+	StartsInMillis   int64    `json:"starts_in_ms,omitempty" jsonschema:"Time until the reserved start"`
+	PreemptsInMillis int64    `json:"preempts_in_ms,omitempty" jsonschema:"Time until preemption may allow an earlier start"`
+}

@@ -38,6 +38,7 @@ type Gang struct {
 	Spec              *Spec             `json:"spec,omitempty"`
 	Code              WaitCode          `json:"code,omitempty" jsonschema:"Why the gang is pending, as a stable code"`
 	Reason            string            `json:"reason,omitempty" jsonschema:"Why the gang is pending, as human-readable text"`
+	Wait              *WaitReason       `json:"wait,omitempty" jsonschema:"Why the gang is pending, in structured form"`
 	Position          int               `json:"position,omitempty" jsonschema:"Queue position, starting at 1"`
 	Progress          *Progress         `json:"progress,omitempty"`
 	Lanes             []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`

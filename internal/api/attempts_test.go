@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -249,42 +248,6 @@ func TestReorderingBeforeAnotherTenantsGang(t *testing.T) {
 	if status, body := a.call(t, a.acme, "POST", path, `{"to": "first"}`); status != 200 {
 		t.Errorf("its own: %d %s", status, body)
 	}
-}
-
-// Sentences and attempts name no gang of another tenant, also one that is forgotten; what a
-// runner said stays.
-func TestExplanationsNameNobodyElse(t *testing.T) {
-	a := newGuarded(t)
-	g := &a.gangs[0]
-	g.Reason = "waits behind theirs-00000000 (production), which is first in the order; stopping: theirs-00000000, ours-00000000"
-	g.Why = "preempted, to make room for gang forgotten-11111111 (tier interactive, 8 GPUs)"
-	attempts := []gang.Attempt{{N: 1, For: "forgotten-11111111", Why: g.Why}, {N: 2, For: theirs}, {N: 3, For: ours, Why: "rank 3: cannot read model-00000001.safetensors"}}
-	g.Attempts = slices.Clone(attempts)
-	for _, path := range []string{"", "/" + string(ours), "/" + string(ours) + "/explain"} {
-		status, body := a.call(t, a.acme, "GET", "/v1/gangs"+path, "")
-		if status != 200 || strings.Contains(body, "theirs") || strings.Contains(body, "forgotten") {
-			t.Errorf("%q: %d %s", path, status, body)
-		}
-		for _, want := range []string{"waits behind another gang (production)", "stopping: another gang, ours-00000000", "room for another gang (tier interactive", "model-00000001.safetensors"} {
-			if !strings.Contains(body, want) {
-				t.Errorf("%q: %q is not in %s", path, want, body)
-			}
-		}
-	}
-	if !slices.EqualFunc(g.Attempts, attempts, func(a, b gang.Attempt) bool { return a.For == b.For && a.Why == b.Why }) {
-		t.Errorf("the record itself was changed: %+v", g.Attempts)
-	}
-	go func() { a.watch <- *g }()
-	events, _ := a.open(t, a.acme, ours)
-	for lines := bufio.NewScanner(events.Body); lines.Scan(); {
-		if text := lines.Text(); strings.HasPrefix(text, "data:") {
-			if strings.Contains(text, "theirs") || !strings.Contains(text, another) {
-				t.Errorf("events: %s", text)
-			}
-			return
-		}
-	}
-	t.Error("no event came")
 }
 
 // open follows a gang.

@@ -1,9 +1,11 @@
 package api
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // The CLI's golden tests cover the other client methods against this server.
@@ -30,6 +32,11 @@ func TestClientSubmitsAndLists(t *testing.T) {
 	list, err := c.Gangs(ctx, client.GangFilter{State: client.Queued, Tenant: "acme", Prefix: "sea", Limit: 5})
 	if err != nil || list.Total != 1 || list.Gangs[0].ID != accepted.Gangs[0].ID {
 		t.Errorf("Gangs: %+v, %v", list, err)
+	}
+	a.fail = gang.OverQuota.Refuse("gpus", "too many")
+	_, err = c.Submit(ctx, client.GangRequest{Name: "sea", Template: "ddim", GPUs: 8})
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != client.CodeRefused || e.Refusal != string(gang.OverQuota) || e.RequestID == "" {
+		t.Errorf("Submit over quota: %#v", err)
 	}
 	if _, err := c.Cluster(ctx); client.ErrorCode(err) != client.CodeForbidden {
 		t.Errorf("Cluster as a tenant: %v", err)

@@ -64,6 +64,7 @@ func GangView(g gang.Status) client.Gang {
 		Spec:              viewOptional(g.Spec, specView),
 		Code:              client.WaitCode(g.Code),
 		Reason:            g.Reason,
+		Wait:              viewOptional(g.Wait, waitView),
 		Position:          g.Position,
 		Progress:          viewOptional(g.Progress, progressView),
 		Lanes:             viewAll(g.Lanes, memberStatusView),
@@ -159,6 +160,14 @@ func attemptMemberView(m gang.AttemptMember) client.AttemptMember {
 
 func artifactView(a gang.Artifact) client.Artifact {
 	return client.Artifact{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType}
+}
+
+func waitView(r gang.WaitReason) client.WaitReason {
+	return client.WaitReason{
+		Code: client.WaitCode(r.Code), Detail: r.Detail, BlockedBy: string(r.BlockedBy),
+		Victims: viewAll(r.Victims, func(id gang.ID) string { return string(id) }),
+		Model:   r.Model, SavesMillis: r.SavesMillis, StartsInMillis: r.StartsInMillis, PreemptsInMillis: r.PreemptsInMillis,
+	}
 }
 
 func progressView(p gang.Progress) client.Progress {

@@ -22,6 +22,7 @@ type problem struct {
 	code    string
 	param   string
 	gang    string
+	refusal gang.RefusalCode
 	message string
 	// retryAfter is in seconds; 0 where a retry is of no use.
 	retryAfter int
@@ -53,7 +54,7 @@ func problemOf(err error) *problem {
 	case errors.As(err, &unreadable):
 		return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, param: unreadable.Field(), message: err.Error()}
 	case errors.As(err, &refused):
-		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeRefused, param: refused.Field, gang: refused.Gang, message: err.Error()}
+		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeRefused, param: refused.Field, gang: refused.Gang, refusal: refused.Code, message: err.Error()}
 	case errors.As(err, &tooLarge):
 		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
 			message: fmt.Sprintf("the request body exceeds %d bytes: put large inputs in the blob store, or split the submission", tooLarge.Limit)}
@@ -102,7 +103,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 func writeProblem(w http.ResponseWriter, p *problem) {
-	detail := client.ErrorDetail{Message: p.message, Type: "invalid_request_error", Code: p.code, Gang: p.gang}
+	detail := client.ErrorDetail{Message: p.message, Type: "invalid_request_error", Code: p.code, Gang: p.gang, Refusal: string(p.refusal)}
 	if p.status >= http.StatusInternalServerError {
 		detail.Type = "server_error"
 	}

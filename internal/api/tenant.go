@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
@@ -51,7 +49,7 @@ func (q tenantQueue) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Stat
 	if err != nil {
 		return nil, err
 	}
-	return q.veiled(ctx, accepted)
+	return q.redactAll(ctx, accepted)
 }
 
 // Gang implements Queue.
@@ -63,7 +61,7 @@ func (q tenantQueue) Gang(ctx context.Context, id gang.ID) (gang.Status, error) 
 	if g.Tenant != q.tenant {
 		return gang.Status{}, gang.ErrNotFound
 	}
-	return q.veil(ctx, g)
+	return q.redact(ctx, g)
 }
 
 // touch does something to a gang, if it is the tenant's.
@@ -75,7 +73,7 @@ func (q tenantQueue) touch(ctx context.Context, id gang.ID, do func() (gang.Stat
 	if err != nil {
 		return gang.Status{}, err
 	}
-	return q.veil(ctx, g)
+	return q.redact(ctx, g)
 }
 
 // Cancel implements Queue.
@@ -110,7 +108,7 @@ func (q tenantQueue) Gangs(ctx context.Context, want gang.Selection) ([]gang.Sta
 	if err != nil {
 		return nil, 0, err
 	}
-	found, err = q.veiled(ctx, found)
+	found, err = q.redactAll(ctx, found)
 	return found, total, err
 }
 
@@ -129,7 +127,7 @@ func (q tenantQueue) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, err
 			a.ID, a.Tenant = "", ""
 		}
 	}
-	out.Status, err = q.veil(ctx, out.Status)
+	out.Status, err = q.redact(ctx, out.Status)
 	return out, err
 }
 
@@ -153,7 +151,7 @@ func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 	go func() {
 		defer close(out)
 		for g := range changes {
-			g, err := q.veil(ctx, g)
+			g, err := q.redact(ctx, g)
 			if err != nil {
 				return // as where this agent can no longer tell
 			}
@@ -165,75 +163,4 @@ func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 		}
 	}()
 	return out, nil
-}
-
-func (q tenantQueue) veil(ctx context.Context, g gang.Status) (gang.Status, error) {
-	out, err := q.veiled(ctx, []gang.Status{g})
-	if err != nil {
-		return gang.Status{}, err
-	}
-	return out[0], nil
-}
-
-// mention is where a sentence may name a gang.
-var mention = regexp.MustCompile(`(\bgang )?\b[a-z0-9][a-z0-9-]*-[0-9a-v]{8}\b`)
-
-const another = "another gang"
-
-// veiled takes the names of others' gangs out of what is said of the tenant's own.
-func (q tenantQueue) veiled(ctx context.Context, gangs []gang.Status) ([]gang.Status, error) {
-	named := make(map[gang.ID]bool)
-	for _, g := range gangs {
-		for _, text := range sentences(&g) {
-			for _, m := range mention.FindAllString(*text, -1) {
-				named[gang.ID(strings.TrimPrefix(m, "gang "))] = true
-			}
-		}
-		for _, a := range g.Attempts {
-			named[a.For] = a.For != ""
-		}
-	}
-	delete(named, "")
-	if len(named) == 0 {
-		return gangs, nil
-	}
-	owners, err := q.all.Owners(ctx, named)
-	if err != nil {
-		return nil, err
-	}
-	// Of a gang that is forgotten nobody knows whose it was. What is called a gang is one;
-	// else it may be any word of a runner's.
-	hidden := func(id gang.ID, called bool) bool {
-		owner, known := owners[id]
-		return known && owner != q.tenant || !known && called
-	}
-	out := slices.Clone(gangs)
-	for i := range out {
-		g := &out[i]
-		g.Attempts = slices.Clone(g.Attempts) // they are the record's own
-		for _, text := range sentences(g) {
-			*text = mention.ReplaceAllStringFunc(*text, func(m string) string {
-				id, called := strings.CutPrefix(m, "gang ")
-				if gang.ID(id) != g.ID && hidden(gang.ID(id), called) {
-					return another
-				}
-				return m
-			})
-		}
-		for j := range g.Attempts {
-			if a := &g.Attempts[j]; a.For != "" && hidden(a.For, true) {
-				a.For = ""
-			}
-		}
-	}
-	return out, nil
-}
-
-// sentences are those of a status that gangd makes, or a runner.
-func sentences(g *gang.Status) []*string {
-	out := []*string{&g.Why, &g.Reason}
-	for i := range g.Attempts {
-		out = append(out, &g.Attempts[i].Why)
-	}
-	return out
 }

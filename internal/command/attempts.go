@@ -14,14 +14,14 @@ func (t *terminal) attemptTable(g client.Gang) string {
 	if len(g.Attempts) == 0 || len(g.Attempts) == 1 && g.Attempts[0].Why == "" {
 		return ""
 	}
-	rows := [][]string{{"Attempt", "Placed", "Duration", "Member", "Node", "Allocation", "Outcome"}}
+	rows := [][]string{{"Attempt", "Placed", "Duration", "Member", "Node", "Allocation", "Stopped for", "Outcome"}}
 	for _, a := range g.Attempts {
 		row := []string{
 			fmt.Sprint(a.N), millis(a.Decided).Format("2006-01-02 15:04:05 UTC"),
-			duration(time.Duration(a.Ended-a.Decided) * time.Millisecond), "", "", "", a.Why,
+			duration(time.Duration(a.Ended-a.Decided) * time.Millisecond), "", "", "", a.For, a.Why,
 		}
 		if a.Why == "" {
-			row[6] = "completed"
+			row[7] = "completed"
 		}
 		if len(a.Members) > 0 {
 			m := a.Members[0]

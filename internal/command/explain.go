@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -49,8 +50,10 @@ func explainCommand(t *terminal) *command {
 
 func (t *terminal) showOutlook(o client.Explanation) {
 	fmt.Fprintln(t.out, clean(t.verdict(o)))
+	wait := cmp.Or(o.Wait, new(client.WaitReason))
 	t.section("Queue", keyValues([][2]string{
 		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Expected start", t.ahead(o.Starts)},
+		{"Blocked by", wait.BlockedBy}, {"Preempting", strings.Join(wait.Victims, ", ")},
 	}))
 	if len(o.Ahead) > 0 {
 		rows := [][]string{{"Gang ahead", "Tier", "Tenant", "GPUs", "Code"}}

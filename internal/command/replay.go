@@ -243,11 +243,12 @@ func atMillis(at time.Time) int64 {
 func (t *terminal) explainReplayed(e *scheduler.Engine, id gang.ID, history [][]string) {
 	x := e.Explainer(t.now())
 	o := gang.Outlook{Status: gang.Status{Record: gang.Record{ID: id, State: gang.Running}}}
-	code, reason, place, waits := x.Explain(id)
+	reason, place, waits := x.Reason(id)
 	starts, ends, protected := e.Expect(id, t.now())
 	switch {
 	case waits:
-		o.State, o.Code, o.Reason, o.Position = gang.Queued, code, reason, place
+		o.State, o.Position = gang.Queued, place
+		o.SetWait(reason)
 		o.Ahead, o.Waiting = x.Ahead(id, gang.MaxAhead)
 		o.Starts = atMillis(starts)
 	case !ends.IsZero():

@@ -180,7 +180,7 @@ func (c *Core) openWhenFree(l *lane) {
 			}
 			o.blocks = append(o.blocks, l)
 			l.behind++
-			c.closeIdle(o, fmt.Sprintf("GPUs are needed for gang %s", l.rec.Gang))
+			c.closeIdle(o, "GPUs are needed for another gang")
 		}
 	}
 	if l.behind == 0 {
@@ -193,7 +193,7 @@ func (c *Core) openWhenFree(l *lane) {
 func (c *Core) makeRoom(l *lane) {
 	for _, o := range c.lanes.all() {
 		if o.rec.Node == l.rec.Node {
-			c.closeIdle(o, fmt.Sprintf("CPU and memory are needed for gang %s", l.rec.Gang))
+			c.closeIdle(o, "CPU and memory are needed for another gang")
 		}
 	}
 }

@@ -63,7 +63,7 @@ func TestAGangMakesRoomForAnother(t *testing.T) {
 	if rec.Failures != 0 || rec.Attempt != 2 || first.Cause != "preempted" || first.For != high || first.LostGPUMillis < 16_000 {
 		t.Errorf("failures %d, attempt %d, the first one is kept as %+v", rec.Failures, rec.Attempt, first)
 	}
-	if !mentions(first.Why, string(high), "interactive", "8 GPUs") {
+	if !mentions(first.Why, "interactive", "8 GPUs") || mentions(first.Why, string(high)) {
 		t.Errorf("why = %q", first.Why)
 	}
 	w.until(2, "nothing left", func() bool { return w.core.lanes.count() == 0 })

@@ -56,7 +56,7 @@ func (c *Core) endedInPart(g *entry) bool {
 // Neither can be trusted with its GPUs: the lane ends, and the gang that should have it starts
 // anew.
 func (c *Core) runsAnother(l *lane, runs Run) {
-	why := fmt.Sprintf("lane %s on %s is running attempt %d of gang %s, which does not match its record in Consul", l.rec.ID, c.nodes.Name(l.rec.Node), runs.Attempt, runs.Gang)
+	why := fmt.Sprintf("lane %s on %s is running an attempt that does not match its record in Consul", l.rec.ID, c.nodes.Name(l.rec.Node))
 	c.note("closing a lane that is running an unexpected gang", "lane", l.rec.ID, "gang", l.rec.Gang, "runs", runs.Gang, "attempt", runs.Attempt)
 	l.doomed = true
 	c.act(RefuseLane{l.keeper(), why})

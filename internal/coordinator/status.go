@@ -82,12 +82,15 @@ func (v View) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.S
 	}
 	switch {
 	case g.rec.State == gang.Queued && !v.core.deciding():
-		s.Code, s.Reason = gang.CodeNotReconciled, "the new leader is still reconciling cluster state"
+		s.SetWait(gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
 	case g.rec.State == gang.Queued && !g.inEngine:
-		s.Code = gang.CodeBackoff
-		s.Reason = fmt.Sprintf("backing off until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
+		detail := fmt.Sprintf("backing off until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
+		s.SetWait(gang.WaitReason{Code: gang.CodeBackoff, Detail: detail})
 	case g.rec.State == gang.Queued:
-		s.Code, s.Reason, s.Position, _ = reasons.Explain(g.rec.ID)
+		if reason, position, waits := reasons.Reason(g.rec.ID); waits {
+			s.SetWait(reason)
+			s.Position = position
+		}
 	}
 	if g.rec.State.Placed() {
 		p := g.progress

@@ -70,7 +70,8 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 		why = "preempted"
 	}
 	if by := c.gangs.get(d.For); by != nil {
-		why += fmt.Sprintf(", to free GPUs for gang %s (tier %s, %d GPUs)", d.For, by.rec.Tier, by.rec.GPUs)
+		// Tenants read this text, so the ID goes in Attempt.For, where it can be redacted.
+		why += fmt.Sprintf(", to free GPUs for another gang (tier %s, %d GPUs)", by.rec.Tier, by.rec.GPUs)
 	}
 	return why
 }

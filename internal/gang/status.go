@@ -56,6 +56,8 @@ type Status struct {
 	// Code and Reason say why it waits; empty unless it does.
 	Code   Code   `json:"code,omitempty"`
 	Reason string `json:"reason,omitempty"`
+	// Wait is the structured form of Code and Reason. Set all three with SetWait.
+	Wait *WaitReason `json:"wait,omitempty"`
 	// Position is its place in the queue, from 1; 0 when it does not wait.
 	Position int            `json:"position,omitempty"`
 	Progress *Progress      `json:"progress,omitempty"`
@@ -63,6 +65,9 @@ type Status struct {
 	// AvoidNames are the names of the nodes of Avoid, in the same order.
 	AvoidNames []string `json:"avoid_names,omitempty"`
 }
+
+// SetWait records why the gang is pending.
+func (s *Status) SetWait(r WaitReason) { s.Wait, s.Code, s.Reason = &r, r.Code, r.String() }
 
 // Selection says which gangs a list is to hold.
 type Selection struct {
