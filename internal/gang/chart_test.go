@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-var rewrite = flag.Bool("update", false, "rewrite the state charts in ARCHITECTURE.md")
+var rewrite = flag.Bool("update", false, "rewrite the state charts in docs/states.md")
 
 // The charts that people read are those of the tables that the code obeys.
-func TestChartsInArchitecture(t *testing.T) {
-	const file = "../../ARCHITECTURE.md"
+func TestStateCharts(t *testing.T) {
+	const file = "../../docs/states.md"
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ const (
 var ErrIllegalTransition = errors.New("illegal transition")
 
 // transitions is the only place where the life of a gang is laid down. The
-// chart in ARCHITECTURE.md is made from it.
+// chart in docs/states.md is made from it.
 var transitions = Table[State]{
 	{Queued, []State{Reserved, Launching, Stopping, Failed, Cancelled}},
 	{Reserved, []State{Queued, Launching, Stopping, Failed, Cancelled}},

@@ -28,7 +28,7 @@ const (
 )
 
 // transitions is the only place where the life of a video is laid down. The chart in
-// ARCHITECTURE.md is made from it.
+// docs/states.md is made from it.
 var transitions = gang.Table[State]{
 	{From: Queued, To: []State{Moderating, Failed, Cancelled, Expired}},
 	{From: Moderating, To: []State{Scheduled, Failed, Cancelled, Rejected, Expired}},

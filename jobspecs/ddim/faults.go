@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// faults let tests of the scheduler break a run as they want. The README tells what each does.
+// faults let tests of the scheduler break a run as they want. See docs/reference-runner.md.
 type faults struct {
 	// Between two steps, once.
 	Fail   *fault `json:"fail"`

@@ -125,7 +125,7 @@ func (f Facts) nodes() (out []Finding) {
 		}
 		switch n.State {
 		case cluster.NodeUnknown, cluster.NodeSilent, cluster.NodeDown, cluster.NodeFull:
-			add(fmt.Sprintf("it is %s: %s", n.State, n.Why), "see what the README says of such nodes under \"When something is wrong\"")
+			add(fmt.Sprintf("it is %s: %s", n.State, n.Why), "see the node states in docs/troubleshooting.md")
 		}
 		if n.Plugin != "" && n.Plugin != f.Version {
 			add(fmt.Sprintf("its plugins are of version %s, and gangd of %s", n.Plugin, f.Version), "put the plugins of gangd's version there, and restart its Nomad agent; gangs run on")
