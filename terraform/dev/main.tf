@@ -98,7 +98,7 @@ locals {
       consul_address = "http://${local.consul_http}"
       nomad_address  = "http://${local.servers[i % var.servers].address}"
       node_pool      = coalesce(var.node_pool, "default")
-      blob_dir       = local.blob_dir
+      blob_url       = coalesce(var.blob_url, "file://${local.blob_dir}")
       ready_timeout  = var.ready_timeout
       lane_idle      = var.lane_idle
       protected      = var.protected

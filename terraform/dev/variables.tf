@@ -153,6 +153,12 @@ variable "keep_data" {
   default     = false
 }
 
+variable "blob_url" {
+  description = "URL of a blob store to use instead of blob_dir, such as s3://bucket?region=us-east-1."
+  type        = string
+  default     = null
+}
+
 variable "blob_dir" {
   description = "The blob store: checkpoints and videos. Never removed. Null: .dev/blob of the repository."
   type        = string
