@@ -28,7 +28,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// What people try who have no right to it. SECURITY.md lists the attempts with their tests.
+// What people try who have no right to it. SECURITY.md has the threat model.
 
 const (
 	ours   = gang.ID("ours-00000000")

@@ -131,7 +131,7 @@ variable "node_memory_mib" {
 }
 
 variable "base_port" {
-  description = "First of the 200 ports that all others are derived from (the map is in README.md). Clusters side by side need bases 200 apart."
+  description = "First of the 200 ports that all others are derived from (the map is in docs/dev-cluster.md). Clusters side by side need bases 200 apart."
   type        = number
   default     = 4600
 
