@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"reflect"
 	"testing"
 	"time"
 
@@ -92,7 +93,7 @@ func TestTheFirstResultOfAGangStands(t *testing.T) {
 	again, others := first, first
 	again.Attempt, others.Gang = 2, "b-00000000"
 	for _, m := range []coordinator.Manifest{first, first, again} {
-		if stands, err := (publisher{store}).Publish(t.Context(), key, m); stands != first || err != nil {
+		if stands, err := (publisher{store}).Publish(t.Context(), key, m); !reflect.DeepEqual(stands, first) || err != nil {
 			t.Errorf("after %+v there is %+v, %v", m, stands, err)
 		}
 	}
