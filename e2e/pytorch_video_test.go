@@ -24,7 +24,7 @@ const (
 	// minWanRun is how long a render must last for a test to disturb it.
 	minWanRun = 5 * time.Second
 	// minWanPSNR is the tolerance across world sizes, in dB. Matrix products of other shapes
-	// round differently, and H.264 amplifies a single changed pixel.
+	// may round differently, which H.264 amplifies to about 37 dB. Another seed gives about 29 dB.
 	minWanPSNR = 35
 )
 
