@@ -85,6 +85,7 @@ func TestLanes(t *testing.T) {
 	c.tell(t,
 		part{"are warm", 1, warmLanes},
 		part{"of gangs of tenants", 0, tokens},
+		part{"are preempted across tenants", 1, preemptionAcrossTenants},
 		part{"of gangs that are cancelled", 2, cancelled},
 		part{"of gangs that are disturbed", 0, lives},
 		part{"of videos", 0, videos(moderation)})
