@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
 // Each worker below a launcher is signalled, and the launcher is not. One worker keeps
@@ -27,5 +29,18 @@ func TestCheckpointWaitsForEveryWorkerOfALauncher(t *testing.T) {
 		if f.Bytes == 0 {
 			t.Errorf("%s of rank %d was saved before it was complete", f.Path, f.Rank)
 		}
+	}
+}
+
+// Ranks that share a signal with their peers can save and exit before their own arrives.
+func TestSaveThatPrecedesTheSignalCounts(t *testing.T) {
+	l := newLab(t)
+	c := l.script("early", `trap 'exit 0' USR1; echo 7 > "$GANGD_CHECKPOINT_DIR/state"; echo up; while :; do sleep 0.05; done`)
+	l.running(c, "")
+	eventually(t, "both ranks are up", func() bool { return strings.Count(l.output(c.ID), "| up") == 2 })
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Hold: true, Barrier: true}}})
+	status := l.await("that the ranks exited", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetExited() }).GetSaveStatus()
+	if !status.Written || status.Waiting != "" {
+		t.Errorf("status: %v", status)
 	}
 }

@@ -43,13 +43,14 @@ type collection struct {
 	dirs     []*savedir.Dir
 	children []*process.Child
 	workers  [][]process.Ref
+	exited   []bool
 	reported SaveObserved
 }
 
 // beginCollect starts a collection in the background.
 func (r *ranks) beginCollect(ctx context.Context, a Collect) {
 	r.collector.release = make(chan struct{})
-	c := &collection{Collect: a, ranks: r, settings: checkpointSettings(r.cfg), release: r.collector.release, workers: make([][]process.Ref, r.cfg.Ranks())}
+	c := &collection{Collect: a, ranks: r, settings: checkpointSettings(r.cfg), release: r.collector.release, exited: make([]bool, r.cfg.Ranks())}
 	r.mu.Lock()
 	for local := range r.cfg.Ranks() {
 		c.children = append(c.children, r.children[local])
@@ -72,10 +73,7 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) (err error
 		return err
 	}
 	defer c.root.Close()
-	if err := c.awaitIdle(ctx); err != nil {
-		return err
-	}
-	if err := c.signal(); err != nil {
+	if err := c.signal(ctx); err != nil {
 		return err
 	}
 	if err := c.awaitComplete(ctx); err != nil {
@@ -95,17 +93,20 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) (err error
 
 func (c *collection) rank(local int) int { return int(c.Run.GetFirstRank()) + local }
 
-func (c *collection) exited(local int) bool {
-	select {
-	case <-c.children[local].Done():
-		return true
-	default:
-		return false
+// noteExits precedes each scan, so that the files of an exited rank are seen in their final state.
+func (c *collection) noteExits() {
+	for local, child := range c.children {
+		select {
+		case <-child.Done():
+			c.exited[local] = true
+		default:
+		}
 	}
 }
 
 // scan reads all directories, and names a file that is being written, if any.
 func (c *collection) scan() (busy string, err error) {
+	c.noteExits()
 	now := time.Now()
 	open := sync.OnceValue(func() map[string]bool { return process.OpenForWriting(c.ranks.remaining()) })
 	isOpen := func(path string) bool {
@@ -154,7 +155,7 @@ func (c *collection) awaitIdle(ctx context.Context) error {
 }
 
 // signal sends the signal to the workers of all ranks, or to none.
-func (c *collection) signal() error {
+func (c *collection) signal(ctx context.Context) error {
 	signal := c.Signal
 	err := c.findWorkers(signal)
 	if (err != nil || signal == 0) && c.Fallback != 0 && c.findWorkers(c.Fallback) == nil {
@@ -162,6 +163,12 @@ func (c *collection) signal() error {
 	}
 	if err != nil {
 		return err
+	}
+	if err := c.awaitIdle(ctx); err != nil {
+		return err
+	}
+	if c.findWorkers(signal) != nil {
+		return nil // a peer's signal has meanwhile made the program save and shut down
 	}
 	for local, workers := range c.workers {
 		if len(workers) > 0 {
@@ -177,9 +184,10 @@ func (c *collection) signal() error {
 }
 
 func (c *collection) findWorkers(signal syscall.Signal) error {
+	c.noteExits()
 	found := make([][]process.Ref, len(c.children))
 	for local, child := range c.children {
-		if signal == 0 || c.exited(local) {
+		if signal == 0 || c.exited[local] {
 			continue
 		}
 		var err error
@@ -225,8 +233,11 @@ func (c *collection) status() SaveObserved {
 	everyRankWrites := !c.Barrier || c.settings.Layout == taskconfig.LayoutAuto && slices.ContainsFunc(c.dirs[1:], (*savedir.Dir).Written)
 	all := SaveObserved{Exited: true}
 	for local, dir := range c.dirs {
+		if c.exited[local] && !dir.Written() {
+			dir.WithdrawRequest() // it may have answered a peer's signal before it got ours
+		}
 		s := dir.Status(everyRankWrites)
-		if !c.exited(local) {
+		if !c.exited[local] {
 			all.Exited, all.Linger = false, max(all.Linger, s.Linger)
 			if len(c.workers[local]) > 1 && slices.ContainsFunc(c.workers[local], func(w process.Ref) bool { return !w.Alive() }) {
 				s.Waiting = "a worker has exited and its launcher has not" // it may have crashed in mid-write

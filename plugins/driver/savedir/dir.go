@@ -36,9 +36,10 @@ type Dir struct {
 	// previous describes the last save: nil if there was none, empty if this rank wrote nothing.
 	previous shape
 
-	baseline, current listing
-	changedAt         time.Time
-	lastChanged       string
+	// The directory at the last snapshot, at the start of this save, and at the last scan.
+	saved, baseline, current listing
+	changedAt                time.Time
+	lastChanged              string
 	// workers is how many processes were signalled for this save.
 	workers int
 }
@@ -90,6 +91,9 @@ func (d *Dir) Busy(now time.Time, isOpen func(string) bool) string {
 // Request notes that so many workers are about to be signalled: only later
 // changes answer it. Without a request, all changes since the last snapshot count.
 func (d *Dir) Request(workers int) { d.baseline, d.workers = d.current, workers }
+
+// WithdrawRequest makes all changes since the last snapshot count again.
+func (d *Dir) WithdrawRequest() { d.baseline = d.saved }
 
 // Written reports whether the rank has completed a file in this save.
 func (d *Dir) Written() bool { return len(d.written()) > 0 }

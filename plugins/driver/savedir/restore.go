@@ -173,7 +173,7 @@ func (d *Dir) track(root *os.Root, plan Plan) error {
 		}
 	}
 	d.current, err = d.list(root)
-	d.baseline = d.current
+	d.saved, d.baseline = d.current, d.current
 	if plan.sameWorld {
 		d.previous = shapeOf(slices.Collect(maps.Keys(d.current)))
 	}

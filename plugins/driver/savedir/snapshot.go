@@ -53,7 +53,8 @@ func (d *Dir) Snapshot(root *os.Root) (*Snapshot, error) {
 	}
 	d.superseded = maps.Clone(d.current)
 	maps.DeleteFunc(d.superseded, func(name string, v version) bool { return s.pinned[name] == v })
-	d.baseline, d.previous, d.workers = d.current, shapeOf(s.written), 0
+	d.saved, d.baseline = d.current, d.current
+	d.previous, d.workers = shapeOf(s.written), 0
 	return s, nil
 }
 

@@ -1,0 +1,141 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func init() { pytorchParts = append(pytorchParts, part{"training", 0, training}) }
+
+// trainingPatience allows for many PyTorch processes starting on few cores.
+const trainingPatience = 8 * time.Minute
+
+// trainingCase is one of the concurrent subtests of training.
+type trainingCase struct {
+	*testCluster
+	// preempt blocks until one gang has displaced those of all cases.
+	preempt func()
+}
+
+// training runs programs with protocol "none". They mostly sleep, so all run at once: first
+// those that are preempted, which fit into the cluster together, and after that the others.
+func training(t *testing.T, c *testCluster) {
+	c.shellTemplate("train-urgent", "true", "")
+	var ready, done sync.WaitGroup
+	preempted := make(chan struct{})
+	defer done.Wait()
+	release := sync.OnceFunc(func() { close(preempted) })
+	defer release()
+	begin := func(name string, run func(trainingCase), arrive func()) {
+		done.Go(func() {
+			defer arrive() // also if the case fails or is filtered out
+			t.Run(name, func(t *testing.T) { run(trainingCase{c.with(t), func() { arrive(); <-preempted }}) })
+		})
+	}
+	for name, run := range map[string]func(trainingCase){
+		"DDP with torchrun and a file per rank": func(c trainingCase) { c.finetunes("torchrun", 4, "ddp", "per-rank") },
+		"DDP with accelerate and one file":      func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0") },
+		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.finetunes("direct", 2, "fsdp", "dcp") },
+		"only SIGTERM is handled":               trainingCase.savesOnSIGTERM,
+		"SIGTERM on preemption":                 trainingCase.terminatesOnPreemption,
+	} {
+		ready.Add(1)
+		begin(name, run, sync.OnceFunc(ready.Done))
+	}
+	ready.Wait()
+	c.reaches(c.submitTraining("train-urgent", 16, "interactive", ""), trainingPatience, gang.Succeeded)
+	release()
+	for name, run := range shellCases {
+		begin(name, run, func() {})
+	}
+}
+
+// submitTraining submits a gang on two nodes, and cancels it when the test ends.
+func (c *testCluster) submitTraining(template string, gpus int, tier, attributes string) gang.ID {
+	id := c.submit(fmt.Sprintf("gang %[1]q {\ntemplate = %[1]q\ngpus = %d\ngpus_per_node = %d\ntier = %q\n%s\n}\n",
+		template, gpus, gpus/2, tier, attributes))
+	c.t.Cleanup(func() {
+		if c.t.Failed() {
+			explanation, _ := c.tryRun("gangd", "explain", string(id))
+			c.t.Log(explanation)
+		}
+		c.post("/v1/gangs/"+string(id)+"/cancel", "")
+	})
+	return id
+}
+
+// await polls slowly, to leave the CPU to the programs.
+func (c trainingCase) await(id gang.ID, what string, holds func(gang.Status) bool) gang.Status {
+	c.t.Helper()
+	for deadline := time.Now().Add(trainingPatience); ; time.Sleep(250 * time.Millisecond) {
+		s := c.status(id)
+		if holds(s) {
+			return s
+		}
+		if s.State.Terminal() || time.Now().After(deadline) {
+			c.t.Fatalf("waiting for %s: %s is %s: %s", what, id, s.State, s.Why)
+		}
+	}
+}
+
+func (c trainingCase) ends(id gang.ID, state gang.State) gang.Status {
+	c.t.Helper()
+	return c.await(id, string(state), func(s gang.Status) bool { return s.State == state })
+}
+
+func hasCheckpoint(s gang.Status) bool { return len(s.Saved) > 0 }
+
+// output waits for success, downloads the output directory and returns a reader of its files.
+func (c trainingCase) output(id gang.ID) func(name string) string {
+	c.t.Helper()
+	c.ends(id, gang.Succeeded)
+	dir := c.t.TempDir()
+	c.run("gangd", "download", string(id), dir)
+	return func(name string) string {
+		content, err := os.ReadFile(filepath.Join(dir, name))
+		must(c.t, err)
+		return string(bytes.TrimSpace(content))
+	}
+}
+
+// finetuneTemplate registers jobspecs/finetune under another name.
+func (c trainingCase) finetuneTemplate(name, launcher string) string {
+	source, err := os.ReadFile(filepath.Join(c.root, "jobspecs/finetune/finetune.nomad.hcl"))
+	must(c.t, err)
+	file := filepath.Join(c.dir, name+".nomad.hcl")
+	must(c.t, os.WriteFile(file, []byte(strings.Replace(string(source), `job "finetune"`, fmt.Sprintf("job %q", name), 1)), 0o644))
+	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+filepath.Join(c.root, "jobspecs/finetune/train.py"),
+		"-var", "launcher="+launcher, "-var", "interface=lo", file)
+	return name
+}
+
+// finetunes trains for over 90 s with one preemption, and expects the exact weights of an undisturbed run.
+func (c trainingCase) finetunes(launcher string, gpus int, strategy, format string) {
+	params := func(stepSeconds float64) string {
+		return fmt.Sprintf("params = { strategy = %q, format = %q, steps = 182, step_seconds = %v }\n", strategy, format, stepSeconds)
+	}
+	id := c.submitTraining(c.finetuneTemplate("train-"+launcher, launcher), gpus, "background", params(0.5)+`checkpoint { every = "10s" }`)
+	c.await(id, "a periodic checkpoint", hasCheckpoint)
+	c.preempt()
+	c.await(id, "a checkpoint after resuming", func(s gang.Status) bool {
+		return hasCheckpoint(s) && s.Saved[0].Attempt > 1 || s.State == gang.Succeeded
+	})
+	want := c.output(c.submitTraining(c.finetuneTemplate("train-reference-"+launcher, "direct"), gpus, "background", params(0)))
+	got, s := c.output(id), c.status(id)
+	first := s.Attempts[0]
+	c.t.Logf("%d s in %d attempts; %s preemption; resumed after step %s", s.RunMillis/1000, s.Attempt, first.Mode, got("resumed_from.txt"))
+	if first.Cause != "preempted" || len(first.Members) != 2 || s.Failures != 0 || s.RunMillis < 90_000 || got("resumed_from.txt") == "0" {
+		c.t.Errorf("%d failures; attempts: %+v", s.Failures, s.Attempts)
+	}
+	if got("model.pt") != want("model.pt") {
+		c.t.Error("the weights differ from those of an undisturbed run")
+	}
+}
