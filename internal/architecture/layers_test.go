@@ -20,7 +20,7 @@ var layers = []layer{
 	{name: "model", pure: true, packages: []string{"gang", "auth", "scheduler/cluster"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
-		"scheduler/queue", "scheduler/reservation",
+		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
 		"coordinator", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",

@@ -83,6 +83,7 @@ func (ev Adopt) apply(e *Engine) error {
 		heap.Push(&e.ends, r)
 		e.mayResize(r)
 		e.protect(r)
+		r.tier.index(r, +1)
 		e.use(r.shape)
 	}
 	return nil

@@ -35,6 +35,8 @@ type Model struct {
 	Name string `json:"name"`
 	// Load is the time to load its weights where they are not warm.
 	Load time.Duration `json:"load_ns,omitempty"`
+	// MinWarm is the number of lanes that other models evict only as a last resort.
+	MinWarm int `json:"min_warm,omitempty"`
 	// Speed divides run times, by GPU model; 1 where it is absent.
 	Speed map[string]float64 `json:"speed,omitempty"`
 }
@@ -75,6 +77,8 @@ type Policy struct {
 	// NoCheckpoints chooses and stops victims as if none could checkpoint.
 	NoCheckpoints bool `json:"no_checkpoints,omitempty"`
 	NoPreemption  bool `json:"no_preemption,omitempty"`
+	// NoWarmPools uses loaded weights only to break placement ties.
+	NoWarmPools bool `json:"no_warm_pools,omitempty"`
 }
 
 // Gang is what the engine knows of a gang that waits.

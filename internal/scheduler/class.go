@@ -182,7 +182,14 @@ func (o *order) firstHopeful(t *tier) *waiter {
 func (o *order) gather(t *tier) {
 	o.heads = o.heads[:0]
 	for _, p := range t.classes {
-		o.e.despair(p)
+		if p.shape.pooled {
+			o.e.skipFrom(p.shape, o.e.tooLongFrom(p))
+		} else {
+			o.e.despair(p)
+		}
+		if o.e.dead(p) {
+			continue
+		}
 		for _, s := range p.subqueues {
 			s.Rewind()
 		}
@@ -204,6 +211,9 @@ func (o *order) best(h *head) bool {
 			continue // whichever of its gangs is next
 		}
 		s := h.class.subqueues[i]
+		if sh := h.class.shape; sh.longRound == o.e.round && (t.Overtaken == 0 || sh.pooled) {
+			s.SkipLong(sh.long)
+		}
 		w, found := s.Seek(func(w *waiter) bool { return w.round == o.e.round })
 		if !found {
 			continue

@@ -36,6 +36,11 @@ func (e *Engine) standsAside(w *waiter, sizes []placement.Size) gang.Code {
 	return ""
 }
 
+// OmitWaits stops the engine from tracking why gangs are pending, which costs time in
+// proportion to the queue. Wait decisions and reasons are then unavailable; all other
+// decisions are unchanged.
+func (e *Engine) OmitWaits() { e.omitWaits = true }
+
 // tellCodes tells why gangs wait, where that is news. Most wait for what all of
 // their shape wait for: that is found once, and told of all of them together.
 // Those are looked at one by one who may wait for something else.
@@ -111,7 +116,7 @@ func (e *Engine) tellClasses() {
 // look has the code of a gang found by itself at the end of this decision, or of
 // the next one.
 func (e *Engine) look(w *waiter) {
-	if !w.seen {
+	if !w.seen && !e.omitWaits {
 		w.seen = true
 		e.looked = append(e.looked, w)
 	}
@@ -145,6 +150,8 @@ func (e *Engine) lookAtShapes() {
 // where each has its own.
 func (e *Engine) common(p *class) gang.Code {
 	switch s := p.shape; {
+	case s.pooled:
+		return e.shapeCode(s)
 	case s.longRound == e.round && p.least < s.long:
 		return ""
 	case s.longRound == e.round:
@@ -167,7 +174,7 @@ func (e *Engine) findLosers() {
 		e.selector.Vacate(r)
 	}
 	for _, s := range e.shapes {
-		if s.failed == e.room && s.failedIn < e.decision || // it did not fit even then
+		if s.pooled || s.failed == e.room && s.failedIn < e.decision || // it did not fit even then
 			!slices.ContainsFunc(s.sizes, func(z placement.Size) bool { return e.placer.Fits(e.placer.Relax(z.Request), cluster.Free) }) {
 			continue
 		}
@@ -267,6 +274,9 @@ func (e *Engine) findCode(w *waiter) (code gang.Code, own bool) {
 
 // codeFor is why a gang has no room now.
 func (e *Engine) codeFor(w *waiter) gang.Code {
+	if w.shape.pooled {
+		return e.shapeCode(w.shape)
+	}
 	if e.tooLong(w) {
 		return w.shape.longWhy
 	}
@@ -280,6 +290,9 @@ func (e *Engine) codeFor(w *waiter) gang.Code {
 func (e *Engine) shapeCode(s *shape) gang.Code {
 	if s.coded != e.cluster.Version() {
 		s.coded, s.code = e.cluster.Version(), e.placer.WaitCode(s.sizes[0].Request)
+		if s.pooled && e.placer.Fits(e.placer.Relax(s.sizes[0].Request), cluster.Free) {
+			s.code = gang.CodeWarmLane
+		}
 	}
 	return s.code
 }

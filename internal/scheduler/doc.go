@@ -13,6 +13,7 @@
 //	placement    where a gang fits now (find.go)
 //	preemption   which victims to stop (preempt.go, plan.go)
 //	reservation  when a blocked gang can start (reserve.go, late.go)
+//	warmpool     which weights stay loaded (warm.go, preempt_warm.go, models.go)
 //
 // A waiter is a pending gang, a run is an attempt that holds GPUs, and a seat is one
 // member of a run. A shape is everything that determines where a gang fits. The gangs

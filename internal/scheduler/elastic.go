@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
 // maxGrowths bounds the gangs that are tried for a larger size in a decision.
@@ -31,7 +32,7 @@ func (e *Engine) mayResize(r *run) {
 func (e *Engine) grow() {
 	tried := 0
 	for _, r := range e.elastic {
-		if r.stop != nil || !e.saves(r) || r.size.GPUs() >= r.spec.GPUs {
+		if r.stop != nil || !e.saves(r) || r.size.GPUs() >= r.spec.GPUs || r.loading(e.now) {
 			continue
 		}
 		if tried++; tried > maxGrowths {
@@ -61,11 +62,17 @@ func (e *Engine) larger(r *run) *placement.Result {
 		if z.GPUs() <= r.size.GPUs() || z.GPUs() > r.spec.GPUs || r.tenant.MaxGPUs > 0 && r.tenant.Running+r.tenant.Planned-r.size.GPUs()+z.GPUs() > r.tenant.MaxGPUs {
 			continue
 		}
+		if r.shape.pooled && e.supplyFor(r.tier).Horizon(r.shape.pool(&z), z.GPUs()-r.size.GPUs(), warmpool.SpareLanes).Cold != reservation.Never {
+			continue
+		}
 		mark := e.cluster.Mark()
+		if r.shape.pooled {
+			e.pools.Fence(next.claimant([]placement.Size{z}, warmpool.SpareLanes))
+		}
 		e.selector.Vacate(r)
 		e.calendar.Fence(reservation.Never)
 		e.calendar.FenceWindows(e.latest(next, z, c.Cost))
-		f := e.placer.Place(next.timing(e.now), z)
+		f := e.placeGrown(next, z)
 		e.cluster.Rollback(mark)
 		if f == nil {
 			continue
@@ -76,6 +83,17 @@ func (e *Engine) larger(r *run) *placement.Result {
 		}
 	}
 	return best
+}
+
+// placeGrown places a gang at a larger size, on warm lanes if its load matters and there are enough.
+func (e *Engine) placeGrown(w *waiter, z placement.Size) *placement.Result {
+	if warm := z; w.shape.pooled {
+		warm.Warm = w.shape.model
+		if f := e.placer.Place(w.timing(e.now), warm); f != nil {
+			return f
+		}
+	}
+	return e.placer.Place(w.timing(e.now), z)
 }
 
 // afterStop is a run as it would wait after a graceful stop now.

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
 // Engine holds the cluster, the queue, and who is placed where.
@@ -24,6 +25,12 @@ type Engine struct {
 	placer   *placement.Placer
 	calendar *reservation.Calendar
 	selector *preemption.Selector
+	pools    *warmpool.Planner
+	// learned holds measured load times; loadsConfigured is set if a model has load or min_warm.
+	learned         map[string]time.Duration
+	loadsConfigured bool
+	// omitWaits suppresses Wait decisions.
+	omitWaits bool
 
 	tiers  []*tier // by priority, highest first
 	models map[string]Model
@@ -128,6 +135,7 @@ func New(c Config) *Engine {
 		seats:   make(map[Seat]*seat),
 		leaving: make(map[string]bool),
 		shut:    make(map[string]*cluster.Spec),
+		learned: make(map[string]time.Duration),
 		room:    1,
 		fleet:   1,
 	}
@@ -146,6 +154,7 @@ func New(c Config) *Engine {
 	}
 	for _, m := range c.Models {
 		e.models[m.Name] = m
+		e.loadsConfigured = e.loadsConfigured || m.Load > 0 || m.MinWarm > 0
 	}
 	return e
 }
@@ -156,6 +165,11 @@ func (e *Engine) attach(c *cluster.Cluster) {
 	e.placer = placement.New(c, placement.Options{LaneOpening: e.cfg.Opening, FirstFit: e.cfg.Policy.NoTopology})
 	e.calendar = reservation.NewCalendar(c, e.placer)
 	e.selector = preemption.NewSelector(c, e.placer, e.calendar)
+	minimum := make(map[string]int)
+	for _, m := range e.cfg.Models {
+		minimum[m.Name] = m.MinWarm
+	}
+	e.pools = warmpool.NewPlanner(c, minimum)
 }
 
 // Cluster gives access to what is where, for reading.
@@ -204,6 +218,7 @@ func (e *Engine) open(now time.Time) error {
 	e.decision++
 	e.out, e.begun, e.lessRoom, e.overran, e.ordered = nil, nil, false, false, false
 	e.account()
+	e.sampleDemand()
 	return e.turnWindows()
 }
 
@@ -233,7 +248,9 @@ func (e *Engine) settle() {
 		}
 	}
 	e.tellStarts()
-	e.tellCodes()
+	if !e.omitWaits {
+		e.tellCodes()
+	}
 	e.decided = e.round
 }
 
@@ -281,16 +298,28 @@ func (e *Engine) consider(w *waiter) verdict {
 	if code := e.standsAside(w, sizes); code != "" {
 		return e.waits(w, code)
 	}
+	if w.shape.pooled {
+		return e.considerPooled(w, sizes)
+	}
+	return e.considerAnywhere(w, sizes)
+}
+
+// launch starts a gang in its turn.
+func (e *Engine) launch(w *waiter, found *placement.Result) verdict {
+	// Its tenant's usage rises, which can reorder the gangs that were blocked before it.
+	passing := len(e.calendar.All()) > len(e.plans)
+	e.ordered = e.ordered || passing || e.anyOwed()
+	e.start(w, found)
+	e.runs[w.ID].passing = passing
+	e.notePassed(w)
+	return started
+}
+
+// considerAnywhere starts a gang, preempts or reserves, whatever weights that evicts.
+func (e *Engine) considerAnywhere(w *waiter, sizes []placement.Size) verdict {
 	found, why := e.find(w, sizes)
 	if found != nil {
-		found = e.sidestep(w, found)
-		// Its tenant has more of its share now: who was blocked before may come
-		// behind others.
-		e.ordered = e.ordered || len(e.calendar.All()) > len(e.plans) || e.anyOwed()
-		e.start(w, found)
-		e.runs[w.ID].passing = len(e.calendar.All()) > len(e.plans)
-		e.notePassed(w)
-		return started
+		return e.launch(w, e.sidestep(w, e.evictLeast(w, found)))
 	}
 	if e.preempt(w, sizes) {
 		return e.waits(w, gang.CodeVictims)

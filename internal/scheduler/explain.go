@@ -94,6 +94,8 @@ func (x *Explainer) reason(w *waiter) gang.WaitReason {
 		return r
 	case gang.CodeReservedOther:
 		r.BlockedBy = w.ahead
+	case gang.CodeWarmLane:
+		r.Model, r.SavesMillis = w.shape.model, w.shape.load.Milliseconds()
 	}
 	if w.claims == e.decided && !w.start.IsZero() {
 		r.StartsInMillis = max(1, w.start.Sub(x.now).Milliseconds())
@@ -124,6 +126,8 @@ func (x *Explainer) detail(w *waiter) string {
 			return "backfill is disabled and the first gang in the queue is blocked"
 		}
 		return "the free GPUs are reserved for a gang ahead in the queue"
+	case gang.CodeWarmLane:
+		return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.shape.model, w.shape.load.Round(100*time.Millisecond))
 	case gang.CodeMaintenance:
 		return x.untilWindow(w)
 	case gang.CodeFairShare:

@@ -14,13 +14,19 @@ func (e *Engine) find(w *waiter, sizes []placement.Size) (best *placement.Result
 	if w.shape.failed == e.room || e.tooLong(w) {
 		return nil, obstacle{}
 	}
-	fits := false
+	if best, why = e.fit(w, sizes); best == nil {
+		e.remember(w, sizes, why.code != "", why.code)
+	}
+	return best, why
+}
+
+// fit is find without its caches, and so is valid within a cluster trial.
+func (e *Engine) fit(w *waiter, sizes []placement.Size) (best *placement.Result, why obstacle) {
 	for _, z := range sizes {
 		f := e.placer.Place(w.timing(e.now), z)
 		if f == nil {
 			continue
 		}
-		fits = true
 		if o := e.obstacle(w, f); o.code != "" {
 			why = o
 			f = e.placeBeside(w, z, f.End)
@@ -28,9 +34,6 @@ func (e *Engine) find(w *waiter, sizes []placement.Size) (best *placement.Result
 		if f != nil && (best == nil || f.End < best.End) {
 			best = f
 		}
-	}
-	if best == nil {
-		e.remember(w, sizes, fits, why.code)
 	}
 	return best, why
 }

@@ -21,8 +21,7 @@ const (
 // tier is a service class with its queue: a line for each tenant, by name.
 type tier struct {
 	Tier
-	rank    int    // by priority, from 0
-	over    []bool // whether it preempts a tier, by the rank of that
+	rank    int // by priority, from 0
 	lines   []*line
 	classes []*class
 	gangs   int
@@ -38,7 +37,9 @@ type tier struct {
 	candidates []preemption.Candidate
 	weighed    listing
 	potential  preemption.Bound
-	bounded    uint64 // the decision for which potential was computed
+	bounded    uint64      // the decision for which potential was computed
+	groups     []*runGroup // by pool
+	supply     tierSupply
 	// credit is the shortfall of its min_share, in GPU-seconds, over the time in
 	// which it had gangs waiting, less what was spent.
 	credit float64

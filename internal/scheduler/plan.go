@@ -195,13 +195,13 @@ func (e *Engine) orderStop(r *run, s Stop) {
 
 // loss is what stopping a run costs, in GPU-seconds, and the mode that costs
 // least.
-func (e *Engine) loss(r *run, grace time.Duration) (float64, Mode) {
+func (e *Engine) loss(r *run, grace, reload time.Duration) (float64, Mode) {
 	lost, mode := r.unsaved(e.now), Hard
 	c := r.spec.Checkpoint
 	if e.cfg.Policy.NoCheckpoints {
 		c = nil
 	}
-	again := r.shape.load
+	again := reload
 	if c != nil {
 		if c.Cost <= grace && c.Cost <= lost {
 			lost, mode = c.Cost, Graceful
@@ -214,7 +214,7 @@ func (e *Engine) loss(r *run, grace time.Duration) (float64, Mode) {
 // stopFor orders a victim to stop, or to shrink to what the preemptor leaves
 // it.
 func (e *Engine) stopFor(p *plan, v *run, grace time.Duration) {
-	_, mode := e.loss(v, grace)
+	_, mode := e.loss(v, grace, 0)
 	v.plan = p
 	if keep := e.shrunk(v, p); keep != nil {
 		e.orderStop(v, Stop{Cause: Resized, Mode: mode, For: p.owner, To: keep.Size.GPUs(), By: p.by})

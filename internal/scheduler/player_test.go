@@ -59,7 +59,7 @@ func newPlayer(t *rapid.T) *player {
 				{Name: "mid", Priority: 2, Preempts: []string{"low"}, Grace: 5 * time.Second, MinShare: share("min share of mid"), Protected: time.Minute},
 			},
 			Tenants:  []Tenant{{Name: "a", Weight: 3}, {Name: "b", Guaranteed: 8}, {Name: "c", MaxGPUs: 16}},
-			Models:   []Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"B200": 2}}},
+			Models:   []Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"B200": 2}}, {Name: "ltx", Load: 20 * time.Second, MinWarm: 1}},
 			HalfLife: rapid.SampledFrom([]time.Duration{0, time.Minute, time.Hour}).Draw(t, "half life"),
 			Opening:  rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "opening"),
 		},
@@ -73,8 +73,8 @@ func newPlayer(t *rapid.T) *player {
 
 var models = []string{"H100", "B200"}
 
-// loaded are the models of gangs: none, one with weights, and one without.
-var loaded = []string{"", "wan", "light"}
+// loaded are the models of gangs: none, two with weights, and one without.
+var loaded = []string{"", "wan", "light", "ltx"}
 
 func (p *player) drawNode(t *rapid.T) cluster.Spec {
 	id := fmt.Sprint("n", rapid.IntRange(0, 9).Draw(t, "node"))
@@ -229,6 +229,12 @@ func (p *player) Gone(t *rapid.T) {
 }
 
 func (p *player) Submit(t *rapid.T) { _ = p.apply(t, Submit{p.drawGang(t)}) }
+
+// Learn reports a measured load time.
+func (p *player) Learn(t *rapid.T) {
+	load := rapid.SampledFrom([]time.Duration{0, 2 * time.Second, time.Minute}).Draw(t, "load")
+	must(t, p.apply(t, ModelLoad{rapid.SampledFrom(loaded[1:]).Draw(t, "model"), load}))
+}
 
 func (p *player) Tick(t *rapid.T) { must(t, p.apply(t, Tick{})) }
 

@@ -153,7 +153,7 @@ func (s stoppable) candidates() []preemption.Candidate {
 func (e *Engine) weigh(out []preemption.Candidate, runs []*run, t *tier) []preemption.Candidate {
 	for _, r := range runs {
 		c := preemption.Candidate{Run: r}
-		if c.Loss, _ = e.loss(r, t.Grace); !t.stops(r) {
+		if c.Loss, _ = e.loss(r, t.Grace, r.shape.load); !t.stops(r) {
 			c.Gives = r.gives()
 		}
 		out = append(out, c)
@@ -177,8 +177,8 @@ func (e *Engine) below(t *tier) []*run {
 	case t.listing == now:
 	case t.listing.decision != now.decision || t.listing.called != now.called:
 		t.below = t.below[:0]
-		if e.runsBelow(t) {
-			t.below = e.listStoppable(t.below, e.ends, t, nobody)
+		for g := range e.groupsBelow(t) {
+			t.below = e.listStoppable(t.below, g.runs, t, nobody)
 		}
 	default:
 		t.below = slices.DeleteFunc(t.below, func(r *run) bool { return r.stop != nil })
@@ -186,11 +186,6 @@ func (e *Engine) below(t *tier) []*run {
 	}
 	t.listing = now
 	return t.below
-}
-
-// runsBelow reports whether anything runs that is of a tier which this one stops.
-func (e *Engine) runsBelow(t *tier) bool {
-	return slices.ContainsFunc(e.tiers, func(o *tier) bool { return o.running > 0 && slices.Contains(t.Preempts, o.Name) })
 }
 
 // listing is how things stood when it was listed who may be stopped: the decision,
@@ -204,13 +199,10 @@ type listing struct {
 func nobody(*run) bool { return false }
 
 // stops reports whether a run is of a tier that this one stops, and is not owed.
-func (t *tier) stops(r *run) bool { return t.over[r.tier.rank] && !r.owed }
+func (t *tier) stops(r *run) bool { return !r.owed && slices.Contains(t.Preempts, r.tier.Name) }
 
 // listStoppable adds to a list those runs that may be stopped for gangs of a tier.
 func (e *Engine) listStoppable(out, of []*run, t *tier, borrowed func(*run) bool) []*run {
-	for len(t.over) < len(e.tiers) {
-		t.over = append(t.over, slices.Contains(t.Preempts, e.tiers[len(t.over)].Name))
-	}
 	for _, r := range of {
 		if r.stop == nil && (t.stops(r) || borrowed(r)) && e.now.Sub(r.began) >= r.tier.Protected && !r.spec.Pinned {
 			out = append(out, r)

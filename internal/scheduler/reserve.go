@@ -16,9 +16,7 @@ func (e *Engine) block(w *waiter, sizes []placement.Size, why obstacle) verdict 
 	}
 	if w.tier.reserved < e.maxReserved() && !e.cfg.Policy.NoBackfill {
 		if c := e.claimFor(w, sizes); c != nil {
-			w.tier.reserved++
-			w.claims = e.round
-			e.calendar.Add(c)
+			e.reserve(w, c)
 		}
 	}
 	switch {
@@ -31,6 +29,12 @@ func (e *Engine) block(w *waiter, sizes []placement.Size, why obstacle) verdict 
 		e.waits(w, forRoom)
 	}
 	return blocked
+}
+
+func (e *Engine) reserve(w *waiter, r *reservation.Reservation) {
+	w.tier.reserved++
+	w.claims = e.round
+	e.calendar.Add(r)
 }
 
 // tellStarts tells of the reservations that this decision left.

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -48,6 +49,8 @@ func (x *restoration) nodes() error {
 		return err
 	}
 	x.e.attach(c)
+	x.e.pools.Restore(x.snapshot.Demand)
+	maps.Copy(x.e.learned, x.snapshot.Loads)
 	x.e.round, x.e.decided = theRound, theRound
 	x.e.findTurn()
 	for _, spec := range x.snapshot.Shut {
@@ -84,7 +87,7 @@ func (x *restoration) shapes() error {
 		if len(s.Sizes) == 0 {
 			return fmt.Errorf("shape %q has no size", s.Key)
 		}
-		sh := &shape{key: s.Key, model: s.Model, failed: s.Failed, stuck: s.Stuck, futile: make(map[*tier]uint64)}
+		sh := &shape{key: s.Key, pooled: s.Pooled, model: s.Model, failed: s.Failed, stuck: s.Stuck, futile: make(map[*tier]uint64)}
 		x.e.measure(sh)
 		for _, z := range s.Sizes {
 			if err := x.sound(z); err != nil {
@@ -152,7 +155,7 @@ func (x *restoration) runs() error {
 		of := &run{
 			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
 			place: r.Place, size: r.Size.size(), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
-			saved: r.Saved, tellsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, owed: r.Owed, passing: r.Passing, at: len(e.ends),
+			saved: r.Saved, tellsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, owed: r.Owed, cold: r.Cold, passing: r.Passing, at: len(e.ends),
 		}
 		if of.tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)
@@ -168,6 +171,7 @@ func (x *restoration) runs() error {
 		e.ends = append(e.ends, of)
 		e.mayResize(of)
 		e.protect(of)
+		of.tier.index(of, +1)
 		e.use(sh)
 	}
 	return nil
@@ -269,7 +273,7 @@ func (x *restoration) waiter(s WaiterState) error {
 	w := &waiter{
 		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), shape: sh, estimate: s.Estimate,
 		code: s.Code, own: s.Own, ahead: s.For, entered: s.Entered, phase: phase(s.Phase), start: s.Start,
-		since: s.Since, due: s.Due, passed: s.Passed, leading: s.Leading,
+		since: s.Since, due: s.Due, deadline: s.Deadline, passed: s.Passed, leading: s.Leading,
 	}
 	w.shortest = w.atLeast()
 	if s.Holds {

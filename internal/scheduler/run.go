@@ -41,6 +41,8 @@ type run struct {
 	ready time.Time
 	done  time.Duration
 	rate  float64
+	// cold is set if it loads weights until ready. Only the warm-pool rules track that.
+	cold bool
 	// saved is what its checkpoints hold; tellsSaves says that they are told of.
 	saved      time.Duration
 	tellsSaves bool
@@ -84,6 +86,7 @@ func (e *Engine) start(w *waiter, f *placement.Result) {
 		rate: w.shape.speedOn(f.GPU) / f.Size.Slower, estimate: w.estimate,
 	}
 	r.owed = e.owes(w, f.Size.GPUs())
+	r.cold = !f.Warm && e.keepsWarm() && w.shape.load > e.cfg.Opening
 	r.end = r.expectedEnd()
 	warm := 0
 	for i, m := range f.Members {
@@ -91,7 +94,11 @@ func (e *Engine) start(w *waiter, f *placement.Result) {
 		if w.Spec.Model != "" && n.Warm(w.Spec.Model, gpus) {
 			warm++
 		}
-		n.Heat(w.Spec.Model, gpus)
+		if w.Spec.Reuse == gang.ReuseNever && e.keepsWarm() {
+			n.Heat("", gpus) // its lane closes when it ends
+		} else {
+			n.Heat(w.Spec.Model, gpus)
+		}
 		e.cluster.Expect(w.Spec.MemberNeed, gpus.Count())
 		e.cluster.Take(n, gpus, w.Spec.MemberNeed)
 		r.seats[i] = &seat{r, preemption.Holding{Node: n, GPUs: gpus, Need: w.Spec.MemberNeed}}
@@ -106,6 +113,7 @@ func (e *Engine) start(w *waiter, f *placement.Result) {
 	heap.Push(&e.ends, r)
 	e.mayResize(r)
 	e.protect(r)
+	r.tier.index(r, +1)
 	e.use(r.shape)
 	e.dequeue(w)
 	e.decide(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.owed})
@@ -138,6 +146,9 @@ func (e *Engine) release(at Seat, s *seat) {
 	if r == nil {
 		return
 	}
+	if r.loading(e.now) && r.stop != nil && r.stop.Cause != "" {
+		s.Node.Heat("", s.GPUs) // the load was interrupted
+	}
 	for _, w := range r.behind {
 		e.pass(w, -s.GPUs.Count())
 	}
@@ -147,6 +158,7 @@ func (e *Engine) release(at Seat, s *seat) {
 	if r.left--; r.left > 0 {
 		return
 	}
+	r.tier.index(r, -1)
 	e.disuse(r.shape)
 	if len(r.spec.Elastic) > 0 {
 		e.elastic = slices.DeleteFunc(e.elastic, func(o *run) bool { return o == r })
@@ -213,6 +225,7 @@ func (e *Engine) Next() (at time.Time, any bool) {
 		sooner(e.ends[0].end)
 	}
 	sooner(e.windowsTurn)
+	e.warmWakeups(sooner)
 	for _, w := range e.resting {
 		sooner(w.NotBefore)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
 // Snapshot is all of an engine between two events that its next decisions depend
@@ -44,6 +45,9 @@ type Snapshot struct {
 	Stops     uint64 `json:"stops"`
 	CalledOff uint64 `json:"called_off"`
 	Counts    Counts `json:"counts"`
+	// Demand sizes the warm pools. Loads are the measured load times, by model.
+	Demand warmpool.State           `json:"demand,omitzero"`
+	Loads  map[string]time.Duration `json:"loads_ns,omitempty"`
 }
 
 // TierState is a tier's credit in GPU-seconds, its first blocked gang and the one
@@ -76,9 +80,10 @@ type TenantState struct {
 
 // ShapeState is where gangs of one shape may run, and what is known of that.
 type ShapeState struct {
-	Key   string      `json:"key"`
-	Model string      `json:"model,omitempty"`
-	Sizes []SizeState `json:"sizes"`
+	Key    string      `json:"key"`
+	Model  string      `json:"model,omitempty"`
+	Sizes  []SizeState `json:"sizes"`
+	Pooled bool        `json:"pooled,omitempty"`
 	// Listed: gangs that come get this one.
 	Listed bool `json:"listed,omitempty"`
 	// Failed is the room in which none of its sizes fitted, Futile the state, by
@@ -116,15 +121,16 @@ type WaiterState struct {
 	Own  bool      `json:"own,omitempty"`
 	Look bool      `json:"look,omitempty"`
 	// For names who is ahead, where the code is about that.
-	For     gang.ID       `json:"for,omitempty"`
-	Entered uint64        `json:"entered"`
-	Phase   int           `json:"phase,omitempty"`
-	Start   time.Time     `json:"start,omitzero"`
-	Holds   bool          `json:"holds,omitempty"` // a reservation
-	Since   time.Time     `json:"since,omitzero"`  // when it came to hold one
-	Due     time.Time     `json:"due,omitzero"`
-	Passed  int           `json:"passed,omitempty"`
-	Leading time.Duration `json:"leading_ns,omitempty"`
+	For      gang.ID       `json:"for,omitempty"`
+	Entered  uint64        `json:"entered"`
+	Phase    int           `json:"phase,omitempty"`
+	Start    time.Time     `json:"start,omitzero"`
+	Holds    bool          `json:"holds,omitempty"` // a reservation
+	Since    time.Time     `json:"since,omitzero"`  // when it came to hold one
+	Due      time.Time     `json:"due,omitzero"`
+	Deadline time.Time     `json:"deadline,omitzero"`
+	Passed   int           `json:"passed,omitempty"`
+	Leading  time.Duration `json:"leading_ns,omitempty"`
 }
 
 // RunState is an attempt that holds GPUs.
@@ -147,6 +153,7 @@ type RunState struct {
 	Estimate   time.Duration  `json:"estimate_ns"`
 	End        time.Time      `json:"end"`
 	Owed       bool           `json:"owed,omitempty"`
+	Cold       bool           `json:"cold,omitempty"`
 	Passing    bool           `json:"passing,omitempty"` // it was let go before others
 	Behind     []gang.ID      `json:"behind,omitempty"`
 	Stop       *Stop          `json:"stop,omitempty"`
@@ -204,6 +211,10 @@ func (e *Engine) Snapshot() Snapshot {
 	s := Snapshot{
 		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plansAt),
 		Decisions: e.decision, Room: e.room, Starts: e.starts, Stops: e.stopped, CalledOff: e.called, Counts: e.Counts,
+		Demand: e.pools.Snapshot(),
+	}
+	if len(e.learned) > 0 {
+		s.Loads = maps.Clone(e.learned)
 	}
 	for i, p := range e.plans {
 		x.plans[p] = i
@@ -260,7 +271,7 @@ func (x *capture) shape(s *shape) int {
 	if known {
 		return at
 	}
-	out := ShapeState{Key: s.key, Model: s.model, Listed: x.e.shapes[s.key] == s, Failed: s.failed, Stuck: s.stuck}
+	out := ShapeState{Key: s.key, Pooled: s.pooled, Model: s.model, Listed: x.e.shapes[s.key] == s, Failed: s.failed, Stuck: s.stuck}
 	for _, z := range s.sizes {
 		out.Sizes = append(out.Sizes, sizeState(z))
 	}
@@ -279,7 +290,7 @@ func (x *capture) waiter(w *waiter) WaiterState {
 	g.Spec = g.Spec.WithoutParams()
 	return WaiterState{
 		Gang: g, Estimate: w.estimate, Shape: x.shape(w.shape), Code: w.code, Own: w.own, Look: w.seen, For: w.ahead, Entered: w.entered,
-		Phase: int(w.phase), Start: w.start, Holds: w.claims == x.e.decided, Since: w.since, Due: w.due, Passed: w.passed, Leading: w.leading,
+		Phase: int(w.phase), Start: w.start, Holds: w.claims == x.e.decided, Since: w.since, Due: w.due, Deadline: w.deadline, Passed: w.passed, Leading: w.leading,
 	}
 }
 
@@ -305,7 +316,7 @@ func (x *capture) run(r *run) RunState {
 	out := RunState{
 		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs[r.id] == r, Spec: r.spec.WithoutParams(), Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.tellsSaves,
-		Estimate: r.estimate, End: r.end, Owed: r.owed, Passing: r.passing,
+		Estimate: r.estimate, End: r.end, Owed: r.owed, Cold: r.cold, Passing: r.passing,
 	}
 	for _, w := range r.behind {
 		if x.e.isWaiting(w) {

@@ -76,16 +76,16 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	const kept, derived, passing = "kept", "derived", "passing"
 	fields := map[reflect.Type]map[string]string{
 		reflect.TypeFor[Engine](): {
-			kept:    "cluster tiers ledger waiting runs seats ends plans calendar now decision room starts stopped called plansAt looked Counts windows shut",
-			derived: "cfg placer selector models resting shapes leaving elastic unknown limited decided round fleet windowsTurn",
+			kept:    "cluster tiers pools learned ledger waiting runs seats ends plans calendar now decision room starts stopped called plansAt looked Counts windows shut",
+			derived: "cfg loadsConfigured omitWaits placer selector models resting shapes leaving elastic unknown limited decided round fleet windowsTurn",
 			passing: "gained took lessRoom overran ordered leaves head passed begun out heads reclaim borrowers lenders spare changed lineup linedUp",
 		},
-		reflect.TypeFor[reservation.Calendar]():    {kept: "reservations", derived: "cluster placer timelines claimed resets times stale closing gaps", passing: "now scratch firsts"},
+		reflect.TypeFor[reservation.Calendar]():    {kept: "reservations", derived: "cluster placer timelines claimed resets times stale closing gaps", passing: "now scratch firsts lanes"},
 		reflect.TypeFor[reservation.Timeline]():    {kept: "until", derived: "Node after overlaid claimed bookings lastStart dirty closed", passing: "scratch"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
 		reflect.TypeFor[tier](): {
-			kept: "Tier classes credit first kept", derived: "rank over lines gangs running protected",
-			passing: "reserved below listing candidates weighed potential bounded",
+			kept: "Tier classes credit first kept", derived: "rank groups lines gangs running protected",
+			passing: "reserved below listing candidates weighed potential bounded supply",
 		},
 		reflect.TypeFor[line]():              {derived: "tenant Queue", passing: "round"},
 		reflect.TypeFor[fairshare.Account](): {kept: "Tenant Reported Past", derived: "Waiting Running Planned Overtaken"},
@@ -93,16 +93,16 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[class]():             {kept: "shape tier least code lostIn lostAt spared", derived: "subqueues tenants guaranteed next", passing: "triedIn behind"},
 		reflect.TypeFor[subqueue]():          {derived: "tenant Queue ids own", passing: "judged"},
 		reflect.TypeFor[shape](): {
-			kept: "key sizes model failed stuck futile", derived: "load speed gangs users classes coded code tried", passing: "failedIn longRound long longWhy",
+			kept: "key pooled sizes model failed stuck futile", derived: "load speed gangs users classes coded code tried", passing: "failedIn longRound long longWhy",
 		},
 		reflect.TypeFor[placement.Size]():    {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request](): {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[waiter](): {
-			kept: "Gang shape estimate code own ahead seen entered phase start claims since due passed leading plan", derived: "tier tenant shortest class subqueue claim",
+			kept: "Gang shape estimate code own ahead seen entered phase start claims since due deadline passed leading plan", derived: "tier tenant shortest class subqueue claim",
 			passing: "judged why round place",
 		},
 		reflect.TypeFor[run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready done rate saved tellsSaves estimate end owed passing behind stop plan",
+			kept:    "id seq attempt spec shape place size gpu began ready done rate saved tellsSaves estimate end cold owed passing behind stop plan",
 			derived: "tier tenant seats left at",
 		},
 		reflect.TypeFor[seat]():             {kept: "run Holding"},

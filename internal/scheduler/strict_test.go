@@ -148,6 +148,9 @@ func rebuilt(e *Engine) *Engine {
 	for _, n := range e.Cluster().Nodes() {
 		all = append(all, NodeSet{e.seen(n)})
 	}
+	for model, load := range e.learned {
+		all = append(all, ModelLoad{model, load})
+	}
 	for _, w := range e.windows {
 		all = append(all, WindowSet{w})
 	}

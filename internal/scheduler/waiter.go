@@ -58,6 +58,8 @@ type waiter struct {
 	leading time.Duration
 	// place is that in the order, from 1, when all were lined up last.
 	place int
+	// deadline ends its wait for warm lanes; zero until it first reaches the front of its tier.
+	deadline time.Time
 	// plan is the preemption under way for it.
 	plan *plan
 }
@@ -73,6 +75,8 @@ type shape struct {
 	gangs   int // that wait
 	users   int // gangs that wait or run
 	classes []*class
+	// pooled shapes follow the warm-pool rules, and belong to one tier.
+	pooled bool
 
 	// failed is the engine's room when no size of it fitted last; stuck says
 	// that not even an idle cluster would have done, of the edition tried.
@@ -126,7 +130,7 @@ func smallest(s *gang.Spec) int {
 // warm, and how fast it runs.
 func (e *Engine) measure(sh *shape) {
 	m := e.models[sh.model]
-	sh.load, sh.speed = m.Load, m.Speed
+	sh.load, sh.speed = e.Load(sh.model), m.Speed
 	if sh.model != "" {
 		sh.load += e.cfg.Opening
 	}
@@ -136,10 +140,14 @@ func (e *Engine) measure(sh *shape) {
 func (e *Engine) shapeOf(g Gang) (*shape, error) {
 	s := g.Spec
 	key := fmt.Sprint(s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, s.Elastic, s.Model, g.Avoid, s.Checkpoint != nil, g.Only)
+	pooled := e.loadMatters(g)
+	if pooled {
+		key += " pooled " + s.Tier
+	}
 	if sh := e.shapes[key]; sh != nil && !sh.unknown() {
 		return sh, nil
 	}
-	sh := &shape{key: key, model: s.Model, futile: make(map[*tier]uint64)}
+	sh := &shape{key: key, pooled: pooled, model: s.Model, futile: make(map[*tier]uint64)}
 	e.measure(sh)
 	sizes := slices.Clone(s.Elastic)
 	if len(sizes) == 0 {
@@ -196,16 +204,21 @@ func (e *Engine) learnShapes() {
 	}
 	e.unknown = false
 	for _, w := range slices.SortedFunc(maps.Values(e.waiting), func(a, b *waiter) int { return cmp.Compare(a.Seq, b.Seq) }) {
-		if !w.shape.unknown() {
-			continue
+		if w.shape.unknown() {
+			e.reshape(w)
 		}
-		e.dequeue(w)
-		if s, err := e.shapeOf(w.Gang); err == nil {
-			w.shape, w.shortest = s, w.atLeast()
-		}
-		e.unknown = e.unknown || w.shape.unknown()
-		e.enqueue(w)
 	}
+}
+
+// reshape derives the shape of a pending gang again.
+func (e *Engine) reshape(w *waiter) {
+	e.dequeue(w)
+	if s, err := e.shapeOf(w.Gang); err == nil {
+		w.shape = s
+		w.shortest = w.atLeast()
+	}
+	e.unknown = e.unknown || w.shape.unknown()
+	e.enqueue(w)
 }
 
 // withinCap lists the sizes at which a gang breaks no cap of its tenant.

@@ -71,6 +71,9 @@ type Estimator interface {
 // became of each gang, in the order of the scenario. An error of tell ends the
 // play; any other means that engine and world contradict each other.
 func Run(s *config.Scenario, e Engine, o Options, tell func(Record) error) ([]Life, error) {
+	if bare, is := e.(*scheduler.Engine); is && o.Brief { // a wrapper may record the waits
+		bare.OmitWaits()
+	}
 	w := newWorld(s, e, o, tell)
 	if err := w.play(o.Until); err != nil {
 		return nil, fmt.Errorf("play the scenario at %s: %w", w.now, err)

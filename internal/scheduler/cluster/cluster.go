@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -14,6 +15,7 @@ type Cluster struct {
 	seen   int // how many nodes ever came, which orders them
 	byID   map[string]*Node
 	root   *Domain
+	lanes  laneIndex
 	models []string
 	memory []int // least memory of a GPU, by model as models has them
 	spots  int
@@ -35,6 +37,7 @@ type Cluster struct {
 func New(levels []string) *Cluster {
 	return &Cluster{
 		levels:   slices.Clone(levels),
+		lanes:    laneIndex{pools: make(map[Pool]poolEntry)},
 		byID:     make(map[string]*Node),
 		tight:    make(map[string]int),
 		expected: make(map[gang.Need]int),
@@ -102,7 +105,7 @@ func (c *Cluster) Set(spec Spec) error {
 	n := c.byID[spec.ID]
 	fresh := n == nil
 	if fresh {
-		n = &Node{index: c.seen}
+		n = &Node{index: c.seen, lanes: &c.lanes}
 		c.seen++
 		c.nodes = append(c.nodes, n)
 		c.byID[spec.ID] = n
@@ -251,6 +254,10 @@ func (c *Cluster) Check() error {
 			return err
 		}
 		fresh.setUsed(fresh.byID[n.ID], n.used, n.held)
+		fresh.byID[n.ID].setWarmth(n.warm)
+	}
+	if !maps.EqualFunc(c.lanes.pools, fresh.lanes.pools, func(a, b poolEntry) bool { return a.lanes == b.lanes }) {
+		return fmt.Errorf("the pools are %v, rebuilt %v", c.lanes.pools, fresh.lanes.pools)
 	}
 	for _, model := range fresh.models {
 		if kept, want := c.tight[model], fresh.tight[model]; want > kept {

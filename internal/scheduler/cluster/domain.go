@@ -153,6 +153,7 @@ func (d *Domain) refind() {
 
 // count adds a node to, or takes it from, the tallies of its domains.
 func (c *Cluster) count(n *Node, sign int) {
+	c.lanes.count(n, sign)
 	c.root.add(n, sign)
 	for _, d := range n.domains {
 		d.add(n, sign)
@@ -179,6 +180,7 @@ func (c *Cluster) recount(n *Node, before int) {
 	if after == before {
 		return
 	}
+	c.lanes.free.set(n.index, after > 0)
 	c.root.tallies[Free][n.kind].move(before, after)
 	for _, d := range n.domains {
 		d.tallies[Free][n.kind].move(before, after)

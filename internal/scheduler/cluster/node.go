@@ -118,6 +118,7 @@ type Node struct {
 	tight     bool
 	tightAs   string // the model under which it is counted as tight
 	warm      warmth
+	lanes     *laneIndex
 	domains   []*Domain // widest first; the cluster itself is not in it
 }
 

@@ -62,7 +62,7 @@ func Restore(levels []string, s Snapshot) (*Cluster, error) {
 		if err := c.Set(n.Spec); err != nil {
 			return nil, err
 		}
-		c.byID[n.Spec.ID].warm = warmth{slices.Clone(n.Ran), slices.Clone(n.Declared)}
+		c.byID[n.Spec.ID].setWarmth(warmth{slices.Clone(n.Ran), slices.Clone(n.Declared)})
 	}
 	c.seen = s.Seen
 	return c, nil

@@ -42,6 +42,8 @@ func (n *Node) HasWarm(model string, k int) bool {
 
 // Heat notes that a member of a model runs on GPUs; the empty model is none.
 func (n *Node) Heat(model string, gpus Mask) {
+	n.lanes.count(n, -1)
+	defer n.lanes.count(n, +1)
 	n.warm.ran = slices.DeleteFunc(n.warm.ran, func(s WarmSet) bool { return s.GPUs&gpus != 0 })
 	for i := range n.warm.declared {
 		if s := &n.warm.declared[i]; s.Model != model {
@@ -51,6 +53,12 @@ func (n *Node) Heat(model string, gpus Mask) {
 	if model != "" {
 		n.warm.ran = append(n.warm.ran, WarmSet{model, gpus})
 	}
+}
+
+func (n *Node) setWarmth(w warmth) {
+	n.lanes.count(n, -1)
+	n.warm = w
+	n.lanes.count(n, +1)
 }
 
 func (n *Node) declareWarm(models []string) {

@@ -44,7 +44,10 @@ func (pl *Placer) Fits(r Request, v cluster.View) bool {
 		return false
 	}
 	for _, model := range pl.ModelsFor(r) {
-		if len(pl.sufficient(r, model, r.Require, v)) > 0 {
+		if pl.cluster.Root().NodesWith(v, model, r.PerNode) < r.Members {
+			continue
+		}
+		if r.Require < 0 && pl.Exact(&r, model) || len(pl.sufficient(r, model, r.Require, v)) > 0 {
 			return true
 		}
 	}

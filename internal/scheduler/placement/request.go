@@ -72,7 +72,7 @@ func (r Request) holds(fit []*cluster.Node) bool {
 // Accepts reports whether the request may have members on a node, however many
 // GPUs the view shows there.
 func (r Request) Accepts(n *cluster.Node, v cluster.View) bool {
-	return n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || n.HasWarm(r.Warm, r.PerNode))
+	return n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasWarm(r.Warm, r.PerNode))
 }
 
 // Startup is the time from a start to the first step.

@@ -15,6 +15,11 @@ func (pl *Placer) Place(t Timing, z Size) *Result {
 	if z.PerNode == 0 || z.Missing != "" {
 		return nil
 	}
+	if !slices.ContainsFunc(pl.ModelsFor(z.Request), func(gpu string) bool {
+		return pl.cluster.Root().NodesWith(cluster.Free, gpu, z.PerNode) >= z.Members
+	}) {
+		return nil
+	}
 	z.Request = pl.Relax(z.Request)
 	if z.Members == 1 {
 		return pl.soonest(t, z, pl.singleNodes(z.Request, t.warmModel()))
@@ -26,9 +31,9 @@ func (pl *Placer) Place(t Timing, z Size) *Result {
 		var found []*choice
 		for _, model := range pl.ModelsFor(z.Request) {
 			for _, d := range pl.sufficient(z.Request, model, level, cluster.Free) {
-				found = append(found, &choice{domain: d, model: model})
+				found = append(found, &choice{domain: d, model: model, warm: z.Warm})
 			}
-			if warm := t.warmModel(); warm != "" {
+			if warm := t.warmModel(); warm != z.Warm {
 				r := z.Request
 				r.Warm = warm
 				for _, d := range pl.sufficient(r, model, level, cluster.Free) {

@@ -104,6 +104,11 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 	for _, l := range from {
 		s.hostOf(l.seat.Node).occupants++
 	}
+	for i := range s.all {
+		if h := &s.all[i]; z.Warm != "" && !h.node.HasWarm(z.Warm, z.PerNode) {
+			h.free = 0 // cold GPUs are of no use
+		}
+	}
 	s.addCandidates(from)
 	s.line()
 	if s.segment > 0 {

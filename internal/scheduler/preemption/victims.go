@@ -234,3 +234,16 @@ func (sel *Selector) overlaps(a, b gang.Placement) bool {
 	}
 	return false
 }
+
+// Cheapest returns the n cheapest candidates in order, without sorting the rest.
+func Cheapest(all []Candidate, n int) []Candidate {
+	best := make([]Candidate, 0, n+1)
+	for _, c := range slices.Backward(all) { // the youngest, which win ties, tend to be last
+		if len(best) == n && c.Compare(best[n-1]) >= 0 {
+			continue
+		}
+		at, _ := slices.BinarySearchFunc(best, c, Candidate.Compare)
+		best = slices.Insert(best, at, c)[:min(n, len(best)+1)]
+	}
+	return best
+}

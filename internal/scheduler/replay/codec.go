@@ -16,9 +16,14 @@ import (
 // Format is the number of the format that is written, and read.
 const Format = 1
 
+// Revision numbers the scheduling rules. Revision 0 has no warm pools.
+const Revision = 1
+
 // Head begins a file.
 type Head struct {
 	Format int `json:"gangd_record"`
+	// Revision is that of the scheduling rules under which it was recorded.
+	Revision int `json:"rules_revision,omitempty"`
 	// Version is that of the program that wrote it.
 	Version  string             `json:"version"`
 	Rules    scheduler.Config   `json:"rules"`
@@ -53,6 +58,7 @@ var (
 		scheduler.NodeSet{}, scheduler.NodeGone{}, scheduler.Submit{}, scheduler.Withdraw{}, scheduler.Adopt{}, scheduler.Occupy{},
 		scheduler.Began{}, scheduler.Ending{}, scheduler.Hold{}, scheduler.Reorder{}, scheduler.Past{}, scheduler.Release{},
 		scheduler.Saved{}, scheduler.Warm{}, scheduler.WindowSet{}, scheduler.WindowGone{}, scheduler.Tick{}, scheduler.Together{},
+		scheduler.ModelLoad{},
 	)
 	decisions = kindsOf(scheduler.Start{}, scheduler.Stop{}, scheduler.CallOff{}, scheduler.Wait{}, scheduler.Reserve{})
 )

@@ -42,7 +42,7 @@ func TestRecordingsAreReadAndWrittenAsTheyWere(t *testing.T) {
 		}
 	}
 	var steps []byte
-	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy} {
+	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools} {
 		path := filepath.Join("testdata", fmt.Sprintf("format%d-%s.jsonl", Format, name))
 		text, err := os.ReadFile(path)
 		if err == nil {
@@ -320,5 +320,26 @@ func underAPolicy(t *testing.T) []byte {
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Second, twoGPUs("n1", "l0", nil), aSubmit("g", 1, "low", "t", 1, nil))
+	return b.out.Bytes()
+}
+
+func warmPools(t *testing.T) []byte   { return withModels(t, scheduler.Policy{}) }
+func noWarmPools(t *testing.T) []byte { return withModels(t, scheduler.Policy{NoWarmPools: true}) }
+
+// withModels begins while one gang loads and another waits for its lane.
+func withModels(t *testing.T, policy scheduler.Policy) []byte {
+	rules := rules
+	rules.Levels, rules.Models, rules.Policy = []string{"spine", "leaf"}, []scheduler.Model{{Name: "wan", MinWarm: 1}}, policy
+	wan := func(g *scheduler.Gang) {
+		g.Spec.Model, g.Spec.Training = "wan", true
+		g.Spec.Timeouts = gang.HangTimeouts{Start: time.Hour, Step: time.Minute, Finish: time.Hour}
+		retain := time.Hour
+		g.Spec.Checkpoint = &gang.Checkpoint{StallTimeout: time.Minute, Retain: &retain, ResumeFrom: "earlier-00000000"}
+	}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b.then(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
+		aSubmit("g", 1, "low", "t", 2, wan), aSubmit("h", 2, "low", "t", 2, wan))
+	b.begin(rules, b.e.Snapshot())
+	b.then(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
 	return b.out.Bytes()
 }

@@ -53,7 +53,11 @@ func NewReader(in io.Reader) (*Reader, error) {
 
 // Engine makes the engine that the file begins with.
 func (r *Reader) Engine() (*scheduler.Engine, error) {
-	e, err := scheduler.Restore(r.Head.Rules, r.Head.Snapshot)
+	rules := r.Head.Rules
+	if r.Head.Revision == 0 {
+		rules.Policy.NoWarmPools = true // replay under the rules that made the decisions
+	}
+	e, err := scheduler.Restore(rules, r.Head.Snapshot)
 	if err != nil {
 		return nil, fmt.Errorf("%w: line 1: %w", ErrUnreadable, err)
 	}

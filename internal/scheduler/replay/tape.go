@@ -17,7 +17,7 @@ type Tape struct {
 
 // NewTape begins a recording.
 func NewTape(out io.Writer, version string, rules scheduler.Config, s scheduler.Snapshot) (*Tape, error) {
-	text, err := (&Head{Format: Format, Version: version, Rules: rules, Snapshot: s}).Encode()
+	text, err := (&Head{Format: Format, Revision: Revision, Version: version, Rules: rules, Snapshot: s}).Encode()
 	if err == nil {
 		_, err = out.Write(text)
 	}

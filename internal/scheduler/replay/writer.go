@@ -90,7 +90,7 @@ func (w *Writer) WantsBeginning() bool {
 func (w *Writer) Begin(rules scheduler.Config, s scheduler.Snapshot) {
 	w.full.Store(false)
 	w.n = 0
-	w.begun = w.offer(&Head{Format: Format, Version: w.o.Version, Rules: rules, Snapshot: s})
+	w.begun = w.offer(&Head{Format: Format, Revision: Revision, Version: w.o.Version, Rules: rules, Snapshot: s})
 }
 
 // Take records a step. The event must not change after that: a new leader takes over all that waits

@@ -24,6 +24,7 @@ type Calendar struct {
 	// Buffers that searches reuse.
 	scratch []availability
 	firsts  []int64
+	lanes   []lane
 
 	timelines    []*Timeline // by the index of their node
 	reservations []*Reservation
@@ -356,4 +357,16 @@ func (c *Reservation) Overlaps(p gang.Placement) bool {
 			return m.Node == h.Timeline.Node.ID && cluster.MaskOf(m.GPUs)&h.GPUs != 0
 		})
 	})
+}
+
+// FirstBooked returns the GPUs that r reserves and no reservation added before it does.
+func (b *Timeline) FirstBooked(r *Reservation) cluster.Mask {
+	var earlier cluster.Mask
+	for _, o := range b.bookings {
+		if o.by == r {
+			return o.gpus &^ earlier
+		}
+		earlier |= o.gpus
+	}
+	return 0
 }

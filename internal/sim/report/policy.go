@@ -24,14 +24,15 @@ const Ours = "gangd"
 // the same failures.
 func Policies() []Policy {
 	return []Policy{
-		{"fcfs", "by tier and arrival; what is blocked blocks all behind it", scheduler.Policy{Arrival: true, NoBackfill: true, NoPreemption: true}},
-		{"easy", "EASY backfill: by tier and arrival; the first blocked gang of a tier holds a start", scheduler.Policy{Arrival: true, Head: true, NoPreemption: true}},
+		{"fcfs", "by tier and arrival; what is blocked blocks all behind it", scheduler.Policy{Arrival: true, NoBackfill: true, NoPreemption: true, NoWarmPools: true}},
+		{"easy", "EASY backfill: by tier and arrival; the first blocked gang of a tier holds a start", scheduler.Policy{Arrival: true, Head: true, NoPreemption: true, NoWarmPools: true}},
 		{Ours, "all rules", scheduler.Policy{}},
 		{"no-topology", "all but topology: on the first nodes that fit", scheduler.Policy{NoTopology: true}},
 		{"no-checkpoints", "all but checkpoints: victims are chosen and stopped as if nothing could be saved", scheduler.Policy{NoCheckpoints: true}},
 		{"no-shares", "all but shares: by tier and arrival", scheduler.Policy{Arrival: true}},
 		{"no-reservations", "all but reservations: no future start is held", scheduler.Policy{NoReservations: true}},
 		{"no-preemption", "all but preemption: nobody is stopped for another", scheduler.Policy{NoPreemption: true}},
+		{"no-warm-pools", "all but warm pools: loaded weights only break placement ties", scheduler.Policy{NoWarmPools: true}},
 	}
 }
 

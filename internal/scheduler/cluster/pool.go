@@ -1,0 +1,142 @@
+package cluster
+
+import (
+	"cmp"
+	"iter"
+	"math/bits"
+)
+
+// Pool identifies interchangeable warm lanes: sets of Width GPUs that have Model loaded.
+type Pool struct {
+	Model string `json:"model"`
+	Width int    `json:"width"`
+}
+
+// Compare orders pools by model, then width.
+func (p Pool) Compare(o Pool) int {
+	return cmp.Or(cmp.Compare(p.Model, o.Model), cmp.Compare(p.Width, o.Width))
+}
+
+// Pool returns the pool of a lane.
+func (s WarmSet) Pool() Pool { return Pool{s.Model, s.GPUs.Count()} }
+
+// nodeSet is a bitmap of node indexes.
+type nodeSet []uint64
+
+func (s *nodeSet) set(index int, member bool) {
+	for len(*s) <= index/64 {
+		*s = append(*s, 0)
+	}
+	if (*s)[index/64] &^= 1 << (index % 64); member {
+		(*s)[index/64] |= 1 << (index % 64)
+	}
+}
+
+func (s nodeSet) word(i int) uint64 {
+	if i < len(s) {
+		return s[i]
+	}
+	return 0
+}
+
+// laneIndex finds usable warm lanes and free GPUs without visiting every node.
+type laneIndex struct {
+	nodes    []*Node // by index
+	free     nodeSet // nodes with a free GPU
+	declared nodeSet // nodes that were declared warm, which fit any width
+	pools    map[Pool]poolEntry
+}
+
+type poolEntry struct {
+	nodes nodeSet
+	lanes int
+}
+
+// count adds a node to the index (sign +1) or removes it (-1).
+func (x *laneIndex) count(n *Node, sign int) {
+	for len(x.nodes) <= n.index {
+		x.nodes = append(x.nodes, nil)
+	}
+	if x.nodes[n.index] = nil; sign > 0 {
+		x.nodes[n.index] = n
+	}
+	x.free.set(n.index, sign > 0 && n.Free() != 0)
+	x.declared.set(n.index, sign > 0 && len(n.warm.declared) > 0)
+	for _, s := range n.warm.ran {
+		if !n.Usable().Has(s.GPUs) {
+			continue
+		}
+		entry := x.pools[s.Pool()]
+		entry.nodes.set(n.index, sign > 0)
+		entry.lanes += sign
+		if x.pools[s.Pool()] = entry; entry.lanes == 0 {
+			delete(x.pools, s.Pool())
+		}
+	}
+}
+
+// PoolSize counts a pool's usable lanes, busy or free.
+func (c *Cluster) PoolSize(p Pool) int { return c.lanes.pools[p].lanes }
+
+// ModelLanes counts a model's usable lanes of every width.
+func (c *Cluster) ModelLanes(model string) int {
+	n := 0
+	for p, entry := range c.lanes.pools {
+		if p.Model == model {
+			n += entry.lanes
+		}
+	}
+	return n
+}
+
+// PoolNodes yields, in order, the indexes of nodes that may have a lane of a pool in a view.
+func (c *Cluster) PoolNodes(p Pool, v View) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		nodes := c.lanes.pools[p].nodes
+		for i, free := range c.lanes.free {
+			word := nodes.word(i) | c.lanes.declared[i]
+			if v == Free {
+				word &= free
+			}
+			for ; word != 0; word &= word - 1 {
+				if !yield(64*i + bits.TrailingZeros64(word)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// FreeNodes yields, in order, the nodes that have a free GPU.
+func (c *Cluster) FreeNodes() iter.Seq[*Node] {
+	return func(yield func(*Node) bool) {
+		for i, word := range c.lanes.free {
+			for ; word != 0; word &= word - 1 {
+				if !yield(c.lanes.nodes[64*i+bits.TrailingZeros64(word)]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Loaded returns the lanes on which a model ran last. The caller must not change them.
+func (n *Node) Loaded() []WarmSet { return n.warm.ran }
+
+// AppendLanes appends the node's usable lanes of a pool, busy or free.
+func (n *Node) AppendLanes(lanes []Mask, p Pool) []Mask {
+	for _, s := range n.warm.ran {
+		if s.Pool() == p && n.Usable().Has(s.GPUs) {
+			lanes = append(lanes, s.GPUs)
+		}
+	}
+	for _, s := range n.warm.declared {
+		if s.Model == p.Model {
+			lanes = append(lanes, (s.GPUs & n.Usable()).blocks(p.Width)...)
+		}
+	}
+	return lanes
+}
+
+// DeclaredWarm reports whether the node came with loaded models.
+func (n *Node) DeclaredWarm() bool { return len(n.warm.declared) > 0 }

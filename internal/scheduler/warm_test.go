@@ -1,0 +1,102 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// warmBout has whole-node gangs and the models a, b and c, which load in 40 s.
+func warmBout(t *testing.T, nodes, minWarmOfA int) *bout {
+	b := newBout(t)
+	cfg := b.e.cfg
+	cfg.Models = []Model{{Name: "a", Load: 40 * time.Second, MinWarm: minWarmOfA}, {Name: "b", Load: 40 * time.Second}, {Name: "c", Load: 40 * time.Second}}
+	b.e = New(cfg)
+	for i := range nodes {
+		b.apply(NodeSet{benchNode(fmt.Sprint("n-", i), "l0")})
+	}
+	return b
+}
+
+func (b *bout) submitModel(id, tier, model string, estimate time.Duration) {
+	b.t.Helper()
+	g := needing(id, tier, 8, gang.Need{}, estimate)
+	g.Spec.Model, g.Spec.Checkpoint = model, &gang.Checkpoint{Restore: time.Second}
+	b.submit(g)
+}
+
+func (b *bout) wantNode(id gang.ID, node string) {
+	b.t.Helper()
+	if _, at := b.start(id); len(at) != 1 || at[0].Node != node {
+		b.t.Fatalf("%s started on %v, want %s", id, at, node)
+	}
+}
+
+func (b *bout) wantVictim(of, victim gang.ID) {
+	b.t.Helper()
+	if r, _, _ := b.e.Explainer(b.now).Reason(of); !slices.Equal(r.Victims, []gang.ID{victim}) {
+		b.t.Fatalf("%s: %+v, want victim %s", of, r, victim)
+	}
+}
+
+func TestGangWaitsForAWarmLaneAtAMeasuredLoadTime(t *testing.T) {
+	b := warmBout(t, 2, 0)
+	b.apply(ModelLoad{"new", 30 * time.Second})
+	b.submitModel("first", "low", "new", time.Minute)
+	b.pass(85 * time.Second)
+	b.submitModel("second", "low", "new", time.Minute)
+	r, _, _ := b.e.Explainer(b.now).Reason("second")
+	if r.Code != gang.CodeWarmLane || r.Model != "new" || r.SavesMillis != 30_000 || r.StartsInMillis != 5000 {
+		t.Fatalf("reason %+v", r)
+	}
+	b.apply(ModelLoad{Model: "new"})
+	b.wantNode("second", "n-1")
+}
+
+func TestFreedLaneGoesToItsModel(t *testing.T) {
+	b := warmBout(t, 2, 0)
+	b.submitModel("a1", "low", "a", 5*time.Minute)
+	b.submitModel("b1", "low", "b", 6*time.Minute)
+	b.pass(5 * time.Minute)
+	b.submitModel("b2", "low", "b", 5*time.Minute)
+	b.submitModel("a2", "low", "a", 5*time.Minute)
+	b.apply(Release{Seat{"a1", 1, 0}})
+	b.wantNode("a2", "n-0")
+}
+
+func TestPreemptorPrefersAVictimOfItsModel(t *testing.T) {
+	b := warmBout(t, 2, 0)
+	b.submitModel("a1", "low", "a", time.Hour)
+	b.submitModel("b1", "low", "b", time.Hour)
+	b.pass(time.Minute)
+	b.submitModel("draft", "high", "b", time.Minute)
+	b.wantVictim("draft", "b1")
+}
+
+func TestLoadingGangIsSpared(t *testing.T) {
+	b := warmBout(t, 2, 0)
+	b.submitModel("loaded", "low", "a", time.Hour)
+	b.pass(time.Minute)
+	b.submitModel("loading", "low", "b", time.Hour)
+	b.submitModel("draft", "high", "c", time.Minute)
+	b.wantVictim("draft", "loaded")
+}
+
+func TestLeastValuableWeightsAreEvicted(t *testing.T) {
+	for _, model := range []string{"c", ""} {
+		for minWarm, node := range []string{"n-1", "n-0"} {
+			b := warmBout(t, 2, minWarm)
+			b.submitModel("popular", "low", "b", time.Hour)
+			b.submitModel("rare", "low", "a", time.Hour)
+			b.pass(time.Minute)
+			b.apply(Release{Seat{"rare", 1, 0}})
+			b.pass(10 * time.Minute)
+			b.apply(Release{Seat{"popular", 1, 0}})
+			b.submitModel("other", "low", model, time.Minute)
+			b.wantNode("other", node)
+		}
+	}
+}

@@ -1,0 +1,124 @@
+// Package warmpool decides how many lanes each model keeps warm, from recent demand,
+// and which weights are evicted first. A pool is the lanes of one model and width.
+package warmpool
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+const (
+	// SamplePeriod is the time between samples of demand.
+	SamplePeriod = 5 * time.Second
+	// memoryLoads is the time constant of the moving average, in load times. Moving a lane
+	// and moving it back costs two loads, so demand must last longer than that to count.
+	memoryLoads = 4
+	// headroom is what a pool keeps beyond its demand, in standard deviations.
+	headroom = 2
+	// negligible is the demand, in lanes, below which a pool is forgotten.
+	negligible = 0.01
+)
+
+// Demand is the moving average of the lanes to which a pool's gangs are entitled.
+type Demand struct {
+	Pool cluster.Pool `json:"pool"`
+	// Lanes[i] covers the tiers of rank i and higher priority.
+	Lanes []float64 `json:"lanes"`
+}
+
+// State is what a Planner has learned.
+type State struct {
+	Sampled time.Time `json:"sampled"`
+	Pools   []Demand  `json:"pools,omitempty"`
+}
+
+// Planner tracks the demand for the pools of one cluster.
+type Planner struct {
+	cluster *cluster.Cluster
+	minimum map[string]int
+	sampled time.Time
+	demand  map[cluster.Pool][]float64
+}
+
+// NewPlanner returns a planner that keeps a minimum number of lanes for each model.
+func NewPlanner(c *cluster.Cluster, minimum map[string]int) *Planner {
+	return &Planner{cluster: c, minimum: minimum, demand: make(map[cluster.Pool][]float64)}
+}
+
+// Snapshot copies the state.
+func (p *Planner) Snapshot() State {
+	s := State{Sampled: p.sampled}
+	for _, pool := range slices.SortedFunc(maps.Keys(p.demand), cluster.Pool.Compare) {
+		s.Pools = append(s.Pools, Demand{pool, slices.Clone(p.demand[pool])})
+	}
+	return s
+}
+
+// Restore loads a snapshot into a new planner.
+func (p *Planner) Restore(s State) {
+	p.sampled = s.Sampled
+	for _, d := range s.Pools {
+		p.demand[d.Pool] = slices.Clone(d.Lanes)
+	}
+}
+
+// NextSample returns when Observe is due.
+func (p *Planner) NextSample() time.Time { return p.sampled.Add(SamplePeriod) }
+
+// Observe folds a sample into the moving averages. load returns a model's load time.
+func (p *Planner) Observe(now time.Time, s *Sample, load func(model string) time.Duration) {
+	elapsed, entitled := now.Sub(p.sampled), s.entitled()
+	p.sampled = now
+	for pool := range entitled {
+		if p.demand[pool] == nil {
+			p.demand[pool] = []float64{}
+		}
+	}
+	for pool, old := range p.demand {
+		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(pool.Model).Seconds()))
+		lanes := make([]float64, len(s.tiers))
+		for rank := range lanes {
+			lanes[rank] = kept*atRank(old, rank) + (1-kept)*atRank(entitled[pool], rank)
+		}
+		if p.demand[pool] = lanes; atRank(lanes, len(lanes)) < negligible {
+			delete(p.demand, pool)
+		}
+	}
+}
+
+func atRank(lanes []float64, rank int) float64 {
+	if len(lanes) == 0 {
+		return 0
+	}
+	return max(0, lanes[min(rank, len(lanes)-1)])
+}
+
+// Short reports whether a pool is smaller than the demand of a tier and those above it.
+func (p *Planner) Short(pool cluster.Pool, rank int) bool {
+	return float64(p.cluster.PoolSize(pool)) < atRank(p.demand[pool], rank)
+}
+
+// Spare returns how many lanes a pool can give to another model's gang of a tier. The
+// pool keeps the demand of that tier and those above, plus headroom, so that noise alone
+// moves few lanes. The standard deviation of Poisson load is its square root.
+func (p *Planner) Spare(pool cluster.Pool, rank int) int {
+	demand := atRank(p.demand[pool], rank)
+	return min(max(0, p.cluster.PoolSize(pool)-int(demand+headroom*math.Sqrt(demand))), p.aboveMinimum(pool.Model))
+}
+
+func (p *Planner) aboveMinimum(model string) int {
+	if p.minimum[model] == 0 {
+		return math.MaxInt
+	}
+	return max(0, p.cluster.ModelLanes(model)-p.minimum[model])
+}
+
+// surplus is a pool's size beyond all its demand, in standard deviations.
+func (p *Planner) surplus(pool cluster.Pool) float64 {
+	demand := atRank(p.demand[pool], math.MaxInt)
+	return (float64(p.cluster.PoolSize(pool)) - demand) / math.Sqrt(demand+negligible)
+}

@@ -1,0 +1,69 @@
+package warmpool
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+)
+
+// Sample collects the GPUs that running and pending gangs request at one instant.
+type Sample struct {
+	capacity int
+	tiers    []map[*fairshare.Account]map[cluster.Pool]int
+}
+
+// NewSample returns an empty sample for a cluster with so many tiers and GPUs.
+func NewSample(tiers, capacity int) *Sample {
+	return &Sample{capacity: capacity, tiers: make([]map[*fairshare.Account]map[cluster.Pool]int, tiers)}
+}
+
+// Add records a request. The zero Pool stands for gangs that need no warm lanes.
+func (s *Sample) Add(rank int, tenant *fairshare.Account, pool cluster.Pool, gpus int) {
+	if s.tiers[rank] == nil {
+		s.tiers[rank] = make(map[*fairshare.Account]map[cluster.Pool]int)
+	}
+	if s.tiers[rank][tenant] == nil {
+		s.tiers[rank][tenant] = make(map[cluster.Pool]int)
+	}
+	s.tiers[rank][tenant][pool] += gpus
+}
+
+// entitled divides the cluster by tier priority and then by max-min fair share, so that
+// a long backlog earns a model no more than its tenants' shares. The result is in
+// lanes, cumulative by tier.
+func (s *Sample) entitled() map[cluster.Pool][]float64 {
+	lanes, left := make(map[cluster.Pool][]float64), float64(s.capacity)
+	granted := make(map[*fairshare.Account]float64)
+	for rank, requests := range s.tiers {
+		tenants := slices.SortedFunc(maps.Keys(requests), func(a, b *fairshare.Account) int { return cmp.Compare(a.Name, b.Name) })
+		wants, totals := make([]fairshare.Want, len(tenants)), make([]float64, len(tenants))
+		for i, t := range tenants {
+			for _, gpus := range requests[t] {
+				totals[i] += float64(gpus)
+			}
+			wants[i] = fairshare.Want{Demand: totals[i], Weight: t.Weight}
+			if t.MaxGPUs > 0 {
+				wants[i].Demand = min(totals[i], float64(t.MaxGPUs)-granted[t])
+			}
+		}
+		for i, share := range fairshare.MaxMin(wants, max(0, left)) {
+			left -= share
+			granted[tenants[i]] += share
+			for pool, gpus := range requests[tenants[i]] {
+				if pool.Width == 0 || gpus == 0 {
+					continue
+				}
+				if lanes[pool] == nil {
+					lanes[pool] = make([]float64, len(s.tiers))
+				}
+				for r := rank; r < len(s.tiers); r++ {
+					lanes[pool][r] += share * float64(gpus) / totals[i] / float64(pool.Width)
+				}
+			}
+		}
+	}
+	return lanes
+}
