@@ -97,9 +97,12 @@ func (c *testCluster) upgradeAgentFromRelease() {
 
 func (c *testCluster) awaitNodes() {
 	c.eventually(time.Minute, "the agent leads and knows its nodes", func() string {
-		var known struct{ Nodes []any }
-		if err := c.get("/v1/cluster", &known); err != nil || len(known.Nodes) < 2 {
-			return fmt.Sprintf("%d nodes, error %v", len(known.Nodes), err)
+		// Until the agent has listed Nomad's nodes, it knows them by ID only.
+		type node struct{ Name string }
+		var known struct{ Nodes []node }
+		err := c.get("/v1/cluster", &known)
+		if !slices.Contains(known.Nodes, node{"client-0"}) || !slices.Contains(known.Nodes, node{"client-1"}) {
+			return fmt.Sprintf("nodes %v, error %v", known.Nodes, err)
 		}
 		return c.absent("client-0") + c.absent("client-1")
 	})
