@@ -154,9 +154,16 @@ func TestErrorsStandWhereTheyBelong(t *testing.T) {
 func TestAHundredVideosAreFollowedOverFewConnections(t *testing.T) {
 	s := newStandIn(t, 150*time.Millisecond)
 	for i := range 100 {
-		s.add(object{"prompt": fmt.Sprintf("Kite %d", i)})
+		s.add(object{"prompt": fmt.Sprintf("Kite %d", i)}).fixed = true
 	}
 	do := open(t, s)
+	// The videos start only now: a slow browser would otherwise find them all finished.
+	do(uitest.Until(`document.querySelectorAll("#videos > li").length === 20`))
+	s.set(func() {
+		for _, v := range s.takes {
+			v.fixed, v.made = false, time.Now()
+		}
+	})
 	more := `document.querySelector("#more button")`
 	for shown := 20; shown < 100; shown += 20 {
 		do(uitest.Until(fmt.Sprintf(`document.querySelectorAll("#videos > li").length === %d`, shown)), uitest.Until(more+`.matches(":enabled")`),
