@@ -27,7 +27,6 @@ import (
 
 	consulapi "github.com/hashicorp/consul/api"
 	"github.com/hashicorp/go-hclog"
-	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/config"
@@ -91,9 +90,6 @@ func TestClusterOfALoadRun(t *testing.T) {
 		t.Skip("TestLoad runs it")
 	}
 	runtime.GOMAXPROCS(1) // its threads would keep looking for work
-	if err := giveWay(); err != nil {
-		t.Fatal(err)
-	}
 	// While it collects garbage it says nothing, and the agent would take all machines for silent.
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(4 << 30)
@@ -108,19 +104,6 @@ func TestClusterOfALoadRun(t *testing.T) {
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)
 	}
-}
-
-// giveWay has this process give a core back within 0.1 ms where another wants it. It has a part of what it
-// needs all the same: one that has only what is left falls behind for half a minute once the machine has
-// stood still for a second.
-func giveWay() error {
-	threads, err := os.ReadDir("/proc/self/task")
-	for _, t := range threads {
-		id, _ := strconv.Atoi(t.Name()) // they are numbers
-		attr := unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_NORMAL, Nice: 8, Runtime: uint64(100 * time.Microsecond)}
-		err = errors.Join(err, unix.SchedSetAttr(id, &attr, 0))
-	}
-	return err
 }
 
 func TestLoad(t *testing.T) {
@@ -203,9 +186,8 @@ func (b *loadBench) simulateHere(count int) {
 	b.nomad = server.URL
 }
 
-// simulateApart has a process of its own simulate the cluster. Thousands of machines would bring
-// cores of their own: here they have what the agent, Consul, and who measures leave (see giveWay). What
-// they have to say is said all the same, and how late is told: see lateness.
+// simulateApart has a process of its own simulate the cluster. It competes with the agent for
+// cores, so check lateness before trusting a run.
 func (b *loadBench) simulateApart() {
 	address := freeAddress(b.t)
 	b.nomad = "http://" + address
@@ -452,9 +434,10 @@ func (b *loadBench) atRate(rate int) {
 // evenly calls f so often a second, for as long as a load run lasts, and returns once all calls have.
 func evenly(rate int, f func()) {
 	var under sync.WaitGroup
-	tick := time.NewTicker(time.Second / time.Duration(rate))
-	defer tick.Stop()
-	for until := time.Now().Add(*loadFor); time.Now().Before(until); <-tick.C {
+	// A ticker would drop ticks on a busy machine, and so lower the rate.
+	until := time.Now().Add(*loadFor)
+	for due := time.Now(); due.Before(until); due = due.Add(time.Second / time.Duration(rate)) {
+		time.Sleep(time.Until(due))
 		under.Go(f)
 	}
 	under.Wait()
