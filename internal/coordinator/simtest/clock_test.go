@@ -136,6 +136,8 @@ type told struct{ what any }
 func (t told) String() string {
 	name := strings.TrimPrefix(fmt.Sprintf("%T", t.what), "coordinator.")
 	switch x := t.what.(type) {
+	case coordinator.AdmitLane:
+		return fmt.Sprintf("%s %+v", name, x.To)
 	case coordinator.NodeChanged:
 		return fmt.Sprintf("%s %s ready=%v", name, x.Node.ID, x.Node.Ready)
 	case coordinator.Inventory:
