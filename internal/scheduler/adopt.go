@@ -102,6 +102,7 @@ func (e *Engine) adopted(ev Adopt, w *waiter) *run {
 	}
 	r.rate = w.shape.speedOn(r.gpu) / z.Slower
 	if r.ready.IsZero() {
+		r.cold = w.shape.pooled
 		r.ready = ev.Began.Add(w.timing(e.now).Startup(false))
 	}
 	r.reckon(e.now)

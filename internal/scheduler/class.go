@@ -211,8 +211,9 @@ func (o *order) best(h *head) bool {
 			continue // whichever of its gangs is next
 		}
 		s := h.class.subqueues[i]
-		if sh := h.class.shape; sh.longRound == o.e.round && (t.Overtaken == 0 || sh.pooled) {
-			s.SkipLong(sh.long)
+		if sh := h.class.shape; sh.longRound == o.e.round && o.e.skipsLong() {
+			// A gang that was overtaken sorts earlier than those before it, so it must not be jumped to.
+			s.SkipLong(sh.long, func(w *waiter) bool { return w.passed == 0 && w.round != o.e.round })
 		}
 		w, found := s.Seek(func(w *waiter) bool { return w.round == o.e.round })
 		if !found {
@@ -267,3 +268,8 @@ func (e *Engine) capped(w *waiter) bool {
 	}
 	return w.tenant.Running+w.tenant.Planned+least > most
 }
+
+// skipsLong reports whether a pass may jump over gangs that are too long to backfill.
+// That changes how Wait decisions are grouped, which recordings from before warm
+// pools depend on.
+func (e *Engine) skipsLong() bool { return e.omitWaits || !e.cfg.Policy.NoWarmPools }

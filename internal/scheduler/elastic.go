@@ -32,7 +32,7 @@ func (e *Engine) mayResize(r *run) {
 func (e *Engine) grow() {
 	tried := 0
 	for _, r := range e.elastic {
-		if r.stop != nil || !e.saves(r) || r.size.GPUs() >= r.spec.GPUs || r.loading(e.now) {
+		if r.stop != nil || !e.saves(r) || r.size.GPUs() >= r.spec.GPUs || r.loading(e.now) || !e.mayGrow(r) {
 			continue
 		}
 		if tried++; tried > maxGrowths {
@@ -48,6 +48,20 @@ func (e *Engine) grow() {
 	}
 }
 
+// mayGrow is false for a pooled run if too few warm or spare GPUs are free for any larger size.
+func (e *Engine) mayGrow(r *run) bool {
+	if !r.shape.pooled {
+		return true
+	}
+	for i := range r.shape.sizes {
+		z := &r.shape.sizes[i]
+		if more := z.GPUs() - r.size.GPUs(); more > 0 && e.supplyFor(r.tier).Horizon(r.shape.pool(z), more, warmpool.SpareLanes).Cold == reservation.Never {
+			return true
+		}
+	}
+	return false
+}
+
 // saves reports whether a run can be stopped so that it goes on from there.
 func (e *Engine) saves(r *run) bool { return r.spec.Checkpoint != nil && !e.cfg.Policy.NoCheckpoints }
 
@@ -60,9 +74,6 @@ func (e *Engine) larger(r *run) *placement.Result {
 	var best *placement.Result
 	for _, z := range sizes {
 		if z.GPUs() <= r.size.GPUs() || z.GPUs() > r.spec.GPUs || r.tenant.MaxGPUs > 0 && r.tenant.Running+r.tenant.Planned-r.size.GPUs()+z.GPUs() > r.tenant.MaxGPUs {
-			continue
-		}
-		if r.shape.pooled && e.supplyFor(r.tier).Horizon(r.shape.pool(&z), z.GPUs()-r.size.GPUs(), warmpool.SpareLanes).Cold != reservation.Never {
 			continue
 		}
 		mark := e.cluster.Mark()

@@ -25,7 +25,7 @@ func (e *Engine) preemptWarm(w *waiter, sizes []placement.Size) bool {
 			continue
 		}
 		pool := w.shape.pool(&z)
-		candidates, gpus := e.loadedVictims(w.tier, pool, func(p cluster.Pool) bool { return p == pool })
+		candidates, gpus := e.loadedVictims(w.tier, pool, z.GPUs(), func(p cluster.Pool) bool { return p == pool })
 		if gpus == 0 || !e.hasFreeLanes(pool, z.Members-gpus/z.PerNode) {
 			continue
 		}
@@ -49,7 +49,7 @@ func (e *Engine) preemptCold(w *waiter, sizes []placement.Size, c warmpool.Claim
 		if !e.horizon(w.tier, w.shape, &z, c.Reach).Preempts {
 			continue
 		}
-		candidates, gpus := e.loadedVictims(w.tier, c.Pool, func(p cluster.Pool) bool { return e.pools.Evictable(p, c) > 0 })
+		candidates, gpus := e.loadedVictims(w.tier, c.Pool, z.GPUs(), func(p cluster.Pool) bool { return e.pools.Evictable(p, c) > 0 })
 		if gpus == 0 || gpus < z.GPUs() && e.supplyFor(w.tier).Horizon(w.shape.pool(&z), z.GPUs()-gpus, c.Reach).Cold != reservation.Never {
 			continue
 		}
@@ -66,8 +66,9 @@ func (e *Engine) preemptCold(w *waiter, sizes []placement.Size, c warmpool.Claim
 }
 
 // loadedVictims lists the runs in some pools that a tier may preempt and that have finished
-// loading, and counts their unreserved GPUs. The list is valid until the next call.
-func (e *Engine) loadedVictims(t *tier, own cluster.Pool, within func(cluster.Pool) bool) (candidates []preemption.Candidate, gpus int) {
+// loading, and counts their unreserved GPUs until there are enough.
+// The list is valid until the next call.
+func (e *Engine) loadedVictims(t *tier, own cluster.Pool, enough int, within func(cluster.Pool) bool) (candidates []preemption.Candidate, gpus int) {
 	if !e.mayPlan() {
 		return nil, 0
 	}
@@ -80,14 +81,8 @@ func (e *Engine) loadedVictims(t *tier, own cluster.Pool, within func(cluster.Po
 			if r.stop != nil || r.loading(e.now) || r.tier.Protected > 0 && e.now.Before(r.protectedUntil()) {
 				continue
 			}
-			before := gpus
-			for _, s := range r.seats {
-				if s != nil {
-					gpus += (s.GPUs &^ e.calendar.Timeline(s.Node).Reserved()).Count()
-				}
-			}
-			if gpus == before {
-				continue
+			if gpus < enough {
+				gpus += e.unreserved(r)
 			}
 			reload := r.shape.load
 			if g.pool == own {
@@ -123,4 +118,13 @@ func (e *Engine) chooseAmong(w *waiter, z placement.Size, candidates []preemptio
 	}
 	e.Counts.CutSearches += truncated
 	return chosen, f
+}
+
+func (e *Engine) unreserved(r *run) (gpus int) {
+	for _, s := range r.seats {
+		if s != nil {
+			gpus += (s.GPUs &^ e.calendar.Timeline(s.Node).Reserved()).Count()
+		}
+	}
+	return gpus
 }

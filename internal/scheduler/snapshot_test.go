@@ -80,7 +80,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 			derived: "cfg loadsConfigured omitWaits placer selector models resting shapes leaving elastic unknown limited decided round fleet windowsTurn",
 			passing: "gained took lessRoom overran ordered leaves head passed begun out heads reclaim borrowers lenders spare changed lineup linedUp",
 		},
-		reflect.TypeFor[reservation.Calendar]():    {kept: "reservations", derived: "cluster placer timelines claimed resets times stale closing gaps", passing: "now scratch firsts lanes"},
+		reflect.TypeFor[reservation.Calendar]():    {kept: "reservations", derived: "cluster placer timelines claimed resets times stale closing gaps", passing: "now scratch firsts lanes nodeTimes"},
 		reflect.TypeFor[reservation.Timeline]():    {kept: "until", derived: "Node after overlaid claimed bookings lastStart dirty closed", passing: "scratch"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
 		reflect.TypeFor[tier](): {

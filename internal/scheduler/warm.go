@@ -56,7 +56,9 @@ func (e *Engine) waitOrLoad(w *waiter, sizes []placement.Size) verdict {
 	if w.deadline.IsZero() {
 		w.deadline = e.now.Add(w.patience())
 	}
-	if !e.now.Before(w.deadline) || w.phase != byShare {
+	// A lasting shortage is not noise, so other pools' headroom must yield to fair share.
+	underserved := e.pools.ShortFor(w.shape.pool(&sizes[0]), w.tier.rank, sizes[0].Members) >= maxPatience*w.shape.load
+	if underserved || !e.now.Before(w.deadline) || w.phase != byShare {
 		if v, _ := e.load(w, sizes, warmpool.SpareLanes); v != blocked {
 			return v
 		}

@@ -59,13 +59,13 @@ func (q *Queue[T]) Seek(skip func(T) bool) (item T, found bool) {
 	return item, false
 }
 
-// SkipLong advances to the first item whose run time is below limit.
-func (q *Queue[T]) SkipLong(limit time.Duration) {
-	for i, d := range q.runTimes[q.cursor:] {
-		if d < limit {
-			q.cursor += i
-			return
-		}
+// SkipLong advances to the first item whose run time is below limit, or to the end.
+// It stays where it is if accept rejects that item.
+func (q *Queue[T]) SkipLong(limit time.Duration, accept func(T) bool) {
+	i := slices.IndexFunc(q.runTimes[q.cursor:], func(d time.Duration) bool { return d < limit })
+	if i < 0 {
+		q.cursor = len(q.items)
+	} else if accept(q.items[q.cursor+i]) {
+		q.cursor += i
 	}
-	q.cursor = len(q.items)
 }

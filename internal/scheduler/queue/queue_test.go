@@ -18,7 +18,7 @@ func TestCursorSurvivesRemovalsAndSkipsLongItems(t *testing.T) {
 	if !slices.Equal(q.Rest(), []uint64{3, 4, 5}) {
 		t.Errorf("after a removal: %v", q.Rest())
 	}
-	q.SkipLong(6)
+	q.SkipLong(6, func(uint64) bool { return true })
 	if !slices.Equal(q.Rest(), []uint64{5}) {
 		t.Errorf("after SkipLong: %v", q.Rest())
 	}

@@ -22,9 +22,10 @@ type Calendar struct {
 	placer  *placement.Placer
 	now     time.Time // of the last Reset
 	// Buffers that searches reuse.
-	scratch []availability
-	firsts  []int64
-	lanes   []lane
+	scratch   []availability
+	firsts    []int64
+	lanes     []lane
+	nodeTimes []nodeTime
 
 	timelines    []*Timeline // by the index of their node
 	reservations []*Reservation
@@ -130,13 +131,13 @@ func (cal *Calendar) invalidate(b *Timeline) {
 
 // refresh finds the times of stale timelines.
 func (cal *Calendar) refresh() {
+	var free [cluster.MaxGPUsPerNode]int64
 	for _, b := range cal.stale {
 		b.dirty = false
 		at := b.Node.Index()
 		if cal.timelines[at] != b {
 			continue // its node is gone
 		}
-		var free [cluster.MaxGPUsPerNode]int64
 		n := 0
 		if b.Node.GoneAt.IsZero() {
 			for m := b.Node.Usable(); m != 0; m &= m - 1 {

@@ -79,7 +79,8 @@ type nodeTime struct {
 
 // firstNodes returns, in order, the count nodes of a pool that first have enough free GPUs.
 func (cal *Calendar) firstNodes(pool cluster.Pool, count int) []nodeTime {
-	first, times := make([]nodeTime, 0, count), cal.times[pool.Width-1]
+	cal.nodeTimes = slices.Grow(cal.nodeTimes[:0], count)
+	first, times := cal.nodeTimes, cal.times[pool.Width-1]
 	limit, now := Never, cal.now.UnixNano()
 	for index := range cal.cluster.PoolNodes(pool, cluster.Usable) {
 		at := max(times[index], now)

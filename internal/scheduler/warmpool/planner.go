@@ -24,10 +24,13 @@ const (
 )
 
 // Demand is the moving average of the lanes to which a pool's gangs are entitled.
+// Its slices are replaced and never modified.
 type Demand struct {
 	Pool cluster.Pool `json:"pool"`
 	// Lanes[i] covers the tiers of rank i and higher priority.
 	Lanes []float64 `json:"lanes"`
+	// ShortFor[i] is how long the pool has been at least one lane below Lanes[i].
+	ShortFor []time.Duration `json:"short_for_ns,omitempty"`
 }
 
 // State is what a Planner has learned.
@@ -41,19 +44,19 @@ type Planner struct {
 	cluster *cluster.Cluster
 	minimum map[string]int
 	sampled time.Time
-	demand  map[cluster.Pool][]float64
+	demand  map[cluster.Pool]Demand
 }
 
 // NewPlanner returns a planner that keeps a minimum number of lanes for each model.
 func NewPlanner(c *cluster.Cluster, minimum map[string]int) *Planner {
-	return &Planner{cluster: c, minimum: minimum, demand: make(map[cluster.Pool][]float64)}
+	return &Planner{cluster: c, minimum: minimum, demand: make(map[cluster.Pool]Demand)}
 }
 
 // Snapshot copies the state.
 func (p *Planner) Snapshot() State {
 	s := State{Sampled: p.sampled}
 	for _, pool := range slices.SortedFunc(maps.Keys(p.demand), cluster.Pool.Compare) {
-		s.Pools = append(s.Pools, Demand{pool, slices.Clone(p.demand[pool])})
+		s.Pools = append(s.Pools, p.demand[pool])
 	}
 	return s
 }
@@ -62,7 +65,7 @@ func (p *Planner) Snapshot() State {
 func (p *Planner) Restore(s State) {
 	p.sampled = s.Sampled
 	for _, d := range s.Pools {
-		p.demand[d.Pool] = slices.Clone(d.Lanes)
+		p.demand[d.Pool] = d
 	}
 }
 
@@ -74,20 +77,36 @@ func (p *Planner) Observe(now time.Time, s *Sample, load func(model string) time
 	elapsed, entitled := now.Sub(p.sampled), s.entitled()
 	p.sampled = now
 	for pool := range entitled {
-		if p.demand[pool] == nil {
-			p.demand[pool] = []float64{}
+		if _, known := p.demand[pool]; !known {
+			p.demand[pool] = Demand{}
 		}
 	}
 	for pool, old := range p.demand {
 		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(pool.Model).Seconds()))
-		lanes := make([]float64, len(s.tiers))
-		for rank := range lanes {
-			lanes[rank] = kept*atRank(old, rank) + (1-kept)*atRank(entitled[pool], rank)
+		d := Demand{pool, make([]float64, len(s.tiers)), make([]time.Duration, len(s.tiers))}
+		for rank := range d.Lanes {
+			d.Lanes[rank] = kept*atRank(old.Lanes, rank) + (1-kept)*atRank(entitled[pool], rank)
+			if rank < len(old.ShortFor) && p.lacks(d, rank, 1) {
+				d.ShortFor[rank] = old.ShortFor[rank] + elapsed
+			}
 		}
-		if p.demand[pool] = lanes; atRank(lanes, len(lanes)) < negligible {
+		if p.demand[pool] = d; atRank(d.Lanes, math.MaxInt) < negligible {
 			delete(p.demand, pool)
 		}
 	}
+}
+
+func (p *Planner) lacks(d Demand, rank, lanes int) bool {
+	return float64(p.cluster.PoolSize(d.Pool)+lanes) <= atRank(d.Lanes, rank)+negligible
+}
+
+// ShortFor returns how long a pool has been below the demand of a tier and those
+// above it, or 0 unless it now lacks so many lanes.
+func (p *Planner) ShortFor(pool cluster.Pool, rank, lanes int) time.Duration {
+	if d := p.demand[pool]; rank < len(d.ShortFor) && p.lacks(d, rank, lanes) {
+		return d.ShortFor[rank]
+	}
+	return 0
 }
 
 func atRank(lanes []float64, rank int) float64 {
@@ -99,14 +118,14 @@ func atRank(lanes []float64, rank int) float64 {
 
 // Short reports whether a pool is smaller than the demand of a tier and those above it.
 func (p *Planner) Short(pool cluster.Pool, rank int) bool {
-	return float64(p.cluster.PoolSize(pool)) < atRank(p.demand[pool], rank)
+	return float64(p.cluster.PoolSize(pool)) < atRank(p.demand[pool].Lanes, rank)
 }
 
 // Spare returns how many lanes a pool can give to another model's gang of a tier. The
 // pool keeps the demand of that tier and those above, plus headroom, so that noise alone
 // moves few lanes. The standard deviation of Poisson load is its square root.
 func (p *Planner) Spare(pool cluster.Pool, rank int) int {
-	demand := atRank(p.demand[pool], rank)
+	demand := atRank(p.demand[pool].Lanes, rank)
 	return min(max(0, p.cluster.PoolSize(pool)-int(demand+headroom*math.Sqrt(demand))), p.aboveMinimum(pool.Model))
 }
 
@@ -119,6 +138,6 @@ func (p *Planner) aboveMinimum(model string) int {
 
 // surplus is a pool's size beyond all its demand, in standard deviations.
 func (p *Planner) surplus(pool cluster.Pool) float64 {
-	demand := atRank(p.demand[pool], math.MaxInt)
+	demand := atRank(p.demand[pool].Lanes, math.MaxInt)
 	return (float64(p.cluster.PoolSize(pool)) - demand) / math.Sqrt(demand+negligible)
 }
