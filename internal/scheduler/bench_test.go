@@ -30,7 +30,9 @@ type site struct {
 	gangs   map[gang.ID]Gang
 }
 
-// benchConfig is that of every benchmark: 50 tenants, 3 tiers. The last tenant is
+const benchModels = 7
+
+// benchConfig has the agent's defaults, 50 tenants, 3 tiers. The last tenant is
 // guaranteed what a benchmark says.
 func benchConfig(guaranteed int) Config {
 	c := Config{
@@ -40,7 +42,13 @@ func benchConfig(guaranteed int) Config {
 			{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: 10 * time.Second},
 			{Name: "background", Priority: 100, Grace: 10 * time.Second, MinShare: 0.05},
 		},
-		HalfLife: time.Hour,
+		HalfLife: time.Hour, Opening: time.Second,
+	}
+	for i := range c.Tiers {
+		c.Tiers[i].Protected = time.Minute
+	}
+	for i := range benchModels {
+		c.Models = append(c.Models, Model{Name: fmt.Sprint("m", i), Load: time.Duration(20+10*i) * time.Second})
 	}
 	for i := range 50 {
 		c.Tenants = append(c.Tenants, Tenant{Name: fmt.Sprint("t", i), Weight: float64(1 + i%4)})
@@ -62,7 +70,7 @@ func newSite(tb testing.TB, nodes, guaranteed int, seed uint64) *site {
 	for i := range 200 {
 		z := sizes[i%len(sizes)]
 		spec := gang.Spec{
-			Name: "g", Template: "wan", Tier: []string{"interactive", "production", "background"}[i%3],
+			Name: "g", Template: "wan", Model: fmt.Sprint("m", i%benchModels), Tier: []string{"interactive", "production", "background"}[i%3],
 			GPUs: z[0], GPUsPerNode: z[1], Estimate: time.Duration(30+i*6) * time.Second, GPUMemoryMiB: i / 10 * 1024,
 		}
 		spec.GPUMemoryMiB = min(spec.GPUMemoryMiB, 80_000)

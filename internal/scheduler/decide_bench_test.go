@@ -190,7 +190,6 @@ func benchSteady(b *testing.B, nodes int) {
 // free, and where runners are up. Others wait for a node of another kind.
 func benchRoomy(b *testing.B, nodes int) {
 	cfg := benchConfig(0)
-	cfg.Opening = time.Second
 	s := &site{tb: b, e: New(cfg), rng: rand.New(rand.NewPCG(1, 2)), now: time.Unix(1_800_000_000, 0), gangs: make(map[gang.ID]Gang)}
 	var all Together
 	for i := range nodes {

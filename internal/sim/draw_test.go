@@ -103,6 +103,7 @@ func (d *drawer) nodeBlock(name string) {
 }
 
 func (d *drawer) rules() {
+	d.add("model \"ltx\" {\n load = \"20s\"\n min_warm = %d\n}", d.number("min_warm", 0, 2))
 	d.add("model \"wan\" {\n load = \"%ds\"\n speed = { \"L40S-48GB\" = 0.3 }\n}", d.number("load", 0, 30))
 	d.add("tier \"production\" {\n target_wait = \"30s\"\n protected = \"%ds\"\n}", d.number("protected", 0, 5))
 	d.add("tier \"background\" {\n min_share = %g\n}", pick(d, "min_share", 0, 0.05, 0.3))
@@ -140,8 +141,8 @@ func (d *drawer) gang(name string) {
 	if d.chance("estimate", 20) {
 		d.add(" estimate = \"%ds\"", d.number("guess", 0, 90))
 	}
-	if d.chance("model", 40) {
-		d.add(" model = \"wan\"")
+	if d.chance("model", 60) {
+		d.add(" model = %q", pick(d, "weights", "wan", "ltx"))
 	}
 	if d.chance("GPU model", 15) {
 		d.add(" gpu = %q", pick(d, "gpu", "H100-80GB", "L40S-48GB"))
