@@ -11,11 +11,19 @@ func (t *terminal) checkpointDetails(g client.Gang) string {
 	rows := [][2]string{{"Error", g.CheckpointError}}
 	if latest := g.LatestCheckpoint(); latest != nil {
 		rows = append(rows, [2]string{"Inherited from", latest.FromGang})
-		if expiry := millis(g.RetainedUntil); expiry.After(t.now()) {
+		if block := t.resumeBlock(g); block != "" {
 			rows = append(rows,
-				[2]string{"Retained until", expiry.UTC().Format("2006-01-02 15:04:05 UTC")},
-				[2]string{"Resume with", fmt.Sprintf("checkpoint { resume_from = %q }", g.ID)})
+				[2]string{"Retained until", millis(g.RetainedUntil).UTC().Format("2006-01-02 15:04:05 UTC")},
+				[2]string{"Resume with", block})
 		}
 	}
 	return keyValues(rows)
+}
+
+// resumeBlock returns the HCL that continues g in a new gang, or "" if no checkpoint is retained.
+func (t *terminal) resumeBlock(g client.Gang) string {
+	if g.LatestCheckpoint() == nil || !millis(g.RetainedUntil).After(t.now()) {
+		return ""
+	}
+	return fmt.Sprintf("checkpoint { resume_from = %q }", g.ID)
 }

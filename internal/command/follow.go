@@ -234,6 +234,9 @@ func (f *follower) conclude(g client.Gang) {
 	if logs := logsText(g); logs != "" {
 		f.print("    logs      %s", logs)
 	}
+	if block := f.t.resumeBlock(g); block != "" {
+		f.print("    resume    %s", block)
+	}
 	if a := g.Artifact; a != nil {
 		f.print("    artifact  %s (%s, %s)", a.Key, bytesText(a.Bytes), a.ContentType)
 		f.print("    sha256    %s", a.SHA256)
