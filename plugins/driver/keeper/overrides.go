@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
@@ -68,6 +69,9 @@ func (m *Machine) reportBadOverrides(err error) {
 func (r *ranks) blameOverrides(err error) error {
 	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
 	if unusable && r.program().argv[0] != r.cfg.Command {
+		if errors.Is(err, syscall.ENOEXEC) {
+			err = fmt.Errorf("a script needs a #! line: %w", err)
+		}
 		return fmt.Errorf("%w: %w", errInput, err)
 	}
 	return err
@@ -136,6 +140,9 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error
 	}
 	if o.Command != "" {
 		command, err = process.LookPath(command, p.env["PATH"], p.dir)
+	}
+	if errors.Is(err, os.ErrNotExist) && strings.Contains(o.Command, " ") {
+		err = fmt.Errorf("name only the program, and put its arguments in args: %w", err)
 	}
 	p.argv = append([]string{command}, args...)
 	return p, err
