@@ -29,7 +29,7 @@ type directory struct{ root string }
 
 func openDirectory(root string) (directory, error) {
 	d := directory{root: root}
-	if err := os.MkdirAll(filepath.Join(root, partialDir), 0o777); err != nil {
+	if err := d.mkdirAll(filepath.Join(root, partialDir)); err != nil {
 		return d, err
 	}
 	return d, d.sweep(time.Now())
@@ -63,7 +63,7 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 		return err
 	}
 	defer os.Remove(partial)
-	if err := link(partial, name); errors.Is(err, fs.ErrExist) {
+	if err := d.link(partial, name); errors.Is(err, fs.ErrExist) {
 		return errExists
 	} else if err != nil {
 		return err
@@ -73,9 +73,9 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 
 // link gives a file its name. The folder may be taken for one that was left, and
 // removed, before it holds anything.
-func link(partial, name string) (err error) {
+func (d directory) link(partial, name string) (err error) {
 	for range 3 {
-		if err = os.MkdirAll(filepath.Dir(name), 0o777); err != nil {
+		if err = d.mkdirAll(filepath.Dir(name)); err != nil {
 			return err
 		}
 		if err = os.Link(partial, name); !errors.Is(err, fs.ErrNotExist) {

@@ -39,7 +39,7 @@ func (d directory) replace(ctx context.Context, key string, content []byte) erro
 	}
 	defer os.Remove(partial)
 	name := filepath.Join(d.root, filepath.FromSlash(key))
-	if err = link(partial, name); errors.Is(err, fs.ErrExist) {
+	if err = d.link(partial, name); errors.Is(err, fs.ErrExist) {
 		return os.Rename(partial, name)
 	}
 	return err

@@ -1,0 +1,64 @@
+package blob
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// mkdirAll creates dir, which is below the root, and its missing parents.
+func (d directory) mkdirAll(dir string) error {
+	rel, err := filepath.Rel(d.root, dir)
+	if err != nil {
+		return err
+	}
+	if rel == "." {
+		return os.MkdirAll(dir, 0o777)
+	}
+	if err = os.Mkdir(dir, 0o777); errors.Is(err, fs.ErrNotExist) {
+		if err = d.mkdirAll(filepath.Dir(dir)); err == nil {
+			err = os.Mkdir(dir, 0o777)
+		}
+	}
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err == nil {
+		_ = d.inheritOwner(rel) // some file systems and users cannot change ownership
+	}
+	return err
+}
+
+// inheritOwner gives a new directory the owner, group and group permissions of
+// the root, because keepers and agents write to it as different users.
+func (d directory) inheritOwner(rel string) error {
+	// Keepers are privileged, so a symbolic link must not lead out of the store.
+	root, err := os.OpenRoot(d.root)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	want, err := root.Stat(".")
+	if err != nil {
+		return err
+	}
+	dir, err := root.OpenFile(rel, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	have, err := dir.Stat()
+	if err != nil {
+		return err
+	}
+	owner := want.Sys().(*syscall.Stat_t)
+	if dir.Chown(int(owner.Uid), int(owner.Gid)) != nil {
+		// An unprivileged user may still set the group.
+		if err := dir.Chown(-1, int(owner.Gid)); err != nil {
+			return err
+		}
+	}
+	return dir.Chmod(have.Mode() | want.Mode()&(0o070|fs.ModeSetgid))
+}
