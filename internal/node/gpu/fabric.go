@@ -28,6 +28,10 @@ func (l *Library) fabric(device nvml.Device) Fabric {
 		if info, ret := device.GetGpuFabricInfoV().V2(); ret == nvml.SUCCESS {
 			return fabricOf(info.State, info.Status, info.HealthMask)
 		}
+	case l.has("nvmlDeviceGetGpuFabricInfo"):
+		if info, ret := device.GetGpuFabricInfo(); ret == nvml.SUCCESS {
+			return fabricOf(info.State, info.Status, 0)
+		}
 	}
 	return FabricFine
 }

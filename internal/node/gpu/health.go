@@ -163,7 +163,9 @@ func (h *Health) apply(now time.Time, c *condition, r Record) {
 		c.actionChanged = true
 		c.nextProbe = now
 	default:
-		h.fail(now, c, faultOf(c.gpu, r))
+		f := faultOf(c.gpu, r)
+		f.works = ambiguous(r.XID) && (c.fault == nil || c.fault.works)
+		h.fail(now, c, f)
 	}
 }
 
@@ -300,8 +302,11 @@ func (h *Health) fail(now time.Time, c *condition, f fault) {
 // the first stays, because later ones are often its consequences; but what a
 // probe found is replaced by what is found now.
 func (h *Health) widen(c *condition, f fault) {
-	if f.scope > c.fault.scope || f.scope == c.fault.scope && c.fault.probed {
+	turnsFatal := c.fault.works && !f.works
+	if f.scope > c.fault.scope || f.scope == c.fault.scope && (c.fault.probed || turnsFatal) {
 		c.fault = &f
+	} else if turnsFatal {
+		c.fault.works = false
 	}
 }
 
@@ -333,11 +338,19 @@ func (h *Health) Statuses() []Status {
 	statuses := make([]Status, 0, len(h.conditions))
 	for _, c := range h.conditions {
 		reason := h.reason(c)
-		// What makes other GPUs unusable leaves nothing that works.
-		failed := reason != "" && (c.fault == nil || !c.fault.works)
+		failed := slices.ContainsFunc(h.conditions, c.failedBy)
 		statuses = append(statuses, Status{GPU: c.gpu, Healthy: reason == "", Reason: reason, Failed: failed})
 	}
 	return statuses
+}
+
+// failedBy reports whether other, which may be c, has a fatal fault that covers c.
+func (c *condition) failedBy(other *condition) bool {
+	f := other.fault
+	if f == nil || f.works {
+		return false
+	}
+	return other == c || f.scope == scopeNode || f.scope == scopeIsland && other.gpu.Island == c.gpu.Island
 }
 
 // reason is empty for a healthy GPU. A GPU's own fault comes before those of

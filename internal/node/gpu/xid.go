@@ -64,9 +64,10 @@ const (
 // ClassOf gives the class of an XID code.
 func ClassOf(xid uint64) Class {
 	switch xid {
-	case 8, 11, 13, 31, 32, 68, 69, xidContainedECC:
+	case 8, 11, 13, 25, 31, 32, 39, 40, 41, 60, 68, 69, 70, 71, 72, 75, 76, 77, 80, 82, 83, 84, 85, 86, 88, 89, xidContainedECC,
+		96, 97, 98, 99, 100, 101, 102, 103, 104, 105, 126, 127, 128, 129, 130, 131, 132, 133, 134, 135, 139:
 		return ClassApplication
-	case 38, 43, 44, xidRowRemapped, 92, 121, 137, 157, 160, 161:
+	case 37, 38, 43, 44, xidRowRemapped, 66, 67, 92, 93, 106, 107, 121, 137, 141, 152, 153, 157, 160, 161:
 		return ClassObserve
 	case 45:
 		return ClassSecondary
@@ -83,6 +84,12 @@ func ClassOf(xid uint64) Class {
 	default:
 		return ClassUnknown
 	}
+}
+
+// ambiguous reports whether an XID may be either harmless or fatal. The severity
+// of an NVLink 5 error is in a subcode that NVML events do not carry.
+func ambiguous(xid uint64) bool {
+	return ClassOf(xid) == ClassUnknown || xid >= 144 && xid <= 150
 }
 
 // xidMeanings are for the errors about which operators are told most.
