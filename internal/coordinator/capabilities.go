@@ -18,7 +18,7 @@ func (l *lane) lacks(g *entry) gang.Capabilities {
 // outdatedKeeper requeues a gang away from a node whose keeper would run it incorrectly. This is not a
 // failure of the gang, which waits with growing pauses for an upgraded node.
 func (c *Core) outdatedKeeper(g *entry, l *lane) {
-	l.doomed = true
+	l.doom()
 	g.avoid(l.rec.Node)
 	g.rest(c.now.Add(gang.Pause(g.rec.Attempt)))
 	c.stop(g, gang.Preempting, "", fmt.Sprintf("node %s does not support %v: upgrade its gangd-driver", c.nodes.Name(l.rec.Node), l.lacks(g)), l)

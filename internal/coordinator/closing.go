@@ -21,14 +21,12 @@ func (c *Core) endLane(l *lane, why string) {
 			c.touch(l)
 		}
 		c.lanes.moveTo(l, gang.LaneClosing)
-		if l.closeBy.IsZero() {
-			l.closeBy = c.now.Add(closeWithin + l.killGrace)
-		}
+		l.awaitClose(c.now)
 	}
 	switch {
-	case l.connected && (l.rec.Gang == "" || c.finishing(l)):
+	case l.connected() && (l.rec.Gang == "" || c.finishing(l)):
 		c.act(CloseLane{l.keeper(), why})
-	case l.connected:
+	case l.connected():
 		c.act(CancelRun{l.keeper(), l.laneRun(), why})
 	case l.rec.Allocation == "":
 		c.closed(l)
@@ -47,7 +45,7 @@ func (c *Core) loseLane(l *lane, why string) {
 	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !c.lanes.moveTo(l, gang.LaneLost) {
 		return
 	}
-	if l.connected {
+	if l.connected() {
 		// The stream may be whole and its host only slow: it must not run on
 		// beside the next attempt, with a lease that is renewed.
 		c.act(CancelRun{l.keeper(), l.laneRun(), why})
@@ -75,7 +73,7 @@ func (c *Core) closed(l *lane) {
 	if lost {
 		c.checkpoints.dropLate(l.rec.Gang)
 	}
-	l.connected = false
+	l.conn.close()
 	c.touch(l)
 	c.lanes.purge(l)
 	if g := c.gangs.ofRun(l.laneRun()); g != nil {
@@ -114,9 +112,8 @@ func (c *Core) lanePurged(in LanePurged) {
 		c.strays.purged(in)
 		return
 	}
-	l.purge = purgeDone
+	l.purged(c.now, in.Err)
 	if in.Err != nil {
-		l.purge, l.purgeAt = purgeNone, c.now.Add(purgeAgain)
 		c.note("failed to purge lane jobs; will retry", "lane", in.Lane, "job", l.rec.Job, "error", in.Err)
 		return
 	}
@@ -126,8 +123,7 @@ func (c *Core) lanePurged(in LanePurged) {
 // abandon: a lane that was told to close has not. Its gang goes on without it, as
 // that of a lost one has; its GPUs are held until the keeper, or Nomad, says that its processes ended.
 func (c *Core) abandon(l *lane) {
-	l.abandoned = true
-	l.rec.Why = clip(fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", c.nodes.Name(l.rec.Node)))
+	l.abandon(fmt.Sprintf("processes did not exit after being killed; check for hung processes on %s", c.nodes.Name(l.rec.Node)))
 	c.touch(l)
 	c.note("lane did not close; its GPUs remain reserved", "lane", l.rec.ID, "gang", l.rec.Gang, "node", c.nodes.Name(l.rec.Node))
 	c.isolate(l.rec.UUIDs, gang.Quarantine{Why: l.rec.Why, Gang: l.rec.Gang, Attempt: l.rec.Attempt, Lane: l.rec.ID})

@@ -293,7 +293,7 @@ func TestAMemberThatWasDoneStaysDoneOverACrash(t *testing.T) {
 	w.jobs[first.job].ended = true
 	w.tell(KeeperClosed{Keeper: first.id(), Reason: "a rank left after its run"})
 	w.restart(2)
-	w.until(2, "the second's return", func() bool { l := w.core.lanes.get(second.lane); return l != nil && l.connected })
+	w.until(2, "the second's return", func() bool { l := w.core.lanes.get(second.lane); return l != nil && l.connected() })
 	w.tell(KeeperEnded{Keeper: second.id(), Run: second.run, Outcome: OutcomeSucceeded})
 	second.state = KeeperIdle
 	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })

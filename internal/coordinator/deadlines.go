@@ -44,11 +44,10 @@ func (c *Core) deadlines() {
 
 func (c *Core) laneDeadlines(l *lane) {
 	switch {
-	case l.rec.State == gang.LaneLost && l.connected && !c.nodes.Silent(l.rec.UUIDs):
+	case l.rec.State == gang.LaneLost && l.connected() && !c.nodes.Silent(l.rec.UUIDs):
 		// It was cancelled when it was heard again, and says when that is done.
-		if l.closeBy.IsZero() {
-			l.closeBy = c.now.Add(closeWithin + l.killGrace)
-		} else if !l.abandoned && !c.now.Before(l.closeBy) {
+		l.awaitClose(c.now)
+		if l.closeOverdue(c.now) {
 			c.abandon(l)
 		}
 	case l.rec.State == gang.LaneLost && !c.now.Before(l.heldUntil):
@@ -61,17 +60,14 @@ func (c *Core) laneDeadlines(l *lane) {
 	case l.rec.State == gang.LaneOpening && l.waitsForNomad() && c.now.Sub(l.blockedSince) > blockedAfter:
 		c.noRoomOn(l.rec.Node, l.blockedWhy)
 		c.unfit(l, fmt.Sprintf("Nomad could not place the allocation on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy))
-	case (l.rec.State == gang.LaneClosing || l.yielding()) && l.connected && !l.abandoned && !c.now.Before(l.closeBy):
+	case (l.rec.State == gang.LaneClosing || l.yielding()) && l.connected() && l.closeOverdue(c.now):
 		c.abandon(l)
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
 		c.idleDeadline(l)
-	case !l.connected && l.rec.Allocation != "" && !l.awayUntil.IsZero() && c.now.After(l.awayUntil):
+	case l.rec.Allocation != "" && l.conn.overdue(c.now):
 		c.loseLane(l, "keeper disconnected")
 	}
-	if !l.purgeAt.IsZero() && c.now.After(l.purgeAt) {
-		l.purgeAt = zeroTime
-		c.lanes.purge(l)
-	}
+	c.lanes.retryPurge(l)
 }
 
 // waitsForNomad reports whether Nomad had no room for the lane, and has not

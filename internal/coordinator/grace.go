@@ -115,7 +115,8 @@ func (c *Core) gpuFailed(gpu GPUView) {
 		return
 	}
 	// Its runner may hang with the GPU, and outlive any kill.
-	l.doomed, l.closeBy = true, c.now.Add(lastSave+closeSoon)
+	l.doom()
+	l.closeBy = c.now.Add(lastSave + closeSoon)
 	g := c.gangs.active(l.laneRun())
 	if g == nil {
 		return // an idle lane closes with the next tick

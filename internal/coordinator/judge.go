@@ -47,7 +47,7 @@ func (c *Core) judgeSilence(g *entry) { c.judge(g, c.watched(g).Silence(c.now, g
 
 // busy is what keeps a gang's ranks from going on.
 func (g *entry) busy() rankhealth.Busy {
-	unheard := func(l *lane) bool { return !l.connected && l.reached < partDone }
+	unheard := func(l *lane) bool { return !l.connected() && l.reached < partDone }
 	switch {
 	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold || slices.ContainsFunc(g.lanes, unheard):
 		return rankhealth.Held

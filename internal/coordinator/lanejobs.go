@@ -91,7 +91,8 @@ func (c *Core) laneJob(j LaneJob) {
 	if l.rec.State == gang.LaneOpening && l.rec.Allocation == "" && j.Allocation == "" && !j.Stopped {
 		return
 	}
-	l.terminal, l.doomed = true, true
+	l.terminal = true
+	l.doom()
 	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.rec.Node), j.Message)
 	if j.Invalid {
 		c.invalid(l, "rejected its config", why)
@@ -116,8 +117,8 @@ func (c *Core) laneJob(j LaneJob) {
 // lease ends.
 func (c *Core) laneJobGone(l *lane) {
 	const why = "Nomad job was stopped or purged"
-	l.doomed = true
-	if l.rec.Allocation != "" && !l.connected {
+	l.doom()
+	if l.rec.Allocation != "" && !l.connected() {
 		c.loseLane(l, why)
 		return
 	}

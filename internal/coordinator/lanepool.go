@@ -173,14 +173,13 @@ func (p *lanePool) reach(l *lane, to part) {
 // mayReturn reports whether a lane's keeper is there, or is expected back: what
 // Nomad supposes of it does not count before that time is over.
 func (p *lanePool) mayReturn(l *lane) bool {
-	return l.connected || l.rec.Allocation != "" && p.now.Before(l.awayUntil)
+	return l.connected() || l.rec.Allocation != "" && l.conn.expected(p.now)
 }
 
 // keeperGone: a keeper's stream broke; it is expected back soon.
 func (p *lanePool) keeperGone(l *lane) {
-	if l.connected {
-		l.connected = false
-		l.awayUntil = p.now.Add(keeperAway)
+	if l.connected() {
+		l.conn.lose(p.now.Add(keeperAway))
 		l.heldUntil = p.now.Add(p.cfg.Lease + leaseMargin)
 	}
 }

@@ -20,32 +20,29 @@ type lane struct {
 	// where that was in an earlier term.
 	since time.Time
 
-	reached   part
-	purge     purge
-	connected bool
-	placed    string // the allocation that Nomad made, once it told of it
-	terminal  bool   // Nomad calls that ended
-	tenure    tenure
-	port      int
-	address   string
+	reached  part
+	purge    purge
+	conn     keeperConn
+	health   laneHealth
+	placed   string // the allocation that Nomad made, once it told of it
+	terminal bool   // Nomad calls that ended
+	tenure   tenure
+	port     int
+	address  string
 	// openedAt is when its jobs came into being, as far as is known: an older
 	// list need not have them.
 	openedAt time.Time
-	// awayUntil bounds the wait for its keeper's stream; heldUntil is when the
-	// lease of a lost lane that is not heard has run out; freeBy bounds the wait
+	// heldUntil is when the lease of a lost lane expires; freeBy bounds the wait
 	// for Nomad to count a closed lane's GPUs as free; purgeAt is when to call
 	// for a purge again.
-	awayUntil, heldUntil, freeBy, purgeAt time.Time
-	// closeBy ends the wait for the lane to close, once it was told to and is
-	// heard; abandoned says that it has ended, and the lane's processes have not.
+	heldUntil, freeBy, purgeAt time.Time
+	// closeBy ends the wait for the lane to close, once it was told to and is heard.
 	closeBy   time.Time
-	abandoned bool
 	preempted bool // by Nomad, which was told of
 	ended     Run  // what its keeper had run last when it came, if it was idle then
 	order     runOrder
 	why       string        // the reason of orderYield
 	deaf      bool          // its ranks did not end the run when they were told to
-	doomed    bool          // it is known to close, whatever gangd wants
 	killGrace time.Duration // between SIGTERM and SIGKILL when its run is stopped
 	// idleUntil is when it closes if no gang has had it by then.
 	idleUntil time.Time
@@ -141,7 +138,7 @@ func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
 	l := p.holder(uuids[0])
 	version := p.gangs.templateVersion(g.rec.Template)
 	switch {
-	case l == nil || l.rec.Gang != "" || l.rec.State != gang.LaneIdle || !l.connected || l.doomed:
+	case l == nil || l.rec.Gang != "" || l.rec.State != gang.LaneIdle || !l.connected() || l.doomed():
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.rec.Template || version == 0 || l.rec.TemplateVersion != version:
 	case l.rec.Model != g.spec.Model || g.spec.Reuse == gang.ReuseNever || len(l.lacks(g)) > 0:
@@ -210,7 +207,7 @@ func (p *lanePool) unblock(l *lane) {
 
 // keeps reports whether a lane can be had by another gang when its own leaves it.
 func (p *lanePool) keeps(l *lane) bool {
-	if p.cfg.LaneIdle == 0 || !l.connected || l.doomed || l.rec.Reuse == gang.ReuseNever {
+	if p.cfg.LaneIdle == 0 || !l.connected() || l.doomed() || l.rec.Reuse == gang.ReuseNever {
 		return false
 	}
 	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy {
@@ -248,8 +245,7 @@ func (c *Core) vacate(g *entry, l *lane, why string) {
 	case l.reached == partDone || l.order == orderNone:
 		c.vacated(l)
 	default:
-		l.order, l.why = orderYield, clip(why)
-		l.closeBy = c.now.Add(closeWithin + l.killGrace)
+		l.beginYield(c.now, why)
 		c.act(l.yield())
 	}
 }
@@ -270,9 +266,7 @@ func (c *Core) vacated(l *lane) {
 	}
 	c.lanes.charge(l)
 	g, seat := c.gangs.ofRun(l.laneRun()), l.place()
-	l.rec.Gang, l.rec.Attempt, l.rec.Member, l.rec.Why = "", 0, 0, ""
-	l.order, l.closeBy = orderNone, zeroTime
-	l.reached, l.idleUntil = partReady, c.now.Add(c.cfg.LaneIdle)
+	l.unseat(c.now.Add(c.cfg.LaneIdle))
 	c.lanes.moveTo(l, gang.LaneIdle)
 	c.touch(l)
 	if g != nil {

@@ -76,11 +76,7 @@ func (c *Core) admit(in KeeperAdmit) {
 	if l == nil {
 		return
 	}
-	l.address, l.connected, l.ended = in.Address, true, Run{}
-	l.capabilities = in.Capabilities
-	if in.State == KeeperIdle {
-		l.ended = in.Run
-	}
+	l.connect(in)
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
 		c.obeysNobody(l, in)

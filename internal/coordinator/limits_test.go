@@ -52,7 +52,7 @@ func TestAGangGoesOnWithoutALaneThatDoesNotClose(t *testing.T) {
 		t.Fatalf("after %s it is %s", closeWithin, w.state(id))
 	}
 	l := w.core.lanes.get(k.lane)
-	if l == nil || l.rec.State != gang.LaneClosing || !l.abandoned {
+	if l == nil || l.rec.State != gang.LaneClosing || !l.abandoned() {
 		t.Fatalf("its lane is %+v", l)
 	}
 	w.boot(2) // gangd's end does not free them either
@@ -352,7 +352,7 @@ func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 		t.Errorf("GPUs %v are free", node.Free().Indexes())
 	}
 	l := w.core.lanes.get(k.lane)
-	if l.abandoned {
+	if l.abandoned() {
 		t.Errorf("it is given up within its time: %s", l.rec.Why)
 	}
 	notes := 0
@@ -364,7 +364,7 @@ func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 			}
 		}
 	}
-	if notes != 1 || l.rec.State != gang.LaneLost || !l.abandoned {
+	if notes != 1 || l.rec.State != gang.LaneLost || !l.abandoned() {
 		t.Errorf("the operator is told %d times; the lane is %s: %s", notes, l.rec.State, l.rec.Why)
 	}
 	w.tell(KeeperGone{k.id()})

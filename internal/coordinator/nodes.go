@@ -105,7 +105,7 @@ func (c *Core) unreported() string {
 		return missing
 	}
 	for _, l := range c.lanes.all() { // who is not heard yet cannot take a gang
-		if l.rec.State == gang.LaneIdle && l.rec.Gang == "" && !l.connected {
+		if l.rec.State == gang.LaneIdle && l.rec.Gang == "" && !l.connected() {
 			return fmt.Sprintf("idle lane %s on %s", l.rec.ID, c.nodes.Name(l.rec.Node))
 		}
 	}

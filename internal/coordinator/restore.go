@@ -89,7 +89,8 @@ func (c *Core) restoreIdle() {
 
 func (p *lanePool) restore(rec gang.Lane) {
 	// Whether it had the order to run went with the last term.
-	l := &lane{rec: rec, awayUntil: p.now.Add(keeperReturn)}
+	l := &lane{rec: rec}
+	l.conn.lose(p.now.Add(keeperReturn))
 	if rec.Gang != "" && rec.Allocation != "" {
 		l.order = orderRun
 	}

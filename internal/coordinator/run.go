@@ -190,7 +190,9 @@ func (c *Core) result(l *lane, in KeeperResult) {
 // runnerError: a runner said that it failed. Its peers may have been quicker to
 // say that they lost one; the word of the one that is to blame goes before that.
 func (c *Core) runnerError(l *lane, in KeeperError) {
-	l.doomed = l.doomed || in.Class != ClassPeerLost && l.laneRun() == in.Run
+	if in.Class != ClassPeerLost && l.laneRun() == in.Run {
+		l.doom()
+	}
 	g := c.gangs.ofRun(in.Run)
 	if g == nil || c.gangs.active(in.Run) == nil && g.cause != causeGuessed {
 		return
@@ -222,7 +224,7 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 // rankExit: a rank is gone. Its peers may have been quicker to say that they
 // lost one: what is known of the one that is to blame goes before that.
 func (c *Core) rankExit(l *lane, in KeeperRankExit) {
-	l.doomed = true
+	l.doom()
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.rec.Node), in.Message)
 	if g := c.gangs.active(in.Run); g != nil {
 		c.recover(g, why, l)
@@ -239,7 +241,9 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 	if l.laneRun() != in.Run {
 		return
 	}
-	l.doomed = l.doomed || in.Closing
+	if in.Closing {
+		l.doom()
+	}
 	where := fmt.Sprintf("member %d on %s", l.rec.Member, c.nodes.Name(l.rec.Node))
 	if in.Outcome == OutcomeYielded || l.yielding() && in.Outcome == OutcomeSucceeded {
 		if g := c.gangs.active(in.Run); g != nil { // who told it to leave is forgotten, as Consul was set back
@@ -360,7 +364,7 @@ func (c *Core) countRun(g *entry) {
 // keeperClosed: the lane's runner is gone. If nobody asked for that, its gang
 // stops too.
 func (c *Core) keeperClosed(l *lane, in KeeperClosed) {
-	l.doomed = true
+	l.doom()
 	if in.NoProgram {
 		c.invalid(l, "could not start its program", in.Reason)
 	}

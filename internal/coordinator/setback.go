@@ -44,7 +44,7 @@ func (c *Core) obeysNobody(l *lane, in KeeperAdmit) {
 // only say again how it ended.
 func (c *Core) endedInPart(g *entry) bool {
 	ended := func(l *lane) bool { return l.ended == g.run() }
-	begins := func(l *lane) bool { return l.connected && l.reached < partAccepted && !ended(l) }
+	begins := func(l *lane) bool { return l.connected() && l.reached < partAccepted && !ended(l) }
 	if g.rec.State != gang.Launching || !slices.ContainsFunc(g.lanes, ended) || !slices.ContainsFunc(g.lanes, begins) {
 		return false
 	}
@@ -58,7 +58,7 @@ func (c *Core) endedInPart(g *entry) bool {
 func (c *Core) runsAnother(l *lane, runs Run) {
 	why := fmt.Sprintf("lane %s on %s is running an attempt that does not match its record in Consul", l.rec.ID, c.nodes.Name(l.rec.Node))
 	c.note("closing a lane that is running an unexpected gang", "lane", l.rec.ID, "gang", l.rec.Gang, "runs", runs.Gang, "attempt", runs.Attempt)
-	l.doomed = true
+	l.doom()
 	c.act(RefuseLane{l.keeper(), why})
 	if g := c.gangs.active(l.laneRun()); g != nil {
 		c.stop(g, gang.Preempting, "", why, l)

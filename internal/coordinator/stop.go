@@ -169,7 +169,7 @@ func (g *entry) rest(until time.Time) {
 // such a one cannot commit or publish anything.
 func (c *Core) settle(g *entry) {
 	for _, l := range g.lanes {
-		if l.laneRun() == g.run() && l.rec.State != gang.LaneClosed && l.rec.State != gang.LaneLost && !l.abandoned {
+		if l.laneRun() == g.run() && l.rec.State != gang.LaneClosed && l.rec.State != gang.LaneLost && !l.abandoned() {
 			return
 		}
 	}
