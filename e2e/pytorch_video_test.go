@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/video"
@@ -90,12 +90,12 @@ func (c *testCluster) sixWanVideos(model string) {
 		{"interactive", "48x48", 2}, {"production", "48x48", 1}, {"interactive", "48x48", 2},
 		{"interactive", "160x90", 2}, {"production", "160x90", 1}, {"interactive", "48x48", 2},
 	} {
-		var made api.Video
+		var made client.Video
 		must(c.t, u.call("POST", "/v1/videos", "", map[string]any{"prompt": "a cat", "seed": i, "tier": v.tier, "size": v.size}, &made))
-		if made = u.ended(made.ID, wanPatience); *made.Outcome != video.Succeeded {
+		if made = u.ended(made.ID, wanPatience); *made.Outcome != client.StageSucceeded {
 			c.t.Fatalf("video %d is %s: %+v", i, *made.Outcome, made.Error)
 		}
-		s := c.status(made.ID.GangID())
+		s := c.status(video.ID(made.ID).GangID())
 		nodes := make(map[string]bool)
 		for _, m := range s.Members {
 			lanes[m.Lane], nodes[m.Node] = true, true

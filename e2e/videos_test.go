@@ -23,7 +23,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/ui/uitest"
 	"github.com/gangd/gangd/internal/video"
@@ -163,20 +162,20 @@ func (u user) once(method, path, key string, body []byte, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-func (u user) ask(key, prompt string) (v api.Video) {
+func (u user) ask(key, prompt string) (v client.Video) {
 	u.t.Helper()
 	must(u.t, u.call("POST", "/v1/videos", key, map[string]string{"prompt": prompt}, &v))
 	return v
 }
 
-func (u user) video(id video.ID) (v api.Video) {
+func (u user) video(id string) (v client.Video) {
 	u.t.Helper()
 	must(u.t, u.call("GET", "/v1/videos/"+string(id), "", nil, &v))
 	return v
 }
 
 // ended waits for the end of a video.
-func (u user) ended(id video.ID, within time.Duration) (v api.Video) {
+func (u user) ended(id string, within time.Duration) (v client.Video) {
 	u.t.Helper()
 	u.eventually(within, fmt.Sprintf("%s ends", id), func() string {
 		if v = u.video(id); v.Outcome == nil {
@@ -263,7 +262,7 @@ func wishes(t testing.TB) []string {
 // a wish that was granted, or is to be.
 type wish struct {
 	user  user
-	video api.Video
+	video client.Video
 }
 
 // bursts: many videos are asked for at 15 a second by several tenants, while a rank, gangd, the
@@ -334,17 +333,17 @@ func (c *testCluster) onceEach(made []wish) {
 	store, err := blob.Open(c.t.Context(), "file://"+filepath.Join(filepath.Dir(c.dir), "blob"))
 	must(c.t, err)
 	defer store.Close()
-	seen := make(map[video.ID]bool)
+	seen := make(map[string]bool)
 	for _, w := range made {
 		v := w.video
-		if *v.Outcome != video.Succeeded || seen[v.ID] {
+		if *v.Outcome != client.StageSucceeded || seen[v.ID] {
 			c.t.Errorf("%s is %s (%+v), twice: %t", v.ID, *v.Outcome, v.Error, seen[v.ID])
 			continue
 		}
 		seen[v.ID] = true
 		var manifest video.Manifest
-		must(c.t, store.ReadManifest(c.t.Context(), video.ManifestKey(v.ID), &manifest))
-		results, err := store.Keys(c.t.Context(), "artifacts/"+string(v.Gang)+"/")
+		must(c.t, store.ReadManifest(c.t.Context(), video.ManifestKey(video.ID(v.ID)), &manifest))
+		results, err := store.Keys(c.t.Context(), "artifacts/"+v.Gang+"/")
 		must(c.t, err)
 		if films := slices.DeleteFunc(results, func(key string) bool { return !strings.HasSuffix(key, ".mp4") }); len(films) != 1 || films[0] != manifest.Files.Video.Key {
 			c.t.Errorf("%s has the films %v, and %s is published", v.ID, films, manifest.Files.Video.Key)
@@ -369,7 +368,7 @@ func (c *testCluster) paidFor(users []user, made []wish) {
 		count[w.user.tenant]++
 	}
 	for _, u := range users {
-		var usage api.Usage
+		var usage client.Usage
 		must(c.t, u.call("GET", "/v1/usage", "", nil, &usage))
 		var sum video.Money
 		videos := 0
@@ -423,17 +422,17 @@ func (r *receiver) stop() {
 }
 
 // told lists what the receiver was told of each video, each delivery once, and what it refused.
-func (r *receiver) told() (events map[video.ID][]string, refused []string) {
+func (r *receiver) told() (events map[string][]string, refused []string) {
 	text, err := os.ReadFile(r.log)
 	if err != nil {
 		return nil, nil // nothing yet
 	}
-	events = make(map[video.ID][]string)
+	events = make(map[string][]string)
 	had := make(map[string]bool)
 	for line := range strings.Lines(string(text)) {
 		var e struct {
 			Delivery, Type, Error string
-			Video                 video.ID
+			Video                 string
 		}
 		must(r.t, json.Unmarshal([]byte(line), &e))
 		switch {
@@ -471,12 +470,12 @@ func (r *receiver) toldOnceEach(made []wish) {
 // alias stands from then on. What was accepted is made as it was asked for.
 func (c *testCluster) changesModels(moderation *classifier) {
 	u := c.user("narrow")
-	before := map[video.ID]bool{u.ask("", "a star").ID: true}
-	c.eventually(patience, "one is done", func() string { return c.stages(u, before, video.Succeeded) })
+	before := map[string]bool{u.ask("", "a star").ID: true}
+	c.eventually(patience, "one is done", func() string { return c.stages(u, before, client.StageSucceeded) })
 	for i := range 3 {
 		before[u.ask("", fmt.Sprintf("a ball, number %d", i)).ID] = true
 	}
-	c.eventually(patience, "another one runs", func() string { return c.stages(u, before, video.Running) })
+	c.eventually(patience, "another one runs", func() string { return c.stages(u, before, client.StageRunning) })
 	moderation.hold.Lock()
 	held := sync.OnceFunc(moderation.hold.Unlock)
 	defer held()
@@ -484,25 +483,25 @@ func (c *testCluster) changesModels(moderation *classifier) {
 		before[u.ask("", fmt.Sprintf("a boat, number %d", i)).ID] = true
 	}
 	c.eventually(patience, "some wait for moderation, some for others", func() string {
-		return c.stages(u, before, video.Moderating, video.Queued)
+		return c.stages(u, before, client.StageModerating, client.StageQueued)
 	})
 	c.agent("stop", "gangd-0")
 	c.offer(videoConfig(moderation.address, "ddim-2", "ddim-1", "ddim-2"))
 	c.agent("start", "gangd-0")
 	held()
-	if v := u.ended(u.ask("", "a star").ID, patience); *v.Outcome != video.Succeeded || v.ModelVersion != "ddim-2" {
+	if v := u.ended(u.ask("", "a star").ID, patience); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-2" {
 		c.t.Errorf("after the change a video is %s, of %s", *v.Outcome, v.ModelVersion)
 	}
 	for _, id := range slices.Sorted(maps.Keys(before)) {
-		if v := u.ended(id, 2*time.Minute); *v.Outcome != video.Succeeded || v.ModelVersion != "ddim-1" {
+		if v := u.ended(id, 2*time.Minute); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-1" {
 			c.t.Errorf("%s is %s, of %s: %+v", id, *v.Outcome, v.ModelVersion, v.Error)
 		}
 	}
 }
 
 // stages says which of the stages none of the videos is in.
-func (c *testCluster) stages(u user, of map[video.ID]bool, want ...video.State) string {
-	found := make(map[video.State]int)
+func (c *testCluster) stages(u user, of map[string]bool, want ...client.VideoStage) string {
+	found := make(map[client.VideoStage]int)
 	for id := range of {
 		found[u.video(id).Stage]++
 	}

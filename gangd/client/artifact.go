@@ -41,13 +41,20 @@ func (c *Client) download(ctx context.Context, id, kind string, want *Artifact, 
 		return err
 	}
 	defer resp.Body.Close()
-	sum := sha256.New()
 	// One extra byte makes an oversized body fail the checksum.
-	if _, err := io.Copy(io.MultiWriter(w, sum), io.LimitReader(resp.Body, want.Bytes+1)); err != nil {
+	if err := copyVerified(w, io.LimitReader(resp.Body, want.Bytes+1), want.SHA256); err != nil {
 		return fmt.Errorf("download %s of %s: %w", kind, id, err)
 	}
-	if got := hex.EncodeToString(sum.Sum(nil)); got != want.SHA256 {
-		return fmt.Errorf("download %s of %s: %w: got SHA-256 %s, expected %s", kind, id, ErrChecksum, got, want.SHA256)
+	return nil
+}
+
+func copyVerified(w io.Writer, r io.Reader, wantSHA256 string) error {
+	sum := sha256.New()
+	if _, err := io.Copy(io.MultiWriter(w, sum), r); err != nil {
+		return err
+	}
+	if got := hex.EncodeToString(sum.Sum(nil)); got != wantSHA256 {
+		return fmt.Errorf("%w: got SHA-256 %s, expected %s", ErrChecksum, got, wantSHA256)
 	}
 	return nil
 }

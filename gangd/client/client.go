@@ -88,10 +88,11 @@ func New(cfg Config) (*Client, error) {
 
 // request is an API call that can be sent more than once.
 type request struct {
-	method, path string
-	contentType  string
-	body         []byte
-	lastEventID  string
+	method, path   string
+	contentType    string
+	body           []byte
+	lastEventID    string
+	idempotencyKey string
 }
 
 // call sends body as JSON, unless it is nil, and decodes the response.
@@ -154,6 +155,9 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 	}
 	if req.lastEventID != "" {
 		r.Header.Set("Last-Event-ID", req.lastEventID)
+	}
+	if req.idempotencyKey != "" {
+		r.Header.Set("Idempotency-Key", req.idempotencyKey)
 	}
 	if c.token != "" {
 		r.Header.Set("Authorization", "Bearer "+c.token)

@@ -167,3 +167,22 @@ func TestNoServerDependencies(t *testing.T) {
 		}
 	}
 }
+
+// A video's stream does not repeat the status after a reconnect.
+func TestWaitVideoSurvivesFailoversWithoutNewEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := fake(t, func(n int, r *http.Request) *http.Response {
+			switch {
+			case n <= 5:
+				time.Sleep(maxOutage / 2)
+				return success(strings.NewReader(": ping\n\n"))
+			case strings.HasSuffix(r.URL.Path, "/events"):
+				return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}
+			}
+			return success(strings.NewReader(`{"status":"completed"}`))
+		})
+		if v, err := c.WaitVideo(t.Context(), "v"); err != nil || v.Status != VideoCompleted {
+			t.Errorf("status %q, error %v", v.Status, err)
+		}
+	})
+}

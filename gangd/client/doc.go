@@ -1,8 +1,7 @@
 // Package client is the Go client for gangd's HTTP API, and defines the API's
 // request and response types. It imports no server code.
 //
-// It covers gangs, cluster operations, tokens and webhooks. Videos are created
-// with any OpenAI SDK.
+// It covers gangs, cluster operations, tokens, videos and webhooks.
 //
 // A request that the agent rejects returns an [*Error]; branch on its code, not
 // on its message. Timestamps are Unix milliseconds unless a field says otherwise.

@@ -36,6 +36,15 @@ const (
 	CodeInternal             = "internal"               // see the agent's log
 )
 
+// Error codes of the video service.
+const (
+	CodeRateLimitExceeded    = "rate_limit_exceeded"    // see Error.RetryAfter
+	CodeInsufficientQuota    = "insufficient_quota"     // the daily budget is used up
+	CodeIdempotencyKeyReused = "idempotency_key_reused" // the key belongs to another request
+	CodeNotCompleted         = "not_completed"          // only completed videos can be remixed
+	CodeExpired              = "expired"                // the file has been deleted
+)
+
 const (
 	maxErrorBytes        = 1 << 20
 	maxRetryAfterSeconds = 60

@@ -80,3 +80,26 @@ func ExampleErrorCode() {
 	}
 	// Output: already finished
 }
+
+// Create a video, wait for it, and download it.
+func ExampleClient_CreateVideo() {
+	ctx := context.Background()
+	c, err := client.New(client.Config{Address: agentURL})
+	if err != nil {
+		log.Fatal(err)
+	}
+	v, err := c.CreateVideo(ctx, client.VideoRequest{Prompt: "a boat at sunset", Seconds: 4}, "order-4711")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if v, err = c.WaitVideo(ctx, v.ID); err != nil {
+		log.Fatal(err)
+	}
+	if v.Status != client.VideoCompleted {
+		log.Fatal(v.Error)
+	}
+	if err := c.DownloadVideo(ctx, v.ID, client.VariantVideo, os.Stdout); err != nil {
+		log.Fatal(err)
+	}
+	// Output: the result
+}

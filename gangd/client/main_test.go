@@ -42,6 +42,12 @@ func TestMain(m *testing.M) {
 	respond("GET /v1/gangs/sea-k3v9qd2m/events", http.StatusOK, fmt.Sprintf(events, sha256.Sum256([]byte(result)), len(result)))
 	respond("GET /v1/gangs/sea-k3v9qd2m/artifact", http.StatusOK, result)
 	respond("POST /v1/gangs/sea-k3v9qd2m/cancel", http.StatusConflict, `{"error":{"code":"already_ended","message":"sea-k3v9qd2m has already succeeded"}}`)
+	respond("POST /v1/videos", http.StatusOK, `{"id":"video_1","status":"queued"}`)
+	respond("GET /v1/videos/video_1/events", http.StatusOK, "event: done\ndata: "+`{"id":"video_1","status":"completed"}`+"\n\n")
+	mux.HandleFunc("GET /v1/videos/video_1/content", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sha256.Sum256([]byte(result))))
+		fmt.Fprint(w, result)
+	})
 	agent := httptest.NewServer(mux)
 	defer agent.Close()
 	agentURL = agent.URL

@@ -15,7 +15,7 @@ import (
 )
 
 // Names of server-sent events. The data of a progress event is a Progress, and
-// that of the others a Gang.
+// that of the others a Gang. Every event of a video carries a Video.
 const (
 	EventStatus   = "status"
 	EventProgress = "progress"
@@ -29,8 +29,9 @@ const (
 )
 
 var (
-	errStreamIdle   = errors.New("event stream timed out")
-	errStreamClosed = errors.New("event stream closed by the agent")
+	errStreamIdle     = errors.New("event stream timed out")
+	errStreamClosed   = errors.New("event stream closed by the agent")
+	errStreamFinished = errors.New("event stream has already finished")
 )
 
 // Update is a notification from Watch. Exactly one field is set.
@@ -53,87 +54,108 @@ func (c *Client) Wait(ctx context.Context, id string) (Gang, error) {
 // It reconnects after a failover, and gives up after a minute without contact.
 // Cancelling ctx does not cancel the gang.
 func (c *Client) Watch(ctx context.Context, id string, notify func(Update)) (Gang, error) {
-	w := watcher{client: c, id: id, notify: notify}
+	var last Update
+	w := watcher{client: c, path: gangPath(id) + "/events", reconnecting: func(err error) { notify(Update{Reconnecting: err}) }}
+	w.handle = func(e event) (err error) {
+		if e.name == EventProgress {
+			last = Update{Progress: new(Progress)}
+			err = json.Unmarshal(e.data, last.Progress)
+		} else {
+			last = Update{Gang: new(Gang)}
+			err = json.Unmarshal(e.data, last.Gang)
+		}
+		if err == nil {
+			notify(last)
+		}
+		return err
+	}
+	if err := w.run(ctx); err != nil {
+		return Gang{}, fmt.Errorf("watch %s: %w", id, err)
+	}
+	return *last.Gang, nil
+}
+
+// watcher follows an event stream across reconnects.
+type watcher struct {
+	client       *Client
+	path         string
+	handle       func(event) error
+	reconnecting func(error) // called once per outage
+	lastEventID  string
+}
+
+// run returns nil once a done event has been handled.
+func (w *watcher) run(ctx context.Context) error {
 	delay := backoff.NewExponentialBackOff()
 	delay.InitialInterval, delay.MaxInterval = 200*time.Millisecond, 2*time.Second
 	lastContact, reported := time.Now(), false
-	return backoff.Retry(ctx, func() (Gang, error) {
-		before := w.lastEventID
-		final, err := w.stream(ctx)
+	_, err := backoff.Retry(ctx, func() (none struct{}, err error) {
+		// A ping counts as contact: a resumed stream may have no event for hours.
+		contact := false
+		err = w.stream(ctx, func() { contact = true })
 		if err == nil || ctx.Err() != nil {
-			return final, err
+			return none, err
 		}
-		if w.lastEventID != before {
+		if contact {
 			lastContact, reported = time.Now(), false
 			delay.Reset()
 		}
 		e, ok := errors.AsType[*Error](err)
 		rejected := ok && e.StatusCode < http.StatusInternalServerError && e.RetryAfter == 0
-		if rejected || time.Since(lastContact) > maxOutage {
-			return final, backoff.Permanent(fmt.Errorf("watch %s: %w", id, err))
+		if rejected || errors.Is(err, errStreamFinished) || time.Since(lastContact) > maxOutage {
+			return none, backoff.Permanent(err)
 		}
 		if !reported && !errors.Is(err, errStreamClosed) {
 			reported = true
-			notify(Update{Reconnecting: err})
+			w.reconnecting(err)
 		}
-		return final, err
+		return none, err
 	}, backoff.WithBackOff(delay), backoff.WithMaxElapsedTime(0))
+	return err
 }
 
-// watcher holds the state that survives a reconnect.
-type watcher struct {
-	client      *Client
-	id          string
-	notify      func(Update)
-	lastEventID string
-}
-
-// stream reads one connection. It returns an error unless the gang has finished.
-func (w *watcher) stream(ctx context.Context) (final Gang, err error) {
+// stream reads one connection, and calls alive for each event and ping. It
+// returns an error unless it has handled a done event.
+func (w *watcher) stream(ctx context.Context, alive func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idle := time.AfterFunc(maxIdle, func() { cancel(errStreamIdle) })
 	defer idle.Stop()
-	resp, err := w.client.send(ctx, request{method: http.MethodGet, path: gangPath(w.id) + "/events", lastEventID: w.lastEventID})
+	resp, err := w.client.send(ctx, request{method: http.MethodGet, path: w.path, lastEventID: w.lastEventID})
 	if err == nil {
 		defer resp.Body.Close()
-		final, err = w.read(timedReader{resp.Body, idle})
+		if resp.StatusCode == http.StatusNoContent {
+			return errStreamFinished
+		}
+		err = w.read(timedReader{resp.Body, idle}, alive)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	return final, err
+	return err
 }
 
-func (w *watcher) read(r io.Reader) (Gang, error) {
+func (w *watcher) read(r io.Reader, alive func()) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxEventBytes)
 	for {
-		e, err := nextEvent(lines)
+		e, err := nextEvent(lines, alive)
 		if err != nil {
-			return Gang{}, err
+			return err
 		}
-		var u Update
-		switch e.name {
-		case EventStatus, EventDone:
-			u.Gang = new(Gang)
-			err = json.Unmarshal(e.data, u.Gang)
-		case EventProgress:
-			u.Progress = new(Progress)
-			err = json.Unmarshal(e.data, u.Progress)
-		default:
+		if e.name != EventStatus && e.name != EventProgress && e.name != EventDone {
 			continue // added by a later release
 		}
-		if err != nil {
-			return Gang{}, fmt.Errorf("decode event %s: %w", e.id, err)
+		if err := w.handle(e); err != nil {
+			return fmt.Errorf("decode event %s: %w", e.id, err)
 		}
 		if e.id != "" {
 			w.lastEventID = e.id
 		}
-		w.notify(u)
 		if e.name == EventDone {
-			return *u.Gang, nil
+			return nil
 		}
+		alive()
 	}
 }
 
@@ -156,7 +178,7 @@ type event struct {
 }
 
 // nextEvent returns the next server-sent event that has data.
-func nextEvent(lines *bufio.Scanner) (event, error) {
+func nextEvent(lines *bufio.Scanner, ping func()) (event, error) {
 	var e event
 	for lines.Scan() {
 		line := lines.Text()
@@ -167,6 +189,8 @@ func nextEvent(lines *bufio.Scanner) (event, error) {
 			return e, nil
 		case line == "":
 			e = event{}
+		case field == "":
+			ping()
 		case field == "id":
 			e.id = value
 		case field == "event":

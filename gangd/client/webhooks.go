@@ -84,3 +84,15 @@ func (c *Client) ResendDelivery(ctx context.Context, id string) error {
 	_, err := call[struct{}](ctx, c, http.MethodPost, "/v1/webhooks/deliveries/"+url.PathEscape(id)+"/resend", nil)
 	return err
 }
+
+// WebhookSecret signs the events that are sent to VideoRequest.WebhookURL.
+type WebhookSecret struct {
+	Object string `json:"object"`
+	Tenant string `json:"tenant"`
+	Secret string `json:"secret"`
+}
+
+// WebhookSecret returns a tenant's secret. An empty tenant means the token's own.
+func (c *Client) WebhookSecret(ctx context.Context, tenant string) (WebhookSecret, error) {
+	return call[WebhookSecret](ctx, c, http.MethodGet, withQuery("/v1/webhooks/secret", tenantQuery(tenant)), nil)
+}

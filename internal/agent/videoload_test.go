@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // moderationTakes is how long a classifier thinks in a load run.
@@ -123,11 +123,11 @@ func (b *loadBench) askForVideo(webhook string) asked {
 		return asked{took: time.Since(began)}
 	}
 	defer resp.Body.Close()
-	var v api.Video
+	var v client.Video
 	if err := json.NewDecoder(resp.Body).Decode(&v); err != nil {
 		return asked{took: time.Since(began)}
 	}
-	return asked{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), string(v.ID)}
+	return asked{resp.StatusCode, time.Since(began), resp.Header.Get("Retry-After"), v.ID}
 }
 
 func (b *loadBench) cancelVideo(id string) {

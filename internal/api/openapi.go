@@ -40,23 +40,23 @@ type (
 
 // operations has a line for each route. New fails where one is missing.
 var operations = map[string]operation{
-	"POST /v1/videos":                          {"createVideo", "Create a video", form{VideoRequest{}}, answers{200: Video{}}, "Idempotency-Key", fails{400, 413, 415, 422}},
-	"GET /v1/videos":                           {"listVideos", "List videos, newest first", nil, answers{200: VideoList{}}, "after limit order tenant", fails{400}},
-	"GET /v1/videos/{id}":                      {"getVideo", "Get a video", nil, answers{200: Video{}}, "", fails{404}},
+	"POST /v1/videos":                          {"createVideo", "Create a video", form{client.VideoRequest{}}, answers{200: client.Video{}}, "Idempotency-Key", fails{400, 413, 415, 422}},
+	"GET /v1/videos":                           {"listVideos", "List videos, newest first", nil, answers{200: client.VideoList{}}, "after limit order tenant", fails{400}},
+	"GET /v1/videos/{id}":                      {"getVideo", "Get a video", nil, answers{200: client.Video{}}, "", fails{404}},
 	"DELETE /v1/videos/{id}":                   {"deleteVideo", "Delete a video and its files, cancelling it if necessary", nil, answers{200: Deleted{}}, "", fails{404}},
-	"POST /v1/videos/{id}/cancel":              {"cancelVideo", "Cancel a video; returns 200 instead of 202 if it was already cancelled", nil, answers{200: Video{}, 202: Video{}}, "", fails{404, 409}},
-	"POST /v1/videos/{id}/remix":               {"remixVideo", "Remix a video with a new prompt", form{RemixRequest{}}, answers{200: Video{}}, "Idempotency-Key", fails{400, 404, 409, 413, 415, 422}},
+	"POST /v1/videos/{id}/cancel":              {"cancelVideo", "Cancel a video; returns 200 instead of 202 if it was already cancelled", nil, answers{200: client.Video{}, 202: client.Video{}}, "", fails{404, 409}},
+	"POST /v1/videos/{id}/remix":               {"remixVideo", "Remix a video with a new prompt", form{client.RemixRequest{}}, answers{200: client.Video{}}, "Idempotency-Key", fails{400, 404, 409, 413, 415, 422}},
 	"GET /v1/videos/{id}/content":              {"getVideoContent", "Download a video, thumbnail or spritesheet", nil, answers{200: videoFile, 206: videoFile, 304: nil, 416: nil}, "variant expires signature Range", fails{404}},
-	"GET /v1/videos/{id}/events":               {"followVideo", "Stream a video's status, progress and done events", nil, answers{200: events{Video{}}, 204: nil}, "Last-Event-ID", fails{404}},
-	"POST /v1/videos/estimate":                 {"estimateVideo", "Estimate the run time and cost of a video", form{VideoRequest{}}, answers{200: Estimate{}}, "", fails{400, 413, 415}},
-	"GET /v1/usage":                            {"getUsage", "Get daily usage", nil, answers{200: Usage{}}, "tenant", fails{400}},
-	"GET /v1/models":                           {"listModels", "List models and their capabilities", nil, answers{200: ModelList{}}, "", nil},
-	"GET /v1/models/{id}":                      {"getModel", "Get a model by name or alias", nil, answers{200: Model{}}, "", fails{404}},
+	"GET /v1/videos/{id}/events":               {"followVideo", "Stream a video's status, progress and done events", nil, answers{200: events{client.Video{}}, 204: nil}, "Last-Event-ID", fails{404}},
+	"POST /v1/videos/estimate":                 {"estimateVideo", "Estimate the run time and cost of a video", form{client.VideoRequest{}}, answers{200: client.Estimate{}}, "", fails{400, 413, 415}},
+	"GET /v1/usage":                            {"getUsage", "Get daily usage", nil, answers{200: client.Usage{}}, "tenant", fails{400}},
+	"GET /v1/models":                           {"listModels", "List models and their capabilities", nil, answers{200: client.ModelList{}}, "", nil},
+	"GET /v1/models/{id}":                      {"getModel", "Get a model by name or alias", nil, answers{200: client.Model{}}, "", fails{404}},
 	"GET /v1/webhooks":                         {"listWebhooks", "List webhooks", nil, answers{200: client.WebhookList{}}, "", nil},
 	"POST /v1/webhooks":                        {"createWebhook", "Create a webhook; its secret is returned only once", client.WebhookRequest{}, answers{200: client.Webhook{}}, "", fails{400, 413}},
 	"DELETE /v1/webhooks/{id}":                 {"deleteWebhook", "Delete a webhook and its pending deliveries", nil, answers{200: Deleted{}}, "", fails{404}},
 	"POST /v1/webhooks/{id}/rotate":            {"rotateWebhook", "Rotate a webhook's secret; the previous one stays valid until the next rotation", nil, answers{200: client.Webhook{}}, "", fails{404}},
-	"GET /v1/webhooks/secret":                  {"getWebhookSecret", "Get the signing secret for per-request webhook_url events", nil, answers{200: WebhookSecret{}}, "tenant", fails{400}},
+	"GET /v1/webhooks/secret":                  {"getWebhookSecret", "Get the signing secret for per-request webhook_url events", nil, answers{200: client.WebhookSecret{}}, "tenant", fails{400}},
 	"GET /v1/webhooks/deliveries":              {"listDeliveries", "List pending and recent webhook deliveries", nil, answers{200: client.DeliveryList{}}, "", nil},
 	"POST /v1/webhooks/deliveries/{id}/resend": {"resendDelivery", "Resend a webhook delivery", nil, answers{202: Resent{}}, "", fails{404, 409}},
 
@@ -271,7 +271,7 @@ func (o operation) describe(rt route, types *schemas) object {
 
 func (o operation) answer(status int, body any, types *schemas) object {
 	names := everyHeader
-	if _, is := body.(Video); is {
+	if _, is := body.(client.Video); is {
 		names += videoHeaders
 	}
 	if strings.Contains(o.with, "Idempotency-Key") {
@@ -307,9 +307,9 @@ func (s *Server) describe(w http.ResponseWriter, _ *http.Request) error {
 
 // Enumerations of strings that the document lists, by their types.
 var enumerations = map[reflect.Type][]any{
-	reflect.TypeFor[client.State](): statesOf(gang.Transitions()),
-	reflect.TypeFor[client.Role]():  {auth.Operator, auth.Tenant, auth.Node},
-	reflect.TypeFor[Status]():       {StatusQueued, StatusInProgress, StatusCompleted, StatusFailed},
+	reflect.TypeFor[client.State]():       statesOf(gang.Transitions()),
+	reflect.TypeFor[client.Role]():        {auth.Operator, auth.Tenant, auth.Node},
+	reflect.TypeFor[client.VideoStatus](): {client.VideoQueued, client.VideoInProgress, client.VideoCompleted, client.VideoFailed},
 }
 
 func statesOf[S ~string](table gang.Table[S]) (out []any) {

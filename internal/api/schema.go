@@ -30,13 +30,13 @@ func newSchemas() *schemas {
 		reflect.TypeFor[int64]():           {Type: "integer", Format: "int64"},
 		reflect.TypeFor[time.Duration]():   {Type: "integer", Format: "int64"},
 		reflect.TypeFor[client.Duration](): {Type: "string", Examples: []any{"90s", "1h30m"}},
-		reflect.TypeFor[number]():          {Types: []string{"string", "integer"}},
+		reflect.TypeFor[client.Seconds]():  {Types: []string{"string", "integer"}},
 		reflect.TypeFor[json.RawMessage](): {Description: "Arbitrary JSON"},
 	}}
 	for t, values := range enumerations {
 		s.written[t] = &jsonschema.Schema{Type: "string", Enum: values}
 	}
-	s.written[reflect.TypeFor[video.State]()] = &jsonschema.Schema{Type: "string", Enum: statesOf(video.Transitions())}
+	s.written[reflect.TypeFor[client.VideoStage]()] = &jsonschema.Schema{Type: "string", Enum: statesOf(video.Transitions())}
 	return s
 }
 
@@ -52,6 +52,7 @@ var publishedNames = map[reflect.Type]string{
 	reflect.TypeFor[client.Resources]():       "Room",
 	reflect.TypeFor[client.TokenRequest]():    "NewToken",
 	reflect.TypeFor[client.CreatedToken]():    "MadeToken",
+	reflect.TypeFor[client.VideoError]():      "Failure",
 }
 
 func schemaName(t reflect.Type) string { return cmp.Or(publishedNames[t], t.Name()) }

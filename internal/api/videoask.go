@@ -35,60 +35,15 @@ const (
 	maxFormFieldBytes = 64 << 10
 )
 
-// VideoRequest is the body of a request for a video, in the words of OpenAI's API; what follows
-// InputReference is gangd's own.
-type VideoRequest struct {
-	Prompt         string          `json:"prompt" jsonschema:"Description of the video"`
-	Model          string          `json:"model,omitempty" jsonschema:"Model name or alias from /v1/models. If omitted, the default model is used"`
-	Seconds        number          `json:"seconds,omitempty" jsonschema:"Duration in seconds, as a string or number; must be supported by the model"`
-	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720; must be supported by the model"`
-	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"Image to use as the first frame"`
-
-	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier; must be supported by the model"`
-	Seed            *int64            `json:"seed,omitempty" jsonschema:"The same request and seed produce the same video. Default: random"`
-	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"Content to avoid"`
-	DeadlineSeconds number            `json:"deadline_seconds,omitempty" jsonschema:"The video expires if it is not finished this long after acceptance"`
-	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"Up to 16 key-value pairs stored with the video"`
-	WebhookURL      string            `json:"webhook_url,omitempty" jsonschema:"URL to notify when this video finishes, in addition to registered webhooks"`
-	Tenant          string            `json:"tenant,omitempty" jsonschema:"Default: the token's tenant; operators may name any tenant"`
-}
-
-// ImageReference is an image inside JSON.
-type ImageReference struct {
-	ImageURL string `json:"image_url" jsonschema:"Base64 data: URL of a JPEG, PNG or WebP image of up to 10 MiB. Remote URLs are not fetched"`
-}
-
-// RemixRequest is the body of a request for another version of a video.
-type RemixRequest struct {
-	Prompt string `json:"prompt" jsonschema:"The new prompt"`
-}
-
-// number is an integer, also where it is written as a string.
-type number int
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (n *number) UnmarshalJSON(b []byte) error {
-	text := strings.Trim(string(b), `"`)
-	if text == "null" || text == "" {
-		return nil
-	}
-	value, err := strconv.Atoi(text)
-	if err != nil {
-		return &json.UnmarshalTypeError{Value: fmt.Sprintf("%.40s", b), Type: reflect.TypeFor[int]()}
-	}
-	*n = number(value)
-	return nil
-}
-
 // readAsk reads a request for a video.
 func (s *Server) readAsk(r *http.Request) (video.Ask, error) {
-	var body VideoRequest
+	var body client.VideoRequest
 	ask, err := s.readVideoBody(r, &body)
 	if err != nil {
 		return ask, err
 	}
 	if body.InputReference != nil {
-		if ask.Image, err = body.InputReference.image(); err != nil {
+		if ask.Image, err = decodeImage(body.InputReference); err != nil {
 			return ask, err
 		}
 	}
@@ -249,9 +204,9 @@ func addField(fields map[string]any, name string, content []byte) {
 	}
 }
 
-// image reads the image that is written into an address. Others are not fetched: they could lead
+// decodeImage reads the image that is written into an address. Others are not fetched: they could lead
 // anywhere, and change between two looks.
-func (i *ImageReference) image() ([]byte, error) {
+func decodeImage(i *client.ImageReference) ([]byte, error) {
 	head, encoded, _ := strings.Cut(i.ImageURL, ",")
 	if !strings.HasPrefix(head, "data:") || !strings.HasSuffix(head, ";base64") {
 		return nil, invalid("input_reference", `input_reference must be a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs and file IDs are not supported`)
@@ -281,9 +236,9 @@ func (s *Server) remixVideo(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if old.State != video.Succeeded {
-		return &problem{status: http.StatusConflict, code: "not_completed", param: "id", message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
+		return &problem{status: http.StatusConflict, code: client.CodeNotCompleted, param: "id", message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
 	}
-	var body RemixRequest
+	var body client.RemixRequest
 	ask, err := s.readVideoBody(r, &body)
 	if err != nil {
 		return err

@@ -70,7 +70,7 @@ func TestLinksThatWereChanged(t *testing.T) {
 	s := newStudio(t)
 	s.becomes(t, s.mine, video.Succeeded, nil)
 	s.becomes(t, s.others, video.Succeeded, nil)
-	v, _ := ask[Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+	v, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
 	link := v.Links["thumbnail"]
 	if status, body := s.call(t, "", "GET", link, ""); status != 200 || body != "a picture" {
 		t.Fatalf("%s: %d %s", link, status, body)

@@ -44,7 +44,7 @@ func (s *Server) videoContent(w http.ResponseWriter, r *http.Request) error {
 
 func fileProblem(id video.ID, what string, err error) *problem {
 	if errors.Is(err, video.ErrNotFound) {
-		return &problem{status: http.StatusNotFound, code: "expired", param: "id", message: fmt.Sprintf("the %s of %s is no longer available", what, id)}
+		return &problem{status: http.StatusNotFound, code: client.CodeExpired, param: "id", message: fmt.Sprintf("the %s of %s is no longer available", what, id)}
 	}
 	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1, message: fmt.Sprintf("cannot read the %s of %s from the blob store", what, id)}
 }

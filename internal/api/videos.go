@@ -91,11 +91,11 @@ func videoProblem(err error) error {
 		return &problem{status: http.StatusBadRequest, code: client.CodeInvalidValue, param: refused.Field, message: err.Error()}
 	case errors.As(err, &limit) && limit.Quota:
 		// It is of no use to try again soon, as clients do after a 429.
-		return &problem{status: http.StatusTooManyRequests, code: "insufficient_quota", message: limit.Reason}
+		return &problem{status: http.StatusTooManyRequests, code: client.CodeInsufficientQuota, message: limit.Reason}
 	case errors.As(err, &limit):
-		return &problem{status: http.StatusTooManyRequests, code: "rate_limit_exceeded", message: limit.Reason, retryAfter: max(1, int(limit.After/time.Second))}
+		return &problem{status: http.StatusTooManyRequests, code: client.CodeRateLimitExceeded, message: limit.Reason, retryAfter: max(1, int(limit.After/time.Second))}
 	case errors.Is(err, video.ErrKeyTaken):
-		return &problem{status: http.StatusUnprocessableEntity, code: "idempotency_key_reused", param: "Idempotency-Key", message: err.Error()}
+		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeIdempotencyKeyReused, param: "Idempotency-Key", message: err.Error()}
 	case errors.Is(err, video.ErrNotFound): // a fixed message, so that hidden and missing objects look alike
 		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: "no resource with this ID exists"}
 	case errors.Is(err, video.ErrEnded):
@@ -196,7 +196,7 @@ func (s *Server) listVideos(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
-	out := VideoList{Object: "list", Data: []Video{}, HasMore: page.More}
+	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More}
 	for i := range page.Videos {
 		out.Data = append(out.Data, s.show(&page.Videos[i], nil))
 	}
@@ -284,7 +284,7 @@ func (s *Server) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
-	writeJSON(w, http.StatusOK, Estimate{
+	writeJSON(w, http.StatusOK, client.Estimate{
 		Object: "video.estimate", Model: cmp.Or(ask.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
 		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost),
 	})

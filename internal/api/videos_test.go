@@ -108,15 +108,15 @@ func TestAVideoIsAskedForAsOpenAIsClientsDo(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStudio(t)
-			v, answer := ask[Video](t, s, "POST", "/v1/videos", body)
-			if answer.StatusCode != http.StatusOK || v.Status != StatusQueued || v.Seconds != "8" || v.Size != "832x480" || v.Model != "wan" || v.Tenant != "acme" || v.Metadata["order"] != "47" {
+			v, answer := ask[client.Video](t, s, "POST", "/v1/videos", body)
+			if answer.StatusCode != http.StatusOK || v.Status != client.VideoQueued || v.Seconds != "8" || v.Size != "832x480" || v.Model != "wan" || v.Tenant != "acme" || v.Metadata["order"] != "47" {
 				t.Errorf("%s: %+v", answer.Status, v)
 			}
 			if a := s.asked; string(a.Image) != pixel || a.ImageType != "image/png" || *a.Request.Seed != 5 {
 				t.Errorf("asked for %+v", a)
 			}
 			h := answer.Header
-			if h.Get("Location") != "/v1/videos/"+string(v.ID) || h.Get("Openai-Poll-After-Ms") != "2000" || h.Get("X-Ratelimit-Remaining-Requests") != "59" || h.Get("X-Ratelimit-Reset-Requests") != "1s" {
+			if h.Get("Location") != "/v1/videos/"+v.ID || h.Get("Openai-Poll-After-Ms") != "2000" || h.Get("X-Ratelimit-Remaining-Requests") != "59" || h.Get("X-Ratelimit-Reset-Requests") != "1s" {
 				t.Errorf("headers %v", h)
 			}
 		})
@@ -194,9 +194,9 @@ func TestLimitsSayWhenToComeAgain(t *testing.T) {
 
 func TestTheSameRequestMakesOneVideo(t *testing.T) {
 	s := newStudio(t)
-	first, _ := ask[Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, "Idempotency-Key", "1")
+	first, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, "Idempotency-Key", "1")
 	for name, headers := range map[string][]string{"by its key": {"Idempotency-Key", "1"}, "by its content, of a client that tries again": {"X-Stainless-Retry-Count", "1"}} {
-		if again, answer := ask[Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); again.ID != first.ID || answer.Header.Get("Idempotent-Replayed") != "true" {
+		if again, answer := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); again.ID != first.ID || answer.Header.Get("Idempotent-Replayed") != "true" {
 			t.Errorf("%s: %+v %v", name, again, answer.Header)
 		}
 	}
@@ -204,7 +204,7 @@ func TestTheSameRequestMakesOneVideo(t *testing.T) {
 		t.Errorf("another request under the key: %s %+v", answer.Status, said)
 	}
 	for name, headers := range map[string][]string{"": nil, ", by another key that a client tries again": {"Idempotency-Key", "2", "X-Stainless-Retry-Count", "1"}} {
-		if other, _ := ask[Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); other.ID == first.ID {
+		if other, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a cat"}`, headers...); other.ID == first.ID {
 			t.Errorf("a second video cannot be asked for%s", name)
 		}
 	}
@@ -215,22 +215,22 @@ func TestTheSameRequestMakesOneVideo(t *testing.T) {
 
 // Clients know four statuses, whatever the stage.
 func TestStagesAndStatuses(t *testing.T) {
-	for state, want := range map[video.State]Status{
-		video.Queued: StatusQueued, video.Moderating: StatusQueued, video.Scheduled: StatusQueued, video.Running: StatusInProgress, video.Validating: StatusInProgress,
-		video.Publishing: StatusInProgress, video.Succeeded: StatusCompleted, video.Failed: StatusFailed, video.Cancelled: StatusFailed, video.Rejected: StatusFailed, video.Expired: StatusFailed,
+	for state, want := range map[video.State]client.VideoStatus{
+		video.Queued: client.VideoQueued, video.Moderating: client.VideoQueued, video.Scheduled: client.VideoQueued, video.Running: client.VideoInProgress, video.Validating: client.VideoInProgress,
+		video.Publishing: client.VideoInProgress, video.Succeeded: client.VideoCompleted, video.Failed: client.VideoFailed, video.Cancelled: client.VideoFailed, video.Rejected: client.VideoFailed, video.Expired: client.VideoFailed,
 	} {
 		s := newStudio(t)
 		s.scheduler.gangs = append(s.scheduler.gangs, gang.Status{Reason: "needs 8 GPUs", Position: 4, Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", GPUs: 8}})
 		s.becomes(t, s.mine, state, func(v *video.View) {
-			if want == StatusInProgress {
+			if want == client.VideoInProgress {
 				v.Started = 1
 			}
-			if want == StatusFailed {
+			if want == client.VideoFailed {
 				v.Failure = &video.Failure{Code: string(state), Message: "it is so"}
 			}
 		})
-		v, answer := ask[Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
-		if v.Status != want || v.Stage != state || (v.Outcome != nil) != state.Terminal() || (v.Error != nil) != (want == StatusFailed) {
+		v, answer := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+		if v.Status != want || string(v.Stage) != string(state) || (v.Outcome != nil) != state.Terminal() || (v.Error != nil) != (want == client.VideoFailed) {
 			t.Errorf("%s: %+v", state, v)
 		}
 		if polls := answer.Header.Get("Openai-Poll-After-Ms") != ""; polls == state.Terminal() {
@@ -249,16 +249,16 @@ func TestPagesOfVideos(t *testing.T) {
 	s := newStudio(t)
 	all := []video.ID{s.mine}
 	for i := range 4 {
-		v, _ := ask[Video](t, s, "POST", "/v1/videos", fmt.Sprintf(`{"prompt": "cat %d"}`, i))
-		all = append(all, v.ID)
+		v, _ := ask[client.Video](t, s, "POST", "/v1/videos", fmt.Sprintf(`{"prompt": "cat %d"}`, i))
+		all = append(all, video.ID(v.ID))
 	}
 	for _, order := range []string{"asc", "desc"} {
 		var got []video.ID
 		after, pages := "", 0
 		for more := true; more; pages++ {
-			page, _ := ask[VideoList](t, s, "GET", "/v1/videos?limit=2&order="+order+after, "")
+			page, _ := ask[client.VideoList](t, s, "GET", "/v1/videos?limit=2&order="+order+after, "")
 			for _, v := range page.Data {
-				got = append(got, v.ID)
+				got = append(got, video.ID(v.ID))
 			}
 			more, after = page.HasMore, "&after="+string(*page.LastID)
 		}
@@ -280,7 +280,7 @@ func TestCancellingAVideo(t *testing.T) {
 	s := newStudio(t)
 	path := "/v1/videos/" + string(s.mine) + "/cancel"
 	for _, want := range []int{202, 200} {
-		if v, answer := ask[Video](t, s, "POST", path, ""); answer.StatusCode != want || !strings.Contains(v.Reason, "cancelled") {
+		if v, answer := ask[client.Video](t, s, "POST", path, ""); answer.StatusCode != want || !strings.Contains(v.Reason, "cancelled") {
 			t.Errorf("%s %+v, want %d", answer.Status, v, want)
 		}
 	}
@@ -308,14 +308,14 @@ func TestDeletingAVideo(t *testing.T) {
 // A remix is the same video but for its prompt: with its noise, size, model and first image.
 func TestRemixes(t *testing.T) {
 	s := newStudio(t)
-	old, _ := ask[Video](t, s, "POST", "/v1/videos", formOf(map[string]string{"prompt": "a boat", "size": "832x480", "input_reference": pixel}))
-	path := "/v1/videos/" + string(old.ID) + "/remix"
+	old, _ := ask[client.Video](t, s, "POST", "/v1/videos", formOf(map[string]string{"prompt": "a boat", "size": "832x480", "input_reference": pixel}))
+	path := "/v1/videos/" + old.ID + "/remix"
 	if said, answer := ask[client.ErrorBody](t, s, "POST", path, `{"prompt": "a red boat"}`); answer.StatusCode != 409 || said.Error.Code != "not_completed" {
 		t.Errorf("before it is there: %s %+v", answer.Status, said)
 	}
-	s.becomes(t, old.ID, video.Succeeded, nil)
+	s.becomes(t, video.ID(old.ID), video.Succeeded, nil)
 	for _, body := range []string{`{"prompt": "a red boat"}`, formOf(map[string]string{"prompt": "a blue boat"})} {
-		v, answer := ask[Video](t, s, "POST", path, body)
+		v, answer := ask[client.Video](t, s, "POST", path, body)
 		if answer.StatusCode != 200 || *v.RemixedFrom != old.ID || v.Size != old.Size || !strings.Contains(body, v.Prompt) {
 			t.Errorf("%s %+v", answer.Status, v)
 		}
@@ -323,8 +323,8 @@ func TestRemixes(t *testing.T) {
 			t.Errorf("asked for %+v", a)
 		}
 	}
-	v, _ := ask[Video](t, s, "POST", path, `{"prompt": "a red boat"}`, "X-Stainless-Retry-Count", "1")
-	if n := len(s.all); n != 5 || v.ID != s.all[3].ID {
+	v, _ := ask[client.Video](t, s, "POST", path, `{"prompt": "a red boat"}`, "X-Stainless-Retry-Count", "1")
+	if n := len(s.all); n != 5 || v.ID != string(s.all[3].ID) {
 		t.Errorf("tried again it makes another one: there are %d", n)
 	}
 	delete(s.files, "i")
@@ -335,21 +335,21 @@ func TestRemixes(t *testing.T) {
 
 func TestWhatAVideoWouldTake(t *testing.T) {
 	s := newStudio(t)
-	e, _ := ask[Estimate](t, s, "POST", "/v1/videos/estimate", `{"prompt": "a boat"}`)
-	if e.GPUs != 8 || e.RunSeconds != 50 || e.GPUSeconds != 400 || e.Cost != (Amount{"0.12", "USD"}) || e.ModelVersion != "wan-2.2" || len(s.all) != 2 {
+	e, _ := ask[client.Estimate](t, s, "POST", "/v1/videos/estimate", `{"prompt": "a boat"}`)
+	if e.GPUs != 8 || e.RunSeconds != 50 || e.GPUSeconds != 400 || e.Cost != (client.Amount{Amount: "0.12", Currency: "USD"}) || e.ModelVersion != "wan-2.2" || len(s.all) != 2 {
 		t.Errorf("%+v, and there are %d videos", e, len(s.all))
 	}
-	models, _ := ask[ModelList](t, s, "GET", "/v1/models", "")
+	models, _ := ask[client.ModelList](t, s, "GET", "/v1/models", "")
 	if m := models.Data[0]; len(models.Data) != 1 || m.ID != "wan-2.2" || !m.Default || !slices.Equal(m.Aliases, []string{"wan"}) || !slices.Equal(m.Seconds, []string{"4", "8"}) || !m.TakesImage {
 		t.Errorf("%+v", models)
 	}
 	for path, want := range map[string]int{"wan-2.2": 200, "wan": 200, "sora": 404} {
-		m, answer := ask[Model](t, s, "GET", "/v1/models/"+path, "")
+		m, answer := ask[client.Model](t, s, "GET", "/v1/models/"+path, "")
 		if answer.StatusCode != want || want == 200 && m.ID != "wan-2.2" {
 			t.Errorf("%s: %s %+v", path, answer.Status, m)
 		}
 	}
-	u, _ := ask[Usage](t, s, "GET", "/v1/usage", "")
+	u, _ := ask[client.Usage](t, s, "GET", "/v1/usage", "")
 	if u.Tenant != "acme" || u.Videos != 3 || u.GPUSeconds != 1.5 || u.Cost.Amount != "0.12" || u.Budget.Cost.Amount != "5.00" || len(u.Days) != 1 {
 		t.Errorf("%+v", u)
 	}

@@ -32,13 +32,6 @@ type Webhooks interface {
 	Resend(ctx context.Context, id string) error
 }
 
-// WebhookSecret is what signs events that go to addresses which requests name.
-type WebhookSecret struct {
-	Object string `json:"object"`
-	Tenant string `json:"tenant"`
-	Secret string `json:"secret"`
-}
-
 // Resent says that a delivery is on its way again.
 type Resent struct {
 	ID     string `json:"id"`
@@ -153,7 +146,7 @@ func (s *Server) webhookSecret(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, http.StatusOK, WebhookSecret{"webhook.secret", tenant, secret})
+	writeJSON(w, http.StatusOK, client.WebhookSecret{Object: "webhook.secret", Tenant: tenant, Secret: secret})
 	return nil
 }
 

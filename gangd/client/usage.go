@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Amount is an exact sum of money.
+type Amount struct {
+	Amount   string `json:"amount" jsonschema:"Decimal number, such as 0.1200"`
+	Currency string `json:"currency"`
+}
+
+// Estimate is the expected run time and cost of a video.
+type Estimate struct {
+	Object       string  `json:"object"`
+	Model        string  `json:"model"`
+	ModelVersion string  `json:"model_version"`
+	GPUs         int     `json:"gpus"`
+	RunSeconds   float64 `json:"run_seconds" jsonschema:"Expected run time, excluding time in the queue"`
+	GPUSeconds   float64 `json:"gpu_seconds"`
+	Cost         Amount  `json:"cost"`
+}
+
+// Usage is a tenant's video usage: today's (UTC), and by day, newest first.
+type Usage struct {
+	Object string `json:"object"`
+	Tenant string `json:"tenant"`
+	UsageDay
+	// Budget is the daily limit.
+	Budget UsageBudget `json:"budget"`
+	Days   []UsageDay  `json:"days"`
+}
+
+// UsageDay is the usage of one day.
+type UsageDay struct {
+	Day        string  `json:"day" jsonschema:"UTC date, such as 2026-12-19"`
+	Videos     int     `json:"videos" jsonschema:"Number of successful videos"`
+	Others     int     `json:"not_succeeded"`
+	GPUSeconds float64 `json:"gpu_seconds"`
+	Cost       Amount  `json:"cost"`
+}
+
+// UsageBudget limits daily usage. A zero field means no limit.
+type UsageBudget struct {
+	GPUSeconds int64   `json:"gpu_seconds,omitempty"`
+	Cost       *Amount `json:"cost,omitempty"`
+}
+
+// EstimateVideo prices a request without creating a video.
+func (c *Client) EstimateVideo(ctx context.Context, req VideoRequest) (Estimate, error) {
+	return call[Estimate](ctx, c, http.MethodPost, "/v1/videos/estimate", req)
+}
+
+// Usage returns a tenant's video usage. An empty tenant means the token's own.
+func (c *Client) Usage(ctx context.Context, tenant string) (Usage, error) {
+	return call[Usage](ctx, c, http.MethodGet, withQuery("/v1/usage", tenantQuery(tenant)), nil)
+}
+
+func tenantQuery(tenant string) url.Values {
+	query := url.Values{}
+	if tenant != "" {
+		query.Set("tenant", tenant)
+	}
+	return query
+}

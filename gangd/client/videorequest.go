@@ -1,0 +1,61 @@
+package client
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"reflect"
+	"strconv"
+	"strings"
+)
+
+// VideoRequest is a video to create. The fields after InputReference are
+// extensions of OpenAI's API.
+type VideoRequest struct {
+	Prompt         string          `json:"prompt" jsonschema:"Description of the video"`
+	Model          string          `json:"model,omitempty" jsonschema:"Model name or alias from /v1/models. If omitted, the default model is used"`
+	Seconds        Seconds         `json:"seconds,omitempty" jsonschema:"Duration in seconds, as a string or number; must be supported by the model"`
+	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720; must be supported by the model"`
+	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"Image to use as the first frame"`
+
+	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier; must be supported by the model"`
+	Seed            *int64            `json:"seed,omitempty" jsonschema:"The same request and seed produce the same video. Default: random"`
+	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"Content to avoid"`
+	DeadlineSeconds Seconds           `json:"deadline_seconds,omitempty" jsonschema:"The video expires if it is not finished this long after acceptance"`
+	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"Up to 16 key-value pairs stored with the video"`
+	WebhookURL      string            `json:"webhook_url,omitempty" jsonschema:"URL to notify when this video finishes, in addition to registered webhooks"`
+	Tenant          string            `json:"tenant,omitempty" jsonschema:"Default: the token's tenant; operators may name any tenant"`
+}
+
+// ImageReference is an inline image.
+type ImageReference struct {
+	ImageURL string `json:"image_url" jsonschema:"Base64 data: URL of a JPEG, PNG or WebP image of up to 10 MiB. Remote URLs are not fetched"`
+}
+
+// NewImageReference encodes the content of an image file.
+func NewImageReference(content []byte) *ImageReference {
+	return &ImageReference{ImageURL: "data:" + http.DetectContentType(content) + ";base64," + base64.StdEncoding.EncodeToString(content)}
+}
+
+// RemixRequest is a variation of a completed video.
+type RemixRequest struct {
+	Prompt string `json:"prompt" jsonschema:"The new prompt"`
+}
+
+// Seconds is a duration. It also decodes from a string, which OpenAI's SDKs send.
+type Seconds int
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (n *Seconds) UnmarshalJSON(b []byte) error {
+	text := strings.Trim(string(b), `"`)
+	if text == "null" || text == "" {
+		return nil
+	}
+	value, err := strconv.Atoi(text)
+	if err != nil {
+		return &json.UnmarshalTypeError{Value: fmt.Sprintf("%.40s", b), Type: reflect.TypeFor[int]()}
+	}
+	*n = Seconds(value)
+	return nil
+}

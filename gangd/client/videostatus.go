@@ -1,0 +1,97 @@
+package client
+
+// VideoStatus is a video's state in OpenAI's API. The set is closed, because
+// OpenAI's SDKs stop polling at a status that they do not know.
+type VideoStatus string
+
+// The statuses. VideoFailed covers every outcome except success.
+const (
+	VideoQueued     VideoStatus = "queued"
+	VideoInProgress VideoStatus = "in_progress"
+	VideoCompleted  VideoStatus = "completed"
+	VideoFailed     VideoStatus = "failed"
+)
+
+// Terminal reports whether the status is final.
+func (s VideoStatus) Terminal() bool { return s == VideoCompleted || s == VideoFailed }
+
+// VideoStage is a video's state in more detail than VideoStatus.
+type VideoStage string
+
+// The stages. StageSucceeded and those after it are terminal.
+const (
+	StageQueued     VideoStage = "queued"
+	StageModerating VideoStage = "moderating"
+	StageScheduled  VideoStage = "scheduled"
+	StageRunning    VideoStage = "running"
+	StageValidating VideoStage = "validating"
+	StagePublishing VideoStage = "publishing"
+	StageSucceeded  VideoStage = "succeeded"
+	StageFailed     VideoStage = "failed"
+	StageCancelled  VideoStage = "cancelled"
+	StageRejected   VideoStage = "rejected"
+	StageExpired    VideoStage = "expired"
+)
+
+// Video is a video in OpenAI's format. The fields after Error are extensions.
+type Video struct {
+	ID          string      `json:"id"`
+	Object      string      `json:"object" jsonschema:"Always video"`
+	Status      VideoStatus `json:"status" jsonschema:"OpenAI-compatible status; see stage for more detail"`
+	Progress    int         `json:"progress" jsonschema:"Percent complete; never decreases"`
+	CreatedAt   int64       `json:"created_at" jsonschema:"Unix seconds, like the other top-level timestamps"`
+	CompletedAt *int64      `json:"completed_at"`
+	ExpiresAt   *int64      `json:"expires_at" jsonschema:"When the files will be deleted; null if they do not expire"`
+	Model       string      `json:"model" jsonschema:"Requested model or alias"`
+	Prompt      string      `json:"prompt"`
+	Seconds     string      `json:"seconds"`
+	Size        string      `json:"size"`
+	RemixedFrom *string     `json:"remixed_from_video_id"`
+	Error       *VideoError `json:"error" jsonschema:"Why the video failed"`
+
+	Stage         VideoStage        `json:"stage" jsonschema:"Current lifecycle stage"`
+	Outcome       *VideoStage       `json:"outcome" jsonschema:"Terminal stage; null until the video finishes"`
+	Reason        string            `json:"reason,omitempty" jsonschema:"Why the video is pending, as human-readable text"`
+	QueuePosition int               `json:"queue_position,omitempty" jsonschema:"Position in the GPU queue, starting at 1"`
+	ExpectedStart int64             `json:"expected_start_at,omitempty"`
+	ExpectedEnd   int64             `json:"expected_end_at,omitempty"`
+	Step          int               `json:"step,omitempty" jsonschema:"Denoising steps completed"`
+	Steps         int               `json:"steps,omitempty"`
+	Attempt       int               `json:"attempt,omitempty" jsonschema:"Attempt number, starting at 1. A retry resumes from the last checkpoint"`
+	GPUs          int               `json:"gpus"`
+	GPUSeconds    float64           `json:"gpu_seconds" jsonschema:"GPU time used so far"`
+	Cost          Amount            `json:"cost" jsonschema:"Amount charged; zero for a failed video"`
+	ModelVersion  string            `json:"model_version" jsonschema:"Model that the requested name resolved to on acceptance"`
+	Tier          string            `json:"tier"`
+	Tenant        string            `json:"tenant"`
+	Gang          string            `json:"gang,omitempty" jsonschema:"ID of the gang that generates the video"`
+	Metadata      map[string]string `json:"metadata,omitempty"`
+	Moderation    []Verdict         `json:"moderation,omitempty" jsonschema:"Moderation results for the input and output"`
+	Links         map[string]string `json:"links,omitempty" jsonschema:"Signed paths of the video, thumbnail and spritesheet; valid for one hour without a token"`
+}
+
+// VideoError says why a video failed.
+type VideoError struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+}
+
+// Verdict is the result of one moderation check.
+type Verdict struct {
+	Stage      string             `json:"stage" jsonschema:"input or output"`
+	At         int64              `json:"at" jsonschema:"Unix milliseconds"`
+	Flagged    bool               `json:"flagged"`
+	Categories []string           `json:"categories,omitempty"`
+	Scores     map[string]float64 `json:"scores,omitempty"`
+	Image      bool               `json:"image,omitempty" jsonschema:"The image was flagged, not the text"`
+	Policy     string             `json:"policy,omitempty" jsonschema:"Version of the moderation policy"`
+}
+
+// VideoList is a page of videos.
+type VideoList struct {
+	Object  string  `json:"object"`
+	Data    []Video `json:"data"`
+	FirstID *string `json:"first_id"`
+	LastID  *string `json:"last_id"`
+	HasMore bool    `json:"has_more" jsonschema:"If true, pass last_id as after to get the next page"`
+}
