@@ -151,7 +151,7 @@ func TestReleasedFilesLoad(t *testing.T) {
 	gangd(t, "sim", dir+"scenario.hcl")
 }
 
-// A recording prints whole even where today's scheduler would decide otherwise.
+// Replay exits 1 at the first decision that differs from the recorded one.
 func TestReleasedRecordingPrintsWhole(t *testing.T) {
 	const path = "testdata/recording.jsonl"
 	recorded := strings.Split(strings.TrimSpace(read(t, path)), "\n")[1:] // after the header

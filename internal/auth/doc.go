@@ -1,4 +1,3 @@
-// Package auth says who somebody is and what that one may be: roles, tokens, and
-// how a secret is told from a wrong one. It knows no clock, no randomness and no
-// I/O; package gate puts it before the agents' doors.
+// Package auth defines roles and tokens, and verifies token secrets. It knows no clock,
+// no randomness and no I/O; package tokens applies it to requests.
 package auth

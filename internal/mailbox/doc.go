@@ -1,3 +1,2 @@
-// Package mailbox connects those who ask, and those who follow something, with the one loop that
-// can tell.
+// Package mailbox connects concurrent requests and subscribers to a single event loop.
 package mailbox

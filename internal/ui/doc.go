@@ -1,3 +1,2 @@
-// Package ui is where a person has videos made without writing a program: the files of /ui/,
-// which speak to /v1/videos as any other client does.
+// Package ui serves the web UI at /ui/, which is an ordinary client of /v1/videos.
 package ui

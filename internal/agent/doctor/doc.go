@@ -1,6 +1,6 @@
-// Package doctor compares what Consul, Nomad, the nodes and the blob store say, and
-// tells what does not agree or was set up wrongly, and what to do: facts in, findings
-// out. Who gathers the facts, and mends, is the command.
+// Package doctor diagnoses misconfiguration and inconsistencies between Consul, Nomad,
+// the nodes and the blob store, and suggests remedies. It does no I/O. Who gathers the
+// facts, and mends, is the agent.
 package doctor
 
 import (

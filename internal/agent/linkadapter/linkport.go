@@ -1,6 +1,6 @@
-// Package linkadapter says in the coordinator's words what nodes say on the link, and
-// in the link's what the coordinator orders: values in, values out. The agent and the
-// simulation of the control plane both speak through it.
+// Package linkadapter converts link messages to coordinator inputs, and coordinator
+// actions to link messages. The agent and the simulation of the control plane both speak
+// through it.
 package linkadapter
 
 import (

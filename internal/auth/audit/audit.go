@@ -1,5 +1,4 @@
-// Package audit writes down who did what: one JSON object a line, in a file of its own
-// that is bounded, or in the agent's log.
+// Package audit writes the audit log as JSON lines, to a rotated file or the agent's log.
 package audit
 
 import (

@@ -1,5 +1,4 @@
-// Package connlimit bounds what each client may hold at one time, so that no single one keeps
-// the others out.
+// Package connlimit limits concurrent connections and requests per client.
 package connlimit
 
 import (

@@ -1,5 +1,5 @@
-// Package tlsconfig makes TLS configurations of files. They are read again when they
-// change, so that a certificate is renewed without a restart.
+// Package tlsconfig builds TLS configurations from certificate and key files. They are
+// read again when they change, so that a certificate is renewed without a restart.
 package tlsconfig
 
 import (

@@ -1,4 +1,3 @@
-// Package tokens stands before an agent's doors: it knows the tokens that there are now,
-// lets in who has the secret of one, and sends away who was let in once that token
-// is revoked or has expired.
+// Package tokens authenticates HTTP and link requests by token, and ends open streams
+// when their token is revoked or expires.
 package tokens

@@ -1,7 +1,6 @@
-// Package rankhealth judges the ranks of one attempt by what they tell of their steps:
-// whether they hang, whether one is slower than its peers, and whether one computes
-// wrongly. It is values in, values out: time is given to it, and it does nothing about
-// what it finds.
+// Package rankhealth detects hangs, stragglers and wrong results from the step reports of
+// an attempt's ranks. It is values in, values out: time is given to it, and it does
+// nothing about what it finds.
 //
 // A gang is a collective: no rank completes a step before all have done their part. So
 // all take the same wall time, a hang stops all of them, and a straggler is known only

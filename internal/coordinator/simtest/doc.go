@@ -1,7 +1,6 @@
-// Package simtest plays the whole control plane in one thread, from a seed: several
-// agents, each with the real coordinator, keepers that are the real state machine, and
-// between and below them a network, Consul, Nomad, a blob store and ranks, which do what
-// the real ones promise and no more. It contains only tests.
+// Package simtest is a deterministic, seeded simulation test of the control plane. It
+// runs real coordinators and keeper state machines in one thread against models of the
+// network, Consul, Nomad, the blob store and ranks. It contains only tests.
 //
 // Time passes from one event to the next (clock_test.go). Who speaks to whom, and what
 // is lost on the way, is in network_test.go; an agent is what the coordinator's loop,

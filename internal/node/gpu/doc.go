@@ -1,5 +1,4 @@
-// Package gpu is a node's GPUs as NVML shows them: what they are, who uses
-// them, and whether they may be used.
+// Package gpu discovers a node's GPUs through NVML, and monitors their health and use.
 //
 // A [Library] is an open NVML, the driver's own or a simulated one. It lists
 // the GPUs, reads the processes and memory on each, measures them, probes their

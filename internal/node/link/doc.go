@@ -1,7 +1,6 @@
-// Package link carries what nodes and gangd say to each other: three kinds of
-// gRPC streams (driver plugin, device plugin, keeper), as linkpb describes
-// them. It knows addresses, liveness and leases; what the messages mean is its
-// callers' business.
+// Package link implements the gRPC streams between nodes and agents: one each for the
+// driver plugin, the device plugin and a keeper, as defined in linkpb. It knows
+// addresses, liveness and leases; what the messages mean is its callers' business.
 package link
 
 import (

@@ -1,5 +1,4 @@
-// Package replay keeps what an engine was told, and what it decided, in files
-// from which the same decisions can be made again.
+// Package replay records the scheduler's events and decisions in files, and replays them.
 //
 // A file is JSON, one object a line. The first, its Head, has the rules and a
 // snapshot of the engine, so that each file stands alone; each other one is a

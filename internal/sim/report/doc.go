@@ -1,4 +1,3 @@
-// Package report says how the gangs of a play fared, all together and by tier and
-// size, so that plays of one scenario under different policies can be held
-// against each other.
+// Package report computes the statistics of a simulation, overall and by tier and size,
+// for comparing policies.
 package report

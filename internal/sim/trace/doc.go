@@ -1,4 +1,3 @@
-// Package trace makes scenarios of recorded workloads: it reads jobs from CSV,
-// gives them tiers and shapes, draws failures from a seed, and stands for what is
-// known of run times while a trace is played.
+// Package trace converts CSV workload traces to scenarios: it assigns tiers and shapes,
+// draws failures from a seed, and supplies run time estimates.
 package trace

@@ -1,5 +1,5 @@
-// Package archive keeps in the blob store what became of gangs and videos, once
-// Consul no longer has them.
+// Package archive stores finished gangs and videos in the blob store after they leave
+// Consul.
 //
 //	ended/../ID.json   the gang, as the API showed it last
 //	ended-in/HOUR/ID   that it ended in an hour (UTC), by which it is found when its

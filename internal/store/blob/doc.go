@@ -1,5 +1,5 @@
-// Package blob is the store of what gangd makes and keeps for good: artifacts,
-// named after their content, and manifests, each published at most once.
+// Package blob is the blob store, on S3 or a file system: content-addressed artifacts and
+// write-once manifests.
 //
 // It stands on gocloud.dev/blob. Objects never change and are never written
 // twice: a second writer of the same content succeeds without effect, one of

@@ -1,4 +1,4 @@
-// Package consul keeps gangd's durable state and says who leads.
+// Package consul stores gangd's durable state in Consul, and elects the leader.
 //
 // Everything lies below one prefix of the key-value store. An agent leads
 // while its session holds the key `leader`; the session hangs on a check that

@@ -1,3 +1,3 @@
-// Package uitest uses the page of videos as a person does, in a Chromium without a window. Tests
-// of the page and of the whole service share it.
+// Package uitest drives the web UI in headless Chromium for tests. Tests of the page and
+// of the whole service share it.
 package uitest

@@ -1,4 +1,4 @@
-// Package media looks at the file of a generated video before anybody else does: whether it decodes
-// from its first frame to its last, what is in it, and whether there is anything to see. It makes the
-// pictures that go with it too. Whose video it is, and what becomes of it, is its callers' business.
+// Package media validates a generated video: it decodes every frame, reads its properties
+// and detects blank output. It makes the pictures that go with it too. Whose video it is,
+// and what becomes of it, is its callers' business.
 package media

@@ -1,3 +1,3 @@
-// Package moderation says what a policy has against a video: against the text and the image that
-// it is asked for with, and against its frames. What becomes of the video is its callers' business.
+// Package moderation checks prompts, input images and generated frames against a content
+// policy. What becomes of the video is its callers' business.
 package moderation

@@ -1,4 +1,4 @@
-// Package blobtest has an S3 server for tests, and what goes wrong on the way to one.
+// Package blobtest provides an S3 server with fault injection for tests.
 package blobtest
 
 import (
