@@ -151,6 +151,8 @@ func (e *Engine) callOff(p *plan) {
 			v.stop = nil
 			e.called++
 			v.ready = v.ready.Add(e.stoodFor(p))
+			v.tier.index(v, -1) // it may count as loading again
+			v.tier.index(v, +1)
 			v.reckon(e.now)
 			e.reend(v)
 			e.decide(CallOff{ID: v.id, Attempt: v.attempt})

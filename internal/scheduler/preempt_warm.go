@@ -21,7 +21,7 @@ func (r *run) loading(now time.Time) bool { return r.cold && now.Before(r.ready)
 // The lanes stay warm, so a victim's loss includes no reload.
 func (e *Engine) preemptWarm(w *waiter, sizes []placement.Size) bool {
 	for _, z := range sizes {
-		if !e.horizon(w.tier, w.shape, &z, warmpool.SpareLanes).Preempts {
+		if !e.horizon(w.tier, w.shape, &z, warmpool.SpareLanes).Preempts || !e.mayClear(w.tier, &z) {
 			continue
 		}
 		pool := w.shape.pool(&z)
@@ -46,7 +46,7 @@ func (e *Engine) preemptWarm(w *waiter, sizes []placement.Size) bool {
 // preemptCold preempts gangs in the pools within a claimant's reach.
 func (e *Engine) preemptCold(w *waiter, sizes []placement.Size, c warmpool.Claimant) bool {
 	for _, z := range sizes {
-		if !e.horizon(w.tier, w.shape, &z, c.Reach).Preempts {
+		if !e.horizon(w.tier, w.shape, &z, c.Reach).Preempts || !e.mayClear(w.tier, &z) {
 			continue
 		}
 		candidates, gpus := e.loadedVictims(w.tier, c.Pool, z.GPUs(), func(p cluster.Pool) bool { return e.pools.Evictable(p, c) > 0 })
@@ -61,6 +61,7 @@ func (e *Engine) preemptCold(w *waiter, sizes []placement.Size, c warmpool.Claim
 			e.carryOut(w, f, runsOf(chosen))
 			return true
 		}
+		e.potentialOf(w.tier) // spares the gangs behind it a search in vain
 	}
 	return false
 }
@@ -78,7 +79,7 @@ func (e *Engine) loadedVictims(t *tier, own cluster.Pool, enough int, within fun
 			continue
 		}
 		for _, r := range g.runs {
-			if r.stop != nil || r.loading(e.now) || r.tier.Protected > 0 && e.now.Before(r.protectedUntil()) {
+			if r.stop != nil || !r.settled(e.now) {
 				continue
 			}
 			if gpus < enough {

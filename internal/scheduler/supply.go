@@ -25,7 +25,9 @@ func (e *Engine) supplyFor(t *tier) *warmpool.Supply {
 		s.counted, s.generation, s.reservations = state, e.calendar.Generation(), 0
 		s.Count(e.pools, t.rank)
 		for g := range e.groupsBelow(t) {
-			s.AddPreemptible(g.pool, g.lanes)
+			if lanes := g.settledLanes(e.now); lanes > 0 {
+				s.AddPreemptible(g.pool, lanes)
+			}
 		}
 	}
 	for _, r := range e.calendar.All()[s.reservations:] {
@@ -50,7 +52,10 @@ func (e *Engine) tooLongFrom(c *class) time.Duration {
 	now, limit := e.now.UnixNano(), time.Duration(0)
 	for i := range c.shape.sizes {
 		h := e.horizon(c.tier, c.shape, &c.shape.sizes[i], warmpool.SpareLanes)
-		if h.Preempts || h.Cold == reservation.Never || h.Warm == reservation.Never {
+		if !e.placer.HasNodes(&c.shape.sizes[i].Request) {
+			h.Warm, h.Cold = 0, 0
+		}
+		if h.Preempts && e.mayClear(c.tier, &c.shape.sizes[i]) || h.Cold == reservation.Never || h.Warm == reservation.Never {
 			return math.MaxInt64
 		}
 		limit = max(limit, time.Duration(max(h.Warm, now-1)-now+1), time.Duration(max(h.Cold, now)-now+1)-c.shape.load)
@@ -63,4 +68,10 @@ func (e *Engine) skipFrom(s *shape, limit time.Duration) {
 	if s.longRound != e.round || limit < s.long {
 		s.longRound, s.long, s.longWhy = e.round, limit, gang.CodeWarmLane
 	}
+}
+
+// mayClear is false if even preempting every candidate would not make room for a size.
+// The bound is costly, so it is consulted only once a search has needed it.
+func (e *Engine) mayClear(t *tier, z *placement.Size) bool {
+	return t.bounded != e.decision || t.potential.MayFree(*z)
 }

@@ -106,6 +106,9 @@ func (e *Engine) findWarm(w *waiter, sizes []placement.Size) (*placement.Result,
 func (e *Engine) promising(w *waiter, sizes []placement.Size, warm bool, reach warmpool.Reach) (left []placement.Size, why obstacle) {
 	now := e.now.UnixNano()
 	for i := range sizes {
+		if !e.placer.HasNodes(&sizes[i].Request) {
+			continue
+		}
 		h := e.horizon(w.tier, w.shape, &sizes[i], reach)
 		latest, takes := h.Cold, w.shape.load+w.shortest
 		if warm {

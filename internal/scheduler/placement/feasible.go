@@ -188,3 +188,13 @@ func (pl *Placer) LevelOf(p gang.Placement) int {
 	}
 	return level
 }
+
+// HasNodes reports whether enough nodes have enough free GPUs, ignoring other constraints.
+func (pl *Placer) HasNodes(r *Request) bool {
+	for _, gpu := range pl.cluster.Models() {
+		if (r.GPU == "" || r.GPU == gpu) && pl.cluster.Root().NodesWith(cluster.Free, gpu, r.PerNode) >= r.Members {
+			return true
+		}
+	}
+	return false
+}

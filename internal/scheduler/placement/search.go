@@ -15,9 +15,7 @@ func (pl *Placer) Place(t Timing, z Size) *Result {
 	if z.PerNode == 0 || z.Missing != "" {
 		return nil
 	}
-	if !slices.ContainsFunc(pl.ModelsFor(z.Request), func(gpu string) bool {
-		return pl.cluster.Root().NodesWith(cluster.Free, gpu, z.PerNode) >= z.Members
-	}) {
+	if !pl.HasNodes(&z.Request) {
 		return nil
 	}
 	z.Request = pl.Relax(z.Request)
