@@ -11,18 +11,19 @@ import (
 
 // showReports tables how gangs fared under each policy.
 func (t *terminal) showReports(reports []report.Report) {
-	rows := [][]string{{"Policy", "Utilization", "Preempted", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p99",
+	rows := [][]string{{"Policy", "Utilization", "Goodput", "Preempted", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p99",
 		"Unfinished", "Failed", "Rejected", "Lost", "Loading", "Max wait (largest)", "Elapsed"}}
 	for _, r := range reports {
 		a := r.All
 		rows = append(rows, []string{
-			r.Policy, fmt.Sprintf("%.1f %%", 100*r.Utilization), some(r.Preemptions),
+			r.Policy, percent(r.Utilization), percent(r.Goodput), some(r.Preemptions),
 			seconds(a.Delay.Mean), seconds(a.Delay.P50), seconds(a.Delay.P99), ratio(a.Slowdown.Mean), seconds(a.Wait.Mean), seconds(a.Wait.P99),
 			some(a.Unfinished), some(a.Failed), some(a.Rejected), gpuSeconds(a.Lost), gpuSeconds(a.Loading),
 			fmt.Sprintf("%s (%s)", seconds(r.Widest.Wait), gpuCount(r.Widest.GPUs)), fmt.Sprintf("%.2fs", r.TookSeconds),
 		})
 	}
 	fmt.Fprintln(t.out, table(rows))
+	t.section("Starts", table(startRows(reports)))
 	t.section("By tier", table(classRows(reports, func(r report.Report) []report.Row { return r.ByTier })))
 	t.section("By size", table(classRows(reports, func(r report.Report) []report.Row { return r.BySize })))
 	fmt.Fprintln(t.out, "\n"+strings.TrimSpace(legend(reports)))
@@ -32,6 +33,9 @@ func (t *terminal) showReports(reports []report.Report) {
 func legend(reports []report.Report) string {
 	var b strings.Builder
 	b.WriteString("Utilization: share of healthy GPU time allocated to gangs.\n" +
+		"Goodput: utilization minus the time spent loading, restoring and repeating work.\n" +
+		"Warm: share of starts in which every member found its model loaded.\n" +
+		"First step: time from submission until the run begins, including loading.\n" +
 		"Delay: time from submission to completion, minus the run time on an idle cluster.\n" +
 		"Slowdown: mean time from submission to completion, divided by that run time (at least 10s).\n" +
 		"Wait: total time queued, including after preemptions and failures.\n" +
@@ -75,6 +79,28 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 	}
 	return rows
 }
+
+// startRows lists warm starts and time to first step by tier and policy.
+func startRows(reports []report.Report) [][]string {
+	rows := [][]string{{"Tier", "Policy", "Starts", "Warm", "First step mean", "p50", "p99"}}
+	for i := range reports[0].ByTier {
+		for n, r := range reports {
+			c := r.ByTier[i]
+			if c.Gangs == 0 {
+				continue
+			}
+			if n > 0 {
+				c.Class = ""
+			}
+			rows = append(rows, []string{
+				c.Class, r.Policy, fmt.Sprint(c.Starts), percent(c.WarmShare), seconds(c.FirstStep.Mean), seconds(c.FirstStep.P50), seconds(c.FirstStep.P99),
+			})
+		}
+	}
+	return rows
+}
+
+func percent(share float64) string { return fmt.Sprintf("%.1f %%", 100*share) }
 
 func seconds(s float64) string { return duration(time.Duration(s * float64(time.Second))) }
 

@@ -17,6 +17,7 @@ type attempt struct {
 	members gang.Placement
 	gpus    int
 	began   time.Duration
+	ready   time.Duration // when loading ends
 	// from is the moment of what follows; it may be to come, while weights and
 	// checkpoints are loaded.
 	from time.Duration
@@ -46,7 +47,10 @@ func (w *world) start(j *job, d scheduler.Start) {
 		job: j, number: d.Attempt, members: d.Placement, gpus: d.GPUs, began: w.now,
 		from: w.now + w.preparation(j, d), done: j.done, saved: j.done,
 	}
-	j.attempt = a
+	j.attempt, a.ready = a, a.from
+	if d.Warm == len(d.Placement) {
+		j.warmStarts++
+	}
 	w.move(j, running)
 	w.occupy(a)
 	w.tell(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done)})

@@ -38,6 +38,9 @@ type job struct {
 	// before that, before all of its starts.
 	queued, waited time.Duration
 	outcome        Outcome
+
+	warmStarts int
+	firstStep  *time.Duration // nil until an attempt that got past loading is charged
 }
 
 // stage is where a job is in its life.

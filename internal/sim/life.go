@@ -22,6 +22,10 @@ type Life struct {
 	// its end, or that of the play.
 	Attempts     int
 	Began, Ended time.Duration
+	// WarmStarts counts the starts in which every member found its model loaded.
+	WarmStarts int
+	// FirstStep is when it first got past loading, or Ended if it never did.
+	FirstStep time.Duration
 	// Waited is the time in the queue, before its first start and after each
 	// attempt that did not come to an end.
 	Waited time.Duration
@@ -43,6 +47,10 @@ func (w *world) lives() []Life {
 		}
 		if j.stage == waiting {
 			l.Waited += w.now - j.queued
+		}
+		l.WarmStarts, l.FirstStep = j.warmStarts, l.Ended
+		if j.firstStep != nil {
+			l.FirstStep = *j.firstStep
 		}
 		out[i] = l
 	}

@@ -89,6 +89,9 @@ func (c *account) pass(d time.Duration, pending bool) {
 func (c *account) charge(a *attempt, now, kept time.Duration) {
 	gpus := float64(a.gpus)
 	held := now - a.began
+	if a.job.firstStep == nil && a.ready <= now {
+		a.job.firstStep = new(a.ready)
+	}
 	c.useful += gpus * kept.Seconds()
 	c.lost += gpus * (a.ran - kept).Seconds()
 	c.saving += gpus * a.stood.Seconds()

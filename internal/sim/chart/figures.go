@@ -356,7 +356,7 @@ func (r *Recorder) account() *bars {
 
 // comparison holds the policies against each other, one picture a measure.
 func comparison(reports []report.Report) figure {
-	f := figure{Title: "Policies side by side", Note: "The same input, tiers, caps, estimates and failures. Shorter is better.", Half: true}
+	f := figure{Title: "Policies side by side", Note: "The same input, tiers, caps, estimates and failures. Shorter is better unless noted.", Half: true}
 	for _, p := range report.Policies() {
 		f.Terms = append(f.Terms, term{p.Name, p.Text})
 	}
@@ -386,12 +386,14 @@ type measure struct {
 
 func measures(reports []report.Report) []measure {
 	out := []measure{
+		{"Goodput (longer is better)", func(r report.Report) float64 { return r.Goodput }, percent},
+		{"Warm starts (longer is better)", func(r report.Report) float64 { return r.All.WarmShare }, percent},
 		{"Delay, mean", func(r report.Report) float64 { return r.All.Delay.Mean }, seconds},
 		{"Delay, p99", func(r report.Report) float64 { return r.All.Delay.P99 }, seconds},
 		{"Bounded slowdown, mean", func(r report.Report) float64 { return r.All.Slowdown.Mean }, short},
 	}
 	if len(reports[0].ByTier) > 1 {
-		out = append(out, measure{"Wait of " + reports[0].ByTier[0].Class + ", mean", func(r report.Report) float64 { return r.ByTier[0].Wait.Mean }, seconds})
+		out = append(out, measure{"Time to first step of " + reports[0].ByTier[0].Class + ", mean", func(r report.Report) float64 { return r.ByTier[0].FirstStep.Mean }, seconds})
 	}
 	return append(out,
 		measure{fmt.Sprintf("Worst wait of the widest, %d GPUs", reports[0].Widest.GPUs), func(r report.Report) float64 { return r.Widest.Wait }, seconds},
@@ -402,16 +404,16 @@ func measures(reports []report.Report) []measure {
 type tile struct{ Name, Value, Note string }
 
 func (r *Recorder) tiles(rep report.Report) []tile {
-	g := r.summary.GPUSeconds
-	held := g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving
 	unfinished := "all have ended"
 	if rep.All.Unfinished > 0 {
 		unfinished = number(float64(rep.All.Unfinished)) + " had not ended"
 	}
 	return []tile{
 		{"Gangs", number(float64(rep.All.Gangs)), unfinished},
-		{"GPU time held", percent(rep.Utilization), "of what was in order"},
-		{"Useful", percent(float64(g.Useful) / max(float64(held), 1e-9)), "of what was held"},
+		{"GPU time held", percent(rep.Utilization), "of healthy GPU time"},
+		{"Goodput", percent(rep.Goodput), "of healthy GPU time"},
+		{"Warm starts", percent(rep.All.WarmShare), "of " + number(float64(rep.All.Starts)) + " starts"},
+		{"Time to first step, mean", seconds(rep.All.FirstStep.Mean), "median " + seconds(rep.All.FirstStep.P50)},
 		{"Delay, mean", seconds(rep.All.Delay.Mean), "p99 " + seconds(rep.All.Delay.P99)},
 		{"Slowdown, mean", short(rep.All.Slowdown.Mean), "bounded"},
 		{"Preemptions", number(float64(rep.Preemptions)), "stops for other gangs"},

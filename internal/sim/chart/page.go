@@ -50,13 +50,14 @@ func (r *Recorder) Write(out io.Writer, title string, played report.Report, all 
 		Subtitle: fmt.Sprintf("%s of virtual time on %s GPUs in %s nodes, under the policy %s", span(r.at), number(float64(gpus)),
 			number(float64(len(r.scenario.Nodes))), played.Policy),
 		Tiles: r.tiles(played), Classes: classes(),
-		Words: "Delay is the time from submission to the end, less the run time with the cluster to itself. Slowdown is the time from submission " +
+		Words: "Goodput is GPU time held, less loading, restoring and repeated work. " +
+			"Delay is the time from submission to the end, less the run time with the cluster to itself. Slowdown is the time from submission " +
 			"to the end, divided by that run time or 10 s, whichever is longer.",
 	}
 	if len(all) > 1 {
 		p.Figures = append(p.Figures, comparison(all))
 	}
-	p.Figures = append(p.Figures, r.use(), r.queue(), waits(played), r.shares(), r.topology(), r.lostWork())
+	p.Figures = append(p.Figures, starts(played), r.use(), r.queue(), waits(played), r.shares(), r.topology(), r.lostWork())
 	if err := pageTemplate.Execute(out, p); err != nil {
 		return fmt.Errorf("draw %s: %w", title, err)
 	}

@@ -16,6 +16,8 @@ type Report struct {
 	// Utilization is the share of the capacity that gangs held, until the end of
 	// the play.
 	Utilization float64 `json:"utilization"`
+	// Goodput is Utilization less the time spent loading, restoring and repeating work.
+	Goodput     float64 `json:"goodput"`
 	Preemptions int     `json:"preemptions"`
 	// MakespanSeconds is when the last gang ended.
 	MakespanSeconds float64 `json:"makespan_s"`
@@ -48,6 +50,12 @@ type Row struct {
 	// WaitCounts are how many gangs waited for less than each of WaitBounds, and
 	// not less than the one before, and last how many for longer than all.
 	WaitCounts []int `json:"wait_counts"`
+	// FirstStep is the time from submission until the run begins: queueing and loading.
+	FirstStep Spread `json:"first_step_s"`
+	// WarmStarts are the Starts in which every member found its model loaded.
+	Starts     int     `json:"starts"`
+	WarmStarts int     `json:"warm_starts"`
+	WarmShare  float64 `json:"warm_start_share"`
 	// Slowdown is the bounded slowdown: the time from submission to the end,
 	// divided by that run time or 10 s, whichever is longer; at least 1.
 	Slowdown Spread `json:"bounded_slowdown"`
@@ -86,6 +94,9 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 	r := Report{
 		Policy: policy, Utilization: float64(sum.Utilization), Preemptions: sum.Preemptions,
 		MakespanSeconds: time.Duration(sum.Makespan).Seconds(), TookSeconds: took.Seconds(),
+	}
+	if g := sum.GPUSeconds; g.Capacity > 0 {
+		r.Goodput = float64((g.Useful + g.Wasted + g.Saving) / g.Capacity)
 	}
 	fates := fatesOf(s, lives)
 	r.All = rowOf("all", fates)
@@ -139,13 +150,16 @@ func addRow(rows []Row, class string, fates []fate, in func(fate) bool) []Row {
 
 func rowOf(class string, fates []fate) Row {
 	r := Row{Class: class, WaitCounts: make([]int, len(WaitBounds)+1)}
-	var delays, waits, slowdowns []float64
+	var delays, waits, slowdowns, firstSteps []float64
 	for _, f := range fates {
 		if f.Rejected {
 			r.Rejected++
 			continue
 		}
 		r.Gangs++
+		r.Starts += f.Attempts
+		r.WarmStarts += f.WarmStarts
+		firstSteps = append(firstSteps, (f.FirstStep - f.Gang.At).Seconds())
 		waits = append(waits, f.wait)
 		r.WaitCounts[waitClass(f.Waited)]++
 		switch f.Outcome {
@@ -161,6 +175,7 @@ func rowOf(class string, fates []fate) Row {
 		r.Loading += f.Loading
 	}
 	r.Delay, r.Wait, r.Slowdown = spreadOf(delays), spreadOf(waits), spreadOf(slowdowns)
+	r.FirstStep, r.WarmShare = spreadOf(firstSteps), float64(r.WarmStarts)/float64(max(r.Starts, 1))
 	return r
 }
 
