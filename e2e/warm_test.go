@@ -52,6 +52,15 @@ func warmLanes(t *testing.T, c *testCluster) {
 	slices.Sort(pauses)
 	t.Logf("between two gangs the lane was idle for %d ms in the median, %d at most", pauses[len(pauses)/2], pauses[len(pauses)-1])
 	t.Logf("gangd nodes client-0\n%s", c.run("gangd", "nodes", "client-0"))
+	_, metrics := c.resend(recordedExchange{Request: "GET /metrics"})
+	for _, series := range []string{
+		`gangd_starts_total{tier="production",warm="true"}`, `gangd_starts_total{tier="production",warm="false"}`,
+		`gangd_first_step_seconds_sum{tier="production"}`, `gangd_gpu_seconds_total{use="overhead"}`,
+	} {
+		if _, value, found := strings.Cut(string(metrics), series+" "); !found || strings.HasPrefix(value, "0\n") {
+			t.Errorf("metric %s is missing or zero", series)
+		}
+	}
 	c.chargedRightly()
 	c.idle(laneIdle + patience)
 }

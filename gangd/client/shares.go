@@ -12,6 +12,9 @@ type Shares struct {
 	Free     int           `json:"free"`
 	Tenants  []TenantShare `json:"tenants" jsonschema:"Sorted by name"`
 	Tiers    []TierShare   `json:"tiers" jsonschema:"Highest priority first"`
+
+	Goodput       float64 `json:"goodput,omitempty" jsonschema:"Share of GPU time spent running, less work that must be repeated"`
+	GoodputMillis int64   `json:"goodput_window_ms,omitempty" jsonschema:"Period that goodput covers, at most an hour"`
 }
 
 // TenantShare is one tenant's usage, demand and fair share.
@@ -42,6 +45,9 @@ type TierShare struct {
 	MedianMillis     int64   `json:"median_wait_ms,omitempty" jsonschema:"Median queue time of the sample"`
 	TargetMillis     int64   `json:"target_wait_ms,omitempty" jsonschema:"Target queue time"`
 	Met              int     `json:"met,omitempty" jsonschema:"Sampled starts that met the target"`
+	Attempts         int     `json:"attempts,omitempty" jsonschema:"Number of recent attempts sampled, including restarts"`
+	WarmAttempts     int     `json:"warm_attempts,omitempty" jsonschema:"Sampled attempts that started on warm lanes only"`
+	FirstStepMillis  int64   `json:"median_first_step_ms,omitempty" jsonschema:"Recent median time from acceptance to the first step"`
 }
 
 // Shares returns usage by tenant and tier. A tenant token sees no other tenant.

@@ -32,7 +32,7 @@ func gpuView(g cluster.GPUStatus) client.GPUStatus {
 
 func sharesView(s gang.Shares) client.Shares {
 	return client.Shares{
-		Capacity: s.Capacity, Running: s.Running, Free: s.Free,
+		Capacity: s.Capacity, Running: s.Running, Free: s.Free, Goodput: s.Goodput, GoodputMillis: s.GoodputMillis,
 		Tenants: viewAll(s.Tenants, tenantShareView), Tiers: viewAll(s.Tiers, tierShareView),
 	}
 }
@@ -49,6 +49,7 @@ func tierShareView(t gang.TierShare) client.TierShare {
 		Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.CreditGPUSeconds,
 		Running: t.Running, Waiting: t.Waiting, Wanted: t.Wanted, OldestMillis: t.OldestMillis,
 		Starts: t.Starts, MedianMillis: t.MedianMillis, TargetMillis: t.TargetMillis, Met: t.Met,
+		Attempts: t.Attempts, WarmAttempts: t.WarmAttempts, FirstStepMillis: t.FirstStepMillis,
 	}
 }
 

@@ -23,8 +23,8 @@ var layers = []layer{
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
-		"coordinator", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",
-		"coordinator/rankhealth", "coordinator/tokenstore", "coordinator/writeset",
+		"coordinator", "coordinator/goodput", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",
+		"coordinator/rankhealth", "coordinator/timings", "coordinator/tokenstore", "coordinator/writeset",
 	}},
 	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},
 		libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}},

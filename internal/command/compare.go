@@ -34,7 +34,7 @@ func legend(reports []report.Report) string {
 	var b strings.Builder
 	b.WriteString("Utilization: share of healthy GPU time allocated to gangs.\n" +
 		"Goodput: utilization minus the time spent loading, restoring and repeating work.\n" +
-		"Warm: share of starts in which every member found its model loaded.\n" +
+		"Warm: share of starts in which no member had to load a model.\n" +
 		"First step: time from submission until the run begins, including loading.\n" +
 		"Delay: time from submission to completion, minus the run time on an idle cluster.\n" +
 		"Slowdown: mean time from submission to completion, divided by that run time (at least 10s).\n" +

@@ -19,8 +19,10 @@ func sharesCommand(t *terminal) *command {
 		text: "For each tenant, shows GPUs in use (Running), pending gangs and the GPUs they\n" +
 			"request, its weighted max-min fair share of the healthy GPUs, its decayed past\n" +
 			"usage, and the total GPU time charged.\n\n" +
-			"For each tier, shows usage, demand, and the wait before the first start, over the\n" +
-			"last 256 starts under the current leader.",
+			"For each tier, shows usage, demand, the wait before the first start, the share of\n" +
+			"warm starts and the median time to first step, over the last 256 starts under the\n" +
+			"current leader.\n\n" +
+			"Goodput is the share of GPU time spent running, less work that must be repeated.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("shares takes no arguments")
@@ -64,10 +66,13 @@ func (t *terminal) showShares(s client.Shares) {
 	fmt.Fprintln(t.out)
 	fmt.Fprintln(t.out, table(tierRows(s)))
 	fmt.Fprintf(t.out, "\n%d healthy GPUs, %d free\n", s.Capacity, s.Free)
+	if s.GoodputMillis > 0 {
+		fmt.Fprintf(t.out, "Goodput: %s over the last %s\n", percent(s.Goodput), span(s.GoodputMillis))
+	}
 }
 
 func tierRows(s client.Shares) [][]string {
-	rows := [][]string{{"Tier", "Priority", "Min share", "Credit", "Running", "Pending", "Requested", "Oldest", "Median wait", "Target", "Met"}}
+	rows := [][]string{{"Tier", "Priority", "Min share", "Credit", "Running", "Pending", "Requested", "Oldest", "Median wait", "Target", "Met", "Warm", "First step"}}
 	for _, r := range s.Tiers {
 		share, met := "", ""
 		if r.MinShare > 0 {
@@ -76,13 +81,17 @@ func tierRows(s client.Shares) [][]string {
 		if r.TargetMillis > 0 && r.Starts > 0 {
 			met = fmt.Sprintf("%d of %d", r.Met, r.Starts)
 		}
-		median := ""
+		median, warm := "", ""
+		if r.Attempts > 0 {
+			warm = percent(float64(r.WarmAttempts) / float64(r.Attempts))
+		}
 		if r.Starts > 0 {
 			median = span(r.MedianMillis)
 		}
 		rows = append(rows, []string{
 			r.Name, fmt.Sprint(r.Priority), share, gpuTime(int64(r.CreditGPUSeconds * 1000)),
 			fmt.Sprint(r.Running), fmt.Sprint(r.Waiting), fmt.Sprint(r.Wanted), unlessZero(r.OldestMillis), median, unlessZero(r.TargetMillis), met,
+			warm, unlessZero(r.FirstStepMillis),
 		})
 	}
 	return rows

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/quarantine"
+	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/tokenstore"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
@@ -31,6 +32,7 @@ type Core struct {
 	ledger      *ledger.Ledger
 	quarantine  *quarantine.Set
 	tokens      *tokenstore.Store
+	stats       *stats
 
 	// warmUntil is the deadline of phaseWarmingUp.
 	warmUntil time.Time
@@ -73,9 +75,12 @@ const opening = time.Second
 func NewCore(cfg Config) *Core {
 	if cfg.LaneIdle > 0 {
 		cfg.Rules.Opening = opening
+	} else {
+		cfg.Rules.Policy.NoWarmPools = true // no lane outlives its gang
 	}
 	e := &env{cfg: cfg}
 	e.engine = &engineFeed{Engine: scheduler.New(cfg.Rules), env: e}
+	e.estimator = &estimator{env: e, history: timings.New(&e.writes)}
 	c := &Core{
 		env:        e,
 		gangs:      newGangTable(),
@@ -88,6 +93,7 @@ func NewCore(cfg Config) *Core {
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
 	c.queue = newGangQueue(e, c.gangs)
 	c.lanes = newLanePool(e, c.gangs, c.ledger)
+	c.stats = newStats(e, c.gangs, c.lanes)
 	c.checkpoints = &checkpointer{env: e, gangs: c.gangs, endGrace: c.endGrace, undropped: make(map[gang.ID]time.Time)}
 	c.maintenance = &maintenance{env: e, nodes: c.nodes, windows: writeset.NewTable[gang.Window](&e.writes, writeset.Window, gang.WindowKey)}
 	c.retention = &retention{

@@ -11,6 +11,7 @@ import (
 
 // tick lets deadlines pass.
 func (c *Core) tick() {
+	c.stats.sample()
 	c.lanes.expireDeleted()
 	c.nodes.SweepHosts()
 	c.queue.endRests()

@@ -21,6 +21,8 @@ type entry struct {
 	invalidOn []string
 	// sweep is the last pass over all deadlines that has seen it.
 	sweep uint64
+	// firstStepCounted is set once the time to first step is measured, or was in an earlier term.
+	firstStepCounted bool
 
 	attempt
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // env is what all components of a Core share: the configuration, the engine,
@@ -16,6 +17,8 @@ type env struct {
 	cfg    Config
 	phase  phase
 	engine *engineFeed
+	// estimator supplies the times that the engine plans with.
+	estimator *estimator
 
 	now    time.Time
 	writes writeset.Set
@@ -52,3 +55,13 @@ func (e *env) move(g *entry, to gang.State) bool {
 }
 
 func sortedIDs[K ~string, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// model returns the configuration of a model, or the zero value.
+func (e *env) model(name string) scheduler.Model {
+	for _, m := range e.cfg.Rules.Models {
+		if m.Name == name {
+			return m
+		}
+	}
+	return scheduler.Model{}
+}

@@ -71,7 +71,9 @@ func (c *Core) endGrace(g *entry, mode scheduler.Mode) {
 
 // stopAsDecided ends an attempt that the engine wants to end.
 func (c *Core) stopAsDecided(g *entry, d scheduler.Stop, mode scheduler.Mode) {
-	g.kill = mode == scheduler.Hard
+	// The engine counts on a victim's weights staying loaded. The keeper kills ranks that do not yield.
+	keepWarm := !g.mute && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized)
+	g.kill = mode == scheduler.Hard && !keepWarm
 	c.stop(g, gang.Preempting, "", c.whyStopped(g, d), nil)
 	if kept := g.rec.EndedAttempt(); kept != nil {
 		kept.Cause, kept.For, kept.Mode = string(d.Cause), d.For, string(mode)

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -25,6 +26,7 @@ type Restored struct {
 	// Quarantines are those of single GPUs.
 	Quarantines []*gang.Quarantine
 	Tokens      []*auth.Record
+	Timings     []*timings.Record
 	// Spoilt, in order, are the IDs of gangs that are set aside as damaged: something of them lies in the store, so
 	// that no gang can be made under their IDs.
 	Spoilt []gang.ID

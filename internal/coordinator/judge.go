@@ -143,14 +143,10 @@ func (l *lane) noteClocks(in KeeperClocks) {
 
 // moveCost is about what it takes a gang to go on elsewhere.
 func (c *Core) moveCost(g *entry) time.Duration {
-	load := c.cfg.Rules.Opening
-	for _, m := range c.cfg.Rules.Models {
-		if m.Name == g.spec.Model {
-			load += m.Load
-		}
-	}
+	load := c.cfg.Rules.Opening + c.engine.Load(g.spec.Model)
+	checkpoint := c.estimator.complete(g.spec).Checkpoint
 	began := time.Duration(g.rec.Times.Started-g.rec.Times.Decided) * time.Millisecond
-	return max(load, began) + g.spec.Checkpoint.Cost + g.spec.Checkpoint.Restore
+	return max(load, began) + checkpoint.Cost + checkpoint.Restore
 }
 
 // roomBeside reports whether a member could have other GPUs than those of its lane: one

@@ -46,6 +46,7 @@ type lane struct {
 	killGrace time.Duration // between SIGTERM and SIGKILL when its run is stopped
 	// idleUntil is when it closes if no gang has had it by then.
 	idleUntil time.Time
+	load      loadTimer
 	// clocks are why those of its GPUs are held down, by UUID.
 	clocks map[string][]string
 	// blocks are lanes that wait to be opened until this one is gone from Nomad;
@@ -293,9 +294,16 @@ func (c *Core) idleDeadline(l *lane) {
 	}
 	if why := c.lanes.outdated(l); why != "" {
 		c.closeIdle(l, why)
-	} else if !c.now.Before(l.idleUntil) {
+	} else if !c.now.Before(l.idleUntil) && !c.lanes.withinMinWarm(l) {
 		c.closeIdle(l, fmt.Sprintf("idle for %s (lane_idle)", c.cfg.LaneIdle))
 	}
+}
+
+// withinMinWarm reports whether closing a usable lane would leave its model below min_warm.
+func (p *lanePool) withinMinWarm(l *lane) bool {
+	least := p.model(l.rec.Model).MinWarm
+	reconnecting := !l.connected && p.mayReturn(l)
+	return least > 0 && (p.keeps(l) || reconnecting) && p.engine.Cluster().ModelLanes(l.rec.Model) <= least
 }
 
 // cool tells the engine that the weights of a lane are gone.

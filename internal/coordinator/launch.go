@@ -41,6 +41,7 @@ func (c *Core) launch(d scheduler.Start) {
 		m.Lane = gang.NewLaneID(d.ID, g.rec.Fence, d.Attempt, i)
 		g.lanes[i] = c.openLane(g, i, *m)
 	}
+	c.stats.launched(g)
 	c.startMembers(g)
 }
 
@@ -133,11 +134,13 @@ func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 		return
 	}
 	if in.State == KeeperNew {
+		l.load.began = c.now
 		admit.OpenedFor = new(g.memberRun(l, l.rec.Member))
 	}
 	c.act(admit)
 	switch in.State {
 	case KeeperIdle:
+		l.load.began = zeroTime   // the load ended while the keeper was disconnected
 		l.prefetch = prefetchNone // the order or its answer may be lost
 		c.ready(l)
 	case KeeperBusy:
@@ -218,6 +221,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	if g == nil || l.reached >= partAccepted || g.rec.State != gang.Launching || l.laneRun() != in.Run {
 		return
 	}
+	c.estimator.loaded(g, l)
 	c.lanes.reach(l, partAccepted)
 	c.lanes.moveTo(l, gang.LaneIdle)
 	c.lanes.moveTo(l, gang.LaneBusy)
@@ -234,6 +238,9 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	if c.move(g, gang.Running) {
 		g.rec.Times.Started = gang.Millis(c.now)
 		g.runBegan = c.now
+		if g.mute {
+			c.stats.stepped(g) // it will report no step
+		}
 		if err := c.engine.tell(scheduler.Began{ID: g.rec.ID, Attempt: g.rec.Attempt}); err != nil {
 			c.fault("report gang start to scheduler: %w", err)
 		}

@@ -77,7 +77,7 @@ func (p *lanePool) adoption(r Run, lanes []*lane) (scheduler.Adopt, bool) {
 	if g == nil {
 		return scheduler.Adopt{}, false
 	}
-	ev := scheduler.Adopt{Gang: g.forEngine(), Began: p.now, Ending: true}
+	ev := scheduler.Adopt{Gang: p.estimator.forEngine(g), Began: p.now, Ending: true}
 	ev.Gang.Attempt = r.Attempt
 	if g.rec.Attempt == r.Attempt {
 		ev.Placement, ev.Owed = slices.Clone(g.rec.Members), g.rec.Owed

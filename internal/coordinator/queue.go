@@ -37,7 +37,7 @@ func (q *gangQueue) enqueueAll() {
 	var together scheduler.Together
 	for _, g := range q.gangs.all() {
 		if !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.now.Before(g.notBefore) {
-			together = append(together, scheduler.Submit{Gang: g.forEngine()})
+			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
 			g.inEngine = true
 		}
 	}
@@ -61,7 +61,7 @@ func (q *gangQueue) enqueue(g *entry) {
 		return // it goes with the whole queue
 	}
 	g.inEngine = true
-	if err := q.engine.tell(scheduler.Submit{Gang: g.forEngine()}); err != nil {
+	if err := q.engine.tell(scheduler.Submit{Gang: q.estimator.forEngine(g)}); err != nil {
 		q.fault("requeue gang %s: %w", g.rec.ID, err)
 	}
 }

@@ -22,6 +22,7 @@ func (c *Core) restore(in Restored) {
 	c.maintenance.restore(in.Windows)
 	c.tokens.Restore(in.Tokens)
 	c.ledger.Restore(in.Accounts)
+	c.estimator.restore(in.Timings)
 	// Of two lanes on a GPU the one that came later is to have it.
 	slices.SortStableFunc(in.Lanes, func(a, b *gang.Lane) int { return cmp.Compare(a.Held, b.Held) })
 	for _, rec := range in.Lanes {
@@ -48,6 +49,7 @@ func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 		}
 	}
 	g.spec.GPUsPerNode = rec.PerNode
+	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
 	if g.rec.State == gang.Running {
 		// From now on the clock may be set, and that is no time that it ran.
 		g.runBegan = c.now.Add(-max(0, c.now.Sub(time.UnixMilli(g.rec.Times.Started))))
@@ -77,6 +79,9 @@ func (c *Core) restoreIdle() {
 			l.reached, l.idleUntil = partReady, c.now.Add(c.cfg.LaneIdle)
 			c.lanes.heat(l, l.rec.Model)
 			continue
+		}
+		if c.gangs.active(l.laneRun()) != nil && !l.freed() && l.rec.Reuse != gang.ReuseNever {
+			c.lanes.heat(l, l.rec.Model) // adoption does not tell the engine what is loaded
 		}
 		if g := c.gangs.ofRun(l.laneRun()); g == nil || !g.rec.State.Placed() {
 			c.endLane(l, "gang was stopped")

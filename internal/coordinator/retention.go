@@ -132,6 +132,7 @@ func (r *retention) expire() {
 	before := r.now.Add(-r.cfg.Retention)
 	r.forgetAccounts(before)
 	r.forgetReplaced(before)
+	r.estimator.expire(before)
 	lives := make(map[gang.ID]bool)
 	for _, g := range r.gangs.all() { // by acceptance, which was before their end
 		if g.rec.Accepted >= gang.Millis(before) {

@@ -25,6 +25,7 @@ func (c *Core) observeKeeper(in keeperWord) {
 	case KeeperGone:
 		c.lanes.keeperGone(l)
 	case KeeperReady:
+		l.load.stop(c.now)
 		c.ready(l)
 	case KeeperAccepted:
 		c.accepted(l, in)
@@ -110,10 +111,13 @@ func (c *Core) step(l *lane, run Run, n int, in RankStep) {
 // progress keeps that of the slowest rank, which never goes back within an attempt.
 func (c *Core) progress(g *entry, n int, in RankStep) {
 	g.ranks[in.Rank] = in.I
+	work := time.Duration(in.Millis * float64(time.Millisecond))
 	if g.rec.Times.Stepped == 0 && g.isFirst(in) {
 		g.rec.Times.Stepped = gang.Millis(c.now) // written with the next change of the record
+		c.estimator.restored(g, work)
+		c.stats.stepped(g)
 	}
-	g.stepped(in.I, c.now, time.Duration(in.Millis*float64(time.Millisecond)))
+	g.stepped(in.I, c.now, work)
 	slowest := in.I
 	if len(g.ranks) < g.reporting() {
 		slowest = 0
@@ -303,6 +307,7 @@ func (c *Core) finish(g *entry) {
 	if !c.move(g, gang.Finishing) {
 		return
 	}
+	c.estimator.succeeded(g)
 	c.countRun(g)
 	c.keepAttempt(g, "", nil)
 	c.results.publish(g)

@@ -275,6 +275,7 @@ func (k *checkpointer) committed(in KeeperCommitted) {
 	}
 	g.saving, g.rec.CheckpointError = nil, ""
 	took := k.now.Sub(s.doneAt)
+	k.estimator.saved(g, took)
 	g.saveAt = k.now.Add(savePause * took)
 	if next := s.began.Add(g.saveEvery()); next.After(g.saveAt) {
 		g.saveAt = next

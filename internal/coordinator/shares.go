@@ -11,6 +11,7 @@ import (
 // waited.
 func (v View) Shares() gang.Shares {
 	s := v.core.engine.Shares(v.core.now)
+	v.core.stats.addTo(&s)
 	totals := v.core.ledger.Totals()
 	for i, t := range s.Tenants {
 		if total, ok := totals[t.Name]; ok {

@@ -216,6 +216,7 @@ func (c *Core) requeue(g *entry) {
 	if g.rec.EndedAttempt() == nil { // the take-over stopped it, for a damaged record
 		c.keepAttempt(g, g.rec.Why, nil)
 	}
+	c.stats.requeued(g)
 	again := c.now
 	if again.Before(g.notBefore) {
 		again = g.notBefore

@@ -50,7 +50,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		}
 		g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
 		accepted = append(accepted, g)
-		together = append(together, scheduler.Submit{Gang: g.forEngine()})
+		together = append(together, scheduler.Submit{Gang: c.estimator.forEngine(g)})
 	}
 	c.cut()
 	for _, g := range accepted {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -31,7 +32,7 @@ type Damage struct {
 
 // Prefixes are those of all records that a take-over reads.
 func Prefixes() []string {
-	return []string{"gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/"}
+	return []string{"gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/", timings.Prefix}
 }
 
 // Damages finds those among the records as they lie in the store.
@@ -147,6 +148,8 @@ func decode(kv KV) (any, error) {
 		return gang.DecodeWindow(kv.Key, kv.Value)
 	case "quarantine":
 		return gang.DecodeQuarantine(kv.Key, kv.Value)
+	case "timings":
+		return timings.Decode(kv.Key, kv.Value)
 	case "tokens":
 		return auth.Decode(kv.Key, kv.Value)
 	default:
@@ -168,6 +171,8 @@ func (h *Inheritance) take(key string, value any) {
 		h.Quarantines = append(h.Quarantines, v)
 	case *auth.Record:
 		h.Tokens = append(h.Tokens, v)
+	case *timings.Record:
+		h.Timings = append(h.Timings, v)
 	case *gang.Lane:
 		h.Lanes = append(h.Lanes, v)
 	}

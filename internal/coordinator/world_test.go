@@ -55,6 +55,7 @@ type world struct {
 	faults bool
 	// laneIdle is how long lanes stay without a gang.
 	laneIdle time.Duration
+	models   []scheduler.Model
 	// retention is for how long the archive keeps gangs.
 	retention time.Duration
 	// rigid runners go on only at the size at which they saved.
@@ -137,8 +138,10 @@ var worldRules = scheduler.Config{
 func (w *world) boot(perLeaf int) {
 	w.fence++
 	w.mail, w.calls = make(map[string][]Input), make(map[string][]Action)
+	rules := worldRules
+	rules.Models = w.models
 	w.core = NewCore(Config{
-		Rules: worldRules,
+		Rules: rules,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
 		LaneIdle: w.laneIdle, Retention: w.retention,
 	})

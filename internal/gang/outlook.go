@@ -42,6 +42,9 @@ type Shares struct {
 	Capacity int `json:"capacity"`
 	Running  int `json:"running"`
 	Free     int `json:"free"`
+	// Goodput is the share of GPU time that advanced gangs during the last GoodputMillis.
+	Goodput       float64 `json:"goodput,omitempty"`
+	GoodputMillis int64   `json:"goodput_window_ms,omitempty"`
 	// Tenants are by name, Tiers by priority, highest first.
 	Tenants []TenantShare `json:"tenants"`
 	Tiers   []TierShare   `json:"tiers"`
@@ -87,4 +90,9 @@ type TierShare struct {
 	MedianMillis int64 `json:"median_wait_ms,omitempty"`
 	TargetMillis int64 `json:"target_wait_ms,omitempty"`
 	Met          int   `json:"met,omitempty"`
+	// WarmAttempts of the last Attempts opened no lane.
+	Attempts     int `json:"attempts,omitempty"`
+	WarmAttempts int `json:"warm_attempts,omitempty"`
+	// FirstStepMillis is the recent median time from acceptance to the first step.
+	FirstStepMillis int64 `json:"median_first_step_ms,omitempty"`
 }

@@ -48,7 +48,7 @@ func (w *world) start(j *job, d scheduler.Start) {
 		from: w.now + w.preparation(j, d), done: j.done, saved: j.done,
 	}
 	j.attempt, a.ready = a, a.from
-	if d.Warm == len(d.Placement) {
+	if d.Warm == len(d.Placement) || j.Spec.Model == "" {
 		j.warmStarts++
 	}
 	w.move(j, running)

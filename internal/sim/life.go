@@ -22,7 +22,7 @@ type Life struct {
 	// its end, or that of the play.
 	Attempts     int
 	Began, Ended time.Duration
-	// WarmStarts counts the starts in which every member found its model loaded.
+	// WarmStarts counts the starts in which no member had to load a model.
 	WarmStarts int
 	// FirstStep is when it first got past loading, or Ended if it never did.
 	FirstStep time.Duration

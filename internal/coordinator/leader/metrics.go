@@ -27,6 +27,7 @@ type Metrics struct {
 	queues  *prometheus.CounterVec
 	broken  prometheus.Counter
 	cut     prometheus.Counter
+	goodput *goodputMetrics
 
 	// observed is when the gauges were read last. It belongs to the loop.
 	observed time.Time
@@ -38,6 +39,7 @@ type Metrics struct {
 func NewMetrics() *Metrics {
 	latency := prometheus.ExponentialBuckets(10e-6, 2, 18) // 10 us to 1.3 s
 	return &Metrics{
+		goodput: newGoodputMetrics(),
 		steps: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "gangd_step_seconds", Help: "Time to process a batch of inputs and make scheduling decisions.", Buckets: latency}),
 		inputs: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -60,7 +62,7 @@ func NewMetrics() *Metrics {
 
 // Register puts the metrics into a registry.
 func (m *Metrics) Register(r prometheus.Registerer) error {
-	for _, c := range []prometheus.Collector{m.steps, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut} {
+	for _, c := range append(m.goodput.collectors(), m.steps, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
 		if err := r.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
@@ -103,6 +105,7 @@ func (m *Metrics) observe(v coordinator.View) {
 		m.gpus.WithLabelValues(model, "free").Set(float64(root.GPUs(cluster.Free, model)))
 	}
 	m.lanes.Set(float64(v.LaneCount()))
+	m.goodput.observe(v)
 	counts := v.EngineCounts()
 	m.broken.Add(float64(counts.BrokenPlans - m.counted.BrokenPlans))
 	m.cut.Add(float64(counts.CutSearches - m.counted.CutSearches))
@@ -113,6 +116,7 @@ func (m *Metrics) observe(v coordinator.View) {
 // counted twice.
 func (m *Metrics) deposed() {
 	m.observed, m.counted = time.Time{}, scheduler.Counts{}
+	m.goodput.deposed()
 	m.gangs.Reset()
 	m.gpus.Reset()
 	m.lanes.Set(0)

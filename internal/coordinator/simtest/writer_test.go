@@ -214,7 +214,7 @@ func (wr *writer) do(a coordinator.Action) {
 		w.broken("%s: %v", wr.agent, a.Err)
 	case coordinator.Note:
 		w.note("%s notes: %s %v", wr.agent, a.Text, a.Args)
-	case coordinator.Changed:
+	case coordinator.Changed, coordinator.StartMeasured, coordinator.FirstStepMeasured:
 	default:
 		to, order := linkadapter.Order(a, "")
 		if order == nil {

@@ -21,6 +21,7 @@ const (
 	Quarantine
 	Lane
 	Token
+	Timing
 )
 
 // Record is a value that is stored in Consul. It must be comparable.

@@ -23,7 +23,7 @@ func starts(rep report.Report) figure {
 	}
 	return figure{
 		Title: "Warm starts and time to first step",
-		Note: "A start is warm if every member finds its model loaded. The times run from submission to the first step, " +
+		Note: "A start is warm if no member has to load a model. The times run from submission to the first step, " +
 			"so they include queueing and loading. Gangs that have not reached it count with their time so far.",
 		Legend: []key{{classes[0], titles[0], false}, {classes[1], titles[1], false}},
 		Panels: []panel{{Bars: b}},

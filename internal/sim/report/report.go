@@ -52,7 +52,7 @@ type Row struct {
 	WaitCounts []int `json:"wait_counts"`
 	// FirstStep is the time from submission until the run begins: queueing and loading.
 	FirstStep Spread `json:"first_step_s"`
-	// WarmStarts are the Starts in which every member found its model loaded.
+	// WarmStarts are the Starts in which no member had to load a model.
 	Starts     int     `json:"starts"`
 	WarmStarts int     `json:"warm_starts"`
 	WarmShare  float64 `json:"warm_start_share"`

@@ -25,7 +25,7 @@ const cluster1 = "cluster {\n node \"n\" {}\n}\n"
 func lifeOf(tier string, gpus int, run, ended, waited time.Duration) sim.Life {
 	return sim.Life{
 		Gang:    &config.ScenarioGang{Spec: &gang.Spec{Tier: tier, GPUs: gpus}, At: time.Minute, Duration: run},
-		Arrived: true, Outcome: sim.Succeeded, Attempts: 1, Ended: time.Minute + ended, Waited: waited,
+		Arrived: true, Outcome: sim.Succeeded, Attempts: 1, Ended: time.Minute + ended, Waited: waited, FirstStep: time.Minute + waited,
 	}
 }
 
@@ -49,6 +49,8 @@ func TestReport(t *testing.T) {
 		Class: "production", Gangs: 3, Rejected: 1, Unfinished: 1, Failed: 1,
 		Delay: Spread{75, 0, 150, 150}, Wait: Spread{140.0 / 3, 60, 80, 80}, WaitCounts: []int{1, 0, 0, 2, 0, 0, 0, 0}, Slowdown: Spread{1.75, 1, 2.5, 2.5}, Lost: 1000, Loading: 30,
 	}
+	one.Starts, one.FirstStep = 1, one.Wait
+	production.Starts, production.FirstStep = 3, production.Wait
 	want := Report{
 		Policy: "easy", Utilization: 0.5, Preemptions: 1, MakespanSeconds: 3600, TookSeconds: 2, All: got.All,
 		ByTier: []Row{one, production}, BySize: got.BySize, Widest: Widest{16, 1, 80, 150},

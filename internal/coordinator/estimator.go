@@ -1,0 +1,112 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/timings"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// estimator measures load, run, step and checkpoint times, and gives the engine those
+// that neither the operator nor the user has declared.
+type estimator struct {
+	env     *env
+	history *timings.History
+}
+
+func (e *estimator) restore(records []*timings.Record) {
+	e.history.Restore(records)
+	models := make(map[string]bool)
+	for _, r := range records {
+		models[r.Model] = true
+	}
+	for _, model := range sortedIDs(models) {
+		e.reportLoad(model)
+	}
+}
+
+func (e *estimator) expire(before time.Time) { e.history.Expire(before) }
+
+// forEngine returns the gang for its next attempt, with the current estimates.
+func (e *estimator) forEngine(g *entry) scheduler.Gang {
+	out := g.forEngine()
+	out.Spec = e.complete(g.spec)
+	return out
+}
+
+func (e *estimator) complete(spec *gang.Spec) *gang.Spec { return e.history.Complete(spec) }
+
+// loadTimer measures a lane's load. It stays zero unless this leader saw the load begin and end.
+type loadTimer struct {
+	began time.Time
+	took  time.Duration
+}
+
+func (t *loadTimer) stop(now time.Time) {
+	if !t.began.IsZero() {
+		*t = loadTimer{took: now.Sub(t.began)}
+	}
+}
+
+// loaded records a lane's load once it has accepted a run. Only then is it known whether
+// its ranks speak the runner protocol, without which no weights stay loaded.
+func (e *estimator) loaded(g *entry, l *lane) {
+	if l.load.took > 0 && !g.mute {
+		e.observe(g, timings.Load, l.load.took)
+		e.reportLoad(g.spec.Model)
+	}
+	l.load = loadTimer{}
+}
+
+// restored measures a restore once the first step, which took so long, is done.
+func (e *estimator) restored(g *entry, step time.Duration) {
+	if g.resumed != nil && g.rec.Times.Ready != 0 && g.rec.Fence == e.env.cfg.Fence {
+		e.observe(g, timings.Restore, max(0, e.env.now.Sub(time.UnixMilli(g.rec.Times.Ready))-step))
+	}
+}
+
+func (e *estimator) saved(g *entry, took time.Duration) {
+	if g.mute {
+		return // the wait for a plain program's files does not predict an urgent save
+	}
+	e.observe(g, timings.Save, took)
+	if g.pace > 0 {
+		e.observe(g, timings.Step, g.pace)
+	}
+}
+
+func (e *estimator) succeeded(g *entry) {
+	if done := e.env.engine.Done(g.rec.ID, e.env.now); done > 0 {
+		e.observe(g, timings.Run, done)
+	}
+}
+
+func (e *estimator) observe(g *entry, kind timings.Kind, took time.Duration) {
+	if g.spec.Overrides != nil {
+		return // a custom command says nothing about other gangs
+	}
+	class := timings.ClassOf(g.spec)
+	if kind == timings.Load {
+		class = timings.Class{Model: g.spec.Model}
+	}
+	if evicted := e.history.Observe(class, kind, took, e.env.now); evicted.Model != "" {
+		e.reportLoad(evicted.Model)
+	}
+}
+
+// reportLoad updates the engine only on a noticeable change, because that visits every gang.
+func (e *estimator) reportLoad(model string) {
+	load := e.history.Load(model)
+	if load <= opening {
+		load = 0 // covered by the assumed cost of opening a lane
+	}
+	if e.env.model(model).Load > 0 || !timings.Differs(e.env.engine.Load(model), load) {
+		return
+	}
+	if err := e.env.engine.tell(scheduler.ModelLoad{Model: model, Load: load}); err != nil {
+		e.env.fault("report load time to scheduler: %w", err)
+		return
+	}
+	e.env.note("updated model load time", "model", model, "load", load.Round(time.Millisecond))
+}

@@ -1,0 +1,65 @@
+package leader
+
+import (
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/goodput"
+)
+
+// goodputMetrics exports goodput, warm starts and time to first step.
+type goodputMetrics struct {
+	starts    *prometheus.CounterVec
+	firstStep *prometheus.HistogramVec
+	gpuTime   *prometheus.CounterVec
+	lost      prometheus.Counter
+	ratio     *prometheus.GaugeVec // without labels, so that followers can omit it
+
+	counted goodput.Totals // in this term; belongs to the loop
+}
+
+func newGoodputMetrics() *goodputMetrics {
+	return &goodputMetrics{
+		starts: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "gangd_starts_total", Help: "Attempts started, by tier and whether all their lanes were warm."}, []string{"tier", "warm"}),
+		firstStep: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "gangd_first_step_seconds", Help: "Time from a gang's acceptance to its first completed step.",
+			Buckets: prometheus.ExponentialBuckets(0.125, 2, 18)}, []string{"tier"}),
+		gpuTime: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "gangd_gpu_seconds_total", Help: "GPU time by use: idle, overhead (loading, restoring or stopping) or running."}, []string{"use"}),
+		lost: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "gangd_lost_gpu_seconds_total", Help: "Running GPU time that has to be repeated after a preemption or failure."}),
+		ratio: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "gangd_goodput_ratio", Help: "Running minus lost GPU time, as a share of all GPU time, over the leader's last hour."}, nil),
+	}
+}
+
+func (m *goodputMetrics) collectors() []prometheus.Collector {
+	return []prometheus.Collector{m.starts, m.firstStep, m.gpuTime, m.lost, m.ratio}
+}
+
+func (m *goodputMetrics) started(a coordinator.StartMeasured) {
+	m.starts.WithLabelValues(a.Tier, strconv.FormatBool(a.Warm)).Inc()
+}
+
+func (m *goodputMetrics) stepped(a coordinator.FirstStepMeasured) {
+	m.firstStep.WithLabelValues(a.Tier).Observe(a.Took.Seconds())
+}
+
+func (m *goodputMetrics) observe(v coordinator.View) {
+	ratio, totals := v.Goodput()
+	added := totals.Since(m.counted)
+	m.counted = totals
+	m.ratio.WithLabelValues().Set(ratio)
+	m.gpuTime.WithLabelValues("idle").Add(added.Idle)
+	m.gpuTime.WithLabelValues("overhead").Add(added.Overhead)
+	m.gpuTime.WithLabelValues("running").Add(added.Running)
+	m.lost.Add(added.Lost)
+}
+
+func (m *goodputMetrics) deposed() {
+	m.counted = goodput.Totals{}
+	m.ratio.Reset()
+}

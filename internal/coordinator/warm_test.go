@@ -1,0 +1,149 @@
+package coordinator
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const testLoad = 12 * time.Second
+
+// modelWorld keeps lanes warm for a minute, with the given models configured.
+func modelWorld(t *testing.T, nodes int, models ...scheduler.Model) *world {
+	w := newWorld(t, 90, nodes, 2)
+	w.laneIdle, w.models = time.Minute, models
+	w.failOver()
+	return w
+}
+
+func (w *world) failOver() {
+	w.restart(2)
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
+}
+
+// startCold runs a gang of one member whose lane loads for testLoad.
+func (w *world) startCold(spec gang.Spec) gang.ID {
+	id := w.submit(spec)
+	w.until(2, "admission", func() bool { return w.core.gangs.get(id).rec.Times.Admitted != 0 })
+	w.pass(testLoad)
+	w.await(id, gang.Running)
+	return id
+}
+
+func (w *world) await(id gang.ID, state gang.State) {
+	w.t.Helper()
+	w.until(2, string(state), func() bool { return w.state(id) == state })
+}
+
+// about allows for the world's random message delays.
+func about(got, want time.Duration) bool { return got >= want && got <= want+2*time.Second }
+
+func TestLearnedTimesSurviveFailover(t *testing.T) {
+	w := modelWorld(t, 2)
+	w.await(w.startCold(simSpec(8, 8)), gang.Succeeded)
+	for range 2 {
+		id, _ := w.running(2, simSpec(8, 8))
+		w.pass(5 * time.Second)
+		w.await(id, gang.Succeeded)
+	}
+	w.runSteps = 1000
+	busy, _ := w.running(2, simSpec(8, 8))
+	for _, leader := range []string{"first", "second"} {
+		o := w.core.View().Outlook(busy)
+		if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, 5*time.Second) || o.Spec.Estimate != 0 {
+			t.Errorf("%s leader: expected run time %s, declared estimate %s", leader, run, o.Spec.Estimate)
+		}
+		// A node is free, but the busy lane will be ready sooner.
+		next := w.submit(simSpec(8, 8))
+		reason, _, _ := w.core.engine.Explainer(w.now).Reason(next)
+		if w.core.View().Gang(next).Code != gang.CodeWarmLane || !about(time.Duration(reason.SavesMillis)*time.Millisecond, testLoad) {
+			t.Errorf("%s leader: the next gang is %s: %+v", leader, w.state(next), reason)
+		}
+		w.tell(CancelRequest{ID: next, Reply: len(w.answers) + 1})
+		w.failOver()
+	}
+}
+
+func TestConfiguredLoadTakesPrecedence(t *testing.T) {
+	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", Load: time.Minute})
+	if w.startCold(simSpec(8, 8)); w.core.engine.Load("ddim") != time.Minute {
+		t.Errorf("load is %s", w.core.engine.Load("ddim"))
+	}
+}
+
+func TestPlainProgramsHaveNoLoadTime(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.mute = true
+	if w.startCold(simSpec(8, 8)); w.core.engine.Load("ddim") != 0 {
+		t.Errorf("load is %s", w.core.engine.Load("ddim"))
+	}
+}
+
+func TestCheckpointTimesAreLearned(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.runSteps = 1000
+	id, _ := w.running(2, saver("background", 8, 8))
+	g := w.core.gangs.get(id)
+	learned := func() *gang.Checkpoint {
+		spec := *g.spec
+		spec.Checkpoint = new(gang.Checkpoint)
+		return w.core.estimator.complete(&spec).Checkpoint
+	}
+	w.until(2, "a commit", func() bool { return g.saving != nil && g.saving.phase == saveCommitting })
+	w.pass(3 * time.Second)
+	w.until(2, "a checkpoint", func() bool { return g.rec.Newest() != nil })
+	if cost := learned().Cost; !about(cost, 3*time.Second) {
+		t.Errorf("cost is %s", cost)
+	}
+	w.submit(simSpec(8, 8))
+	w.until(2, "the next attempt", func() bool { return g.rec.Attempt == 2 && g.rec.Times.Ready != 0 })
+	w.pass(7 * time.Second)
+	w.until(2, "a step", func() bool { return g.fastest > 0 })
+	if w.failOver(); !about(learned().Restore, 7*time.Second) {
+		t.Errorf("restore time is %s", learned().Restore)
+	}
+}
+
+func TestMinWarmLanesOutliveLaneIdle(t *testing.T) {
+	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 2})
+	w.await(w.submit(simSpec(24, 8)), gang.Succeeded)
+	for range 2 {
+		end := w.now.Add(2 * w.laneIdle)
+		if w.until(2, "lane_idle", func() bool { return w.now.After(end) }); len(w.keepers) != 2 {
+			t.Fatalf("%d lanes are open, want 2", len(w.keepers))
+		}
+		w.failOver()
+	}
+	other := simSpec(24, 8)
+	other.Model = "other"
+	w.await(w.submit(other), gang.Succeeded) // they block nothing
+	w.until(2, "no lane is left", func() bool { return len(w.keepers) == 0 })
+}
+
+func TestHardPreemptionKeepsTheLaneWarm(t *testing.T) {
+	w := modelWorld(t, 1)
+	spec := simSpec(8, 8)
+	spec.Tier = "background"
+	victim := w.startCold(spec)
+	w.until(2, "a step", func() bool { return w.core.gangs.get(victim).fastest > 0 })
+	w.pass(10 * time.Second)
+	urgent, _ := w.running(2, simSpec(8, 8))
+	w.pass(22 * time.Second)
+	w.await(victim, gang.Succeeded)
+	stopped, next := w.core.gangs.get(victim).rec.Attempts[0], w.core.gangs.get(urgent).rec.Attempts[0]
+	if stopped.Mode != string(scheduler.Hard) || stopped.Allocation(0) != next.Allocation(0) {
+		t.Errorf("victim %+v, preemptor %+v", stopped, next)
+	}
+
+	// 12 s of loading and 10 s of lost work, against 22 s that counted.
+	s := w.core.View().Shares()
+	if math.Abs(s.Goodput-0.5) > 0.05 {
+		t.Errorf("goodput is %.2f, want 0.5", s.Goodput)
+	}
+	if b := s.Tiers[2]; b.Attempts != 2 || b.WarmAttempts != 1 || !about(time.Duration(b.FirstStepMillis)*time.Millisecond, testLoad) {
+		t.Errorf("background tier: %+v", b)
+	}
+}

@@ -1,0 +1,32 @@
+package report
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim"
+)
+
+// Two gangs share one node: a load until 40 s, then runs until 70 s and 100 s.
+func TestGoodputAndFirstStep(t *testing.T) {
+	s := parse(t, cluster1+"model \"m\" { load = \"40s\" }\ngang \"g\" {\n count = 2\n gpus = 8\n model = \"m\"\n duration = \"30s\"\n}\n")
+	for until, want := range map[time.Duration][3]float64{
+		sim.Forever:      {0.6, 0.5, 55},
+		50 * time.Second: {0.2, 0, 45},
+		20 * time.Second: {0, 0, 20},
+	} {
+		var summary *sim.Summary
+		lives, err := sim.Run(s, scheduler.New(s.EngineRules()), sim.Options{Until: until}, func(r sim.Record) error {
+			summary, _ = r.Fact.(*sim.Summary)
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := New(Ours, s, lives, summary, 0)
+		if got := [3]float64{r.Goodput, r.All.WarmShare, r.All.FirstStep.Mean}; got != want {
+			t.Errorf("until %s: goodput, warm share and first step are %v, want %v", until, got, want)
+		}
+	}
+}
