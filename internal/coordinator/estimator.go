@@ -76,9 +76,39 @@ func (e *estimator) saved(g *entry, took time.Duration) {
 	}
 }
 
-func (e *estimator) succeeded(g *entry) {
+// succeeded measures a run, and reports whether that gave its class a first estimate.
+func (e *estimator) succeeded(g *entry) bool {
+	class := timings.ClassOf(g.spec)
+	before := e.history.Estimate(class)
 	if done := e.env.engine.Done(g.rec.ID, e.env.now); done > 0 {
 		e.observe(g, timings.Run, done)
+	}
+	return before == 0 && e.history.Estimate(class) > 0
+}
+
+// maxReestimated bounds the work of reestimate.
+const maxReestimated = 1000
+
+// reestimate resubmits the oldest queued gangs of a class, so that a burst benefits from
+// its own first runs. It skips those that would lose a reservation or a preemption.
+func (q *gangQueue) reestimate(like *gang.Spec) {
+	var stale []*entry
+	preempts := make(map[gang.ID]bool)
+	for _, g := range q.gangs.all() {
+		switch {
+		case g.grace != nil:
+			preempts[g.grace.stop.For] = true
+		case g.rec.EndedAttempt() != nil:
+			preempts[g.rec.EndedAttempt().For] = true
+		case g.inEngine && g.spec.Estimate == 0 && len(stale) < maxReestimated && timings.ClassOf(g.spec) == timings.ClassOf(like):
+			stale = append(stale, g)
+		}
+	}
+	for _, g := range stale {
+		if starts, _, _ := q.engine.Expect(g.rec.ID, q.now); starts.IsZero() && !preempts[g.rec.ID] {
+			q.dequeue(g)
+			q.enqueue(g)
+		}
 	}
 }
 

@@ -302,7 +302,7 @@ func (c *Core) idleDeadline(l *lane) {
 // withinMinWarm reports whether closing a usable lane would leave its model below min_warm.
 func (p *lanePool) withinMinWarm(l *lane) bool {
 	least := p.model(l.rec.Model).MinWarm
-	reconnecting := !l.connected && p.mayReturn(l)
+	reconnecting := !l.connected() && p.mayReturn(l)
 	return least > 0 && (p.keeps(l) || reconnecting) && p.engine.Cluster().ModelLanes(l.rec.Model) <= least
 }
 

@@ -307,7 +307,9 @@ func (c *Core) finish(g *entry) {
 	if !c.move(g, gang.Finishing) {
 		return
 	}
-	c.estimator.succeeded(g)
+	if c.estimator.succeeded(g) {
+		c.queue.reestimate(g.spec)
+	}
 	c.countRun(g)
 	c.keepAttempt(g, "", nil)
 	c.results.publish(g)

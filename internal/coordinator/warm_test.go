@@ -67,6 +67,19 @@ func TestLearnedTimesSurviveFailover(t *testing.T) {
 	}
 }
 
+func TestABurstLearnsFromItsFirstRuns(t *testing.T) {
+	w := modelWorld(t, 1)
+	var last gang.ID
+	for range 10 {
+		last = w.submit(simSpec(8, 8))
+	}
+	w.await(last, gang.Running)
+	o := w.core.View().Outlook(last)
+	if run := time.Duration(o.Ends-o.Times.Started) * time.Millisecond; !about(run, time.Second) || len(w.manifest) < 8 {
+		t.Errorf("expected run time %s, after %d other gangs", run, len(w.manifest))
+	}
+}
+
 func TestConfiguredLoadTakesPrecedence(t *testing.T) {
 	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", Load: time.Minute})
 	if w.startCold(simSpec(8, 8)); w.core.engine.Load("ddim") != time.Minute {

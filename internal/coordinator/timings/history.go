@@ -101,6 +101,15 @@ func (h *History) Load(model string) time.Duration {
 	return r.median(Load)
 }
 
+// Estimate returns the median run time of a class, or 0 if it has too few runs.
+func (h *History) Estimate(class Class) time.Duration {
+	r := h.current[class]
+	if len(r.Samples[Run]) < minRuns {
+		return 0
+	}
+	return max(r.median(Run).Round(time.Second), time.Second)
+}
+
 // Complete returns the specification with estimates for the times that it leaves unset.
 // It does not modify its argument. Estimates are in whole seconds.
 func (h *History) Complete(spec *gang.Spec) *gang.Spec {
@@ -109,9 +118,7 @@ func (h *History) Complete(spec *gang.Spec) *gang.Spec {
 		return spec
 	}
 	out := *spec
-	if out.Estimate == 0 && len(r.Samples[Run]) >= minRuns {
-		out.Estimate = max(r.median(Run).Round(time.Second), time.Second)
-	}
+	out.Estimate = cmp.Or(out.Estimate, h.Estimate(r.Class))
 	if spec.Checkpoint != nil {
 		c := *spec.Checkpoint
 		c.Cost = cmp.Or(c.Cost, r.saveCost().Truncate(time.Second))
