@@ -43,7 +43,7 @@ func redacted(g gang.Status, hidden func(gang.ID) bool) gang.Status {
 	if g.Wait != nil {
 		wait := g.Wait.Redacted(hidden)
 		wait.Detail = redactLegacy(wait.Detail, hidden) // a backoff quotes Why
-		g.SetWait(wait)
+		g.SetWait(&wait)
 	}
 	g.Why = redactLegacy(g.Why, hidden)
 	g.Attempts = slices.Clone(g.Attempts) // shared with the coordinator

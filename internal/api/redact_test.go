@@ -14,7 +14,7 @@ import (
 func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 	a := newGuarded(t)
 	stored := &a.gangs[0]
-	stored.SetWait(gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, fresh}})
+	stored.SetWait(&gang.WaitReason{Code: gang.CodeVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, fresh}})
 	stored.Attempts = []gang.Attempt{{N: 1, For: fresh}, {N: 2, For: theirs}, {N: 3, For: ours}}
 	original, last := gang.Encode(stored), *stored
 	check := func(route string, g client.Gang, err error) {
@@ -72,7 +72,7 @@ func TestLegacyStopReasonsAreRedacted(t *testing.T) {
 			want = strings.Replace(want, tc.hidden, "another gang", 1)
 		}
 		a.gangs[0].Why, a.gangs[0].Attempts = tc.why, []gang.Attempt{{Why: tc.why}}
-		a.gangs[0].SetWait(gang.WaitReason{Code: gang.CodeBackoff, Detail: tc.why})
+		a.gangs[0].SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: tc.why})
 		_, body := a.call(t, a.acme, "GET", "/v1/gangs/"+string(ours), "")
 		var g client.Gang
 		if err := json.Unmarshal([]byte(body), &g); err != nil {

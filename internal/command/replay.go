@@ -248,7 +248,7 @@ func (t *terminal) explainReplayed(e *scheduler.Engine, id gang.ID, history [][]
 	switch {
 	case waits:
 		o.State, o.Position = gang.Queued, place
-		o.SetWait(reason)
+		o.SetWait(&reason)
 		o.Ahead, o.Waiting = x.Ahead(id, gang.MaxAhead)
 		o.Starts = atMillis(starts)
 	case !ends.IsZero():

@@ -36,8 +36,9 @@ func (v View) List(want gang.Selection) Listing {
 	}
 	out := Listing{make([]gang.Status, len(shown)), total}
 	reasons := v.core.engine.Explainer(v.core.now)
+	waits := make([]gang.WaitReason, len(shown))
 	for i, g := range shown {
-		out.Gangs[i] = v.describe(g, false, reasons)
+		out.Gangs[i] = v.describeInto(g, false, reasons, &waits[i])
 	}
 	return out
 }
@@ -71,6 +72,11 @@ func (v View) status(g *entry, full bool) gang.Status {
 }
 
 func (v View) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.Status {
+	return v.describeInto(g, full, reasons, new(gang.WaitReason))
+}
+
+// describeInto stores any wait reason in wait, so that a list allocates all of them at once.
+func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wait *gang.WaitReason) gang.Status {
 	s := gang.Status{Record: g.rec}
 	if full {
 		s.Spec = g.spec
@@ -82,13 +88,14 @@ func (v View) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.S
 	}
 	switch {
 	case g.rec.State == gang.Queued && !v.core.deciding():
-		s.SetWait(gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
+		s.SetWait(&gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
 	case g.rec.State == gang.Queued && !g.inEngine:
 		detail := fmt.Sprintf("backing off until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
-		s.SetWait(gang.WaitReason{Code: gang.CodeBackoff, Detail: detail})
+		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: detail})
 	case g.rec.State == gang.Queued:
 		if reason, position, waits := reasons.Reason(g.rec.ID); waits {
-			s.SetWait(reason)
+			*wait = reason
+			s.SetWait(wait)
 			s.Position = position
 		}
 	}

@@ -67,7 +67,7 @@ type Status struct {
 }
 
 // SetWait records why the gang is pending.
-func (s *Status) SetWait(r WaitReason) { s.Wait, s.Code, s.Reason = &r, r.Code, r.String() }
+func (s *Status) SetWait(r *WaitReason) { s.Wait, s.Code, s.Reason = r, r.Code, r.String() }
 
 // Selection says which gangs a list is to hold.
 type Selection struct {
