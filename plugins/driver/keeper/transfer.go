@@ -154,16 +154,6 @@ func runName(run *linkpb.Run) string {
 func runOutputDir(run *linkpb.Run) string     { return filepath.Join(outputDir, runName(run)) }
 func runCheckpointDir(run *linkpb.Run) string { return filepath.Join(checkpointDir, runName(run)) }
 
-// openDir opens a directory below the task's. No symbolic link leads out of it.
-func openDir(taskDir, name string) (*os.Root, error) {
-	task, err := os.OpenRoot(taskDir)
-	if err != nil {
-		return nil, err
-	}
-	defer task.Close()
-	return task.OpenRoot(name)
-}
-
 // openBelow opens a regular file below root, which is the directory at, by the
 // path that a runner gave, and returns its name in root: the keeper may read what
 // the runner may not.

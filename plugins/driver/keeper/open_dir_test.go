@@ -1,0 +1,34 @@
+package keeper
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/gangd/gangd/internal/store/dirtar"
+)
+
+func TestReplacedOutputDirectoryIsNotStored(t *testing.T) {
+	run := runOf("sea-1", 1)
+	run.BlobUrl = "file://" + t.TempDir()
+	for name, replace := range map[string]func(path string) error{
+		"link":          func(path string) error { return os.Symlink("../../other", path) },
+		"dangling link": func(path string) error { return os.Symlink("missing", path) },
+		"FIFO":          func(path string) error { return syscall.Mkfifo(path, 0o600) },
+		"link as parent": func(path string) error {
+			return errors.Join(os.Remove(filepath.Dir(path)), os.Symlink("../other", filepath.Dir(path)))
+		},
+	} {
+		task := t.TempDir()
+		err := errors.Join(makeDir(task, filepath.Join("other", runName(run), "content"), nil), makeDir(task, outputDir, nil),
+			replace(filepath.Join(task, runOutputDir(run))))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if stored, _, err := storeResults(t.Context(), run, programResults(run, task), task); !errors.Is(err, dirtar.ErrInvalid) {
+			t.Errorf("%s: stored %v, error %v", name, stored, err)
+		}
+	}
+}
