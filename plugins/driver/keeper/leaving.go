@@ -12,9 +12,19 @@ import (
 // for a peer that is gone may not hear of it.
 const leaveTimeout = 2 * time.Second
 
+// maxStepWait bounds stepWait, well below the minute after which the leader abandons a lane.
+const maxStepWait = 40 * time.Second
+
+// stepWait is added to leaveTimeout, because a rank in native code or behind queued GPU
+// kernels may not notice a cancel until its step ends.
+func (m *Machine) stepWait() time.Duration {
+	return time.Duration(min(2*m.stepMillis, float64(maxStepWait.Milliseconds()))) * time.Millisecond
+}
+
 // leaving is a run that ends before its end, while its lane stays.
 type leaving struct {
 	reason string
+	limit  time.Duration
 	by     time.Time
 	out    []bool // ranks that do nothing for it any more, by local number
 	gaveUp bool   // on all that is on its way to the blob store
@@ -44,7 +54,8 @@ func (m *Machine) leave(reason string) {
 	if r.leaving != nil {
 		return
 	}
-	r.leaving = &leaving{reason: reason, by: m.now.Add(m.stopGrace() + leaveTimeout), out: make([]bool, m.ranks)}
+	limit := m.stopGrace() + m.stepWait() + leaveTimeout
+	r.leaving = &leaving{reason: reason, limit: limit, by: m.now.Add(limit), out: make([]bool, m.ranks)}
 	if r.accepted { // else it is told as soon as the order to run has reached it
 		m.sendOut()
 	}
@@ -80,7 +91,7 @@ func (m *Machine) overdue() {
 	}
 	m.fail(ending{
 		outcome: linkpb.Outcome_OUTCOME_CANCELLED,
-		reason:  fmt.Sprintf("%s; its ranks did not stop by themselves within %v", l.reason, leaveTimeout),
+		reason:  fmt.Sprintf("%s; its ranks did not stop by themselves within %v", l.reason, l.limit),
 	})
 }
 

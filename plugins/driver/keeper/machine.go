@@ -50,6 +50,7 @@ type Machine struct {
 	critical   []*linkpb.KeeperReport
 	ending     *ending
 
+	stepMillis   float64 // the lane's latest step, which may be of an earlier run
 	resumeShards runner.ShardSelection
 	prefetching  *linkpb.Run // the run whose checkpoint the idle lane downloads
 

@@ -75,6 +75,7 @@ func (m *Machine) said(e Said) {
 		}
 	case runner.Step:
 		if m.runs(msg.Attempt) && m.follows(e.Local, msg.I) {
+			m.stepMillis = max(0, msg.Millis)
 			m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{
 				Gang: msg.Gang, Attempt: uint32(msg.Number), Rank: m.global(e.Local),
 				I: uint32(msg.I), N: uint32(msg.N), Millis: msg.Millis, Crc: msg.CRC, Finite: msg.Finite,

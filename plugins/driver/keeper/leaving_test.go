@@ -1,0 +1,29 @@
+package keeper
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+func TestStoppedRanksMayFinishALongStep(t *testing.T) {
+	lease := orderOf(5, &linkpb.Lease{LeaseMillis: 3_600_000})
+	for name, c := range map[string]struct {
+		millis float64
+		events []Event
+		want   string
+	}{
+		"preempted":   {26_000, []Event{yield, stoppedA, 26 * time.Second, stoppedB}, "dismiss Ended/YIELDED/false"},
+		"lost a peer": {26_000, []Event{lostPeer(0), time.Second, 26 * time.Second, stoppedB}, "Error/peer_lost dismiss Ended/YIELDED/false"},
+		"short steps": {100, []Event{yield, 3 * time.Second}, "dismiss end/0s"},
+		"huge steps":  {1e300, []Event{yield, maxStepWait + leaveTimeout}, "dismiss end/0s"},
+	} {
+		m := newTestMachine("")
+		play(t, m, []Event{admit, lease, readyA, readyB, runIt, onAll, Said{0, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: c.millis}}})
+		if got := play(t, m, c.events); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
