@@ -34,12 +34,15 @@ func DeferRunVariables(text string, defined map[string]string) string {
 	return mark(text, "${gangd.", defined)
 }
 
+func isRunVariable(name string) bool {
+	return slices.Contains(RunVariables, name) || strings.HasPrefix(name, ParamPrefix)
+}
+
 func mark(text, opening string, defined map[string]string) string {
 	return reference.ReplaceAllStringFunc(text, func(match string) string {
 		name := strings.Trim(match, "${}")
 		_, isDefined := defined[name]
-		isRunVariable := slices.Contains(RunVariables, name) || strings.HasPrefix(name, ParamPrefix)
-		if isDefined || !isRunVariable || strings.HasPrefix(match, "$$") {
+		if isDefined || !isRunVariable(name) || strings.HasPrefix(match, "$$") {
 			return match
 		}
 		return opening + name + "}"
@@ -80,6 +83,9 @@ func deferIn(value any, taskEnv map[string]string) any {
 func ExpandRunVariables(text string, values map[string]string) (expanded string, err error) {
 	expanded = deferred.ReplaceAllStringFunc(text, func(match string) string {
 		name := match[len("${gangd.") : len(match)-1]
+		if !isRunVariable(name) {
+			return match // a tenant's args must not read the template's environment
+		}
 		value, set := values[name]
 		if param, isParam := strings.CutPrefix(name, ParamPrefix); !set && isParam {
 			err = fmt.Errorf("${%s} is not set: add %s to the gang's params", name, param)

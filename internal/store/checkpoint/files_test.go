@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"errors"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -73,4 +74,22 @@ func TestInvalidFileListIsUnusable(t *testing.T) {
 			t.Errorf("%s: %v", index, err)
 		}
 	}
+}
+
+// A stored file list is unusable, or has only paths inside the checkpoint.
+func FuzzFileList(f *testing.F) {
+	for _, list := range []string{`[{"path":"a/b","sha256":"00","bytes":1}]`, `[{"path":"../a"}]`, `[null]`, `{`} {
+		f.Add(list)
+	}
+	f.Fuzz(func(t *testing.T, list string) {
+		store, _ := open(t)
+		a, err := store.PutContent(t.Context(), "lists/", strings.NewReader(list), indexExtension, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		files, err := Manifest{Shards: []Shard{{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}}}.Files(t.Context(), store)
+		if err != nil && !errors.Is(err, ErrUnusable) || slices.ContainsFunc(files, func(f File) bool { return !filepath.IsLocal(f.Path) }) {
+			t.Errorf("got %v, %v", files, err)
+		}
+	})
 }

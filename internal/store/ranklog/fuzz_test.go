@@ -1,0 +1,32 @@
+package ranklog
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Any stored content and cursor give a finite log that can be sent as JSON.
+func FuzzRead(f *testing.F) {
+	f.Add([]byte("1 0 stderr panic: x\n2 0 failed exited\n3 0 end \n"), []byte(`{"a":1}`))
+	f.Add([]byte("\n9 70000 stdout\n1 1 killed \xff"), []byte(`{"a":1,"p":{"0":-9223372036854775808}}`))
+	f.Fuzz(func(t *testing.T, content, cursor []byte) {
+		x := newFixture(t)
+		defer x.Store.Close()
+		for _, number := range []int{0, 2} {
+			x.check(x.Store.Replace(t.Context(), segmentKey(x.prefix(), 0, number), content, "text/plain"))
+		}
+		lines, _ := x.drain(&gang.LogQuery{})
+		failure, err := x.FirstFailure(t.Context(), &x.gang, 1)
+		x.check(err)
+		page, err := x.Read(t.Context(), &x.gang, gang.LogQuery{Cursor: base64.RawURLEncoding.EncodeToString(cursor)})
+		if !errors.Is(err, gang.ErrLogCursor) {
+			x.check(err)
+		}
+		_, err = json.Marshal([]any{lines, failure, page})
+		x.check(err)
+	})
+}
