@@ -164,6 +164,8 @@ class Run:
         CUDA is available, else "gloo". Further calls in the same run do nothing.
         """
         if self._group is None:
+            if _has_process_group():
+                raise RuntimeError("a process group already exists: call run.init_process_group instead of torch.distributed's")
             self._group = _ProcessGroup(self, backend, timeout)
             self._group.open()
 
@@ -293,15 +295,16 @@ class Run:
             if self._server.current is self and not self.cancelled:
                 self._send("checkpoint", i=i, path=os.path.abspath(path), sha256=digest, bytes=size)
                 return
-        os.unlink(path)  # nobody will hear of it
+        with contextlib.suppress(FileNotFoundError):  # the keeper deletes the directory of an ended run
+            os.unlink(path)  # nobody will hear of it
 
     def _without_shard(self, i, error):
         """The run goes on: it is gangd that decides what a checkpoint is worth."""
-        print(f"gangrun: gang {self.gang}: no checkpoint of step {i}: {_words(error)}", file=sys.stderr, flush=True)
         with self._server.changed:
             if self._taken == i:
                 self._taken = 0
-            if self._server.current is self:
+            if self._server.current is self:  # else the line would be in the next gang's log
+                print(f"gangrun: gang {self.gang}: no checkpoint of step {i}: {_words(error)}", file=sys.stderr, flush=True)
                 self._send("checkpoint", i=self._done)
 
 
@@ -312,8 +315,6 @@ class _ProcessGroup:
         import torch.distributed
 
         self.dist, self.run, self.timeout = torch.distributed, run, timeout
-        if self.dist.is_initialized():
-            raise RuntimeError("a process group already exists: call run.init_process_group instead of torch.distributed's")
         self.backend = backend or ("nccl" if torch.cuda.is_available() else "gloo")
         self.nccl = "nccl" in self.backend
         self.device = torch.device("cuda", torch.cuda.current_device()) if self.nccl else None
@@ -382,6 +383,37 @@ class _ProcessGroup:
             destructor = threading.Thread(target=last_reference.clear, daemon=True)
             destructor.start()
             destructor.join(NUDGE_SECONDS)
+
+
+def _has_process_group() -> bool:
+    dist = sys.modules.get("torch.distributed")
+    return bool(dist and dist.is_available() and dist.is_initialized())
+
+
+class _LeftoverGroup:
+    """A default process group that render created through torch.distributed, and did not destroy."""
+
+    def __init__(self, run: Run) -> None:
+        self.dist = sys.modules["torch.distributed"]
+        self.group = _ProcessGroup(run, str(self.dist.get_backend()), GROUP_TIMEOUT)
+        self.init = self.dist.init_process_group
+
+    def prepare(self, run: Run) -> None:
+        """Destroys the group if the run may have other peers. Within one lane it stays valid, and the program may rely on it:
+        there it is destroyed only when the program creates another."""
+        if not run.world == self.group.run.world == int(os.environ.get("LOCAL_WORLD_SIZE") or 1):
+            self.group.close(succeeded=False)
+            return
+        vars(self.dist)["init_process_group"] = self.replace
+
+    def replace(self, *args: Any, **kwargs: Any) -> Any:
+        self.restore()
+        if _has_process_group():
+            self.group.close(succeeded=False)
+        return self.init(*args, **kwargs)
+
+    def restore(self) -> None:
+        vars(self.dist)["init_process_group"] = self.init
 
 
 def _is_listening(host: str, port: int) -> bool:
@@ -637,6 +669,8 @@ class _Server:
         self.recent = collections.deque(maxlen=64)  # the newest attempts that were taken, to tell a stale order
         self.draining = False
         self.runs = 0
+        self.leftover = None  # the _LeftoverGroup of the previous run
+        self.had_leftover = False  # the program may still refer to the group of an earlier run
         self.lost = None  # why there is no keeper any more
         self.failed = False  # the GPU, or its driver, is of no more use to this process
 
@@ -705,7 +739,10 @@ class _Server:
         self.runs += 1
         os.environ.update(run.env)
         _seed(run.gang)
+        group_from_load = _has_process_group() and not self.leftover
         try:
+            if self.leftover:
+                self.leftover.prepare(run)
             run._go_on()
             made = _user_code(self.render, self.loaded, run)
             run._await_writer()
@@ -719,6 +756,8 @@ class _Server:
         if kind == "error":
             _free_memory()
         self._close_group(run, succeeded=kind == "result")
+        if not group_from_load:
+            self._note_leftover(run)
         _flush_output()
         with self.changed:
             if run.cancelled:
@@ -726,6 +765,12 @@ class _Server:
             self.current = None
             run._send(kind, **outcome)
         return kind == "result"
+
+    def _note_leftover(self, run: Run) -> None:
+        if self.leftover:
+            self.leftover.restore()
+        self.leftover = _LeftoverGroup(run) if _has_process_group() else None
+        self.had_leftover |= bool(self.leftover)
 
     def _close_group(self, run: Run, succeeded: bool) -> None:
         try:
@@ -753,7 +798,7 @@ class _Server:
             return _error("peer_lost", _words(error), retryable=True)
         if run._resume and run._afterwards and isinstance(error, UnboundLocalError):  # only a skipped step would have set it
             return _error("bad_checkpoint", _words(error))
-        return _error("internal", _words(error))
+        return _error("internal", _words(error), retryable=self.had_leftover)  # a retry gets a new process
 
     def _hear(self):
         try:

@@ -43,10 +43,10 @@ def serve(path):
 
 
 class Rank:
-    def __init__(self, path):
+    def __init__(self, path, program=serve):
         with socket.create_server(path, family=socket.AF_UNIX) as listener:
             # Forking saves the imports, and is safe with OMP_NUM_THREADS=1.
-            self.process = multiprocessing.get_context("fork").Process(target=serve, args=(path,))
+            self.process = multiprocessing.get_context("fork").Process(target=program, args=(path,))
             self.process.start()
             listener.settimeout(PATIENCE)
             self.socket = listener.accept()[0]

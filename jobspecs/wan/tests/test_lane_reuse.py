@@ -1,0 +1,74 @@
+"""What one run leaves behind in a process must not harm the next."""
+
+import contextlib
+import io
+import os
+import socket
+import tempfile
+import unittest
+from unittest import mock
+
+import torch
+import torch.distributed as dist
+
+import gangrun
+
+from .test_ranks import Rank
+
+
+def serve(path):
+    """Runs a program that creates its process group without gangrun. Its result names the sum of the ranks' PIDs."""
+    def render(_, run):
+        if run.params["init"] == "always" or run.params["init"] == "if missing" and not dist.is_initialized():
+            dist.init_process_group("gloo")
+        total = torch.tensor(os.getpid())
+        dist.all_reduce(total)
+        return f"/{total.item()}"
+
+    os.environ.update(GANGD_RUNNER_SOCKET=path, LOCAL_WORLD_SIZE="1")
+    gangrun.serve(lambda: None, render)
+
+
+class LaneReuseTest(unittest.TestCase):
+    attempt = 0
+
+    def spawn(self):
+        rank = Rank(self.enterContext(tempfile.TemporaryDirectory()) + "/socket", serve)
+        self.addCleanup(rank.close)
+        rank.until("ready")
+        return rank
+
+    def start(self, ranks, init):
+        self.attempt += 1
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            env = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free.getsockname()[1]), "WORLD_SIZE": str(len(ranks))}
+        for i, rank in enumerate(ranks):
+            rank.send("run", gang="test", attempt=self.attempt, rank=i, world=len(ranks), env={**env, "RANK": str(i)},
+                      params={"init": init}, output_dir="", checkpoint_dir="")
+
+    def assert_reduces(self, ranks, init):
+        self.start(ranks, init)
+        for rank in ranks:
+            self.assertEqual(rank.until("result")["path"], f"/{sum(r.process.pid for r in ranks)}")
+
+    def test_own_group_is_replaced_for_other_peers(self):
+        a, b, c = self.spawn(), self.spawn(), self.spawn()
+        for init in ("always", "if missing"):
+            for ranks in ([a, b], [c, a], [b], [b], [b, c, a]):
+                self.assert_reduces(ranks, init)
+        self.start([a], "never")
+        self.assertTrue(a.until("error")["retryable"])
+
+    def test_own_group_is_kept_within_a_lane(self):
+        rank = self.spawn()
+        for init in ("always", "never", "never", "always"):
+            self.assert_reduces([rank], init)
+
+    def test_late_shard_writer_is_silent(self):
+        order = {"gang": "ended", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}
+        run = gangrun.Run(mock.MagicMock(), order)
+        deleted = self.enterContext(tempfile.TemporaryDirectory()) + "/shard"
+        for outcome in (FileNotFoundError(), ["digest"]):
+            with mock.patch("gangrun._write_synced", side_effect=outcome), contextlib.redirect_stderr(io.StringIO()) as log:
+                run._write(1, deleted, [], 0)
+            self.assertEqual(log.getvalue(), "")
