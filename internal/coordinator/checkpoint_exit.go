@@ -13,6 +13,8 @@ const (
 	causeSignalExit scheduler.Cause = "checkpoint_exit"
 	// maxRunGrace is the least time for the last checkpoint after max_run.
 	maxRunGrace = 10 * time.Second
+	// maxRunStep bounds the further time in which a runner completes its current step.
+	maxRunStep = time.Minute
 	// longestInterval stands for no periodic checkpoints.
 	longestInterval = 365 * 24 * time.Hour
 )
@@ -65,14 +67,18 @@ func (g *entry) signalInterval(every time.Duration) time.Duration {
 	return every
 }
 
-// saveAtMaxRun orders a last checkpoint of a gang with protocol "none", whose periodic
-// ones may be hours apart. It reports whether the gang should wait for it.
+// saveAtMaxRun orders a last checkpoint, since periodic ones may be hours apart. It
+// reports whether the gang should wait for it.
 func (k *checkpointer) saveAtMaxRun(g *entry) bool {
-	if !g.grace.is(graceMaxRun) && g.mute && g.canSave() && !g.mustStop() {
-		g.grace = &grace{kind: graceMaxRun, by: k.now.Add(max(maxRunGrace, g.spec.Checkpoint.Cost))}
-		k.save(g, true)
+	switch {
+	case !g.canSave() || !g.mute && g.spec.CheckpointRetention(gang.Failed) == 0:
+		return false
+	case g.mustStop() || g.grace.is(graceGPUFailed): // its last save has begun, and keeps its deadline
+		g.grace.kind = graceMaxRun
+		return true
 	}
-	return g.grace.is(graceMaxRun)
+	g.grace = &grace{kind: graceMaxRun, by: k.now.Add(min(g.pace, maxRunStep) + max(maxRunGrace, g.spec.Checkpoint.Cost))}
+	return k.save(g, true)
 }
 
 func (c *Core) failAtMaxRun(g *entry) {

@@ -17,8 +17,8 @@ type entry struct {
 	// has it among those that wait.
 	notBefore time.Time
 	inEngine  bool
-	// invalidOn are nodes that refused the config of its template, two at most.
-	invalidOn []string
+	// firstInvalid is zero until a node rejects the config, program or model of its template.
+	firstInvalid invalidStart
 	// sweep is the last pass over all deadlines that has seen it.
 	sweep uint64
 	// firstStepCounted is set once the time to first step is measured, or was in an earlier term.

@@ -35,10 +35,13 @@ func (g *grace) is(kind graceKind) bool { return g != nil && g.kind == kind }
 
 // saveAndStop has an attempt end once its state is saved, if there is time for that.
 func (c *Core) saveAndStop(g *entry, d scheduler.Stop) {
+	patient := d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
+	if g.grace.is(graceMaxRun) && !patient && d.By.Before(g.grace.by) {
+		g.grace.by = d.By
+	}
 	if g.grace.is(graceGPUFailed) || g.grace.is(graceMaxRun) {
 		return // it ends in a moment anyhow
 	}
-	patient := d.Cause == scheduler.Drained || d.Cause == scheduler.Maintained || d.Cause == scheduler.Resized && d.For == ""
 	g.grace = &grace{kind: graceDeadline, stop: d, by: d.By}
 	if patient {
 		g.grace.kind = gracePatient

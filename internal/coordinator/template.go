@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -98,18 +97,30 @@ func (c *Core) templateChanged(g *entry, l *lane, err error) {
 
 // invalid: a node could do nothing with a lane's template. One node alone may be the reason: its
 // plugin is of another version, or it lacks a value or a program that the template names. Where two
-// of them fail, no third would do, and each further try could stop others: the gang fails.
+// of them fail, no third would do, and each further try could stop others: the gang fails. So it does
+// if a later attempt fails on the same node, to which it returns only if it has no other.
 func (c *Core) invalid(l *lane, what, why string) {
 	g := c.gangs.ofRun(l.laneRun())
 	if g == nil {
 		return
 	}
-	if len(g.invalidOn) < 2 && !slices.Contains(g.invalidOn, l.rec.Node) {
-		g.invalidOn = append(g.invalidOn, l.rec.Node)
+	if g.firstInvalid.attempt == 0 {
+		g.firstInvalid = invalidStart{l.rec.Node, g.rec.Attempt}
 	}
-	if len(g.invalidOn) == 2 && c.gangs.active(l.laneRun()) != nil {
-		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("template %s: two nodes %s: %s", g.rec.Template, what, why), l)
+	if g.firstInvalid == (invalidStart{l.rec.Node, g.rec.Attempt}) || c.gangs.active(l.laneRun()) == nil {
+		return
 	}
+	who := "two nodes"
+	if g.firstInvalid.node == l.rec.Node {
+		who = fmt.Sprintf("in two attempts, node %s", c.nodes.Name(l.rec.Node))
+	}
+	c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("template %s: %s %s: %s", g.rec.Template, who, what, why), l)
+}
+
+// invalidStart is where and when a node could not start a gang's template.
+type invalidStart struct {
+	node    string
+	attempt int
 }
 
 // readyTimeout is how long a gang's members may take from the decision until

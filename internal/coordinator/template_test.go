@@ -182,8 +182,12 @@ func TestATemplateThatTwoNodesRefuseFailsTheGang(t *testing.T) {
 }
 
 // A program that no node has: to try for as long as retries last would stop others each time.
-func TestAProgramThatTwoNodesLackFailsTheGang(t *testing.T) {
-	w := ready(t, 36, 4, 2)
+func TestAProgramThatTwoNodesLackFailsTheGang(t *testing.T) { missingProgram(t, 4) }
+
+func TestAProgramThatTheOnlyNodeLacksFailsTheGang(t *testing.T) { missingProgram(t, 1) }
+
+func missingProgram(t *testing.T, nodes int) {
+	w := ready(t, 36, nodes, 2)
 	w.withoutKeepers()
 	id := w.submit(simSpec(8, 8))
 	lack := func() {
