@@ -756,7 +756,7 @@ class _Server:
         if kind == "error":
             _free_memory()
         self._close_group(run, succeeded=kind == "result")
-        if not group_from_load:
+        if not group_from_load and not self.failed:
             self._note_leftover(run)
         _flush_output()
         with self.changed:
