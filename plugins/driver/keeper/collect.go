@@ -63,7 +63,7 @@ func (r *ranks) beginCollect(ctx context.Context, a Collect) {
 		shards := make([]*linkpb.Shard, len(c.children))
 		err := c.run(ctx, shards)
 		for local, shard := range shards {
-			r.post(Uploaded{Attempt: attemptOf(a.Run), Step: a.Step, Local: local, Shard: shard, Err: err})
+			r.post(Uploaded{Attempt: attemptOf(a.Run), Step: a.Step, Round: a.Round, Local: local, Shard: shard, Err: err})
 		}
 	})
 }
@@ -126,7 +126,7 @@ func (c *collection) scan() (busy string, err error) {
 
 // pause reports the status if it has changed, and waits until the next scan is due.
 func (c *collection) pause(ctx context.Context, status SaveObserved) (released bool, err error) {
-	status.Attempt, status.Step = attemptOf(c.Run), c.Step
+	status.Attempt, status.Step, status.Round = attemptOf(c.Run), c.Step, c.Round
 	if status != c.reported {
 		c.reported = status
 		c.ranks.post(status)
@@ -142,8 +142,16 @@ func (c *collection) pause(ctx context.Context, status SaveObserved) (released b
 }
 
 // awaitIdle lets an earlier save finish, so that it is not mistaken for the answer.
-func (c *collection) awaitIdle(ctx context.Context) error {
+func (c *collection) awaitIdle(ctx context.Context, signal syscall.Signal) error {
+	for _, dir := range c.dirs {
+		dir.ResetBackground()
+	}
 	for {
+		for _, dir := range c.dirs {
+			if signal != 0 { // else any write may be the save
+				dir.DetectBackground(c.Run.GetWorld() == 1)
+			}
+		}
 		busy, err := c.scan()
 		if busy == "" || err != nil {
 			return errors.Join(err, ctx.Err())
@@ -164,7 +172,7 @@ func (c *collection) signal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.awaitIdle(ctx); err != nil {
+	if err := c.awaitIdle(ctx, signal); err != nil {
 		return err
 	}
 	if c.findWorkers(signal) != nil {

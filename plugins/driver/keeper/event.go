@@ -58,6 +58,7 @@ type (
 	Uploaded struct {
 		Attempt runner.Attempt
 		Step    int
+		Round   int // of the Collect
 		Local   int
 		Shard   *linkpb.Shard
 		Err     error
@@ -129,6 +130,8 @@ type (
 	Collect struct {
 		Run  *linkpb.Run
 		Step int
+		// Round is repeated in the answers.
+		Round int
 		// Fallback is sent if the ranks handle it and not Signal; 0 is no signal.
 		Signal, Fallback syscall.Signal
 		// Barrier delays the upload until Release.

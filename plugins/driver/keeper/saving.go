@@ -97,7 +97,7 @@ func (m *Machine) uploaded(e Uploaded) {
 	}
 	defer m.moved()
 	r := m.run
-	if r.saving == nil || r.saving.step != e.Step || r.leaving != nil || !m.resident && (r.whole() || m.ending != nil) {
+	if !r.awaitsSave(e.Step, e.Round) || r.leaving != nil || !m.resident && (r.whole() || m.ending != nil) {
 		return
 	}
 	if e.Err != nil {

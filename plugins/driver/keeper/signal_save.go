@@ -24,6 +24,7 @@ const minExitWindow = 10 * time.Second
 type SaveObserved struct {
 	Attempt runner.Attempt
 	Step    int
+	Round   int
 	savedir.Status
 	// Exited is true once all ranks have exited.
 	Exited bool
@@ -40,6 +41,8 @@ type signalSaves struct {
 	released bool
 	answer   *linkpb.KeeperReport
 
+	// round tells apart the collections of one step, which a new leader may order again.
+	round int
 	// periodic and stop count the orders of each kind that led to a signal.
 	periodic, stop int
 	// completed counts the saves that settled; the first did so at firstSavedAt.
@@ -61,14 +64,14 @@ func (m *Machine) saveBySignal(order *linkpb.Save) {
 	case pending && order.GetCollect() && !s.released:
 		m.saveSettled()
 		m.do(Release{})
-	case pending && !sameTerm && s.released: // other members may be starting over
-		m.abortSave(errors.New("the leader changed during the upload"))
-	case pending || sameStep && sameTerm: // after a reconnect; a second signal would put this member ahead
-		s.term = m.term.Fence
+	case sameStep && sameTerm: // after a reconnect; a second signal would put this member ahead
 		if s.answer != nil {
 			m.do(Report{s.answer})
 		}
 	case !order.GetCollect():
+		if sameStep { // all members start over, since the last leader's orders may have reached only some
+			s.round++
+		}
 		m.giveUp()
 		s.order, s.term, s.released, s.answer = order, m.term.Fence, false, nil
 		r.saving = &saving{step: int(order.GetAtStep()), shards: make([]*linkpb.Shard, m.ranks)}
@@ -80,7 +83,7 @@ func (m *Machine) saveBySignal(order *linkpb.Save) {
 
 func (m *Machine) collectAction() Collect {
 	order := m.run.signals.order
-	a := Collect{Run: m.run.order, Step: int(order.GetAtStep()), Barrier: order.GetBarrier(), Signal: m.checkpoints.Signal}
+	a := Collect{Run: m.run.order, Step: int(order.GetAtStep()), Round: m.run.signals.round, Barrier: order.GetBarrier(), Signal: m.checkpoints.Signal}
 	if order.GetHold() {
 		a.Signal = m.checkpoints.StopSignal
 	}
@@ -114,8 +117,12 @@ func (m *Machine) saveSettled() {
 	}
 }
 
+func (r *run) awaitsSave(step, round int) bool {
+	return r.saving != nil && r.saving.step == step && r.signals.round == round
+}
+
 func (m *Machine) saveObserved(e SaveObserved) {
-	if !m.runs(e.Attempt) || m.run.saving == nil || m.run.saving.step != e.Step || !m.run.signals.order.GetBarrier() {
+	if !m.runs(e.Attempt) || !m.run.awaitsSave(e.Step, e.Round) || !m.run.signals.order.GetBarrier() {
 		return
 	}
 	m.answerSave(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: &linkpb.SaveStatus{

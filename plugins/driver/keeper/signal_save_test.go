@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,6 +24,14 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		return []Event{Exited{Local: 0, Exit: process.Exit{Code: code}}, Exited{Local: 1}}
 	}
 	unhandled := Uploaded{Attempt: sea1, Step: 1, Err: fmt.Errorf("rank 0: %w", process.ErrUnhandled)}
+	abandoned := Uploaded{Attempt: sea1, Step: 1, Err: context.Canceled}
+	failover := []Event{
+		orderOf(6, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true}),
+		SaveObserved{Attempt: sea1, Step: 1}, abandoned, abandoned,
+		orderOf(6, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Collect: true}),
+		Uploaded{Attempt: sea1, Step: 1, Round: 1, Shard: &linkpb.Shard{}},
+		Uploaded{Attempt: sea1, Step: 1, Round: 1, Local: 1, Shard: &linkpb.Shard{}},
+	}
 	cancel := orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1})
 	for name, c := range map[string]struct {
 		before, events []Event
@@ -38,6 +47,8 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"crashes on the stop signal":  {[]Event{stop}, append(exits(1), collect), "Interrupted give-up Committed/1/false Committed/1/false"},
 		"older leader":                {[]Event{saveAt(1, true)}, exits(0), "Error/exit end/0s"},
 		"repeated orders":             {nil, []Event{periodic, periodic, collect, collect, saved(0, 1), saved(1, 1), collect}, "Collect Release Saved/1 Saved/1"},
+		"failover before the upload":  {[]Event{periodic}, failover, "give-up Collect Release Saved/1"},
+		"failover during the upload":  {[]Event{periodic, collect}, failover, "give-up Collect Release Saved/1"},
 		"cancel has one grace":        {nil, []Event{cancel, cancel}, "end/5s"},
 		"the lease bounds the grace":  {nil, []Event{14 * time.Second, cancel, time.Second, time.Second}, "end/5s end/0s"},
 		"yield outlasts the grace":    {nil, []Event{yield, 6 * time.Second, Swept{Attempt: sea1}}, "sweep Ended/YIELDED/true"},

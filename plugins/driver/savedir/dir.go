@@ -41,7 +41,8 @@ type Dir struct {
 	changedAt                time.Time
 	lastChanged              string
 	// workers is how many processes were signalled for this save.
-	workers int
+	workers    int
+	background background
 }
 
 // Status is the progress of a save in one directory.
@@ -56,7 +57,7 @@ type Status struct {
 func (d *Dir) list(root *os.Root) (listing, error) {
 	files, err := list(root, Name(d.rank))
 	maps.DeleteFunc(files, func(name string, v version) bool {
-		return d.borrowed[name] == v || d.aliases[name].inode == v.inode
+		return d.borrowed[name] == v || d.aliases[name].inode == v.inode || d.background.logs[name]
 	})
 	return files, err
 }
@@ -67,7 +68,9 @@ func (d *Dir) Scan(root *os.Root, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if changed := append(files.changedSince(d.current), d.current.changedSince(files)...); len(changed) > 0 {
+	d.extendStreaks(files, now)
+	changed := append(files.changedSince(d.current), d.current.changedSince(files)...)
+	if changed = slices.DeleteFunc(changed, d.background.replacesState); len(changed) > 0 {
 		d.changedAt, d.lastChanged = now, changed[0]
 	}
 	d.current = files
@@ -81,7 +84,7 @@ func (d *Dir) Busy(now time.Time, isOpen func(string) bool) string {
 		return fmt.Sprintf("%s changed within the last %v (checkpoint_settle)", d.lastChanged, d.settings.Settle)
 	}
 	for _, name := range d.current.changedSince(d.baseline) {
-		if isOpen(filepath.Join(d.path, name)) {
+		if !d.background.replacesState(name) && isOpen(filepath.Join(d.path, name)) {
 			return name + " is still open for writing"
 		}
 	}

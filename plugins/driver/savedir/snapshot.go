@@ -46,6 +46,13 @@ func (d *Dir) Snapshot(root *os.Root) (*Snapshot, error) {
 		if err := errors.Join(root.MkdirAll(path.Dir(to), 0o700), root.Link(path.Join(Name(d.rank), name), to)); err != nil {
 			return nil, err
 		}
+		if name == d.background.state { // it may have been replaced since the scan
+			info, err := root.Lstat(to)
+			if err != nil {
+				return nil, err
+			}
+			s.pinned[name] = versionOf(info)
+		}
 		s.Files = append(s.Files, name)
 	}
 	if err := s.recordLinks(root, links); err != nil {
