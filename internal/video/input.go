@@ -155,8 +155,16 @@ type (
 	}
 	// Erase removes all files of a video, and what the archive may have of it. Late publications are
 	// kept out until Forget.
-	Erase  struct{ ID ID }
-	Forget struct{ ID ID }
+	Erase struct {
+		ID ID
+		// Logs is nil unless the video was deleted: those of a failed one explain the failure.
+		Logs *Lifetime
+	}
+	// Forget also removes the logs that keepers uploaded after Erase.
+	Forget struct {
+		ID   ID
+		Logs *Lifetime
+	}
 	// Archive keeps a video that Consul is to have no longer.
 	Archive struct{ Record Record }
 	// Send delivers an event.

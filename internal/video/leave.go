@@ -64,7 +64,7 @@ func (d *Desk) clearUp(v *entry) {
 	switch {
 	case r.State == Succeeded && !r.Deleted && (r.Expires == 0 || d.millis() < r.Expires):
 	case !r.Erased && (r.Deleted || r.Submitted || r.Request.Image != nil):
-		d.do(v, Erase{r.ID})
+		d.do(v, Erase{r.ID, r.logsToRemove()})
 	case !r.Erased:
 		r.Erased = true
 		d.touch(v)
@@ -159,7 +159,7 @@ func (d *Desk) archived(in Archived) {
 
 // forget ends all that is known of a video that was deleted.
 func (d *Desk) forget(v *entry) {
-	d.act(Forget{v.rec.ID})
+	d.act(Forget{v.rec.ID, v.rec.logsToRemove()})
 	d.remove(v)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -40,6 +41,9 @@ func (v *Videos) Find(ctx context.Context, id video.ID) (r video.Record, err err
 
 // Remove takes a video from the archive with all that was stored for it.
 func (v *Videos) Remove(ctx context.Context, r *video.Record) error {
+	if err := ranklog.Remove(ctx, v.Store, r.ID.GangID(), r.Accepted, r.Ended); err != nil {
+		return err
+	}
 	return v.remove(ctx, r.ID, v.shelf().hour(string(r.ID), r.Ended))
 }
 

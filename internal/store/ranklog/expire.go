@@ -51,3 +51,24 @@ func expireGang(ctx context.Context, store *blob.Store, prefix string, cutoff ti
 	}
 	return store.Remove(ctx, keys...)
 }
+
+// Remove deletes the logs of a gang that was accepted between two times, in Unix milliseconds.
+func Remove(ctx context.Context, store *blob.Store, id gang.ID, earliest, latest int64) error {
+	const clockError = 5 * time.Minute // between agents
+	last := time.UnixMilli(latest).Add(clockError)
+	first := time.UnixMilli(earliest).Add(-clockError).Truncate(time.Hour)
+	hours, err := store.Folders(ctx, root)
+	if err != nil {
+		return err
+	}
+	for _, hour := range hours {
+		if began, err := time.Parse(hourLayout, path.Base(hour)); err != nil || began.Before(first) || began.After(last) {
+			continue
+		}
+		keys, err := store.Keys(ctx, path.Join(hour, string(id))+"/")
+		if err := errors.Join(err, store.Remove(ctx, keys...)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

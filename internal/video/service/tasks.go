@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -75,11 +76,11 @@ func (s *Studio) do(t *term, a video.Action) {
 		})
 	case video.Erase:
 		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
-			return video.Erased{ID: a.ID, Err: s.erase(ctx, a.ID)}
+			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.removeLogs(ctx, a.ID, a.Logs))}
 		})
 	case video.Forget:
 		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
-			if err := s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)); err != nil {
+			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.removeLogs(ctx, a.ID, a.Logs)); err != nil {
 				s.cfg.Log.Warn("what kept late publications out stays", "video", a.ID, "error", err)
 			}
 			return nil
@@ -226,4 +227,11 @@ func (s *Studio) erase(ctx context.Context, id video.ID) error {
 		keys = append(found, keys...)
 	}
 	return s.cfg.Blobs.Remove(ctx, keys...)
+}
+
+func (s *Studio) removeLogs(ctx context.Context, id video.ID, within *video.Lifetime) error {
+	if within == nil {
+		return nil
+	}
+	return ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), within.Accepted, within.Ended)
 }
