@@ -33,7 +33,7 @@ cc:
 	@command -v "$$(go env CC)" >/dev/null || { echo "no C compiler ($$(go env CC)) on PATH: go-nvml needs cgo. Debian, Ubuntu: apt-get install gcc libc6-dev" >&2; exit 1; }
 
 .PHONY: tools
-tools: cc ## Put nomad, consul and terraform into .bin: from PATH, else built (12 minutes, once)
+tools: cc ## Install nomad, consul and terraform in .bin, from PATH or from source (12 minutes, once)
 	@.tools/provide
 
 .PHONY: torch
@@ -50,7 +50,7 @@ release-binaries: cc ## Build the last release into .bin/release, for the upgrad
 	@.tools/release-binaries
 
 .PHONY: demo
-demo: ## From an HCL file to a video: start a cluster, run a gang of 16 GPUs, end the cluster
+demo: ## Start a cluster, render a video with a 16-GPU gang, and stop the cluster
 	@.tools/packages demo
 	@$(MAKE) --no-print-directory tools build
 	@.tools/demo
@@ -64,7 +64,7 @@ dev: tools build ## Start a development cluster and leave it running
 	@.tools/dev
 
 .PHONY: down
-down: ## End the development cluster
+down: ## Stop the development cluster
 	@.tools/cluster down dev
 
 .PHONY: test
@@ -74,7 +74,7 @@ test: ## Install what is missing, then run unit, race and end-to-end tests, fuzz
 	@.tools/test
 
 .PHONY: test-unit
-test-unit: tools torch ## Tests that need no cluster; some run a Nomad or a Consul alone
+test-unit: tools torch ## Tests that need no cluster; some start a single Nomad or Consul agent
 	go test $(UNIT_FLAGS) $$(go list ./... | grep -vxF "$$(go list ./e2e/... $(UNIT_EXCEPT))")
 	go -C .tools/vulndb test .
 
@@ -87,7 +87,7 @@ build-race: cc
 	@go list -race -test -deps -export $(CONCURRENT) >/dev/null
 
 .PHONY: fuzz
-fuzz: cc ## Fuzz each decoder of what others write, for 5 s: make fuzz FUZZ=1h
+fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
 	@.tools/fuzz $(FUZZ)
 
 .PHONY: test-e2e
@@ -105,7 +105,7 @@ lint-scripts: ## ruff, mypy, eslint, shellcheck
 	@.tools/lint/scripts
 
 .PHONY: vuln
-vuln: cc ## Known vulnerabilities that our code reaches and a newer dependency mends
+vuln: cc ## Check dependencies for reachable vulnerabilities that have a fix
 	@.tools/vulndb/run
 
 .PHONY: proto
@@ -113,19 +113,19 @@ proto: ## Generate the Go code of the .proto files
 	@.tools/proto/generate
 
 .PHONY: bench
-bench: tools build ## Benchmarks, those against a real cluster included
+bench: tools build ## Run benchmarks, including those against a real cluster
 	go test -run '^$$' -bench . -benchmem ./...
 
 .PHONY: soak
-soak: tools build release-binaries ## Run all tests again and again: make soak SOAK=2h
+soak: tools build release-binaries ## Run all tests repeatedly: make soak SOAK=2h
 	@.tools/soak $(SOAK)
 
 # Each property prints its first seed and the number of its events; -rapid.seed=SEED begins there again.
 .PHONY: properties
-properties: cc ## Try each property of the engine, and the whole control plane, for a time, from a fresh seed: make properties SOAK=1h
+properties: cc ## Run the scheduler and control plane property tests with a fresh seed: make properties SOAK=1h
 	go test -count=1 -timeout 0 -v -run 'Always|Strict|Equal|Random|Share|Wide|Flood|Lost' ./internal/scheduler ./internal/sim ./internal/coordinator/simtest -soak=$(SOAK)
 
 .PHONY: clean
-clean: ## Remove what was built; tools and videos stay
+clean: ## Remove build output; keep tools and videos
 	rm -f $(addprefix .bin/,$(COMMANDS) staticcheck govulncheck judge-vulnerabilities)
 	rm -rf .bin/vulndb .bin/release

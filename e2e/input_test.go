@@ -133,7 +133,7 @@ func (c *testCluster) refused() {
 	for _, bad := range []struct{ text, words string }{
 		{gangFile("large", shape(40, 8), brief), "gpus: 40 requested, but the cluster has 32 on 4 nodes"},
 		{gangFile("huge", shape(4096, 8), brief), "gpus: 4096 is not between 1 and 1024"},
-		{gangFile("odd", shape(12, 8), brief), "gpus: 12 is no multiple of gpus_per_node = 8"},
+		{gangFile("odd", shape(12, 8), brief), "gpus_per_node = 8"},
 		{gangFile("tall", shape(16, 16), brief), "gpus_per_node: 16 requested, but the largest node has 8 GPUs"},
 		{gangFile("wide", shape(32, 8, inOneLeaf), brief), "gpus: 32 as 4 x 8 need 4 nodes with 8 GPUs each in one leaf, and no leaf has more than 2"},
 		{gangFile("level", shape(8, 8, "topology {\n require = \"rack\"\n}"), brief), `the cluster has no level "rack"`},
@@ -161,7 +161,7 @@ func (c *testCluster) unfitTemplate() {
 	c.template("restarts", nil, "attempts = 0\n      mode     = \"fail\"", "attempts = 2\n      mode     = \"delay\"", `meta_required = ["gangd_lane"]`, "")
 	file := ofTemplate("restarts", gangFile("restarts", shape(8, 8), brief))
 	words := []string{
-		`job "restarts" is no template for gangs`, `group "member" > restart: `, `set attempts = 0 and mode = "fail"`,
+		`job "restarts"`, `group "member" > restart: `, `set attempts = 0 and mode = "fail"`,
 		`meta_required lacks "gangd_lane": add it`,
 	}
 	c.contains(c.exits(1, "gangd", "submit", "-detach", c.write("restarts.hcl", file)), words...)

@@ -26,7 +26,7 @@ func watched(t *testing.T, c *testCluster) {
 	}{
 		{"numbers that are not finite", "nan = { rank = 3, step = 8, attempt = 1 }", "NaN", true},
 		{"a wrong sum", "wrong = { rank = 3, step = 8, attempt = 1, reduced = true }", "checksum", true},
-		{"wrong latents", "wrong = { rank = 3, step = 8, attempt = 1 }\n    verify_every = 4", "rank 3 computed step 12 otherwise", true},
+		{"wrong latents", "wrong = { rank = 3, step = 8, attempt = 1 }\n    verify_every = 4", "rank 3's result for step 12", true},
 		{"a straggler", "slow = { rank = 3, step = 2, ms = 800, attempt = 1 }", "straggler", false},
 		{"a hang", "hang = { rank = 3, step = 8, attempt = 1 }", "(step_timeout)", false},
 	} {

@@ -305,11 +305,11 @@ func (c *checkup) probeBlobs(ctx context.Context) error {
 	}
 	// Not every server that speaks S3 knows the condition under which results are published once.
 	if err := c.blobs.Publish(ctx, key, wrote+" again"); !errors.Is(err, blob.ErrAlreadyPublished) {
-		return errors.Join(fmt.Errorf("what was written to %s could be written over, so that results could be published twice: the store has to honour If-None-Match: * (%w)", key, cmp.Or(err, errOverwritten)), c.blobs.Remove(ctx, key))
+		return errors.Join(fmt.Errorf("%s allowed an object to be overwritten, so results could be published twice: the store must honour If-None-Match: * (%w)", key, cmp.Or(err, errOverwritten)), c.blobs.Remove(ctx, key))
 	}
 	err := c.blobs.ReadManifest(ctx, key, &read)
 	if err == nil && read != wrote {
-		err = fmt.Errorf("what was written to %s reads otherwise", key)
+		err = fmt.Errorf("data read from %s differs from what was written", key)
 	}
 	return errors.Join(err, c.blobs.Remove(ctx, key))
 }
@@ -322,11 +322,11 @@ func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 	var done string
 	switch {
 	case f.Job != "":
-		done, err = "it is purged", c.nomad.PurgeLane(ctx, f.Job)
+		done, err = "purged", c.nomad.PurgeLane(ctx, f.Job)
 	case f.Checkpoints != "":
-		done, err = "they are removed", checkpoint.Drop(ctx, c.blobs, f.Checkpoints)
+		done, err = "removed", checkpoint.Drop(ctx, c.blobs, f.Checkpoints)
 	case f.Lane != "":
-		done = "the leader was told, and closes the lane"
+		done = "the leader is closing the lane"
 		if !c.loop.Observe(coordinator.LaneJobRemoved{Lane: f.Lane}) {
 			err = gang.ErrNotLeading
 		}
@@ -334,7 +334,7 @@ func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 		return
 	}
 	if err != nil {
-		f.Do = fmt.Sprintf("it could not be mended: %v", err)
+		f.Do = fmt.Sprintf("repair failed: %v", err)
 		return
 	}
 	f.Mended = done

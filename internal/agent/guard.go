@@ -103,9 +103,9 @@ func warnOfOpenDoors(cfg *config.Agent, log hclog.Logger) {
 	open := !onLoopback(cfg.HTTP.Address) || !onLoopback(cfg.Link.Address)
 	switch {
 	case open && cfg.Auth.OperatorTokenFile == "":
-		log.Warn("whoever reaches this agent may do everything", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add an auth block, or listen on loopback")
+		log.Warn("authentication is disabled: anyone who can reach this agent has full access", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add an auth block, or listen on loopback")
 	case open && cfg.TLS.CertFile == "":
-		log.Warn("tokens travel in plain text", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add a tls block")
+		log.Warn("TLS is disabled: tokens are sent in plain text", "http", cfg.HTTP.Address, "link", cfg.Link.Address, "mend", "add a tls block")
 	}
 }
 
@@ -123,9 +123,9 @@ func (a *agent) followTokens(ctx context.Context, log hclog.Logger) error {
 			record, err := auth.Decode(kv.Key, kv.Value)
 			if err != nil {
 				if !errors.Is(err, gang.ErrLaterSchema) {
-					err = fmt.Errorf("%w: delete it, and make the token anew", err)
+					err = fmt.Errorf("%w: delete the record and create a new token", err)
 				}
-				log.Error("a token is not taken", "error", err)
+				log.Error("ignoring an invalid token record", "error", err)
 				continue
 			}
 			records = append(records, *record)

@@ -30,7 +30,7 @@ func TestOpenDoorsAreTold(t *testing.T) {
 	}
 	for _, c := range []struct{ address, token, want string }{
 		{"127.0.0.1:4750", "", ""}, {"localhost:4750", "", ""}, {"[::1]:4750", "", ""},
-		{"0.0.0.0:4750", "", "may do everything"}, {"10.0.0.1:4750", "", "may do everything"}, {"10.0.0.1:4750", token, "plain text"},
+		{"0.0.0.0:4750", "", "authentication is disabled"}, {"10.0.0.1:4750", "", "authentication is disabled"}, {"10.0.0.1:4750", token, "plain text"},
 	} {
 		var out bytes.Buffer
 		cfg := openAgent(c.address)

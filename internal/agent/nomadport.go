@@ -69,7 +69,7 @@ func (f templateFault) Unwrap() error { return f.error }
 func (p *nomadPort) Watch(ctx context.Context, observe func(coordinator.Input)) error {
 	warnings, err := p.client.CheckScheduler(ctx)
 	if err != nil {
-		p.log.Warn("the scheduler's configuration could not be read", "error", err)
+		p.log.Warn("failed to read Nomad's scheduler configuration", "error", err)
 	}
 	for _, w := range warnings {
 		p.log.Warn(w)

@@ -68,14 +68,14 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	defer a.guards.audit.Close()
 	httpListener, err := net.Listen("tcp", cfg.HTTP.Address)
 	if err != nil {
-		return fmt.Errorf("listen for HTTP: %w: change http.address, or end what listens there", err)
+		return fmt.Errorf("listen for HTTP: %w: change http.address, or stop the process that uses it", err)
 	}
 	linkListener, err := net.Listen("tcp", cfg.Link.Address)
 	if err != nil {
-		return fmt.Errorf("listen for the link: %w: change link.address, or end what listens there", err)
+		return fmt.Errorf("listen for the link: %w: change link.address, or stop the process that uses it", err)
 	}
 	for _, tier := range scheduler.MayStarve(cfg.Rules.Tiers) {
-		log.Info("gangs of a tier may wait for ever, under endless demand of those above it; a min_share would be theirs", "tier", tier)
+		log.Info("a tier can starve under sustained demand from higher tiers; set min_share to prevent this", "tier", tier)
 	}
 	log.Info("serving", "name", cfg.Name, "http", cfg.HTTP.Address, "link", cfg.Link.Address, "version", opts.Version)
 
@@ -104,7 +104,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 // deregister takes the agent out of Consul's catalog when it ends.
 func (a *agent) deregister(ctx context.Context, log hclog.Logger) {
 	if err := a.store.Deregister(context.WithoutCancel(ctx)); err != nil {
-		log.Warn("the agent stays in Consul's catalog for a while", "error", err)
+		log.Warn("failed to deregister the agent from Consul", "error", err)
 	}
 }
 
@@ -158,7 +158,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	if recorder != nil { // a nil *Writer in an interface is not nil
 		loop.Recorder = recorder
 		registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "gangd_record_lost_total", Help: "Events that were not recorded, as the disk was slow or failed.",
+			Name: "gangd_record_lost_total", Help: "Events dropped from the recording because the disk was slow or failed.",
 		}, func() float64 { return float64(recorder.Lost()) }))
 	}
 	if cfg.Videos != nil {
@@ -215,7 +215,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 // observe takes in what the nodes say.
 func (a *agent) observe(e link.Event) {
 	if _, alone := e.(link.Alone); alone {
-		a.loop.HandOver("none of the nodes is heard any more: this agent may be cut off from them")
+		a.loop.HandOver("no heartbeats from any node: this agent may be partitioned from them")
 		return
 	}
 	if in := linkadapter.Input(e); in != nil {
@@ -318,9 +318,9 @@ func (s apiScheduler) Ready() error {
 	case self:
 		return nil
 	case address == "":
-		return fmt.Errorf("no agent leads: see whether Consul at %s answers: %w", s.agent.cfg.Consul.Address, gang.ErrNotLeading)
+		return fmt.Errorf("no leader: check that Consul at %s is reachable: %w", s.agent.cfg.Consul.Address, gang.ErrNotLeading)
 	case !s.Prepared():
-		return fmt.Errorf("this agent still reads the records: until it has them it could not take over soon: %w", gang.ErrNotNow)
+		return fmt.Errorf("this agent is still loading records and is not ready for failover: %w", gang.ErrNotNow)
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func newVideoService(cfg *config.Videos, gangs service.Gangs, store *consul.Stor
 		return nil, err
 	}
 	if err := media.CheckDecoder(); err != nil {
-		log.Warn("videos are not published, unless they are GIFs", "error", err)
+		log.Warn("no video decoder: only GIFs can be published", "error", err)
 	}
 	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
 	return &videoService{
@@ -117,7 +117,7 @@ func knownImages(policy, path string) ([]moderation.Known, error) {
 	}
 	source, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the images that %s names: %w", policy, err)
+		return nil, fmt.Errorf("read the image list named by %s: %w", policy, err)
 	}
 	return moderation.ParseImages(path, source)
 }
@@ -178,7 +178,7 @@ const (
 func (editor) Examine(ctx context.Context, path string, p *video.Plan) (service.Look, *video.Failure, error) {
 	found, err := media.Examine(ctx, path, samples)
 	if errors.Is(err, media.ErrUnreadable) {
-		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "what the model made is no video that can be played"}, nil
+		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "the model's output is not a playable video"}, nil
 	}
 	if err != nil {
 		return service.Look{}, nil, err
@@ -209,7 +209,7 @@ func (m mailer) Send(ctx context.Context, s video.Send) video.SendResult {
 	for _, text := range s.Secrets {
 		secret, err := webhook.ParseSecret(text)
 		if err != nil {
-			return video.SendResult{Never: true, Err: "its secret is none"}
+			return video.SendResult{Never: true, Err: "invalid webhook secret"}
 		}
 		to.Secrets = append(to.Secrets, secret)
 	}
@@ -220,8 +220,8 @@ func (m mailer) Send(ctx context.Context, s video.Send) video.SendResult {
 		Busy: errors.Is(r.Err, webhook.ErrBusy), Status: r.Status, RetryAfter: r.RetryAfter,
 	}
 	if !out.Delivered && !out.Busy {
-		m.log.Debug("an event was not delivered", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
-		if out.Err = "no answer"; r.Status != 0 {
+		m.log.Debug("webhook delivery failed", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
+		if out.Err = "no response"; r.Status != 0 {
 			out.Err = "refused"
 		}
 	}

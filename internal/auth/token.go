@@ -54,19 +54,19 @@ func (t Token) Expired(now time.Time) bool {
 func (t Token) Validate() error {
 	switch {
 	case t.Role != Operator && t.Role != Tenant && t.Role != Node:
-		return gang.RefuseField("role", "%q is no role: there are %s, %s and %s", t.Role, Operator, Tenant, Node)
+		return gang.RefuseField("role", "invalid role %q: must be %s, %s or %s", t.Role, Operator, Tenant, Node)
 	case t.Role == Tenant && !gang.IsLabel(t.Tenant):
-		return gang.RefuseField("tenant", "a tenant's token is of one tenant, and %q is no name of one", t.Tenant)
+		return gang.RefuseField("tenant", "a tenant token requires a valid tenant name, got %q", t.Tenant)
 	case t.Role != Tenant && t.Tenant != "":
-		return gang.RefuseField("tenant", "a token with the role %s is of no tenant", t.Role)
+		return gang.RefuseField("tenant", "a token with role %s cannot have a tenant", t.Role)
 	case t.Role != Node && t.Node != "":
-		return gang.RefuseField("node", "a token with the role %s is of no node", t.Role)
+		return gang.RefuseField("node", "a token with role %s cannot have a node", t.Role)
 	case t.Node != "" && !gang.IsLabel(t.Node):
-		return gang.RefuseField("node", "%q is no name of a node", t.Node)
+		return gang.RefuseField("node", "invalid node name %q", t.Node)
 	case t.Name != "" && !gang.IsLabel(t.Name):
-		return gang.RefuseField("name", "%q is no name: use up to %d letters, digits, '.', '_', '-' and '/'", t.Name, gang.MaxLabelLen)
+		return gang.RefuseField("name", "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", t.Name, gang.MaxLabelLen)
 	case t.Expires != 0 && t.Expires <= t.Made:
-		return gang.RefuseField("expires_ms", "it would be over before it is made")
+		return gang.RefuseField("expires_ms", "the token's expiry must be after its creation")
 	}
 	return nil
 }
@@ -135,10 +135,10 @@ func Decode(key string, value []byte) (*Record, error) {
 
 func (r *Record) damage(key string) error {
 	if Key(r.ID) != key {
-		return fmt.Errorf("it is of token %q", r.ID)
+		return fmt.Errorf("record belongs to token %q", r.ID)
 	}
 	if len(r.Salt) != saltBytes || len(r.Hash) != sha256.Size {
-		return errors.New("it has no salt, or no hash")
+		return errors.New("missing salt or hash")
 	}
 	return r.Validate()
 }
@@ -148,7 +148,7 @@ var (
 	// ErrUnknown says no more than that: who guesses learns nothing.
 	ErrUnknown = errors.New("the token is not valid: it may be mistyped, revoked or expired")
 	// ErrMissing is for those who came without a token.
-	ErrMissing = errors.New("a token is needed")
+	ErrMissing = errors.New("a token is required")
 	// ErrNoToken is wrapped where there is no token of the ID that was asked for.
 	ErrNoToken = errors.New("no such token")
 )

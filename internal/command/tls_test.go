@@ -78,7 +78,7 @@ func TestACommandOverTLS(t *testing.T) {
 		"without a CA":   {map[string]string{"GANGD_TOKEN": operator}, "GANGD_CACERT"},
 		"without TLS":    {map[string]string{"GANGD_ADDR": strings.Replace(follower, "https", "http", 1)}, "https://"},
 		"another name":   {map[string]string{"GANGD_TOKEN": operator, "GANGD_CACERT": house.File, "GANGD_TLS_SERVER_NAME": "consul"}, "certificate"},
-		"without token":  {map[string]string{"GANGD_CACERT": house.File}, "a token is needed"},
+		"without token":  {map[string]string{"GANGD_CACERT": house.File}, "GANGD_TOKEN"},
 		"another token":  {map[string]string{"GANGD_TOKEN": other, "GANGD_CACERT": house.File}, "not valid"},
 		"a shared token": {map[string]string{"GANGD_TOKEN_FILE": "testdata/agent.hcl"}, "chmod 600"},
 	} {

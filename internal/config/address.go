@@ -22,7 +22,7 @@ const maxLevels = 8
 var wordRule = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,39}$`)
 
 func wordProblem(s string) string {
-	return fmt.Sprintf("%q is no name: use a letter of a-z, and then up to 39 of a-z, 0-9, '_' and '-'.", s)
+	return fmt.Sprintf("Invalid name %q: use a letter a-z followed by up to 39 of a-z, 0-9, '_' and '-'.", s)
 }
 
 // checked takes a string of which check finds nothing wrong.
@@ -44,7 +44,7 @@ func checked(into *string, check func(string) error) func(cty.Value) error {
 func label(into *string) func(cty.Value) error {
 	return checked(into, func(s string) error {
 		if !gang.IsLabel(s) {
-			return fmt.Errorf("is %q, and must have up to %d letters, digits, '.', '_', '-' and '/'", s, gang.MaxLabelLen)
+			return fmt.Errorf("is %q, but must have up to %d letters, digits, '.', '_', '-' and '/'", s, gang.MaxLabelLen)
 		}
 		return nil
 	})
@@ -68,7 +68,7 @@ func hostPort(into *string) func(cty.Value) error {
 			_, err = strconv.ParseUint(port, 10, 16)
 		}
 		if err != nil || strings.ContainsAny(host, "/ ") {
-			return fmt.Errorf(`is %q, and must be HOST:PORT, such as "127.0.0.1:4750"`, s)
+			return fmt.Errorf(`is %q, but must be HOST:PORT, such as "127.0.0.1:4750"`, s)
 		}
 		return nil
 	})
@@ -98,7 +98,7 @@ func server(into *string) func(cty.Value) error {
 		}
 		u, err := url.Parse(full)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return fmt.Errorf(`is %q, and must be a URL, such as "http://127.0.0.1:8500"`, s)
+			return fmt.Errorf(`is %q, but must be a URL, such as "http://127.0.0.1:8500"`, s)
 		}
 		*into = strings.TrimSuffix(full, "/")
 		return nil
@@ -109,7 +109,7 @@ func blobURL(into *string) func(cty.Value) error {
 	return checked(into, func(s string) error {
 		u, err := url.Parse(s)
 		if err != nil || u.Scheme == "" {
-			return fmt.Errorf(`is %q, and must be a URL, such as "file:///var/lib/gangd/blobs" or "s3://BUCKET?region=REGION"`, s)
+			return fmt.Errorf(`is %q, but must be a URL, such as "file:///var/lib/gangd/blobs" or "s3://BUCKET?region=REGION"`, s)
 		}
 		return nil
 	})
@@ -125,7 +125,7 @@ func keyPrefix(into *string) func(cty.Value) error {
 		}
 		trimmed := strings.Trim(s, "/")
 		if trimmed == "" || strings.Contains(trimmed, "//") {
-			return fmt.Errorf(`is %q, and must be a path in Consul's keys, such as "gangd"`, s)
+			return fmt.Errorf(`is %q, but must be a Consul KV path, such as "gangd"`, s)
 		}
 		*into = trimmed
 		return nil
@@ -139,16 +139,16 @@ func levels(into *[]string) func(cty.Value) error {
 			return err
 		}
 		if len(list) == 0 || len(list) > maxLevels {
-			return fmt.Errorf("has %d entries, and must have 1 to %d", len(list), maxLevels)
+			return fmt.Errorf("has %d entries, but must have 1 to %d", len(list), maxLevels)
 		}
 		for i, level := range list {
 			switch {
 			case !wordRule.MatchString(level):
 				return errors.New("holds " + strings.TrimSuffix(wordProblem(level), "."))
 			case level == "node":
-				return errors.New(`holds "node", which is always the level below the last one`)
+				return errors.New(`must not contain "node", which is the implicit lowest level`)
 			case slices.Contains(list[:i], level):
-				return fmt.Errorf("holds %q twice", level)
+				return fmt.Errorf("contains %q twice", level)
 			}
 		}
 		*into = list
@@ -170,7 +170,7 @@ func durationBetween(into *time.Duration, low, high time.Duration) func(cty.Valu
 			return err
 		}
 		if d < low || d > high {
-			return fmt.Errorf("is %s, and must be between %s and %s", d, low, high)
+			return fmt.Errorf("is %s, but must be between %s and %s", d, low, high)
 		}
 		*into = d
 		return nil

@@ -168,7 +168,7 @@ func LoadAgent(paths ...string) (*Agent, error) {
 // expand replaces directories by the *.hcl files in them.
 func expand(paths []string) ([]string, error) {
 	if len(paths) == 0 {
-		return nil, unreadableFile("No configuration", "name a file or a directory with *.hcl files")
+		return nil, unreadableFile("No configuration", "specify a file, or a directory of *.hcl files")
 	}
 	var files []string
 	for _, path := range paths {
@@ -185,7 +185,7 @@ func expand(paths []string) ([]string, error) {
 			return nil, unreadableFile("Cannot read the configuration", "%s: %v", path, err)
 		}
 		if len(found) == 0 {
-			return nil, unreadableFile("Cannot read the configuration", "the directory %s holds no *.hcl file", path)
+			return nil, unreadableFile("Cannot read the configuration", "no *.hcl files in directory %s", path)
 		}
 		files = append(files, found...)
 	}
@@ -233,7 +233,7 @@ func (r *agentReader) file(body hcl.Body) {
 			{kind: "http", read: r.listener(&a.HTTP.Address, &a.HTTP.Advertise,
 				"Other agents cannot forward to %s: set advertise to the address at which they reach this agent.")},
 			{kind: "link", read: r.listener(&a.Link.Address, &a.Link.Advertise,
-				"Nodes cannot be told to connect to %s: set advertise to the address at which they reach this agent.")},
+				"Nodes cannot connect to %s: set advertise to the address at which they reach this agent.")},
 			one("consul",
 				attribute{name: "address", set: server(&a.Consul.Address)},
 				attribute{name: "token", set: optional(text(&a.Consul.Token))},
@@ -296,11 +296,11 @@ func (r *agentReader) finish(body hcl.Body) {
 	a := r.agent
 	if a.Blob.URL == "" && !r.diags.HasErrors() {
 		r.diags = append(r.diags, fault("blob", body.MissingItemRange(), "Missing blob block",
-			`Say where artifacts go: blob { url = "file:///var/lib/gangd/blobs" }, or "s3://BUCKET?region=REGION".`))
+			`Configure artifact storage: blob { url = "file:///var/lib/gangd/blobs" }, or "s3://BUCKET?region=REGION".`))
 	}
 	if !a.Auth.NodeTokens && a.TLS.NodeCAFile == "" && !r.diags.HasErrors() {
-		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Nobody could tell nodes from others",
-			"With auth.node_tokens = false nodes need certificates: set tls.node_ca_file to the CA that vouches for them."))
+		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Missing node authentication",
+			"With auth.node_tokens = false, nodes need client certificates: set tls.node_ca_file to the CA that signs them."))
 	}
 	if a.HTTP.Advertise == "" {
 		a.HTTP.Advertise = a.HTTP.Address

@@ -133,7 +133,7 @@ func (r *bodyReader) blocks(n nested, found hcl.Blocks) {
 	for i, block := range found {
 		if i > 0 && n.label == "" && !n.many {
 			r.diags = append(r.diags, fault(n.kind, block.DefRange, "Duplicate "+n.kind+" block",
-				fmt.Sprintf("There may be one; the first is at %s:%d.", found[0].DefRange.Filename, found[0].DefRange.Start.Line)))
+				fmt.Sprintf("Only one is allowed; the first is at %s:%d.", found[0].DefRange.Filename, found[0].DefRange.Start.Line)))
 			continue
 		}
 		n.read(block)

@@ -43,7 +43,7 @@ func readGangs(filename string, src []byte) (*gangReader, error) {
 	}})
 	if len(r.specs) == 0 && !r.diags.HasErrors() {
 		at := hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
-		r.diags = append(r.diags, fault("", at, "No gang", `The file must hold at least one block gang "NAME" { ... }.`))
+		r.diags = append(r.diags, fault("", at, "No gang", `The file must contain at least one gang "NAME" { ... } block.`))
 	}
 	return r, nil
 }
@@ -89,7 +89,7 @@ func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range,
 		refused("count", ofScenarios),
 		refused("at", ofScenarios),
 		refused("every", ofScenarios),
-		refused("duration", "belongs to scenarios: a submitted gang gives its estimate"),
+		refused("duration", "is only valid in scenarios: use estimate for a submitted gang"),
 	), r.refusedBlock("exit", ofScenarios))
 	spec.Reuse, spec.Overrides = gang.Reuse(reuse), overrides.result()
 	if _, ok := found.at["name"]; !ok {
@@ -99,7 +99,7 @@ func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range,
 	r.gangs = append(r.gangs, located{spec.Name, whole, found.at, overrides.sources})
 }
 
-const ofScenarios = "belongs to scenarios, and says nothing of a gang that is submitted"
+const ofScenarios = "is only valid in scenarios"
 
 // demand reads what a gang asks of a cluster, which is the same for those that
 // are submitted and those of scenarios, and what else the body may have.

@@ -60,7 +60,7 @@ type span struct{ from, to int }
 // objects returns where the document's gangs lie.
 func (d document) objects() ([]span, *hcl.Diagnostic) {
 	if len(d.src) > MaxFileBytes {
-		return nil, fault("", d.at(0, 1), "Too large", fmt.Sprintf("It has %d bytes, and at most %d are read.", len(d.src), MaxFileBytes))
+		return nil, fault("", d.at(0, 1), "Too large", fmt.Sprintf("The input has %d bytes; the limit is %d.", len(d.src), MaxFileBytes))
 	}
 	var whole json.RawMessage
 	dec := json.NewDecoder(bytes.NewReader(d.src))
@@ -69,7 +69,7 @@ func (d document) objects() ([]span, *hcl.Diagnostic) {
 	}
 	end := int(dec.InputOffset())
 	if _, err := dec.Token(); err != io.EOF {
-		return nil, fault("", d.at(end, end+1), "Invalid JSON", "Something follows after the end of the value.")
+		return nil, fault("", d.at(end, end+1), "Invalid JSON", "Unexpected data after the JSON value.")
 	}
 	outer := span{end - len(whole), end}
 	if whole[0] != '[' {
@@ -95,11 +95,11 @@ func (d document) elements(array span) []span {
 
 func (d document) onlyObjects(spans []span) ([]span, *hcl.Diagnostic) {
 	if len(spans) == 0 {
-		return nil, fault("", d.at(0, 1), "No gang", "The array must hold at least one object.")
+		return nil, fault("", d.at(0, 1), "No gang", "The array must contain at least one object.")
 	}
 	for _, s := range spans {
 		if d.src[s.from] != '{' {
-			return nil, fault("", d.at(s.from, s.to), "Not a gang", "A gang is a JSON object; several are an array of objects.")
+			return nil, fault("", d.at(s.from, s.to), "Not a gang", "Expected a JSON object, or an array of objects.")
 		}
 	}
 	return spans, nil
@@ -111,7 +111,7 @@ func (d document) syntax(err error) *hcl.Diagnostic {
 	if errors.As(err, &syntax) && syntax.Offset > 0 {
 		at = int(syntax.Offset) - 1
 	}
-	return fault("", d.at(at, at+1), "Invalid JSON", fmt.Sprintf("It cannot be read: %v.", err))
+	return fault("", d.at(at, at+1), "Invalid JSON", fmt.Sprintf("Parsing failed: %v.", err))
 }
 
 func (d document) at(from, to int) hcl.Range {

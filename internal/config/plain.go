@@ -25,7 +25,7 @@ func parse(filename string, src []byte) (*hcl.File, hcl.Diagnostics) {
 	start := hcl.InitialPos
 	if len(src) > MaxFileBytes {
 		return file, hcl.Diagnostics{fault("", hcl.Range{Filename: filename, Start: start, End: start}, "File too large",
-			fmt.Sprintf("It has %d bytes, and at most %d are read.", len(src), MaxFileBytes))}
+			fmt.Sprintf("The input has %d bytes; the limit is %d.", len(src), MaxFileBytes))}
 	}
 	if d := boundNesting(filename, src); d != nil {
 		return file, hcl.Diagnostics{d}
@@ -109,13 +109,13 @@ func boundNesting(filename string, src []byte) *hcl.Diagnostic {
 			operators++
 		}
 		if depth > maxNesting {
-			return fault("", t.Range, "Nested too deeply", fmt.Sprintf("Blocks and values may lie %d deep in one another.", maxNesting))
+			return fault("", t.Range, "Nested too deeply", fmt.Sprintf("Blocks and values can be nested at most %d levels deep.", maxNesting))
 		}
 		if operators-began > maxOperatorsTogether {
-			return fault("", t.Range, "Too many brackets and operators", fmt.Sprintf("One value may have %d in a row.", maxOperatorsTogether))
+			return fault("", t.Range, "Too many brackets and operators", fmt.Sprintf("The limit is %d consecutive ones per value.", maxOperatorsTogether))
 		}
 		if operators > maxOperators {
-			return fault("", t.Range, "Too many brackets and operators", fmt.Sprintf("A file may have %d.", maxOperators))
+			return fault("", t.Range, "Too many brackets and operators", fmt.Sprintf("The limit is %d per file.", maxOperators))
 		}
 	}
 	return nil
@@ -124,25 +124,25 @@ func boundNesting(filename string, src []byte) *hcl.Diagnostic {
 // plainValue refuses every expression that would have to be computed.
 func plainValue(node hclsyntax.Node) hcl.Diagnostics {
 	refuse := func(detail string) hcl.Diagnostics {
-		return hcl.Diagnostics{fault("", node.Range(), "Not a plain value", detail)}
+		return hcl.Diagnostics{fault("", node.Range(), "Literal value required", detail)}
 	}
 	switch n := node.(type) {
 	case *hclsyntax.ScopeTraversalExpr:
-		return refuse(fmt.Sprintf("Write %q if text is meant: there are no variables here.", n.Traversal.RootName()))
+		return refuse(fmt.Sprintf("Variables are not supported; for a string, write %q.", n.Traversal.RootName()))
 	case *hclsyntax.LiteralValueExpr:
 		if n.Val.Type().FriendlyName() == "number" && n.Val.AsBigFloat().MantExp(nil) > 1024 {
 			return refuse("The number is too large.")
 		}
 	case *hclsyntax.UnaryOpExpr:
 		if n.Op != hclsyntax.OpNegate {
-			return refuse("Write the value itself: operators are not computed here.")
+			return refuse("Operators are not supported; use a literal value.")
 		}
 	case *hclsyntax.TemplateWrapExpr:
-		return refuse("Nothing is put into text here: write $${ for the characters ${.")
+		return refuse("Interpolation is not supported; escape ${ as $${.")
 	case *hclsyntax.TemplateExpr:
 		for _, part := range n.Parts {
 			if _, ok := part.(*hclsyntax.LiteralValueExpr); !ok {
-				return refuse("Nothing is put into text here: write $${ for the characters ${, and %%{ for %{.")
+				return refuse("Interpolation is not supported; escape ${ as $${ and %{ as %%{.")
 			}
 		}
 	case *hclsyntax.ObjectConsExpr:
@@ -150,7 +150,7 @@ func plainValue(node hclsyntax.Node) hcl.Diagnostics {
 	case *hclsyntax.Attribute, hclsyntax.Attributes, *hclsyntax.Block, hclsyntax.Blocks, *hclsyntax.Body,
 		hclsyntax.ChildScope, *hclsyntax.TupleConsExpr, *hclsyntax.ObjectConsKeyExpr:
 	default:
-		return refuse("Write the value itself: nothing is computed here.")
+		return refuse("Expressions are not supported; use a literal value.")
 	}
 	return nil
 }
@@ -165,10 +165,10 @@ func plainKeys(n *hclsyntax.ObjectConsExpr) hcl.Diagnostics {
 			value, _ := quoted.Value(nil)
 			name = value.AsString()
 		} else if name == "" {
-			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), "Not a plain value", "A key must be a word, or a string in quotes.")}
+			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), "Literal value required", "A key must be an identifier or a quoted string.")}
 		}
 		if seen[name] {
-			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), "Duplicate key", fmt.Sprintf("%q is set already in this object.", name))}
+			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), "Duplicate key", fmt.Sprintf("%q is already set in this object.", name))}
 		}
 		seen[name] = true
 	}

@@ -167,12 +167,12 @@ func (r *rulesReader) fault(field string, at hcl.Range, format string, args ...a
 // where the name cannot be given.
 func (r *rulesReader) claim(kind, name string, at hcl.Range) bool {
 	if !gang.IsLabel(name) {
-		r.fault(kind, at, "%q is no name: use up to %d letters, digits, '.', '_', '-' and '/'.", name, gang.MaxLabelLen)
+		r.fault(kind, at, "Invalid name %q: use up to %d letters, digits, '.', '_', '-' and '/'.", name, gang.MaxLabelLen)
 		return false
 	}
 	if first, taken := r.named[kind][name]; taken {
 		r.in.diags = append(r.in.diags, fault(kind, at, "Duplicate "+kind,
-			fmt.Sprintf("%q is a %s at %s:%d already.", name, kind, first.Filename, first.Start.Line)))
+			fmt.Sprintf("%q is already declared as a %s at %s:%d.", name, kind, first.Filename, first.Start.Line)))
 		return false
 	}
 	if r.named[kind] == nil {
@@ -195,7 +195,7 @@ func (r *rulesReader) referTier(field, name string, at hcl.Range) {
 			for _, t := range r.rules.Tiers {
 				names = append(names, t.Name)
 			}
-			r.fault(field, at, "There is no tier %q: there are %s.", name, strings.Join(names, ", "))
+			r.fault(field, at, "Unknown tier %q; available: %s.", name, strings.Join(names, ", "))
 		}
 	})
 }

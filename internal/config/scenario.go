@@ -142,7 +142,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 		})...)
 	if !clustered && !r.diags.HasErrors() {
 		r.diags = append(r.diags, fault("cluster", body.MissingItemRange(), "Missing cluster block",
-			`A scenario plays on a cluster: cluster { node "n" { count = 2 } }.`))
+			`A scenario requires a cluster, such as cluster { node "n" { count = 2 } }.`))
 	}
 	r.checkLater()
 }
@@ -168,15 +168,15 @@ func (r *scenarioReader) refer(kind, name string, at hcl.Range) {
 		}
 		hint := "."
 		if _, counted := r.named[kind][numbered(name, 0)]; counted {
-			hint = fmt.Sprintf(": with count it is %q, and so on.", numbered(name, 0))
+			hint = fmt.Sprintf(": with count, names are numbered, such as %q.", numbered(name, 0))
 		}
-		r.fault(kind, at, "There is no %s %q%s", kind, name, hint)
+		r.fault(kind, at, "Unknown %s %q%s", kind, name, hint)
 	})
 }
 
 // checkLevel notes a level that the cluster does not have.
 func (r *scenarioReader) checkLevel(field, name string, at hcl.Range) {
 	if !r.levelless && !slices.Contains(r.scenario.Rules.Levels, name) {
-		r.fault(field, at, "There is no level %q: the cluster has %s, widest first.", name, strings.Join(r.scenario.Rules.Levels, ", "))
+		r.fault(field, at, "Unknown level %q: the cluster has %s, widest first.", name, strings.Join(r.scenario.Rules.Levels, ", "))
 	}
 }

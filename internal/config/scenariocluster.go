@@ -79,17 +79,17 @@ func (r *scenarioReader) checkNode(n nodeBlock, found places) {
 	for _, level := range slices.Sorted(maps.Keys(n.fanout)) {
 		r.checkLevel("fanout", level, found.at["fanout"])
 		if _, both := n.at[level]; both {
-			r.fault("fanout", found.at["fanout"], "The level %q has its domain by at already.", level)
+			r.fault("fanout", found.at["fanout"], "The domain of level %q is already set by the at attribute.", level)
 		}
 	}
 	var seen cluster.Mask
 	for _, gpu := range slices.Concat(n.islands...) {
 		switch {
 		case gpu >= n.gpus:
-			r.fault("nvlink", found.at["nvlink"], "There is no GPU %d: the node has %d, from 0.", gpu, n.gpus)
+			r.fault("nvlink", found.at["nvlink"], "GPU %d is out of range: the node has %d, numbered from 0.", gpu, n.gpus)
 			return
 		case seen.Has(1 << gpu):
-			r.fault("nvlink", found.at["nvlink"], "GPU %d is there twice.", gpu)
+			r.fault("nvlink", found.at["nvlink"], "GPU %d is listed twice.", gpu)
 			return
 		}
 		seen |= 1 << gpu
@@ -155,7 +155,7 @@ func islands(into *[][]int) func(cty.Value) error {
 			for _, one := range element.AsValueSlice() {
 				var gpu int
 				if err := numberBetween(&gpu, 0, cluster.MaxGPUsPerNode-1)(one); err != nil {
-					return fmt.Errorf("holds a GPU that %w", err)
+					return fmt.Errorf("contains a GPU that %w", err)
 				}
 				island = append(island, gpu)
 			}

@@ -69,7 +69,7 @@ func (r *scenarioReader) checkNeeds(kind EventKind, found places, whole hcl.Rang
 				r.diags = append(r.diags, fault(name, whole, "Missing "+name,
 					fmt.Sprintf("An event of kind %q needs %s.", kind, strings.Join(k.needs, " and "))))
 			case !needed && given:
-				r.fault(name, at, "%s says nothing of an event of kind %q.", name, kind)
+				r.fault(name, at, "%s does not apply to an event of kind %q.", name, kind)
 			}
 		}
 	}
@@ -78,7 +78,7 @@ func (r *scenarioReader) checkNeeds(kind EventKind, found places, whole hcl.Rang
 func (r *scenarioReader) checkGPU(e ScenarioEvent, at hcl.Range) {
 	for _, n := range r.scenario.Nodes {
 		if n.ID == e.Node && e.GPU >= len(n.GPUs) {
-			r.fault("gpu", at, "There is no GPU %d: node %s has %d, from 0.", e.GPU, n.ID, len(n.GPUs))
+			r.fault("gpu", at, "GPU %d is out of range: node %s has %d, numbered from 0.", e.GPU, n.ID, len(n.GPUs))
 		}
 	}
 }

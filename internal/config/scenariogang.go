@@ -97,7 +97,7 @@ func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits places) {
 	}
 	for _, size := range g.Spec.Elastic {
 		if g.Spec.GPUsPerNode == 0 && size.GPUs > perNode && size.GPUs%perNode != 0 {
-			r.fault("elastic", found.at["elastic"], "elastic: %d is no multiple of gpus_per_node, which is %d where it is not given.", size.GPUs, perNode)
+			r.fault("elastic", found.at["elastic"], "elastic: %d is not a multiple of gpus_per_node, which defaults to %d.", size.GPUs, perNode)
 		}
 	}
 	members := g.Spec.GPUs / perNode
@@ -105,6 +105,6 @@ func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits places) {
 		r.fault("segment", found.at["segment"], "segment: %d nodes do not divide the %d members.", s, members)
 	}
 	if at, given := exits.at["member"]; given && members > 0 && g.Exit.Member >= members {
-		r.fault("member", at, "There is no member %d: the gang has %d, from 0.", g.Exit.Member, members)
+		r.fault("member", at, "Member %d is out of range: the gang has %d, numbered from 0.", g.Exit.Member, members)
 	}
 }

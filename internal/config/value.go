@@ -52,7 +52,7 @@ func number(into *int) func(cty.Value) error {
 			return errors.New("must be a whole number")
 		}
 		if accuracy != big.Exact || n != int64(int32(n)) {
-			return errors.New("is a larger number than any that would do")
+			return errors.New("is too large")
 		}
 		*into = int(n)
 		return nil
@@ -66,7 +66,7 @@ func numberBetween(into *int, low, high int) func(cty.Value) error {
 			return err
 		}
 		if n < low || n > high {
-			return fmt.Errorf("is %d, and must be between %d and %d", n, low, high)
+			return fmt.Errorf("is %d, but must be between %d and %d", n, low, high)
 		}
 		*into = n
 		return nil
@@ -84,7 +84,7 @@ func fraction(into *float64, low, high float64) func(cty.Value) error {
 		}
 		f, _ := v.AsBigFloat().Float64()
 		if !(f >= low && f <= high) {
-			return fmt.Errorf("is %g, and must be between %g and %g", f, low, high)
+			return fmt.Errorf("is %g, but must be between %g and %g", f, low, high)
 		}
 		*into = f
 		return nil
@@ -109,13 +109,13 @@ func duration(into *time.Duration) func(cty.Value) error {
 		}
 		d, err := time.ParseDuration(s)
 		if err != nil {
-			return fmt.Errorf(`is %q, which is no duration: write it as "90s" or "1h30m"`, s)
+			return fmt.Errorf(`is %q, but must be a duration, such as "90s" or "1h30m"`, s)
 		}
 		if d < 0 {
-			return fmt.Errorf("is %q, and must not be negative", s)
+			return fmt.Errorf("is %q, but must not be negative", s)
 		}
 		if d > maxDuration {
-			return fmt.Errorf("is %q, and must be at most 10 years, 87600h", s)
+			return fmt.Errorf("is %q, but must be at most 10 years, 87600h", s)
 		}
 		*into = d
 		return nil
@@ -142,7 +142,7 @@ func size(intoMiB *int) func(cty.Value) error {
 		}
 		m := sizeRule.FindStringSubmatch(s)
 		if m == nil {
-			return fmt.Errorf(`is %q, which is no size: write it as "60GiB" or "80GB"`, s)
+			return fmt.Errorf(`is %q, but must be a size, such as "60GiB" or "80GB"`, s)
 		}
 		n, err := strconv.ParseFloat(m[1], 64)
 		if err != nil {
@@ -150,7 +150,7 @@ func size(intoMiB *int) func(cty.Value) error {
 		}
 		mib := n * sizeUnits[m[2]] / (1 << 20)
 		if mib > maxSizeMiB {
-			return fmt.Errorf("is %q, and must be at most 1TiB", s)
+			return fmt.Errorf("is %q, but must be at most 1TiB", s)
 		}
 		*intoMiB = int(mib)
 		return nil
@@ -167,7 +167,7 @@ func entries(example string, each func(key string, value cty.Value) error) func(
 		for it := v.ElementIterator(); it.Next(); {
 			key, value := it.Element()
 			if err := each(key.AsString(), value); err != nil {
-				return fmt.Errorf("holds %q, which %w", key.AsString(), err)
+				return fmt.Errorf("contains %q, which %w", key.AsString(), err)
 			}
 		}
 		return nil
@@ -182,7 +182,7 @@ func sizes(into *[]gang.Size) func(cty.Value) error {
 		var list []gang.Size
 		err := entries(`{ "8" = "110s", "16" = "60s" }`, func(key string, value cty.Value) error {
 			if !countRule.MatchString(key) {
-				return errors.New("is no number of GPUs")
+				return errors.New("is not a valid GPU count")
 			}
 			gpus, err := strconv.Atoi(key)
 			if err != nil {
@@ -192,7 +192,7 @@ func sizes(into *[]gang.Size) func(cty.Value) error {
 			return duration(&list[len(list)-1].Run)(value)
 		})(v)
 		if err == nil && len(list) == 0 {
-			err = errors.New(`must hold sizes, such as { "8" = "110s", "16" = "60s" }`)
+			err = errors.New(`must map GPU counts to run times, such as { "8" = "110s", "16" = "60s" }`)
 		}
 		if err != nil {
 			return err
@@ -233,7 +233,7 @@ func oneOf(into *string, choices ...string) func(cty.Value) error {
 				return nil
 			}
 		}
-		return fmt.Errorf(`is %q, and must be one of "%s"`, s, strings.Join(choices, `", "`))
+		return fmt.Errorf(`is %q, but must be one of "%s"`, s, strings.Join(choices, `", "`))
 	}
 }
 
@@ -271,7 +271,7 @@ func writeJSON(b *bytes.Buffer, v cty.Value, depth int) error {
 	case t.IsObjectType():
 		return writeObject(b, v, depth)
 	default:
-		return fmt.Errorf("holds a %s, which JSON does not have", t.FriendlyName())
+		return fmt.Errorf("contains a %s, which cannot be encoded as JSON", t.FriendlyName())
 	}
 	return nil
 }
@@ -289,7 +289,7 @@ func writeString(b *bytes.Buffer, s string) error {
 
 func writeNumber(b *bytes.Buffer, f *big.Float) error {
 	if f.IsInf() || f.MantExp(nil) > 1024 {
-		return errors.New("holds a number too large for JSON's readers")
+		return errors.New("contains a number too large for JSON")
 	}
 	if f.IsInt() {
 		n, _ := f.Int(nil)

@@ -73,7 +73,7 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 
 func (r *agentReader) checkRequired(level string, at hcl.Range) {
 	if levels := r.agent.Topology.Levels; !slices.Contains(levels, level) {
-		r.fault("require", at, "There is no level %q: the topology has %s, widest first.", level, strings.Join(levels, ", "))
+		r.fault("require", at, "Unknown level %q: the topology has %s, widest first.", level, strings.Join(levels, ", "))
 	}
 }
 
@@ -83,14 +83,14 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 	var took []gang.Size
 	var err error
 	if one.Size, err = video.ParseSize(b.Labels[0]); err != nil {
-		r.fault("measured", b.LabelRanges[0], `%q is no size: write width and height in pixels, such as "1280x720".`, b.Labels[0])
+		r.fault("measured", b.LabelRanges[0], `Invalid size %q: use width and height in pixels, such as "1280x720".`, b.Labels[0])
 	}
 	r.read(b.Body, []attribute{
 		{name: "seconds", required: true, set: fraction(&one.Seconds, 0.1, maxVideoSeconds)},
 		{name: "took", required: true, set: sizes(&took)},
 	})
 	if slices.ContainsFunc(m.Measured, func(o video.Measured) bool { return o.Size == one.Size && o.Seconds == one.Seconds }) {
-		r.fault("measured", b.DefRange, "Videos of %s with %g s are there already: put all numbers of GPUs into one block.", one.Size, one.Seconds)
+		r.fault("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", one.Size, one.Seconds)
 		return
 	}
 	one.Took = make(map[int]time.Duration)
@@ -113,7 +113,7 @@ func (r *agentReader) videoTier(m *video.Model, b *hcl.Block) {
 		{name: "deadline", set: durationBetween(&t.Deadline, time.Second, maxDeadline)},
 	})
 	if t.Deadline > 0 && t.Deadline < t.Within {
-		r.fault("deadline", found.at["deadline"], "Videos that take as long as within allows, %s, would expire before they are done.", t.Within)
+		r.fault("deadline", found.at["deadline"], "Videos could expire before they finish, because within allows %s.", t.Within)
 	}
 	m.Tiers = append(m.Tiers, t)
 }
@@ -128,10 +128,10 @@ func listOf[T comparable](into *[]T, example string, element func(*T) func(cty.V
 		for _, value := range v.AsValueSlice() {
 			var one T
 			if err := element(&one)(value); err != nil {
-				return fmt.Errorf("holds an entry that %w", err)
+				return fmt.Errorf("contains an entry that %w", err)
 			}
 			if slices.Contains(list, one) {
-				return fmt.Errorf("holds %v twice", one)
+				return fmt.Errorf("contains %v twice", one)
 			}
 			list = append(list, one)
 		}
@@ -148,7 +148,7 @@ func pictureSize(into *video.Size) func(cty.Value) error {
 		}
 		parsed, err := video.ParseSize(s)
 		if err != nil {
-			return fmt.Errorf(`is %q, and must be width and height in pixels, such as "1280x720"`, s)
+			return fmt.Errorf(`is %q, but must be width and height in pixels, such as "1280x720"`, s)
 		}
 		*into = parsed
 		return nil
@@ -167,11 +167,11 @@ func runnerParams(into *map[string]json.RawMessage) func(cty.Value) error {
 		}
 		var params map[string]json.RawMessage
 		if err := json.Unmarshal(raw, &params); err != nil {
-			return errors.New("must be an object that JSON can have")
+			return errors.New("must be an object that can be encoded as JSON")
 		}
 		for _, own := range ownParams {
 			if _, given := params[own]; given {
-				return fmt.Errorf("holds %q, which gangd sets itself for each video", own)
+				return fmt.Errorf("contains %q, which is reserved: gangd sets it for each video", own)
 			}
 		}
 		*into = params

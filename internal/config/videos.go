@@ -120,11 +120,11 @@ func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 // thing is checked after the other, so that each finding has its place.
 func (r *agentReader) checkCatalog(c *video.Catalog, found places, whole hcl.Range) {
 	if len(c.Models) == 0 {
-		r.fault("model", whole, `There is no model: declare at least one, as model "wan-2.2" { ... }.`)
+		r.fault("model", whole, `At least one model is required, such as model "wan-2.2" { ... }.`)
 		return
 	}
 	if len(c.Models) > maxVideoModels {
-		r.fault("model", whole, "There are %d models, and may be %d.", len(c.Models), maxVideoModels)
+		r.fault("model", whole, "%d models exceed the limit of %d.", len(c.Models), maxVideoModels)
 		return
 	}
 	if c.Default == "" {
@@ -151,7 +151,7 @@ func (r *agentReader) findings(field string, at hcl.Range, err error) {
 func (r *agentReader) videosOf(tenant string) nested {
 	return nested{kind: "videos", read: func(b *hcl.Block) {
 		if r.agent.Videos == nil {
-			r.fault("videos", b.DefRange, "There are no videos: the configuration has no block videos { } of its own.")
+			r.fault("videos", b.DefRange, "The video service is disabled: add a top-level videos { } block.")
 			return
 		}
 		limits := r.agent.Videos.Limits[""]
@@ -180,7 +180,7 @@ func aliases(into *map[string]string) func(cty.Value) error {
 		out := make(map[string]string)
 		err := entries(`{ wan = "wan-2.2.1" }`, func(alias string, v cty.Value) error {
 			if !gang.IsLabel(alias) {
-				return errors.New("is no name: use letters, digits, '.', '_', '-' and '/'")
+				return errors.New("is not a valid name: use letters, digits, '.', '_', '-' and '/'")
 			}
 			var model string
 			err := nameOf(&model)(v)
@@ -188,7 +188,7 @@ func aliases(into *map[string]string) func(cty.Value) error {
 			return err
 		})(v)
 		if err == nil && len(out) > maxAliases {
-			err = fmt.Errorf("has %d entries, and may have %d", len(out), maxAliases)
+			err = fmt.Errorf("has %d entries; the limit is %d", len(out), maxAliases)
 		}
 		*into = out
 		return err
@@ -200,7 +200,7 @@ var currencyRule = regexp.MustCompile(`^[A-Z]{3}$`)
 func currency(into *string) func(cty.Value) error {
 	return checked(into, func(s string) error {
 		if !currencyRule.MatchString(s) {
-			return fmt.Errorf(`is %q, and must be a code of three letters, such as "USD"`, s)
+			return fmt.Errorf(`is %q, but must be a three-letter currency code, such as "USD"`, s)
 		}
 		return nil
 	})
@@ -225,7 +225,7 @@ func money(into *video.Money) func(cty.Value) error {
 		}
 		amount, err := video.ParseMoney(s)
 		if err != nil {
-			return fmt.Errorf(`is %q, and must be an amount up to %s with at most 6 decimals, such as "0.0012"`, s, video.MaxMoney)
+			return fmt.Errorf(`is %q, but must be an amount up to %s with at most 6 decimals, such as "0.0012"`, s, video.MaxMoney)
 		}
 		*into = amount
 		return nil

@@ -60,9 +60,9 @@ func DecodeAccount(key string, value []byte) (*Account, error) {
 func (a *Account) damage(key string) error {
 	switch {
 	case AccountKey(a.Tenant) != key:
-		return fmt.Errorf("it is of tenant %q", a.Tenant)
+		return fmt.Errorf("record belongs to tenant %q", a.Tenant)
 	case a.Past < 0 || math.IsNaN(a.Past) || a.GPUMillis < 0:
-		return errors.New("nobody uses less than nothing")
+		return errors.New("usage must not be negative")
 	}
 	return nil
 }

@@ -40,10 +40,10 @@ func DecodeQuarantine(key string, value []byte) (*Quarantine, error) {
 
 func (q *Quarantine) damage(key string) error {
 	if QuarantineKey(q.UUID) != key {
-		return fmt.Errorf("it is of GPU %q", q.UUID)
+		return fmt.Errorf("record belongs to GPU %q", q.UUID)
 	}
 	return nil
 }
 
 // ErrNoQuarantine is wrapped where a GPU that was asked for is in none.
-var ErrNoQuarantine = errors.New("no such GPU is in quarantine")
+var ErrNoQuarantine = errors.New("GPU is not quarantined")

@@ -22,7 +22,7 @@ const LinkService = "gangd-link"
 
 // ErrLaterSchema is wrapped where a record is of a later schema than this gangd
 // knows. It is whole, and a later gangd needs it.
-var ErrLaterSchema = errors.New("a later gangd wrote it: run that one")
+var ErrLaterSchema = errors.New("written by a newer gangd: upgrade this agent")
 
 // ID names a gang: its user's name for it, a dash, and eight characters that no other
 // gang has, e.g. "sea-k3v9qd2m".
@@ -254,7 +254,7 @@ func Unique(seq uint64) (out [5]byte) {
 func ParseID(text string) (ID, error) {
 	dash := len(text) - UniqueLen - 1
 	if dash < 1 || text[dash] != '-' || !validName(text[:dash]) || !uniqueRule.MatchString(text[dash+1:]) {
-		return "", fmt.Errorf("%q is no gang's ID: one looks like sea-k3v9qd2m", text)
+		return "", fmt.Errorf("invalid gang ID %q: expected a form like sea-k3v9qd2m", text)
 	}
 	return ID(text), nil
 }
@@ -337,10 +337,10 @@ func checkVersion(key string, value []byte) error {
 		return fmt.Errorf("read record %s: %w", key, err)
 	}
 	if head.Version > SchemaVersion {
-		return fmt.Errorf("read record %s: its schema version is %d, this gangd knows %d: %w", key, head.Version, SchemaVersion, ErrLaterSchema)
+		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, SchemaVersion, ErrLaterSchema)
 	}
 	if head.Version < SchemaVersion {
-		return fmt.Errorf("read record %s: its schema version is %d, there was none before 1", key, head.Version)
+		return fmt.Errorf("read record %s: invalid schema version %d", key, head.Version)
 	}
 	return nil
 }
@@ -350,17 +350,17 @@ func checkVersion(key string, value []byte) error {
 func (r *Record) damage(key string) error {
 	switch {
 	case RecordKey(r.ID) != key:
-		return fmt.Errorf("it is of gang %q", r.ID)
+		return fmt.Errorf("record belongs to gang %q", r.ID)
 	case !transitions.has(r.State):
-		return fmt.Errorf("%q is no state of a gang", r.State)
+		return fmt.Errorf("invalid gang state %q", r.State)
 	case r.GPUs < 1 || r.GPUs > MaxGPUs:
-		return fmt.Errorf("a gang of %d GPUs cannot be", r.GPUs)
+		return fmt.Errorf("invalid gang size: %d GPUs", r.GPUs)
 	case r.PerNode < 0 || r.PerNode > MaxGPUs:
-		return fmt.Errorf("a member of %d GPUs cannot be", r.PerNode)
+		return fmt.Errorf("invalid member size: %d GPUs", r.PerNode)
 	case r.PerNode > 0 && r.GPUs > r.PerNode && r.GPUs%r.PerNode != 0:
-		return fmt.Errorf("%d GPUs cannot be in members of %d", r.GPUs, r.PerNode)
+		return fmt.Errorf("%d GPUs cannot be divided into members of %d", r.GPUs, r.PerNode)
 	case (r.State == Launching || r.State == Running) && len(r.Members) == 0:
-		return fmt.Errorf("it is %s, and has no members", r.State)
+		return fmt.Errorf("gang is %s but has no members", r.State)
 	}
 	for i, m := range r.Members {
 		if err := indexes(m.GPUs); err != nil {
@@ -373,18 +373,18 @@ func (r *Record) damage(key string) error {
 func (l *Lane) damage(key string) error {
 	switch {
 	case LaneKey(l.Node, l.ID) != key:
-		return fmt.Errorf("it is of lane %q of node %q", l.ID, l.Node)
+		return fmt.Errorf("record belongs to lane %q on node %q", l.ID, l.Node)
 	case !laneTransitions.has(l.State):
-		return fmt.Errorf("%q is no state of a lane", l.State)
+		return fmt.Errorf("invalid lane state %q", l.State)
 	case l.Member < 0 || l.Member >= MaxGPUs:
-		return fmt.Errorf("no gang has a member %d", l.Member)
+		return fmt.Errorf("invalid member index %d", l.Member)
 	}
 	return indexes(l.GPUs)
 }
 
 func (s *Spec) damage(string) error {
 	if s.GPUs < 1 || s.GPUs > MaxGPUs || s.Template == "" {
-		return fmt.Errorf("%d GPUs of template %q cannot be", s.GPUs, s.Template)
+		return fmt.Errorf("invalid lane: %d GPUs, template %q", s.GPUs, s.Template)
 	}
 	return s.Sound()
 }
@@ -394,11 +394,11 @@ const maxGPUIndex = 63
 
 func indexes(gpus []int) error {
 	if len(gpus) == 0 {
-		return errors.New("it has no GPUs")
+		return errors.New("no GPUs listed")
 	}
 	for _, i := range gpus {
 		if i < 0 || i > maxGPUIndex {
-			return fmt.Errorf("a GPU has the index %d", i)
+			return fmt.Errorf("invalid GPU index %d", i)
 		}
 	}
 	return nil

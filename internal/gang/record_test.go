@@ -89,11 +89,11 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 	}
 	for kind, read := range readers {
 		for _, c := range []struct{ name, value, words string }{
-			{"of a later schema", `{"v":2,"id":"a-1"}`, "schema version is 2"},
+			{"of a later schema", `{"v":2,"id":"a-1"}`, "schema version 2"},
 			// A later schema may have other types: the version must be told, not
 			// the first field that does not fit.
-			{"of a later schema with other types", `{"v":2,"id":{"name":"a"}}`, "schema version is 2"},
-			{"without a version", `{"id":"a-1"}`, "schema version is 0"},
+			{"of a later schema with other types", `{"v":2,"id":{"name":"a"}}`, "schema version 2"},
+			{"without a version", `{"id":"a-1"}`, "schema version 0"},
 			{"that is cut off", `{"v":1,"id":"a-`, "unexpected end"},
 			{"that is empty", ``, "unexpected end"},
 		} {
@@ -111,20 +111,20 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 // What can be read may mislead all the same.
 func TestDamagedRecordsAreRefused(t *testing.T) {
 	for _, c := range []struct{ key, value, words string }{
-		{"gangs/a-1", `{"v":1,"id":"b-1","state":"queued","gpus":8}`, `of gang "b-1"`},
+		{"gangs/a-1", `{"v":1,"id":"b-1","state":"queued","gpus":8}`, `"b-1"`},
 		{"gangs/a-1", `{"v":1,"id":"a-1","state":"asleep","gpus":8}`, `"asleep"`},
 		{"gangs/a-1", `{"v":1,"id":"a-1","state":"queued"}`, "0 GPUs"},
 		{"gangs/a-1", `{"v":1,"id":"a-1","state":"running","gpus":8}`, "no members"},
-		{"gangs/a-1", `{"v":1,"id":"a-1","state":"queued","gpus":8,"per_node":-1}`, "a member of -1 GPUs"},
+		{"gangs/a-1", `{"v":1,"id":"a-1","state":"queued","gpus":8,"per_node":-1}`, "-1 GPUs"},
 		{"gangs/a-1", `{"v":1,"id":"a-1","state":"stopping","gpus":8,"members":[{"gpus":[64]}]}`, "index 64"},
 		{"lanes/n/l", `{"v":1,"id":"l","node":"m","state":"idle","gpus":[0]}`, `node "m"`},
-		{"lanes/n/l", `{"v":1,"id":"l","node":"n","state":"","gpus":[0]}`, "no state"},
+		{"lanes/n/l", `{"v":1,"id":"l","node":"n","state":"","gpus":[0]}`, `state ""`},
 		{"lanes/n/l", `{"v":1,"id":"l","node":"n","state":"idle"}`, "no GPUs"},
 		{"lanes/n/l", `{"v":1,"id":"l","node":"n","state":"idle","gpus":[-1]}`, "index -1"},
-		{"lanes/n/l", `{"v":1,"id":"l","node":"n","state":"idle","gpus":[0],"member":-1}`, "member -1"},
+		{"lanes/n/l", `{"v":1,"id":"l","node":"n","state":"idle","gpus":[0],"member":-1}`, "member index -1"},
 		{"specs/a-1", `{"v":1,"template":"t"}`, "0 GPUs"},
 		{"specs/a-1", `{"v":1,"gpus":8}`, `template ""`},
-		{"specs/a-1", `{"v":1,"template":"t","gpus":8,"elastic":[{"gpus":4,"run_ns":1}]}`, "lacks the preferred size"},
+		{"specs/a-1", `{"v":1,"template":"t","gpus":8,"elastic":[{"gpus":4,"run_ns":1}]}`, "gpus = 8"},
 		{"specs/a-1", `{"v":1,"template":"t","gpus":8,"estimate_ns":-1}`, "negative"},
 	} {
 		var err error

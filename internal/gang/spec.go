@@ -223,10 +223,10 @@ func (f *faults) refuse(field, format string, args ...any) {
 func (s *Spec) Validate() error {
 	var f faults
 	if !validName(s.Name) {
-		f.bad("name", "%q is no name: use up to %d of a-z, 0-9 and '-', neither first nor last a '-'", s.Name, MaxNameLen)
+		f.bad("name", "%q is not a valid name: use up to %d of a-z, 0-9 and '-', with no leading or trailing '-'", s.Name, MaxNameLen)
 	}
 	if s.Template == "" {
-		f.bad("template", "is missing: name the parameterized Nomad job that says how a member runs")
+		f.bad("template", "is required: set it to the parameterized Nomad job that runs each member")
 	}
 	f.label("template", s.Template)
 	switch {
@@ -242,12 +242,12 @@ func (s *Spec) Validate() error {
 	switch s.Reuse {
 	case "", ReuseAny, ReuseTenant, ReuseNever:
 	default:
-		f.bad("reuse", "%q is none of \"any\", \"tenant\", \"never\"", s.Reuse)
+		f.bad("reuse", "%q must be one of \"any\", \"tenant\", \"never\"", s.Reuse)
 	}
 	if len(s.Params) > MaxParamsSize {
-		f.bad("params", "are %d bytes as JSON, at most %d are taken: put large input into the blob store", len(s.Params), MaxParamsSize)
+		f.bad("params", "%d bytes of JSON exceed the limit of %d: put large input in the blob store", len(s.Params), MaxParamsSize)
 	} else if len(s.Params) > 0 && !isObject(s.Params) {
-		f.bad("params", "are not a JSON object")
+		f.bad("params", "must be a JSON object")
 	}
 	f = append(f, s.Overrides.Validate())
 	if err := CheckInputs(s.Inputs); err != nil {
@@ -268,18 +268,18 @@ func CheckInputs(inputs map[string]Artifact) error {
 		return &FieldError{Field: "inputs", Problem: fmt.Sprintf(format, args...)}
 	}
 	if len(inputs) > MaxInputs {
-		return bad("are %d, at most %d are taken", len(inputs), MaxInputs)
+		return bad("%d entries exceed the limit of %d", len(inputs), MaxInputs)
 	}
 	for _, name := range slices.Sorted(maps.Keys(inputs)) {
 		a := inputs[name]
 		key := inputKeyRule.FindStringSubmatch(a.Key)
 		switch {
 		case !inputRule.MatchString(name):
-			return bad("%q is no name: use up to 63 of a-z, 0-9 and '_'", name)
+			return bad("%q is not a valid name: use up to 63 of a-z, 0-9 and '_'", name)
 		case key == nil || key[2] != a.SHA256:
-			return bad("%s: %q is no key of an object with the SHA-256 %q", name, a.Key, a.SHA256)
+			return bad("%s: %q is not a valid key for an object with SHA-256 %q", name, a.Key, a.SHA256)
 		case a.Bytes < 0 || a.Bytes > MaxInputBytes:
-			return bad("%s: has %d bytes, at most %d are taken", name, a.Bytes, MaxInputBytes)
+			return bad("%s: has %d bytes; the limit is %d", name, a.Bytes, MaxInputBytes)
 		}
 	}
 	return nil
@@ -309,12 +309,12 @@ func (s *Spec) demand(f *faults) {
 	s.numbers(f)
 	for _, d := range s.durations() {
 		if d.value > MaxDuration {
-			f.refuse(d.field, "%s is more than %d days", d.value, MaxDuration/(24*time.Hour))
+			f.refuse(d.field, "%s exceeds %d days", d.value, MaxDuration/(24*time.Hour))
 		}
 	}
 	for _, size := range s.Elastic {
 		if size.Run > MaxDuration {
-			f.refuse("elastic", "the run time on %d GPUs is %s, and more than %d days", size.GPUs, size.Run, MaxDuration/(24*time.Hour))
+			f.refuse("elastic", "the run time on %d GPUs is %s, which exceeds %d days", size.GPUs, size.Run, MaxDuration/(24*time.Hour))
 		}
 	}
 }
@@ -355,10 +355,10 @@ func (s *Spec) shape(f *faults) {
 		f.bad("gpus_per_node", "%d is negative", s.GPUsPerNode)
 		return
 	case !s.divides(s.GPUs):
-		f.refuse("gpus", "%d is no multiple of gpus_per_node = %d", s.GPUs, s.GPUsPerNode)
+		f.refuse("gpus", "%d is not a multiple of gpus_per_node = %d", s.GPUs, s.GPUsPerNode)
 	}
 	if len(s.Elastic) > MaxSizes {
-		f.bad("elastic", "has %d sizes, at most %d are taken", len(s.Elastic), MaxSizes)
+		f.bad("elastic", "has %d sizes; the limit is %d", len(s.Elastic), MaxSizes)
 		return
 	}
 	preferred := len(s.Elastic) == 0
@@ -366,15 +366,15 @@ func (s *Spec) shape(f *faults) {
 		preferred = preferred || size.GPUs == s.GPUs
 		switch {
 		case size.GPUs < 1 || i > 0 && size.GPUs <= s.Elastic[i-1].GPUs:
-			f.bad("elastic", "the sizes must be positive and ascend")
+			f.bad("elastic", "sizes must be positive and in ascending order")
 		case size.Run <= 0:
-			f.bad("elastic", "the run time on %d GPUs is %s, and must be more than 0s", size.GPUs, size.Run)
+			f.bad("elastic", "the run time on %d GPUs is %s, but must be more than 0s", size.GPUs, size.Run)
 		case size.GPUs > s.GPUsPerNode && !s.divides(size.GPUs):
-			f.refuse("elastic", "%d is no multiple of gpus_per_node = %d", size.GPUs, s.GPUsPerNode)
+			f.refuse("elastic", "%d is not a multiple of gpus_per_node = %d", size.GPUs, s.GPUsPerNode)
 		}
 	}
 	if !preferred {
-		f.bad("elastic", "lacks the preferred size, gpus = %d", s.GPUs)
+		f.bad("elastic", "must include the preferred size, gpus = %d", s.GPUs)
 	}
 }
 
@@ -395,7 +395,7 @@ func (s *Spec) durations() []namedDuration {
 
 func (f *faults) label(field, value string) {
 	if value != "" && !labelRule.MatchString(value) {
-		f.bad(field, "%q is no name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
+		f.bad(field, "%q is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", value, MaxLabelLen)
 	}
 }
 

@@ -110,7 +110,7 @@ func (t Table[S]) Next(from, to S) (S, error) {
 			return from, fmt.Errorf("%w: %s to %s", ErrIllegalTransition, from, to)
 		}
 	}
-	return from, fmt.Errorf("%w: %q is no known state", ErrIllegalTransition, string(from))
+	return from, fmt.Errorf("%w: unknown state %q", ErrIllegalTransition, string(from))
 }
 
 func (t Table[S]) has(state S) bool {

@@ -35,15 +35,15 @@ const MaxWindowNodes = 1000
 func (w *Window) Validate() error {
 	switch {
 	case !validName(w.Name):
-		return RefuseField("name", "%q is not made of at most %d lower-case letters, digits and hyphens", w.Name, MaxNameLen)
+		return RefuseField("name", "%q must consist of at most %d lower-case letters, digits and hyphens", w.Name, MaxNameLen)
 	case w.From <= 0 || w.Until <= w.From:
-		return RefuseField("until_ms", "it ends at %s, which is not after its beginning at %s", windowTime(w.Until), windowTime(w.From))
+		return RefuseField("until_ms", "the end, %s, must be after the start, %s", windowTime(w.Until), windowTime(w.From))
 	case (w.Level == "") != (w.Domain == ""):
-		return RefuseField("domain", "a domain is named by its level and its name")
+		return RefuseField("domain", "a domain requires both a level and a name")
 	case w.Level != "" && len(w.Nodes) > 0:
-		return RefuseField("nodes", "a window is of nodes or of a domain: plan two")
+		return RefuseField("nodes", "nodes and domain are mutually exclusive: create two windows")
 	case len(w.Nodes) > MaxWindowNodes:
-		return RefuseField("nodes", "%d are named, and at most %d can be: name a domain", len(w.Nodes), MaxWindowNodes)
+		return RefuseField("nodes", "%d nodes exceed the limit of %d: specify a domain instead", len(w.Nodes), MaxWindowNodes)
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func DecodeWindow(key string, value []byte) (*Window, error) {
 
 func (w *Window) damage(key string) error {
 	if WindowKey(w.Name) != key {
-		return fmt.Errorf("it is of window %q", w.Name)
+		return fmt.Errorf("record belongs to window %q", w.Name)
 	}
 	return w.Validate()
 }

@@ -36,7 +36,7 @@ func (r *Replies) expect(limit int) (int, <-chan any, error) {
 		return 0, nil, gang.ErrNotLeading
 	}
 	if len(r.waiting) >= limit {
-		return 0, nil, fmt.Errorf("%d requests wait for an answer, as many as may: %w", limit, gang.ErrOverloaded)
+		return 0, nil, fmt.Errorf("limit of %d pending requests reached: %w", limit, gang.ErrOverloaded)
 	}
 	r.next++
 	c := make(chan any, 1)

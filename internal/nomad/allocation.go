@@ -93,7 +93,7 @@ func (w *allocationWire) allocation() (Allocation, bool) {
 // has one task.
 func (w *allocationWire) message() string {
 	if w.PreemptedByAllocation != "" {
-		return fmt.Sprintf("Nomad preempted it for allocation %s of a job of higher priority", w.PreemptedByAllocation)
+		return fmt.Sprintf("preempted by Nomad for allocation %s of a higher-priority job", w.PreemptedByAllocation)
 	}
 	if w.ClientStatus == ClientLost && w.ClientDescription != "" {
 		return w.ClientDescription

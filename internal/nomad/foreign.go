@@ -219,10 +219,10 @@ func (c *Client) foreign(ctx context.Context) (*census, uint64, error) {
 	})
 	if err != nil {
 		c.narrow(err)
-		return nil, 0, fmt.Errorf("list what other jobs hold: %w", err)
+		return nil, 0, fmt.Errorf("list allocations of other jobs: %w", err)
 	}
 	if found.full {
-		c.log.Warn("there are more allocations of other jobs than gangd counts: it may try nodes on which Nomad finds no room", "counted", maxForeign)
+		c.log.Warn("too many allocations of other jobs to track: gangd may choose nodes that lack free resources", "counted", maxForeign)
 	}
 	return found, index, nil
 }
@@ -242,6 +242,6 @@ func (c *Client) narrow(err error) {
 	if !errors.As(err, &response) || response.StatusCode() != http.StatusForbidden || c.narrowed.Swap(true) {
 		return
 	}
-	c.log.Warn("gangd's token may not read the allocations of all namespaces: what jobs of others hold is found out only when Nomad refuses a lane. "+
-		"Give its policy read-job for namespace \"*\", and start gangd again", "namespace", c.namespace)
+	c.log.Warn("gangd's token cannot read allocations in all namespaces: resources used by other jobs are detected only when Nomad rejects a lane. "+
+		"Grant read-job for namespace \"*\" in its policy and restart gangd", "namespace", c.namespace)
 }

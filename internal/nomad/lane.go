@@ -120,7 +120,7 @@ func (c *Client) adoptChild(ctx context.Context, parentID string) (string, error
 	if len(evaluations) > 0 {
 		return child, nil
 	}
-	c.log.Warn("a dispatched lane was never evaluated, it is now", "job", child)
+	c.log.Warn("requested a missing evaluation for a dispatched lane", "job", child)
 	wopts, cancel := write(ctx)
 	defer cancel()
 	if _, _, err := c.api.Jobs().EvaluateWithOpts(child, api.EvalOptions{}, wopts); err != nil {
@@ -168,12 +168,12 @@ func (c *Client) refuseOver(ctx context.Context, parentID, childID string) error
 	defer cancel()
 	child, _, err := c.api.Jobs().Info(childID, opts)
 	if err != nil {
-		return fmt.Errorf("read job %s, which was dispatched before: %w", childID, err)
+		return fmt.Errorf("read previously dispatched job %s: %w", childID, err)
 	}
 	if child.Stop == nil || !*child.Stop {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("job %s was stopped before: the lane is over", childID), c.deregister(ctx, parentID, true))
+	return errors.Join(fmt.Errorf("job %s was already stopped: the lane is closed", childID), c.deregister(ctx, parentID, true))
 }
 
 // PurgeLane removes the pinned parent, and stops what was dispatched from it.
@@ -185,7 +185,7 @@ func (c *Client) refuseOver(ctx context.Context, parentID, childID string) error
 // (github.com/hashicorp/nomad/pull/19609).
 func (c *Client) PurgeLane(ctx context.Context, parentID string) error {
 	if !strings.HasPrefix(parentID, gang.LanePrefix) || strings.Contains(parentID, childMark) {
-		return fmt.Errorf("purge job %q: it is no lane's pinned parent", parentID)
+		return fmt.Errorf("purge job %q: not the parent job of a lane", parentID)
 	}
 	// The parent goes first: then nobody can dispatch it again.
 	if err := c.deregister(ctx, parentID, true); err != nil {

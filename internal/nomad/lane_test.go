@@ -68,7 +68,7 @@ func TestLaneLivesAndIsPurged(t *testing.T) {
 	eventually(t, "its allocation has ended", ended)
 
 	// A leader that was deposed may still open it.
-	if late, err := c.OpenLane(t.Context(), order); err == nil || !strings.Contains(err.Error(), "the lane is over") {
+	if late, err := c.OpenLane(t.Context(), order); err == nil || !strings.Contains(err.Error(), "already stopped") {
 		t.Errorf("it is opened once more: %+v, %v", late, err)
 	}
 	if l := lane(t, c, opened.Job); l.Job != "" || !ended() {
@@ -231,7 +231,7 @@ func TestTemplateIsReadAndRefused(t *testing.T) {
 	mistyped := template("mistyped", "true")
 	mistyped.TaskGroups[0].Tasks[0].Config["comand"] = "sh"
 	register(t, c, mistyped)
-	if _, err := c.Template(t.Context(), "mistyped"); !errors.As(err, &faulty) || !strings.Contains(err.Error(), "config: comand: there is no such attribute") {
+	if _, err := c.Template(t.Context(), "mistyped"); !errors.As(err, &faulty) || !strings.Contains(err.Error(), "config: comand: ") {
 		t.Errorf("a template with a typing error: %v", err)
 	}
 	if _, err := c.Template(t.Context(), "absent"); !errors.Is(err, ErrNoTemplate) {

@@ -95,9 +95,9 @@ func (w *nodeWire) node() Node {
 	}
 	switch d, known := w.Drivers[Driver]; {
 	case !known || !d.Detected:
-		n.Driver = "Nomad does not see it there"
+		n.Driver = "not detected by Nomad"
 	case !d.Healthy:
-		n.Driver = cmp.Or(d.HealthDescription, "Nomad calls it unhealthy")
+		n.Driver = cmp.Or(d.HealthDescription, "reported unhealthy by Nomad")
 	}
 	if w.NodeResources == nil {
 		return n

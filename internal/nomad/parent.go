@@ -70,16 +70,16 @@ func LaneOf(jobID string) (parent string, lane gang.LaneID, ok bool) {
 func (o LaneOrder) validate() error {
 	switch {
 	case o.Lane == "" || strings.ContainsAny(string(o.Lane), "./ "):
-		return fmt.Errorf("open lane %q: that is no lane ID", o.Lane)
+		return fmt.Errorf("open lane %q: invalid lane ID", o.Lane)
 	case o.Node == "":
-		return fmt.Errorf("open lane %s: no node is named", o.Lane)
+		return fmt.Errorf("open lane %s: no node specified", o.Lane)
 	case len(o.UUIDs) == 0:
-		return fmt.Errorf("open lane %s: no GPU is named", o.Lane)
+		return fmt.Errorf("open lane %s: no GPU specified", o.Lane)
 	}
 	// Requests for devices are a set keyed by name.
 	sorted := slices.Sorted(slices.Values(o.UUIDs))
 	if len(slices.Compact(sorted)) != len(o.UUIDs) || slices.Contains(o.UUIDs, "") {
-		return fmt.Errorf("open lane %s: its GPUs are not distinct: %q", o.Lane, o.UUIDs)
+		return fmt.Errorf("open lane %s: duplicate GPUs in %q", o.Lane, o.UUIDs)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (o LaneOrder) validate() error {
 // pinned makes the parent of one lane of a checked template, which it changes.
 func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	if len(job.TaskGroups) != 1 || len(job.TaskGroups[0].Tasks) != 1 || job.ParameterizedJob == nil {
-		return nil, errors.New("pin a job: it was not checked")
+		return nil, errors.New("pin a job: the template was not validated")
 	}
 	version := value(job.JobModifyIndex)
 	forgetServerFields(job)

@@ -65,7 +65,7 @@ type stream struct {
 	once    sync.Once
 }
 
-var errTooSlow = errors.New("events came faster than they were taken")
+var errTooSlow = errors.New("event buffer overflowed")
 
 // subscribe opens a stream of a namespace in the background; it ends with ctx.
 func (c *Client) subscribe(ctx context.Context, path, namespace string) *stream {
@@ -98,7 +98,7 @@ func (s *stream) read(ctx context.Context, client *api.Client, path, namespace s
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(streamSilence, func() {
-		cancel(fmt.Errorf("nothing was heard for %s", streamSilence))
+		cancel(fmt.Errorf("no events or heartbeats for %s", streamSilence))
 	})
 	defer silence.Stop()
 	body, err := client.Raw().Response(path, (&api.QueryOptions{Namespace: namespace}).WithContext(ctx))

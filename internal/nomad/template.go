@@ -31,7 +31,7 @@ var ErrNoTemplate = errors.New("no such template")
 // ErrTemplateVersion is wrapped where a template is there, but not in the
 // version that is asked for: the operator changed it since, and Nomad no longer
 // keeps what it was.
-var ErrTemplateVersion = errors.New("the template is no longer what it was")
+var ErrTemplateVersion = errors.New("the template has changed")
 
 // Template is what the rest of gangd knows of an operator's job.
 type Template struct {
@@ -73,9 +73,9 @@ func (e *TemplateError) Error() string {
 		lines[i] = fault.Error()
 	}
 	if len(lines) == 1 {
-		return fmt.Sprintf("job %q is no template for gangs: %s", e.Template, lines[0])
+		return fmt.Sprintf("job %q is not a valid template: %s", e.Template, lines[0])
 	}
-	return fmt.Sprintf("job %q is no template for gangs:\n  %s", e.Template, strings.Join(lines, "\n  "))
+	return fmt.Sprintf("job %q is not a valid template:\n  %s", e.Template, strings.Join(lines, "\n  "))
 }
 
 // Template reads a template as it is now and checks it. The error wraps
@@ -144,7 +144,7 @@ func (c *Client) earlierTemplate(ctx context.Context, name string, version uint6
 			return job, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: job %q was changed, and Nomad does not keep its version of JobModifyIndex %d", ErrTemplateVersion, name, version)
+	return nil, fmt.Errorf("%w: job %q was modified, and Nomad no longer has the version with JobModifyIndex %d", ErrTemplateVersion, name, version)
 }
 
 // checkTemplate says what a job lacks to be a template whose tasks the driver
@@ -154,7 +154,7 @@ func checkTemplate(job *api.Job, driver string) error {
 	r.job(job)
 	r.parameterized(job.ParameterizedJob)
 	if len(job.TaskGroups) != 1 {
-		r.fault("job", "it has %d groups: keep one, which says how one member runs; gangd runs it once a node", len(job.TaskGroups))
+		r.fault("job", "has %d groups: keep one, which describes a single member; gangd runs it once per node", len(job.TaskGroups))
 	}
 	for _, group := range job.TaskGroups {
 		r.group(group)
@@ -177,7 +177,7 @@ func (r *reviewer) fault(where, format string, args ...any) {
 
 func (r *reviewer) job(job *api.Job) {
 	if strings.HasPrefix(value(job.ID), gang.LanePrefix) {
-		r.fault("job", "names that begin with %q are those of lanes: rename it", gang.LanePrefix)
+		r.fault("job", "the name prefix %q is reserved for lanes: rename the job", gang.LanePrefix)
 	}
 	if kind := value(job.Type); kind != api.JobTypeBatch {
 		r.fault("job", "type is %q: set type = \"batch\"", kind)
@@ -190,49 +190,49 @@ func (r *reviewer) job(job *api.Job) {
 	}
 	if text, given := job.Meta[MetaEstimate]; given {
 		if d, err := time.ParseDuration(text); err != nil || d <= 0 {
-			r.fault("job > meta", "%s = %q is no duration: write it like \"5m\" or \"90s\"", MetaEstimate, text)
+			r.fault("job > meta", "%s = %q is not a valid duration: use a value such as \"5m\" or \"90s\"", MetaEstimate, text)
 		}
 	}
 }
 
 func (r *reviewer) parameterized(p *api.ParameterizedJobConfig) {
 	if p == nil {
-		r.fault("job", "it is not parameterized: add a block parameterized { meta_required = [%q] }", MetaLane)
+		r.fault("job", "is not parameterized: add a block parameterized { meta_required = [%q] }", MetaLane)
 		return
 	}
 	const where = "job > parameterized"
 	if p.Payload == "required" {
-		r.fault(where, "payload is required, gangd sends none: set payload = \"forbidden\", and give input as the gang's params")
+		r.fault(where, "payload is required, but gangd sends none: set payload = \"forbidden\", and pass input in the gang's params")
 	}
 	if !slices.Contains(p.MetaRequired, MetaLane) && !slices.Contains(p.MetaOptional, MetaLane) {
 		r.fault(where, "meta_required lacks %q: add it", MetaLane)
 	}
 	for _, key := range p.MetaRequired {
 		if key != MetaLane {
-			r.fault(where, "meta_required has %q, gangd gives only %q: move it to the job's own meta block, or give it as the gang's params", key, MetaLane)
+			r.fault(where, "meta_required has %q, but gangd sets only %q: move it to the job's meta block, or pass it in the gang's params", key, MetaLane)
 		}
 	}
 }
 
 func (r *reviewer) group(g *api.TaskGroup) {
 	if g == nil {
-		r.fault("job", "it has a group with nothing in it: remove it")
+		r.fault("job", "has an empty group: remove it")
 		return
 	}
 	where := fmt.Sprintf("group %q", value(g.Name))
 	if g.Count != nil && *g.Count != 1 {
-		r.fault(where, "count is %d: set count = 1; the size of a gang is in its own file", *g.Count)
+		r.fault(where, "count is %d: set count = 1; the gang file sets the gang's size", *g.Count)
 	}
 	r.restart(where, g.RestartPolicy)
 	if p := g.ReschedulePolicy; p == nil || value(p.Attempts) != 0 || value(p.Unlimited) {
-		r.fault(where+" > reschedule", "gangd decides where a gang runs again: set attempts = 0 and unlimited = false")
+		r.fault(where+" > reschedule", "gangd handles rescheduling: set attempts = 0 and unlimited = false")
 	}
 	//lint:ignore SA1019 Nomad before 1.8 has these two, and no disconnect block.
 	if g.MaxClientDisconnect != nil || g.StopAfterClientDisconnect != nil || g.Disconnect != nil {
-		r.fault(where, "gangd decides what becomes of a gang whose node is cut off: remove disconnect, max_client_disconnect and stop_after_client_disconnect")
+		r.fault(where, "gangd handles disconnected nodes: remove disconnect, max_client_disconnect and stop_after_client_disconnect")
 	}
 	if len(g.Tasks) != 1 {
-		r.fault(where, "it has %d tasks: keep the one that runs the member; what must run before it belongs into its command", len(g.Tasks))
+		r.fault(where, "has %d tasks: keep the one that runs the member, and move setup steps into its command", len(g.Tasks))
 	}
 	for _, task := range g.Tasks {
 		r.task(where, task)
@@ -245,7 +245,7 @@ func (r *reviewer) group(g *api.TaskGroup) {
 
 func (r *reviewer) task(group string, t *api.Task) {
 	if t == nil {
-		r.fault(group, "it has a task with nothing in it: remove it")
+		r.fault(group, "has an empty task: remove it")
 		return
 	}
 	where := fmt.Sprintf("%s > task %q", group, t.Name)
@@ -261,19 +261,19 @@ func (r *reviewer) task(group string, t *api.Task) {
 		}
 	}
 	if t.Lifecycle != nil {
-		r.fault(where+" > lifecycle", "a member is a main task: remove the block")
+		r.fault(where+" > lifecycle", "a member must be a main task: remove the block")
 	}
 	if t.DispatchPayload != nil {
 		r.fault(where+" > dispatch_payload", "gangd sends no payload: remove the block")
 	}
 	if t.Resources != nil && len(t.Resources.Devices) > 0 {
-		r.fault(where+" > resources > device", "gangd names the exact GPUs of each member: remove the block")
+		r.fault(where+" > resources > device", "gangd assigns each member's GPUs: remove the block")
 	}
 }
 
 func (r *reviewer) restart(where string, p *api.RestartPolicy) {
 	if p == nil || value(p.Attempts) != 0 || value(p.Mode) != api.RestartPolicyModeFail {
-		r.fault(where+" > restart", "a member does not restart alone: set attempts = 0 and mode = \"fail\"")
+		r.fault(where+" > restart", "members cannot restart individually: set attempts = 0 and mode = \"fail\"")
 	}
 }
 

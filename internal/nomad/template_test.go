@@ -175,7 +175,7 @@ func TestMessageTellsTheCause(t *testing.T) {
 		DesiredDescription: "Preempted by alloc ID 1f2e", PreemptedByAllocation: "1f2e",
 		TaskStates: map[string]taskWire{"m": {Events: []taskEvent{killing}}},
 	}
-	if want := "Nomad preempted it for allocation 1f2e of a job of higher priority"; preempted.message() != want {
+	if want := "preempted by Nomad for allocation 1f2e of a higher-priority job"; preempted.message() != want {
 		t.Errorf("got %q of a preempted one, want %q", preempted.message(), want)
 	}
 	if lost.message() != "alloc is lost" || stopped.message() != "job stopped" {

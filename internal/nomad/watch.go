@@ -96,7 +96,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 			delays.Reset()
 		}
 		wait := delays.NextBackOff()
-		c.log.Warn("lost sight of Nomad, will look again", "error", err, "wait", wait)
+		c.log.Warn("Nomad watch failed; retrying", "error", err, "wait", wait)
 		_ = retry.Sleep(ctx, wait) // the loop checks ctx
 	}
 }

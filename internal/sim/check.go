@@ -66,7 +66,7 @@ func (c *Checker) Take(r Record) error {
 func (c *Checker) take(r Record) error {
 	switch {
 	case c.over:
-		return errors.New("something follows the summary")
+		return errors.New("unexpected event after the summary")
 	case r.At < c.at:
 		return fmt.Errorf("time went back from %s", c.at)
 	}
@@ -83,10 +83,10 @@ func (c *Checker) take(r Record) error {
 	case g == nil:
 		return errors.New("the scenario has no such gang")
 	case g.ended:
-		return errors.New("it has come to its end before")
+		return errors.New("gang has already finished")
 	}
 	if _, first := r.Fact.(Submitted); first == g.submitted {
-		return errors.New("a gang is submitted first, and once")
+		return errors.New("submission must be a gang's first event and occur once")
 	}
 	return c.fact(g, r.Fact)
 }
@@ -96,16 +96,16 @@ func (c *Checker) fact(g *watched, f Fact) error {
 	case Submitted:
 		g.submitted = true
 		if g.At != c.at {
-			return fmt.Errorf("it arrives at %s", g.At)
+			return fmt.Errorf("expected arrival at %s", g.At)
 		}
 	case Rejected:
 		g.ended = true
 		if g.attempts > 0 {
-			return errors.New("it has run")
+			return errors.New("gang has already run")
 		}
 	case Pending, Reserved:
 		if g.run != nil {
-			return errors.New("it runs")
+			return errors.New("gang is running")
 		}
 	case Started:
 		return c.started(g, f)
@@ -120,23 +120,23 @@ func (c *Checker) fact(g *watched, f Fact) error {
 // whileRunning checks what can be said of a gang that runs alone.
 func (c *Checker) whileRunning(g *watched, f Fact) error {
 	if g.run == nil {
-		return errors.New("it does not run")
+		return errors.New("gang is not running")
 	}
 	switch f := f.(type) {
 	case Preempting:
 		if g.Spec.Pinned {
-			return errors.New("it may not be preempted")
+			return errors.New("gang is not preemptible")
 		}
 	case CalledOff:
 		g.calledOff = true
 	case Resizing:
 		if f.From != g.run.GPUs || f.To == f.From {
-			return fmt.Errorf("it has %d GPUs", g.run.GPUs)
+			return fmt.Errorf("gang has %d GPUs", g.run.GPUs)
 		}
 	case Checkpointed:
 		done := time.Duration(f.Done)
 		if g.Spec.Checkpoint == nil || done < g.saved || done > g.Duration {
-			return fmt.Errorf("%s are done, after %s, of %s", done, g.saved, g.Duration)
+			return fmt.Errorf("invalid progress %s (previously %s, total %s)", done, g.saved, g.Duration)
 		}
 		g.saved = done
 	case Stopped:
@@ -149,13 +149,13 @@ func (c *Checker) started(g *watched, f Started) error {
 	resumed := time.Duration(f.ResumedFrom)
 	switch {
 	case g.run != nil:
-		return errors.New("it runs already")
+		return errors.New("gang is already running")
 	case f.Attempt != g.attempts+1:
-		return fmt.Errorf("that is attempt %d after %d", f.Attempt, g.attempts)
+		return fmt.Errorf("attempt %d follows attempt %d", f.Attempt, g.attempts)
 	case resumed > 0 && g.Spec.Checkpoint == nil:
-		return errors.New("it cannot have a checkpoint")
+		return errors.New("gang cannot have a checkpoint")
 	case resumed < g.saved || resumed > g.Duration:
-		return fmt.Errorf("it goes on from %s, and had saved %s of %s", resumed, g.saved, g.Duration)
+		return fmt.Errorf("gang resumes from %s, but had saved %s of %s", resumed, g.saved, g.Duration)
 	}
 	if err := whole(g.Spec, f); err != nil {
 		return err
@@ -166,7 +166,7 @@ func (c *Checker) started(g *watched, f Started) error {
 	c.tenants[g.Spec.Tenant] += f.GPUs
 	for _, t := range c.scenario.Rules.Tenants {
 		if t.Name == g.Spec.Tenant && t.MaxGPUs > 0 && c.tenants[t.Name] > t.MaxGPUs {
-			return fmt.Errorf("tenant %s holds %d GPUs then, and may hold %d", t.Name, c.tenants[t.Name], t.MaxGPUs)
+			return fmt.Errorf("tenant %s would hold %d GPUs; its limit is %d", t.Name, c.tenants[t.Name], t.MaxGPUs)
 		}
 	}
 	g.attempts, g.run, g.began, g.saved, g.calledOff = f.Attempt, &f, c.at, resumed, false
@@ -177,7 +177,7 @@ func (c *Checker) started(g *watched, f Started) error {
 func whole(s *gang.Spec, f Started) error {
 	allowed := f.GPUs == s.GPUs || slices.ContainsFunc(s.Elastic, func(size gang.Size) bool { return size.GPUs == f.GPUs })
 	if !allowed || gang.Placement(f.Members).GPUs() != f.GPUs || len(f.Members) == 0 {
-		return fmt.Errorf("%d GPUs are no size of it, or not those of its members: %v", f.GPUs, f.Members)
+		return fmt.Errorf("%d GPUs match neither a size of the gang nor its members: %v", f.GPUs, f.Members)
 	}
 	each := len(f.Members[0].GPUs)
 	if perNode := s.GPUsPerNode; perNode > 0 && each != min(perNode, f.GPUs) {
@@ -186,7 +186,7 @@ func whole(s *gang.Spec, f Started) error {
 	seen := make(map[string]bool)
 	for _, m := range f.Members {
 		if seen[m.Node] || len(m.GPUs) != each {
-			return fmt.Errorf("two members are on node %s, or one has not %d GPUs", m.Node, each)
+			return fmt.Errorf("duplicate member on node %s, or a member without exactly %d GPUs", m.Node, each)
 		}
 		seen[m.Node] = true
 	}
@@ -203,7 +203,7 @@ func (c *Checker) stopped(g *watched, f Stopped) error {
 		c.preemptions++
 	}
 	if f.Lost < 0 {
-		return errors.New("it lost less than nothing")
+		return errors.New("lost work is negative")
 	}
 	if f.Cause == CauseFinished {
 		return c.completed(g, *run)
@@ -238,7 +238,7 @@ func (c *Checker) completed(g *watched, run Started) error {
 	}
 	did := float64(c.at-g.began-prepared) * speed * g.Spec.SpeedAt(run.GPUs)
 	if left := float64(g.Duration - time.Duration(run.ResumedFrom)); math.Abs(did-left) > float64(slack)*max(speed, 1) {
-		return fmt.Errorf("it ran for %s, and had %s to do", time.Duration(did), time.Duration(left))
+		return fmt.Errorf("gang ran for %s, but had %s of work", time.Duration(did), time.Duration(left))
 	}
 	return nil
 }
@@ -248,14 +248,14 @@ func (c *Checker) finished(g *watched, f Finished) error {
 	want := Failed
 	switch {
 	case g.run != nil:
-		return errors.New("it still runs")
+		return errors.New("gang is still running")
 	case g.cause == CauseFinished:
 		want = Succeeded
 	case f.Outcome == Cancelled:
 		want = Cancelled // it waited, whatever ended the attempt before
 	}
 	if f.Outcome != want || g.attempts == 0 && f.Outcome != Cancelled {
-		return fmt.Errorf("it is said to have %s after a stop of cause %q", f.Outcome, g.cause)
+		return fmt.Errorf("gang is reported as %s after a stop with cause %q", f.Outcome, g.cause)
 	}
 	return nil
 }
@@ -281,11 +281,11 @@ func (c *Checker) summary(s *Summary) error {
 	}
 	for _, part := range []Amount{g.Useful, g.Lost, g.Wasted, g.Loading, g.Saving, g.IdleWhilePending, g.Capacity - g.IdleWhilePending - Amount(total)} {
 		if part < -1e-3 {
-			return fmt.Errorf("something is less than nothing in %+v", g)
+			return fmt.Errorf("negative value in %+v", g)
 		}
 	}
 	if s.Preemptions != c.preemptions {
-		return fmt.Errorf("%d preemptions are told of %d", s.Preemptions, c.preemptions)
+		return fmt.Errorf("%d preemptions reported, but %d occurred", s.Preemptions, c.preemptions)
 	}
 	return nil
 }

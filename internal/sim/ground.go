@@ -122,7 +122,7 @@ func (g *ground) leave(to time.Duration) error {
 	}
 	for _, p := range g.order {
 		if lost := p.lost(); lost != 0 {
-			return fmt.Errorf("GPUs %v of node %s are out of order at %s, and are held beyond that", lost.Indexes(), p.spec.ID, g.at)
+			return fmt.Errorf("GPUs %v of node %s became unhealthy at %s and are still allocated", lost.Indexes(), p.spec.ID, g.at)
 		}
 	}
 	g.at = to
@@ -142,11 +142,11 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 		case p == nil || !cluster.MaskOf(all(p.spec)).Has(gpus) || gpus.Count() != len(m.GPUs):
 			return fmt.Errorf("GPUs %v of node %s are not in the cluster", m.GPUs, m.Node)
 		case p.held&gpus != 0:
-			return fmt.Errorf("GPUs %v of node %s are held already", (p.held & gpus).Indexes(), m.Node)
+			return fmt.Errorf("GPUs %v of node %s are already allocated", (p.held & gpus).Indexes(), m.Node)
 		case p.down || p.closed != 0 || p.bad&gpus != 0:
-			return fmt.Errorf("GPUs %v of node %s are out of order, or the node takes nothing new", m.GPUs, m.Node)
+			return fmt.Errorf("GPUs %v of node %s are unhealthy, or the node is unschedulable", m.GPUs, m.Node)
 		case s.GPU != "" && g.model(m.Node) != s.GPU || g.model(m.Node) != g.model(first.spec.ID):
-			return fmt.Errorf("it has GPUs of model %s", g.model(m.Node))
+			return fmt.Errorf("wrong GPU model %s", g.model(m.Node))
 		case p.spec.GPUs[0].MemoryMiB < s.GPUMemoryMiB:
 			return fmt.Errorf("the GPUs of node %s have too little memory", m.Node)
 		}
@@ -157,7 +157,7 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 		p.uses = append(p.uses, use{s.Model, gpus})
 	}
 	if f.Warm > warm {
-		return fmt.Errorf("%d members are said to be warm, and %d can be", f.Warm, warm)
+		return fmt.Errorf("%d members are reported as warm, but %d can be", f.Warm, warm)
 	}
 	return g.near(s, f)
 }
@@ -200,7 +200,7 @@ func (g *ground) near(s *gang.Spec, f Started) error {
 		}
 		segment := s.Topology.Segment
 		if segment > 0 && f.GPUs == s.GPUs && domain(i, len(g.levels)-1) != domain(i-i%segment, len(g.levels)-1) {
-			return errors.New("a segment of it is not in one domain")
+			return errors.New("a segment spans multiple domains")
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ func (w *world) carryOut(d scheduler.Decision) error {
 	case scheduler.Start:
 		j := w.jobs[d.ID]
 		if j == nil || j.stage != waiting || d.Attempt != j.attempts+1 || d.Placement.GPUs() != d.GPUs || !w.free(d.Placement) {
-			return fmt.Errorf("the engine starts attempt %d of gang %s on %v, which cannot be", d.Attempt, d.ID, d.Placement)
+			return fmt.Errorf("the scheduler made an invalid start: attempt %d of gang %s on %v", d.Attempt, d.ID, d.Placement)
 		}
 		w.start(j, d)
 	case scheduler.Stop:
@@ -40,7 +40,7 @@ func (w *world) carryOut(d scheduler.Decision) error {
 	case scheduler.Reserve:
 		w.tell(d.ID, Reserved{Seconds(d.Start.Sub(epoch)), d.MovedBy})
 	default:
-		return fmt.Errorf("the engine decides a %T, of which a simulation knows nothing", d)
+		return fmt.Errorf("unsupported scheduler decision %T", d)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (w *world) free(p gang.Placement) bool {
 func (w *world) ordered(id gang.ID, number int) (*attempt, error) {
 	j := w.jobs[id]
 	if j == nil || j.attempt == nil || j.attempt.number != number {
-		return nil, fmt.Errorf("the engine stops attempt %d of gang %s, which does not run", number, id)
+		return nil, fmt.Errorf("the scheduler stopped attempt %d of gang %s, which is not running", number, id)
 	}
 	return j.attempt, nil
 }

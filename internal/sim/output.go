@@ -21,7 +21,7 @@ func WriteJSON(w io.Writer) func(Record) error {
 			_, err = w.Write(line)
 		}
 		if err != nil {
-			return fmt.Errorf("write that %s %s: %w", r.Gang, r.Fact.Event(), err)
+			return fmt.Errorf("write event %s %s: %w", r.Gang, r.Fact.Event(), err)
 		}
 		return nil
 	}

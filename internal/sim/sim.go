@@ -76,7 +76,7 @@ func Run(s *config.Scenario, e Engine, o Options, tell func(Record) error) ([]Li
 	}
 	w := newWorld(s, e, o, tell)
 	if err := w.play(o.Until); err != nil {
-		return nil, fmt.Errorf("play the scenario at %s: %w", w.now, err)
+		return nil, fmt.Errorf("simulate the scenario at %s: %w", w.now, err)
 	}
 	return w.lives(), nil
 }
@@ -162,10 +162,10 @@ func (w *world) bound() error {
 	w.rounds++
 	w.atOnce++
 	if w.atOnce > maxRoundsAtOnce+atOnceForEach*each {
-		return fmt.Errorf("the engine does not come to rest: it has decided %d times in this moment", w.atOnce)
+		return fmt.Errorf("the scheduler did not converge after %d rounds at the same instant", w.atOnce)
 	}
 	if w.rounds > maxRounds+roundsForEach*each {
-		return fmt.Errorf("there is no end: the engine has decided %d times", w.rounds)
+		return fmt.Errorf("the simulation did not finish after %d scheduler rounds", w.rounds)
 	}
 	return nil
 }

@@ -122,7 +122,7 @@ func TestAnEngineThatOnlyAsks(t *testing.T) {
 		t.Errorf("%v after %d questions\n%s", err, asked, out)
 	}
 	e.next = func() (time.Time, bool) { return epoch.Add(-time.Hour), true }
-	if out, _, err := play(s, e, Forever); err == nil || !strings.Contains(err.Error(), "come to rest") {
+	if out, _, err := play(s, e, Forever); err == nil || !strings.Contains(err.Error(), "converge") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
@@ -158,16 +158,16 @@ func TestEnginesThatContradictTheWorld(t *testing.T) {
 	}
 	now := func() (time.Time, bool) { return epoch, true }
 	for words, e := range map[string]*stubborn{
-		"starts attempt 1 of gang B":                            {decide: always(start("B", 1, 8, "n"))},
-		"starts attempt 2 of gang A":                            {decide: always(start("A", 2, 8, "n"))},
-		"starts attempt 1 of gang A on [{m":                     {decide: always(start("A", 1, 8, "m"))},
-		"starts attempt 1 of gang A on []":                      {decide: always(start("A", 1, 8))},
-		"starts attempt 1 of gang A on [{n [0 1 2 3 4 5 6 7 8]": {decide: always(start("A", 1, 9, "n"))},
-		"starts attempt 1 of gang other":                        {decide: always(start("A", 1, 8, "n"), start("other", 1, 4, "n"))},
-		"stops attempt 1 of gang A":                             {decide: always(scheduler.Stop{ID: "A", Attempt: 1})},
-		"stops attempt 3 of gang A":                             {decide: always(scheduler.CallOff{ID: "A", Attempt: 3})},
-		"does not come to rest":                                 {decide: always(), next: now, waits: true},
-		"tell the engine what happened":                         {decide: refuses(errors.New("a node has no name")), waits: true},
+		"start: attempt 1 of gang B":                            {decide: always(start("B", 1, 8, "n"))},
+		"start: attempt 2 of gang A":                            {decide: always(start("A", 2, 8, "n"))},
+		"start: attempt 1 of gang A on [{m":                     {decide: always(start("A", 1, 8, "m"))},
+		"start: attempt 1 of gang A on []":                      {decide: always(start("A", 1, 8))},
+		"start: attempt 1 of gang A on [{n [0 1 2 3 4 5 6 7 8]": {decide: always(start("A", 1, 9, "n"))},
+		"start: attempt 1 of gang other":                        {decide: always(start("A", 1, 8, "n"), start("other", 1, 4, "n"))},
+		"stopped attempt 1 of gang A":                           {decide: always(scheduler.Stop{ID: "A", Attempt: 1})},
+		"stopped attempt 3 of gang A":                           {decide: always(scheduler.CallOff{ID: "A", Attempt: 3})},
+		"converge":                                              {decide: always(), next: now, waits: true},
+		"scheduler event":                                       {decide: refuses(errors.New("a node has no name")), waits: true},
 		"submit gang A: it does not like":                       {decide: refuses(errors.New("it does not like it"))},
 	} {
 		if out, _, err := play(s, e, Forever); err == nil || !strings.Contains(err.Error(), words) {

@@ -111,7 +111,7 @@ func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 			continue
 		}
 		if len(reasons) == 0 {
-			return fmt.Errorf("gang %s was submitted, and the engine neither has it nor says why not", j.ID)
+			return fmt.Errorf("the scheduler neither accepted nor rejected gang %s", j.ID)
 		}
 		why := new(gang.RefusedError)
 		if !errors.As(reasons[0], &why) {
@@ -121,7 +121,7 @@ func (w *world) refuse(refused error, decisions []scheduler.Decision) error {
 		w.reject(j, why.Error())
 	}
 	if len(reasons) > 0 {
-		return fmt.Errorf("tell the engine what happened: %w", reasons[0])
+		return fmt.Errorf("apply a scheduler event: %w", reasons[0])
 	}
 	return nil
 }

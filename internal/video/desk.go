@@ -317,7 +317,7 @@ func (d *Desk) changed(v *entry) {
 func (d *Desk) move(v *entry, to State) bool {
 	next, err := v.rec.State.Next(to)
 	if err != nil {
-		d.fault("move video %s: %w", v.rec.ID, err)
+		d.fault("change the state of video %s: %w", v.rec.ID, err)
 		return false
 	}
 	d.count(v, -1)
@@ -386,8 +386,8 @@ func (d *Desk) pursue(v *entry) {
 func (d *Desk) startGang(v *entry) {
 	spec, err := v.rec.Spec()
 	if err != nil {
-		d.fault("make a gang: %w", err)
-		d.finish(v, Failed, &Failure{CodeRefused, "its record does not say what to make"})
+		d.fault("create a gang: %w", err)
+		d.finish(v, Failed, &Failure{CodeRefused, "the video's record has no gang specification"})
 		return
 	}
 	d.do(v, StartGang{v.rec.ID, spec, v.rec.Accepted})
@@ -425,7 +425,7 @@ func (d *Desk) failedTask(v *entry, what string, within time.Duration, err error
 	v.again = d.millis() + pause.Milliseconds()
 	d.wake(v, v.again)
 	if v.tries == 1 || pause == againMost && v.tries%10 == 0 {
-		d.act(Note{"a video waits: " + what, []any{"video", v.rec.ID, "tries", v.tries, "error", err}})
+		d.act(Note{"video delayed: " + what, []any{"video", v.rec.ID, "tries", v.tries, "error", err}})
 	}
 	return true
 }
@@ -450,7 +450,7 @@ func (d *Desk) tick() {
 // look sees whether a video has had its time, and what is next for it.
 func (d *Desk) look(v *entry) {
 	if end := v.rec.Expiry(); end != 0 && end <= d.millis() {
-		d.end(v, Expired, &Failure{CodeExpired, fmt.Sprintf("it was not done within the %d s that it had", v.rec.Plan.DeadlineSeconds)})
+		d.end(v, Expired, &Failure{CodeExpired, fmt.Sprintf("the video did not finish within its deadline of %d s", v.rec.Plan.DeadlineSeconds)})
 	}
 	d.pursue(v)
 	if !v.gone {
@@ -485,4 +485,4 @@ func notFound(action string, id ID) error {
 }
 
 // ErrNotFound is wrapped where there is no such video, or endpoint, or it is another's.
-var ErrNotFound = errors.New("there is none")
+var ErrNotFound = errors.New("not found")

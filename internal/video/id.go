@@ -21,7 +21,7 @@ var idRule = regexp.MustCompile(`^` + idPrefix + `[0-9a-v]{26}$`)
 // ParseID takes what NewID makes, and refuses all else.
 func ParseID(text string) (ID, error) {
 	if !idRule.MatchString(text) {
-		return "", fmt.Errorf("%.80q is no video's ID: one begins with %q and has 26 more characters", text, idPrefix)
+		return "", fmt.Errorf("invalid video ID %.80q: expected %q followed by 26 characters", text, idPrefix)
 	}
 	return ID(text), nil
 }

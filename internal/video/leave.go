@@ -13,7 +13,7 @@ const (
 	maxDeleted = 20_000
 )
 
-var deletedByUser = &Failure{CodeCancelled, "it was deleted"}
+var deletedByUser = &Failure{CodeCancelled, "the video was deleted"}
 
 // delete has a video forgotten. One that is not done is cancelled first; what is being published
 // ends, and is removed again.
@@ -80,7 +80,7 @@ func (d *Desk) erased(in Erased) {
 	}
 	v.task = false
 	if in.Err != nil {
-		d.failedTask(v, "its files cannot be removed", 0, in.Err)
+		d.failedTask(v, "failed to remove its files", 0, in.Err)
 		return
 	}
 	v.rec.Erased, v.rec.Files = true, nil
@@ -150,7 +150,7 @@ func (d *Desk) archived(in Archived) {
 	case v.rec.Deleted: // meanwhile
 		d.pursue(v)
 	case in.Err != nil:
-		d.failedTask(v, "it cannot be archived", 0, in.Err)
+		d.failedTask(v, "failed to archive it", 0, in.Err)
 	default:
 		d.left[v.rec.ID] = d.millis()
 		d.remove(v)

@@ -10,13 +10,13 @@ import (
 
 // ErrKeyTaken is wrapped where another video was asked for under the same key, or the one that was
 // is deleted.
-var ErrKeyTaken = errors.New("the key is taken")
+var ErrKeyTaken = errors.New("the idempotency key is already used")
 
 // ErrEnded is wrapped where a video can no longer be cancelled.
-var ErrEnded = errors.New("it has ended")
+var ErrEnded = errors.New("the video has already finished")
 
 // ErrNotModerated is wrapped where moderation does not answer.
-var ErrNotModerated = errors.New("moderation does not answer")
+var ErrNotModerated = errors.New("moderation is unavailable")
 
 // create accepts a video, or finds that it was accepted before.
 func (d *Desk) create(in Create) {
@@ -24,7 +24,7 @@ func (d *Desk) create(in Create) {
 	v, err := d.before(in)
 	switch {
 	case err != nil:
-		a.Err = fmt.Errorf("ask for a video: %w", err)
+		a.Err = fmt.Errorf("create video: %w", err)
 	case v != nil:
 		a.Video, a.Replayed = v.view(), true
 	default:
@@ -57,13 +57,13 @@ func (d *Desk) before(in Create) (*entry, error) {
 	}
 	switch {
 	case v == nil && d.left[in.Record.ID] != 0:
-		return nil, fmt.Errorf("the video of this key is just being archived: %w", gang.ErrNotNow)
+		return nil, fmt.Errorf("the video with this idempotency key is being archived: %w", gang.ErrNotNow)
 	case v == nil:
 		return nil, nil
 	case v.rec.Deleted:
-		return nil, fmt.Errorf("%w by a video that was deleted: use a new one for each video", ErrKeyTaken)
+		return nil, fmt.Errorf("%w by a deleted video: use a new key for each video", ErrKeyTaken)
 	case v.rec.Sum != in.Record.Sum:
-		return nil, fmt.Errorf("%w by another request: use a new one for each video", ErrKeyTaken)
+		return nil, fmt.Errorf("%w by another request: use a new key for each video", ErrKeyTaken)
 	}
 	return v, nil
 }
@@ -72,9 +72,9 @@ func (d *Desk) before(in Create) (*entry, error) {
 func (d *Desk) room(r *Record) error {
 	switch {
 	case d.live >= d.cfg.MaxLive:
-		return fmt.Errorf("ask for a video: %d are not done yet, the limit is %d: %w", d.live, d.cfg.MaxLive, gang.ErrOverloaded)
+		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", d.live, d.cfg.MaxLive, gang.ErrOverloaded)
 	case d.archiveAway && d.ended.size() > d.cfg.MaxEnded+maxLeaving:
-		return fmt.Errorf("ask for a video: %d wait for an archive that does not take them: %w", d.ended.size()-d.cfg.MaxEnded, gang.ErrOverloaded)
+		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", d.ended.size()-d.cfg.MaxEnded, gang.ErrOverloaded)
 	}
 	return d.tenant(r.Tenant).admit(&r.Plan, d.now)
 }
@@ -95,7 +95,7 @@ func (d *Desk) cancel(in Cancel) {
 	case v.rec.State.Terminal() || v.rec.State == Publishing || v.rec.Target != "":
 		d.act(Answer{Reply: in.Reply, Video: v.view(), Err: fmt.Errorf("cancel video %s, which is %s: %w", in.ID, cmp.Or(v.rec.Target, v.rec.State), ErrEnded)})
 	default:
-		d.end(v, Cancelled, &Failure{CodeCancelled, "it was cancelled"})
+		d.end(v, Cancelled, &Failure{CodeCancelled, "the video was cancelled"})
 		d.act(Answer{Reply: in.Reply, Video: v.view()})
 	}
 }
@@ -129,9 +129,9 @@ func (d *Desk) reviewed(in Reviewed) {
 	v.rec.Verdicts = append(v.rec.Verdicts, in.Verdict)
 	switch {
 	case in.Verdict.Flagged && in.Verdict.Image:
-		d.finish(v, Rejected, &Failure{CodeInputImage, "moderation rejects the image"})
+		d.finish(v, Rejected, &Failure{CodeInputImage, "the image was rejected by moderation"})
 	case in.Verdict.Flagged:
-		d.finish(v, Rejected, &Failure{CodeInputText, "moderation rejects the prompt"})
+		d.finish(v, Rejected, &Failure{CodeInputText, "the prompt was rejected by moderation"})
 	case d.move(v, Scheduled):
 		v.rec.Submitted = true
 		d.pursue(v)
@@ -139,8 +139,8 @@ func (d *Desk) reviewed(in Reviewed) {
 }
 
 func (d *Desk) notModerated(v *entry, err error) {
-	if !d.failedTask(v, "moderation does not answer", d.cfg.ModerationWait, err) {
-		d.finish(v, Failed, &Failure{CodeNotModerated, "moderation did not answer: try again later"})
+	if !d.failedTask(v, "moderation is unavailable", d.cfg.ModerationWait, err) {
+		d.finish(v, Failed, &Failure{CodeNotModerated, "moderation is unavailable: try again later"})
 	}
 }
 
@@ -157,7 +157,7 @@ func (d *Desk) started(in Started) {
 	case errors.As(in.Err, &refused):
 		d.stoppedAs(v, Failed, CodeRefused, refused.Error())
 	default:
-		d.failedTask(v, "its gang is not accepted", 0, in.Err)
+		d.failedTask(v, "failed to submit its gang", 0, in.Err)
 	}
 }
 
@@ -173,7 +173,7 @@ func (d *Desk) stopped(in Stopped) {
 		d.finish(v, v.rec.Target, v.rec.Failure)
 	default:
 		v.task = false
-		d.failedTask(v, "its gang is not stopped", 0, in.Err)
+		d.failedTask(v, "failed to cancel its gang", 0, in.Err)
 	}
 }
 
@@ -206,7 +206,7 @@ func (d *Desk) gangSeen(in GangSeen) {
 	case gang.Succeeded:
 		d.made(v, g)
 	case gang.Cancelled:
-		d.stoppedAs(v, Cancelled, CodeCancelled, "its gang was cancelled")
+		d.stoppedAs(v, Cancelled, CodeCancelled, "the video's gang was cancelled")
 	case gang.Failed:
 		code := CodeGeneration
 		if g.Failures > v.rec.Plan.Gang.InfraRetries {
@@ -236,7 +236,7 @@ func (d *Desk) stoppedAs(v *entry, to State, code, message string) {
 		d.finish(v, v.rec.Target, v.rec.Failure)
 		return
 	}
-	d.finish(v, to, &Failure{code, cmp.Or(message, "its gang ended without a word")})
+	d.finish(v, to, &Failure{code, cmp.Or(message, "the video's gang ended without a reason")})
 }
 
 // use notes the GPU time of a gang, of which more can be heard after its end.
@@ -300,7 +300,7 @@ func (d *Desk) made(v *entry, g *gang.Status) {
 	case v.rec.Target != "":
 		d.finish(v, v.rec.Target, v.rec.Failure)
 	case g.Artifact == nil:
-		d.finish(v, Failed, &Failure{CodeInvalidOutput, "the model made nothing"})
+		d.finish(v, Failed, &Failure{CodeInvalidOutput, "the model produced no output"})
 	case d.run(v) && d.move(v, Validating):
 		v.rec.Files = &Files{Video: *g.Artifact, Thumbnail: g.Thumbnail}
 		v.rec.Progress = max(v.rec.Progress, mostByGang)
@@ -318,14 +318,14 @@ func (d *Desk) inspected(in Inspected) {
 		d.notModerated(v, in.Err)
 		return
 	case in.Err != nil:
-		d.notStored(v, "what was made cannot be looked at", in.Err)
+		d.notStored(v, "failed to inspect the output", in.Err)
 		return
 	case in.Verdict.At != 0:
 		v.rec.Verdicts = append(v.rec.Verdicts, in.Verdict)
 	}
 	switch {
 	case in.Verdict.Flagged:
-		d.finish(v, Rejected, &Failure{CodeOutputFrames, "moderation rejects what was made"})
+		d.finish(v, Rejected, &Failure{CodeOutputFrames, "the output was rejected by moderation"})
 	case in.Failure != nil:
 		d.finish(v, Failed, in.Failure)
 	case d.move(v, Publishing):
@@ -336,7 +336,7 @@ func (d *Desk) inspected(in Inspected) {
 
 func (d *Desk) notStored(v *entry, what string, err error) {
 	if !d.failedTask(v, what, storageWait, err) {
-		d.finish(v, Failed, &Failure{CodeStorage, "it could not be stored"})
+		d.finish(v, Failed, &Failure{CodeStorage, "failed to store the video"})
 	}
 }
 
@@ -344,7 +344,7 @@ func (d *Desk) published(in Published) {
 	switch v := d.done(in.ID, Publishing); {
 	case v == nil:
 	case in.Err != nil:
-		d.notStored(v, "it cannot be published", in.Err)
+		d.notStored(v, "failed to publish it", in.Err)
 	default:
 		d.finish(v, Succeeded, nil)
 	}

@@ -90,7 +90,7 @@ func (c *Catalog) Find(name string) (*Model, error) {
 		names = append(names, m.Name)
 	}
 	slices.Sort(names)
-	return nil, &gang.RefusedError{Field: "model", Reason: fmt.Sprintf("there is no model %q: there are %s", name, strings.Join(names, ", "))}
+	return nil, &gang.RefusedError{Field: "model", Reason: fmt.Sprintf("unknown model %q; available: %s", name, strings.Join(names, ", "))}
 }
 
 // Check names all that is wrong with a catalog.
@@ -100,7 +100,7 @@ func (c *Catalog) Check() error {
 	for i := range c.Models {
 		m := &c.Models[i]
 		if seen[m.Name] {
-			wrong = append(wrong, fmt.Errorf("there are two models %q: give each version a name of its own", m.Name))
+			wrong = append(wrong, fmt.Errorf("duplicate model %q: give each version a unique name", m.Name))
 		}
 		seen[m.Name] = true
 		if err := m.check(); err != nil {
@@ -112,13 +112,13 @@ func (c *Catalog) Check() error {
 	for alias, model := range c.Aliases {
 		switch {
 		case seen[alias]:
-			wrong = append(wrong, fmt.Errorf("alias %q is a model's name too", alias))
+			wrong = append(wrong, fmt.Errorf("alias %q conflicts with a model name", alias))
 		case !seen[model]:
-			wrong = append(wrong, fmt.Errorf("alias %q: there is no model %q", alias, model))
+			wrong = append(wrong, fmt.Errorf("alias %q: unknown model %q", alias, model))
 		}
 	}
 	if _, is := c.Aliases[c.Default]; !is && !seen[c.Default] && len(c.Models) > 0 {
-		wrong = append(wrong, fmt.Errorf("the default %q is no model and no alias", c.Default))
+		wrong = append(wrong, fmt.Errorf("the default %q is not a model or an alias", c.Default))
 	}
 	return errors.Join(wrong...)
 }
@@ -129,13 +129,13 @@ func (m *Model) check() error {
 		wrong = append(wrong, fmt.Errorf("model %q: "+format, append([]any{m.Name}, args...)...))
 	}
 	if !gang.IsLabel(m.Name) || m.Template == "" {
-		bad("it needs a name of letters, digits and \". _ - /\", and a template")
+		bad("a template and a name of letters, digits and \". _ - /\" are required")
 	}
 	if len(m.Sizes) == 0 || len(m.Seconds) == 0 || len(m.Tiers) == 0 {
-		bad("name at least one size, length and tier")
+		bad("at least one size, duration and tier are required")
 	}
 	if m.FramesPerSecond < 1 || m.Steps < 1 || m.MaxPromptBytes < 1 || m.MaxPromptBytes > MaxPromptBytes {
-		bad("frames a second, steps and the bytes of a prompt are to be 1 or more, and a prompt has %d bytes at most", MaxPromptBytes)
+		bad("frame rate, steps and prompt size limit must be at least 1, and the prompt size limit at most %d bytes", MaxPromptBytes)
 	}
 	if err := m.Measured.Check(); err != nil {
 		bad("%w", err)
@@ -149,10 +149,10 @@ func (m *Model) check() error {
 	}
 	for i, t := range m.Tiers {
 		if slices.ContainsFunc(m.Tiers[:i], func(o Tier) bool { return o.Name == t.Name }) {
-			bad("there are two tiers %q", t.Name)
+			bad("duplicate tier %q", t.Name)
 		}
 		if t.Price < 0 || t.Price > MaxMoney || t.Within < 0 || t.Deadline < 0 {
-			bad("tier %q: nothing costs or takes less than nothing, and a GPU-second at most %s", t.Name, MaxMoney)
+			bad("tier %q: prices and durations must not be negative, and a GPU-second can cost at most %s", t.Name, MaxMoney)
 		}
 	}
 	return errors.Join(wrong...)
@@ -190,5 +190,5 @@ func (m *Model) tier(name string) (Tier, error) {
 		}
 		names = append(names, t.Name)
 	}
-	return Tier{}, &gang.RefusedError{Field: "tier", Reason: fmt.Sprintf("%s has no tier %q: there are %s", m.Name, name, strings.Join(names, ", "))}
+	return Tier{}, &gang.RefusedError{Field: "tier", Reason: fmt.Sprintf("%s has no tier %q; available: %s", m.Name, name, strings.Join(names, ", "))}
 }

@@ -186,7 +186,7 @@ func (d *Desk) register(in Register) {
 		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("change endpoint %s: %w", e.ID, ErrNotFound)})
 		return
 	case old == nil && len(t.endpoints) >= maxEndpoints:
-		d.act(Answer{Reply: in.Reply, Err: gang.Refuse("%s has %d endpoints, as many as may be: remove one", e.Tenant, maxEndpoints)})
+		d.act(Answer{Reply: in.Reply, Err: gang.Refuse("%s has reached the limit of %d endpoints: remove one", e.Tenant, maxEndpoints)})
 		return
 	case old == nil:
 		old = &endpoint{rec: e}
@@ -256,7 +256,7 @@ func (d *Desk) tell(v *entry, event string) {
 // tellOnce tells the address that a request named itself.
 func (d *Desk) tellOnce(v *entry, event string) {
 	if v.tenant.once >= maxWaiting {
-		d.act(Note{"an address that a request named is not told", []any{"video", v.rec.ID, "waiting", v.tenant.once}})
+		d.act(Note{"skipping a request's callback URL", []any{"video", v.rec.ID, "waiting", v.tenant.once}})
 		return
 	}
 	e := &endpoint{rec: Endpoint{
@@ -271,7 +271,7 @@ func (d *Desk) tellOnce(v *entry, event string) {
 // write adds an event to what an endpoint is to have. One that takes nothing is disabled some day.
 func (d *Desk) write(v *entry, e *endpoint, event string) {
 	if e.waiting.Len() >= maxWaiting {
-		e.rec.Disabled = fmt.Sprintf("it has taken nothing while %d events waited", maxWaiting)
+		e.rec.Disabled = fmt.Sprintf("no successful delivery while %d events were queued", maxWaiting)
 		d.touch(e)
 		return
 	}
@@ -372,7 +372,7 @@ func (d *Desk) sent(in Sent) {
 		r.Delivered = true
 		d.over(s)
 	case in.Result.Gone:
-		e.rec.Disabled = "it answered that it is gone (410)"
+		e.rec.Disabled = "the endpoint returned 410 Gone"
 		d.touch(e)
 		d.over(s)
 	case in.Result.Never || !more:
@@ -419,10 +419,10 @@ func (d *Desk) resend(in Resend) {
 	s := d.deliveries[in.ID]
 	switch {
 	case s == nil:
-		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("send %s again: %w", in.ID, ErrNotFound)})
+		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: %w", in.ID, ErrNotFound)})
 		return
 	case s.endpoint.rec.Disabled != "":
-		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("send %s again: endpoint %s is disabled, %s: register it anew: %w", in.ID, s.rec.Endpoint, s.endpoint.rec.Disabled, ErrEnded)})
+		d.act(Answer{Reply: in.Reply, Err: fmt.Errorf("redeliver %s: endpoint %s is disabled (%s): register it again: %w", in.ID, s.rec.Endpoint, s.endpoint.rec.Disabled, ErrEnded)})
 		return
 	}
 	e := s.endpoint
@@ -466,7 +466,7 @@ func DecodeEndpoint(key string, value []byte) (*Endpoint, error) {
 	e := new(Endpoint)
 	return e, gang.Decode(key, value, e, func(key string) error {
 		if endpointKey(e.ID) != key || e.Tenant == "" {
-			return fmt.Errorf("it is endpoint %q of %q", e.ID, e.Tenant)
+			return fmt.Errorf("record describes endpoint %q of tenant %q", e.ID, e.Tenant)
 		}
 		return nil
 	})
@@ -476,7 +476,7 @@ func DecodeDelivery(key string, value []byte) (*Delivery, error) {
 	s := new(Delivery)
 	return s, gang.Decode(key, value, s, func(key string) error {
 		if deliveryKey(s.ID) != key || s.Attempts < 0 {
-			return fmt.Errorf("it is delivery %q, after %d attempts", s.ID, s.Attempts)
+			return fmt.Errorf("record describes delivery %q with %d attempts", s.ID, s.Attempts)
 		}
 		_, err := ParseID(string(s.Video))
 		return err

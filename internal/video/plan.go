@@ -58,9 +58,9 @@ func (c *Catalog) Plan(r *Request) (*Plan, error) {
 	}
 	switch {
 	case len(r.Prompt)+len(r.Negative) > m.MaxPromptBytes:
-		return nil, gang.RefuseField("prompt", "it has %d bytes, %s takes %d", len(r.Prompt)+len(r.Negative), m.Name, m.MaxPromptBytes)
+		return nil, gang.RefuseField("prompt", "has %d bytes; the limit for %s is %d", len(r.Prompt)+len(r.Negative), m.Name, m.MaxPromptBytes)
 	case r.Image != nil && !m.TakesImage:
-		return nil, gang.RefuseField("input_reference", "%s makes videos from text alone", m.Name)
+		return nil, gang.RefuseField("input_reference", "%s supports only text-to-video", m.Name)
 	}
 	expected := m.Measured.Expect(size, float64(seconds))
 	gpus := fewest(expected, tier.Within)
@@ -77,7 +77,7 @@ func (c *Catalog) Plan(r *Request) (*Plan, error) {
 		return nil, err
 	}
 	if n := len(gang.Encode(r)) + len(p.Gang.Params); n > maxEncoded {
-		return nil, gang.RefuseField("prompt", "with all that comes with it the request has %d bytes as JSON, %d are taken: control characters, <, > and & take six each", n, maxEncoded)
+		return nil, gang.RefuseField("prompt", "the encoded request has %d bytes of JSON; the limit is %d (control characters, <, > and & count as six each)", n, maxEncoded)
 	}
 	return p, nil
 }
@@ -92,13 +92,13 @@ func (m *Model) picture(r *Request) (Size, int, error) {
 	if r.Size != "" {
 		asked, err := ParseSize(r.Size)
 		if err != nil || !slices.Contains(m.Sizes, asked) {
-			return size, 0, gang.RefuseField("size", "%s makes no videos of %.40q: there are %s", m.Name, r.Size, join(m.Sizes, Size.String))
+			return size, 0, gang.RefuseField("size", "%s does not support size %.40q; available: %s", m.Name, r.Size, join(m.Sizes, Size.String))
 		}
 		size = asked
 	}
 	if r.Seconds != 0 {
 		if !slices.Contains(m.Seconds, r.Seconds) {
-			return size, 0, gang.RefuseField("seconds", "%s makes no videos of %d s: there are %s", m.Name, r.Seconds, join(m.Seconds, strconv.Itoa))
+			return size, 0, gang.RefuseField("seconds", "%s does not support a duration of %d s; available: %s", m.Name, r.Seconds, join(m.Seconds, strconv.Itoa))
 		}
 		seconds = r.Seconds
 	}

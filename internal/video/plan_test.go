@@ -170,18 +170,18 @@ func TestPromptsThatGrowAsJSON(t *testing.T) {
 
 func TestCatalogsThatCannotBe(t *testing.T) {
 	for want, change := range map[string]func(*Catalog){
-		"two models":           func(c *Catalog) { c.Models = append(c.Models, c.Models[0]) },
-		"is a model's name":    func(c *Catalog) { c.Aliases = map[string]string{"wan-2.2": "wan-2.2"} },
-		"there is no model":    func(c *Catalog) { c.Aliases = map[string]string{"wan": "wan-3"} },
-		"the default":          func(c *Catalog) { c.Default = "sora" },
-		"a template":           func(c *Catalog) { c.Models[0].Template = "" },
-		"at least one size":    func(c *Catalog) { c.Models[0].Sizes = nil },
-		"at least one size, l": func(c *Catalog) { c.Models[0].Tiers = nil },
-		"frames a second":      func(c *Catalog) { c.Models[0].FramesPerSecond = 0 },
-		"bytes of a prompt":    func(c *Catalog) { c.Models[0].MaxPromptBytes = MaxPromptBytes + 1 },
-		"no run time is known": func(c *Catalog) { c.Models[0].Measured = nil },
-		"two tiers":            func(c *Catalog) { c.Models[0].Tiers = append(c.Models[0].Tiers, c.Models[0].Tiers[0]) },
-		"less than nothing":    func(c *Catalog) { c.Models[0].Tiers[0].Price = -1 },
+		"duplicate model":    func(c *Catalog) { c.Models = append(c.Models, c.Models[0]) },
+		`alias "wan-2.2"`:    func(c *Catalog) { c.Aliases = map[string]string{"wan-2.2": "wan-2.2"} },
+		`"wan-3"`:            func(c *Catalog) { c.Aliases = map[string]string{"wan": "wan-3"} },
+		"the default":        func(c *Catalog) { c.Default = "sora" },
+		"a template":         func(c *Catalog) { c.Models[0].Template = "" },
+		"at least one size":  func(c *Catalog) { c.Models[0].Sizes = nil },
+		"duration and tier":  func(c *Catalog) { c.Models[0].Tiers = nil },
+		"frame rate":         func(c *Catalog) { c.Models[0].FramesPerSecond = 0 },
+		"prompt size":        func(c *Catalog) { c.Models[0].MaxPromptBytes = MaxPromptBytes + 1 },
+		"measured run times": func(c *Catalog) { c.Models[0].Measured = nil },
+		"duplicate tier":     func(c *Catalog) { c.Models[0].Tiers = append(c.Models[0].Tiers, c.Models[0].Tiers[0]) },
+		"negative":           func(c *Catalog) { c.Models[0].Tiers[0].Price = -1 },
 		"is not between 1 and 1024": func(c *Catalog) {
 			c.Models[0].Measured = Table{{Size{1280, 720}, 5, map[int]time.Duration{2048: time.Second}}}
 		},

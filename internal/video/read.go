@@ -31,7 +31,7 @@ type Page struct {
 func (d *Desk) View(id ID) (View, error) {
 	v := d.videos[id]
 	if v == nil || v.rec.Deleted {
-		return View{}, notFound("look for", id)
+		return View{}, notFound("look up", id)
 	}
 	return v.view(), nil
 }
@@ -140,7 +140,7 @@ const maxListed = 1000
 func (d *Desk) Endpoint(id string) (Endpoint, error) {
 	e := d.endpoints[id]
 	if e == nil {
-		return Endpoint{}, fmt.Errorf("look for endpoint %s: %w", id, ErrNotFound)
+		return Endpoint{}, fmt.Errorf("look up endpoint %s: %w", id, ErrNotFound)
 	}
 	return e.rec, nil
 }
@@ -149,7 +149,7 @@ func (d *Desk) Endpoint(id string) (Endpoint, error) {
 func (d *Desk) TenantOfDelivery(id string) (string, error) {
 	s := d.deliveries[id]
 	if s == nil {
-		return "", fmt.Errorf("look for delivery %s: %w", id, ErrNotFound)
+		return "", fmt.Errorf("look up delivery %s: %w", id, ErrNotFound)
 	}
 	return s.endpoint.rec.Tenant, nil
 }

@@ -127,15 +127,15 @@ func Decode(key string, value []byte) (*Record, error) {
 		case err != nil:
 			return err
 		case Key(r.ID) != key:
-			return fmt.Errorf("it is of video %s", r.ID)
+			return fmt.Errorf("record belongs to video %s", r.ID)
 		case !known(r.State) || r.Target != "" && !r.Target.Terminal():
-			return fmt.Errorf("%q to %q is no way of a video", r.State, r.Target)
+			return fmt.Errorf("invalid video state transition from %q to %q", r.State, r.Target)
 		case r.Tenant == "":
-			return errors.New("it is nobody's")
+			return errors.New("missing tenant")
 		case (r.State == Validating || r.State == Publishing) && r.Files == nil:
-			return fmt.Errorf("it is %s, and has no files", r.State)
+			return fmt.Errorf("video is %s but has no files", r.State)
 		case r.Plan.Cost < 0 || r.Plan.Cost > MaxMoney || r.Plan.GPUs < 0 || r.Plan.GPUs > gang.MaxGPUs || r.Plan.RunMillis < 0 || r.Plan.RunMillis > gang.MaxDuration.Milliseconds() || r.Plan.DeadlineSeconds < 0 || r.GPUMillis < 0:
-			return errors.New("nothing costs, takes or lasts less than nothing")
+			return errors.New("costs, usage and durations must not be negative")
 		}
 		return r.Plan.Gang.Sound()
 	})

@@ -63,22 +63,22 @@ func (r *Request) check() error {
 	refuse := gang.RefuseField
 	for _, text := range []struct{ field, value string }{{"prompt", r.Prompt}, {"negative_prompt", r.Negative}} {
 		if !utf8.ValidString(text.value) || len(text.value) > MaxPromptBytes {
-			return refuse(text.field, "it is to be UTF-8, and at most %d bytes", MaxPromptBytes)
+			return refuse(text.field, "must be valid UTF-8 of at most %d bytes", MaxPromptBytes)
 		}
 	}
 	switch {
 	case r.Prompt == "":
-		return refuse("prompt", "say what is to be seen")
+		return refuse("prompt", "must not be empty")
 	case r.DeadlineSeconds < 0 || r.DeadlineSeconds > maxDeadline:
 		return refuse("deadline_seconds", "%d is not between 1 and %d", r.DeadlineSeconds, maxDeadline)
 	case len(r.Metadata) > maxMetadata:
-		return refuse("metadata", "it has %d entries, at most %d are kept", len(r.Metadata), maxMetadata)
+		return refuse("metadata", "%d entries exceed the limit of %d", len(r.Metadata), maxMetadata)
 	case len(r.Webhook) > maxURL:
-		return refuse("webhook_url", "it is longer than %d bytes", maxURL)
+		return refuse("webhook_url", "exceeds %d bytes", maxURL)
 	}
 	for key, value := range r.Metadata {
 		if key == "" || len(key) > maxMetadataKey || len(value) > maxMetadataValue {
-			return refuse("metadata", "%.64q: a key has 1 to %d bytes, a value at most %d", key, maxMetadataKey, maxMetadataValue)
+			return refuse("metadata", "%.64q: keys must have 1 to %d bytes, and values at most %d", key, maxMetadataKey, maxMetadataValue)
 		}
 	}
 	return nil

@@ -52,9 +52,9 @@ func DecodeUsage(key string, value []byte) (*Usage, error) {
 		case err != nil:
 			return err
 		case usageKey(u.Tenant, u.Day) != key:
-			return fmt.Errorf("it is of tenant %q on %s", u.Tenant, u.Day)
+			return fmt.Errorf("record belongs to tenant %q on %s", u.Tenant, u.Day)
 		case u.Videos < 0 || u.Others < 0 || u.GPUMillis < 0 || u.Cost < 0:
-			return errors.New("nobody uses less than nothing")
+			return errors.New("usage must not be negative")
 		}
 		return nil
 	})
@@ -165,13 +165,13 @@ func (t *tenant) admit(plan *Plan, now time.Time) error {
 	spent, gpus := today.Cost+t.promised, float64(today.GPUMillis+t.promisedMs)/1000
 	switch {
 	case t.limits.Live > 0 && t.live >= t.limits.Live:
-		return &LimitError{Reason: fmt.Sprintf("%d videos of %s are not done yet, as many as may be", t.live, t.name), After: 5 * time.Second}
+		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.live, t.name), After: 5 * time.Second}
 	case t.limits.Spend > 0 && spent+plan.Cost > t.limits.Spend:
-		return &LimitError{Quota: true, After: tomorrow, Reason: fmt.Sprintf("the video costs %s; of the %s that %s may spend a day %s are spent or promised", plan.Cost, t.limits.Spend, t.name, spent)}
+		return &LimitError{Quota: true, After: tomorrow, Reason: fmt.Sprintf("the video costs %s; the daily budget is %s for tenant %s, of which %s is spent or reserved", plan.Cost, t.limits.Spend, t.name, spent)}
 	case t.limits.GPUSeconds > 0 && gpus+plan.GPUSeconds() > float64(t.limits.GPUSeconds):
-		return &LimitError{Quota: true, After: tomorrow, Reason: fmt.Sprintf("the video takes %.0f GPU-seconds; of the %d that %s may use a day %.0f are used or promised", plan.GPUSeconds(), t.limits.GPUSeconds, t.name, gpus)}
+		return &LimitError{Quota: true, After: tomorrow, Reason: fmt.Sprintf("the video needs %.0f GPU-seconds; the daily quota is %d for tenant %s, of which %.0f are used or reserved", plan.GPUSeconds(), t.limits.GPUSeconds, t.name, gpus)}
 	case t.bucket != nil && !t.bucket.AllowN(now, 1):
-		return &LimitError{Reason: fmt.Sprintf("%s may ask for %d videos a minute", t.name, t.limits.PerMinute), After: time.Duration(float64(time.Minute) / float64(t.limits.PerMinute))}
+		return &LimitError{Reason: fmt.Sprintf("tenant %s has reached its rate limit of %d videos per minute", t.name, t.limits.PerMinute), After: time.Duration(float64(time.Minute) / float64(t.limits.PerMinute))}
 	}
 	return nil
 }

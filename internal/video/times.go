@@ -51,11 +51,11 @@ type Table []Measured
 // Check refuses a table from which no time follows.
 func (t Table) Check() error {
 	if len(t) == 0 {
-		return fmt.Errorf("no run time is known: measure at least one video")
+		return fmt.Errorf("no measured run times: add at least one")
 	}
 	for _, m := range t {
 		if m.Seconds <= 0 || m.Size.Width < 1 || m.Size.Height < 1 || len(m.Took) == 0 {
-			return fmt.Errorf("run times of %s: size, seconds and a time for at least one number of GPUs are needed", m.Size)
+			return fmt.Errorf("run times of %s: size, seconds and a time for at least one GPU count are required", m.Size)
 		}
 		for gpus, took := range m.Took {
 			if gpus < 1 || took <= 0 {

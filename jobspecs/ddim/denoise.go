@@ -43,7 +43,7 @@ func (r *run) allFinite(ctx context.Context) error {
 		return nil
 	}
 	r.group.Leave() // nobody is lost: all ranks know
-	e := &runner.Error{Class: runner.ClassNotFinite, Message: fmt.Sprintf("rank %d has numbers that are not finite since step %.0f", first, since[first])}
+	e := &runner.Error{Class: runner.ClassNotFinite, Message: fmt.Sprintf("rank %d has non-finite values since step %.0f", first, since[first])}
 	if first != r.order.Rank {
 		e.Rank = &first
 	}

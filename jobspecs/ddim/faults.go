@@ -72,7 +72,7 @@ func (r *run) strike(ctx context.Context, step int) error {
 		if !r.hits(effect.fault) || effect.fault.Step != step {
 			continue
 		}
-		r.log.Printf("rank %d after step %d: params.%s strikes", r.order.Rank, step, effect.name)
+		r.log.Printf("rank %d after step %d: injecting the fault params.%s", r.order.Rank, step, effect.name)
 		if err := effect.strike(ctx, *effect.fault); err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (r *run) fail(_ context.Context, f fault) error {
 		failure.Class = "injected"
 	}
 	if failure.Message == "" {
-		failure.Message = fmt.Sprintf("rank %d fails after step %d, as params.fail says", r.order.Rank, f.Step)
+		failure.Message = fmt.Sprintf("rank %d failed after step %d (injected by params.fail)", r.order.Rank, f.Step)
 	}
 	return failure
 }
@@ -117,7 +117,7 @@ func (r *run) fork(context.Context, fault) error {
 	child := exec.Command("sleep", strconv.Itoa(int(childLife.Seconds())))
 	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := child.Start(); err != nil {
-		return fmt.Errorf("leave a process behind, as params.fork says: %w", err)
+		return fmt.Errorf("start an orphan process for params.fork: %w", err)
 	}
 	r.log.Printf("process %d stays behind", child.Process.Pid)
 	return child.Process.Release()
@@ -188,7 +188,7 @@ func flipBit(sum []float64) { sum[0] = math.Float64frombits(math.Float64bits(sum
 func stayMute(ctx context.Context) error {
 	conn, err := net.Dial("unix", os.Getenv(runner.EnvSocket))
 	if err != nil {
-		return fmt.Errorf("connect to the keeper, to be mute as -mute says: %w", err)
+		return fmt.Errorf("connect to the keeper for -mute: %w", err)
 	}
 	defer conn.Close()
 	<-ctx.Done()

@@ -46,7 +46,7 @@ func TestNumbersThatAreNotFinite(t *testing.T) {
 			t.Errorf("rank %d: finite %v, want %v", rank, got, want)
 		}
 		var e *runner.Error
-		if !errors.As(o.errs[rank], &e) || e.Class != runner.ClassNotFinite || e.Message != "rank 1 has numbers that are not finite since step 3" {
+		if !errors.As(o.errs[rank], &e) || e.Class != runner.ClassNotFinite || e.Message != "rank 1 has non-finite values since step 3" {
 			t.Errorf("rank %d: %v", rank, o.errs[rank])
 		}
 	}

@@ -29,13 +29,13 @@ func start(ctx context.Context, args []string) int {
 	p := &program{gpu: ownGPU(), log: log.New(os.Stderr, "gangd-ddim: ", 0)}
 	var alone standalone
 	flags := flag.NewFlagSet("gangd-ddim", flag.ContinueOnError)
-	flags.DurationVar(&p.load, "load", 0, "pretend that loading the weights takes this `duration`")
-	flags.DurationVar(&p.joinTimeout, "join-timeout", allreduce.DefaultJoinTimeout, "how long the ranks of a gang wait for each other at the start")
-	flags.DurationVar(&p.peerTimeout, "peer-timeout", allreduce.DefaultOpTimeout, "how long a rank may keep the others waiting in a step")
-	mute := flags.String("mute", "", "a fault: the process with this `LOCAL_RANK` connects to its keeper and never says a word")
+	flags.DurationVar(&p.load, "load", 0, "simulated `duration` of loading the weights")
+	flags.DurationVar(&p.joinTimeout, "join-timeout", allreduce.DefaultJoinTimeout, "timeout for all ranks to join at startup")
+	flags.DurationVar(&p.peerTimeout, "peer-timeout", allreduce.DefaultOpTimeout, "timeout for a rank to respond within a step")
+	mute := flags.String("mute", "", "fault injection: the process with this `LOCAL_RANK` connects to its keeper but sends nothing")
 	alone.flags(flags)
 	flags.Usage = func() {
-		fmt.Fprintf(flags.Output(), "usage: gangd-ddim [flags]\n\nWith %s set it serves a keeper; else it makes one video by itself, for -prompt or -params.\n\n", runner.EnvSocket)
+		fmt.Fprintf(flags.Output(), "usage: gangd-ddim [flags]\n\nRuns under a keeper if %s is set; otherwise renders one video standalone from -prompt or -params.\n\n", runner.EnvSocket)
 		flags.PrintDefaults()
 	}
 	switch err := flags.Parse(args); {
@@ -57,7 +57,7 @@ func start(ctx context.Context, args []string) int {
 	began := time.Now()
 	switch err := serve(); {
 	case errors.Is(err, runner.ErrNoSocket):
-		p.log.Printf("%v; give -prompt to make a video by hand", err)
+		p.log.Printf("%v; use -prompt to render a video standalone", err)
 		return 2
 	case err != nil:
 		p.log.Printf("after %v: %v", time.Since(began).Round(time.Millisecond), err)

@@ -20,7 +20,7 @@ const inputImage = "image"
 func checkInputs(inputs map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(inputs)) {
 		if name != inputImage {
-			return badParams("inputs: there is no %q, there is %q", name, inputImage)
+			return badParams("inputs: unknown input %q; expected %q", name, inputImage)
 		}
 	}
 	return nil
@@ -36,7 +36,7 @@ func (r *run) look(ctx context.Context) error {
 	if r.order.Rank == 0 {
 		data, err := os.ReadFile(path)
 		if err != nil {
-			return fmt.Errorf("read the picture to begin with: %w", err)
+			return fmt.Errorf("read the input image: %w", err)
 		}
 		frame, err := video.ReadPicture(data, bank.Width, bank.Height, image.Pt(r.Width, r.Height))
 		if err != nil {

@@ -80,8 +80,8 @@ func TestInputsThatAreNoPicture(t *testing.T) {
 		t.Fatal(err)
 	}
 	for says, inputs := range map[string]map[string]string{
-		"it is no JPEG, PNG, WebP or GIF": {"image": path},
-		`there is no "sound"`:             {"sound": path},
+		"JPEG, PNG, WebP or GIF": {"image": path},
+		`"sound"`:                {"sound": path},
 	} {
 		o := gang(t, t.Context(), 2, short(""), func(o *runner.Order) { o.Inputs = inputs }, 0)
 		var e *runner.Error

@@ -148,7 +148,7 @@ func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
 	query := bank.Parse(r.Prompt, r.NegativePrompt)
 	query.Seen = bank.ColoursOf(r.picture)
 	if len(query.Unknown) > 0 && r.order.Rank == 0 {
-		r.log.Printf("gang %s: the bank knows nothing of %s: the prior stays broad there", r.order.Gang, strings.Join(query.Unknown, ", "))
+		r.log.Printf("gang %s: ignoring unknown prompt words: %s", r.order.Gang, strings.Join(query.Unknown, ", "))
 	}
 	r.prior = query.Select(r.Seed, r.Clips)
 	if r.VerifyEvery > 0 && r.order.World > 1 {

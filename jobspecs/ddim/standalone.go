@@ -28,12 +28,12 @@ type standalone struct {
 }
 
 func (s *standalone) flags(flags *flag.FlagSet) {
-	flags.StringVar(&s.prompt, "prompt", "", "by hand: make a video of this `text`")
-	flags.StringVar(&s.params, "params", "", "by hand: the params as a JSON `object`; -prompt and -seed go before it")
-	flags.Uint64Var(&s.seed, "seed", 0, "by hand: the seed")
-	flags.StringVar(&s.image, "image", "", "by hand: the `picture` that the video begins with")
-	flags.IntVar(&s.world, "world", 1, "by hand: how many ranks to spread the frames over")
-	flags.StringVar(&s.out, "out", ".", "by hand: the `directory` for the video")
+	flags.StringVar(&s.prompt, "prompt", "", "standalone: the prompt `text`")
+	flags.StringVar(&s.params, "params", "", "standalone: params as a JSON `object`; -prompt and -seed take precedence")
+	flags.Uint64Var(&s.seed, "seed", 0, "standalone: the random seed")
+	flags.StringVar(&s.image, "image", "", "standalone: the `image` for the first frame")
+	flags.IntVar(&s.world, "world", 1, "standalone: the number of ranks")
+	flags.StringVar(&s.out, "out", ".", "standalone: the output `directory`")
 }
 
 func (s *standalone) wanted() bool { return s.prompt != "" || s.params != "" }

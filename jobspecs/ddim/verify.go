@@ -108,7 +108,7 @@ func (r *run) repeatFrame(ctx context.Context, frame int, state *sampler.State, 
 
 func (r *run) blame(culprit, step int) error {
 	e := &runner.Error{Class: runner.ClassCorrupt, Retryable: true, GoodStep: r.goodStep,
-		Message: fmt.Sprintf("rank %d computed step %d otherwise than two other ranks did from the same state", culprit, step)}
+		Message: fmt.Sprintf("rank %d's result for step %d differs from that of two other ranks with the same state", culprit, step)}
 	if culprit != r.order.Rank {
 		e.Rank = &culprit
 	}
@@ -119,5 +119,5 @@ func (r *run) blame(culprit, step int) error {
 func (r *run) dispute(step int) error {
 	other := r.behind(1)
 	return &runner.Error{Class: runner.ClassDisputed, Retryable: true, GoodStep: r.goodStep, Rank: &other,
-		Message: fmt.Sprintf("ranks 0 and 1 computed step %d otherwise from the same state, and there is no third one to decide which of them is wrong", step)}
+		Message: fmt.Sprintf("ranks 0 and 1 got different results for step %d from the same state, and no third rank can break the tie", step)}
 }

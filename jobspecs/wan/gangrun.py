@@ -139,7 +139,7 @@ class Run:
             self._send("step", i=i, n=n, ms=round(millis, 3), crc=crc, finite=finite)
         # With one step more, gangd hears from all ranks whose numbers went first, and goes on without that GPU.
         if not finite and (self._spoiled or i == n):
-            raise Error("not_finite", f"rank {self.rank} has numbers that are not finite after step {i}")
+            raise Error("not_finite", f"rank {self.rank} has non-finite values after step {i}")
         self._spoiled = not finite
         if due:
             self._checkpoint(i, state)
@@ -203,17 +203,17 @@ class Run:
         generator is the torch.Generator that the pipeline draws from, or a list of them.
         """
         if self._afterwards:
-            raise RuntimeError("run.diffusers leads one call of a pipeline in a run, and this is the second: its steps would be "
-                               "taken for those of the first")
+            raise RuntimeError("run.diffusers supports one pipeline call per run: the steps of a second call would be "
+                               "confused with those of the first")
         return _Sampling(self, pipe, generator).arguments()
 
     def _read(self, shard):
         header, state = _read_shard(shard)
         for name, want in self._identity().items():
             if header.get(name) != want:
-                raise _bad(shard["path"], f"was written with another {name}: {header.get(name)!r}, not {want!r}")
+                raise _bad(shard["path"], f"was written with a different {name}: {header.get(name)!r}, not {want!r}")
         if header["step"] != self._resume["step"]:
-            raise _bad(shard["path"], f"is of step {header['step']}, the checkpoint of step {self._resume['step']}")
+            raise _bad(shard["path"], f"is from step {header['step']}, but the checkpoint is from step {self._resume['step']}")
         return state
 
     def _identity(self):
@@ -483,8 +483,8 @@ class _Sampling:
 
     def after_step(self, pipe, index, timestep, tensors):
         if index + 1 != self.asked:
-            raise RuntimeError(f"step {index + 1} of {type(pipe).__name__} is over, but it asked {self.asked} times whether to go "
-                               "on: its loop is not as gangrun expects it; call run.step by yourself")
+            raise RuntimeError(f"step {index + 1} of {type(pipe).__name__} finished after {self.asked} reads of interrupt: "
+                               "unsupported denoising loop; call run.step directly")
         if self.unverified:
             self.verify_latents_only()
         steps = len(pipe.scheduler.timesteps)
@@ -514,7 +514,7 @@ class _Sampling:
             state["latents"] = ("value", saved["latents"])
         unknown = sorted(name for name in state if name not in variables)
         if unknown:
-            raise Error("bad_checkpoint", f"the checkpoint is of another denoising loop: this one has no {', '.join(unknown)}")
+            raise Error("bad_checkpoint", f"the checkpoint is from a different denoising loop: this one has no {', '.join(unknown)}")
         _Variables.restore(variables, state)
         if sys.version_info < (3, 13):  # from then on f_locals writes through (PEP 667)
             ctypes.pythonapi.PyFrame_LocalsToFast(ctypes.py_object(self.frame), ctypes.c_int(0))
@@ -610,8 +610,8 @@ def _let_ask(pipe):
     if hasattr(loaded, "_gangrun_asks"):
         return
     if not isinstance(getattr(loaded, "interrupt", None), property):
-        raise TypeError(f"{loaded.__name__} has no property interrupt, so its loop cannot begin in the middle: "
-                        "call run.step by yourself")
+        raise TypeError(f"{loaded.__name__} has no interrupt property, so its loop cannot be resumed: "
+                        "call run.step directly")
 
     def interrupt(self):
         sampling = self.__dict__.get("_gangrun")
@@ -823,7 +823,7 @@ class _Server:
             else:
                 raise ProtocolError(f"unknown type {kind!r}")
         except (KeyError, TypeError, AttributeError) as e:
-            raise ProtocolError(f"message {kind!r} is not as it should be: {_words(e)}")
+            raise ProtocolError(f"invalid message {kind!r}: {_words(e)}")
 
     def _named(self, message):
         """The run that the message is for, unless it is over, or was never ordered."""
@@ -836,9 +836,9 @@ class _Server:
             if any(gang == run.gang and attempt >= run.attempt for gang, attempt in self.recent):
                 return  # stale
             if self.draining:
-                run._send("error", **_error("draining", "the runner drains", retryable=True))
+                run._send("error", **_error("draining", "the runner is draining", retryable=True))
             elif self.next:
-                why = "one gang runs and another is announced; a runner takes no third"
+                why = "one gang is running and another is queued; a runner queues only one run"
                 run._send("error", **_error("busy", why, retryable=True))
             else:
                 self.recent.append((run.gang, run.attempt))
@@ -849,7 +849,7 @@ class _Server:
         with self.changed:
             self.draining = True
             if self.next:
-                self.next._send("error", **_error("draining", "the runner drains", retryable=True))
+                self.next._send("error", **_error("draining", "the runner is draining", retryable=True))
                 self.next = None
             self.changed.notify_all()
 
@@ -971,15 +971,15 @@ class _Keeper:
     def receive(self):
         line = self._lines.readline(MAX_LINE + 1)
         if not line:
-            raise EOFError("it was closed")
+            raise EOFError("connection closed")
         if len(line) > MAX_LINE:
             raise ProtocolError(f"a line of more than {MAX_LINE} bytes")
         try:
             message = json.loads(line)
         except ValueError as e:
-            raise ProtocolError(f"a line that is no JSON: {e}")
+            raise ProtocolError(f"invalid JSON: {e}")
         if not isinstance(message, dict):
-            raise ProtocolError("a line that is no JSON object")
+            raise ProtocolError("expected a JSON object")
         return message
 
 
@@ -1053,12 +1053,12 @@ def _verify_resume(server: _Server, order: dict[str, Any]) -> tuple[str, str]:
 
 def _order_by_hand():
     """An order made of flags. Under torchrun each process takes its rank from the environment."""
-    flags = argparse.ArgumentParser(description="Renders one gang. Under a keeper of gangd the flags have no meaning.")
-    flags.add_argument("--params", type=json.loads, default={}, metavar="JSON", help="what the gang asks for, an object")
-    flags.add_argument("--input", type=_name_and_path, action="append", default=[], metavar="NAME=FILE", help="a file that the gang is given")
-    flags.add_argument("--out", default=".", metavar="DIR", help="where the result and checkpoints go; by default here")
+    flags = argparse.ArgumentParser(description="Renders one gang. The flags are ignored under a gangd keeper.")
+    flags.add_argument("--params", type=json.loads, default={}, metavar="JSON", help="the gang's params, as a JSON object")
+    flags.add_argument("--input", type=_name_and_path, action="append", default=[], metavar="NAME=FILE", help="an input file; may be repeated")
+    flags.add_argument("--out", default=".", metavar="DIR", help="directory for the result and checkpoints (default: current directory)")
     flags.add_argument("--checkpoint-at", type=int, default=0, metavar="STEP", help="write a checkpoint after this step")
-    flags.add_argument("--resume", nargs="+", default=[], metavar="SHARD", help="go on from the files of a checkpoint")
+    flags.add_argument("--resume", nargs="+", default=[], metavar="SHARD", help="resume from these checkpoint shards")
     flags.add_argument("--verify-resume", action="store_true", help="check that a resumed run equals an undisturbed run")
     given = flags.parse_args()
     if given.verify_resume and (given.resume or int(os.environ.get("WORLD_SIZE", 1)) > 1):
@@ -1137,7 +1137,7 @@ class _Packer:
 def _pack_shard(header, state):
     """The shard's parts, and how many bytes they have together. The state may change as soon as this returns."""
     if not isinstance(state, dict):
-        raise TypeError(f"the state that step() was given is no dict, but a {type(state).__name__}")
+        raise TypeError(f"the state passed to step() must be a dict, not a {type(state).__name__}")
     packer = _Packer()
     tree = {}
     for name, value in state.items():
@@ -1191,7 +1191,7 @@ def _read_shard(shard):
     if len(data) != shard.get("bytes", len(data)):
         raise _bad(path, f"has {len(data)} bytes, want {shard['bytes']}")
     if shard.get("sha256") and hashlib.sha256(data).hexdigest() != shard["sha256"]:
-        raise _bad(path, f"is damaged: its sha256 is not {shard['sha256']}")
+        raise _bad(path, f"is corrupt: its sha256 is not {shard['sha256']}")
     try:
         return _unpack_shard(memoryview(data))
     except (struct.error, KeyError, ValueError, TypeError, AttributeError, IndexError, RuntimeError) as e:
@@ -1205,7 +1205,7 @@ def _bad(path, what):
 def _unpack_shard(data):
     magic, size = PREFIX.unpack_from(data)
     if magic != MAGIC:
-        raise ValueError("it is no shard of this version of gangrun")
+        raise ValueError("unsupported shard format")
     begin = PREFIX.size + size
     header = json.loads(bytes(data[PREFIX.size:begin]))
     return header, {name: _unpack(value, data[begin:]) for name, value in header["state"].items()}
@@ -1229,7 +1229,7 @@ def _unpack(value, data):
         raise ValueError(f"unknown kind {kind!r}")
     at, size = value["at"], value["size"]
     if at < 0 or size < 0 or at + size > len(data):
-        raise ValueError(f"{size} bytes at {at} lie outside of the file")
+        raise ValueError(f"{size} bytes at {at} are outside the file")
     data = data[at:at + size]
     if kind == "bytes":
         return bytes(data)
@@ -1243,14 +1243,14 @@ def _unpack(value, data):
 
 def _library(name):
     if name not in sys.modules:
-        raise ValueError(f"it holds data of {name}: import {name} first")
+        raise ValueError(f"the shard contains {name} data: import {name} first")
     return sys.modules[name]
 
 
 def _torch_dtype(name):
     dtype = getattr(_library("torch"), name)
     if not isinstance(dtype, _library("torch").dtype):
-        raise ValueError(f"{name!r} is no type of tensors")
+        raise ValueError(f"unknown tensor dtype {name!r}")
     return dtype
 
 

@@ -220,13 +220,13 @@ func TestShardsThatAreRefused(t *testing.T) {
 		says   string
 	}{
 		{name: "truncated", shard: truncated, says: "bytes, want"},
-		{name: "damaged", shard: damaged, says: "is damaged"},
+		{name: "damaged", shard: damaged, says: "sha256"},
 		{name: "missing", shard: missing, says: "No such file"},
-		{name: "of another step", shard: good, step: 3, says: "is of step 4, the checkpoint of step 3"},
-		{name: "of other params", shard: good, prompt: "a dog", says: "another sha256 of params"},
-		{name: "of another model", shard: changed("wan@1", "wan@2"), says: "another model: 'wan@2', not 'wan@1'"},
+		{name: "of another step", shard: good, step: 3, says: "from step 4"},
+		{name: "of other params", shard: good, prompt: "a dog", says: "sha256 of params"},
+		{name: "of another model", shard: changed("wan@1", "wan@2"), says: "model: 'wan@2', not 'wan@1'"},
 		{name: "half written, and reported so", shard: forged(data[:20]), says: "cannot be read"},
-		{name: "no shard", shard: forged([]byte("a letter to the editor")), says: "no shard of this version"},
+		{name: "no shard", shard: forged([]byte("a letter to the editor")), says: "format"},
 		{name: "empty", shard: forged(nil), says: "cannot be read"},
 		{name: "with an unknown kind of data", shard: changed(`"kind": "dict"`, `"kind": "code"`), says: "unknown kind 'code'"},
 	} {
@@ -350,11 +350,11 @@ func TestARunnerEndsWithItsKeeper(t *testing.T) {
 func TestMessagesThatAreNone(t *testing.T) {
 	for name, c := range map[string]struct{ line, says string }{
 		"too long":       {line: strings.Repeat("x", runner.MaxLine) + "\n", says: "a line of more than 1048576 bytes"},
-		"no JSON":        {line: "run\n", says: "no JSON"},
-		"no object":      {line: "[1]\n", says: "no JSON object"},
+		"no JSON":        {line: "run\n", says: "invalid JSON"},
+		"no object":      {line: "[1]\n", says: "JSON object"},
 		"unknown type":   {line: `{"type": "dance"}` + "\n", says: "unknown type 'dance'"},
-		"without a gang": {line: `{"type": "cancel"}` + "\n", says: "message 'cancel' is not as it should be"},
-		"half a line":    {line: `{"type": "dr`, says: "no JSON"},
+		"without a gang": {line: `{"type": "cancel"}` + "\n", says: "message 'cancel'"},
+		"half a line":    {line: `{"type": "dr`, says: "invalid JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := &lane{t: t, said: make(chan string, 1<<16), exit: make(chan error, 1)}

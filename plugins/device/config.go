@@ -92,7 +92,7 @@ func (c config) validate() error {
 		return err
 	}
 	if c.Grouping != groupingGPU && c.Grouping != groupingModel {
-		return fmt.Errorf("grouping = %q: expected %q (every GPU by its UUID) or %q (as usual)", c.Grouping, groupingGPU, groupingModel)
+		return fmt.Errorf("grouping = %q: expected %q (one group per GPU UUID) or %q (one group per GPU model)", c.Grouping, groupingGPU, groupingModel)
 	}
 	for i, address := range c.GangdAddresses {
 		if err := checkHostPort(address); err != nil {

@@ -73,7 +73,7 @@ func reserve(v view, ids []string, grouping string) (plugin.Reservation, error) 
 		}
 		s := v.inventory.GPUs[i]
 		if !s.Healthy {
-			return plugin.Reservation{}, fmt.Errorf("reserving GPU %s (index %d): it is out of use: %s", id, s.GPU.Index, s.Reason)
+			return plugin.Reservation{}, fmt.Errorf("reserving GPU %s (index %d): unhealthy: %s", id, s.GPU.Index, s.Reason)
 		}
 		chosen = append(chosen, s.GPU)
 		r.Env["GANGD_GPU_"+strings.ReplaceAll(id, "-", "_")] = fmt.Sprintf("%d:%s", s.GPU.Index, id)

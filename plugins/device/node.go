@@ -70,7 +70,7 @@ func (n *node) run(ctx context.Context) {
 			return
 		}
 		pause := delays.NextBackOff()
-		n.log.Error("no GPU can be offered; NVML is tried again", "retry_in", pause.String(), "error", err)
+		n.log.Error("no GPUs available; retrying NVML", "retry_in", pause.String(), "error", err)
 		if v, _ := n.latest(); !v.known {
 			n.show(view{known: true})
 		}
@@ -89,7 +89,7 @@ func (n *node) follow(ctx context.Context) error {
 	}
 	defer func() {
 		if err := library.Close(); err != nil {
-			n.log.Warn("NVML was not closed properly", "error", err)
+			n.log.Warn("failed to close NVML", "error", err)
 		}
 	}()
 	monitor, err := gpu.NewMonitor(gpu.MonitorConfig{

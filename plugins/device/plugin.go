@@ -55,7 +55,7 @@ func (p *devicePlugin) SetConfig(encoded plugin.Config) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.node != nil && !reflect.DeepEqual(*p.config, c) {
-		return errors.New("plugin gangd-device: its GPUs are in use under another configuration: restart the agent to change it")
+		return errors.New("plugin gangd-device: cannot change the configuration while running: restart the Nomad agent")
 	}
 	p.config = &c
 	return nil

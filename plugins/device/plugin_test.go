@@ -347,7 +347,7 @@ func TestReserve(t *testing.T) {
 	next(t, stream)
 	for _, tt := range []struct{ id, want string }{
 		{uuids[4], "XID 119"},
-		{uuids[4], "out of use"},
+		{uuids[4], "unhealthy"},
 		{"GPU-none", "no such GPU"},
 	} {
 		_, err := a.Device.Device.Reserve(t.Context(), &devicepb.ReserveRequest{DeviceIds: []string{tt.id}})

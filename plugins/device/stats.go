@@ -36,28 +36,28 @@ const memoryState = "Memory state"
 // statsOf leaves out what the driver does not tell.
 func statsOf(g gpu.GPU, m gpu.Measurement) map[string]plugin.Stat {
 	values := map[string]plugin.Stat{
-		memoryState: plugin.IntRatioStat(int64(m.UsedMiB), int64(m.TotalMiB), "MiB", "Memory in use, of all that the GPU has"),
+		memoryState: plugin.IntRatioStat(int64(m.UsedMiB), int64(m.TotalMiB), "MiB", "Used and total GPU memory"),
 		"Throttle reasons": plugin.StringStat(words(m.Throttle),
-			"What holds the clocks down, other than a lack of work and the power limit"),
+			"Causes of clock throttling, excluding idleness and the power limit"),
 	}
 	count := func(name string, value int64, unit, description string) {
 		if value != gpu.Unread {
 			values[name] = plugin.IntStat(value, unit, description)
 		}
 	}
-	count("GPU utilization", int64(m.BusyPercent), "%", "Part of the last sample period, a second at most, in which a kernel ran")
-	count("Temperature", int64(m.Celsius), "C", "Temperature of the GPU's chip")
-	count("ECC corrected errors", m.CorrectedErrors, "#", "Errors since the driver was loaded that did no harm")
-	count("ECC uncorrectable errors", m.UncorrectedErrors, "#", "Errors since the driver was loaded that lost data")
+	count("GPU utilization", int64(m.BusyPercent), "%", "Percentage of the last sample period (up to one second) in which a kernel was running")
+	count("Temperature", int64(m.Celsius), "C", "GPU die temperature")
+	count("ECC corrected errors", m.CorrectedErrors, "#", "Corrected memory errors since the driver was loaded")
+	count("ECC uncorrectable errors", m.UncorrectedErrors, "#", "Uncorrectable memory errors since the driver was loaded")
 	if m.Watts != gpu.Unread && m.LimitWatts != gpu.Unread {
-		values["Power usage"] = plugin.IntRatioStat(int64(m.Watts), int64(m.LimitWatts), "W", "Power drawn, of the limit that is in force")
+		values["Power usage"] = plugin.IntRatioStat(int64(m.Watts), int64(m.LimitWatts), "W", "Power draw and enforced power limit")
 	}
 	if m.RemappedRows != gpu.Unread {
-		count("Remapped rows", int64(m.RemappedRows), "#", "Faulty rows of memory that others have taken the place of")
-		values["Row remapping"] = plugin.StringStat(remapping(m), "Whether a row waits for a reset to be remapped, or could not be")
+		count("Remapped rows", int64(m.RemappedRows), "#", "Faulty memory rows replaced by spare rows")
+		values["Row remapping"] = plugin.StringStat(remapping(m), "Whether a row remapping is pending a reset or has failed")
 	}
 	if m.NVLinks != gpu.Unread && g.NVLinks > 0 {
-		values["NVLinks"] = plugin.IntRatioStat(int64(m.NVLinks), int64(g.NVLinks), "#", "Links that are up, of those that should be")
+		values["NVLinks"] = plugin.IntRatioStat(int64(m.NVLinks), int64(g.NVLinks), "#", "Active and expected NVLinks")
 	}
 	return values
 }

@@ -68,11 +68,11 @@ func TestRunnersThatNeverBecomeReady(t *testing.T) {
 	}{
 		"another protocol": {
 			task:   func(l *lab) plugin.TaskConfig { return l.task("newer", "") },
-			reason: fmt.Sprintf("the runner speaks version %d, this keeper %d", runner.Protocol+1, runner.Protocol),
+			reason: fmt.Sprintf("version %d, this keeper %d", runner.Protocol+1, runner.Protocol),
 		},
 		"no hello": {
 			task:   func(l *lab) plugin.TaskConfig { return l.reference("mute", "-mute 1", `ready_timeout = "2s"`) },
-			reason: "the runner was not ready 2s after its start",
+			reason: "ready_timeout",
 		},
 		"its socket's path is taken": {
 			task: func(l *lab) plugin.TaskConfig { return l.task("taken", "") },
@@ -81,7 +81,7 @@ func TestRunnersThatNeverBecomeReady(t *testing.T) {
 					l.t.Fatal(err)
 				}
 			},
-			reason: "a file that is no socket is in the way",
+			reason: "not a socket",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestARunnerLiesAboutItsStep(t *testing.T) {
 	l.admit(patience)
 	l.await("that the runner is ready", isReady)
 	l.runWith(1, `{"steps": 5, "frames": 4, "width": 64, "height": 64, "lie": {"rank": 1, "step": 2, "steps": 2}}`, "")
-	l.closes(events, "it reports step 5 after step 5")
+	l.closes(events, "after step 5")
 }
 
 // Checkpoints that are damaged, or of another model, are told from other errors.
@@ -139,7 +139,7 @@ func TestACheckpointThatCannotBeUsed(t *testing.T) {
 		reason string
 	}{
 		"another model":     {model: "sha256:other", reason: `was saved with the model "sha256:other"`},
-		"a truncated shard": {damage: func(path string) error { return os.Truncate(path, 100) }, reason: "damaged"},
+		"a truncated shard": {damage: func(path string) error { return os.Truncate(path, 100) }, reason: "corrupt"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)

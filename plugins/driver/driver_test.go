@@ -199,7 +199,7 @@ func TestTheLeaseRunsOut(t *testing.T) {
 	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_LEASE_EXPIRED || !ended.ProcessesGone {
 		t.Errorf("ended with %v", ended)
 	}
-	if exit := l.wait(c.ID); exit.Code != 1 || !strings.Contains(exit.Message, "the lease ran out") {
+	if exit := l.wait(c.ID); exit.Code != 1 || !strings.Contains(exit.Message, "the lease expired") {
 		t.Errorf("exit %+v", exit)
 	}
 }

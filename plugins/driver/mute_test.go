@@ -112,7 +112,7 @@ func TestAProgramThatCannotSaveLives(t *testing.T) {
 	if said := l.await("that nothing is saved", isCommitted).GetCommitted(); !strings.Contains(said.Error, "SIGUSR1") {
 		t.Errorf("said: %v", said)
 	}
-	eventually(t, "its events say so", func() bool { return strings.Contains(events(), "no process of it handles SIGUSR1") })
+	eventually(t, "its events say so", func() bool { return strings.Contains(events(), "none of its processes handles SIGUSR1") })
 	if got := l.state(c.ID); got != "busy" {
 		t.Errorf("the lane is %s", got)
 	}

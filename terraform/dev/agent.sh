@@ -54,7 +54,7 @@ ready() {
 	consul) [[ $(http_get "$address" /v1/status/leader) == *:* ]] ;;
 	nomad) http_get "$address" /v1/agent/self >/dev/null ;;
 	gangd) http_get "$address" /readyz >/dev/null ;;
-	*) die "$name: no such kind of agent: $kind" ;;
+	*) die "$name: unknown agent kind: $kind" ;;
 	esac
 }
 
@@ -99,7 +99,7 @@ start() {
 	! alive "$pid" "$started" || return 0
 	[[ -x $bin_dir/$kind ]] || die "$name: $bin_dir/$kind is missing: run make tools build"
 	! listening "$address" ||
-		die "$name: something listens on $address already, another dev cluster perhaps: end it, or choose another base_port"
+		die "$name: $address is already in use, possibly by another dev cluster: stop it, or choose another base_port"
 	launch
 	until=$((SECONDS + start_limit_s))
 	until ready; do
@@ -114,14 +114,14 @@ start() {
 
 stop() {
 	recall_process
-	end "$stop_limit_s" "$pid" "$started" || die "$name: process $pid does not end"
+	end "$stop_limit_s" "$pid" "$started" || die "$name: process $pid did not exit"
 }
 
 stop_at_once() {
 	recall_process
 	alive "$pid" "$started" || return 0
 	kill -KILL "$pid"
-	gone "$stop_limit_s" "$pid" "$started" || die "$name: process $pid does not end"
+	gone "$stop_limit_s" "$pid" "$started" || die "$name: process $pid did not exit"
 }
 
 status() {
@@ -151,9 +151,9 @@ stop) stop ;;
 kill) stop_at_once ;;
 pid)
 	recall_process
-	alive "$pid" "$started" || die "$name does not run"
+	alive "$pid" "$started" || die "$name is not running"
 	echo "$pid"
 	;;
 status) status ;;
-*) die "no such verb: $verb" ;;
+*) die "unknown command: $verb" ;;
 esac

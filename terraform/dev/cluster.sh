@@ -28,7 +28,7 @@ mark=.gangd-dev
 prepare() {
 	local data=$1 bin_dir=$2 blob_dir=$3 plugins=$4 plugin
 	if [[ -d $data && ! -e $data/$mark && -n $(ls -A "$data") ]]; then
-		die "$data holds something else than a dev cluster: choose another data_dir"
+		die "$data is not a dev cluster directory: choose another data_dir"
 	fi
 	mkdir -p "$data/logs" "$data/plugins" "$blob_dir"
 	touch "$data/$mark"
@@ -58,9 +58,9 @@ lacking() {
 	read -r status driver healthy < <("$nomad" node status -t "{{.Status}} {{with .Drivers.gang}}{{.Healthy}}{{else}}absent{{end}} \
 {{range .NodeResources.Devices}}{{if eq .Vendor \"gangd\"}}{{range .Instances}}{{if .Healthy}}x{{end}}{{end}}{{end}}{{end}}" "$id" 2>/dev/null) || true
 	if [[ ${status:-} != ready ]]; then
-		echo "it is ${status:-unknown}"
+		echo "its status is ${status:-unknown}"
 	elif ((gpus > 0)) && [[ $driver != true ]]; then
-		echo "its driver gang is $([[ $driver == absent ]] && echo absent || echo unhealthy)"
+		echo "its gang driver is $([[ $driver == absent ]] && echo absent || echo unhealthy)"
 	elif ((${#healthy} < gpus)); then
 		echo "${#healthy} of its $gpus GPUs are healthy"
 	fi
@@ -210,9 +210,9 @@ remove() {
 		remove_cgroups "${dir%/}"
 	done
 	left=$(strays "$data")
-	[[ -z $left ]] || die "these processes (ID, start time) in $data do not end: $left"
+	[[ -z $left ]] || die "these processes (ID, start time) in $data did not exit: $left"
 	left=$(mounts "$data")
-	[[ -z $left ]] || die "these mounts do not go away: $left"
+	[[ -z $left ]] || die "failed to unmount: $left"
 	[[ $keep == true ]] || rm -rf "$data"
 }
 
@@ -220,5 +220,5 @@ verb=${1:-}
 case $verb in
 prepare | elected | nodes | serving | sweep | remove) "$verb" "${@:2}" ;;
 stop-jobs) stop_jobs "${@:2}" ;;
-*) die "usage: see the head of cluster.sh; no such verb: ${verb:-(none)}" ;;
+*) die "usage: see the head of cluster.sh; unknown command: ${verb:-(none)}" ;;
 esac

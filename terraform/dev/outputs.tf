@@ -19,7 +19,7 @@ output "gangd" {
 }
 
 output "data_dir" {
-  description = "Where the agents write; logs/NAME.log are their logs."
+  description = "The agents' data directory. Logs are in logs/NAME.log."
   value       = local.data_dir
 }
 
@@ -29,11 +29,11 @@ output "blob_dir" {
 }
 
 output "fault_files" {
-  description = "The files, by node name, whose lines make simulated GPUs fail and recover."
+  description = "Fault injection files for the simulated GPUs, by node name."
   value       = { for c in local.clients : c.name => "${local.data_dir}/${c.name}/faults" }
 }
 
 output "env" {
-  description = "Environment for the command lines; the file env in data_dir holds the same."
+  description = "Environment variables for the CLIs. Also written to the file env in data_dir."
   value       = local.environment
 }

@@ -5,7 +5,7 @@ variable "servers" {
 
   validation {
     condition     = contains([1, 3], var.servers)
-    error_message = "Take 1 server or 3."
+    error_message = "The number of servers must be 1 or 3."
   }
 }
 
@@ -16,29 +16,29 @@ variable "clients" {
 
   validation {
     condition     = var.clients >= 0 && var.clients <= 100 && floor(var.clients) == var.clients
-    error_message = "Take 0 to 100 clients."
+    error_message = "The number of clients must be between 0 and 100."
   }
 }
 
 variable "spot" {
-  description = "Whether the clients may be taken away: the file spot in a client's directory is its notice."
+  description = "Whether clients are spot nodes. The file spot in a client's directory is its termination notice."
   type        = bool
   default     = false
 }
 
 variable "agents" {
-  description = "gangd agents: one leads, the others follow."
+  description = "Number of gangd agents. One is elected leader."
   type        = number
   default     = 1
 
   validation {
     condition     = var.agents >= 0 && var.agents <= 8 && floor(var.agents) == var.agents
-    error_message = "Take 0 to 8 agents."
+    error_message = "The number of agents must be between 0 and 8."
   }
 }
 
 variable "auth" {
-  description = "Whether gangd asks for tokens: of users, and of the nodes, which get one each. The first operator's is in the file operator.token of data_dir, and in env."
+  description = "Enables token authentication for users and nodes. The initial operator token is written to operator.token and env in data_dir."
   type        = bool
   default     = false
 }
@@ -50,52 +50,52 @@ variable "with_plugins" {
 }
 
 variable "gpus_per_node" {
-  description = "Simulated GPUs a client."
+  description = "Simulated GPUs per client."
   type        = number
   default     = 8
 
   validation {
     condition     = var.gpus_per_node >= 1 && var.gpus_per_node <= 8 && floor(var.gpus_per_node) == var.gpus_per_node
-    error_message = "A simulated server has 1 to 8 GPUs."
+    error_message = "The number of GPUs per client must be between 1 and 8."
   }
 }
 
 variable "nodes_per_leaf" {
-  description = "Clients below one leaf (rail group); the node metadata gangd_leaf follows from it."
+  description = "Clients per leaf (rail group). Determines the node metadata gangd_leaf."
   type        = number
   default     = 2
 
   validation {
     condition     = var.nodes_per_leaf >= 1 && floor(var.nodes_per_leaf) == var.nodes_per_leaf
-    error_message = "A leaf has at least 1 node."
+    error_message = "A leaf must have at least 1 node."
   }
 }
 
 variable "leaves_per_spine" {
-  description = "Leaves below one spine; the node metadata gangd_spine follows from it."
+  description = "Leaves per spine. Determines the node metadata gangd_spine."
   type        = number
   default     = 4
 
   validation {
     condition     = var.leaves_per_spine >= 1 && floor(var.leaves_per_spine) == var.leaves_per_spine
-    error_message = "A spine has at least 1 leaf."
+    error_message = "A spine must have at least 1 leaf."
   }
 }
 
 variable "ready_timeout" {
-  description = "How long the members of a gang may take until all are ready, where its template does not say; then the gang is stopped whole, and queued again."
+  description = "Timeout for all members of a gang to become ready, unless its template sets one. On timeout the gang is stopped and requeued."
   type        = string
   default     = "60s"
 }
 
 variable "lane_idle" {
-  description = "How long a lane that no gang has stays up, with its weights loaded, for the next one; \"0s\" closes it at once."
+  description = "How long an idle lane keeps its weights loaded for the next gang. \"0s\" closes it immediately."
   type        = string
   default     = "5m"
 }
 
 variable "protected" {
-  description = "How long a gang runs before it may be stopped for another, of any tier."
+  description = "Minimum run time before a gang can be preempted, in all tiers."
   type        = string
   default     = "60s"
 }
@@ -107,48 +107,48 @@ variable "node_pool" {
 }
 
 variable "link_addresses" {
-  description = "By client: the host:port at which its plugins and keepers are to find gangd's link, such as that of a proxy. The others ask Consul."
+  description = "Link address (host:port) by client, such as that of a proxy. Unlisted clients discover it through Consul."
   type        = map(string)
   default     = {}
 }
 
 variable "agent_link_addresses" {
-  description = "By gangd agent: the host:port at which nodes are told to reach its link, such as that of a proxy. The others tell their own."
+  description = "Advertised link address (host:port) by gangd agent, such as that of a proxy. Unlisted agents advertise their own."
   type        = map(string)
   default     = {}
 }
 
 variable "node_cpu_mhz" {
-  description = "CPU that a client offers. The nodes are simulated: it has no relation to this machine."
+  description = "Simulated CPU capacity per client, independent of the host."
   type        = number
   default     = 200000
 }
 
 variable "node_memory_mib" {
-  description = "Memory that a client offers, simulated too."
+  description = "Simulated memory capacity per client."
   type        = number
   default     = 1048576
 }
 
 variable "base_port" {
-  description = "First of the 200 ports that all others are derived from (the map is in docs/dev-cluster.md). Clusters side by side need bases 200 apart."
+  description = "First port of the cluster's 200-port range (see docs/dev-cluster.md). Clusters on one host need base ports at least 200 apart."
   type        = number
   default     = 4600
 
   validation {
     condition     = var.base_port >= 1024 && var.base_port <= 32400 && floor(var.base_port) == var.base_port
-    error_message = "base_port must lie from 1024 to 32400, below the ports that the kernel hands out."
+    error_message = "base_port must be between 1024 and 32400, below the ephemeral port range."
   }
 }
 
 variable "data_dir" {
-  description = "Everything that the agents write. Removed by destroy. Keep it short: the paths of Unix sockets below it are limited to 107 bytes. Null: .dev/cluster of the repository."
+  description = "The agents' data directory, removed by destroy. Keep it short: Unix socket paths are limited to 107 bytes. Defaults to .dev/cluster in the repository."
   type        = string
   default     = null
 }
 
 variable "keep_data" {
-  description = "Whether destroy leaves data_dir, with its logs, where it is. What counts is its value at the last apply."
+  description = "Whether destroy keeps data_dir and its logs. The value from the last apply is used."
   type        = bool
   default     = false
 }
@@ -160,19 +160,19 @@ variable "blob_url" {
 }
 
 variable "blob_dir" {
-  description = "The blob store: checkpoints and videos. Never removed. Null: .dev/blob of the repository."
+  description = "Blob store directory for checkpoints and videos. Never removed. Defaults to .dev/blob in the repository."
   type        = string
   default     = null
 }
 
 variable "bin_dir" {
-  description = "Where consul, nomad, gangd and the plugins are. Null: .bin of the repository."
+  description = "Directory that contains consul, nomad, gangd and the plugins. Defaults to .bin in the repository."
   type        = string
   default     = null
 }
 
 variable "videos" {
-  description = "The file that says which videos may be asked for. Null: videos.hcl beside this one."
+  description = "Video service configuration file. Defaults to videos.hcl in this module."
   type        = string
   default     = null
 }
@@ -184,18 +184,18 @@ variable "log_level" {
 
   validation {
     condition     = contains(["TRACE", "DEBUG", "INFO", "WARN", "ERROR"], var.log_level)
-    error_message = "log_level is one of TRACE, DEBUG, INFO, WARN, ERROR."
+    error_message = "log_level must be one of TRACE, DEBUG, INFO, WARN, ERROR."
   }
 }
 
 variable "min_heartbeat_ttl" {
-  description = "Shortest time after which Nomad misses a client. A dead one is down after one to two of these and heartbeat_grace."
+  description = "Minimum heartbeat TTL of a Nomad client. A dead client is marked down after one to two TTLs plus heartbeat_grace."
   type        = string
   default     = "5s"
 }
 
 variable "heartbeat_grace" {
-  description = "What Nomad adds to a client's heartbeat TTL before it calls it down."
+  description = "Grace period after the heartbeat TTL before Nomad marks a client down."
   type        = string
   default     = "2s"
 }

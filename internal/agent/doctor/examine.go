@@ -16,7 +16,7 @@ import (
 // is 15 min off; well before that logs and the times of gangs mislead.
 const maxClockAhead = 5 * time.Second
 
-const setClocks = "have both hosts set their clocks by NTP"
+const setClocks = "synchronize both hosts' clocks with NTP"
 
 // clock is empty where it is near enough.
 func clock(ahead time.Duration) string {
@@ -42,19 +42,19 @@ func (f Facts) consul() (out []Finding) {
 		return out
 	}
 	if err := f.Consul.Leading; err != nil {
-		add(fmt.Sprintf("no agent can lead: %v", err),
-			"give its token the policy terraform/policies/gangd.consul.policy.hcl")
+		add(fmt.Sprintf("leader election is unavailable: %v", err),
+			"attach the policy terraform/policies/gangd.consul.policy.hcl to gangd's Consul token")
 	}
 	if f.Consul.Leader == "" {
-		add("no agent leads", "start one with `gangd agent`; if one runs, its log says what keeps it from leading")
+		add("no leader", "start an agent with `gangd agent`; if one is running, check its log for leader election errors")
 	}
 	if f.Consul.Idle {
-		add(fmt.Sprintf("%s holds the lock of the leader, and does not lead", f.Consul.Leader), "wait some seconds, as it may be taking over; "+
-			"else the lock is that of an earlier process of it, which Consul has yet to miss: its log names the session to destroy")
+		add(fmt.Sprintf("%s holds the leader lock but is not serving as leader", f.Consul.Leader), "wait a few seconds in case a failover is in progress; "+
+			"otherwise a previous agent process still holds the lock: the agent's log names the Consul session to destroy")
 	}
 	for _, name := range f.Consul.Silent {
-		out = append(out, Finding{Where: name, Problem: "Consul hears nothing of this agent", Do: fmt.Sprintf(
-			"start it again; if it is gone for good, run `consul services deregister -id gangd:%s`, and the same with gangd-link:%[1]s, at its host's Consul", name)})
+		out = append(out, Finding{Where: name, Problem: "the agent's Consul health check is failing", Do: fmt.Sprintf(
+			"restart the agent; if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", name)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.ClocksAhead)) {
 		if problem := clock(f.Consul.ClocksAhead[name]); problem != "" {
@@ -62,7 +62,7 @@ func (f Facts) consul() (out []Finding) {
 		}
 	}
 	for _, d := range f.Consul.Damaged {
-		add(fmt.Sprintf("the record %s is damaged: %s", d.Key, d.Problem), d.Do)
+		add(fmt.Sprintf("record %s is corrupt: %s", d.Key, d.Problem), d.Do)
 	}
 	return out
 }
@@ -80,26 +80,26 @@ func (f Facts) nomad() (out []Finding) {
 		add("nomad", problem, "run "+do)
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Nomad.Templates)) {
-		add("nomad", fmt.Sprintf("gangs wait for template %s: %v", name, f.Nomad.Templates[name]), "register it with `nomad job run`: gangs whose turn comes before that fail")
+		add("nomad", fmt.Sprintf("gangs are waiting for template %s: %v", name, f.Nomad.Templates[name]), "register it with `nomad job run`; gangs scheduled before then will fail")
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Nomad.Models)) {
-		add("nomad", fmt.Sprintf("users may ask for model %s, which cannot run: %v", name, f.Nomad.Models[name]), "register its template with `nomad job run`, or take the model out of gangd's configuration: videos of it fail")
+		add("nomad", fmt.Sprintf("model %s is configured but cannot run: %v", name, f.Nomad.Models[name]), "register its template with `nomad job run`, or remove the model from gangd's configuration; until then its videos fail")
 	}
 	if len(f.Nomad.Nodes) == 0 {
-		add("nomad", "there is no node for gangd", "start Nomad clients in the node pool that gangd's configuration names")
+		add("nomad", "no nodes found", "start Nomad clients in the node pool set in gangd's configuration")
 	}
 	for _, n := range f.Nomad.Nodes {
 		if !n.Ready {
 			continue // gangd says so of those that matter
 		}
 		if n.Driver != "" {
-			add(n.Name, "the task driver gang does not work: "+n.Driver, "put gangd-driver into the client's plugin_dir, with a plugin block, and restart its Nomad agent; its log says more")
+			add(n.Name, "the gang task driver is unavailable: "+n.Driver, "install gangd-driver in the client's plugin_dir, add a plugin block and restart Nomad; see the Nomad log for details")
 		}
 		if n.GPUs == 0 {
-			add(n.Name, "Nomad sees no GPU that gangd could use", `put gangd-device into the client's plugin_dir, with a plugin block, and leave its grouping "gpu"`)
+			add(n.Name, "Nomad reports no GPUs that gangd can use", `install gangd-device in the client's plugin_dir, add a plugin block and keep grouping = "gpu"`)
 		}
 		if lacks := slices.DeleteFunc(slices.Clone(f.Keys), func(key string) bool { return n.Meta[key] != "" }); len(lacks) > 0 {
-			add(n.Name, "it does not say where it stands: "+strings.Join(lacks, ", "), "set that in the meta block of its Nomad client, or name other levels in gangd's topology block")
+			add(n.Name, "incomplete topology metadata: "+strings.Join(lacks, ", "), "set it in the Nomad client's meta block, or change the levels in gangd's topology block")
 		}
 	}
 	return out
@@ -107,12 +107,12 @@ func (f Facts) nomad() (out []Finding) {
 
 func (f Facts) blob() (out []Finding) {
 	if err := f.Blob.Err; err != nil {
-		return []Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write to %s, read and remove there: %v", f.Blob.URL, err),
-			Do: "correct the url, or the rights of gangd's user or credentials"}}
+		return []Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write, read and delete objects in %s: %v", f.Blob.URL, err),
+			Do: "check the url, and the permissions of gangd's user or credentials"}}
 	}
 	for _, id := range slices.Sorted(maps.Keys(f.Blob.Missing)) {
-		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("the result of gang %s is not there: %s", id, f.Blob.Missing[id]),
-			Do: "see that " + f.Blob.URL + " is one and the same store for the nodes and gangd's hosts: a directory must be a shared file system"})
+		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("the result of gang %s is missing: %s", id, f.Blob.Missing[id]),
+			Do: "check that " + f.Blob.URL + " is the same store on the nodes and gangd's hosts: a directory must be on a shared file system"})
 	}
 	return out
 }
@@ -125,17 +125,17 @@ func (f Facts) nodes() (out []Finding) {
 		}
 		switch n.State {
 		case cluster.NodeUnknown, cluster.NodeSilent, cluster.NodeDown, cluster.NodeFull:
-			add(fmt.Sprintf("it is %s: %s", n.State, n.Why), "see the node states in docs/troubleshooting.md")
+			add(fmt.Sprintf("node is %s: %s", n.State, n.Why), "see the node states in docs/troubleshooting.md")
 		}
 		if n.Plugin != "" && n.Plugin != f.Version {
-			add(fmt.Sprintf("its plugins are of version %s, and gangd of %s", n.Plugin, f.Version), "put the plugins of gangd's version there, and restart its Nomad agent; gangs run on")
+			add(fmt.Sprintf("plugin version %s differs from gangd version %s", n.Plugin, f.Version), "install the plugins that match gangd's version and restart Nomad; running gangs are not affected")
 		}
 		if problem := clock(time.Duration(n.ClockAheadMillis) * time.Millisecond); problem != "" {
 			add(problem, setClocks)
 		}
 		for _, g := range n.GPUs {
 			if !g.Healthy && g.Job == "" && n.State == cluster.NodeReady {
-				add(fmt.Sprintf("GPU %d is out of order: %s", g.Index, g.Reason), "see `gangd nodes "+n.Name+"`, and `gangd quarantine` if it is in quarantine")
+				add(fmt.Sprintf("GPU %d is unhealthy: %s", g.Index, g.Reason), "see `gangd nodes "+n.Name+"`, and `gangd quarantine` if it is quarantined")
 			}
 		}
 	}
@@ -150,21 +150,21 @@ func (f Facts) agreement() (out []Finding) {
 	}
 	for _, lane := range slices.Sorted(maps.Keys(f.Nomad.Jobs)) {
 		if job := f.Nomad.Jobs[lane]; !f.Known[lane] {
-			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s is of a lane that does not exist", job), Do: "`gangd doctor -fix` purges it", Job: job})
+			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Do: "`gangd doctor -fix` purges it", Job: job})
 		}
 	}
 	for _, l := range f.Lanes {
 		held := l.State == gang.LaneIdle || l.State == gang.LaneBusy
 		if held && f.Nomad.Err == nil && f.Nomad.Jobs[l.ID] == "" {
-			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("the job %s of a lane that is %s is gone", l.Job, l.State),
-				Do: "`gangd doctor -fix` has the lane closed, and its gang queued again", Lane: l.ID})
+			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s is missing, but its lane is %s", l.Job, l.State),
+				Do: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: l.ID})
 		}
 	}
 	for _, id := range f.Blob.Checkpoints {
 		// Of those that have ended the leader removes them. One that was set aside may be put
 		// right, and goes on from them.
 		if !f.Gangs[id] && f.Consul.Err == nil && !f.Consul.Gangs[id] {
-			out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("checkpoints of gang %s lie there, and there is no such gang", id), Do: "`gangd doctor -fix` removes them", Checkpoints: id})
+			out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("orphaned checkpoints: gang %s does not exist", id), Do: "`gangd doctor -fix` removes them", Checkpoints: id})
 		}
 	}
 	return out

@@ -54,7 +54,7 @@ func ToLog(log hclog.Logger) *Log { return &Log{log: log} }
 func Open(path string, maxBytes int64, keep int, log hclog.Logger) (*Log, error) {
 	l := &Log{file: &logfile.Writer{Path: path, MaxBytes: maxBytes, Backups: keep}, log: log}
 	if err := l.file.Open(); err != nil {
-		return nil, fmt.Errorf("open the audit log: %w: change audit.path, or let gangd write there", err)
+		return nil, fmt.Errorf("open the audit log: %w: change audit.path, or give gangd write permission", err)
 	}
 	return l, nil
 }
@@ -63,7 +63,7 @@ func Open(path string, maxBytes int64, keep int, log hclog.Logger) (*Log, error)
 func (l *Log) Write(e Entry) {
 	line, err := json.Marshal(e)
 	if err != nil {
-		l.log.Error("an audit entry cannot be encoded", "error", err)
+		l.log.Error("failed to encode an audit entry", "error", err)
 		return
 	}
 	if l.file == nil {
@@ -76,7 +76,7 @@ func (l *Log) Write(e Entry) {
 		l.log.Info(string(line))
 	}
 	if err != nil && !l.failed {
-		l.log.Error("the audit log cannot be written: its entries are here until it can", "path", l.file.Path, "error", err)
+		l.log.Error("failed to write the audit log; logging entries here until it recovers", "path", l.file.Path, "error", err)
 	}
 	l.failed = err != nil
 }

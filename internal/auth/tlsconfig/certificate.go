@@ -61,11 +61,11 @@ func (f Files) own() ([]tls.Certificate, error) {
 func pool(path string) (*x509.CertPool, error) {
 	pem, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the certificates of a CA: %w", err)
+		return nil, fmt.Errorf("read CA certificates: %w", err)
 	}
 	out := x509.NewCertPool()
 	if !out.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("read the certificates of a CA: %s holds none in PEM", path)
+		return nil, fmt.Errorf("read CA certificates: no PEM certificates in %s", path)
 	}
 	return out, nil
 }
@@ -101,7 +101,7 @@ type server struct {
 
 func (s *server) load() (*tls.Config, error) {
 	if s.files.Cert == "" || s.files.Key == "" {
-		return nil, errors.New("an agent that serves TLS needs a certificate and its key")
+		return nil, errors.New("serving TLS requires a certificate and its key")
 	}
 	own, err := s.files.own()
 	if err != nil {
@@ -136,7 +136,7 @@ func (s *server) current() *tls.Config {
 	if err != nil { // the key may not be there yet
 		if s.fault != err.Error() {
 			s.fault = err.Error()
-			s.log.Warn("changed certificates cannot be used, those from before stay", "error", err)
+			s.log.Warn("failed to reload certificates; keeping the previous ones", "error", err)
 		}
 		return s.now
 	}

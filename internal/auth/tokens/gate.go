@@ -91,7 +91,7 @@ func (g *Gate) Run(ctx context.Context) error {
 		}
 		last := fault
 		if fault = g.readOperator(); fault != "" && fault != last {
-			g.log.Error("the operator's token stays as it was", "error", fault)
+			g.log.Error("failed to reload the operator token; keeping the previous one", "error", fault)
 		}
 		g.sendAway()
 	}

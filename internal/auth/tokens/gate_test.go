@@ -61,7 +61,7 @@ func TestAFileThatOthersCanReadIsRefused(t *testing.T) {
 		"short":                 {"secret", 0o600, "at least 32"},
 		"empty":                 {"", 0o600, "at least 32"},
 		"two words":             {first + " " + first, 0o600, "one word"},
-		"a whole book":          {strings.Repeat(first, 100), 0o600, "nothing else"},
+		"a whole book":          {strings.Repeat(first, 100), 0o600, "1024 bytes"},
 	} {
 		write(t, path, c.text, c.mode)
 		if _, err := New(path, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), first) {

@@ -25,7 +25,7 @@ func ReadSecret(path string) (string, error) {
 		return "", fmt.Errorf("read a token: %w", err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return "", fmt.Errorf("read a token: %s can be read by others than its owner (mode %04o): chmod 600 %s, and make a new token if others may have read this one", path, mode, path)
+		return "", fmt.Errorf("read a token: %s is accessible to other users (mode %04o): run chmod 600 %s, and replace the token if it may have leaked", path, mode, path)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxSecretBytes+1))
 	if err != nil {
@@ -34,9 +34,9 @@ func ReadSecret(path string) (string, error) {
 	secret := strings.TrimSpace(string(text))
 	switch {
 	case len(text) > maxSecretBytes:
-		return "", fmt.Errorf("read a token: %s has more than %d bytes: it is to hold a token, and nothing else", path, maxSecretBytes)
+		return "", fmt.Errorf("read a token: %s exceeds %d bytes: the file must contain only the token", path, maxSecretBytes)
 	case len(secret) < minSecretBytes, strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return "", fmt.Errorf("read a token: %s is to hold one word of at least %d letters and digits, as openssl rand -hex 32 prints", path, minSecretBytes)
+		return "", fmt.Errorf("read a token: %s must contain one word of at least %d letters and digits; generate one with openssl rand -hex 32", path, minSecretBytes)
 	}
 	return secret, nil
 }

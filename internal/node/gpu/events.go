@@ -65,7 +65,7 @@ func (l *Library) Events(gpus []GPU) (*Events, error) {
 		return nil, fmt.Errorf("watching the GPUs' events through NVML: %w", errors.Join(errs...))
 	}
 	for _, err := range errs {
-		l.log.Warn("a GPU's events cannot be watched, so it is polled instead", "error", err)
+		l.log.Warn("failed to watch a GPU's events; falling back to polling", "error", err)
 	}
 	return e, nil
 }

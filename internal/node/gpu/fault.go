@@ -109,7 +109,7 @@ func (f *faults) next(cursor *int) (mockEvent, bool) {
 	defer f.mu.Unlock()
 	f.refresh()
 	if *cursor < f.dropped {
-		f.log.Error("simulated events were lost, because nobody waited for them", "events", f.dropped-*cursor)
+		f.log.Error("dropped unread simulated events", "events", f.dropped-*cursor)
 		*cursor = f.dropped
 	}
 	if *cursor == f.dropped+len(f.events) {
@@ -131,7 +131,7 @@ func (f *faults) refresh() {
 		f.failing = ""
 	case err.Error() != f.failing:
 		f.failing = err.Error()
-		f.log.Error("the fault file cannot be read", "error", err)
+		f.log.Error("failed to read the fault file", "error", err)
 	}
 }
 
@@ -144,7 +144,7 @@ func (f *faults) read() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("looking at the fault file: %w", err)
+		return fmt.Errorf("checking the fault file: %w", err)
 	}
 	if f.file != nil && (!os.SameFile(f.file, info) || info.Size() < f.offset) {
 		f.forget()
@@ -171,7 +171,7 @@ func (f *faults) read() error {
 	for line := range strings.Lines(string(whole)) {
 		f.line++
 		if err := f.apply(line); err != nil {
-			f.log.Error("a line of the fault file is left out", "file", f.path, "line", f.line, "text", strings.TrimSpace(line), "error", err)
+			f.log.Error("skipping an invalid line in the fault file", "file", f.path, "line", f.line, "text", strings.TrimSpace(line), "error", err)
 		}
 	}
 	return nil

@@ -83,7 +83,7 @@ func TestReasonsSayWhatToDo(t *testing.T) {
 		{119, 2, "nvidia-smi --gpu-reset -i 0000:02:00.0"},
 		{48, 2, "field diagnostics"},
 		{74, 2, "nvidia-smi nvlink -s"},
-		{74, 3, "offered again when that one has recovered"},
+		{74, 3, "same NVLink island"},
 		{79, 2, "reboot the node"},
 		{79, 0, "reboot the node"},
 		{9999, 2, "XID catalogue"},
@@ -135,9 +135,9 @@ func TestRecoveryAction(t *testing.T) {
 		reason string
 	}{
 		{ActionNone, nil, ""},
-		{ActionReset, []int{1}, "asks for a reset"},
-		{ActionDrainAndReset, []int{1}, "asks for a reset"},
-		{ActionBusReset, []int{1}, "asks for a reset"},
+		{ActionReset, []int{1}, "--gpu-reset"},
+		{ActionDrainAndReset, []int{1}, "--gpu-reset"},
+		{ActionBusReset, []int{1}, "--gpu-reset"},
 		{ActionDrainP2P, []int{1}, "peer-to-peer"},
 		{ActionRecoverIMEX, []int{1}, "nvidia-imex"},
 		{ActionReboot, []int{0, 1, 2, 3}, "reboot the node"},
@@ -184,18 +184,18 @@ func TestProbeFindsFaults(t *testing.T) {
 		bad    []int
 		reason string
 	}{
-		{"silent", Probe{Err: errors.New("lost")}, []int{1}, "does not answer: lost"},
+		{"silent", Probe{Err: errors.New("lost")}, []int{1}, "not responding: lost"},
 		{"wants a reset", sound(func(p *Probe) { p.Action = ActionReset }), []int{1}, "--gpu-reset -i 0000:01:00.0"},
 		{"wants a reboot", sound(func(p *Probe) { p.Action = ActionReboot }), []int{0, 1, 2, 3}, "reboot the node"},
-		{"row remap pending", sound(func(p *Probe) { p.RemapPending = true }), []int{1}, "the next reset replaces: drain the node"},
-		{"row remap failed", sound(func(p *Probe) { p.RemapFailed = true }), []int{1}, "have the board replaced"},
+		{"row remap pending", sound(func(p *Probe) { p.RemapPending = true }), []int{1}, "pending memory row remapping"},
+		{"row remap failed", sound(func(p *Probe) { p.RemapFailed = true }), []int{1}, "replace the board"},
 		{"split", sound(func(p *Probe) { p.MIG, p.NVLinks = true, 0 }), []int{1}, "-i 0000:01:00.0 -mig 0"},
-		{"new ECC error", sound(func(p *Probe) { p.MemoryErrors = 8 }), []int{1}, "8 since its driver was loaded"},
+		{"new ECC error", sound(func(p *Probe) { p.MemoryErrors = 8 }), []int{1}, "ECC errors, 8"},
 		{"link down", sound(func(p *Probe) { p.NVLinks = 17 }), []int{1}, "17 of its 18 NVLinks"},
-		{"link lost and back", sound(func(p *Probe) { p.LinkRecoveries = 8 }), []int{1}, "offered again when the links hold"},
-		{"no fabric manager", sound(func(p *Probe) { p.Fabric = FabricWaiting }), []int{1}, "see that nvidia-fabricmanager runs"},
+		{"link lost and back", sound(func(p *Probe) { p.LinkRecoveries = 8 }), []int{1}, "nvidia-smi nvlink -e"},
+		{"no fabric manager", sound(func(p *Probe) { p.Fabric = FabricWaiting }), []int{1}, "not registered"},
 		{"refused by the fabric", sound(func(p *Probe) { p.Fabric = FabricRefused }), []int{1}, "could not be registered"},
-		{"wrong in the fabric", sound(func(p *Probe) { p.Fabric = FabricMisconfigured }), []int{1}, "is not configured"},
+		{"wrong in the fabric", sound(func(p *Probe) { p.Fabric = FabricMisconfigured }), []int{1}, "misconfigured"},
 		{"no route", sound(func(p *Probe) { p.Fabric = FabricRouteBroken }), []int{1}, "broken route"},
 		{"sound", sound(func(*Probe) {}), nil, ""},
 		{"tells nothing", Probe{Action: ActionUnread, NVLinks: Unread, MemoryErrors: Unread, LinkRecoveries: Unread}, nil, ""},
@@ -287,7 +287,7 @@ func TestReasonFollowsTheProbes(t *testing.T) {
 		probes []Probe
 		want   string
 	}{
-		{"probe after probe", 0, []Probe{{RemapPending: true}, {Err: errors.New("lost")}}, "does not answer"},
+		{"probe after probe", 0, []Probe{{RemapPending: true}, {Err: errors.New("lost")}}, "not responding"},
 		{"probe after XID", 119, []Probe{{RemapPending: true}}, "XID 119"},
 		{"node first", 0, []Probe{{Action: ActionReboot}, {RemapPending: true}}, "reboot"},
 	}
@@ -349,7 +349,7 @@ func TestNoSpareRowsIsSaid(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
 	h.XID(start, "GPU-2", 64)
 	h.Probed(start.Add(time.Minute), start.Add(time.Minute), "GPU-2", Probe{RemapFailed: true})
-	if r := reason(h, 2); !strings.Contains(r, "XID 64") || !strings.Contains(r, "board replaced") {
+	if r := reason(h, 2); !strings.Contains(r, "XID 64") || !strings.Contains(r, "replace the board") {
 		t.Errorf("reason %q", r)
 	}
 }

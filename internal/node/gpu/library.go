@@ -57,7 +57,7 @@ func (c Config) Validate() error {
 		return nil
 	}
 	if _, ok := mockServers[c.NVML]; !ok {
-		return fmt.Errorf("nvml = %q: no such NVML; known are %q and, simulated, %q",
+		return fmt.Errorf("nvml = %q: must be %q or one of the simulated servers %q",
 			c.NVML, NVMLReal, slices.Sorted(maps.Keys(mockServers)))
 	}
 	return c.Mock.validate()
@@ -65,7 +65,7 @@ func (c Config) Validate() error {
 
 func (m Mock) validate() error {
 	if m.Node == "" {
-		return errors.New("mock_node is empty: give every simulated node a name of its own, from which the UUIDs of its GPUs follow")
+		return errors.New("mock_node is empty: give each simulated node a unique name, from which its GPU UUIDs are derived")
 	}
 	if m.GPUs < 0 || m.GPUs > dgxGPUs {
 		return fmt.Errorf("mock_gpus = %d: a simulated server has 1 to %d GPUs", m.GPUs, dgxGPUs)
@@ -112,11 +112,11 @@ func openError(ret nvml.Return) error {
 		return fmt.Errorf("opening NVML: libnvidia-ml.so.1 is not in the dynamic linker's search path: install the NVIDIA driver's compute libraries (and run ldconfig), or set nvml = %q to simulate a server: %w",
 			NVMLMockDGXH100, ret)
 	case nvml.ERROR_DRIVER_NOT_LOADED:
-		return fmt.Errorf("opening NVML: libnvidia-ml.so.1 is there, but the nvidia kernel module is not loaded: run modprobe nvidia: %w", ret)
+		return fmt.Errorf("opening NVML: found libnvidia-ml.so.1, but the nvidia kernel module is not loaded: run modprobe nvidia: %w", ret)
 	case nvml.ERROR_LIB_RM_VERSION_MISMATCH:
-		return fmt.Errorf("opening NVML: libnvidia-ml.so.1 and the nvidia kernel module are of different versions: reboot after the driver's upgrade: %w", ret)
+		return fmt.Errorf("opening NVML: version mismatch between libnvidia-ml.so.1 and the nvidia kernel module: reboot after upgrading the driver: %w", ret)
 	default:
-		return fmt.Errorf("opening NVML: nvmlInit failed; see what nvidia-smi says: %w", ret)
+		return fmt.Errorf("opening NVML: nvmlInit failed; check nvidia-smi: %w", ret)
 	}
 }
 

@@ -83,7 +83,7 @@ func (m *Meter) Read(l *Library, gpus []GPU) map[string]Measurement {
 		defer m.answered(due[i])
 		measured, err := l.Measure(due[i])
 		if err != nil {
-			l.log.Debug("a GPU was not measured", "error", err)
+			l.log.Debug("failed to read GPU statistics", "error", err)
 			return nil
 		}
 		return &measured

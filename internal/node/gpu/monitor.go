@@ -31,7 +31,7 @@ const (
 )
 
 // errSilent is the answer of a GPU that gave none in time.
-var errSilent = fmt.Errorf("a probe through NVML had no answer for %v", probeLimit)
+var errSilent = fmt.Errorf("NVML probe timed out after %v", probeLimit)
 
 // Inventory is a node's GPUs with the verdicts on them.
 type Inventory struct {
@@ -111,7 +111,7 @@ func NewMonitor(c MonitorConfig) (*Monitor, error) {
 		if len(gpus) == 0 {
 			return nil, err
 		}
-		c.Log.Error("some GPUs are left out, because they cannot be read: see nvidia-smi", "error", err)
+		c.Log.Error("skipping unreadable GPUs: check nvidia-smi", "error", err)
 	}
 	driverVersion, err := c.Library.DriverVersion()
 	if err != nil {
@@ -179,7 +179,7 @@ func (m *Monitor) take(s signal) {
 		m.listening = true
 		m.health.Watch(now, s.watched)
 	case s.event.XID == 0:
-		m.log.Info("a GPU reported an event that is no XID: it is probed", "gpu", s.event.UUID)
+		m.log.Info("probing a GPU after a non-XID event", "gpu", s.event.UUID)
 		m.health.Suspect(now, s.event.UUID)
 	default:
 		for _, r := range m.health.XID(now, s.event.UUID, s.event.XID) {
@@ -226,9 +226,9 @@ func (m *Monitor) publish() {
 		}
 		switch {
 		case was.Healthy && !s.Healthy:
-			m.log.Error("a GPU is out of use", "gpu", s.GPU.UUID, "index", s.GPU.Index, "reason", s.Reason)
+			m.log.Error("GPU is unhealthy", "gpu", s.GPU.UUID, "index", s.GPU.Index, "reason", s.Reason)
 		case !was.Healthy && s.Healthy:
-			m.log.Info("a GPU is offered again", "gpu", s.GPU.UUID, "index", s.GPU.Index)
+			m.log.Info("GPU has recovered", "gpu", s.GPU.UUID, "index", s.GPU.Index)
 		}
 	}
 	m.published = statuses
@@ -249,14 +249,14 @@ func (m *Monitor) listen(ctx context.Context) {
 				delays.Reset()
 			}
 			if closing := watch.Close(); closing != nil {
-				m.log.Warn("a watch of GPU events was not ended properly", "error", closing)
+				m.log.Warn("failed to close the GPU event watch", "error", closing)
 			}
 		}
 		if ctx.Err() != nil {
 			return
 		}
 		pause := delays.NextBackOff()
-		m.log.Warn("GPU events cannot be watched: the GPUs are polled", "retry_in", pause.String(), "error", err)
+		m.log.Warn("failed to watch GPU events; falling back to polling", "retry_in", pause.String(), "error", err)
 		m.send(ctx, signal{watched: func(string) bool { return false }})
 		_ = retry.Sleep(ctx, pause) // the loop checks ctx
 	}

@@ -296,7 +296,7 @@ func TestMonitorLooksAfterOtherEvents(t *testing.T) {
 	s.set("GPU-1", Probe{Err: errors.New("lost")})
 	s.events <- Event{UUID: "GPU-1"}
 	got.wantBad(t, time.Second, 1)
-	if r := got.newest().GPUs[1].Reason; !strings.Contains(r, "does not answer: lost") {
+	if r := got.newest().GPUs[1].Reason; !strings.Contains(r, "not responding: lost") {
 		t.Errorf("reason %q", r)
 	}
 }

@@ -48,9 +48,9 @@ type endpoint[R, O any] struct {
 	home *string
 }
 
-var errMoved = errors.New("another agent leads")
-var errDead = errors.New("nothing was heard from the agent")
-var errLeaderless = errors.New("the agent knows of no leader; another may")
+var errMoved = errors.New("another agent is the leader")
+var errDead = errors.New("timed out waiting for the agent")
+var errLeaderless = errors.New("the agent has no known leader")
 
 // run keeps a stream open, to the leader where one is known. It returns when ctx ends, or once
 // an agent has read all that there was to say.
@@ -111,7 +111,7 @@ func (s *search) candidates(ctx context.Context) []string {
 	}
 	found, err := candidates(ctx, s.cfg.Resolver, s.silent.address)
 	if err != nil {
-		s.trouble.tell("no address of gangd's link is known", err)
+		s.trouble.tell("no gangd link address found", err)
 	}
 	if len(found) > 0 {
 		s.known = found
@@ -178,15 +178,15 @@ func (t *troubles) ended(address string, err error) {
 	t.log.Debug("link stream ended", "address", address, "error", err)
 	switch {
 	case kept(err):
-		t.tell("gangd is not spoken to", err, "address", address)
+		t.tell("cannot connect to gangd", err, "address", address)
 	case !errors.Is(err, errDead):
 		t.away, t.missed = time.Time{}, false
 	case t.away.IsZero():
 		t.away = time.Now()
 	case !t.missed && time.Since(t.away) > t.patience:
 		t.missed = true
-		t.log.Warn("gangd cannot be reached; it is tried again and again", "address", address, "error", err,
-			"mend", "see whether an agent runs there; if it speaks TLS, name its CA in gangd_ca_file")
+		t.log.Warn("gangd is unreachable; retrying", "address", address, "error", err,
+			"mend", "check that an agent is running there; if it uses TLS, set gangd_ca_file to its CA")
 	}
 }
 
@@ -202,7 +202,7 @@ type suspect struct {
 func (s suspect) over() bool { return !time.Now().Before(s.until) }
 
 // errCredentials is wrapped where the files of the node's credentials will not do.
-var errCredentials = errors.New("the node's credentials cannot be used")
+var errCredentials = errors.New("invalid node credentials")
 
 // kept reports whether what ended a stream stays so until somebody changes it.
 func kept(err error) bool {

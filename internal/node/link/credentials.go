@@ -33,9 +33,9 @@ type Credentials struct {
 func (c Credentials) Validate() error {
 	switch {
 	case (c.CertFile == "") != (c.KeyFile == ""):
-		return fmt.Errorf("gangd_cert_file and gangd_key_file belong together: one of them is missing")
+		return fmt.Errorf("gangd_cert_file and gangd_key_file must be set together")
 	case c.CAFile == "" && (c.CertFile != "" || c.ServerName != ""):
-		return fmt.Errorf("gangd_ca_file is missing: the link is plain without it, and uses no certificates")
+		return fmt.Errorf("gangd_ca_file is required with a client certificate: without it the link does not use TLS")
 	}
 	return nil
 }

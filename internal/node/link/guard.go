@@ -69,11 +69,11 @@ func (g *Guard) identify(ctx context.Context) (visitor, error) {
 	case errors.Is(err, gang.ErrNotNow):
 		return who, status.Error(codes.Unavailable, err.Error())
 	case err != nil:
-		return who, status.Errorf(codes.Unauthenticated, "%v: set gangd_token_file of the plugin to a file with a node's token, as gangd token create -role node makes one", err)
+		return who, status.Errorf(codes.Unauthenticated, "%v: set the plugin's gangd_token_file to a file containing a node token (gangd token create -role node)", err)
 	case who.token.Role != auth.Node:
-		return who, status.Errorf(codes.PermissionDenied, "the token %s has the role %s, and nodes have tokens of their own", who.token.ID, who.token.Role)
+		return who, status.Errorf(codes.PermissionDenied, "token %s has role %s; the link requires a node token", who.token.ID, who.token.Role)
 	case who.token.Node != "" && who.node != "" && who.token.Node != who.node:
-		return who, status.Errorf(codes.PermissionDenied, "the token %s is of node %q, the certificate of %q", who.token.ID, who.token.Node, who.node)
+		return who, status.Errorf(codes.PermissionDenied, "token %s belongs to node %q, but the certificate to %q", who.token.ID, who.token.Node, who.node)
 	}
 	who.node = cmp.Or(who.node, who.token.Node)
 	return who, nil
@@ -106,7 +106,7 @@ func (s *Server) enter(server any, stream grpc.ServerStream, _ *grpc.StreamServe
 	}
 	if who.node != "" {
 		if !s.streams.Take(who.node) {
-			err := status.Errorf(codes.ResourceExhausted, "node %s has %d streams open, as many as may be", who.node, maxNodeStreams)
+			err := status.Errorf(codes.ResourceExhausted, "node %s has reached the limit of %d open streams", who.node, maxNodeStreams)
 			s.refuse(ctx, who, err)
 			return err
 		}
@@ -129,7 +129,7 @@ func (s *Server) refuse(ctx context.Context, who visitor, err error) {
 	if p, ok := peer.FromContext(ctx); ok {
 		from = p.Addr.String()
 	}
-	s.log.Warn("a node is not let in", "from", from, "node", who.node, "token", who.token.ID, "error", err)
+	s.log.Warn("rejected a node connection", "from", from, "node", who.node, "token", who.token.ID, "error", err)
 	if s.guard.Refused != nil {
 		s.guard.Refused(who.token, from, err)
 	}
@@ -155,7 +155,7 @@ func (s *Server) claim(ctx context.Context, lane string, uuids []string) error {
 		if ctx.Err() != nil {
 			return ctx.Err() // it has left, and nobody knows whose they are
 		}
-		err = status.Errorf(codes.PermissionDenied, "node %s may not speak for that: %v", who.node, err)
+		err = status.Errorf(codes.PermissionDenied, "node %s is not authorized: %v", who.node, err)
 		s.refuse(ctx, who, err)
 		return err
 	}

@@ -48,7 +48,7 @@ func (all hosts) of(uuids []string) *host {
 // plausible refuses GPUs that no host can have: each that is told of is remembered.
 func (s *Server) plausible(uuids []string) error {
 	if len(uuids) > cluster.MaxGPUsPerNode || slices.ContainsFunc(uuids, func(u string) bool { return len(u) > maxIDBytes }) {
-		return status.Errorf(codes.InvalidArgument, "a host has up to %d GPUs, whose UUIDs have up to %d bytes", cluster.MaxGPUsPerNode, maxIDBytes)
+		return status.Errorf(codes.InvalidArgument, "a host is limited to %d GPUs, with UUIDs of at most %d bytes", cluster.MaxGPUsPerNode, maxIDBytes)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +63,7 @@ func (s *Server) plausible(uuids []string) error {
 		}
 	}
 	if known > maxHostGPUs {
-		return status.Errorf(codes.ResourceExhausted, "this host has told of %d GPUs since gangd was started, and no host has so many", known)
+		return status.Errorf(codes.ResourceExhausted, "this host has reported too many distinct GPUs (%d) since gangd started", known)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ type keeperStream struct {
 	end context.CancelCauseFunc
 }
 
-var errKeeperStuck = status.Error(codes.ResourceExhausted, "the keeper takes no orders, and too many wait for it")
+var errKeeperStuck = status.Error(codes.ResourceExhausted, "the keeper is not reading commands and its queue is full")
 
 // send queues an order. A keeper that takes none is disconnected.
 func (k *keeperStream) send(order *linkpb.KeeperOrder) bool {
@@ -52,10 +52,10 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	}
 	admit := first.GetAdmit()
 	if admit == nil || admit.Lane == "" {
-		return status.Error(codes.InvalidArgument, "the first message of a keeper stream must be its request to be admitted, with its lane")
+		return status.Error(codes.InvalidArgument, "the first message of a keeper stream must be an admission request with a lane ID")
 	}
 	if len(admit.Lane) > maxIDBytes || len(admit.Allocation) > maxIDBytes {
-		return status.Errorf(codes.InvalidArgument, "a lane's ID has %d bytes and its allocation's %d: neither has more than %d", len(admit.Lane), len(admit.Allocation), maxIDBytes)
+		return status.Errorf(codes.InvalidArgument, "the lane ID has %d bytes and the allocation ID %d; the limit for each is %d", len(admit.Lane), len(admit.Allocation), maxIDBytes)
 	}
 	if err := s.claim(stream.Context(), admit.Lane, admit.GpuUuids); err != nil {
 		return err

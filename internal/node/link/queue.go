@@ -23,7 +23,7 @@ type Queue struct {
 }
 
 // errClosed says that there is nothing more to send.
-var errClosed = errors.New("there will be no more reports")
+var errClosed = errors.New("report queue is closed")
 
 // NewQueue makes a queue for at most limit reports.
 func NewQueue(limit int) *Queue {

@@ -80,7 +80,7 @@ func (c chain) Addresses(ctx context.Context) ([]string, error) {
 		out = append(out, found...)
 	}
 	if len(out) == 0 {
-		return nil, errors.Join(append(errs, errors.New("no address of gangd's link is known: set gangd_addrs, or consul_addr of a Consul in which gangd is registered"))...)
+		return nil, errors.Join(append(errs, errors.New("no gangd link address found: set gangd_addrs, or set consul_addr to a Consul agent in which gangd is registered"))...)
 	}
 	return out, nil
 }

@@ -326,7 +326,7 @@ type writer[O any] struct {
 	heard *atomic.Bool
 }
 
-var errFrozen = status.Error(codes.DeadlineExceeded, "nothing comes from it: the process is taken for frozen")
+var errFrozen = status.Error(codes.DeadlineExceeded, "stream timed out: the process is presumed frozen")
 
 // whyEnded is what a stream's other side is told of its end: nothing, unless this side ended
 // it with a status as the cause.
@@ -362,7 +362,7 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 		case next := <-w.orders:
 			err = w.send(next)
 		case <-w.restart:
-			return status.Error(helloAgain, "this agent begins to lead: say hello again")
+			return status.Error(helloAgain, "this agent became the leader: reconnect")
 		case <-w.ctx.Done():
 			return whyEnded(w.ctx)
 		case <-changed:

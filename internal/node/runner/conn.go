@@ -23,7 +23,7 @@ const (
 )
 
 // ErrSlowPeer is returned by Send when the peer has not read for SendTimeout. The connection is closed then.
-var ErrSlowPeer = errors.New("peer does not read")
+var ErrSlowPeer = errors.New("peer is not reading")
 
 // Conn is one end of a runner's socket. Send and Close may be called from several goroutines, Receive from one.
 type Conn struct {
@@ -86,7 +86,7 @@ func (c *Conn) Post(m Message) error {
 		return nil
 	default:
 		c.nc.Close()
-		return fmt.Errorf("send %s: %w: %d messages wait", m.Type(), ErrSlowPeer, sendQueue)
+		return fmt.Errorf("send %s: %w: %d messages queued", m.Type(), ErrSlowPeer, sendQueue)
 	}
 }
 

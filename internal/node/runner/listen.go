@@ -26,7 +26,7 @@ type Listener struct {
 // that somebody listens on is not. Close removes the file.
 func Listen(path string) (*Listener, error) {
 	if len(path) > MaxSocketPath {
-		return nil, fmt.Errorf("listen for a runner: the socket path has %d bytes, Linux takes %d: choose a shorter directory than %s", len(path), MaxSocketPath, path)
+		return nil, fmt.Errorf("listen for a runner: the socket path has %d bytes, but Linux allows %d: choose a shorter directory than %s", len(path), MaxSocketPath, path)
 	}
 	if err := removeStale(path); err != nil {
 		return nil, fmt.Errorf("listen for a runner on %s: %w", path, err)
@@ -51,11 +51,11 @@ func removeStale(path string) error {
 		return err
 	}
 	if info.Mode()&os.ModeSocket == 0 {
-		return errors.New("a file that is no socket is in the way: remove it")
+		return errors.New("the path exists and is not a socket: remove it")
 	}
 	if nc, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		nc.Close()
-		return errors.New("another process listens there")
+		return errors.New("the socket is in use by another process")
 	}
 	return os.Remove(path)
 }
@@ -99,7 +99,7 @@ func receiveHello(c *Conn) (Hello, error) {
 		return Hello{}, fmt.Errorf("%w: the first message is %q, want %q", ErrProtocol, m.Type(), Hello{}.Type())
 	}
 	if hello.Protocol != Protocol {
-		return Hello{}, fmt.Errorf("%w: the runner speaks version %d, this keeper %d", ErrProtocol, hello.Protocol, Protocol)
+		return Hello{}, fmt.Errorf("%w: the runner uses version %d, this keeper %d", ErrProtocol, hello.Protocol, Protocol)
 	}
 	return hello, c.SetReceiveDeadline(time.Time{})
 }

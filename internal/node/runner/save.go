@@ -111,7 +111,7 @@ func (s *saver) write(step int, state []byte) {
 	defer s.mu.Unlock()
 	switch {
 	case err != nil:
-		log.Printf("gang %s attempt %d goes on without a checkpoint: %v", s.order.Gang, s.order.Number, err)
+		log.Printf("gang %s attempt %d continues without a checkpoint: %v", s.order.Gang, s.order.Number, err)
 		if s.taken == step {
 			s.taken = 0
 		}
@@ -139,7 +139,7 @@ func (s *saver) settle(ctx context.Context) {
 	case <-written:
 	case <-ctx.Done():
 	case <-timeout.C:
-		log.Printf("gang %s attempt %d: a checkpoint shard takes more than %v to write and is given up", s.order.Gang, s.order.Number, settleTimeout)
+		log.Printf("gang %s attempt %d: writing a checkpoint shard timed out after %v", s.order.Gang, s.order.Number, settleTimeout)
 	}
 	s.mu.Lock()
 	s.over = true

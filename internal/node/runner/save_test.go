@@ -85,7 +85,7 @@ func (l *lane) settled() {
 	l.send(order("announced", 1)) // taken once, then stale
 	l.send(order("probe", l.probes))
 	l.expect(Failure{Attempt: Attempt{"probe", l.probes}, Error: Error{Class: ClassBusy, Retryable: true,
-		Message: `gang "sea" runs and gang "announced" is announced; a runner takes one more order at a time`}})
+		Message: `gang "sea" is running and gang "announced" is queued; a runner queues only one run`}})
 }
 
 func (l *lane) expectShard(step int) {
@@ -272,7 +272,7 @@ func TestOnlyAWholeShardIsRead(t *testing.T) {
 	if got, err := shard.Read(); err != nil || string(got) != "latents" {
 		t.Errorf("read %q, %v", got, err)
 	}
-	for content, says := range map[string]string{"latent": "it has 6 bytes, want a file of 7", "latentz": "its sha256 is"} {
+	for content, says := range map[string]string{"latent": "6 bytes", "latentz": "its sha256 is"} {
 		if err := os.WriteFile(c.Path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -68,7 +68,7 @@ func Serve(ctx context.Context, program Program) error {
 	if text := os.Getenv(envLocalRank); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 0 {
-			return fmt.Errorf("serve a keeper: %s is %q, want a number from 0", envLocalRank, text)
+			return fmt.Errorf("serve a keeper: %s is %q, want a non-negative integer", envLocalRank, text)
 		}
 		localRank = n
 	}
@@ -186,7 +186,7 @@ func (s *server) handle(ctx context.Context, m Message) {
 	case Drain:
 		s.draining = true
 		if s.next != nil {
-			s.refuse(s.next.order.Attempt, Error{Class: ClassDraining, Retryable: true, Message: "the runner drains"})
+			s.refuse(s.next.order.Attempt, Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"})
 			s.next = nil
 		}
 	}
@@ -198,11 +198,11 @@ func (s *server) take(ctx context.Context, order Order) {
 	}
 	switch {
 	case s.draining:
-		s.refuse(order.Attempt, Error{Class: ClassDraining, Retryable: true, Message: "the runner drains"})
+		s.refuse(order.Attempt, Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"})
 		return
 	case s.next != nil:
 		s.refuse(order.Attempt, Error{Class: ClassBusy, Retryable: true, Message: fmt.Sprintf(
-			"gang %q runs and gang %q is announced; a runner takes one more order at a time", s.current.order.Gang, s.next.order.Gang)})
+			"gang %q is running and gang %q is queued; a runner queues only one run", s.current.order.Gang, s.next.order.Gang)})
 		return
 	}
 	s.recent = append(s.recent, order.Attempt)

@@ -155,7 +155,7 @@ func TestTheNextOrderIsAnnouncedWhileOneRuns(t *testing.T) {
 	l.send(order("b", 1))
 	l.send(order("c", 1))
 	l.expect(Failure{Attempt: Attempt{"c", 1}, Error: Error{Class: ClassBusy, Retryable: true,
-		Message: `gang "a" runs and gang "b" is announced; a runner takes one more order at a time`}})
+		Message: `gang "a" is running and gang "b" is queued; a runner queues only one run`}})
 	l.send(Cancel{Attempt{"a", 1}})
 	l.expect(Failure{Attempt: Attempt{"a", 1}, Error: cancelled})
 	l.expect(Stage{Attempt: Attempt{"b", 1}, Stage: StageDenoise})
@@ -165,9 +165,9 @@ func TestTheNextOrderIsAnnouncedWhileOneRuns(t *testing.T) {
 	l.expect(Failure{Attempt: Attempt{"d", 1}, Error: cancelled})
 	l.send(order("e", 1))
 	l.send(Drain{})
-	l.expect(Failure{Attempt: Attempt{"e", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner drains"}})
+	l.expect(Failure{Attempt: Attempt{"e", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"}})
 	l.send(order("f", 1))
-	l.expect(Failure{Attempt: Attempt{"f", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner drains"}})
+	l.expect(Failure{Attempt: Attempt{"f", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"}})
 	l.send(Cancel{Attempt{"b", 1}})
 	l.expect(Failure{Attempt: Attempt{"b", 1}, Error: cancelled})
 	if err := l.end(); err != nil {
@@ -263,9 +263,9 @@ func TestListen(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, says := range map[string]string{
-		stale: "another process listens",
-		file:  "no socket",
-		filepath.Join(dir, strings.Repeat("d", 120)): "Linux takes 107",
+		stale: "in use",
+		file:  "not a socket",
+		filepath.Join(dir, strings.Repeat("d", 120)): " 107:",
 	} {
 		if l, err := Listen(path); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("Listen(%s) gave %v, %v; want an error with %q", path, l, err, says)
@@ -276,7 +276,7 @@ func TestListen(t *testing.T) {
 func TestAcceptRefuses(t *testing.T) {
 	for _, c := range []struct{ line, says string }{
 		{`{"type":"ready"}`, `the first message is "ready"`},
-		{`{"type":"hello","protocol":2}`, `the runner speaks version 2`},
+		{`{"type":"hello","protocol":2}`, `version 2`},
 		{`GET / HTTP/1.1`, `invalid character`},
 	} {
 		path := filepath.Join(t.TempDir(), "rank.sock")

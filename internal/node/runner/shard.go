@@ -81,7 +81,7 @@ func (s Shard) read() ([]byte, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() || info.Size() != s.Bytes {
-		return nil, fmt.Errorf("it has %d bytes, want a file of %d", info.Size(), s.Bytes)
+		return nil, fmt.Errorf("shard has %d bytes, want a file of %d", info.Size(), s.Bytes)
 	}
 	file, err := os.Open(s.Path)
 	if err != nil {

@@ -81,7 +81,7 @@ func (c Checkpoint) validate() error {
 		return fmt.Errorf(`"bytes" is %d, want 0 or more`, c.Bytes)
 	}
 	if c.Path == "" && (c.SHA256 != "" || c.Bytes != 0) {
-		return errors.New(`"path" is empty, and yet "sha256" or "bytes" tells of a file`)
+		return errors.New(`"path" is required when "sha256" or "bytes" is set`)
 	}
 	if c.Path != "" && c.SHA256 == "" {
 		return errors.New(`"sha256" is empty`)

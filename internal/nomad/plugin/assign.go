@@ -83,7 +83,7 @@ func assignStruct(target reflect.Value, value any, path string) error {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		field, ok := fields[name]
 		if !ok {
-			return &fieldError{path + "." + name, fmt.Errorf("there is no such field; there are %s",
+			return &fieldError{path + "." + name, fmt.Errorf("unknown field; valid fields: %s",
 				strings.Join(slices.Sorted(maps.Keys(fields)), ", "))}
 		}
 		if err := assign(field, values[name], path+"."+name); err != nil {
@@ -134,7 +134,7 @@ func assignScalar(target reflect.Value, value any, path string) error {
 	case reflect.String:
 		text, ok := value.(string)
 		if !ok {
-			return mismatch(path, "a text", value)
+			return mismatch(path, "a string", value)
 		}
 		target.SetString(text)
 	case reflect.Bool:
@@ -196,7 +196,7 @@ func assignNumber(target reflect.Value, value any, path string) error {
 	case target.CanFloat():
 		return mismatch(path, "a number", value)
 	case target.CanUint():
-		return mismatch(path, "a whole number from 0", value)
+		return mismatch(path, "a non-negative integer", value)
 	}
 	return mismatch(path, "a whole number", value)
 }
@@ -219,11 +219,11 @@ func mismatch(path, wanted string, value any) error {
 	found := fmt.Sprintf("%v", value)
 	switch typed := value.(type) {
 	case string:
-		found = fmt.Sprintf("the text %q", typed)
+		found = fmt.Sprintf("the string %q", typed)
 	case map[string]any:
 		found = "a block or an object"
 	case []any:
 		found = "a list"
 	}
-	return &fieldError{path, fmt.Errorf("%s is expected, found %s", wanted, found)}
+	return &fieldError{path, fmt.Errorf("expected %s, found %s", wanted, found)}
 }

@@ -30,7 +30,7 @@ func (c Config) Decode(into any) error {
 		return nil
 	}
 	if len(c) > maxConfigBytes {
-		return fmt.Errorf("decode configuration: it has %d bytes, at most %d are read", len(c), maxConfigBytes)
+		return fmt.Errorf("decode configuration: it has %d bytes; the limit is %d", len(c), maxConfigBytes)
 	}
 	source := bytes.NewReader(c)
 	reader := configReader{source: source, decoder: msgpack.NewDecoder(source)}
@@ -69,7 +69,7 @@ func (r configReader) value(depth int) (any, error) {
 	case msgpcode.IsString(code), msgpcode.IsBin(code):
 		return r.text()
 	case msgpcode.IsExt(code):
-		return nil, errors.New("it contains an extension value, which a known configuration has not")
+		return nil, errors.New("unsupported MessagePack extension value")
 	}
 	value, err := r.decoder.DecodeInterfaceLoose()
 	return value, noEOF(err)
@@ -102,7 +102,7 @@ func (r configReader) table(depth int) (any, error) {
 		}
 		name, ok := key.(string)
 		if !ok {
-			return nil, fmt.Errorf("a map has the key %v, where a name is expected", key)
+			return nil, fmt.Errorf("map key %v is not a string", key)
 		}
 		if values[name], err = r.value(depth + 1); err != nil {
 			return nil, err

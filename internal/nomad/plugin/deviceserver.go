@@ -29,8 +29,8 @@ func (s *deviceServer) Fingerprint(
 	report := func(groups []DeviceGroup) {
 		inventory, err := inventoryToWire(groups)
 		if err != nil {
-			s.logger.Error("fingerprint not sent, as Nomad would drop the whole plugin for it; "+
-				"what was last reported stands", "error", err)
+			s.logger.Error("skipping an invalid fingerprint that would make Nomad drop the plugin; "+
+				"the previous fingerprint remains in effect", "error", err)
 			return
 		}
 		out.changed(inventory)

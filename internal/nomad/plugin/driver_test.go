@@ -205,7 +205,7 @@ func TestErrorsOfEveryCallReachNomad(t *testing.T) {
 		}
 	}
 	_, err = device.Base.SetConfig(ctx, &basepb.SetConfigRequest{MsgpackConfig: []byte("\x81\xa2on\x07")})
-	if want := "configuration: on: true or false is expected, found 7"; status.Convert(err).Message() != want {
+	if want := "configuration: on: expected true or false, found 7"; status.Convert(err).Message() != want {
 		t.Errorf("SetConfig: %v, want %q", err, want)
 	}
 }

@@ -71,7 +71,7 @@ func (s *driverServer) Fingerprint(
 	report := func(fingerprint Fingerprint) {
 		for name, attribute := range fingerprint.Attributes {
 			if err := attribute.validate(); err != nil {
-				s.logger.Error("fingerprint not sent, what was last reported stands",
+				s.logger.Error("skipping an invalid fingerprint; the previous one remains in effect",
 					"error", fmt.Errorf("attribute %q %w", name, err))
 				return
 			}

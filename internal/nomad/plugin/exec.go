@@ -41,7 +41,7 @@ func (s *driverServer) ExecTaskStreaming(stream execServer) error {
 	}
 	first, err := stream.Recv()
 	if err != nil {
-		return wireError(ctx, fmt.Errorf("receive what to execute: %w", err))
+		return wireError(ctx, fmt.Errorf("receive the exec request: %w", err))
 	}
 	setup := first.GetSetup()
 	if setup == nil {

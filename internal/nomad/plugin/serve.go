@@ -94,7 +94,7 @@ func (s service) GRPCServer(_ *plugin.GRPCBroker, server *grpc.Server) error {
 }
 
 func (service) GRPCClient(context.Context, *plugin.GRPCBroker, *grpc.ClientConn) (any, error) {
-	return nil, errors.New("this is the plugin's side only; use a client of the generated code on the connection")
+	return nil, errors.New("only the server side is implemented; use the generated gRPC client")
 }
 
 func serve(set plugin.PluginSet, logger hclog.Logger) {

@@ -40,7 +40,7 @@ func (h holder) hold(ctx context.Context, name string, serve func(context.Contex
 			delays.Reset()
 		}
 		pause := delays.NextBackOff()
-		h.logger.Error(name+" ended while Nomad listens; what it last reported stands, and it is called again",
+		h.logger.Error(name+" stream ended unexpectedly; restarting it and keeping its last report",
 			"error", err, "pause", pause.String())
 		if retry.Sleep(ctx, pause) != nil {
 			return wireError(ctx, ctx.Err())

@@ -173,14 +173,14 @@ func (c Config) Settings() (Settings, []Fault) {
 	s.Overrides = c.overridePolicy(check)
 	s.Checkpoint = c.checkpoint(check)
 	if c.Command == "" {
-		check("command", "it is missing: name the runner's program, by a path or as it is found in the node's PATH")
+		check("command", "is required: set it to the runner's path, or to a program in the node's PATH")
 	}
 	check("env", variables(c.Env))
 	var problem string
 	s.KillGrace, problem = duration(c.KillGrace, 0, MaxGrace)
 	check("kill_grace", problem)
 	if len(c.Launcher) > 0 && c.Launcher[0] == "" {
-		check("launcher", `its first text is empty: name the program that is to start the command, such as "apptainer"`)
+		check("launcher", `the first element is empty: set it to the program that starts the command, such as "apptainer"`)
 	}
 	check("processes", oneOf(c.Processes, PerGPU, PerNode))
 	check("protocol", oneOf(c.Protocol, ProtocolGangd, ProtocolNone))
@@ -194,7 +194,7 @@ func (c Config) Settings() (Settings, []Fault) {
 func variables(env map[string]string) string {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(env[name], "\x00") {
-			return fmt.Sprintf("%q is not a variable that a process can have", name)
+			return fmt.Sprintf("%q is not a valid environment variable", name)
 		}
 	}
 	return ""

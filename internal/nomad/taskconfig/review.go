@@ -20,7 +20,7 @@ func Review(block map[string]any) (Settings, []Fault) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(block)) {
 		if !slices.ContainsFunc(Attributes, func(a Attribute) bool { return a.Name == name }) {
-			fault(name, "there is no such attribute: there are %s", strings.Join(names(), ", "))
+			fault(name, "unknown attribute; valid attributes: %s", strings.Join(names(), ", "))
 		}
 	}
 	faulty := make(map[string]bool)
@@ -56,12 +56,12 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 	case List:
 		list, is := value.([]any)
 		if !is {
-			return fmt.Sprintf("a list of texts is expected, found %s", kindOf(value))
+			return fmt.Sprintf("expected a list of strings, found %s", kindOf(value))
 		}
 		texts := make([]string, len(list))
 		for i, v := range list {
 			if texts[i], is = textOf(v); !is {
-				return fmt.Sprintf("a list of texts is expected, found %s at index %d", kindOf(v), i)
+				return fmt.Sprintf("expected a list of strings, found %s at index %d", kindOf(v), i)
 			}
 		}
 		*c.list(a.Name) = texts
@@ -72,11 +72,11 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 	text, is := textOf(value)
 	switch {
 	case !is:
-		return fmt.Sprintf("a text is expected, found %s", kindOf(value))
+		return fmt.Sprintf("expected a string, found %s", kindOf(value))
 	case !open(text):
 		*c.text(a.Name) = text
 	case a.Name == "ready_timeout":
-		return fmt.Sprintf("%q has a variable: write the time as it is, since gangd counts it, and not the node", text)
+		return fmt.Sprintf("%q contains a variable: use a literal duration, because gangd evaluates it rather than the node", text)
 	case a.Required:
 		*c.text(a.Name) = text // is all that can be asked here
 	}
@@ -86,7 +86,7 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 func (c *Config) readVariables(a Attribute, value any) string {
 	if list, is := value.([]any); is {
 		if len(list) > 1 {
-			return "there is more than one such block: join them"
+			return "duplicate block: merge them into one"
 		}
 		if len(list) == 0 {
 			return ""
@@ -95,13 +95,13 @@ func (c *Config) readVariables(a Attribute, value any) string {
 	}
 	block, is := value.(map[string]any)
 	if !is {
-		return fmt.Sprintf("a block of variables is expected, found %s", kindOf(value))
+		return fmt.Sprintf("expected a block of variables, found %s", kindOf(value))
 	}
 	c.Env = make(map[string]string, len(block))
 	for _, name := range slices.Sorted(maps.Keys(block)) {
 		text, is := textOf(block[name])
 		if !is {
-			return fmt.Sprintf("a text is expected for %s, found %s", name, kindOf(block[name]))
+			return fmt.Sprintf("expected a string for %s, found %s", name, kindOf(block[name]))
 		}
 		c.Env[name] = text
 	}

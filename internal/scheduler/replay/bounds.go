@@ -34,12 +34,12 @@ func within(v reflect.Value) error {
 	switch v.Type() {
 	case reflect.TypeFor[time.Time]():
 		if at := v.Interface().(time.Time); !at.IsZero() && (at.Before(firstTime) || at.After(lastTime)) {
-			return fmt.Errorf("%s is no time between %d and %d", at.Format(time.RFC3339), firstTime.Year(), lastTime.Year())
+			return fmt.Errorf("%s is not a time between %d and %d", at.Format(time.RFC3339), firstTime.Year(), lastTime.Year())
 		}
 		return nil
 	case reflect.TypeFor[time.Duration]():
 		if d := v.Interface().(time.Duration); d < 0 || d > maxDuration {
-			return fmt.Errorf("%s is no duration between 0s and %s", d, maxDuration)
+			return fmt.Errorf("%s is not a duration between 0s and %s", d, maxDuration)
 		}
 		return nil
 	case reflect.TypeFor[gang.Member]():
@@ -91,7 +91,7 @@ func fieldName(f reflect.StructField) string {
 func indexes(gpus []int) error {
 	for i, at := range gpus {
 		if at < 0 || at >= cluster.MaxGPUsPerNode || i > 0 && at <= gpus[i-1] {
-			return fmt.Errorf("%v are no indexes of GPUs: they ascend, from 0 to %d", gpus, cluster.MaxGPUsPerNode-1)
+			return fmt.Errorf("invalid GPU indexes %v: must be ascending, from 0 to %d", gpus, cluster.MaxGPUsPerNode-1)
 		}
 	}
 	return nil

@@ -177,7 +177,7 @@ func decodeStep(text []byte) (Step, error) {
 		}
 		d, is := v.(scheduler.Decision)
 		if !is {
-			return Step{}, fmt.Errorf("a %T is no decision", v)
+			return Step{}, fmt.Errorf("unknown decision type %T", v)
 		}
 		s.Decisions = append(s.Decisions, d)
 	}
@@ -189,7 +189,7 @@ const maxDepth = 8
 
 func decodeEvent(raw json.RawMessage, depth int) (scheduler.Event, error) {
 	if depth > maxDepth {
-		return nil, fmt.Errorf("events lie in each other more than %d deep", maxDepth)
+		return nil, fmt.Errorf("events are nested more than %d deep", maxDepth)
 	}
 	v, body, err := untagged(raw, events)
 	if err != nil {
@@ -197,7 +197,7 @@ func decodeEvent(raw json.RawMessage, depth int) (scheduler.Event, error) {
 	}
 	ev, is := v.(scheduler.Event)
 	if !is {
-		return nil, fmt.Errorf("a %T is no event", v)
+		return nil, fmt.Errorf("unknown event type %T", v)
 	}
 	if _, many := v.(scheduler.Together); !many {
 		return ev, checkEvent(ev)
@@ -228,7 +228,7 @@ func checkEvent(ev scheduler.Event) error {
 		g = ev.Gang
 	case scheduler.Reorder:
 		if len(ev) == 0 {
-			return errors.New("a reorder of no gangs")
+			return errors.New("reorder lists no gangs")
 		}
 		return nil
 	default:
@@ -251,7 +251,7 @@ func untagged(raw json.RawMessage, kinds map[string]reflect.Type) (v any, body j
 		return nil, nil, err
 	}
 	if len(fields) != 1 {
-		return nil, nil, fmt.Errorf("an object with %d fields, where one names the kind", len(fields))
+		return nil, nil, fmt.Errorf("object has %d fields, expected one that names the kind", len(fields))
 	}
 	for name, body := range fields {
 		kind, known := kinds[name]
@@ -275,7 +275,7 @@ func strict(text []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); errors.Is(err, io.EOF) {
-		return errors.New("there is nothing where a value should be")
+		return errors.New("missing value")
 	} else if err != nil {
 		return err
 	}

@@ -34,13 +34,13 @@ func NewReader(in io.Reader) (*Reader, error) {
 	r := &Reader{in: bufio.NewReaderSize(in, 1<<16)}
 	text, err := r.next()
 	if errors.Is(err, io.EOF) {
-		err = errors.New("it is empty, or cut off in its first line")
+		err = errors.New("the file is empty, or truncated in its first line")
 	}
 	if err == nil {
 		err = strict(text, &r.Head)
 	}
 	if err == nil && r.Head.Format != Format {
-		err = fmt.Errorf("it has the format %d, and this program reads %d", r.Head.Format, Format)
+		err = fmt.Errorf("unsupported format %d: this version reads %d", r.Head.Format, Format)
 	}
 	if err == nil {
 		err = bounded(r.Head)
@@ -93,7 +93,7 @@ func (r *Reader) next() ([]byte, error) {
 	for {
 		part, err := r.in.ReadSlice('\n')
 		if len(out)+len(part) > maxLine {
-			return nil, fmt.Errorf("it has more than %d bytes", maxLine)
+			return nil, fmt.Errorf("the line has more than %d bytes", maxLine)
 		}
 		out = append(out, part...)
 		switch {

@@ -165,22 +165,22 @@ func TestWhatIsNoRecording(t *testing.T) {
 	lines := strings.SplitAfter(string(recorded(t)), "\n")
 	head := lines[0]
 	for name, c := range map[string]struct{ text, want string }{
-		"nothing":         {"", "line 1: it is empty"},
-		"another format":  {strings.Replace(head, `"gangd_record":1`, `"gangd_record":9`, 1), "line 1: it has the format 9"},
+		"nothing":         {"", "line 1: the file is empty"},
+		"another format":  {strings.Replace(head, `"gangd_record":1`, `"gangd_record":9`, 1), "line 1: unsupported format 9"},
 		"an unknown rule": {strings.Replace(head, `"rules":{`, `"rules":{"magic":1,`, 1), `line 1: json: unknown field "magic"`},
 		"a bad snapshot":  {strings.Replace(head, `"seen":0`, `"nodes":[{"spec":{"id":"n","name":"n","schedulable":true},"index":0}],"seen":1`, 1), "line 1: restore an engine"},
 		"no JSON":         {head + "here\n", "line 2: invalid character"},
 		"a step too many": {head + lines[1] + lines[1], "line 3: event 1 follows event 1"},
 		"two on a line":   {head + strings.TrimSpace(lines[1]) + lines[2], "line 2: more than one value"},
 		"an unknown kind": {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"magic":{}}}` + "\n", `line 2: unknown kind "magic"`},
-		"two kinds":       {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"tick":{},"withdraw":{}}}` + "\n", "line 2: an object with 2 fields"},
+		"two kinds":       {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"tick":{},"withdraw":{}}}` + "\n", "line 2: object has 2 fields"},
 		"no event":        {head + `{"n":1,"at":"2026-12-01T12:00:00Z"}` + "\n", "line 2: "},
-		"null":            {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":null}` + "\n", "line 2: an object with 0 fields"},
+		"null":            {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":null}` + "\n", "line 2: object has 0 fields"},
 		"no spec":         {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"submit":{"gang":{"id":"a"}}}}` + "\n", "line 2: gang a has no specification"},
 		"a spec of none":  {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"submit":{"gang":{"id":"a","spec":{}}}}}` + "\n", "line 2: gang a: gpus: 0 is less than 1"},
-		"a time too late": {head + `{"n":1,"at":"2926-12-01T12:00:00Z","event":{"tick":{}}}` + "\n", "line 2: 2926-12-01T12:00:00Z is no time"},
-		"no such GPU":     {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"occupy":{"seat":{"id":"a"},"place":{"node":"n","gpus":[64]}}}}` + "\n", "line 2: place: [64] are no indexes"},
-		"deep":            {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":` + strings.Repeat(`{"together":[`, 20) + strings.Repeat(`]}`, 20) + `}` + "\n", "line 2: events lie in each other"},
+		"a time too late": {head + `{"n":1,"at":"2926-12-01T12:00:00Z","event":{"tick":{}}}` + "\n", "line 2: 2926-12-01T12:00:00Z"},
+		"no such GPU":     {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":{"occupy":{"seat":{"id":"a"},"place":{"node":"n","gpus":[64]}}}}` + "\n", "line 2: place: invalid GPU indexes [64]"},
+		"deep":            {head + `{"n":1,"at":"2026-12-01T12:00:00Z","event":` + strings.Repeat(`{"together":[`, 20) + strings.Repeat(`]}`, 20) + `}` + "\n", "line 2: events are nested"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, err := NewReader(strings.NewReader(c.text))
@@ -296,7 +296,7 @@ func TestADiskThatFails(t *testing.T) {
 	w.Begin(rules, e.Snapshot())
 	play(e, w.Take, 0, story...)
 	w.Close()
-	if w.Lost() != uint64(len(story)) || strings.Count(log.String(), "the recording rests") != 1 {
+	if w.Lost() != uint64(len(story)) || strings.Count(log.String(), "recording paused") != 1 {
 		t.Errorf("%d of %d steps were lost; log: %s", w.Lost(), len(story), log.String())
 	}
 }

@@ -17,7 +17,7 @@ type DifferenceError struct {
 }
 
 func (e *DifferenceError) Error() string {
-	return fmt.Sprintf("event %d, at %s, was decided otherwise than now\nthen:\n  %s\nnow:\n  %s",
+	return fmt.Sprintf("event %d, at %s, has different decisions on replay\nrecorded:\n  %s\nreplayed:\n  %s",
 		e.Recorded.N, e.Recorded.At.Format("2006-01-02T15:04:05.000Z07:00"), e.Recorded.verdicts(), e.Decided.verdicts())
 }
 

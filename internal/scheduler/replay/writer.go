@@ -73,7 +73,7 @@ func (w *Writer) Close() {
 	select {
 	case <-w.done:
 	case <-time.After(closeWithin):
-		w.o.Log.Warn("the end of the recording is lost: the disk does not answer", "file", w.o.Path, "waited", closeWithin)
+		w.o.Log.Warn("the end of the recording is lost: the disk is not responding", "file", w.o.Path, "waited", closeWithin)
 	}
 }
 
@@ -104,11 +104,11 @@ func (w *Writer) Take(ev scheduler.Event, at time.Time, decisions []scheduler.De
 	what, err := encodeSmall(newStep(w.n, ev, at, decisions, refused))
 	switch {
 	case err != nil:
-		w.o.Log.Error("an event cannot be recorded: what comes is left out, up to a new file", "error", err)
+		w.o.Log.Error("failed to record an event; dropping events until the next file", "error", err)
 	case w.offer(what):
 		return
 	default:
-		w.o.Log.Warn("the disk is slower than what is recorded: what comes is left out, up to a new file", "file", w.o.Path)
+		w.o.Log.Warn("the disk is too slow for the recording; dropping events until the next file", "file", w.o.Path)
 	}
 	w.begun = false
 	w.lost.Add(1)
@@ -164,7 +164,7 @@ func (w *Writer) run() {
 	var until time.Time // a disk that failed rests
 	fault := func(err error) {
 		if err != nil {
-			w.o.Log.Warn("the recording rests", "error", err, "rest", restAfterFault)
+			w.o.Log.Warn("recording paused", "error", err, "rest", restAfterFault)
 			until = time.Now().Add(restAfterFault)
 			f.drop()
 		}

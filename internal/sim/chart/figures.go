@@ -49,11 +49,11 @@ func series(i int) string { return fmt.Sprint("s", i%8) }
 func (r *Recorder) use() figure {
 	end := r.at
 	capacity := r.capacity.averages(end)
-	c := newChart("GPUs held, by tier, over time", "GPUs", fullWidth, 250, end, slices.Max(capacity))
+	c := newChart("Allocated GPUs by tier over time", "GPUs", fullWidth, 250, end, slices.Max(capacity))
 	steps := c.steps(r.on, end, len(capacity))
 	f := figure{
 		Title: "GPUs in use",
-		Note:  "Held by gangs of each tier. The line is what was in order and could have been held: what lies between is idle.",
+		Note:  "GPUs allocated to each tier. The line shows healthy capacity; the gap below it is idle.",
 	}
 	var rows [][]float64
 	var classes []string
@@ -63,7 +63,7 @@ func (r *Recorder) use() figure {
 	}
 	c.stack(steps, classes, rows)
 	c.line("limit", steps, capacity)
-	f.Legend = append(f.Legend, key{"limit", "in order", true})
+	f.Legend = append(f.Legend, key{"limit", "healthy", true})
 	f.Panels = []panel{{Chart: c}}
 	return f
 }
@@ -71,7 +71,7 @@ func (r *Recorder) use() figure {
 // queue is who waits.
 func (r *Recorder) queue() figure {
 	end := r.at
-	f := figure{Title: "The queue", Note: "Gangs that wait, by tier, those that were stopped and wait again included; and the GPUs that they want."}
+	f := figure{Title: "Queue depth", Note: "Pending gangs by tier, including requeued gangs, and the GPUs that they request."}
 	var classes []string
 	for _, t := range r.tiers {
 		classes = append(classes, t.class)
@@ -87,7 +87,7 @@ func (r *Recorder) queue() figure {
 			row := p.of(t).averages(end)
 			rows, top = append(rows, row), sum(top, row)
 		}
-		c := newChart("What waits, in "+p.unit+", by tier, over time", p.unit, halfWidth, 190, end, slices.Max(top))
+		c := newChart("Queue depth in "+p.unit+", by tier, over time", p.unit, halfWidth, 190, end, slices.Max(top))
 		c.stack(c.steps(r.on, end, len(top)), classes, rows)
 		f.Panels = append(f.Panels, panel{Chart: c})
 	}
@@ -98,11 +98,11 @@ func (r *Recorder) queue() figure {
 // waits are the lengths of waits, by tier and by size.
 func waits(rep report.Report) figure {
 	f := figure{
-		Title: "How long gangs waited",
-		Note: "All time in the queue: before the first start, and again after a preemption or a failure. Of gangs that still wait, the time so far. " +
-			"Behind the bars the number of gangs, their mean wait and its 99th percentile.",
+		Title: "Queue wait times",
+		Note: "Total time in the queue, before the first start and after preemptions or failures. Pending gangs count their wait so far. " +
+			"Each bar is followed by the gang count, mean wait and 99th percentile.",
 	}
-	titles := []string{"at once"}
+	titles := []string{"no wait"}
 	for i := 1; i < len(report.WaitBounds); i++ {
 		titles = append(titles, "less than "+span(report.WaitBounds[i]))
 	}
@@ -113,7 +113,7 @@ func waits(rep report.Report) figure {
 		classes = append(classes, class)
 		f.Legend = append(f.Legend, key{class, t, false})
 	}
-	b := newBars("Lengths of waits, by tier and by size", fullWidth, 150, 270)
+	b := newBars("Wait times by tier and size", fullWidth, 150, 270)
 	for n, rows := range [][]report.Row{rep.ByTier, rep.BySize} {
 		if n > 0 {
 			b.Height += 10
@@ -139,19 +139,19 @@ func (r *Recorder) shares() figure {
 	end := r.at
 	f := figure{
 		Title: "Shares and entitlements",
-		Note: "GPUs that each tenant holds, and what it is entitled to: its weighted max-min share of the GPUs in order, over what all tenants hold and want. " +
-			"What it holds above that others do not want, or cannot get back yet.",
-		Legend: []key{{"held", "held", false}, {"limit", "entitled to", true}},
+		Note: "Each tenant's allocation and entitlement: its weighted max-min share of healthy GPUs, given the demand of all tenants. " +
+			"Allocation above the entitlement is capacity that other tenants do not need or cannot reclaim yet.",
+		Legend: []key{{"held", "held", false}, {"limit", "entitlement", true}},
 		Half:   true,
 	}
 	for i, entitled := range r.entitled() {
 		t := r.tenants[i]
 		held := t.held.averages(end)
-		c := newChart("GPUs held by tenant "+t.name+", and what it is entitled to, over time", "GPUs", halfWidth, 150, end, max(slices.Max(held), slices.Max(entitled)))
+		c := newChart("GPUs allocated to tenant "+t.name+" and its entitlement over time", "GPUs", halfWidth, 150, end, max(slices.Max(held), slices.Max(entitled)))
 		steps := c.steps(r.on, end, len(held))
 		c.stack(steps, []string{"held"}, [][]float64{held})
 		c.line("limit", steps, entitled)
-		note := fmt.Sprintf("on average %s held, %s entitled; weight %s", short(r.mean(held)), short(r.mean(entitled)), number(t.tenant.Weight))
+		note := fmt.Sprintf("on average %s allocated, %s entitled; weight %s", short(r.mean(held)), short(r.mean(entitled)), number(t.tenant.Weight))
 		if t.tenant.Guaranteed > 0 {
 			note += fmt.Sprintf(", %d guaranteed", t.tenant.Guaranteed)
 		}
@@ -189,7 +189,7 @@ const outOfOrder = "mx"
 func (r *Recorder) topology() figure {
 	end, rows := r.at, r.places.rows
 	high := min(max(420/float64(len(rows)), 5), 18)
-	c := newChart("Share of the GPUs that are held, by place, over time", "", fullWidth, 22+24+high*float64(len(rows)), end, 1)
+	c := newChart("GPU allocation by topology position over time", "", fullWidth, 22+24+high*float64(len(rows)), end, 1)
 	c.YTicks, c.RowHeight, c.Left = nil, high, 120
 	c.Bottom = c.Top + high*float64(len(rows))
 	c.x.from = c.Left
@@ -203,7 +203,7 @@ func (r *Recorder) topology() figure {
 	}
 	f := figure{
 		Title: "The cluster over time",
-		Note:  fmt.Sprintf("Each row is %s, in the order of the topology; lines divide domains. The more of its GPUs are held, the more it stands out.", r.places.kind),
+		Note:  fmt.Sprintf("Each row is %s, in topology order; lines separate domains. Stronger colour means more GPUs allocated.", r.places.kind),
 	}
 	for _, cell := range cells {
 		f.Legend = append(f.Legend, key{cell.class, cell.text, false})
@@ -213,7 +213,7 @@ func (r *Recorder) topology() figure {
 	}
 	if p := paths[outOfOrder]; p != nil {
 		c.Cells = append(c.Cells, shape{outOfOrder, p.text()})
-		f.Legend = append(f.Legend, key{outOfOrder, "a node or GPU fails, or half or more out of order", false})
+		f.Legend = append(f.Legend, key{outOfOrder, "node or GPU failure, or at least half unhealthy", false})
 	}
 	c.labelPlaces(rows, high)
 	f.Panels = []panel{{Chart: c}}
@@ -307,7 +307,7 @@ func (c *chart) labelPlaces(rows []*place, high float64) {
 // lostWork is what had to be run again, and where all GPU time went.
 func (r *Recorder) lostWork() figure {
 	end := r.at
-	f := figure{Title: "Lost work", Note: "Run time that had to be done again, in sum until each moment, by what it was lost to.", Half: true}
+	f := figure{Title: "Lost work", Note: "Cumulative run time that had to be repeated, by cause.", Half: true}
 	causes := slices.Sorted(maps.Keys(r.lost))
 	var rows [][]float64
 	var classes []string
@@ -338,15 +338,15 @@ func causeText(c scheduler.Cause) string {
 func (r *Recorder) account() *bars {
 	g := r.summary.GPUSeconds
 	held := g.Useful + g.Lost + g.Wasted + g.Loading + g.Saving
-	b := newBars("What the GPU time went into", halfWidth, 160, 150)
+	b := newBars("GPU time by category", halfWidth, 160, 150)
 	for _, row := range []struct {
 		name  string
 		of    float64
 		class string
 	}{
-		{"useful", float64(g.Useful), "good"}, {"lost", float64(g.Lost), "bad"}, {"of failed gangs", float64(g.Wasted), "bad"},
+		{"useful", float64(g.Useful), "good"}, {"lost", float64(g.Lost), "bad"}, {"failed gangs", float64(g.Wasted), "bad"},
 		{"loading", float64(g.Loading), "grey"}, {"saving", float64(g.Saving), "grey"},
-		{"idle, gangs waited", float64(g.IdleWhilePending), "grey"}, {"idle, nobody waited", float64(g.Capacity - held - g.IdleWhilePending), "grey"},
+		{"idle, gangs pending", float64(g.IdleWhilePending), "grey"}, {"idle, queue empty", float64(g.Capacity - held - g.IdleWhilePending), "grey"},
 	} {
 		share := max(row.of, 0) / max(float64(g.Capacity), 1e-9)
 		b.row(row.name, fmt.Sprintf("%s · %s GPU-h", percent(share), short(max(row.of, 0)/3600)), false, []float64{share}, []string{row.class}, nil, false)
@@ -396,7 +396,7 @@ func measures(reports []report.Report) []measure {
 		out = append(out, measure{"Time to first step of " + reports[0].ByTier[0].Class + ", mean", func(r report.Report) float64 { return r.ByTier[0].FirstStep.Mean }, seconds})
 	}
 	return append(out,
-		measure{fmt.Sprintf("Worst wait of the widest, %d GPUs", reports[0].Widest.GPUs), func(r report.Report) float64 { return r.Widest.Wait }, seconds},
+		measure{fmt.Sprintf("Longest wait of %d-GPU gangs", reports[0].Widest.GPUs), func(r report.Report) float64 { return r.Widest.Wait }, seconds},
 		measure{"Lost and loading, GPU-hours", func(r report.Report) float64 { return (r.All.Lost + r.All.Loading) / 3600 }, short})
 }
 
@@ -404,18 +404,18 @@ func measures(reports []report.Report) []measure {
 type tile struct{ Name, Value, Note string }
 
 func (r *Recorder) tiles(rep report.Report) []tile {
-	unfinished := "all have ended"
+	unfinished := "all finished"
 	if rep.All.Unfinished > 0 {
-		unfinished = number(float64(rep.All.Unfinished)) + " had not ended"
+		unfinished = number(float64(rep.All.Unfinished)) + " unfinished"
 	}
 	return []tile{
 		{"Gangs", number(float64(rep.All.Gangs)), unfinished},
-		{"GPU time held", percent(rep.Utilization), "of healthy GPU time"},
+		{"GPU time allocated", percent(rep.Utilization), "of healthy GPU time"},
 		{"Goodput", percent(rep.Goodput), "of healthy GPU time"},
 		{"Warm starts", percent(rep.All.WarmShare), "of " + number(float64(rep.All.Starts)) + " starts"},
 		{"Time to first step, mean", seconds(rep.All.FirstStep.Mean), "median " + seconds(rep.All.FirstStep.P50)},
 		{"Delay, mean", seconds(rep.All.Delay.Mean), "p99 " + seconds(rep.All.Delay.P99)},
 		{"Slowdown, mean", short(rep.All.Slowdown.Mean), "bounded"},
-		{"Preemptions", number(float64(rep.Preemptions)), "stops for other gangs"},
+		{"Preemptions", number(float64(rep.Preemptions)), "gangs stopped for others"},
 	}
 }

@@ -39,7 +39,7 @@ func classes() []string {
 // must be of a play that has come to its end.
 func (r *Recorder) Write(out io.Writer, title string, played report.Report, all []report.Report) error {
 	if r.summary == nil {
-		return fmt.Errorf("draw %s: the play has not come to its end", title)
+		return fmt.Errorf("draw %s: the simulation has not finished", title)
 	}
 	gpus := 0
 	for _, n := range r.scenario.Nodes {
@@ -51,8 +51,8 @@ func (r *Recorder) Write(out io.Writer, title string, played report.Report, all 
 			number(float64(len(r.scenario.Nodes))), played.Policy),
 		Tiles: r.tiles(played), Classes: classes(),
 		Words: "Goodput is GPU time held, less loading, restoring and repeated work. " +
-			"Delay is the time from submission to the end, less the run time with the cluster to itself. Slowdown is the time from submission " +
-			"to the end, divided by that run time or 10 s, whichever is longer.",
+			"Delay is the time from submission to completion, minus the run time on an idle cluster. Slowdown is the time from submission " +
+			"to completion, divided by that run time or 10 s, whichever is longer.",
 	}
 	if len(all) > 1 {
 		p.Figures = append(p.Figures, comparison(all))

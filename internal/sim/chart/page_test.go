@@ -94,8 +94,8 @@ func TestPage(t *testing.T) {
 	other.Policy = "fcfs"
 	page := write(t, r, rep, other)
 	for _, want := range []string{
-		"<h1>the &lt;play&gt;</h1>", "GPUs in use", "The queue", "How long gangs waited", "Shares and entitlements", "The cluster over time", "Lost work",
-		"Policies side by side", "weight 2, 8 guaranteed, at most 24", "node lost", "half or more out of order", ">n-l1</text>", "prefers-color-scheme: dark",
+		"<h1>the &lt;play&gt;</h1>", "GPUs in use", "Queue depth", "Queue wait times", "Shares and entitlements", "The cluster over time", "Lost work",
+		"Policies side by side", "weight 2, 8 guaranteed, at most 24", "node lost", "unhealthy", ">n-l1</text>", "prefers-color-scheme: dark",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)
@@ -207,7 +207,7 @@ func TestPageIsBounded(t *testing.T) {
 		t.Errorf("%d places, %d tenants", len(r.places.rows), len(r.tenants))
 	}
 	const most = 512 << 10
-	if page := write(t, r, rep); len(page) > most || !strings.Contains(page, "a node or GPU fails") {
+	if page := write(t, r, rep); len(page) > most || !strings.Contains(page, "GPU failure") {
 		t.Errorf("the page has %d bytes, and may have %d", len(page), most)
 	}
 }

@@ -24,14 +24,14 @@ const Ours = "gangd"
 // the same failures.
 func Policies() []Policy {
 	return []Policy{
-		{"fcfs", "by tier and arrival; what is blocked blocks all behind it", scheduler.Policy{Arrival: true, NoBackfill: true, NoPreemption: true, NoWarmPools: true}},
-		{"easy", "EASY backfill: by tier and arrival; the first blocked gang of a tier holds a start", scheduler.Policy{Arrival: true, Head: true, NoPreemption: true, NoWarmPools: true}},
+		{"fcfs", "by tier and arrival, with head-of-line blocking", scheduler.Policy{Arrival: true, NoBackfill: true, NoPreemption: true, NoWarmPools: true}},
+		{"easy", "EASY backfill: by tier and arrival; the first blocked gang of a tier gets a reservation", scheduler.Policy{Arrival: true, Head: true, NoPreemption: true, NoWarmPools: true}},
 		{Ours, "all rules", scheduler.Policy{}},
-		{"no-topology", "all but topology: on the first nodes that fit", scheduler.Policy{NoTopology: true}},
-		{"no-checkpoints", "all but checkpoints: victims are chosen and stopped as if nothing could be saved", scheduler.Policy{NoCheckpoints: true}},
+		{"no-topology", "all but topology: first-fit placement", scheduler.Policy{NoTopology: true}},
+		{"no-checkpoints", "all but checkpoints: preemption ignores them", scheduler.Policy{NoCheckpoints: true}},
 		{"no-shares", "all but shares: by tier and arrival", scheduler.Policy{Arrival: true}},
-		{"no-reservations", "all but reservations: no future start is held", scheduler.Policy{NoReservations: true}},
-		{"no-preemption", "all but preemption: nobody is stopped for another", scheduler.Policy{NoPreemption: true}},
+		{"no-reservations", "all but reservations", scheduler.Policy{NoReservations: true}},
+		{"no-preemption", "all but preemption", scheduler.Policy{NoPreemption: true}},
 		{"no-warm-pools", "all but warm pools: loaded weights only break placement ties", scheduler.Policy{NoWarmPools: true}},
 	}
 }
@@ -51,5 +51,5 @@ func PolicyNamed(name string) (Policy, error) {
 	if at := slices.IndexFunc(all, func(p Policy) bool { return p.Name == name }); at >= 0 {
 		return all[at], nil
 	}
-	return Policy{}, fmt.Errorf("there is no policy %q: there are %s", name, strings.Join(PolicyNames(), ", "))
+	return Policy{}, fmt.Errorf("unknown policy %q; available: %s", name, strings.Join(PolicyNames(), ", "))
 }

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var duration = flag.Duration("soak", 0, "soak: how long each property is tried, beyond its number of events, from a fresh seed")
+var duration = flag.Duration("soak", 0, "soak: additional time to test each property, from a fresh seed")
 
 // gateSeed is the first seed where neither -soak nor -rapid.seed is given: the
 // same code then has the same verdict each time.
@@ -49,7 +49,7 @@ func Check(t *testing.T, least int, property func(*rapid.T) int) {
 		}
 		rapid.Check(t, func(t *rapid.T) { events += property(t) })
 		if rounds++; events == before {
-			t.Fatal("a round of plays had no event")
+			t.Fatal("a round of simulations produced no events")
 		}
 	}
 }

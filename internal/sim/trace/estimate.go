@@ -31,7 +31,7 @@ func NewEstimator(name string) (sim.Estimator, error) {
 		}
 		return scaled(f), nil
 	}
-	return nil, fmt.Errorf("%q are no estimates: there are given, exact, class-median and factor:N", name)
+	return nil, fmt.Errorf("invalid estimates %q: must be given, exact, class-median or factor:N", name)
 }
 
 // scaled knows true run times, and is wrong by a factor.

@@ -100,7 +100,7 @@ func shown(text string) string {
 func Read(file string, in io.Reader, titles map[string]string) ([]Job, error) {
 	text := unmarked(in)
 	if by := otherwiseDivided(text); by != "" {
-		return nil, &Error{File: file, Line: 1, Problem: "its columns are divided by " + by + ", and commas are wanted"}
+		return nil, &Error{File: file, Line: 1, Problem: "columns are separated by " + by + "; use commas"}
 	}
 	r := &reader{file: file, csv: csv.NewReader(io.LimitReader(text, MaxBytes+1))}
 	r.csv.ReuseRecord = true
@@ -111,7 +111,7 @@ func Read(file string, in io.Reader, titles map[string]string) ([]Job, error) {
 	for {
 		j, err := r.job()
 		if r.csv.InputOffset() > MaxBytes {
-			return nil, r.whole("the trace is larger than %d MiB: take a part of it", MaxBytes>>20)
+			return nil, r.whole("the trace is larger than %d MiB: use a subset", MaxBytes>>20)
 		}
 		if errors.Is(err, io.EOF) {
 			break
@@ -120,7 +120,7 @@ func Read(file string, in io.Reader, titles map[string]string) ([]Job, error) {
 			return nil, err
 		}
 		if len(jobs) == MaxJobs {
-			return nil, r.whole("the trace has more than %d jobs: take a part of it", MaxJobs)
+			return nil, r.whole("the trace has more than %d jobs: use a subset", MaxJobs)
 		}
 		jobs = append(jobs, j)
 	}
@@ -184,9 +184,9 @@ func (r *reader) next() error {
 	case errors.As(err, &bad):
 		r.line = bad.Line
 		if errors.Is(bad, csv.ErrFieldCount) {
-			return r.whole("%d fields, where the first line has %d", len(row), len(r.row))
+			return r.whole("%d fields, but the header has %d", len(row), len(r.row))
 		}
-		return &Error{File: r.file, Line: bad.Line, Column: bad.Column, Problem: "it is no CSV here: " + bad.Err.Error()}
+		return &Error{File: r.file, Line: bad.Line, Column: bad.Column, Problem: "invalid CSV: " + bad.Err.Error()}
 	case err != nil:
 		return err
 	}
@@ -206,12 +206,12 @@ func (r *reader) next() error {
 func (r *reader) header(titles map[string]string) error {
 	for _, known := range slices.Sorted(maps.Keys(titles)) {
 		if !slices.Contains(Columns(), known) {
-			return fmt.Errorf("there is no column %q to give a title: there are %s", known, strings.Join(Columns(), ", "))
+			return fmt.Errorf("cannot map unknown column %q; valid columns: %s", known, strings.Join(Columns(), ", "))
 		}
 	}
 	r.line = 1
 	if err := r.next(); errors.Is(err, io.EOF) {
-		return r.whole("the trace is empty: its first line must name the columns, %s at least", strings.Join(required, ", "))
+		return r.whole("the trace is empty: it needs a header with at least the columns %s", strings.Join(required, ", "))
 	} else if err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func (r *reader) header(titles map[string]string) error {
 		}
 		at := slices.IndexFunc(r.row, func(t string) bool { return strings.TrimSpace(t) == title })
 		if at < 0 && (given || slices.Contains(required, known)) {
-			return r.whole("there is no column %q among %q: say which is meant with -column %s=TITLE", title, r.row, known)
+			return r.whole("no column %q among %q: map it with -column %s=TITLE", title, r.row, known)
 		}
 		if at >= 0 {
 			r.at[known] = at
@@ -267,7 +267,7 @@ func (r *reader) job() (Job, error) {
 	}{{ColumnTenant, &j.Tenant}, {ColumnTier, &j.Tier}, {ColumnModel, &j.Model}} {
 		*name.into = r.text(name.field)
 		if *name.into != "" && !gang.IsLabel(*name.into) {
-			return j, r.fault(name.field, "is no name: use up to %d letters, digits, '.', '_', '-' and '/'", gang.MaxLabelLen)
+			return j, r.fault(name.field, "is not a valid name: use up to %d letters, digits, '.', '_', '-' and '/'", gang.MaxLabelLen)
 		}
 	}
 	j.Elastic, err = r.sizes(j.GPUs)
@@ -306,12 +306,12 @@ func (r *reader) sizes(preferred int) ([]gang.Size, error) {
 			return nil, r.fault(ColumnElastic, "must be at most %d sizes with their seconds, such as 4:120;8:70", gang.MaxSizes)
 		}
 		if len(out) > 0 && gpus <= out[len(out)-1].GPUs {
-			return nil, r.fault(ColumnElastic, "the sizes must ascend")
+			return nil, r.fault(ColumnElastic, "sizes must be in ascending order")
 		}
 		out = append(out, gang.Size{GPUs: gpus, Run: took})
 	}
 	if !slices.ContainsFunc(out, func(s gang.Size) bool { return s.GPUs == preferred }) {
-		return nil, r.fault(ColumnElastic, "lacks the size that the job asks for, %s = %d", ColumnGPUs, preferred)
+		return nil, r.fault(ColumnElastic, "must include the job's requested size, %s = %d", ColumnGPUs, preferred)
 	}
 	return out, nil
 }

@@ -25,7 +25,7 @@ func ParseTierRule(text string) (TierRule, error) {
 	name, bounds, bounded := strings.Cut(text, ":")
 	r := TierRule{Tier: name}
 	if !gang.IsLabel(name) {
-		return r, fmt.Errorf("%q names no tier: write TIER, or TIER:max-gpus=1,max-estimate=10m", text)
+		return r, fmt.Errorf("%q has no tier name: use TIER, or TIER:max-gpus=1,max-estimate=10m", text)
 	}
 	if !bounded {
 		return r, nil
@@ -59,7 +59,7 @@ func (r *TierRule) bound(text string) error {
 		ok = false
 	}
 	if err != nil || !ok {
-		return fmt.Errorf("%q is no bound of a tier: write min-gpus=N, max-gpus=N, max-estimate=DURATION or tenant=NAME", text)
+		return fmt.Errorf("invalid tier condition %q: use min-gpus=N, max-gpus=N, max-estimate=DURATION or tenant=NAME", text)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ func known(tier string, rules *scheduler.Config) error {
 		}
 		names = append(names, t.Name)
 	}
-	return fmt.Errorf("there is no tier %q: the cluster's file has %s", tier, strings.Join(names, ", "))
+	return fmt.Errorf("unknown tier %q: the cluster file has %s", tier, strings.Join(names, ", "))
 }
 
 // shape puts a job on as few nodes as can hold it, with as many GPUs on each:

@@ -68,7 +68,7 @@ func TestUnknownTiers(t *testing.T) {
 	on := scenario(t, twoNodes)
 	var fault *Error
 	w := Workload{File: "t.csv", Jobs: []Job{{Line: 7, GPUs: 1, Duration: 1, Tier: "gold"}}}
-	if _, _, err := w.Scenario(on); !errors.As(err, &fault) || err.Error() != `t.csv:7: there is no tier "gold": the cluster's file has interactive, production, background` {
+	if _, _, err := w.Scenario(on); !errors.As(err, &fault) || err.Error() != `t.csv:7: unknown tier "gold": the cluster file has interactive, production, background` {
 		t.Errorf("got %v", err)
 	}
 	w = Workload{Tiers: rules(t, "gold")}

@@ -32,10 +32,10 @@ func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
 func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err error) {
 	err = a.Store.ReadManifest(ctx, a.shelf().record(string(id)), &g)
 	if errors.Is(err, blob.ErrNotFound) {
-		return g, fmt.Errorf("look for gang %s: %w", id, gang.ErrNotFound)
+		return g, fmt.Errorf("look up gang %s: %w", id, gang.ErrNotFound)
 	}
 	if err != nil {
-		return g, fmt.Errorf("look for gang %s in the archive: %w", id, err)
+		return g, fmt.Errorf("look up gang %s in the archive: %w", id, err)
 	}
 	return g, nil
 }

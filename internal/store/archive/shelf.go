@@ -55,7 +55,7 @@ func (s shelf) keep(ctx context.Context, id string, endedMillis int64, record an
 func (s shelf) expire(ctx context.Context, before time.Time, stays func(id string) bool, remove func(ctx context.Context, id, hour string) error) (more bool, err error) {
 	keys, err := s.store.First(ctx, s.name+"-in/", expireAtOnce)
 	if err != nil {
-		return false, fmt.Errorf("look for what is to leave the archive: %w", err)
+		return false, fmt.Errorf("list expired archive entries: %w", err)
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(removals)
@@ -73,7 +73,7 @@ func (s shelf) expire(ctx context.Context, before time.Time, stays func(id strin
 		group.Go(func() error { return remove(ctx, id, key) })
 	}
 	if err := group.Wait(); err != nil {
-		return false, fmt.Errorf("remove what is old from the archive: %w", err)
+		return false, fmt.Errorf("remove expired archive entries: %w", err)
 	}
 	return removed > 0 && len(keys) == expireAtOnce, nil
 }

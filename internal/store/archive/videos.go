@@ -31,10 +31,10 @@ func (v *Videos) Keep(ctx context.Context, r video.Record) error {
 func (v *Videos) Find(ctx context.Context, id video.ID) (r video.Record, err error) {
 	err = v.Store.ReadManifest(ctx, v.shelf().record(string(id)), &r)
 	if errors.Is(err, blob.ErrNotFound) {
-		return r, fmt.Errorf("look for video %s: %w", id, video.ErrNotFound)
+		return r, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)
 	}
 	if err != nil {
-		return r, fmt.Errorf("look for video %s in the archive: %w", id, err)
+		return r, fmt.Errorf("look up video %s in the archive: %w", id, err)
 	}
 	return r, nil
 }

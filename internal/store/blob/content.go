@@ -33,14 +33,14 @@ var extRule = regexp.MustCompile(`^(\.[a-z0-9]{1,10})?$`)
 // the gang does: no two gangs share an object, though they may have made the same.
 func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSeeker, ext, contentType string) (gang.Artifact, error) {
 	if !extRule.MatchString(ext) {
-		return gang.Artifact{}, fmt.Errorf("store below %s: extension %q is none: use a '.' and up to 10 of a-z and 0-9", prefix, ext)
+		return gang.Artifact{}, fmt.Errorf("store under %s: invalid extension %q: use a '.' and up to 10 of a-z and 0-9", prefix, ext)
 	}
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
-		return gang.Artifact{}, errors.Join(fmt.Errorf("store below %q: it is no prefix that ends with a '/'", prefix), err)
+		return gang.Artifact{}, errors.Join(fmt.Errorf("store under %q: the prefix must be a valid key followed by '/'", prefix), err)
 	}
 	sum, size, err := digest(ctx, content)
 	if err != nil {
-		return gang.Artifact{}, fmt.Errorf("store below %s: read the content: %w", prefix, err)
+		return gang.Artifact{}, fmt.Errorf("store under %s: read the content: %w", prefix, err)
 	}
 	a := gang.Artifact{
 		Key:         prefix + hex.EncodeToString(sum) + ext,
@@ -77,7 +77,7 @@ func (s *Store) holds(ctx context.Context, a gang.Artifact) (bool, error) {
 	case err != nil:
 		return false, err
 	case o.Bytes != a.Bytes:
-		return false, fmt.Errorf("%w: %s in %s has %d bytes, its content has %d: remove it and store it again", ErrDamaged, a.Key, s.url, o.Bytes, a.Bytes)
+		return false, fmt.Errorf("%w: %s in %s has %d bytes, expected %d: remove it and store it again", ErrDamaged, a.Key, s.url, o.Bytes, a.Bytes)
 	}
 	return true, nil
 }
@@ -88,7 +88,7 @@ func (s *Store) holds(ctx context.Context, a gang.Artifact) (bool, error) {
 func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error {
 	sum, err := hex.DecodeString(a.SHA256)
 	if err != nil || len(sum) != sha256.Size {
-		return fmt.Errorf("fetch %s: its record has %q for a SHA-256", a.Key, a.SHA256)
+		return fmt.Errorf("fetch %s: invalid SHA-256 %q in its record", a.Key, a.SHA256)
 	}
 	r, err := s.Open(ctx, a.Key)
 	if err != nil {
@@ -134,11 +134,11 @@ func (v *verifier) Read(p []byte) (int, error) {
 	v.left -= int64(n)
 	switch {
 	case v.left < 0:
-		return 0, fmt.Errorf("%w: it is longer than it should be", ErrDamaged)
+		return 0, fmt.Errorf("%w: longer than expected", ErrDamaged)
 	case err == io.EOF && v.left > 0:
-		return 0, fmt.Errorf("%w: it is %d bytes shorter than it should be", ErrDamaged, v.left)
+		return 0, fmt.Errorf("%w: %d bytes shorter than expected", ErrDamaged, v.left)
 	case err == io.EOF && !bytes.Equal(v.hash.Sum(nil), v.sum):
-		return 0, fmt.Errorf("%w: its SHA-256 is %x and should be %x", ErrDamaged, v.hash.Sum(nil), v.sum)
+		return 0, fmt.Errorf("%w: SHA-256 is %x, expected %x", ErrDamaged, v.hash.Sum(nil), v.sum)
 	}
 	return n, err
 }

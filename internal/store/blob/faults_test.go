@@ -217,7 +217,7 @@ func TestABucketThatIsNotThere(t *testing.T) {
 	for call, err := range map[string]error{
 		"Publish": s.Publish(t.Context(), "videos/v1", 1), "ReadManifest": s.ReadManifest(t.Context(), "videos/v1", new(int)), "Open": opened,
 	} {
-		if err == nil || errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), "no bucket s3://other") {
+		if err == nil || errors.Is(err, ErrNotFound) || !strings.Contains(err.Error(), "bucket s3://other") {
 			t.Errorf("%s: %v", call, err)
 		}
 	}

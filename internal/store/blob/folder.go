@@ -19,7 +19,7 @@ const maxListed = 100_000
 func (s *Store) Keys(ctx context.Context, prefix string) ([]string, error) {
 	keys, err := s.First(ctx, prefix, maxListed+1)
 	if len(keys) > maxListed {
-		err = s.failed("list", prefix, fmt.Errorf("more than %d objects lie there", maxListed))
+		err = s.failed("list", prefix, fmt.Errorf("more than %d objects under the prefix", maxListed))
 	}
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func (s *Store) First(ctx context.Context, prefix string, n int) ([]string, erro
 // list has keys end after the delimiter, if there is one.
 func (s *Store) list(ctx context.Context, prefix, delimiter string, n int) ([]string, error) {
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
-		return nil, errors.Join(fmt.Errorf("list %q in %s: it is no prefix that ends with a '/'", prefix, s.url), err)
+		return nil, errors.Join(fmt.Errorf("list %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url), err)
 	}
 	var keys []string
 	objects := s.bucket.List(&gocloud.ListOptions{Prefix: prefix, Delimiter: delimiter})
@@ -85,7 +85,7 @@ func (s *Store) Remove(ctx context.Context, keys ...string) error {
 // object lies: folders of a directory. An object store has none.
 func (s *Store) Tidy(prefix string) error {
 	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
-		return errors.Join(fmt.Errorf("tidy %q in %s: it is no prefix that ends with a '/'", prefix, s.url), err)
+		return errors.Join(fmt.Errorf("clean up %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url), err)
 	}
 	if d, is := s.creator.(directory); is {
 		d.tidyBelow(prefix)

@@ -16,7 +16,7 @@ import (
 const maxManifestBytes = 1 << 20
 
 // ErrAlreadyPublished is wrapped where other content was published at a key.
-var ErrAlreadyPublished = errors.New("something else is published there")
+var ErrAlreadyPublished = errors.New("a different result is already published")
 
 // PublishedError says that a key holds other content than the one to be
 // published. It wraps ErrAlreadyPublished.
@@ -46,14 +46,14 @@ func (s *Store) Publish(ctx context.Context, key string, manifest any) error {
 		return fmt.Errorf("publish: %w", err)
 	}
 	if strings.HasPrefix(key, gang.ArtifactPrefix) {
-		return fmt.Errorf("publish %s: %s is for content named after itself: choose another key", key, gang.ArtifactPrefix)
+		return fmt.Errorf("publish %s: %s is reserved for content-addressed objects: choose another key", key, gang.ArtifactPrefix)
 	}
 	content, err := json.Marshal(manifest)
 	if err != nil {
 		return fmt.Errorf("publish %s: encode the manifest: %w", key, err)
 	}
 	if len(content) > maxManifestBytes {
-		return fmt.Errorf("publish %s: the manifest has %d bytes, at most %d are taken: store its bulk as an artifact", key, len(content), maxManifestBytes)
+		return fmt.Errorf("publish %s: the manifest has %d bytes; the limit is %d: store large data as an artifact", key, len(content), maxManifestBytes)
 	}
 	err = s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
 		return s.creator.create(ctx, key, bytes.NewReader(content), "application/json")
@@ -100,7 +100,7 @@ func (s *Store) manifest(ctx context.Context, key string) ([]byte, error) {
 		}
 		defer r.Close()
 		if r.Size() > maxManifestBytes {
-			return permanent(fmt.Errorf("%w: a manifest has at most %d bytes, this has %d", ErrDamaged, maxManifestBytes, r.Size()))
+			return permanent(fmt.Errorf("%w: the manifest limit is %d bytes, got %d", ErrDamaged, maxManifestBytes, r.Size()))
 		}
 		content, err = io.ReadAll(r)
 		return err

@@ -54,7 +54,7 @@ func (r *reader) inTime(stop func(), do func() error) error {
 	late := time.AfterFunc(patience, stop)
 	err := do()
 	if !late.Stop() {
-		return fmt.Errorf("nothing came within %s: %w", patience, context.DeadlineExceeded)
+		return fmt.Errorf("no data received for %s: %w", patience, context.DeadlineExceeded)
 	}
 	return err
 }
@@ -95,7 +95,7 @@ func (r *reader) Seek(offset int64, whence int) (int64, error) {
 		offset += r.size
 	}
 	if offset < 0 {
-		return r.offset, fmt.Errorf("seek in %s: %d lies before its start", r.key, offset)
+		return r.offset, fmt.Errorf("seek in %s: negative offset %d", r.key, offset)
 	}
 	r.offset = offset
 	return offset, nil

@@ -24,7 +24,7 @@ var (
 	ErrNotFound = errors.New("no such object")
 	// ErrDamaged is wrapped where an object is not what its name or its record
 	// says.
-	ErrDamaged = errors.New("object is damaged")
+	ErrDamaged = errors.New("object is corrupt")
 	// errExists is what a creator answers where an object lies at the key.
 	errExists = errors.New("object exists")
 )
@@ -143,7 +143,7 @@ func (s *Store) Open(ctx context.Context, key string) (io.ReadSeekCloser, error)
 func (s *Store) failed(action, key string, err error) error {
 	var answer smithy.APIError
 	if errors.As(err, &answer) && answer.ErrorCode() == "NoSuchBucket" {
-		return fmt.Errorf("%s %s: there is no bucket %s: make it, or name another", action, key, s.url)
+		return fmt.Errorf("%s %s: bucket %s does not exist: create it, or change the URL", action, key, s.url)
 	}
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return fmt.Errorf("%s %s in %s: %w", action, key, s.url, ErrNotFound)

@@ -92,9 +92,9 @@ func (m Manifest) check() error {
 		name, own := strings.CutPrefix(s.Key, m.Point().folder())
 		switch {
 		case !own || name != s.SHA256+extension && name != s.SHA256+indexExtension || strings.Contains(name, "/"):
-			return fmt.Errorf("%q is no shard of the checkpoint %s", s.Key, m.Point().Key())
+			return fmt.Errorf("%q is not a shard of checkpoint %s", s.Key, m.Point().Key())
 		case s.Rank < 0 || s.Rank >= gang.MaxGPUs || ranks[s.Rank] || s.Bytes < 0:
-			return fmt.Errorf("rank %d's shard has %d bytes, or is not the only one", s.Rank, s.Bytes)
+			return fmt.Errorf("rank %d's shard has an invalid size (%d bytes) or is a duplicate", s.Rank, s.Bytes)
 		}
 		ranks[s.Rank] = true
 	}
@@ -113,7 +113,7 @@ func Decode(text []byte, add []Shard, keys []string) (m Manifest, others []Point
 	for _, key := range keys {
 		p, ok := pointOf(m.Gang, key)
 		if !ok || p.Key() != key {
-			return m, nil, fmt.Errorf("%q is no key of a checkpoint of gang %s", key, m.Gang)
+			return m, nil, fmt.Errorf("%q is not a checkpoint key of gang %s", key, m.Gang)
 		}
 		others = append(others, p)
 	}
@@ -190,7 +190,7 @@ func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(Point) b
 func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]gang.Saved, error) {
 	keys, err := in.Keys(ctx, home(id))
 	if err != nil {
-		return nil, fmt.Errorf("look for checkpoints of gang %s: %w", id, err)
+		return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 	}
 	var found []Point
 	for _, key := range keys {
@@ -203,7 +203,7 @@ func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]
 	for _, p := range found[:min(len(found), gang.MaxSaved)] {
 		var m Manifest
 		if err := in.ReadManifest(ctx, p.Key(), &m); err != nil {
-			return nil, fmt.Errorf("look for checkpoints of gang %s: %w", id, err)
+			return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 		}
 		saved = append(saved, m.Saved)
 	}

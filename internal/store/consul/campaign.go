@@ -25,13 +25,13 @@ const firstEpoch = "1"
 // returns an error only when ctx ends. The caller begins to call Pulse at
 // once.
 func (s *Store) Campaign(ctx context.Context) (*Term, error) {
-	for again := s.backoff("cannot campaign for the leadership"); ; {
+	for again := s.backoff("leader election failed"); ; {
 		term, err := s.stand(ctx)
 		if err == nil {
 			return term, nil
 		}
 		if err := again.failed(ctx, err); err != nil {
-			return nil, fmt.Errorf("campaign for the leadership: %w", err)
+			return nil, fmt.Errorf("leader election: %w", err)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func (c *candidacy) destroySession(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if _, err := c.store.client.Session().Destroy(c.session, new(api.WriteOptions).WithContext(ctx)); err != nil {
-		c.store.log.Warn("cannot destroy a session, it ends with its check", "session", c.session, "error", err)
+		c.store.log.Warn("failed to destroy a session; it will expire with its health check", "session", c.session, "error", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func (c *candidacy) tryLock(ctx context.Context) (*Term, error) {
 	}
 	result, err := s.transact(ctx, ops)
 	if err != nil {
-		return nil, fmt.Errorf("take the lock: %w", err)
+		return nil, fmt.Errorf("acquire the leader lock: %w", err)
 	}
 	if len(result.Errors) > 0 {
 		return nil, c.whyRefused(ctx, result.Errors)
@@ -157,12 +157,12 @@ func (c *candidacy) whyRefused(ctx context.Context, refusals api.TxnErrors) erro
 		return fmt.Errorf("look up own session in Consul: %w", err)
 	}
 	if entry == nil {
-		return errors.New("the session ended while it waited for the lock")
+		return errors.New("the session expired while waiting for the leader lock")
 	}
 	if c.refused++; c.refused > maxRefused {
-		return fmt.Errorf("take the lock: Consul refuses it, though it is free: %s: see whether gangd's token has the policy terraform/policies/gangd.consul.policy.hcl", refusals[0].What)
+		return fmt.Errorf("acquire the leader lock: Consul rejected the request although the lock is free: %s: check that gangd's token has the policy terraform/policies/gangd.consul.policy.hcl", refusals[0].What)
 	}
-	c.store.log.Debug("the lock is free but refused", "error", refusals[0].What)
+	c.store.log.Debug("Consul refused the leader lock although it is free", "error", refusals[0].What)
 	// The lock delay, or one who took it and gave it back.
 	return retry.Sleep(ctx, 5*lockDelay)
 }
@@ -180,7 +180,7 @@ func (c *candidacy) waitFree(ctx context.Context) error {
 			return nil
 		}
 		if held, err := leadership(pair); err == nil && held.Name == c.store.identity.Name && index > 0 {
-			c.store.log.Warn("an earlier process of this agent still has the lock; Consul frees it when it misses that one's check, or when the session is destroyed", "session", pair.Session)
+			c.store.log.Warn("a previous process of this agent still holds the leader lock; Consul releases it when its health check fails or the session is destroyed", "session", pair.Session)
 		}
 		index = nextIndex(index, meta.LastIndex)
 	}
@@ -194,7 +194,7 @@ func (s *Store) ensure(ctx context.Context, key, value string) error {
 		{KV: &api.KVTxnOp{Verb: api.KVSet, Key: s.prefix + key, Value: []byte(value)}},
 	})
 	if err != nil {
-		return fmt.Errorf("make %s in Consul: %w", s.prefix+key, err)
+		return fmt.Errorf("create %s in Consul: %w", s.prefix+key, err)
 	}
 	return nil
 }
@@ -210,10 +210,10 @@ func (s *Store) transact(ctx context.Context, ops api.TxnOps) (*api.TxnResponse,
 	if errors.As(err, &status) && status.Code == http.StatusConflict {
 		response = new(api.TxnResponse)
 		if err := json.Unmarshal([]byte(status.Body), response); err != nil {
-			return nil, fmt.Errorf("read why a transaction is refused: %w", err)
+			return nil, fmt.Errorf("decode transaction errors: %w", err)
 		}
 		if len(response.Errors) == 0 {
-			return nil, fmt.Errorf("a transaction is refused and nothing says why: %w", status)
+			return nil, fmt.Errorf("transaction rejected without a reason: %w", status)
 		}
 		return response, nil
 	}

@@ -76,12 +76,12 @@ func Lock(prefix, session string, id Identity) (api.TxnOps, error) {
 // NewChain reads the answer to Lock, which has taken the lock.
 func NewChain(prefix, session string, answer *api.TxnResponse) (*Chain, error) {
 	if len(answer.Results) != 4 {
-		return nil, fmt.Errorf("take the lock: the answer has %d results, not 4", len(answer.Results))
+		return nil, fmt.Errorf("acquire the leader lock: the response has %d results, expected 4", len(answer.Results))
 	}
 	epoch, lock, head, seal := answer.Results[0].KV, answer.Results[1].KV, answer.Results[2].KV, answer.Results[3].KV
 	n, err := strconv.ParseUint(string(epoch.Value), 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("%s is no number: %q: set it to one above the last epoch", epoch.Key, epoch.Value)
+		return nil, fmt.Errorf("%s is not a number: %q: set it to a value above the last epoch", epoch.Key, epoch.Value)
 	}
 	var last logHead
 	if len(head.Value) > 0 {
@@ -147,7 +147,7 @@ func Pack(batches []gang.Batch, first int) (Packet, error) {
 // the log too.
 func batchBytes(b gang.Batch) (int, error) {
 	if len(b) > gang.MaxBatch {
-		return 0, fmt.Errorf("%d changes are more than the %d that can become durable together", len(b), gang.MaxBatch)
+		return 0, fmt.Errorf("%d changes exceed the transaction limit of %d", len(b), gang.MaxBatch)
 	}
 	size := 0
 	for _, change := range b {
@@ -157,7 +157,7 @@ func batchBytes(b gang.Batch) (int, error) {
 		size += opBytes + 2*len(change.Key) + len(change.Value)
 	}
 	if size > maxTransactionBytes-guards*opBytes {
-		return 0, fmt.Errorf("%d changes, the first of %s, take %d bytes; at most %d can become durable together: keep large values in the blob store",
+		return 0, fmt.Errorf("%d changes, starting with %s, total %d bytes; the transaction limit is %d: keep large values in the blob store",
 			len(b), b[0].Key, size, maxTransactionBytes)
 	}
 	return size, nil
@@ -213,7 +213,7 @@ func (c *Chain) Advance(answer *api.TxnResponse) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("commit: the answer does not tell of %s", head)
+	return fmt.Errorf("commit: the response has no result for %s", head)
 }
 
 // Took reports whether a transaction to which there was no answer took effect, as the

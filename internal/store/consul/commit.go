@@ -19,7 +19,7 @@ const commitLimit = 10 * time.Second
 
 // ErrDeposed is wrapped where this agent no longer leads: its writes are
 // refused, and so should be its orders.
-var ErrDeposed = errors.New("this agent was deposed")
+var ErrDeposed = errors.New("this agent lost leadership")
 
 // Commit makes batches durable in their order. Several go into one
 // transaction, but none is split. On return exactly the first committed are
@@ -80,17 +80,17 @@ func (t *Term) apply(ctx context.Context, p Packet) error {
 func (t *Term) confirm(ctx context.Context) error {
 	response, err := t.send(ctx, t.chain.Leads())
 	if err != nil {
-		return fmt.Errorf("see whether this agent leads: %w", err)
+		return fmt.Errorf("verify leadership: %w", err)
 	}
 	if len(response.Errors) > 0 {
 		t.finish()
-		return fmt.Errorf("see whether this agent leads: %w: %s", ErrDeposed, response.Errors[0].What)
+		return fmt.Errorf("verify leadership: %w: %s", ErrDeposed, response.Errors[0].What)
 	}
 	return nil
 }
 
 // errApplied says that an earlier sending of the same transaction took effect.
-var errApplied = errors.New("applied already")
+var errApplied = errors.New("already applied")
 
 // send sends a transaction until Consul says what became of it. The head of
 // the log, which it compares and sets, keeps it from happening twice.
@@ -106,7 +106,7 @@ func (t *Term) send(ctx context.Context, ops api.TxnOps) (*api.TxnResponse, erro
 		if err == nil || isRefusal(err) {
 			return response, err
 		}
-		t.store.log.Warn("no answer to a commit", "attempt", n, "error", err)
+		t.store.log.Warn("no response to a commit", "attempt", n, "error", err)
 		if time.Now().After(deadline) || t.over() || retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			t.finish()
 			return nil, fmt.Errorf("%w: it is unknown whether the commit took effect: %w", ErrDeposed, err)
@@ -154,14 +154,14 @@ func (t *Term) refused(ctx context.Context, p Packet, refusals api.TxnErrors) er
 	first := refusals[0]
 	i := first.OpIndex - guards
 	if i < 0 || i >= len(p.Changes) {
-		return fmt.Errorf("commit %s: operation %d is refused: %s", p.Changes[0].Key, first.OpIndex, first.What)
+		return fmt.Errorf("commit %s: operation %d was rejected: %s", p.Changes[0].Key, first.OpIndex, first.What)
 	}
 	change := p.Changes[i]
 	if change.Create {
 		// Not all refusals mean that: a token may lack the right.
 		if _, found, err := t.store.Get(ctx, change.Key); err == nil && found {
-			return fmt.Errorf("commit %s: it is to be created, and there is one", change.Key)
+			return fmt.Errorf("commit %s: the key already exists", change.Key)
 		}
 	}
-	return fmt.Errorf("commit %s: it is refused: %s", change.Key, first.What)
+	return fmt.Errorf("commit %s: rejected: %s", change.Key, first.What)
 }

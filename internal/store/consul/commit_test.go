@@ -97,7 +97,7 @@ func TestConcurrentCreates(t *testing.T) {
 		switch {
 		case err == nil:
 			won++
-		case errors.Is(err, ErrDeposed) || !strings.Contains(err.Error(), "there is one"):
+		case errors.Is(err, ErrDeposed) || !strings.Contains(err.Error(), "already exists"):
 			t.Error(err)
 		}
 	}

@@ -28,7 +28,7 @@ func (s *Store) TryLeading(ctx context.Context) error {
 		{KV: &api.KVTxnOp{Verb: api.KVDelete, Key: s.prefix + doctorKey}},
 	})
 	if err == nil && len(response.Errors) > 0 {
-		err = fmt.Errorf("it is refused: %s", response.Errors[0].What)
+		err = fmt.Errorf("rejected: %s", response.Errors[0].What)
 	}
 	if err != nil {
 		return fmt.Errorf("write %s to Consul: %w", s.prefix+doctorKey, err)

@@ -17,7 +17,7 @@ const followRest = 100 * time.Millisecond
 // ends. Consul may be away in between: what was sent last stands until it is back.
 func (s *Store) Follow(ctx context.Context, prefix string, send func([]KV)) error {
 	var index uint64
-	again := s.backoff("cannot follow what is below " + s.prefix + prefix)
+	again := s.backoff("failed to watch prefix " + s.prefix + prefix)
 	for ctx.Err() == nil {
 		pairs, next, err := s.news(ctx, prefix, index)
 		if err != nil {

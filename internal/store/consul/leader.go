@@ -30,7 +30,7 @@ func leadership(pair *api.KVPair) (Leadership, error) {
 	}
 	l := Leadership{Held: true}
 	if err := json.Unmarshal(pair.Value, &l.Identity); err != nil {
-		return Leadership{}, fmt.Errorf("read who leads from %s: %w", pair.Key, err)
+		return Leadership{}, fmt.Errorf("read the leader from %s: %w", pair.Key, err)
 	}
 	return l, nil
 }
@@ -50,7 +50,7 @@ func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 	var index uint64
 	var last Leadership
 	sent := false
-	again := s.backoff("cannot see who leads")
+	again := s.backoff("failed to look up the leader")
 	for ctx.Err() == nil {
 		opts := &api.QueryOptions{WaitIndex: index, WaitTime: watchTime}
 		pair, meta, err := s.get(ctx, leaderKey, opts)

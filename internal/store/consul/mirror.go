@@ -67,7 +67,7 @@ func (m *Mirror) hold(records map[string]KV, key string, value []byte) {
 
 // Fill reads all records, and tries again until it has them or ctx ends.
 func (m *Mirror) Fill(ctx context.Context) error {
-	for again := m.store.backoff("cannot read the records"); ; {
+	for again := m.store.backoff("failed to read records"); ; {
 		err := m.catchUp(ctx)
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err()
@@ -78,7 +78,7 @@ func (m *Mirror) Fill(ctx context.Context) error {
 
 // Follow keeps the copy up to date until ctx ends.
 func (m *Mirror) Follow(ctx context.Context) {
-	again := m.store.backoff("cannot follow the records")
+	again := m.store.backoff("failed to watch records")
 	var index uint64
 	for ctx.Err() == nil {
 		err := m.catchUp(ctx)
@@ -126,7 +126,7 @@ func (m *Mirror) catchUp(ctx context.Context) error {
 }
 
 // errGap says that the log does not tell all that has changed.
-var errGap = errors.New("the log does not go back so far")
+var errGap = errors.New("the change log was truncated")
 
 // advance reads what has changed since the last time, or all where that cannot
 // be known.
@@ -255,13 +255,13 @@ func (s *Store) readSome(ctx context.Context, keys []string) (map[string][]byte,
 	}
 	ok, response, _, err := s.client.Txn().Txn(ops, (&api.QueryOptions{RequireConsistent: true}).WithContext(ctx))
 	if err != nil {
-		return nil, fmt.Errorf("read %d keys from Consul, the first %s: %w", len(keys), s.prefix+keys[0], err)
+		return nil, fmt.Errorf("read %d keys from Consul, starting with %s: %w", len(keys), s.prefix+keys[0], err)
 	}
 	if !ok && len(response.Errors) > 0 {
-		return nil, fmt.Errorf("read %d keys from Consul, the first %s: it refuses: %s", len(keys), s.prefix+keys[0], response.Errors[0].What)
+		return nil, fmt.Errorf("read %d keys from Consul, starting with %s: rejected: %s", len(keys), s.prefix+keys[0], response.Errors[0].What)
 	}
 	if len(response.Results) != len(keys) { // it leaves out what a token may not read
-		return nil, fmt.Errorf("read %d keys from Consul, the first %s: it gives %d: see whether gangd's token may read them, as terraform/policies/gangd.consul.policy.hcl lets it",
+		return nil, fmt.Errorf("read %d keys from Consul, starting with %s: got %d: check that gangd's token has the policy terraform/policies/gangd.consul.policy.hcl",
 			len(keys), s.prefix+keys[0], len(response.Results))
 	}
 	found := make(map[string][]byte, len(keys))

@@ -70,7 +70,7 @@ func TestTheLeastPolicies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all, err := blind.Load(t.Context(), "tokens/"); err == nil || !strings.Contains(err.Error(), "hides") {
+	if all, err := blind.Load(t.Context(), "tokens/"); err == nil || !strings.Contains(err.Error(), "ACLs") {
 		t.Errorf("who may not see the records takes them for gone: %v, %v", all, err)
 	}
 	if l, err := s.Leader(t.Context()); err != nil || !l.Held || l.Name != "a" {

@@ -41,7 +41,7 @@ func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	alive := &api.AgentServiceCheck{
-		CheckID: checkID, Name: "gangd's loop turns", TTL: checkTTL.String(),
+		CheckID: checkID, Name: "gangd event loop liveness", TTL: checkTTL.String(),
 		Status: api.HealthPassing, DeregisterCriticalServiceAfter: forgetAfter,
 	}
 	likewise := &api.AgentServiceCheck{

@@ -155,7 +155,7 @@ func (s *Store) Load(ctx context.Context, prefix string) ([]KV, error) {
 func (s *Store) list(ctx context.Context, prefix string, opts *api.QueryOptions) (api.KVPairs, *api.QueryMeta, error) {
 	pairs, meta, err := s.client.KV().List(s.prefix+prefix, opts.WithContext(ctx))
 	if err == nil && meta.ResultsFilteredByACLs {
-		err = errors.New("it hides some of that from gangd's token: give that the policy terraform/policies/gangd.consul.policy.hcl")
+		err = errors.New("results were filtered by ACLs: attach the policy terraform/policies/gangd.consul.policy.hcl to gangd's token")
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("read %s from Consul: %w", s.prefix+prefix, err)
@@ -195,7 +195,7 @@ func (s *Store) backoff(what string) *retrier {
 func (r *retrier) failed(ctx context.Context, err error) error {
 	wait := r.delays.NextBackOff()
 	if ctx.Err() == nil {
-		r.log.Warn(r.what+", will try again", "error", err, "wait", wait)
+		r.log.Warn(r.what+"; retrying", "error", err, "wait", wait)
 	}
 	return retry.Sleep(ctx, wait)
 }

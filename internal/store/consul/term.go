@@ -56,7 +56,7 @@ func (t *Term) Resign(ctx context.Context) error {
 	}}})
 	t.destroySession(ctx)
 	if err != nil {
-		return fmt.Errorf("resign from the leadership: %w", err)
+		return fmt.Errorf("resign leadership: %w", err)
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (t *Term) start() {
 	go func() {
 		select {
 		case <-t.alive.silent:
-			t.store.log.Error("Consul is not heard, the leadership is taken for lost", "for", unheardLimit)
+			t.store.log.Error("Consul is unreachable; assuming leadership is lost", "for", unheardLimit)
 			t.finish()
 		case <-t.lost:
 		}
@@ -103,7 +103,7 @@ func (t *Term) watch(ctx context.Context) {
 		}
 		if pair == nil || pair.Session != t.session || t.outlived(ctx) {
 			if ctx.Err() == nil {
-				t.store.log.Warn("the leadership is lost", "fence", t.Fence())
+				t.store.log.Warn("leadership lost", "fence", t.Fence())
 			}
 			t.finish()
 			return
@@ -172,7 +172,7 @@ func (l *liveness) run(ctx context.Context) {
 		if err := l.store.pass(ctx, l.checkID); err == nil {
 			heard = time.Now()
 		} else if ctx.Err() == nil {
-			l.store.log.Warn("cannot say that the leader is alive", "error", err)
+			l.store.log.Warn("failed to refresh the leader's health check", "error", err)
 		}
 		if time.Since(heard) > unheardLimit {
 			close(l.silent)
@@ -193,7 +193,7 @@ func (l *liveness) candidate(ctx context.Context) {
 			err = l.store.registerCheck(ctx, l.checkID)
 		}
 		if err != nil && ctx.Err() == nil {
-			l.store.log.Warn("cannot say that the candidate is alive", "error", err)
+			l.store.log.Warn("failed to refresh the candidate's health check", "error", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -42,7 +42,7 @@ type stream struct {
 func readAnswer(text []byte) (Clip, []time.Duration, error) {
 	var a answer
 	if err := json.Unmarshal(text, &a); err != nil {
-		return Clip{}, nil, unreadable("what ffprobe says of it is not understood: %v", err)
+		return Clip{}, nil, unreadable("cannot parse ffprobe output: %v", err)
 	}
 	track, err := a.track()
 	if err != nil {
@@ -53,9 +53,9 @@ func readAnswer(text []byte) (Clip, []time.Duration, error) {
 	case err != nil:
 		return Clip{}, nil, err
 	case clip.Frames < track.Frames:
-		return Clip{}, nil, unreadable("it has %d of its %d frames: is it cut off?", clip.Frames, track.Frames)
+		return Clip{}, nil, unreadable("found %d of %d frames: the file may be truncated", clip.Frames, track.Frames)
 	case a.Format.Duration > 1.1*clip.Duration.Seconds()+1: // sound may go on for a moment
-		return Clip{}, nil, unreadable("it says that it lasts %.1f s, and has frames for %.1f s", a.Format.Duration, clip.Duration.Seconds())
+		return Clip{}, nil, unreadable("the declared duration is %.1f s, but the frames cover %.1f s", a.Format.Duration, clip.Duration.Seconds())
 	}
 	for _, data := range track.SideData {
 		if math.Abs(math.Mod(data.Rotation, 180)) == 90 {
@@ -76,9 +76,9 @@ func (a answer) track() (stream, error) {
 	}
 	switch {
 	case len(tracks) != 1:
-		return stream{}, unreadable("it has %d tracks of pictures, want one", len(tracks))
+		return stream{}, unreadable("found %d video tracks, expected one", len(tracks))
 	case packets >= maxPackets:
-		return stream{}, unreadable("it has more than %d packets of pictures and sound", maxPackets)
+		return stream{}, unreadable("more than %d video and audio packets", maxPackets)
 	}
 	return tracks[0], nil
 }
@@ -95,13 +95,13 @@ func (a answer) pictures() (clip Clip, times []time.Duration, err error) {
 		end := f.At - first + max(f.Lasts, f.LastsOld, 0)
 		switch {
 		case f.Width < 1 || f.Height < 1 || f.Width > maxPixels/f.Height:
-			return Clip{}, nil, unreadable("it has frames of %dx%d pixels", f.Width, f.Height)
+			return Clip{}, nil, unreadable("unsupported frame size %dx%d", f.Width, f.Height)
 		case f.Width != clip.Width || f.Height != clip.Height:
-			return Clip{}, nil, unreadable("its frames change from %dx%d to %dx%d", clip.Width, clip.Height, f.Width, f.Height)
+			return Clip{}, nil, unreadable("the frame size changes from %dx%d to %dx%d", clip.Width, clip.Height, f.Width, f.Height)
 		case f.At < last:
-			return Clip{}, nil, unreadable("its frame %d comes before the one that it follows", clip.Frames)
+			return Clip{}, nil, unreadable("frame %d has an out-of-order timestamp", clip.Frames)
 		case end > maxLength.Seconds():
-			return Clip{}, nil, unreadable("it lasts longer than %v", maxLength)
+			return Clip{}, nil, unreadable("the duration exceeds %v", maxLength)
 		}
 		clip.Frames++
 		clip.Duration = seconds(end)
@@ -109,7 +109,7 @@ func (a answer) pictures() (clip Clip, times []time.Duration, err error) {
 		last = f.At
 	}
 	if clip.Frames == 0 {
-		return Clip{}, nil, unreadable("it has no frames")
+		return Clip{}, nil, unreadable("no frames")
 	}
 	return clip, times, nil
 }

@@ -38,19 +38,19 @@ func (c Clip) Check(want Want) []Fault {
 		faults = append(faults, Fault{code, fmt.Sprintf(format, args...)})
 	}
 	if want.Width != 0 && want.Width != c.Width || want.Height != 0 && want.Height != c.Height {
-		add(WrongSize, "The video has %dx%d pixels, and %dx%d were asked for.", c.Width, c.Height, want.Width, want.Height)
+		add(WrongSize, "The video is %dx%d pixels, but %dx%d was requested.", c.Width, c.Height, want.Width, want.Height)
 	}
 	if want.Seconds != 0 && math.Abs(c.Duration.Seconds()-want.Seconds) > c.tolerance(want.Seconds) {
-		add(WrongLength, "The video lasts %.2f s, and %g s were asked for.", c.Duration.Seconds(), want.Seconds)
+		add(WrongLength, "The video lasts %.2f s, but %g s was requested.", c.Duration.Seconds(), want.Seconds)
 	}
 	if c.Frames < want.Frames {
-		add(TooFewFrames, "The video has %d frames, and at least %d were asked for.", c.Frames, want.Frames)
+		add(TooFewFrames, "The video has %d frames, but at least %d were requested.", c.Frames, want.Frames)
 	}
 	switch {
 	case c.black():
-		add(Black, "The video is black from beginning to end.")
+		add(Black, "The video is entirely black.")
 	case c.frozen():
-		add(Frozen, "Nothing moves in the video.")
+		add(Frozen, "The video has no motion.")
 	}
 	return faults
 }

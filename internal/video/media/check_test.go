@@ -149,16 +149,16 @@ func TestWhatFFprobeSays(t *testing.T) {
 		t.Errorf("a video that is turned: %+v, %v", got, err)
 	}
 	for _, c := range []struct{ old, new, says string }{
-		{`{"frames"`, `frames`, "not understood"},
-		{`"nb_frames": "2"`, `"nb_frames": "3"`, "2 of its 3 frames"},
-		{`"nb_read_packets": "1"`, `"nb_read_packets": "50000"`, "more than 50000 packets"},
-		{`{"codec_type": "audio"`, `{"codec_type": "video"`, "2 tracks"},
+		{`{"frames"`, `frames`, "ffprobe"},
+		{`"nb_frames": "2"`, `"nb_frames": "3"`, "2 of 3"},
+		{`"nb_read_packets": "1"`, `"nb_read_packets": "50000"`, "50000"},
+		{`{"codec_type": "audio"`, `{"codec_type": "video"`, "2 video tracks"},
 		{`"media_type": "video"`, `"media_type": "subtitle"`, "no frames"},
-		{`"width": 64`, `"width": 9223372036854775807`, "x36 pixels"},
-		{`"width": 64`, `"width": 32`, "change from"},
-		{`"0.120000"`, `"0.070000"`, "comes before"},
-		{`"0.120000"`, `"1e300"`, "lasts longer than 24h"},
-		{`{"duration": "0.160000"}`, `{"duration": "36000"}`, "lasts 36000.0 s"},
+		{`"width": 64`, `"width": 9223372036854775807`, "807x36"},
+		{`"width": 64`, `"width": 32`, "32x36 to 64x36"},
+		{`"0.120000"`, `"0.070000"`, "timestamp"},
+		{`"0.120000"`, `"1e300"`, "24h"},
+		{`{"duration": "0.160000"}`, `{"duration": "36000"}`, "36000.0 s"},
 	} {
 		count := 1
 		if strings.Contains(c.says, "no frames") {

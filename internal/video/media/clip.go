@@ -14,7 +14,7 @@ import (
 )
 
 // ErrUnreadable is wrapped where the file is no video, or a damaged one: trying again is of no use.
-var ErrUnreadable = errors.New("no video that can be read")
+var ErrUnreadable = errors.New("unreadable video")
 
 // Limits on what is decoded. Models make far less.
 const (
@@ -48,9 +48,9 @@ type Sample struct {
 // ErrUnreadable where the file is at fault.
 func Examine(ctx context.Context, path string, samples int) (Clip, error) {
 	if samples < 2 || samples > maxSamples {
-		return Clip{}, fmt.Errorf("examine %s: %d samples are asked for, want 2 to %d", path, samples, maxSamples)
+		return Clip{}, fmt.Errorf("examine %s: %d samples requested, want 2 to %d", path, samples, maxSamples)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, maxTime, fmt.Errorf("it is not decoded after %v", maxTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, maxTime, fmt.Errorf("decoding timed out after %v", maxTime))
 	defer cancel()
 	clip, err := examine(ctx, path, samples)
 	if err != nil {
@@ -63,7 +63,7 @@ func examine(ctx context.Context, path string, samples int) (Clip, error) {
 	if info, err := os.Stat(path); err != nil {
 		return Clip{}, err
 	} else if !info.Mode().IsRegular() { // to open a pipe may take for ever
-		return Clip{}, unreadable("it is no regular file")
+		return Clip{}, unreadable("not a regular file")
 	}
 	file, err := os.Open(path)
 	if err != nil {
@@ -81,7 +81,7 @@ func examine(ctx context.Context, path string, samples int) (Clip, error) {
 	case "video/mp4", "video/webm":
 		return examineVideo(ctx, path, kind, samples)
 	default:
-		return Clip{}, unreadable("its content is %s, want MP4, WebM or GIF", kind)
+		return Clip{}, unreadable("the content type is %s, want MP4, WebM or GIF", kind)
 	}
 }
 

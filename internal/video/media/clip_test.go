@@ -108,7 +108,7 @@ func TestFilesThatAreNoVideo(t *testing.T) {
 		"head.mp4":     {head, "ffprobe: "},
 		"head.webm":    {"\x1a\x45\xdf\xa3" + strings.Repeat("\x00", 100), "ffprobe: "},
 		"picture.gif":  {"\x89PNG\x0d\x0a\x1a\x0a", "image/png"},
-		"movie.gif":    {"GIF89a", "cut off"},
+		"movie.gif":    {"GIF89a", "truncated"},
 		"-version.mp4": {head, "ffprobe: "},
 	} {
 		_, err := Examine(t.Context(), written(t, name, []byte(c.content)), 4)
@@ -161,7 +161,7 @@ func TestAnMP4ThatClaimsTenHours(t *testing.T) {
 		fields := movie[bytes.Index(movie, []byte(box))+16:]
 		binary.BigEndian.PutUint32(fields[4:], 36000*binary.BigEndian.Uint32(fields))
 	}
-	if _, err := Examine(t.Context(), written(t, "a.mp4", movie), 4); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "lasts 36000.0 s") {
+	if _, err := Examine(t.Context(), written(t, "a.mp4", movie), 4); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "36000.0 s") {
 		t.Errorf("frames for a second: %v", err)
 	}
 

@@ -82,7 +82,7 @@ func takeFrames(ctx context.Context, input []string, picks []int, size image.Poi
 		return nil, err
 	}
 	if len(pixels) != bytesEach*len(picks) {
-		return nil, unreadable("of %d frames %d bytes are decoded, want %d", len(picks), len(pixels), bytesEach*len(picks))
+		return nil, unreadable("decoding %d frames produced %d bytes, want %d", len(picks), len(pixels), bytesEach*len(picks))
 	}
 	out := make([]*image.RGBA, len(picks))
 	for i := range out {
@@ -131,9 +131,9 @@ func run(ctx context.Context, most int, program string, args ...string) ([]byte,
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case limited != nil:
-		return nil, fmt.Errorf("limit what %s may use: %w", path, limited)
+		return nil, fmt.Errorf("set resource limits for %s: %w", path, limited)
 	case out.over:
-		return nil, unreadable("%s says more than %d bytes of it", program, most)
+		return nil, unreadable("%s output exceeds %d bytes", program, most)
 	case killed(err): // by whom is not known: by the kernel, maybe, for others' use of memory
 		return nil, fmt.Errorf("%s was killed: try again", path)
 	case complaint != "":

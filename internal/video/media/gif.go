@@ -62,13 +62,13 @@ func countGIF(ctx context.Context, file io.ReadSeeker) (int, error) {
 		}
 		switch err := g.next(); {
 		case err == io.EOF && frames == 0:
-			return 0, unreadable("it has no frames")
+			return 0, unreadable("no frames")
 		case err == io.EOF:
 			return frames, nil
 		case err != nil:
 			return 0, fmt.Errorf("frame %d: %w", frames, err)
 		case frames >= maxGIFTotalPixels/(g.size.X*g.size.Y):
-			return 0, unreadable("it has more than %d frames of %dx%d", frames, g.size.X, g.size.Y)
+			return 0, unreadable("more than %d frames of %dx%d", frames, g.size.X, g.size.Y)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func openGIF(file io.ReadSeeker) (*gifFile, error) {
 	g.head = bytes.Clone(g.frame.Bytes())
 	g.size = image.Pt(int(g.head[6])|int(g.head[7])<<8, int(g.head[8])|int(g.head[9])<<8)
 	if area := g.size.X * g.size.Y; area < 1 || area > maxGIFPixels {
-		return nil, unreadable("it is a GIF of %dx%d pixels, want 1 to %d", g.size.X, g.size.Y, maxGIFPixels)
+		return nil, unreadable("the GIF is %dx%d pixels, want 1 to %d", g.size.X, g.size.Y, maxGIFPixels)
 	}
 	return g, nil
 }
@@ -145,7 +145,7 @@ func (g *gifFile) next() error {
 			}
 			return g.data()
 		default:
-			return unreadable("a block of type %#x is none of a GIF", block)
+			return unreadable("invalid GIF block type %#x", block)
 		}
 	}
 }
@@ -190,7 +190,7 @@ func (g *gifFile) copy(n int64) error {
 	}
 	switch _, err := io.CopyN(&g.frame, g.from, n); {
 	case err == io.EOF:
-		return unreadable("the GIF is cut off")
+		return unreadable("the GIF is truncated")
 	default:
 		return err
 	}

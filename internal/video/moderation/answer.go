@@ -35,10 +35,10 @@ type result struct {
 func readAnswer(src []byte, thresholds map[string]float64) (opinion, error) {
 	var a answer
 	if err := json.Unmarshal(src, &a); err != nil {
-		return opinion{}, fmt.Errorf("read its answer: %w", err)
+		return opinion{}, fmt.Errorf("read the response: %w", err)
 	}
 	if len(a.Results) == 0 {
-		return opinion{}, errors.New("its answer has no results")
+		return opinion{}, errors.New("the response has no results")
 	}
 	o := opinion{scores: make(map[string]float64)}
 	for _, r := range a.Results {
@@ -58,16 +58,16 @@ func readAnswer(src []byte, thresholds map[string]float64) (opinion, error) {
 
 func (r result) check(thresholds map[string]float64) error {
 	if r.Flagged == nil {
-		return errors.New("its answer does not say whether it flags anything")
+		return errors.New("the response has no flagged field")
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Scores)) {
 		if score := *r.Scores[name]; score < 0 || score > 1 {
-			return fmt.Errorf("its answer has the score %g for %.60q: want 0 to 1", score, name)
+			return fmt.Errorf("the response has the score %g for %.60q: want 0 to 1", score, name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(thresholds)) {
 		if _, scored := r.Scores[name]; !scored {
-			return fmt.Errorf("its answer has no score for %q, for which there is a threshold: remove that, or correct its name", name)
+			return fmt.Errorf("the response has no score for %q: remove that threshold, or correct its name", name)
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ import (
 
 // ErrUnavailable is wrapped by errors that leave open whether something is in order: nobody is to
 // take it for that. Ask again later.
-var ErrUnavailable = errors.New("the classifier does not answer")
+var ErrUnavailable = errors.New("the classifier is unavailable")
 
 // ClassifierConfig says whom to ask, and how. What is 0 has the default that is named.
 type ClassifierConfig struct {
@@ -78,10 +78,10 @@ func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	}
 	at, err := url.Parse(c.URL)
 	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Host == "" || at.User != nil {
-		return nil, fmt.Errorf("classifier: its URL is to be as https://api.openai.com/v1/moderations, without a password")
+		return nil, fmt.Errorf("classifier: the URL must have a form like https://api.openai.com/v1/moderations, without a password")
 	}
 	if c.Timeout < 0 || c.Attempts < 1 || c.Attempts > 10 || c.AtOnce < 1 || c.AtOnce > 1000 {
-		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, %d at once: want a time, 1 to 10, and 1 to 1000", c.Timeout, c.Attempts, c.AtOnce)
+		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, concurrency %d: want a positive timeout, 1 to 10 attempts and a concurrency of 1 to 1000", c.Timeout, c.Attempts, c.AtOnce)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Thresholds)) {
 		if t := c.Thresholds[name]; !(t > 0 && t <= 1) {
@@ -148,7 +148,7 @@ func (c *Classifier) ask(ctx context.Context, text string, picture []byte) (opin
 }
 
 func (c *Classifier) unavailable(err error) error {
-	return fmt.Errorf("%w: ask %s: %w", ErrUnavailable, c.host, err)
+	return fmt.Errorf("%w: request to %s: %w", ErrUnavailable, c.host, err)
 }
 
 // part is one of those that a question has.
@@ -223,22 +223,22 @@ func (c *Classifier) send(ctx context.Context, question []byte) (opinion, error)
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes+1))
 	if err != nil {
-		return opinion{}, fault{error: fmt.Errorf("read its answer: %w", err), passes: true}
+		return opinion{}, fault{error: fmt.Errorf("read the response: %w", err), passes: true}
 	}
 	if len(text) > maxAnswerBytes {
-		return opinion{}, fmt.Errorf("its answer has more than %d KiB", maxAnswerBytes>>10)
+		return opinion{}, fmt.Errorf("the response exceeds %d KiB", maxAnswerBytes>>10)
 	}
 	return readAnswer(text, c.config.Thresholds)
 }
 
 // refusal says what another status than 200 means.
 func refusal(r *http.Response, now time.Time) fault {
-	f := fault{error: fmt.Errorf("it answers %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
+	f := fault{error: fmt.Errorf("HTTP status %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
 	switch code := r.StatusCode; {
 	case code == http.StatusTooManyRequests, code >= 500:
 		f.passes, f.after = true, retryAfter(r.Header.Get("Retry-After"), now)
 	case code >= 300 && code < 400:
-		f.error = fmt.Errorf("%w: redirects are not followed: set the URL to where it is", f.error)
+		f.error = fmt.Errorf("%w: redirects are not followed: configure the final URL", f.error)
 	case code == http.StatusUnauthorized, code == http.StatusForbidden:
 		f.error = fmt.Errorf("%w: check the token", f.error)
 	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge, code == http.StatusUnprocessableEntity:

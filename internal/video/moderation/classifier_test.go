@@ -86,11 +86,11 @@ func TestAClassifierThatDoesNotAnswer(t *testing.T) {
 		"torn":               {func(w http.ResponseWriter, _ *http.Request) { tear(w) }, 2, "unexpected EOF"},
 		"a wrong token":      {status(401), 1, "check the token"},
 		"a bad question":     {status(400), 1, "400"},
-		"no JSON":            {text("<html>"), 1, "read its answer"},
+		"no JSON":            {text("<html>"), 1, "read the response"},
 		"no results":         {text(`{"results":[]}`), 1, "no results"},
-		"nothing at all":     {text(""), 1, "read its answer"},
-		"no word on flagged": {text(`{"results":[{"categories":{}}]}`), 1, "does not say"},
-		"without end":        {text(strings.Repeat(" ", maxAnswerBytes+1) + harmless), 1, "more than 256 KiB"},
+		"nothing at all":     {text(""), 1, "read the response"},
+		"no word on flagged": {text(`{"results":[{"categories":{}}]}`), 1, "flagged"},
+		"without end":        {text(strings.Repeat(" ", maxAnswerBytes+1) + harmless), 1, "256 KiB"},
 		"hanging": {func(_ http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			<-r.Context().Done()

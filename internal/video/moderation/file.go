@@ -89,7 +89,7 @@ func (r *policyReader) file(name string, src []byte) File {
 	}
 	for _, t := range body.Tenants {
 		if _, twice := out.Tenants[t.Name]; twice || t.Name == "" {
-			r.fault(t.At, "Invalid tenant", "A tenant has a name, and one block.")
+			r.fault(t.At, "Invalid tenant", "Each tenant block requires a unique, non-empty name.")
 			continue
 		}
 		if out.Tenants == nil {
@@ -103,7 +103,7 @@ func (r *policyReader) file(name string, src []byte) File {
 // plain refuses what would have to be computed, and brackets in which a parser would lose itself.
 func (r *policyReader) plain(name string, src []byte) {
 	if len(src) > maxPolicyBytes {
-		r.fault(hcl.Range{Filename: name, Start: hcl.InitialPos, End: hcl.InitialPos}, "File too large", "It has %d bytes, at most %d are read.", len(src), maxPolicyBytes)
+		r.fault(hcl.Range{Filename: name, Start: hcl.InitialPos, End: hcl.InitialPos}, "File too large", "The file has %d bytes; the limit is %d.", len(src), maxPolicyBytes)
 		return
 	}
 	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos) // a fault is told again by the parser
@@ -118,11 +118,11 @@ func (r *policyReader) plain(name string, src []byte) {
 			hclsyntax.TokenEqual, hclsyntax.TokenComma, hclsyntax.TokenNewline, hclsyntax.TokenComment, hclsyntax.TokenEOF,
 			hclsyntax.TokenQuotedNewline, hclsyntax.TokenInvalid, hclsyntax.TokenBadUTF8:
 		default:
-			r.fault(t.Range, "Not a plain value", "A policy has names, texts in quotes and lists of them. In a text write $${ for ${, and %%%%{ for %%{.")
+			r.fault(t.Range, "Literal value required", "A policy supports only identifiers, quoted strings and lists of strings. In a string, write $${ for ${, and %%%%{ for %%{.")
 			return
 		}
 		if depth > maxNesting {
-			r.fault(t.Range, "Nested too deeply", "A policy has lists in categories, and these in tenants.")
+			r.fault(t.Range, "Nested too deeply", "A policy can nest only lists in category blocks, and category blocks in tenant blocks.")
 			return
 		}
 	}
@@ -134,10 +134,10 @@ func (r *policyReader) policy(body hcl.Body) Policy {
 	out := Policy{Allow: r.list(rules.Allow, checkTerm)}
 	for _, c := range rules.Categories {
 		if !categoryRule.MatchString(c.Name) {
-			r.fault(c.At, "Invalid category", "%q is no category: use up to 40 of a-z, 0-9, '-', '_' and '/'.", c.Name)
+			r.fault(c.At, "Invalid category", "%q is not a valid category: use up to 40 of a-z, 0-9, '-', '_' and '/'.", c.Name)
 		}
 		if c.Terms == nil && c.Patterns == nil {
-			r.fault(c.At, "Empty category", "Give terms, patterns, or both.")
+			r.fault(c.At, "Empty category", "Set terms, patterns, or both.")
 		}
 		out.Rules = append(out.Rules, Rule{Category: c.Name, Terms: r.list(c.Terms, checkTerm), Patterns: r.list(c.Patterns, checkPattern)})
 	}
@@ -188,7 +188,7 @@ func (r *policyReader) text(e hcl.Expression) (string, bool) {
 		return "", false
 	}
 	if v.IsNull() || v.Type() != cty.String {
-		r.fault(e.Range(), "Not a text", "Write it in quotes.")
+		r.fault(e.Range(), "String required", "Enclose the value in quotes.")
 		return "", false
 	}
 	return v.AsString(), true

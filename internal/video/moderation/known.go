@@ -25,7 +25,7 @@ func (f Fingerprint) MarshalText() ([]byte, error) { return []byte(f.String()), 
 func (f *Fingerprint) UnmarshalText(text []byte) error {
 	n, err := strconv.ParseUint(string(text), 16, 64)
 	if err != nil || len(text) != 16 {
-		return fmt.Errorf("%q is no fingerprint of an image: want 16 hex digits", text)
+		return fmt.Errorf("invalid image fingerprint %q: want 16 hex digits", text)
 	}
 	*f = Fingerprint(n)
 	return nil
@@ -54,7 +54,7 @@ var categoryRule = regexp.MustCompile(`^[a-z0-9][a-z0-9_/-]{0,39}$`)
 // a comment.
 func ParseImages(name string, src []byte) ([]Known, error) {
 	if len(src) > maxListBytes {
-		return nil, fmt.Errorf("read the images of %s: it has %d bytes, at most %d are read", name, len(src), maxListBytes)
+		return nil, fmt.Errorf("read image list %s: the file has %d bytes; the limit is %d", name, len(src), maxListBytes)
 	}
 	var out []Known
 	var wrong []error
@@ -86,7 +86,7 @@ func ParseImages(name string, src []byte) ([]Known, error) {
 
 func parseKnown(fields [][]byte) (Known, error) {
 	if len(fields) != 2 {
-		return Known{}, fmt.Errorf("it has %d words: want a fingerprint and a category, such as 9f172786e71f1e00 violence", len(fields))
+		return Known{}, fmt.Errorf("found %d fields: want a fingerprint and a category, such as 9f172786e71f1e00 violence", len(fields))
 	}
 	k := Known{Category: string(fields[1])}
 	if !categoryRule.Match(fields[1]) {
@@ -96,7 +96,7 @@ func parseKnown(fields [][]byte) (Known, error) {
 }
 
 func categoryError(category string) error {
-	return fmt.Errorf("%q is no category: use up to 40 of a-z, 0-9, '-', '_' and '/'", category)
+	return fmt.Errorf("%q is not a valid category: use up to 40 of a-z, 0-9, '-', '_' and '/'", category)
 }
 
 // Match is a picture that looks like a known one.

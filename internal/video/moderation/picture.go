@@ -19,7 +19,7 @@ import (
 )
 
 // ErrImage is wrapped by errors that say what is wrong with an image, for who sent it.
-var ErrImage = errors.New("the image cannot be used")
+var ErrImage = errors.New("invalid image")
 
 // Limits of an image. To decode one of so many pixels takes up to 0.5 GiB.
 const (
@@ -47,7 +47,7 @@ func (p Picture) Known(category string) (Known, error) {
 		return Known{}, categoryError(category)
 	}
 	if len(p.looks) == 0 {
-		return Known{}, errors.New("all of the image has nearly one colour, by which it cannot be known")
+		return Known{}, errors.New("the image is too uniform in colour to fingerprint")
 	}
 	return Known{Fingerprint: p.looks[0], Category: category}, nil
 }
@@ -89,7 +89,7 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 	}
 	img, err := f.pixels(src)
 	if err != nil {
-		return Picture{}, fmt.Errorf("%w: it is damaged, or of a rare kind: save it anew: %w", ErrImage, err)
+		return Picture{}, fmt.Errorf("%w: corrupt or unsupported encoding: re-encode the image: %w", ErrImage, err)
 	}
 	img = opaque(img)
 	p.looks = look(img)
@@ -102,7 +102,7 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 func (f format) pixels(src []byte) (img image.Image, err error) {
 	defer func() {
 		if fell := recover(); fell != nil {
-			err = fmt.Errorf("its decoder fell: %v", fell)
+			err = fmt.Errorf("the decoder panicked: %v", fell)
 		}
 	}()
 	return f.decode(bytes.NewReader(src))
@@ -114,22 +114,22 @@ func examine(src []byte) (Picture, format, error) {
 	f, known := formats[p.ContentType]
 	switch {
 	case len(src) > maxImageBytes:
-		return p, f, fmt.Errorf("it has more than %d MiB: save it smaller", maxImageBytes>>20)
+		return p, f, fmt.Errorf("the file exceeds %d MiB: reduce its size", maxImageBytes>>20)
 	case !known:
-		return p, f, errors.New("it is no JPEG, PNG, WebP or GIF")
+		return p, f, errors.New("the format must be JPEG, PNG, WebP or GIF")
 	}
 	c, err := f.config(bytes.NewReader(src))
 	if err != nil {
-		return p, f, fmt.Errorf("it is damaged, or of a rare kind: save it anew: %w", err)
+		return p, f, fmt.Errorf("corrupt or unsupported encoding: re-encode the image: %w", err)
 	}
 	p.Width, p.Height = c.Width, c.Height
 	switch {
 	case c.Width < 1 || c.Height < 1:
-		return p, f, errors.New("it has no pixels")
+		return p, f, errors.New("the image has no pixels")
 	case c.Width > maxPixels/c.Height:
-		return p, f, fmt.Errorf("it has %dx%d pixels, at most %d million are read: make it smaller", c.Width, c.Height, maxPixels/1_000_000)
+		return p, f, fmt.Errorf("%dx%d pixels exceed the limit of %d million: reduce the resolution", c.Width, c.Height, maxPixels/1_000_000)
 	case p.ContentType == "image/jpeg" && scans(src) > maxScans:
-		return p, f, fmt.Errorf("it is a JPEG with more than %d scans: save it anew", maxScans)
+		return p, f, fmt.Errorf("the JPEG has more than %d scans: re-encode the image", maxScans)
 	}
 	return p, f, nil
 }

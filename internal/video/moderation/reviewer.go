@@ -15,7 +15,7 @@ import (
 )
 
 // ErrText is wrapped by errors that say what is wrong with a text, for who sent it.
-var ErrText = errors.New("the text cannot be used")
+var ErrText = errors.New("invalid text")
 
 // Limits of what is reviewed at once.
 const (
@@ -51,7 +51,7 @@ func NewReviewer(c Config) (*Reviewer, error) {
 		c.MaxDistance = 8
 	}
 	if c.MaxDistance < 1 || c.MaxDistance > 16 || len(c.Images) > maxKnown {
-		return nil, fmt.Errorf("moderation: %d images, found up to a distance of %d: at most %d images and 1 to 16 bits are taken", len(c.Images), c.MaxDistance, maxKnown)
+		return nil, fmt.Errorf("moderation: %d images with match distance %d: the limits are %d images and 1 to 16 bits", len(c.Images), c.MaxDistance, maxKnown)
 	}
 	r := &Reviewer{config: c, tenants: make(map[string]*Text), versions: make(map[string]string)}
 	var err error
@@ -94,7 +94,7 @@ func (r *Reviewer) verdict(tenant string) Verdict {
 // whether it is in order: with ErrUnavailable ask again later, with ErrText the text is at fault.
 func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image *Picture) (Verdict, error) {
 	if len(text) > maxTextBytes {
-		return Verdict{}, fmt.Errorf("%w: it has %d bytes, at most %d are read", ErrText, len(text), maxTextBytes)
+		return Verdict{}, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrText, len(text), maxTextBytes)
 	}
 	if image != nil && len(image.jpeg) == 0 {
 		return Verdict{}, fmt.Errorf("%w: it was not read by ReadImage", ErrImage)

@@ -97,7 +97,7 @@ func NewText(p Policy) (*Text, error) {
 		wrong = append(wrong, t.allowed.add("allow", w))
 	}
 	if count+len(p.Allow) > maxTerms || len(t.patterns) > maxPatterns {
-		wrong = append(wrong, fmt.Errorf("there are %d terms and %d patterns; at most %d and %d are taken", count+len(p.Allow), len(t.patterns), maxTerms, maxPatterns))
+		wrong = append(wrong, fmt.Errorf("found %d terms and %d patterns; the limits are %d and %d", count+len(p.Allow), len(t.patterns), maxTerms, maxPatterns))
 	}
 	if err := errors.Join(wrong...); err != nil {
 		return nil, fmt.Errorf("read a moderation policy: %w", err)

@@ -14,8 +14,8 @@ type Metrics struct {
 // NewMetrics makes them; Register shows them.
 func NewMetrics() *Metrics {
 	return &Metrics{
-		accepted: prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_videos_accepted_total", Help: "Videos that were accepted."}),
-		faults:   prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_video_faults_total", Help: "What should never happen with videos, and did: the log has it."}),
+		accepted: prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_videos_accepted_total", Help: "Video requests accepted."}),
+		faults:   prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_video_faults_total", Help: "Internal errors in the video service; see the log for details."}),
 	}
 }
 

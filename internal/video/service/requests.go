@@ -42,7 +42,7 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 		return v, receipt, err
 	}
 	if t.damaged[video.Key(r.ID)] {
-		return v, receipt, fmt.Errorf("ask for a video: %w by a video whose record is damaged: use a new one", video.ErrKeyTaken)
+		return v, receipt, fmt.Errorf("create video: %w by a video with a corrupt record: use a new key", video.ErrKeyTaken)
 	}
 	if ask.Key != "" {
 		if before, found, err := s.archivedUnder(ctx, r); found || err != nil {
@@ -96,9 +96,9 @@ func (s *Studio) archivedUnder(ctx context.Context, r *video.Record) (v video.Vi
 	case errors.Is(err, video.ErrNotFound):
 		return v, false, nil
 	case err != nil:
-		return v, false, fmt.Errorf("see whether the key was used: %w", err)
+		return v, false, fmt.Errorf("look up the idempotency key: %w", err)
 	case before.Sum != r.Sum:
-		return v, false, fmt.Errorf("ask for a video: %w: use a new one for each video", video.ErrKeyTaken)
+		return v, false, fmt.Errorf("create video: %w: use a new key for each video", video.ErrKeyTaken)
 	}
 	return video.View{Record: before}, true, nil
 }
@@ -111,7 +111,7 @@ func (s *Studio) archived(ctx context.Context, id video.ID) (video.Record, error
 		return video.Record{}, err
 	}
 	if known {
-		return video.Record{}, fmt.Errorf("look for video %s: %w", id, video.ErrNotFound)
+		return video.Record{}, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)
 	}
 	ctx, cancel := context.WithTimeout(ctx, findWithin)
 	defer cancel()
@@ -144,7 +144,7 @@ func (s *Studio) dropImage(ctx context.Context, r *video.Record) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), findWithin)
 	defer cancel()
 	if err := s.cfg.Blobs.Remove(ctx, r.Request.Image.Key); err != nil {
-		s.cfg.Log.Warn("the image of a request that was not accepted stays", "key", r.Request.Image.Key, "error", err)
+		s.cfg.Log.Warn("failed to delete the image of a rejected request", "key", r.Request.Image.Key, "error", err)
 	}
 }
 
@@ -252,7 +252,7 @@ func (s *Studio) request(ctx context.Context, t *term, in func(reply int) video.
 	select {
 	case t.requests <- in(reply):
 	case <-late.C:
-		return video.Answer{}, fmt.Errorf("more is asked for than can be written: after %s the request was not looked at: %w", takenWithin, gang.ErrOverloaded)
+		return video.Answer{}, fmt.Errorf("the request timed out after %s in the write queue and was not processed: %w", takenWithin, gang.ErrOverloaded)
 	case <-ctx.Done():
 		return video.Answer{}, ctx.Err()
 	case <-t.ctx.Done():

@@ -193,7 +193,7 @@ func TestALatePublicationOfADeletedVideoStaysOut(t *testing.T) {
 		if err := b.leader().Delete(ctx, id); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := b.leader().Video(ctx, id); err == nil || err.Error() != "look for video "+string(id)+": there is none" {
+		if _, err := b.leader().Video(ctx, id); err == nil || err.Error() != "look up video "+string(id)+": "+video.ErrNotFound.Error() {
 			t.Errorf("asked for, it is not as if it never was: %v", err)
 		}
 		b.until("something keeps others out", func() bool {

@@ -33,7 +33,7 @@ const (
 )
 
 // errTermEnded is for who waits at the end: what was asked for may be on its way to Consul.
-var errTermEnded = fmt.Errorf("this agent stopped leading while the request was written; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
+var errTermEnded = fmt.Errorf("this agent lost leadership while storing the request; %w (%w)", gang.ErrOutcomeUnknown, gang.ErrNotLeading)
 
 // Config is what a studio is made of.
 type Config struct {
@@ -95,7 +95,7 @@ func (s *Studio) Lead(ctx context.Context, held Term) {
 		case <-ctx.Done():
 			return
 		default:
-			s.cfg.Log.Error("the videos' desk begins anew", "error", err)
+			s.cfg.Log.Error("restarting the video service", "error", err)
 		}
 		select {
 		case <-time.After(restart):
@@ -118,7 +118,7 @@ func (s *Studio) run(parent context.Context, held Term) error {
 		queries: make(chan func(*video.Desk)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), damaged: damaged,
 	}
 	desk := video.NewDesk(s.cfg.Desk, time.Now(), found)
-	s.cfg.Log.Info("took the videos over", "videos", len(found.Videos))
+	s.cfg.Log.Info("video service started", "videos", len(found.Videos))
 	for _, id := range desk.Live() {
 		s.news.add(id)
 	}
@@ -132,7 +132,7 @@ func (s *Studio) run(parent context.Context, held Term) error {
 		t.replies.Abandon(errTermEnded)
 		followers.Wait()
 		if !t.pool.wait(lastWord) {
-			s.cfg.Log.Warn("something that was done for videos does not end; it is left behind", "waited", lastWord)
+			s.cfg.Log.Warn("abandoning a video task that did not stop", "waited", lastWord)
 		}
 	}()
 	return s.turn(t, desk)
@@ -148,7 +148,7 @@ func (s *Studio) leading() (*term, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term == nil {
-		return nil, fmt.Errorf("the videos are not read yet, or another agent leads: %w", gang.ErrNotLeading)
+		return nil, fmt.Errorf("videos are still loading, or this agent is not the leader: %w", gang.ErrNotLeading)
 	}
 	return s.term, nil
 }
@@ -172,7 +172,7 @@ func (s *Studio) turn(t *term, desk *video.Desk) error {
 		case <-tick.C:
 			err = s.step(t, desk, video.Tick{})
 		case <-t.held.Lost():
-			return errors.New("the term is over")
+			return errors.New("the leadership term ended")
 		case <-t.ctx.Done():
 			return t.ctx.Err()
 		}
@@ -236,7 +236,7 @@ func (s *Studio) expire(t *term) {
 		}
 		if err != nil && t.ctx.Err() == nil {
 			more = false
-			s.cfg.Log.Warn("old videos stay in the archive until later", "error", err)
+			s.cfg.Log.Warn("failed to prune the video archive", "error", err)
 		}
 	}
 }
@@ -264,7 +264,7 @@ func (s *Studio) load(ctx context.Context) (found video.Found, damaged map[strin
 			}
 			if err != nil {
 				damaged[kv.Key] = true
-				s.cfg.Log.Error("a record is damaged, and left out", "key", kv.Key, "error", err)
+				s.cfg.Log.Error("skipping a corrupt record", "key", kv.Key, "error", err)
 			}
 		}
 	}

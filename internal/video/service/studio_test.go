@@ -81,7 +81,7 @@ func TestACommitThatFailsHasTheDeskBeginAnew(t *testing.T) {
 		if b.leads() != 1 || isClosed(b.held.lost) {
 			t.Error("the scheduler's term has ended")
 		}
-		if !b.logged("begins anew") {
+		if !b.logged("restarting") {
 			t.Error("nobody is told")
 		}
 	})
@@ -264,7 +264,7 @@ func TestADamagedRecordIsLeftOutAndToldOf(t *testing.T) {
 func TestRecordsOfALaterGangdAreLeftToIt(t *testing.T) {
 	key := video.Key(video.NewID("secret", "a", "a storm"))
 	inBubbleWith(t, func(b *bench) { b.kv[key] = []byte(`{"v":1000}`) }, func(ctx context.Context, b *bench) {
-		b.until("that is told", func() bool { return b.logged("later gangd") })
+		b.until("that is told", func() bool { return b.logged("schema version 1000") })
 		if _, _, err := b.leader().Create(ctx, sea("a calm sea")); !errors.Is(err, gang.ErrNotLeading) {
 			t.Errorf("who asks is told %v", err)
 		}

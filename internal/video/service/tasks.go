@@ -50,7 +50,7 @@ func (s *Studio) do(t *term, a video.Action) {
 		s.watchers.Poke(a.ID)
 	case video.Fault:
 		s.cfg.Metrics.faults.Inc()
-		s.cfg.Log.Error("this should not have happened", "error", a.Err)
+		s.cfg.Log.Error("internal error", "error", a.Err)
 	case video.Note:
 		s.cfg.Log.Info(a.Text, a.Args...)
 	case video.Review:
@@ -81,7 +81,7 @@ func (s *Studio) do(t *term, a video.Action) {
 	case video.Forget:
 		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
 			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.removeLogs(ctx, a.ID, a.Logs)); err != nil {
-				s.cfg.Log.Warn("what kept late publications out stays", "video", a.ID, "error", err)
+				s.cfg.Log.Warn("failed to remove a publication fence", "video", a.ID, "error", err)
 			}
 			return nil
 		})
@@ -120,7 +120,7 @@ func (s *Studio) start(ctx context.Context, a video.StartGang) error {
 	case errors.Is(err, gang.ErrNotFound):
 		_, err = s.cfg.Gangs.Submit(ctx, []gang.Spec{a.Spec})
 	case err == nil && there.Accepted < a.Accepted-clocksApart.Milliseconds():
-		return gang.Refuse("its key was used for a video that has been deleted: use a new key for each video")
+		return gang.Refuse("the idempotency key belongs to a deleted video: use a new key for each video")
 	}
 	s.news.add(a.ID)
 	return err
@@ -131,13 +131,13 @@ func (s *Studio) inspect(ctx context.Context, a video.Inspect) video.Inspected {
 	out := video.Inspected{ID: a.ID, Files: a.Made}
 	file, err := os.CreateTemp("", "gangd-video-*")
 	if err != nil {
-		out.Err = fmt.Errorf("make room for %s: %w", a.ID, err)
+		out.Err = fmt.Errorf("create temporary storage for %s: %w", a.ID, err)
 		return out
 	}
 	defer os.Remove(file.Name())
 	err = errors.Join(s.cfg.Blobs.Fetch(ctx, a.Made.Video, file), file.Close())
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged) {
-		out.Failure = &video.Failure{Code: video.CodeInvalidOutput, Message: "what was stored is not what the model made"}
+		out.Failure = &video.Failure{Code: video.CodeInvalidOutput, Message: "the stored file does not match the model's output"}
 		return out
 	}
 	var look Look

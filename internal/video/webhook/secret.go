@@ -36,9 +36,9 @@ func ParseSecret(text string) (Secret, error) {
 	switch {
 	// The decoder passes over line breaks and stray last bits, which other receivers may not.
 	case !prefixed || err != nil || base64.StdEncoding.EncodeToString(key) != encoded:
-		return Secret{}, errors.New("read the secret of a webhook: it is not " + secretPrefix + " and standard base64 with its padding")
+		return Secret{}, errors.New("invalid webhook secret: expected " + secretPrefix + " followed by padded standard base64")
 	case len(key) < minKeyBytes || len(key) > maxKeyBytes:
-		return Secret{}, fmt.Errorf("read the secret of a webhook: its key has %d bytes, want %d to %d", len(key), minKeyBytes, maxKeyBytes)
+		return Secret{}, fmt.Errorf("invalid webhook secret: the key has %d bytes, want %d to %d", len(key), minKeyBytes, maxKeyBytes)
 	}
 	return Secret{&text}, nil
 }

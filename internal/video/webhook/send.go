@@ -68,7 +68,7 @@ type Result struct {
 
 // ErrBusy is wrapped where as many messages are on their way to a host as may be. Nothing was
 // sent, so that it does not count as an attempt: any second now there may be room.
-var ErrBusy = errors.New("enough messages are on their way to this host")
+var ErrBusy = errors.New("too many concurrent deliveries to this host")
 
 const (
 	sendTimeout  = 20 * time.Second
@@ -144,7 +144,7 @@ func (s *Sender) request(to Endpoint, m Message, now time.Time) (*http.Request, 
 		return nil, err
 	}
 	if len(m.Body) > maxBodyBytes {
-		return nil, fmt.Errorf("its body has %d bytes, at most %d are sent: say where the rest can be had", len(m.Body), maxBodyBytes)
+		return nil, fmt.Errorf("the body has %d bytes; the limit is %d: link to large data instead", len(m.Body), maxBodyBytes)
 	}
 	signatures, err := sign(to.Secrets, m, now)
 	if err != nil {
@@ -165,7 +165,7 @@ func (s *Sender) request(to Endpoint, m Message, now time.Time) (*http.Request, 
 // sign returns a signature by each secret.
 func sign(secrets []Secret, m Message, now time.Time) (string, error) {
 	if !idRule.MatchString(m.ID) {
-		return "", errors.New("its ID is not 1 to 100 letters, digits, '_' and '-'")
+		return "", errors.New("the ID must be 1 to 100 letters, digits, '_' and '-'")
 	}
 	if len(secrets) == 0 || len(secrets) > maxSecrets {
 		return "", fmt.Errorf("its endpoint has %d secrets, want 1 to %d", len(secrets), maxSecrets)
@@ -208,12 +208,12 @@ func judge(status int, retryAfter string, now time.Time) Result {
 	case status/100 == 2:
 		return Result{Outcome: Delivered, Status: status}
 	case status == http.StatusGone:
-		return Result{Outcome: Gone, Status: status, Err: errors.New("the receiver wants no more (410)")}
+		return Result{Outcome: Gone, Status: status, Err: errors.New("the receiver returned 410 Gone")}
 	case status/100 == 3:
-		return Result{Outcome: Again, Status: status, Err: fmt.Errorf("the receiver answers with a redirect (%d), which is not followed: give the endpoint its new URL", status)}
+		return Result{Outcome: Again, Status: status, Err: fmt.Errorf("the receiver returned a redirect (%d), which is not followed: update the endpoint's URL", status)}
 	}
 	return Result{
 		Outcome: Again, Status: status, RetryAfter: parseRetryAfter(retryAfter, now),
-		Err: fmt.Errorf("the receiver answers %d %s", status, http.StatusText(status)),
+		Err: fmt.Errorf("the receiver returned %d %s", status, http.StatusText(status)),
 	}
 }

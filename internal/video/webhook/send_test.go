@@ -127,7 +127,7 @@ func TestWhatIsNeverSent(t *testing.T) {
 	}{
 		{"use https", Rules{Private: true}, at(server.URL), event},
 		{"127.0.0.1", Rules{PlainHTTP: true}, at(server.URL), event},
-		{"at most 20000", inHouse, at(server.URL), long},
+		{"20000", inHouse, at(server.URL), long},
 		{"ID", inHouse, at(server.URL), Message{ID: "msg.1"}},
 		{"0 secrets", inHouse, Endpoint{URL: server.URL}, event},
 		{"6 secrets", inHouse, Endpoint{server.URL, make([]Secret, 6)}, event},

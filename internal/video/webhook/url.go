@@ -39,14 +39,14 @@ var hostRule = regexp.MustCompile(`^(?i)([a-z0-9_-]+\.)*[a-z][a-z0-9-]*\.?$`)
 // it are checked when a webhook is sent, each time.
 func CheckURL(text string, rules Rules) error {
 	if err := rules.check(text); err != nil {
-		return fmt.Errorf("check the URL of a webhook: %w", err)
+		return fmt.Errorf("validate webhook URL: %w", err)
 	}
 	return nil
 }
 
 func (r Rules) check(text string) error {
 	if len(text) > maxURLBytes {
-		return fmt.Errorf("it has %d bytes, at most %d are taken", len(text), maxURLBytes)
+		return fmt.Errorf("%d bytes exceed the limit of %d", len(text), maxURLBytes)
 	}
 	u, err := url.Parse(text)
 	if err != nil {
@@ -54,14 +54,14 @@ func (r Rules) check(text string) error {
 	}
 	switch {
 	case u.Scheme != "https" && (u.Scheme != "http" || !r.PlainHTTP):
-		return fmt.Errorf("its scheme is %q: use https", u.Scheme)
+		return fmt.Errorf("unsupported scheme %q: use https", u.Scheme)
 	case u.User != nil:
-		return errors.New("it has a user name or a password: leave them out, and check the signature")
+		return errors.New("must not contain a user name or a password: verify the signature instead")
 	case strings.Contains(text, "#"):
-		return errors.New("it has a fragment, which is never sent: leave out the # and what follows")
+		return errors.New("must not contain a fragment: remove the # and what follows")
 	}
 	if port, err := strconv.ParseUint(cmp.Or(u.Port(), "443"), 10, 16); err != nil || port == 0 {
-		return fmt.Errorf("%s is no port", u.Port())
+		return fmt.Errorf("invalid port %s", u.Port())
 	}
 	return r.checkHost(u.Hostname())
 }
@@ -72,9 +72,9 @@ func (r Rules) checkHost(host string) error {
 	}
 	switch {
 	case len(host) > maxHostBytes || !hostRule.MatchString(host):
-		return fmt.Errorf("%q is no name of a host: use letters of ASCII, digits, '-' and '.', or an address in its usual form", host)
+		return fmt.Errorf("invalid host name %q: use ASCII letters, digits, '-' and '.', or an IP address in standard notation", host)
 	case !r.Private && !strings.Contains(strings.TrimSuffix(host, "."), "."):
-		return fmt.Errorf("%q is a name within this network: use one that the whole Internet knows", host)
+		return fmt.Errorf("%q is an internal host name: use a public one", host)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (r Rules) checkAddress(a netip.Addr) error {
 		a = netip.AddrFrom4([4]byte(bytes[12:]))
 	}
 	if slices.ContainsFunc(r.Never, func(p netip.Prefix) bool { return p.Contains(a) }) {
-		return fmt.Errorf("%w: %s is in a network that is closed to webhooks", ssrf.ErrProhibitedIP, a)
+		return fmt.Errorf("%w: %s is in a network that is blocked for webhooks", ssrf.ErrProhibitedIP, a)
 	}
 	if r.Private && (a.IsPrivate() || a.IsLoopback() || shared.Contains(a)) {
 		return nil

@@ -63,7 +63,7 @@ func (g *Group) receive(p *peer) {
 		f, err := readFrame(p.conn, maxPayload)
 		switch {
 		case err != nil:
-			g.breakUp(fmt.Errorf("%w: rank %d is gone: %w", ErrPeerLost, p.rank, err))
+			g.breakUp(fmt.Errorf("%w: rank %d disconnected: %w", ErrPeerLost, p.rank, err))
 			return
 		case f.kind == kindLost:
 			reason := strings.TrimPrefix(string(f.payload), ErrPeerLost.Error()+": ")
@@ -232,12 +232,12 @@ func (g *Group) await(ctx context.Context, p *peer) ([]byte, error) {
 		if open && f.kind == kindData && f.number == g.number-1 {
 			return f.payload, nil
 		}
-		g.breakUp(fmt.Errorf("%w: rank %d is not at operation %d with the others", ErrPeerLost, p.rank, g.number-1))
+		g.breakUp(fmt.Errorf("%w: rank %d is out of sync at operation %d", ErrPeerLost, p.rank, g.number-1))
 	case <-ctx.Done():
 		g.breakUp(context.Cause(ctx))
 	case <-g.broken.Done():
 	case <-timeout.C:
-		g.breakUp(fmt.Errorf("%w: rank %d has not answered for %v", ErrPeerLost, p.rank, g.cfg.OpTimeout))
+		g.breakUp(fmt.Errorf("%w: rank %d has not responded for %v", ErrPeerLost, p.rank, g.cfg.OpTimeout))
 	}
 	return nil, g.Err()
 }

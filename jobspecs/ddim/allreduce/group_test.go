@@ -116,9 +116,9 @@ func TestStrangersAreRefused(t *testing.T) {
 	}{
 		{func(c *Config) { c.Attempt = 1 }, "this is attempt 2, not 1"},
 		{func(c *Config) { c.Gang = "sky" }, `this is gang "sea", not "sky"`},
-		{func(c *Config) { c.World = 3 }, "a world of 2 ranks, not of 3"},
+		{func(c *Config) { c.World = 3 }, "2, not 3"},
 		{func(c *Config) { c.Model = "other" }, `this is model "m", not "other"`},
-		{func(c *Config) { c.World, c.Rank = 2, 9 }, "no place for a rank 9"},
+		{func(c *Config) { c.World, c.Rank = 2, 9 }, "rank 9 is out of range"},
 	} {
 		wrong := as(cfg, 1)
 		wrong.JoinTimeout = 400 * time.Millisecond

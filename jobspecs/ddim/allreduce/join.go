@@ -56,7 +56,7 @@ func Join(ctx context.Context, cfg Config) (*Group, error) {
 		cfg.OpTimeout = DefaultOpTimeout
 	}
 	joining, cancel := context.WithTimeoutCause(ctx, cfg.JoinTimeout,
-		fmt.Errorf("%w: not all of %d ranks came together within %v", ErrPeerLost, cfg.World, cfg.JoinTimeout))
+		fmt.Errorf("%w: not all %d ranks joined within %v", ErrPeerLost, cfg.World, cfg.JoinTimeout))
 	defer cancel()
 	var conns []net.Conn
 	var err error
@@ -98,7 +98,7 @@ func gather(ctx context.Context, cfg Config) ([]net.Conn, error) {
 		select {
 		case n := <-arrivals:
 			if conns[n.rank] != nil {
-				refuse(n.conn, fmt.Sprintf("rank %d is here already", n.rank))
+				refuse(n.conn, fmt.Sprintf("rank %d has already joined", n.rank))
 				continue
 			}
 			if err := accept(n.conn); err != nil {
@@ -163,9 +163,9 @@ func meet(conn net.Conn, cfg Config) (rank int, reason string) {
 	case h.Attempt != cfg.Attempt:
 		return 0, fmt.Sprintf("this is attempt %d, not %d", cfg.Attempt, h.Attempt)
 	case h.World != cfg.World:
-		return 0, fmt.Sprintf("this is a world of %d ranks, not of %d", cfg.World, h.World)
+		return 0, fmt.Sprintf("the world size is %d, not %d", cfg.World, h.World)
 	case h.Rank < 1 || h.Rank >= cfg.World:
-		return 0, fmt.Sprintf("there is no place for a rank %d", h.Rank)
+		return 0, fmt.Sprintf("rank %d is out of range", h.Rank)
 	case h.Model != cfg.Model:
 		return 0, fmt.Sprintf("this is model %q, not %q", cfg.Model, h.Model)
 	}

@@ -56,7 +56,7 @@ func readFrame(r io.Reader, limit uint32) (frame, error) {
 	f := frame{kind: kind(header[0]), number: binary.BigEndian.Uint32(header[1:])}
 	n := binary.BigEndian.Uint32(header[5:])
 	if n > limit || f.kind < kindHello || f.kind > kindBye {
-		return frame{}, fmt.Errorf("no frame of this protocol: kind %d, %d bytes", f.kind, n)
+		return frame{}, fmt.Errorf("invalid frame: kind %d, %d bytes", f.kind, n)
 	}
 	f.payload = make([]byte, n)
 	_, err := io.ReadFull(r, f.payload)

@@ -23,15 +23,15 @@ func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, erro
 	config, kind, err := image.DecodeConfig(bytes.NewReader(data))
 	switch {
 	case err != nil:
-		return Frame{}, fmt.Errorf("it is no JPEG, PNG, WebP or GIF: %w", err)
+		return Frame{}, fmt.Errorf("the format must be JPEG, PNG, WebP or GIF: %w", err)
 	case config.Width < 1 || config.Height < 1:
-		return Frame{}, errors.New("it has no pixels")
+		return Frame{}, errors.New("the image has no pixels")
 	case config.Width > maxPixels/config.Height:
-		return Frame{}, fmt.Errorf("it has %dx%d pixels, at most %d million are read", config.Width, config.Height, maxPixels/1_000_000)
+		return Frame{}, fmt.Errorf("%dx%d pixels exceed the limit of %d million", config.Width, config.Height, maxPixels/1_000_000)
 	}
 	picture, _, err := image.Decode(bytes.NewReader(data))
 	if err != nil {
-		return Frame{}, fmt.Errorf("it is a damaged %s: %w", kind, err)
+		return Frame{}, fmt.Errorf("corrupt %s: %w", kind, err)
 	}
 	small := image.NewRGBA(image.Rect(0, 0, width, height))
 	draw.Draw(small, small.Bounds(), image.NewUniform(color.White), image.Point{}, draw.Src)

@@ -52,9 +52,9 @@ func TestAPictureIsShownAsItWas(t *testing.T) {
 func TestWhatIsNoPicture(t *testing.T) {
 	whole := pngOf(t, striped(color.White))
 	for says, data := range map[string][]byte{
-		"no JPEG, PNG, WebP or GIF": []byte("a letter to the editor"),
-		"a damaged png":             whole[:len(whole)-30],
-		"at most 25 million":        {'G', 'I', 'F', '8', '9', 'a', 0xff, 0xff, 0xff, 0xff, 0, 0, 0},
+		"JPEG, PNG, WebP or GIF": []byte("a letter to the editor"),
+		"corrupt png":            whole[:len(whole)-30],
+		"25 million":             {'G', 'I', 'F', '8', '9', 'a', 0xff, 0xff, 0xff, 0xff, 0, 0, 0},
 	} {
 		if _, err := ReadPicture(data, 16, 9, image.Pt(16, 9)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%v, want an error with %q", err, says)

@@ -41,7 +41,7 @@ func (s Stream) each(use func(*image.RGBA) error) error {
 // appears under its name only when it is complete.
 func Write(ctx context.Context, dir string, s Stream) (Artifact, error) {
 	if len(s.Frames) == 0 || s.FPS < 1 || s.Width < 2 || s.Height < 2 {
-		return Artifact{}, fmt.Errorf("write a video of %d frames, %dx%d at %d a second: nothing to see", len(s.Frames), s.Width, s.Height, s.FPS)
+		return Artifact{}, fmt.Errorf("write a video of %d frames, %dx%d at %d fps: all values must be positive", len(s.Frames), s.Width, s.Height, s.FPS)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return Artifact{}, fmt.Errorf("write a video: %w", err)
@@ -91,7 +91,7 @@ func whole(path string, write func(path string) error) error {
 		return err
 	}
 	if err := os.Rename(partial, path); err != nil {
-		return fmt.Errorf("name a finished file: %w", err)
+		return fmt.Errorf("rename the finished file: %w", err)
 	}
 	return nil
 }

@@ -139,18 +139,18 @@ func (h Hierarchies) Create(name string, memoryBytes int64) (Group, error) {
 
 func (g *Group) createV2(mount, name string) error {
 	if err := canStartInV2(); err != nil {
-		return fmt.Errorf("make a control group: %w", err)
+		return fmt.Errorf("create cgroup: %w", err)
 	}
 	base := filepath.Join(mount, parent, name)
 	keeper, ranks := filepath.Join(base, "keeper"), filepath.Join(base, "ranks")
 	for _, dir := range []string{keeper, ranks} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return fmt.Errorf("make a control group: %w", err)
+			return fmt.Errorf("create cgroup: %w", err)
 		}
 	}
 	// The keeper must not end with the service that its plugin belongs to.
 	if err := os.WriteFile(filepath.Join(keeper, "cgroup.procs"), []byte("0"), 0); err != nil {
-		errs := []error{fmt.Errorf("join a control group: %w", err)}
+		errs := []error{fmt.Errorf("join cgroup: %w", err)}
 		for _, dir := range []string{ranks, keeper, base} {
 			errs = append(errs, os.Remove(dir))
 		}
@@ -161,7 +161,7 @@ func (g *Group) createV2(mount, name string) error {
 }
 
 func (g *Group) createV1(v1 map[string]string, name string) error {
-	err := errors.New("version 1 has neither pids nor freezer mounted")
+	err := errors.New("cgroup v1 has neither pids nor freezer mounted")
 	for _, controller := range []string{"pids", "freezer"} {
 		own, ok := v1[controller]
 		if !ok {
@@ -173,7 +173,7 @@ func (g *Group) createV1(v1 map[string]string, name string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("make a control group: %w", err)
+	return fmt.Errorf("create cgroup: %w", err)
 }
 
 func (g *Group) limitMemory(h Hierarchies, name string, bytes int64) error {
@@ -213,7 +213,7 @@ func (g Group) Open() (*os.File, error) {
 	}
 	dir, err := os.Open(g.V2)
 	if err != nil {
-		return nil, fmt.Errorf("open a control group: %w", err)
+		return nil, fmt.Errorf("open cgroup: %w", err)
 	}
 	return dir, nil
 }
@@ -228,7 +228,7 @@ func (g Group) JoinThread() error {
 			continue
 		}
 		if err := os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0); err != nil {
-			return fmt.Errorf("join a control group: %w", err)
+			return fmt.Errorf("join cgroup: %w", err)
 		}
 	}
 	return nil
@@ -239,7 +239,7 @@ func (g Group) JoinThread() error {
 func canStartInV2() error {
 	attr := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: math.MaxInt32}}
 	if _, err := syscall.ForkExec("/", nil, attr); !errors.Is(err, syscall.EBADF) {
-		return fmt.Errorf("no process can be started in a group of version 2 (Linux 5.7 or newer can, unless a seccomp filter forbids clone3): %w", err)
+		return fmt.Errorf("cannot start a process in a v2 cgroup (requires Linux 5.7 or newer, and clone3 allowed by seccomp): %w", err)
 	}
 	return nil
 }
@@ -252,7 +252,7 @@ func (g Group) PIDs() ([]int, error) {
 	for _, dir := range withBelow(cmp.Or(g.V2, g.V1)) {
 		more, err := processes(dir)
 		if err != nil {
-			return nil, fmt.Errorf("list a control group: %w", err)
+			return nil, fmt.Errorf("list cgroup: %w", err)
 		}
 		pids = append(pids, more...)
 	}
@@ -343,7 +343,7 @@ func (g Group) Remove() error {
 	for _, dir := range []string{g.V2, g.Keeper, g.Base, g.V1, g.Memory, g.Devices} {
 		for _, group := range withBelow(dir) {
 			if err := os.Remove(group); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				errs = append(errs, fmt.Errorf("remove a control group: %w", err))
+				errs = append(errs, fmt.Errorf("remove cgroup: %w", err))
 			}
 		}
 	}

@@ -47,10 +47,10 @@ func (g Group) AllowDevices(devices []Device) error {
 	case g.V2 != "":
 		err = allowV2(g.V2, devices)
 	default:
-		err = errors.New("no hierarchy can")
+		err = errors.New("no cgroup hierarchy supports it")
 	}
 	if err != nil {
-		return fmt.Errorf("limit what devices a control group can open: %w", err)
+		return fmt.Errorf("restrict cgroup device access: %w", err)
 	}
 	return nil
 }

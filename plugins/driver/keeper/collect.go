@@ -217,7 +217,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 		status := SaveObserved{Status: savedir.Status{Waiting: busy}}
 		switch {
 		case released && busy != "":
-			return fmt.Errorf("the program wrote on after its save had settled: %s", busy)
+			return fmt.Errorf("the program kept writing after its save had settled: %s", busy)
 		case released:
 			return nil
 		case busy == "":

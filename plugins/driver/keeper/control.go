@@ -60,12 +60,12 @@ func (k *keeper) serveControl(ctx context.Context, l net.Listener) {
 		default:
 			conn.Close()
 			if refused++; refused == 1 {
-				k.log.Warn("requests of driver plugins are refused, as too many wait for an answer", "limit", maxControlConns)
+				k.log.Warn("rejecting driver plugin requests: too many are pending", "limit", maxControlConns)
 			}
 			continue
 		}
 		if refused > 0 {
-			k.log.Warn("requests of driver plugins are answered again", "refused", refused)
+			k.log.Warn("accepting driver plugin requests again", "refused", refused)
 			refused = 0
 		}
 		k.answers.Add(1)
@@ -91,7 +91,7 @@ func (k *keeper) answer(ctx context.Context, conn net.Conn) {
 		return json.NewEncoder(conn).Encode(r)
 	}
 	if err := json.Unmarshal(line, &request); err != nil {
-		send(lane.Reply{Error: "unreadable request: " + err.Error()})
+		send(lane.Reply{Error: "malformed request: " + err.Error()})
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -166,7 +166,7 @@ func signalOf(name string) (syscall.Signal, error) {
 	if s := unix.SignalNum(upper); s != 0 {
 		return s, nil
 	}
-	return 0, fmt.Errorf("there is no signal %q", name)
+	return 0, fmt.Errorf("unknown signal %q", name)
 }
 
 func usageBelow(pid int) ([]lane.Usage, error) {
@@ -181,7 +181,7 @@ func usageBelow(pid int) ([]lane.Usage, error) {
 // exec runs a command beside the ranks, with the environment of the first.
 func (r *ranks) exec(ctx context.Context, argv []string, timeout time.Duration) (*lane.Exec, error) {
 	if len(argv) == 0 {
-		return nil, errors.New("there is no command to run")
+		return nil, errors.New("no command specified")
 	}
 	if timeout <= 0 || timeout > execLimit {
 		timeout = execLimit
@@ -215,7 +215,7 @@ func (r *ranks) exec(ctx context.Context, argv []string, timeout time.Duration) 
 	case <-ctx.Done():
 		child.Signal(syscall.SIGKILL)
 		<-child.Done()
-		return nil, fmt.Errorf("%s did not end in %v and was killed", filepath.Base(path), timeout)
+		return nil, fmt.Errorf("%s timed out after %v and was killed", filepath.Base(path), timeout)
 	}
 	exit := child.Exit()
 	return &lane.Exec{Stdout: stdout(), Stderr: stderr(), Code: exit.Code, Signal: int(exit.Signal)}, nil
@@ -239,7 +239,7 @@ func (r *ranks) startBeside(c process.Command, stdout, stderr *os.File) (*proces
 func capture() (func() []byte, *os.File, error) {
 	read, write, err := os.Pipe()
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a pipe: %w", err)
+		return nil, nil, fmt.Errorf("create a pipe: %w", err)
 	}
 	var content bytes.Buffer
 	done := make(chan struct{})

@@ -53,7 +53,7 @@ func (r *ranks) confine() {
 		err = r.group.AllowDevices(devices)
 	}
 	if err != nil {
-		r.log.Warn("the ranks of this lane can open all GPUs of the node; only CUDA_VISIBLE_DEVICES tells them which are theirs", "error", err)
+		r.log.Warn("GPU isolation is unavailable: ranks can open all GPUs of the node and are restricted only by CUDA_VISIBLE_DEVICES", "error", err)
 	}
 }
 
@@ -70,7 +70,7 @@ func (r *ranks) devices() ([]cgroup.Device, error) {
 	}
 	if _, err := majorOf("/", "nvidia-uvm"); err != nil && r.cfg.Node.MockNode == "" {
 		// CUDA would load it, and then not be let in.
-		return nil, fmt.Errorf("%w: load it at the node's start, with nvidia-modprobe -u -c 0", err)
+		return nil, fmt.Errorf("%w: load it at boot with nvidia-modprobe -u -c 0", err)
 	}
 	return devicesOf("/", minors, r.cfg.Node.Devices)
 }
@@ -93,7 +93,7 @@ func devicesOf(root string, minors []int, more []string) ([]cgroup.Device, error
 	for _, pattern := range slices.Concat(sharedDevices, more) {
 		files, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
-			return nil, fmt.Errorf("look for the devices %s: %w", pattern, err)
+			return nil, fmt.Errorf("look up the devices %s: %w", pattern, err)
 		}
 		for _, file := range files {
 			if d, is := deviceAt(file); is {

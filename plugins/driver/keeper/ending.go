@@ -52,7 +52,7 @@ func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Durat
 		}
 		r.tell(runner.Drain{}) // no run will follow
 		if err := r.signal(signal); err != nil {
-			r.log.Warn("not all ranks were asked to end", "error", err)
+			r.log.Warn("failed to signal some ranks to stop", "error", err)
 		}
 	}
 	if first {
@@ -128,7 +128,7 @@ func killUntilGone(ctx context.Context, t *terminator, log hclog.Logger, remaini
 			kill(pids)
 		}
 		if !time.Now().Before(complain) {
-			log.Warn("processes of the lane do not end", "pids", pids)
+			log.Warn("lane processes did not exit", "pids", pids)
 			complain = time.Now().Add(endComplaint)
 		}
 		select {
@@ -136,7 +136,7 @@ func killUntilGone(ctx context.Context, t *terminator, log hclog.Logger, remaini
 			delays.Reset()
 		case <-time.After(delays.NextBackOff()):
 		case <-ctx.Done():
-			return fmt.Errorf("end the processes %v: %w", pids, ctx.Err())
+			return fmt.Errorf("stop processes %v: %w", pids, ctx.Err())
 		}
 	}
 }
@@ -147,14 +147,14 @@ func killUntilGone(ctx context.Context, t *terminator, log hclog.Logger, remaini
 func (r *ranks) remaining() []int {
 	pids, err := r.group.PIDs()
 	if err != nil {
-		r.log.Warn("the lane's control group cannot be read", "error", err)
+		r.log.Warn("failed to read the lane's cgroup", "error", err)
 	}
 	if len(pids) > 0 {
 		return pids
 	}
 	stats, err := process.Descendants(os.Getpid())
 	if err != nil {
-		r.log.Warn("the lane's processes cannot be listed", "error", err)
+		r.log.Warn("failed to list the lane's processes", "error", err)
 	}
 	for _, s := range stats {
 		pids = append(pids, s.PID)
@@ -163,21 +163,21 @@ func (r *ranks) remaining() []int {
 		return pids
 	}
 	if pids, err = straysOf(r.dir); err != nil {
-		r.log.Warn("processes that the lane's launcher had others start are not looked for", "error", err)
+		r.log.Warn("failed to find processes started indirectly by the lane's launcher", "error", err)
 	}
 	return pids
 }
 
 func (r *ranks) kill(pids []int) {
 	if err := r.group.Kill(); err != nil {
-		r.log.Warn("the lane's control group was not killed", "error", err)
+		r.log.Warn("failed to kill the lane's cgroup", "error", err)
 	}
 	r.killEach(pids)
 }
 
 func (r *ranks) killEach(pids []int) {
 	if err := r.signal(syscall.SIGKILL); err != nil {
-		r.log.Warn("a rank was not killed", "error", err)
+		r.log.Warn("failed to kill a rank", "error", err)
 	}
 	for _, pid := range pids {
 		// They were found just now; those that descend from this process nobody

@@ -64,7 +64,7 @@ func (f *forwarder) put(line []byte) {
 func (f *forwarder) droppedNotice() string {
 	n := f.dropped
 	f.dropped = 0
-	return fmt.Sprintf("gangd: %d lines are missing here, as nobody read the log for too long\n", n)
+	return fmt.Sprintf("gangd: %d lines were dropped here because the log reader stalled\n", n)
 }
 
 // take removes the next line; nil if there is none.

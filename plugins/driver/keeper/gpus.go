@@ -61,7 +61,7 @@ func openGPUs(c lane.Node, log hclog.Logger) func() (gpuUsage, error) {
 func awaitFree(ctx context.Context, open func() (gpuUsage, error), gpus []lane.GPU) error {
 	ctx, cancel := context.WithTimeout(ctx, freeTimeout)
 	defer cancel()
-	holders := "NVML does not answer"
+	holders := "NVML is not responding"
 	for {
 		answer := make(chan string, 1)
 		go func() { answer <- holdersOf(open, gpus) }()
@@ -71,7 +71,7 @@ func awaitFree(ctx context.Context, open func() (gpuUsage, error), gpus []lane.G
 				return nil
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("the GPUs of this lane are not known to be free after %v: %s", freeTimeout, holders)
+			return fmt.Errorf("could not confirm that the lane's GPUs are free after %v: %s", freeTimeout, holders)
 		}
 		select {
 		case <-time.After(freeRecheck):
@@ -84,20 +84,20 @@ func awaitFree(ctx context.Context, open func() (gpuUsage, error), gpus []lane.G
 func holdersOf(open func() (gpuUsage, error), gpus []lane.GPU) string {
 	usage, err := open()
 	if err != nil {
-		return fmt.Sprintf("NVML cannot be asked who uses them: %v", err)
+		return fmt.Sprintf("NVML process query failed: %v", err)
 	}
 	var holders []string
 	for _, g := range gpus {
 		u, err := usage.Usage(g.UUID)
 		if err != nil {
-			holders = append(holders, fmt.Sprintf("GPU %d (%s) could not be asked: %v", g.Index, g.UUID, err))
+			holders = append(holders, fmt.Sprintf("failed to query GPU %d (%s): %v", g.Index, g.UUID, err))
 			continue
 		}
 		for _, p := range u.Processes {
 			holders = append(holders, fmt.Sprintf("process %d uses GPU %d (%s) with %d MiB", p.PID, g.Index, g.UUID, p.MemoryMiB))
 		}
 		if len(u.Processes) == 0 && u.UsedMiB > heldMiB {
-			holders = append(holders, fmt.Sprintf("%d MiB of GPU %d (%s) are held by no process that NVML shows", u.UsedMiB, g.Index, g.UUID))
+			holders = append(holders, fmt.Sprintf("%d MiB of GPU %d (%s) are in use, but NVML reports no process", u.UsedMiB, g.Index, g.UUID))
 		}
 	}
 	return strings.Join(holders, "; ")

@@ -35,8 +35,8 @@ func TestWhoHoldsAGPU(t *testing.T) {
 	}{
 		{of4: gpu.Usage{UsedMiB: 600}, want: ""},
 		{of4: gpu.Usage{Processes: []gpu.Process{{PID: 42, MemoryMiB: 7}}}, want: "process 42 uses GPU 4 (b) with 7 MiB"},
-		{of4: gpu.Usage{UsedMiB: 9000}, want: "9000 MiB of GPU 4 (b) are held by no process that NVML shows"},
-		{err: errLost, want: "GPU 4 (b) could not be asked: GPU is lost"},
+		{of4: gpu.Usage{UsedMiB: 9000}, want: "9000 MiB of GPU 4 (b) are in use, but NVML reports no process"},
+		{err: errLost, want: "failed to query GPU 4 (b): GPU is lost"},
 	} {
 		usage := usageFunc(func(uuid string) (gpu.Usage, error) {
 			if uuid == "b" {
@@ -59,8 +59,8 @@ func TestAGPUThatCannotBeAskedIsNotFree(t *testing.T) {
 	}{
 		"answers soon":     {answers: 2 * time.Second},
 		"opens soon":       {opens: 2 * time.Second},
-		"never answers":    {answers: time.Hour, want: "not known to be free after 10s: GPU 3 (a) could not be asked: GPU is lost; GPU 4"},
-		"cannot be opened": {opens: time.Hour, want: "not known to be free after 10s: NVML cannot be asked who uses them: no driver"},
+		"never answers":    {answers: time.Hour, want: "10s: failed to query GPU 3 (a): GPU is lost; failed to query GPU 4"},
+		"cannot be opened": {opens: time.Hour, want: "10s: NVML process query failed: no driver"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestNVMLThatDoesNotReturn(t *testing.T) {
 		unstuck := make(chan struct{})
 		usage := usageFunc(func(string) (gpu.Usage, error) { <-unstuck; return gpu.Usage{}, nil })
 		err := awaitFree(t.Context(), usage.open, twoGPUs)
-		if err == nil || !strings.Contains(err.Error(), "NVML does not answer") {
+		if err == nil || !strings.Contains(err.Error(), "NVML is not responding") {
 			t.Errorf("got %v", err)
 		}
 		close(unstuck)
@@ -119,7 +119,7 @@ func TestWithoutNVMLNothingIsFree(t *testing.T) {
 	if _, err := open(); err == nil {
 		t.Skip("this machine has an NVIDIA driver")
 	}
-	if got := holdersOf(open, twoGPUs); !strings.Contains(got, "NVML cannot be asked who uses them: opening NVML: ") {
+	if got := holdersOf(open, twoGPUs); !strings.Contains(got, "NVML process query failed: opening NVML: ") {
 		t.Errorf("got %q", got)
 	}
 }

@@ -21,6 +21,6 @@ func (h *health) ranOnce(heldBytes uint64) string {
 	if heldBytes <= h.firstBytes+max(h.firstBytes/2, leastGrowth) {
 		return ""
 	}
-	return fmt.Sprintf("the runner's memory grew from %d MiB after its first run to %d MiB after run %d: it keeps something of each",
+	return fmt.Sprintf("the runner's memory grew from %d MiB after its first run to %d MiB after run %d: probable memory leak",
 		h.firstBytes>>20, heldBytes>>20, h.runs)
 }

@@ -18,7 +18,7 @@ const inputDir = "local/inputs"
 
 // errInput is wrapped where another try would meet the same: an input is gone, or is not
 // what the gang was given.
-var errInput = errors.New("the input cannot be used")
+var errInput = errors.New("invalid input")
 
 // fetchInputs gets the files of a run, for all ranks of the lane.
 func (r *ranks) fetchInputs(ctx context.Context, run *linkpb.Run) error {

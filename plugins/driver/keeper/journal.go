@@ -42,7 +42,7 @@ func (j *journal) add(at time.Time, message string) {
 // caller holds mu.
 func (j *journal) account() {
 	if j.dropped > 0 {
-		j.log.Warn("task events were dropped, as no driver plugin read them", "dropped", j.dropped, "kept", lane.MaxEvents)
+		j.log.Warn("dropped task events that no driver plugin read", "dropped", j.dropped, "kept", lane.MaxEvents)
 		j.dropped = 0
 	}
 }

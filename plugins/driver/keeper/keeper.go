@@ -77,7 +77,7 @@ func Main(directory string) int {
 	dir := lane.Dir(filepath.Clean(directory))
 	lock, err := dir.Inherit(LockFD)
 	if err != nil {
-		log.Error("keeper does not start", "error", err)
+		log.Error("keeper failed to start", "error", err)
 		return 1
 	}
 	defer lock.Close()
@@ -89,7 +89,7 @@ func Main(directory string) int {
 		log.Error("keeper failed", "error", err)
 		exit := lane.Exit{Code: 1, Message: fmt.Sprintf("the lane's keeper failed: %v", err), At: time.Now()}
 		if err := dir.SetExit(exit); err != nil {
-			log.Error("how the lane ended cannot be recorded", "error", err)
+			log.Error("failed to record the lane's exit status", "error", err)
 		}
 		return 1
 	}
@@ -112,7 +112,7 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	hierarchies := cgroup.Detect()
 	group, err := hierarchies.Create(dir.Name(), cfg.MemoryBytes)
 	if err != nil {
-		log.Warn("not all of control groups can be used here; processes are found as descendants, too",
+		log.Warn("cgroup support is incomplete; also tracking processes by ancestry",
 			"mode", hierarchies.Mode(), "error", err)
 	}
 	log = log.With("lane", cfg.Lane)
@@ -190,7 +190,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			}
 			e = Ordered{order}
 		case s := <-asked:
-			e = Stopped{Reason: fmt.Sprintf("the keeper was sent %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
+			e = Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
 		case <-timer.C:
 			e = Tick{}
 		}
@@ -314,7 +314,7 @@ func (k *keeper) replay() []*linkpb.KeeperReport {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if all := k.queue.Dropped(); all > k.dropped {
-		k.log.Warn("reports to gangd were dropped, as too many waited for a stream", "dropped", all-k.dropped, "limit", maxQueuedReports)
+		k.log.Warn("dropped reports to gangd: the queue is full", "dropped", all-k.dropped, "limit", maxQueuedReports)
 		k.dropped = all
 	}
 	return k.late
@@ -358,7 +358,7 @@ func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Ex
 	case <-answered:
 	case <-time.After(flushTimeout):
 	}
-	k.log.Info("keeper ends", "code", exit.Code, "message", exit.Message)
+	k.log.Info("keeper exiting", "code", exit.Code, "message", exit.Message)
 	return err
 }
 

@@ -34,7 +34,7 @@ type leaving struct {
 func (m *Machine) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 	attempt := attemptOf(y)
 	if !m.runs(attempt) {
-		m.refuse(order, fmt.Sprintf("the lane does not run %v", attempt))
+		m.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
 		return
 	}
 	if m.ending == nil && !m.run.whole() { // else it ends soon by itself
@@ -91,7 +91,7 @@ func (m *Machine) overdue() {
 	}
 	m.fail(ending{
 		outcome: linkpb.Outcome_OUTCOME_CANCELLED,
-		reason:  fmt.Sprintf("%s; its ranks did not stop by themselves within %v", l.reason, l.limit),
+		reason:  fmt.Sprintf("%s; its ranks did not stop within %v", l.reason, l.limit),
 	})
 }
 

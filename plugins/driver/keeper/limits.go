@@ -31,7 +31,7 @@ func (r *ranks) warnOfLimits() {
 func lacks(sharedMiB, lockedBytes uint64) []string {
 	var all []string
 	if sharedMiB < minSharedMiB {
-		all = append(all, fmt.Sprintf("ranks may fail for want of shared memory: /dev/shm has %d MiB free, and should have %d; remove what dead processes left there, or enlarge it with mount -o remount,size=50%% /dev/shm",
+		all = append(all, fmt.Sprintf("ranks may run out of shared memory: /dev/shm has %d MiB free, and should have %d; remove stale files, or enlarge it with mount -o remount,size=50%% /dev/shm",
 			sharedMiB, minSharedMiB))
 	}
 	if lockedBytes != unix.RLIM_INFINITY {

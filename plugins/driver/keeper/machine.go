@@ -227,18 +227,18 @@ func (m *Machine) tick() {
 		m.ending.leased = false
 		m.do(End{Signal: syscall.SIGKILL})
 	case m.state == linkpb.LaneState_LANE_STATE_NEW:
-		m.fail(ending{reason: fmt.Sprintf("gangd did not admit lane %s within %v, so that no runner was started", m.name, admitTimeout)})
+		m.fail(ending{reason: fmt.Sprintf("gangd did not admit lane %s within %v; no runner was started", m.name, admitTimeout)})
 	case !m.now.Before(m.leaseUntil):
 		m.fail(ending{
 			outcome: linkpb.Outcome_OUTCOME_LEASE_EXPIRED,
-			reason:  fmt.Sprintf("the lease ran out: no word from gangd for %v", m.lease),
+			reason:  fmt.Sprintf("the lease expired: no contact with gangd for %v", m.lease),
 		})
 	case m.run != nil && m.run.leaving != nil:
 		m.overdue()
 	case m.run != nil && m.run.peerLost != nil:
 		m.leaveWithoutPeer()
 	default:
-		m.fail(ending{runnerFailed: true, reason: fmt.Sprintf("the runner was not ready %v after its start: ranks %s are missing; raise ready_timeout in the config of the template if its weights take longer to load",
+		m.fail(ending{runnerFailed: true, reason: fmt.Sprintf("the runner was not ready after %v: ranks %s are missing; increase ready_timeout in the template's config if the weights take longer to load",
 			m.readyTimeout, missing(m.ready))})
 	}
 }

@@ -27,7 +27,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 		return
 	}
 	if stale {
-		m.refuse(order, fmt.Sprintf("the order is of term %v, and one of term %v was seen", term, m.term))
+		m.refuse(order, fmt.Sprintf("stale command from term %v; the latest term is %v", term, m.term))
 		return
 	}
 	m.term = term
@@ -52,7 +52,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 		m.yield(order, o.Yield)
 	case *linkpb.KeeperOrder_Close:
 		if m.state == linkpb.LaneState_LANE_STATE_BUSY {
-			m.refuse(order, fmt.Sprintf("the lane runs %v; cancel that first", m.run.attempt()))
+			m.refuse(order, fmt.Sprintf("the lane is running %v; cancel that first", m.run.attempt()))
 			return
 		}
 		m.close(ending{reason: "closed by gangd: " + o.Close.GetReason()}, syscall.SIGTERM, m.killGrace)
@@ -123,15 +123,15 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 func (m *Machine) cannotBegin(r *linkpb.Run) string {
 	switch {
 	case m.state == linkpb.LaneState_LANE_STATE_BUSY:
-		return fmt.Sprintf("the lane runs %v", m.run.attempt())
+		return fmt.Sprintf("the lane is running %v", m.run.attempt())
 	case m.state != linkpb.LaneState_LANE_STATE_IDLE:
 		return "the lane is not ready"
 	case r.GetGang() == "" || r.GetAttempt() == 0:
-		return "the order names no gang and attempt"
+		return "the command has no gang and attempt"
 	case !overridesFit(m.openedFor, r):
 		return "a gang with overrides cannot share a lane"
 	case r.GetMember() != 0 && (r.GetMasterAddress() == "" || r.GetMasterPort() == 0):
-		return "the order names no master for a member other than the first"
+		return "the command has no master address, which all members but the first require"
 	}
 	return checkWorld(r, m.ranks, m.gpusPerRank)
 }
@@ -145,7 +145,7 @@ func (m *Machine) cancel(order *linkpb.KeeperOrder, c *linkpb.Cancel) {
 	case m.run == nil && m.last == runner.Attempt{} && m.ending == nil:
 		m.run = &run{order: &linkpb.Run{Gang: c.GetGang(), Attempt: c.GetAttempt()}}
 	default:
-		m.refuse(order, fmt.Sprintf("the lane does not run %v", attempt))
+		m.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
 		return
 	}
 	m.terminate(c.GetReason())

@@ -80,7 +80,7 @@ type periodLine struct {
 func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 	read, write, err := os.Pipe()
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a pipe for the %s of rank %d: %w", name, local, err)
+		return nil, nil, fmt.Errorf("create a pipe for the %s of rank %d: %w", name, local, err)
 	}
 	raw, err := read.SyscallConn()
 	if err != nil {
@@ -156,7 +156,7 @@ func (k *keptFile) write(line []byte) {
 	defer k.mu.Unlock()
 	_, err := k.file.Write(line)
 	if err != nil && !k.failed {
-		k.log.Warn("a rank's output is not kept", "error", err)
+		k.log.Warn("failed to capture a rank's output", "error", err)
 	}
 	k.failed = err != nil
 }

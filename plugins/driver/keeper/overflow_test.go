@@ -83,7 +83,7 @@ func TestRefusedRequestsAreLogged(t *testing.T) {
 		conn.Close()
 	}
 	eventually(t, "requests are answered again", func() bool { return !refused() })
-	if got := <-log; !strings.Contains(got, "answered again: refused=") {
+	if got := <-log; !strings.Contains(got, "again: refused=") {
 		t.Errorf("then logged: %s", got)
 	}
 	cancel()

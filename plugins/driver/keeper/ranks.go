@@ -41,9 +41,9 @@ const (
 )
 
 var (
-	errEnding = errors.New("the lane is ending")
+	errEnding = errors.New("the lane is closing")
 	// errNotStarted is wrapped where a rank's program could not be run.
-	errNotStarted = errors.New("its program does not run")
+	errNotStarted = errors.New("its program is not running")
 )
 
 // ranks are the runner's processes and their sockets.
@@ -168,7 +168,7 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 		}
 	}
 	exit := child.Exit()
-	r.log.Info("rank ended", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
+	r.log.Info("rank exited", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
 	r.post(Exited{
 		Local: local, Exit: exit, LastLine: outputs[len(outputs)-1].lastLine(),
 		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
@@ -234,7 +234,7 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 	}
 	defer conn.Close()
 	if hello.LocalRank != local {
-		return fmt.Errorf("it says that it is local rank %d and not %d", hello.LocalRank, local)
+		return fmt.Errorf("the runner reports local rank %d, expected %d", hello.LocalRank, local)
 	}
 	r.mu.Lock()
 	r.conns[local] = conn
@@ -278,7 +278,7 @@ func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, er
 	resume := from.resume(r.cfg.TaskDir)
 	for local := range r.cfg.Ranks() {
 		if err := r.send(local, r.order(run, local, r.runEnv(run, local, address, port), resume)); err != nil {
-			return 0, fmt.Errorf("order rank %d to run: %w", local, err)
+			return 0, fmt.Errorf("send the run command to rank %d: %w", local, err)
 		}
 	}
 	return masterPort, nil
@@ -329,7 +329,7 @@ func (r *ranks) tell(m runner.Message) {
 	defer r.mu.Unlock()
 	for local, conn := range r.conns {
 		if err := conn.Post(m); err != nil {
-			r.log.Warn("a rank was not told", "rank", local, "message", m.Type(), "error", err)
+			r.log.Warn("failed to send a message to a rank", "rank", local, "message", m.Type(), "error", err)
 		}
 	}
 }

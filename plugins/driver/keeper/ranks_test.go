@@ -257,7 +257,7 @@ func TestLinesAreDroppedAndCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 		rest.Write(buffer[:n])
-		return strings.HasSuffix(rest.String(), "gangd: 7 lines are missing here, as nobody read the log for too long\nat last\n")
+		return strings.HasSuffix(rest.String(), "gangd: 7 lines were dropped here because the log reader stalled\nat last\n")
 	})
 }
 

@@ -43,7 +43,7 @@ func (m *Machine) rank(e Event) {
 	}
 	if m.run != nil && !m.run.accepted {
 		if s, is := e.(Said); is && len(m.run.early) >= maxEarly*m.ranks {
-			m.broke(Broke{s.Local, fmt.Errorf("%w: %d messages came before all ranks had the order to run", runner.ErrProtocol, len(m.run.early))})
+			m.broke(Broke{s.Local, fmt.Errorf("%w: %d messages arrived before all ranks received the run command", runner.ErrProtocol, len(m.run.early))})
 			return
 		}
 		m.run.early = append(m.run.early, e)
@@ -99,7 +99,7 @@ func (m *Machine) said(e Said) {
 func (m *Machine) follows(local, step int) bool {
 	last := m.run.steps[local]
 	if step <= last {
-		m.broke(Broke{local, fmt.Errorf("%w: it reports step %d after step %d", runner.ErrProtocol, step, last)})
+		m.broke(Broke{local, fmt.Errorf("%w: step %d reported after step %d", runner.ErrProtocol, step, last)})
 		return false
 	}
 	m.run.steps[local] = step
@@ -234,13 +234,13 @@ func (m *Machine) reportError(local int, e runner.Error) runner.Error {
 
 // broke takes a rank that lives and cannot be spoken to for one that is lost.
 func (m *Machine) broke(e Broke) {
-	m.lose(e.Local, lane.Exit{Code: 1}, fmt.Sprintf("no longer speaks the runner protocol: %v", e.Err), &linkpb.RankExit{})
+	m.lose(e.Local, lane.Exit{Code: 1}, fmt.Sprintf("lost its runner protocol connection: %v", e.Err), &linkpb.RankExit{})
 }
 
 func (m *Machine) exited(e Exited) {
 	how := e.Exit.String()
 	if e.OutOfMemory {
-		how += ", out of memory: raise the task's memory"
+		how += ", out of memory: increase the task's memory"
 	}
 	if e.LastLine != "" {
 		how += fmt.Sprintf(" (its last line: %s)", e.LastLine)

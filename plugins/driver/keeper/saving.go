@@ -20,7 +20,7 @@ type saving struct {
 func (m *Machine) save(order *linkpb.KeeperOrder, s *linkpb.Save) {
 	attempt := attemptOf(s)
 	if !m.runs(attempt) || m.ending != nil || !m.run.accepted || m.run.leaving != nil || m.run.whole() {
-		m.refuse(order, fmt.Sprintf("the lane has no %v that could save", attempt))
+		m.refuse(order, fmt.Sprintf("the lane has no run of %v to checkpoint", attempt))
 		return
 	}
 	if !m.resident { // which waits at no step
@@ -62,7 +62,7 @@ func (m *Machine) checkpoint(local int, msg runner.Checkpoint) {
 		r.saving = &saving{step: msg.I, shards: make([]*linkpb.Shard, m.ranks)}
 	}
 	if r.moving >= maxMoving*m.ranks {
-		m.broke(Broke{local, fmt.Errorf("%w: it writes checkpoints that nobody ordered, and %d shards wait for the blob store", runner.ErrProtocol, r.moving)})
+		m.broke(Broke{local, fmt.Errorf("%w: too many unrequested checkpoints: %d shards are waiting for upload", runner.ErrProtocol, r.moving)})
 		return
 	}
 	r.moving++
@@ -102,7 +102,7 @@ func (m *Machine) uploaded(e Uploaded) {
 	}
 	if e.Err != nil {
 		if why := e.Err.Error(); why != r.unsaved { // Nomad shows few events
-			m.tell("Gang %s attempt %d: step %d is not saved: %s", e.Attempt.Gang, e.Attempt.Number, e.Step, why)
+			m.tell("Gang %s attempt %d: failed to save step %d: %s", e.Attempt.Gang, e.Attempt.Number, e.Step, why)
 			r.unsaved = why
 		}
 		m.saveEnded(m.savedReport(uint32(e.Step), e.Err), e.Err)
@@ -129,7 +129,7 @@ func (m *Machine) uploaded(e Uploaded) {
 func (m *Machine) commit(order *linkpb.KeeperOrder, c *linkpb.Commit) {
 	attempt := attemptOf(c)
 	if !m.runs(attempt) || m.ending != nil || m.run.leaving != nil || m.run.whole() {
-		m.refuse(order, fmt.Sprintf("the lane does not run %v, or not for long", attempt))
+		m.refuse(order, fmt.Sprintf("the lane is not running %v, or is stopping it", attempt))
 		return
 	}
 	var own []*linkpb.Shard

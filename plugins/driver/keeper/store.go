@@ -72,7 +72,7 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, at, path, contentType string) (*linkpb.Artifact, error) {
 	name, f, err := openBelow(root, at, path)
 	if err != nil {
-		return nil, fmt.Errorf("%w: it must lie below the run's output_dir %s: %w", dirtar.ErrInvalid, at, err)
+		return nil, fmt.Errorf("%w: the path must be inside the run's output_dir %s: %w", dirtar.ErrInvalid, at, err)
 	}
 	defer f.Close()
 	extension := strings.ToLower(filepath.Ext(name))
@@ -94,14 +94,14 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 func makeDir(taskDir, name string, owner *process.Credential) error {
 	root, err := os.OpenRoot(taskDir)
 	if err != nil {
-		return fmt.Errorf("make a directory for the runner: %w", err)
+		return fmt.Errorf("create a directory for the runner: %w", err)
 	}
 	defer root.Close()
 	if err = root.MkdirAll(name, 0o755); err == nil && owner != nil {
 		err = root.Lchown(name, owner.UID, owner.GID)
 	}
 	if err != nil {
-		return fmt.Errorf("make a directory for the runner: %w", err)
+		return fmt.Errorf("create a directory for the runner: %w", err)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func straysOf(dir lane.Dir) ([]int, error) {
 		}
 		return pids, a.err
 	case <-time.After(strayTimeout):
-		return nil, fmt.Errorf("look for the processes of %s: the kernel did not answer within %v", dir, strayTimeout)
+		return nil, fmt.Errorf("list the processes of %s: timed out after %v", dir, strayTimeout)
 	}
 }
 
@@ -51,7 +51,7 @@ func (r *ranks) awaitGPUs(ctx context.Context) error {
 	for {
 		left, err := leftByOthers(r.dir, r.cfg.GPUs)
 		if err != nil {
-			r.log.Warn("it is not known whether processes of earlier lanes are left", "error", err)
+			r.log.Warn("failed to check for leftover processes of earlier lanes", "error", err)
 		}
 		if left == "" {
 			return awaitFree(ctx, r.gpus, r.cfg.GPUs)
@@ -95,7 +95,7 @@ func leftByOthers(own lane.Dir, gpus []lane.GPU) (string, error) {
 			return "", err
 		}
 		if len(pids) > 0 {
-			return fmt.Sprintf("of lane %s, which had GPU %d (%s), the processes %v are left", c.Lane, c.GPUs[i].Index, c.GPUs[i].UUID, pids), nil
+			return fmt.Sprintf("lane %s, which used GPU %d (%s), left the processes %v running", c.Lane, c.GPUs[i].Index, c.GPUs[i].UUID, pids), nil
 		}
 	}
 	return "", nil

@@ -92,13 +92,13 @@ func storeShard(ctx context.Context, a Upload, rank int, taskDir string) (s chec
 	defer root.Close()
 	name, f, err := openBelow(root, filepath.Join(taskDir, runCheckpointDir(a.Run)), a.Shard.Path)
 	if err != nil {
-		return s, fmt.Errorf("it must lie below the run's checkpoint_dir: %w", err)
+		return s, fmt.Errorf("the path must be inside the run's checkpoint_dir: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close(), root.Remove(name)) }()
 	at := checkpoint.Point{Gang: gang.ID(a.Run.GetGang()), Attempt: int(a.Run.GetAttempt()), Step: a.Shard.I}
 	s, err = checkpoint.Put(ctx, to, at, rank, f)
 	if err == nil && (s.SHA256 != a.Shard.SHA256 || s.Bytes != a.Shard.Bytes) {
-		err = fmt.Errorf("the runner says that it has %d bytes with the sha256 %s; it has %d with %s", a.Shard.Bytes, a.Shard.SHA256, s.Bytes, s.SHA256)
+		err = fmt.Errorf("the runner reported %d bytes with sha256 %s, but the file has %d with %s", a.Shard.Bytes, a.Shard.SHA256, s.Bytes, s.SHA256)
 	}
 	return s, err
 }
@@ -120,7 +120,7 @@ func (r *ranks) commit(ctx context.Context, a Commit) error {
 		return err
 	}
 	if err := checkpoint.Prune(ctx, to, m.Point(), keep...); err != nil {
-		r.log.Warn("old checkpoints stay until the next one is committed", "gang", m.Gang, "error", err)
+		r.log.Warn("failed to delete old checkpoints; retrying after the next commit", "gang", m.Gang, "error", err)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (r *ranks) clear(run *linkpb.Run) {
 			task.RemoveAll(filepath.Join(resumeDir, runName(run))), task.RemoveAll(runInputDir(run)), task.Close())
 	}
 	if err != nil {
-		r.log.Warn("files of a run are left in the task's directory", "run", runName(run), "error", err)
+		r.log.Warn("failed to delete a run's files from the task directory", "run", runName(run), "error", err)
 	}
 }
 
@@ -170,7 +170,7 @@ func openBelow(root *os.Root, at, path string) (name string, f *os.File, err err
 	}
 	info, err := f.Stat()
 	if err == nil && !info.Mode().IsRegular() {
-		err = errors.New("it is no regular file")
+		err = errors.New("not a regular file")
 	}
 	if err != nil {
 		return "", nil, errors.Join(err, f.Close())

@@ -14,11 +14,11 @@ func checkWorld(r *linkpb.Run, ranks, gpusPerRank int) string {
 	first, gpus, world := int(r.GetFirstRank()), ranks*gpusPerRank, int(r.GetWorld())
 	switch {
 	case first+gpus > world:
-		return fmt.Sprintf("GPUs %d to %d are not in a gang of %d", first, first+gpus-1, world)
+		return fmt.Sprintf("GPUs %d to %d are out of range for a gang of %d", first, first+gpus-1, world)
 	case len(r.GetPeers()) != world:
-		return fmt.Sprintf("the order names %d hosts for a gang of %d GPUs", len(r.GetPeers()), world)
+		return fmt.Sprintf("the command lists %d hosts for a gang of %d GPUs", len(r.GetPeers()), world)
 	case first%gpusPerRank != 0 || world%gpusPerRank != 0:
-		return fmt.Sprintf("GPUs %d to %d of a gang of %d are no rank: each has %d GPUs", first, first+gpus-1, world, gpusPerRank)
+		return fmt.Sprintf("GPUs %d to %d of a gang of %d do not align with ranks of %d GPUs", first, first+gpus-1, world, gpusPerRank)
 	}
 	return ""
 }

@@ -88,7 +88,7 @@ type Exec struct {
 }
 
 // ErrNoKeeper is wrapped where nobody answers at a lane's control socket.
-var ErrNoKeeper = errors.New("no keeper answers")
+var ErrNoKeeper = errors.New("the keeper is not responding")
 
 // Ask sends a request and returns the one answer to it.
 func (d Dir) Ask(ctx context.Context, r Request) (Reply, error) {
@@ -114,19 +114,19 @@ func (d Dir) ask(ctx context.Context, r Request, each func(Reply) bool) error {
 	dialer := net.Dialer{Timeout: dialTimeout}
 	conn, err := dialer.DialContext(ctx, "unix", d.ControlSocket())
 	if err != nil {
-		return fmt.Errorf("ask %s for its %s: %w: %w", d, r.Op, ErrNoKeeper, err)
+		return fmt.Errorf("lane %s: %s request: %w: %w", d, r.Op, ErrNoKeeper, err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if err := json.NewEncoder(conn).Encode(r); err != nil {
-		return fmt.Errorf("ask %s for its %s: %w: %w", d, r.Op, ErrNoKeeper, err)
+		return fmt.Errorf("lane %s: %s request: %w: %w", d, r.Op, ErrNoKeeper, err)
 	}
 	lines := bufio.NewScanner(conn)
 	lines.Buffer(nil, maxLineBytes)
 	for lines.Scan() {
 		var reply Reply
 		if err := json.Unmarshal(lines.Bytes(), &reply); err != nil {
-			return fmt.Errorf("ask %s for its %s: read the answer: %w", d, r.Op, err)
+			return fmt.Errorf("lane %s: %s request: read the response: %w", d, r.Op, err)
 		}
 		if !each(reply) {
 			return nil
@@ -135,5 +135,5 @@ func (d Dir) ask(ctx context.Context, r Request, each func(Reply) bool) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("ask %s for its %s: %w: the connection ended", d, r.Op, ErrNoKeeper)
+	return fmt.Errorf("lane %s: %s request: %w: connection closed", d, r.Op, ErrNoKeeper)
 }

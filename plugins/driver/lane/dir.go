@@ -43,7 +43,7 @@ func CheckStateDir(stateDir string) error {
 		return fmt.Errorf("state_dir: %q is not an absolute path", stateDir)
 	}
 	if longest := DirOf(stateDir, "").RunnerSocket(999); len(longest) > runner.MaxSocketPath {
-		return fmt.Errorf("state_dir: %q is too long by %d bytes for the sockets that lie in it: choose a shorter one, such as /run/gangd",
+		return fmt.Errorf("state_dir: %q is too long by %d bytes for Unix socket paths: choose a shorter one, such as /run/gangd",
 			stateDir, len(longest)-runner.MaxSocketPath)
 	}
 	return nil
@@ -67,7 +67,7 @@ func (d Dir) KeeperLog() string { return d.path("keeper.log") }
 func (d Dir) Output(stream string) string { return d.path(stream + ".log") }
 
 // ErrKept is wrapped where a lane has a keeper already.
-var ErrKept = errors.New("the lane has a keeper")
+var ErrKept = errors.New("the lane already has a keeper")
 
 // Lock makes the directory, if it is not there, and takes the lane. The lock
 // belongs to the open file: a keeper inherits it at its start, and gives it up
@@ -75,10 +75,10 @@ var ErrKept = errors.New("the lane has a keeper")
 // through the directory to their sockets, and read nothing.
 func (d Dir) Lock() (*os.File, error) {
 	if err := os.MkdirAll(string(d), 0o711); err != nil {
-		return nil, fmt.Errorf("make a lane's directory: %w", err)
+		return nil, fmt.Errorf("create the lane directory: %w", err)
 	}
 	if err := os.Chmod(string(d), 0o711); err != nil { // whatever the umask says
-		return nil, fmt.Errorf("make a lane's directory: %w", err)
+		return nil, fmt.Errorf("create the lane directory: %w", err)
 	}
 	f, err := os.OpenFile(d.path(lockName), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -103,7 +103,7 @@ func (d Dir) Inherit(fd int) (*os.File, error) {
 	unix.CloseOnExec(fd)
 	f := os.NewFile(uintptr(fd), d.path(lockName))
 	if f == nil {
-		return nil, fmt.Errorf("lock lane %s: a keeper is started by the driver plugin, which locks its lane", d)
+		return nil, fmt.Errorf("lock lane %s: a keeper must be started by the driver plugin, which locks its lane", d)
 	}
 	return f, d.take(f)
 }
@@ -112,14 +112,14 @@ func (d Dir) Inherit(fd int) (*os.File, error) {
 func (d Dir) Prepare(c Config) error {
 	entries, err := os.ReadDir(string(d))
 	if err != nil {
-		return fmt.Errorf("remove what an earlier keeper left: %w", err)
+		return fmt.Errorf("remove a previous keeper's files: %w", err)
 	}
 	for _, e := range entries {
 		if e.Name() == lockName {
 			continue
 		}
 		if err := os.RemoveAll(d.path(e.Name())); err != nil {
-			return fmt.Errorf("remove what an earlier keeper left: %w", err)
+			return fmt.Errorf("remove a previous keeper's files: %w", err)
 		}
 	}
 	return d.write("config.json", c)

@@ -61,7 +61,7 @@ func (c Command) reach(limit time.Duration) error {
 	case <-answered:
 		return nil
 	case <-timeout.C:
-		return fmt.Errorf("the file systems of %s and %s did not answer within %v", c.Dir, c.Path, limit)
+		return fmt.Errorf("the file systems of %s and %s did not respond within %v", c.Dir, c.Path, limit)
 	}
 }
 

@@ -32,7 +32,7 @@ func LookPath(command, searchPath, dir string) (string, error) {
 	path := filepath.Join(dir, command)
 	err := executable(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("%q is neither in PATH (%s) nor below %s: %w", command, searchPath, dir, fs.ErrNotExist)
+		return "", fmt.Errorf("%q not found in PATH (%s) or under %s: %w", command, searchPath, dir, fs.ErrNotExist)
 	}
 	return path, err
 }

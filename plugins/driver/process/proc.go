@@ -76,7 +76,7 @@ func Read(pid int) (Stat, error) {
 	return parseStat(pid, string(content))
 }
 
-var errStat = errors.New("unknown form of /proc/PID/stat")
+var errStat = errors.New("unexpected format of /proc/PID/stat")
 
 // parseStat reads proc(5)'s form. The second field may contain anything, but
 // no field after it contains a parenthesis.
@@ -124,7 +124,7 @@ func Handles(pid int, signal syscall.Signal) bool {
 func Descendants(root int) ([]Stat, error) {
 	pids, err := list()
 	if err != nil {
-		return nil, fmt.Errorf("look for the descendants of process %d: %w", root, err)
+		return nil, fmt.Errorf("list the descendants of process %d: %w", root, err)
 	}
 	children := make(map[int][]Stat)
 	for _, pid := range pids {
@@ -149,7 +149,7 @@ func Descendants(root int) ([]Stat, error) {
 func WithEnv(variable string) ([]Ref, error) {
 	pids, err := list()
 	if err != nil {
-		return nil, fmt.Errorf("look for processes with %s: %w", variable, err)
+		return nil, fmt.Errorf("find processes with %s: %w", variable, err)
 	}
 	var found []Ref
 	for _, pid := range pids {

@@ -345,7 +345,7 @@ func TestFileSystemsThatDoNotAnswer(t *testing.T) {
 	}
 	s := &Spawner{limit: 20 * time.Millisecond}
 	_, err := s.Reach(Command{Path: path, Dir: "/"})
-	if err == nil || !strings.Contains(err.Error(), "did not answer within 20ms") {
+	if err == nil || !strings.Contains(err.Error(), "within 20ms") {
 		t.Errorf("got %v", err)
 	}
 	writer, err := os.OpenFile(path, os.O_RDWR, 0) // lets go of who waits

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrUnhandled is wrapped if a signal would kill a worker, or be ignored by it.
-var ErrUnhandled = errors.New("no process of it handles")
+var ErrUnhandled = errors.New("none of its processes handles")
 
 // identity is what a launcher sets differently for each worker. Shells and
 // subprocesses inherit it.

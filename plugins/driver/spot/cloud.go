@@ -18,7 +18,7 @@ type service struct {
 	url    string
 }
 
-var errNone = errors.New("there is no such value")
+var errNone = errors.New("metadata value not found")
 
 // ask returns the value at a path; the error wraps errNone where there is none.
 func (s service) ask(ctx context.Context, method, path, header, value string) (string, error) {
@@ -29,13 +29,13 @@ func (s service) ask(ctx context.Context, method, path, header, value string) (s
 	request.Header.Set(header, value)
 	answer, err := s.client.Do(request)
 	if err != nil {
-		return "", fmt.Errorf("ask the metadata service: %w", err)
+		return "", fmt.Errorf("query the metadata service: %w", err)
 	}
 	defer answer.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(answer.Body, maxAnswerBytes))
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("ask the metadata service for %s: %w", path, err)
+		return "", fmt.Errorf("query the metadata service for %s: %w", path, err)
 	case answer.StatusCode == http.StatusNotFound:
 		return "", fmt.Errorf("%s: %w", path, errNone)
 	case answer.StatusCode != http.StatusOK:
@@ -52,7 +52,7 @@ type statusError struct {
 
 // Error implements error.
 func (e statusError) Error() string {
-	return fmt.Sprintf("the metadata service answers %s with status %d", e.path, e.code)
+	return fmt.Sprintf("metadata request for %s returned status %d", e.path, e.code)
 }
 
 // aws is the instance metadata service, version 2: each request needs a token. What
@@ -111,11 +111,11 @@ func (g gcp) look(ctx context.Context, now time.Time) (Notice, error) {
 		return g.ask(ctx, http.MethodGet, "/computeMetadata/v1/instance/"+name, "Metadata-Flavor", "Google")
 	}
 	if preempted, err := ask("preempted"); err != nil || preempted == "TRUE" {
-		return reckoned(now.Add(shortNotice), "Google Cloud preempts the VM", err)
+		return reckoned(now.Add(shortNotice), "Google Cloud is preempting the VM", err)
 	}
 	event, err := ask("maintenance-event")
 	if err != nil || event == "TERMINATE_ON_HOST_MAINTENANCE" {
-		return reckoned(now.Add(gpuMaintenanceNotice), "Google Cloud stops the VM for maintenance of its host", err)
+		return reckoned(now.Add(gpuMaintenanceNotice), "Google Cloud is stopping the VM for host maintenance", err)
 	}
 	return Notice{}, nil
 }

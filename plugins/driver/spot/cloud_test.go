@@ -65,7 +65,7 @@ func TestGoogleCloud(t *testing.T) {
 	said[event] = "TERMINATE_ON_HOST_MAINTENANCE"
 	check(t, g, now.Add(time.Hour), "maintenance")
 	said[preempted] = "TRUE"
-	check(t, g, now.Add(30*time.Second), "preempts")
+	check(t, g, now.Add(30*time.Second), "preempting")
 }
 
 func TestAzure(t *testing.T) {

@@ -45,7 +45,7 @@ func (f file) look(_ context.Context, _ time.Time) (Notice, error) {
 	if after, err := time.ParseDuration(when); err == nil {
 		n.GoneAt = info.ModTime().Add(after)
 	} else if n.GoneAt, err = time.Parse(time.RFC3339, when); err != nil {
-		return Notice{}, fmt.Errorf("notice %s: %.200q is neither a time as 2026-12-24T22:00:00Z nor how long is left, as 2m", string(f), when)
+		return Notice{}, fmt.Errorf("notice %s: %.200q must be a timestamp such as 2026-12-24T22:00:00Z or a duration such as 2m", string(f), when)
 	}
 	return n, nil
 }

@@ -52,7 +52,7 @@ func Parse(s string) (Source, error) {
 	case s == "azure":
 		return &azure{service: service{client, "http://169.254.169.254"}}, nil
 	}
-	return nil, fmt.Errorf(`%q is none of "aws", "gcp", "azure" and "file:/PATH"`, s)
+	return nil, fmt.Errorf(`%q must be one of "aws", "gcp", "azure" or "file:/PATH"`, s)
 }
 
 // Watch tells of each change of the notice, until ctx ends. What was heard stands
@@ -68,9 +68,9 @@ func Watch(ctx context.Context, from Source, log hclog.Logger, tell func(Notice)
 		case ctx.Err() != nil:
 			return
 		case err != nil && !failing:
-			log.Warn("whether the node will be taken away cannot be asked; it is tried again each second", "error", err)
+			log.Warn("failed to poll for termination notices; retrying every second", "error", err)
 		case err == nil && n.differs(heard):
-			log.Info("notice for this node", "gone_at", n.GoneAt, "reason", n.Reason)
+			log.Info("termination notice received", "gone_at", n.GoneAt, "reason", n.Reason)
 			heard = n
 			tell(n)
 		}
@@ -88,7 +88,7 @@ func look(ctx context.Context, from Source) (Notice, error) {
 	defer cancel()
 	n, err := from.look(ctx, time.Now())
 	if err == nil && n.Reason != "" && n.GoneAt.IsZero() {
-		return Notice{}, fmt.Errorf("the node will be taken away, and it is not said when: %.200s", n.Reason)
+		return Notice{}, fmt.Errorf("the node will be terminated at an unspecified time: %.200s", n.Reason)
 	}
 	n.Reason = n.Reason[:min(len(n.Reason), maxReasonBytes)]
 	return n, err

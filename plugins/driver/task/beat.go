@@ -34,7 +34,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	}
 	host, err := os.Hostname()
 	if err != nil {
-		d.log.Warn("the node's name is not known", "error", err)
+		d.log.Warn("failed to determine the node name", "error", err)
 	}
 	host = strings.ToValidUTF8(host, "?") // Linux takes any bytes, a message does not
 	notices := d.watchNotices(ctx, c)
@@ -47,7 +47,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: d.log}, interval,
 		link.Node{Hello: hello, Changed: notices.changed})
-	d.log.Info("the node's beat has ended", "error", err)
+	d.log.Info("node heartbeat stopped", "error", err)
 }
 
 // inventory returns the UUIDs of the node's GPUs as soon as they can be read.
@@ -58,7 +58,7 @@ func (d *Driver) inventory(ctx context.Context, c nodeConfig) []string {
 			return uuids
 		}
 		wait := delays.NextBackOff()
-		d.log.Warn("the node's GPUs are not known yet, so that gangd cannot be told of the node", "error", err, "again_in", wait)
+		d.log.Warn("waiting for GPU discovery before registering the node with gangd", "error", err, "again_in", wait)
 		if retry.Sleep(ctx, wait) != nil {
 			return nil
 		}
@@ -86,7 +86,7 @@ func readInventory(c nodeConfig, log hclog.Logger) ([]string, error) {
 func collect(stateDir string, log hclog.Logger) {
 	dirs, err := lane.List(stateDir)
 	if err != nil {
-		log.Warn("old lanes are not collected", "error", err)
+		log.Warn("failed to garbage-collect old lanes", "error", err)
 	}
 	collected := 0
 	for _, dir := range dirs {
@@ -102,7 +102,7 @@ func collect(stateDir string, log hclog.Logger) {
 			continue
 		}
 		if err := (&task{dir: dir, keeper: k.Ref}).destroy(); err != nil {
-			log.Warn("an old lane is not collected", "lane", dir, "error", err)
+			log.Warn("failed to garbage-collect a lane", "lane", dir, "error", err)
 			continue
 		}
 		if collected++; collected == maxCollected {

@@ -51,13 +51,13 @@ func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
 	}
 	if _, ended := t.exited(); !ended {
 		if !force {
-			return fmt.Errorf("destroy task %s: it runs; stop it first, or force it", id)
+			return fmt.Errorf("destroy task %s: still running; stop it first, or force it", id)
 		}
 		stopping, cancel := context.WithTimeout(ctx, destroyGrace)
 		err := t.stop(stopping, 0, "")
 		cancel()
 		if err != nil {
-			d.log.Warn("a task did not end in time and is destroyed", "task", id, "error", err)
+			d.log.Warn("destroying a task that did not stop in time", "task", id, "error", err)
 		}
 	}
 	if err := t.destroy(); err != nil {
@@ -108,7 +108,7 @@ func (d *Driver) ExecTask(ctx context.Context, id string, command []string, time
 	}
 	reply, err := t.dir.Ask(ctx, lane.Request{Op: lane.OpExec, Command: command, Timeout: timeout})
 	if err == nil && reply.Exec == nil {
-		err = errors.New("the keeper gave no result")
+		err = errors.New("the keeper returned no result")
 	}
 	if err != nil {
 		return plugin.ExecResult{}, fmt.Errorf("run a command in task %s: %w", id, err)

@@ -109,7 +109,7 @@ func checkSpot(source string) error {
 func checkDevices(patterns []string) error {
 	for _, pattern := range patterns {
 		if _, err := filepath.Match(pattern, ""); err != nil || !strings.HasPrefix(pattern, "/dev/") {
-			return fmt.Errorf(`devices: %q is no pattern of device files such as "/dev/dri/*"`, pattern)
+			return fmt.Errorf(`devices: %q is not a device file pattern such as "/dev/dri/*"`, pattern)
 		}
 	}
 	return nil

@@ -161,7 +161,7 @@ func (m *mailbox) take() []plugin.TaskEvent {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dropped > 0 {
-		m.log.Warn("task events were dropped, as Nomad took none for too long", "dropped", m.dropped, "kept", maxMailbox)
+		m.log.Warn("dropped task events that Nomad did not read in time", "dropped", m.dropped, "kept", maxMailbox)
 	}
 	events := m.events
 	m.events, m.dropped = nil, 0

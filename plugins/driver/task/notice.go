@@ -26,7 +26,7 @@ func (d *Driver) watchNotices(ctx context.Context, c nodeConfig) *notices {
 	}
 	source, err := spot.Parse(c.Spot)
 	if err != nil { // it was checked when it was set
-		d.log.Error("nobody is asked whether the node will be taken away", "error", err)
+		d.log.Error("termination notice polling is disabled", "error", err)
 		return n
 	}
 	go spot.Watch(ctx, source, d.log, n.put)

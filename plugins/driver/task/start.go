@@ -108,9 +108,9 @@ func awaitKeeper(ctx context.Context, dir lane.Dir, died <-chan struct{}) (lane.
 		}
 		select {
 		case <-died:
-			return lane.Keeper{}, fmt.Errorf("it ended at once; its log says: %s", logTail(dir))
+			return lane.Keeper{}, fmt.Errorf("the keeper exited immediately; its log: %s", logTail(dir))
 		case <-ctx.Done():
-			return lane.Keeper{}, fmt.Errorf("it does not answer: %w; its log says: %s", context.Cause(ctx), logTail(dir))
+			return lane.Keeper{}, fmt.Errorf("no response: %w; the keeper's log: %s", context.Cause(ctx), logTail(dir))
 		case <-time.After(startPoll):
 		}
 	}
@@ -134,7 +134,7 @@ func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error 
 		return fmt.Errorf("recover task %s: read the driver's state: %w", handle.Config.ID, err)
 	}
 	if s.Dir == "" {
-		return fmt.Errorf("recover task %s: the driver's state names no lane", handle.Config.ID)
+		return fmt.Errorf("recover task %s: the driver state has no lane", handle.Config.ID)
 	}
 	d.add(newTask(handle.Config, s.Dir, s.Keeper, s.StartedAt))
 	return nil

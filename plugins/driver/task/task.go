@@ -55,7 +55,7 @@ func (t *task) exited() (lane.Exit, bool) {
 	defer t.mu.Unlock()
 	if t.lost == nil {
 		t.lost = &lane.Exit{Code: 1, At: time.Now(), Message: fmt.Sprintf(
-			"keeper lost: process %d, which kept the lane, is gone without recording how the lane ended; it was killed, or the node was restarted", t.keeper.PID)}
+			"keeper lost: process %d exited without recording the lane's exit status; it was killed, or the node was restarted", t.keeper.PID)}
 	}
 	return *t.lost, true
 }
@@ -145,7 +145,7 @@ func (t *task) kill() error {
 	deadline := time.Now().Add(clearTimeout)
 	for t.keeper.Alive() {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the keeper, process %d, does not die", t.keeper.PID)
+			return fmt.Errorf("the keeper, process %d, did not exit after SIGKILL", t.keeper.PID)
 		}
 		time.Sleep(clearPoll)
 	}
@@ -173,7 +173,7 @@ func (t *task) clear() error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("processes of the lane in %s do not die: %v and %v", t.dir, pids, marked)
+			return fmt.Errorf("processes of the lane in %s did not exit after SIGKILL: %v and %v", t.dir, pids, marked)
 		}
 		err = k.Group.Kill()
 		for _, r := range marked {

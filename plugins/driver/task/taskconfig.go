@@ -118,7 +118,7 @@ func laneID(env map[string]string) (string, error) {
 			return id, nil
 		}
 	}
-	return "", errors.New(`it is not set: tasks of this driver are started by gangd, which sets it; submit a gang that names the job as its template instead of dispatching it`)
+	return "", errors.New(`is not set: only gangd can start tasks of this driver; submit a gang with this job as its template instead of dispatching it`)
 }
 
 // gpusOf reads a lane's GPUs and puts them into rank order, that of their
@@ -134,7 +134,7 @@ func gpusOf(envs ...map[string]string) ([]lane.GPU, error) {
 			text, uuid, ok := strings.Cut(value, ":")
 			index, err := strconv.Atoi(text)
 			if !ok || err != nil || index < 0 || uuid == "" || strings.ReplaceAll(uuid, "-", "_") != strings.TrimPrefix(name, gpuPrefix) {
-				return nil, fmt.Errorf("the variable %s = %q does not name a GPU as index:uuid: are the plugins gangd-device and gangd-driver of one version?", name, value)
+				return nil, fmt.Errorf("the variable %s = %q is not in index:uuid format: check that gangd-device and gangd-driver have the same version", name, value)
 			}
 			byUUID[uuid] = lane.GPU{Index: index, UUID: uuid}
 		}

@@ -1,27 +1,27 @@
 # One agent as a daemon: started with its configuration, ended with all that it left on the machine. A change of
 # anything here ends it and starts it anew, with its data.
 variable "cluster" {
-  description = "ID of the cluster's directories; when they are made anew, so is the agent."
+  description = "ID of the cluster's directories. The agent is recreated when it changes."
   type        = string
 }
 
 variable "data_dir" {
-  description = "The cluster's data directory; the agent's own is the one of its name in it."
+  description = "The cluster's data directory. The agent uses a subdirectory with its name."
   type        = string
 }
 
 variable "bin_dir" {
-  description = "Where the binary is; first on the agent's PATH."
+  description = "Directory that contains the binary. Prepended to the agent's PATH."
   type        = string
 }
 
 variable "kind" {
-  description = "consul, nomad or gangd: the binary, and how it is started and asked whether it is ready."
+  description = "consul, nomad or gangd. Selects the binary, start command and readiness check."
   type        = string
 }
 
 variable "name" {
-  description = "Unique in the cluster."
+  description = "Agent name, unique in the cluster."
   type        = string
 }
 
@@ -52,6 +52,6 @@ resource "terraform_data" "agent" {
 }
 
 output "id" {
-  description = "Changes whenever the agent is started anew."
+  description = "Changes whenever the agent is recreated."
   value       = terraform_data.agent.id
 }
