@@ -200,7 +200,7 @@ func (c *collection) findWorkers(signal syscall.Signal) error {
 		}
 		var err error
 		if found[local], err = process.Workers(child.PID, signal); err != nil {
-			return fmt.Errorf(`rank %d: %w; set checkpoint_signal to one that the program handles, or to "none" if it saves on its own`, c.rank(local), err)
+			return fmt.Errorf(`rank %d: %w; unless the program is still starting, set the template's checkpoint_signal to one that it handles, or to "none" if it saves on its own`, c.rank(local), err)
 		}
 	}
 	c.workers = found

@@ -98,6 +98,7 @@ func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 
 func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 	reader := bufio.NewReaderSize(r.pipe, maxLineBytes)
+	var selector errorLine
 	for {
 		period := r.pipe.reading
 		text, err := reader.ReadSlice('\n')
@@ -109,7 +110,8 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 				s.forward.put(line)
 			}
 			if text = bytes.TrimSpace(text); len(text) > 0 {
-				r.last.Store(&periodLine{period, clip(string(text), maxLastLineBytes)})
+				last := selector.next(time.Now(), periodLine{period, clip(string(text), maxLastLineBytes)})
+				r.last.Store(&last)
 			}
 		}
 		if err != nil && !errors.Is(err, bufio.ErrBufferFull) && !errors.Is(err, errBoundary) {
@@ -118,7 +120,7 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 	}
 }
 
-// lastLine is the newest line of the current run that was not empty.
+// lastLine is the line of the current run that errorLine has selected.
 func (r *rankOutput) lastLine() string {
 	if last := r.last.Load(); last != nil && last.period == r.pipe.current() {
 		return last.text
