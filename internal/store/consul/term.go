@@ -86,6 +86,26 @@ func (t *Term) start() {
 		}
 	}()
 	go t.watch(ctx)
+	go t.probeServers(ctx)
+}
+
+// probeServers ends the term when consistent reads fail for unheardLimit. A
+// refreshed check proves less: a client agent answers it without the servers.
+func (t *Term) probeServers(ctx context.Context) {
+	deadline := time.AfterFunc(unheardLimit, func() {
+		t.store.log.Error("Consul servers are unreachable; giving up leadership", "after", unheardLimit)
+		t.finish()
+	})
+	defer deadline.Stop()
+	for retry.Sleep(ctx, passEvery) == nil {
+		// One lost request must leave time for another.
+		attempt, cancel := context.WithTimeout(ctx, unheardLimit/2)
+		_, _, err := t.store.get(attempt, leaderKey, &api.QueryOptions{RequireConsistent: true})
+		cancel()
+		if err == nil {
+			deadline.Reset(unheardLimit)
+		}
+	}
 }
 
 // watch ends the term when another session holds the lock, or none, and when Consul was set
