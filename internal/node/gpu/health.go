@@ -94,6 +94,8 @@ type condition struct {
 	newsAt time.Time
 	// actionChanged is set until the driver's recovery action was read.
 	actionChanged bool
+	// listedLinks is how many NVLinks were up when this GPU last caused a new listing.
+	listedLinks int
 	// condemned says that a bad GPU cannot be mended by a reset.
 	condemned bool
 	// explained is set until the next probe after an XID that told of an error

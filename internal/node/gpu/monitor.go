@@ -88,6 +88,9 @@ type Monitor struct {
 	silent map[string]bool
 
 	published []Status
+
+	// list reads the GPUs again; nil if their topology is fixed.
+	list func() ([]GPU, error)
 }
 
 // signal is what the listening goroutine tells the loop.
@@ -101,6 +104,8 @@ type answer struct {
 	uuid  string
 	asked time.Time
 	probe Probe
+	// relisted is set if the probe found new NVLinks.
+	relisted []GPU
 }
 
 // NewMonitor lists the GPUs. Those that cannot be read are logged and not in the
@@ -120,7 +125,9 @@ func NewMonitor(c MonitorConfig) (*Monitor, error) {
 	if c.Policy == (Policy{}) {
 		c.Policy = DefaultPolicy()
 	}
-	return newMonitor(c.Library, gpus, driverVersion, c), nil
+	m := newMonitor(c.Library, gpus, driverVersion, c)
+	m.list = c.Library.GPUs
+	return m, nil
 }
 
 func newMonitor(src source, gpus []GPU, driverVersion string, c MonitorConfig) *Monitor {
@@ -158,6 +165,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		case a := <-m.answers:
 			delete(m.asked, a.uuid)
 			delete(m.silent, a.uuid)
+			m.health.updateTopology(a)
 			m.health.Probed(time.Now(), a.asked, a.uuid, a.probe)
 		case <-first:
 			started = true
@@ -196,7 +204,8 @@ func (m *Monitor) probe(now time.Time) time.Duration {
 			continue
 		}
 		m.asked[uuid] = now
-		go func() { m.answers <- answer{uuid: uuid, asked: now, probe: m.source.Probe(uuid)} }()
+		links := m.health.knownLinks(uuid)
+		go func() { m.answers <- m.probeAndRelist(uuid, now, links) }()
 	}
 	for uuid, asked := range m.asked {
 		if !m.silent[uuid] && now.Sub(asked) >= probeLimit {

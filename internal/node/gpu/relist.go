@@ -1,0 +1,40 @@
+package gpu
+
+import (
+	"slices"
+	"time"
+)
+
+// probeAndRelist probes a GPU, and lists all GPUs again if it has more NVLinks
+// than known: links are down at boot until the fabric manager has trained them.
+func (m *Monitor) probeAndRelist(uuid string, now time.Time, knownLinks int) answer {
+	a := answer{uuid: uuid, asked: now, probe: m.source.Probe(uuid)}
+	if m.list != nil && a.probe.Err == nil && a.probe.NVLinks > knownLinks {
+		a.relisted, _ = m.list() // updateTopology ignores an incomplete list
+	}
+	return a
+}
+
+func (h *Health) knownLinks(uuid string) int {
+	c := h.named(uuid)[0]
+	return max(c.gpu.NVLinks, c.listedLinks)
+}
+
+// updateTopology adopts the islands and link counts of a new listing, unless it
+// lacks a known GPU or link. Those are faults, not a new topology.
+func (h *Health) updateTopology(a answer) {
+	var found []GPU
+	for _, c := range h.conditions {
+		i := slices.IndexFunc(a.relisted, func(g GPU) bool { return g.UUID == c.gpu.UUID })
+		if i < 0 || a.relisted[i].NVLinks < c.gpu.NVLinks {
+			return
+		}
+		found = append(found, a.relisted[i])
+	}
+	for i, c := range h.conditions {
+		c.gpu.Island, c.gpu.NVLinks = found[i].Island, found[i].NVLinks
+		if c.gpu.UUID == a.uuid {
+			c.listedLinks = a.probe.NVLinks
+		}
+	}
+}
