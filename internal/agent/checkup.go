@@ -250,7 +250,7 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 	ours := &nomadPort{pool: c.cfg.Nomad.NodePool}
 	for _, n := range all.Nodes {
 		if ours.ours(n) {
-			out.Nodes = append(out.Nodes, doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, Driver: n.Driver, GPUs: len(n.Devices), Meta: n.Meta})
+			out.Nodes = append(out.Nodes, doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, Driver: n.Driver, GPUs: len(n.Devices), Meta: n.Meta, DuplicateGroups: n.DuplicateGroups})
 		}
 	}
 	out.Jobs = make(map[gang.LaneID]string)

@@ -134,7 +134,7 @@ func openConsul(cfg *config.Agent, log hclog.Logger) (*consul.Store, error) {
 }
 
 func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
-	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, Log: log})
+	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, NodePool: cfg.Nomad.NodePool, Log: log})
 }
 
 func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {

@@ -229,7 +229,7 @@ const laneFilter = `JobID matches "^gangd[.]"`
 
 func (c *Client) newestAllocations(ctx context.Context) (map[string]*Allocation, uint64, error) {
 	newest := make(map[string]*Allocation)
-	index, err := pages(ctx, api.QueryOptions{Filter: laneFilter}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	index, err := unpaged(ctx, api.QueryOptions{Filter: laneFilter}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []allocationWire
 		meta, err := c.api.Raw().Query("/v1/allocations", &page, opts)
 		for _, wire := range page {
@@ -249,7 +249,7 @@ func (c *Client) newestAllocations(ctx context.Context) (map[string]*Allocation,
 func (c *Client) blockedChildren(ctx context.Context) (map[string]string, uint64, error) {
 	blocked := make(map[string]string)
 	opts := api.QueryOptions{Filter: laneFilter + ` and Status == "blocked"`}
-	index, err := pages(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	index, err := unpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []evaluationWire
 		meta, err := c.api.Raw().Query("/v1/evaluations", &page, opts)
 		for _, e := range page {

@@ -27,6 +27,8 @@ const (
 type Config struct {
 	Address, Namespace, Token string
 	Log                       hclog.Logger
+	// NodePool is the pool in which lanes run; if empty, that of their template.
+	NodePool string
 }
 
 // Client speaks to one Nomad agent. It is safe for use by many goroutines; how
@@ -40,6 +42,10 @@ type Client struct {
 	namespace string
 	// narrowed: the token may read the allocations of that one alone.
 	narrowed atomic.Bool
+	// pool is Config.NodePool.
+	pool string
+	// reconcileEvery is reconcileInterval, except in tests.
+	reconcileEvery time.Duration
 }
 
 // Open prepares a Client; it sends nothing yet.
@@ -53,6 +59,7 @@ func Open(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
 	}
 	c := &Client{api: client, log: cfg.Log, driver: Driver, namespace: cmp.Or(conf.Namespace, api.DefaultNamespace)}
+	c.pool, c.reconcileEvery = cfg.NodePool, reconcileInterval
 	if c.log == nil {
 		c.log = hclog.NewNullLogger()
 	}
@@ -80,6 +87,19 @@ func write(ctx context.Context) (*api.WriteOptions, context.CancelFunc) {
 func isNotFound(err error) bool {
 	var response api.UnexpectedResponseError
 	return errors.As(err, &response) && response.StatusCode() == http.StatusNotFound
+}
+
+// unpaged reads a list of allocations or evaluations with one request. Nomad
+// before 1.10.2 compares their page tokens, which start with a Raft index, as
+// text, and so repeats or skips entries (hashicorp/nomad#25435).
+func unpaged(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOptions) (*api.QueryMeta, error)) (index uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	meta, err := fetch(opts.WithContext(ctx))
+	if err != nil {
+		return 0, err
+	}
+	return meta.LastIndex, nil
 }
 
 // pages calls fetch for one page after the other.

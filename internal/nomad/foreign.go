@@ -208,8 +208,9 @@ func parseID(text string) (id allocationID, ok bool) {
 // that is complete.
 func (c *Client) foreign(ctx context.Context) (*census, uint64, error) {
 	found := newCensus(c.namespace)
-	opts := api.QueryOptions{Namespace: c.scope(), Filter: foreignFilter, Params: map[string]string{"resources": "true"}}
-	index, err := pages(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	notLanes := fmt.Sprintf(` and (Namespace != %q or JobID not matches "^gangd[.].*[.][^.]+$")`, c.namespace)
+	opts := api.QueryOptions{Namespace: c.scope(), Filter: foreignFilter + notLanes, Params: map[string]string{"resources": "true", "task_states": "false"}}
+	index, err := unpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []foreignWire
 		meta, err := c.api.Raw().Query("/v1/allocations", &page, opts)
 		for i := range page {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 
 	"github.com/hashicorp/nomad/api"
 	"golang.org/x/sync/errgroup"
@@ -32,6 +33,8 @@ type Node struct {
 	// Meta is what the operator wrote.
 	Meta    map[string]string
 	Devices []Device
+	// DuplicateGroups are device groups of other plugins that offer any of Devices.
+	DuplicateGroups []string
 	// CPUMHz and MemoryMiB are what it has for tasks, CoreMHz what Nomad counts
 	// for one core of it; 0 where that is not known.
 	CPUMHz, CoreMHz, MemoryMiB int
@@ -120,7 +123,23 @@ func (w *nodeWire) node() Node {
 			})
 		}
 	}
+	n.DuplicateGroups = w.duplicateGroups(n.Devices)
 	return n
+}
+
+// duplicateGroups finds GPUs that can be double-booked: Nomad accounts for
+// devices by group, not by ID.
+func (w *nodeWire) duplicateGroups(ours []Device) (names []string) {
+	for _, group := range w.NodeResources.Devices {
+		kind := group.Vendor + "/" + group.Type + "/"
+		for _, instance := range group.Instances {
+			if kind != deviceGroup && slices.ContainsFunc(ours, func(d Device) bool { return d.ID == instance.ID }) {
+				names = append(names, kind+group.Name)
+				break
+			}
+		}
+	}
+	return names
 }
 
 // nodes reads all nodes with their metadata and devices, one request each, and

@@ -127,7 +127,10 @@ func (c *Client) template(ctx context.Context, name string, version uint64) (*ap
 			return nil, err
 		}
 	}
-	return job, checkTemplate(job, c.driver)
+	if err := checkTemplate(job, c.driver); err != nil {
+		return job, err
+	}
+	return job, assignPool(job, c.pool)
 }
 
 // earlierTemplate finds a version of a job among those that Nomad keeps: by

@@ -115,6 +115,7 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 		return err
 	}
 	emit(all)
+	others := newReconciler(c)
 	for {
 		var batch batch
 		var open bool
@@ -124,11 +125,16 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 			if !open {
 				return stream.err
 			}
-		case batch, open = <-foreign.batches:
+		case <-others.timer.C:
+			others.start(ctx)
+		case list := <-others.result:
+			others.finish(list, t, emit)
+		case batch, open = <-others.unlessListing(foreign.batches):
 			if !open {
 				c.narrow(foreign.err)
 				return foreign.err
 			}
+			others.observe(batch)
 			translate = t.foreignEvent
 		}
 		for _, raw := range batch.Events {

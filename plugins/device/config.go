@@ -18,7 +18,7 @@ import (
 // How GPUs are grouped for Nomad.
 const (
 	// groupingGPU makes every GPU its own group, "gangd/gpu/UUID", so that a
-	// job can ask for an exact one, and an ordinary job gets none by chance.
+	// job can ask for an exact one. A request for "gpu" matches any of them.
 	groupingGPU = "gpu"
 	// groupingModel makes a group of the GPUs of a model, "nvidia/gpu/MODEL", as
 	// ordinary GPU jobs expect.

@@ -95,6 +95,8 @@ type Node struct {
 	Driver string
 	GPUs   int
 	Meta   map[string]string
+	// DuplicateGroups are device groups of other plugins that offer the same GPUs.
+	DuplicateGroups []string
 }
 
 // Blob is what was seen of the store.

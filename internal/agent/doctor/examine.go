@@ -98,6 +98,10 @@ func (f Facts) nomad() (out []Finding) {
 		if n.GPUs == 0 {
 			add(n.Name, "Nomad reports no GPUs that gangd can use", `install gangd-device in the client's plugin_dir, add a plugin block and keep grouping = "gpu"`)
 		}
+		if len(n.DuplicateGroups) > 0 {
+			add(n.Name, "GPUs can be double-booked because another device plugin also offers them as "+strings.Join(n.DuplicateGroups, ", "),
+				"disable that plugin on this node, and restart its Nomad client")
+		}
 		if lacks := slices.DeleteFunc(slices.Clone(f.Keys), func(key string) bool { return n.Meta[key] != "" }); len(lacks) > 0 {
 			add(n.Name, "incomplete topology metadata: "+strings.Join(lacks, ", "), "set it in the Nomad client's meta block, or change the levels in gangd's topology block")
 		}

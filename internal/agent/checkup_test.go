@@ -1,0 +1,49 @@
+package agent
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const nodeWithTwoPlugins = `{"ID": "n1", "Name": "n1", "Status": "ready", "NodeResources": {"Devices": [
+	{"Vendor": "nvidia", "Type": "gpu", "Name": "H100", "Instances": [{"ID": "GPU-0"}]},
+	{"Vendor": "nvidia", "Type": "gpu", "Name": "T4", "Instances": [{"ID": "GPU-9"}]},
+	{"Vendor": "gangd", "Type": "gpu", "Name": "GPU-0", "Instances": [{"ID": "GPU-0"}]}]}}`
+
+func TestDoctorFindsDuplicateGPUsAndModelsWithoutATemplate(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/v1/nodes":
+			fmt.Fprint(w, `[{"ID": "n1"}]`)
+		case "/v1/node/n1":
+			fmt.Fprint(w, nodeWithTwoPlugins)
+		case "/v1/jobs", "/v1/allocations", "/v1/evaluations":
+			fmt.Fprint(w, `[]`)
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+	cfg := &config.Agent{Nomad: config.Nomad{Address: server.URL}, Videos: new(config.Videos)}
+	cfg.Videos.Catalog = video.Catalog{Models: []video.Model{{Name: "orphan-model", Template: "absent"}}}
+	client, err := openNomad(cfg, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &checkup{cfg: cfg, nomad: client}
+	c.lookAtNomad(t.Context(), nil)
+	findings := doctor.Examine(c.facts)
+	for name, want := range map[string]bool{"orphan-model": true, "nvidia/gpu/H100": true, "nvidia/gpu/T4": false} {
+		if got := slices.ContainsFunc(findings, func(f doctor.Finding) bool { return strings.Contains(f.Problem, name) }); got != want {
+			t.Errorf("%s reported: %t; findings: %+v", name, got, findings)
+		}
+	}
+}

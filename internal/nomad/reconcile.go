@@ -1,0 +1,95 @@
+package nomad
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// reconcileInterval bounds how long a missed event keeps resources counted as used.
+	reconcileInterval = time.Minute
+	// purgeDelay lets a burst of deregistered jobs share one list.
+	purgeDelay = 3 * time.Second
+
+	typeJobDeregistered = "JobDeregistered"
+)
+
+// reconciler lists the allocations of other jobs again, periodically and after a
+// job is deregistered: recent Nomad versions delete the allocations of a purged
+// job without an event. It lists in the background, so lane events do not wait.
+type reconciler struct {
+	client *Client
+	timer  *time.Timer
+	due    time.Time
+	result chan foreignList // nil unless a list is in progress
+}
+
+type foreignList struct {
+	others *census
+	index  uint64
+	err    error
+}
+
+func newReconciler(c *Client) *reconciler {
+	return &reconciler{client: c, timer: time.NewTimer(c.reconcileEvery), due: time.Now().Add(c.reconcileEvery)}
+}
+
+func (r *reconciler) schedule(after time.Duration) {
+	r.due = time.Now().Add(after)
+	r.timer.Reset(after)
+}
+
+// observe brings the next list forward if another job was deregistered.
+func (r *reconciler) observe(b batch) {
+	for _, e := range b.Events {
+		if _, _, lane := LaneOf(e.Key); e.Type == typeJobDeregistered && !lane && time.Until(r.due) > purgeDelay {
+			r.schedule(purgeDelay)
+		}
+	}
+}
+
+// unlessListing holds events back during a list, which would overwrite their effect.
+func (r *reconciler) unlessListing(events <-chan batch) <-chan batch {
+	if r.result != nil {
+		return nil
+	}
+	return events
+}
+
+func (r *reconciler) start(ctx context.Context) {
+	result := make(chan foreignList, 1)
+	r.result = result
+	go func() {
+		others, index, err := r.client.foreign(ctx)
+		result <- foreignList{others, index, err}
+	}()
+}
+
+// finish applies a list, and emits the nodes whose usage it corrects.
+func (r *reconciler) finish(list foreignList, t *translator, emit func(Event)) {
+	r.result = nil
+	r.schedule(r.client.reconcileEvery)
+	if list.err != nil {
+		r.client.log.Warn("failed to reconcile the allocations of other jobs; will retry", "error", list.err)
+		return
+	}
+	for _, n := range t.replaceForeign(list.others, list.index) {
+		emit(NodeChanged{n})
+	}
+}
+
+// replaceForeign adopts a complete list, and returns the nodes that it changes.
+func (t *translator) replaceForeign(others *census, index uint64) (changed []Node) {
+	t.others, t.told.foreign = others, index
+	for _, id := range slices.Sorted(maps.Keys(t.withGPUs)) {
+		n, used := t.withGPUs[id], others.on(id)
+		if old := n.Foreign; old.CPUMHz != used.CPUMHz || old.MemoryMiB != used.MemoryMiB || !maps.Equal(old.Devices, used.Devices) {
+			n.Foreign = used
+			t.withGPUs[id] = n
+			changed = append(changed, n)
+		}
+	}
+	return changed
+}

@@ -1,0 +1,61 @@
+package nomad
+
+import (
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/nomad/api"
+)
+
+// runAndPurge expects w to see an ordinary job take a GPU, and release it when purged.
+func runAndPurge(t *testing.T, c *Client, w *watcher) {
+	until(w, "resync", func(Resync) bool { return true })
+	job := template(t.Name(), "exec sleep 600")
+	job.ParameterizedJob = nil
+	job.TaskGroups[0].Tasks[0].Resources.Devices = []*api.RequestedDevice{{Name: deviceGroup + gpus[3], Count: new(uint64(1))}}
+	register(t, c, job)
+	until(w, "used GPU", func(e NodeChanged) bool { return e.Foreign.Devices[gpus[3]] == t.Name() })
+	if err := c.deregister(t.Context(), t.Name(), true); err != nil {
+		t.Fatal(err)
+	}
+	until(w, "released GPU", func(e NodeChanged) bool { return len(e.Foreign.Devices) == 0 && e.Foreign.MemoryMiB == 0 })
+}
+
+func TestAPurgedJobReleasesItsResources(t *testing.T) {
+	c := open(t, nomadAgent(t))
+	c.reconcileEvery = time.Hour
+	runAndPurge(t, c, watch(t, c))
+}
+
+func TestMissedAllocationEventsAreReconciled(t *testing.T) {
+	a := nomadAgent(t)
+	target, err := url.Parse(a.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lossy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(target)
+		if q := r.Out.URL.Query(); slices.Contains(q["topic"], topicAllocation) {
+			q.Set("topic", topicNode)
+			r.Out.URL.RawQuery = q.Encode()
+		}
+	}})
+	t.Cleanup(lossy.Close)
+	c := open(t, &agent{addr: lossy.URL})
+	c.reconcileEvery = 50 * time.Millisecond
+	runAndPurge(t, c, watch(t, c))
+}
+
+func TestOnlyOtherJobsBringReconciliationForward(t *testing.T) {
+	for job, want := range map[string]bool{"notebook": true, "gangd.wan.n1.lane": false} {
+		r := newReconciler(&Client{reconcileEvery: time.Hour})
+		r.observe(batch{Events: []rawEvent{{Topic: topicJob, Type: typeJobDeregistered, Key: job}}})
+		if soon := time.Until(r.due) <= purgeDelay; soon != want {
+			t.Errorf("%s: reconciles soon: %t", job, soon)
+		}
+	}
+}
