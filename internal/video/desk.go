@@ -136,7 +136,7 @@ func NewDesk(cfg Config, now time.Time, found Found) *Desk {
 	}
 	slices.SortFunc(found.Videos, func(a, b *Record) int { return cmp.Compare(a.Seq, b.Seq) })
 	for _, r := range found.Videos {
-		d.insert(&entry{rec: *r, there: r.State == Running})
+		d.insert(&entry{rec: *r, there: r.State == Running, step: r.StepsDone, steps: r.StepsTotal})
 	}
 	d.restoreOutbox(found)
 	return d
@@ -323,6 +323,7 @@ func (d *Desk) move(v *entry, to State) bool {
 	d.count(v, -1)
 	v.tenant.waiting.Delete(v.rec.Seq)
 	v.rec.State, v.rec.Entered = next, d.millis()
+	v.rec.StepsDone, v.rec.StepsTotal = v.step, v.steps
 	v.task, v.tries, v.again = false, 0, 0
 	if next.Terminal() {
 		d.freed = append(d.freed, v.tenant)

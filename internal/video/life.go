@@ -204,6 +204,8 @@ func (d *Desk) gangSeen(in GangSeen) {
 			d.follow(v, g.Progress)
 		}
 	case gang.Succeeded:
+		v.steps = cmp.Or(v.steps, v.rec.Plan.Steps) // the last reports may have been missed
+		v.step = v.steps
 		d.made(v, g)
 	case gang.Cancelled:
 		d.stoppedAs(v, Cancelled, CodeCancelled, "the video's gang was cancelled")

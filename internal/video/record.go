@@ -94,6 +94,9 @@ type Record struct {
 	Failure *Failure `json:"failure,omitempty"`
 	// Progress is what its user was told last, of 100: it never goes back.
 	Progress int `json:"progress,omitempty"`
+	// StepsDone of StepsTotal were complete when it entered its state.
+	StepsDone  int `json:"step,omitempty"`
+	StepsTotal int `json:"steps,omitempty"`
 	// Attempt and GPUMillis are its gang's, and GPUMillis is in its tenant's usage.
 	Attempt   int       `json:"attempt,omitempty"`
 	GPUMillis int64     `json:"gpu_ms,omitempty"`

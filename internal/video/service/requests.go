@@ -100,7 +100,7 @@ func (s *Studio) archivedUnder(ctx context.Context, r *video.Record) (v video.Vi
 	case before.Sum != r.Sum:
 		return v, false, fmt.Errorf("create video: %w: use a new key for each video", video.ErrKeyTaken)
 	}
-	return video.View{Record: before}, true, nil
+	return video.View{Record: before, Step: before.StepsDone, Steps: before.StepsTotal}, true, nil
 }
 
 // archived finds a video that Consul has no longer. One that is deleted may be there for a little
@@ -179,6 +179,7 @@ func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
 	v, err := read(ctx, s, func(d *video.Desk) (video.View, error) { return d.View(id) })
 	if errors.Is(err, video.ErrNotFound) {
 		v.Record, err = s.archived(ctx, id)
+		v.Step, v.Steps = v.StepsDone, v.StepsTotal
 	}
 	return v, err
 }
