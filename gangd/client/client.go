@@ -41,7 +41,7 @@ type Config struct {
 	HTTPClient *http.Client
 	// RetryTimeout limits how long a request is retried after a 429 or 503
 	// response with Retry-After. A negative value disables retries. A request
-	// that may have taken effect is never retried.
+	// that may have taken effect is retried only if it submits gangs.
 	RetryTimeout time.Duration
 	// UserAgent is sent with every request.
 	UserAgent string

@@ -59,13 +59,13 @@ func TestOnlyRequestsWithoutEffectAreRetried(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, requests := fake(t, func(int, *http.Request) *http.Response { return failure(tc.status, tc.code, tc.retryAfter) })
-			if _, err := c.Submit(t.Context(), GangRequest{}); ErrorCode(err) != tc.code || *requests != tc.want {
+			if _, err := c.CreateWebhook(t.Context(), WebhookRequest{}); ErrorCode(err) != tc.code || *requests != tc.want {
 				t.Errorf("%+v: %d requests, error %v", tc, *requests, err)
 			}
 		})
 	}
 	c, requests := fake(t, func(int, *http.Request) *http.Response { return nil })
-	if _, err := c.Submit(t.Context(), GangRequest{}); !errors.As(err, new(*ConnectionError)) || *requests != 1 {
+	if _, err := c.CreateWebhook(t.Context(), WebhookRequest{}); !errors.As(err, new(*ConnectionError)) || *requests != 1 {
 		t.Errorf("lost connection: %d requests, error %v", *requests, err)
 	}
 }

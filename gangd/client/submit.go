@@ -3,6 +3,8 @@ package client
 import (
 	"bytes"
 	"context"
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"time"
 )
@@ -73,9 +75,13 @@ func (d *Duration) UnmarshalText(text []byte) error {
 }
 
 // Submit submits gangs atomically, and returns them in the same order once they
-// are durable.
+// are durable. Each call has its own idempotency key, and is retried across a failover.
 func (c *Client) Submit(ctx context.Context, gangs ...GangRequest) (Gangs, error) {
-	return call[Gangs](ctx, c, http.MethodPost, "/v1/gangs", gangs)
+	body, err := json.Marshal(gangs)
+	if err != nil {
+		return Gangs{}, fmt.Errorf("encode gangs: %w", err)
+	}
+	return c.submit(ctx, request{method: http.MethodPost, path: "/v1/gangs", contentType: "application/json", body: body})
 }
 
 // SubmitFile is like Submit for the contents of a gang file in HCL or JSON.
@@ -84,5 +90,5 @@ func (c *Client) SubmitFile(ctx context.Context, src []byte) (Gangs, error) {
 	if start := bytes.TrimSpace(src); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
 		req.contentType = "application/json"
 	}
-	return fetch[Gangs](ctx, c, req)
+	return c.submit(ctx, req)
 }

@@ -46,6 +46,9 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if err := own(specs, visitOf(r).who); err != nil {
 		return err
 	}
+	if err := bindKey(r, specs); err != nil {
+		return err
+	}
 	if err := s.bindUploads(r, specs); err != nil {
 		return err
 	}
@@ -55,6 +58,9 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	}
 	for _, g := range accepted {
 		visitOf(r).touched = append(visitOf(r).touched, string(g.ID))
+		if isReplay(g, specs[0].Submission) {
+			w.Header().Set("Idempotent-Replayed", "true")
+		}
 	}
 	if len(accepted) == 1 {
 		w.Header().Set("Location", "/v1/gangs/"+string(accepted[0].ID))

@@ -60,7 +60,7 @@ var operations = map[string]operation{
 	"GET /v1/webhooks/deliveries":              {"listDeliveries", "List pending and recent webhook deliveries", nil, answers{200: client.DeliveryList{}}, "", nil},
 	"POST /v1/webhooks/deliveries/{id}/resend": {"resendDelivery", "Resend a webhook delivery", nil, answers{202: Resent{}}, "", fails{404, 409}},
 
-	"POST /v1/gangs":               {"submitGangs", "Submit one or more gangs atomically", client.GangRequest{}, answers{201: client.Gangs{}}, "", fails{400, 413, 415, 422}},
+	"POST /v1/gangs":               {"submitGangs", "Submit one or more gangs atomically", client.GangRequest{}, answers{201: client.Gangs{}}, "Idempotency-Key", fails{400, 409, 413, 415, 422}},
 	"GET /v1/gangs":                {"listGangs", "List gangs, active ones first", nil, answers{200: client.Gangs{}}, "state tenant prefix most", fails{400}},
 	"GET /v1/gangs/{id}":           {"getGang", "Get a gang", nil, answers{200: client.Gang{}}, "", fails{400, 404}},
 	"POST /v1/gangs/{id}/cancel":   {"cancelGang", "Cancel a gang; returns 200 instead of 202 if it was already cancelled", nil, answers{200: client.Gang{}, 202: client.Gang{}}, "", fails{400, 404, 409}},
@@ -117,7 +117,7 @@ var parameters = map[string]object{
 	"attempt":         query("attempt", "Default: the latest attempt", object{"type": "integer", "minimum": 1}),
 	"rank":            query("rank", "Default: all ranks", object{"type": "integer", "minimum": 0}),
 	"cursor":          query("cursor", "The cursor of the previous page", object{"type": "string"}),
-	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key. Repeating a request with the same key returns the original video while it is retained, and for at least 24 hours", object{"type": "string", "maxLength": maxKeyBytes}),
+	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key. Repeating a request with the same key returns the original video while it is retained, and for at least 24 hours; or the original gangs until they are archived", object{"type": "string", "maxLength": maxKeyBytes}),
 	"Last-Event-ID":   header("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),
 	"Range":           header("Range", "Byte range, such as bytes=0-1023", object{"type": "string"}),
 }
@@ -135,7 +135,7 @@ var headers = map[string]object{
 	"X-Request-Id":                   {"description": "Identifies the request in the agent's logs", "schema": object{"type": "string"}},
 	"Openai-Poll-After-Ms":           {"description": "Suggested polling interval in milliseconds", "schema": object{"type": "integer"}},
 	"Location":                       {"description": "Path of the created resource", "schema": object{"type": "string"}},
-	"Idempotent-Replayed":            {"description": "true if the video was created by an earlier request", "schema": object{"type": "string"}},
+	"Idempotent-Replayed":            {"description": "true if the result was created by an earlier request", "schema": object{"type": "string"}},
 	"X-Ratelimit-Limit-Requests":     {"description": "Rate limit in videos per minute", "schema": object{"type": "integer"}},
 	"X-Ratelimit-Remaining-Requests": {"description": "Requests remaining under the rate limit", "schema": object{"type": "integer"}},
 	"X-Ratelimit-Reset-Requests":     {"description": "Time until the rate limit fully resets, such as 6m0s", "schema": object{"type": "string"}},
@@ -159,9 +159,9 @@ var failures = map[string]string{
 	"409": "The resource's current state does not allow the operation",
 	"413": "The request body is too large",
 	"415": "Unsupported Content-Type",
-	"422": "The request is well-formed but was rejected. For videos: the Idempotency-Key was used for a different request",
+	"422": "The request is well-formed but was rejected, or the Idempotency-Key was used for a different request",
 	"429": "A rate or concurrency limit was reached. Without Retry-After: the daily quota is exhausted",
-	"5XX": "Server error. After 502 or 504 the request may have taken effect: check before retrying, or retry a video with the same Idempotency-Key",
+	"5XX": "Server error. After 502 or 504 the request may have taken effect: check before retrying, or retry a submission with the same Idempotency-Key",
 }
 
 // object is one of JSON.

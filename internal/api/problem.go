@@ -62,6 +62,8 @@ func problemOf(err error) *problem {
 		return deniedProblem(err)
 	case errors.Is(err, auth.ErrNoToken):
 		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
+	case errors.Is(err, gang.ErrKeyReused):
+		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeIdempotencyKeyReused, param: "Idempotency-Key", message: err.Error()}
 	case errors.Is(err, gang.ErrNoQuarantine):
 		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "gpu", message: err.Error()}
 	case errors.Is(err, gang.ErrNoWindow):

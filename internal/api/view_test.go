@@ -18,6 +18,9 @@ var omitted = map[string]string{
 	"gang.Saved.FileLists": "storage format",
 
 	"gang.Spec.Training": "only selects nodes during an upgrade",
+
+	"gang.Spec.Submission": "only detects retries",
+	"gang.Window.Names":    "resolved to nodes",
 }
 
 // serverSet lists the specification fields that a submission cannot set.
@@ -26,6 +29,7 @@ var serverSet = map[string]string{
 	"gang.Spec.ReadyTimeout": "read from the template",
 	"gang.Spec.MemberNeed":   "read from the template",
 	"gang.Spec.Training":     "read from the template",
+	"gang.Spec.Submission":   "derived from a header",
 	"gang.Spec.Inputs":       "set by the video service",
 	"gang.Spec.Video":        "set by the video service",
 }

@@ -17,10 +17,11 @@ type gangTable struct {
 	liveTotal int
 	templates map[string]*known // of live gangs, by name
 	damaged   []gang.ID         // sorted
+	byKey     submissions
 }
 
 func newGangTable() *gangTable {
-	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known)}
+	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known), byKey: make(submissions)}
 }
 
 // get returns a gang, or nil.
@@ -41,6 +42,7 @@ func (t *gangTable) isDamaged(id gang.ID) bool {
 func (t *gangTable) remove(g *entry) {
 	g.storage = storageDeleted
 	delete(t.byID, g.rec.ID)
+	t.byKey.remove(g)
 	at, _ := slices.BinarySearchFunc(t.bySeq, g.rec.Seq, func(e *entry, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
 	t.bySeq = slices.Delete(t.bySeq, at, at+1)
 }
@@ -65,6 +67,7 @@ func (t *gangTable) active(r Run) *entry {
 // insert puts a gang among all, by its Seq.
 func (t *gangTable) insert(g *entry) {
 	t.byID[g.rec.ID] = g
+	t.byKey.add(g)
 	at, _ := slices.BinarySearchFunc(t.bySeq, g.rec.Seq, func(e *entry, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
 	t.bySeq = slices.Insert(t.bySeq, at, g)
 	if !g.rec.State.Terminal() {

@@ -38,6 +38,8 @@ type SubmitRequest struct {
 	Specs     []gang.Spec
 	Templates map[string]Template
 	Reply     int
+	// Rejected, if set, is the answer unless the request repeats an accepted one.
+	Rejected error
 }
 
 // CancelRequest asks for a gang to be ended for good.

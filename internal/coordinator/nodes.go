@@ -178,6 +178,7 @@ func (c *Core) nodeHooks() nodes.Hooks {
 			return nil
 		},
 		Changed: func(spec cluster.Spec) {
+			c.maintenance.coverNewNode(spec.ID, spec.Name)
 			if err := c.engine.tell(scheduler.NodeSet{Node: spec}); err != nil {
 				c.fault("update node: %w", err)
 			}

@@ -12,7 +12,12 @@ import (
 
 // submit accepts all gangs of a request or none.
 func (c *Core) submit(in SubmitRequest) {
-	accepted, err := c.accept(in)
+	accepted, err := c.gangs.byKey.replay(in.Specs)
+	if accepted == nil && err == nil {
+		if err = in.Rejected; err == nil {
+			accepted, err = c.accept(in)
+		}
+	}
 	c.answers = append(c.answers, gangsAnswer{in.Reply, accepted, err})
 }
 

@@ -38,10 +38,10 @@ type maintenance struct {
 	windows *writeset.Table[gang.Window]
 }
 
-func engineWindow(w *gang.Window) scheduler.Window {
+func (m *maintenance) engineWindow(w *gang.Window) scheduler.Window {
 	return scheduler.Window{
 		Name: w.Name, From: time.UnixMilli(w.From).UTC(), Until: time.UnixMilli(w.Until).UTC(),
-		Nodes: w.Nodes, Level: w.Level, Domain: w.Domain,
+		Nodes: m.covered(w), Level: w.Level, Domain: w.Domain,
 	}
 }
 
@@ -55,11 +55,14 @@ func (m *maintenance) plan(in WindowRequest) {
 	if err == nil {
 		rec.Nodes, err = m.nodesNamed(rec.Nodes)
 	}
+	if err == nil {
+		err = m.recordNames(&rec)
+	}
 	if err == nil && rec.Level != "" {
 		err = m.findDomain(rec.Level, rec.Domain)
 	}
 	if err == nil {
-		if refused := m.engine.tell(scheduler.WindowSet{Window: engineWindow(&rec)}); refused != nil {
+		if refused := m.engine.tell(scheduler.WindowSet{Window: m.engineWindow(&rec)}); refused != nil {
 			err = gang.Refuse("%v", refused)
 		}
 	}
@@ -145,7 +148,7 @@ func (m *maintenance) restore(recs []*gang.Window) {
 		if !m.now.Before(time.UnixMilli(rec.Until)) {
 			continue // the next tick forgets it
 		}
-		if err := m.engine.tell(scheduler.WindowSet{Window: engineWindow(rec)}); err != nil {
+		if err := m.engine.tell(scheduler.WindowSet{Window: m.engineWindow(rec)}); err != nil {
 			m.fault("restore maintenance window: %w", err)
 		}
 	}
@@ -155,6 +158,7 @@ func (m *maintenance) restore(recs []*gang.Window) {
 func (m *maintenance) statuses() []gang.WindowStatus {
 	out := []gang.WindowStatus{}
 	for _, w := range m.windows.All() {
+		w.Nodes = m.covered(&w)
 		s := gang.WindowStatus{Window: w}
 		for _, id := range w.Nodes {
 			name := id

@@ -142,6 +142,8 @@ type Spec struct {
 	// Video is the one that the gang makes, where gangd itself asked for it: the gang's ID
 	// follows from it, and its result is the video's to show.
 	Video string `json:"video,omitempty"`
+	// Submission is nil for a gang that was submitted without an idempotency key.
+	Submission *Submission `json:"submission,omitempty"`
 }
 
 // GangOfVideo is the ID of the gang that makes a video: asked for again, it is the same.
@@ -152,11 +154,11 @@ func (s *Spec) GangOfVideo() ID {
 // WithoutParams is the specification without what is for its runner alone: users'
 // prompts are nobody else's business.
 func (s *Spec) WithoutParams() *Spec {
-	if s == nil || s.Params == nil && s.Inputs == nil && s.Overrides == nil {
+	if s == nil || s.Params == nil && s.Inputs == nil && s.Overrides == nil && s.Submission == nil {
 		return s
 	}
 	lean := *s
-	lean.Params, lean.Inputs, lean.Overrides = nil, nil, nil
+	lean.Params, lean.Inputs, lean.Overrides, lean.Submission = nil, nil, nil, nil
 	return &lean
 }
 

@@ -19,6 +19,9 @@ type Window struct {
 	Nodes  []string `json:"nodes,omitempty"`
 	Level  string   `json:"level,omitempty"`
 	Domain string   `json:"domain,omitempty"`
+	// Names are the sorted names of Nodes, except ambiguous ones. They keep a node
+	// in the window when it is reinstalled and gets a new ID.
+	Names []string `json:"names,omitempty"`
 }
 
 // WindowStatus is a window as an operator sees it.

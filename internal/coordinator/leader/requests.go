@@ -17,6 +17,17 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 	if len(specs) == 0 || len(specs) > coordinator.MaxSpecs {
 		return nil, gang.Refuse("a submission must contain 1 to %d gangs, got %d", coordinator.MaxSpecs, len(specs))
 	}
+	accepted, err := l.checkAndSubmit(ctx, specs)
+	if specs[0].Submission == nil || !errors.As(err, new(*gang.RefusedError)) {
+		return accepted, err
+	}
+	// An earlier attempt may have been accepted before its template changed.
+	return l.request(ctx, func(reply int) coordinator.Input {
+		return coordinator.SubmitRequest{Specs: specs, Reply: reply, Rejected: err}
+	})
+}
+
+func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
 	checked := make(map[string]coordinator.Template)
 	for _, s := range specs {
 		if err := s.Validate(); err != nil {

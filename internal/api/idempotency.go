@@ -1,0 +1,40 @@
+package api
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"net/http"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// bindKey records the request's Idempotency-Key, if it has one, in specs.
+func bindKey(r *http.Request, specs []gang.Spec) error {
+	key := r.Header.Get("Idempotency-Key")
+	if key == "" {
+		return nil
+	}
+	if len(key) > maxKeyBytes {
+		return invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", maxKeyBytes)
+	}
+	submission := &gang.Submission{
+		Key:    shortHash([]byte(visitOf(r).who.Tenant + "\x00" + key)),
+		Digest: shortHash(gang.Encode(specs)),
+		Nonce:  rand.Text(),
+	}
+	for i := range specs {
+		specs[i].Submission = submission
+	}
+	return nil
+}
+
+func shortHash(data []byte) string {
+	sum := sha256.Sum256(data)
+	return base64.RawURLEncoding.EncodeToString(sum[:16])
+}
+
+// isReplay reports whether g was created by an earlier request than sent.
+func isReplay(g gang.Status, sent *gang.Submission) bool {
+	return sent != nil && g.Spec != nil && g.Spec.Submission != nil && g.Spec.Submission.Nonce != sent.Nonce
+}

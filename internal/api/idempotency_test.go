@@ -1,0 +1,35 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestIdempotencyKeysAreScopedToTheTenant(t *testing.T) {
+	bind := func(tenant, name string) *gang.Submission {
+		ctx := context.WithValue(t.Context(), visitKey{}, &visit{who: auth.Token{Tenant: tenant}})
+		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/gangs", nil)
+		r.Header.Set("Idempotency-Key", "k")
+		specs := []gang.Spec{{Name: name}}
+		if err := bindKey(r, specs); err != nil {
+			t.Fatal(err)
+		}
+		return specs[0].Submission
+	}
+	first, retry := bind("acme", "sea"), bind("acme", "sea")
+	stored := gang.Status{Spec: &gang.Spec{Submission: first}}
+	if retry.Key != first.Key || retry.Digest != first.Digest || !isReplay(stored, retry) || isReplay(stored, first) {
+		t.Errorf("first %+v, retry %+v", first, retry)
+	}
+	if bind("other", "sea").Key == first.Key {
+		t.Error("tenants share a key")
+	}
+	if bind("acme", "sky").Digest == first.Digest {
+		t.Error("different gangs share a digest")
+	}
+}

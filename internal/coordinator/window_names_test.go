@@ -1,0 +1,30 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+func TestAReinstalledNodeStaysInItsWindow(t *testing.T) {
+	for _, failover := range []bool{false, true} {
+		w := ready(t, 304, 2, 2)
+		if err := w.plan("night", "client-0", 0, time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		if failover {
+			w.restart(2)
+			w.until(2, "the new leader decides", func() bool { return w.core.deciding() })
+		}
+		view := w.view(0, 2)
+		w.tell(NodeRemoved{ID: view.ID})
+		view.ID = "reinstalled"
+		w.tell(NodeChanged{Node: view})
+		for id, want := range map[string]bool{"reinstalled": true, "node-1": false} {
+			if n := w.core.engine.Cluster().Node(id); (n.State == cluster.NodeMaintenance) != want || n.Schedulable == want {
+				t.Errorf("failover %t: %s is %s", failover, id, n.State)
+			}
+		}
+	}
+}
