@@ -95,6 +95,7 @@ func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 		scheduler.Warm{Place: place[0], Model: "wan"},
 		scheduler.WindowSet{Window: scheduler.Window{Name: "w", From: noon, Until: noon.Add(time.Hour), Nodes: []string{"n"}, Level: "leaf", Domain: "l0"}},
 		scheduler.WindowGone{Name: "w"},
+		scheduler.ModelLoad{Model: "wan", Load: time.Minute},
 	}
 	if len(all) != len(events) {
 		t.Errorf("%d events are tried, there are %d", len(all), len(events))
