@@ -25,8 +25,8 @@ func (w *waiter) patience() time.Duration {
 func (e *Engine) considerPooled(w *waiter, sizes []placement.Size) verdict {
 	front := w.tier.reserved < e.maxReserved() || w.phase != byShare
 	if front {
-		w.shape.longRound = 0
-	} // what held for another gang of its shape need not hold for it
+		w.shape.longRound = 0 // it may evict more than the gangs of its shape before it
+	}
 	f, why := e.findWarm(w, sizes)
 	if f != nil {
 		return e.launch(w, e.sidestep(w, f))
