@@ -30,7 +30,7 @@ func Policies() []Policy {
 		{"no-topology", "all but topology: first-fit placement", scheduler.Policy{NoTopology: true}},
 		{"no-checkpoints", "all but checkpoints: preemption ignores them", scheduler.Policy{NoCheckpoints: true}},
 		{"no-shares", "all but shares: by tier and arrival", scheduler.Policy{Arrival: true}},
-		{"no-reservations", "all but reservations", scheduler.Policy{NoReservations: true}},
+		{"no-reservations", "all but reservations and warm pools, which need them", scheduler.Policy{NoReservations: true}},
 		{"no-preemption", "all but preemption", scheduler.Policy{NoPreemption: true}},
 		{"no-warm-pools", "all but warm pools: loaded weights only break placement ties", scheduler.Policy{NoWarmPools: true}},
 	}
