@@ -121,3 +121,26 @@ func (v View) Goodput() (float64, goodput.Totals) {
 	share, _ := v.core.stats.meter.Recent()
 	return share, v.core.stats.meter.Totals()
 }
+
+// ModelStats is a model's load time, configured or learned, and its idle or busy lanes.
+type ModelStats struct {
+	Load  time.Duration
+	Lanes int
+}
+
+// Models returns the models that are configured or have a warm lane.
+func (v View) Models() map[string]ModelStats {
+	out := make(map[string]ModelStats)
+	add := func(model string, lanes int) {
+		out[model] = ModelStats{v.core.engine.Load(model), out[model].Lanes + lanes}
+	}
+	for _, m := range v.core.cfg.Rules.Models {
+		add(m.Name, 0)
+	}
+	for _, l := range v.core.lanes.all() {
+		if l.rec.Reuse != gang.ReuseNever && (l.rec.State == gang.LaneIdle || l.rec.State == gang.LaneBusy) {
+			add(l.rec.Model, 1)
+		}
+	}
+	return out
+}

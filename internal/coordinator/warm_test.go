@@ -128,7 +128,9 @@ func TestMinWarmLanesOutliveLaneIdle(t *testing.T) {
 		if w.until(2, "lane_idle", func() bool { return w.now.After(end) }); len(w.keepers) != 2 {
 			t.Fatalf("%d lanes are open, want 2", len(w.keepers))
 		}
-		w.failOver()
+		if w.failOver(); w.core.View().Models()["ddim"].Lanes != 2 {
+			t.Errorf("models: %+v", w.core.View().Models())
+		}
 	}
 	other := simSpec(24, 8)
 	other.Model = "other"

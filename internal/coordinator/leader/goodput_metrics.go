@@ -16,8 +16,11 @@ type goodputMetrics struct {
 	gpuTime   *prometheus.CounterVec
 	lost      prometheus.Counter
 	ratio     *prometheus.GaugeVec // without labels, so that followers can omit it
+	lanes     *prometheus.GaugeVec
+	loads     *prometheus.GaugeVec
 
-	counted goodput.Totals // in this term; belongs to the loop
+	counted goodput.Totals                    // in this term; belongs to the loop
+	models  map[string]coordinator.ModelStats // last exported
 }
 
 func newGoodputMetrics() *goodputMetrics {
@@ -33,11 +36,15 @@ func newGoodputMetrics() *goodputMetrics {
 			Name: "gangd_lost_gpu_seconds_total", Help: "Running GPU time that has to be repeated after a preemption or failure."}),
 		ratio: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "gangd_goodput_ratio", Help: "Running minus lost GPU time, as a share of all GPU time, over the leader's last hour."}, nil),
+		lanes: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "gangd_warm_lanes", Help: "Idle or busy lanes that have a model loaded."}, []string{"model"}),
+		loads: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "gangd_model_load_seconds", Help: "Load time that the scheduler assumes for a model, configured or learned."}, []string{"model"}),
 	}
 }
 
 func (m *goodputMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.starts, m.firstStep, m.gpuTime, m.lost, m.ratio}
+	return []prometheus.Collector{m.starts, m.firstStep, m.gpuTime, m.lost, m.ratio, m.lanes, m.loads}
 }
 
 func (m *goodputMetrics) started(a coordinator.StartMeasured) {
@@ -57,9 +64,26 @@ func (m *goodputMetrics) observe(v coordinator.View) {
 	m.gpuTime.WithLabelValues("overhead").Add(added.Overhead)
 	m.gpuTime.WithLabelValues("running").Add(added.Running)
 	m.lost.Add(added.Lost)
+	m.setModels(v.Models())
+}
+
+// setModels deletes stale series one by one, so that a concurrent scrape misses no current one.
+func (m *goodputMetrics) setModels(models map[string]coordinator.ModelStats) {
+	for name := range m.models {
+		if _, ok := models[name]; !ok {
+			m.lanes.DeleteLabelValues(name)
+			m.loads.DeleteLabelValues(name)
+		}
+	}
+	for name, stats := range models {
+		m.lanes.WithLabelValues(name).Set(float64(stats.Lanes))
+		m.loads.WithLabelValues(name).Set(stats.Load.Seconds())
+	}
+	m.models = models
 }
 
 func (m *goodputMetrics) deposed() {
 	m.counted = goodput.Totals{}
 	m.ratio.Reset()
+	m.setModels(nil)
 }
