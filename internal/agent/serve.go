@@ -59,6 +59,7 @@ func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logge
 
 // serveWith serves with what opens lanes.
 func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts Options, log hclog.Logger) error {
+	setGCDefaults()
 	a, err := newAgent(ctx, cfg, lanes, opts.Recorder, log)
 	if err != nil {
 		return err
