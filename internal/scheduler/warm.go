@@ -80,6 +80,9 @@ func (e *Engine) waitOrLoad(w *waiter, sizes []placement.Size) verdict {
 			e.waits(w, forRoom)
 			return stuck
 		}
+		if warm == nil && len(e.runs) == 0 { // no lane will be freed, so min_warm must yield
+			return e.considerAnywhere(w, sizes)
+		}
 		return e.block(w, sizes, why)
 	}
 	warm.Owner, warm.Need = w.ID, w.Spec.MemberNeed
@@ -121,6 +124,16 @@ func (e *Engine) promising(w *waiter, sizes []placement.Size, warm bool, reach w
 		}
 	}
 	return left, why
+}
+
+// pooledCode is the wait code of a shape whose load matters. If it has enough free warm
+// lanes, it waits for the reservation that covers them.
+func (e *Engine) pooledCode(s *shape) gang.Code {
+	code, z := e.shapeCode(s), &s.sizes[0]
+	if code == gang.CodeWarmLane && len(e.calendar.All()) > 0 && e.hasFreeLanes(s.pool(z), z.Members) {
+		return gang.CodeReservedOther
+	}
+	return code
 }
 
 // hasFreeLanes is false if a pool certainly lacks free lanes on so many nodes.

@@ -100,3 +100,30 @@ func TestLeastValuableWeightsAreEvicted(t *testing.T) {
 		}
 	}
 }
+
+func TestMinWarmDoesNotStallAnIdleCluster(t *testing.T) {
+	b := warmBout(t, 1, 1)
+	b.submitModel("a1", "low", "a", time.Minute)
+	b.pass(100 * time.Second)
+	b.apply(Release{Seat{"a1", 1, 0}})
+	b.submitModel("b1", "high", "b", 10*time.Minute)
+	b.wantNode("b1", "n-0")
+}
+
+func TestReservedWarmLaneIsReportedAsReserved(t *testing.T) {
+	b := warmBout(t, 2, 0)
+	b.submitModel("long", "low", "a", 5*time.Minute)
+	b.submitModel("short", "low", "a", 10*time.Second)
+	b.pass(50 * time.Second)
+	b.apply(Release{Seat{"short", 1, 0}})
+	wide := needing("wide", "low", 16, gang.Need{}, time.Minute)
+	wide.Spec.GPUsPerNode = 8
+	b.submit(wide)
+	for i := range 6 { // more than get reservations
+		id := fmt.Sprint("late-", i)
+		b.submitModel(id, "low", "a", 10*time.Minute)
+		if r, _, _ := b.e.Explainer(b.now).Reason(gang.ID(id)); r.Code != gang.CodeReservedOther {
+			t.Errorf("%s: %+v", id, r)
+		}
+	}
+}
