@@ -40,6 +40,10 @@ tools: cc ## Install nomad, consul and terraform in .bin, from PATH or from sour
 torch: ## Install pinned PyTorch and diffusers for the tests (2 minutes, once), and print the interpreter's path
 	@.tools/python/provide torch
 
+.PHONY: programs
+programs: ## Install the pinned programs that tests run, such as a current Nomad and SeaweedFS, and print their paths
+	@.tools/conda
+
 .PHONY: build
 build: cc ## Build gangd, both Nomad plugins and the reference runner into .bin
 	@mkdir -p .bin
@@ -70,7 +74,7 @@ down: ## Stop the development cluster
 .PHONY: test
 test: ## Install what is missing, then run unit, race and end-to-end tests, fuzz, lint and vuln: what CI runs
 	@.tools/packages test
-	@$(MAKE) --no-print-directory tools torch build release-binaries
+	@$(MAKE) --no-print-directory tools torch programs build release-binaries
 	@.tools/test
 
 .PHONY: test-unit
@@ -91,7 +95,7 @@ fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
 	@.tools/fuzz $(FUZZ)
 
 .PHONY: test-e2e
-test-e2e: tools torch build release-binaries ## Tests against real Nomad and Consul, with real clients
+test-e2e: tools torch programs build release-binaries ## Tests against real Nomad and Consul, with real clients
 	@.tools/clients
 	go test -count=1 -tags browser ./internal/ui
 	go test -count=1 -vet=off -parallel 16 -timeout 30m -v ./e2e/...
