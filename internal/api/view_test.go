@@ -17,6 +17,7 @@ import (
 var omitted = map[string]string{
 	"gang.Saved.FileLists": "storage format",
 
+	"gang.Spec.Pins":     "shown in the name of the model",
 	"gang.Spec.Training": "only selects nodes during an upgrade",
 
 	"gang.Spec.Submission": "only detects retries",
@@ -30,6 +31,7 @@ var serverSet = map[string]string{
 	"gang.Spec.MemberNeed":   "read from the template",
 	"gang.Spec.Training":     "read from the template",
 	"gang.Spec.Submission":   "derived from a header",
+	"gang.Spec.Pins":         "resolved on acceptance",
 	"gang.Spec.Inputs":       "set by the video service",
 	"gang.Spec.Video":        "set by the video service",
 }

@@ -17,7 +17,7 @@ type layer struct {
 // layers is ordered from the bottom up: a layer uses only those before it.
 var layers = []layer{
 	// Pure cores.
-	{name: "model", pure: true, packages: []string{"gang", "auth", "scheduler/cluster"}},
+	{name: "model", pure: true, packages: []string{"gang", "auth", "scheduler/cluster", "fleet/weights"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
@@ -102,7 +102,7 @@ var layers = []layer{
 var pureStandard = []string{
 	"bytes", "cmp", "container/heap", "container/list", "crypto/hmac", "crypto/sha256", "crypto/subtle",
 	"encoding/base32", "encoding/base64", "encoding/binary", "encoding/hex", "encoding/json", "errors", "fmt",
-	"hash/fnv", "iter", "maps", "math", "math/big", "math/bits", "path", "reflect", "regexp", "slices", "sort", "strconv",
+	"hash", "hash/fnv", "iter", "maps", "math", "math/big", "math/bits", "path", "reflect", "regexp", "slices", "sort", "strconv",
 	"strings", "time", "unicode", "unicode/utf8",
 }
 

@@ -129,6 +129,8 @@ type Spec struct {
 	Elastic []Size `json:"elastic,omitempty"`
 	// Model names what its runner loads.
 	Model string `json:"model,omitempty"`
+	// Pins are the versions of its weights and image, fixed when the gang is accepted.
+	Pins Pins `json:"pins,omitempty"`
 	// Checkpoint is nil for a gang that cannot save its state.
 	Checkpoint *Checkpoint `json:"checkpoint,omitempty"`
 	// Pinned gangs are never stopped for another.

@@ -1,0 +1,58 @@
+package gang
+
+import "strings"
+
+// PinKind says what a pinned manifest holds.
+type PinKind string
+
+// The kinds. A gang has at most one pin of each.
+const (
+	PinModel PinKind = "model"
+	PinImage PinKind = "image"
+)
+
+// Pin names an immutable version of files that must be on a node before a member starts there.
+type Pin struct {
+	Kind PinKind `json:"kind"`
+	// Name is for display only.
+	Name string `json:"name"`
+	// Digest is the SHA-256 of the manifest, in hexadecimal.
+	Digest string `json:"digest"`
+	// Bytes is the disk space that the files take.
+	Bytes int64 `json:"bytes"`
+}
+
+// shortDigestLen is how much of a digest is displayed.
+const shortDigestLen = 12
+
+// String returns the name and the start of the digest.
+func (p Pin) String() string { return p.Name + "@" + p.Digest[:min(len(p.Digest), shortDigestLen)] }
+
+// Pins are the versions that a gang was accepted with.
+type Pins []Pin
+
+// Key is equal for equal lists of versions, and empty for none.
+func (ps Pins) Key() string {
+	digests := make([]string, len(ps))
+	for i, p := range ps {
+		digests[i] = p.Digest
+	}
+	return strings.Join(digests, "+")
+}
+
+// Bytes is the total size.
+func (ps Pins) Bytes() (n int64) {
+	for _, p := range ps {
+		n += p.Bytes
+	}
+	return n
+}
+
+// String lists the pins for display.
+func (ps Pins) String() string {
+	names := make([]string, len(ps))
+	for i, p := range ps {
+		names[i] = p.String()
+	}
+	return strings.Join(names, " and ")
+}
