@@ -198,7 +198,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 	return leader.LoopConfig{
 		Core: coordinator.Config{
 			Rules: cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease,
-			MaxQueue: cfg.Limits.Queue, MaxFinished: maxFinished, Retention: cfg.Retention.Gangs,
+			MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening, MaxFinished: maxFinished, Retention: cfg.Retention.Gangs,
 		},
 		Store:       consulPort{a.store},
 		Follower:    mirrorPort{consul.NewMirror(a.store, coordinator.ReadAhead, coordinator.Prefixes()...)},

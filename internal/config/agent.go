@@ -94,6 +94,8 @@ type Start struct{ ReadyTimeout, LaneIdle time.Duration }
 // Limits bound what an agent holds at once.
 type Limits struct {
 	Queue, SubmissionsInFlight int
+	// LanesOpening limits the lanes that wait for placement in Nomad.
+	LanesOpening int
 	// UploadsPerDayMiB limits the files that one tenant uploads per UTC day.
 	UploadsPerDayMiB int
 }
@@ -124,7 +126,7 @@ func defaultAgent() *Agent {
 		},
 		Topology: Topology{Levels: []string{"spine", "leaf"}, MetaPrefix: "gangd_"},
 		Start:    Start{ReadyTimeout: time.Minute, LaneIdle: 5 * time.Minute},
-		Limits:   Limits{Queue: 100_000, SubmissionsInFlight: 1024, UploadsPerDayMiB: 4096},
+		Limits:   Limits{Queue: 100_000, SubmissionsInFlight: 1024, LanesOpening: 32, UploadsPerDayMiB: 4096},
 
 		Retention: Retention{Gangs: 90 * 24 * time.Hour, Logs: 7 * 24 * time.Hour},
 		Auth:      Auth{NodeTokens: true},
@@ -259,6 +261,7 @@ func (r *agentReader) file(body hcl.Body) {
 			one("limits",
 				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000)},
 				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB)},
+				attribute{name: "lanes_opening", set: numberBetween(&a.Limits.LanesOpening, 1, 65_536)},
 				attribute{name: "submissions_in_flight", set: numberBetween(&a.Limits.SubmissionsInFlight, 1, 65_536)}),
 			one("auth",
 				attribute{name: "operator_token_file", required: true, set: nameOf(&a.Auth.OperatorTokenFile)},

@@ -60,6 +60,8 @@ type Config struct {
 	// MaxQueue bounds the gangs that wait; MaxFinished those that are kept after their
 	// end until they go to the archive.
 	MaxQueue, MaxFinished int
+	// MaxOpening limits the lanes that Nomad has been asked for and has not placed; 0 is unlimited.
+	MaxOpening int
 	// Retention is for how long after their end gangs stay in the archive; 0 for good.
 	Retention time.Duration
 	// Applied is told of each event that the engine took in, of when that was, and
@@ -122,6 +124,7 @@ func (c *Core) Step(now time.Time, happened ...Input) Effects {
 	}
 	c.beginDeciding()
 	c.conclude()
+	c.lanes.pacer.submit()
 	c.answer()
 	c.flush()
 	return c.out

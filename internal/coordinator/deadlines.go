@@ -79,6 +79,8 @@ func (l *lane) waitsForNomad() bool {
 
 func (c *Core) gangDeadlines(g *entry) {
 	switch {
+	case g.paced():
+		g.readyBy = c.now.Add(c.readyTimeout(g))
 	case g.rec.State == gang.Launching && c.now.After(g.readyBy):
 		c.notReady(g)
 	case g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun && !c.checkpoints.saveAtMaxRun(g):

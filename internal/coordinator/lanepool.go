@@ -16,6 +16,7 @@ type lanePool struct {
 	*env
 	gangs  *gangTable
 	ledger *ledger.Ledger
+	pacer  *lanePacer
 
 	byID   map[gang.LaneID]*lane
 	sorted []*lane // by ID
@@ -27,7 +28,7 @@ type lanePool struct {
 
 func newLanePool(e *env, gangs *gangTable, accounts *ledger.Ledger) *lanePool {
 	return &lanePool{
-		env: e, gangs: gangs, ledger: accounts,
+		env: e, gangs: gangs, ledger: accounts, pacer: &lanePacer{env: e},
 		byID: make(map[gang.LaneID]*lane), holders: make(map[string][]*lane), forgotten: make(map[gang.LaneID]pastLane),
 	}
 }

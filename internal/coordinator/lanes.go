@@ -53,6 +53,7 @@ type lane struct {
 	// behind counts those that this one waits for.
 	blocks []*lane
 	behind int
+	paced  bool // it is in the pacer's queue
 	// blockedSince: Nomad has no room for it, as blockedWhy says.
 	blockedSince time.Time
 	blockedWhy   string
@@ -182,7 +183,7 @@ func (c *Core) openWhenFree(l *lane) {
 		}
 	}
 	if l.behind == 0 {
-		c.act(l.open())
+		c.lanes.requestOpen(l)
 	}
 }
 
@@ -200,7 +201,7 @@ func (c *Core) makeRoom(l *lane) {
 func (p *lanePool) unblock(l *lane) {
 	for _, next := range l.blocks {
 		if next.behind--; next.behind == 0 && next.rec.State == gang.LaneOpening {
-			p.act(next.open())
+			p.requestOpen(next)
 		}
 	}
 	l.blocks = nil

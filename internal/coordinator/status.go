@@ -87,6 +87,8 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		s.AvoidNames = append(s.AvoidNames, v.core.nodes.Name(id))
 	}
 	switch {
+	case g.paced():
+		s.Reason = "waiting for Nomad to place other lanes (limits.lanes_opening)"
 	case g.rec.State == gang.Queued && !v.core.deciding():
 		s.SetWait(&gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
 	case g.rec.State == gang.Queued && !g.inEngine:

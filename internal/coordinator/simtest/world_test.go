@@ -71,7 +71,7 @@ func newWorld(seed uint64, p planted) *world {
 		running: make(map[runner.Attempt]*computation), ports: make(map[uint32]*computation), known: make(map[string]*computation), undone: newUndone(), counts: make(map[string]int), spoiled: make(map[string]bool), lies: make(map[string]int), seen: newSeen(),
 	}
 	w.rules = coordinator.Config{
-		Rules: rules, ReadyTimeout: 30 * time.Second, Lease: link.Lease, MaxQueue: 1000, MaxFinished: []int{2, 1000, 1000}[w.rng.IntN(3)],
+		Rules: rules, ReadyTimeout: 30 * time.Second, Lease: link.Lease, MaxQueue: 1000, MaxOpening: 4, MaxFinished: []int{2, 1000, 1000}[w.rng.IntN(3)],
 		LaneIdle: time.Duration(w.rng.IntN(3)) * 5 * time.Second,
 	}
 	w.taped = w.rng.IntN(8) == 0

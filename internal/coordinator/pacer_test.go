@@ -1,0 +1,69 @@
+package coordinator
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func pacedWorld(t *testing.T, tiers ...string) (*world, []gang.ID) {
+	w := ready(t, 1, len(tiers), 2)
+	w.core.cfg.MaxOpening = 1
+	var ids []gang.ID
+	for _, tier := range tiers {
+		spec := simSpec(8, 8)
+		spec.Tier = tier
+		ids = append(ids, w.submit(spec))
+	}
+	return w, ids
+}
+
+func TestLanesOpenInTierOrderWithinTheLimit(t *testing.T) {
+	w, ids := pacedWorld(t, "background", "background", "production", "interactive", "production")
+	var order []gang.ID
+	w.until(2, "all lanes are submitted", func() bool {
+		unplaced := 0
+		for _, j := range w.jobs {
+			if j.started {
+				continue
+			}
+			unplaced++
+			if id := w.core.lanes.get(j.order.Lane).rec.Gang; !slices.Contains(order, id) {
+				order = append(order, id)
+			}
+		}
+		if unplaced > 1 {
+			t.Fatalf("%d jobs wait in Nomad", unplaced)
+		}
+		return len(order) == len(ids)
+	})
+	if want := []gang.ID{ids[0], ids[3], ids[2], ids[4], ids[1]}; !slices.Equal(order, want) {
+		t.Errorf("opened %v, want %v", order, want)
+	}
+}
+
+func TestReadyTimeoutExcludesTheWaitForNomad(t *testing.T) {
+	w, ids := pacedWorld(t, "production", "production")
+	g := w.core.gangs.get(ids[1])
+	if reason := w.core.View().status(g, false).Reason; !strings.Contains(reason, "lanes_opening") {
+		t.Errorf("the reason %q does not name the limit", reason)
+	}
+	w.now = w.now.Add(w.core.cfg.ReadyTimeout + time.Second)
+	w.tell(Tick{})
+	w.until(2, "success", func() bool { return w.state(ids[1]) == gang.Succeeded })
+	if g.rec.Attempt != 1 {
+		t.Errorf("the gang took %d attempts", g.rec.Attempt)
+	}
+}
+
+func TestAQueuedLaneOfACancelledGangIsNeverOpened(t *testing.T) {
+	w, ids := pacedWorld(t, "production", "production")
+	w.tell(CancelRequest{ID: ids[1]})
+	w.until(2, "all lanes are gone", func() bool { return w.core.lanes.count() == 0 })
+	if opened := w.counts["coordinator.LaneOpened"]; opened != 1 {
+		t.Errorf("%d lanes were opened, want 1", opened)
+	}
+}
