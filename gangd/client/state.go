@@ -47,6 +47,7 @@ const (
 	WaitGPUModel    WaitCode = "gpu_model"           // too few of one suitable model
 	WaitTopology    WaitCode = "topology"            // too few in one required domain
 	WaitFragmented  WaitCode = "fragmented"          // too few on individual nodes
+	WaitConstraint  WaitCode = "constraint"          // too few nodes meet its restrictions
 	WaitWarmLane    WaitCode = "warm_lane"           // waiting for lanes that have its model loaded
 )
 

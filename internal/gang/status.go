@@ -25,6 +25,8 @@ const (
 	CodeGPUModel    Code = "gpu_model"
 	CodeTopology    Code = "topology"
 	CodeFragmented  Code = "fragmented"
+	// CodeConstraint: too few usable nodes meet the gang's restrictions, such as its template's constraints.
+	CodeConstraint Code = "constraint"
 )
 
 // Progress is what the ranks of a running gang last said.

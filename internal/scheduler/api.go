@@ -102,6 +102,9 @@ type Gang struct {
 	// Avoid names nodes that are taken only where the gang could not run
 	// without them.
 	Avoid []string `json:"avoid,omitempty"`
+	// Within names node sets (DefineSet). The gang is placed only on nodes that are in
+	// all of them. If those are too few it waits, and blocks no other gang.
+	Within []string `json:"within,omitempty"`
 	// Only is the one of its sizes at which it can go on; 0 means any.
 	Only int `json:"only,omitempty"`
 }

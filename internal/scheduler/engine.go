@@ -298,6 +298,11 @@ func (e *Engine) consider(w *waiter) verdict {
 	if code := e.standsAside(w, sizes); code != "" {
 		return e.waits(w, code)
 	}
+	if e.excluded(w.shape) {
+		e.remember(w, w.shape.sizes, false, "")
+		e.waits(w, forRoom)
+		return stuck
+	}
 	if w.shape.pooled {
 		return e.considerPooled(w, sizes)
 	}

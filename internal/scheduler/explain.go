@@ -233,6 +233,8 @@ func (e *Engine) sentence(r placement.Request, s placement.Shortage) string {
 	}
 	have := e.have(s.Model)
 	switch s.Code {
+	case gang.CodeConstraint:
+		return "needs " + gpusOf(r, "") + e.bounds(r) + "; too few usable nodes qualify"
 	case gang.CodeTopology, gang.CodeFragmented:
 		each := ""
 		if r.Members > 1 {
@@ -291,7 +293,7 @@ func (e *Engine) bounds(r placement.Request) string {
 	if r.NoSpot && e.cluster.Spots() > 0 {
 		text += " outside spot nodes, which require a checkpoint block"
 	}
-	return text
+	return text + e.restriction(r.Within)
 }
 
 // comesNear says how far the best domain is from what the request needs.

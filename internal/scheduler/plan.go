@@ -100,7 +100,9 @@ func (e *Engine) avoids(w *waiter, p *plan) bool {
 	r := p.found.Size.Request
 	r.Avoid = w.Avoid
 	r = e.placer.Relax(r)
-	return slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return slices.Contains(r.Avoid, h.Timeline.Node.ID) })
+	return slices.ContainsFunc(p.at, func(h reservation.Hold) bool {
+		return slices.Contains(r.Avoid, h.Timeline.Node.ID) || !w.shape.sizes[0].Within.Has(h.Timeline.Node)
+	})
 }
 
 // leavesFor reports whether one who is to make room for a plan is there still: a

@@ -13,7 +13,7 @@ import (
 func (e *Engine) request(g Gang, gpus int) (placement.Request, error) {
 	s := g.Spec
 	r := placement.Request{PerNode: s.GPUsPerNode, GPU: s.GPU, MemoryMiB: s.GPUMemoryMiB, Need: s.MemberNeed, Segment: s.Topology.Segment,
-		Require: -1, Narrowest: len(e.cluster.Levels()) - 1, Avoid: g.Avoid, NoSpot: s.Checkpoint == nil}
+		Require: -1, Narrowest: len(e.cluster.Levels()) - 1, Avoid: g.Avoid, Within: e.cluster.Subsets(g.Within), NoSpot: s.Checkpoint == nil}
 	for _, l := range []struct {
 		field, name string
 		into        *int

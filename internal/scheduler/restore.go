@@ -93,7 +93,7 @@ func (x *restoration) shapes() error {
 			if err := x.sound(z); err != nil {
 				return fmt.Errorf("shape %q: %w", s.Key, err)
 			}
-			sh.sizes = append(sh.sizes, z.size())
+			sh.sizes = append(sh.sizes, z.size(x.e.cluster))
 		}
 		for name, stand := range s.Futile {
 			t := x.e.tier(name)
@@ -125,10 +125,10 @@ func (x *restoration) sound(z SizeState) error {
 	return nil
 }
 
-func (z SizeState) size() placement.Size {
+func (z SizeState) size(c *cluster.Cluster) placement.Size {
 	return placement.Size{Request: placement.Request{
 		Members: z.Members, PerNode: z.PerNode, GPU: z.Model, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Avoid: z.Avoid, Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
+		Warm: z.Warm, Avoid: z.Avoid, Within: c.Subsets(z.Within), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
 	}, Slower: z.Slower}
 }
 
@@ -154,7 +154,7 @@ func (x *restoration) runs() error {
 		e := x.e
 		of := &run{
 			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
-			place: r.Place, size: r.Size.size(), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
+			place: r.Place, size: r.Size.size(x.e.cluster), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
 			saved: r.Saved, tellsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, owed: r.Owed, cold: r.Cold, passing: r.Passing, at: len(e.ends),
 		}
 		if of.tier == nil {
@@ -307,7 +307,7 @@ func (x *restoration) plans() error {
 			return fmt.Errorf("what is held for gang %s: %w", p.Owner, err)
 		}
 		of := &plan{
-			owner: p.Owner, resizes: p.Resizes, found: &placement.Result{Members: p.Place, Size: p.Size.size(), GPU: p.GPU, Warm: p.Warm, End: p.End},
+			owner: p.Owner, resizes: p.Resizes, found: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
 			at: at, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
 		}
 		for _, v := range p.Victims {

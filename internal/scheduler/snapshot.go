@@ -105,6 +105,7 @@ type SizeState struct {
 	Narrowest int       `json:"narrowest"`
 	Warm      string    `json:"warm,omitempty"`
 	Avoid     []string  `json:"avoid,omitempty"`
+	Within    []string  `json:"within,omitempty"`
 	Segment   int       `json:"segment,omitempty"`
 	NoSpot    bool      `json:"no_spot,omitempty"`
 	Missing   string    `json:"missing,omitempty"`
@@ -370,6 +371,6 @@ func (x *capture) claim(c *reservation.Reservation) ClaimState {
 func sizeState(z placement.Size) SizeState {
 	return SizeState{
 		Members: z.Members, PerNode: z.PerNode, Model: z.GPU, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Avoid: z.Avoid, Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
+		Warm: z.Warm, Avoid: z.Avoid, Within: z.Within.Names(), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
 	}
 }

@@ -140,6 +140,9 @@ func (e *Engine) measure(sh *shape) {
 func (e *Engine) shapeOf(g Gang) (*shape, error) {
 	s := g.Spec
 	key := fmt.Sprint(s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, s.Elastic, s.Model, g.Avoid, s.Checkpoint != nil, g.Only)
+	if len(g.Within) > 0 {
+		key += fmt.Sprintf(" within %q", g.Within)
+	}
 	pooled := e.loadMatters(g)
 	if pooled {
 		key += " pooled " + s.Tier

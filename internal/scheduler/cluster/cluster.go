@@ -10,15 +10,16 @@ import (
 
 // Cluster is all nodes and the domains above them.
 type Cluster struct {
-	levels []string // widest first
-	nodes  []*Node
-	seen   int // how many nodes ever came, which orders them
-	byID   map[string]*Node
-	root   *Domain
-	lanes  laneIndex
-	models []string
-	memory []int // least memory of a GPU, by model as models has them
-	spots  int
+	levels  []string // widest first
+	nodes   []*Node
+	seen    int // how many nodes ever came, which orders them
+	byID    map[string]*Node
+	root    *Domain
+	lanes   laneIndex
+	models  []string
+	memory  []int // least memory of a GPU, by model as models has them
+	spots   int
+	subsets map[string]*Subset
 	// expected counts the needs for each GPU that are, most is the greatest of them,
 	// or was until fewer were expected. Tight counts the nodes of each model that it
 	// may exhaust.
@@ -39,6 +40,7 @@ func New(levels []string) *Cluster {
 		levels:   slices.Clone(levels),
 		lanes:    laneIndex{pools: make(map[Pool]poolEntry)},
 		byID:     make(map[string]*Node),
+		subsets:  make(map[string]*Subset),
 		tight:    make(map[string]int),
 		expected: make(map[gang.Need]int),
 		root:     newDomain(nil, "", new(kinds)),
@@ -122,6 +124,9 @@ func (c *Cluster) Set(spec Spec) error {
 	n.kind = c.root.kinds.number(n.Model)
 	if fresh {
 		n.declareWarm(spec.Warm)
+		for _, s := range c.subsets {
+			s.index(n)
+		}
 	}
 	if n.Model != model || n.MemoryMiB != memory {
 		c.findModels()
@@ -167,6 +172,9 @@ func (c *Cluster) Remove(id string) error {
 	c.leave(n)
 	c.spots -= spot(n.Spec)
 	c.loosen(n)
+	for _, s := range c.subsets {
+		s.exclude(n, false)
+	}
 	delete(c.byID, id)
 	c.nodes = slices.DeleteFunc(c.nodes, func(m *Node) bool { return m == n })
 	c.findModels()

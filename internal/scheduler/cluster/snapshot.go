@@ -10,7 +10,8 @@ import (
 // Snapshot is all of a cluster that its indexes follow from, but for what members
 // hold, and may need: those who place them know that.
 type Snapshot struct {
-	Nodes []NodeSnapshot `json:"nodes,omitempty"`
+	Nodes   []NodeSnapshot `json:"nodes,omitempty"`
+	Subsets []SubsetSpec   `json:"sets,omitempty"`
 	// Seen counts the nodes that ever came.
 	Seen int `json:"seen"`
 	// Most is the greatest need for each GPU that is expected. It follows from what is
@@ -36,7 +37,7 @@ type WarmSet struct {
 
 // Snapshot copies what the cluster is made of.
 func (c *Cluster) Snapshot() Snapshot {
-	s := Snapshot{Seen: c.seen, Most: c.most}
+	s := Snapshot{Seen: c.seen, Most: c.most, Subsets: c.subsetSpecs()}
 	for _, n := range c.nodes {
 		s.Nodes = append(s.Nodes, NodeSnapshot{n.Spec, n.index, slices.Clone(n.warm.ran), slices.Clone(n.warm.declared)})
 	}
@@ -65,5 +66,8 @@ func Restore(levels []string, s Snapshot) (*Cluster, error) {
 		c.byID[n.Spec.ID].setWarmth(warmth{slices.Clone(n.Ran), slices.Clone(n.Declared)})
 	}
 	c.seen = s.Seen
+	for _, spec := range s.Subsets {
+		c.DefineSubset(spec)
+	}
 	return c, nil
 }

@@ -32,7 +32,9 @@ func (pl *Placer) ModelsFor(r Request) []string {
 
 // EverFits reports whether the cluster could run the request with everything
 // in order and idle; couldRun whether it could with what is in order now.
-func (pl *Placer) EverFits(r Request) bool { return pl.Fits(r.anywhere(), cluster.Total) }
+func (pl *Placer) EverFits(r Request) bool {
+	return pl.Fits(r.anywhere().unrestricted(), cluster.Total)
+}
 
 func (pl *Placer) CouldRun(r Request) bool {
 	return r.PerNode > 0 && pl.Fits(r.anywhere(), cluster.Usable)
@@ -89,7 +91,7 @@ func (pl *Placer) sufficient(r Request, model string, level int, v cluster.View)
 
 // Exact requests are answered by the counts of the domains alone.
 func (pl *Placer) Exact(r *Request, model string) bool {
-	return (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model) && len(r.Avoid) == 0 && r.Segment == 0 && r.Warm == "" && (!r.NoSpot || pl.cluster.Spots() == 0)
+	return (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model) && len(r.Avoid) == 0 && !r.Within.Restricts() && r.Segment == 0 && r.Warm == "" && (!r.NoSpot || pl.cluster.Spots() == 0)
 }
 
 // Scarce reports whether nodes may run out of CPU or memory for the request

@@ -20,6 +20,7 @@ type Request struct {
 	Narrowest int       // the level at which the search begins
 	Warm      string    // a model that all members must find in memory
 	Avoid     []string
+	Within    cluster.Subsets // unlike Avoid, never relaxed
 	// Segment is a number of members that share a domain of the narrowest level;
 	// 0 for none. noSpot keeps off nodes that may be taken away.
 	Segment int
@@ -61,6 +62,12 @@ func (r Request) anywhere() Request {
 	return r
 }
 
+// unrestricted is the request without its node sets.
+func (r Request) unrestricted() Request {
+	r.Within = nil
+	return r
+}
+
 // holds reports whether nodes, each of which could take a member, are enough.
 func (r Request) holds(fit []*cluster.Node) bool {
 	if r.Segment == 0 {
@@ -72,7 +79,7 @@ func (r Request) holds(fit []*cluster.Node) bool {
 // Accepts reports whether the request may have members on a node, however many
 // GPUs the view shows there.
 func (r Request) Accepts(n *cluster.Node, v cluster.View) bool {
-	return n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasWarm(r.Warm, r.PerNode))
+	return r.Within.Has(n) && n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasWarm(r.Warm, r.PerNode))
 }
 
 // Startup is the time from a start to the first step.

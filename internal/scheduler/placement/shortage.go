@@ -66,6 +66,8 @@ func (pl *Placer) lacks(r Request) gang.Code {
 		return gang.CodeTopology
 	case r.GPU != "" && pl.cluster.Root().GPUs(cluster.Usable, r.GPU) == 0:
 		return gang.CodeGPUModel
+	case r.Within.Restricts() && !pl.CouldRun(r) && pl.CouldRun(r.unrestricted()):
+		return gang.CodeConstraint
 	}
 	var free room
 	models := pl.ModelsFor(r)

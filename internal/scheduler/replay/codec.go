@@ -55,6 +55,7 @@ type step struct {
 // Kinds are the names of events and decisions: those of their types.
 var (
 	events = kindsOf(
+		scheduler.DefineSet{}, scheduler.UpdateSet{}, scheduler.DeleteSet{}, scheduler.Restrict{},
 		scheduler.NodeSet{}, scheduler.NodeGone{}, scheduler.Submit{}, scheduler.Withdraw{}, scheduler.Adopt{}, scheduler.Occupy{},
 		scheduler.Began{}, scheduler.Ending{}, scheduler.Hold{}, scheduler.Reorder{}, scheduler.Past{}, scheduler.Release{},
 		scheduler.Saved{}, scheduler.Warm{}, scheduler.WindowSet{}, scheduler.WindowGone{}, scheduler.Tick{}, scheduler.Together{},

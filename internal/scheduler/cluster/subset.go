@@ -1,0 +1,157 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+)
+
+// SubsetSpec defines a named set of nodes.
+type SubsetSpec struct {
+	Name string `json:"name"`
+	// Nodes are node IDs. They may join the cluster later.
+	Nodes []string `json:"nodes,omitempty"`
+	// Invert selects every node except Nodes.
+	Invert bool `json:"invert,omitempty"`
+	// Reason is a noun phrase for users, such as "nodes that have model wan on disk".
+	Reason string `json:"reason,omitempty"`
+}
+
+// Subset is a live view of a named set of nodes. It is empty until it is defined.
+type Subset struct {
+	name, reason    string
+	defined, invert bool
+	listed          map[string]bool
+	// excluded indexes the cluster's nodes that are not members, and outside counts them.
+	excluded nodeSet
+	outside  int
+}
+
+// Has reports whether a node of the cluster is a member.
+func (s *Subset) Has(n *Node) bool { return s.excluded.word(n.index/64)>>(n.index%64)&1 == 0 }
+
+// Excludes counts the cluster's nodes that are not members.
+func (s *Subset) Excludes() int { return s.outside }
+
+// String describes the members.
+func (s *Subset) String() string {
+	if s.reason == "" {
+		return "nodes in set " + s.name
+	}
+	return s.reason
+}
+
+func (s *Subset) index(n *Node) { s.exclude(n, s.listed[n.ID] == s.invert) }
+
+func (s *Subset) exclude(n *Node, excluded bool) {
+	if s.Has(n) != excluded {
+		return
+	}
+	if s.excluded.set(n.index, excluded); excluded {
+		s.outside++
+	} else {
+		s.outside--
+	}
+}
+
+// Subsets is an intersection. Without elements it is the whole cluster.
+type Subsets []*Subset
+
+// Has reports whether the node is in every set.
+func (all Subsets) Has(n *Node) bool {
+	for _, s := range all {
+		if !s.Has(n) {
+			return false
+		}
+	}
+	return true
+}
+
+// Restricts reports whether any node of the cluster is excluded.
+func (all Subsets) Restricts() bool {
+	for _, s := range all {
+		if s.outside > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Names is the inverse of Cluster.Subsets.
+func (all Subsets) Names() (names []string) {
+	for _, s := range all {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+// Subsets returns the named sets, whether or not they are defined yet.
+func (c *Cluster) Subsets(names []string) (all Subsets) {
+	for _, name := range names {
+		all = append(all, c.subset(name))
+	}
+	return all
+}
+
+func (c *Cluster) subset(name string) *Subset {
+	s := c.subsets[name]
+	if s == nil {
+		s = &Subset{name: name}
+		c.subsets[name] = s
+		c.reindex(s)
+	}
+	return s
+}
+
+func (c *Cluster) reindex(s *Subset) {
+	for _, n := range c.nodes {
+		s.index(n)
+	}
+}
+
+// DefineSubset creates or replaces a set.
+func (c *Cluster) DefineSubset(spec SubsetSpec) {
+	s := c.subset(spec.Name)
+	s.defined, s.invert, s.reason, s.listed = true, spec.Invert, spec.Reason, make(map[string]bool, len(spec.Nodes))
+	for _, id := range spec.Nodes {
+		s.listed[id] = true
+	}
+	c.reindex(s)
+	c.changed()
+}
+
+// UpdateSubset edits a set's list of nodes. It reports false if the set is not defined.
+func (c *Cluster) UpdateSubset(name string, add, remove []string) bool {
+	s := c.subsets[name]
+	if s == nil || !s.defined {
+		return false
+	}
+	for _, id := range add {
+		s.listed[id] = true
+	}
+	for _, id := range remove {
+		delete(s.listed, id)
+	}
+	for _, id := range slices.Concat(add, remove) {
+		if n := c.byID[id]; n != nil {
+			s.index(n)
+		}
+	}
+	c.changed()
+	return true
+}
+
+// DeleteSubset makes a set undefined, and frees all undefined sets that are not in use.
+func (c *Cluster) DeleteSubset(name string, inUse map[*Subset]bool) {
+	c.DefineSubset(SubsetSpec{Name: name})
+	c.subsets[name].defined = false
+	maps.DeleteFunc(c.subsets, func(_ string, s *Subset) bool { return !s.defined && !inUse[s] })
+}
+
+func (c *Cluster) subsetSpecs() (specs []SubsetSpec) {
+	for _, name := range slices.Sorted(maps.Keys(c.subsets)) {
+		if s := c.subsets[name]; s.defined {
+			specs = append(specs, SubsetSpec{Name: name, Nodes: slices.Sorted(maps.Keys(s.listed)), Invert: s.invert, Reason: s.reason})
+		}
+	}
+	return specs
+}
