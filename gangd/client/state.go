@@ -49,6 +49,9 @@ const (
 	WaitFragmented  WaitCode = "fragmented"          // too few on individual nodes
 	WaitConstraint  WaitCode = "constraint"          // too few nodes meet its restrictions
 	WaitWarmLane    WaitCode = "warm_lane"           // waiting for lanes that have its model loaded
+
+	WaitTemplateUnavailable WaitCode = "template_unavailable" // its template is stopped, missing or invalid
+	WaitBlobStore           WaitCode = "blob_store"           // it is placed, and the blob store is unavailable
 )
 
 // WaitReason explains why a gang is pending. For a tenant token, it omits the

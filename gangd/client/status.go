@@ -141,6 +141,8 @@ type Attempt struct {
 	Started       int64           `json:"started,omitempty"`
 	Ended         int64           `json:"ended"`
 	Why           string          `json:"why,omitempty" jsonschema:"Why the attempt was stopped; absent if it completed"`
+	Failure       string          `json:"failure,omitempty" jsonschema:"Kind of failure that ended the attempt, such as runner_failed or node_lost"`
+	Party         string          `json:"party,omitempty" jsonschema:"What the failure is attributed to: gang, template, node or service"`
 	WrongFrom     int             `json:"wrong_from,omitempty" jsonschema:"First step known to have incorrect results"`
 	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, resized or drained"`
 	For           string          `json:"for,omitempty" jsonschema:"ID of the preempting gang; hidden from other tenants"`

@@ -104,6 +104,7 @@ func (c *checkup) look(ctx context.Context) {
 		return
 	}
 	c.facts.Leads, c.facts.Gangs, c.facts.Known = true, after.Gangs, make(map[gang.LaneID]bool)
+	c.facts.Conditions = after.Conditions
 	states := make(map[gang.LaneID]gang.LaneState)
 	for _, l := range before.Lanes {
 		states[l.ID] = l.State

@@ -149,6 +149,7 @@ func attemptView(a gang.Attempt) client.Attempt {
 	return client.Attempt{
 		N: a.N, Decided: a.Decided, Started: a.Started, Ended: a.Ended,
 		Why: a.Why, WrongFrom: a.WrongFrom, Cause: a.Cause, For: string(a.For), Mode: a.Mode,
+		Failure: a.Failure, Party: string(a.Party),
 		SavedStep: a.SavedStep, SavedOf: a.SavedOf, LostGPUMillis: a.LostGPUMillis,
 		Members: viewAll(a.Members, attemptMemberView),
 	}

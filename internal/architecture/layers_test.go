@@ -23,7 +23,7 @@ var layers = []layer{
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
-		"coordinator", "coordinator/goodput", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",
+		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",
 		"coordinator/rankhealth", "coordinator/timings", "coordinator/tokenstore", "coordinator/writeset",
 	}},
 	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},

@@ -26,7 +26,7 @@ var Disagreements = []Disagreement{
 	{LaneOfAnother, "the lane ends, and the gang that should have it is queued again"},
 	{LaneRanAnother, "the lane ends, and the gang that it has by its record is queued again"},
 	{EndedInPart, "it is queued again, whole"},
-	{TemplateRemoved, "gangs that run go on; one that is to start fails, and says what is missing"},
+	{TemplateRemoved, "gangs that run go on; queued ones wait for it, and say what is missing"},
 	{NodeRebooted, "its lanes are lost, their gangs run elsewhere, and its GPUs are free once the lease is over"},
 	{NodeRenamed, "what runs there goes on, and its GPUs are nobody else's until it ends"},
 	{ConsulForgotGang, "its lanes are ended: whoever submitted it submits it again"},

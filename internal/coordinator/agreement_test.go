@@ -142,7 +142,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.succeedsIn(runs, 1)
 		w.until(2, "the next one's launch", func() bool { return w.state(next) == gang.Launching })
 		w.tell(LaneOpened{Lane: w.core.gangs.get(next).rec.Members[0].Lane, Err: ErrTemplate})
-		w.until(2, "the next one's end", func() bool { return w.state(next) == gang.Failed })
+		w.until(2, "the next one's wait", func() bool { return w.core.View().Gang(next).Code == gang.CodeTemplateUnavailable })
 		if why := w.core.gangs.get(next).rec.Why; !strings.Contains(why, "template ddim") {
 			t.Errorf("why = %q", why)
 		}

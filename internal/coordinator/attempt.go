@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -36,6 +37,8 @@ type attempt struct {
 
 	watch *rankhealth.Watch
 	cause causeState
+	// failure is empty unless the attempt has failed.
+	failure failure.Kind
 	// wrongFrom is the first step whose results were wrong.
 	wrongFrom int
 	// kill: its processes are to end at once, and not to stay for others.
@@ -71,6 +74,7 @@ func (g *entry) endedAt(now time.Time) int64 {
 func (c *Core) keepAttempt(g *entry, why string, of *lane) {
 	a := gang.Attempt{N: g.rec.Attempt, Decided: g.rec.Times.Decided, Started: g.rec.Times.Started, Ended: g.endedAt(c.now), Why: why}
 	a.WrongFrom = g.wrongFrom
+	a.Failure, a.Party = string(g.failure), g.failure.Verdict().Party
 	if kept := g.rec.EndedAttempt(); kept != nil {
 		a.WrongFrom = max(a.WrongFrom, kept.WrongFrom)
 		a.Ended, a.Cause, a.For, a.Mode = kept.Ended, kept.Cause, kept.For, kept.Mode
@@ -105,21 +109,21 @@ func (c *Core) attemptMember(member int, l *lane) gang.AttemptMember {
 func (l *lane) allocation() string { return cmp.Or(l.rec.Allocation, l.placed) }
 
 // correct tells better than what was guessed why an attempt ended.
-func (c *Core) correct(g *entry, l *lane, why string) {
-	g.cause = causeKnown
+func (c *Core) correct(g *entry, l *lane, kind failure.Kind, why string) {
+	g.cause, g.failure = causeKnown, kind
 	g.rec.Why = clip(why)
 	c.keepAttempt(g, g.rec.Why, l)
 }
 
 // blame corrects what was guessed: the node of the lane is avoided from then on.
 func (c *Core) blame(g *entry, l *lane, why string) {
-	c.correct(g, l, why)
+	c.correct(g, l, failure.RunnerFailed, why)
 	g.avoid(l.rec.Node)
 }
 
 // acquit corrects what was guessed: it was no failure, and counts as none.
-func (c *Core) acquit(g *entry, l *lane, why string) {
-	c.correct(g, l, why)
+func (c *Core) acquit(g *entry, l *lane, kind failure.Kind, why string) {
+	c.correct(g, l, kind, why)
 	g.rec.Failures--
 	g.rest(zeroTime)
 }

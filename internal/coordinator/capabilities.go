@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -19,7 +20,5 @@ func (l *lane) lacks(g *entry) gang.Capabilities {
 // failure of the gang, which waits with growing pauses for an upgraded node.
 func (c *Core) outdatedKeeper(g *entry, l *lane) {
 	l.doom()
-	g.avoid(l.rec.Node)
-	g.rest(c.now.Add(gang.Pause(g.rec.Attempt)))
-	c.stop(g, gang.Preempting, "", fmt.Sprintf("node %s does not support %v: upgrade its gangd-driver", c.nodes.Name(l.rec.Node), l.lacks(g)), l)
+	c.fail(g, failure.NodeUnfit, fmt.Sprintf("node %s does not support %v: upgrade its gangd-driver", c.nodes.Name(l.rec.Node), l.lacks(g)), l)
 }

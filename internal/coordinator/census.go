@@ -10,6 +10,8 @@ type Census struct {
 	Templates map[string]bool
 	// Results are those of the gangs that ended last, at most censusResults.
 	Results map[gang.ID]gang.Artifact
+
+	Conditions []gang.Condition
 }
 
 const censusResults = 5
@@ -25,5 +27,6 @@ func (v View) Census() Census {
 			out.Templates[g.rec.Template] = true
 		}
 	}
+	out.Conditions = v.Conditions()
 	return out
 }

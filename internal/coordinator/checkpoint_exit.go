@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -82,5 +83,5 @@ func (k *checkpointer) saveAtMaxRun(g *entry) bool {
 }
 
 func (c *Core) failAtMaxRun(g *entry) {
-	c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("exceeded max_run of %s", g.spec.MaxRun), nil)
+	c.fail(g, failure.Fatal, fmt.Sprintf("exceeded max_run of %s", g.spec.MaxRun), nil)
 }

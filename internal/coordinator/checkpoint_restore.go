@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -68,7 +69,7 @@ func (c *Core) prefetched(l *lane, in KeeperPrefetched) {
 	case in.Unusable:
 		c.unusable(g, l, why)
 	default:
-		c.recover(g, c.checkpoints.noteError(g, "checkpoint download failed: %s", why), l)
+		c.fail(g, failure.NotReady, c.checkpoints.noteError(g, "checkpoint download failed: %s", why), l)
 	}
 }
 
@@ -79,7 +80,7 @@ func (c *Core) prefetchStalled(g *entry) {
 	if slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.prefetch == prefetchDone }) {
 		g.avoid(l.rec.Node)
 	}
-	c.retry(g, c.checkpoints.noteError(g, "checkpoint download on %s made no progress for %s (stall_timeout)", c.nodes.Name(l.rec.Node), g.spec.StallTimeout()), l)
+	c.fail(g, failure.RanksStalled, c.checkpoints.noteError(g, "checkpoint download on %s made no progress for %s (stall_timeout)", c.nodes.Name(l.rec.Node), g.spec.StallTimeout()), l)
 }
 
 // unusable ends an attempt that cannot resume from its checkpoint. If a change of size may be
@@ -106,7 +107,7 @@ func (c *Core) discardCheckpoint(g *entry, l *lane, why string) {
 		next = fmt.Sprintf("resuming from step %d", previous.Step)
 	} else if g.resumeFrom() != "" {
 		why = c.checkpoints.noteError(g, "checkpoint at step %d is unusable, and a gang with resume_from does not start over: %s", s.Step, why)
-		c.stop(g, gang.Stopping, gang.Failed, why, l)
+		c.fail(g, failure.Fatal, why, l)
 		return
 	}
 	c.stop(g, gang.Preempting, "", c.checkpoints.noteError(g, "checkpoint at step %d is unusable, %s: %s", s.Step, next, why), l)

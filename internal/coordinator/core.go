@@ -1,8 +1,8 @@
 package coordinator
 
 import (
+	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
@@ -158,7 +158,9 @@ func (c *Core) dispatch(in Input) {
 	case LaneJobsListed, LaneJobChanged, LaneJobRemoved, LaneBlocked, LaneOpened, LanePurged:
 		c.observeNomad(in)
 	case TemplateSeen:
-		c.gangs.seeTemplate(in.Name, in.Version)
+		c.queue.templateSeen(in)
+	case TemplateProbed:
+		c.queue.templateProbed(in)
 	case Published:
 		c.published(in)
 	case SavedFound:
@@ -212,14 +214,15 @@ func (c *Core) carryOut(d scheduler.Decision) {
 	}
 }
 
-// clip bounds a sentence that goes into a record, in bytes.
-func clip(s string) string {
-	if len(s) <= maxWhy {
+// clip bounds a message that goes into a record. It drops the middle, because a chain of
+// wrapped errors ends with its cause.
+func clip(s string) string { return elide(s, maxWhy) }
+
+// elide keeps at most limit bytes from the two ends of s.
+func elide(s string, limit int) string {
+	const mark = "…"
+	if len(s) <= limit+len(mark) {
 		return s
 	}
-	end := maxWhy
-	for !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return s[:end] + "…"
+	return strings.ToValidUTF8(s[:limit/2]+mark+s[len(s)-limit/2:], "")
 }

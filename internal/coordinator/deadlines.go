@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -15,6 +16,7 @@ func (c *Core) tick() {
 	c.lanes.expireDeleted()
 	c.nodes.SweepHosts()
 	c.queue.endRests()
+	c.queue.probeDueTemplates()
 	c.results.publishAgain()
 	c.checkpoints.dropLeft()
 	c.checkpoints.expireRetained(c.nodes.ClockError)
@@ -60,7 +62,9 @@ func (c *Core) laneDeadlines(l *lane) {
 		c.release(l)
 	case l.rec.State == gang.LaneOpening && l.waitsForNomad() && c.now.Sub(l.blockedSince) > blockedAfter:
 		c.noRoomOn(l.rec.Node, l.blockedWhy)
-		c.unfit(l, fmt.Sprintf("Nomad could not place the allocation on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy))
+		if g := c.gangs.active(l.laneRun()); g != nil {
+			c.fail(g, failure.NodeFull, fmt.Sprintf("Nomad could not place the allocation on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy), l)
+		}
 	case (l.rec.State == gang.LaneClosing || l.yielding()) && l.connected() && l.closeOverdue(c.now):
 		c.abandon(l)
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
@@ -118,6 +122,6 @@ func (c *Core) notReady(g *entry) {
 	if len(late) == 0 { // all were, and one was told to run and did not answer
 		late = append(late, fmt.Sprintf("member %d on %s did not acknowledge the start order", blame.rec.Member, c.nodes.Name(blame.rec.Node)))
 	}
-	c.recover(g, fmt.Sprintf("not all members were ready within %s: %s; if loading takes longer, increase %s",
+	c.fail(g, failure.NotReady, fmt.Sprintf("not all members were ready within %s: %s; if loading takes longer, increase %s",
 		c.readyTimeout(g), strings.Join(late, ", "), g.whoseTimeout()), blame)
 }

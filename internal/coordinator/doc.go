@@ -5,7 +5,11 @@
 // package leader supplies them. View reads the state between two steps.
 package coordinator
 
-import "time"
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+)
 
 // Times and limits of the life of a gang.
 const (
@@ -35,7 +39,7 @@ const (
 	noRoomFor = time.Minute
 	// nomadRests is how long a node, and a gang, are left alone after Nomad's servers
 	// did not open a lane.
-	nomadRests = 10 * time.Second
+	nomadRests = failure.NomadPause
 	// publishPause doubles from publishFirst to publishMost while a manifest
 	// cannot be written; publishWithin ends that.
 	publishFirst  = time.Second

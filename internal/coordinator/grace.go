@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -62,7 +63,7 @@ func (c *Core) saveAndStop(g *entry, d scheduler.Stop) {
 // endGrace stops an attempt whose state is saved, or whose time for that is over.
 func (c *Core) endGrace(g *entry, mode scheduler.Mode) {
 	if left := g.grace; left.is(graceGPUFailed) {
-		c.recover(g, left.why, left.lost)
+		c.fail(g, failure.GPUFailed, left.why, left.lost)
 		return
 	}
 	if g.grace.is(graceMaxRun) {
@@ -134,5 +135,5 @@ func (c *Core) gpuFailed(gpu GPUView) {
 		g.grace = &grace{kind: graceGPUFailed, by: c.now.Add(lastSave), lost: l, why: why}
 		return
 	}
-	c.recover(g, why, l)
+	c.fail(g, failure.GPUFailed, why, l)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -62,12 +63,12 @@ func (g *entry) busy() rankhealth.Busy {
 func (c *Core) hangs(g *entry, f rankhealth.Finding) {
 	if len(f.Ranks) > 0 {
 		if l, _ := c.whereIs(g, f.Ranks[0]); l != nil {
-			c.recover(g, f.Why, l)
+			c.fail(g, failure.RunnerFailed, f.Why, l)
 			return
 		}
 	}
 	g.cause = causeHang
-	c.retry(g, f.Why, nil)
+	c.fail(g, failure.RanksStalled, f.Why, nil)
 }
 
 // unmoved blames the one lane of a gang that hung whose ranks did not stop when they
@@ -190,7 +191,7 @@ func (c *Core) wrong(g *entry, from int, ranks []int, why string, of *lane) {
 	g.rec.UnsaveFrom(g.rec.Attempt, g.wrongFrom)
 	if before >= maxWrong {
 		c.endQuarantines(func(q gang.Quarantine) bool { return q.Gang == g.rec.ID && q.Lane == "" })
-		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("%s; %d earlier attempts failed the same way on other GPUs; check the program and its params", why, before), of)
+		c.fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts failed the same way on other GPUs; check the program and its params", why, before), of)
 		return
 	}
 	run := g.run()
@@ -207,9 +208,9 @@ func (c *Core) wrong(g *entry, from int, ranks []int, why string, of *lane) {
 	switch {
 	case g.run() != run: // the engine, which was told, has stopped and started it
 	case c.gangs.active(run) != nil:
-		c.stop(g, gang.Preempting, "", why, of)
+		c.fail(g, failure.WrongResult, why, of)
 	case g.cause == causeGuessed && of != nil:
-		c.acquit(g, of, why)
+		c.acquit(g, of, failure.WrongResult, why)
 	}
 }
 

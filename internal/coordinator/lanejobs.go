@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -149,7 +150,7 @@ func (c *Core) laneOpened(in LaneOpened) {
 	case errors.Is(in.Err, ErrTemplateVersion) && l.rec.TemplateVersion != 0:
 		c.templateChanged(g, l, in.Err)
 	case errors.Is(in.Err, ErrTemplate):
-		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("template %s: %v", g.rec.Template, in.Err), nil)
+		c.fail(g, failure.TemplateUnavailable, templateUnavailable(g.rec.Template, in.Err), nil)
 	case errors.Is(in.Err, ErrTemplateVersion): // of the newest, which cannot be gone
 		c.unfit(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.rec.Node), in.Err))
 	default:

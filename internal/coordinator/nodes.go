@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -83,9 +84,8 @@ func (c *Core) noRoomOn(id, why string) {
 // that lasts.
 func (c *Core) notOpened(g *entry, l *lane, err error) {
 	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", c.nodes.Name(l.rec.Node), err)
-	g.rest(c.now.Add(nomadRests))
 	c.nodes.BackOff(l.rec.Node, nomadRests, clip(why))
-	c.stop(g, gang.Preempting, "", why, l)
+	c.fail(g, failure.NomadUnavailable, why, l)
 }
 
 // nodeDown: Nomad has given the node up, so nothing of gangd runs there but
@@ -158,7 +158,7 @@ func (c *Core) silence(uuids []string) {
 		const why = "node missed its heartbeats"
 		if g := c.gangs.active(l.laneRun()); g != nil && l.rec.State == gang.LaneOpening && l.rec.Allocation == "" {
 			// Nobody was let in, so that nothing is lost: Nomad's agent may only start anew.
-			c.stop(g, gang.Preempting, "", fmt.Sprintf("member %d could not start on %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why), l)
+			c.fail(g, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why), l)
 			continue
 		}
 		c.loseLane(l, why)

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -44,7 +45,7 @@ func (c *Core) evict(uuids []string, why gang.Quarantine) {
 			g.wrongFrom = 1
 			g.rec.UnsaveFrom(g.rec.Attempt, g.wrongFrom)
 		}
-		c.stop(g, gang.Preempting, "", fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.indexes([]string{u}), l.rec.Member, c.nodes.Name(l.rec.Node), why.Why), l)
+		c.fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.indexes([]string{u}), l.rec.Member, c.nodes.Name(l.rec.Node), why.Why), l)
 	}
 }
 

@@ -36,7 +36,7 @@ func (q *gangQueue) recentWaits(tier string) []int64 {
 func (q *gangQueue) enqueueAll() {
 	var together scheduler.Together
 	for _, g := range q.gangs.all() {
-		if !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.now.Before(g.notBefore) {
+		if !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.now.Before(g.notBefore) && q.gangs.templateProblem(g.rec.Template) == "" {
 			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
 			g.inEngine = true
 		}
@@ -59,6 +59,9 @@ type waits struct {
 func (q *gangQueue) enqueue(g *entry) {
 	if !q.deciding() {
 		return // it goes with the whole queue
+	}
+	if q.gangs.templateProblem(g.rec.Template) != "" {
+		return
 	}
 	g.inEngine = true
 	if err := q.engine.tell(scheduler.Submit{Gang: q.estimator.forEngine(g)}); err != nil {

@@ -19,6 +19,7 @@ func (c *Core) restore(in Restored) {
 		c.restoreGang(rec, in.Specs[rec.ID])
 	}
 	c.retention.sort()
+	c.queue.probeAllTemplates()
 	c.maintenance.restore(in.Windows)
 	c.tokens.Restore(in.Tokens)
 	c.ledger.Restore(in.Accounts)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -177,7 +178,7 @@ func (c *Core) result(l *lane, in KeeperResult) {
 			g.rec.Thumbnail = in.Thumbnail
 		}
 		if err := g.rec.AddOutput(gang.Output{Member: l.rec.Member, SHA256: in.Artifact.SHA256, Bytes: in.Artifact.Bytes}); err != nil {
-			c.stop(g, gang.Stopping, gang.Failed, err.Error(), nil)
+			c.fail(g, failure.Fatal, err.Error(), nil)
 		}
 		c.touch(g)
 		return
@@ -209,19 +210,19 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 		c.wrongResult(g, l, in, why)
 	case in.Class == ClassPeerLost && g.cause == causeGuessed:
 	case in.Class == ClassPeerLost:
-		c.retry(g, why, l)
+		c.fail(g, failure.RanksStalled, why, l)
 		if g.rec.State == gang.Recovering {
 			g.cause = causeGuessed
 		}
 	case !in.Retryable:
 		if g.cause == causeGuessed {
-			c.acquit(g, l, why)
+			c.acquit(g, l, failure.Fatal, why)
 		}
-		c.stop(g, gang.Stopping, gang.Failed, why, l)
+		c.fail(g, failure.Fatal, why, l)
 	case g.cause == causeGuessed:
 		c.blame(g, l, why)
 	default:
-		c.recover(g, why, l)
+		c.fail(g, failure.RunnerFailed, why, l)
 	}
 }
 
@@ -231,7 +232,7 @@ func (c *Core) rankExit(l *lane, in KeeperRankExit) {
 	l.doom()
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.rec.Node), in.Message)
 	if g := c.gangs.active(in.Run); g != nil {
-		c.recover(g, why, l)
+		c.fail(g, failure.RunnerFailed, why, l)
 		return
 	}
 	if g := c.gangs.ofRun(in.Run); g != nil && g.cause == causeGuessed {
@@ -269,15 +270,17 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 	}
 	switch {
 	case in.Outcome == OutcomeSucceeded && l.reached < partAccepted:
-		c.recover(g, where+" reported success for a run that it never started", l)
+		c.fail(g, failure.RunnerFailed, where+" reported success for a run that it never started", l)
 	case in.Outcome == OutcomeSucceeded:
 		c.lanes.reach(l, partDone)
 		c.finish(g)
 		c.doneEarly(g, l)
+	case in.Outcome == OutcomeLeaseExpired:
+		c.fail(g, failure.NodeLost, fmt.Sprintf("%s ended: %s", where, in.Message), l)
 	case in.Outcome == OutcomeStoreFailed:
-		c.retry(g, fmt.Sprintf("%s could not store its result: %s", where, in.Message), l)
+		c.fail(g, failure.ResultLost, fmt.Sprintf("%s could not store its result: %s", where, in.Message), l)
 	default:
-		c.recover(g, fmt.Sprintf("%s ended: %s", where, in.Message), l)
+		c.fail(g, failure.RunnerFailed, fmt.Sprintf("%s ended: %s", where, in.Message), l)
 	}
 }
 

@@ -91,12 +91,15 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		s.Reason = "waiting for Nomad to place other lanes (limits.lanes_opening)"
 	case g.rec.State == gang.Queued && !v.core.deciding():
 		s.SetWait(&gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
+	case g.rec.State == gang.Queued && !g.inEngine && v.core.gangs.templateProblem(g.rec.Template) != "":
+		s.SetWait(&gang.WaitReason{Code: gang.CodeTemplateUnavailable, Detail: v.core.gangs.templateProblem(g.rec.Template)})
 	case g.rec.State == gang.Queued && !g.inEngine:
 		detail := fmt.Sprintf("backing off until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
 		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: detail})
 	case g.rec.State == gang.Queued:
 		if reason, position, waits := reasons.Reason(g.rec.ID); waits {
 			*wait = reason
+			v.core.explainRules(g, wait)
 			s.SetWait(wait)
 			s.Position = position
 		}

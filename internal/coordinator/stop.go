@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -76,22 +77,6 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 	return why
 }
 
-// recover stops a gang that has lost a member, as retry does; the node of that
-// member's lane is avoided from then on.
-func (c *Core) recover(g *entry, why string, of *lane) {
-	g.avoid(of.rec.Node)
-	c.retry(g, why, of)
-}
-
-// retry stops a gang, and counts that against its infra_retries. Whether it runs
-// again is decided once its processes are gone: until then it may turn out that
-// the failure was none.
-func (c *Core) retry(g *entry, why string, of *lane) {
-	g.rec.Failures++
-	g.rest(c.now.Add(gang.Pause(g.rec.Failures)))
-	c.stop(g, gang.Recovering, "", why, of)
-}
-
 // avoid notes a node on which the gang failed.
 func (g *entry) avoid(node string) { g.rec.Avoid = gang.AddAvoided(g.rec.Avoid, node) }
 
@@ -99,7 +84,7 @@ func (g *entry) avoid(node string) { g.rec.Avoid = gang.AddAvoided(g.rec.Avoid, 
 // the node.
 func (c *Core) unfit(l *lane, why string) {
 	if g := c.gangs.active(l.laneRun()); g != nil {
-		c.recover(g, fmt.Sprintf("member %d was not ready: %s", l.rec.Member, why), l)
+		c.fail(g, failure.NotReady, fmt.Sprintf("member %d was not ready: %s", l.rec.Member, why), l)
 	}
 }
 
@@ -111,7 +96,7 @@ func (c *Core) lost(l *lane, why string) {
 	}
 	why = fmt.Sprintf("member %d on %s was lost: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why)
 	if !c.nodes.Leaving(l.rec.UUIDs) {
-		c.recover(g, why, l)
+		c.fail(g, failure.NodeLost, why, l)
 		return
 	}
 	// Its node was to be taken away, and the gang could not save its state in time:
@@ -132,7 +117,7 @@ func (c *Core) endedByNomad(l *lane, why string) {
 	case c.gangs.active(l.laneRun()) != nil && l.rec.State != gang.LaneClosing:
 		c.stop(g, gang.Preempting, "", why, l)
 	case g.cause == causeGuessed && l.purge == purgeNone:
-		c.acquit(g, l, why)
+		c.acquit(g, l, "", why)
 	}
 }
 
@@ -151,7 +136,8 @@ func (c *Core) preempted(l *lane, by string) {
 		c.stop(g, gang.Preempting, "", why, l)
 	case g.rec.State == gang.Preempting: // its keeper was quicker to say that it ends
 		g.rest(c.now.Add(gang.Pause(2)))
-		c.blame(g, l, why)
+		c.correct(g, l, "", why)
+		g.avoid(l.rec.Node)
 	}
 	l.preempted = true
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -42,6 +43,7 @@ type known struct {
 	version uint64
 	// gangs are of it, and have not ended.
 	gangs int
+	hold  templateHold
 }
 
 // needTemplate notes that one more gang is of a template: as long as there is
@@ -92,7 +94,7 @@ func (t *gangTable) forgetTemplateVersion(name string, version uint64) {
 // again before Nomad tells of the next.
 func (c *Core) templateChanged(g *entry, l *lane, err error) {
 	c.gangs.forgetTemplateVersion(l.rec.Template, l.rec.TemplateVersion)
-	c.stop(g, gang.Preempting, "", fmt.Sprintf("template %s changed while lanes were opening: %v", l.rec.Template, err), nil)
+	c.fail(g, failure.TemplateChanged, fmt.Sprintf("template %s changed while lanes were opening: %v", l.rec.Template, err), nil)
 }
 
 // invalid: a node could do nothing with a lane's template. One node alone may be the reason: its
@@ -114,7 +116,7 @@ func (c *Core) invalid(l *lane, what, why string) {
 	if g.firstInvalid.node == l.rec.Node {
 		who = fmt.Sprintf("in two attempts, node %s", c.nodes.Name(l.rec.Node))
 	}
-	c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("template %s: %s %s: %s", g.rec.Template, who, what, why), l)
+	c.fail(g, failure.TemplateBroken, fmt.Sprintf("template %s: %s %s: %s", g.rec.Template, who, what, why), l)
 }
 
 // invalidStart is where and when a node could not start a gang's template.

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -114,15 +113,6 @@ func TestTheNewestVersionIsNotAskedForWithoutEnd(t *testing.T) {
 	w.tell(LaneOpened{Lane: w.core.gangs.get(id).rec.Members[0].Lane, Err: ErrTemplateVersion})
 	if rec := w.core.gangs.get(id).rec; rec.Failures != 1 {
 		t.Errorf("failures %d", rec.Failures)
-	}
-}
-
-func TestATemplateThatWillNotDoFailsItsGangAtOnce(t *testing.T) {
-	w := ready(t, 42, 2, 2)
-	id := w.submit(simSpec(8, 8))
-	w.tell(LaneOpened{Lane: w.core.gangs.get(id).rec.Members[0].Lane, Err: fmt.Errorf("open lane: %w", ErrTemplate)})
-	if rec := w.core.gangs.get(id).rec; rec.State != gang.Failed || rec.Failures != 0 || !strings.Contains(rec.Why, "template ddim: open lane") {
-		t.Errorf("it is %s, failures %d: %s", rec.State, rec.Failures, rec.Why)
 	}
 }
 

@@ -87,6 +87,9 @@ func (c *Core) reorder(in ReorderRequest) {
 // moveTo gives a gang its new place. It and those between that and its old one
 // exchange theirs, so that nobody else is before or behind more of them.
 func (q *gangQueue) moveTo(g *entry, in ReorderRequest) error {
+	if why := q.gangs.templateProblem(g.rec.Template); why != "" {
+		return fmt.Errorf("no queue position while %s: %w", why, gang.ErrNotWaiting)
+	}
 	if !g.inEngine {
 		return fmt.Errorf("no queue position while backing off until %s: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)
 	}

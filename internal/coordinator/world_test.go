@@ -62,6 +62,8 @@ type world struct {
 	rigid bool
 	// storeDown: nothing can be written to the blob store, or removed.
 	storeDown bool
+	// templateErr is the result of template probes.
+	templateErr error
 	// mute: runners tell of no steps.
 	mute bool
 	// onSave, if set, answers SaveRun in place of the keeper model.
@@ -285,6 +287,8 @@ func (w *world) act(a Action) {
 			key = string(a.Lane)
 		}
 		w.calls[key] = append(w.calls[key], a)
+	case ProbeTemplate:
+		w.post("probe", TemplateProbed{Name: a.Name, Version: w.version, Err: w.templateErr})
 	case Answer:
 		w.answers[a.Reply] = a
 	case Fault:

@@ -26,6 +26,9 @@ type Attempt struct {
 	// Why says in a sentence what ended it; it is empty where all members were
 	// done.
 	Why string `json:"why,omitempty"`
+	// Failure is the kind of failure that ended it, and Party what that is attributed to.
+	Failure string `json:"failure,omitempty"`
+	Party   Party  `json:"party,omitempty"`
 	// WrongFrom is the first step whose results were wrong; 0 where none are known to
 	// be.
 	WrongFrom int `json:"wrong_from,omitempty"`

@@ -51,6 +51,8 @@ type Facts struct {
 	Known map[gang.LaneID]bool
 	Gangs map[gang.ID]bool
 	Nodes []cluster.NodeStatus
+	// Conditions are the ongoing problems that the leader reports.
+	Conditions []gang.Condition
 }
 
 // Consul is what was seen of it.

@@ -32,7 +32,14 @@ func clock(ahead time.Duration) string {
 // Examine tells all that is wrong: first what keeps gangd from working at all.
 func Examine(f Facts) []Finding {
 	found := []Finding{} // in JSON none is a list, too
-	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.agreement())...)
+	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.conditions(), f.agreement())...)
+}
+
+func (f Facts) conditions() (out []Finding) {
+	for _, c := range f.Conditions {
+		out = append(out, Finding{Where: c.Where, Problem: c.Problem, Do: c.Remedy})
+	}
+	return out
 }
 
 func (f Facts) consul() (out []Finding) {
@@ -80,7 +87,7 @@ func (f Facts) nomad() (out []Finding) {
 		add("nomad", problem, "run "+do)
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Nomad.Templates)) {
-		add("nomad", fmt.Sprintf("gangs are waiting for template %s: %v", name, f.Nomad.Templates[name]), "register it with `nomad job run`; gangs scheduled before then will fail")
+		add("nomad", fmt.Sprintf("gangs are waiting for template %s: %v", name, f.Nomad.Templates[name]), "register it with `nomad job run`; its gangs wait until then")
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Nomad.Models)) {
 		add("nomad", fmt.Sprintf("model %s is configured but cannot run: %v", name, f.Nomad.Models[name]), "register its template with `nomad job run`, or remove the model from gangd's configuration; until then its videos fail")

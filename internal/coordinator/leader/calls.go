@@ -54,6 +54,11 @@ func (w *writer) callFor(a coordinator.Action) {
 			err := doWithRetries(ctx, func() error { return cfg.Nomad.PurgeLane(ctx, a.Job) })
 			return coordinator.LanePurged{Lane: a.Lane, Err: err}
 		})
+	case coordinator.ProbeTemplate:
+		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) coordinator.Input {
+			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
+			return coordinator.TemplateProbed{Name: a.Name, Version: t.Version, Err: err}
+		})
 	case coordinator.Publish:
 		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			key := fmt.Sprintf("gangs/%s.json", a.Run.Gang)

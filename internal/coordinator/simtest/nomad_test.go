@@ -35,6 +35,7 @@ type orchestrator struct {
 	// version is the template's; kept is the oldest that is to be had.
 	version, kept uint64
 	down          bool // its servers answer no calls
+	stopped       bool // the templates are stopped
 	// over are jobs that were stopped, and are opened no more; nil where Nomad collects its garbage
 	// at once, and knows nothing of them.
 	over map[string]bool
@@ -83,6 +84,9 @@ func (o *orchestrator) open(a coordinator.OpenLane) (uint64, error) {
 	}
 	if o.over[a.Job] {
 		return 0, errLaneOver
+	}
+	if _, err := o.template(); err != nil {
+		return 0, err
 	}
 	if a.TemplateVersion != 0 && a.TemplateVersion < o.kept {
 		return 0, fmt.Errorf("open lane: %w", coordinator.ErrTemplateVersion)

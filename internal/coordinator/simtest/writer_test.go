@@ -190,6 +190,8 @@ func (wr *writer) do(a coordinator.Action) {
 		wr.call("lane/"+string(a.Lane), &job{purges: a.Job, to: atNomad, do: func() (any, error) { return nil, w.nomad.purge(a.Job) }, done: func(_ any, err error) coordinator.Input {
 			return coordinator.LanePurged{Lane: a.Lane, Err: err}
 		}})
+	case coordinator.ProbeTemplate:
+		wr.probeTemplate(a)
 	case coordinator.Publish:
 		wr.call("gang/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return w.blobs.publish(a.Manifest) }, done: func(out any, err error) coordinator.Input {
 			stands, _ := out.(coordinator.Manifest)

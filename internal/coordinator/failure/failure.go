@@ -1,0 +1,115 @@
+// Package failure attributes each kind of failed attempt to one party, and says what
+// follows for the gang.
+//
+// No verdict excludes a node for other gangs. That takes evidence from the node itself,
+// such as its self-check or its GPUs' health, so a bad job cannot remove healthy nodes.
+package failure
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Kind is what was observed. It is stored in gang.Attempt.Failure.
+type Kind string
+
+// Failures of the gang.
+const (
+	RunnerFailed Kind = "runner_failed" // one member crashed, hung or reported a retryable error
+	RanksStalled Kind = "ranks_stalled" // a hang or a lost peer, with no member to blame
+	NotReady     Kind = "not_ready"     // a member ended or timed out before it ran
+	Fatal        Kind = "fatal"         // a retry would fail in the same way
+)
+
+// Failures of the template.
+const (
+	TemplateChanged     Kind = "template_changed"     // the ordered version is gone
+	TemplateUnavailable Kind = "template_unavailable" // stopped, purged or invalid
+	TemplateMismatch    Kind = "template_mismatch"    // it rules out the chosen node
+	TemplateBroken      Kind = "template_broken"      // nodes cannot start it
+)
+
+// Failures of a node.
+const (
+	NodeLost     Kind = "node_lost"     // the node, keeper or allocation vanished under a member
+	GPUFailed    Kind = "gpu_failed"    // reported by the device plugin
+	WrongResult  Kind = "wrong_result"  // a GPU computed wrong numbers
+	NodeExcluded Kind = "node_excluded" // it became unschedulable before the member started
+	NodeUnfit    Kind = "node_unfit"    // it lacks something that this gang needs
+	NodeFull     Kind = "node_full"     // Nomad found no room on it
+)
+
+// Failures of a shared service.
+const (
+	NomadUnavailable Kind = "nomad_unavailable"
+	BlobUnavailable  Kind = "blob_unavailable" // a download failed before the run
+	ResultLost       Kind = "result_lost"      // the upload of the result was given up
+)
+
+// Response is what happens to the gang.
+type Response int
+
+const (
+	// Retry requeues the gang and spends one of its infra_retries.
+	Retry Response = iota
+	// Requeue makes it schedulable again at once.
+	Requeue
+	// BackOff requeues it after a pause that grows with consecutive failures of this kind.
+	BackOff
+	// HoldTemplate requeues it, and holds all gangs of the template until that is usable.
+	HoldTemplate
+	// Fail ends it.
+	Fail
+)
+
+// Verdict is the classification of a failure.
+type Verdict struct {
+	Party    gang.Party
+	Response Response
+	// AvoidNode makes this gang, and no other, prefer other nodes.
+	AvoidNode bool
+	// Pause is the least time before the next attempt.
+	Pause time.Duration
+}
+
+// NomadPause limits the calls to Nomad's servers while they fail.
+const NomadPause = 10 * time.Second
+
+// NodeLost, GPUFailed and ResultLost spend a retry although another party failed: a program
+// can provoke them, and must not do so on one node after another without limit.
+var verdicts = map[Kind]Verdict{
+	RunnerFailed: {Party: gang.PartyGang, Response: Retry, AvoidNode: true},
+	RanksStalled: {Party: gang.PartyGang, Response: Retry},
+	NotReady:     {Party: gang.PartyGang, Response: Retry, AvoidNode: true},
+	Fatal:        {Party: gang.PartyGang, Response: Fail},
+
+	TemplateChanged:     {Party: gang.PartyTemplate, Response: Requeue},
+	TemplateUnavailable: {Party: gang.PartyTemplate, Response: HoldTemplate},
+	TemplateMismatch:    {Party: gang.PartyTemplate, Response: BackOff, AvoidNode: true},
+	TemplateBroken:      {Party: gang.PartyTemplate, Response: Fail},
+
+	NodeLost:     {Party: gang.PartyNode, Response: Retry, AvoidNode: true},
+	GPUFailed:    {Party: gang.PartyNode, Response: Retry, AvoidNode: true},
+	WrongResult:  {Party: gang.PartyNode, Response: Requeue},
+	NodeExcluded: {Party: gang.PartyNode, Response: Requeue},
+	NodeUnfit:    {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
+	NodeFull:     {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
+
+	NomadUnavailable: {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
+	// The store may be unreachable from this node only.
+	BlobUnavailable: {Party: gang.PartyService, Response: BackOff, AvoidNode: true},
+	ResultLost:      {Party: gang.PartyService, Response: Retry},
+}
+
+// Verdict classifies a failure.
+func (k Kind) Verdict() Verdict { return verdicts[k] }
+
+// Streak counts the latest consecutive attempts that ended with this kind.
+func (k Kind) Streak(attempts []gang.Attempt) int {
+	n := 0
+	for n < len(attempts) && attempts[len(attempts)-1-n].Failure == string(k) {
+		n++
+	}
+	return n
+}
