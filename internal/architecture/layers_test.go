@@ -21,6 +21,7 @@ var layers = []layer{
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
+		"fleet/weights/tree",
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",
@@ -47,6 +48,7 @@ var layers = []layer{
 	{name: "link", uses: []string{"model", "base"}, packages: []string{"node/link", "node/link/linkpb"}},
 	{name: "blob", uses: []string{"model", "video", "base"}, packages: []string{
 		"store/archive", "store/blob", "store/checkpoint", "store/ranklog", "store/upload",
+		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
 	{name: "api", uses: []string{"model", "video", "client", "base", "config", "doctor"}, packages: []string{"api", "ui"}},
 

@@ -1,0 +1,161 @@
+package cache
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// Cache is safe for concurrent use. Errors of the disk and of limits are weights.Faults.
+type Cache struct {
+	dir      layout
+	capacity int64
+	owner    *os.File
+	// freeBytes is replaced in tests.
+	freeBytes func() int64
+
+	// structure is held while versions are added, published, repaired or evicted. It is taken before mu.
+	structure sync.Mutex
+
+	// mu guards the maps and the mutable fields of their values. It is never held for slow I/O.
+	mu       sync.Mutex
+	versions map[string]*version
+	files    map[string]*file
+	changed  chan struct{} // closed and replaced when data arrives
+}
+
+type version struct {
+	digest   string
+	manifest *weights.Manifest
+	files    []*file // distinct, in manifest order
+	byID     map[string]*file
+	ready    bool
+	// downloads counts the open Downloads, which prevent eviction.
+	downloads int
+}
+
+// Open creates or reopens the cache in dir. For limitBytes, see Capacity.
+func Open(dir string, limitBytes int64) (*Cache, error) {
+	c := &Cache{
+		dir: layout(dir), capacity: Capacity(dir, limitBytes),
+		versions: make(map[string]*version), files: make(map[string]*file), changed: make(chan struct{}),
+		freeBytes: func() int64 { _, free := diskSpace(dir); return free },
+	}
+	// Runners can open only the versions whose digests they know.
+	err := errors.Join(makeDirs(c.dir.path(versionsDir), 0o711), makeDirs(c.dir.path(filesDir), 0o700), makeDirs(c.dir.path(partialDir), 0o700))
+	if err == nil {
+		c.owner, err = lock(c.dir.path(filesDir), syscall.LOCK_EX|syscall.LOCK_NB)
+	}
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return nil, weights.DiskError.Errorf("another driver uses %s: give each Nomad client its own weights_dir", dir)
+	}
+	if err != nil {
+		return nil, diskFault(err)
+	}
+	if err := c.load(); err != nil {
+		c.Close()
+		return nil, diskFault(err)
+	}
+	return c, nil
+}
+
+// Close releases the directory to another process.
+func (c *Cache) Close() error { return c.owner.Close() }
+
+// load indexes what an earlier process left, and removes what belongs to no version.
+func (c *Cache) load() error {
+	return errors.Join(
+		c.prune(versionsDir, func(digest string) bool {
+			m, err := c.dir.readManifest(digest)
+			if err != nil {
+				return c.leased(digest)
+			}
+			v := c.index(digest, m)
+			for _, f := range v.files {
+				if intact(c.dir.file(f.id), f.File) {
+					f.setComplete()
+				}
+			}
+			v.ready = v.complete() && c.dir.checkData(digest, m) == nil
+			return true
+		}),
+		c.prune(filesDir, func(id string) bool { return c.files[id] != nil && c.files[id].state == complete }),
+		c.prune(partialDir, func(id string) bool { return c.files[id] != nil && c.files[id].state != complete }),
+	)
+}
+
+// prune removes entries of a subdirectory. It leaves alone names that the cache cannot have made.
+func (c *Cache) prune(subdir string, keep func(name string) bool) error {
+	entries, err := os.ReadDir(c.dir.path(subdir))
+	for _, e := range entries {
+		if weights.IsSum(e.Name()) && !keep(e.Name()) {
+			err = errors.Join(err, os.RemoveAll(c.dir.path(subdir, e.Name())))
+		}
+	}
+	return err
+}
+
+// index adds a version to the maps, unless it is there.
+func (c *Cache) index(digest string, m *weights.Manifest) *version {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if v := c.versions[digest]; v != nil {
+		return v
+	}
+	v := &version{digest: digest, manifest: m, byID: make(map[string]*file)}
+	for _, entry := range m.Distinct() {
+		id := entry.ID()
+		f := c.files[id]
+		if f == nil {
+			f = &file{File: entry, id: id, pieces: make([]pieceState, len(entry.Pieces))}
+			c.files[id] = f
+		}
+		f.versions++
+		v.files, v.byID[id] = append(v.files, f), f
+	}
+	c.versions[digest] = v
+	return v
+}
+
+func (v *version) complete() bool {
+	return !slices.ContainsFunc(v.files, func(f *file) bool { return f.state != complete })
+}
+
+// Copies lists the versions by digest, with State, Bytes and Total.
+func (c *Cache) Copies() []weights.Copy {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	out := make([]weights.Copy, 0, len(c.versions))
+	for _, digest := range slices.Sorted(maps.Keys(c.versions)) {
+		v, entry := c.versions[digest], weights.Copy{Digest: digest, State: weights.Downloading}
+		if v.ready {
+			entry.State = weights.Ready
+		}
+		for _, f := range v.files {
+			entry.Bytes, entry.Total = entry.Bytes+f.verifiedBytes, entry.Total+f.Bytes
+		}
+		out = append(out, entry)
+	}
+	return out
+}
+
+// update changes the index and wakes those who wait for it.
+func (c *Cache) update(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+	close(c.changed)
+	c.changed = make(chan struct{})
+}
+
+// read evaluates a function of the index.
+func read[T any](c *Cache, get func() T) T {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return get()
+}

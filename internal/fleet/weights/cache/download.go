@@ -1,0 +1,218 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// ErrRestart means that a file was discarded as damaged during a download. Call Begin again.
+var ErrRestart = errors.New("the download must be restarted")
+
+// Download is a version with reserved space. It is not evicted before Close.
+type Download struct {
+	cache   *Cache
+	version *version
+}
+
+// Manifest returns the encoded manifest of a version, or nil if the cache has no correct one.
+func (c *Cache) Manifest(digest string) []byte {
+	if data, err := os.ReadFile(c.dir.manifest(digest)); err == nil && weights.Sum(data) == digest {
+		return data
+	}
+	return nil
+}
+
+// Begin reserves space for the version with this encoded manifest, evicting others if necessary,
+// though none in keep. It recovers the pieces of an earlier download.
+func (c *Cache) Begin(ctx context.Context, manifest []byte, keep []string) (*Download, error) {
+	m, err := weights.Decode(manifest)
+	if err != nil {
+		return nil, weights.InvalidManifest.Errorf("%v", err)
+	}
+	d, err := c.reserve(manifest, m, keep)
+	if err != nil {
+		return nil, diskFault(err)
+	}
+	for _, f := range d.version.files {
+		if err := c.resume(ctx, f); err != nil {
+			d.Close()
+			return nil, err
+		}
+	}
+	return d, nil
+}
+
+func (c *Cache) reserve(encoded []byte, m *weights.Manifest, keep []string) (*Download, error) {
+	c.structure.Lock()
+	defer c.structure.Unlock()
+	digest := weights.Sum(encoded)
+	isNew := c.versions[digest] == nil
+	v := c.index(digest, m) // first, so that eviction spares the files that it shares
+	if err := c.prepare(v, encoded, keep); err != nil {
+		if isNew {
+			_ = c.remove(v) // the next Open removes what is left
+		}
+		return nil, err
+	}
+	c.update(func() { v.downloads++ })
+	return &Download{c, v}, nil
+}
+
+func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
+	for _, f := range v.files {
+		if read(c, func() bool { return f.state == complete }) && !intact(c.dir.file(f.id), f.File) {
+			c.discard(f)
+		}
+	}
+	if err := c.evictFor(v, keep); err != nil {
+		return err
+	}
+	// Runners must not be able to open the directory, or they could hold its lock.
+	if err := makeDirs(c.dir.version(v.digest), 0o711); err != nil {
+		return err
+	}
+	if c.Manifest(v.digest) == nil {
+		if err := os.WriteFile(c.dir.manifest(v.digest), manifest, 0o600); err != nil {
+			return err
+		}
+	}
+	for _, f := range v.files {
+		if err := c.allocate(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// allocate takes a file's disk space, so that a full disk is noticed before the transfer.
+func (c *Cache) allocate(f *file) error {
+	f.disk.Lock()
+	defer f.disk.Unlock()
+	if f.state == complete {
+		return nil
+	}
+	path := c.dir.partial(f.id)
+	if os.Chmod(path, 0o600) != nil { // there is nothing to resume
+		c.update(func() { f.reset(partial) })
+	}
+	content, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	// Other errors mean that the file is empty or that the file system cannot preallocate.
+	if err := unix.Fallocate(int(content.Fd()), 0, 0, f.Bytes); errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		return &os.PathError{Op: "allocate", Path: path, Err: err}
+	}
+	return content.Truncate(f.Bytes)
+}
+
+// Piece is a range of a file that is verified as a whole.
+type Piece struct {
+	FileID, SHA256 string
+	Offset, Bytes  int64
+
+	file  *file
+	index int
+}
+
+// Missing yields the pieces to fetch. Every node uses the same order, so that a piece can
+// be forwarded as soon as it arrives.
+func (d *Download) Missing() iter.Seq[Piece] {
+	return func(yield func(Piece) bool) {
+		for _, f := range d.version.files {
+			for i, sum := range f.Pieces {
+				offset, bytes := f.Piece(i)
+				if read(d.cache, func() bool { return f.pieces[i] != verified }) && !yield(Piece{f.id, sum, offset, bytes, f, i}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Store writes and verifies a piece. It reads nothing if another version has stored it meanwhile.
+func (d *Download) Store(ctx context.Context, p Piece, src io.Reader) error {
+	c, f := d.cache, p.file
+	f.disk.RLock()
+	defer f.disk.RUnlock()
+	if f.state == unscanned {
+		return ErrRestart
+	}
+	claimed := false
+	err := c.await(ctx, func() bool {
+		if claimed = f.pieces[p.index] == missing; claimed {
+			f.pieces[p.index] = writing
+		}
+		return claimed || f.pieces[p.index] == verified
+	})
+	if !claimed {
+		return err
+	}
+	err = c.write(p, src)
+	c.update(func() {
+		if f.pieces[p.index] = missing; err == nil {
+			f.setVerified(p.index)
+		}
+	})
+	return diskFault(err)
+}
+
+func (c *Cache) write(p Piece, src io.Reader) error {
+	content, err := os.OpenFile(c.dir.partial(p.FileID), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(p.file.copyPiece(p.index, io.NewOffsetWriter(content, p.Offset), src), content.Close())
+}
+
+// Publish makes the version available to Acquire, after all pieces are stored.
+func (d *Download) Publish() error {
+	c, v := d.cache, d.version
+	for _, f := range v.files {
+		if err := c.seal(f); errors.Is(err, ErrRestart) {
+			return err
+		} else if err != nil {
+			return diskFault(err)
+		}
+	}
+	c.structure.Lock()
+	defer c.structure.Unlock()
+	if !read(c, v.complete) {
+		return ErrRestart
+	}
+	for _, f := range v.manifest.Files {
+		if err := c.link(f, filepath.Join(c.dir.data(v.digest), f.Path)); err != nil {
+			return diskFault(err)
+		}
+	}
+	touch(c.dir.version(v.digest))
+	c.update(func() { v.ready = true })
+	return nil
+}
+
+func (c *Cache) link(f weights.File, path string) error {
+	target := c.dir.file(f.ID())
+	want, err := os.Stat(target)
+	if err != nil {
+		return err
+	}
+	if have, err := os.Lstat(path); err == nil && os.SameFile(have, want) {
+		return nil
+	}
+	if err := errors.Join(makeDirs(filepath.Dir(path), 0o755), os.RemoveAll(path)); err != nil {
+		return err
+	}
+	return os.Link(target, path)
+}
+
+// Close ends the download. Its pieces stay for a later one, unless they are evicted.
+func (d *Download) Close() { d.cache.update(func() { d.version.downloads-- }) }

@@ -1,0 +1,138 @@
+package cache
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// Capacity is the size of a cache in dir, which need not exist: limitBytes, or half of the
+// file system if that is 0.
+func Capacity(dir string, limitBytes int64) int64 {
+	total, _ := diskSpace(dir)
+	return cmp.Or(limitBytes, total/2)
+}
+
+func diskSpace(dir string) (total, free int64) {
+	var fs syscall.Statfs_t
+	for syscall.Statfs(dir, &fs) != nil && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	return int64(fs.Blocks) * fs.Bsize, int64(fs.Bavail) * fs.Bsize
+}
+
+// shortfall is how much must be evicted to meet each limit.
+type shortfall struct {
+	cacheBytes, diskBytes int64
+	versions              int
+}
+
+func (s shortfall) err(c *Cache) error {
+	switch {
+	case s.cacheBytes > 0:
+		return weights.CacheFull.Errorf("the cache of %s is full of versions in use, and %s more are needed: increase weights_max_mib",
+			weights.FormatBytes(c.capacity), weights.FormatBytes(s.cacheBytes))
+	case s.diskBytes > 0:
+		return weights.DiskFull.Errorf("the disk is full: %s more are needed in %s", weights.FormatBytes(s.diskBytes), c.dir)
+	case s.versions > 0:
+		return weights.CacheFull.Errorf("the cache has reached its limit of %d versions, all in use", weights.MaxVersions)
+	}
+	return nil
+}
+
+func (c *Cache) shortfallOf(v *version) shortfall {
+	s := shortfall{cacheBytes: -c.capacity, diskBytes: -c.freeBytes(), versions: len(c.versions) - weights.MaxVersions}
+	for _, f := range c.files {
+		s.cacheBytes += f.Bytes
+	}
+	for _, f := range v.files {
+		if _, err := os.Stat(c.dir.partial(f.id)); err != nil && !intact(c.dir.file(f.id), f.File) {
+			s.diskBytes += f.Bytes
+		}
+	}
+	return s
+}
+
+// evictFor removes the least recently used versions until v fits. It removes nothing if that
+// cannot be enough. The caller holds structure.
+func (c *Cache) evictFor(v *version, keep []string) error {
+	if size := v.manifest.Bytes(); size > c.capacity {
+		return weights.TooLarge.Errorf("the version (%s) is larger than the cache (%s): increase weights_max_mib",
+			weights.FormatBytes(size), weights.FormatBytes(c.capacity))
+	}
+	short := c.shortfallOf(v)
+	var victims []*version
+	released := make(map[*file]int)
+	for _, other := range c.byLastUse() {
+		if short.err(c) == nil {
+			break
+		}
+		if other == v || slices.Contains(keep, other.digest) || read(c, func() bool { return other.downloads > 0 }) {
+			continue
+		}
+		if locked, err := lock(c.dir.version(other.digest), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
+			defer locked.Close() // no lane may acquire it before it is gone
+		} else if !errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		victims = append(victims, other)
+		short.versions--
+		for _, f := range other.files {
+			if released[f]++; released[f] == f.versions {
+				short.cacheBytes -= f.Bytes
+				short.diskBytes -= f.Bytes
+			}
+		}
+	}
+	err := short.err(c)
+	for i := 0; err == nil && i < len(victims); i++ {
+		err = c.remove(victims[i])
+	}
+	return err
+}
+
+func (c *Cache) byLastUse() []*version {
+	var all []*version
+	used := make(map[*version]time.Time)
+	for _, v := range c.versions {
+		if info, err := os.Stat(c.dir.version(v.digest)); err == nil {
+			used[v] = info.ModTime()
+		}
+		all = append(all, v)
+	}
+	slices.SortFunc(all, func(a, b *version) int { return used[a].Compare(used[b]) })
+	return all
+}
+
+func (c *Cache) leased(digest string) bool {
+	locked, err := lock(c.dir.version(digest), syscall.LOCK_EX|syscall.LOCK_NB)
+	if err == nil {
+		locked.Close()
+	}
+	return errors.Is(err, syscall.EWOULDBLOCK)
+}
+
+// remove deletes a version and the files that only it has. The caller holds structure.
+func (c *Cache) remove(v *version) (err error) {
+	// The manifest goes first: without it, the next Open finishes the removal.
+	paths := []string{c.dir.manifest(v.digest), c.dir.version(v.digest)}
+	c.update(func() {
+		delete(c.versions, v.digest)
+		for _, f := range v.files {
+			if f.versions--; f.versions == 0 {
+				delete(c.files, f.id)
+				paths = append(paths, c.dir.file(f.id), c.dir.partial(f.id))
+			}
+		}
+	})
+	for _, path := range paths {
+		err = errors.Join(err, os.RemoveAll(path))
+	}
+	return err
+}

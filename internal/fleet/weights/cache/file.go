@@ -1,0 +1,154 @@
+package cache
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"sync"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// file is one content, which any number of versions share.
+type file struct {
+	weights.File
+	id string
+	// disk is shared by writers of pieces, and exclusive while the file is scanned, renamed or
+	// removed. It is taken after Cache.structure and before Cache.mu.
+	disk sync.RWMutex
+
+	state         fileState
+	pieces        []pieceState
+	verifiedBytes int64
+	versions      int
+}
+
+type fileState uint8
+
+const (
+	unscanned fileState = iota // an earlier process may have left a part
+	partial
+	complete
+)
+
+type pieceState uint8
+
+const (
+	missing pieceState = iota
+	writing
+	verified
+)
+
+func (f *file) setComplete() {
+	f.state, f.verifiedBytes = complete, f.Bytes
+	f.pieces = slices.Repeat([]pieceState{verified}, len(f.Pieces))
+}
+
+func (f *file) reset(s fileState) {
+	f.state, f.verifiedBytes = s, 0
+	clear(f.pieces)
+}
+
+func (f *file) setVerified(i int) {
+	_, bytes := f.Piece(i)
+	f.pieces[i] = verified
+	f.verifiedBytes += bytes
+}
+
+const bufferBytes = 256 << 10
+
+var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
+
+// copyPiece copies piece i and checks its hash. It blames errors of src on the source.
+func (f *file) copyPiece(i int, dst io.Writer, src io.Reader) error {
+	buffer := buffers.Get().(*[bufferBytes]byte)
+	defer buffers.Put(buffer)
+	hash := sha256.New()
+	for _, left := f.Piece(i); left > 0; left -= bufferBytes {
+		chunk := buffer[:min(left, bufferBytes)]
+		if _, err := io.ReadFull(src, chunk); err != nil {
+			return weights.SourceUnavailable.Errorf("read piece %d of %s: %v", i, f.Path, err)
+		}
+		hash.Write(chunk)
+		if _, err := dst.Write(chunk); err != nil {
+			return diskFault(err)
+		}
+	}
+	if hex.EncodeToString(hash.Sum(nil)) != f.Pieces[i] {
+		return weights.SourceCorrupt.Errorf("piece %d of %s is corrupt: its SHA-256 is not %s", i, f.Path, f.Pieces[i])
+	}
+	return nil
+}
+
+// maxGap ends a scan. Pieces are requested in order, so a longer run of bad ones was never written.
+const maxGap = 64
+
+// scan returns the pieces that are correct in the file at path. Its only error is that of ctx.
+func (f *file) scan(ctx context.Context, path string) (good []int, err error) {
+	content, err := os.Open(path)
+	if err != nil {
+		return nil, nil
+	}
+	defer content.Close()
+	for i, gap := 0, 0; i < len(f.Pieces) && gap < maxGap && ctx.Err() == nil; i++ {
+		offset, bytes := f.Piece(i)
+		if gap++; f.copyPiece(i, io.Discard, io.NewSectionReader(content, offset, bytes)) == nil {
+			good, gap = append(good, i), 0
+		}
+	}
+	return good, ctx.Err()
+}
+
+// resume recovers the pieces of an unscanned file.
+func (c *Cache) resume(ctx context.Context, f *file) error {
+	f.disk.Lock()
+	defer f.disk.Unlock()
+	if f.state != unscanned {
+		return nil
+	}
+	good, err := f.scan(ctx, c.dir.partial(f.id))
+	if err != nil {
+		return err
+	}
+	c.update(func() {
+		f.reset(partial)
+		for _, i := range good {
+			f.setVerified(i)
+		}
+	})
+	return nil
+}
+
+// seal makes a file durable and read-only once it has all its pieces.
+func (c *Cache) seal(f *file) error {
+	f.disk.Lock()
+	defer f.disk.Unlock()
+	if f.state == complete {
+		return nil
+	}
+	if f.verifiedBytes != f.Bytes {
+		return ErrRestart
+	}
+	path := c.dir.partial(f.id)
+	content, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	// The data must be durable before the time that vouches for it.
+	if err := errors.Join(content.Sync(), content.Close()); err != nil {
+		c.update(func() { f.reset(partial) })
+		return err
+	}
+	if err := errors.Join(os.Chmod(path, 0o444), os.Chtimes(path, verifiedTime, verifiedTime)); err != nil {
+		return err
+	}
+	if err := os.Rename(path, c.dir.file(f.id)); err != nil {
+		return err
+	}
+	c.update(f.setComplete)
+	return nil
+}

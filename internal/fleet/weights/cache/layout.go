@@ -1,0 +1,113 @@
+// Package cache keeps verified versions on a node's disk, within a size limit.
+//
+//	partial/ID                    a file being downloaded
+//	files/ID                      a complete file, shared by versions
+//	versions/DIGEST               locked by the lanes that use it; its time is the last use
+//	versions/DIGEST/manifest
+//	versions/DIGEST/data/PATH     hard links to files, which runners read
+//
+// The driver plugin owns the Cache. Keepers outlive it, and use only Acquire.
+package cache
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// verifiedTime is the modification time of every verified file. Any later write changes it.
+var verifiedTime = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+
+const (
+	partialDir  = "partial"
+	filesDir    = "files"
+	versionsDir = "versions"
+)
+
+// layout is the cache's directory.
+type layout string
+
+func (l layout) path(names ...string) string {
+	return filepath.Join(string(l), filepath.Join(names...))
+}
+func (l layout) partial(id string) string      { return l.path(partialDir, id) }
+func (l layout) file(id string) string         { return l.path(filesDir, id) }
+func (l layout) version(digest string) string  { return l.path(versionsDir, digest) }
+func (l layout) manifest(digest string) string { return l.path(versionsDir, digest, "manifest") }
+func (l layout) data(digest string) string     { return l.path(versionsDir, digest, "data") }
+
+// intact reports whether the file is unchanged since it was verified.
+func intact(path string, f weights.File) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.Mode().IsRegular() && info.Size() == f.Bytes && info.ModTime().Equal(verifiedTime)
+}
+
+// checkData is the definition of a ready version.
+func (l layout) checkData(digest string, m *weights.Manifest) error {
+	for _, f := range m.Files {
+		if !intact(filepath.Join(l.data(digest), f.Path), f) {
+			return fmt.Errorf("%s is missing or was modified", f.Path)
+		}
+	}
+	return nil
+}
+
+func (l layout) readManifest(digest string) (*weights.Manifest, error) {
+	f, err := os.Open(l.manifest(digest))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, weights.MaxManifestBytes))
+	if err != nil {
+		return nil, err
+	}
+	if weights.Sum(data) != digest {
+		return nil, errors.New("its manifest was modified")
+	}
+	return weights.Decode(data)
+}
+
+// lock opens a file and takes a flock, which ends when the file is closed.
+func lock(path string, how int) (*os.File, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), how); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// makeDirs creates a directory and its missing parents with exactly this mode, whatever the umask.
+func makeDirs(dir string, mode os.FileMode) error {
+	if info, err := os.Stat(dir); err == nil && info.IsDir() {
+		return nil
+	}
+	if err := makeDirs(filepath.Dir(dir), mode); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, mode); err != nil {
+		return err
+	}
+	return os.Chmod(dir, mode)
+}
+
+// diskFault classifies an error of the file system.
+func diskFault(err error) error {
+	switch {
+	case err == nil || errors.As(err, new(weights.Fault)):
+		return err
+	case errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
+		return weights.DiskFull.Errorf("the disk is full: %v", err)
+	}
+	return weights.DiskError.Errorf("cannot use weights_dir: %v", err)
+}

@@ -1,0 +1,48 @@
+package cache
+
+import (
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// Lease keeps a version from being evicted, until Close or the end of the process.
+type Lease struct {
+	// Dir holds the version's files.
+	Dir  string
+	lock *os.File
+}
+
+// Acquire leases a version of the cache in dir. It fails unless every file is verified and unmodified.
+func Acquire(dir, digest string) (*Lease, error) {
+	if !weights.IsSum(digest) {
+		return nil, fmt.Errorf("invalid digest %.80q", digest)
+	}
+	l := layout(dir)
+	locked, err := lock(l.version(digest), syscall.LOCK_SH)
+	if err != nil {
+		return nil, err
+	}
+	m, err := l.readManifest(digest)
+	if err == nil {
+		err = l.checkData(digest, m)
+	}
+	if err != nil {
+		locked.Close()
+		return nil, err
+	}
+	touch(locked.Name())
+	return &Lease{Dir: l.data(digest), lock: locked}, nil
+}
+
+// Close ends the lease.
+func (l *Lease) Close() error {
+	touch(l.lock.Name())
+	return l.lock.Close()
+}
+
+// touch records a use. A failure only changes the order of eviction.
+func touch(path string) { _ = os.Chtimes(path, time.Time{}, time.Now()) }

@@ -1,0 +1,63 @@
+package cache
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+)
+
+// Verify hashes a version again and discards what is damaged. The version is not ready
+// until a Download has published it again. The only error is that of ctx.
+func (c *Cache) Verify(ctx context.Context, digest string) error {
+	v := read(c, func() *version { return c.versions[digest] })
+	if v == nil {
+		return nil
+	}
+	c.update(func() { v.ready = false })
+	for _, f := range v.files {
+		if c.distrustPartial(f) {
+			continue
+		}
+		good, err := f.scan(ctx, c.dir.file(f.id))
+		if err != nil {
+			return err
+		}
+		c.structure.Lock()
+		if len(good) < len(f.Pieces) && c.files[f.id] == f {
+			c.discard(f)
+		}
+		c.structure.Unlock()
+	}
+	return nil
+}
+
+// distrustPartial has the next Begin scan a file, and reports false if it is complete.
+func (c *Cache) distrustPartial(f *file) bool {
+	f.disk.Lock()
+	defer f.disk.Unlock()
+	if f.state == complete {
+		return false
+	}
+	c.update(func() { f.reset(unscanned) })
+	return true
+}
+
+// discard takes a damaged file out of every version. The caller holds structure.
+func (c *Cache) discard(f *file) {
+	f.disk.Lock()
+	defer f.disk.Unlock()
+	for _, v := range c.versions {
+		if v.byID[f.id] == nil {
+			continue
+		}
+		c.update(func() { v.ready = false })
+		for _, entry := range v.manifest.Files {
+			if entry.Bytes == f.Bytes && entry.ID() == f.id {
+				_ = os.Remove(filepath.Join(c.dir.data(v.digest), entry.Path)) // Publish replaces what stays
+			}
+		}
+	}
+	c.update(func() { f.reset(unscanned) })
+	// A lane may have the file open, so the repair must not write to it.
+	_ = os.Remove(c.dir.file(f.id))
+}

@@ -1,0 +1,119 @@
+package weights
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+)
+
+// MaxVersions bounds the versions in one node's cache.
+const MaxVersions = 256
+
+// Origin stands for the blob store, or its proxy, in place of a node ID.
+const Origin = "origin"
+
+// State is that of one version on one node.
+type State string
+
+// The states.
+const (
+	Downloading State = "downloading"
+	Ready       State = "ready"
+	Failed      State = "failed"
+)
+
+// Report is the complete state of a node's cache. A new leader needs nothing else.
+type Report struct {
+	// Address is where the node serves peers; empty until it has something to serve.
+	Address string
+	// Certificate is the SHA-256 of the peer server's certificate; empty without TLS.
+	Certificate string
+	// Secret signs the tickets that the node accepts. It changes when the driver restarts.
+	Secret        string
+	CapacityBytes int64
+	Copies        []Copy
+}
+
+// Copy is a version that a node has or is downloading.
+type Copy struct {
+	Digest string
+	State  State
+	// Bytes of Total are on disk and verified. Received counts only those that were transferred.
+	Bytes, Total, Received int64
+	// Source and Assignment repeat the Fetch that the node follows.
+	Source     string
+	Assignment uint64
+	// Verified is the last Fetch.Verify that the node completed.
+	Verified uint64
+	// Fault is the latest error of this assignment, if any.
+	Fault Fault
+}
+
+// Order is everything that a node should be downloading. It replaces the previous order, and
+// stays in force while there is no leader.
+type Order struct {
+	BlobURL, Proxy, Mirror string
+	// BytesPerSecond caps sending and receiving separately; 0 is unlimited.
+	BytesPerSecond int64
+	Fetches        []Fetch
+}
+
+// Fetch assigns the source of one version.
+type Fetch struct {
+	Digest string
+	// Assignment is nonzero, and changes with Source.
+	Assignment uint64
+	// Source is zero while the node must wait for one.
+	Source Source
+	// Verify, when it changes to a nonzero value, has the node hash its copy again.
+	Verify uint64
+	// Keep lists versions that must not be evicted for this one.
+	Keep []string
+}
+
+// Source is a peer, or Origin with no other field set.
+type Source struct {
+	Node, Address, Certificate, Ticket string
+}
+
+// Ticket authorizes reading one version from the node that reported the secret.
+func Ticket(secret, digest string) string {
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte(digest))
+	return hex.EncodeToString(mac.Sum(nil))
+}
+
+// FaultCode classifies a Fault.
+type FaultCode string
+
+// Faults of a source, after which the download continues from another.
+const (
+	SourceUnavailable FaultCode = "unavailable"
+	SourceCorrupt     FaultCode = "corrupt"
+)
+
+// Faults that end a download.
+const (
+	InvalidManifest FaultCode = "invalid_manifest"
+	TooLarge        FaultCode = "too_large"
+	CacheFull       FaultCode = "cache_full"
+	DiskFull        FaultCode = "disk_full"
+	DiskError       FaultCode = "disk_error"
+)
+
+// OfSource reports whether the source is to blame.
+func (c FaultCode) OfSource() bool { return c == SourceUnavailable || c == SourceCorrupt }
+
+// Errorf returns a Fault with this code.
+func (c FaultCode) Errorf(format string, args ...any) error {
+	return Fault{Code: c, Message: fmt.Sprintf(format, args...)}
+}
+
+// Fault says why a download makes no progress. The zero value is no fault.
+type Fault struct {
+	Code    FaultCode
+	Message string
+}
+
+func (f Fault) Error() string { return f.Message }

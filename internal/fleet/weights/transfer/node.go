@@ -1,0 +1,237 @@
+// Package transfer fills a node's cache as the leader orders, and serves it to peers with
+// HTTP range requests.
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/auth/connlimit"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
+)
+
+const (
+	progressInterval = time.Second
+	// silenceTimeout ends a request to a source that sends nothing.
+	silenceTimeout = 20 * time.Second
+)
+
+// Config describes a node.
+type Config struct {
+	// Dir and LimitBytes are those of cache.Open.
+	Dir        string
+	LimitBytes int64
+	// Host is where peers reach the node. A Port of 0 selects a free one.
+	Host string
+	Port int
+	// TLS encrypts transfers between peers.
+	TLS bool
+	Log hclog.Logger
+}
+
+// Node creates no directory and opens no port until it needs them. Report, Changed and Order
+// never wait for the disk, so they are safe to call between heartbeats.
+type Node struct {
+	cfg                Config
+	secret             string
+	silence            time.Duration
+	sending, receiving *throttle
+
+	report          atomic.Pointer[weights.Report]
+	order           atomic.Pointer[weights.Order]
+	changed, wakeUp chan struct{}
+	// downloads belongs to Run.
+	downloads map[string]*download
+
+	mu                   sync.Mutex
+	cache                *cache.Cache
+	server               *http.Server
+	address, fingerprint string
+}
+
+// New returns a Node that does nothing until Run.
+func New(cfg Config) *Node {
+	return &Node{
+		cfg: cfg, secret: rand.Text(), silence: silenceTimeout, sending: newThrottle(), receiving: newThrottle(),
+		changed: make(chan struct{}, 1), wakeUp: make(chan struct{}, 1), downloads: make(map[string]*download),
+	}
+}
+
+// Report returns the latest state, or nil while the cache is being opened.
+func (n *Node) Report() *weights.Report { return n.report.Load() }
+
+// Changed signals a new Report.
+func (n *Node) Changed() <-chan struct{} { return n.changed }
+
+// Order replaces the node's order.
+func (n *Node) Order(o weights.Order) {
+	n.order.Store(&o)
+	n.wake()
+}
+
+func (n *Node) wake() { signal(n.wakeUp) }
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Run returns when ctx has ended and all transfers have stopped.
+func (n *Node) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer n.close()
+	defer running.Wait()
+	n.apply(ctx, &running, n.reopen())
+	for ctx.Err() == nil {
+		if o := n.order.Swap(nil); o != nil {
+			n.apply(ctx, &running, *o)
+		}
+		n.publish()
+		var progress <-chan time.Time
+		if len(n.downloads) > 0 {
+			progress = time.After(progressInterval)
+		}
+		select {
+		case <-n.wakeUp:
+		case <-progress:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// reopen opens an existing cache, and returns an order that resumes its unfinished downloads.
+func (n *Node) reopen() (resume weights.Order) {
+	if entries, _ := os.ReadDir(n.cfg.Dir); len(entries) == 0 {
+		return resume
+	}
+	store, err := n.open(true)
+	if err != nil {
+		n.cfg.Log.Error("failed to open the weights cache", "error", err)
+		return resume
+	}
+	for _, c := range store.Copies() {
+		if c.State != weights.Ready {
+			resume.Fetches = append(resume.Fetches, weights.Fetch{Digest: c.Digest, Assignment: 1})
+		}
+	}
+	return resume
+}
+
+func (n *Node) apply(ctx context.Context, running *sync.WaitGroup, o weights.Order) {
+	n.sending.set(o.BytesPerSecond)
+	n.receiving.set(o.BytesPerSecond)
+	previous := n.downloads
+	n.downloads = make(map[string]*download)
+	for _, f := range o.Fetches {
+		if !weights.IsSum(f.Digest) || n.downloads[f.Digest] != nil {
+			continue
+		}
+		d := previous[f.Digest]
+		if d == nil {
+			ctx, stop := context.WithCancel(ctx)
+			d = &download{node: n, digest: f.Digest, stop: stop, order: o, fetch: f, interrupt: func() {}}
+			running.Go(func() { d.run(ctx) })
+		}
+		d.assign(o, f)
+		n.downloads[f.Digest] = d
+		delete(previous, f.Digest)
+	}
+	for _, d := range previous {
+		d.stop()
+	}
+}
+
+func (n *Node) publish() {
+	// Downloads are read first, so that a finished verification never accompanies an older state of the cache.
+	copies := make(map[string]weights.Copy)
+	for digest, d := range n.downloads {
+		copies[digest] = d.status()
+	}
+	n.mu.Lock()
+	store, r := n.cache, &weights.Report{Address: n.address, Certificate: n.fingerprint, Secret: n.secret}
+	n.mu.Unlock()
+	r.CapacityBytes = cache.Capacity(n.cfg.Dir, n.cfg.LimitBytes)
+	if store != nil {
+		for _, cached := range store.Copies() {
+			if c, ordered := copies[cached.Digest]; ordered || cached.State == weights.Ready {
+				c.Digest, c.Bytes, c.Total, c.State = cached.Digest, cached.Bytes, cached.Total, cmp.Or(c.State, cached.State)
+				copies[c.Digest] = c
+			}
+		}
+	}
+	for _, digest := range slices.Sorted(maps.Keys(copies)) {
+		c := copies[digest]
+		c.State = cmp.Or(c.State, weights.Downloading)
+		r.Copies = append(r.Copies, c)
+	}
+	n.report.Store(r)
+	signal(n.changed)
+}
+
+// open returns the cache, and starts the peer server if serve is set. A node that cannot
+// listen still downloads.
+func (n *Node) open(serve bool) (_ *cache.Cache, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.cache == nil {
+		if n.cache, err = cache.Open(n.cfg.Dir, n.cfg.LimitBytes); err != nil {
+			return nil, err
+		}
+	}
+	if serve && n.server == nil {
+		if err := n.listen(); err != nil {
+			n.cfg.Log.Error("cannot serve weights to peers: check advertise_addr and weights_port", "error", err)
+		}
+		n.wake()
+	}
+	return n.cache, nil
+}
+
+func (n *Node) listen() error {
+	listener, err := net.Listen("tcp", net.JoinHostPort(n.cfg.Host, strconv.Itoa(n.cfg.Port)))
+	if err != nil {
+		return err
+	}
+	listener = connlimit.Listen(listener, maxConnections, maxConnections/2)
+	if n.cfg.TLS {
+		config, fingerprint, err := serverTLS()
+		if err != nil {
+			listener.Close()
+			return err
+		}
+		listener, n.fingerprint = tls.NewListener(listener, config), fingerprint
+	}
+	n.address = listener.Addr().String()
+	n.server = &http.Server{
+		Handler:           (&server{cache: n.cache, secret: n.secret, limit: n.sending}).handler(),
+		ReadHeaderTimeout: silenceTimeout, WriteTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
+		ErrorLog: n.cfg.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
+	}
+	go n.server.Serve(listener) // until close
+	return nil
+}
+
+func (n *Node) close() {
+	if n.server != nil {
+		n.server.Close()
+	}
+	if n.cache != nil {
+		n.cache.Close()
+	}
+}

@@ -1,0 +1,160 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	// Parallel requests of one download. An object store needs more, because each is slower.
+	peerRequests   = 4
+	originRequests = 16
+	// signatureLifetime is that of a URL that passes through a proxy.
+	signatureLifetime = 15 * time.Minute
+)
+
+// errNotYet means that a peer is alive but still waits for the data itself.
+var errNotYet = errors.New("the peer does not have the data yet")
+
+type opener func(context.Context) (io.ReadCloser, error)
+
+// source supplies one version, unverified.
+type source interface {
+	manifest(context.Context) (io.ReadCloser, error)
+	piece(context.Context, cache.Piece) (io.ReadCloser, error)
+	requests() int
+	close()
+}
+
+type peerSource struct {
+	client      *http.Client
+	url, ticket string
+}
+
+func newPeerSource(f weights.Fetch, useTLS bool) *peerSource {
+	transport, scheme := &http.Transport{MaxIdleConnsPerHost: peerRequests, DisableCompression: true}, "http"
+	if useTLS {
+		transport.TLSClientConfig, scheme = clientTLS(f.Source.Certificate), "https"
+	}
+	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	base := url.URL{Scheme: scheme, Host: f.Source.Address, Path: "/v1/weights/" + f.Digest}
+	return &peerSource{&http.Client{Transport: transport, CheckRedirect: noRedirects}, base.String(), f.Source.Ticket}
+}
+
+func (s *peerSource) manifest(ctx context.Context) (io.ReadCloser, error) {
+	return s.get(ctx, "/manifest", "")
+}
+
+func (s *peerSource) piece(ctx context.Context, p cache.Piece) (io.ReadCloser, error) {
+	return s.get(ctx, "/files/"+p.FileID, fmt.Sprintf(rangeFormat, p.Offset, p.Offset+p.Bytes-1))
+}
+
+func (s *peerSource) get(ctx context.Context, path, byteRange string) (io.ReadCloser, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Authorization", "Bearer "+s.ticket)
+	content, status, err := send(s.client, request, byteRange)
+	if status == http.StatusServiceUnavailable {
+		return nil, errNotYet
+	}
+	return content, err
+}
+
+func (s *peerSource) requests() int { return peerRequests }
+func (s *peerSource) close()        { s.client.CloseIdleConnections() }
+
+// originSource reads the blob store: directly, or with presigned URLs through a proxy.
+type originSource struct {
+	digest string
+	store  *blob.Store  // nil for the mirror of a directory
+	client *http.Client // nil without a proxy
+	mirror *url.URL
+}
+
+func newOriginSource(ctx context.Context, o weights.Order, digest string) (s *originSource, err error) {
+	s = &originSource{digest: digest}
+	transport := &http.Transport{MaxIdleConnsPerHost: originRequests, DisableCompression: true}
+	if o.Proxy != "" {
+		transport.Proxy = func(*http.Request) (*url.URL, error) { return url.Parse(o.Proxy) }
+		s.client = &http.Client{Transport: transport}
+	}
+	if o.Mirror != "" {
+		s.client = &http.Client{Transport: transport}
+		if s.mirror, err = url.Parse(o.Mirror); err != nil || strings.HasPrefix(o.BlobURL, "file:") {
+			return s, err
+		}
+	}
+	s.store, err = blob.Open(ctx, o.BlobURL)
+	return s, err
+}
+
+func (s *originSource) manifest(ctx context.Context) (io.ReadCloser, error) {
+	return s.get(ctx, weights.ManifestKey(s.digest), "")
+}
+
+func (s *originSource) piece(ctx context.Context, p cache.Piece) (io.ReadCloser, error) {
+	return s.get(ctx, weights.PieceKey(p.SHA256), fmt.Sprintf(rangeFormat, 0, p.Bytes-1))
+}
+
+func (s *originSource) get(ctx context.Context, key, byteRange string) (content io.ReadCloser, err error) {
+	if s.client == nil {
+		return s.store.OpenOnce(ctx, key)
+	}
+	address := "/" + key
+	if s.store != nil {
+		if address, err = s.store.SignedURL(ctx, key, signatureLifetime); err != nil {
+			return nil, err
+		}
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	if m, u := s.mirror, request.URL; m != nil { // the Host header stays the origin's, because it is signed
+		u.Scheme, u.User, u.Host, u.Path = m.Scheme, m.User, m.Host, strings.TrimSuffix(m.Path, "/")+u.Path
+	}
+	if content, _, err = send(s.client, request, byteRange); err != nil {
+		return nil, fmt.Errorf("get %s through the proxy: %w", key, err)
+	}
+	return content, nil
+}
+
+func (s *originSource) requests() int { return originRequests }
+
+func (s *originSource) close() {
+	if s.client != nil {
+		s.client.CloseIdleConnections()
+	}
+	if s.store != nil {
+		s.store.Close()
+	}
+}
+
+// send returns the body of a successful response. Its errors omit the URL, which may be signed.
+func send(client *http.Client, request *http.Request, byteRange string) (content io.ReadCloser, status int, err error) {
+	if byteRange != "" {
+		request.Header.Set("Range", byteRange)
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return nil, 0, errors.Unwrap(err)
+	}
+	if status = response.StatusCode; status != http.StatusOK && status != http.StatusPartialContent {
+		_, _ = io.CopyN(io.Discard, response.Body, 4<<10) // so that the connection is reused
+		response.Body.Close()
+		return nil, status, fmt.Errorf("HTTP status %d", status)
+	}
+	return response.Body, status, nil
+}

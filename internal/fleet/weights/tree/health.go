@@ -1,0 +1,156 @@
+package tree
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+const (
+	// A peer gets no new children for so long after a child found it unavailable, corrupt or slow.
+	unavailableBan = 30 * time.Second
+	corruptBan     = 10 * time.Minute
+	slowPenalty    = time.Minute
+	// maxBlames bounds the peers that a node may blame in a row. After that it is the more likely cause.
+	maxBlames = 3
+
+	// A transfer is slow if, over rateWindow, it runs slowFactor times below the expected
+	// rate and would take longer than tolerableTime to finish.
+	rateWindow    = 4 * time.Second
+	slowFactor    = 4
+	tolerableTime = 30 * time.Second
+
+	// originPause separates attempts to read a failing origin, and originPatience ends them.
+	originPause    = 2 * time.Second
+	originPatience = 10 * time.Minute
+)
+
+// health is what a replica's transfers have shown.
+type health struct {
+	// received is its last Copy.Received, and receivedBefore the part that this Planner did not time.
+	received, receivedBefore int64
+	sample                   sample
+	// It serves nobody new until bannedUntil, and only as a last resort until slowUntil.
+	bannedUntil, slowUntil time.Time
+	// blames counts the peers that failed it since its last progress, and slowMoves those left as slow.
+	blames, slowMoves int
+	slowSource        string
+	originFailed      time.Time
+}
+
+// sample begins a rateWindow.
+type sample struct {
+	at                    time.Time
+	received, sourceBytes int64
+}
+
+// originHealth is zero while the origin works.
+type originHealth struct {
+	fault        weights.Fault
+	since, retry time.Time
+}
+
+// checkHealth replaces the source of a download if it has failed or is slow.
+func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
+	if c.Received > r.received && c.Fault.Code == "" {
+		if r.source == weights.Origin {
+			r.version.origin = originHealth{}
+		} else {
+			r.blames = 0
+		}
+	}
+	r.received = c.Received
+	switch {
+	case r.source == "" || r.verify != 0:
+	case c.Fault.Code != "" && r.source == weights.Origin:
+		p.originFailed(now, r, c.Fault)
+	case c.Fault.Code != "":
+		p.peerFailed(now, r, c.Fault)
+	case !p.settings.Proxied() && p.slow(now, r):
+		p.leaveSlowSource(now, r)
+	}
+}
+
+// originFailed lets another node try, because the fault may be this node's own.
+func (p *Planner) originFailed(now time.Time, r *replica, f weights.Fault) {
+	v := r.version
+	if v.origin.since.IsZero() {
+		v.origin.since = now
+	}
+	f.Message = "cannot read the blob store: " + f.Message
+	v.origin.fault, v.origin.retry = f, now.Add(originPause)
+	switch {
+	case now.Sub(v.origin.since) > originPatience:
+		v.origin = originHealth{}
+		p.failAll(now, v, f)
+	case !p.settings.Proxied():
+		r.originFailed, r.blames = now, 0
+		p.releaseChildren(r)
+		p.setSource(r, "")
+	}
+}
+
+func (p *Planner) peerFailed(now time.Time, r *replica, f weights.Fault) {
+	peer := r.parent()
+	p.setSource(r, "")
+	if r.blames++; r.blames >= maxBlames {
+		p.releaseChildren(r)
+	}
+	if peer == nil {
+		return
+	}
+	r.fault = weights.Fault{Code: f.Code, Message: fmt.Sprintf("replaced peer %s: %s", peer.host.Name, f.Message)}
+	if f.Code == weights.SourceCorrupt {
+		peer.bannedUntil = now.Add(corruptBan)
+		p.Suspect(now, peer.host.ID, r.version.digest)
+	} else if !now.Before(peer.bannedUntil) {
+		peer.bannedUntil = now.Add(unavailableBan)
+	}
+}
+
+// slow measures a download. One that only waits for its source to receive data is not slow.
+func (p *Planner) slow(now time.Time, r *replica) bool {
+	v, before := r.version, r.sample
+	if !before.at.IsZero() && now.Sub(before.at) < rateWindow {
+		return false
+	}
+	r.sample = sample{at: now, received: r.received, sourceBytes: v.total}
+	if peer := r.parent(); peer != nil {
+		r.sample.sourceBytes = peer.bytes
+	}
+	if before.at.IsZero() {
+		return false
+	}
+	rate := float64(r.received-before.received) / now.Sub(before.at).Seconds()
+	v.bestRate = max(v.bestRate, rate)
+	expected := max(v.bestRate, p.Speed())
+	if limit := p.settings.BytesPerSecond(true); limit > 0 {
+		expected = min(expected, float64(limit)/float64(p.settings.Fanout))
+	}
+	return r.bytes < before.sourceBytes && rate < expected/slowFactor && float64(v.total-r.bytes) > rate*tolerableTime.Seconds()
+}
+
+// leaveSlowSource routes around both ends of a slow transfer, since either may be the cause.
+func (p *Planner) leaveSlowSource(now time.Time, r *replica) {
+	r.slowUntil = now.Add(slowPenalty)
+	if r.slowMoves >= maxBlames {
+		return
+	}
+	if peer := r.parent(); peer != nil {
+		peer.slowUntil = r.slowUntil
+		r.fault = weights.Fault{Code: weights.SourceUnavailable, Message: fmt.Sprintf("replaced peer %s: the transfer was slow", peer.host.Name)}
+		if r.slowSource == r.source { // there is no other peer, so try the origin
+			peer.bannedUntil = r.slowUntil
+		}
+	} else {
+		if len(r.children()) == 0 || r.version.slowReaders >= maxBlames {
+			return // nobody can take over, or the origin itself is slow
+		}
+		r.version.slowReaders++
+		r.originFailed = now
+	}
+	r.slowMoves, r.slowSource = r.slowMoves+1, r.source
+	p.releaseChildren(r)
+	p.setSource(r, "")
+}

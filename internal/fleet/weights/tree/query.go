@@ -1,0 +1,107 @@
+package tree
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// Active reports whether Plan has anything to do.
+func (p *Planner) Active() bool {
+	for _, v := range p.versions {
+		if len(v.downloading) > 0 {
+			return true
+		}
+	}
+	return len(p.outdated) > 0
+}
+
+// Speed is the measured rate of recent downloads, in bytes per second.
+func (p *Planner) Speed() float64 { return cmp.Or(p.speed, assumedSpeed) }
+
+// Capacity returns the size of a node's cache, and whether the node has reported one.
+func (p *Planner) Capacity(node string) (bytes int64, known bool) {
+	if h := p.hosts[node]; h != nil {
+		return h.report.CapacityBytes, true
+	}
+	return 0, false
+}
+
+// State returns the state and progress of a version on a node. The state is empty if Want
+// would start a download.
+func (p *Planner) State(now time.Time, node, digest string) (s weights.State, bytes int64) {
+	if r := p.replica(node, digest); r != nil && !r.mayRetry(now) {
+		return r.state, r.bytes
+	}
+	return "", 0
+}
+
+// Summary describes the distribution of a version.
+type Summary struct {
+	Ready, Downloading int
+	// Bytes is the progress of all downloads together, and LeastBytes that of the last one.
+	Bytes, LeastBytes int64
+	// Invalid is set if no node can ever use the version.
+	Invalid weights.Fault
+	// Problem describes a failing origin, or else the latest failure on a node.
+	Problem string
+}
+
+// Summarize visits every copy of a version.
+func (p *Planner) Summarize(digest string) Summary {
+	v := p.versions[digest]
+	if v == nil {
+		return Summary{}
+	}
+	s := Summary{Downloading: len(v.downloading), LeastBytes: v.total, Invalid: v.invalid}
+	var failed *replica
+	for _, r := range v.replicas {
+		switch {
+		case r.state == weights.Ready:
+			s.Ready++
+		case r.state == weights.Downloading:
+			s.Bytes, s.LeastBytes = s.Bytes+r.bytes, min(s.LeastBytes, r.bytes)
+		case failed == nil || cmp.Or(r.since.Compare(failed.since), cmp.Compare(failed.host.ID, r.host.ID)) > 0:
+			failed = r
+		}
+	}
+	if s.Downloading > 0 {
+		s.Problem = v.origin.fault.Message
+	}
+	if s.Problem == "" && failed != nil {
+		s.Problem = "node " + failed.host.Name + ": " + failed.fault.Message
+	}
+	return s
+}
+
+// Nodes lists the copies of a version by node name.
+func (p *Planner) Nodes(digest string) []weights.NodeStatus {
+	v := p.versions[digest]
+	if v == nil {
+		return nil
+	}
+	out := make([]weights.NodeStatus, 0, len(v.replicas))
+	for _, r := range v.replicas {
+		s := weights.NodeStatus{
+			Node: r.host.ID, Name: r.host.Name, State: r.state, Bytes: r.bytes, Total: v.total, Source: r.source, Reason: r.fault.Message,
+		}
+		switch peer := r.parent(); {
+		case peer != nil:
+			s.Source = peer.host.Name
+		case r.state != weights.Downloading:
+		case r.verify != 0:
+			s.Reason = "verifying its copy"
+		case v.origin.fault.Code != "":
+			s.Reason = v.origin.fault.Message
+		case r.source == "" && p.originReaders >= p.settings.OriginReaders:
+			s.Reason = "waiting for another download to leave the blob store (origin_readers)"
+		}
+		out = append(out, s)
+	}
+	slices.SortFunc(out, func(a, b weights.NodeStatus) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node))
+	})
+	return out
+}

@@ -1,0 +1,146 @@
+package tree
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// version is the distribution of one manifest. Its maps are keyed by node ID.
+type version struct {
+	digest                string
+	total                 int64
+	replicas, downloading map[string]*replica
+	// children lists the replicas that read each source, which may not have reported yet.
+	children map[string][]*replica
+	// settled is when the nodes have had time to report a tree that an earlier leader built.
+	settled  time.Time
+	bestRate float64
+	origin   originHealth
+	// slowReaders counts the origin readers that were replaced as slow.
+	slowReaders int
+	// invalid is set once the manifest is known to be unusable.
+	invalid weights.Fault
+}
+
+// replica is one version on one node.
+type replica struct {
+	host    *host
+	version *version
+	state   weights.State
+	// since is when the download began or failed.
+	since time.Time
+	bytes int64
+	fault weights.Fault
+
+	source     string // a node ID, weights.Origin, or empty
+	assignment uint64
+	verify     uint64 // nonzero until the node confirms it
+	health
+}
+
+func (r *replica) parent() *replica { return r.version.replicas[r.source] }
+
+func (r *replica) children() []*replica { return r.version.children[r.host.ID] }
+
+func (r *replica) mayRetry(now time.Time) bool {
+	return r.state == weights.Failed && now.Sub(r.since) >= RetryAfter
+}
+
+func (p *Planner) replica(node, digest string) *replica {
+	if h := p.hosts[node]; h != nil {
+		return h.replicas[digest]
+	}
+	return nil
+}
+
+// add creates a replica that is downloading and has no source.
+func (p *Planner) add(now time.Time, h *host, digest string) *replica {
+	v := p.versions[digest]
+	if v == nil {
+		v = &version{
+			digest: digest, replicas: make(map[string]*replica), downloading: make(map[string]*replica),
+			children: make(map[string][]*replica),
+		}
+		p.versions[digest] = v
+	}
+	r := &replica{host: h, version: v, since: now}
+	h.replicas[digest], v.replicas[h.ID] = r, r
+	p.setState(r, weights.Downloading)
+	return r
+}
+
+func (p *Planner) setState(r *replica, s weights.State) {
+	was, v := r.state, r.version
+	if r.state = s; s == weights.Downloading {
+		v.downloading[r.host.ID] = r
+	} else {
+		delete(v.downloading, r.host.ID)
+		p.link(r, "")
+	}
+	if (was == weights.Ready) != (s == weights.Ready) {
+		p.hooks.Ready(r.host.ID, v.digest, s == weights.Ready)
+	}
+}
+
+// link records an edge of the tree.
+func (p *Planner) link(r *replica, source string) {
+	children := r.version.children
+	children[r.source] = slices.DeleteFunc(children[r.source], func(c *replica) bool { return c == r })
+	if len(children[r.source]) == 0 {
+		delete(children, r.source)
+	}
+	p.originReaders += btoi(source == weights.Origin) - btoi(r.source == weights.Origin)
+	if r.source = source; source != "" {
+		children[source] = append(children[source], r)
+	}
+}
+
+// setSource changes an edge and tells the node.
+func (p *Planner) setSource(r *replica, source string) {
+	p.link(r, source)
+	r.assignment, r.sample = p.nextSerial(), sample{}
+	p.outdated[r.host.ID] = r.host
+}
+
+func (p *Planner) releaseChildren(r *replica) {
+	for _, child := range slices.Clone(r.children()) {
+		p.setSource(child, "")
+	}
+}
+
+func (p *Planner) fail(now time.Time, r *replica, f weights.Fault) {
+	p.setState(r, weights.Failed)
+	p.releaseChildren(r)
+	r.since, r.fault = now, f
+	p.outdated[r.host.ID] = r.host
+}
+
+func (p *Planner) failAll(now time.Time, v *version, f weights.Fault) {
+	for _, id := range sortedKeys(v.downloading) {
+		p.fail(now, v.downloading[id], f)
+	}
+}
+
+func (p *Planner) drop(r *replica) {
+	p.setState(r, weights.Failed)
+	p.releaseChildren(r)
+	p.forget(r)
+}
+
+// forget removes a replica that has no edges.
+func (p *Planner) forget(r *replica) {
+	v := r.version
+	delete(r.host.replicas, v.digest)
+	if delete(v.replicas, r.host.ID); len(v.replicas) == 0 {
+		delete(p.versions, v.digest)
+	}
+}
+
+func btoi(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,106 @@
+package tree
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+const (
+	// settleTime is how long a new leader waits for a source that has not reported yet.
+	settleTime = 3 * time.Second
+	// minMeasuredBytes excludes downloads whose time is mostly latency from the measured speed.
+	minMeasuredBytes = 64 << 20
+)
+
+// Report applies the state of a node. Nodes report every change of state at once, and
+// progress every second.
+func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
+	p.advance(now)
+	h := p.hosts[n.ID]
+	if h == nil || h.report.Secret != report.Secret {
+		p.Remove(n.ID) // a restarted driver has no orders, and honors no old ticket
+		h = &host{replicas: make(map[string]*replica), limit: -1}
+		p.hosts[n.ID] = h
+	}
+	h.Node, h.leaf, h.report = n, strings.Join(n.Domains, "\x00"), report
+	h.report.Copies = nil
+	reported := make(map[string]bool, len(report.Copies))
+	for _, c := range report.Copies {
+		reported[c.Digest] = true
+		r := h.replicas[c.Digest]
+		if r == nil {
+			r = p.adopt(now, h, c)
+		}
+		p.update(now, r, c)
+	}
+	for _, digest := range sortedKeys(h.replicas) {
+		switch r := h.replicas[digest]; {
+		case reported[digest]:
+		case r.state == weights.Ready: // evicted
+			p.drop(r)
+		case r.state == weights.Downloading: // the order may be lost
+			p.outdated[h.ID] = h
+		}
+	}
+}
+
+// adopt continues what an earlier leader or driver began.
+func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
+	r := p.add(now, h, c.Digest)
+	r.assignment, r.received, r.receivedBefore = c.Assignment, c.Received, c.Received
+	if c.State == weights.Downloading {
+		p.link(r, c.Source)
+		if c.Assignment != 0 {
+			r.version.settled = now.Add(settleTime)
+		}
+	}
+	return r
+}
+
+func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
+	v := r.version
+	v.total, r.bytes = cmp.Or(c.Total, v.total), c.Bytes
+	if c.Verified == r.verify {
+		r.verify = 0
+	}
+	if c.Assignment != 0 && (c.State == weights.Ready || r.state == weights.Failed) {
+		p.outdated[r.host.ID] = r.host // to end the download
+	}
+	switch {
+	case c.State == weights.Ready && r.verify == 0:
+		p.complete(now, r, c)
+	case r.state == weights.Failed:
+	case r.state == weights.Ready: // the node found its copy damaged
+		r.since = now
+		p.setState(r, weights.Downloading)
+		p.releaseChildren(r)
+		p.setSource(r, "")
+	case c.Assignment != r.assignment:
+		p.outdated[r.host.ID] = r.host
+	case c.Fault.Code == weights.InvalidManifest:
+		v.invalid = c.Fault
+		p.failAll(now, v, c.Fault)
+	case c.State == weights.Failed:
+		p.fail(now, r, c.Fault)
+	default:
+		p.checkHealth(now, r, c)
+	}
+}
+
+func (p *Planner) complete(now time.Time, r *replica, c weights.Copy) {
+	if r.state == weights.Ready {
+		return
+	}
+	if bytes, took := c.Received-r.receivedBefore, now.Sub(r.since); bytes >= minMeasuredBytes && took > 0 && r.fault.Code == "" {
+		rate := float64(bytes) / took.Seconds()
+		p.speed = 0.8*cmp.Or(p.speed, rate) + 0.2*rate
+	}
+	if r.source == weights.Origin {
+		r.version.origin = originHealth{}
+	}
+	r.fault, r.receivedBefore = weights.Fault{}, c.Received
+	p.setState(r, weights.Ready)
+}

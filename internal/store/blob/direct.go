@@ -1,0 +1,33 @@
+package blob
+
+import (
+	"context"
+	"io"
+	"time"
+
+	gocloud "gocloud.dev/blob"
+)
+
+// OpenOnce is Open for callers that have their own retries and timeouts.
+func (s *Store) OpenOnce(ctx context.Context, key string) (io.ReadCloser, error) {
+	if err := checkKey(key); err != nil {
+		return nil, err
+	}
+	r, err := s.bucket.NewReader(ctx, key, nil)
+	if err != nil {
+		return nil, s.failed("open", key, err)
+	}
+	return r, nil
+}
+
+// SignedURL returns a URL with which any HTTP client can read an object. A directory has none.
+func (s *Store) SignedURL(ctx context.Context, key string, lifetime time.Duration) (string, error) {
+	if err := checkKey(key); err != nil {
+		return "", err
+	}
+	signed, err := s.bucket.SignedURL(ctx, key, &gocloud.SignedURLOptions{Expiry: lifetime})
+	if err != nil {
+		return "", s.failed("sign a URL for", key, err)
+	}
+	return signed, nil
+}
