@@ -16,6 +16,9 @@ func (g *entry) Changes() []gang.Change {
 	switch g.storage {
 	case storageDeleted:
 		return []gang.Change{{Key: gang.RecordKey(g.rec.ID)}, {Key: gang.SpecKey(g.rec.ID)}}
+	case storageRedacted:
+		g.storage = storageWritten
+		return []gang.Change{{Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec)}, {Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}}
 	case storageNew:
 		g.storage = storageWritten
 		return g.creation()

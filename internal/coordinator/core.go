@@ -141,6 +141,8 @@ func (c *Core) dispatch(in Input) {
 		c.cancel(in)
 	case HoldRequest:
 		c.hold(in)
+	case RedactRequest:
+		c.act(Answer{Reply: in.Reply, Err: c.redact(in.ID)})
 	case ReorderRequest:
 		c.reorder(in)
 	case WindowRequest:

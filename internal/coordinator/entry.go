@@ -34,7 +34,8 @@ func (g *entry) run() Run { return Run{g.rec.ID, g.rec.Attempt} }
 type storageState int
 
 const (
-	storageWritten storageState = iota // update the record
-	storageNew                         // create the record and the specification
-	storageDeleted                     // delete both
+	storageWritten  storageState = iota // update the record
+	storageNew                          // create the record and the specification
+	storageRedacted                     // overwrite both
+	storageDeleted                      // delete both
 )

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -18,10 +19,25 @@ func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
 	return g, err
 }
 
+// Redact removes the parameters, inputs and messages of an ended gang from Consul and the archive.
+// It may be repeated, and succeeds for an unknown gang.
+func (l *Loop) Redact(ctx context.Context, id gang.ID) error {
+	if _, err := l.request(ctx, func(reply int) coordinator.Input { return coordinator.RedactRequest{ID: id, Reply: reply} }); err != nil {
+		return err
+	}
+	// After a failover, a gang can be in both.
+	if err := l.cfg.Archive.Redact(ctx, id); err != nil {
+		return fmt.Errorf("redact archived gang %s: %w: %w", id, err, gang.ErrNotNow)
+	}
+	return nil
+}
+
 // noArchive has nothing, and forgets what it is given.
 type noArchive struct{}
 
 func (noArchive) Keep(context.Context, gang.Status) error { return nil }
+
+func (noArchive) Redact(context.Context, gang.ID) error { return nil }
 
 func (noArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {
 	return gang.Status{}, fmt.Errorf("find gang %s: %w", id, gang.ErrNotFound)

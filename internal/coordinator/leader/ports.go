@@ -90,6 +90,8 @@ type Archive interface {
 	Keep(ctx context.Context, g gang.Status) error
 	// Find returns a gang; its error wraps gang.ErrNotFound where there is none.
 	Find(ctx context.Context, id gang.ID) (gang.Status, error)
+	// Redact removes a gang's parameters, inputs and messages, if it is archived.
+	Redact(ctx context.Context, id gang.ID) error
 	// Expire removes some of those that ended before a time, and says whether there
 	// may be more. Those stay that live again.
 	Expire(ctx context.Context, before time.Time, lives func(gang.ID) bool) (more bool, err error)

@@ -40,6 +40,23 @@ func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err erro
 	return g, nil
 }
 
+// Redact removes a gang's parameters, inputs and messages, if it is archived.
+func (a *Archive) Redact(ctx context.Context, id gang.ID) error {
+	g, err := a.Find(ctx, id)
+	if errors.Is(err, gang.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	g.Spec = g.Spec.WithoutParams()
+	g.RedactMessages()
+	if err := a.Store.Replace(ctx, a.shelf().record(string(id)), gang.Encode(g), "application/json"); err != nil {
+		return err
+	}
+	return a.Keep(ctx, g) // restores the index entry if the gang expired meanwhile
+}
+
 // Expire removes gangs that ended before a time, the oldest first, and says whether
 // there may be more. Those stay that Consul has too, as lives reports.
 //

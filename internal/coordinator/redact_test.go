@@ -1,0 +1,49 @@
+package coordinator
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (w *world) redact(id gang.ID) error {
+	reply := len(w.answers) + 1
+	w.tell(RedactRequest{id, reply})
+	return w.answers[reply].Err
+}
+
+func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
+	w := keepsTwo(t, 810)
+	spec := simSpec(8, 8)
+	spec.Params = []byte(`{"prompt":"private"}`)
+	id := w.submit(spec)
+	if err := w.redact(id); !errors.Is(err, gang.ErrNotNow) {
+		t.Errorf("redacting a live gang: %v", err)
+	}
+	w.until(2, "success", func() bool { return w.ended[id] == gang.Succeeded })
+	w.must(w.redact(id))
+	for key, value := range w.kv {
+		if bytes.Contains(value, []byte("private")) {
+			t.Errorf("%s still has the prompt", key)
+		}
+	}
+	w.restart(2)
+	w.ends(2)
+	w.until(2, "archived", func() bool { return w.core.gangs.get(id) == nil })
+	if got := w.archived[id].Spec; got.Params != nil || got.Name != spec.Name {
+		t.Errorf("archived %+v", got)
+	}
+}
+
+func TestRedactWaitsForAWriteToTheArchive(t *testing.T) {
+	w := keepsTwo(t, 801)
+	id := w.ends(3)[0]
+	w.until(2, "the write has begun", func() bool { return len(w.archived) == 1 })
+	if err := w.redact(id); !errors.Is(err, gang.ErrNotNow) {
+		t.Errorf("got %v", err)
+	}
+	w.until(2, "archived", func() bool { return w.core.gangs.get(id) == nil })
+	w.must(w.redact(id))
+}

@@ -1,0 +1,19 @@
+package gang
+
+import "slices"
+
+// RedactMessages replaces the messages in which a runner may have quoted its parameters. Copies of
+// the record are not affected.
+func (r *Record) RedactMessages() {
+	redact := func(message *string) {
+		if *message != "" {
+			*message = "removed when the video was deleted"
+		}
+	}
+	redact(&r.Why)
+	redact(&r.CheckpointError)
+	r.Attempts = slices.Clone(r.Attempts)
+	for i := range r.Attempts {
+		redact(&r.Attempts[i].Why)
+	}
+}

@@ -1,0 +1,23 @@
+package archive
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestRedactSurvivesALateKeep(t *testing.T) {
+	a, ctx := open(t, true), t.Context()
+	g := a.ended(t, "sea", time.Unix(1_800_000_000, 0), "a sea")
+	g.Spec.Params, g.Spec.Inputs = []byte(`{"prompt":"private"}`), map[string]gang.Artifact{"image": {Key: "private"}}
+	g.Why, g.Attempts = "private", []gang.Attempt{{Why: "private"}}
+	if err := errors.Join(a.Redact(ctx, g.ID), a.Keep(ctx, g), a.Redact(ctx, g.ID), a.Keep(ctx, g)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := a.Find(ctx, g.ID); err != nil || got.Spec.GPUs != 8 || bytes.Contains(gang.Encode(got), []byte("private")) {
+		t.Errorf("found %s, %v", gang.Encode(got), err)
+	}
+}
