@@ -41,7 +41,7 @@ func fingerprint(ctx context.Context, category, path string) (moderation.Known, 
 		return moderation.Known{}, err // it names the file
 	}
 	defer f.Close()
-	p, err := moderation.ReadImage(ctx, f)
+	p, err := moderation.ReadNormalized(ctx, f)
 	if err != nil {
 		return moderation.Known{}, fmt.Errorf("%s: %w", path, err)
 	}

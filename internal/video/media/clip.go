@@ -14,7 +14,7 @@ import (
 )
 
 // ErrUnreadable is wrapped where the file is no video, or a damaged one: trying again is of no use.
-var ErrUnreadable = errors.New("unreadable video")
+var ErrUnreadable = errors.New("unreadable media")
 
 // Limits on what is decoded. Models make far less.
 const (

@@ -127,7 +127,7 @@ func run(ctx context.Context, most int, program string, args ...string) ([]byte,
 		cmd.Cancel()
 	}
 	err = cmd.Wait()
-	switch complaint := firstLine(complaints.String()); {
+	switch complaint := firstLine(complaints.kept.String()); {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case limited != nil:
@@ -141,7 +141,7 @@ func run(ctx context.Context, most int, program string, args ...string) ([]byte,
 	case err != nil:
 		return nil, unreadable("%s: %v", program, err)
 	}
-	return out.Bytes(), nil
+	return out.kept.Bytes(), nil
 }
 
 // limit bounds what a process may use, from its first moments on.
@@ -185,14 +185,14 @@ func firstLine(complaints string) string {
 
 // bounded keeps the first bytes of what is written to it.
 type bounded struct {
-	bytes.Buffer
+	kept bytes.Buffer // not embedded: io.Copy would bypass Write through ReadFrom
 	most int
 	over bool
 }
 
 func (b *bounded) Write(p []byte) (int, error) {
-	room := b.most - b.Len()
+	room := b.most - b.kept.Len()
 	b.over = b.over || len(p) > room
-	b.Buffer.Write(p[:min(len(p), room)])
+	b.kept.Write(p[:min(len(p), room)])
 	return len(p), nil
 }

@@ -21,10 +21,12 @@ import (
 // ErrImage is wrapped by errors that say what is wrong with an image, for who sent it.
 var ErrImage = errors.New("invalid image")
 
-// Limits of an image. To decode one of so many pixels takes up to 0.5 GiB.
+// Limits of an image. To decode one of so many pixels takes up to 0.8 GiB.
 const (
 	maxImageBytes = 10 << 20
-	maxPixels     = 25_000_000
+	maxPixels     = 52_000_000
+	// maxEdge bounds the buffers for scaling a very narrow image.
+	maxEdge = 1 << 15
 	// maxScans of a JPEG: each passes over all pixels, however few bytes it has. Usual are up to 10.
 	maxScans = 100
 	// shownEdge is up to how many pixels wide and high a classifier is shown a picture.
@@ -69,7 +71,7 @@ var formats = map[string]format{
 // decoding is held by who decodes an image, since that takes much memory.
 var decoding = make(chan struct{}, 1)
 
-// ReadImage reads a JPEG, PNG, WebP or GIF of up to 10 MiB and 25 million pixels, whatever it is
+// ReadImage reads a JPEG, PNG, WebP or GIF of up to 10 MiB and 52 million pixels, whatever it is
 // called. Its error wraps ErrImage where the image is at fault. Images are decoded one at a time;
 // ctx ends the wait for that.
 func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
@@ -123,11 +125,17 @@ func examine(src []byte) (Picture, format, error) {
 		return p, f, fmt.Errorf("corrupt or unsupported encoding: re-encode the image: %w", err)
 	}
 	p.Width, p.Height = c.Width, c.Height
+	limit := maxPixels
+	if c.ColorModel == color.CMYKModel {
+		limit /= 2 // it needs almost twice the memory
+	}
 	switch {
 	case c.Width < 1 || c.Height < 1:
 		return p, f, errors.New("the image has no pixels")
-	case c.Width > maxPixels/c.Height:
-		return p, f, fmt.Errorf("%dx%d pixels exceed the limit of %d million: reduce the resolution", c.Width, c.Height, maxPixels/1_000_000)
+	case c.Width > limit/c.Height:
+		return p, f, fmt.Errorf("%dx%d pixels exceed the limit of %d million: reduce the resolution", c.Width, c.Height, limit/1_000_000)
+	case max(c.Width, c.Height) > maxEdge:
+		return p, f, fmt.Errorf("%dx%d pixels exceed the limit of %d per edge: reduce the resolution", c.Width, c.Height, maxEdge)
 	case p.ContentType == "image/jpeg" && scans(src) > maxScans:
 		return p, f, fmt.Errorf("the JPEG has more than %d scans: re-encode the image", maxScans)
 	}

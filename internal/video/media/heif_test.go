@@ -1,0 +1,28 @@
+package media
+
+import (
+	"encoding/binary"
+	"errors"
+	"image"
+	"testing"
+)
+
+func TestHEIFProperties(t *testing.T) {
+	number := func(n int) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
+	box := func(kind, body string) string { return number(8+len(body)) + kind + body }
+	sizes := box("ispe", number(0)+number(512)+number(512)) + box("ispe", number(0)+number(4032)+number(3024))
+	for want, transform := range map[int]string{
+		1: "", 6: box("irot", "\x03"), 2: box("imir", "\x01"), 5: box("irot", "\x01") + box("imir", "\x00"),
+	} {
+		src := box("ftyp", "heic") + box("meta", number(0)+box("iprp", box("ipco", sizes+transform)))
+		if size, got := heifProperties([]byte(src)); size != image.Pt(4032, 3024) || got != want {
+			t.Errorf("size %v and orientation %d, want %d", size, got, want)
+		}
+	}
+}
+
+func TestDecoderOutputIsLimited(t *testing.T) {
+	if out, err := run(t.Context(), 10, "ffmpeg", "-version"); !errors.Is(err, ErrUnreadable) {
+		t.Errorf("got %d bytes and %v", len(out), err)
+	}
+}

@@ -1,0 +1,172 @@
+package moderation
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"image"
+	"image/color"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/video"
+)
+
+func sampleImage(t testing.TB, name string) []byte {
+	t.Helper()
+	src, err := os.ReadFile("testdata/images/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return src
+}
+
+func normalized(t *testing.T, src []byte) (image.Image, []byte) {
+	t.Helper()
+	content, contentType, err := Normalize(t.Context(), src, video.Size{Width: 320, Height: 180})
+	if err != nil {
+		t.Fatal(err)
+	}
+	img, err := formats[contentType].pixels(content)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return img, content
+}
+
+// meanDifference is the mean absolute difference per channel, out of 255.
+func meanDifference(a, b image.Image) (sum float64) {
+	if a.Bounds() != b.Bounds() {
+		return math.Inf(1)
+	}
+	p, q := shrink(a, maxEdge).Pix, shrink(b, maxEdge).Pix
+	for i := range p {
+		sum += math.Abs(float64(p[i]) - float64(q[i]))
+	}
+	return sum / float64(len(p)/4*3)
+}
+
+func TestEncodingsOfOnePhotoNormalizeAlike(t *testing.T) {
+	want, _ := normalized(t, sampleImage(t, "upright.jpg"))
+	for _, name := range []string{"exif3.jpg", "exif6.jpg", "lossy.webp", "54kb.png", "photo.avif", "photo.heic"} {
+		t.Run(name, func(t *testing.T) {
+			src := sampleImage(t, name)
+			_, _, err := Normalize(t.Context(), src, video.Size{})
+			if name == "photo.heic" && errors.Is(err, ErrImage) && strings.Contains(err.Error(), "convert it to JPEG") {
+				t.Log(err) // the right result with an older ffmpeg
+				return
+			}
+			got, content := normalized(t, src)
+			if d := meanDifference(got, want); d > 3 {
+				t.Errorf("differs from upright.jpg by %.1f", d)
+			}
+			if _, again := normalized(t, content); !bytes.Equal(again, content) {
+				t.Error("normalizing again, as a remix does, changes the image")
+			}
+		})
+	}
+}
+
+const location = "GPS 48.8584N 2.2945E"
+
+func exifWith(orientation byte) []byte {
+	return slices.Concat([]byte("MM\x00*\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00"), []byte{orientation}, make([]byte, 6), []byte(location))
+}
+
+func pngWithEXIF(src, exif []byte) []byte {
+	const afterHeader = 33
+	chunk, be := append([]byte("eXIf"), exif...), binary.BigEndian
+	return slices.Concat(src[:afterHeader], be.AppendUint32(nil, uint32(len(exif))), chunk, be.AppendUint32(nil, crc32.ChecksumIEEE(chunk)), src[afterHeader:])
+}
+
+func jpegWithEXIF(src, exif []byte) []byte {
+	return slices.Concat(src[:2], []byte{0xff, 0xe1, 0, byte(8 + len(exif))}, []byte("Exif\x00\x00"), exif, src[2:])
+}
+
+func TestOrientationIsAppliedAndMetadataRemoved(t *testing.T) {
+	stored := &image.Gray{Pix: []byte("abcdef"), Stride: 3, Rect: image.Rect(0, 0, 3, 2)}
+	for orientation, want := range []string{"abcdef", "abcdef", "cbafed", "fedcba", "defabc", "adbecf", "daebfc", "fcebda", "cfbead", "abcdef"} {
+		exif := exifWith(byte(orientation))
+		img, fromPNG := normalized(t, pngWithEXIF(asPNG(t, stored), exif))
+		var got []byte
+		for pixel := range slices.Chunk(img.(*image.RGBA).Pix, 4) {
+			got = append(got, pixel[0])
+		}
+		if string(got) != want {
+			t.Errorf("orientation %d: pixels are %s, want %s", orientation, got, want)
+		}
+		if _, fromJPEG := normalized(t, jpegWithEXIF(asJPEG(t, stored, 90), exif)); bytes.Contains(append(fromPNG, fromJPEG...), []byte(location)) {
+			t.Errorf("orientation %d: the location is still there", orientation)
+		}
+	}
+}
+
+func TestLargeImagesAreScaledDown(t *testing.T) {
+	if img, _ := normalized(t, sampleImage(t, "48mp.png")); img.Bounds().Size() != image.Pt(2048, 1536) {
+		t.Errorf("48 MP became %v", img.Bounds())
+	}
+	src := scene(1, 450, 330)
+	if d := meanDifference(shrink(src, 150), scaled(src, image.Pt(150, 110))); d > 0.5 {
+		t.Errorf("scaling in strips differs from scaling at once by %.2f", d)
+	}
+}
+
+func TestIncompressibleImagesStayWithinTheLimit(t *testing.T) {
+	noise := image.NewRGBA(image.Rect(0, 0, 1900, 1900))
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise.Pix)
+	if content, kind, err := encodeWithinLimit(noise); err != nil || kind != "image/jpeg" || len(content) > maxImageBytes {
+		t.Errorf("%d bytes of %s: %v", len(content), kind, err)
+	}
+}
+
+func TestTransparentPixelsBecomeWhite(t *testing.T) {
+	img, _ := normalized(t, asPNG(t, &image.NRGBA{Pix: []byte{9, 9, 9, 0}, Stride: 4, Rect: image.Rect(0, 0, 1, 1)}))
+	if got := img.At(0, 0); got != (color.RGBA{255, 255, 255, 255}) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestOversizedImagesAreRefusedBeforeDecoding(t *testing.T) {
+	decoding <- struct{}{}
+	defer func() { <-decoding }()
+	for want, src := range map[string][]byte{
+		"52 million": bomb(9000, 9000), "per edge": bomb(1, 1<<20), "10 MiB": append(sampleImage(t, "photo.avif"), make([]byte, maxImageBytes)...),
+	} {
+		if _, _, err := Normalize(t.Context(), src, video.Size{}); !errors.Is(err, ErrImage) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestAPartlyDecodedHEIFIsRefused(t *testing.T) {
+	src := sampleImage(t, "photo.avif")
+	binary.BigEndian.PutUint32(src[bytes.Index(src, []byte("ispe"))+8:], 1280) // as if the stream were one of two tiles
+	if _, _, err := Normalize(t.Context(), src, video.Size{}); !errors.Is(err, ErrImage) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func FuzzNormalize(f *testing.F) {
+	img := scene(1, 12, 8)
+	for _, seed := range [][]byte{pngWithEXIF(asPNG(f, img), exifWith(6)), jpegWithEXIF(asJPEG(f, img, 50), exifWith(7)), asWebP(f), sampleImage(f, "photo.avif")[:300]} {
+		f.Add(seed)
+	}
+	f.Setenv("PATH", "") // covers the HEIF header, without starting ffmpeg
+	f.Fuzz(func(t *testing.T, src []byte) {
+		if header, _, err := examine(src); err == nil && header.Width*header.Height > 1<<16 {
+			return // only slower
+		}
+		content, _, err := Normalize(t.Context(), src, video.Size{})
+		if err == nil {
+			_, _, err = examine(content)
+		}
+		if err != nil && !errors.Is(err, ErrImage) {
+			t.Error(err)
+		}
+	})
+}
