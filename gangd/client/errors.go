@@ -42,6 +42,7 @@ const (
 	CodeInsufficientQuota    = "insufficient_quota"     // the daily budget is used up
 	CodeIdempotencyKeyReused = "idempotency_key_reused" // the key belongs to another request
 	CodeNotCompleted         = "not_completed"          // only completed videos can be remixed
+	CodeNotImplemented       = "not_implemented"        // a route of OpenAI's API that gangd lacks
 	CodeExpired              = "expired"                // the file has been deleted
 )
 

@@ -21,6 +21,8 @@ type Estimate struct {
 	RunSeconds   float64 `json:"run_seconds" jsonschema:"Expected run time, excluding time in the queue"`
 	GPUSeconds   float64 `json:"gpu_seconds"`
 	Cost         Amount  `json:"cost"`
+
+	IgnoredFields []string `json:"ignored_fields,omitempty" jsonschema:"Unknown request fields"`
 }
 
 // Usage is a tenant's video usage: today's (UTC), and by day, newest first.

@@ -15,12 +15,12 @@ import (
 type VideoRequest struct {
 	Prompt         string          `json:"prompt" jsonschema:"Description of the video"`
 	Model          string          `json:"model,omitempty" jsonschema:"Model name or alias from /v1/models. If omitted, the default model is used"`
-	Seconds        Seconds         `json:"seconds,omitempty" jsonschema:"Duration in seconds, as a string or number; must be supported by the model"`
-	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720; must be supported by the model"`
-	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"Image to use as the first frame"`
+	Seconds        Seconds         `json:"seconds,omitempty" jsonschema:"Duration in seconds, as a string or number; must be supported by the model. Alias: duration"`
+	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720; must be supported by the model. Alias: width and height"`
+	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"Image to use as the first frame. Aliases: image, image_url"`
 
 	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier; must be supported by the model"`
-	Seed            *int64            `json:"seed,omitempty" jsonschema:"The same request and seed produce the same video. Default: random"`
+	Seed            *int64            `json:"seed,omitempty" jsonschema:"The same request and seed produce the same video. If omitted or -1, it is random"`
 	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"Content to avoid"`
 	DeadlineSeconds Seconds           `json:"deadline_seconds,omitempty" jsonschema:"The video expires if it is not finished this long after acceptance"`
 	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"Up to 16 key-value pairs stored with the video"`
@@ -30,7 +30,7 @@ type VideoRequest struct {
 
 // ImageReference is an inline image.
 type ImageReference struct {
-	ImageURL string `json:"image_url" jsonschema:"Base64 data: URL of a JPEG, PNG or WebP image of up to 10 MiB. Remote URLs are not fetched"`
+	ImageURL string `json:"image_url" jsonschema:"Base64 data: URL of a JPEG, PNG, WebP, AVIF or HEIC image of up to 10 MiB. Remote URLs are not fetched"`
 }
 
 // NewImageReference encodes the content of an image file.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/consul"
@@ -125,10 +126,16 @@ func knownImages(policy, path string) ([]moderation.Known, error) {
 // reviewer says what moderation found in the words of the video service.
 type reviewer struct{ *moderation.Reviewer }
 
-// CheckImage implements studio.Reviewer.
-func (r reviewer) CheckImage(ctx context.Context, content []byte) (string, error) {
-	picture, err := moderation.ReadImage(ctx, bytes.NewReader(content))
-	return picture.ContentType, err
+// NormalizeImage implements service.Reviewer.
+func (reviewer) NormalizeImage(ctx context.Context, content []byte, size video.Size) ([]byte, string, error) {
+	content, contentType, err := moderation.Normalize(ctx, content, size)
+	switch {
+	case errors.Is(err, moderation.ErrImage):
+		err = gang.RefuseField("input_reference", "%v", err)
+	case err != nil:
+		err = fmt.Errorf("%w: %w", err, gang.ErrNotNow)
+	}
+	return content, contentType, err
 }
 
 // Prompt implements studio.Reviewer.

@@ -97,6 +97,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		return // the client has left
 	}
 	p := problemOf(err)
+	s.refusals.note(r, p)
 	if p.status >= http.StatusInternalServerError && p.cause != nil {
 		s.log.Error("request failed", "method", r.Method, "path", auth.Hide(r.URL.Path), "status", p.status,
 			"id", r.Header.Get(requestIDHeader), "error", p.cause)
@@ -158,6 +159,9 @@ func encode(value any) ([]byte, error) {
 func methodNotAllowed(methods []string) handlerFunc {
 	allow := strings.Join(methods, ", ")
 	return func(w http.ResponseWriter, r *http.Request) error {
+		if err := unimplemented(r); err != nil {
+			return err
+		}
 		w.Header().Set("Allow", allow)
 		return &problem{status: http.StatusMethodNotAllowed, code: "method_not_allowed",
 			message: fmt.Sprintf("method %s is not allowed for %s: use %s", r.Method, r.URL.Path, allow)}
@@ -165,5 +169,8 @@ func methodNotAllowed(methods []string) handlerFunc {
 }
 
 func noSuchPath(_ http.ResponseWriter, r *http.Request) error {
+	if err := unimplemented(r); err != nil {
+		return err
+	}
 	return &problem{status: http.StatusNotFound, code: client.CodeNotFound, message: fmt.Sprintf("path %s not found", r.URL.Path)}
 }

@@ -161,6 +161,6 @@ func (s *schemas) ofForm(t reflect.Type) *jsonschema.Schema {
 	}
 	out := *made
 	out.Properties = maps.Clone(made.Properties)
-	out.Properties["input_reference"] = &jsonschema.Schema{Type: "string", Format: "binary", Description: "First frame: a JPEG, PNG or WebP image of up to 10 MiB"}
+	out.Properties["input_reference"] = &jsonschema.Schema{Type: "string", Format: "binary", Description: "First frame: a JPEG, PNG, WebP, AVIF or HEIC image of up to 10 MiB"}
 	return &out
 }

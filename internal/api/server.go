@@ -147,6 +147,8 @@ type Server struct {
 	parsing chan struct{}
 	// closing ends streams, which a shutdown would otherwise wait for.
 	closing chan struct{}
+
+	refusals sdkRefusals
 }
 
 // TLS is how an agent serves HTTP, and how it reaches another one; both are nil where
@@ -396,6 +398,7 @@ func (s *Server) stream(rt route) http.HandlerFunc {
 // quick serves what has to be done soon, on the leader.
 func (s *Server) quick(rt route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
+		s.refusals.resetRetry(r)
 		if who := visitOf(r).who; who.Role == auth.Tenant {
 			if err := s.roomForTenant(who); err != nil {
 				s.fail(w, r, err)

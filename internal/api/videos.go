@@ -105,14 +105,14 @@ func videoProblem(err error) error {
 }
 
 func (s *Server) createVideo(w http.ResponseWriter, r *http.Request) error {
-	ask, err := s.readAsk(r)
+	ask, ignored, err := s.readAsk(r)
 	if err != nil {
 		return videoProblem(err)
 	}
-	return s.create(w, r, ask)
+	return s.create(w, r, ask, ignored)
 }
 
-func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask) error {
+func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask, ignored []string) error {
 	v, receipt, err := s.videos.Create(r.Context(), ask)
 	if err != nil {
 		return videoProblem(err)
@@ -127,7 +127,9 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask) e
 	}
 	visitOf(r).touched = append(visitOf(r).touched, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
-	s.writeVideo(w, r, http.StatusOK, &v, nil)
+	shown := s.show(&v, nil)
+	shown.IgnoredFields = ignored
+	writeVideo(w, http.StatusOK, shown)
 	return nil
 }
 
@@ -152,7 +154,7 @@ func (s *Server) getVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	s.writeVideo(w, r, http.StatusOK, &v, s.outlook(r, &v))
+	writeVideo(w, http.StatusOK, s.show(&v, s.outlook(r, &v)))
 	return nil
 }
 
@@ -171,11 +173,11 @@ func (s *Server) outlook(r *http.Request, v *video.View) *gang.Outlook {
 // pollAfter is how long a client is to wait before it asks again.
 const pollAfter = 2 * time.Second
 
-func (s *Server) writeVideo(w http.ResponseWriter, r *http.Request, status int, v *video.View, g *gang.Outlook) {
-	if !v.State.Terminal() {
+func writeVideo(w http.ResponseWriter, status int, v client.Video) {
+	if !v.Status.Terminal() {
 		w.Header().Set("Openai-Poll-After-Ms", strconv.FormatInt(pollAfter.Milliseconds(), 10))
 	}
-	writeJSON(w, status, s.show(v, g))
+	writeJSON(w, status, v)
 }
 
 // Pages of a list.
@@ -268,12 +270,12 @@ func (s *Server) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	if before {
 		status = http.StatusOK
 	}
-	s.writeVideo(w, r, status, &v, nil)
+	writeVideo(w, status, s.show(&v, nil))
 	return nil
 }
 
 func (s *Server) estimateVideo(w http.ResponseWriter, r *http.Request) error {
-	ask, err := s.readAsk(r)
+	ask, ignored, err := s.readAsk(r)
 	if err != nil {
 		return videoProblem(err)
 	}
@@ -286,7 +288,7 @@ func (s *Server) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	}
 	writeJSON(w, http.StatusOK, client.Estimate{
 		Object: "video.estimate", Model: cmp.Or(ask.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
-		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost),
+		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: ignored,
 	})
 	return nil
 }

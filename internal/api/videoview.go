@@ -46,7 +46,7 @@ func publicStatus(v *video.View) client.VideoStatus {
 func (s *Server) show(v *video.View, g *gang.Outlook) client.Video {
 	out := client.Video{
 		ID: string(v.ID), Object: "video", Status: publicStatus(v), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
-		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size,
+		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
 		Stage: client.VideoStage(v.State), Step: v.Step, Steps: v.Steps, Attempt: v.Attempt, GPUs: v.Plan.GPUs, GPUSeconds: float64(v.GPUMillis) / 1000,
 		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata, Moderation: viewAll(v.Verdicts, verdictView),
 	}

@@ -97,6 +97,8 @@ type entry struct {
 	task  bool
 	tries int
 	again int64
+	// erasingDeleted is set if the last Erase was ordered after the video was deleted.
+	erasingDeleted bool
 	// there: its gang was accepted.
 	there       bool
 	step, steps int

@@ -15,7 +15,9 @@ type (
 		Record Record
 		// Again: the client says that it asked before, and heard no answer.
 		Again bool
-		Reply int
+		// Keyless is set if the request has no idempotency key.
+		Keyless bool
+		Reply   int
 	}
 	// Cancel and Delete ask for the end of a video, or for it to be forgotten.
 	Cancel struct {

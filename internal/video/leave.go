@@ -18,6 +18,7 @@ var deletedByUser = &Failure{CodeCancelled, "the video was deleted"}
 // delete has a video forgotten. One that is not done is cancelled first; what is being published
 // ends, and is removed again.
 func (d *Desk) delete(in Delete) {
+	d.redactEvents(in.ID)
 	v := d.videos[in.ID]
 	if v == nil || v.rec.Deleted {
 		d.act(Answer{Reply: in.Reply, Err: notFound("delete", in.ID)})
@@ -46,6 +47,10 @@ func (d *Desk) leave(v *entry) {
 		return
 	}
 	d.deleted.add(r.Ended, r.Seq, v)
+	if d.bySum[r.Sum] == v {
+		delete(d.bySum, r.Sum)
+	}
+	r.Sum, r.Failure = "", r.Failure.redacted() // the sum would confirm a guessed prompt
 	r.Request = Request{Image: r.Request.Image}
 	r.Plan.Gang.Params, r.Verdicts, r.WebhookSecret, r.Erased = nil, nil, "", false
 }
@@ -64,6 +69,7 @@ func (d *Desk) clearUp(v *entry) {
 	switch {
 	case r.State == Succeeded && !r.Deleted && (r.Expires == 0 || d.millis() < r.Expires):
 	case !r.Erased && (r.Deleted || r.Submitted || r.Request.Image != nil):
+		v.erasingDeleted = r.Deleted
 		d.do(v, Erase{r.ID, r.logsToRemove()})
 	case !r.Erased:
 		r.Erased = true
@@ -81,6 +87,10 @@ func (d *Desk) erased(in Erased) {
 	v.task = false
 	if in.Err != nil {
 		d.failedTask(v, "failed to remove its files", 0, in.Err)
+		return
+	}
+	if v.rec.Deleted && !v.erasingDeleted { // deleted meanwhile, so its logs and gang remain
+		d.pursue(v)
 		return
 	}
 	v.rec.Erased, v.rec.Files = true, nil

@@ -29,7 +29,10 @@ func (d *Desk) create(in Create) {
 		a.Video, a.Replayed = v.view(), true
 	default:
 		if a.Err = d.room(&in.Record); a.Err == nil {
+			in.Record.NoReplay = d.othersMayRetry(in)
 			a.Video = d.accept(in.Record).view()
+		} else if in.Keyless {
+			d.noteRefusal(&in.Record)
 		}
 	}
 	a.Allowance = d.known(in.Record.Tenant).allowance(d.now)
@@ -52,7 +55,7 @@ func (d *Desk) accept(r Record) *entry {
 // before finds the video that a request repeats.
 func (d *Desk) before(in Create) (*entry, error) {
 	v := d.videos[in.Record.ID]
-	if same := d.bySum[in.Record.Sum]; v == nil && in.Again && same != nil && !same.rec.Deleted && d.millis()-same.rec.Accepted < sameWithin.Milliseconds() {
+	if same := d.lastIdentical(&in.Record); v == nil && in.Again && same != nil && !same.rec.NoReplay {
 		v = same
 	}
 	switch {

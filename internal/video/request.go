@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -67,7 +69,7 @@ func (r *Request) check() error {
 		}
 	}
 	switch {
-	case r.Prompt == "":
+	case !strings.ContainsFunc(r.Prompt, isVisible):
 		return refuse("prompt", "must not be empty")
 	case r.DeadlineSeconds < 0 || r.DeadlineSeconds > maxDeadline:
 		return refuse("deadline_seconds", "%d is not between 1 and %d", r.DeadlineSeconds, maxDeadline)
@@ -83,3 +85,5 @@ func (r *Request) check() error {
 	}
 	return nil
 }
+
+func isVisible(r rune) bool { return !unicode.In(r, unicode.Z, unicode.Cc, unicode.Cf) }

@@ -62,6 +62,8 @@ func DecodeUsage(key string, value []byte) (*Usage, error) {
 
 // tenant is what the desk knows of one.
 type tenant struct {
+	refusals refusals
+
 	name   string
 	limits Limits
 	bucket *rate.Limiter // nil where there is no limit

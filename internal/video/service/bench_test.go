@@ -331,7 +331,19 @@ func (b *bench) Statuses(ctx context.Context, ids []gang.ID) (out []gang.Status,
 
 func (b *bench) Outlook(context.Context, gang.ID) (gang.Outlook, error) { return gang.Outlook{}, nil }
 
-func (b *bench) CheckImage(context.Context, []byte) (string, error) { return "image/png", nil }
+func (b *bench) Redact(ctx context.Context, id gang.ID) error {
+	err := b.call(ctx, "redact")
+	b.set(func() {
+		if g := b.gangs[id]; g != nil && err == nil {
+			g.Spec = g.Spec.WithoutParams()
+		}
+	})
+	return err
+}
+
+func (b *bench) NormalizeImage(_ context.Context, content []byte, _ video.Size) ([]byte, string, error) {
+	return content, "image/png", nil
+}
 
 func (b *bench) Prompt(ctx context.Context, _, text string, _ []byte) (video.Verdict, error) {
 	return video.Verdict{Flagged: strings.Contains(text, "forbidden")}, b.call(ctx, "moderate "+text)

@@ -34,6 +34,8 @@ type Term interface {
 type Gangs interface {
 	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
 	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
+	// Redact removes the prompt and inputs from a gang that has ended, if it exists.
+	Redact(ctx context.Context, id gang.ID) error
 	// Gang finds one wherever it is kept; Statuses those that live, or ended lately.
 	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
 	Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error)
@@ -42,8 +44,9 @@ type Gangs interface {
 
 // Reviewer moderates. Its errors that wrap video.ErrNotModerated say that it cannot tell now.
 type Reviewer interface {
-	// CheckImage says of what type an image is, or why it is none.
-	CheckImage(ctx context.Context, content []byte) (contentType string, err error)
+	// NormalizeImage returns what is stored, moderated and given to the runner for a video of that
+	// size. If the image is at fault, the error is a *gang.RefusedError.
+	NormalizeImage(ctx context.Context, content []byte, size video.Size) (normalized []byte, contentType string, err error)
 	// Prompt looks at what a video is asked for with; the image may be empty.
 	Prompt(ctx context.Context, tenant, text string, image []byte) (video.Verdict, error)
 	Frames(ctx context.Context, tenant string, frames []image.Image) (video.Verdict, error)

@@ -32,11 +32,6 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 	if err != nil {
 		return v, receipt, err
 	}
-	if len(ask.Image) > 0 {
-		if ask.ImageType, err = s.cfg.Review.CheckImage(ctx, ask.Image); err != nil {
-			return v, receipt, gang.RefuseField("input_reference", "%v", err)
-		}
-	}
 	r, err := s.record(t, ask)
 	if err != nil {
 		return v, receipt, err
@@ -52,7 +47,9 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 	if err := s.storeImage(ctx, r, ask); err != nil {
 		return v, receipt, err
 	}
-	a, err := s.request(ctx, t, func(reply int) video.Input { return video.Create{Record: *r, Again: ask.Again, Reply: reply} })
+	a, err := s.request(ctx, t, func(reply int) video.Input {
+		return video.Create{Record: *r, Again: ask.Again, Keyless: ask.Key == "", Reply: reply}
+	})
 	switch {
 	case err == nil && !a.Replayed:
 		s.cfg.Metrics.accepted.Inc()
@@ -128,7 +125,15 @@ func (s *Studio) storeImage(ctx context.Context, r *video.Record, ask video.Ask)
 	if len(ask.Image) == 0 {
 		return nil
 	}
-	stored, err := s.cfg.Blobs.PutContent(ctx, video.InputPrefix(r.ID)+strings.ToLower(rand.Text())+"/", bytes.NewReader(ask.Image), "", ask.ImageType)
+	size, err := video.ParseSize(r.Plan.Size)
+	if err != nil {
+		return err
+	}
+	content, contentType, err := s.cfg.Review.NormalizeImage(ctx, ask.Image, size)
+	if err != nil {
+		return err
+	}
+	stored, err := s.cfg.Blobs.PutContent(ctx, video.InputPrefix(r.ID)+strings.ToLower(rand.Text())+"/", bytes.NewReader(content), "", contentType)
 	if err != nil {
 		return fmt.Errorf("store the image: %w: %w", err, gang.ErrNotNow)
 	}
@@ -157,12 +162,21 @@ func (s *Studio) Cancel(ctx context.Context, id video.ID) (v video.View, replaye
 
 // Delete has a video forgotten, wherever it is kept.
 func (s *Studio) Delete(ctx context.Context, id video.ID) error {
-	_, err := s.ask(ctx, func(reply int) video.Input { return video.Delete{ID: id, Reply: reply} })
+	a, err := s.ask(ctx, func(reply int) video.Input { return video.Delete{ID: id, Reply: reply} })
+	if err == nil && a.Video.State.Terminal() {
+		// Normally the prompt is gone before the response. If not, Erase retries until it is.
+		ctx, cancel := context.WithTimeout(ctx, findWithin)
+		defer cancel()
+		_ = s.cfg.Gangs.Redact(ctx, id.GangID())
+	}
 	if !errors.Is(err, video.ErrNotFound) {
 		return err
 	}
 	r, err := s.archived(ctx, id)
 	if err != nil {
+		return err
+	}
+	if err := s.cfg.Gangs.Redact(ctx, id.GangID()); err != nil {
 		return err
 	}
 	return s.cfg.Archive.Remove(ctx, &r)

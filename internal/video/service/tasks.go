@@ -76,11 +76,11 @@ func (s *Studio) do(t *term, a video.Action) {
 		})
 	case video.Erase:
 		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
-			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.removeLogs(ctx, a.ID, a.Logs))}
+			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.purgeGang(ctx, a.ID, a.Logs))}
 		})
 	case video.Forget:
 		task(blobs, a.ID, blobTime, func(ctx context.Context) video.Input {
-			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.removeLogs(ctx, a.ID, a.Logs)); err != nil {
+			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.purgeGang(ctx, a.ID, a.Logs)); err != nil {
 				s.cfg.Log.Warn("failed to remove a publication fence", "video", a.ID, "error", err)
 			}
 			return nil
@@ -229,9 +229,10 @@ func (s *Studio) erase(ctx context.Context, id video.ID) error {
 	return s.cfg.Blobs.Remove(ctx, keys...)
 }
 
-func (s *Studio) removeLogs(ctx context.Context, id video.ID, within *video.Lifetime) error {
+// purgeGang redacts the gang of a deleted video and removes its logs. For other videos, within is nil.
+func (s *Studio) purgeGang(ctx context.Context, id video.ID, within *video.Lifetime) error {
 	if within == nil {
 		return nil
 	}
-	return ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), within.Accepted, within.Ended)
+	return errors.Join(s.cfg.Gangs.Redact(ctx, id.GangID()), ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), within.Accepted, within.Ended))
 }

@@ -1,0 +1,161 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"mime/multipart"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	maxBodyFields     = 256
+	maxFormFieldBytes = 64 << 10
+	// maxJSONFieldBytes fits the longest prompt with every character escaped.
+	maxJSONFieldBytes = 256 << 10
+	maxFieldNameBytes = 80
+	byteOrderMark     = "\ufeff"
+)
+
+// videoBody is a JSON or multipart request body, split into fields.
+type videoBody struct {
+	known []string
+	// values holds the known fields except images, as JSON.
+	values map[string]json.RawMessage
+	// image is nil if the request has none. imageField is where it came from.
+	image      []byte
+	imageField string
+	// ignored lists the unknown fields in request order.
+	ignored []string
+}
+
+func newVideoBody(known []string) *videoBody {
+	return &videoBody{known: known, values: make(map[string]json.RawMessage)}
+}
+
+// recognize returns the canonical name of a field, or records it as ignored.
+func (b *videoBody) recognize(name string) (canonical string, ok bool) {
+	name = name[:min(len(name), maxFieldNameBytes)]
+	if canonical = strings.ToLower(name); slices.Contains(b.known, canonical) {
+		return canonical, true
+	}
+	if !slices.Contains(b.ignored, name) {
+		b.ignored = append(b.ignored, name)
+	}
+	return "", false
+}
+
+func (b *videoBody) readJSON(r io.Reader) error {
+	buffered := bufio.NewReader(r)
+	switch head, _ := buffered.Peek(len(byteOrderMark)); {
+	case string(head) == byteOrderMark:
+		_, _ = buffered.Discard(len(head))
+	case bytes.HasPrefix(head, []byte{0xff, 0xfe}), bytes.Contains(head, []byte{0}):
+		return bodyProblem(errors.New("not UTF-8: convert it from UTF-16"))
+	}
+	in := json.NewDecoder(buffered)
+	if first, err := in.Token(); err != nil {
+		return bodyProblem(err)
+	} else if first != json.Delim('{') {
+		return bodyProblem(errors.New("expected a JSON object"))
+	}
+	for range maxBodyFields + 1 {
+		token, err := in.Token()
+		name, isName := token.(string)
+		if !isName { // an error, or the closing brace
+			return bodyProblem(err)
+		}
+		var value json.RawMessage
+		if err := in.Decode(&value); err != nil {
+			return bodyProblem(err)
+		}
+		if err := b.addJSON(name, value); err != nil {
+			return err
+		}
+	}
+	return invalid("", "the request has more than %d fields", maxBodyFields)
+}
+
+func (b *videoBody) addJSON(name string, value json.RawMessage) error {
+	name, ok := b.recognize(name)
+	switch {
+	case !ok:
+		return nil
+	case slices.Contains(imageFields, name):
+		return b.addImageJSON(name, value)
+	}
+	b.values[name] = value
+	return checkText(name, value, maxJSONFieldBytes)
+}
+
+func checkText(name string, text []byte, limit int) error {
+	switch {
+	case len(text) > limit:
+		return invalid(name, "%s exceeds %d KiB", name, limit>>10)
+	case !utf8.Valid(text):
+		return invalid(name, "%s is not UTF-8: convert the request to UTF-8", name)
+	}
+	return nil
+}
+
+func (b *videoBody) readForm(form *multipart.Reader) error {
+	objects := make(map[string]map[string]string) // from fields such as metadata[order]
+	for range maxBodyFields + 1 {
+		part, err := form.NextPart()
+		if err == io.EOF { // the error of a truncated form only wraps it
+			for name, object := range objects {
+				if err := b.addJSON(name, gang.Encode(object)); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		if err != nil {
+			return bodyProblem(err)
+		}
+		if err := b.addPart(part, objects); err != nil {
+			return err
+		}
+	}
+	return invalid("", "the form has more than %d fields", maxBodyFields)
+}
+
+func (b *videoBody) addPart(part *multipart.Part, objects map[string]map[string]string) error {
+	name, key, nested := strings.Cut(strings.TrimSuffix(part.FormName(), "]"), "[")
+	name, ok := b.recognize(name)
+	switch {
+	case !ok:
+		return nil
+	case slices.Contains(imageFields, name):
+		return b.addImagePart(name, key, part)
+	}
+	limit := maxFormFieldBytes
+	if nested {
+		limit = maxJSONFieldBytes / maxBodyFields
+	}
+	text, err := io.ReadAll(io.LimitReader(part, int64(limit)+1))
+	if err != nil {
+		return bodyProblem(err)
+	}
+	if err := errors.Join(checkText(name, text, limit), checkText(name, []byte(key), limit)); err != nil {
+		return err
+	}
+	text = bytes.TrimPrefix(text, []byte(byteOrderMark))
+	switch {
+	case nested && objects[name] == nil:
+		objects[name] = map[string]string{key: string(text)}
+	case nested:
+		objects[name][key] = string(text)
+	case name == "metadata" && json.Valid(text):
+		b.values[name] = text
+	default:
+		b.values[name] = gang.Encode(string(text))
+	}
+	return nil
+}

@@ -1,0 +1,158 @@
+package api
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/internal/video"
+)
+
+var (
+	createFields = append([]string{
+		"prompt", "negative_prompt", "model", "tier", "tenant", "metadata", "webhook_url",
+		"size", "width", "height", "seconds", "duration", "seed", "deadline_seconds",
+	}, imageFields...)
+	remixFields = []string{"prompt"}
+
+	secondUnits = []string{"s", "sec", "secs", "second", "seconds"}
+	// numberRule captures the whole number, its integer part, a fraction without its leading
+	// zeros together with any exponent, and the unit.
+	numberRule = regexp.MustCompile(`^(([+-]?\d+)(?:\.0*)?(\d*(?:e[+-]?\d+)?))\s*([a-z]*)$`)
+	sizeRule   = regexp.MustCompile(`^(\d+)\s*[x×*]\s*(\d+)\s*(?:px)?$`)
+)
+
+// randomSeed is how diffusion tools spell "choose a seed".
+const randomSeed = -1
+
+// request interprets the fields of a request to create a video.
+func (b *videoBody) request(catalog *video.Catalog) (r video.Request, tenant string, err error) {
+	err = cmp.Or(
+		b.decode("prompt", &r.Prompt), b.decode("negative_prompt", &r.Negative), b.decode("model", &r.Model),
+		b.decode("tier", &r.Tier), b.decode("tenant", &tenant), b.decode("metadata", &r.Metadata),
+		b.decode("webhook_url", &r.Webhook), b.count("deadline_seconds", &r.DeadlineSeconds, secondUnits...),
+		b.seconds(&r), b.seed(&r), b.size(&r, catalog),
+	)
+	return r, tenant, err
+}
+
+// decode unmarshals a field, if it is present.
+func (b *videoBody) decode(name string, into any) error {
+	if b.values[name] == nil {
+		return nil
+	}
+	err := json.Unmarshal(b.values[name], into)
+	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if name == "metadata" {
+			return invalid(name, "metadata must be an object with string values, got %s", mistyped.Value)
+		}
+		return invalid(name, "%s must be a string, got %s", name, mistyped.Value)
+	}
+	return bodyProblem(err)
+}
+
+// integer reads a whole number written as 4, 4.0, "4" or with one of the units. It returns nil if
+// the field is absent, null or empty.
+func (b *videoBody) integer(name string, units ...string) (*int64, error) {
+	var text string
+	if json.Unmarshal(b.values[name], &text) != nil {
+		text = string(b.values[name])
+	}
+	if text = strings.ToLower(strings.TrimSpace(text)); text == "" || text == "null" {
+		return nil, nil
+	}
+	if m := numberRule.FindStringSubmatch(text); m != nil && (m[4] == "" || slices.Contains(units, m[4])) {
+		if n, err := strconv.ParseInt(m[2], 10, 64); err == nil && m[3] == "" {
+			return &n, nil
+		}
+		f, _ := strconv.ParseFloat(m[1], 64) // infinite on overflow
+		if math.Abs(f) >= 1<<53 {
+			return nil, invalid(name, "%s is out of range: %.40s", name, text)
+		}
+		if f == math.Trunc(f) {
+			return new(int64(f)), nil
+		}
+	}
+	return nil, invalid(name, "%s must be an integer, got %.40s", name, b.values[name])
+}
+
+// count reads an integer for which 0 means the default.
+func (b *videoBody) count(name string, into *int, units ...string) error {
+	n, err := b.integer(name, units...)
+	if n != nil {
+		*into = int(*n)
+	}
+	return err
+}
+
+func (b *videoBody) seconds(r *video.Request) error {
+	var duration int
+	if err := cmp.Or(b.count("seconds", &r.Seconds, secondUnits...), b.count("duration", &duration, secondUnits...)); err != nil {
+		return err
+	}
+	if r.Seconds = cmp.Or(r.Seconds, duration); duration != 0 && duration != r.Seconds {
+		return invalid("seconds", "seconds (%d) conflicts with duration (%d): send only seconds", r.Seconds, duration)
+	}
+	return nil
+}
+
+func (b *videoBody) seed(r *video.Request) error {
+	seed, err := b.integer("seed")
+	switch {
+	case seed == nil || *seed == randomSeed:
+		return err
+	case *seed < 0:
+		return invalid("seed", "seed must be 0 or greater, or -1 for a random seed; got %d", *seed)
+	}
+	r.Seed = seed
+	return nil
+}
+
+// size reconciles size, width and height. r.Model must be set.
+func (b *videoBody) size(r *video.Request, catalog *video.Catalog) error {
+	var edges video.Size
+	if err := cmp.Or(b.decode("size", &r.Size), b.count("width", &edges.Width, "px"), b.count("height", &edges.Height, "px")); err != nil {
+		return err
+	}
+	var offered []video.Size
+	if model, err := catalog.Find(r.Model); err == nil { // planning reports an unknown model or size
+		offered = model.Sizes
+	}
+	r.Size = canonicalSize(r.Size, offered)
+	size, _ := video.ParseSize(r.Size)
+	switch {
+	case edges == video.Size{}:
+	case r.Size == "" && (edges.Width == 0 || edges.Height == 0):
+		return invalid("size", "width and height must be sent together, or as size, such as 1280x720")
+	case r.Size == "":
+		r.Size = edges.String()
+	case edges.Width != 0 && edges.Width != size.Width:
+		return invalid("size", "size (%.40s) conflicts with width (%d): send only size", r.Size, edges.Width)
+	case edges.Height != 0 && edges.Height != size.Height:
+		return invalid("size", "size (%.40s) conflicts with height (%d): send only size", r.Size, edges.Height)
+	}
+	return nil
+}
+
+// canonicalSize rewrites a spelling such as "1280*720" or "720p" as "1280x720", and "auto" as "".
+// Anything unrecognized or ambiguous is returned unchanged.
+func canonicalSize(size string, offered []video.Size) string {
+	text := strings.ToLower(strings.TrimSpace(size))
+	if text == "" || text == "auto" {
+		return ""
+	}
+	if m := sizeRule.FindStringSubmatch(text); m != nil {
+		return m[1] + "x" + m[2]
+	}
+	matches := slices.DeleteFunc(slices.Clone(offered), func(s video.Size) bool { return text != fmt.Sprintf("%dp", s.Height) })
+	if len(matches) == 1 {
+		return matches[0].String()
+	}
+	return size
+}

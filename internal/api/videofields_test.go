@@ -1,0 +1,186 @@
+package api
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"mime/multipart"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// postLenient is ask without the check against the OpenAPI document, which has only canonical spellings.
+func postLenient[T any](t *testing.T, s *studio, path, body string) (out T, answer *http.Response) {
+	t.Helper()
+	r, w := httptest.NewRequest("POST", path, strings.NewReader(body)), httptest.NewRecorder()
+	r.Header = http.Header{"Authorization": {"Bearer " + s.acme}, "Content-Type": {"application/json"}}
+	if strings.HasPrefix(body, "--") {
+		r.Header.Set("Content-Type", "multipart/form-data; boundary=b")
+	}
+	s.server.Handler().ServeHTTP(w, r)
+	if err := json.Unmarshal(w.Body.Bytes(), &out); err != nil {
+		t.Fatal(err)
+	}
+	return out, w.Result()
+}
+
+func dataURL(content string) string { return client.NewImageReference([]byte(content)).ImageURL }
+
+// fileForm is a form with a prompt and an uploaded image.
+func fileForm(field string) string {
+	return strings.Replace(formOf(map[string]string{"prompt": "x", "input_reference": pixel}), "input_reference", field, 1)
+}
+
+var equivalentRequests = []string{
+	`{"prompt": "café", "size": "832x480", "seconds": 8}`,
+	byteOrderMark + `{"prompt": "café", "size": "832x480", "seconds": 8.0}` + "\r\n",
+	`{"prompt": "café", "width": 832, "height": 480, "duration": 8, "seed": -1}`,
+	`{"Prompt": "café", "width": "832px", "height": 4.8e2, "size": "auto", "duration": "8s", "seed": "-1"}`,
+	`{"prompt": "café", "size": "832*480", "width": 832, "seconds": "8.00", "duration": "8 seconds"}`,
+	`{"prompt": "café", "size": " 832 × 480 ", "seconds": " 8", "seed": null, "image": null, "image_url": ""}`,
+	`{"prompt": "café", "size": "480P", "seconds": "8"}`,
+	formOf(map[string]string{"prompt": byteOrderMark + "café", "size": "832X480", "duration": "8.0", "seed": ""}),
+}
+
+func TestSpellingsOfOneVideoRequest(t *testing.T) {
+	s := newStudio(t)
+	want := video.Request{Prompt: "café", Size: "832x480", Seconds: 8}
+	for _, body := range equivalentRequests {
+		v, answer := postLenient[client.Video](t, s, "/v1/videos", body)
+		if answer.StatusCode != http.StatusOK || !reflect.DeepEqual(s.asked.Request, want) || v.IgnoredFields != nil || v.Seed != 7 {
+			t.Errorf("%s: %s, read as %+v; response %+v", body, answer.Status, s.asked.Request, v)
+		}
+	}
+	for text, want := range map[string]int64{"0": 0, `"42"`: 42, "9223372036854775807.0": 1<<63 - 1} {
+		postLenient[any](t, s, "/v1/videos", `{"prompt": "x", "seed": `+text+`}`)
+		if got := s.asked.Request.Seed; got == nil || *got != want {
+			t.Errorf("seed %s is misread", text)
+		}
+	}
+}
+
+func TestWaysToSendAnImage(t *testing.T) {
+	s := newStudio(t)
+	largest := pixel + strings.Repeat("\xff", maxImageBytes-len(pixel))
+	for _, c := range []struct{ body, want string }{
+		{fileForm("image"), pixel},
+		{fileForm("image[]"), pixel},
+		{`{"prompt": "x", "image_url": "` + dataURL(pixel) + `"}`, pixel},
+		{`{"prompt": "x", "image_url": {"url": "` + dataURL(pixel) + `"}, "input_reference": "` + dataURL(pixel) + `"}`, pixel},
+		{`{"prompt": "x", "image": "` + base64.RawURLEncoding.EncodeToString([]byte(pixel+"\xff")) + `\n"}`, pixel + "\xff"},
+		{`{"prompt": "x", "input_reference": {"image_url": "` + dataURL(largest) + `"}}`, largest},
+		{formOf(map[string]string{"prompt": "x", "input_reference[image_url]": dataURL(largest)}), largest},
+	} {
+		if said, answer := postLenient[any](t, s, "/v1/videos", c.body); answer.StatusCode != http.StatusOK || string(s.asked.Image) != c.want {
+			t.Errorf("%.120q: %d bytes; %v", c.body, len(s.asked.Image), said)
+		}
+	}
+}
+
+func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
+	s := newStudio(t)
+	with := func(fields string) string { return `{"prompt": "x", ` + fields + `}` }
+	for _, c := range []struct{ body, want string }{
+		{with(`"size": "1280x720", "width": 832, "height": 480`), "size (1280x720) conflicts with width"},
+		{with(`"size": "1280x720", "height": 480`), "conflicts with height"},
+		{with(`"width": 832`), "sent together"},
+		{with(`"size": "1080p"`), "available: 1280x720"},
+		{with(`"seconds": 4, "duration": 8`), "seconds (4) conflicts with duration"},
+		{with(`"seconds": 4.05`), "must be an integer"},
+		{with(`"duration": "4m"`), "must be an integer"},
+		{with(`"seed": -2`), "-1 for a random seed"},
+		{with(`"seed": 18446744073709551615`), "out of range"},
+		{with(`"image": "boat.png"`), "input_reference"},
+		{with(`"image": "` + dataURL(pixel) + `", "image_url": "` + dataURL(pixel+"2") + `"`), "different images"},
+		{with(`"image": "` + dataURL(pixel+strings.Repeat(" ", maxImageBytes)) + `"`), "exceeds 10 MiB"},
+		{with(strings.Repeat(`"a": 1,`, 1000) + `"b": 1`), "more than 256 fields"},
+		{with(`"metadata": {` + strings.Repeat(`"a": "",`, 40_000) + `"b": ""}`), "exceeds 256 KiB"},
+		{`{"prompt": " \n\u00a0\u200b"}`, "must not be empty"},
+		{`{"prompt": "x"`, "invalid request body"},
+		{"{\"prompt\": \"caf\xe9\"}", "not UTF-8"},
+		{formOf(map[string]string{"prompt": "caf\xe9"}), "not UTF-8"},
+		{"\xff\xfe{\x00}\x00", "not UTF-8"},
+	} {
+		if said, answer := postLenient[client.ErrorBody](t, s, "/v1/videos", c.body); answer.StatusCode != http.StatusBadRequest || !strings.Contains(said.Error.Message, c.want) {
+			t.Errorf("%.100q: %s %q, want %q", c.body, answer.Status, said.Error.Message, c.want)
+		}
+	}
+}
+
+func TestUnknownVideoFieldsAreListed(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Succeeded, nil)
+	for _, path := range []string{"/v1/videos", "/v1/videos/estimate", "/v1/videos/" + string(s.mine) + "/remix"} {
+		for _, body := range []string{`{"prompt": "x", "style": {"a": 1}}`, fileForm("style")} {
+			if v, answer := postLenient[client.Video](t, s, path, body); !slices.Equal(v.IgnoredFields, []string{"style"}) {
+				t.Errorf("%s: %s, ignored %v", path, answer.Status, v.IgnoredFields)
+			}
+		}
+	}
+	for field := range reflect.TypeFor[client.VideoRequest]().Fields() {
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !slices.Contains(createFields, name) {
+			t.Errorf("the client's field %s is ignored", name)
+		}
+	}
+}
+
+func TestUnimplementedSDKRoutesSaySo(t *testing.T) {
+	s := newStudio(t)
+	for path, method := range map[string]string{"edits": "POST", "extensions": "POST", "characters": "POST", "characters/char_1": "GET"} {
+		if said, answer := ask[client.ErrorBody](t, s, method, "/v1/videos/"+path, ""); said.Error.Code != client.CodeNotImplemented {
+			t.Errorf("%s: %s %+v", path, answer.Status, said)
+		}
+	}
+}
+
+func TestARetryAfterOverloadOrFailover(t *testing.T) {
+	for cause, wantReplay := range map[error]bool{gang.ErrOverloaded: false, gang.ErrNotLeading: false, gang.ErrOutcomeUnknown: true} {
+		s := newStudio(t)
+		attempt := func(count string, fail error) string {
+			s.fail = fail
+			v, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a boat"}`, retryCountHeader, count)
+			return v.ID
+		}
+		attempt("0", cause)
+		attempt("1", gang.ErrNotLeading)
+		if id := attempt("2", nil); id == "" || (id == string(s.mine)) != wantReplay {
+			t.Errorf("after %q, got video %q; the earlier one is %s", cause, id, s.mine)
+		}
+	}
+}
+
+func FuzzVideoBody(f *testing.F) {
+	for _, seed := range append(equivalentRequests, fileForm("image"), formOf(map[string]string{"metadata[a]": "b", "image[url]": dataURL(pixel)})) {
+		f.Add([]byte(seed))
+	}
+	catalog := newVideos().Catalog()
+	f.Fuzz(func(t *testing.T, src []byte) {
+		body := newVideoBody(createFields)
+		var err error
+		if bytes.HasPrefix(src, []byte("--")) {
+			err = body.readForm(multipart.NewReader(bytes.NewReader(src), "b"))
+		} else {
+			err = body.readJSON(bytes.NewReader(src))
+		}
+		var r video.Request
+		if err == nil {
+			r, _, err = body.request(catalog)
+		}
+		if p, ok := errors.AsType[*problem](err); err != nil && (!ok || p.status != http.StatusBadRequest) {
+			t.Errorf("not a 400: %v", err)
+		}
+		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed < 0 {
+			t.Errorf("read %+v", r)
+		}
+	})
+}

@@ -1,0 +1,73 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+const (
+	// retryCountHeader numbers the attempts of a call in OpenAI's SDKs, from 0.
+	retryCountHeader = "X-Stainless-Retry-Count"
+	// refusalMemory is well above the SDKs' pause after "Retry-After: 1".
+	refusalMemory = time.Minute
+)
+
+// sdkRefusals remembers the tenants whose video requests this agent recently refused because of
+// overload or failover, often without reading them. The retry of such a request must not be
+// matched to an earlier video. The video service tracks refusals by tenant limits itself.
+type sdkRefusals struct {
+	mu   sync.Mutex
+	last map[string]time.Time
+}
+
+func isKeylessCreate(r *http.Request) bool {
+	return r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") == "" &&
+		(r.URL.Path == "/v1/videos" || strings.HasSuffix(r.URL.Path, "/remix"))
+}
+
+// note records p if it refuses a first attempt. A later attempt may follow one that was accepted.
+func (s *sdkRefusals) note(r *http.Request, p *problem) {
+	refused := p.status == http.StatusServiceUnavailable || p.code == client.CodeOverloaded
+	if !refused || !isKeylessCreate(r) || r.Header.Get(retryCountHeader) != "0" {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.last == nil {
+		s.last = make(map[string]time.Time)
+	}
+	maps.DeleteFunc(s.last, func(_ string, at time.Time) bool { return time.Since(at) > refusalMemory })
+	s.last[visitOf(r).who.Tenant] = time.Now()
+}
+
+// resetRetry turns a retry that may follow a refusal into a first attempt, also for the leader.
+func (s *sdkRefusals) resetRetry(r *http.Request) {
+	if !isKeylessCreate(r) || r.Header.Get(retryCountHeader) == "" {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.last[visitOf(r).who.Tenant]) <= refusalMemory {
+		r.Header.Set(retryCountHeader, "0")
+	}
+}
+
+// These paths cannot be registered as routes, because they overlap /v1/videos/{id}/content.
+var unimplementedRule = regexp.MustCompile(`^/v1/videos/(edits|extensions|characters)(/|$)`)
+
+// unimplemented returns an error for the routes of OpenAI's video API that gangd lacks, else nil.
+func unimplemented(r *http.Request) error {
+	m := unimplementedRule.FindStringSubmatch(r.URL.Path)
+	if m == nil {
+		return nil
+	}
+	return &problem{status: http.StatusNotFound, code: client.CodeNotImplemented,
+		message: fmt.Sprintf("video %s are not implemented by gangd: remix a video, or create one with input_reference", m[1])}
+}

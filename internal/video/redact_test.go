@@ -1,0 +1,29 @@
+package video
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestDeletingAVideoThatHasJustFailed(t *testing.T) {
+	w := newWorld(t)
+	w.register(forAll)
+	r := request("a", "1", nil)
+	id := w.mustCreate(r)
+	w.becomes(id, Running)
+	w.gangs[id].State, w.gangs[id].Why = gang.Failed, "cannot render "+r.Request.Prompt
+	w.step(GangSeen{id, *w.gangs[id]})
+	w.delete(id)
+	for key, value := range w.kv {
+		if bytes.Contains(value, []byte(r.Request.Prompt)) || bytes.Contains(value, []byte(r.Sum)) {
+			t.Errorf("%s still has the prompt or its hash: %s", key, value)
+		}
+	}
+	w.step(Erased{ID: id}) // ordered by the failure, which keeps logs
+	if !slices.ContainsFunc(w.todo, func(a Action) bool { e, ok := a.(Erase); return ok && e.Logs != nil }) {
+		t.Error("the logs and the gang are not erased")
+	}
+}

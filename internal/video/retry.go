@@ -1,0 +1,56 @@
+package video
+
+import "maps"
+
+// maxRefusals bounds the distinct refused requests that are remembered per tenant.
+const maxRefusals = 1024
+
+// refusals remembers when a tenant's requests without an idempotency key were refused, in Unix
+// milliseconds. The retry of a refused request looks like that of an identical request whose
+// response was lost, and must not get that request's video.
+type refusals struct {
+	bySum map[string]int64
+	// overflow is the last refusal that did not fit. It counts for every request.
+	overflow int64
+}
+
+func (r *refusals) add(sum string, now int64) {
+	if r.bySum == nil {
+		r.bySum = make(map[string]int64)
+	}
+	if len(r.bySum) == maxRefusals {
+		maps.DeleteFunc(r.bySum, func(_ string, at int64) bool { return now-at >= sameWithin.Milliseconds() })
+	}
+	if len(r.bySum) == maxRefusals {
+		clear(r.bySum)
+		r.overflow = now
+	}
+	r.bySum[sum] = now
+}
+
+func (r *refusals) recent(sum string, now int64) bool {
+	return now-max(r.bySum[sum], r.overflow) < sameWithin.Milliseconds()
+}
+
+// lastIdentical returns the latest video of the same request, if that may still be retried.
+func (d *Desk) lastIdentical(r *Record) *entry {
+	if v := d.bySum[r.Sum]; v != nil && !v.rec.Deleted && d.millis()-v.rec.Accepted < sameWithin.Milliseconds() {
+		return v
+	}
+	return nil
+}
+
+// noteRefusal keeps the retry of a refused request from being replayed, also after a failover.
+func (d *Desk) noteRefusal(r *Record) {
+	d.tenant(r.Tenant).refusals.add(r.Sum, d.millis())
+	if v := d.lastIdentical(r); v != nil && !v.rec.NoReplay {
+		v.rec.NoReplay = true
+		d.touch(v)
+	}
+}
+
+// othersMayRetry reports whether refused requests identical to a new video's may still come back.
+func (d *Desk) othersMayRetry(in Create) bool {
+	// A retry that is accepted despite an identical video follows a refusal, perhaps by an earlier leader.
+	return in.Again && d.lastIdentical(&in.Record) != nil || d.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, d.millis())
+}
