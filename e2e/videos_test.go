@@ -108,6 +108,7 @@ videos {
 `, model)
 	}
 	b.WriteString("}\n\ntenant \"small\" {\n  videos {\n    per_minute = 1\n  }\n}\n\ntenant \"narrow\" {\n  videos {\n    active = 4\n  }\n}\n")
+	b.WriteString("\ntenant \"takes\" {\n  videos {\n    live = 2\n  }\n}\n")
 	return b.String()
 }
 
@@ -212,6 +213,8 @@ func videos(c *classifier) func(*testing.T, *testCluster) {
 			}
 		})
 		t.Run("through OpenAI's client", cluster.with(t).openAI)
+		t.Run("through the Python SDK", func(t *testing.T) { cluster.with(t).pythonSDK(t) })
+		t.Run("are deleted everywhere", func(t *testing.T) { cluster.with(t).deletionRemovesThePrompt(t) })
 		t.Run("on the page", cluster.with(t).onThePage)
 		t.Run("in a burst, while all around it fails", func(t *testing.T) { cluster.with(t).bursts(c) })
 		t.Run("over a change of models", func(t *testing.T) { cluster.with(t).changesModels(c) })

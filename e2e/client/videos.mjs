@@ -5,7 +5,7 @@
 // OTHER_API_KEY is of another tenant, which may ask for one video a minute.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
+import { createReadStream, readFileSync } from 'node:fs';
 import OpenAI, { AuthenticationError, BadRequestError, ConflictError, NotFoundError, RateLimitError, UnprocessableEntityError } from 'openai';
 
 const client = new OpenAI({ timeout: 60_000 });
@@ -68,6 +68,13 @@ await assert.rejects(new OpenAI({ apiKey: 'wrong' }).videos.list(), Authenticati
 await assert.rejects(client.videos.retrieve('video_00000000000000000000000000'), NotFoundError);
 await assert.rejects(other.videos.retrieve(first.id), NotFoundError);
 step('400, 401, 404 are the errors that they should be');
+
+const largest = Buffer.concat([readFileSync(process.argv[2])], 10 << 20);
+const inline = await client.videos.create({ prompt: 'a boat', input_reference: { image_url: `data:image/png;base64,${largest.toString('base64')}` } });
+assert.equal(inline.ignored_fields, undefined);
+await client.videos.delete(inline.id);
+await assert.rejects(client.videos.extend({ prompt: 'more', seconds: '4', video: { id: first.id } }), { code: 'not_implemented' });
+step('a 10 MiB data URL, and an unimplemented route');
 
 const idempotencyKey = 'once';
 const once = await client.videos.create({ prompt: 'a yellow ball', ...small }, { idempotencyKey, headers: { 'Idempotency-Key': idempotencyKey } });
