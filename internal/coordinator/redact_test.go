@@ -30,6 +30,7 @@ func TestRedactedParamsLeaveConsulAndSkipTheArchive(t *testing.T) {
 		}
 	}
 	w.restart(2)
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
 	w.ends(2)
 	w.until(2, "archived", func() bool { return w.core.gangs.get(id) == nil })
 	if got := w.archived[id].Spec; got.Params != nil || got.Name != spec.Name {
