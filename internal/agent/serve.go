@@ -199,6 +199,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 		Core: coordinator.Config{
 			Rules: cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease,
 			MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening, MaxFinished: maxFinished, Retention: cfg.Retention.Gangs,
+			BlobOutageTimeout: cfg.Blob.OutageTimeout,
 		},
 		Store:       consulPort{a.store},
 		Follower:    mirrorPort{consul.NewMirror(a.store, coordinator.ReadAhead, coordinator.Prefixes()...)},

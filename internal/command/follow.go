@@ -322,7 +322,7 @@ func (f *follower) liveText() string {
 		case g.ended:
 		case len(f.gangs) > 1:
 			parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", g.ID, stateText(g.Gang), stepText(g.Progress))))
-		case g.State == client.Running && g.Progress != nil:
+		case g.State == client.Running && g.Progress != nil && g.Reason == "":
 			return "    " + progressText(*g.Progress, f.t.now().Sub(g.heard), 30)
 		default:
 			text := fmt.Sprintf("    %s for %s", stateText(g.Gang), duration(f.t.now().Sub(millis(since(g.Gang)))))

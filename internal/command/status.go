@@ -129,7 +129,9 @@ func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string
 		return nil
 	}
 	fmt.Fprintln(t.out, keyValues(t.facts(g)))
-	if g.Reason != "" {
+	if g.Code == client.WaitBlobStore {
+		t.section("Waiting", keyValues([][2]string{{"Code", string(g.Code)}, {"Reason", g.Reason}}))
+	} else if g.Reason != "" {
 		t.section("Queue", keyValues([][2]string{{"Position", positionText(g)}, {"Code", string(g.Code)}, {"Reason", g.Reason}}))
 	}
 	if g.Progress != nil {

@@ -69,7 +69,11 @@ type Consul struct{ Address, Token, Prefix string }
 type Nomad struct{ Address, Token, Namespace, NodePool string }
 
 // Blob is the store of artifacts, as a URL of gocloud.dev/blob.
-type Blob struct{ URL string }
+type Blob struct {
+	URL string
+	// OutageTimeout is how long a result waits on its node for the store; 0 means the default.
+	OutageTimeout time.Duration
+}
 
 // Shown is the URL without a password.
 func (b Blob) Shown() string {
@@ -245,7 +249,9 @@ func (r *agentReader) file(body hcl.Body) {
 				attribute{name: "token", set: optional(text(&a.Nomad.Token))},
 				attribute{name: "namespace", set: nameOf(&a.Nomad.Namespace)},
 				attribute{name: "node_pool", set: nameOf(&a.Nomad.NodePool)}),
-			one("blob", attribute{name: "url", required: true, set: blobURL(&a.Blob.URL)}),
+			one("blob",
+				attribute{name: "url", required: true, set: blobURL(&a.Blob.URL)},
+				attribute{name: "outage_timeout", set: timeout(&a.Blob.OutageTimeout)}),
 			one("topology",
 				attribute{name: "levels", set: levels(&a.Topology.Levels)},
 				attribute{name: "meta_prefix", set: nameOf(&a.Topology.MetaPrefix)}),

@@ -44,6 +44,8 @@ type attempt struct {
 	// kill: its processes are to end at once, and not to stay for others.
 	kill bool
 
+	// storeOutage is set once a member has had to wait for the blob store.
+	storeOutage bool
 	publication publication
 }
 

@@ -44,14 +44,13 @@ func (e *env) touch(r writeset.Record) { e.writes.Add(r) }
 // cut ends a batch: what was touched so far is durable whole or not at all,
 // if it fits a transaction.
 func (e *env) cut() {
-	var changes []gang.Change
-	for _, r := range e.writes.Take() {
+	records, batches := e.writes.TakeBatches()
+	for _, r := range records {
 		if g, is := r.(*entry); is {
 			e.act(Changed{g.rec.ID})
 		}
-		changes = append(changes, r.Changes()...)
 	}
-	e.out.Batches = append(e.out.Batches, writeset.Pack(changes)...)
+	e.out.Batches = append(e.out.Batches, batches...)
 }
 
 // leaveRoom ends a batch to which so many records could not be added: what is written next

@@ -11,6 +11,7 @@ import (
 // Conditions lists the ongoing problems that only the leader can see.
 func (v View) Conditions() []gang.Condition {
 	return slices.Concat(
+		v.storeConditions(),
 		v.capConditions(),
 		v.tierConditions(),
 		v.guaranteeConditions(),

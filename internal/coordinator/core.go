@@ -53,6 +53,8 @@ type Config struct {
 	// ReadyTimeout is how long the members of a gang may take from the
 	// decision until all are ready, where its template does not say.
 	ReadyTimeout time.Duration
+	// BlobOutageTimeout is how long a result waits on its node for the blob store.
+	BlobOutageTimeout time.Duration
 	// Lease is how long a keeper runs without a word from gangd.
 	Lease time.Duration
 	// LaneIdle is how long a lane stays without a gang; with 0 none does.

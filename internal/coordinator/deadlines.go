@@ -82,6 +82,9 @@ func (l *lane) waitsForNomad() bool {
 }
 
 func (c *Core) gangDeadlines(g *entry) {
+	if c.storeDeadline(g) {
+		return
+	}
 	switch {
 	case g.paced():
 		g.readyBy = c.now.Add(c.readyTimeout(g))

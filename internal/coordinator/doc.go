@@ -44,7 +44,7 @@ const (
 	// cannot be written; publishWithin ends that.
 	publishFirst  = time.Second
 	publishMost   = time.Minute
-	publishWithin = time.Hour
+	publishWithin = 24 * time.Hour
 	// lateNews is how long Nomad may go on telling of a lane that is forgotten.
 	lateNews = time.Minute
 	// warmUp bounds the wait for nodes to report after gangd took over. The nodes of

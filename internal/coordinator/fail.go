@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"fmt"
+
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -9,6 +11,7 @@ import (
 // failure was observed, and may be nil. Whether retries are exhausted is decided once the
 // processes are gone, because later reports can still correct the cause.
 func (c *Core) fail(g *entry, kind failure.Kind, why string, of *lane) {
+	kind, why, of = c.rootCause(g, kind, why, of)
 	verdict := kind.Verdict()
 	g.failure = kind
 	if verdict.AvoidNode && of != nil {
@@ -30,4 +33,26 @@ func (c *Core) fail(g *entry, kind failure.Kind, why string, of *lane) {
 		g.rest(c.now.Add(pause))
 	}
 	c.stop(g, next, target, why, of)
+}
+
+// rootCause replaces a symptom by a cause that is known independently of the gang.
+func (c *Core) rootCause(g *entry, kind failure.Kind, why string, of *lane) (failure.Kind, string, *lane) {
+	if verdict := kind.Verdict(); g.rec.State != gang.Launching || verdict.Party != gang.PartyGang || verdict.Response != failure.Retry {
+		return kind, why, of
+	}
+	if l := g.waitingForStore(); l != nil { // its peers gave up on the rendezvous
+		return failure.BlobUnavailable, why + "; " + c.describeStoreWait(l), l
+	}
+	return kind, why, of
+}
+
+// leaveExcludedNode requeues the gangs that were about to start on a node whose self-check
+// has failed. Once a keeper is admitted, the gang's own code may be what fills the disk, so
+// its failures count as usual.
+func (c *Core) leaveExcludedNode(uuids []string, problem string) {
+	for _, l := range c.lanes.holding(uuids) {
+		if g := c.gangs.active(l.laneRun()); g != nil && l.rec.State == gang.LaneOpening && l.rec.Allocation == "" {
+			c.fail(g, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), problem), l)
+		}
+	}
 }

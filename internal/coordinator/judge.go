@@ -50,7 +50,7 @@ func (c *Core) judgeSilence(g *entry) { c.judge(g, c.watched(g).Silence(c.now, g
 func (g *entry) busy() rankhealth.Busy {
 	unheard := func(l *lane) bool { return !l.connected() && l.reached < partDone }
 	switch {
-	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold || slices.ContainsFunc(g.lanes, unheard):
+	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold || slices.ContainsFunc(g.lanes, unheard) || g.waitingForStore() != nil:
 		return rankhealth.Held
 	case g.saving != nil && g.fastest >= g.saving.step:
 		return rankhealth.Saving

@@ -16,6 +16,7 @@ type lane struct {
 	// capabilities are those of its keeper, once that has connected.
 	capabilities gang.Capabilities
 	prefetch     prefetchState
+	storeWait    storeWait
 	// since is when its gang had it, whatever the clock was set to meanwhile; zero
 	// where that was in an earlier term.
 	since time.Time
@@ -167,6 +168,7 @@ func (l *lane) seat(g *entry, member int, now time.Time) {
 	r.Held, r.Charged = gang.Millis(now), false
 	l.since = now.Add(-time.Duration(now.Nanosecond()) % time.Millisecond) // as is written
 	l.deaf, l.prefetch = false, prefetchNone
+	l.storeWait = storeWait{}
 }
 
 // openWhenFree opens a lane once Nomad has the GPUs back that others hold of it: idle
@@ -242,7 +244,7 @@ func (p *lanePool) outdated(l *lane) string {
 func (c *Core) vacate(g *entry, l *lane, why string) {
 	switch {
 	case l.laneRun() != g.run(): // it has left
-	case g.kill || l.reached < partReady || !c.lanes.keeps(l):
+	case g.kill || l.reached < partReady || l.waitsForStore() && !l.prefetching() || !c.lanes.keeps(l):
 		c.endLane(l, why)
 	case l.reached == partDone || l.order == orderNone:
 		c.vacated(l)

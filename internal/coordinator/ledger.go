@@ -14,18 +14,47 @@ func (p *lanePool) charge(l *lane) {
 	if l.rec.Charged || l.rec.Held == 0 {
 		return
 	}
-	p.leaveRoom(3) // what is written for one lane must not be parted
+	g := p.gangs.get(l.rec.Gang)
+	p.bindCharge(l, g)
 	l.rec.Charged = true
-	p.touch(l)
 	since := l.since
 	if since.IsZero() { // since an earlier term
 		since = time.UnixMilli(l.rec.Held)
 	}
 	p.ledger.Charge(l.rec.Tenant, len(l.rec.GPUs), since, p.now)
-	if g := p.gangs.get(l.rec.Gang); g != nil && g.storage != storageDeleted {
+	if g != nil {
 		g.rec.GPUMillis += int64(len(l.rec.GPUs)) * max(0, p.now.Sub(since).Milliseconds())
-		p.touch(g)
 	}
+}
+
+// chargeBytes bounds the stored size of a lane and its tenant's account.
+const chargeBytes = 2 << 10
+
+// bindCharge keeps a lane, its gang (which may be nil) and the account in one transaction.
+// Otherwise a leader could die between two, and its successor would charge again.
+func (p *lanePool) bindCharge(l *lane, g *entry) {
+	p.leaveRoom(3)
+	need := chargeBytes
+	if g != nil && !p.writes.Bound(g) {
+		need += g.maxRecordBytes()
+	}
+	if !p.writes.CanBind(need) {
+		p.cut()
+	}
+	p.writes.Bind(l, chargeBytes)
+	if g != nil {
+		p.writes.Bind(g, g.maxRecordBytes())
+	}
+}
+
+// maxRecordBytes estimates the record's size from above. Encoding it for every charged lane
+// would be quadratic in the gang's width.
+func (g *entry) maxRecordBytes() int {
+	const fixed, perMember, perGPU, perOutput, perAttempt, perAttemptMember = 3 << 10, 90, 3, 120, 900, 200
+	members := g.rec.GPUs / max(1, g.rec.PerNode)
+	members = max(members, len(g.rec.Members))
+	attempts := (len(g.rec.Attempts) + 1) * (perAttempt + perAttemptMember*min(members, gang.MaxAttemptMembers))
+	return fixed + members*(perMember+perGPU*g.rec.PerNode) + perOutput*len(g.rec.Outputs) + attempts
 }
 
 // restoreLedger tells the engine what tenants have used: what was charged, and

@@ -30,7 +30,11 @@ func (c *Core) observeNode(in Input) {
 		if n := in.Notice; n != nil {
 			in.Notice = &SpotNotice{Left: n.Left, Reason: clip(n.Reason)}
 		}
+		in.Problem = clip(in.Problem)
 		c.nodes.DriverUp(nodes.Driver(in))
+		if in.Problem != "" {
+			c.leaveExcludedNode(in.UUIDs, in.Problem)
+		}
 	case DriverDown:
 		c.nodes.DriverDown(in.UUIDs)
 	case HostSilent:

@@ -16,12 +16,13 @@ type publisher struct {
 // publication is the publisher's state for one attempt.
 type publication struct {
 	done              bool
+	cause             string // of the latest failure
 	retryAt, deadline time.Time
 	pause             time.Duration // before the next retry
 }
 
 func (p *publisher) complete(g *entry) {
-	g.publication.done = true
+	g.publication.done, g.publication.cause = true, ""
 	delete(p.unpublished, g.rec.ID)
 }
 
@@ -30,6 +31,8 @@ func (p *publisher) abandon(g *entry) { delete(p.unpublished, g.rec.ID) }
 func (p *publisher) retryLater(g *entry, err error) {
 	s := &g.publication
 	s.retryAt, s.pause = p.now.Add(s.pause), min(2*s.pause, publishMost)
+	s.cause = elide(err.Error(), maxCause)
+	p.act(Changed{g.rec.ID})
 	p.unpublished[g.rec.ID] = g
 	p.note("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)
 }
@@ -42,7 +45,7 @@ func (g *entry) manifest() Publish {
 
 // publish has a finished gang's manifest written, for the first time.
 func (p *publisher) publish(g *entry) {
-	g.publication = publication{pause: publishFirst, deadline: p.now.Add(publishWithin)}
+	g.publication = publication{pause: publishFirst, deadline: p.now.Add(max(publishWithin, p.cfg.BlobOutageTimeout))}
 	p.act(g.manifest())
 }
 

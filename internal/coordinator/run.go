@@ -48,6 +48,8 @@ func (c *Core) observeKeeper(in keeperWord) {
 		c.prefetched(l, in)
 	case KeeperCheckpointProgress:
 		c.checkpoints.progressed(l, in)
+	case KeeperStoreWait:
+		c.storeWaitChanged(l, in)
 	case KeeperClocks:
 		l.noteClocks(in)
 	case KeeperResult:
@@ -310,7 +312,7 @@ func (c *Core) finish(g *entry) {
 	if !c.move(g, gang.Finishing) {
 		return
 	}
-	if c.estimator.succeeded(g) {
+	if !g.storeOutage && c.estimator.succeeded(g) { // an outage would distort the learned run time
 		c.queue.reestimate(g.spec)
 	}
 	c.countRun(g)

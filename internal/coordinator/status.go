@@ -107,6 +107,9 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 	if g.rec.State.Placed() {
 		p := g.progress
 		s.Progress = &p
+		if detail := v.storeWaitDetail(g); detail != "" {
+			s.SetWait(&gang.WaitReason{Code: gang.CodeBlobStore, Detail: detail})
+		}
 	}
 	for i, m := range g.rec.Members {
 		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.core.nodes.Name(m.Node), GPUs: m.GPUs, Lane: m.Lane}

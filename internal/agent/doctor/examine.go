@@ -135,6 +135,8 @@ func (f Facts) nodes() (out []Finding) {
 			out = append(out, Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Do: do})
 		}
 		switch n.State {
+		case cluster.NodeUnhealthy:
+			add("node is unhealthy: "+n.Why, "free space or repair the file system; the node is probed every 5s and returns by itself")
 		case cluster.NodeUnknown, cluster.NodeSilent, cluster.NodeDown, cluster.NodeFull:
 			add(fmt.Sprintf("node is %s: %s", n.State, n.Why), "see the node states in docs/troubleshooting.md")
 		}

@@ -56,7 +56,7 @@ func took(millis float64) float64 {
 
 func driverUp(e link.DriverHello) coordinator.DriverUp {
 	hello := e.Hello
-	up := coordinator.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion}
+	up := coordinator.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem}
 	if hello.ClockMillis != 0 {
 		up.ClockAhead = time.UnixMilli(hello.ClockMillis).Sub(e.At)
 	}
@@ -124,6 +124,9 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 // keeperEnd translates what leads to the end of a run or a lane.
 func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
 	switch r := report.(type) {
+	case *linkpb.KeeperReport_StoreWait:
+		m := r.StoreWait
+		return coordinator.KeeperStoreWait{Keeper: from, Run: runOf(m.Gang, m.Attempt), Result: m.Result, Err: m.Error}
 	case *linkpb.KeeperReport_Error:
 		m := r.Error
 		return coordinator.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,

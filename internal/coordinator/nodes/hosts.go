@@ -12,6 +12,8 @@ type host struct {
 	gpus   []GPU
 	driver bool // its driver plugin can be reached
 	silent bool
+	// problem is why its self-check fails, or empty.
+	problem string
 	// inventoryDueSince is when inventory became inventoryAwaited.
 	inventory         inventoryState
 	inventoryDueSince time.Time
@@ -65,7 +67,7 @@ const noticeSlack = time.Second
 // is reckoned anew, and stands as it was first told if that is about the same.
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
-	h.driver, h.spot = true, in.Spot
+	h.driver, h.spot, h.problem = true, in.Spot, in.Problem
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
 		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
 	}

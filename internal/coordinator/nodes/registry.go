@@ -192,7 +192,7 @@ func (r *Registry) Unreported() string {
 		return "all nodes"
 	}
 	for _, id := range sortedIDs(r.nodes) {
-		if n := r.nodes[id]; n.view.Ready && n.view.Eligible && !n.told.Schedulable {
+		if n := r.nodes[id]; n.view.Ready && n.view.Eligible && !n.told.Schedulable && n.told.State != cluster.NodeUnhealthy {
 			return "node " + r.Name(id)
 		}
 	}

@@ -102,6 +102,8 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 		return cluster.NodeLeaving, fmt.Sprintf("spot termination at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
 	case !h.driver:
 		return cluster.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
+	case h.problem != "":
+		return cluster.NodeUnhealthy, h.problem
 	case h.inventory == inventoryOverdue:
 		return cluster.NodeUnknown, "device plugin has not reported any GPUs; check the Nomad client's logs"
 	case !n.noRoomUntil.IsZero():

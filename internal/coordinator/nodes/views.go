@@ -48,6 +48,8 @@ type SpotNotice struct {
 // Driver is what a host's driver plugin reports.
 type Driver struct {
 	UUIDs []string
+	// Problem is why the plugin's self-check fails, or empty.
+	Problem string
 	// Spot hosts may be taken away. Notice is there once it is known when.
 	Spot   bool
 	Notice *SpotNotice

@@ -35,6 +35,9 @@ type Record interface {
 type Set struct {
 	records []Record
 	added   map[Record]bool
+
+	bound      map[Record]bool
+	boundBytes int
 }
 
 // Add marks a record as modified. Adding it again has no effect.

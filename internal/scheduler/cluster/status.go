@@ -12,6 +12,8 @@ const (
 	NodeMaintenance NodeState = "maintenance" // a window that was planned in gangd
 	NodeSilent      NodeState = "silent"      // nothing is heard from its plugins and keepers
 	NodeLeaving     NodeState = "leaving"     // a spot node that has its notice
+	// NodeUnhealthy: the self-check of its driver plugin fails.
+	NodeUnhealthy NodeState = "unhealthy"
 	// NodeFull: Nomad found no room for a lane a moment ago.
 	NodeFull NodeState = "full"
 	// NodeUnknown: one of Nomad and the node's plugins has not spoken for it.

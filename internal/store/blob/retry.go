@@ -28,6 +28,9 @@ var defaultBackoff = backoff{attempts: 4, first: 200 * time.Millisecond, limit: 
 // do calls try until it succeeds, fails for good, or the attempts are spent.
 // Each attempt ends after timeout; 0 sets none.
 func (b backoff) do(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
+	if o, ok := ctx.Value(outageKey{}).(*outage); ok {
+		return o.do(ctx, b.first, func() error { return attempt(ctx, timeout, try) })
+	}
 	var last error // says more than the context's error, which Retry would return
 	_, _ = retrying.Retry(ctx, func() (struct{}, error) {
 		if last = attempt(ctx, timeout, try); last != nil && !transient(last) {

@@ -252,7 +252,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 				a.Results = programResults(a.Run, k.cfg.TaskDir)
 			}
 			if e.Err == nil {
-				e.Artifact, e.Thumbnail, e.Err = storeResults(ctx, a.Run, a.Results, k.cfg.TaskDir)
+				e.Artifact, e.Thumbnail, e.Err = storeResults(k.ranks.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
 			}
 			e.HeldBytes = k.ranks.heldBytes()
 			k.post(e)

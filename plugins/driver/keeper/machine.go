@@ -52,7 +52,8 @@ type Machine struct {
 
 	stepMillis   float64 // the lane's latest step, which may be of an earlier run
 	resumeShards runner.ShardSelection
-	prefetching  *linkpb.Run // the run whose checkpoint the idle lane downloads
+	prefetching  *linkpb.Run          // the run whose checkpoint the idle lane downloads
+	storeWait    *linkpb.KeeperReport // the latest
 
 	now     time.Time
 	actions []Action
@@ -143,6 +144,8 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 		m.checkpointProgressed()
 	case Dispatched:
 		m.dispatched(e)
+	case StoreWaiting:
+		m.storeWaiting(e)
 	case Stored:
 		m.stored(e)
 	case SaveObserved:
@@ -186,6 +189,9 @@ func (m *Machine) Replay() []*linkpb.KeeperReport {
 	}
 	if m.run != nil && m.run.saved != nil {
 		out = append(out, m.run.saved)
+	}
+	if m.storeWait != nil {
+		out = append(out, m.storeWait)
 	}
 	return out
 }

@@ -92,7 +92,7 @@ func (r *ranks) download(ctx context.Context, a Dispatch) *download {
 		if previous != nil {
 			r.discard(previous)
 		}
-		d.result, d.err = r.restore(ctx, a)
+		d.result, d.err = r.restore(r.awaitStore(ctx, a.Run, false), a)
 	}()
 	return d
 }

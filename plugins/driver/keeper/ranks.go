@@ -74,7 +74,7 @@ type ranks struct {
 
 // prepare answers the action prepare.
 func (r *ranks) prepare(ctx context.Context, run *linkpb.Run) error {
-	if err := r.applyOverrides(ctx, run); err != nil {
+	if err := r.applyOverrides(r.awaitStore(ctx, run, false), run); err != nil {
 		return err
 	}
 	if err := r.awaitGPUs(ctx); err != nil {
@@ -272,7 +272,7 @@ func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, er
 	if r.cfg.Protocol == taskconfig.ProtocolNone {
 		return masterPort, r.startMute(ctx, run, from, address, port)
 	}
-	if err := r.fetchInputs(ctx, run); err != nil {
+	if err := r.fetchInputs(r.awaitStore(ctx, run, false), run); err != nil {
 		return 0, err
 	}
 	resume := from.resume(r.cfg.TaskDir)

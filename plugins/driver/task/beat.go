@@ -42,6 +42,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
+			Problem: d.check.result(),
 		}
 	}
 	interval := time.Duration(c.BeatMillis) * time.Millisecond

@@ -23,7 +23,9 @@ type Driver struct {
 	version string
 	log     hclog.Logger
 	events  *mailbox
-	begun   sync.Once // what SetConfig must not begin, as Nomad calls it to try a configuration
+	check   *selfCheck
+	changed chan struct{} // signals that the hello must be sent again
+	begun   sync.Once     // what SetConfig must not begin, as Nomad calls it to try a configuration
 
 	mu     sync.Mutex
 	config nodeConfig
@@ -32,7 +34,9 @@ type Driver struct {
 
 // New makes a driver of this version, without a configuration.
 func New(version string, log hclog.Logger) *Driver {
-	return &Driver{version: version, log: log, events: newMailbox(log), tasks: make(map[string]*task)}
+	changed := make(chan struct{}, 1)
+	check := &selfCheck{log: log, changed: changed}
+	return &Driver{version: version, log: log, check: check, changed: changed, events: newMailbox(log), tasks: make(map[string]*task)}
 }
 
 // Info implements nomadplugin.Plugin.
@@ -71,6 +75,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 	d.begun.Do(func() {
 		c := d.node()
 		go collect(c.StateDir, d.log)
+		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.beat(context.WithoutCancel(ctx), c)
 	})
 	report(plugin.Fingerprint{

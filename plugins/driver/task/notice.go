@@ -20,7 +20,7 @@ type notices struct {
 
 // watchNotices listens for notices where the configuration says from whom.
 func (d *Driver) watchNotices(ctx context.Context, c nodeConfig) *notices {
-	n := &notices{changed: make(chan struct{}, 1)}
+	n := &notices{changed: d.changed}
 	if c.Spot == "" {
 		return n
 	}

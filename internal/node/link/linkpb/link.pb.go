@@ -358,7 +358,9 @@ type NodeHello struct {
 	Notice *SpotNotice `protobuf:"bytes,8,opt,name=notice,proto3" json:"notice,omitempty"`
 	// The node's clock as it says this, in Unix milliseconds; 0 of older plugins.
 	// Nothing is decided by it: it tells who is to set a clock.
-	ClockMillis   int64 `protobuf:"varint,9,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
+	ClockMillis int64 `protobuf:"varint,9,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
+	// Why the plugin's self-check fails; empty if it passes.
+	Problem       string `protobuf:"bytes,60,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -454,6 +456,13 @@ func (x *NodeHello) GetClockMillis() int64 {
 		return x.ClockMillis
 	}
 	return 0
+}
+
+func (x *NodeHello) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 // SpotNotice: the node will be gone after so long. Its clock may be another than
@@ -848,6 +857,7 @@ type KeeperReport struct {
 	//	*KeeperReport_Clocks
 	//	*KeeperReport_Prefetched
 	//	*KeeperReport_CheckpointProgress
+	//	*KeeperReport_StoreWait
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1070,6 +1080,15 @@ func (x *KeeperReport) GetCheckpointProgress() *CheckpointProgress {
 	return nil
 }
 
+func (x *KeeperReport) GetStoreWait() *StoreWait {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_StoreWait); ok {
+			return x.StoreWait
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -1154,6 +1173,10 @@ type KeeperReport_CheckpointProgress struct {
 	CheckpointProgress *CheckpointProgress `protobuf:"bytes,41,opt,name=checkpoint_progress,json=checkpointProgress,proto3,oneof"`
 }
 
+type KeeperReport_StoreWait struct {
+	StoreWait *StoreWait `protobuf:"bytes,60,opt,name=store_wait,json=storeWait,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -1193,6 +1216,8 @@ func (*KeeperReport_Clocks) isKeeperReport_Report() {}
 func (*KeeperReport_Prefetched) isKeeperReport_Report() {}
 
 func (*KeeperReport_CheckpointProgress) isKeeperReport_Report() {}
+
+func (*KeeperReport_StoreWait) isKeeperReport_Report() {}
 
 // Admit asks to be let in, as the first message of every stream; on a
 // reconnect it tells what the lane is doing.
@@ -2574,6 +2599,77 @@ func (x *CheckpointProgress) GetAttempt() uint32 {
 	return 0
 }
 
+// StoreWait is sent after each failed attempt of a transfer that waits for the blob store, and
+// without an error when the wait is over. The keeper waits until the run is cancelled.
+type StoreWait struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Set for the upload of the result; unset for downloads before the run.
+	Result        bool   `protobuf:"varint,3,opt,name=result,proto3" json:"result,omitempty"`
+	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreWait) Reset() {
+	*x = StoreWait{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreWait) ProtoMessage() {}
+
+func (x *StoreWait) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
+func (*StoreWait) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *StoreWait) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *StoreWait) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *StoreWait) GetResult() bool {
+	if x != nil {
+		return x.Result
+	}
+	return false
+}
+
+func (x *StoreWait) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // Clocks: what holds down the clocks of one of the lane's GPUs while it works;
 // said when that changes.
 type Clocks struct {
@@ -2587,7 +2683,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2695,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2708,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -2647,7 +2743,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +2755,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +2768,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -2746,7 +2842,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +2854,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +2867,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RankExit) GetGang() string {
@@ -2834,7 +2930,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +2942,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +2955,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Ended) GetGang() string {
@@ -2919,7 +3015,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3027,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3040,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -2988,7 +3084,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3000,7 +3096,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3013,7 +3109,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -3060,7 +3156,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3168,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3181,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -3286,7 +3382,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3298,7 +3394,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3311,7 +3407,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -3339,7 +3435,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3447,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3460,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Refused) GetReason() string {
@@ -3384,7 +3480,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3396,7 +3492,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3409,7 +3505,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -3456,7 +3552,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3468,7 +3564,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3481,7 +3577,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Run) GetGang() string {
@@ -3612,7 +3708,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3624,7 +3720,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3637,7 +3733,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Save) GetGang() string {
@@ -3708,7 +3804,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +3816,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +3829,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Commit) GetGang() string {
@@ -3791,7 +3887,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3899,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3912,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Cancel) GetGang() string {
@@ -3854,7 +3950,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +3962,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +3975,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Yield) GetGang() string {
@@ -3913,7 +4009,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4021,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4034,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Close) GetReason() string {
@@ -3964,7 +4060,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"B\n" +
 	"\n" +
 	"NodeReport\x12.\n" +
-	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05helloJ\x04\b\x02\x10\x03\"\xa3\x02\n" +
+	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05helloJ\x04\b\x02\x10\x03\"\xbd\x02\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -3975,7 +4071,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"beatMillis\x12\x12\n" +
 	"\x04spot\x18\a \x01(\bR\x04spot\x121\n" +
 	"\x06notice\x18\b \x01(\v2\x19.gangd.link.v1.SpotNoticeR\x06notice\x12!\n" +
-	"\fclock_millis\x18\t \x01(\x03R\vclockMillis\"E\n" +
+	"\fclock_millis\x18\t \x01(\x03R\vclockMillis\x12\x18\n" +
+	"\aproblem\x18< \x01(\tR\aproblem\"E\n" +
 	"\n" +
 	"SpotNotice\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
@@ -4004,7 +4101,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\bR\x06failed\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\xe4\b\n" +
+	"\x05order\"\x9f\t\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -4029,7 +4126,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"prefetched\x18( \x01(\v2\x19.gangd.link.v1.PrefetchedH\x00R\n" +
 	"prefetched\x12T\n" +
-	"\x13checkpoint_progress\x18) \x01(\v2!.gangd.link.v1.CheckpointProgressH\x00R\x12checkpointProgressB\b\n" +
+	"\x13checkpoint_progress\x18) \x01(\v2!.gangd.link.v1.CheckpointProgressH\x00R\x12checkpointProgress\x129\n" +
+	"\n" +
+	"store_wait\x18< \x01(\v2\x18.gangd.link.v1.StoreWaitH\x00R\tstoreWaitB\b\n" +
 	"\x06report\"\xb0\x03\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
@@ -4145,7 +4244,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\adamaged\x18\x05 \x01(\bR\adamaged\"B\n" +
 	"\x12CheckpointProgress\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"=\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"g\n" +
+	"\tStoreWait\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
+	"\x06result\x18\x03 \x01(\bR\x06result\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"=\n" +
 	"\x06Clocks\x12\x19\n" +
 	"\bgpu_uuid\x18\x01 \x01(\tR\agpuUuid\x12\x18\n" +
 	"\areasons\x18\x02 \x03(\tR\areasons\"\xe5\x01\n" +
@@ -4290,7 +4394,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -4322,23 +4426,24 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*CheckpointCommitted)(nil), // 27: gangd.link.v1.CheckpointCommitted
 	(*Prefetched)(nil),          // 28: gangd.link.v1.Prefetched
 	(*CheckpointProgress)(nil),  // 29: gangd.link.v1.CheckpointProgress
-	(*Clocks)(nil),              // 30: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 31: gangd.link.v1.RunnerError
-	(*RankExit)(nil),            // 32: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 33: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 34: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 35: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 36: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 37: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 38: gangd.link.v1.Refused
-	(*Lease)(nil),               // 39: gangd.link.v1.Lease
-	(*Run)(nil),                 // 40: gangd.link.v1.Run
-	(*Save)(nil),                // 41: gangd.link.v1.Save
-	(*Commit)(nil),              // 42: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 43: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 44: gangd.link.v1.Yield
-	(*Close)(nil),               // 45: gangd.link.v1.Close
-	nil,                         // 46: gangd.link.v1.Run.InputsEntry
+	(*StoreWait)(nil),           // 30: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 31: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 32: gangd.link.v1.RunnerError
+	(*RankExit)(nil),            // 33: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 34: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 35: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 36: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 37: gangd.link.v1.KeeperOrder
+	(*Admitted)(nil),            // 38: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 39: gangd.link.v1.Refused
+	(*Lease)(nil),               // 40: gangd.link.v1.Lease
+	(*Run)(nil),                 // 41: gangd.link.v1.Run
+	(*Save)(nil),                // 42: gangd.link.v1.Save
+	(*Commit)(nil),              // 43: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 44: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 45: gangd.link.v1.Yield
+	(*Close)(nil),               // 46: gangd.link.v1.Close
+	nil,                         // 47: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -4354,54 +4459,55 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	16, // 10: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
 	17, // 11: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
 	20, // 12: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	31, // 13: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	32, // 14: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	33, // 15: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	34, // 16: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	35, // 17: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	32, // 13: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	33, // 14: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	34, // 15: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	35, // 16: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	36, // 17: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
 	22, // 18: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
 	26, // 19: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
 	27, // 20: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
 	24, // 21: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
 	25, // 22: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	30, // 23: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	31, // 23: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
 	28, // 24: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
 	29, // 25: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	0,  // 26: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 27: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	19, // 28: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	18, // 29: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	19, // 30: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	21, // 31: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	21, // 32: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	23, // 33: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 34: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 35: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 36: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	37, // 37: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	38, // 38: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	39, // 39: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	40, // 40: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	43, // 41: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	45, // 42: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	41, // 43: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	42, // 44: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	44, // 45: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	40, // 46: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	40, // 47: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	46, // 48: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	21, // 49: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 50: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	8,  // 51: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	11, // 52: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	7,  // 53: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	10, // 54: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	36, // 55: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	53, // [53:56] is the sub-list for method output_type
-	50, // [50:53] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	30, // 26: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	0,  // 27: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 28: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	19, // 29: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	18, // 30: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	19, // 31: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	21, // 32: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	21, // 33: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	23, // 34: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 35: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 36: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 37: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	38, // 38: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	39, // 39: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	40, // 40: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	41, // 41: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	44, // 42: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	46, // 43: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	42, // 44: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	43, // 45: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	45, // 46: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	41, // 47: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	41, // 48: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	47, // 49: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	21, // 50: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 51: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	8,  // 52: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	11, // 53: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	7,  // 54: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	10, // 55: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	37, // 56: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	54, // [54:57] is the sub-list for method output_type
+	51, // [51:54] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -4436,9 +4542,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_Clocks)(nil),
 		(*KeeperReport_Prefetched)(nil),
 		(*KeeperReport_CheckpointProgress)(nil),
+		(*KeeperReport_StoreWait)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[29].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[34].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[30].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[35].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -4457,7 +4564,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

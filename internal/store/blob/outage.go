@@ -1,0 +1,66 @@
+package blob
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"gocloud.dev/gcerrors"
+
+	"github.com/gangd/gangd/internal/retry"
+)
+
+// outagePause is the longest pause between two attempts during an outage.
+const outagePause = 10 * time.Second
+
+type outageKey struct{}
+
+// outage tracks the requests of one context that wait for the store.
+type outage struct {
+	mu      sync.Mutex
+	waiting int
+	notify  func(error)
+}
+
+// WithOutageWait returns a context whose requests are retried for as long as the store is
+// unavailable, until the context ends. notify receives each failure, and nil once no request
+// is waiting. Its calls do not overlap.
+func WithOutageWait(ctx context.Context, notify func(error)) context.Context {
+	return context.WithValue(ctx, outageKey{}, &outage{notify: notify})
+}
+
+func (o *outage) do(ctx context.Context, firstPause time.Duration, try func() error) error {
+	err := try()
+	if !unavailable(err) || ctx.Err() != nil {
+		return err
+	}
+	o.update(1, err)
+	defer o.update(-1, nil)
+	for pauses := retry.Exponential(firstPause, outagePause); retry.Sleep(ctx, pauses.NextBackOff()) == nil; {
+		if err = try(); !unavailable(err) {
+			break
+		}
+		o.update(0, err)
+	}
+	return err
+}
+
+func (o *outage) update(waiting int, cause error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.waiting += waiting; cause != nil || o.waiting == 0 {
+		o.notify(cause)
+	}
+}
+
+// fileSystemOutages are the errors of a shared file system that is full or disconnected.
+var fileSystemOutages = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT}
+
+// unavailable reports whether a request can succeed once the store or its credentials are repaired.
+func unavailable(err error) bool {
+	return err != nil && (transient(err) || gcerrors.Code(err) == gcerrors.PermissionDenied ||
+		slices.ContainsFunc(fileSystemOutages, func(errno error) bool { return errors.Is(err, errno) }))
+}

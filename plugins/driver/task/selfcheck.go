@@ -1,0 +1,89 @@
+package task
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/retry"
+)
+
+const (
+	selfCheckInterval = 5 * time.Second
+	// selfCheckBytes is more than a lane writes to state_dir when it starts.
+	selfCheckBytes = 256 << 10
+)
+
+// selfCheck tests whether the node can start lanes. The leader excludes the node while it
+// cannot. The test uses nothing from any job, so a job that merely fails cannot exclude a node.
+type selfCheck struct {
+	log     hclog.Logger
+	changed chan<- struct{}
+
+	probing sync.Mutex // separate from mu, so that a slow disk delays no heartbeat
+	mu      sync.Mutex
+	problem string
+}
+
+// result returns why the latest check failed, or "".
+func (s *selfCheck) result() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.problem
+}
+
+func (s *selfCheck) watch(ctx context.Context, stateDir string) {
+	for s.run(stateDir); retry.Sleep(ctx, selfCheckInterval) == nil; {
+		s.run(stateDir)
+	}
+}
+
+func (s *selfCheck) run(stateDir string) {
+	s.probing.Lock()
+	defer s.probing.Unlock()
+	problem := ""
+	if err := probeDirectory(stateDir); err != nil {
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+			err = pathErr.Err // without the random file name
+		}
+		problem = strings.ToValidUTF8(fmt.Sprintf("cannot write to state_dir %s: %v", stateDir, err), "?")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if problem == s.problem {
+		return
+	}
+	if s.problem = problem; problem != "" {
+		s.log.Error("self-check failed; the node takes no new gangs", "error", problem)
+	} else {
+		s.log.Info("self-check passes again")
+	}
+	select {
+	case s.changed <- struct{}{}:
+	default:
+	}
+}
+
+// probeDirectory writes incompressible data to an unlinked file.
+func probeDirectory(dir string) error {
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(dir, ".self-check-*")
+	if err != nil {
+		return err
+	}
+	if err = os.Remove(f.Name()); err == nil {
+		_, err = io.CopyN(f, rand.Reader, selfCheckBytes)
+	}
+	return errors.Join(err, f.Close())
+}
