@@ -104,7 +104,7 @@ func (c *checkup) look(ctx context.Context) {
 		return
 	}
 	c.facts.Leads, c.facts.Gangs, c.facts.Known = true, after.Gangs, make(map[gang.LaneID]bool)
-	c.facts.Conditions = after.Conditions
+	c.facts.Conditions = append(c.facts.Conditions, after.Conditions...)
 	states := make(map[gang.LaneID]gang.LaneState)
 	for _, l := range before.Lanes {
 		states[l.ID] = l.State
@@ -254,6 +254,7 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 			out.Nodes = append(out.Nodes, doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, Driver: n.Driver, GPUs: len(n.Devices), Meta: n.Meta, DuplicateGroups: n.DuplicateGroups})
 		}
 	}
+	c.facts.Conditions = c.lookAtHealthChecks(ctx)
 	out.Jobs = make(map[gang.LaneID]string)
 	for _, l := range all.Lanes {
 		out.Jobs[l.Lane] = l.Job

@@ -86,6 +86,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	group.Go(func() error { return a.http.Serve(ctx, httpListener) })
 	group.Go(func() error { return a.followLeader(ctx) })
 	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
+	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	// The link ends last: this agent sends the nodes on to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })

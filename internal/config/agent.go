@@ -36,6 +36,8 @@ type Agent struct {
 	Auth      Auth
 	TLS       TLS
 	Audit     Audit
+
+	HealthCheck HealthCheck
 	// Videos is nil where no videos are made.
 	Videos *Videos
 }
@@ -52,6 +54,13 @@ type Auth struct {
 // certificate where NodeCAFile is given. Other agents are held against CAFile and
 // ServerName.
 type TLS struct{ CertFile, KeyFile, CAFile, ServerName, NodeCAFile string }
+
+// HealthCheck names the Nomad job that tests quarantined GPUs; without one, only an operator
+// releases them. A check that has not passed within Interval is started again.
+type HealthCheck struct {
+	Template string
+	Interval time.Duration
+}
 
 // Audit is where it is written who did what; without Path that is the agent's log.
 type Audit struct{ Path string }
@@ -278,10 +287,20 @@ func (r *agentReader) file(body hcl.Body) {
 				attribute{name: "ca_file", set: nameOf(&a.TLS.CAFile)},
 				attribute{name: "server_name", set: nameOf(&a.TLS.ServerName)},
 				attribute{name: "node_ca_file", set: nameOf(&a.TLS.NodeCAFile)}),
+			{kind: "health_check", read: r.healthCheck},
 			one("audit", attribute{name: "path", required: true, set: nameOf(&a.Audit.Path)}),
 		})...)
 	r.checkLater()
 	r.finish(body)
+}
+
+func (r *agentReader) healthCheck(b *hcl.Block) {
+	check := &r.agent.HealthCheck
+	check.Interval = time.Hour
+	r.read(b.Body, []attribute{
+		{name: "template", required: true, set: nameOf(&check.Template)},
+		{name: "interval", set: timeout(&check.Interval)},
+	})
 }
 
 // listener reads an address to listen at, and the one that others are told,

@@ -12,6 +12,8 @@ import (
 type EndQuarantineRequest struct {
 	GPU   string
 	Reply int
+	// CheckedSince is set by a health check, to the Since of the quarantine that it tested.
+	CheckedSince int64
 }
 
 func (EndQuarantineRequest) input() {}
@@ -59,11 +61,17 @@ func (c *Core) endQuarantines(is func(gang.Quarantine) bool) {
 // beside them.
 func (c *Core) endQuarantine(in EndQuarantineRequest) {
 	q, err := c.quarantine.Find(in.GPU)
+	by := "operator"
+	if in.CheckedSince != 0 {
+		if by = "health check"; q.Since != in.CheckedSince {
+			err = gang.ErrNoQuarantine
+		}
+	}
 	if err != nil {
 		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("release GPU %q from quarantine: %w", in.GPU, err)})
 		return
 	}
-	c.note("GPU released from quarantine by operator", "gpu", q.UUID, "was", q.Why)
+	c.note("GPU released from quarantine by "+by, "gpu", q.UUID, "was", q.Why)
 	c.endQuarantines(func(o gang.Quarantine) bool { return o.UUID == q.UUID || q.Lane != "" && o.Lane == q.Lane })
 	if l := c.lanes.get(q.Lane); l != nil && !l.freed() {
 		l.terminal = true
@@ -86,7 +94,7 @@ func (v View) Quarantines() []gang.QuarantineStatus {
 	out := []gang.QuarantineStatus{}
 	for _, q := range v.core.quarantine.List() {
 		s := gang.QuarantineStatus{Quarantine: q}
-		s.Node, s.Index = v.core.nodes.Locate(q.UUID)
+		s.NodeID, s.Node, s.Index = v.core.nodes.Locate(q.UUID)
 		out = append(out, s)
 	}
 	return out

@@ -62,6 +62,8 @@ type world struct {
 	rigid bool
 	// storeDown: nothing can be written to the blob store, or removed.
 	storeDown bool
+	// editRules, if set, changes the rules of the following terms.
+	editRules func(*scheduler.Config)
 	// templateErr is the result of template probes.
 	templateErr error
 	// mute: runners tell of no steps.
@@ -142,6 +144,9 @@ func (w *world) boot(perLeaf int) {
 	w.mail, w.calls = make(map[string][]Input), make(map[string][]Action)
 	rules := worldRules
 	rules.Models = w.models
+	if w.editRules != nil {
+		w.editRules(&rules)
+	}
 	w.core = NewCore(Config{
 		Rules: rules,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),

@@ -25,8 +25,9 @@ type Quarantine struct {
 type QuarantineStatus struct {
 	Quarantine
 	// Node and Index are where the GPU is; Node is empty where no node has it.
-	Node  string `json:"node,omitempty"`
-	Index int    `json:"index"`
+	Node   string `json:"node,omitempty"`
+	Index  int    `json:"index"`
+	NodeID string `json:"-"`
 }
 
 // QuarantineKey is where that of a GPU lies.

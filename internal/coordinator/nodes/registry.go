@@ -175,14 +175,14 @@ func (r *Registry) Showing(uuid string) (ids []string) {
 	return ids
 }
 
-// Locate returns the node name and index of a GPU, or "" if no node has it.
-func (r *Registry) Locate(uuid string) (name string, index int) {
+// Locate returns the node ID, node name and index of a GPU, or "" if no node has it.
+func (r *Registry) Locate(uuid string) (id, name string, index int) {
 	for _, n := range r.shown[uuid] {
 		if !n.gone {
-			name, index = cmp.Or(n.view.Name, n.view.ID), n.view.Devices[uuid].Index
+			id, name, index = n.view.ID, cmp.Or(n.view.Name, n.view.ID), n.view.Devices[uuid].Index
 		}
 	}
-	return name, index
+	return id, name, index
 }
 
 // Unreported describes a node that is ready in Nomad but not yet schedulable.

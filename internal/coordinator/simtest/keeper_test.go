@@ -46,6 +46,9 @@ type keeper struct {
 	// run is the one that the ranks are at.
 	run       *share
 	transfers []*transfer
+	// transferring is the run of the latest download or result; waited is set while that waits for the store.
+	transferring *linkpb.Run
+	waited       bool
 	// ending: its processes are to end; over: they have, and the machine knows.
 	ending, over bool
 }
@@ -174,11 +177,12 @@ func (k *keeper) perform(a real.Action) {
 		k.w.checkAdmitted(k)
 		k.awaitGPUs(k.w.now.Add(freeTimeout), k.prepared)
 	case real.Prefetch:
-		call(k.w, k, atBlobs, func() (checkpoint.Manifest, error) {
+		awaitStore(k, a.Run, false, func() (checkpoint.Manifest, error) {
 			m, _, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
 			return m, err
 		}, func(_ checkpoint.Manifest, err error) { k.handle(real.Prefetched{Run: a.Run, Err: err}) })
 	case real.DiscardPrefetch:
+		k.transferring = nil
 	case real.Dispatch:
 		k.dispatch(a)
 	case real.Store:
@@ -300,7 +304,7 @@ func (k *keeper) dispatch(a real.Dispatch) {
 		m checkpoint.Manifest
 		s state
 	}
-	call(k.w, k, atBlobs, func() (fetched, error) {
+	awaitStore(k, a.Run, false, func() (fetched, error) {
 		m, s, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
 		return fetched{m, s}, err
 	}, func(f fetched, err error) { start(f.m, f.s, err) })
@@ -314,7 +318,7 @@ func (k *keeper) store(a real.Store) {
 		return
 	}
 	sum := a.Results[i].Path
-	call(k.w, k, atBlobs, func() (*linkpb.Artifact, error) {
+	awaitStore(k, a.Run, true, func() (*linkpb.Artifact, error) {
 		if k.w.blobs.down {
 			return nil, errStoreDown
 		}

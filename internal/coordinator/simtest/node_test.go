@@ -50,6 +50,9 @@ type node struct {
 	closed bool
 	// outside: it has left gangd's pool.
 	outside bool
+	// diskFull: state_dir has no space. problem is the result of the latest self-check.
+	diskFull bool
+	problem  string
 
 	nomadSays   standing
 	heard       time.Time // by Nomad's servers
@@ -109,7 +112,7 @@ func (n *node) start() {
 
 // hello says what the driver plugin says of its node.
 func (n *node) hello(st *stream) {
-	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice}
+	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Problem: n.problem}
 	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
 }
 
@@ -222,6 +225,10 @@ func (n *node) report(do func()) { n.hear(do) }
 // startTask is what the driver plugin does for an allocation.
 func (n *node) startTask(al *allocation) {
 	if al.stop || al.keeper != nil {
+		return
+	}
+	if n.diskFull {
+		n.failStart(al)
 		return
 	}
 	startKeeper(n, al)

@@ -1,9 +1,16 @@
 package simtest
 
 import (
+	"errors"
 	"fmt"
+	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	real "github.com/gangd/gangd/plugins/driver/keeper"
 )
 
 // template returns the version of the templates.
@@ -22,4 +29,118 @@ func (wr *writer) probeTemplate(a coordinator.ProbeTemplate) {
 		version, _ := out.(uint64)
 		return coordinator.TemplateProbed{Name: a.Name, Version: version, Err: err}
 	}})
+}
+
+// outage starts a fault that is no gang's, and that should only delay gangs.
+func (w *world) outage(n *node) {
+	span := w.between(time.Second, 3*time.Minute)
+	switch w.rng.IntN(3) {
+	case 0:
+		w.counts["long blob store outages"]++
+		w.blobs.down = true
+		w.after(span, func() { w.blobs.down = false })
+	case 1:
+		w.counts["templates stopped"]++
+		w.nomad.stopped = true
+		if w.oneIn(2) { // Nomad 1.6 does not report a purge
+			w.nomad.changeTemplates()
+		}
+		w.after(span, func() {
+			w.nomad.stopped = false
+			w.nomad.changeTemplates()
+		})
+	case 2:
+		w.counts["state directories full"]++
+		n.setDiskFull(true)
+		w.after(span, func() { n.setDiskFull(false) })
+	}
+}
+
+func (n *node) setDiskFull(full bool) {
+	n.diskFull = full
+	n.w.after(n.w.between(0, 5*time.Second), n.selfCheck)
+}
+
+func (n *node) selfCheck() {
+	if n.problem = ""; n.diskFull {
+		n.problem = "no space left on device"
+	}
+	n.helloAgain()
+}
+
+// failStart fails a task on a full disk. Nomad's client reports in batches, after the plugin.
+func (n *node) failStart(al *allocation) {
+	n.w.counts["starts on a full disk"]++
+	n.selfCheck()
+	n.w.after(200*time.Millisecond, func() {
+		n.report(func() { n.w.nomad.taskEnded(al, true, "no space left on device") })
+	})
+}
+
+// awaitStore models blob.WithOutageWait. The transfer is dropped once the keeper begins one
+// for another run.
+func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() (T, error), done func(T, error)) {
+	k.transferring = run
+	var try func()
+	try = func() {
+		call(k.w, k, atBlobs, transfer, func(out T, err error) {
+			if k.transferring != run {
+				return
+			}
+			if errors.Is(err, errStoreDown) || errors.Is(err, errNoAnswer) {
+				k.waited = true
+				k.w.counts["transfers that wait"]++
+				k.handle(real.StoreWaiting{Run: run, Result: result, Err: err})
+				k.after(k.w.between(200*time.Millisecond, 10*time.Second), try)
+				return
+			}
+			if k.waited {
+				k.waited = false
+				k.handle(real.StoreWaiting{Run: run, Result: result})
+			}
+			done(out, err)
+		})
+	}
+	try()
+}
+
+func TestOutagesSpendNoRetries(t *testing.T) {
+	counts := make(map[string]int)
+	for seed := range uint64(20) {
+		w := newWorld(seed+1, planted{})
+		w.calm()
+		if broken := w.breaks(w.runWithOutages); broken != "" {
+			t.Fatalf("seed %d: %s\n%s", w.seed, broken, w.story.tail())
+		}
+		for what, n := range w.counts {
+			counts[what] += n
+		}
+	}
+	for _, what := range []string{"transfers that wait", "starts on a full disk", string(failure.TemplateUnavailable)} {
+		if counts[what] == 0 {
+			t.Errorf("never simulated: %s", what)
+		}
+	}
+}
+
+func (w *world) runWithOutages() {
+	w.pass(10 * time.Second)
+	for range 8 {
+		if w.oneIn(3) {
+			w.outage(w.nodes[w.rng.IntN(len(w.nodes))])
+		}
+		w.users.submit()
+		w.pass(w.between(0, 3*time.Second))
+	}
+	w.rest(time.Hour)
+	w.checkEnds()
+	for id := range w.users.gangs {
+		rec := w.blobs.latestOf(id)
+		for _, a := range rec.Attempts {
+			w.counts[a.Failure]++
+			if rec.Failures > 0 || a.Party == gang.PartyGang {
+				w.broken("gang %s was charged for an outage: %+v", id, rec.Attempts)
+			}
+		}
+	}
 }

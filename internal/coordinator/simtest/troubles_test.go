@@ -43,7 +43,7 @@ func (w *world) crashes(a *agent) bool {
 func (w *world) disturb() {
 	w.events++
 	a, n := w.agents[w.rng.IntN(len(w.agents))], w.nodes[w.rng.IntN(len(w.nodes))]
-	switch w.rng.IntN(25) {
+	switch w.rng.IntN(27) {
 	case 0:
 		a.crash()
 	case 1, 2:
@@ -110,6 +110,8 @@ func (w *world) disturb() {
 		}
 	case 24:
 		w.partMany(a)
+	default:
+		w.outage(n)
 	}
 }
 

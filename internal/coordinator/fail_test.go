@@ -1,0 +1,188 @@
+package coordinator
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+func (w *world) wantWaitReason(id gang.ID, code gang.Code, facts ...string) {
+	w.t.Helper()
+	if s := w.core.View().Gang(id); s.Code != code || !mentions(s.Reason, facts...) {
+		w.t.Fatalf("gang is %s with code %q: %s; want %q with %q (%s)", s.State, s.Code, s.Reason, code, facts, s.Why)
+	}
+}
+
+func (w *world) wantProblem(facts ...string) {
+	w.t.Helper()
+	if all := w.core.View().Conditions(); !slices.ContainsFunc(all, func(c gang.Condition) bool { return mentions(c.Problem, facts...) }) {
+		w.t.Fatalf("no condition mentions %q: %+v", facts, all)
+	}
+}
+
+func (w *world) wantVerdict(id gang.ID, kind failure.Kind, party gang.Party, retries int) {
+	w.t.Helper()
+	rec := w.core.gangs.get(id).rec
+	if len(rec.Attempts) == 0 || rec.Attempts[0].Failure != string(kind) || rec.Attempts[0].Party != party || rec.Failures != retries {
+		w.t.Fatalf("%d retries spent, attempts %+v; want %d and %s of the %s", rec.Failures, rec.Attempts, retries, kind, party)
+	}
+}
+
+func TestGangsWaitForAStoppedTemplate(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
+	w.templateErr = fmt.Errorf("job was stopped: %w", ErrTemplate)
+	w.tell(LaneOpened{Lane: w.core.gangs.get(first).rec.Members[0].Lane, Err: w.templateErr})
+	w.wantVerdict(first, failure.TemplateUnavailable, gang.PartyTemplate, 0)
+	other := simSpec(8, 8)
+	other.Template = "other"
+	w.await(w.submit(other), gang.Succeeded)
+	w.wantWaitReason(first, gang.CodeTemplateUnavailable, "ddim", "stopped")
+	w.wantWaitReason(second, gang.CodeTemplateUnavailable, "ddim", "stopped")
+	w.templateErr = nil
+	w.succeedsIn(first, 2)
+	w.succeedsIn(second, 1)
+}
+
+func TestStoppedTemplateIsNoticedWithoutALaunch(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	w.still(simSpec(8, 8))
+	id := w.submit(simSpec(8, 8))
+	held := func() bool { return w.core.View().Gang(id).Code == gang.CodeTemplateUnavailable }
+	w.templateErr = ErrTemplate
+	w.tell(TemplateSeen{"ddim", w.version + 1})
+	w.until(2, "the hold", held)
+	w.failOver()
+	w.until(2, "the next leader's hold", held)
+}
+
+// uploading runs a gang whose result waits for the blob store.
+func (w *world) uploading(cause string) (gang.ID, *simKeeper) {
+	spec := simSpec(8, 8)
+	spec.Tier, spec.MaxRun = "background", time.Minute
+	id, keepers := w.running(2, spec)
+	k := keepers[0]
+	w.tell(KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
+	w.tell(KeeperStoreWait{k.id(), k.run, true, cause})
+	return id, k
+}
+
+func TestResultWaitsForTheBlobStore(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	cause := strings.Repeat("wrapped: ", 100) + "connection refused"
+	id, k := w.uploading(cause)
+	preemptor := w.submit(simSpec(8, 8))
+	w.elapse(50 * time.Minute) // beyond max_run and finish_timeout
+	w.wantWaitReason(id, gang.CodeBlobStore, cause)
+	w.wantProblem(string(id), cause)
+	w.tell(KeeperStoreWait{k.id(), k.run, true, ""})
+	w.wantWaitReason(id, "")
+	w.succeedsIn(id, 1)
+	w.succeedsIn(preemptor, 1)
+}
+
+func TestResultWaitIsLimited(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	id, _ := w.uploading(strings.Repeat("wrapped: ", 100) + "connection refused")
+	w.elapse(defaultOutageTimeout)
+	w.wantVerdict(id, failure.ResultLost, gang.PartyService, 1)
+	if why := w.core.gangs.get(id).rec.Why; !mentions(why, "outage_timeout", "connection refused") {
+		t.Errorf("why = %q", why)
+	}
+}
+
+func TestDownloadOutageSpendsNoRetry(t *testing.T) {
+	for name, end := range map[string]func(*world, *entry){
+		"it lasts":        func(w *world, _ *entry) { w.elapse(2 * time.Minute) },
+		"a peer gives up": func(w *world, g *entry) { w.tell(KeeperRankExit{Keeper: g.lanes[0].keeper(), Run: g.run()}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := ready(t, 1, 2, 2)
+			g := w.downloading()
+			w.tell(KeeperStoreWait{g.lanes[1].keeper(), g.run(), false, "connection refused"})
+			w.elapse(downloadOutageTimeout - 2*time.Minute)
+			w.wantWaitReason(g.rec.ID, gang.CodeBlobStore, "member 1")
+			end(w, g)
+			w.wantVerdict(g.rec.ID, failure.BlobUnavailable, gang.PartyService, 0)
+		})
+	}
+}
+
+func TestDelayedPublicationIsExplained(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	id := w.submit(simSpec(8, 8))
+	w.await(id, gang.Finishing)
+	w.tell(Published{Run: Run{id, 1}, Err: errors.New("connection refused")})
+	w.wantWaitReason(id, gang.CodeBlobStore, "connection refused")
+	w.wantProblem("publish")
+	w.succeedsIn(id, 1)
+}
+
+func TestFailedSelfCheckExcludesANodeUntilItRecovers(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	id := w.submit(simSpec(8, 8))
+	w.tell(DriverUp{UUIDs: w.nodes[0].uuids, Problem: "no space left"})
+	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
+	w.until(2, "no lane", func() bool { return w.core.lanes.count() == 0 })
+	if n := w.core.View().Nodes()[0]; n.State != cluster.NodeUnhealthy || n.Why != "no space left" || w.state(id) != gang.Queued {
+		t.Fatalf("node is %s (%s), gang is %s", n.State, n.Why, w.state(id))
+	}
+	w.tell(DriverUp{UUIDs: w.nodes[0].uuids})
+	w.succeedsIn(id, 2)
+}
+
+func TestFailingGangsExcludeNoNode(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	spec := simSpec(8, 8)
+	spec.InfraRetries = 0
+	for range 20 {
+		id, keepers := w.running(2, spec)
+		w.tell(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "io", Retryable: true, Message: "no space left on device"})
+		w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
+		if n := w.core.View().Nodes()[0]; n.State != cluster.NodeReady {
+			t.Fatalf("node is %s: %s", n.State, n.Why)
+		}
+	}
+}
+
+func TestChangedRulesAreReported(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	w.still(simSpec(8, 8))
+	spec := simSpec(8, 8)
+	spec.Tenant, spec.Tier = "b", "background"
+	id := w.submit(spec)
+	if all := w.core.View().Conditions(); len(all) > 0 {
+		t.Fatalf("conditions = %+v", all)
+	}
+	w.editRules = func(rules *scheduler.Config) {
+		rules.Tiers = []scheduler.Tier{{Name: "production"}}
+		rules.Tenants = []scheduler.Tenant{{Name: "a", Guaranteed: 9}, {Name: "b", MaxGPUs: 4}}
+	}
+	w.failOver()
+	w.wantWaitReason(id, gang.CodeQuota, "8 GPUs", "max_gpus = 4", "tier background")
+	w.wantProblem("max_gpus = 4", string(id))
+	w.wantProblem("tier background", string(id))
+	w.wantProblem("guaranteed 9", "8")
+}
+
+func TestHealthCheckEndsOnlyItsOwnQuarantine(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	w.core.isolate(w.nodes[0].uuids[:1], gang.Quarantine{Why: "wrong result"})
+	q := w.core.View().Quarantines()[0]
+	w.tell(EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since - 1})
+	if len(w.inQuarantine()) != 1 || q.NodeID != w.nodes[0].id {
+		t.Fatalf("quarantine %+v; left: %v", q, w.inQuarantine())
+	}
+	w.tell(EndQuarantineRequest{GPU: q.UUID, CheckedSince: q.Since})
+	if len(w.inQuarantine()) != 0 {
+		t.Error("the quarantine did not end")
+	}
+}

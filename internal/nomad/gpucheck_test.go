@@ -1,0 +1,50 @@
+package nomad
+
+import (
+	"context"
+	"testing"
+
+	"github.com/hashicorp/nomad/api"
+)
+
+func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
+	c := open(t, nomadAgent(t))
+	for name, script := range map[string]string{
+		"passes":  `test "$GANGD_GPU_UUID" = ` + gpus[0],
+		"fails":   "exit 3",
+		"stopped": `trap "exit 0" INT TERM; while :; do sleep 0.05; done`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			job := template("check-"+name, script)
+			job.TaskGroups[0].RestartPolicy, job.TaskGroups[0].ReschedulePolicy = nil, nil // Nomad's defaults retry
+			register(t, c, job)
+			if err := c.StartGPUCheck(t.Context(), name, *job.ID, theNode(t, c).ID, gpus[0]); err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = c.PurgeGPUCheck(context.Background(), name) })
+			if name == "stopped" {
+				awaitCheckStatus(t, c, name, api.AllocClientStatusRunning)
+				if err := c.deregister(t.Context(), checkPrefix+name, false); err != nil {
+					t.Fatal(err)
+				}
+				awaitCheckStatus(t, c, name, api.AllocClientStatusComplete)
+			}
+			var check GPUCheck
+			eventually(t, "the check's end", func() bool {
+				checks, _ := c.GPUChecks(t.Context())
+				check = checks[name]
+				return check.Passed || check.Failure != ""
+			})
+			if check.Passed != (name == "passes") {
+				t.Errorf("check = %+v", check)
+			}
+		})
+	}
+}
+
+func awaitCheckStatus(t *testing.T, c *Client, name, status string) {
+	eventually(t, status, func() bool {
+		allocations, _, _ := c.api.Jobs().Allocations(checkPrefix+name, false, nil)
+		return len(allocations) > 0 && allocations[0].ClientStatus == status
+	})
+}
