@@ -378,6 +378,7 @@ func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 // parameters, and does not run for ever without lanes.
 func TestARunningGangWhoseRecordsAreMissing(t *testing.T) {
 	w := ready(t, 39, 2, 2)
+	w.runSteps = 100 // it must outlast the failover
 	id, keepers := w.running(2, simSpec(16, 8))
 	delete(w.kv, gang.SpecKey(id))
 	w.faults = true
