@@ -1,0 +1,32 @@
+# A health check for quarantined GPUs. Register it, and add to gangd's configuration:
+#
+#   health_check { template = "gpu-check" }
+#
+# gangd runs a copy on the GPU's node, with that GPU reserved. Exit code 0 ends the quarantine.
+
+variable "script" {
+  description = "Shell command that tests the GPU named by GANGD_GPU_UUID."
+  type        = string
+}
+
+job "gpu-check" {
+  type = "batch"
+
+  parameterized {}
+
+  group "check" {
+    task "check" {
+      driver = "raw_exec"
+
+      config {
+        command = "/bin/sh"
+        args    = ["-c", var.script]
+      }
+
+      resources {
+        cpu    = 500
+        memory = 1024
+      }
+    }
+  }
+}
