@@ -34,11 +34,12 @@ var layers = []layer{
 	{name: "client", packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5"}},
 
 	// Libraries.
+	{name: "text", packages: []string{"textfile"}},
 	{name: "base", uses: []string{"model"}, packages: []string{
 		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
 		"mailbox", "retry", "node/gpu", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
 	}},
-	{name: "config", uses: []string{"model", "scheduler", "video"}, packages: []string{"config"}},
+	{name: "config", uses: []string{"text", "model", "scheduler", "video"}, packages: []string{"config"}},
 	{name: "doctor", uses: []string{"model"}, packages: []string{"agent/doctor"}},
 	{name: "replay", uses: []string{"model", "scheduler", "base"}, packages: []string{"scheduler/replay"}},
 
@@ -54,12 +55,12 @@ var layers = []layer{
 
 	// I/O loops. The leader reaches the adapters through its own interfaces.
 	{name: "leader", uses: []string{"model", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
-	{name: "video service", uses: []string{"model", "video", "base", "blob"}, packages: []string{
+	{name: "video service", uses: []string{"text", "model", "video", "base", "blob"}, packages: []string{
 		"video/media", "video/moderation", "video/service", "video/webhook",
 	}},
 
 	// Programs.
-	{name: "simulator", uses: []string{"model", "scheduler", "config"}, packages: []string{
+	{name: "simulator", uses: []string{"text", "model", "scheduler", "config"}, packages: []string{
 		"sim", "sim/armada", "sim/chart", "sim/report", "sim/trace",
 	}},
 	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{

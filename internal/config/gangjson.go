@@ -11,6 +11,7 @@ import (
 	hcljson "github.com/hashicorp/hcl/v2/json"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/textfile"
 )
 
 // ParseGangsJSON reads one gang, as a JSON object, or several, as an array of
@@ -24,6 +25,9 @@ func ParseGangsJSON(filename string, src []byte) ([]gang.Spec, error) {
 }
 
 func readGangsJSON(filename string, src []byte) (*gangReader, error) {
+	if len(src) <= MaxFileBytes { // a longer input may be truncated, and must stay too long
+		src = textfile.Normalize(src)
+	}
 	doc := document{filename: filename, src: src}
 	r := &gangReader{sources: map[string]*hcl.File{filename: {Bytes: src}}}
 	objects, d := doc.objects()
@@ -61,6 +65,9 @@ type span struct{ from, to int }
 func (d document) objects() ([]span, *hcl.Diagnostic) {
 	if len(d.src) > MaxFileBytes {
 		return nil, fault("", d.at(0, 1), "Too large", fmt.Sprintf("The input has %d bytes; the limit is %d.", len(d.src), MaxFileBytes))
+	}
+	if at := textfile.IndexInvalid(d.src); at >= 0 {
+		return nil, fault("", d.at(at, at+1), "Invalid character encoding", "The input is not UTF-8. Save it as UTF-8.")
 	}
 	var whole json.RawMessage
 	dec := json.NewDecoder(bytes.NewReader(d.src))

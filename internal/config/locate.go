@@ -8,11 +8,12 @@ import (
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/textfile"
 )
 
 // IsJSON reports whether a file of gangs is JSON: HCL cannot begin as that does.
 func IsJSON(src []byte) bool {
-	start := bytes.TrimLeft(src, " \t\r\n")
+	start := bytes.TrimLeft(textfile.Normalize(src), " \t\r\n")
 	return len(start) > 0 && (start[0] == '{' || start[0] == '[')
 }
 

@@ -130,6 +130,7 @@ func ResolveFiles(filename string, src []byte, resolve FileResolver) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
+	src = r.sources[filename].Bytes // ranges refer to the normalized text
 	for _, g := range slices.Backward(r.gangs) {
 		if len(g.files) == 0 {
 			continue

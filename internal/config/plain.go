@@ -7,6 +7,8 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/gangd/gangd/internal/textfile"
 )
 
 const (
@@ -27,6 +29,8 @@ func parse(filename string, src []byte) (*hcl.File, hcl.Diagnostics) {
 		return file, hcl.Diagnostics{fault("", hcl.Range{Filename: filename, Start: start, End: start}, "File too large",
 			fmt.Sprintf("The input has %d bytes; the limit is %d.", len(src), MaxFileBytes))}
 	}
+	src = textfile.Normalize(src)
+	file.Bytes = src
 	if d := boundNesting(filename, src); d != nil {
 		return file, hcl.Diagnostics{d}
 	}
