@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -95,6 +96,8 @@ type plays struct {
 	title string
 	// record is the file into which the play of the one policy is recorded.
 	record string
+	// progress, if not nil, receives progress lines during long simulations.
+	progress io.Writer
 }
 
 // run plays, and reports on each policy.
@@ -145,6 +148,9 @@ func (p *plays) play(ctx context.Context, policy report.Policy, drawn *chart.Rec
 	}
 	if policy.Name == p.policy && p.tell != nil {
 		hear = append(hear, p.tell)
+	}
+	if p.progress != nil {
+		hear = append(hear, traceProgress(p.progress, p.now, policy.Name, len(p.scenario.Gangs)))
 	}
 	o := sim.Options{Until: p.until, Estimator: p.estimator(), Brief: !p.reasons}
 	if drawn != nil {

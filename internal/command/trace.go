@@ -23,7 +23,7 @@ import (
 type traceFlags struct {
 	playFlags
 	cluster, estimates string
-	titles             map[string]string
+	input              trace.Options
 	tiers              []trace.TierRule
 	saves              gang.Checkpoint
 	export, exportDir  string
@@ -42,15 +42,7 @@ func (o *traceFlags) declare(f *flag.FlagSet) {
 		"  class-median  the median of the last 101 finished gangs with the same tenant,\n"+
 		"                tier, model and GPU count. With fewer than 5 samples, falls back\n"+
 		"                to all tenants, then the tier, then all gangs, then 10m.")
-	o.titles = make(map[string]string)
-	f.Func("column", "Map a column to a different CSV header, as `COLUMN=TITLE`. May be repeated.", func(text string) error {
-		column, title, _ := strings.Cut(text, "=")
-		if title == "" {
-			return errors.New("expected COLUMN=TITLE, such as gpus=num_gpu")
-		}
-		o.titles[column] = title
-		return nil
-	})
+	o.declareInput(f)
 	f.Func("tier", "A `RULE` that assigns a tier to jobs without one: TIER or TIER:CONDITION,...\n"+
 		"Conditions are min-gpus=N, max-gpus=N, max-estimate=DURATION and tenant=NAME.\n"+
 		"May be repeated; the first match wins. The default tier is "+config.DefaultTier+".\n"+
@@ -66,6 +58,23 @@ func (o *traceFlags) declare(f *flag.FlagSet) {
 	f.StringVar(&o.export, "export", "", "Export the input for the simulator `NAME` instead of simulating. Only armada is\n"+
 		"supported; it writes cluster.yaml, workload.yaml and config.yaml.")
 	f.StringVar(&o.exportDir, "export-dir", ".", "Output `DIR` for -export.")
+}
+
+// declareInput declares the flags that control how the file is read.
+func (o *traceFlags) declareInput(f *flag.FlagSet) {
+	o.input.Titles = make(map[string]string)
+	f.Func("column", "Map a column to a different CSV header, as `COLUMN=TITLE`. May be repeated.", func(text string) error {
+		column, title, _ := strings.Cut(text, "=")
+		if title == "" {
+			return errors.New("expected COLUMN=TITLE, such as gpus=num_gpu")
+		}
+		o.input.Titles[column] = title
+		return nil
+	})
+	f.StringVar(&o.input.Locale.Decimal, "decimal", "", "The decimal `MARK`, point or comma. Needed only if the numbers are ambiguous.")
+	f.StringVar(&o.input.Locale.DateOrder, "date-order", "", "The `ORDER` of day and month, dmy or mdy. Needed only if the dates are ambiguous.")
+	f.IntVar(&o.input.Head, "head", 0, "Read only the first `N` jobs in the file.")
+	f.IntVar(&o.input.MaxJobs, "max-jobs", trace.MaxJobs, "Refuse a trace with more than `N` jobs. The file size limit grows with it.")
 }
 
 func (o *traceFlags) wrong() error {
@@ -94,13 +103,16 @@ func traceCommand(t *terminal) *command {
 	return &command{
 		name: "trace", arguments: " FILE.csv", flags: flags,
 		synopsis: "Simulate a workload trace",
-		text: "Runs the jobs in a CSV file through the agent's scheduler in simulated time, and\n" +
-			"prints the results by tier and size. Does not require an agent.\n\n" +
-			"The header row must have submit_s, gpus and duration_s. Optional columns are tenant,\n" +
-			"tier, model, estimate (seconds) and elastic (GPUS:SECONDS pairs, such as\n" +
-			"4:120;8:70). Other columns are ignored. A multi-node job uses as few nodes as\n" +
-			"possible, and its GPU count is rounded up to divide evenly among them.\n" +
-			fmt.Sprintf("The limits are %d jobs, %d MiB per file and %d KiB per line.\n\n", trace.MaxJobs, trace.MaxBytes>>20, trace.MaxLineBytes>>10) +
+		text: "Runs the jobs in a trace through the agent's scheduler in simulated time, and prints\n" +
+			"the results by tier and size. Time starts at the first job. Does not require an agent.\n\n" +
+			"Reads CSV, the output of sacct -P, and Standard Workload Format. CSV needs the columns\n" +
+			"submit_s, gpus, and duration_s or start and end. Optional columns are tenant, tier,\n" +
+			"model, estimate (seconds) and elastic (GPUS:SECONDS pairs, such as 4:120;8:70). The\n" +
+			"headers of the Alibaba, Acme and Helios traces are recognized. Skipped rows, unused\n" +
+			"columns and progress are reported on standard error.\n\n" +
+			"A multi-node job uses as few nodes as possible, and its GPU count is rounded up to\n" +
+			"divide evenly among them.\n" +
+			fmt.Sprintf("The default limits are %d jobs, %d MiB per file and %d KiB per line.\n\n", trace.MaxJobs, trace.MaxBytes>>20, trace.MaxLineBytes>>10) +
 			"Exits with 0 if the simulation completed, even if jobs failed, and 2 if an input\n" +
 			"cannot be read.",
 		action: func(ctx context.Context, args []string) int {
@@ -124,7 +136,7 @@ func (t *terminal) trace(ctx context.Context, path string, o *traceFlags) int {
 		return t.export(ctx, scenario, o)
 	}
 	return t.report(ctx, &plays{
-		playFlags: &o.playFlags, scenario: scenario, now: t.now, title: filepath.Base(fileName(path)),
+		playFlags: &o.playFlags, scenario: scenario, now: t.now, progress: t.err, title: filepath.Base(fileName(path)),
 		estimator: func() sim.Estimator {
 			e, _ := trace.NewEstimator(o.estimates) // which was tried
 			return e
@@ -157,11 +169,11 @@ func (t *terminal) traced(path string, o *traceFlags) (*config.Scenario, error) 
 	if err != nil {
 		return nil, err
 	}
-	jobs, err := t.readTrace(path, o.titles)
+	read, err := t.readTrace(path, o.input)
 	if err != nil {
 		return nil, err
 	}
-	w := trace.Workload{File: fileName(path), Jobs: jobs, Tiers: o.tiers}
+	w := trace.Workload{File: fileName(path), Jobs: read.Jobs, Tiers: o.tiers}
 	if o.saves.Every > 0 {
 		w.Checkpoint = &o.saves
 	}
@@ -169,24 +181,30 @@ func (t *terminal) traced(path string, o *traceFlags) (*config.Scenario, error) 
 	if err != nil {
 		return nil, err
 	}
+	notes := append(read.Notes, read.Warnings(&on.Rules)...)
+	for _, note := range notes {
+		fmt.Fprintln(t.err, note)
+	}
 	if widened > 0 {
-		fmt.Fprintf(t.err, "Read %d jobs; rounded up the GPU count of %d to divide evenly among nodes.\n", len(jobs), widened)
+		fmt.Fprintf(t.err, "Read %d jobs; rounded up the GPU count of %d to divide evenly among nodes.\n", len(read.Jobs), widened)
+	} else if len(notes) > 0 {
+		fmt.Fprintf(t.err, "Read %d jobs.\n", len(read.Jobs))
 	}
 	o.failures.Befall(s)
 	return s, nil
 }
 
-func (t *terminal) readTrace(path string, titles map[string]string) ([]trace.Job, error) {
+func (t *terminal) readTrace(path string, o trace.Options) (trace.Trace, error) {
 	in := t.in
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return nil, err
+			return trace.Trace{}, err
 		}
 		defer f.Close()
 		in = f
 	}
-	return trace.Read(fileName(path), in, titles)
+	return trace.Read(fileName(path), in, o)
 }
 
 // export writes what the other simulator reads.

@@ -37,6 +37,7 @@ func TestTrace(t *testing.T) {
 func TestTraceOptionsThatAreWrong(t *testing.T) {
 	for option, value := range map[string]string{
 		"-estimates": "true", "-policy": "best", "-until": "-1s", "-gpu-mtbf": "-1h", "-repair": "-1h", "-slow-factor": "0", "-tier": "a:b", "-column": "gpus",
+		"-decimal": "dot", "-date-order": "ymd", "-head": "-1", "-max-jobs": "-1",
 		"-export": "slurm", "-cluster": "", "-checkpoint-every": "-5m", "-checkpoint-cost": "-1s", "-checkpoint-restore": "-1s",
 	} {
 		args := []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-column", "gpus=num_gpu", option, value, "testdata/trace.csv"}

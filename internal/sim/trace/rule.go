@@ -53,8 +53,8 @@ func (r *TierRule) bound(text string) error {
 		r.MaxEstimate, err = time.ParseDuration(value)
 		ok = r.MaxEstimate > 0
 	case "tenant":
-		r.Tenant = value
-		ok = gang.IsLabel(value)
+		r.Tenant = label(value)
+		ok = value != ""
 	default:
 		ok = false
 	}

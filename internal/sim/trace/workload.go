@@ -54,7 +54,7 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 
 func (w *Workload) gang(j *Job, largest int, rules *scheduler.Config) (config.ScenarioGang, error) {
 	spec := &gang.Spec{
-		Name: fmt.Sprint("job-", j.Line), Tenant: cmp.Or(j.Tenant, config.DefaultTenant), Tier: w.tier(j), GPUs: j.GPUs, Model: j.Model,
+		Name: fmt.Sprint("job-", j.Line), Tenant: cmp.Or(j.Tenant, config.DefaultTenant), Tier: tierNamed(w.tier(j), rules), GPUs: j.GPUs, Model: j.Model,
 		Estimate: j.said(), Elastic: j.Elastic, Checkpoint: w.Checkpoint, InfraRetries: gang.MaxRetries,
 	}
 	if len(j.Elastic) == 0 {

@@ -1,0 +1,160 @@
+package trace
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// Column names.
+const (
+	ColumnSubmit   = "submit_s"
+	ColumnGPUs     = "gpus"
+	ColumnDuration = "duration_s"
+	ColumnTenant   = "tenant"
+	ColumnTier     = "tier"
+	ColumnModel    = "model"
+	ColumnElastic  = "elastic"
+	ColumnEstimate = "estimate"
+	ColumnStart    = "start"
+	ColumnEnd      = "end"
+	ColumnWorkers  = "workers" // multiplies gpus
+
+	// columnJobID identifies job steps in sacct output.
+	columnJobID = "id"
+)
+
+var (
+	required = []string{ColumnSubmit, ColumnGPUs, ColumnDuration}
+	optional = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnElastic, ColumnEstimate}
+	// auxiliary columns serve to compute the required ones.
+	auxiliary = []string{ColumnStart, ColumnEnd, ColumnWorkers}
+)
+
+// Columns returns the names that Options.Titles can map.
+func Columns() []string { return slices.Concat(required, optional, auxiliary) }
+
+// aliases are the folded titles that Slurm, spreadsheets and the Alibaba, Acme and Helios traces use, best first.
+var aliases = map[string][]string{
+	ColumnSubmit:   {"submit", "submittime", "submitted", "submittedtime", "submittedat", "submissiontime", "arrival", "arrivaltime", "creationtime", "createdat"},
+	ColumnGPUs:     {"gpunum", "numgpu", "numgpus", "ngpus", "gpucount", "gpurequest", "plangpu", "alloctres", "reqtres", "allocgres", "reqgres", "gpu"},
+	ColumnDuration: {"elapsedraw", "elapsed", "duration", "durationsec", "durationseconds", "runtime", "runtimes"},
+	ColumnTenant:   {"account", "vc", "organization", "team", "project", "user", "username"},
+	ColumnEstimate: {"estimates", "timelimit", "timelimitraw", "requestedtime"},
+	ColumnStart:    {"start", "starts", "starttime", "started", "startedat", "scheduledtime"},
+	ColumnEnd:      {"end", "ends", "endtime", "ended", "endedat", "finished", "finishedat", "finishtime", "deletiontime"},
+}
+
+// fold reduces a title to lowercase letters and digits.
+func fold(title string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
+		}
+		return -1
+	}, decode(title))
+}
+
+// header locates columns in a row.
+type header struct {
+	titles, folded []string
+	index          map[string]int
+	// inferred lists the columns that were found under an alias.
+	inferred []string
+}
+
+// newHeader returns the columns that it found even if the error says that one is missing.
+func newHeader(titles []string, mapped map[string]string) (*header, error) {
+	h := &header{index: make(map[string]int)}
+	for _, t := range titles {
+		h.titles, h.folded = append(h.titles, strings.TrimSpace(decode(t))), append(h.folded, fold(t))
+	}
+	for _, name := range Columns() {
+		if title, ok := mapped[name]; ok {
+			h.find(name, title)
+		} else if !slices.Contains(auxiliary, name) {
+			h.find(name, name)
+		}
+	}
+	// A file in gangd's own format is read as it is: its "user" column does not become the tenant.
+	if !h.has(required...) {
+		h.inferAll()
+	}
+	if h.slurm() && !h.find(columnJobID, "jobid") {
+		h.find(columnJobID, "jobidraw")
+	}
+	for _, name := range Columns() {
+		title, ok := mapped[name]
+		derived := name == ColumnDuration && h.has(ColumnStart, ColumnEnd)
+		if !ok {
+			title = name
+		}
+		if ok && !h.find(name, title) || slices.Contains(required, name) && !h.has(name) && !derived {
+			return h, fmt.Errorf("no column %q among %.40q: %s", title, h.titles[:min(len(h.titles), 40)], h.advice(name))
+		}
+	}
+	return h, nil
+}
+
+func (h *header) advice(name string) string {
+	if slices.Contains(h.titles, "JobID") {
+		return "export with sacct -P -o JobID,Account,Submit,Elapsed,Timelimit,AllocTRES"
+	}
+	return "map it with -column " + name + "=TITLE, or add a header row"
+}
+
+func (h *header) inferAll() {
+	for _, name := range Columns() {
+		h.infer(name, aliases[name]...)
+	}
+	if h.has(ColumnStart) {
+		h.infer(ColumnSubmit, h.titles[h.index[ColumnStart]])
+	}
+	if h.titled(ColumnGPUs, "gpurequest", "plangpu") { // Alibaba counts these per worker
+		h.infer(ColumnWorkers, "workernum", "instnum")
+	}
+}
+
+func (h *header) infer(name string, titles ...string) {
+	for _, title := range titles {
+		if !h.has(name) && h.find(name, title) {
+			h.inferred = append(h.inferred, name)
+		}
+	}
+}
+
+// find assigns the column with a title to name. An exact match wins.
+func (h *header) find(name, title string) bool {
+	i := slices.Index(h.titles, title)
+	if i < 0 && fold(title) != "" {
+		i = slices.Index(h.folded, fold(title))
+	}
+	if i >= 0 {
+		h.index[name] = i
+	}
+	return i >= 0
+}
+
+func (h *header) has(names ...string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { _, ok := h.index[name]; return !ok })
+}
+
+// titled reports whether a column has one of the folded titles.
+func (h *header) titled(name string, titles ...string) bool {
+	i, ok := h.index[name]
+	return ok && slices.Contains(titles, h.folded[i])
+}
+
+func (h *header) slurm() bool {
+	return h.titled(ColumnGPUs, "alloctres", "reqtres", "allocgres", "reqgres")
+}
+
+// unused returns the titles of the columns that are not read.
+func (h *header) unused() []string {
+	titles := slices.Clone(h.titles)
+	for _, i := range h.index {
+		titles[i] = ""
+	}
+	return slices.DeleteFunc(titles, func(t string) bool { return t == "" })
+}

@@ -1,0 +1,132 @@
+package trace
+
+import (
+	"bufio"
+	"compress/gzip"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/internal/textfile"
+)
+
+const (
+	// headBytes is how much of a file is examined to detect its format and locale.
+	headBytes = 256 << 10
+	// maxTitleLines is how many lines may precede the header.
+	maxTitleLines = 500
+	separators    = ",;\t|"
+)
+
+// swfTitles are the 18 fields of the Standard Workload Format, version 2.
+var swfTitles = strings.Fields(`job submit_time wait_time run_time processors cpu_time memory requested_processors
+	requested_time requested_memory status user group executable queue partition preceding_job think_time`)
+
+// Positions in swfTitles.
+const (
+	swfProcessors          = 4
+	swfRequestedProcessors = 7
+	swfStatus              = 10
+)
+
+// format describes the layout of a trace file.
+type format struct {
+	*header
+	separator rune
+	swf       bool
+	// offset and lines are the bytes and lines before the first data row.
+	offset, lines int
+}
+
+// open decompresses and decodes a file. It also returns the beginning of the text, without consuming it.
+func open(file string, in io.Reader) (text *bufio.Reader, head string, err error) {
+	raw := bufio.NewReader(in)
+	in = raw
+	switch magic, _ := raw.Peek(4); {
+	case strings.HasPrefix(string(magic), "\x1f\x8b"):
+		if in, err = gzip.NewReader(raw); err != nil {
+			return nil, "", &Error{File: file, Line: 1, Problem: err.Error()}
+		}
+	case string(magic) == "PK\x03\x04", string(magic) == "\xd0\xcf\x11\xe0":
+		return nil, "", &Error{File: file, Line: 1, Problem: "the file is a workbook or a ZIP archive: save it as CSV"}
+	}
+	text = bufio.NewReaderSize(textfile.NewReader(in), headBytes)
+	peeked, err := text.Peek(headBytes)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, "", &Error{File: file, Line: 1, Problem: err.Error()}
+	}
+	return text, string(peeked), nil
+}
+
+// detect finds the first line that is a header or an SWF record. If there is none,
+// the error describes the line that came closest.
+func detect(file, head string, mapped map[string]string) (format, error) {
+	var f format
+	closest := &Error{File: file, Line: 1, Problem: "the trace is empty: it needs a header with at least the columns " + strings.Join(required, ", ")}
+	best := []int{0, 0}
+	for line := range strings.Lines(head) {
+		if len(line) > MaxLineBytes {
+			return f, &Error{File: file, Line: f.lines + 1, Problem: errLongLine.Error()}
+		}
+		if isSWF(line) && (best[0] == 0 || strings.HasPrefix(head, ";")) {
+			return f.asSWF(file, mapped)
+		}
+		for _, separator := range separators {
+			// The header is read from head, because a quoted title can span lines.
+			c := newCSV(strings.NewReader(head[f.offset:min(len(head), f.offset+len(line)+1024)]), separator)
+			titles, err := c.Read()
+			if err != nil || line == "\n" {
+				continue
+			}
+			h, err := newHeader(titles, mapped)
+			if err == nil {
+				end := f.offset + int(c.InputOffset())
+				return format{header: h, separator: separator, offset: end, lines: strings.Count(head[:end], "\n")}, nil
+			}
+			if score := []int{len(h.index), len(titles)}; slices.Compare(score, best) > 0 {
+				best, closest.Line, closest.Problem = score, f.lines+1, err.Error()
+			}
+		}
+		if _, err := newHeader(strings.Fields(line), mapped); err == nil {
+			best, closest.Line = []int{len(Columns())}, f.lines+1
+			closest.Problem = "columns are separated by spaces: use commas, semicolons, tabs or | (sacct -P)"
+		}
+		f.offset += len(line)
+		if f.lines++; f.lines > maxTitleLines {
+			break
+		}
+	}
+	return f, closest
+}
+
+func isSWF(line string) bool {
+	fields := strings.Fields(line)
+	return len(fields) == len(swfTitles) && !slices.ContainsFunc(fields, func(field string) bool {
+		_, err := strconv.ParseFloat(field, 64)
+		return err != nil
+	})
+}
+
+func (f format) asSWF(file string, mapped map[string]string) (format, error) {
+	titles := map[string]string{ColumnGPUs: swfTitles[swfProcessors]}
+	maps.Copy(titles, mapped)
+	h, err := newHeader(swfTitles, titles)
+	if err != nil {
+		return f, &Error{File: file, Line: f.lines + 1, Problem: fmt.Sprint("Standard Workload Format: ", err)}
+	}
+	f.header, f.swf, f.separator = h, true, '\x1f' // absent from text, so each line is one field
+	return f, nil
+}
+
+func newCSV(in io.Reader, separator rune) *csv.Reader {
+	c := csv.NewReader(in)
+	c.Comma, c.FieldsPerRecord, c.ReuseRecord = separator, -1, true
+	c.TrimLeadingSpace = separator != '\t'
+	c.LazyQuotes = separator == '|' // sacct does not escape quotes in job names
+	return c
+}

@@ -1,0 +1,255 @@
+package trace
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// skip is the reason why a well-formed row is not a job to simulate.
+type skip string
+
+func (s skip) Error() string { return string(s) }
+
+const (
+	skipText     skip = "comment, total or repeated header"
+	skipStep     skip = "step of another job"
+	skipNoGPUs   skip = "no GPUs"
+	skipTooWide  skip = "more GPUs than a gang can have"
+	skipNoRun    skip = "no run time"
+	skipNoSubmit skip = "no submission time"
+	skipReversed skip = "ends before it starts"
+)
+
+// job reads the next row. Its error is io.EOF, a skip or an *Error.
+func (r *reader) job() (j Job, err error) {
+	if err = r.next(); err != nil {
+		return j, err
+	}
+	if err = r.checkRow(); err != nil {
+		return j, err
+	}
+	j.Line = r.line
+	if j.At, err = r.instant(ColumnSubmit, skipNoSubmit); err != nil {
+		return j, err
+	}
+	gpus, err := r.gpus()
+	if err != nil {
+		return j, err
+	}
+	if j.Duration, err = r.runTime(j.At); err != nil {
+		return j, err
+	}
+	if j.Estimate, err = r.estimate(); err != nil {
+		return j, err
+	}
+	if j.GPUs = int(math.Ceil(gpus)); float64(j.GPUs) != gpus {
+		r.adjusted.add("fraction of a GPU rounded up", r.line)
+	}
+	if len(r.row) < len(r.titles) && filled(r.titles[len(r.row):]) > 0 {
+		r.adjusted.add("fewer fields than the header, the rest read as empty", r.line)
+	}
+	j.Tenant, j.Tier, j.Model = r.label(ColumnTenant), r.label(ColumnTier), r.label(ColumnModel)
+	j.Elastic, err = r.sizes(j.GPUs)
+	return j, err
+}
+
+// checkRow filters out rows that do not describe a job.
+func (r *reader) checkRow() error {
+	switch {
+	case r.isText():
+		return skipText
+	case len(r.row) > len(r.titles) && filled(r.row[len(r.titles):]) > 0, r.swf && len(r.row) != len(r.titles):
+		return r.whole("%d fields, but the header has %d", len(r.row), len(r.titles))
+	case strings.Contains(r.text(columnJobID), "."):
+		return skipStep
+	case r.swf && slices.Contains([]string{"2", "3", "4"}, r.row[swfStatus]): // partial executions
+		return skipStep
+	}
+	return nil
+}
+
+func (r *reader) isText() bool {
+	if submit := r.text(ColumnSubmit); submit != "" && '0' <= submit[0] && submit[0] <= '9' {
+		return false
+	}
+	return filled(r.row) == 1 || strings.HasPrefix(r.row[0], "#") || r.titled(ColumnGPUs, fold(r.text(ColumnGPUs))) ||
+		slices.Contains([]string{"total", "totals", "subtotal", "grandtotal", "sum", "average"}, fold(r.row[0]))
+}
+
+// missing reports whether a cell holds one of the usual markers for no value.
+func missing(text string) bool {
+	switch strings.ToLower(text) {
+	case "", "-", "na", "n/a", "#n/a", "nan", "nat", "null", "none", "unknown", `\n`:
+		return true
+	}
+	return false
+}
+
+// gpus returns the job's total, which has a fraction if the job shared GPUs.
+func (r *reader) gpus() (float64, error) {
+	text := r.text(ColumnGPUs)
+	if missing(text) {
+		return 0, skipNoGPUs
+	}
+	parse := r.locale.number
+	if r.slurm() {
+		parse = slurmGPUs
+	}
+	n, err := parse(text)
+	if err != nil || n > 1 && n != math.Trunc(n) {
+		return 0, r.fault(ColumnGPUs, "%s", explain(err, "must be a whole number from 1 to "+strconv.Itoa(gang.MaxGPUs)))
+	}
+	if text := r.text(ColumnWorkers); !missing(text) {
+		workers, err := r.locale.number(text)
+		if err != nil || workers != math.Trunc(workers) {
+			return 0, r.fault(ColumnWorkers, "%s", explain(err, "must be a whole number"))
+		}
+		n *= workers
+	}
+	if r.titled(ColumnGPUs, "plangpu") { // percent
+		n /= 100
+	}
+	switch {
+	case n == 0:
+		return 0, skipNoGPUs
+	case n > gang.MaxGPUs:
+		return 0, skipTooWide
+	}
+	return n, nil
+}
+
+// slurmGPUs counts the GPUs in a TRES list ("cpu=8,gres/gpu:a100=2,gres/gpu=2") or a GRES list ("gpu:a100:2").
+func slurmGPUs(list string) (float64, error) {
+	typed := 0.0
+	for entry := range strings.SplitSeq(list, ",") {
+		entry = strings.TrimPrefix(strings.ToLower(strings.TrimSpace(entry)), "gres/")
+		if !strings.HasPrefix(entry, "gpu=") && !strings.HasPrefix(entry, "gpu:") {
+			continue
+		}
+		i := strings.LastIndexAny(entry, "=:")
+		n, err := strconv.ParseUint(entry[i+1:], 10, 31)
+		if err != nil || entry[:i] == "gpu" { // the untyped entry is the total
+			return float64(n), err
+		}
+		typed += float64(n)
+	}
+	return typed, nil
+}
+
+func (r *reader) runTime(submit time.Duration) (time.Duration, error) {
+	if missing(r.text(ColumnDuration)) {
+		start, end, err := r.interval()
+		return end - start, err
+	}
+	d, err := r.duration(ColumnDuration)
+	if err != nil {
+		return 0, err
+	}
+	if d == 0 {
+		return 0, skipNoRun
+	}
+	// Acme's Kalos trace measures its durations from submission.
+	if r.titled(ColumnDuration, "duration") {
+		if start, end, err := r.interval(); err == nil && start > submit && d == end-submit {
+			r.adjusted.add("queue time removed from the duration", r.line)
+			return end - start, nil
+		}
+	}
+	return d, nil
+}
+
+func (r *reader) interval() (start, end time.Duration, err error) {
+	if start, err = r.instant(ColumnStart, skipNoRun); err != nil {
+		return 0, 0, err
+	}
+	switch end, err = r.instant(ColumnEnd, skipNoRun); {
+	case err != nil:
+	case end == start:
+		err = skipNoRun
+	case end < start:
+		err = skipReversed
+	case end-start > longest:
+		err = r.fault(ColumnEnd, "is more than 10 years after the start")
+	}
+	return start, end, err
+}
+
+func (r *reader) estimate() (time.Duration, error) {
+	text := r.text(ColumnEstimate)
+	if missing(text) || slices.Contains([]string{"UNLIMITED", "PARTITION_LIMIT", "INVALID"}, strings.ToUpper(text)) {
+		return 0, nil
+	}
+	d, err := r.duration(ColumnEstimate)
+	if r.titled(ColumnEstimate, "timelimitraw") { // minutes
+		d = min(d, longest/60) * 60
+	}
+	return d, err
+}
+
+func (r *reader) duration(column string) (time.Duration, error) {
+	text := r.text(column)
+	if r.slurm() && strings.Count(text, ":") == 1 { // MM:SS
+		text = "0:" + text
+	}
+	d, err := r.locale.duration(text)
+	if err != nil {
+		return 0, r.fault(column, "%s", explain(err, "must be seconds or [DAYS-]HH:MM:SS, up to 10 years"))
+	}
+	return d, nil
+}
+
+func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
+	text := r.text(column)
+	if missing(text) {
+		return 0, ifMissing
+	}
+	at, kind, err := r.locale.instant(text)
+	switch {
+	case err != nil:
+		return 0, r.fault(column, "%s", explain(err, "must be seconds, a Unix time or a date such as 2024-03-01 09:00:00"))
+	case r.clock != "" && kind != r.clock:
+		return 0, r.fault(column, "is %s, but the first time is %s", kind, r.clock)
+	}
+	r.clock = kind
+	return at, nil
+}
+
+// label interns names, so that a job does not keep its whole row in memory.
+func (r *reader) label(column string) string {
+	text := r.text(column)
+	if _, seen := r.labels[text]; !seen {
+		text = strings.Clone(text)
+		r.labels[text] = label(text)
+	}
+	return r.labels[text]
+}
+
+// sizes reads what a job can run at, GPUs and seconds: "4:120;8:70".
+func (r *reader) sizes(preferred int) ([]gang.Size, error) {
+	text := r.text(ColumnElastic)
+	if missing(text) {
+		return nil, nil
+	}
+	var out []gang.Size
+	for one := range strings.SplitSeq(text, ";") {
+		count, run, _ := strings.Cut(one, ":")
+		gpus, err := strconv.Atoi(strings.TrimSpace(count))
+		took, invalid := r.locale.duration(strings.TrimSpace(run))
+		if err != nil || gpus < 1 || gpus > gang.MaxGPUs || invalid != nil || took <= 0 || len(out) == gang.MaxSizes {
+			return nil, r.fault(ColumnElastic, "must be at most %d sizes with their seconds, such as 4:120;8:70", gang.MaxSizes)
+		}
+		if len(out) > 0 && gpus <= out[len(out)-1].GPUs {
+			return nil, r.fault(ColumnElastic, "sizes must be in ascending order")
+		}
+		out = append(out, gang.Size{GPUs: gpus, Run: took})
+	}
+	if !slices.ContainsFunc(out, func(s gang.Size) bool { return s.GPUs == preferred }) {
+		return nil, r.fault(ColumnElastic, "must include the job's requested size, %s = %d", ColumnGPUs, preferred)
+	}
+	return out, nil
+}

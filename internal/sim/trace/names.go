@@ -1,0 +1,80 @@
+package trace
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// decode reads a cell that is not UTF-8 as Windows-1252.
+func decode(cell string) string {
+	if !utf8.ValidString(cell) {
+		cell, _ = charmap.Windows1252.NewDecoder().String(cell) // accepts every byte
+	}
+	return cell
+}
+
+var notInLabel = regexp.MustCompile(`[^A-Za-z0-9._/-]+`)
+
+// label converts free text to a valid name. A hash keeps different texts apart, and is
+// the same in every run, so a cluster file can use the name.
+func label(text string) string {
+	if text == "" || gang.IsLabel(text) {
+		return text
+	}
+	text = norm.NFC.String(text)
+	stem := strings.Trim(notInLabel.ReplaceAllString(text, "-"), "-")
+	sum := sha256.Sum256([]byte(text))
+	return strings.TrimPrefix(fmt.Sprintf("%.*s-%x", gang.MaxLabelLen-9, stem, sum[:4]), "-")
+}
+
+// Warnings reports tenants and models whose names differ only in case, within the trace or from the rules.
+func (t *Trace) Warnings(rules *scheduler.Config) []string {
+	var tenants, models []string
+	for _, tenant := range rules.Tenants {
+		tenants = append(tenants, tenant.Name)
+	}
+	for _, model := range rules.Models {
+		models = append(models, model.Name)
+	}
+	for i := range t.Jobs {
+		tenants, models = append(tenants, t.Jobs[i].Tenant), append(models, t.Jobs[i].Model)
+	}
+	return append(caseConflicts("tenants", tenants), caseConflicts("models", models)...)
+}
+
+func caseConflicts(kind string, names []string) []string {
+	slices.Sort(names)
+	var pairs []string
+	seen := make(map[string]string)
+	for _, name := range slices.Compact(names) {
+		if other, ok := seen[strings.ToLower(name)]; ok {
+			pairs = append(pairs, fmt.Sprintf("%q and %q", other, name))
+		}
+		seen[strings.ToLower(name)] = name
+	}
+	return listing("Warning: these differ only in case, and count as separate "+kind, pairs)
+}
+
+// tierNamed returns the rules' spelling of a tier.
+func tierNamed(name string, rules *scheduler.Config) string {
+	match := name
+	for _, t := range rules.Tiers {
+		if t.Name == name {
+			return name
+		}
+		if strings.EqualFold(t.Name, name) {
+			match = t.Name
+		}
+	}
+	return match
+}

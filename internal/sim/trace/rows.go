@@ -1,0 +1,137 @@
+package trace
+
+import (
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+var errLongLine = fmt.Errorf("the line is longer than %d bytes", MaxLineBytes)
+
+// boundedReader limits a file and each record, because encoding/csv buffers a record of any size.
+type boundedReader struct {
+	in                 io.Reader
+	total, record, max int64
+}
+
+func (b *boundedReader) Read(p []byte) (int, error) {
+	switch {
+	case b.total > b.max:
+		return 0, fmt.Errorf("the trace is larger than %d MiB: use -head or raise -max-jobs", b.max>>20)
+	case b.record > 2*MaxLineBytes: // leaves room for read-ahead
+		return 0, errLongLine
+	}
+	n, err := b.in.Read(p)
+	b.total += int64(n)
+	b.record += int64(n)
+	return n, err
+}
+
+// rows iterates over the records that follow the header.
+type rows struct {
+	format
+	file  string
+	input *boundedReader
+	csv   *csv.Reader
+	line  int
+	row   []string
+}
+
+func newRows(file string, in io.Reader, f format, maxBytes int64) *rows {
+	r := &rows{format: f, file: file, input: &boundedReader{in: in, max: maxBytes}, line: f.lines}
+	r.csv = newCSV(r.input, f.separator)
+	if f.swf {
+		r.csv.LazyQuotes = true // for comments
+	}
+	return r
+}
+
+// next advances to the next row that is not empty, or returns io.EOF.
+func (r *rows) next() error {
+	for {
+		if err := r.read(); err != nil || filled(r.row) > 0 {
+			return err
+		}
+	}
+}
+
+func (r *rows) read() (err error) {
+	r.input.record = 0
+	before := r.csv.InputOffset()
+	if r.row, err = r.csv.Read(); err != nil {
+		return r.locate(err)
+	}
+	line, _ := r.csv.FieldPos(0)
+	r.line = r.lines + line
+	switch {
+	case r.csv.InputOffset()-before > MaxLineBytes:
+		return r.whole("%v", errLongLine)
+	case r.csv.LazyQuotes && slices.ContainsFunc(r.row, func(s string) bool { return strings.Contains(s, "\n") }):
+		return r.whole("a quote is not closed on this line")
+	case r.swf:
+		r.row = swfFields(r.row[0])
+	}
+	return nil
+}
+
+func (r *rows) locate(err error) error {
+	var bad *csv.ParseError
+	switch {
+	case errors.Is(err, io.EOF):
+		return err
+	case errors.As(err, &bad):
+		return &Error{File: r.file, Line: r.lines + bad.Line, Column: bad.Column, Problem: "invalid CSV: " + bad.Err.Error()}
+	}
+	return &Error{File: r.file, Line: r.line + 1, Problem: err.Error()}
+}
+
+// swfFields splits an SWF record, in which -1 marks a missing value.
+func swfFields(line string) []string {
+	line, _, _ = strings.Cut(line, ";")
+	fields := strings.Fields(line)
+	for i, f := range fields {
+		if whole, _, _ := strings.Cut(f, "."); whole == "-1" {
+			fields[i] = ""
+		}
+	}
+	if len(fields) == len(swfTitles) && fields[swfProcessors] == "" {
+		fields[swfProcessors] = fields[swfRequestedProcessors]
+	}
+	return fields
+}
+
+// filled counts the cells that are not blank.
+func filled(cells []string) (n int) {
+	for _, c := range cells {
+		if strings.TrimSpace(c) != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// text returns a cell of the current row, or "" if there is no such column.
+func (r *rows) text(column string) string {
+	if i, ok := r.index[column]; ok && i < len(r.row) {
+		return strings.TrimSpace(decode(r.row[i]))
+	}
+	return ""
+}
+
+// whole returns an error about the current row.
+func (r *rows) whole(problem string, args ...any) error {
+	return &Error{File: r.file, Line: r.line, Problem: fmt.Sprintf(problem, args...)}
+}
+
+// fault returns an error about a cell of the current row.
+func (r *rows) fault(column, problem string, args ...any) error {
+	i := r.index[column]
+	e := &Error{File: r.file, Line: r.line, Column: 1, Field: r.titles[i], Text: r.text(column), Problem: fmt.Sprintf(problem, args...)}
+	if !r.swf && i < len(r.row) {
+		_, e.Column = r.csv.FieldPos(i)
+	}
+	return e
+}
