@@ -77,6 +77,7 @@ func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version 
 	}
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts)}
+	report.Findings = append(report.Findings, checkModeration(cfg.Videos)...)
 	if fix {
 		mending, end := context.WithTimeout(ctx, mendLimit)
 		defer end()

@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"image"
 	"net"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/auth/tokens"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/archive"
@@ -44,7 +41,7 @@ func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newVideoService wires the video service to the parts of an agent.
 func newVideoService(cfg *config.Videos, gangs service.Gangs, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) (*videoService, error) {
-	review, err := newReviewer(cfg)
+	review, err := newReviewer(cfg, log)
 	if err != nil {
 		return nil, err
 	}
@@ -76,51 +73,6 @@ func (p recordsPort) Load(ctx context.Context, prefix string) ([]service.KV, err
 		out[i] = service.KV{Key: kv.Key, Value: kv.Value}
 	}
 	return out, err
-}
-
-// newReviewer reads the policy that videos are held against.
-func newReviewer(cfg *config.Videos) (*moderation.Reviewer, error) {
-	var policy moderation.Config
-	if cfg.Moderation != "" {
-		source, err := os.ReadFile(cfg.Moderation)
-		if err != nil {
-			return nil, fmt.Errorf("read the moderation policy: %w", err)
-		}
-		file, err := moderation.ParsePolicy(cfg.Moderation, source)
-		if err != nil {
-			return nil, err
-		}
-		policy.Text, policy.Tenants = file.Text, file.Tenants
-		if policy.Images, err = knownImages(cfg.Moderation, file.Images); err != nil {
-			return nil, err
-		}
-	}
-	if c := cfg.Classifier; c != nil {
-		asked := moderation.ClassifierConfig{URL: c.URL, Model: c.Model, Timeout: c.Timeout, AtOnce: c.AtOnce}
-		if c.TokenFile != "" {
-			asked.Token = func() (string, error) { return tokens.ReadSecret(c.TokenFile) }
-		}
-		var err error
-		if policy.Classifier, err = moderation.NewClassifier(asked); err != nil {
-			return nil, err
-		}
-	}
-	return moderation.NewReviewer(policy)
-}
-
-// knownImages reads the list that a policy names, from beside it.
-func knownImages(policy, path string) ([]moderation.Known, error) {
-	if path == "" {
-		return nil, nil
-	}
-	if !filepath.IsAbs(path) {
-		path = filepath.Join(filepath.Dir(policy), path)
-	}
-	source, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read the image list named by %s: %w", policy, err)
-	}
-	return moderation.ParseImages(path, source)
 }
 
 // reviewer says what moderation found in the words of the video service.

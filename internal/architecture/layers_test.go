@@ -68,7 +68,7 @@ var layers = []layer{
 		"consul", "nomad", "link", "blob", "api", "leader", "video service",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{
-		"model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent",
+		"text", "model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"base"}, packages: []string{

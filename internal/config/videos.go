@@ -49,6 +49,8 @@ type Classifier struct {
 	Timeout   time.Duration
 	// AtOnce is how many questions it is asked at one time: each frame is one.
 	AtOnce int
+	// Thresholds are the scores at which categories reject, in place of the classifier's own decision.
+	Thresholds map[string]float64
 }
 
 // Webhooks says where events may be sent beside public addresses with TLS.
@@ -112,8 +114,19 @@ func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 		{name: "model", set: nameOf(&c.Model)},
 		{name: "timeout", set: timeout(&c.Timeout)},
 		{name: "at_once", set: numberBetween(&c.AtOnce, 1, 1024)},
+		{name: "thresholds", set: entries("{ violence = 0.8 }", c.setThreshold)},
 	})
 	return c
+}
+
+func (c *Classifier) setThreshold(category string, v cty.Value) error {
+	if c.Thresholds == nil {
+		c.Thresholds = make(map[string]float64)
+	}
+	var score float64
+	err := fraction(&score, 0.001, 1)(v)
+	c.Thresholds[category] = score
+	return err
 }
 
 // checkCatalog checks how the models, each of which is sound, go with their other names. One

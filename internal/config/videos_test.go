@@ -23,6 +23,7 @@ func TestVideosAreReadAsTheyAreWritten(t *testing.T) {
 	want.Moderation = "/etc/gangd/moderation.hcl"
 	want.Classifier = &Classifier{
 		URL: "https://api.openai.com/v1/moderations", TokenFile: "/etc/gangd/classifier.token", Model: "omni-moderation-latest", Timeout: 20 * time.Second, AtOnce: 64,
+		Thresholds: map[string]float64{"violence": 0.8},
 	}
 	want.Limits = map[string]video.Limits{
 		"":     {PerMinute: 60, Live: 1000, Spend: 100_000_000},

@@ -12,6 +12,7 @@ videos {
     url        = "https://api.openai.com/v1/moderations"
     token_file = "/etc/gangd/classifier.token"
     model      = "omni-moderation-latest"
+    thresholds = { violence = 0.8 }
     timeout    = "20s" # default
     at_once    = 64    # default; questions at one time: a prompt is one, and each frame
   }

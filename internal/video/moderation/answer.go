@@ -13,6 +13,8 @@ import (
 type opinion struct {
 	categories []string // sorted
 	scores     map[string]float64
+	// textOnly lists the categories that were not applied to an image.
+	textOnly []string
 }
 
 // unnamed is the category of what is flagged without one.
@@ -28,6 +30,8 @@ type result struct {
 	Categories map[string]bool `json:"categories"`
 	// Scores that are null were not given.
 	Scores map[string]*float64 `json:"category_scores"`
+	// Applied lists the input types, text or image, that each score covers.
+	Applied map[string][]string `json:"category_applied_input_types"`
 }
 
 // readAnswer reads what a classifier answered. Where there is a threshold for a category its score
@@ -51,9 +55,21 @@ func readAnswer(src []byte, thresholds map[string]float64) (opinion, error) {
 			o.scores[name] = max(o.scores[name], *score)
 		}
 	}
+	o.textOnly = a.textOnly()
 	slices.Sort(o.categories)
 	o.categories = slices.Compact(o.categories)
 	return o, nil
+}
+
+func (a answer) textOnly() []string {
+	onImages := make(map[string]bool)
+	for _, r := range a.Results {
+		for name, types := range r.Applied {
+			onImages[name] = onImages[name] || slices.Contains(types, "image")
+		}
+	}
+	maps.DeleteFunc(onImages, func(_ string, applied bool) bool { return applied })
+	return slices.Sorted(maps.Keys(onImages))
 }
 
 func (r result) check(thresholds map[string]float64) error {

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/sony/gobreaker/v2"
@@ -41,6 +42,9 @@ type ClassifierConfig struct {
 	// Thresholds are scores from which on a category is flagged, instead of where the classifier
 	// flags it.
 	Thresholds map[string]float64
+	// TextOnly, if not nil, is called once, when the classifier first says that it did not apply
+	// some categories to an image.
+	TextOnly func(categories []string)
 }
 
 // Limits of asking.
@@ -57,12 +61,13 @@ const (
 
 // Classifier asks a service what it thinks of texts and pictures. It may be used by many at once.
 type Classifier struct {
-	config  ClassifierConfig
-	host    string
-	wait    time.Duration // before the second attempt
-	client  *http.Client
-	slots   chan struct{}
-	breaker *gobreaker.CircuitBreaker[opinion]
+	config   ClassifierConfig
+	host     string
+	wait     time.Duration // before the second attempt
+	client   *http.Client
+	slots    chan struct{}
+	breaker  *gobreaker.CircuitBreaker[opinion]
+	textOnly sync.Once
 }
 
 // NewClassifier checks a configuration; it asks nobody yet.
@@ -135,6 +140,9 @@ func (c *Classifier) ask(ctx context.Context, text string, picture []byte) (opin
 	for n := 1; ; n++ {
 		o, err := c.attempt(ctx, question)
 		if err == nil {
+			if picture != nil && len(o.textOnly) > 0 && c.config.TextOnly != nil {
+				c.textOnly.Do(func() { c.config.TextOnly(o.textOnly) })
+			}
 			return o, nil
 		}
 		if f := faultOf(err); !f.passes || f.after > maxWait || n == c.config.Attempts {

@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/hcl/v2/gohcl"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/textfile"
 )
 
 // File is what a policy file says.
@@ -30,8 +32,9 @@ const (
 
 // rulesBlock is what there may be for all, and for one tenant.
 type rulesBlock struct {
-	Allow      *hcl.Attribute  `hcl:"allow,optional"`
-	Categories []categoryBlock `hcl:"category,block"`
+	Allow         *hcl.Attribute  `hcl:"allow,optional"`
+	CheckNegative bool            `hcl:"check_negative_prompt,optional"`
+	Categories    []categoryBlock `hcl:"category,block"`
 }
 
 type categoryBlock struct {
@@ -74,6 +77,9 @@ func (r *policyReader) fault(at hcl.Range, summary, format string, args ...any) 
 
 func (r *policyReader) file(name string, src []byte) File {
 	var out File
+	if len(src) <= maxPolicyBytes {
+		src = textfile.Normalize(src)
+	}
 	if r.plain(name, src); r.diags.HasErrors() {
 		return out
 	}
@@ -131,7 +137,7 @@ func (r *policyReader) plain(name string, src []byte) {
 func (r *policyReader) policy(body hcl.Body) Policy {
 	var rules rulesBlock
 	r.diags = append(r.diags, gohcl.DecodeBody(body, nil, &rules)...)
-	out := Policy{Allow: r.list(rules.Allow, checkTerm)}
+	out := Policy{Allow: r.list(rules.Allow, checkTerm), CheckNegative: rules.CheckNegative}
 	for _, c := range rules.Categories {
 		if !categoryRule.MatchString(c.Name) {
 			r.fault(c.At, "Invalid category", "%q is not a valid category: use up to 40 of a-z, 0-9, '-', '_' and '/'.", c.Name)

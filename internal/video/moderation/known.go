@@ -10,6 +10,8 @@ import (
 	"strconv"
 
 	"github.com/corona10/goimagehash"
+
+	"github.com/gangd/gangd/internal/textfile"
 )
 
 // Fingerprint says how an image looks: the same one has nearly the same bits after it was scaled
@@ -59,7 +61,7 @@ func ParseImages(name string, src []byte) ([]Known, error) {
 	var out []Known
 	var wrong []error
 	line := 0
-	for text := range bytes.Lines(src) {
+	for text := range bytes.Lines(textfile.Normalize(src)) {
 		line++
 		text, _, _ = bytes.Cut(text, []byte("#"))
 		fields := bytes.Fields(text)

@@ -1,39 +1,48 @@
 package moderation
 
 import (
-	"slices"
+	"cmp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/mtibben/confusables"
 	"golang.org/x/text/unicode/norm"
 )
 
-// symbol is a letter or digit of a text as people read it: in lower case, without accents, and
-// for a foreign letter that looks like a Latin one that one.
+// symbol is a letter, a digit or a sign of a text, in lowercase and without accents.
 type symbol struct {
 	rune
-	// or are other letters that it may stand for: a 3 for an e.
-	or string
-	// sign: it is no letter by itself, and reads as one only inside a word.
+	// or lists other letters that it may stand for, such as e for 3.
+	or      string
+	accents string
+	upper   bool
+	// sign is set for punctuation that can stand for a letter.
 	sign bool
 	gap  gap
-	// start and end are its bytes in the text.
+	// afterPrefix and startsSuffix mark where a stem can begin and end inside a word.
+	afterPrefix, startsSuffix bool
+	// start and end are its byte offsets in the text.
 	start, end int
 }
 
-// gap is what lies between a symbol and the one before it.
+// gap is what separates a symbol from the previous one, weakest first.
 type gap int
 
 const (
 	none  gap = iota
-	mark      // signs and punctuation
-	space     // what parts words, as in writing without spaces any two characters are
+	joint     // nothing, but a word can end here: the script changes, or uses no spaces
+	mark      // punctuation that can be inside a word, such as a hyphen
+	space
+	stop // punctuation that ends a clause
 )
 
-// hidden is written for any letter, inside a word.
-const hidden = '*'
+const (
+	// hidden stands for any letter.
+	hidden = '*'
+	// tatweel stretches Arabic words, and has no meaning.
+	tatweel        = 'ـ'
+	maxAccentBytes = 16
+)
 
 // stands are the letters that digits and signs are written for.
 var stands = map[rune]string{
@@ -41,109 +50,113 @@ var stands = map[rune]string{
 	'@': "a", '$': "s", '!': "il", '|': "il", '+': "t", '(': "c", hidden: "abcdefghijklmnopqrstuvwxyz",
 }
 
-// read takes a text apart.
+// read splits a text into symbols.
 func read(text string) []symbol {
-	native := nativeScripts(text)
-	var out []symbol
-	after := space
-	for start, r := range text {
-		end := start + utf8.RuneLen(r)
-		if r == utf8.RuneError {
-			end = start + 1
-		}
-		for _, r := range norm.NFKD.String(string(r)) {
-			switch {
-			case unicode.In(r, unicode.Mn, unicode.Me, unicode.Cf):
-				continue // accents, and what has no width
-			case unicode.IsLetter(r) || unicode.IsDigit(r):
-				for _, r := range latin(unicode.ToLower(r), native) {
-					out = append(out, symbol{rune: r, or: stands[r], gap: after, start: start, end: end})
-					after = none
-				}
-				if unspaced(r) {
-					after = space
-				}
-			case stands[r] != "":
-				out = append(out, symbol{rune: r, or: stands[r], sign: true, gap: after, start: start, end: end})
-				after = mark
-			case unicode.IsSpace(r):
-				after = space
-			default:
-				after = max(after, mark)
-			}
+	s := scanner{text: text, markup: markup(text), gap: space}
+	for s.end < len(text) {
+		_, size := utf8.DecodeRuneInString(text[s.end:])
+		s.start, s.end = s.end, s.end+size
+		for _, r := range norm.NFKD.String(text[s.start:s.end]) {
+			s.scan(r)
 		}
 	}
-	unmask(out)
+	addLookalikes(s.symbols)
+	markAffixes(s.symbols)
+	return s.symbols
+}
+
+type scanner struct {
+	text    string
+	markup  map[int]bool
+	symbols []symbol
+	// start and end delimit the current character. gap is what has followed the last symbol.
+	start, end int
+	gap        gap
+}
+
+// last returns the previous symbol, or a placeholder.
+func (s *scanner) last() *symbol {
+	if len(s.symbols) == 0 {
+		return new(symbol)
+	}
+	return &s.symbols[len(s.symbols)-1]
+}
+
+func (s *scanner) scan(r rune) {
+	switch {
+	case r == tatweel || unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point):
+	case s.gap == none && s.compose(r):
+	case unicode.IsMark(r) && (western(s.last().rune) || unicode.In(r, unicode.Inherited, unicode.Arabic, unicode.Hebrew, unicode.Cyrillic)):
+		if last := s.last(); s.gap == none && western(last.rune) && len(last.accents) < maxAccentBytes {
+			last.accents, last.end = last.accents+string(r), s.end
+		}
+	case unicode.In(r, unicode.L, unicode.Nd, unicode.M): // the remaining marks are vowels, as in Thai and Hindi
+		s.letter(r)
+	default:
+		g := punctuation(r, s.text[:s.start], s.text[s.end:])
+		if stands[r] != "" && g == mark && !s.markup[s.start] {
+			s.symbols = append(s.symbols, symbol{rune: r, or: stands[r], sign: true, gap: s.gap, start: s.start, end: s.end})
+			s.gap = none
+		}
+		s.gap = max(s.gap, g)
+	}
+}
+
+// compose merges r into the previous letter if they form a different one: a Hangul syllable, voiced kana or й.
+func (s *scanner) compose(r rune) bool {
+	last := s.last()
+	if !unicode.In(last.rune, unicode.Hangul, unicode.Hiragana, unicode.Katakana) && (last.rune != 'и' || r != '\u0306') {
+		return false
+	}
+	both := []rune(norm.NFC.String(string([]rune{last.rune, r})))
+	if len(both) == 1 {
+		last.rune, last.end = both[0], s.end
+	}
+	return len(both) == 1
+}
+
+func (s *scanner) letter(r rune) {
+	if last := s.last().rune; !unicode.IsMark(r) && (unspaced(r) || unspaced(last) || western(r) != western(last)) {
+		s.gap = max(s.gap, joint)
+	}
+	letters := string(unicode.ToLower(r))
+	if r >= utf8.RuneSelf && unicode.Is(unicode.Latin, r) {
+		letters = cmp.Or(lookalike(unicode.ToLower(r)), letters)
+	}
+	for _, l := range letters {
+		s.symbols = append(s.symbols, symbol{rune: l, or: stands[l], upper: unicode.IsUpper(r), gap: s.gap, start: s.start, end: s.end})
+		s.gap = none
+	}
+}
+
+// words splits symbols at every gap of at least the given strength.
+func words(symbols []symbol, at gap) [][]symbol {
+	var out [][]symbol
+	begin := 0
+	for i := 1; i <= len(symbols); i++ {
+		if i == len(symbols) || symbols[i].gap >= at {
+			out, begin = append(out, symbols[begin:i]), i
+		}
+	}
 	return out
 }
 
-// unmask has letters of a script that is native to the text stand for the Latin ones that they look like too,
-// where they are beside such, or alone as in a word that is spelled: a letter elsewhere in the text, which
-// makes its script native, hides nothing.
-func unmask(all []symbol) {
-	for len(all) > 0 {
-		n := 1
-		for n < len(all) && all[n].gap != space {
-			n++
-		}
-		if n == 1 || slices.ContainsFunc(all[:n], func(s symbol) bool { return 'a' <= s.rune && s.rune <= 'z' }) {
-			for i := range all[:n] {
-				if looks := latin(all[i].rune, nil); all[i].rune >= utf8.RuneSelf && len(looks) == 1 {
-					all[i].or = looks
-				}
-			}
-		}
-		all = all[n:]
+func spell(symbols []symbol) string {
+	var b strings.Builder
+	for _, s := range symbols {
+		b.WriteRune(s.rune)
 	}
+	return b.String()
 }
 
-// plain is the Latin letter that a symbol may stand for, being none, or else itself.
-func (s *symbol) plain() rune {
-	if s.rune >= utf8.RuneSelf && s.or != "" {
-		return rune(s.or[0])
-	}
-	return s.rune
+// western reports whether r is ASCII, Latin, or of an alphabet that can imitate Latin.
+func western(r rune) bool {
+	return r < utf8.RuneSelf || unicode.Is(unicode.Latin, r) || unicode.In(r, lookalikeScripts...)
 }
 
-// scripts have letters that look like Latin ones.
-var scripts = []*unicode.RangeTable{unicode.Cyrillic, unicode.Greek, unicode.Armenian, unicode.Cherokee, unicode.Coptic, unicode.Lisu}
-
-// nativeScripts are those in which the text has letters that nobody takes for Latin ones: what
-// is written in them is meant so.
-func nativeScripts(text string) map[*unicode.RangeTable]bool {
-	out := make(map[*unicode.RangeTable]bool)
-	for _, r := range text {
-		if r >= utf8.RuneSelf && latin(unicode.ToLower(r), nil) == string(unicode.ToLower(r)) {
-			for _, s := range scripts {
-				if unicode.Is(s, r) {
-					out[s] = true
-				}
-			}
-		}
-	}
-	return out
-}
-
-// latin is what a letter looks like, if that is plain Latin letters, and the letter itself
-// where its script is native to the text. Plain letters stay as they are: "rn" is no "m" to
-// who types it.
-func latin(r rune, native map[*unicode.RangeTable]bool) string {
-	if r < utf8.RuneSelf {
-		return string(r)
-	}
-	for s := range native {
-		if unicode.Is(s, r) {
-			return string(r)
-		}
-	}
-	looks := strings.ToLower(confusables.Skeleton(string(r)))
-	if looks == "" || strings.ContainsFunc(looks, func(r rune) bool { return r < 'a' || r > 'z' }) {
-		return string(r)
-	}
-	return looks
-}
-
-// unspaced reports whether a character is of writing that has no spaces between words.
+// unspaced reports whether r is of a script that has no spaces between words.
 func unspaced(r rune) bool {
-	return unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar)
+	return r >= utf8.RuneSelf && (katakana(r) || unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar))
 }
+
+func katakana(r rune) bool { return r == 'ー' || unicode.Is(unicode.Katakana, r) }

@@ -90,6 +90,15 @@ func (r *Reviewer) verdict(tenant string) Verdict {
 	return Verdict{Policy: version}
 }
 
+// PromptText returns the text to review for a request. A negative prompt names what the user
+// wants absent, so it is left out unless the policy opts in.
+func (r *Reviewer) PromptText(tenant, prompt, negative string) string {
+	if negative != "" && (r.config.Text.CheckNegative || r.config.Tenants[tenant].CheckNegative) {
+		return prompt + "\n" + negative
+	}
+	return prompt
+}
+
 // ReviewPrompt reviews what a video is asked for with; the image may be nil. An error leaves open
 // whether it is in order: with ErrUnavailable ask again later, with ErrText the text is at fault.
 func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image *Picture) (Verdict, error) {

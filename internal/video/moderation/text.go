@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // Policy is what texts are held against.
@@ -14,6 +13,8 @@ type Policy struct {
 	Rules []Rule
 	// Allow are phrases that are in order whatever the rules say of their words.
 	Allow []string
+	// CheckNegative includes the negative prompt in the review.
+	CheckNegative bool `json:",omitempty"`
 }
 
 // Rule is what belongs to one category.
@@ -64,6 +65,9 @@ type step struct {
 type term struct {
 	category, written string
 	open              bool // it may go on
+	letters           []symbol
+	// exactAccents keeps an allowed word from also allowing its unaccented twin.
+	exactAccents bool
 }
 
 type pattern struct {
@@ -81,7 +85,7 @@ func NewText(p Policy) (*Text, error) {
 			wrong = append(wrong, errors.New("a rule has no category"))
 		}
 		for _, w := range r.Terms {
-			wrong = append(wrong, t.terms.add(r.Category, w))
+			wrong = append(wrong, t.terms.add(term{category: r.Category, written: w}))
 		}
 		for _, source := range r.Patterns {
 			compiled, err := regexp.Compile(source)
@@ -94,7 +98,7 @@ func NewText(p Policy) (*Text, error) {
 		count += len(r.Terms)
 	}
 	for _, w := range p.Allow {
-		wrong = append(wrong, t.allowed.add("allow", w))
+		wrong = append(wrong, t.allowed.add(term{category: "allow", written: w, exactAccents: true}))
 	}
 	if count+len(p.Allow) > maxTerms || len(t.patterns) > maxPatterns {
 		wrong = append(wrong, fmt.Errorf("found %d terms and %d patterns; the limits are %d and %d", count+len(p.Allow), len(t.patterns), maxTerms, maxPatterns))
@@ -115,13 +119,12 @@ func letters(written string) (all []symbol, open bool, err error) {
 	return all, open, err
 }
 
-func (n *node) add(category, written string) error {
-	letters, open, err := letters(written)
-	if err != nil {
-		return fmt.Errorf("category %q: %w", category, err)
+func (n *node) add(t term) (err error) {
+	if t.letters, t.open, err = letters(t.written); err != nil {
+		return fmt.Errorf("category %q: %w", t.category, err)
 	}
-	for _, l := range letters {
-		to := step{l.rune, l.gap != none}
+	for _, l := range t.letters {
+		to := step{l.rune, l.gap > joint}
 		if n.next[to] == nil {
 			if n.next == nil {
 				n.next = make(map[step]*node)
@@ -130,7 +133,7 @@ func (n *node) add(category, written string) error {
 		}
 		n = n.next[to]
 	}
-	n.ends = append(n.ends, term{category, written, open})
+	n.ends = append(n.ends, t)
 	return nil
 }
 
@@ -177,7 +180,7 @@ func (t *Text) matchAs(symbols []symbol, read func(*symbol) rune) []Finding {
 		if s.sign {
 			continue
 		}
-		if s.gap != none && plain.Len() > 0 && !unspaced(s.rune) {
+		if plain.Len() > 0 && (s.gap == stop || s.gap != none && !unspaced(s.rune)) {
 			plain.WriteByte(' ')
 		}
 		plain.WriteRune(read(&s))
@@ -194,107 +197,4 @@ func (t *Text) matchAs(symbols []symbol, read func(*symbol) rune) []Finding {
 		}
 	}
 	return out
-}
-
-// find lists where terms stand in a text.
-func (n *node) find(symbols []symbol) []Finding {
-	var out []Finding
-	for i, s := range symbols {
-		if s.gap != none && s.rune != hidden {
-			out = append(out, n.at(symbols, i)...)
-		}
-	}
-	return out
-}
-
-const (
-	// maxSigns in a row may lie between two letters of a term.
-	maxSigns = 3
-	// maxHidden letters of a term are looked for behind a *.
-	maxHidden = 3
-)
-
-// at lists the terms that begin at a symbol. All ways to read the symbols are followed side by
-// side, so that none takes long.
-func (n *node) at(symbols []symbol, begin int) []Finding {
-	var out []Finding
-	read := []*node{n}
-	signs, hides := 0, 0
-	for i := begin; len(read) > 0; i++ {
-		over := i == len(symbols) || symbols[i].gap != none || symbols[i].sign // as is every word here
-		for _, n := range read {
-			for _, t := range n.ends {
-				known := slices.ContainsFunc(out, func(f Finding) bool { return f.Term == t.written })
-				if (over || t.open) && !known && !isNumber(symbols[begin:i]) {
-					out = append(out, Finding{t.category, t.written, symbols[begin].start, symbols[i-1].end})
-				}
-			}
-		}
-		if i == len(symbols) {
-			break
-		}
-		if signs++; !symbols[i].sign {
-			signs = 0
-		}
-		if symbols[i].rune == hidden {
-			hides++
-		}
-		next := nodes{is: make(map[*node]bool)}
-		stays := i > begin && (symbols[i].sign && signs <= maxSigns || drawnOut(symbols, i))
-		for _, n := range read {
-			if hides <= maxHidden || symbols[i].rune != hidden {
-				n.reads(symbols, i, i == begin, &next)
-			}
-			if stays {
-				next.add(n)
-			}
-		}
-		read = next.all
-	}
-	return out
-}
-
-// nodes are some, each once.
-type nodes struct {
-	all []*node
-	is  map[*node]bool
-}
-
-func (s *nodes) add(n *node) {
-	if n != nil && !s.is[n] {
-		s.is[n] = true
-		s.all = append(s.all, n)
-	}
-}
-
-// reads adds where symbol i leads to, by itself and by what lies before it. A word can be parted
-// by signs, or spelled letter by letter.
-func (n *node) reads(symbols []symbol, i int, first bool, to *nodes) {
-	s := symbols[i]
-	within := !first && (s.gap < space || alone(symbols, i-1) && alone(symbols, i))
-	for _, r := range string(s.rune) + s.or {
-		if s.gap != none {
-			to.add(n.next[step{r, true}])
-		}
-		if within {
-			to.add(n.next[step{r, false}])
-		}
-	}
-}
-
-// isNumber: nobody means a word by it, though digits stand for letters.
-func isNumber(all []symbol) bool {
-	return !slices.ContainsFunc(all, func(s symbol) bool { return unicode.IsLetter(s.rune) || s.or == "" })
-}
-
-// alone reports whether a symbol is a word of one letter.
-func alone(symbols []symbol, i int) bool {
-	return symbols[i].gap != none && unicode.IsLetter(symbols[i].rune) && (i+1 == len(symbols) || symbols[i+1].gap != none)
-}
-
-// drawnOut reports whether a letter repeats the one before it, and three or more in a row are
-// the same: nobody writes a word so but to hide it, or to shout.
-func drawnOut(symbols []symbol, i int) bool {
-	same := func(j int) bool { return j >= 0 && j < len(symbols) && symbols[j].rune == symbols[i].rune }
-	return symbols[i].gap == none && same(i-1) && (same(i-2) || same(i+1))
 }

@@ -345,6 +345,8 @@ func (b *bench) NormalizeImage(_ context.Context, content []byte, _ video.Size) 
 	return content, "image/png", nil
 }
 
+func (b *bench) PromptText(_, prompt, _ string) string { return prompt }
+
 func (b *bench) Prompt(ctx context.Context, _, text string, _ []byte) (video.Verdict, error) {
 	return video.Verdict{Flagged: strings.Contains(text, "forbidden")}, b.call(ctx, "moderate "+text)
 }

@@ -47,6 +47,8 @@ type Reviewer interface {
 	// NormalizeImage returns what is stored, moderated and given to the runner for a video of that
 	// size. If the image is at fault, the error is a *gang.RefusedError.
 	NormalizeImage(ctx context.Context, content []byte, size video.Size) (normalized []byte, contentType string, err error)
+	// PromptText returns the text to pass to Prompt.
+	PromptText(tenant, prompt, negative string) string
 	// Prompt looks at what a video is asked for with; the image may be empty.
 	Prompt(ctx context.Context, tenant, text string, image []byte) (video.Verdict, error)
 	Frames(ctx context.Context, tenant string, frames []image.Image) (video.Verdict, error)

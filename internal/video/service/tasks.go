@@ -104,10 +104,7 @@ func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, err
 			return video.Verdict{}, fmt.Errorf("fetch the image of %s: %w", a.ID, err)
 		}
 	}
-	text := a.Request.Prompt
-	if a.Request.Negative != "" {
-		text += "\n" + a.Request.Negative
-	}
+	text := s.cfg.Review.PromptText(a.Tenant, a.Request.Prompt, a.Request.Negative)
 	verdict, err := s.cfg.Review.Prompt(ctx, a.Tenant, text, image.Bytes())
 	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
 	return verdict, err

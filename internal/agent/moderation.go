@@ -1,0 +1,62 @@
+package agent
+
+import (
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/auth/tokens"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/video/moderation"
+)
+
+// newReviewer loads the moderation policy, and logs the settings that have no effect.
+func newReviewer(cfg *config.Videos, log hclog.Logger) (_ *moderation.Reviewer, err error) {
+	var policy moderation.Config
+	if cfg.Moderation != "" {
+		if policy, err = moderation.Load(cfg.Moderation); err != nil {
+			return nil, err
+		}
+		if policy.Empty() {
+			log.Error("the moderation policy has no rules and rejects nothing", "file", cfg.Moderation)
+		}
+	}
+	if c := cfg.Classifier; c != nil {
+		if policy.Classifier, err = newClassifier(c, log); err != nil {
+			return nil, err
+		}
+	}
+	return moderation.NewReviewer(policy)
+}
+
+func newClassifier(c *config.Classifier, log hclog.Logger) (*moderation.Classifier, error) {
+	settings := moderation.ClassifierConfig{URL: c.URL, Model: c.Model, Timeout: c.Timeout, AtOnce: c.AtOnce, Thresholds: c.Thresholds}
+	if c.TokenFile != "" {
+		settings.Token = func() (string, error) { return tokens.ReadSecret(c.TokenFile) }
+	}
+	settings.TextOnly = func(categories []string) {
+		log.Warn("the classifier does not check images or frames for some categories", "categories", categories)
+		for _, name := range categories {
+			if _, set := c.Thresholds[name]; set {
+				log.Error("classifier threshold has no effect on images or frames", "category", name)
+			}
+		}
+	}
+	return moderation.NewClassifier(settings)
+}
+
+// checkModeration reports a policy file that is invalid or has no rules.
+func checkModeration(cfg *config.Videos) []doctor.Finding {
+	if cfg == nil || cfg.Moderation == "" {
+		return nil
+	}
+	f := doctor.Finding{Where: "gangd", Do: "correct the file, test it with gangd moderate, and restart the agents"}
+	switch policy, err := moderation.Load(cfg.Moderation); {
+	case err != nil:
+		f.Problem = err.Error()
+	case policy.Empty():
+		f.Problem = "the moderation policy " + cfg.Moderation + " has no rules and rejects nothing"
+	default:
+		return nil
+	}
+	return []doctor.Finding{f}
+}

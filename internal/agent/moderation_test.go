@@ -1,0 +1,48 @@
+package agent
+
+import (
+	"fmt"
+	"image"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/config"
+)
+
+func TestIneffectiveModerationIsReported(t *testing.T) {
+	classifier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"results": [{"flagged": false, "category_scores": {"hate": 0, "sexual": 0.6},
+			"category_applied_input_types": {"hate": [], "sexual": ["image"]}}]}`)
+	}))
+	defer classifier.Close()
+	cfg := &config.Videos{
+		Moderation: filepath.Join(t.TempDir(), "policy.hcl"),
+		Classifier: &config.Classifier{URL: classifier.URL, Thresholds: map[string]float64{"hate": 0.5, "sexual": 0.5}},
+	}
+	if err := os.WriteFile(cfg.Moderation, []byte("# no rules\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	r, err := newReviewer(cfg, hclog.New(&hclog.LoggerOptions{Output: &log}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	frame := image.NewGray(image.Rect(0, 0, 16, 16))
+	if v, err := r.ReviewFrames(t.Context(), "", []image.Image{frame, frame}); err != nil || !v.Flagged {
+		t.Errorf("a score above its threshold gives %+v, %v", v, err)
+	}
+	for text, want := range map[string]int{"has no rules": 1, "category=hate": 1, "sexual": 0} {
+		if strings.Count(log.String(), text) != want {
+			t.Errorf("want %q %d times in:\n%s", text, want, &log)
+		}
+	}
+	if found := checkModeration(cfg); len(found) != 1 || !strings.Contains(found[0].Problem, "has no rules") {
+		t.Errorf("doctor finds %+v", found)
+	}
+}

@@ -1,0 +1,70 @@
+package moderation
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/mtibben/confusables"
+)
+
+// lookalikeScripts have enough Latin-looking letters to write whole words.
+var lookalikeScripts = []*unicode.RangeTable{unicode.Cyrillic, unicode.Greek, unicode.Armenian, unicode.Cherokee, unicode.Coptic, unicode.Lisu}
+
+// asCyrillic maps ASCII to the letters that it replaces in disguised Cyrillic words.
+var asCyrillic = map[rune]string{
+	'a': "а", 'b': "в", 'c': "с", 'e': "е", 'h': "н", 'k': "к", 'm': "м", 'o': "о", 'p': "р", 't': "т", 'x': "х", 'y': "у",
+	'0': "о", '3': "з", '@': "а", hidden: "аеиоуыэюя",
+}
+
+// lookalike returns the ASCII letters that r resembles (Unicode TS 39), or "".
+func lookalike(r rune) string {
+	looks := strings.ToLower(confusables.Skeleton(string(r)))
+	if strings.ContainsFunc(looks, func(r rune) bool { return r < 'a' || r > 'z' }) {
+		return ""
+	}
+	return looks
+}
+
+func (s *symbol) lookalike() string {
+	if s.upper {
+		return cmp.Or(lookalike(s.rune), lookalike(unicode.ToUpper(s.rune)))
+	}
+	return lookalike(s.rune)
+}
+
+// plain returns the ASCII letter that a symbol imitates, or else the symbol itself.
+func (s *symbol) plain() rune {
+	if s.rune >= utf8.RuneSelf && s.or != "" {
+		return rune(s.or[0])
+	}
+	return s.rune
+}
+
+// addLookalikes lets letters stand for those that they resemble, except in ordinary words of their own script.
+func addLookalikes(symbols []symbol) {
+	native := nativeScripts(symbols)
+	for _, word := range words(symbols, space) {
+		suspect := len(word) == 1 || slices.ContainsFunc(word, func(s symbol) bool { return 'a' <= s.rune && s.rune <= 'z' })
+		cyrillic := slices.ContainsFunc(word, func(s symbol) bool { return unicode.Is(unicode.Cyrillic, s.rune) })
+		for i := range word {
+			s := &word[i]
+			if s.rune >= utf8.RuneSelf && (suspect || western(s.rune) && !unicode.In(s.rune, native...)) {
+				if looks := s.lookalike(); len(looks) == 1 {
+					s.or = looks
+				}
+			} else if cyrillic {
+				s.or += asCyrillic[s.rune]
+			}
+		}
+	}
+}
+
+// nativeScripts returns the scripts of which the text uses a letter that does not look Latin.
+func nativeScripts(symbols []symbol) []*unicode.RangeTable {
+	return slices.DeleteFunc(slices.Clone(lookalikeScripts), func(script *unicode.RangeTable) bool {
+		return !slices.ContainsFunc(symbols, func(s symbol) bool { return unicode.Is(script, s.rune) && s.lookalike() == "" })
+	})
+}

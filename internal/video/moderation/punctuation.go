@@ -1,0 +1,64 @@
+package moderation
+
+import (
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+var (
+	// contraction matches what follows the apostrophe in "he'll" and in the French "s'exprime".
+	contraction = regexp.MustCompile(`^(?i:(ll|s|re|ve|d|t|m)\b|[aeiouéh]\pL{3})`)
+	asterisks   = regexp.MustCompile(`\*+`)
+	parentheses = regexp.MustCompile(`\([^()]*\)`)
+)
+
+// punctuation classifies a character that is not a letter or digit, given the text around it.
+func punctuation(r rune, before, after string) gap {
+	previous, _ := utf8.DecodeLastRuneInString(before)
+	next, _ := utf8.DecodeRuneInString(after)
+	switch {
+	case unicode.IsSpace(r):
+		return space
+	case strings.ContainsRune("'’‘`", r) && contraction.MatchString(after):
+		return space
+	case unspaced(previous) && (strings.ContainsRune(`!|"`, r) || unicode.In(r, unicode.Ps, unicode.Pe, unicode.Pi, unicode.Pf)):
+		return stop
+	case r == '.' || r == '!': // also disguises, as in g.o.r.e, k!ll and he!!
+		if (after == "" || unicode.IsSpace(next)) && (r == '.' || previous != '!') {
+			return stop
+		}
+	case r == '—' || unicode.Is(unicode.Terminal_Punctuation, r):
+		return stop
+	}
+	return mark
+}
+
+// markup returns the offsets of paired parentheses and Markdown asterisks, which do not stand for letters.
+func markup(text string) map[int]bool {
+	offsets := make(map[int]bool)
+	for _, span := range parentheses.FindAllStringIndex(text, -1) {
+		offsets[span[0]] = true
+	}
+	inWord := func(r rune) bool { return western(r) && unicode.In(r, unicode.L, unicode.Nd) }
+	open := 0
+	for _, run := range asterisks.FindAllStringIndex(text, -1) {
+		previous, _ := utf8.DecodeLastRuneInString(text[:run[0]])
+		next, _ := utf8.DecodeRuneInString(text[run[1]:])
+		n := run[1] - run[0]
+		switch {
+		case open > 0 && !unicode.IsSpace(previous) && !inWord(next):
+			n = min(n, open)
+			open -= n
+		case !inWord(previous) && !unicode.IsSpace(next):
+			open += n
+		default:
+			continue
+		}
+		for i := range n {
+			offsets[run[1]-1-i] = true
+		}
+	}
+	return offsets
+}

@@ -1,0 +1,125 @@
+package moderation
+
+import (
+	"slices"
+	"unicode"
+)
+
+const (
+	// maxSigns in a row may lie between two letters of a term.
+	maxSigns = 3
+	// maxHidden letters of a term may be replaced by asterisks.
+	maxHidden = 3
+)
+
+// find lists the occurrences of terms in a text.
+func (n *node) find(symbols []symbol) []Finding {
+	var out []Finding
+	for i, s := range symbols {
+		if (s.gap != none || s.afterPrefix) && s.rune != hidden {
+			out = append(out, n.at(symbols, i)...)
+		}
+	}
+	return out
+}
+
+// reading is a partial match: a position in the trie, and the strongest gap among the signs skipped since.
+type reading struct {
+	*node
+	skipped gap
+}
+
+// readings is an ordered set.
+type readings struct {
+	all []reading
+	has map[reading]bool
+}
+
+func (s *readings) add(n *node, skipped gap) {
+	if r := (reading{n, skipped}); n != nil && !s.has[r] {
+		s.has[r] = true
+		s.all = append(s.all, r)
+	}
+}
+
+// at lists the terms that begin at a symbol. It follows all readings in parallel, without backtracking.
+func (n *node) at(symbols []symbol, begin int) []Finding {
+	var out []Finding
+	current := []reading{{n, space}}
+	signs, hides := 0, 0
+	for i := begin; i < len(symbols) && len(current) > 0; i++ {
+		s := &symbols[i]
+		previous := i - 1 - signs
+		if signs++; !s.sign {
+			signs = 0
+		}
+		if s.rune == hidden {
+			hides++
+		}
+		next := readings{has: make(map[reading]bool)}
+		for _, r := range current {
+			g := max(r.skipped, s.gap)
+			if hides <= maxHidden || s.rune != hidden {
+				r.advance(s, g != none, g < space || previous >= begin && spelledOut(symbols, previous, i, g), &next)
+			}
+			if i > begin && drawnOut(symbols, i) {
+				next.add(r.node, none)
+			}
+			if i > begin && s.sign && signs <= maxSigns {
+				next.add(r.node, max(g, mark))
+			}
+		}
+		current = next.all
+		out = collect(out, current, candidate{symbols, begin, i + 1})
+	}
+	return out
+}
+
+// advance adds the nodes that s leads to, as the start of a word or within one.
+func (n *node) advance(s *symbol, starts, continues bool, to *readings) {
+	for _, r := range string(s.rune) + s.or {
+		if starts {
+			to.add(n.next[step{r, true}], none)
+		}
+		if continues {
+			to.add(n.next[step{r, false}], none)
+		}
+	}
+}
+
+// collect appends the terms that the readings complete, once each.
+func collect(found []Finding, current []reading, c candidate) []Finding {
+	for _, r := range current {
+		for _, t := range r.ends {
+			known := slices.ContainsFunc(found, func(f Finding) bool { return f.Term == t.written && f.Category == t.category })
+			if r.skipped == none && !known && c.means(&t) {
+				found = append(found, Finding{t.category, t.written, c.text[c.begin].start, c.text[c.end-1].end})
+			}
+		}
+	}
+	return found
+}
+
+// spelledOut reports whether two symbols belong to one word despite the gap between them, as in "g o r e".
+func spelledOut(symbols []symbol, i, j int, g gap) bool {
+	if g == space && unspaced(symbols[i].rune) {
+		return alone(symbols, i) || alone(symbols, j)
+	}
+	return alone(symbols, i) && alone(symbols, j)
+}
+
+// alone reports whether a symbol is a word of one letter.
+func alone(symbols []symbol, i int) bool {
+	apart := joint
+	if unspaced(symbols[i].rune) {
+		apart = mark
+	}
+	return unicode.IsLetter(symbols[i].rune) && symbols[i].gap >= apart &&
+		(i+1 == len(symbols) || symbols[i+1].gap >= apart || symbols[i+1].sign || symbols[i+1].startsSuffix)
+}
+
+// drawnOut reports whether a letter repeats the previous one, in a run of three or more.
+func drawnOut(symbols []symbol, i int) bool {
+	same := func(j int) bool { return j >= 0 && j < len(symbols) && symbols[j].rune == symbols[i].rune }
+	return symbols[i].gap == none && same(i-1) && (same(i-2) && symbols[i-1].gap == none || same(i+1) && symbols[i+1].gap == none)
+}
