@@ -47,6 +47,7 @@ var formats = map[string]struct{ text, jobs, note string }{
 	"us spreadsheet": {"Start,End,GPUs\n3/12/24 11:00 PM,3/13/24 12:30 AM,2\n", "0 2 5400 0 ;", "submit_s=Start"},
 	"milliseconds":   {"submit_s,gpus,duration_s,user\n1730000001500,1,1h30m,a\n1730000000000,1,1.250,b\n", "0 1 1.25 0 ;1.5 1 5400 0 ;", "Unused columns: user."},
 	"day numbers":    {"submit_s,gpus,duration_s\n45352.25,1,1\n45352.5,1,1\n", "0 1 1 0 ;0.25 1 1 0 ;", "Warning: times are read as seconds"},
+	"units":          {"submit_s,gpus,duration_s,tenant\ns,,s,\n5 s,８,60 s,ｌａｂ\n", "0 8 60 0 lab;", "header (line 2)"},
 	"short row":      {"submit_s,gpus,duration_s,tenant\n1,2,3\n", "0 2 3 0 ;", "fewer fields than the header"},
 }
 

@@ -16,7 +16,7 @@ type skip string
 func (s skip) Error() string { return string(s) }
 
 const (
-	skipText     skip = "comment, total or repeated header"
+	skipText     skip = "comment, units, total or repeated header"
 	skipStep     skip = "step of another job"
 	skipNoGPUs   skip = "no GPUs"
 	skipTooWide  skip = "more GPUs than a gang can have"
@@ -77,7 +77,8 @@ func (r *reader) isText() bool {
 	if submit := r.text(ColumnSubmit); submit != "" && '0' <= submit[0] && submit[0] <= '9' {
 		return false
 	}
-	return filled(r.row) == 1 || strings.HasPrefix(r.row[0], "#") || r.titled(ColumnGPUs, fold(r.text(ColumnGPUs))) ||
+	hasDigits := slices.ContainsFunc(r.row, func(cell string) bool { return strings.ContainsAny(cell, "0123456789") })
+	return !hasDigits || filled(r.row) == 1 || strings.HasPrefix(r.row[0], "#") || r.titled(ColumnGPUs, fold(r.text(ColumnGPUs))) ||
 		slices.Contains([]string{"total", "totals", "subtotal", "grandtotal", "sum", "average"}, fold(r.row[0]))
 }
 

@@ -15,12 +15,12 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// decode reads a cell that is not UTF-8 as Windows-1252.
+// decode reads a cell that is not UTF-8 as Windows-1252, and folds full-width characters.
 func decode(cell string) string {
 	if !utf8.ValidString(cell) {
 		cell, _ = charmap.Windows1252.NewDecoder().String(cell) // accepts every byte
 	}
-	return cell
+	return norm.NFKC.String(cell)
 }
 
 var notInLabel = regexp.MustCompile(`[^A-Za-z0-9._/-]+`)
@@ -31,7 +31,6 @@ func label(text string) string {
 	if text == "" || gang.IsLabel(text) {
 		return text
 	}
-	text = norm.NFC.String(text)
 	stem := strings.Trim(notInLabel.ReplaceAllString(text, "-"), "-")
 	sum := sha256.Sum256([]byte(text))
 	return strings.TrimPrefix(fmt.Sprintf("%.*s-%x", gang.MaxLabelLen-9, stem, sum[:4]), "-")

@@ -53,7 +53,7 @@ func (r *TierRule) bound(text string) error {
 		r.MaxEstimate, err = time.ParseDuration(value)
 		ok = r.MaxEstimate > 0
 	case "tenant":
-		r.Tenant = label(value)
+		r.Tenant = label(decode(value))
 		ok = value != ""
 	default:
 		ok = false

@@ -69,7 +69,7 @@ func parseElapsed(text string) (seconds float64, err error) {
 
 // instant parses a point in time, as the time since 1970 or since the trace's own origin.
 func (l Locale) instant(text string) (time.Duration, clock, error) {
-	s, err := l.number(text)
+	s, err := l.number(strings.TrimSpace(strings.TrimSuffix(text, "s")))
 	kind := clockNumber
 	if errors.Is(err, errSyntax) {
 		var t time.Time
