@@ -53,7 +53,7 @@ func TestListedTermsAreRejected(t *testing.T) {
 	for _, prompt := range []string{
 		"色情视频", "4K色情视频", "AI裸体", "3D裸体模型", "一个nude女人", "nude를", "الnude", "色 情 视 频", "看色*情片", "色，情",
 		"누드를", "누드에서는", "AI누드", "누 드", "الجنس", "وبالجِنْس", "للجـنس", "グロい", "ｸﾞﾛ", "ヌードモデル", "пoрнo", "मार",
-		"COÑO", "con\u0303o", "c0ño", "violacion", "nüde", "ñude", "gore", "R18",
+		"COÑO", "con\u0303o", "c0ño", "violacion", "nüde", "ñude", "R18", "nu,de", "go:re", "g'oooore", "\u039dUD\u0395",
 		"**nude**", "**n*de**", "**go**re", "a**", "**a****", "@$$", "he!!", "hell's gate", "g, o, r, e", "g * o * r * e", "g o r e!",
 	} {
 		if !rejects("", prompt, "") {

@@ -1,7 +1,6 @@
 package moderation
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"unicode"
@@ -28,11 +27,15 @@ func lookalike(r rune) string {
 	return looks
 }
 
-func (s *symbol) lookalike() string {
-	if s.upper {
-		return cmp.Or(lookalike(s.rune), lookalike(unicode.ToUpper(s.rune)))
+// lookalikes returns each ASCII letter that the symbol resembles, in lowercase or as written.
+func (s *symbol) lookalikes() (letters string) {
+	if l := lookalike(s.rune); len(l) == 1 {
+		letters = l
 	}
-	return lookalike(s.rune)
+	if l := lookalike(unicode.ToUpper(s.rune)); s.upper && len(l) == 1 {
+		letters += l
+	}
+	return letters
 }
 
 // plain returns the ASCII letter that a symbol imitates, or else the symbol itself.
@@ -52,9 +55,7 @@ func addLookalikes(symbols []symbol) {
 		for i := range word {
 			s := &word[i]
 			if s.rune >= utf8.RuneSelf && (suspect || western(s.rune) && !unicode.In(s.rune, native...)) {
-				if looks := s.lookalike(); len(looks) == 1 {
-					s.or = looks
-				}
+				s.or = s.lookalikes()
 			} else if cyrillic {
 				s.or += asCyrillic[s.rune]
 			}
@@ -65,6 +66,6 @@ func addLookalikes(symbols []symbol) {
 // nativeScripts returns the scripts of which the text uses a letter that does not look Latin.
 func nativeScripts(symbols []symbol) []*unicode.RangeTable {
 	return slices.DeleteFunc(slices.Clone(lookalikeScripts), func(script *unicode.RangeTable) bool {
-		return !slices.ContainsFunc(symbols, func(s symbol) bool { return unicode.Is(script, s.rune) && s.lookalike() == "" })
+		return !slices.ContainsFunc(symbols, func(s symbol) bool { return unicode.Is(script, s.rune) && s.lookalikes() == "" })
 	})
 }

@@ -8,8 +8,9 @@ import (
 )
 
 var (
-	// contraction matches what follows the apostrophe in "he'll" and in the French "s'exprime".
-	contraction = regexp.MustCompile(`^(?i:(ll|s|re|ve|d|t|m)\b|[aeiouéh]\pL{3})`)
+	// contraction and elision match what follows the apostrophe in "he'll" and in the French "s'exprime".
+	contraction = regexp.MustCompile(`^(?i)(ll|s|re|ve|d|t|m)\b`)
+	elision     = regexp.MustCompile(`^(?i)[aeiouéh]\pL{3}`)
 	asterisks   = regexp.MustCompile(`\*+`)
 	parentheses = regexp.MustCompile(`\([^()]*\)`)
 )
@@ -21,8 +22,10 @@ func punctuation(r rune, before, after string) gap {
 	switch {
 	case unicode.IsSpace(r):
 		return space
-	case strings.ContainsRune("'’‘`", r) && contraction.MatchString(after):
+	case strings.ContainsRune("'’‘`", r) && (contraction.MatchString(after) || strings.ContainsRune("cdjlmnst", unicode.ToLower(previous)) && elision.MatchString(after)):
 		return space
+	case inWord(previous) && inWord(next): // between clauses, there would be a space
+		return mark
 	case unspaced(previous) && (strings.ContainsRune(`!|"`, r) || unicode.In(r, unicode.Ps, unicode.Pe, unicode.Pi, unicode.Pf)):
 		return stop
 	case r == '.' || r == '!': // also disguises, as in g.o.r.e, k!ll and he!!
@@ -35,13 +38,14 @@ func punctuation(r rune, before, after string) gap {
 	return mark
 }
 
+func inWord(r rune) bool { return western(r) && unicode.In(r, unicode.L, unicode.Nd) }
+
 // markup returns the offsets of paired parentheses and Markdown asterisks, which do not stand for letters.
 func markup(text string) map[int]bool {
 	offsets := make(map[int]bool)
 	for _, span := range parentheses.FindAllStringIndex(text, -1) {
 		offsets[span[0]] = true
 	}
-	inWord := func(r rune) bool { return western(r) && unicode.In(r, unicode.L, unicode.Nd) }
 	open := 0
 	for _, run := range asterisks.FindAllStringIndex(text, -1) {
 		previous, _ := utf8.DecodeLastRuneInString(text[:run[0]])
