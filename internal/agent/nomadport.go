@@ -46,6 +46,8 @@ func templateError(err error) error {
 	switch {
 	case errors.Is(err, nomad.ErrTemplateVersion):
 		return templateFault{err, coordinator.ErrTemplateVersion}
+	case errors.Is(err, nomad.ErrVolumeDenied):
+		return templateFault{err, coordinator.ErrTemplateDenied}
 	case errors.Is(err, nomad.ErrNoTemplate) || errors.As(err, &faulty):
 		return templateFault{err, coordinator.ErrTemplate}
 	}
@@ -60,7 +62,7 @@ type templateFault struct {
 }
 
 // Is implements what errors.Is looks for.
-func (f templateFault) Is(target error) bool { return target == f.kind }
+func (f templateFault) Is(target error) bool { return errors.Is(f.kind, target) }
 
 // Unwrap returns the error as Nomad's adapter made it.
 func (f templateFault) Unwrap() error { return f.error }
@@ -96,13 +98,26 @@ func (p *nomadPort) inputs(e nomad.Event) []coordinator.Input {
 	case nomad.AllocationChanged:
 		return []coordinator.Input{coordinator.LaneJobChanged{Job: allocation(e.Allocation)}}
 	case nomad.LaneBlocked:
-		return []coordinator.Input{coordinator.LaneBlocked{Lane: e.Lane, Reason: e.Reason}}
+		return []coordinator.Input{coordinator.LaneBlocked{Lane: e.Lane, Reason: e.Reason, Mismatch: e.Mismatch}}
 	case nomad.LaneGone:
 		return []coordinator.Input{coordinator.LaneJobRemoved{Lane: e.Lane}}
 	case nomad.TemplateChanged:
-		return []coordinator.Input{coordinator.TemplateSeen(e)}
+		return templateInputs(e)
+	case nomad.JobsBlocked:
+		var blocked coordinator.JobsBlocked
+		for _, group := range e.Groups {
+			blocked.Groups = append(blocked.Groups, coordinator.BlockedGroup(group))
+		}
+		return []coordinator.Input{blocked}
 	}
 	return nil
+}
+
+func templateInputs(t nomad.TemplateChanged) (out []coordinator.Input) {
+	if t.Placement != nil {
+		out = append(out, coordinator.TemplatePlacement(*t.Placement))
+	}
+	return append(out, coordinator.TemplateSeen{Name: t.Name, Version: t.Version})
 }
 
 // all translates the whole list. What befell lanes while nobody watched is told
@@ -117,7 +132,7 @@ func (p *nomadPort) all(e nomad.Resync) []coordinator.Input {
 	// The templates come first: what is decided with the nodes needs them.
 	var out []coordinator.Input
 	for _, t := range e.Templates {
-		out = append(out, coordinator.TemplateSeen(t))
+		out = append(out, templateInputs(t)...)
 	}
 	var jobs coordinator.LaneJobsListed
 	var befell []coordinator.Input
@@ -126,7 +141,7 @@ func (p *nomadPort) all(e nomad.Resync) []coordinator.Input {
 		if why := l.Blocked(); l.Gone {
 			befell = append(befell, coordinator.LaneJobRemoved{Lane: l.Lane})
 		} else if why != "" {
-			befell = append(befell, coordinator.LaneBlocked{Lane: l.Lane, Reason: why})
+			befell = append(befell, coordinator.LaneBlocked{Lane: l.Lane, Reason: why, Mismatch: l.Children[0].Mismatch})
 		}
 	}
 	return append(append(out, nodes, jobs), befell...)
@@ -148,6 +163,9 @@ func (p *nomadPort) node(n nomad.Node) coordinator.NodeView {
 	}
 	for _, level := range p.topology.Levels {
 		v.Domains = append(v.Domains, n.Meta[p.topology.MetaPrefix+level])
+	}
+	if len(n.Devices) > 0 {
+		v.Properties = n.Properties
 	}
 	for _, d := range n.Devices {
 		v.Devices[d.ID] = device(d)
@@ -185,7 +203,7 @@ func allocation(a nomad.Allocation) coordinator.LaneJob {
 		Ended: a.Ended(), Failed: a.Failed, Ending: a.DesiredStatus == nomad.DesiredStop, Lost: a.ClientStatus == nomad.ClientLost,
 		Stopped:   a.DesiredStatus == nomad.DesiredStop && a.ClientStatus == nomad.ClientComplete,
 		Preempted: a.PreemptedBy != "",
-		Invalid:   a.Invalid,
-		Message:   a.Message,
+		Invalid:   a.Invalid, WrongGPUs: a.WrongGPUs, MissingVariable: a.MissingVariable,
+		Message: a.Message,
 	}
 }

@@ -17,7 +17,8 @@ type layer struct {
 // layers is ordered from the bottom up: a layer uses only those before it.
 var layers = []layer{
 	// Pure cores.
-	{name: "model", pure: true, packages: []string{"gang", "auth", "scheduler/cluster", "fleet/weights"}},
+	{name: "model", pure: true, libraries: []string{"github.com/hashicorp/go-version", "github.com/ryanuber/go-glob"},
+		packages: []string{"nomad/feasibility", "gang", "auth", "scheduler/cluster", "fleet/weights"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",

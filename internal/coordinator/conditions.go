@@ -12,6 +12,9 @@ import (
 func (v View) Conditions() []gang.Condition {
 	return slices.Concat(
 		v.storeConditions(),
+		v.constraintConditions(),
+		v.core.templateFaults.conditions(v.core.now),
+		v.core.blockedJobs.conditions(),
 		v.capConditions(),
 		v.tierConditions(),
 		v.guaranteeConditions(),

@@ -34,6 +34,9 @@ type Core struct {
 	tokens      *tokenstore.Store
 	stats       *stats
 
+	blockedJobs    *blockedJobs
+	templateFaults templateFaults
+
 	// warmUntil is the deadline of phaseWarmingUp.
 	warmUntil time.Time
 	// outranked: the epoch is raised, which ends this term.
@@ -85,6 +88,7 @@ func NewCore(cfg Config) *Core {
 	e := &env{cfg: cfg}
 	e.engine = &engineFeed{Engine: scheduler.New(cfg.Rules), env: e}
 	e.estimator = &estimator{env: e, history: timings.New(&e.writes)}
+	e.templateNodes = newTemplateNodes(e)
 	c := &Core{
 		env:        e,
 		gangs:      newGangTable(),
@@ -97,6 +101,7 @@ func NewCore(cfg Config) *Core {
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
 	c.queue = newGangQueue(e, c.gangs)
 	c.lanes = newLanePool(e, c.gangs, c.ledger)
+	c.blockedJobs, c.templateFaults = &blockedJobs{env: e, lanes: c.lanes}, make(templateFaults)
 	c.stats = newStats(e, c.gangs, c.lanes)
 	c.checkpoints = &checkpointer{env: e, gangs: c.gangs, endGrace: c.endGrace, undropped: make(map[gang.ID]time.Time)}
 	c.maintenance = &maintenance{env: e, nodes: c.nodes, windows: writeset.NewTable[gang.Window](&e.writes, writeset.Window, gang.WindowKey)}
@@ -159,7 +164,7 @@ func (c *Core) dispatch(in Input) {
 		c.act(Answer{Reply: in.Reply, Err: c.tokens.Revoke(in.ID)})
 	case NodesListed, NodeChanged, NodeRemoved, Inventory, DriverUp, DriverDown, HostSilent, HostHeard:
 		c.observeNode(in)
-	case LaneJobsListed, LaneJobChanged, LaneJobRemoved, LaneBlocked, LaneOpened, LanePurged:
+	case LaneJobsListed, LaneJobChanged, LaneJobRemoved, LaneBlocked, LaneOpened, LanePurged, TemplatePlacement, JobsBlocked:
 		c.observeNomad(in)
 	case TemplateSeen:
 		c.queue.templateSeen(in)

@@ -236,7 +236,7 @@ func TestALaneThatWasBlockedAndPlacedGoesOn(t *testing.T) {
 	w := ready(t, 20, 1, 1)
 	id := w.submit(simSpec(8, 8))
 	lane := w.core.gangs.get(id).rec.Members[0].Lane
-	w.tell(LaneBlocked{lane, "no devices match"})
+	w.tell(LaneBlocked{Lane: lane, Reason: "no devices match"})
 	w.tell(KeeperAdmit{Keeper: Keeper{lane, "alloc"}, Address: "10.0.0.1"})
 	w.now = w.now.Add(2 * blockedAfter)
 	w.core.Step(w.now, Tick{})

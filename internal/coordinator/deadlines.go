@@ -26,6 +26,8 @@ func (c *Core) tick() {
 	c.strays.retry()
 	c.nodes.ExpireFaults()
 	c.deadlines()
+	c.blockedJobs.yield(c.closeIdle)
+	c.templateNodes.prune(c.gangs.templates)
 	c.maintenance.expire()
 	c.tokens.Expire(c.now)
 	c.engine.tellSaved()
@@ -61,10 +63,9 @@ func (c *Core) laneDeadlines(l *lane) {
 	case l.rec.State == gang.LaneClosed:
 		c.release(l)
 	case l.rec.State == gang.LaneOpening && l.waitsForNomad() && c.now.Sub(l.blockedSince) > blockedAfter:
-		c.noRoomOn(l.rec.Node, l.blockedWhy)
-		if g := c.gangs.active(l.laneRun()); g != nil {
-			c.fail(g, failure.NodeFull, fmt.Sprintf("Nomad could not place the allocation on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy), l)
-		}
+		c.notPlaced(l)
+	case l.lacksVariable(c.now):
+		c.variableUnreadable(l)
 	case (l.rec.State == gang.LaneClosing || l.yielding()) && l.connected() && l.closeOverdue(c.now):
 		c.abandon(l)
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":

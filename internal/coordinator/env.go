@@ -19,6 +19,8 @@ type env struct {
 	engine *engineFeed
 	// estimator supplies the times that the engine plans with.
 	estimator *estimator
+	// templateNodes restricts gangs to the nodes that their templates allow.
+	templateNodes *templateNodes
 
 	now    time.Time
 	writes writeset.Set

@@ -32,6 +32,7 @@ func (e *estimator) expire(before time.Time) { e.history.Expire(before) }
 func (e *estimator) forEngine(g *entry) scheduler.Gang {
 	out := g.forEngine()
 	out.Spec = e.complete(g.spec)
+	out.Within = append(out.Within, e.env.templateNodes.setOf(g.rec.Template))
 	return out
 }
 

@@ -284,7 +284,11 @@ type LaneJob struct {
 	Preempted bool
 	// Invalid: the node refused the config of the lane's template.
 	Invalid bool
-	Message string
+	// WrongGPUs: the driver refused the GPUs that Nomad assigned.
+	WrongGPUs bool
+	// MissingVariable is the path of a Nomad variable that the task is waiting for.
+	MissingVariable string
+	Message         string
 }
 
 // What Nomad says of lanes. LaneJobsListed is the whole list of pinned parents.
@@ -296,6 +300,8 @@ type (
 	LaneBlocked    struct {
 		Lane   gang.LaneID
 		Reason string
+		// Mismatch is true if the cause is specific to the template.
+		Mismatch bool
 	}
 )
 

@@ -21,9 +21,13 @@ func (c *Core) observeNomad(in Input) {
 		}
 	case LaneBlocked:
 		if l := c.lanes.get(in.Lane); l != nil && l.rec.State == gang.LaneOpening && l.blockedSince.IsZero() {
-			l.blockedSince, l.blockedWhy = c.now, in.Reason
+			l.blockedSince, l.blockedWhy, l.mismatch = c.now, in.Reason, in.Mismatch
 			c.makeRoom(l)
 		}
+	case TemplatePlacement:
+		c.templateNodes.update(in)
+	case JobsBlocked:
+		c.blockedJobs.set(in.Groups)
 	case LaneOpened:
 		c.laneOpened(in)
 	case LanePurged:
@@ -78,6 +82,7 @@ func (c *Core) laneJob(j LaneJob) {
 			c.nodes.EndBackoff(l.rec.Node)
 		}
 		l.placed = j.Allocation
+		l.variable.observe(j.MissingVariable, c.now)
 		c.lanes.reach(l, partAllocated)
 	}
 	if j.Lost && c.lanes.mayReturn(l) {
@@ -102,6 +107,8 @@ func (c *Core) laneJob(j LaneJob) {
 	case l.rec.State == gang.LaneClosed:
 		c.release(l)
 		return
+	case j.WrongGPUs && c.gangs.active(l.laneRun()) != nil:
+		c.fail(c.gangs.active(l.laneRun()), failure.NodeFull, why, l)
 	case j.Stopped:
 		c.endedByNomad(l, why)
 	case l.rec.State == gang.LaneOpening || l.rec.State == gang.LaneIdle:
@@ -143,6 +150,9 @@ func (c *Core) laneOpened(in LaneOpened) {
 		c.lanes.reach(l, partDispatched)
 		l.openedAt = c.now
 		return
+	}
+	if errors.Is(in.Err, ErrTemplateDenied) {
+		c.templateFaults.record(c.now, l.rec.Template, in.Err.Error(), "see terraform/policies/gangd.nomad.policy.hcl")
 	}
 	g := c.gangs.ofRun(l.laneRun())
 	switch {

@@ -58,6 +58,8 @@ type lane struct {
 	// blockedSince: Nomad has no room for it, as blockedWhy says.
 	blockedSince time.Time
 	blockedWhy   string
+	mismatch     bool // as in LaneBlocked
+	variable     variableWait
 }
 
 // part is how far a lane has come with its member; it never goes back.

@@ -77,6 +77,7 @@ func (c *Core) admit(in KeeperAdmit) {
 	if l == nil {
 		return
 	}
+	delete(c.templateFaults, l.rec.Template)
 	l.connect(in)
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:

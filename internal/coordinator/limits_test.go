@@ -148,7 +148,7 @@ func TestANodeWithoutRoomIsLeftAlone(t *testing.T) {
 	w := ready(t, 34, 2, 2)
 	first := w.submit(simSpec(8, 8))
 	m := w.core.gangs.get(first).rec.Members[0]
-	w.tell(LaneBlocked{m.Lane, "memory exhausted"})
+	w.tell(LaneBlocked{Lane: m.Lane, Reason: "memory exhausted"})
 	w.pass(blockedAfter + time.Second)
 	next := w.submit(simSpec(16, 8))
 	if got := w.core.gangs.get(first).rec; got.Members[0].Node == m.Node {
@@ -192,7 +192,7 @@ func TestANodeOnWhichNomadWasLateIsTriedAgain(t *testing.T) {
 		w.withoutKeepers()
 		id := w.submit(simSpec(8, 8))
 		j.Lane = w.core.gangs.get(id).rec.Members[0].Lane
-		w.tell(LaneBlocked{j.Lane, "devices exhausted"})
+		w.tell(LaneBlocked{Lane: j.Lane, Reason: "devices exhausted"})
 		w.pass(blockedAfter + time.Second)
 		if sizes(w.core)["Registry.noRoom"] != 1 {
 			t.Fatalf("%d nodes are left alone", sizes(w.core)["Registry.noRoom"])

@@ -20,6 +20,7 @@ func (c *Core) observeNode(in Input) {
 		c.listNodes(in.Nodes)
 	case NodeChanged:
 		c.nodes.Set(in.Node)
+		c.templateNodes.setNode(in.Node.ID, in.Node.Properties)
 	case NodeRemoved:
 		c.removeNode(in.ID)
 	case Inventory:
@@ -49,6 +50,7 @@ func (c *Core) listNodes(views []NodeView) {
 	listed := make(map[string]bool, len(views))
 	for _, v := range views {
 		listed[v.ID] = true
+		c.templateNodes.setNode(v.ID, v.Properties)
 	}
 	for _, n := range slices.Clone(c.engine.Cluster().Nodes()) {
 		if !listed[n.ID] {
@@ -58,6 +60,7 @@ func (c *Core) listNodes(views []NodeView) {
 }
 
 func (c *Core) removeNode(id string) {
+	c.templateNodes.setNode(id, nil)
 	if c.nodes.Remove(id) {
 		c.dropNode(id)
 	}

@@ -39,6 +39,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	var accepted []*entry
 	for i := range in.Specs {
 		spec := in.Specs[i]
+		c.templateNodes.prepare(&spec, in.Templates[spec.Template])
 		g := newEntry(spec, c.gangs.nextSeq(c.now)+uint64(i)*gang.SeqStep, c.now)
 		if there := c.gangs.get(g.rec.ID); there != nil && spec.Video != "" && len(in.Specs) == 1 {
 			return []*entry{there}, nil // it was asked for before

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
 // Template is what Nomad says of a template that will do.
@@ -21,6 +22,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is what each member takes of its node beside GPUs.
 	Need gang.Need
+	// Requirements restrict its nodes.
+	Requirements *feasibility.Requirements
 	// Training is true if it requires gang.CapabilityTraining.
 	Training bool
 	// Overrides is nil if gangs may override nothing.

@@ -39,6 +39,10 @@ type Allocation struct {
 	// driver: the driver's plugin there does not take it, or a variable in it has
 	// no value there.
 	Invalid bool
+	// WrongGPUs: the driver refused the GPUs that Nomad assigned.
+	WrongGPUs bool
+	// MissingVariable is the path of a Nomad variable that a template block is waiting for.
+	MissingVariable string
 
 	createIndex uint64
 }
@@ -83,6 +87,7 @@ func (w *allocationWire) allocation() (Allocation, bool) {
 	}
 	for _, task := range w.TaskStates {
 		a.Failed = a.Failed || task.Failed
+		a.WrongGPUs, a.MissingVariable = slices.ContainsFunc(task.Events, taskEvent.wrongGPUs), missingVariable(task.Events)
 		a.Invalid = a.Invalid || slices.ContainsFunc(task.Events, func(e taskEvent) bool { return e.Type == api.TaskFailedValidation })
 	}
 	return a, true
@@ -117,6 +122,8 @@ type Child struct {
 	Allocation *Allocation
 	// Blocked says why Nomad cannot place it; empty where it can.
 	Blocked string
+	// Mismatch is as in LaneBlocked.
+	Mismatch bool
 }
 
 // LaneJob is what Nomad has of one lane.
@@ -165,7 +172,7 @@ func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err er
 	for i := range lanes {
 		for j := range lanes[i].Children {
 			child := &lanes[i].Children[j]
-			child.Allocation, child.Blocked = newest[child.Job], blocked[child.Job]
+			child.Allocation, child.Blocked, child.Mismatch = newest[child.Job], blocked[child.Job].Reason, blocked[child.Job].Mismatch
 		}
 	}
 	return lanes, at, nil
@@ -246,14 +253,14 @@ func (c *Client) newestAllocations(ctx context.Context) (map[string]*Allocation,
 	return newest, index, nil
 }
 
-func (c *Client) blockedChildren(ctx context.Context) (map[string]string, uint64, error) {
-	blocked := make(map[string]string)
+func (c *Client) blockedChildren(ctx context.Context) (map[string]LaneBlocked, uint64, error) {
+	blocked := make(map[string]LaneBlocked)
 	opts := api.QueryOptions{Filter: laneFilter + ` and Status == "blocked"`}
 	index, err := unpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []evaluationWire
 		meta, err := c.api.Raw().Query("/v1/evaluations", &page, opts)
 		for _, e := range page {
-			blocked[e.JobID] = e.reason()
+			blocked[e.JobID] = LaneBlocked{Reason: e.reason(), Mismatch: e.mismatch()}
 		}
 		return meta, err
 	})

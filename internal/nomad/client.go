@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +45,8 @@ type Client struct {
 	narrowed atomic.Bool
 	// pool is Config.NodePool.
 	pool string
+	// sharedNodes has the IDs of the nodes with a shared device group, as Watch saw them.
+	sharedNodes sync.Map
 	// reconcileEvery is reconcileInterval, except in tests.
 	reconcileEvery time.Duration
 }

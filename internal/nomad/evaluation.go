@@ -43,6 +43,25 @@ func (e *evaluationWire) unplaced() bool {
 	return false
 }
 
+// mismatch reports whether the cause is specific to the template, and so says nothing about
+// the node's room for other lanes. Only the pinned node can be exhausted.
+func (e *evaluationWire) mismatch() bool {
+	common := func(text string, prefixes ...string) bool {
+		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, p) })
+	}
+	for _, m := range e.FailedTGAllocs {
+		for dimension := range m.DimensionExhausted {
+			return !common(dimension, "cpu", "cores", "memory", "device", "max allocation")
+		}
+		for filter := range m.ConstraintFiltered {
+			if !common(filter, "${node.unique.id} = ", "missing devices", "missing drivers", "computed class") {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // reason is a sentence with Nomad's numbers.
 func (e *evaluationWire) reason() string {
 	if len(e.FailedTGAllocs) == 0 {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/nomad/api"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
 // nodeRequests bounds the requests for nodes under way at once: Nomad's lists
@@ -40,6 +42,8 @@ type Node struct {
 	CPUMHz, CoreMHz, MemoryMiB int
 	// Foreign is what allocations of other jobs hold of that.
 	Foreign Foreign
+	// Properties are what jobs can select on.
+	Properties *feasibility.Node
 }
 
 // Device is a GPU that gangd's device plugin listed, so that a lane can be
@@ -64,6 +68,9 @@ type DeviceAttribute struct {
 type nodeWire struct {
 	ID, Name, NodePool            string
 	Status, SchedulingEligibility string
+	Datacenter, NodeClass         string
+	Attributes                    map[string]string
+	HostVolumes                   map[string]struct{ ReadOnly bool }
 	DrainStrategy                 *struct{}
 	Meta                          map[string]string
 	Drivers                       map[string]struct {
@@ -105,6 +112,7 @@ func (w *nodeWire) node() Node {
 	if w.NodeResources == nil {
 		return n
 	}
+	n.Properties = w.properties()
 	n.CPUMHz, n.MemoryMiB = w.NodeResources.Cpu.CpuShares, w.NodeResources.Memory.MemoryMB
 	if cores := w.NodeResources.Cpu.TotalCpuCores; cores > 0 {
 		n.CoreMHz = n.CPUMHz / cores
@@ -113,13 +121,13 @@ func (w *nodeWire) node() Node {
 		n.CPUMHz, n.MemoryMiB = max(0, n.CPUMHz-r.Cpu.CpuShares), max(0, n.MemoryMiB-r.Memory.MemoryMB)
 	}
 	for _, group := range w.NodeResources.Devices {
-		if group.Vendor+"/"+group.Type+"/" != deviceGroup {
+		if group.Vendor+"/"+group.Type+"/" != deviceGroup && (!isShared(group.Attributes) || pinsByID.Unmet(n.Properties) != "") {
 			continue // another plugin may list the same GPU
 		}
 		for _, instance := range group.Instances {
 			n.Devices = append(n.Devices, Device{
 				ID: instance.ID, Healthy: instance.Healthy, Description: instance.HealthDescription,
-				Attributes: group.Attributes,
+				Attributes: attributesOf(group.Attributes, instance.ID),
 			})
 		}
 	}
@@ -133,7 +141,7 @@ func (w *nodeWire) duplicateGroups(ours []Device) (names []string) {
 	for _, group := range w.NodeResources.Devices {
 		kind := group.Vendor + "/" + group.Type + "/"
 		for _, instance := range group.Instances {
-			if kind != deviceGroup && slices.ContainsFunc(ours, func(d Device) bool { return d.ID == instance.ID }) {
+			if kind != deviceGroup && !isShared(group.Attributes) && slices.ContainsFunc(ours, func(d Device) bool { return d.ID == instance.ID }) {
 				names = append(names, kind+group.Name)
 				break
 			}

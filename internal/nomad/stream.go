@@ -24,7 +24,7 @@ const (
 
 	streamPath = "/v1/event/stream?topic=" + topicNode + "&topic=" + topicAllocation + "&topic=" + topicEvaluation + "&topic=" + topicJob
 	// foreignPath is of what happens to allocations in other namespaces, too.
-	foreignPath = "/v1/event/stream?topic=" + topicAllocation + "&topic=" + topicJob
+	foreignPath = "/v1/event/stream?topic=" + topicAllocation + "&topic=" + topicJob + "&topic=" + topicEvaluation
 )
 
 const (

@@ -1,9 +1,12 @@
 package nomad
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 // taskEvent is a line of what a client did with a task.
@@ -65,4 +68,20 @@ func telling(events []taskEvent) taskEvent {
 		}
 	}
 	return best
+}
+
+func (e taskEvent) wrongGPUs() bool {
+	return e.Type == api.TaskDriverFailure && strings.Contains(e.DisplayMessage, taskconfig.WrongGPUs)
+}
+
+var missingVariablePattern = regexp.MustCompile(`^Missing: .*?nomad\.var\.\w+\(([\w/~-]{1,128})`)
+
+// missingVariable returns the variable that the task is waiting for, going by its last event.
+func missingVariable(events []taskEvent) string {
+	if len(events) > 0 {
+		if m := missingVariablePattern.FindStringSubmatch(events[len(events)-1].DisplayMessage); m != nil {
+			return m[1]
+		}
+	}
+	return ""
 }

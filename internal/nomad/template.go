@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
@@ -45,6 +46,8 @@ type Template struct {
 	ReadyTimeout time.Duration
 	// Need is what each member takes of its node beside GPUs.
 	Need gang.Need
+	// Requirements restrict its nodes.
+	Requirements *feasibility.Requirements
 	// Training is true if it requires gang.CapabilityTraining.
 	Training bool
 	// Overrides is nil if gangs may override nothing.
@@ -87,6 +90,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	}
 	// What follows was checked.
 	t := Template{Version: value(job.JobModifyIndex)}
+	t.Requirements = new(requirements(job, job.TaskGroups[0]))
 	t.Estimate, _ = time.ParseDuration(job.Meta[MetaEstimate])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides = settings.ReadyTimeout, settings.Overrides

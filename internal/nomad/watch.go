@@ -40,6 +40,8 @@ type LaneBlocked struct {
 	Job    string
 	Lane   gang.LaneID
 	Reason string
+	// Mismatch is true if the cause is specific to the template.
+	Mismatch bool
 }
 
 // LaneGone is a lane whose pinned parent or dispatched job was stopped or
@@ -56,6 +58,8 @@ type TemplateChanged struct {
 	Name string
 	// Version is Nomad's JobModifyIndex, which only grows.
 	Version uint64
+	// Placement is set by Watch for a valid template, and may be newer than Version.
+	Placement *TemplatePlacement
 }
 
 func (Resync) event()            {}
@@ -87,6 +91,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 		synced := false
 		err := c.follow(ctx, func(e Event) {
 			synced = true
+			c.trackShared(e)
 			emit(e)
 		})
 		if ctx.Err() != nil {
@@ -111,11 +116,14 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	foreign := c.subscribe(ctx, foreignPath, c.scope())
 	awaitOpen(ctx, stream, foreign)
 	t, all, err := c.resync(ctx)
+	if err == nil {
+		_, err = c.complete(ctx, all)
+	}
 	if err != nil {
 		return err
 	}
 	emit(all)
-	others := newReconciler(c)
+	others, blocked := newReconciler(c), c.watchBlocked(ctx)
 	for {
 		var batch batch
 		var open bool
@@ -125,6 +133,8 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 			if !open {
 				return stream.err
 			}
+		case list := <-blocked.lists:
+			emit(list)
 		case <-others.timer.C:
 			others.start(ctx)
 		case list := <-others.result:
@@ -135,10 +145,14 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 				return foreign.err
 			}
 			others.observe(batch)
+			blocked.observe(batch)
 			translate = t.foreignEvent
 		}
 		for _, raw := range batch.Events {
 			event, err := translate(raw)
+			if err == nil {
+				event, err = c.complete(ctx, event)
+			}
 			if err != nil {
 				return err
 			}
@@ -326,7 +340,7 @@ func (t *translator) evaluationEvent(raw rawEvent, e *evaluationWire) Event {
 			return LaneGone{Job: job, Lane: lane}
 		}
 	case e.unplaced() && raw.Index > t.told.evaluations:
-		return LaneBlocked{Job: job, Lane: lane, Reason: e.reason()}
+		return LaneBlocked{Job: job, Lane: lane, Reason: e.reason(), Mismatch: e.mismatch()}
 	}
 	return nil
 }

@@ -118,11 +118,17 @@ func (e *Engine) excluded(s *shape) bool {
 // restriction describes the sets that exclude nodes, as the end of a phrase.
 func (e *Engine) restriction(within cluster.Subsets) string {
 	var parts []string
-	total := len(e.cluster.Nodes())
 	for _, s := range within {
-		if s.Excludes() > 0 {
-			parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, total-s.Excludes(), nodes(total)))
+		if s.Excludes() == 0 {
+			continue
 		}
+		members, total := 0, 0
+		for _, n := range e.cluster.Nodes() {
+			if len(n.GPUs) > 0 {
+				members, total = members+btoi(s.Has(n)), total+1
+			}
+		}
+		parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, members, nodes(total)))
 	}
 	if len(parts) == 0 {
 		return ""

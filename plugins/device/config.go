@@ -23,6 +23,8 @@ const (
 	// groupingModel makes a group of the GPUs of a model, "nvidia/gpu/MODEL", as
 	// ordinary GPU jobs expect.
 	groupingModel = "model"
+	// groupingShared is groupingModel on a node that also runs gangs.
+	groupingShared = "shared"
 )
 
 // defaultConsulAddress is where a node's own Consul agent listens.
@@ -91,8 +93,8 @@ func (c config) validate() error {
 	if err := c.gpu(nil).Validate(); err != nil {
 		return err
 	}
-	if c.Grouping != groupingGPU && c.Grouping != groupingModel {
-		return fmt.Errorf("grouping = %q: expected %q (one group per GPU UUID) or %q (one group per GPU model)", c.Grouping, groupingGPU, groupingModel)
+	if c.Grouping != groupingGPU && c.Grouping != groupingModel && c.Grouping != groupingShared {
+		return fmt.Errorf("grouping = %q: expected %q (one group per GPU UUID), %q (one group per GPU model) or %q (the same, also for gangs)", c.Grouping, groupingGPU, groupingModel, groupingShared)
 	}
 	for i, address := range c.GangdAddresses {
 		if err := checkHostPort(address); err != nil {

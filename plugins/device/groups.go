@@ -7,11 +7,12 @@ import (
 
 	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
 // groupOf names the group of a GPU.
 func groupOf(g gpu.GPU, grouping string) (vendor, kind, name string) {
-	if grouping == groupingModel {
+	if grouping != groupingGPU {
 		return "nvidia", "gpu", g.Model
 	}
 	return "gangd", "gpu", g.UUID
@@ -30,11 +31,26 @@ func groups(inventory gpu.Inventory, grouping string) []plugin.DeviceGroup {
 				Attributes: attributes(s.GPU, inventory.DriverVersion, grouping),
 			})
 		}
+		if grouping == groupingShared {
+			describeMember(all[i].Attributes, s.GPU)
+		}
 		all[i].Devices = append(all[i].Devices, plugin.Device{
 			ID: s.GPU.UUID, Healthy: s.Healthy, HealthDescription: s.Reason, PCIBusID: s.GPU.PCIBusID,
 		})
 	}
 	return all
+}
+
+// describeMember adds a GPU's topology to a shared group, since Nomad has no attributes
+// for single devices. A new leader reads it there.
+func describeMember(group map[string]plugin.Attribute, g gpu.GPU) {
+	group[taskconfig.SharedAttribute] = plugin.BoolAttribute(true)
+	own := attributes(g, "", groupingGPU)
+	for _, name := range []string{"index", "nvlink_island", "numa_node"} {
+		if value, known := own[name]; known {
+			group[g.UUID+"."+name] = value
+		}
+	}
 }
 
 // attributes are those of a group: of the model alone where it has several
@@ -47,7 +63,7 @@ func attributes(g gpu.GPU, driverVersion, grouping string) map[string]plugin.Att
 		"driver_version":  plugin.StringAttribute(driverVersion),
 		"cuda_capability": plugin.StringAttribute(g.CUDACapability),
 	}
-	if grouping == groupingModel {
+	if grouping != groupingGPU {
 		return a
 	}
 	a["uuid"] = plugin.StringAttribute(g.UUID)
@@ -79,7 +95,7 @@ func reserve(v view, ids []string, grouping string) (plugin.Reservation, error) 
 		r.Env["GANGD_GPU_"+strings.ReplaceAll(id, "-", "_")] = fmt.Sprintf("%d:%s", s.GPU.Index, id)
 	}
 	slices.SortFunc(chosen, func(a, b gpu.GPU) int { return a.Index - b.Index })
-	if grouping == groupingModel {
+	if grouping != groupingGPU {
 		uuids := make([]string, len(chosen))
 		for i, g := range chosen {
 			uuids[i] = g.UUID

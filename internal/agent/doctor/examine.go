@@ -103,11 +103,11 @@ func (f Facts) nomad() (out []Finding) {
 			add(n.Name, "the gang task driver is unavailable: "+n.Driver, "install gangd-driver in the client's plugin_dir, add a plugin block and restart Nomad; see the Nomad log for details")
 		}
 		if n.GPUs == 0 {
-			add(n.Name, "Nomad reports no GPUs that gangd can use", `install gangd-device in the client's plugin_dir, add a plugin block and keep grouping = "gpu"`)
+			add(n.Name, "Nomad reports no GPUs that gangd can use", `install gangd-device in the client's plugin_dir, add a plugin block and keep grouping = "gpu", or "shared" on Nomad 1.6.2 or later`)
 		}
 		if len(n.DuplicateGroups) > 0 {
 			add(n.Name, "GPUs can be double-booked because another device plugin also offers them as "+strings.Join(n.DuplicateGroups, ", "),
-				"disable that plugin on this node, and restart its Nomad client")
+				`disable that plugin on this node, and restart its Nomad client; gangd-device serves nvidia/gpu jobs with grouping = "shared"`)
 		}
 		if lacks := slices.DeleteFunc(slices.Clone(f.Keys), func(key string) bool { return n.Meta[key] != "" }); len(lacks) > 0 {
 			add(n.Name, "incomplete topology metadata: "+strings.Join(lacks, ", "), "set it in the Nomad client's meta block, or change the levels in gangd's topology block")

@@ -13,10 +13,11 @@ import (
 // them. A list of these that is older than what the last leader wrote would have
 // its newest lanes be gone.
 type sights struct {
-	mu        sync.Mutex
-	listed    bool
-	nodes     map[string]coordinator.NodeView
-	templates map[string]uint64 // their versions
+	mu         sync.Mutex
+	listed     bool
+	nodes      map[string]coordinator.NodeView
+	templates  map[string]uint64 // their versions
+	placements map[string]coordinator.TemplatePlacement
 }
 
 // maxSeen bounds the templates that are remembered: Nomad has those of others too, and does not tell which are
@@ -24,7 +25,7 @@ type sights struct {
 const maxSeen = 10_000
 
 func newSights() *sights {
-	return &sights{nodes: make(map[string]coordinator.NodeView), templates: make(map[string]uint64)}
+	return &sights{nodes: make(map[string]coordinator.NodeView), templates: make(map[string]uint64), placements: make(map[string]coordinator.TemplatePlacement)}
 }
 
 // see takes in what Nomad shows.
@@ -42,6 +43,10 @@ func (s *sights) see(in coordinator.Input) {
 		s.nodes[in.Node.ID] = in.Node
 	case coordinator.NodeRemoved:
 		delete(s.nodes, in.ID)
+	case coordinator.TemplatePlacement:
+		if _, is := s.placements[in.Name]; is || len(s.placements) < maxSeen {
+			s.placements[in.Name] = in
+		}
 	case coordinator.TemplateSeen:
 		if _, is := s.templates[in.Name]; is || len(s.templates) < maxSeen {
 			s.templates[in.Name] = in.Version
@@ -58,6 +63,9 @@ func (s *sights) tell(observe func(coordinator.Input)) {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.templates)) {
+		if p, known := s.placements[name]; known {
+			observe(p)
+		}
 		observe(coordinator.TemplateSeen{Name: name, Version: s.templates[name]})
 	}
 	var all coordinator.NodesListed

@@ -3,6 +3,7 @@ package nodes
 import (
 	"time"
 
+	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -23,6 +24,8 @@ type View struct {
 	Capacity, Foreign cluster.Room
 	CoreMHz           int
 	HeldBy            map[string]string
+	// Properties are what jobs can select on; nil for a node without GPUs.
+	Properties *feasibility.Node
 }
 
 // GPU is a GPU as its device plugin shows it, or showed it to Nomad.

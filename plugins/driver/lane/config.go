@@ -25,6 +25,9 @@ type Config struct {
 	TaskDir string            `json:"task_dir"`
 	User    string            `json:"user,omitempty"`
 
+	// Mounts are the task's volumes. The keeper starts with them in place.
+	Mounts []Mount `json:"mounts,omitempty"`
+
 	// LauncherLen is how many words of Command and Args belong to the launcher.
 	LauncherLen int                  `json:"launcher_len,omitempty"`
 	Overrides   *gang.OverridePolicy `json:"overrides,omitempty"`
@@ -46,6 +49,15 @@ type Config struct {
 	StderrPath string `json:"stderr_path"`
 
 	Node Node `json:"node"`
+}
+
+// Mount is a bind mount. Both paths are absolute.
+type Mount struct {
+	Source   string `json:"source"`
+	Target   string `json:"target"`
+	ReadOnly bool   `json:"read_only,omitempty"`
+	// FollowHost shows what the host mounts below Source later.
+	FollowHost bool `json:"follow_host,omitempty"`
 }
 
 // GPU is one GPU of a lane.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
@@ -65,7 +66,6 @@ func (d *Driver) Capabilities() plugin.Capabilities {
 	return plugin.Capabilities{
 		FSIsolation:  plugin.FSIsolationNone,
 		NetworkModes: []plugin.NetworkMode{plugin.NetworkHost},
-		NoMounts:     true,
 	}
 }
 
@@ -81,9 +81,10 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 	report(plugin.Fingerprint{
 		Health: plugin.HealthHealthy, Description: "Healthy",
 		Attributes: map[string]plugin.Attribute{
-			"driver.gang":         plugin.BoolAttribute(true),
-			"driver.gang.version": plugin.StringAttribute(d.version),
-			"driver.gang.cgroup":  plugin.StringAttribute(cgroup.Detect().Mode()),
+			"driver.gang":               plugin.BoolAttribute(true),
+			"driver.gang.version":       plugin.StringAttribute(d.version),
+			taskconfig.VolumesAttribute: plugin.BoolAttribute(true),
+			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 		},
 	})
 	<-ctx.Done()

@@ -38,12 +38,28 @@ type driverState struct {
 // StartTask implements nomadplugin.DriverPlugin. Nomad repeats it, for the
 // same task, when the plugin's process died over it: a keeper that lives is
 // then taken over.
-func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (plugin.Started, error) {
+func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (started plugin.Started, err error) {
+	if err := checkPinning(config); err != nil {
+		return started, err
+	}
+	mounts, err := mountsOf(config, d.node().StateDir)
+	if err != nil {
+		return started, err
+	}
+	err = withMounts(mounts, func() (err error) { // the command may be on a volume
+		started, err = d.start(ctx, config, mounts)
+		return err
+	})
+	return started, err
+}
+
+func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []lane.Mount) (plugin.Started, error) {
 	node := d.node()
 	c, err := laneConfig(config, node.keeper())
 	if err != nil {
 		return plugin.Started{}, err
 	}
+	c.Mounts = mounts
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
 	if err != nil {

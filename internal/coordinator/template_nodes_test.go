@@ -1,0 +1,141 @@
+package coordinator
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// inDatacenters gives each node a datacenter, a shared device group and 1000 MiB of memory.
+func (w *world) inDatacenters(names ...string) {
+	for i, name := range names {
+		v := w.view(i, 2)
+		v.Capacity.MemoryMiB = 1000
+		v.Properties = &feasibility.Node{ID: v.ID, Datacenter: name, Devices: []feasibility.Device{{Name: "nvidia/gpu/H100", Count: 8}}}
+		w.tell(NodeChanged{Node: v})
+	}
+}
+
+func onlyDatacenter(name string) feasibility.Requirements {
+	return feasibility.Requirements{Datacenters: []string{name}}
+}
+
+func (w *world) reportsCondition(text string) bool {
+	return strings.Contains(fmt.Sprint(w.core.View().Conditions()), text)
+}
+
+func TestGangsFollowTheNodesOfTheirTemplate(t *testing.T) {
+	for name, repair := range map[string]func(*world){
+		"the node changes":     func(w *world) { w.inDatacenters("a", "b", "z") },
+		"the template changes": func(w *world) { w.tell(TemplatePlacement{Name: "ddim", Version: 3, Requirements: onlyDatacenter("c")}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := ready(t, 1, 3, 2)
+			w.inDatacenters("a", "b", "c")
+			w.tell(TemplatePlacement{Name: "ddim", Version: 2, Requirements: onlyDatacenter("z")})
+			w.tell(TemplatePlacement{Name: "ddim", Version: 1}) // stale
+			id := w.submit(simSpec(8, 8))
+			code, why, _, _ := w.core.engine.Explainer(w.now).Explain(id)
+			if code != gang.CodeConstraint || !strings.Contains(why, `datacenters = ["z"]`) || !w.reportsCondition("0 of 3 nodes") {
+				t.Fatalf("it waits with %q: %s; conditions: %v", code, why, w.core.View().Conditions())
+			}
+			repair(w)
+			if m := w.core.gangs.get(id).rec.Members; len(m) != 1 || m[0].Node != "node-2" || w.reportsCondition("ddim") {
+				t.Fatalf("it is on %v; conditions: %v", m, w.core.View().Conditions())
+			}
+		})
+	}
+}
+
+func TestMemberSizeFollowsTheNodesOfTheTemplate(t *testing.T) {
+	w := ready(t, 1, 2, 2)
+	w.nodes = append(w.nodes, &simNode{id: "node-2", uuids: []string{"GPU-a", "GPU-b"}})
+	w.inDatacenters("a", "a", "small")
+	spec := simSpec(8, 0)
+	w.core.templateNodes.prepare(&spec, Template{Version: 1, Requirements: new(onlyDatacenter("small"))})
+	if spec.GPUsPerNode != 2 {
+		t.Errorf("gpus_per_node is %d, want 2", spec.GPUsPerNode)
+	}
+}
+
+func TestPlacementFailuresOfOneLaneSpareNodeAndRetries(t *testing.T) {
+	for name, input := range map[string]func(gang.LaneID) Input{
+		"mismatch": func(l gang.LaneID) Input { return LaneBlocked{Lane: l, Reason: "disk", Mismatch: true} },
+		"wrong GPUs": func(l gang.LaneID) Input {
+			return LaneJobChanged{LaneJob{Lane: l, Allocation: "a", Ended: true, Failed: true, WrongGPUs: true}}
+		},
+	} {
+		w := ready(t, 1, 1, 2)
+		g := w.core.gangs.get(w.submit(simSpec(8, 8)))
+		w.tell(input(g.rec.Members[0].Lane))
+		w.pass(blockedAfter + time.Second)
+		if state := w.core.View().Nodes()[0].State; state != cluster.NodeReady || g.rec.Failures != 0 || len(g.rec.Avoid) != 1 {
+			t.Errorf("%s: the node is %s, and the gang %+v", name, state, g.rec)
+		}
+	}
+}
+
+func TestAnUnreadableVariableFailsTheGangEarly(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	g := w.core.gangs.get(w.submit(simSpec(8, 8)))
+	w.tell(LaneJobChanged{LaneJob{Lane: g.rec.Members[0].Lane, Allocation: "a", MissingVariable: "nomad/jobs/ddim"}})
+	if w.pass(variableGrace / 2); g.rec.State != gang.Launching {
+		t.Fatalf("a slow read made the gang %s", g.rec.State)
+	}
+	w.pass(variableGrace)
+	if !strings.Contains(g.rec.Why, variableRemedy) || !w.reportsCondition("nomad/jobs/ddim") {
+		t.Fatalf("the gang is %s: %s", g.rec.State, g.rec.Why)
+	}
+	next := w.submit(simSpec(8, 8))
+	w.until(2, "the next gang's success", func() bool { return w.state(next) == gang.Succeeded })
+	if g.rec.State != gang.Failed || w.reportsCondition("nomad/jobs/ddim") {
+		t.Errorf("the gang is %s; conditions: %v", g.rec.State, w.core.View().Conditions())
+	}
+}
+
+func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
+	gpus := func(n int) []feasibility.Device { return []feasibility.Device{{Name: "nvidia/gpu", Count: n}} }
+	for name, tc := range map[string]struct {
+		group BlockedGroup
+		idle  int // of two lanes on each of two nodes
+	}{
+		"two GPUs":         {BlockedGroup{Count: 1, Devices: gpus(2)}, 3},
+		"six GPUs":         {BlockedGroup{Count: 1, Devices: gpus(6)}, 2},
+		"two allocations":  {BlockedGroup{Count: 2, Devices: gpus(6)}, 0},
+		"memory":           {BlockedGroup{Count: 1, Need: gang.Need{MemoryMiB: 500}}, 3},
+		"fits already":     {BlockedGroup{Count: 1, Need: gang.Need{MemoryMiB: 100}}, 4},
+		"never fits":       {BlockedGroup{Count: 1, Devices: gpus(9)}, 4},
+		"other datacenter": {BlockedGroup{Count: 1, Devices: gpus(2), Requirements: onlyDatacenter("z")}, 4},
+	} {
+		w := ready(t, 1, 2, 2)
+		w.laneIdle = time.Hour
+		w.restart(2)
+		w.until(2, "the first decision", w.core.deciding)
+		idle := func() (n int) {
+			for _, l := range w.core.lanes.all() {
+				if l.rec.State == gang.LaneIdle && l.rec.Gang == "" {
+					n++
+				}
+			}
+			return n
+		}
+		for range 4 {
+			w.submit(simSpec(4, 4))
+		}
+		w.until(2, "four idle lanes", func() bool { return idle() == 4 })
+		w.inDatacenters("a", "b")
+		w.tell(TemplatePlacement{Name: "ddim", Version: 1, Need: gang.Need{MemoryMiB: 400}})
+		w.tell(JobsBlocked{[]BlockedGroup{tc.group}})
+		for range 6 { // the job stays blocked
+			w.pass(yieldInterval / 2)
+		}
+		if idle() != tc.idle {
+			t.Errorf("%s: %d lanes are left, want %d", name, idle(), tc.idle)
+		}
+	}
+}

@@ -1,0 +1,109 @@
+// Package feasibility predicts on which nodes Nomad would place a task group, ignoring
+// free capacity. Nomad has no API that answers this, so the package follows the rules of
+// its scheduler. Anything that it does not know counts as met, and is left to Nomad.
+package feasibility
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ryanuber/go-glob"
+)
+
+// Node has the properties that a job can select on.
+type Node struct {
+	ID, Name, Datacenter, Class, Pool string
+	Attributes, Meta                  map[string]string
+	// Drivers are the healthy task drivers.
+	Drivers []string
+	Volumes []Volume
+	// Devices are the device groups, named vendor/type/model.
+	Devices []Device
+}
+
+// Volume is a host volume, offered or requested.
+type Volume struct {
+	Name     string
+	ReadOnly bool
+}
+
+// Device is a number of devices, offered or requested.
+type Device struct {
+	Name  string
+	Count int
+}
+
+// Satisfies reports whether this group could serve a request. Nomad never splits a
+// request across groups. Requests are named type, vendor/type or vendor/type/model.
+func (d Device) Satisfies(request Device) bool {
+	name := d.Name
+	if !strings.Contains(request.Name, "/") {
+		_, name, _ = strings.Cut(name, "/")
+	}
+	return d.Count >= request.Count && strings.HasPrefix(name+"/", request.Name+"/")
+}
+
+// IsGPU reports whether the device's type is "gpu".
+func (d Device) IsGPU() bool { return d.Name == "gpu" || strings.Contains(d.Name+"/", "/gpu/") }
+
+// Offers reports whether one of the node's device groups could serve a request.
+func (n *Node) Offers(request Device) bool {
+	return slices.ContainsFunc(n.Devices, func(d Device) bool { return d.Satisfies(request) })
+}
+
+// Requirements restrict the nodes of a task group. The zero value allows every node.
+type Requirements struct {
+	// Datacenters may contain the wildcard "*".
+	Datacenters []string
+	Pool        string
+	Drivers     []string
+	Volumes     []Volume
+	Constraints []Constraint
+}
+
+// Checker is a compiled form of Requirements.
+type Checker []check
+
+type check struct {
+	text string
+	met  func(*Node) bool
+}
+
+// Compile prepares the requirements for many nodes.
+func (r Requirements) Compile() (c Checker) {
+	if len(r.Datacenters) > 0 {
+		c = append(c, check{fmt.Sprintf("datacenters = %q", r.Datacenters), func(n *Node) bool {
+			return slices.ContainsFunc(r.Datacenters, func(pattern string) bool { return glob.Glob(pattern, n.Datacenter) })
+		}})
+	}
+	if r.Pool != "" && r.Pool != "all" {
+		c = append(c, check{fmt.Sprintf("node_pool = %q", r.Pool), func(n *Node) bool { return n.Pool == "" || n.Pool == r.Pool }})
+	}
+	for _, driver := range r.Drivers {
+		c = append(c, check{fmt.Sprintf("driver %q", driver), func(n *Node) bool { return slices.Contains(n.Drivers, driver) }})
+	}
+	for _, v := range r.Volumes {
+		text := fmt.Sprintf("host volume %q", v.Name)
+		if !v.ReadOnly {
+			text = "writable " + text
+		}
+		c = append(c, check{text, func(n *Node) bool {
+			return slices.Contains(n.Volumes, v) || slices.Contains(n.Volumes, Volume{Name: v.Name})
+		}})
+	}
+	for _, constraint := range r.Constraints {
+		c = append(c, check{"constraint " + constraint.String(), constraint.compile()})
+	}
+	return c
+}
+
+// Unmet describes the first requirement that a node does not meet, or returns "".
+func (c Checker) Unmet(n *Node) string {
+	for _, one := range c {
+		if !one.met(n) {
+			return one.text
+		}
+	}
+	return ""
+}

@@ -1,0 +1,120 @@
+package nomad
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/hashicorp/nomad/api"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+// ErrVolumeDenied is wrapped if gangd's token may not register a job with a template's volumes.
+var ErrVolumeDenied = errors.New("gangd's Nomad token may not mount the template's volumes: add a host_volume block for each to its policy")
+
+// TemplatePlacement is where the members of one version of a template can run.
+type TemplatePlacement struct {
+	Name         string
+	Version      uint64
+	Need         gang.Need
+	Requirements feasibility.Requirements
+}
+
+// requirements collects what restricts the nodes of a group. Nomad has already added its
+// implicit constraints, such as those for Vault, to a registered job.
+func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
+	r := feasibility.Requirements{Datacenters: job.Datacenters, Pool: value(job.NodePool)}
+	constraints := slices.Concat(job.Constraints, group.Constraints)
+	for _, task := range group.Tasks {
+		r.Drivers = append(r.Drivers, task.Driver)
+		constraints = append(constraints, task.Constraints...)
+		if task.Driver == Driver && len(task.VolumeMounts) > 0 { // older plugins refuse them
+			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.VolumesAttribute+"}", "is_set", ""))
+		}
+	}
+	for _, c := range constraints {
+		if c != nil {
+			r.Constraints = append(r.Constraints, feasibility.Constraint{Attribute: c.LTarget, Operator: c.Operand, Value: c.RTarget})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(group.Volumes)) {
+		if v := value(group.Volumes[name]); v.Type == "host" {
+			if v.PerAlloc {
+				v.Source += "[0]"
+			}
+			r.Volumes = append(r.Volumes, feasibility.Volume{Name: v.Source, ReadOnly: v.ReadOnly})
+		}
+	}
+	return r
+}
+
+// placement returns nil unless the job is a valid template.
+func (c *Client) placement(ctx context.Context, name string) (*TemplatePlacement, error) {
+	t, err := c.Template(ctx, name)
+	var invalid *TemplateError
+	if errors.Is(err, ErrNoTemplate) || errors.As(err, &invalid) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &TemplatePlacement{Name: name, Version: t.Version, Need: t.Need, Requirements: *t.Requirements}, nil
+}
+
+// complete adds the placement to each template of an event. It is read from the API,
+// because lists lack it and the stream encodes jobs differently.
+func (c *Client) complete(ctx context.Context, event Event) (Event, error) {
+	var err error
+	switch e := event.(type) {
+	case TemplateChanged:
+		e.Placement, err = c.placement(ctx, e.Name)
+		event = e
+	case Resync:
+		group, ctx := errgroup.WithContext(ctx)
+		group.SetLimit(nodeRequests)
+		for i := range e.Templates {
+			group.Go(func() (err error) {
+				e.Templates[i].Placement, err = c.placement(ctx, e.Templates[i].Name)
+				return err
+			})
+		}
+		err = group.Wait()
+	}
+	return event, err
+}
+
+// properties extracts what jobs can select on.
+func (w *nodeWire) properties() *feasibility.Node {
+	n := &feasibility.Node{
+		ID: w.ID, Name: w.Name, Datacenter: w.Datacenter, Class: w.NodeClass, Pool: w.NodePool,
+		Attributes: w.Attributes, Meta: w.Meta,
+	}
+	for _, name := range slices.Sorted(maps.Keys(w.Drivers)) {
+		if d := w.Drivers[name]; d.Detected && d.Healthy {
+			n.Drivers = append(n.Drivers, name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(w.HostVolumes)) {
+		n.Volumes = append(n.Volumes, feasibility.Volume{Name: name, ReadOnly: w.HostVolumes[name].ReadOnly})
+	}
+	for _, g := range w.NodeResources.Devices {
+		n.Devices = append(n.Devices, feasibility.Device{Name: g.Vendor + "/" + g.Type + "/" + g.Name, Count: len(g.Instances)})
+	}
+	return n
+}
+
+// blameVolumes explains a refused registration. The token has just read the template, so it is valid.
+func blameVolumes(job *api.Job, err error) error {
+	var response api.UnexpectedResponseError
+	if errors.As(err, &response) && response.StatusCode() == http.StatusForbidden && len(job.TaskGroups[0].Volumes) > 0 {
+		return fmt.Errorf("%w (%w)", ErrVolumeDenied, err)
+	}
+	return err
+}

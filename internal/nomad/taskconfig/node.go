@@ -1,0 +1,14 @@
+package taskconfig
+
+// Names that the agent and the node plugins share.
+const (
+	// VolumesAttribute is set on nodes whose driver supports volume_mount.
+	VolumesAttribute = "driver.gang.volumes"
+	// SharedAttribute marks a device group that both lanes and ordinary jobs use. Such a
+	// group describes each GPU in attributes named UUID.ATTRIBUTE.
+	SharedAttribute = "gangd_shared"
+	// PinnedVariable lists the UUIDs that a lane must get from a shared group.
+	PinnedVariable = "GANGD_PINNED_GPUS"
+	// WrongGPUs is in the driver's error if it got others. Nomad passes on only text.
+	WrongGPUs = "wrong GPUs assigned"
+)

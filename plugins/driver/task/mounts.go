@@ -1,0 +1,141 @@
+package task
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/nomad/plugin"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// mountsOf validates a task's volume_mount blocks, and orders them parents first.
+func mountsOf(task plugin.TaskConfig, stateDir string) (mounts []lane.Mount, err error) {
+	for _, m := range task.Mounts {
+		target := filepath.Clean(m.TaskPath)
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(task.TaskDir(), target)
+		}
+		switch {
+		case m.Propagation == "bidirectional":
+			return nil, fmt.Errorf(`volume_mount %s: propagation_mode must be "private" or "host-to-task"`, m.TaskPath)
+		case containsPath(stateDir, target):
+			return nil, fmt.Errorf("volume_mount %s: the destination is inside state_dir; choose another", m.TaskPath)
+		case target == filepath.Clean(m.HostPath) && !m.ReadOnly: // hides nothing
+		case containsPath(target, stateDir) || containsPath(target, task.TaskDir()):
+			return nil, fmt.Errorf("volume_mount %s: the destination would hide state_dir or the task directory; choose another", m.TaskPath)
+		}
+		mounts = append(mounts, lane.Mount{Source: m.HostPath, Target: target, ReadOnly: m.ReadOnly, FollowHost: m.Propagation == "host-to-task"})
+	}
+	slices.SortStableFunc(mounts, func(a, b lane.Mount) int { return cmp.Compare(a.Target, b.Target) })
+	return mounts, nil
+}
+
+func containsPath(dir, path string) bool {
+	relative, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(relative)
+}
+
+// withMounts calls f in a new mount namespace, which the processes that f starts inherit.
+// The host never sees the mounts, and they end with the last of those processes.
+func withMounts(mounts []lane.Mount, f func() error) error {
+	if len(mounts) == 0 {
+		return f()
+	}
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // the runtime discards the thread afterwards
+		if unix.Gettid() == os.Getpid() {
+			// The main thread cannot be discarded. Holding it forces the choice of another.
+			defer runtime.UnlockOSThread()
+			done <- withMounts(mounts, f)
+		} else if err := enterNamespace(mounts); err != nil {
+			done <- fmt.Errorf("volume_mount: %w", err)
+		} else {
+			done <- f()
+		}
+	}()
+	return <-done
+}
+
+func enterNamespace(mounts []lane.Mount) error {
+	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+		return fmt.Errorf("create a mount namespace, which requires root: %w", err)
+	}
+	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
+		return fmt.Errorf("stop mounts from propagating to the host: %w", err)
+	}
+	// All sources are opened first, because one mount may hide the source of another.
+	var sources []*os.File
+	for _, m := range mounts {
+		source, err := os.OpenFile(m.Source, unix.O_PATH, 0)
+		if err != nil {
+			return err
+		}
+		defer source.Close()
+		sources = append(sources, source)
+	}
+	for i, m := range mounts {
+		if err := bind(sources[i], m); err != nil {
+			return fmt.Errorf("mount %s at %s: %w", m.Source, m.Target, err)
+		}
+	}
+	return nil
+}
+
+func bind(source *os.File, m lane.Mount) error {
+	if err := makeMountPoint(source, m.Target); err != nil {
+		return err
+	}
+	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", source.Fd()), m.Target, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+		return err
+	}
+	if !m.FollowHost {
+		if err := unix.Mount("", m.Target, "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil {
+			return err
+		}
+	}
+	if m.ReadOnly {
+		return makeReadOnly(m.Target)
+	}
+	return nil
+}
+
+func makeReadOnly(target string) error {
+	err := unix.MountSetattr(unix.AT_FDCWD, target, unix.AT_RECURSIVE, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	if !errors.Is(err, unix.ENOSYS) {
+		return err
+	}
+	// Before Linux 5.12 only the top mount can be changed, and its other flags must be repeated.
+	var stat unix.Statfs_t
+	if err := unix.Statfs(target, &stat); err != nil {
+		return err
+	}
+	kept := uintptr(stat.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC)
+	return unix.Mount("", target, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|kept, "")
+}
+
+// makeMountPoint creates a missing target. It stays, since other lanes may be using it.
+func makeMountPoint(source *os.File, target string) error {
+	if _, err := os.Stat(target); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	info, err := source.Stat()
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return os.MkdirAll(target, 0o755)
+	}
+	if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(target, nil, 0o644)
+}
