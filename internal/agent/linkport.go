@@ -27,6 +27,10 @@ func (p nodesPort) Heard(uuid string) (time.Duration, bool) {
 
 // Order implements leader.Nodes.
 func (p nodesPort) Order(a coordinator.Action) bool {
+	if d, ok := a.(coordinator.OrderDownloads); ok {
+		d.Order.BlobURL = p.blobURL
+		return p.server.OrderDownloads(d.UUID, d.Order)
+	}
 	to, order := linkadapter.Order(a, p.blobURL)
 	return order != nil && p.server.Send(to, order)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -36,6 +37,7 @@ type Agent struct {
 	Auth      Auth
 	TLS       TLS
 	Audit     Audit
+	Weights   weights.Settings
 
 	HealthCheck HealthCheck
 	// Videos is nil where no videos are made.
@@ -143,6 +145,7 @@ func defaultAgent() *Agent {
 
 		Retention: Retention{Gangs: 90 * 24 * time.Hour, Logs: 7 * 24 * time.Hour},
 		Auth:      Auth{NodeTokens: true},
+		Weights:   weights.DefaultSettings(),
 	}
 }
 
@@ -288,6 +291,7 @@ func (r *agentReader) file(body hcl.Body) {
 				attribute{name: "server_name", set: nameOf(&a.TLS.ServerName)},
 				attribute{name: "node_ca_file", set: nameOf(&a.TLS.NodeCAFile)}),
 			{kind: "health_check", read: r.healthCheck},
+			{kind: "weights", read: r.weights},
 			one("audit", attribute{name: "path", required: true, set: nameOf(&a.Audit.Path)}),
 		})...)
 	r.checkLater()

@@ -54,6 +54,7 @@ type (
 		Inputs        map[string]gang.Artifact
 		Tenant        string
 		Overrides     *gang.Overrides
+		Pins          gang.Pins
 		// Accepted is the gang's time of acceptance, which locates its logs.
 		Accepted int64
 		// Resume is the checkpoint to go on from; nil for the beginning.

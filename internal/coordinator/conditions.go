@@ -15,6 +15,7 @@ func (v View) Conditions() []gang.Condition {
 		v.constraintConditions(),
 		v.core.templateFaults.conditions(v.core.now),
 		v.core.blockedJobs.conditions(),
+		v.core.caches.Conditions(),
 		v.capConditions(),
 		v.tierConditions(),
 		v.guaranteeConditions(),

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/tokenstore"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -51,6 +52,8 @@ type Config struct {
 	// Rules are those of the engine.
 	Rules scheduler.Config
 	Fence gang.Fence
+	// Weights configures the distribution of pinned versions.
+	Weights weights.Settings
 	// SealKey tells terms that were from those that somebody has made up.
 	SealKey gang.SealKey
 	// ReadyTimeout is how long the members of a gang may take from the
@@ -99,6 +102,7 @@ func NewCore(cfg Config) *Core {
 		tokens:     tokenstore.New(&e.writes),
 	}
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
+	e.caches = newNodeCaches(e, c.gangs)
 	c.queue = newGangQueue(e, c.gangs)
 	c.lanes = newLanePool(e, c.gangs, c.ledger)
 	c.blockedJobs, c.templateFaults = &blockedJobs{env: e, lanes: c.lanes}, make(templateFaults)
@@ -166,6 +170,10 @@ func (c *Core) dispatch(in Input) {
 		c.observeNode(in)
 	case LaneJobsListed, LaneJobChanged, LaneJobRemoved, LaneBlocked, LaneOpened, LanePurged, TemplatePlacement, JobsBlocked:
 		c.observeNomad(in)
+	case CacheReported:
+		c.cacheReported(in)
+	case PrefetchRequest:
+		c.prefetchWeights(in)
 	case TemplateSeen:
 		c.queue.templateSeen(in)
 	case TemplateProbed:
@@ -194,7 +202,7 @@ func (c *Core) dispatch(in Input) {
 // conclude has the engine decide on what it took in. To carry that out may tell it
 // more, on which it decides in the next round.
 func (c *Core) conclude() {
-	for c.engine.undecided() {
+	for c.caches.flush(); c.engine.undecided(); c.caches.flush() {
 		for _, d := range c.engine.decide() {
 			c.leaveRoom(usual)
 			c.carryOut(d)

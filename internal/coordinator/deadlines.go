@@ -29,6 +29,7 @@ func (c *Core) tick() {
 	c.blockedJobs.yield(c.closeIdle)
 	c.templateNodes.prune(c.gangs.templates)
 	c.maintenance.expire()
+	c.stageWeights()
 	c.tokens.Expire(c.now)
 	c.engine.tellSaved()
 	c.engine.passTime()

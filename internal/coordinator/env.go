@@ -17,6 +17,7 @@ type env struct {
 	cfg    Config
 	phase  phase
 	engine *engineFeed
+	caches *nodeCaches
 	// estimator supplies the times that the engine plans with.
 	estimator *estimator
 	// templateNodes restricts gangs to the nodes that their templates allow.

@@ -31,6 +31,7 @@ func (e *estimator) expire(before time.Time) { e.history.Expire(before) }
 // forEngine returns the gang for its next attempt, with the current estimates.
 func (e *estimator) forEngine(g *entry) scheduler.Gang {
 	out := g.forEngine()
+	out.Within = append(out.Within, e.env.caches.Track(e.env.now, g.rec.ID, g.spec)...)
 	out.Spec = e.complete(g.spec)
 	out.Within = append(out.Within, e.env.templateNodes.setOf(g.rec.Template))
 	return out

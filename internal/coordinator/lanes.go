@@ -146,6 +146,7 @@ func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
 	case l == nil || l.rec.Gang != "" || l.rec.State != gang.LaneIdle || !l.connected() || l.doomed():
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.rec.Template || version == 0 || l.rec.TemplateVersion != version:
+	case l.rec.Pins != g.spec.Pins.Key():
 	case l.rec.Model != g.spec.Model || g.spec.Reuse == gang.ReuseNever || len(l.lacks(g)) > 0:
 	case (l.rec.Reuse == gang.ReuseTenant || g.spec.Reuse == gang.ReuseTenant) && l.rec.Tenant != g.rec.Tenant:
 	default:
@@ -167,6 +168,7 @@ func (l *lane) seat(g *entry, member int, now time.Time) {
 	r := &l.rec
 	r.Gang, r.Attempt, r.Member = g.rec.ID, g.rec.Attempt, member
 	r.Tenant, r.Model, r.Reuse = g.rec.Tenant, g.spec.Model, g.spec.Reuse
+	r.Pins = g.spec.Pins.Key()
 	r.Held, r.Charged = gang.Millis(now), false
 	l.since = now.Add(-time.Duration(now.Nanosecond()) % time.Millisecond) // as is written
 	l.deaf, l.prefetch = false, prefetchNone

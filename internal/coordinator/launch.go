@@ -192,7 +192,7 @@ func (c *Core) startMembers(g *entry) {
 func (g *entry) memberRun(l *lane, member int) StartRun {
 	return StartRun{
 		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
-		Tenant: g.rec.Tenant, Overrides: g.spec.Overrides, Accepted: g.rec.Accepted,
+		Tenant: g.rec.Tenant, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
 	}
 }
 

@@ -37,6 +37,7 @@ func (c *Core) observeNode(in Input) {
 			c.leaveExcludedNode(in.UUIDs, in.Problem)
 		}
 	case DriverDown:
+		c.caches.disconnect(in.UUIDs)
 		c.nodes.DriverDown(in.UUIDs)
 	case HostSilent:
 		c.silence(in.UUIDs)
@@ -189,6 +190,7 @@ func (c *Core) nodeHooks() nodes.Hooks {
 			if err := c.engine.tell(scheduler.NodeSet{Node: spec}); err != nil {
 				c.fault("update node: %w", err)
 			}
+			c.rebindCache(spec)
 		},
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
+	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -206,6 +207,8 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 	}
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
 	switch {
+	case in.Class == weights.ErrorClass && l.reached < partReady && len(g.spec.Pins) > 0:
+		c.weightsUnusable(g, l, in.Message)
 	case in.Class == ClassBadCheckpoint && g.resumed != nil:
 		c.unusable(g, l, why)
 	case in.Class == ClassCorrupt || in.Class == ClassDisputed || in.Class == ClassNotFinite:

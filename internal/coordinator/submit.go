@@ -178,14 +178,7 @@ func (c *Core) cancelEntry(g *entry) error {
 	case g.rec.State.Terminal():
 		return fmt.Errorf("cancel gang %s: state is %s: %w", g.rec.ID, g.rec.State, gang.ErrTerminal)
 	case !g.rec.State.Placed():
-		c.queue.dequeue(g)
-		g.rec.Why = "cancelled while queued"
-		g.rec.Times.Ended = g.endedAt(c.now)
-		if c.move(g, gang.Cancelled) {
-			c.checkpoints.gangEnded(g) // of an earlier attempt
-			c.retention.add(g)
-			c.gangs.retire(g)
-		}
+		c.endQueued(g, gang.Cancelled, "cancelled while queued")
 		return nil
 	case g.rec.State == gang.Stopping:
 		return nil // it fails already
@@ -194,6 +187,18 @@ func (c *Core) cancelEntry(g *entry) error {
 	}
 	c.stop(g, gang.Stopping, gang.Cancelled, "cancelled", nil)
 	return nil
+}
+
+// endQueued takes a gang that holds no GPUs to a terminal state.
+func (c *Core) endQueued(g *entry, state gang.State, why string) {
+	c.queue.dequeue(g)
+	g.rec.Why = clip(why)
+	g.rec.Times.Ended = g.endedAt(c.now)
+	if c.move(g, state) {
+		c.checkpoints.gangEnded(g) // of an earlier attempt
+		c.retention.add(g)
+		c.gangs.retire(g)
+	}
 }
 
 // MaxSpecs bounds the gangs of one submission: with their specifications they

@@ -12,6 +12,8 @@ const (
 	// CapabilityTraining means that the keeper expands run variables and applies the
 	// checkpoint attributes of a template with protocol "none".
 	CapabilityTraining Capability = "training"
+	// CapabilityPins means that the keeper gives its ranks pinned versions from the node's cache.
+	CapabilityPins Capability = "pins"
 	// CapabilityPrefetch means that the keeper downloads a checkpoint ahead of the run.
 	CapabilityPrefetch Capability = "prefetch"
 	// CapabilityFileCheckpoints means that the keeper reads and writes shards that are lists of files.
@@ -28,6 +30,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityTraining,
 		CapabilityPrefetch,
 		CapabilityFileCheckpoints,
+		CapabilityPins,
 	}
 }
 
@@ -36,6 +39,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	var required Capabilities
 	if s.Overrides != nil {
 		required = append(required, CapabilityOverrides)
+	}
+	if len(s.Pins) > 0 {
+		required = append(required, CapabilityPins)
 	}
 	if s.Training {
 		required = append(required, CapabilityTraining)

@@ -216,6 +216,8 @@ type Lane struct {
 	Tenant  string `json:"tenant,omitempty"`
 	Held    int64  `json:"held,omitempty"`
 	Charged bool   `json:"charged,omitempty"`
+	// Pins is the Pins.Key of the versions that it holds.
+	Pins string `json:"pins,omitempty"`
 	// Model is what its runner has loaded, and Reuse who may have the lane next, as
 	// its last gang wanted both.
 	Model string `json:"model,omitempty"`

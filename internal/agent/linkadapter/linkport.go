@@ -26,6 +26,8 @@ func Input(e link.Event) coordinator.Input {
 	switch e := e.(type) {
 	case link.DriverHello:
 		return driverUp(e)
+	case link.CacheReported:
+		return coordinator.CacheReported(e)
 	case link.DriverGone:
 		return coordinator.DriverDown{UUIDs: e.UUIDs}
 	case link.Inventory:
@@ -344,6 +346,9 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 		Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
 		MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
 		Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
+	}
+	for _, pin := range a.Pins {
+		run.Pins = append(run.Pins, &linkpb.Pin{Kind: string(pin.Kind), Digest: pin.Digest})
 	}
 	if a.Overrides != nil {
 		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides)

@@ -38,6 +38,8 @@ const (
 	NodeExcluded Kind = "node_excluded" // it became unschedulable before the member started
 	NodeUnfit    Kind = "node_unfit"    // it lacks something that this gang needs
 	NodeFull     Kind = "node_full"     // Nomad found no room on it
+
+	WeightsUnusable Kind = "weights_unusable" // its copy of a pinned version was evicted or modified
 )
 
 // Failures of a shared service.
@@ -95,6 +97,8 @@ var verdicts = map[Kind]Verdict{
 	NodeExcluded: {Party: gang.PartyNode, Response: Requeue},
 	NodeUnfit:    {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
 	NodeFull:     {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
+
+	WeightsUnusable: {Party: gang.PartyNode, Response: BackOff},
 
 	NomadUnavailable: {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
 	// The store may be unreachable from this node only.

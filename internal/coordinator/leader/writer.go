@@ -215,6 +215,8 @@ func (w *writer) do(a coordinator.Action) {
 		if !w.loop.cfg.Nodes.Order(a) {
 			log.Debug("keeper is disconnected; its state will be reconciled on reconnect", "order", fmt.Sprintf("%T", a))
 		}
+	case coordinator.OrderDownloads:
+		w.loop.cfg.Nodes.Order(a) // if it is lost, the next report causes another
 	case coordinator.Answer:
 		if errors.Is(a.Err, gang.ErrOverloaded) {
 			w.term.full("gangs")

@@ -13,6 +13,9 @@ const MaxVersions = 256
 // Origin stands for the blob store, or its proxy, in place of a node ID.
 const Origin = "origin"
 
+// ErrorClass is the class of the error with which a keeper rejects its node's copy of a version.
+const ErrorClass = "weights_unusable"
+
 // State is that of one version on one node.
 type State string
 

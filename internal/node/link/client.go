@@ -367,14 +367,17 @@ type Node struct {
 	Hello func() *linkpb.NodeHello
 	// Changed has the hello said again.
 	Changed <-chan struct{}
+	// Cache is optional.
+	Cache Cache
 }
 
 // RunNode keeps the driver plugin's stream, and beats at the interval. It
 // returns when ctx ends.
 func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n Node) error {
+	cache := cmp.Or[Cache](n.Cache, noCache{})
 	pump := func(ctx context.Context, send func(*linkpb.NodeReport) error) error {
 		hello := func() error {
-			return send(&linkpb.NodeReport{Hello: n.Hello()})
+			return send(&linkpb.NodeReport{Hello: n.Hello(), Cache: encodeReport(cache.Report())})
 		}
 		if err := hello(); err != nil {
 			return err
@@ -389,6 +392,10 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 			select {
 			case <-tick.C:
 				tick.Reset(interval)
+			case <-cache.Changed():
+				if err := send(&linkpb.NodeReport{Cache: encodeReport(cache.Report())}); err != nil {
+					return err
+				}
 			case <-n.Changed:
 				if err := hello(); err != nil {
 					return err
@@ -405,7 +412,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		},
 		pump:    pump,
 		leader:  (*linkpb.NodeOrder).GetLeader,
-		deliver: func(context.Context, *linkpb.NodeOrder) {},
+		deliver: deliverDownloads(cache),
 	})
 }
 

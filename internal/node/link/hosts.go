@@ -22,6 +22,8 @@ type host struct {
 	silent bool
 	// driver counts the streams of its driver plugin; the last one counts.
 	driver int
+	// downloads holds the next order for that stream.
+	downloads chan *linkpb.NodeOrder
 }
 
 // hosts finds a host by any of its GPUs.

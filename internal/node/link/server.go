@@ -235,6 +235,8 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	host := s.join(hello.GpuUuids)
 	mine := s.driverUp(host, hello)
 	defer s.driverGone(host, mine)
+	orders := s.downloadOrders(host, mine)
+	s.cacheReported(host, mine, hello.GpuUuids, first.GetCache())
 	ctx, end := context.WithCancelCause(stream.Context())
 	defer end(nil)
 	heard := new(atomic.Bool)
@@ -247,6 +249,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 			}
 			heard.Store(true)
 			h = s.rejoin(h, hello.GpuUuids)
+			s.cacheReported(host, mine, hello.GpuUuids, report.GetCache())
 			if again := report.GetHello(); again != nil {
 				if err := s.claim(ctx, "", again.GpuUuids); err != nil {
 					end(err)
@@ -259,6 +262,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	return sendLoop(s, writer[linkpb.NodeOrder]{
 		ctx:     ctx,
 		heard:   heard,
+		orders:  orders,
 		send:    stream.Send,
 		restart: restart,
 		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {

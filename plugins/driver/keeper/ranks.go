@@ -58,6 +58,7 @@ type ranks struct {
 	post    func(Event)
 	log     hclog.Logger
 
+	pins       atomic.Pointer[pinLeases]
 	overridden atomic.Pointer[rankProgram] // nil unless the gang has overrides
 
 	uploads, commits transfers
@@ -74,6 +75,9 @@ type ranks struct {
 
 // prepare answers the action prepare.
 func (r *ranks) prepare(ctx context.Context, run *linkpb.Run) error {
+	if err := r.acquirePins(run); err != nil {
+		return err
+	}
 	if err := r.applyOverrides(r.awaitStore(ctx, run, false), run); err != nil {
 		return err
 	}
@@ -199,6 +203,7 @@ func (r *ranks) env(local int, more map[string]string) []string {
 		"GANGD_LANE":             r.cfg.Lane,
 		lane.EnvDir:              string(r.dir),
 	})
+	maps.Copy(env, r.modelEnv())
 	maps.Copy(env, more)
 	list := make([]string, 0, len(env))
 	for _, name := range slices.Sorted(maps.Keys(env)) {

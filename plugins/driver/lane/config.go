@@ -82,6 +82,8 @@ type Node struct {
 	FaultFile        string `json:"fault_file,omitempty"`
 	// Devices are patterns of device files that ranks may open beside the usual.
 	Devices []string `json:"devices,omitempty"`
+	// WeightsDir is the directory of the weights cache.
+	WeightsDir string `json:"weights_dir,omitempty"`
 	// Rails are the names of the RDMA adapters next to the GPUs, by index.
 	Rails []string `json:"rails,omitempty"`
 }

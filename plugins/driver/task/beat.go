@@ -47,7 +47,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	}
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: d.log}, interval,
-		link.Node{Hello: hello, Changed: notices.changed})
+		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed})
 	d.log.Info("node heartbeat stopped", "error", err)
 }
 

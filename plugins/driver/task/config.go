@@ -47,10 +47,14 @@ type nodeConfig struct {
 	Devices       []string `codec:"devices"`
 	Rails         []string `codec:"rails"`
 	Spot          string   `codec:"spot"`
+
+	WeightsDir    string `codec:"weights_dir"`
+	WeightsMaxMiB int    `codec:"weights_max_mib"`
+	WeightsPort   int    `codec:"weights_port"`
 }
 
 // nodeDefaults is the block with nothing in it.
-var nodeDefaults = nodeConfig{StateDir: "/run/gangd", BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal}
+var nodeDefaults = nodeConfig{StateDir: "/run/gangd", WeightsDir: defaultWeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal}
 
 var nodeSchema = schema.Object(schema.Fields{
 	"state_dir":    schema.Default(schema.Attr("state_dir", schema.String, false), schema.Literal(strconv.Quote(nodeDefaults.StateDir))),
@@ -63,6 +67,10 @@ var nodeSchema = schema.Object(schema.Fields{
 	"gangd_server_name": schema.Attr("gangd_server_name", schema.String, false),
 	"gangd_cert_file":   schema.Attr("gangd_cert_file", schema.String, false),
 	"gangd_key_file":    schema.Attr("gangd_key_file", schema.String, false),
+
+	"weights_dir":     schema.Default(schema.Attr("weights_dir", schema.String, false), schema.Literal(strconv.Quote(defaultWeightsDir))),
+	"weights_max_mib": schema.Attr("weights_max_mib", schema.Number, false),
+	"weights_port":    schema.Attr("weights_port", schema.Number, false),
 
 	"advertise_addr": schema.Attr("advertise_addr", schema.String, false),
 	"beat_millis":    schema.Default(schema.Attr("beat_millis", schema.Number, false), schema.Literal(strconv.Itoa(nodeDefaults.BeatMillis))),
@@ -82,6 +90,7 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 		return c, err
 	}
 	errs := []error{lane.CheckStateDir(c.StateDir), c.gpus().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
+	errs = append(errs, c.checkWeights())
 	for _, address := range c.GangdAddrs {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			errs = append(errs, fmt.Errorf("gangd_addrs: %q is not host:port: %w", address, err))
@@ -130,7 +139,7 @@ func (c nodeConfig) keeper() lane.Node {
 		GangdAddresses: c.GangdAddrs, ConsulAddress: c.ConsulAddr, ConsulToken: c.ConsulToken, AdvertiseAddress: c.AdvertiseAddr,
 		Credentials: c.credentials(),
 		NVML:        c.NVML, MockNode: c.MockNode, MockGPUs: c.MockGPUs, FaultFile: c.FaultFile,
-		Devices: c.Devices, Rails: c.Rails,
+		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir,
 	}
 	if n.AdvertiseAddress == "" {
 		n.AdvertiseAddress = c.ownAddress()

@@ -11,6 +11,7 @@ import (
 
 // Lease keeps a version from being evicted, until Close or the end of the process.
 type Lease struct {
+	Digest string
 	// Dir holds the version's files.
 	Dir  string
 	lock *os.File
@@ -35,7 +36,7 @@ func Acquire(dir, digest string) (*Lease, error) {
 		return nil, err
 	}
 	touch(locked.Name())
-	return &Lease{Dir: l.data(digest), lock: locked}, nil
+	return &Lease{Digest: digest, Dir: l.data(digest), lock: locked}, nil
 }
 
 // Close ends the lease.

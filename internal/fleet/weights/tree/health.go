@@ -31,6 +31,7 @@ type health struct {
 	// received is its last Copy.Received, and receivedBefore the part that this Planner did not time.
 	received, receivedBefore int64
 	sample                   sample
+	rate                     float64 // over the last rateWindow
 	// It serves nobody new until bannedUntil, and only as a last resort until slowUntil.
 	bannedUntil, slowUntil time.Time
 	// blames counts the peers that failed it since its last progress, and slowMoves those left as slow.
@@ -67,7 +68,7 @@ func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
 		p.originFailed(now, r, c.Fault)
 	case c.Fault.Code != "":
 		p.peerFailed(now, r, c.Fault)
-	case !p.settings.Proxied() && p.slow(now, r):
+	case p.slow(now, r) && !p.settings.Proxied():
 		p.leaveSlowSource(now, r)
 	}
 }
@@ -123,7 +124,7 @@ func (p *Planner) slow(now time.Time, r *replica) bool {
 		return false
 	}
 	rate := float64(r.received-before.received) / now.Sub(before.at).Seconds()
-	v.bestRate = max(v.bestRate, rate)
+	r.rate, v.bestRate = rate, max(v.bestRate, rate)
 	expected := max(v.bestRate, p.Speed())
 	if limit := p.settings.BytesPerSecond(true); limit > 0 {
 		expected = min(expected, float64(limit)/float64(p.settings.Fanout))

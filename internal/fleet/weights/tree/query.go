@@ -18,6 +18,9 @@ func (p *Planner) Active() bool {
 	return len(p.outdated) > 0
 }
 
+// Prioritized reports whether Prioritize listed a version.
+func (p *Planner) Prioritized(digest string) bool { return p.rank[digest] != 0 }
+
 // Speed is the measured rate of recent downloads, in bytes per second.
 func (p *Planner) Speed() float64 { return cmp.Or(p.speed, assumedSpeed) }
 
@@ -41,8 +44,10 @@ func (p *Planner) State(now time.Time, node, digest string) (s weights.State, by
 // Summary describes the distribution of a version.
 type Summary struct {
 	Ready, Downloading int
-	// Bytes is the progress of all downloads together, and LeastBytes that of the last one.
-	Bytes, LeastBytes int64
+	// Bytes is the progress of all downloads together.
+	Bytes int64
+	// Left estimates the time until the last of them ends; 0 until one has been measured.
+	Left time.Duration
 	// Invalid is set if no node can ever use the version.
 	Invalid weights.Fault
 	// Problem describes a failing origin, or else the latest failure on a node.
@@ -55,14 +60,16 @@ func (p *Planner) Summarize(digest string) Summary {
 	if v == nil {
 		return Summary{}
 	}
-	s := Summary{Downloading: len(v.downloading), LeastBytes: v.total, Invalid: v.invalid}
+	s := Summary{Downloading: len(v.downloading), Invalid: v.invalid}
 	var failed *replica
 	for _, r := range v.replicas {
 		switch {
 		case r.state == weights.Ready:
 			s.Ready++
 		case r.state == weights.Downloading:
-			s.Bytes, s.LeastBytes = s.Bytes+r.bytes, min(s.LeastBytes, r.bytes)
+			if s.Bytes += r.bytes; r.rate >= weights.BytesPerMbit {
+				s.Left = max(s.Left, time.Duration(float64(v.total-r.bytes)/r.rate*float64(time.Second)))
+			}
 		case failed == nil || cmp.Or(r.since.Compare(failed.since), cmp.Compare(failed.host.ID, r.host.ID)) > 0:
 			failed = r
 		}

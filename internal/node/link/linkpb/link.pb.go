@@ -299,8 +299,10 @@ func (x *Leader) GetProtocol() uint32 {
 // The hello is said again when it changes. A report without one is a beat: it says that
 // the node lives.
 type NodeReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hello         *NodeHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Hello *NodeHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	// Sent with the hello, on every change of state, and each second during a download.
+	Cache         *CacheReport `protobuf:"bytes,70,opt,name=cache,proto3" json:"cache,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -338,6 +340,13 @@ func (*NodeReport) Descriptor() ([]byte, []int) {
 func (x *NodeReport) GetHello() *NodeHello {
 	if x != nil {
 		return x.Hello
+	}
+	return nil
+}
+
+func (x *NodeReport) GetCache() *CacheReport {
+	if x != nil {
+		return x.Cache
 	}
 	return nil
 }
@@ -524,6 +533,7 @@ type NodeOrder struct {
 	// Types that are valid to be assigned to Order:
 	//
 	//	*NodeOrder_Leader
+	//	*NodeOrder_Downloads
 	Order         isNodeOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -575,6 +585,15 @@ func (x *NodeOrder) GetLeader() *Leader {
 	return nil
 }
 
+func (x *NodeOrder) GetDownloads() *Downloads {
+	if x != nil {
+		if x, ok := x.Order.(*NodeOrder_Downloads); ok {
+			return x.Downloads
+		}
+	}
+	return nil
+}
+
 type isNodeOrder_Order interface {
 	isNodeOrder_Order()
 }
@@ -583,7 +602,383 @@ type NodeOrder_Leader struct {
 	Leader *Leader `protobuf:"bytes,1,opt,name=leader,proto3,oneof"`
 }
 
+type NodeOrder_Downloads struct {
+	// Sent only to nodes that report a cache.
+	Downloads *Downloads `protobuf:"bytes,70,opt,name=downloads,proto3,oneof"`
+}
+
 func (*NodeOrder_Leader) isNodeOrder_Order() {}
+
+func (*NodeOrder_Downloads) isNodeOrder_Order() {}
+
+// The next four messages are Report, Copy, Order and Fetch of internal/fleet/weights.
+type CacheReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	Certificate   string                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Secret        string                 `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
+	CapacityBytes int64                  `protobuf:"varint,4,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
+	Copies        []*CachedCopy          `protobuf:"bytes,5,rep,name=copies,proto3" json:"copies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CacheReport) Reset() {
+	*x = CacheReport{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CacheReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CacheReport) ProtoMessage() {}
+
+func (x *CacheReport) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CacheReport.ProtoReflect.Descriptor instead.
+func (*CacheReport) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CacheReport) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *CacheReport) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
+func (x *CacheReport) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *CacheReport) GetCapacityBytes() int64 {
+	if x != nil {
+		return x.CapacityBytes
+	}
+	return 0
+}
+
+func (x *CacheReport) GetCopies() []*CachedCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+type CachedCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Total         int64                  `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	Received      int64                  `protobuf:"varint,5,opt,name=received,proto3" json:"received,omitempty"`
+	Source        string                 `protobuf:"bytes,6,opt,name=source,proto3" json:"source,omitempty"`
+	Assignment    uint64                 `protobuf:"varint,7,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	Verified      uint64                 `protobuf:"varint,8,opt,name=verified,proto3" json:"verified,omitempty"`
+	FaultCode     string                 `protobuf:"bytes,9,opt,name=fault_code,json=faultCode,proto3" json:"fault_code,omitempty"`
+	FaultMessage  string                 `protobuf:"bytes,10,opt,name=fault_message,json=faultMessage,proto3" json:"fault_message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CachedCopy) Reset() {
+	*x = CachedCopy{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CachedCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CachedCopy) ProtoMessage() {}
+
+func (x *CachedCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CachedCopy.ProtoReflect.Descriptor instead.
+func (*CachedCopy) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CachedCopy) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *CachedCopy) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *CachedCopy) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *CachedCopy) GetTotal() int64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *CachedCopy) GetReceived() int64 {
+	if x != nil {
+		return x.Received
+	}
+	return 0
+}
+
+func (x *CachedCopy) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *CachedCopy) GetAssignment() uint64 {
+	if x != nil {
+		return x.Assignment
+	}
+	return 0
+}
+
+func (x *CachedCopy) GetVerified() uint64 {
+	if x != nil {
+		return x.Verified
+	}
+	return 0
+}
+
+func (x *CachedCopy) GetFaultCode() string {
+	if x != nil {
+		return x.FaultCode
+	}
+	return ""
+}
+
+func (x *CachedCopy) GetFaultMessage() string {
+	if x != nil {
+		return x.FaultMessage
+	}
+	return ""
+}
+
+type Downloads struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	BlobUrl        string                 `protobuf:"bytes,1,opt,name=blob_url,json=blobUrl,proto3" json:"blob_url,omitempty"`
+	Proxy          string                 `protobuf:"bytes,2,opt,name=proxy,proto3" json:"proxy,omitempty"`
+	Mirror         string                 `protobuf:"bytes,3,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	BytesPerSecond int64                  `protobuf:"varint,4,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	Fetches        []*Fetch               `protobuf:"bytes,5,rep,name=fetches,proto3" json:"fetches,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Downloads) Reset() {
+	*x = Downloads{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Downloads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Downloads) ProtoMessage() {}
+
+func (x *Downloads) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Downloads.ProtoReflect.Descriptor instead.
+func (*Downloads) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Downloads) GetBlobUrl() string {
+	if x != nil {
+		return x.BlobUrl
+	}
+	return ""
+}
+
+func (x *Downloads) GetProxy() string {
+	if x != nil {
+		return x.Proxy
+	}
+	return ""
+}
+
+func (x *Downloads) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
+}
+
+func (x *Downloads) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *Downloads) GetFetches() []*Fetch {
+	if x != nil {
+		return x.Fetches
+	}
+	return nil
+}
+
+type Fetch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Digest        string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	Assignment    uint64                 `protobuf:"varint,2,opt,name=assignment,proto3" json:"assignment,omitempty"`
+	Source        string                 `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
+	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	Certificate   string                 `protobuf:"bytes,5,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Ticket        string                 `protobuf:"bytes,6,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	Verify        uint64                 `protobuf:"varint,7,opt,name=verify,proto3" json:"verify,omitempty"`
+	Keep          []string               `protobuf:"bytes,8,rep,name=keep,proto3" json:"keep,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fetch) Reset() {
+	*x = Fetch{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fetch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fetch) ProtoMessage() {}
+
+func (x *Fetch) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
+func (*Fetch) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Fetch) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *Fetch) GetAssignment() uint64 {
+	if x != nil {
+		return x.Assignment
+	}
+	return 0
+}
+
+func (x *Fetch) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *Fetch) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Fetch) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
+func (x *Fetch) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
+}
+
+func (x *Fetch) GetVerify() uint64 {
+	if x != nil {
+		return x.Verify
+	}
+	return 0
+}
+
+func (x *Fetch) GetKeep() []string {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
 
 type DeviceReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -597,7 +992,7 @@ type DeviceReport struct {
 
 func (x *DeviceReport) Reset() {
 	*x = DeviceReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +1004,7 @@ func (x *DeviceReport) String() string {
 func (*DeviceReport) ProtoMessage() {}
 
 func (x *DeviceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +1017,7 @@ func (x *DeviceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceReport.ProtoReflect.Descriptor instead.
 func (*DeviceReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{6}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeviceReport) GetGpus() []*Gpu {
@@ -666,7 +1061,7 @@ type Gpu struct {
 
 func (x *Gpu) Reset() {
 	*x = Gpu{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +1073,7 @@ func (x *Gpu) String() string {
 func (*Gpu) ProtoMessage() {}
 
 func (x *Gpu) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +1086,7 @@ func (x *Gpu) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gpu.ProtoReflect.Descriptor instead.
 func (*Gpu) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Gpu) GetUuid() string {
@@ -776,7 +1171,7 @@ type DeviceOrder struct {
 
 func (x *DeviceOrder) Reset() {
 	*x = DeviceOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -788,7 +1183,7 @@ func (x *DeviceOrder) String() string {
 func (*DeviceOrder) ProtoMessage() {}
 
 func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -801,7 +1196,7 @@ func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceOrder.ProtoReflect.Descriptor instead.
 func (*DeviceOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeviceOrder) GetOrder() isDeviceOrder_Order {
@@ -865,7 +1260,7 @@ type KeeperReport struct {
 
 func (x *KeeperReport) Reset() {
 	*x = KeeperReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1272,7 @@ func (x *KeeperReport) String() string {
 func (*KeeperReport) ProtoMessage() {}
 
 func (x *KeeperReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1285,7 @@ func (x *KeeperReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperReport.ProtoReflect.Descriptor instead.
 func (*KeeperReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeeperReport) GetReport() isKeeperReport_Report {
@@ -1247,7 +1642,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1654,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1667,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -1381,7 +1776,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1788,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1801,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -1419,7 +1814,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1826,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1839,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -1472,7 +1867,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1879,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1892,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -1547,7 +1942,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1954,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1967,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Stage) GetGang() string {
@@ -1627,7 +2022,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +2034,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +2047,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Step) GetGang() string {
@@ -1740,7 +2135,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1752,7 +2147,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +2160,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -1822,7 +2217,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +2229,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +2242,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -1892,7 +2287,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2299,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2312,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Result) GetGang() string {
@@ -1960,7 +2355,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2367,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2380,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Artifact) GetKey() string {
@@ -2032,7 +2427,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2439,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2452,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -2110,7 +2505,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2517,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2530,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -2194,7 +2589,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2601,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2614,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -2284,7 +2679,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2691,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2704,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -2346,7 +2741,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2753,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2766,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -2409,7 +2804,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2816,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2829,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -2482,7 +2877,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2889,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2902,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -2557,7 +2952,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2964,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2977,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -2614,7 +3009,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2626,7 +3021,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2639,7 +3034,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -2683,7 +3078,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +3090,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +3103,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -2743,7 +3138,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +3150,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +3163,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -2842,7 +3237,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +3249,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +3262,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RankExit) GetGang() string {
@@ -2930,7 +3325,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3337,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3350,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Ended) GetGang() string {
@@ -3015,7 +3410,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3422,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3435,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -3084,7 +3479,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3491,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3504,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -3156,7 +3551,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3168,7 +3563,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3181,7 +3576,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -3382,7 +3777,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3789,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3802,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -3435,7 +3830,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3447,7 +3842,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3460,7 +3855,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Refused) GetReason() string {
@@ -3480,7 +3875,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3492,7 +3887,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3505,7 +3900,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -3544,15 +3939,17 @@ type Run struct {
 	// The blob store prefix of the attempt's logs. If empty, no logs are stored.
 	LogPrefix string `protobuf:"bytes,20,opt,name=log_prefix,json=logPrefix,proto3" json:"log_prefix,omitempty"`
 	// gang.Overrides as JSON, or empty. Requires the capability "overrides".
-	Overrides     []byte `protobuf:"bytes,21,opt,name=overrides,proto3" json:"overrides,omitempty"`
-	Tenant        string `protobuf:"bytes,22,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Overrides []byte `protobuf:"bytes,21,opt,name=overrides,proto3" json:"overrides,omitempty"`
+	Tenant    string `protobuf:"bytes,22,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Versions in the node's cache. They apply to the whole lane, and require the capability "pins".
+	Pins          []*Pin `protobuf:"bytes,70,rep,name=pins,proto3" json:"pins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3961,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3974,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Run) GetGang() string {
@@ -3685,6 +4082,65 @@ func (x *Run) GetTenant() string {
 	return ""
 }
 
+func (x *Run) GetPins() []*Pin {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+type Pin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Digest        string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pin) Reset() {
+	*x = Pin{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pin) ProtoMessage() {}
+
+func (x *Pin) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pin.ProtoReflect.Descriptor instead.
+func (*Pin) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Pin) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Pin) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
 // Save has every rank write its shard of the state after one step, which lies
 // ahead of all ranks; those that speak no protocol save at once. A later order
 // replaces it.
@@ -3708,7 +4164,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3720,7 +4176,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3733,7 +4189,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Save) GetGang() string {
@@ -3804,7 +4260,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3816,7 +4272,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3829,7 +4285,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Commit) GetGang() string {
@@ -3887,7 +4343,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3899,7 +4355,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3912,7 +4368,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Cancel) GetGang() string {
@@ -3950,7 +4406,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4418,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4431,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Yield) GetGang() string {
@@ -4009,7 +4465,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4477,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4490,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Close) GetReason() string {
@@ -4057,10 +4513,11 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04self\x18\x01 \x01(\bR\x04self\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12*\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\x1a\n" +
-	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"B\n" +
+	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"t\n" +
 	"\n" +
 	"NodeReport\x12.\n" +
-	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05helloJ\x04\b\x02\x10\x03\"\xbd\x02\n" +
+	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05hello\x120\n" +
+	"\x05cache\x18F \x01(\v2\x1a.gangd.link.v1.CacheReportR\x05cacheJ\x04\b\x02\x10\x03\"\xbd\x02\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -4077,10 +4534,50 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"SpotNotice\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
 	"leftMillis\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"K\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x85\x01\n" +
 	"\tNodeOrder\x12/\n" +
-	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05orderJ\x04\b\x02\x10\x03\"k\n" +
+	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x128\n" +
+	"\tdownloads\x18F \x01(\v2\x18.gangd.link.v1.DownloadsH\x00R\tdownloadsB\a\n" +
+	"\x05orderJ\x04\b\x02\x10\x03\"\xbb\x01\n" +
+	"\vCacheReport\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12 \n" +
+	"\vcertificate\x18\x02 \x01(\tR\vcertificate\x12\x16\n" +
+	"\x06secret\x18\x03 \x01(\tR\x06secret\x12%\n" +
+	"\x0ecapacity_bytes\x18\x04 \x01(\x03R\rcapacityBytes\x121\n" +
+	"\x06copies\x18\x05 \x03(\v2\x19.gangd.link.v1.CachedCopyR\x06copies\"\x9a\x02\n" +
+	"\n" +
+	"CachedCopy\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\x03R\x05total\x12\x1a\n" +
+	"\breceived\x18\x05 \x01(\x03R\breceived\x12\x16\n" +
+	"\x06source\x18\x06 \x01(\tR\x06source\x12\x1e\n" +
+	"\n" +
+	"assignment\x18\a \x01(\x04R\n" +
+	"assignment\x12\x1a\n" +
+	"\bverified\x18\b \x01(\x04R\bverified\x12\x1d\n" +
+	"\n" +
+	"fault_code\x18\t \x01(\tR\tfaultCode\x12#\n" +
+	"\rfault_message\x18\n" +
+	" \x01(\tR\ffaultMessage\"\xae\x01\n" +
+	"\tDownloads\x12\x19\n" +
+	"\bblob_url\x18\x01 \x01(\tR\ablobUrl\x12\x14\n" +
+	"\x05proxy\x18\x02 \x01(\tR\x05proxy\x12\x16\n" +
+	"\x06mirror\x18\x03 \x01(\tR\x06mirror\x12(\n" +
+	"\x10bytes_per_second\x18\x04 \x01(\x03R\x0ebytesPerSecond\x12.\n" +
+	"\afetches\x18\x05 \x03(\v2\x14.gangd.link.v1.FetchR\afetches\"\xd7\x01\n" +
+	"\x05Fetch\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1e\n" +
+	"\n" +
+	"assignment\x18\x02 \x01(\x04R\n" +
+	"assignment\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\x12 \n" +
+	"\vcertificate\x18\x05 \x01(\tR\vcertificate\x12\x16\n" +
+	"\x06ticket\x18\x06 \x01(\tR\x06ticket\x12\x16\n" +
+	"\x06verify\x18\a \x01(\x04R\x06verify\x12\x12\n" +
+	"\x04keep\x18\b \x03(\tR\x04keep\"k\n" +
 	"\fDeviceReport\x12&\n" +
 	"\x04gpus\x18\x01 \x03(\v2\x12.gangd.link.v1.GpuR\x04gpus\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\rR\bprotocol\x12\x17\n" +
@@ -4310,7 +4807,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x8a\x04\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xb2\x04\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -4330,10 +4827,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"log_prefix\x18\x14 \x01(\tR\tlogPrefix\x12\x1c\n" +
 	"\toverrides\x18\x15 \x01(\fR\toverrides\x12\x16\n" +
-	"\x06tenant\x18\x16 \x01(\tR\x06tenant\x1aR\n" +
+	"\x06tenant\x18\x16 \x01(\tR\x06tenant\x12&\n" +
+	"\x04pins\x18F \x03(\v2\x12.gangd.link.v1.PinR\x04pins\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"\xad\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
+	"\x03Pin\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"\xad\x01\n" +
 	"\x04Save\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -4394,7 +4895,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -4404,110 +4905,120 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*NodeHello)(nil),           // 5: gangd.link.v1.NodeHello
 	(*SpotNotice)(nil),          // 6: gangd.link.v1.SpotNotice
 	(*NodeOrder)(nil),           // 7: gangd.link.v1.NodeOrder
-	(*DeviceReport)(nil),        // 8: gangd.link.v1.DeviceReport
-	(*Gpu)(nil),                 // 9: gangd.link.v1.Gpu
-	(*DeviceOrder)(nil),         // 10: gangd.link.v1.DeviceOrder
-	(*KeeperReport)(nil),        // 11: gangd.link.v1.KeeperReport
-	(*Admit)(nil),               // 12: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 13: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 14: gangd.link.v1.LaneReady
-	(*RunAccepted)(nil),         // 15: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 16: gangd.link.v1.Stage
-	(*Step)(nil),                // 17: gangd.link.v1.Step
-	(*RankStep)(nil),            // 18: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 19: gangd.link.v1.PastStep
-	(*Result)(nil),              // 20: gangd.link.v1.Result
-	(*Artifact)(nil),            // 21: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 22: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 23: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 24: gangd.link.v1.SaveStatus
-	(*Interrupted)(nil),         // 25: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 26: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 27: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 28: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 29: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 30: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 31: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 32: gangd.link.v1.RunnerError
-	(*RankExit)(nil),            // 33: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 34: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 35: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 36: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 37: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 38: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 39: gangd.link.v1.Refused
-	(*Lease)(nil),               // 40: gangd.link.v1.Lease
-	(*Run)(nil),                 // 41: gangd.link.v1.Run
-	(*Save)(nil),                // 42: gangd.link.v1.Save
-	(*Commit)(nil),              // 43: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 44: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 45: gangd.link.v1.Yield
-	(*Close)(nil),               // 46: gangd.link.v1.Close
-	nil,                         // 47: gangd.link.v1.Run.InputsEntry
+	(*CacheReport)(nil),         // 8: gangd.link.v1.CacheReport
+	(*CachedCopy)(nil),          // 9: gangd.link.v1.CachedCopy
+	(*Downloads)(nil),           // 10: gangd.link.v1.Downloads
+	(*Fetch)(nil),               // 11: gangd.link.v1.Fetch
+	(*DeviceReport)(nil),        // 12: gangd.link.v1.DeviceReport
+	(*Gpu)(nil),                 // 13: gangd.link.v1.Gpu
+	(*DeviceOrder)(nil),         // 14: gangd.link.v1.DeviceOrder
+	(*KeeperReport)(nil),        // 15: gangd.link.v1.KeeperReport
+	(*Admit)(nil),               // 16: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 17: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 18: gangd.link.v1.LaneReady
+	(*RunAccepted)(nil),         // 19: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 20: gangd.link.v1.Stage
+	(*Step)(nil),                // 21: gangd.link.v1.Step
+	(*RankStep)(nil),            // 22: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 23: gangd.link.v1.PastStep
+	(*Result)(nil),              // 24: gangd.link.v1.Result
+	(*Artifact)(nil),            // 25: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 26: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 27: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 28: gangd.link.v1.SaveStatus
+	(*Interrupted)(nil),         // 29: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 30: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 31: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 32: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 33: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 34: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 35: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 36: gangd.link.v1.RunnerError
+	(*RankExit)(nil),            // 37: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 38: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 39: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 40: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 41: gangd.link.v1.KeeperOrder
+	(*Admitted)(nil),            // 42: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 43: gangd.link.v1.Refused
+	(*Lease)(nil),               // 44: gangd.link.v1.Lease
+	(*Run)(nil),                 // 45: gangd.link.v1.Run
+	(*Pin)(nil),                 // 46: gangd.link.v1.Pin
+	(*Save)(nil),                // 47: gangd.link.v1.Save
+	(*Commit)(nil),              // 48: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 49: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 50: gangd.link.v1.Yield
+	(*Close)(nil),               // 51: gangd.link.v1.Close
+	nil,                         // 52: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
 	5,  // 1: gangd.link.v1.NodeReport.hello:type_name -> gangd.link.v1.NodeHello
-	6,  // 2: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
-	3,  // 3: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
-	9,  // 4: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
-	3,  // 5: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	12, // 6: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	13, // 7: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	14, // 8: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	15, // 9: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	16, // 10: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	17, // 11: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	20, // 12: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	32, // 13: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	33, // 14: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	34, // 15: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	35, // 16: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	36, // 17: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	22, // 18: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	26, // 19: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	27, // 20: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	24, // 21: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	25, // 22: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	31, // 23: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	28, // 24: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	29, // 25: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	30, // 26: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	0,  // 27: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 28: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	19, // 29: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	18, // 30: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	19, // 31: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	21, // 32: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	21, // 33: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	23, // 34: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 35: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 36: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 37: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	38, // 38: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	39, // 39: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	40, // 40: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	41, // 41: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	44, // 42: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	46, // 43: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	42, // 44: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	43, // 45: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	45, // 46: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	41, // 47: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	41, // 48: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	47, // 49: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	21, // 50: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 51: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	8,  // 52: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	11, // 53: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	7,  // 54: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	10, // 55: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	37, // 56: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	54, // [54:57] is the sub-list for method output_type
-	51, // [51:54] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	8,  // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
+	6,  // 3: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
+	3,  // 4: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
+	10, // 5: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
+	9,  // 6: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
+	11, // 7: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
+	13, // 8: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
+	3,  // 9: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
+	16, // 10: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	17, // 11: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	18, // 12: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	19, // 13: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	20, // 14: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	21, // 15: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	24, // 16: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	36, // 17: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	37, // 18: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	38, // 19: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	39, // 20: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	40, // 21: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	26, // 22: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	30, // 23: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	31, // 24: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	28, // 25: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	29, // 26: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	35, // 27: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	32, // 28: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	33, // 29: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	34, // 30: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	0,  // 31: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 32: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	23, // 33: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	22, // 34: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	23, // 35: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	25, // 36: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	25, // 37: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	27, // 38: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 39: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 40: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 41: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	42, // 42: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	43, // 43: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	44, // 44: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	45, // 45: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	49, // 46: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	51, // 47: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	47, // 48: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	48, // 49: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	50, // 50: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	45, // 51: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	45, // 52: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	52, // 53: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	46, // 54: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	25, // 55: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 56: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	12, // 57: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	15, // 58: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	7,  // 59: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	14, // 60: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	41, // 61: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	59, // [59:62] is the sub-list for method output_type
+	56, // [56:59] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -4517,11 +5028,12 @@ func file_internal_node_link_linkpb_link_proto_init() {
 	}
 	file_internal_node_link_linkpb_link_proto_msgTypes[5].OneofWrappers = []any{
 		(*NodeOrder_Leader)(nil),
+		(*NodeOrder_Downloads)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[8].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[12].OneofWrappers = []any{
 		(*DeviceOrder_Leader)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[9].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[13].OneofWrappers = []any{
 		(*KeeperReport_Admit)(nil),
 		(*KeeperReport_Beat)(nil),
 		(*KeeperReport_Ready)(nil),
@@ -4544,8 +5056,8 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_CheckpointProgress)(nil),
 		(*KeeperReport_StoreWait)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[30].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[35].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[34].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[39].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -4564,7 +5076,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   46,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,86 @@
+package staging
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// maxProgressed bounds the gangs of one backlog whose watchers are told of progress.
+const maxProgressed = 64
+
+// obstacle is what keeps downloads from helping a gang.
+type obstacle int
+
+const (
+	noObstacle obstacle = iota
+	noCache             // too few of its nodes can store the files
+	notWeights          // it would wait even if every node had them
+)
+
+// Explain adds the state of a gang's downloads to the engine's reason for its wait.
+func (s *Stager) Explain(id gang.ID, reason *gang.WaitReason) {
+	g := s.gangs[id]
+	if g == nil || g.obstacle == notWeights {
+		return
+	}
+	var parts, problems []string
+	for _, pin := range g.pins {
+		v := s.versions[pin.Digest]
+		if v.summary.Downloading > 0 {
+			parts = append(parts, s.progress(pin, v))
+		}
+		if v.summary.Problem != "" {
+			problems = append(problems, v.summary.Problem)
+		}
+	}
+	switch {
+	case reason.Code != gang.CodeConstraint:
+		reason.Detail = strings.Join(append([]string{reason.Detail}, parts...), "; ")
+		return
+	case g.obstacle == noCache:
+		parts = []string{fmt.Sprintf("too few nodes can store %s (%s)", g.pins, weights.FormatBytes(g.pins.Bytes()))}
+		if len(problems) == 0 {
+			problems = []string{"increase their weights_max_mib, or upgrade their gangd-driver"}
+		}
+	case len(parts) == 0:
+		parts = []string{fmt.Sprintf("waiting to download %s (%s)", g.pins, weights.FormatBytes(g.pins.Bytes()))}
+	}
+	reason.Code, reason.Detail = gang.CodeWeights, strings.Join(append(parts, slices.Compact(problems)...), "; ")
+}
+
+func (s *Stager) progress(pin gang.Pin, v *version) string {
+	nodes := "nodes"
+	if v.summary.Downloading == 1 {
+		nodes = "node"
+	}
+	text := fmt.Sprintf("downloading %s (%s) to %d %s: %d%%", pin, weights.FormatBytes(pin.Bytes), v.summary.Downloading, nodes, v.percent())
+	if left := v.summary.Left.Round(time.Second); left > 0 && v.summary.Problem == "" {
+		text += fmt.Sprintf(", about %s left", left)
+	}
+	return text
+}
+
+// percent is the progress of all downloads together.
+func (v *version) percent() int64 {
+	return min(100, 100*v.summary.Bytes/max(1, v.pin.Bytes*int64(v.summary.Downloading)))
+}
+
+// Conditions lists the problems of the versions that gangs use.
+func (s *Stager) Conditions() (out []gang.Condition) {
+	for _, digest := range slices.Sorted(maps.Keys(s.versions)) {
+		if v := s.versions[digest]; v.gpus > 0 && v.summary.Problem != "" {
+			out = append(out, gang.Condition{
+				Where:   "gangd",
+				Problem: fmt.Sprintf("download of %s: %s", v.pin, v.summary.Problem),
+				Remedy:  "fix the cause; the download is retried while gangs wait for it",
+			})
+		}
+	}
+	return out
+}

@@ -1,0 +1,95 @@
+package staging
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// versionsOnJoin bounds what a new node downloads before any gang is meant for it.
+const versionsOnJoin = 3
+
+// Prefetch starts the downloads of a request. Its error is a *gang.RefusedError.
+func (s *Stager) Prefetch(now time.Time, p weights.Prefetch) error {
+	if !weights.IsSum(p.Pin.Digest) || p.Count < 0 {
+		return gang.Refuse("a prefetch needs the digest of a version and a count that is not negative")
+	}
+	pins := gang.Pins{p.Pin}
+	if reason := s.tooLarge(now, pins); reason != "" {
+		return gang.Refuse("%s", reason)
+	}
+	nodes, err := s.named(p.Nodes)
+	if err != nil {
+		return err
+	}
+	if len(nodes) == 0 {
+		nodes = s.prefetchTargets(now, pins, p.Count)
+	}
+	for _, n := range nodes {
+		s.tree.Want(now, n.ID, p.Pin.Digest, p.Pin.Bytes)
+	}
+	return nil
+}
+
+func (s *Stager) named(names []string) (nodes []*cluster.Node, err error) {
+	connected := make(map[string]*cluster.Node)
+	for _, n := range s.engine.Cluster().Nodes() {
+		if _, known := s.tree.Capacity(n.ID); known {
+			connected[n.ID], connected[n.Name] = n, n
+		}
+	}
+	for _, name := range names {
+		if connected[name] == nil {
+			return nil, gang.RefuseField("nodes", "node %q is unknown, disconnected, or has a gangd-driver without a weights cache", name)
+		}
+		nodes = append(nodes, connected[name])
+	}
+	return nodes, nil
+}
+
+// prefetchTargets returns all schedulable nodes, or those to add so that count of them have
+// the pins. It prefers nodes with free GPUs.
+func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (nodes []*cluster.Node) {
+	missing := count
+	for _, n := range s.engine.Cluster().Nodes() {
+		switch l, _ := s.locate(now, n.ID, pins); {
+		case !n.Schedulable:
+		case l <= arriving:
+			missing--
+		case l == remote || count == 0: // a node that cannot take the version reports why
+			nodes = append(nodes, n)
+		}
+	}
+	if count == 0 {
+		return nodes
+	}
+	slices.SortStableFunc(nodes, func(a, b *cluster.Node) int { return cmp.Compare(b.Free().Count(), a.Free().Count()) })
+	return nodes[:min(len(nodes), max(0, missing))]
+}
+
+// prefetchOnJoined gives new nodes the versions with the most GPUs running or queued, up to
+// half of their caches.
+func (s *Stager) prefetchOnJoined(now time.Time) {
+	if len(s.joined) == 0 {
+		return
+	}
+	popular := slices.SortedFunc(maps.Values(s.versions), func(a, b *version) int {
+		return cmp.Or(cmp.Compare(b.gpus, a.gpus), cmp.Compare(a.pin.Digest, b.pin.Digest))
+	})
+	for _, node := range s.joined {
+		capacity, _ := s.tree.Capacity(node)
+		room := capacity / 2
+		for _, v := range popular[:min(len(popular), versionsOnJoin)] {
+			if v.gpus > 0 && v.pin.Bytes <= room {
+				room -= v.pin.Bytes
+				s.tree.Want(now, node, v.pin.Digest, v.pin.Bytes)
+			}
+		}
+	}
+	s.joined = nil
+}

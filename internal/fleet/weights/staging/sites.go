@@ -1,0 +1,85 @@
+package staging
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// slot is a vacancy with its price.
+type slot struct {
+	scheduler.Vacancy
+	locality        locality
+	download, price time.Duration
+	taken           bool
+}
+
+// fits reports whether one gang fits on slots of this locality or a better one.
+func fits(slots []slot, r placement.Request, worst locality) bool {
+	return len(gather(slots, r, r.Require, 1, func(s *slot) bool { return s.locality <= worst })) > 0
+}
+
+// cheapest chooses slots for up to so many gangs. Among choices that start the last gang
+// equally early it prefers narrow domains, as placement does.
+func cheapest(slots []slot, r placement.Request, gangs int) (out []slot) {
+	slices.SortFunc(slots, func(a, b slot) int {
+		return cmp.Or(cmp.Compare(a.price, b.price), cmp.Compare(a.FreeIn, b.FreeIn), cmp.Compare(a.Node.Index(), b.Node.Index()))
+	})
+	var limit time.Duration
+	worst := onDisk
+	for _, s := range gather(slots, r, r.Require, gangs, func(*slot) bool { return true }) {
+		limit, worst = max(limit, s.price), max(worst, s.locality)
+	}
+	affordable := func(s *slot) bool { return !s.taken && s.price <= limit && s.locality <= worst }
+	for level := r.Narrowest; level >= r.Require; level-- {
+		for _, s := range gather(slots, r, level, gangs-len(out)/r.Members, affordable) {
+			s.taken = true
+			out = append(out, *s)
+		}
+	}
+	return out
+}
+
+// group collects the members of one gang, or of one segment.
+type group struct {
+	domain *cluster.Domain
+	model  string
+}
+
+func groupOf(n *cluster.Node, level int) group {
+	if level < 0 {
+		return group{model: n.Model}
+	}
+	return group{n.Domain(level), n.Model}
+}
+
+// gather passes over the slots in order, and returns those that first complete so many gangs,
+// each on distinct nodes of one GPU model within one domain of a level.
+func gather(slots []slot, r placement.Request, level, gangs int, usable func(*slot) bool) (out []*slot) {
+	segments, members := make(map[group][]*slot), make(map[group][]*slot)
+	collected := make(map[*cluster.Node]bool)
+	for i := 0; i < len(slots) && len(out) < gangs*r.Members; i++ {
+		s := &slots[i]
+		if collected[s.Node] || !usable(s) {
+			continue
+		}
+		collected[s.Node] = true
+		leaf, domain := groupOf(s.Node, len(s.Node.Domains)-1), groupOf(s.Node, level)
+		if segments[leaf] = append(segments[leaf], s); len(segments[leaf]) < r.Segment {
+			continue
+		}
+		members[domain], segments[leaf] = append(members[domain], segments[leaf]...), segments[leaf][:0]
+		if len(members[domain]) < r.Members {
+			continue
+		}
+		for _, m := range members[domain] {
+			delete(collected, m.Node)
+		}
+		out, members[domain] = append(out, members[domain]...), members[domain][:0]
+	}
+	return out
+}

@@ -1,0 +1,236 @@
+// Package staging decides which nodes download a version, and confines pinned gangs to the
+// nodes that have it.
+//
+// A gang holds no GPUs while its weights arrive: the scheduler sees only a node set that
+// grows. The Stager is pure, and serves both the coordinator and the simulator.
+package staging
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/tree"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// A survey of all pinned gangs runs every surveyInterval, or less often at surveyPerGang for each.
+	surveyInterval = time.Second
+	surveyPerGang  = 50 * time.Microsecond
+	// backlogsPerPlan bounds the work of one Plan.
+	backlogsPerPlan = 2
+	// setLifetime is how long the node set of a version outlives its last gang.
+	setLifetime = 10 * time.Minute
+)
+
+// Stager is not safe for concurrent use.
+type Stager struct {
+	engine *scheduler.Engine
+	tree   *tree.Planner
+	state  func(gang.ID) gang.State
+
+	gangs    map[gang.ID]*pinned
+	arrivals []gang.ID
+	versions map[string]*version
+	events   []scheduler.Event
+
+	// backlogs are those of the last survey that have not been priced yet.
+	backlogs             []*scheduler.Backlog
+	surveyed, nextSurvey time.Time
+	// joined are nodes that have connected with an empty cache since the last survey.
+	joined []string
+}
+
+// pinned is a gang that has not ended.
+type pinned struct {
+	pins gang.Pins
+	gpus int
+	// queued is when it last entered the queue.
+	queued time.Time
+	// Each round of downloads for it doubles the time until the next.
+	rounds    int
+	nextRound time.Time
+	obstacle  obstacle
+}
+
+// version is one that gangs use. It has a node set in the engine.
+type version struct {
+	pin      gang.Pin
+	lastUsed time.Time
+	// gpus and summary are as of the last survey.
+	gpus    int
+	summary tree.Summary
+	// waited sums the time that gangs have queued for its nodes since it was last given more.
+	waited time.Duration
+}
+
+// New returns a Stager that reads the engine but never changes it. state must return a
+// terminal state for a gang that it does not know.
+func New(engine *scheduler.Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
+	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinned), versions: make(map[string]*version)}
+	s.tree = tree.New(settings, tree.Hooks{Ready: s.readyChanged, Busy: func(id string) bool {
+		n := engine.Cluster().Node(id)
+		return n != nil && n.Used() != 0
+	}})
+	return s
+}
+
+// Tree returns the planner of the transfers. Send reports through the Stager.
+func (s *Stager) Tree() *tree.Planner { return s.tree }
+
+func setName(digest string) string { return "weights/" + digest }
+
+// Track is called whenever a gang is submitted to the engine or adopted by it. It returns
+// the node sets to add to scheduler.Gang.Within.
+func (s *Stager) Track(now time.Time, id gang.ID, spec *gang.Spec) (sets []string) {
+	if len(spec.Pins) == 0 {
+		return nil
+	}
+	if s.gangs[id] == nil {
+		s.arrivals = append(s.arrivals, id)
+	}
+	s.gangs[id] = &pinned{pins: spec.Pins, gpus: spec.GPUs, queued: now}
+	for _, pin := range spec.Pins {
+		s.use(now, pin)
+		sets = append(sets, setName(pin.Digest))
+	}
+	return sets
+}
+
+func (s *Stager) use(now time.Time, pin gang.Pin) {
+	if s.versions[pin.Digest] == nil {
+		set := scheduler.DefineSet{Name: setName(pin.Digest), Reason: "nodes that have " + pin.String() + " on disk"}
+		for _, n := range s.tree.Nodes(pin.Digest) {
+			if n.State == weights.Ready {
+				set.Nodes = append(set.Nodes, n.Node)
+			}
+		}
+		s.versions[pin.Digest], s.events, s.nextSurvey = &version{pin: pin}, append(s.events, set), now
+	}
+	s.versions[pin.Digest].lastUsed = now
+}
+
+func (s *Stager) readyChanged(node, digest string, ready bool) {
+	switch {
+	case s.versions[digest] == nil:
+	case ready:
+		s.events = append(s.events, scheduler.UpdateSet{Name: setName(digest), Add: []string{node}})
+	default:
+		s.events = append(s.events, scheduler.UpdateSet{Name: setName(digest), Remove: []string{node}})
+	}
+}
+
+// Events returns the changes to node sets since the last call. The engine must take them
+// before it decides.
+func (s *Stager) Events() []scheduler.Event {
+	events := s.events
+	s.events = nil
+	return events
+}
+
+// Report applies the state of a node's cache. The engine must know the node.
+func (s *Stager) Report(now time.Time, id string, report weights.Report) {
+	n := s.engine.Cluster().Node(id)
+	if n == nil {
+		return
+	}
+	if _, known := s.tree.Capacity(id); !known && len(report.Copies) == 0 && !s.surveyed.IsZero() && len(s.versions) > 0 {
+		s.joined = append(s.joined, id)
+	}
+	s.tree.Report(now, tree.Node{ID: id, Name: n.Name, Domains: n.Domains}, report)
+}
+
+// Failure is a pending gang that can never get its weights.
+type Failure struct {
+	Gang   gang.ID
+	Reason string
+}
+
+// Result is what the caller of Plan must carry out.
+type Result struct {
+	Orders []tree.Dispatch
+	Failed []Failure
+	// Progressed lists gangs whose wait reason has changed noticeably.
+	Progressed []gang.ID
+}
+
+// Plan starts the downloads that are worth their time. Call it about ten times a second.
+func (s *Stager) Plan(now time.Time) (out Result) {
+	if len(s.backlogs) == 0 && !now.Before(s.nextSurvey) {
+		s.survey(now, &out)
+	}
+	for priced := 0; len(s.backlogs) > 0 && priced < backlogsPerPlan; s.backlogs = s.backlogs[1:] {
+		if s.stage(now, s.backlogs[0], &out) {
+			priced++
+		}
+	}
+	out.Orders = s.tree.Plan(now)
+	return out
+}
+
+// survey brings the demand for each version up to date.
+func (s *Stager) survey(now time.Time, out *Result) {
+	pending, urgent := s.countGangs(now)
+	s.backlogs = s.engine.Backlogs(pending)
+	progressed := s.summarize(now)
+	for _, b := range s.backlogs {
+		for _, pin := range s.gangs[b.Gangs[0]].pins {
+			urgent = append(urgent, pin.Digest)
+			if v := s.versions[pin.Digest]; v.summary.Ready > 0 && v.summary.Downloading == 0 {
+				v.waited = min(time.Hour, v.waited+time.Duration(len(b.Gangs))*surveyInterval)
+			}
+			if progressed[pin.Digest] {
+				out.Progressed = append(out.Progressed, b.Gangs[:min(len(b.Gangs), maxProgressed)]...)
+			}
+		}
+	}
+	s.tree.Prioritize(urgent)
+	s.prefetchOnJoined(now)
+	s.surveyed, s.nextSurvey = now, now.Add(max(surveyInterval, time.Duration(len(s.gangs))*surveyPerGang))
+}
+
+// countGangs forgets the gangs that have ended. It returns the pending ones, and the versions
+// of those that are launching, whose lanes may not hold them yet.
+func (s *Stager) countGangs(now time.Time) (pending []gang.ID, launching []string) {
+	for _, v := range s.versions {
+		v.gpus = 0
+	}
+	s.arrivals = slices.DeleteFunc(s.arrivals, func(id gang.ID) bool {
+		g, state := s.gangs[id], s.state(id)
+		if state.Terminal() {
+			delete(s.gangs, id)
+			return true
+		}
+		if state == gang.Queued {
+			pending = append(pending, id)
+		}
+		for _, pin := range g.pins {
+			v := s.versions[pin.Digest]
+			v.gpus, v.lastUsed = v.gpus+g.gpus, now
+			if state == gang.Launching {
+				launching = append(launching, pin.Digest)
+			}
+		}
+		return false
+	})
+	return pending, launching
+}
+
+// summarize forgets unused versions, and returns those whose description has changed noticeably.
+func (s *Stager) summarize(now time.Time) map[string]bool {
+	changed := make(map[string]bool)
+	for _, digest := range slices.Sorted(maps.Keys(s.versions)) {
+		v := s.versions[digest]
+		if now.Sub(v.lastUsed) > setLifetime {
+			delete(s.versions, digest)
+			s.events = append(s.events, scheduler.DeleteSet{Name: setName(digest)})
+		} else if before := *v; v.gpus > 0 {
+			v.summary = s.tree.Summarize(digest)
+			changed[digest] = v.percent()/10 != before.percent()/10 || v.summary.Problem != before.summary.Problem
+		}
+	}
+	return changed
+}

@@ -1,0 +1,118 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// The queries in this file let a caller prepare nodes for pending gangs. They change nothing.
+
+// Backlog is a group of pending gangs with the same shape and tier.
+type Backlog struct {
+	Gangs []gang.ID
+	// Sizes has the preferred size first.
+	Sizes []placement.Size
+	// Load is the startup time on cold GPUs.
+	Load time.Duration
+	// Reserved is the earliest reserved start among the gangs, if any.
+	Reserved time.Time
+
+	shape *shape
+	tier  *tier
+}
+
+// Backlogs groups those of the gangs that could start sooner on additional nodes, by tier and
+// then in the order given. It omits gangs that are held, preempting or waiting for a warm lane,
+// and all but the first of a group beyond their tenant's quota.
+func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
+	var out []*Backlog
+	groups, requested := make(map[*class]*Backlog), make(map[string]int)
+	for _, id := range ids {
+		w := e.waiting[id]
+		if w == nil || w.Held || w.plan != nil || w.shape.unknown() || w.told() == gang.CodeWarmLane {
+			continue
+		}
+		b, tenant, gpus := groups[w.class], w.Spec.Tenant, smallest(w.Spec)
+		if quota := w.tenant.MaxGPUs; quota > 0 && w.tenant.Running+requested[tenant]+gpus > quota && b != nil {
+			continue
+		}
+		requested[tenant] += gpus
+		if b == nil {
+			b = &Backlog{Sizes: slices.Clone(w.shape.sizes), Load: w.shape.load, shape: w.shape, tier: w.tier}
+			out, groups[w.class] = append(out, b), b
+		}
+		b.Gangs = append(b.Gangs, id)
+		if w.claims == e.decided && (b.Reserved.IsZero() || w.start.Before(b.Reserved)) {
+			b.Reserved = w.start
+		}
+	}
+	slices.SortStableFunc(out, func(a, b *Backlog) int { return cmp.Compare(a.tier.rank, b.tier.rank) })
+	return out
+}
+
+// Vacancy is room for one member on a node, now or later.
+type Vacancy struct {
+	Node *cluster.Node
+	// FreeIn is the time until its GPUs are free or can be preempted. It ignores reservations.
+	FreeIn time.Duration
+	// Warm is set if those GPUs will have the model in memory.
+	Warm bool
+}
+
+// Vacancies lists, in topology order, where members of a backlog could run under a request,
+// which is usually one of its sizes with fewer restrictions.
+func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out []Vacancy) {
+	if r.Missing != "" {
+		return nil
+	}
+	r = e.placer.Relax(r)
+	releases := e.releasesFor(b, now)
+	for _, model := range e.placer.ModelsFor(r) {
+		for _, n := range e.placer.Eligible(e.cluster.Root(), r, model, cluster.Usable) {
+			free, warm, before := n.Free().Count(), len(n.WarmSets(b.shape.model, r.PerNode)), len(out)
+			for ; free >= r.PerNode && n.Fits(cluster.Free, r.Need); free, warm = free-r.PerNode, warm-1 {
+				out = append(out, Vacancy{Node: n, Warm: warm > 0})
+			}
+			slices.SortStableFunc(releases[n], func(a, b gpuRelease) int { return cmp.Compare(a.in, b.in) })
+			for _, next := range releases[n] {
+				for free += next.gpus; free >= r.PerNode; free -= r.PerNode {
+					out = append(out, Vacancy{Node: n, FreeIn: next.in, Warm: next.sameModel && next.gpus == r.PerNode})
+				}
+			}
+			if len(out) == before { // held by something whose end is unknown
+				out = append(out, Vacancy{Node: n, FreeIn: defaultEstimate})
+			}
+		}
+	}
+	return out
+}
+
+// gpuRelease is when a running member leaves its GPUs to a backlog.
+type gpuRelease struct {
+	in        time.Duration
+	gpus      int
+	sameModel bool
+}
+
+func (e *Engine) releasesFor(b *Backlog, now time.Time) map[*cluster.Node][]gpuRelease {
+	out := make(map[*cluster.Node][]gpuRelease)
+	for _, r := range e.ends {
+		in := max(0, r.end.Sub(now))
+		if !e.cfg.Policy.NoPreemption && b.tier.stops(r) && !r.spec.Pinned {
+			// The extra second makes a free node the better choice.
+			in = min(in, max(0, r.began.Add(r.tier.Protected).Sub(now))+b.tier.Grace+time.Second)
+		}
+		for _, s := range r.seats {
+			if s != nil {
+				gpus := (s.GPUs & s.Node.In(cluster.Usable)).Count()
+				out[s.Node] = append(out[s.Node], gpuRelease{in, gpus, r.shape.model == b.shape.model})
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,76 @@
+package keeper
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+const (
+	envModelDir     = "GANGD_MODEL_DIR"
+	envModelVersion = "GANGD_MODEL_VERSION"
+)
+
+var errPinUnusable = errors.New("the cached copy is unusable")
+
+// pinLeases hold a lane's versions in the node's cache until the keeper exits.
+type pinLeases map[gang.PinKind]*cache.Lease
+
+// acquirePins runs before any rank starts.
+func (r *ranks) acquirePins(run *linkpb.Run) error {
+	leases := make(pinLeases)
+	for _, pin := range run.GetPins() {
+		lease, err := cache.Acquire(r.cfg.Node.WeightsDir, pin.GetDigest())
+		if err != nil {
+			return fmt.Errorf("%s %.12s: %w: %v", pin.GetKind(), pin.GetDigest(), errPinUnusable, err)
+		}
+		leases[gang.PinKind(pin.GetKind())] = lease
+		if err := r.spawner.MountReadOnly(lease.Dir); err != nil {
+			r.log.Warn("only file permissions protect the cached files from the runner", "error", err)
+		}
+	}
+	r.pins.Store(&leases)
+	return nil
+}
+
+func (r *ranks) pinLease(kind gang.PinKind) *cache.Lease {
+	if leases := r.pins.Load(); leases != nil {
+		return (*leases)[kind]
+	}
+	return nil
+}
+
+// pinDir returns the directory of a pinned version, or "" if the lane has none of that kind.
+func (r *ranks) pinDir(kind gang.PinKind) string {
+	if lease := r.pinLease(kind); lease != nil {
+		return lease.Dir
+	}
+	return ""
+}
+
+func (r *ranks) modelEnv() map[string]string {
+	lease := r.pinLease(gang.PinModel)
+	if lease == nil {
+		return nil
+	}
+	return map[string]string{envModelDir: r.pinDir(gang.PinModel), envModelVersion: lease.Digest}
+}
+
+func samePins(a, b *linkpb.Run) bool {
+	return slices.EqualFunc(a.GetPins(), b.GetPins(), func(a, b *linkpb.Pin) bool { return a.GetDigest() == b.GetDigest() })
+}
+
+// reportUnusablePin has the leader repair the cache instead of blaming the gang.
+func (m *Machine) reportUnusablePin(err error) {
+	if run := m.openedFor; errors.Is(err, errPinUnusable) {
+		m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: &linkpb.RunnerError{
+			Gang: run.GetGang(), Attempt: run.GetAttempt(), Rank: run.GetFirstRank(),
+			Class: weights.ErrorClass, Retryable: true, Message: clip(err.Error(), maxMessageBytes),
+		}}})
+	}
+}

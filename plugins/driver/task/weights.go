@@ -1,0 +1,37 @@
+package task
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"path/filepath"
+
+	"github.com/gangd/gangd/internal/fleet/weights/transfer"
+)
+
+const (
+	defaultWeightsDir = "/var/lib/gangd-weights"
+	maxWeightsMiB     = 1 << 30
+)
+
+func (c nodeConfig) checkWeights() error {
+	switch {
+	case !filepath.IsAbs(c.WeightsDir):
+		return fmt.Errorf("weights_dir: %q is not an absolute path", c.WeightsDir)
+	case c.WeightsMaxMiB < 0 || c.WeightsMaxMiB > maxWeightsMiB:
+		return fmt.Errorf("weights_max_mib: %d is not between 0 and %d", c.WeightsMaxMiB, maxWeightsMiB)
+	case c.WeightsPort < 0 || c.WeightsPort > math.MaxUint16:
+		return fmt.Errorf("weights_port: %d is not between 0 and %d", c.WeightsPort, math.MaxUint16)
+	}
+	return nil
+}
+
+// startCache runs the node's weights cache until ctx ends.
+func (d *Driver) startCache(ctx context.Context, c nodeConfig) *transfer.Node {
+	node := transfer.New(transfer.Config{
+		Dir: c.WeightsDir, LimitBytes: int64(c.WeightsMaxMiB) << 20,
+		Host: c.keeper().AdvertiseAddress, Port: c.WeightsPort, TLS: c.CAFile != "", Log: d.log.Named("weights"),
+	})
+	go node.Run(ctx)
+	return node
+}
