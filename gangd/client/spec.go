@@ -26,6 +26,7 @@ type Spec struct {
 	InfraRetries    int                 `json:"infra_retries"`
 	Elastic         []Size              `json:"elastic,omitempty" jsonschema:"Allowed sizes in ascending order"`
 	Model           string              `json:"model,omitempty"`
+	Pins            []Pin               `json:"pins,omitempty" jsonschema:"Registry versions fixed on acceptance"`
 	Checkpoint      *Checkpoint         `json:"checkpoint,omitempty"`
 	Pinned          bool                `json:"pinned,omitempty" jsonschema:"The gang is not preemptible"`
 	Reuse           string              `json:"reuse,omitempty"`

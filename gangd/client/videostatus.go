@@ -62,6 +62,7 @@ type Video struct {
 	GPUSeconds    float64           `json:"gpu_seconds" jsonschema:"GPU time used so far"`
 	Cost          Amount            `json:"cost" jsonschema:"Amount charged; zero for a failed video"`
 	ModelVersion  string            `json:"model_version" jsonschema:"Model that the requested name resolved to on acceptance"`
+	Weights       string            `json:"weights,omitempty" jsonschema:"NAME@VERSION in the model registry, fixed on acceptance"`
 	Seed          int64             `json:"seed" jsonschema:"The requested seed, or the random one that was chosen"`
 	IgnoredFields []string          `json:"ignored_fields,omitempty" jsonschema:"Unknown request fields; only in the response to a create or remix request"`
 	Tier          string            `json:"tier"`

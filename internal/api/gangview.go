@@ -91,6 +91,7 @@ func specView(s gang.Spec) client.Spec {
 		InfraRetries:    s.InfraRetries,
 		Elastic:         viewAll(s.Elastic, sizeView),
 		Model:           s.Model,
+		Pins:            viewAll(s.Pins, pinView),
 		Checkpoint:      viewOptional(s.Checkpoint, checkpointView),
 		Timeouts:        client.HangTimeouts(s.Timeouts),
 		Pinned:          s.Pinned,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -54,6 +55,9 @@ func (s *Server) outermost(next http.Handler) http.Handler {
 func maxBody(r *http.Request) int64 {
 	if strings.HasPrefix(r.URL.Path, "/v1/videos") {
 		return maxAskBytes
+	}
+	if strings.HasPrefix(r.URL.Path, registryPath) {
+		return weights.MaxManifestBytes
 	}
 	if r.URL.Path == uploadsPath {
 		return gang.MaxFileBytes

@@ -73,6 +73,19 @@ var operations = map[string]operation{
 	"GET /v1/gangs/{id}/thumbnail": {"getThumbnail", "Download a gang's thumbnail", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "Range", fails{400, 404}},
 	"GET /v1/shares":               {"getShares", "Get GPU usage and fair share by tenant and tier", nil, answers{200: client.Shares{}}, "", nil},
 
+	"GET /v1/registry/models":                              {"listRegistry", "List pushed models and converted images", nil, answers{200: client.Registry{}}, "", nil},
+	"GET /v1/registry/models/{name}":                       {"getRegistryModel", "Get a model's versions, downloads and rollout", nil, answers{200: client.RegistryModel{}}, "", fails{404, 422}},
+	"DELETE /v1/registry/models/{name}":                    {"removeModel", "Remove a model with all its versions", nil, answers{200: client.Registry{}}, "", fails{404, 409, 422}},
+	"POST /v1/registry/models/{name}/versions":             {"publishVersion", "Create a version from uploaded pieces", client.Manifest{}, answers{201: client.ModelVersion{}}, "", fails{400, 409, 422}},
+	"DELETE /v1/registry/models/{name}/versions/{version}": {"removeVersion", "Remove a version that is not in use", nil, answers{200: client.Registry{}}, "", fails{404, 409, 422}},
+	"POST /v1/registry/models/{name}/prefetch":             {"prefetchModel", "Download a version to nodes", client.PrefetchRequest{}, answers{200: client.RegistryModel{}}, "", fails{400, 404, 422}},
+	"PUT /v1/registry/models/{name}/rollout":               {"rollOutModel", "Start or adjust a rollout", client.RolloutRequest{}, answers{200: client.RegistryModel{}}, "", fails{400, 404, 422}},
+	"POST /v1/registry/models/{name}/promote":              {"promoteModel", "Make a version current", client.PromoteRequest{}, answers{200: client.RegistryModel{}}, "", fails{400, 404, 422}},
+	"POST /v1/registry/models/{name}/rollback":             {"rollBackModel", "End a rollout, or undo the last promotion", nil, answers{200: client.RegistryModel{}}, "", fails{404, 422}},
+	"POST /v1/registry/images":                             {"pullImage", "Convert a container image; repeat while the error code is converting", client.PullRequest{}, answers{200: client.RegistryModel{}}, "", fails{400, 422}},
+	"GET /v1/registry/pieces/{sha256}":                     {"getPiece", "Get the size of a stored piece", nil, answers{200: client.Piece{}}, "", fails{404}},
+	"PUT /v1/registry/pieces/{sha256}":                     {"putPiece", "Upload a piece of up to 4 MiB", file{"application/octet-stream"}, answers{200: client.Piece{}}, "", fails{400, 413, 422}},
+
 	"GET /v1/gangs/{id}/logs":    {"getLogs", "Get a page of the output of a gang's ranks", nil, answers{200: client.LogPage{}}, "attempt rank cursor", fails{400, 404}},
 	"GET /v1/gangs/{id}/failure": {"getFailure", "Get the traceback of the rank that failed first", nil, answers{200: client.RankFailure{}}, "attempt", fails{400, 404}},
 	"POST /v1/uploads":           {"createUpload", "Upload a file of up to 64 MiB for a gang's files attribute", file{"application/octet-stream"}, answers{201: client.Upload{}}, "", fails{400, 413}},
@@ -215,6 +228,7 @@ func document(routes []route) ([]byte, error) {
 			{"name": "models", "description": "Available video models"},
 			{"name": "webhooks", "description": "Video event notifications"},
 			{"name": "gangs", "description": "Gang-scheduled GPU workloads"},
+			{"name": "registry", "description": "Model weights, container images and rollouts"},
 			{"name": "operators", "description": "Cluster administration and agent health"},
 		},
 		"paths": paths,
@@ -288,6 +302,8 @@ func (o operation) answer(status int, body any, types *schemas) object {
 // tagOf is the chapter that a route belongs to.
 func tagOf(rt route) string {
 	switch part := strings.Split(rt.path, "/"); {
+	case strings.HasPrefix(rt.path, registryPath):
+		return "registry"
 	case rt.access == operators || rt.access == anybody:
 		return "operators"
 	case part[2] == "usage":

@@ -60,6 +60,8 @@ func problemOf(err error) *problem {
 			message: fmt.Sprintf("the request body exceeds %d bytes: put large inputs in the blob store, or split the submission", tooLarge.Limit)}
 	case deniedProblem(err) != nil:
 		return deniedProblem(err)
+	case registryProblem(err) != nil:
+		return registryProblem(err)
 	case errors.Is(err, auth.ErrNoToken):
 		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
 	case errors.Is(err, gang.ErrKeyReused):

@@ -148,6 +148,8 @@ type Server struct {
 	// closing ends streams, which a shutdown would otherwise wait for.
 	closing chan struct{}
 
+	modelRegistry registryAPI
+
 	refusals sdkRefusals
 }
 
@@ -165,6 +167,7 @@ type Options struct {
 	Blobs     Blobs
 	Logs      Logs
 	Uploads   Uploads
+	Models    ModelRegistry
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -203,6 +206,7 @@ func New(o Options) (*Server, error) {
 
 		headerTimeout: headerTimeout,
 		bodyTimeout:   bodyTimeout,
+		modelRegistry: registryAPI{o.Models},
 
 		gate:    o.Gate,
 		audit:   o.Audit,
@@ -283,6 +287,9 @@ func (s *Server) routes(exposition, page http.Handler) http.Handler {
 		s.table = append(s.table, routes...)
 	}
 	s.gangRoutes(add)
+	if s.modelRegistry.models != nil {
+		s.registryRoutes(add)
+	}
 	if s.videos != nil {
 		s.videoRoutes(add)
 	}

@@ -49,6 +49,7 @@ func (s *Server) show(v *video.View, g *gang.Outlook) client.Video {
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
 		Stage: client.VideoStage(v.State), Step: v.Step, Steps: v.Steps, Attempt: v.Attempt, GPUs: v.Plan.GPUs, GPUSeconds: float64(v.GPUMillis) / 1000,
 		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata, Moderation: viewAll(v.Verdicts, verdictView),
+		Weights: v.Plan.Gang.Pins.String(),
 	}
 	if v.Request.Remixes != "" {
 		out.RemixedFrom = new(string(v.Request.Remixes))

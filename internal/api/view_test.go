@@ -16,9 +16,7 @@ import (
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
 	"gang.Saved.FileLists": "storage format",
-
-	"gang.Spec.Pins":     "shown in the name of the model",
-	"gang.Spec.Training": "only selects nodes during an upgrade",
+	"gang.Spec.Training":   "only selects nodes during an upgrade",
 
 	"gang.Spec.Submission": "only detects retries",
 	"gang.Window.Names":    "resolved to nodes",

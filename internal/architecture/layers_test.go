@@ -18,7 +18,7 @@ type layer struct {
 var layers = []layer{
 	// Pure cores.
 	{name: "model", pure: true, libraries: []string{"github.com/hashicorp/go-version", "github.com/ryanuber/go-glob"},
-		packages: []string{"nomad/feasibility", "gang", "auth", "scheduler/cluster", "fleet/weights"}},
+		packages: []string{"nomad/feasibility", "gang", "auth", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
@@ -56,6 +56,7 @@ var layers = []layer{
 
 	// I/O loops. The leader reaches the adapters through its own interfaces.
 	{name: "leader", uses: []string{"model", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
+	{name: "registry", uses: []string{"model", "base", "blob"}, packages: []string{"fleet/image", "fleet/registry"}},
 	{name: "video service", uses: []string{"text", "model", "video", "base", "blob"}, packages: []string{
 		"video/media", "video/moderation", "video/service", "video/webhook",
 	}},
@@ -66,7 +67,7 @@ var layers = []layer{
 	}},
 	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
-		"consul", "nomad", "link", "blob", "api", "leader", "video service",
+		"consul", "nomad", "link", "blob", "api", "leader", "registry", "video service",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{
 		"text", "model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent",

@@ -63,8 +63,10 @@ func (c *command) Help() string {
 	for _, line := range strings.Split(c.text, "\n") {
 		b.WriteString(strings.TrimRight("  "+line, " ") + "\n")
 	}
-	b.WriteString("\nOptions:\n")
+	heading := "\nOptions:\n"
 	c.flags.VisitAll(func(f *flag.Flag) {
+		b.WriteString(heading)
+		heading = ""
 		value, usage := flag.UnquoteUsage(f)
 		fmt.Fprintf(&b, "\n  %s%s\n", strings.TrimRight("-"+f.Name+" "+value, " "), defaultText(f))
 		fmt.Fprintf(&b, "    %s\n", strings.ReplaceAll(usage, "\n", "\n    "))

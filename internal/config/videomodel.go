@@ -34,7 +34,7 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 	found := r.read(b.Body, []attribute{
 		{name: "description", set: text(&m.Description)},
 		{name: "template", required: true, set: label(&m.Template)},
-		{name: "weights", set: label(&m.Weights)},
+		{name: "weights", set: modelReference(&m.Weights)},
 		{name: "sizes", required: true, set: listOf(&m.Sizes, `["1280x720"]`, pictureSize)},
 		{name: "seconds", required: true, set: listOf(&m.Seconds, `[5, 10]`, func(into *int) func(cty.Value) error {
 			return numberBetween(into, 1, maxVideoSeconds)
@@ -177,4 +177,9 @@ func runnerParams(into *map[string]json.RawMessage) func(cty.Value) error {
 		*into = params
 		return nil
 	}
+}
+
+// modelReference reads NAME or NAME@VERSION.
+func modelReference(into *string) func(cty.Value) error {
+	return checked(into, func(s string) error { return label(new(string))(cty.StringVal(gang.ModelName(s))) })
 }

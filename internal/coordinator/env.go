@@ -62,7 +62,7 @@ func sortedIDs[K ~string, V any](m map[K]V) []K { return slices.Sorted(maps.Keys
 // model returns the configuration of a model, or the zero value.
 func (e *env) model(name string) scheduler.Model {
 	for _, m := range e.cfg.Rules.Models {
-		if m.Name == name {
+		if m.Name == gang.ModelName(name) {
 			return m
 		}
 	}

@@ -26,6 +26,8 @@ type Template struct {
 	Requirements *feasibility.Requirements
 	// Training is true if it requires gang.CapabilityTraining.
 	Training bool
+	// Image is the OCI reference of the container that its ranks run in, or empty.
+	Image string
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
 }

@@ -306,7 +306,7 @@ func (s *Spec) ValidateDemand() error {
 func (s *Spec) demand(f *faults) {
 	f.label("tenant", s.Tenant)
 	f.label("tier", s.Tier)
-	f.label("model", s.Model)
+	f.label("model", ModelName(s.Model))
 	if s.GPUsPerNode > 0 && s.Topology.Segment > 0 && s.divides(s.GPUs) && s.Members()%s.Topology.Segment != 0 {
 		f.refuse("segment", "%d nodes do not divide the %d members", s.Topology.Segment, s.Members())
 	}

@@ -58,7 +58,7 @@ func (ev ModelLoad) apply(e *Engine) error {
 
 // Load returns a model's load time: the measured one, or else the configured one.
 func (e *Engine) Load(model string) time.Duration {
-	return cmp.Or(e.learned[model], e.models[model].Load)
+	return cmp.Or(e.learned[model], e.models[gang.ModelName(model)].Load)
 }
 
 // keepsWarm reports whether the warm-pool rules are in force. They need

@@ -129,7 +129,7 @@ func smallest(s *gang.Spec) int {
 // measure notes how long members of a shape's model take to start where they are not
 // warm, and how fast it runs.
 func (e *Engine) measure(sh *shape) {
-	m := e.models[sh.model]
+	m := e.models[gang.ModelName(sh.model)]
 	sh.load, sh.speed = e.Load(sh.model), m.Speed
 	if sh.model != "" {
 		sh.load += e.cfg.Opening

@@ -18,7 +18,8 @@ from safetensors import SafetensorError
 import gangrun
 from sequence_parallel import SequenceParallel
 
-MODEL = os.environ.get("WAN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")  # a Hub name or a directory
+# The version from gangd's model registry, or else a Hub name or a directory.
+MODEL = os.environ.get("GANGD_MODEL_DIR") or os.environ.get("WAN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
 # The default follows the build of PyTorch, so that a node with a broken GPU driver fails instead of rendering on its CPU.
 DEVICE = os.environ.get("WAN_DEVICE") or ("cuda" if torch.backends.cuda.is_built() else "cpu")
 BACKENDS = {"cuda": "nccl", "cpu": "gloo"}
@@ -151,4 +152,4 @@ def render(loaded: tuple[DiffusionPipeline, SequenceParallel], run: gangrun.Run)
 
 
 if __name__ == "__main__":
-    gangrun.serve(load, render, model=MODEL, resume_shards="any")
+    gangrun.serve(load, render, model=os.environ.get("GANGD_MODEL_VERSION", MODEL), resume_shards="any")

@@ -19,7 +19,7 @@ variable "script" {
 variable "model" {
   type        = string
   default     = "Wan-AI/Wan2.2-T2V-A14B-Diffusers"
-  description = "The weights: a directory on every node, or a name that diffusers downloads."
+  description = "The weights, unless they are in gangd's model registry: a directory on every node, or a name that diffusers downloads."
 }
 
 variable "env" {

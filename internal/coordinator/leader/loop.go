@@ -50,7 +50,9 @@ type LoopConfig struct {
 	Saved Checkpoints
 	// Archive may be nil: then gangs are forgotten.
 	Archive Archive
-	Log     hclog.Logger
+	// Pinner may be nil: then no gang is pinned.
+	Pinner Pinner
+	Log    hclog.Logger
 	// Follower, Metrics and Recorder may be nil.
 	Follower Follower
 	Metrics  *Metrics

@@ -51,6 +51,11 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.St
 		if err := checked[specs[i].Template].Overrides.Admit(&specs[i]); err != nil {
 			return nil, gang.NameRefused(specs[i].Name, err)
 		}
+		release, err := l.pin(ctx, &specs[i], checked[specs[i].Template].Image)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
 	}
 	if err := coordinator.CheckSize(specs); err != nil {
 		return nil, err

@@ -35,7 +35,9 @@ type Class struct {
 }
 
 // ClassOf returns the class of a gang.
-func ClassOf(s *gang.Spec) Class { return Class{s.Model, s.Template, s.Tenant, s.Tier, s.GPUs} }
+func ClassOf(s *gang.Spec) Class {
+	return Class{gang.ModelName(s.Model), s.Template, s.Tenant, s.Tier, s.GPUs}
+}
 
 // id is a hash, because names may contain characters that are special in keys.
 func (c Class) id() string {

@@ -44,6 +44,11 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 			return before, video.Receipt{Replayed: true}, err
 		}
 	}
+	release, err := s.pin(ctx, r)
+	if err != nil {
+		return v, receipt, err
+	}
+	defer release()
 	if err := s.storeImage(ctx, r, ask); err != nil {
 		return v, receipt, err
 	}

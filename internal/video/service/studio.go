@@ -41,6 +41,7 @@ type Config struct {
 	Catalog video.Catalog
 	Records Records
 	Gangs   Gangs
+	Pinner  Pinner // optional
 	Review  Reviewer
 	Editor  Editor
 	Mailer  Mailer

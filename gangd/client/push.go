@@ -1,0 +1,151 @@
+package client
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+
+	"github.com/cenkalti/backoff/v5"
+)
+
+// PieceBytes is the size of every piece of a file but its last.
+const PieceBytes = 4 << 20
+
+const (
+	parallelPieces = 8
+	// pushTries with the default backoff outlasts a failover or the restart of an agent.
+	pushTries = 10
+)
+
+// Manifest describes a version whose pieces have been uploaded.
+type Manifest struct {
+	Files  []ManifestFile `json:"files"`
+	Source string         `json:"source,omitempty" jsonschema:"Where the files came from; not part of the digest"`
+}
+
+// ManifestFile is one file of a Manifest.
+type ManifestFile struct {
+	Path   string   `json:"path" jsonschema:"Relative and slash-separated"`
+	Bytes  int64    `json:"bytes"`
+	Pieces []string `json:"pieces,omitempty" jsonschema:"Hexadecimal SHA-256 of every 4 MiB"`
+}
+
+// Piece describes a stored piece.
+type Piece struct {
+	Bytes int64 `json:"bytes"`
+}
+
+// PushOptions are optional settings of PushModel.
+type PushOptions struct {
+	// Revision selects a branch, tag or commit of a Hugging Face cache. The default is main.
+	Revision string
+	// Repair also uploads the pieces that the registry already has.
+	Repair bool
+	// Progress is called after each piece, never concurrently.
+	Progress func(PushProgress)
+}
+
+// PushProgress counts bytes. Done includes those that did not need an upload.
+type PushProgress struct{ Total, Done, Uploaded int64 }
+
+// PushModel stores a directory or a Hugging Face cache snapshot as a version of a model. It
+// uploads only missing pieces, so calling it again resumes an interrupted push.
+func (c *Client) PushModel(ctx context.Context, name, dir string, opts PushOptions) (ModelVersion, error) {
+	source, err := openModelDir(dir, opts.Revision)
+	if err != nil {
+		return ModelVersion{}, err
+	}
+	defer source.root.Close()
+	files, err := source.list()
+	if err != nil {
+		return ModelVersion{}, err
+	}
+	// A wrong address should fail now, and not after the retries of the first piece.
+	if _, err := c.Registry(ctx); err != nil {
+		return ModelVersion{}, err
+	}
+	p := &push{client: c, source: source, opts: opts}
+	if err := p.sendFiles(ctx, files); err != nil {
+		return ModelVersion{}, err
+	}
+	return retryIdempotent(ctx, c, func() (ModelVersion, error) {
+		return call[ModelVersion](ctx, c, http.MethodPost, registryPath(name)+"/versions", Manifest{files, source.source})
+	})
+}
+
+type push struct {
+	client *Client
+	source *modelDir
+	opts   PushOptions
+
+	mu       sync.Mutex
+	progress PushProgress
+}
+
+// sendFiles reads each file once, and fills in its hashes.
+func (p *push) sendFiles(ctx context.Context, files []ManifestFile) error {
+	for _, f := range files {
+		p.progress.Total += f.Bytes
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var workers sync.WaitGroup
+	slots := make(chan struct{}, parallelPieces)
+	for _, f := range files {
+		for i := 0; i < len(f.Pieces) && ctx.Err() == nil; i++ {
+			slots <- struct{}{}
+			workers.Go(func() {
+				if err := p.sendPiece(ctx, f, i); err != nil {
+					fail(fmt.Errorf("push %s: %w", f.Path, err))
+				}
+				<-slots
+			})
+		}
+	}
+	workers.Wait()
+	return context.Cause(ctx)
+}
+
+func (p *push) sendPiece(ctx context.Context, f ManifestFile, index int) error {
+	data, err := p.source.readPiece(f, index)
+	if err != nil {
+		return err
+	}
+	f.Pieces[index] = fmt.Sprintf("%x", sha256.Sum256(data))
+	uploaded, err := retryIdempotent(ctx, p.client, func() (int64, error) { return p.store(ctx, f.Pieces[index], data) })
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.progress.Done += int64(len(data))
+	p.progress.Uploaded += uploaded
+	if p.opts.Progress != nil {
+		p.opts.Progress(p.progress)
+	}
+	return nil
+}
+
+func (p *push) store(ctx context.Context, sum string, data []byte) (uploaded int64, err error) {
+	path := "/v1/registry/pieces/" + sum
+	stored, err := call[Piece](ctx, p.client, http.MethodGet, path, nil)
+	if err != nil && ErrorCode(err) != CodeNotFound || stored.Bytes == int64(len(data)) && !p.opts.Repair {
+		return 0, err
+	}
+	stored, err = fetch[Piece](ctx, p.client, request{method: http.MethodPut, path: path, contentType: "application/octet-stream", body: data})
+	return stored.Bytes, err
+}
+
+// retryIdempotent repeats a call after connection and server errors, even if it may have taken effect.
+func retryIdempotent[T any](ctx context.Context, c *Client, attempt func() (T, error)) (T, error) {
+	return backoff.Retry(ctx, func() (T, error) {
+		out, err := attempt()
+		if e, ok := errors.AsType[*Error](err); c.retryTimeout < 0 || ok && e.StatusCode < http.StatusInternalServerError && e.RetryAfter == 0 {
+			err = backoff.Permanent(err)
+		}
+		return out, err
+	}, backoff.WithMaxTries(pushTries))
+}

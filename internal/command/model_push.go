@@ -1,0 +1,51 @@
+package command
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+)
+
+func modelPush(flags *flag.FlagSet) modelAction {
+	var opts client.PushOptions
+	flags.StringVar(&opts.Revision, "revision", "", "The branch, tag or commit `NAME` in a Hugging Face cache. Default: main.")
+	flags.BoolVar(&opts.Repair, "repair", false, "Upload everything, replacing data that is corrupt in the blob store.")
+	return func(ctx context.Context, c *modelCall) (any, error) {
+		if err := catalog.CheckName(c.args[0]); err != nil {
+			return nil, usageError(err.Error())
+		}
+		interval := 10 * time.Second
+		if c.live {
+			interval = 100 * time.Millisecond
+		}
+		var last client.PushProgress
+		started := c.now()
+		drawn := started
+		opts.Progress = func(p client.PushProgress) {
+			if last = p; c.now().Sub(drawn) >= interval {
+				drawn = c.now()
+				c.report(pushBar(p, drawn.Sub(started)))
+			}
+		}
+		v, err := c.client.PushModel(ctx, c.name, c.args[1], opts)
+		if err != nil || c.asJSON {
+			return v, err
+		}
+		c.report("")
+		fmt.Fprintf(c.err, "Uploaded %s of %s\n", bytesText(last.Uploaded), bytesText(last.Total))
+		return v, nil
+	}
+}
+
+func pushBar(p client.PushProgress, elapsed time.Duration) string {
+	const width = 24
+	full, rate := int(width*p.Done/p.Total), float64(p.Done)/elapsed.Seconds()
+	return fmt.Sprintf("[%s%s] %3d%%  %s of %s  %s/s  ETA %s", strings.Repeat("#", full), strings.Repeat(".", width-full),
+		100*p.Done/p.Total, bytesText(p.Done), bytesText(p.Total), bytesText(int64(rate)),
+		duration(time.Duration(float64(p.Total-p.Done)/rate)*time.Second))
+}

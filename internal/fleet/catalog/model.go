@@ -1,0 +1,164 @@
+// Package catalog holds the names, versions and rollout state of the model registry. It is pure.
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// Prefix starts the Consul key of every Model.
+	Prefix = "models/"
+	// ImagePrefix starts the name of a container image. The OCI reference follows.
+	ImagePrefix = "image:"
+	// ImageFile is the only file of a version of an image.
+	ImageFile = "image.sif"
+
+	// These limits keep a record within one Consul transaction.
+	maxVersions    = 256
+	maxSourceBytes = 512
+)
+
+// Errors that callers of the registry tell apart. Invalid requests are *gang.RefusedError.
+var (
+	ErrNotFound     = errors.New("not in the registry")
+	ErrInUse        = errors.New("in use")
+	ErrMissingPiece = errors.New("a piece has not been uploaded")
+	ErrStore        = errors.New("blob store error")
+	ErrConverting   = errors.New("still being converted")
+)
+
+// Version is an immutable set of files.
+type Version struct {
+	Digest string `json:"digest"`
+	Bytes  int64  `json:"bytes"`
+	Files  int    `json:"files"`
+	Pushed int64  `json:"pushed_ms"`
+	// Source is a Hugging Face commit or the digest of an OCI image.
+	Source string `json:"source,omitempty"`
+}
+
+// Model is the stored record of a name. Current and Previous are digests.
+type Model struct {
+	Schema   int       `json:"v"`
+	Name     string    `json:"name"`
+	Versions []Version `json:"versions"`
+	Current  string    `json:"current"`
+	Previous string    `json:"previous,omitempty"`
+	Rollout  Rollout   `json:"rollout,omitzero"`
+}
+
+// Usage is what depends on a version, and which nodes have it.
+type Usage struct {
+	weights.Status
+	Videos int
+}
+
+// Status is a model with the usage of each version, in the same order.
+type Status struct {
+	Model
+	Usage []Usage
+	// Waiting says why the rollout has not reached its next phase.
+	Waiting string
+}
+
+// Key returns the Consul key of a name.
+func Key(name string) string { return Prefix + strings.ReplaceAll(name, "/", "~") }
+
+// CheckName refuses a name that a gang file or a URL could not refer to.
+func CheckName(name string) error {
+	if !gang.IsLabel(name) || strings.ContainsAny(name[:1], "._/-") {
+		return gang.RefuseField("name", "%.80q is not a valid model name: use up to %d letters, digits, '.', '_', '-' and '/', starting with a letter or digit", name, gang.MaxLabelLen)
+	}
+	return nil
+}
+
+// Decode parses and validates a record.
+func Decode(key string, value []byte) (Model, error) {
+	var m Model
+	err := gang.Decode(key, value, &m, m.validate)
+	return m, err
+}
+
+func (m *Model) validate(key string) error {
+	switch {
+	case key != Key(m.Name):
+		return fmt.Errorf("it describes %q", m.Name)
+	case slices.ContainsFunc(m.Versions, func(v Version) bool { return !weights.IsSum(v.Digest) || v.Bytes < 0 }):
+		return errors.New("it has an invalid version")
+	case !m.Has(m.Current), m.Previous != "" && !m.Has(m.Previous), m.Rollout.Active() && !m.Has(m.Rollout.Digest):
+		return errors.New("it refers to a version that it does not list")
+	}
+	return nil
+}
+
+func (m Model) index(digest string) int {
+	return slices.IndexFunc(m.Versions, func(v Version) bool { return v.Digest == digest })
+}
+
+// Has reports whether a version has this digest.
+func (m Model) Has(digest string) bool { return m.index(digest) >= 0 }
+
+// Find returns the digest that starts with prefix. An empty prefix means the current version.
+func (m Model) Find(prefix string) (digest string, err error) {
+	if prefix == "" {
+		return m.Current, nil
+	}
+	for _, v := range m.Versions {
+		if !strings.HasPrefix(v.Digest, prefix) {
+			continue
+		}
+		if digest != "" {
+			return "", gang.RefuseField("version", "%s@%s matches several versions: give more digits", m.Name, prefix)
+		}
+		digest = v.Digest
+	}
+	if digest == "" {
+		return "", fmt.Errorf("version %s@%.64s is %w", m.Name, prefix, ErrNotFound)
+	}
+	return digest, nil
+}
+
+// Pin returns the pin of one of the model's versions.
+func (m Model) Pin(digest string) gang.Pin {
+	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: m.Versions[m.index(digest)].Bytes}
+	if strings.HasPrefix(m.Name, ImagePrefix) {
+		pin.Kind = gang.PinImage
+	}
+	return pin
+}
+
+// Add lists a version, unless it is already listed. The first version becomes current.
+func (m *Model) Add(v Version) error {
+	switch {
+	case m.Has(v.Digest):
+		return nil
+	case len(m.Versions) >= maxVersions:
+		return gang.Refuse("%s has reached the limit of %d versions: remove old ones", m.Name, maxVersions)
+	case len(gang.Encode(v.Source)) > maxSourceBytes:
+		return gang.RefuseField("source", "exceeds %d bytes", maxSourceBytes)
+	case len(m.Versions) == 0:
+		m.Current = v.Digest
+	}
+	m.Versions = append(slices.Clip(m.Versions), v)
+	return nil
+}
+
+// Remove drops a version that no new request can resolve to.
+func (m *Model) Remove(digest string) error {
+	switch digest {
+	case m.Current:
+		return fmt.Errorf("%s is %w as the current version: promote another, or remove the whole model", m.Pin(digest), ErrInUse)
+	case m.Rollout.Digest:
+		return fmt.Errorf("%s is %w by a rollout: roll back first", m.Pin(digest), ErrInUse)
+	case m.Previous:
+		m.Previous = ""
+	}
+	m.Versions = slices.DeleteFunc(slices.Clone(m.Versions), func(v Version) bool { return v.Digest == digest })
+	return nil
+}

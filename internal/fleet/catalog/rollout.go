@@ -1,0 +1,106 @@
+package catalog
+
+import "github.com/gangd/gangd/internal/gang"
+
+// Phase is the progress of a rollout.
+type Phase string
+
+// The phases, in order. The candidate gets requests only while Serving.
+const (
+	Prefetching Phase = "prefetching"
+	Warming     Phase = "warming"
+	Serving     Phase = "serving"
+)
+
+const maxWarmLanes = 4096
+
+// Rollout sends a share of a name's requests to a candidate version. The zero value is no rollout.
+type Rollout struct {
+	Digest  string `json:"digest"`
+	Percent int    `json:"percent"`
+	// Nodes is how many nodes prefetch the candidate; 0 means all.
+	Nodes int   `json:"nodes,omitempty"`
+	Warm  Lanes `json:"warm,omitzero"`
+	Phase Phase `json:"phase"`
+}
+
+// Lanes describes the lanes that load a candidate before it gets requests.
+type Lanes struct {
+	Count    int    `json:"count"`
+	Template string `json:"template"`
+	GPUs     int    `json:"gpus"`
+}
+
+// Active reports whether there is a rollout.
+func (r Rollout) Active() bool { return r.Digest != "" }
+
+// Start begins a rollout. For the candidate of the active one, it changes the percentage.
+// Other settings are kept if they are zero, and restart the rollout if they differ.
+func (m *Model) Start(r Rollout) error {
+	before := m.Rollout
+	switch {
+	case r.Percent < 0 || r.Percent > 100:
+		return gang.RefuseField("percent", "%d is not between 0 and 100", r.Percent)
+	case r.Nodes < 0:
+		return gang.RefuseField("nodes", "%d is negative", r.Nodes)
+	case r.Warm.Count < 0 || r.Warm.Count > maxWarmLanes:
+		return gang.RefuseField("warm_lanes", "%d is not between 0 and %d", r.Warm.Count, maxWarmLanes)
+	case r.Digest == m.Current:
+		return gang.RefuseField("version", "%s is already the current version", m.Pin(r.Digest))
+	case before.Active() && before.Digest != r.Digest:
+		return gang.Refuse("%s is being rolled out: promote it or roll back first", m.Pin(before.Digest))
+	}
+	if r.Nodes == 0 {
+		r.Nodes = before.Nodes
+	}
+	if r.Warm.Count == 0 {
+		r.Warm = before.Warm
+	}
+	r.Phase = Prefetching
+	if before.Active() && r.Nodes == before.Nodes && r.Warm == before.Warm {
+		r.Phase = before.Phase
+	}
+	m.Rollout = r
+	return nil
+}
+
+// Promote makes a version current and ends any rollout. An empty digest means the candidate,
+// which must be serving.
+func (m *Model) Promote(digest string) error {
+	if digest == "" {
+		if !m.Rollout.Active() {
+			return gang.Refuse("%s has no rollout: start one, or name the version to promote", m.Name)
+		}
+		if digest = m.Rollout.Digest; m.Rollout.Phase != Serving {
+			return gang.Refuse("%s is still %s: wait, or name the version to promote it now", m.Pin(digest), m.Rollout.Phase)
+		}
+	}
+	if digest != m.Current {
+		m.Current, m.Previous, m.Rollout = digest, m.Current, Rollout{}
+	}
+	return nil
+}
+
+// RollBack ends the rollout, or else undoes the last promotion. Repeating it never returns to
+// the rejected version.
+func (m *Model) RollBack() error {
+	switch {
+	case m.Rollout.Active():
+		m.Rollout = Rollout{}
+	case m.Previous != "":
+		m.Current, m.Previous = m.Previous, ""
+	default:
+		return gang.Refuse("%s has no rollout and no previous version", m.Name)
+	}
+	return nil
+}
+
+// Route returns the digest for the nth request. It spreads the candidate's share evenly, so that
+// its few lanes see no bursts.
+func (m Model) Route(n uint64) string {
+	percent := uint64(m.Rollout.Percent)
+	if m.Rollout.Active() && m.Rollout.Phase == Serving && n%100*percent%100 < percent {
+		return m.Rollout.Digest
+	}
+	return m.Current
+}

@@ -1,0 +1,154 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"path"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	tombstonePrefix = "removed-models/"
+	collectInterval = 6 * time.Hour
+	// abandonedAfter is how long an interrupted push can be resumed.
+	abandonedAfter = 7 * 24 * time.Hour
+)
+
+// tombstone lists removed versions until their files are deleted. Only a tombstone deletes a
+// manifest, so restoring an old Consul snapshot loses no weights.
+type tombstone struct {
+	Schema  int      `json:"v"`
+	Digests []string `json:"digests"`
+}
+
+func tombstoneOf(pins gang.Pins) gang.Change {
+	t := tombstone{Schema: gang.SchemaVersion}
+	for _, pin := range pins {
+		t.Digests = append(t.Digests, pin.Digest)
+	}
+	return gang.Change{Key: tombstonePrefix + rand.Text(), Value: gang.Encode(t)}
+}
+
+// run collects garbage periodically, and whenever there are tombstones.
+func (c *content) run(ctx context.Context) {
+	for due := false; ; {
+		tombstones, err := c.cfg.Load(ctx, tombstonePrefix)
+		if err == nil && (due || len(tombstones) > 0) {
+			err = c.collect(ctx, tombstones)
+		}
+		if err != nil && ctx.Err() == nil {
+			c.cfg.Log.Warn("failed to delete unused model files", "error", err, "retry_in", collectInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.removed:
+			due = false
+		case <-time.After(collectInterval):
+			due = true
+		}
+	}
+}
+
+// collect deletes pieces, then manifests, then tombstones, so the next leader can finish the job.
+func (c *content) collect(ctx context.Context, tombstones map[string][]byte) error {
+	if len(c.table.corrupt) > 0 {
+		return errors.New("a corrupt model record may refer to them")
+	}
+	if err := c.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer c.turn.Release(1)
+	c.sizes.Clear()
+	var manifests []string
+	var done []gang.Batch
+	models := c.table.list()
+	for key, value := range tombstones {
+		var t tombstone
+		if err := gang.Decode(key, value, &t, func(string) error { return nil }); err != nil {
+			return err
+		}
+		for _, digest := range t.Digests {
+			if !slices.ContainsFunc(models, func(m catalog.Model) bool { return m.Has(digest) }) {
+				manifests = append(manifests, weights.ManifestKey(digest))
+			}
+		}
+		done = append(done, gang.Batch{{Key: key}})
+	}
+	pieces, err := c.unusedPieces(ctx, manifests)
+	if err != nil {
+		return err
+	}
+	for _, keys := range [][]string{pieces, manifests} {
+		if err := c.delete(ctx, keys); err != nil {
+			return err
+		}
+	}
+	return c.table.commit(done...)
+}
+
+// unusedPieces returns the keys of the pieces that are abandoned, or only in the removed manifests.
+func (c *content) unusedPieces(ctx context.Context, removed []string) (keys []string, err error) {
+	needed := make(map[string]bool)
+	err = c.cfg.Blobs.Walk(ctx, weights.ManifestPrefix, func(o blob.Object) error {
+		keep := !slices.Contains(removed, o.Key)
+		m, err := c.readManifest(ctx, o)
+		if errors.Is(err, blob.ErrDamaged) && !keep {
+			return nil // its pieces count as abandoned
+		} else if err != nil {
+			return err
+		}
+		for _, f := range m.Files {
+			for _, sum := range f.Pieces {
+				needed[sum] = needed[sum] || keep
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = c.cfg.Blobs.Walk(ctx, weights.PiecePrefix, func(o blob.Object) error {
+		if keep, listed := needed[path.Base(o.Key)]; !keep && (listed || time.Since(o.Modified) > abandonedAfter) {
+			keys = append(keys, o.Key)
+		}
+		return nil
+	})
+	return keys, err
+}
+
+func (c *content) readManifest(ctx context.Context, o blob.Object) (*weights.Manifest, error) {
+	var data bytes.Buffer
+	stored := gang.Artifact{Key: o.Key, SHA256: path.Base(o.Key), Bytes: min(o.Bytes, weights.MaxManifestBytes)}
+	if err := c.cfg.Blobs.Fetch(ctx, stored, &data); err != nil {
+		return nil, err
+	}
+	return weights.Decode(data.Bytes())
+}
+
+// delete confirms the leadership before each group, because the next leader may publish these objects again.
+func (c *content) delete(ctx context.Context, keys []string) error {
+	for chunk := range slices.Chunk(keys, parallelRequests) {
+		if err := c.table.commit(); err != nil {
+			return err
+		}
+		var group errgroup.Group
+		for _, key := range chunk {
+			group.Go(func() error { return c.cfg.Blobs.Remove(ctx, key) })
+		}
+		if err := group.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// parallelRequests bounds the concurrent lookups or deletions in the blob store.
+const parallelRequests = 32
+
+// content publishes versions and collects their garbage, one at a time, so that no piece is
+// deleted between the check that it exists and the publication.
+type content struct {
+	cfg     Config
+	table   *table
+	removed chan struct{}
+	turn    *semaphore.Weighted
+	// sizes remembers the pieces that an interrupted publication has found.
+	sizes sync.Map
+}
+
+func newContent(cfg Config, t *table) *content {
+	return &content{cfg: cfg, table: t, removed: make(chan struct{}, 1), turn: semaphore.NewWeighted(1)}
+}
+
+func (c *content) publish(ctx context.Context, name, source string, files []weights.File) (catalog.Version, error) {
+	manifest, err := weights.NewManifest(files)
+	if err != nil {
+		return catalog.Version{}, gang.RefuseField("files", "%v", err)
+	}
+	data, digest := manifest.Encode()
+	v := catalog.Version{Digest: digest, Bytes: manifest.Bytes(), Files: len(files), Pushed: time.Now().UnixMilli(), Source: source}
+	if err := c.turn.Acquire(ctx, 1); err != nil {
+		return v, err
+	}
+	defer c.turn.Release(1)
+	if err := c.checkPieces(ctx, manifest); err != nil {
+		return v, err
+	}
+	c.sizes.Clear()
+	if _, err := c.cfg.Blobs.PutContent(ctx, weights.ManifestPrefix, bytes.NewReader(data), "", "application/json"); err != nil {
+		return v, storeError(err)
+	}
+	return v, c.table.add(name, v)
+}
+
+func (c *content) checkPieces(ctx context.Context, m *weights.Manifest) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelRequests)
+	for _, f := range m.Distinct() {
+		for i := range f.Pieces {
+			group.Go(func() error { return c.checkPiece(ctx, f, i) })
+		}
+	}
+	return group.Wait()
+}
+
+func (c *content) checkPiece(ctx context.Context, f weights.File, i int) error {
+	_, want := f.Piece(i)
+	if known, _ := c.sizes.Load(f.Pieces[i]); known == want || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	size, err := Pieces{c.cfg.Blobs}.PieceSize(ctx, f.Pieces[i])
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		return fmt.Errorf("file %q: %w: push again", f.Path, catalog.ErrMissingPiece)
+	case err != nil:
+		return err
+	case size != want:
+		return gang.RefuseField("files", "piece %d of %q has %d bytes, expected %d", i, f.Path, size, want)
+	}
+	c.sizes.Store(f.Pieces[i], size)
+	return nil
+}

@@ -1,0 +1,183 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	maxQueuedImports = 64
+	importTimeout    = 2 * time.Hour
+	// importWait is for how long after its start requests wait for an import. It is below the API's timeout.
+	importWait = 20 * time.Second
+	// failureMemory is how long a failure is reported before the import is tried again.
+	failureMemory = 10 * time.Second
+)
+
+// Images reads OCI registries. Errors that a retry cannot fix are *gang.RefusedError.
+type Images interface {
+	// Resolve returns REPOSITORY@DIGEST for a reference.
+	Resolve(ctx context.Context, reference string) (string, error)
+	// Convert writes a SIF file. It may leave other files in the same directory.
+	Convert(ctx context.Context, resolved, path string) error
+}
+
+// imports converts container images into versions, one at a time.
+type imports struct {
+	cfg     Config
+	table   *table
+	content *content
+	queue   chan *importJob
+
+	mu   sync.Mutex
+	jobs map[string]*importJob // by reference
+}
+
+type importJob struct {
+	image          string
+	started, ended time.Time // ended is guarded by imports.mu
+	done           chan struct{}
+	err            error
+}
+
+func newImports(cfg Config, t *table, c *content) *imports {
+	return &imports{cfg: cfg, table: t, content: c, queue: make(chan *importJob, maxQueuedImports), jobs: map[string]*importJob{}}
+}
+
+// ensure imports an image on first use. Later submissions do not contact its registry.
+func (im *imports) ensure(ctx context.Context, image string) error {
+	if _, err := im.table.get(catalog.ImagePrefix + image); !errors.Is(err, catalog.ErrNotFound) {
+		return err
+	}
+	return im.pull(ctx, image)
+}
+
+func (im *imports) pull(ctx context.Context, image string) error {
+	job, err := im.join(image)
+	if err != nil {
+		return err
+	}
+	select {
+	case <-job.done:
+		return job.err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(time.Until(job.started.Add(importWait))):
+		return fmt.Errorf("image %s is %w: wait for it with \"gangd model pull %[1]s\"", image, catalog.ErrConverting)
+	}
+}
+
+// join returns the unfinished job for an image, starting one if necessary, or its recent failure.
+func (im *imports) join(image string) (*importJob, error) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	maps.DeleteFunc(im.jobs, func(_ string, j *importJob) bool {
+		return !j.ended.IsZero() && (j.err == nil || time.Since(j.ended) > failureMemory)
+	})
+	if job := im.jobs[image]; job != nil {
+		return job, job.err
+	}
+	job := &importJob{image: image, started: time.Now(), done: make(chan struct{})}
+	select {
+	case im.queue <- job:
+		im.jobs[image] = job
+		return job, nil
+	default:
+		return nil, fmt.Errorf("%d images are waiting for conversion: %w", maxQueuedImports, gang.ErrOverloaded)
+	}
+}
+
+func (im *imports) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case job := <-im.queue:
+			err := im.importImage(ctx, job.image)
+			if ctx.Err() != nil {
+				err = gang.ErrNotLeading
+			}
+			im.finish(job, err)
+		}
+	}
+}
+
+func (im *imports) finish(job *importJob, err error) {
+	if err != nil {
+		im.cfg.Log.Warn("failed to import an image", "image", job.image, "error", err)
+		if !errors.As(err, new(*gang.RefusedError)) {
+			err = fmt.Errorf("import image %s: %v: %w", job.image, err, gang.ErrNotNow)
+		}
+	}
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	job.ended, job.err = time.Now(), err
+	close(job.done)
+}
+
+func (im *imports) importImage(ctx context.Context, image string) error {
+	ctx, cancel := context.WithTimeout(ctx, importTimeout)
+	defer cancel()
+	resolved, err := im.cfg.Images.Resolve(ctx, image)
+	if err != nil {
+		return err
+	}
+	name := catalog.ImagePrefix + image
+	v, found, err := im.reuse(ctx, name, resolved)
+	if err == nil && !found {
+		v, err = im.convert(ctx, name, resolved)
+	}
+	if err != nil {
+		return err
+	}
+	return im.table.update(name, func(m *catalog.Model) error {
+		if _, err := m.Find(v.Digest); err != nil {
+			return err
+		}
+		return m.Promote(v.Digest)
+	})
+}
+
+// reuse lists an earlier conversion of the same image under name.
+func (im *imports) reuse(ctx context.Context, name, resolved string) (_ catalog.Version, found bool, _ error) {
+	if err := im.content.turn.Acquire(ctx, 1); err != nil {
+		return catalog.Version{}, false, err
+	}
+	defer im.content.turn.Release(1)
+	for _, m := range im.table.list() {
+		for _, v := range m.Versions {
+			if v.Source == resolved && m.Pin(v.Digest).Kind == gang.PinImage {
+				return v, true, im.table.add(name, v)
+			}
+		}
+	}
+	return catalog.Version{}, false, nil
+}
+
+func (im *imports) convert(ctx context.Context, name, resolved string) (catalog.Version, error) {
+	dir, err := os.MkdirTemp("", "gangd-image-")
+	if err != nil {
+		return catalog.Version{}, err
+	}
+	defer os.RemoveAll(dir)
+	im.cfg.Log.Info("converting an image", "image", resolved)
+	path := filepath.Join(dir, catalog.ImageFile)
+	if err := im.cfg.Images.Convert(ctx, resolved, path); err != nil {
+		return catalog.Version{}, err
+	}
+	file, err := Pieces{im.cfg.Blobs}.putFile(ctx, path)
+	if err != nil {
+		return catalog.Version{}, err
+	}
+	return im.content.publish(ctx, name, resolved, []weights.File{file})
+}

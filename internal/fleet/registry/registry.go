@@ -1,0 +1,134 @@
+// Package registry runs the model registry on the leader. Files and manifests are in the blob
+// store. Names and rollouts are in Consul, where a deposed leader cannot change them.
+package registry
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// loadWait is how long a request waits for a new leader to read the records.
+const loadWait = 2 * time.Second
+
+// Term commits to Consul while this agent leads. An empty commit confirms the leadership.
+type Term interface {
+	Commit(ctx context.Context, batches []gang.Batch) (committed int, err error)
+}
+
+// Cluster is where versions are distributed and used.
+type Cluster interface {
+	// Prefetch is idempotent.
+	Prefetch(ctx context.Context, p weights.Prefetch) error
+	Usage(ctx context.Context, digest string) (catalog.Usage, error)
+	// Warm opens lanes for gangs like spec until there are so many, and returns how many are ready.
+	Warm(ctx context.Context, spec gang.Spec, lanes int) (ready int, err error)
+	// TypicalGang returns what is known about the gangs that use a model.
+	TypicalGang(name string) gang.Spec
+}
+
+// Config holds a registry's dependencies.
+type Config struct {
+	// Load returns the Consul records below a prefix, by key.
+	Load    func(ctx context.Context, prefix string) (map[string][]byte, error)
+	Blobs   *blob.Store
+	Cluster Cluster
+	Images  Images
+	Log     hclog.Logger
+}
+
+// Registry is safe for concurrent use. Every agent stores pieces; the other methods need Lead.
+type Registry struct {
+	Pieces
+	cfg Config
+
+	mu     sync.Mutex
+	term   *term
+	loaded chan struct{} // closed while term is set
+}
+
+// term is the state of one period of leadership.
+type term struct {
+	table    *table
+	content  *content
+	rollouts *rollouts
+	imports  *imports
+}
+
+// New returns a registry that does not lead yet.
+func New(cfg Config) *Registry {
+	return &Registry{Pieces: Pieces{cfg.Blobs}, cfg: cfg, loaded: make(chan struct{})}
+}
+
+// Lead serves requests, advances rollouts and deletes unused files until ctx ends.
+func (r *Registry) Lead(ctx context.Context, held Term) {
+	records, err := r.cfg.Load(ctx, catalog.Prefix)
+	for delay := retry.Exponential(100*time.Millisecond, 2*time.Second); err != nil; {
+		if retry.Sleep(ctx, delay.NextBackOff()) != nil {
+			return
+		}
+		r.cfg.Log.Warn("failed to read the model registry; retrying", "error", err)
+		records, err = r.cfg.Load(ctx, catalog.Prefix)
+	}
+	t := &term{table: newTable(ctx, held, records, r.cfg.Log)}
+	t.content = newContent(r.cfg, t.table)
+	t.rollouts = newRollouts(r.cfg, t.table)
+	t.imports = newImports(r.cfg, t.table, t.content)
+	var workers sync.WaitGroup
+	workers.Go(func() { t.content.run(ctx) })
+	workers.Go(func() { t.rollouts.run(ctx) })
+	workers.Go(func() { t.imports.run(ctx) })
+	r.setTerm(t)
+	<-ctx.Done()
+	r.setTerm(nil)
+	workers.Wait()
+}
+
+func (r *Registry) setTerm(t *term) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.term = t; t == nil {
+		r.loaded = make(chan struct{})
+	} else {
+		close(r.loaded)
+	}
+}
+
+func (r *Registry) currentTerm() (*term, <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.term, r.loaded
+}
+
+func (r *Registry) leading(ctx context.Context) (*term, error) {
+	for {
+		t, loaded := r.currentTerm()
+		if t != nil {
+			return t, nil
+		}
+		select {
+		case <-loaded:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(loadWait):
+			return nil, fmt.Errorf("the model registry is not loaded: %w", gang.ErrNotLeading)
+		}
+	}
+}
+
+// wake signals a worker through a channel of capacity 1.
+func wake(worker chan<- struct{}) {
+	select {
+	case worker <- struct{}{}:
+	default:
+	}
+}

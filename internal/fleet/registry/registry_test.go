@@ -1,0 +1,292 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// fixture is a registry on a real blob store. It plays Consul, the cluster and an OCI registry.
+type fixture struct {
+	t      *testing.T
+	r      *Registry
+	dir    string
+	resign func()
+
+	mu          sync.Mutex
+	records     map[string][]byte
+	usage       catalog.Usage
+	warm        int
+	tag         string
+	conversions int
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t, dir: t.TempDir(), records: map[string][]byte{}, resign: func() {}}
+	f.failOver()
+	t.Cleanup(func() { f.resign() })
+	return f
+}
+
+func (f *fixture) failOver() {
+	f.resign()
+	blobs, err := blob.Open(f.t.Context(), "file://"+f.dir)
+	f.must(err)
+	f.r = New(Config{Load: f.load, Blobs: blobs, Cluster: f, Images: f, Log: hclog.NewNullLogger()})
+	ctx, cancel := context.WithCancel(f.t.Context())
+	var leading sync.WaitGroup
+	leading.Go(func() { f.r.Lead(ctx, f) })
+	f.resign = func() { cancel(); leading.Wait(); blobs.Close() }
+	_, loaded := f.r.currentTerm()
+	<-loaded
+}
+
+func (f *fixture) locked(do func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	do()
+}
+
+func (f *fixture) load(_ context.Context, prefix string) (found map[string][]byte, _ error) {
+	f.locked(func() { found = maps.Clone(f.records) })
+	maps.DeleteFunc(found, func(key string, value []byte) bool { return value == nil || !strings.HasPrefix(key, prefix) })
+	return found, nil
+}
+
+func (f *fixture) Commit(_ context.Context, batches []gang.Batch) (int, error) {
+	for _, batch := range batches {
+		for _, c := range batch {
+			f.locked(func() { f.records[c.Key] = c.Value })
+		}
+	}
+	return len(batches), nil
+}
+
+func (f *fixture) Prefetch(context.Context, weights.Prefetch) error { return nil }
+func (f *fixture) TypicalGang(string) gang.Spec                     { return gang.Spec{} }
+
+func (f *fixture) Usage(context.Context, string) (u catalog.Usage, _ error) {
+	f.locked(func() { u = f.usage })
+	return u, nil
+}
+
+func (f *fixture) Warm(context.Context, gang.Spec, int) (n int, _ error) {
+	f.locked(func() { n = f.warm })
+	return n, nil
+}
+
+func (f *fixture) Resolve(context.Context, string) (string, error) {
+	if f.tag == "" {
+		return "", errors.New("connection refused")
+	}
+	return f.tag, nil
+}
+
+func (f *fixture) Convert(_ context.Context, resolved, path string) error {
+	f.conversions++
+	return os.WriteFile(path, []byte(resolved), 0o600)
+}
+
+func (f *fixture) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *fixture) eventually(what string, done func() bool) {
+	f.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			f.t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func (f *fixture) upload(content string) weights.File {
+	sum := weights.Sum([]byte(content))
+	f.must(f.r.PutPiece(f.t.Context(), sum, []byte(content)))
+	return weights.File{Path: content, Bytes: int64(len(content)), Pieces: []string{sum}}
+}
+
+func (f *fixture) push(name string, contents ...string) (digest string) {
+	var files []weights.File
+	for _, content := range contents {
+		files = append(files, f.upload(content))
+	}
+	v, err := f.r.Publish(f.t.Context(), name, "", files)
+	f.must(err)
+	return v.Digest
+}
+
+// pinned returns the digests that a gang gets.
+func (f *fixture) pinned(spec gang.Spec, image string) string {
+	release, err := f.r.Pin(f.t.Context(), &spec, image)
+	if err != nil {
+		return fmt.Sprintf("%T", err)
+	}
+	release()
+	return spec.Pins.Key()
+}
+
+const refused = "*gang.RefusedError"
+
+func TestPin(t *testing.T) {
+	f := newFixture(t)
+	first, second := f.push("wan", "a"), f.push("wan", "b")
+	f.locked(func() { f.records[catalog.Key("corrupt")] = []byte("{") })
+	f.failOver()
+	for _, c := range []struct {
+		spec gang.Spec
+		want string
+	}{
+		{gang.Spec{Model: "wan"}, first},
+		{gang.Spec{Template: "wan"}, first},
+		{gang.Spec{Model: "wan@" + second[:6]}, second},
+		{gang.Spec{Model: "other"}, ""},
+		{gang.Spec{Model: "wan", Video: "accepted before the first push"}, ""},
+		{gang.Spec{Model: "wan@000000"}, refused},
+		{gang.Spec{Model: "other@000000"}, refused},
+		{gang.Spec{Model: "corrupt"}, refused},
+	} {
+		if got := f.pinned(c.spec, ""); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.spec, got, c.want)
+		}
+	}
+}
+
+func TestPublishRefusesBadManifests(t *testing.T) {
+	f := newFixture(t)
+	pieces := f.upload("a").Pieces
+	for want, file := range map[string]weights.File{
+		"escapes":           {Path: "../a", Bytes: 1, Pieces: pieces},
+		"expected 2":        {Path: "a", Bytes: 2, Pieces: pieces},
+		"not been uploaded": {Path: "a", Bytes: 1, Pieces: []string{weights.Sum([]byte("b"))}},
+	} {
+		if _, err := f.r.Publish(t.Context(), "wan", "", []weights.File{file}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	if f.r.PutPiece(t.Context(), pieces[0], []byte("b")) == nil {
+		t.Error("a piece was stored under another's hash")
+	}
+}
+
+func TestVersionInUseCannotBeRemoved(t *testing.T) {
+	f := newFixture(t)
+	f.push("wan", "a")
+	second := f.push("wan", "b")
+	expectInUse := func(by string) {
+		for _, version := range []string{second, ""} {
+			if err := f.r.Remove(t.Context(), "wan", version); !errors.Is(err, catalog.ErrInUse) {
+				t.Fatalf("remove %q, used by %s: %v", version, by, err)
+			}
+		}
+	}
+	release, err := f.r.Pin(t.Context(), &gang.Spec{Model: "wan@" + second}, "")
+	f.must(err)
+	expectInUse("a submission")
+	release()
+	f.usage.Videos = 1
+	expectInUse("a video")
+	f.usage.Videos, f.usage.Gangs = 0, 1
+	expectInUse("a gang")
+	f.usage.Gangs = 0
+	f.must(f.r.Remove(t.Context(), "wan", second))
+	if got := f.pinned(gang.Spec{Model: "wan@" + second}, ""); got != refused {
+		t.Errorf("a removed version resolves to %q", got)
+	}
+}
+
+func TestRemoveDeletesOnlyUnusedFiles(t *testing.T) {
+	f := newFixture(t)
+	path := func(content string) string {
+		return filepath.Join(f.dir, weights.PieceKey(weights.Sum([]byte(content))))
+	}
+	f.push("wan", "shared", "own")
+	f.push("wan", "same version")
+	f.push("other", "shared")
+	f.push("other", "same version")
+	f.push("lost", "not in Consul")
+	f.upload("being pushed")
+	f.upload("abandoned")
+	for _, content := range []string{"abandoned", "shared", "not in Consul"} {
+		f.must(os.Chtimes(path(content), time.Time{}, time.Now().Add(-2*abandonedAfter)))
+	}
+	f.locked(func() { delete(f.records, catalog.Key("lost")) })
+	f.must(f.r.Remove(t.Context(), "wan", ""))
+	f.failOver()
+	f.eventually("the tombstone is gone", func() bool {
+		left, _ := f.load(t.Context(), tombstonePrefix)
+		return len(left) == 0
+	})
+	for content, kept := range map[string]bool{"own": false, "abandoned": false, "shared": true, "same version": true, "not in Consul": true, "being pushed": true} {
+		if _, err := os.Stat(path(content)); (err == nil) != kept {
+			t.Errorf("%s: %v, want kept = %v", content, err, kept)
+		}
+	}
+}
+
+func TestRolloutSurvivesFailoverInEveryPhase(t *testing.T) {
+	f := newFixture(t)
+	first, second := f.push("wan", "a"), f.push("wan", "b")
+	expect := func(phase catalog.Phase, waiting, digest string) {
+		t.Helper()
+		f.failOver()
+		f.eventually(string(phase), func() bool {
+			s, err := f.r.Status(t.Context(), "wan")
+			return err == nil && s.Rollout.Phase == phase && strings.Contains(s.Waiting, waiting)
+		})
+		if got := f.pinned(gang.Spec{Model: "wan"}, ""); got != digest {
+			t.Errorf("while %q, a gang got %s, want %s", phase, got, digest)
+		}
+	}
+	f.usage.Nodes = []weights.NodeStatus{{State: weights.Ready}, {State: weights.Failed, Reason: "disk full"}}
+	f.must(f.r.StartRollout(t.Context(), "wan", catalog.Rollout{Digest: second[:8], Percent: 100, Warm: catalog.Lanes{Count: 2, Template: "wan", GPUs: 8}}))
+	expect(catalog.Prefetching, "disk full", first)
+	f.locked(func() { f.usage.Nodes, f.warm = f.usage.Nodes[:1], 1 })
+	expect(catalog.Warming, "1 of 2 lanes", first)
+	f.locked(func() { f.warm = 2 })
+	expect(catalog.Serving, "", second)
+	f.must(f.r.Promote(t.Context(), "wan", ""))
+	expect("", "", second)
+	f.must(f.r.RollBack(t.Context(), "wan"))
+	expect("", "", first)
+}
+
+func TestImageIsConvertedOnceAndStaysPinned(t *testing.T) {
+	f := newFixture(t)
+	if _, err := f.r.Pin(t.Context(), new(gang.Spec), "down:1"); !errors.Is(err, gang.ErrNotNow) {
+		t.Errorf("with the OCI registry down: %v", err)
+	}
+	f.tag = "wan@sha256:1"
+	var gangs sync.WaitGroup
+	for i := range 8 {
+		gangs.Go(func() { f.pinned(gang.Spec{}, fmt.Sprint("wan:", i%2)) })
+	}
+	gangs.Wait()
+	first := f.pinned(gang.Spec{}, "wan:0")
+	f.failOver()
+	f.tag = "wan@sha256:2"
+	if got := f.pinned(gang.Spec{}, "wan:1"); got != first || !weights.IsSum(got) || f.conversions != 1 {
+		t.Errorf("got %s after %d conversions, want %s after one", got, f.conversions, first)
+	}
+	f.must(f.r.Pull(t.Context(), "wan:1"))
+	if got := f.pinned(gang.Spec{}, "wan:1"); got == first || !weights.IsSum(got) {
+		t.Errorf("after a pull of the moved tag, a gang got %s", got)
+	}
+}

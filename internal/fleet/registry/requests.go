@@ -1,0 +1,150 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// List returns all models and images, sorted by name.
+func (r *Registry) List(ctx context.Context) ([]catalog.Model, error) {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return t.table.list(), nil
+}
+
+// Status returns a model with its distribution and usage.
+func (r *Registry) Status(ctx context.Context, name string) (s catalog.Status, err error) {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return s, err
+	}
+	if s.Model, err = t.table.get(name); err != nil {
+		return s, err
+	}
+	s.Waiting = t.rollouts.waitingFor(s.Model)
+	for _, v := range s.Versions {
+		usage, err := r.cfg.Cluster.Usage(ctx, v.Digest)
+		if err != nil {
+			return s, err
+		}
+		s.Usage = append(s.Usage, usage)
+	}
+	return s, nil
+}
+
+// Publish creates a version from uploaded pieces. It is idempotent, and a call that follows a
+// timeout continues the check of the pieces.
+func (r *Registry) Publish(ctx context.Context, name, source string, files []weights.File) (catalog.Version, error) {
+	if err := catalog.CheckName(name); err != nil {
+		return catalog.Version{}, err
+	}
+	t, err := r.leading(ctx)
+	if err != nil {
+		return catalog.Version{}, err
+	}
+	return t.content.publish(ctx, name, source, files)
+}
+
+// Prefetch downloads a version to the named nodes, or else to count nodes, or else to all.
+func (r *Registry) Prefetch(ctx context.Context, name, version string, nodes []string, count int) error {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return err
+	}
+	m, err := t.table.get(name)
+	if err != nil {
+		return err
+	}
+	digest, err := m.Find(version)
+	if err != nil {
+		return err
+	}
+	if count < 0 {
+		return gang.RefuseField("count", "%d is negative", count)
+	}
+	return r.cfg.Cluster.Prefetch(ctx, weights.Prefetch{Pin: m.Pin(digest), Nodes: nodes, Count: count})
+}
+
+// Remove deletes a version, or the whole model if version is empty. Files that no other version
+// has are deleted in the background.
+func (r *Registry) Remove(ctx context.Context, name, version string) error {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return err
+	}
+	if err := t.table.remove(name, version, func(pins gang.Pins) error { return r.checkUnused(ctx, pins) }); err != nil {
+		return err
+	}
+	wake(t.content.removed)
+	return nil
+}
+
+func (r *Registry) checkUnused(ctx context.Context, pins gang.Pins) error {
+	for _, pin := range pins {
+		usage, err := r.cfg.Cluster.Usage(ctx, pin.Digest)
+		if err != nil {
+			return err
+		}
+		if usage.Gangs+usage.Videos > 0 {
+			return fmt.Errorf("%s is %w (unfinished gangs: %d, videos: %d): wait for them, or cancel them", pin, catalog.ErrInUse, usage.Gangs, usage.Videos)
+		}
+	}
+	return nil
+}
+
+// StartRollout begins or adjusts a rollout. Its Digest may be a prefix.
+func (r *Registry) StartRollout(ctx context.Context, name string, rollout catalog.Rollout) error {
+	return r.change(ctx, name, func(m *catalog.Model) (err error) {
+		if rollout.Digest, err = m.Find(rollout.Digest); err != nil {
+			return err
+		}
+		if rollout.Warm.Count > 0 {
+			if _, err := warmSpec(r.cfg.Cluster, m.Pin(rollout.Digest), rollout.Warm); err != nil {
+				return err
+			}
+		}
+		return m.Start(rollout)
+	})
+}
+
+// Promote makes a version current. An empty version means the rollout's candidate.
+func (r *Registry) Promote(ctx context.Context, name, version string) error {
+	return r.change(ctx, name, func(m *catalog.Model) (err error) {
+		if version != "" {
+			if version, err = m.Find(version); err != nil {
+				return err
+			}
+		}
+		return m.Promote(version)
+	})
+}
+
+// RollBack ends a rollout, or else undoes the last promotion.
+func (r *Registry) RollBack(ctx context.Context, name string) error {
+	return r.change(ctx, name, (*catalog.Model).RollBack)
+}
+
+func (r *Registry) change(ctx context.Context, name string, change func(*catalog.Model) error) error {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return err
+	}
+	defer wake(t.rollouts.changed)
+	return t.table.update(name, change)
+}
+
+// Pull resolves an image reference again, converts the image if it is new, and makes it current.
+// The error wraps catalog.ErrConverting while the conversion continues in the background.
+func (r *Registry) Pull(ctx context.Context, image string) error {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return err
+	}
+	return t.imports.pull(ctx, image)
+}
