@@ -45,6 +45,9 @@ type testCluster struct {
 	nomad  *nomadapi.Client
 	env    []string
 	client http.Client
+	bin    string // directory of the programs
+	// blobURL locates the blob store.
+	blobURL string
 }
 
 // slots bounds the clusters that run at one time: tests of a cluster may be parallel
@@ -68,6 +71,7 @@ func start(t testing.TB, o options) *testCluster {
 	dir, err := os.MkdirTemp("", "gangd-e2e-")
 	must(t, err)
 	c := &testCluster{t: t, root: root, dir: filepath.Join(dir, "c"), gangd: fmt.Sprintf("http://127.0.0.1:%d", o.base+150)}
+	c.bin, c.blobURL = filepath.Join(root, ".bin"), "file://"+filepath.Join(dir, "blob")
 	c.client.Timeout = 30 * time.Second
 	args := []string{"-auto-approve", "-input=false", "-no-color"}
 	vars := map[string]string{
@@ -79,6 +83,9 @@ func start(t testing.TB, o options) *testCluster {
 	}
 	for name, value := range vars {
 		args = append(args, "-var", name+"="+value)
+	}
+	if vars["production"] == "true" {
+		must(t, os.Chmod(dir, 0o711)) // for gangd's user
 	}
 	terraform := func(verb string, args ...string) error {
 		cmd := exec.Command(filepath.Join(root, ".bin/terraform"), append([]string{"-chdir=" + filepath.Join(root, "terraform/dev"), verb}, args...)...)
@@ -115,6 +122,9 @@ func start(t testing.TB, o options) *testCluster {
 	}
 	c.nomad, err = nomadapi.NewClient(&nomadapi.Config{Address: fmt.Sprintf("http://127.0.0.1:%d", o.base+10)})
 	must(t, err)
+	if vars["production"] == "true" {
+		c.connectSecurely(o.base)
+	}
 	c.serves()
 	c.run("nomad", "job", "run", "jobspecs/ddim/ddim.nomad.hcl")
 	return c
@@ -182,7 +192,7 @@ func (c *testCluster) nothingLeft() {
 func (c *testCluster) tryRun(command string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(c.root, ".bin", command), args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, command), args...)
 	cmd.Dir, cmd.Env = c.root, c.env
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -211,8 +221,9 @@ func (c *testCluster) agent(verb, name string) string {
 
 // addressOf is where an agent of gangd serves HTTP.
 func (c *testCluster) addressOf(agent int) string {
-	first, _ := strconv.Atoi(c.gangd[strings.LastIndexByte(c.gangd, ':')+1:])
-	return fmt.Sprintf("http://127.0.0.1:%d", first+2*agent)
+	port := strings.LastIndexByte(c.gangd, ':') + 1
+	first, _ := strconv.Atoi(c.gangd[port:])
+	return c.gangd[:port] + strconv.Itoa(first+2*agent)
 }
 
 // bearer sends a token with each request.

@@ -96,7 +96,8 @@ func (c *testCluster) records(prefix string) []string {
 func (c *testCluster) consul() *consulapi.Client {
 	c.t.Helper()
 	cfg := consulapi.DefaultNonPooledConfig() // one for each question
-	cfg.Address = process{env: c.env}.getenv("CONSUL_HTTP_ADDR")
+	cfg.Address, cfg.Token = c.getenv("CONSUL_HTTP_ADDR"), c.getenv("CONSUL_HTTP_TOKEN")
+	cfg.TLSConfig = consulapi.TLSConfig{CAFile: c.getenv("CONSUL_CACERT"), CertFile: c.getenv("CONSUL_CLIENT_CERT"), KeyFile: c.getenv("CONSUL_CLIENT_KEY")}
 	client, err := consulapi.NewClient(cfg)
 	must(c.t, err)
 	return client
@@ -104,6 +105,9 @@ func (c *testCluster) consul() *consulapi.Client {
 
 // blobs counts the files below a folder of the blob store.
 func (c *testCluster) blobs(folder string) (n int) {
+	if strings.HasPrefix(c.blobURL, "s3:") {
+		return len(c.objects(folder))
+	}
 	_ = filepath.WalkDir(filepath.Join(filepath.Dir(c.dir), "blob", folder), func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			n++

@@ -2,21 +2,21 @@
 # One agent of a dev cluster, as a daemon.
 #
 #   agent.sh create DATA_DIR NAME KIND BIN_DIR ADDRESS   records how to start NAME, with the configuration
-#                                                        $AGENT_CONFIG, and starts it
+#                   [USER]                               $AGENT_CONFIG and $AGENT_ENVIRONMENT, and starts it
 #   agent.sh start  DATA_DIR NAME                        starts it and waits until it answers
 #   agent.sh stop   DATA_DIR NAME                        ends it; a Nomad client's tasks live on
 #   agent.sh kill   DATA_DIR NAME                        kill -9, of the agent alone
 #   agent.sh pid    DATA_DIR NAME                        prints its process ID; fails if it does not run
 #   agent.sh status DATA_DIR                             one line an agent; fails unless all of them run
 #
-# KIND is consul, nomad or gangd, which is also the binary's name in BIN_DIR; ADDRESS is its HTTP address.
+# KIND is consul, nomad, gangd or weed, which is also the binary's name in BIN_DIR; ADDRESS is its HTTP address.
 # In DATA_DIR: NAME/ (configuration, state, pid), logs/NAME.log.
 set -euo pipefail
 
 # shellcheck source-path=SCRIPTDIR source=process.sh
 source "$(dirname "${BASH_SOURCE[0]}")/process.sh"
 
-start_limit_s=30
+start_limit_s=120
 stop_limit_s=5
 
 die() {
@@ -24,12 +24,12 @@ die() {
 	exit 1
 }
 
-# Sets kind, bin_dir and address as they were defined.
+# Sets kind, bin_dir, address and user as they were defined.
 recall() {
 	local -a defined
 	[[ -f $dir/launch ]] || die "$name is not defined in $data"
 	mapfile -t defined <"$dir/launch"
-	kind=${defined[0]} bin_dir=${defined[1]} address=${defined[2]}
+	kind=${defined[0]} bin_dir=${defined[1]} address=${defined[2]} user=${defined[3]:-}
 }
 
 # Sets pid and started to those of the last start; empty before the first.
@@ -38,22 +38,41 @@ recall_process() {
 	[[ ! -f $dir/pid ]] || read -r pid started <"$dir/pid" || true
 }
 
+# Prints $1 with each @secret:NAME@ replaced by the content of secrets/NAME.
+with_secrets() {
+	local text=$1 secret
+	while [[ $text =~ @secret:([a-z0-9.-]+)@ ]]; do
+		secret=$(<"$data/secrets/${BASH_REMATCH[1]}")
+		text=${text//"${BASH_REMATCH[0]}"/"$secret"}
+	done
+	printf '%s' "$text"
+}
+
 create() {
-	local kind=$1 bin_dir=$2 address=$3
+	local kind=$1 bin_dir=$2 address=$3 user=${4:-}
+	((EUID == 0)) || user=''
 	mkdir -p "$dir" "$data/logs"
 	# Nomad would let nobody else pass, and a task may be of another user.
 	mkdir -p -m 711 "$dir/data"
-	printf '%s' "${AGENT_CONFIG:?}" >"$dir/agent.hcl"
-	printf '%s\n' "$kind" "$bin_dir" "$address" >"$dir/launch"
+	(umask 027 && with_secrets "${AGENT_CONFIG:?}" >"$dir/agent.hcl")
+	printf '%s' "${AGENT_ENVIRONMENT:-}" >"$dir/env"
+	if [[ -n $user ]]; then
+		# Sticky, so that the user cannot replace the files that root reads here.
+		touch "$dir/launch" "$dir/pid"
+		chgrp "$(id -g "$user")" "$dir" "$dir/agent.hcl"
+		chmod 1770 "$dir"
+	fi
+	printf '%s\n' "$kind" "$bin_dir" "$address" "$user" >"$dir/launch"
 	start
 }
 
 # Whether the agent does its work: for Nomad, that it is up; its cluster may still be electing.
 ready() {
 	case $kind in
-	consul) [[ $(http_get "$address" /v1/status/leader) == *:* ]] ;;
-	nomad) http_get "$address" /v1/agent/self >/dev/null ;;
-	gangd) http_get "$address" /readyz >/dev/null ;;
+	consul) [[ $(api_get "$address" /v1/status/leader) == *:* ]] ;;
+	nomad) api_get "$address" /v1/metrics >/dev/null ;; # needs no token
+	weed) http_get "$address" /healthz >/dev/null ;;
+	gangd) api_get "$address" /readyz >/dev/null ;;
 	*) die "$name: unknown agent kind: $kind" ;;
 	esac
 }
@@ -61,13 +80,15 @@ ready() {
 # Starts the daemon, in a session of its own and with no descriptor of ours, and records it. Sets began to where in its
 # log that is.
 launch() {
-	local -a command
+	local -a command as_user=()
 	local open
 	case $kind in
 	consul) command=(consul agent "-config-file=$dir/agent.hcl") ;;
 	nomad) command=(nomad agent "-config=$dir/agent.hcl") ;;
 	gangd) command=(gangd agent -config "$dir/agent.hcl" -record "$dir/record.jsonl" -record-mib 16) ;;
+	weed) command=(weed -logtostderr server "-options=$dir/agent.hcl") ;;
 	esac
+	[[ -z $user ]] || as_user=(setpriv --reuid "$user" --regid "$(id -g "$user")" --clear-groups env "HOME=$dir" "TMPDIR=$dir")
 	began=$(stat -c %s "$log" 2>/dev/null || echo 0)
 	echo "--- $(date -u +%FT%TZ) starting ${command[*]}" >>"$log"
 	(
@@ -78,7 +99,10 @@ launch() {
 			((open <= 2)) || exec {open}>&-
 		done
 		cd "$dir"
-		PATH=$bin_dir:$PATH exec setsid "$bin_dir/${command[0]}" "${command[@]:1}" </dev/null >>"$log" 2>&1
+		# The caller may have loaded the operator's credentials, of this cluster or of an earlier one.
+		unset {CONSUL,NOMAD}_{CACERT,CLIENT_CERT,CLIENT_KEY} CONSUL_HTTP_{ADDR,TOKEN} NOMAD_{TOKEN,NAMESPACE}
+		[[ ! -f env ]] || source ./env
+		PATH=$bin_dir:$PATH exec setsid "${as_user[@]}" "$bin_dir/${command[0]}" "${command[@]:1}" </dev/null >>"$log" 2>&1
 	) &
 	pid=$!
 	started=$(start_time "$pid")
@@ -134,7 +158,7 @@ status() {
 		recall_process
 		state=dead
 		if alive "$pid" "$started"; then state=running; else all=1; fi
-		printf '%-12s %-8s %-8s http://%s\n' "$name" "$state" "${pid:--}" "$address"
+		printf '%-16s %-8s %-8s %s://%s\n' "$name" "$state" "${pid:--}" "$([[ $kind == weed ]] && echo http || scheme)" "$address"
 	done
 	return "$all"
 }

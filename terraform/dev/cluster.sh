@@ -6,7 +6,7 @@
 #   cluster.sh nodes      DATA_DIR BIN_DIR ADDRESS NODES GPUS    waits until NODES are ready, each with its GPUs
 #   cluster.sh serving    DATA_DIR BIN_DIR ADDRESS NODES         gives NODES their tokens, where gangd asks for them, and
 #                                                                waits until it takes gangs for them
-#   cluster.sh stop-jobs  BIN_DIR ADDRESS                        stops and purges all jobs, if a server answers
+#   cluster.sh stop-jobs  BIN_DIR ADDRESS [DATA_DIR]             stops and purges all jobs, if a server answers
 #   cluster.sh sweep      DATA_DIR NAME                          ends what client NAME left running; unmounts; cgroups
 #   cluster.sh remove     DATA_DIR KEEP                          sweeps all; removes DATA_DIR unless KEEP is true
 set -euo pipefail
@@ -14,7 +14,7 @@ set -euo pipefail
 # shellcheck source-path=SCRIPTDIR source=process.sh
 source "$(dirname "${BASH_SOURCE[0]}")/process.sh"
 
-wait_limit_s=30
+wait_limit_s=120
 jobs_limit_s=4
 
 die() {
@@ -46,7 +46,7 @@ prepare() {
 # Newer servers have a keyring, and refuse clients before the leader has made its first key.
 elected() {
 	local data=$1 address=$2 until=$((SECONDS + wait_limit_s))
-	until [[ $(http_get "$address" /v1/status/leader) == *:* && $(http_get "$address" /.well-known/jwks.json) != '{"keys":[]}' ]]; do
+	until [[ $(api_get "$address" /v1/status/leader) == *:* && $(api_get "$address" /.well-known/jwks.json) != '{"keys":[]}' ]]; do
 		((SECONDS <= until)) || die "the Nomad servers have no leader after $wait_limit_s s, or no key; their logs are $data/logs/server-*.log"
 		sleep 0.1
 	done
@@ -69,7 +69,8 @@ lacking() {
 nodes() {
 	local data=$1 bin_dir=$2 count=$4 gpus=$5 until=$((SECONDS + wait_limit_s)) i name id why
 	nomad=$bin_dir/nomad
-	export NOMAD_ADDR=http://$3
+	source "$data/env"
+	export NOMAD_ADDR=$(scheme)://$3
 	for ((i = 0; i < count; i++)); do
 		name=client-$i
 		while true; do
@@ -86,7 +87,8 @@ $(tail -n 15 "$data/logs/$name.log")"
 # One token a node: with it nobody speaks for another.
 admit() {
 	local data=$1 gangd=$2/gangd count=$4 i file
-	export GANGD_ADDR=http://$3 GANGD_TOKEN_FILE=$data/operator.token
+	source "$data/env"
+	export GANGD_ADDR=$(scheme)://$3 GANGD_TOKEN_FILE=$data/operator.token
 	[[ -e $GANGD_TOKEN_FILE ]] || return 0
 	for ((i = 0; i < count; i++)); do
 		file=$data/client-$i/gangd.token
@@ -100,7 +102,7 @@ serving() {
 	admit "$@"
 	[[ ! -e $data/operator.token ]] || token=$(<"$data/operator.token")
 	while true; do
-		ready=$(http_get "$address" /v1/cluster "$token" | grep -o '"state":"ready"' | wc -l) || ready=0
+		ready=$(api_get "$address" /v1/cluster "$token" | grep -o '"state":"ready"' | wc -l) || ready=0
 		((ready < count)) || return 0
 		((SECONDS <= until)) || die "gangd has only $ready of $count nodes ready after $wait_limit_s s; its logs are $data/logs/gangd-*.log"
 		sleep 0.1
@@ -108,13 +110,14 @@ serving() {
 }
 
 stop_jobs() {
-	local nomad=$1/nomad address=$2 until allocations
-	export NOMAD_ADDR=http://$address
-	[[ $(http_get "$address" /v1/status/leader) == *:* ]] || return 0
+	local nomad=$1/nomad address=$2 data=${3:-} until allocations
+	[[ -z $data || ! -f $data/env ]] || source "$data/env"
+	export NOMAD_ADDR=$(scheme)://$address
+	[[ $(api_get "$address" /v1/status/leader) == *:* ]] || return 0
 	"$nomad" job status -namespace '*' 2>/dev/null | awk 'NR > 1 && NF > 4 && !/ dead / { print "-namespace=" $2, $1 }' |
 		xargs -r -n 2 -P 4 "$nomad" job stop -purge -detach -yes >/dev/null || true
 	until=$((SECONDS + jobs_limit_s))
-	while allocations=$(http_get "$address" '/v1/allocations?namespace=*') &&
+	while allocations=$(api_get "$address" '/v1/allocations?namespace=*' "${NOMAD_TOKEN:-}") &&
 		[[ $allocations == *'"ClientStatus":"running"'* || $allocations == *'"ClientStatus":"pending"'* ]] && ((SECONDS < until)); do
 		sleep 0.1
 	done

@@ -2,14 +2,22 @@
 # Everything depends on what must be up before it; so destroy ends it in the opposite order.
 
 locals {
-  root     = abspath("${path.module}/../..")
-  data_dir = abspath(coalesce(var.data_dir, "${local.root}/.dev/cluster"))
-  blob_dir = abspath(coalesce(var.blob_dir, "${local.root}/.dev/blob"))
-  bin_dir  = abspath(coalesce(var.bin_dir, "${local.root}/.bin"))
-  plugins  = var.with_plugins ? ["gangd-device", "gangd-driver"] : []
+  root      = abspath("${path.module}/../..")
+  data_dir  = abspath(coalesce(var.data_dir, "${local.root}/.dev/cluster"))
+  blob_dir  = abspath(coalesce(var.blob_dir, "${local.root}/.dev/blob"))
+  build_dir = abspath(coalesce(var.bin_dir, "${local.root}/.bin"))
+  plugins   = var.with_plugins ? ["gangd-device", "gangd-driver"] : []
+
+  # See also production.tf.
+  bin_dir   = var.production ? "${local.data_dir}/bin" : local.build_dir
+  auth      = var.auth || var.production
+  scheme    = var.production ? "https" : "http"
+  namespace = var.production ? "ml" : "default"
+  node_pool = var.production ? coalesce(var.node_pool, "gpu") : var.node_pool
+  blob_url  = coalesce(var.blob_url, var.production ? local.s3_url : "file://${local.blob_dir}")
 
   # Made when the cluster is; empty where nobody is asked for a token.
-  operator_token = var.auth ? "${local.data_dir}/operator.token" : ""
+  operator_token = local.auth ? "${local.data_dir}/operator.token" : ""
 
   consul_http = "127.0.0.1:${var.base_port}"
 
@@ -28,19 +36,28 @@ locals {
   environment = join("\n", concat(
     [
       "export PATH=${local.bin_dir}:$PATH",
-      "export NOMAD_ADDR=http://${local.nomad_http}",
-      "export CONSUL_HTTP_ADDR=http://${local.consul_http}",
+      "export NOMAD_ADDR=${local.scheme}://${local.nomad_http}",
+      "export CONSUL_HTTP_ADDR=${local.scheme}://${local.consul_http}",
     ],
-    [for p in slice(local.gangd_ports, 0, min(1, var.agents)) : "export GANGD_ADDR=http://127.0.0.1:${p.http}"],
-    [var.auth ? "export GANGD_TOKEN_FILE=${local.operator_token}" : "unset GANGD_TOKEN_FILE"], # of an earlier cluster
+    [for p in slice(local.gangd_ports, 0, min(1, var.agents)) : "export GANGD_ADDR=${local.scheme}://127.0.0.1:${p.http}"],
+    [local.auth ? "export GANGD_TOKEN_FILE=${local.operator_token}" : "unset GANGD_TOKEN_FILE"], # of an earlier cluster
+    [for name, value in local.operator_environment : "export ${name}=\"${value}\"" if var.production],
+    [for name in keys(local.operator_environment) : "unset ${name}" if !var.production && !startswith(name, "AWS_")],
     [""],
   ))
 
-  consul_config = templatefile("${path.module}/templates/consul.hcl.tftpl", {
-    data_dir  = "${local.data_dir}/consul/data"
-    log_level = var.log_level
-    base_port = var.base_port
-  })
+  consul_configs = { for name, port in merge({ consul = var.base_port }, local.consul_servers, local.consul_clients) :
+    name => templatefile("${path.module}/templates/consul.hcl.tftpl", {
+      name       = name
+      data_dir   = "${local.data_dir}/${name}/data"
+      log_level  = var.log_level
+      base_port  = port
+      server     = !var.production || contains(keys(local.consul_servers), name)
+      join       = [for p in local.consul_servers : "127.0.0.1:${p + 1}"]
+      production = var.production
+      tls_dir    = local.tls_dir
+    })
+  }
 
   servers = [for i, port in local.server_ports : {
     name    = "server-${i}"
@@ -56,6 +73,8 @@ locals {
       min_heartbeat_ttl      = var.min_heartbeat_ttl
       heartbeat_grace        = var.heartbeat_grace
       failover_heartbeat_ttl = var.failover_heartbeat_ttl
+      production             = var.production
+      security               = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = "server-${i}", tls_dir = local.tls_dir })
     })
   }]
 
@@ -70,7 +89,7 @@ locals {
       task_ports       = 20000 + 120 * i
       consul_address   = local.consul_http
       server_addresses = [for p in local.server_ports : "127.0.0.1:${p.rpc}"]
-      node_pool        = var.node_pool
+      node_pool        = local.node_pool
       leaf             = floor(i / var.nodes_per_leaf)
       spine            = floor(i / var.nodes_per_leaf / var.leaves_per_spine)
       cpu_mhz          = var.node_cpu_mhz
@@ -82,7 +101,11 @@ locals {
       gpus             = var.gpus_per_node
       link_address     = lookup(var.link_addresses, "client-${i}", "")
       spot             = var.spot
-      auth             = var.auth
+      client_config    = lookup(var.client_config, "client-${i}", "")
+      production       = var.production
+      tls_dir          = local.tls_dir
+      security         = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = "client-${i}", tls_dir = local.tls_dir })
+      auth             = local.auth
     })
   }]
 
@@ -95,10 +118,13 @@ locals {
       link_address   = "127.0.0.1:${port.link}"
       link_advertise = lookup(var.agent_link_addresses, "gangd-${i}", "")
       log_level      = lower(var.log_level)
-      consul_address = "http://${local.consul_http}"
-      nomad_address  = "http://${local.servers[i % var.servers].address}"
-      node_pool      = coalesce(var.node_pool, "default")
-      blob_url       = coalesce(var.blob_url, "file://${local.blob_dir}")
+      consul_address = "${local.scheme}://127.0.0.1:${lookup(local.consul_clients, "consul-gangd-${i}", var.base_port)}"
+      nomad_address  = "${local.scheme}://${local.servers[i % var.servers].address}"
+      node_pool      = coalesce(local.node_pool, "default")
+      blob_url       = local.blob_url
+      namespace      = local.namespace
+      production     = var.production
+      tls_dir        = local.tls_dir
       ready_timeout  = var.ready_timeout
       lane_idle      = var.lane_idle
       protected      = var.protected
@@ -113,7 +139,7 @@ resource "terraform_data" "cluster" {
   triggers_replace = [local.data_dir, local.plugins, local.environment]
 
   provisioner "local-exec" {
-    command     = "'${path.module}/cluster.sh' prepare '${local.data_dir}' '${local.bin_dir}' '${local.blob_dir}' '${join(" ", local.plugins)}'"
+    command     = "'${path.module}/cluster.sh' prepare '${local.data_dir}' '${local.build_dir}' '${local.blob_dir}' '${join(" ", local.plugins)}'"
     environment = { ENVIRONMENT = local.environment, OPERATOR_TOKEN = local.operator_token }
   }
 
@@ -124,27 +150,29 @@ resource "terraform_data" "cluster" {
 }
 
 module "consul" {
-  source   = "./agent"
-  cluster  = terraform_data.cluster.id
-  data_dir = local.data_dir
-  bin_dir  = local.bin_dir
-  kind     = "consul"
-  name     = "consul"
-  address  = local.consul_http
-  config   = local.consul_config
-}
-
-module "server" {
   source     = "./agent"
-  count      = var.servers
   cluster    = terraform_data.cluster.id
   data_dir   = local.data_dir
   bin_dir    = local.bin_dir
-  kind       = "nomad"
-  name       = local.servers[count.index].name
-  address    = local.servers[count.index].address
-  config     = local.servers[count.index].config
-  depends_on = [module.consul]
+  kind       = "consul"
+  name       = "consul"
+  address    = local.consul_http
+  config     = local.consul_configs.consul
+  depends_on = [terraform_data.consul_acls]
+}
+
+module "server" {
+  source      = "./agent"
+  count       = var.servers
+  cluster     = terraform_data.cluster.id
+  data_dir    = local.data_dir
+  bin_dir     = local.bin_dir
+  kind        = "nomad"
+  name        = local.servers[count.index].name
+  address     = local.servers[count.index].address
+  config      = local.servers[count.index].config
+  environment = var.production ? local.nomad_environment["server-${count.index}"] : {}
+  depends_on  = [module.consul]
 }
 
 # A client that finds no leader, or is refused, tries again only after 15 seconds or more: wait before the first client starts.
@@ -157,21 +185,23 @@ resource "terraform_data" "election" {
 }
 
 module "client" {
-  source     = "./agent"
-  count      = var.clients
-  cluster    = terraform_data.cluster.id
-  data_dir   = local.data_dir
-  bin_dir    = local.bin_dir
-  kind       = "nomad"
-  name       = local.clients[count.index].name
-  address    = local.clients[count.index].address
-  config     = local.clients[count.index].config
-  depends_on = [terraform_data.election]
+  source      = "./agent"
+  count       = var.clients
+  cluster     = terraform_data.cluster.id
+  data_dir    = local.data_dir
+  bin_dir     = local.bin_dir
+  kind        = "nomad"
+  name        = local.clients[count.index].name
+  address     = local.clients[count.index].address
+  config      = local.clients[count.index].config
+  environment = var.production ? merge(local.nomad_environment["client-${count.index}"], local.s3_environment) : {}
+  depends_on  = [terraform_data.election]
 }
 
 # Complete once every node is ready, with its GPUs.
 resource "terraform_data" "nodes" {
   triggers_replace = module.client[*].id
+  depends_on       = [terraform_data.nomad_acls]
 
   provisioner "local-exec" {
     command = "'${path.module}/cluster.sh' nodes '${local.data_dir}' '${local.bin_dir}' ${local.nomad_http} ${var.clients} ${var.with_plugins ? var.gpus_per_node : 0}"
@@ -180,27 +210,29 @@ resource "terraform_data" "nodes" {
 
 # At the end all jobs are stopped here: gangd no longer opens lanes, and Nomad is still whole.
 resource "terraform_data" "jobs" {
-  input            = { bin_dir = local.bin_dir, nomad = local.nomad_http }
+  input            = { bin_dir = local.bin_dir, nomad = local.nomad_http, data_dir = local.data_dir }
   triggers_replace = terraform_data.cluster.id
   depends_on       = [module.client]
 
   provisioner "local-exec" {
     when    = destroy
-    command = "'${path.module}/cluster.sh' stop-jobs '${self.output.bin_dir}' ${self.output.nomad}"
+    command = "'${path.module}/cluster.sh' stop-jobs '${self.output.bin_dir}' ${self.output.nomad} '${lookup(self.output, "data_dir", "")}'"
   }
 }
 
 module "gangd" {
-  source     = "./agent"
-  count      = var.agents
-  cluster    = terraform_data.cluster.id
-  data_dir   = local.data_dir
-  bin_dir    = local.bin_dir
-  kind       = "gangd"
-  name       = local.agents[count.index].name
-  address    = local.agents[count.index].address
-  config     = local.agents[count.index].config
-  depends_on = [terraform_data.nodes, terraform_data.jobs]
+  source      = "./agent"
+  count       = var.agents
+  cluster     = terraform_data.cluster.id
+  data_dir    = local.data_dir
+  bin_dir     = local.bin_dir
+  kind        = "gangd"
+  name        = local.agents[count.index].name
+  address     = local.agents[count.index].address
+  config      = local.agents[count.index].config
+  user        = local.gangd_user
+  environment = var.production ? local.api_environment.gangd : {}
+  depends_on  = [terraform_data.nodes, terraform_data.jobs, terraform_data.bucket, module.consul_client]
 }
 
 # Complete once gangd takes gangs for every node. Without the plugins it never hears of them.

@@ -1,21 +1,21 @@
 output "consul" {
   description = "Consul's HTTP address."
-  value       = "http://${local.consul_http}"
+  value       = "${local.scheme}://${local.consul_http}"
 }
 
 output "nomad" {
   description = "HTTP addresses of the Nomad servers."
-  value       = [for p in local.server_ports : "http://127.0.0.1:${p.http}"]
+  value       = [for p in local.server_ports : "${local.scheme}://127.0.0.1:${p.http}"]
 }
 
 output "nomad_clients" {
   description = "HTTP addresses of the Nomad clients, by node name."
-  value       = { for c in local.clients : c.name => "http://${c.address}" }
+  value       = { for c in local.clients : c.name => "${local.scheme}://${c.address}" }
 }
 
 output "gangd" {
   description = "HTTP addresses of the gangd agents."
-  value       = [for p in local.gangd_ports : "http://127.0.0.1:${p.http}"]
+  value       = [for p in local.gangd_ports : "${local.scheme}://127.0.0.1:${p.http}"]
 }
 
 output "data_dir" {
@@ -26,6 +26,11 @@ output "data_dir" {
 output "blob_dir" {
   description = "The blob store's directory."
   value       = local.blob_dir
+}
+
+output "blob_url" {
+  description = "The blob store's URL."
+  value       = local.blob_url
 }
 
 output "fault_files" {

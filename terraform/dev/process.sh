@@ -56,6 +56,21 @@ http_get() (
 	printf '%s' "${answer#*$'\r\n\r\n'}"
 )
 
+# api_get HOST:PORT PATH [TOKEN]: http_get, or with the operator's certificate if the cluster in $data uses TLS.
+api_get() {
+	if [[ $(scheme) == http ]]; then
+		http_get "$@"
+		return
+	fi
+	curl --silent --fail --noproxy '*' --max-time 5 --cacert "$data/tls/ca.pem" --cert "$data/tls/operator.pem" \
+		--key "$data/tls/operator.key" --header @- "https://$1$2" <<<"${3:+Authorization: Bearer $3}"
+}
+
+# scheme: that of the APIs of the cluster in $data.
+scheme() {
+	if grep -qs '^export NOMAD_ADDR=https' "$data/env"; then echo https; else echo http; fi
+}
+
 # listening HOST:PORT: whether something accepts connections there.
 listening() (
 	exec 2>/dev/null {socket}<>"/dev/tcp/${1%:*}/${1##*:}"

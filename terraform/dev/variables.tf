@@ -43,6 +43,18 @@ variable "auth" {
   default     = false
 }
 
+variable "production" {
+  description = "Enables ACLs, mutual TLS and auth, with a namespace, a node pool, three Consul servers, a non-root gangd, an S3 server and a current Nomad."
+  type        = bool
+  default     = false
+}
+
+variable "client_config" {
+  description = "Additional HCL for the client block, such as a host_volume, by Nomad client."
+  type        = map(string)
+  default     = {}
+}
+
 variable "with_plugins" {
   description = "Whether the clients run gangd's device and driver plugins. Without them they have no GPUs."
   type        = bool
@@ -101,7 +113,7 @@ variable "protected" {
 }
 
 variable "node_pool" {
-  description = "Nomad node pool of the clients; null for Nomad's default pool."
+  description = "Nomad node pool of the clients; null for Nomad's default pool, or gpu with production."
   type        = string
   default     = null
 }

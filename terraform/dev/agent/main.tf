@@ -16,7 +16,7 @@ variable "bin_dir" {
 }
 
 variable "kind" {
-  description = "consul, nomad or gangd. Selects the binary, start command and readiness check."
+  description = "consul, nomad, gangd or weed. Selects the binary, start command and readiness check."
   type        = string
 }
 
@@ -35,13 +35,28 @@ variable "config" {
   type        = string
 }
 
+variable "environment" {
+  description = "Environment variables. The shell expands the values at each start, so they can read secrets from files."
+  type        = map(string)
+  default     = {}
+}
+
+variable "user" {
+  description = "User that the agent runs as when root starts it; empty for the caller."
+  type        = string
+  default     = ""
+}
+
 resource "terraform_data" "agent" {
   input            = { data_dir = var.data_dir, name = var.name }
-  triggers_replace = [var.cluster, var.data_dir, var.bin_dir, var.kind, var.name, var.address, var.config]
+  triggers_replace = [var.cluster, var.data_dir, var.bin_dir, var.kind, var.name, var.address, var.config, var.environment, var.user]
 
   provisioner "local-exec" {
-    command     = "'${path.module}/../agent.sh' create '${var.data_dir}' ${var.name} ${var.kind} '${var.bin_dir}' ${var.address}"
-    environment = { AGENT_CONFIG = var.config }
+    command = "'${path.module}/../agent.sh' create '${var.data_dir}' ${var.name} ${var.kind} '${var.bin_dir}' ${var.address} ${var.user}"
+    environment = {
+      AGENT_CONFIG      = var.config
+      AGENT_ENVIRONMENT = join("", [for name, value in var.environment : "export ${name}=\"${value}\"\n"])
+    }
   }
 
   # A client is a machine: when it goes, so do its keepers and tasks, which outlive its agent.

@@ -1,0 +1,101 @@
+package e2e
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+var productionPort = flag.Int("production.port", 13000, "first of the 200 ports of TestProduction's cluster")
+
+// TestProduction runs on the production profile of terraform/dev: a current Nomad,
+// ACLs, mutual TLS, a namespace, a node pool, a Consul quorum and S3.
+// Each part begins and ends with an idle, healthy cluster.
+func TestProduction(t *testing.T) {
+	t.Parallel()
+	volume, err := json.Marshal(map[string]string{"client-0": fmt.Sprintf("host_volume \"data\" {\n  path = %q\n}", t.TempDir())})
+	must(t, err)
+	c := start(t, options{base: *productionPort, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
+		"production": "true", "spot": "true", "log_level": "INFO", "heartbeat_grace": "20s",
+		"nodes_per_leaf": "2", "protected": "1s", "lane_idle": laneIdle.String(), "client_config": string(volume),
+	}})
+	c.tell(t,
+		part{"requires credentials", 0, requiresCredentials},
+		part{"runs a gang", 0, runsInProduction},
+	)
+}
+
+// requiresCredentials guards the other parts: they prove little if the profile is open.
+func requiresCredentials(t *testing.T, c *testCluster) {
+	anonymous := http.Client{Transport: c.anonymousTransport(), Timeout: patience}
+	for _, name := range []string{"NOMAD_ADDR", "CONSUL_HTTP_ADDR"} {
+		if resp, err := anonymous.Get(c.getenv(name) + "/v1/status/leader"); err == nil {
+			resp.Body.Close()
+			t.Errorf("%s answers without a client certificate: %s", name, resp.Status)
+		}
+	}
+	_, endpoint, _ := strings.Cut(c.blobURL, "endpoint=")
+	for address, want := range map[string]int{c.gangd + "/v1/gangs": http.StatusUnauthorized, endpoint + "/gangd": http.StatusForbidden} {
+		resp, err := anonymous.Get(address)
+		must(t, err)
+		resp.Body.Close()
+		if resp.StatusCode != want {
+			t.Errorf("anonymous GET %s: %s, want %d", address, resp.Status, want)
+		}
+	}
+	tokenless := *c
+	tokenless.env = append(slices.Clone(c.env), "NOMAD_TOKEN=", "CONSUL_HTTP_TOKEN=")
+	for _, command := range [][]string{{"nomad", "node", "status"}, {"consul", "kv", "get", "gangd/epoch"}} {
+		if out, err := tokenless.tryRun(command[0], command[1:]...); err == nil || !strings.Contains(out, "403") {
+			t.Errorf("%v without a token: %s", command, out)
+		}
+	}
+	agent, err := os.Stat("/proc/" + c.agent("pid", "gangd-0"))
+	must(t, err)
+	if agent.Sys().(*syscall.Stat_t).Uid == 0 {
+		t.Error("gangd runs as root")
+	}
+}
+
+// runsInProduction runs the shipped template, unchanged, on two nodes.
+func runsInProduction(t *testing.T, c *testCluster) {
+	saved := filepath.Join(t.TempDir(), "sea.mp4")
+	c.run("gangd", "submit", "-o", saved, c.write("sea.hcl", gangFile("sea", shape(16, 8), brief)))
+	var all struct{ Gangs []gang.Status }
+	must(t, c.get("/v1/gangs", &all))
+	s := all.Gangs[slices.IndexFunc(all.Gangs, func(s gang.Status) bool { return strings.HasPrefix(string(s.ID), "sea-") })]
+	s = c.reaches(s.ID, patience, gang.Succeeded)
+
+	bucket := c.bucket()
+	defer bucket.Close()
+	stored, err := bucket.ReadAll(t.Context(), s.Artifact.Key)
+	must(t, err)
+	downloaded, err := os.ReadFile(saved)
+	must(t, err)
+	if len(stored) == 0 || !bytes.Equal(stored, downloaded) {
+		t.Errorf("the download (%d bytes) differs from the object in S3 (%d bytes)", len(downloaded), len(stored))
+	}
+
+	lanes, _, err := c.nomad.Jobs().PrefixList(gang.LanePrefix)
+	must(t, err)
+	if len(lanes) < 2 || lanes[0].Namespace != "ml" || c.nomadNode("client-0").NodePool != "gpu" {
+		t.Errorf("want two lanes in namespace ml and pool gpu, got %+v", lanes)
+	}
+	c.idle(laneIdle + patience)
+	c.eventually(patience, "doctor finds no problem", func() string {
+		if _, err := c.tryRun("gangd", "doctor"); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+}
