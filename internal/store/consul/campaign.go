@@ -25,6 +25,9 @@ const firstEpoch = "1"
 // returns an error only when ctx ends. The caller begins to call Pulse at
 // once.
 func (s *Store) Campaign(ctx context.Context) (*Term, error) {
+	monitoring, stop := context.WithCancel(ctx)
+	defer stop()
+	go s.monitorLeader(monitoring)
 	for again := s.backoff("leader election failed"); ; {
 		term, err := s.stand(ctx)
 		if err == nil {
@@ -138,7 +141,7 @@ func (c *candidacy) tryLock(ctx context.Context) (*Term, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Term{candidacy: c, chain: chain, lost: make(chan struct{})}
+	t := &Term{candidacy: c, chain: chain, pulses: make(chan struct{}, 1), lost: make(chan struct{})}
 	t.start()
 	return t, nil
 }

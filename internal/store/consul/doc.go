@@ -3,11 +3,13 @@
 // Everything lies below one prefix of the key-value store. An agent leads
 // while its session holds the key `leader`; the session hangs on a check that
 // the agent's own loop refreshes, so that a dead, stopped or stuck leader
-// loses the lock in about two seconds. Every write goes through a Term, in a
+// loses the lock in about two seconds. Every record goes through a Term, in a
 // transaction that first checks the session and the cluster's epoch: what a
 // deposed leader writes is refused.
 //
 //	leader          the lock; its value is the Identity of the last holder
+//	heartbeat       {session, n}, rewritten while the leader's loop runs; candidates
+//	                release the lock when it stops changing
 //	epoch           raised by a leader whom nodes outrank, since Consul was set back;
 //	                a term is of one epoch
 //	seal            a secret with which leaders prove to later ones that their terms were

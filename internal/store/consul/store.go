@@ -19,11 +19,12 @@ import (
 
 // Keys below the prefix.
 const (
-	leaderKey = "leader"
-	epochKey  = gang.EpochKey
-	sealKey   = "seal"
-	logPrefix = "log/"
-	headKey   = logPrefix + "head"
+	leaderKey    = "leader"
+	heartbeatKey = "heartbeat"
+	epochKey     = gang.EpochKey
+	sealKey      = "seal"
+	logPrefix    = "log/"
+	headKey      = logPrefix + "head"
 )
 
 const (

@@ -26,6 +26,9 @@ type Term struct {
 	mu    sync.Mutex
 	chain *Chain
 
+	// pulses paces the heartbeats.
+	pulses chan struct{}
+
 	end  sync.Once
 	lost chan struct{}
 }
@@ -39,7 +42,13 @@ func (t *Term) SealKey() gang.SealKey { return t.chain.SealKey() }
 // Pulse says that the leader's loop turns. It never blocks and costs next to
 // nothing. The loop calls it at least every 500 ms, also while it loads; 1.5 s
 // without it lose the lock.
-func (t *Term) Pulse() { t.alive.pulse() }
+func (t *Term) Pulse() {
+	t.alive.pulse()
+	select {
+	case t.pulses <- struct{}{}:
+	default:
+	}
+}
 
 // Lost is closed when the lock is known to be lost or must be taken for lost:
 // another holds it, Consul was restored from a snapshot, Consul was not heard for 5 s, or
@@ -87,6 +96,7 @@ func (t *Term) start() {
 	}()
 	go t.watch(ctx)
 	go t.probeServers(ctx)
+	go t.sendHeartbeats(ctx)
 }
 
 // probeServers ends the term when consistent reads fail for unheardLimit. A
