@@ -134,10 +134,34 @@ func reckoned(goneAt time.Time, reason string, err error) (Notice, error) {
 type azure struct {
 	service
 	name string // of this VM
+	// enabled is set once the events have been listed.
+	enabled bool
 }
 
-// azureEvents end the processes of a VM; a Freeze does not.
+// timeout allows for the first request, which enables the service and can take two minutes.
+func (a *azure) timeout() time.Duration {
+	if a.name != "" && !a.enabled {
+		return 2*time.Minute + lookTimeout
+	}
+	return lookTimeout
+}
+
+// azureEvents end the processes of a VM.
 var azureEvents = []string{"Preempt", "Terminate", "Redeploy", "Reboot"}
+
+type azureEvent struct {
+	EventType string
+	Resources []string
+	NotBefore string // empty once it has begun
+	// DurationInSeconds is 0 if the VM is not interrupted, and -1 if unknown.
+	DurationInSeconds int
+}
+
+// interrupts reports whether gangs would be lost. Processes survive a Freeze,
+// but gangd gives up on a node that is silent for a second.
+func (e azureEvent) interrupts() bool {
+	return slices.Contains(azureEvents, e.EventType) || e.EventType == "Freeze" && e.DurationInSeconds != 0
+}
 
 func (a *azure) look(ctx context.Context, now time.Time) (Notice, error) {
 	ask := func(path string) (string, error) { return a.ask(ctx, http.MethodGet, path, "Metadata", "true") }
@@ -152,19 +176,14 @@ func (a *azure) look(ctx context.Context, now time.Time) (Notice, error) {
 	if err != nil {
 		return Notice{}, err
 	}
-	var list struct {
-		Events []struct {
-			EventType string
-			Resources []string
-			NotBefore string // empty once it has begun
-		}
-	}
+	a.enabled = true
+	var list struct{ Events []azureEvent }
 	if err := json.Unmarshal([]byte(said), &list); err != nil {
 		return Notice{}, fmt.Errorf("read the scheduled events %.200q: %w", said, err)
 	}
 	var first Notice
 	for _, e := range list.Events {
-		if !slices.Contains(azureEvents, e.EventType) || !slices.Contains(e.Resources, a.name) {
+		if !e.interrupts() || !slices.Contains(e.Resources, a.name) {
 			continue
 		}
 		n := Notice{GoneAt: now, Reason: "Azure has scheduled the event " + e.EventType + " for the VM", reckoned: e.NotBefore == ""}

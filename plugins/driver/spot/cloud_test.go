@@ -73,6 +73,9 @@ func TestAzure(t *testing.T) {
 	event := func(kind, vm, notBefore string) string {
 		return fmt.Sprintf(`{"EventId":"1","EventStatus":"Scheduled","EventType":%q,"ResourceType":"VirtualMachine","Resources":[%q],"NotBefore":%q}`, kind, vm, notBefore)
 	}
+	freeze := func(seconds int) string {
+		return fmt.Sprintf(`{"EventType":"Freeze","Resources":["gpu_3"],"NotBefore":"Thu, 24 Dec 2026 22:15:00 GMT","DurationInSeconds":%d}`, seconds)
+	}
 	said := answers{"GET /metadata/instance/compute/name?api-version=2021-02-01&format=text": "gpu_3"}
 	a := &azure{service: serve(t, "Metadata", "true", said)}
 	for _, c := range []struct {
@@ -82,7 +85,9 @@ func TestAzure(t *testing.T) {
 	}{
 		{"", time.Time{}, ""},
 		{event("Preempt", "gpu_4", "Thu, 24 Dec 2026 22:00:30 GMT"), time.Time{}, ""},
-		{event("Freeze", "gpu_3", "Thu, 24 Dec 2026 22:00:30 GMT"), time.Time{}, ""},
+		{freeze(9), now.Add(15 * time.Minute), "Freeze"},
+		{freeze(-1), now.Add(15 * time.Minute), "Freeze"},
+		{freeze(0), time.Time{}, ""},
 		{event("Reboot", "gpu_3", "Thu, 24 Dec 2026 22:15:00 GMT") + "," + event("Preempt", "gpu_3", "Thu, 24 Dec 2026 22:00:30 GMT"), now.Add(30 * time.Second), "Preempt"},
 		{event("Terminate", "gpu_3", ""), now, "Terminate"},
 	} {

@@ -84,7 +84,11 @@ func Watch(ctx context.Context, from Source, log hclog.Logger, tell func(Notice)
 }
 
 func look(ctx context.Context, from Source) (Notice, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	timeout := lookTimeout
+	if slow, ok := from.(interface{ timeout() time.Duration }); ok {
+		timeout = slow.timeout()
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	n, err := from.look(ctx, time.Now())
 	if err == nil && n.Reason != "" && n.GoneAt.IsZero() {
