@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -135,39 +134,10 @@ func (c nodeConfig) credentials() link.Credentials {
 // keeper is the part that keepers are told. Of secrets that is where they lie: a runner
 // sees neither the keeper's arguments nor its environment, and reads no file of root.
 func (c nodeConfig) keeper() lane.Node {
-	n := lane.Node{
+	return lane.Node{
 		GangdAddresses: c.GangdAddrs, ConsulAddress: c.ConsulAddr, ConsulToken: c.ConsulToken, AdvertiseAddress: c.AdvertiseAddr,
 		Credentials: c.credentials(),
 		NVML:        c.NVML, MockNode: c.MockNode, MockGPUs: c.MockGPUs, FaultFile: c.FaultFile,
 		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir,
 	}
-	if n.AdvertiseAddress == "" {
-		n.AdvertiseAddress = c.ownAddress()
-	}
-	return n
-}
-
-// ownAddress is the address from which this node would speak to gangd; where
-// that is on the node itself, the first that others may reach. Connecting a
-// UDP socket sends nothing.
-func (c nodeConfig) ownAddress() string {
-	for _, address := range append(slices.Clone(c.GangdAddrs), c.ConsulAddr) {
-		conn, err := net.DialTimeout("udp", address, time.Second)
-		if err != nil {
-			continue
-		}
-		conn.Close()
-		if own := conn.LocalAddr().(*net.UDPAddr).IP; !own.IsLoopback() {
-			return own.String()
-		}
-	}
-	addresses, err := net.InterfaceAddrs()
-	if err == nil {
-		for _, a := range addresses {
-			if own, ok := a.(*net.IPNet); ok && own.IP.IsGlobalUnicast() {
-				return own.IP.String()
-			}
-		}
-	}
-	return "127.0.0.1" // nothing else can be reached from here either
 }

@@ -21,6 +21,7 @@ const Name = "gang"
 
 // Driver implements nomadplugin.DriverPlugin, Signaler and Executor.
 type Driver struct {
+	address addressFinder
 	version string
 	log     hclog.Logger
 	events  *mailbox
