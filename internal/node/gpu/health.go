@@ -197,7 +197,7 @@ func (h *Health) Probed(now, asked time.Time, uuid string, p Probe) {
 		if c.gpu.UUID != uuid || asked.Before(c.newsAt) {
 			continue
 		}
-		f := found(c, p)
+		f := h.found(c, p)
 		if p.Err == nil {
 			c.condemned = p.RemapFailed
 			c.memoryErrors, c.linkRecoveries = p.MemoryErrors, p.LinkRecoveries
@@ -220,7 +220,7 @@ func (h *Health) Probed(now, asked time.Time, uuid string, p Probe) {
 // found is what a probe has against a GPU, the gravest first, or nil. How fast
 // the GPU runs is not among it: one that is hot or short of power is slow, and
 // works.
-func found(c *condition, p Probe) *fault {
+func (h *Health) found(c *condition, p Probe) *fault {
 	var f fault
 	switch {
 	case p.Err != nil:
@@ -237,8 +237,7 @@ func found(c *condition, p Probe) *fault {
 		f = faultOfMIG(c.gpu)
 	case rose(c.memoryErrors, p.MemoryErrors) && !c.explained:
 		f = faultOfMemoryErrors(c.gpu, p.MemoryErrors)
-	// A GPU without links to switches, as in a machine of one GPU, needs no fabric.
-	case p.Fabric == FabricWaiting && c.gpu.NVLinks > 0, p.Fabric > FabricWaiting:
+	case p.Fabric == FabricWaiting && h.needsFabric(c, p), p.Fabric > FabricWaiting:
 		f = faultOfFabric(c.gpu, p.Fabric)
 	case p.NVLinks != Unread && p.NVLinks < c.gpu.NVLinks:
 		f = faultOfLostLinks(c.gpu, p.NVLinks)

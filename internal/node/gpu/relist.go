@@ -38,3 +38,10 @@ func (h *Health) updateTopology(a answer) {
 		}
 	}
 }
+
+// needsFabric reports whether a GPU must wait for the fabric manager. One without
+// NVLink, or alone in a VM, need not. Among several, links that have never been up
+// mean that the fabric manager has not trained them.
+func (h *Health) needsFabric(c *condition, p Probe) bool {
+	return c.gpu.NVLinks > 0 || p.NVLinks != Unread && len(h.conditions) > 1
+}

@@ -28,3 +28,21 @@ func TestNVLinksThatComeUpLateJoinTheirIsland(t *testing.T) {
 		t.Errorf("GPUs: %+v", m.published)
 	}
 }
+
+func TestFabricManagerThatNeverStarted(t *testing.T) {
+	gpus := []GPU{{UUID: "a"}, {UUID: "b", Index: 1, Island: 1}}
+	for name, c := range map[string]struct {
+		gpus, links int
+		healthy     bool
+	}{
+		"untrained links": {2, 0, false},
+		"NVLink disabled": {2, Unread, true},
+		"a single GPU":    {1, 0, true},
+	} {
+		h, now := NewHealth(gpus[:c.gpus], DefaultPolicy()), time.Unix(1, 0)
+		h.Probed(now, now, "a", Probe{Fabric: FabricWaiting, NVLinks: c.links})
+		if s := h.Statuses()[0]; s.Healthy != c.healthy {
+			t.Errorf("%s: healthy = %t: %s", name, s.Healthy, s.Reason)
+		}
+	}
+}
