@@ -47,6 +47,11 @@ type chaos struct {
 	wires  []*wire // to the links of the agents
 	films  []chaosFilm
 
+	duration time.Duration
+	servers  int // of Nomad
+	// blows are all faults, and next those left in this round: each comes once before any repeats.
+	blows, next []blow
+
 	live, acknowledged, unanswered, ended atomic.Int64
 	all                                   sync.WaitGroup
 	mu                                    sync.Mutex
@@ -65,6 +70,7 @@ func newChaos(c *testCluster, wires []*wire) *chaos {
 	}
 	c.t.Logf("-chaos-seed=%d", seed)
 	x := &chaos{testCluster: c, wires: wires, random: rand.New(rand.NewPCG(seed, 0)), attempts: make(map[int]int)}
+	x.duration, x.servers, x.blows = *chaosFor, *chaosServers, blows
 	x.undisturbed()
 	return x
 }
@@ -73,13 +79,16 @@ func newChaos(c *testCluster, wires []*wire) *chaos {
 // is killed, stopped for a while, started again or cut off. Each gang that was accepted
 // ends well, once, with the video of an undisturbed one, and nothing is left of it.
 func outlives(t *testing.T, c *testCluster, wires []*wire) {
-	x := newChaos(c, wires)
+	newChaos(c, wires).runAndVerify()
+}
+
+func (x *chaos) runAndVerify() {
 	seen := new(lanesSeen)
 	before := x.traces(seen)
 	var befell map[string]int
-	x.underLoad(func() { befell = x.disturbFor(*chaosFor) })
+	x.underLoad(func() { befell = x.disturbFor(x.duration) })
 	for _, what := range slices.Sorted(maps.Keys(befell)) {
-		t.Logf("%5d times %s", befell[what], what)
+		x.t.Logf("%5d times %s", befell[what], what)
 		// Who is killed while it writes leaves something half written, which goes a day later.
 		before["half written objects"] += befell[what]
 	}
@@ -182,7 +191,7 @@ func (x *chaos) lives(f chaosFilm, agent int) {
 // follow asks one agent after another for a gang until it has ended. All that is known
 // of it may be late for a moment, and never lost.
 func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
-	for deadline := time.Now().Add(*chaosFor + endsAfter); time.Now().Before(deadline); agent = (agent + 1) % chaosAgents {
+	for deadline := time.Now().Add(x.duration + endsAfter); time.Now().Before(deadline); agent = (agent + 1) % chaosAgents {
 		time.Sleep(time.Second)
 		code, body, err := x.ask(agent, http.MethodGet, "/v1/gangs/"+string(id), "")
 		if err != nil || code >= 500 {
@@ -239,8 +248,8 @@ var blows = []blow{
 		w.cut()
 		return w.mend
 	}},
-	{"a Nomad server was killed", func(x *chaos) func() { return kills("server", *chaosServers)(x) }},
-	{"a Nomad server was stopped for a while", func(x *chaos) func() { return freezes("server", *chaosServers)(x) }},
+	{"a Nomad server was killed", func(x *chaos) func() { return kills("server", x.servers)(x) }},
+	{"a Nomad server was stopped for a while", func(x *chaos) func() { return freezes("server", x.servers)(x) }},
 	{"a Nomad client was killed", kills("client", chaosClients)},
 	{"Consul was killed", func(x *chaos) func() {
 		x.agent("kill", "consul")
@@ -298,14 +307,13 @@ func (x *chaos) ends(ps []process) func() {
 // and counts them.
 func (x *chaos) disturbFor(d time.Duration) map[string]int {
 	befell := make(map[string]int)
-	var left []blow // each comes once before any comes again
 	for until := time.Now().Add(d); time.Now().Before(until); {
-		if len(left) == 0 {
-			left = slices.Clone(blows)
-			x.random.Shuffle(len(left), func(i, j int) { left[i], left[j] = left[j], left[i] })
+		if len(x.next) == 0 {
+			x.next = slices.Clone(x.blows)
+			x.random.Shuffle(len(x.next), func(i, j int) { x.next[i], x.next[j] = x.next[j], x.next[i] })
 		}
-		b, next := left[0], time.Now().Add(*chaosEvery)
-		left = left[1:]
+		b, next := x.next[0], time.Now().Add(*chaosEvery)
+		x.next = x.next[1:]
 		befell[b.name]++
 		mend := b.strike(x)
 		time.Sleep(time.Duration(x.random.Int64N(int64(*chaosEvery) * 2 / 3)))
@@ -325,10 +333,10 @@ func (x *chaos) chargedOnce() {
 	for _, p := range pairs {
 		charged[strings.TrimPrefix(p.Key, "gangd/gangs/")] = gpuMillis(x.t, p.Value)
 	}
-	archived, err := filepath.Glob(filepath.Join(filepath.Dir(x.dir), "blob/ended/*/*.json"))
-	must(x.t, err)
+	bucket, archived := x.bucket(), x.objects("ended")
+	defer bucket.Close()
 	for _, name := range archived {
-		text, err := os.ReadFile(name)
+		text, err := bucket.ReadAll(x.t.Context(), name)
 		must(x.t, err)
 		charged[strings.TrimSuffix(filepath.Base(name), ".json")] = gpuMillis(x.t, text)
 	}
@@ -355,4 +363,17 @@ func gpuMillis(t testing.TB, record []byte) int64 {
 	}
 	must(t, json.Unmarshal(record, &charged))
 	return charged.GPUMillis
+}
+
+// proxyAgentLinks starts a proxy for each agent's link, and returns them with the value of agent_link_addresses.
+func proxyAgentLinks(t *testing.T, base int) ([]*wire, string) {
+	var wires []*wire
+	links := make(map[string]string)
+	for i := range chaosAgents {
+		wires = append(wires, layWire(t, fmt.Sprint("127.0.0.1:", base+151+2*i)))
+		links[fmt.Sprint("gangd-", i)] = wires[i].listener.Addr().String()
+	}
+	text, err := json.Marshal(links)
+	must(t, err)
+	return wires, string(text)
 }

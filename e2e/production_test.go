@@ -25,13 +25,16 @@ func TestProduction(t *testing.T) {
 	t.Parallel()
 	volume, err := json.Marshal(map[string]string{"client-0": fmt.Sprintf("host_volume \"data\" {\n  path = %q\n}", t.TempDir())})
 	must(t, err)
+	wires, links := proxyAgentLinks(t, *productionPort)
 	c := start(t, options{base: *productionPort, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
-		"production": "true", "spot": "true", "log_level": "INFO", "heartbeat_grace": "20s",
+		"production": "true", "spot": "true", "log_level": "INFO", "heartbeat_grace": "20s", "agent_link_addresses": links,
 		"nodes_per_leaf": "2", "protected": "1s", "lane_idle": laneIdle.String(), "client_config": string(volume),
 	}})
 	c.tell(t,
 		part{"requires credentials", 0, requiresCredentials},
 		part{"runs a gang", 0, runsInProduction},
+		part{"leader host fails", 2, leaderHostFails},
+		part{"chaos", 0, func(t *testing.T, c *testCluster) { survivesChaos(t, c, wires) }},
 	)
 }
 

@@ -114,16 +114,9 @@ func TestDisturbances(t *testing.T) {
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	const base = 8400
-	var wires []*wire
-	links := make(map[string]string)
-	for i := range chaosAgents {
-		wires = append(wires, layWire(t, fmt.Sprint("127.0.0.1:", base+151+2*i)))
-		links[fmt.Sprint("gangd-", i)] = wires[i].listener.Addr().String()
-	}
-	text, err := json.Marshal(links)
-	must(t, err)
+	wires, links := proxyAgentLinks(t, base)
 	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
-		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": string(text), "nodes_per_leaf": "2", "spot": "true",
+		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": links, "nodes_per_leaf": "2", "spot": "true",
 		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(),
 	}})
 	parts := []part{{"gangs save their state", 3, checkpoints}, {"leaders fail", 2, takeOver}, {"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }}}

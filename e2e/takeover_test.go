@@ -127,7 +127,7 @@ func (c *takeovers) post(ctx context.Context, address, file string) ([]gang.Stat
 		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/hcl")
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := c.client.Do(req)
 	if err != nil {
 		return nil, err
 	}

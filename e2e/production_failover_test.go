@@ -1,0 +1,93 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+)
+
+var (
+	hostFailures    = flag.Int("production.failovers", 1, "how often the leader and its Consul client agent are killed together")
+	failoverLimit   = flag.Duration("production.failover-limit", 0, "fail if a failover takes longer; 0 only reports the time")
+	productionChaos = flag.Duration("production.chaos", 18*time.Second, "how long TestProduction injects faults under load")
+)
+
+// leaderHostFails kills the leader with its Consul client agent, so that nothing
+// on its host can report the failure.
+func leaderHostFails(t *testing.T, cluster *testCluster) {
+	const queued = 50
+	t.Cleanup(cluster.cancelAll)
+	c := takeovers{testCluster: cluster}
+	c.running = c.onTheWay(c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 1000\n")))
+	c.ranks = cluster.ranks(c.running)
+	c.fillQueue(queued)
+	killHost := func(agent string) (restart func()) {
+		restart = func() {
+			c.agent("start", "consul-"+agent)
+			c.agent("start", agent)
+		}
+		t.Cleanup(restart)
+		c.signal("consul-"+agent, syscall.SIGKILL)
+		c.signal(agent, syscall.SIGKILL)
+		return restart
+	}
+	var took []time.Duration
+	for range max(1, *hostFailures) {
+		took = append(took, c.fall(t, killHost).Round(time.Millisecond))
+	}
+	t.Logf("from the kill to the next decision: %v", took)
+	if *failoverLimit > 0 && slices.Max(took) > *failoverLimit {
+		t.Errorf("the slowest failover took %s, over %s", slices.Max(took), *failoverLimit)
+	}
+	if *everything {
+		c.failsWithoutQuorum(t)
+	}
+	c.nothingLost(queued)
+	c.clears()
+}
+
+// failsWithoutQuorum kills the leader while its Consul client agent cannot report that.
+func (c *takeovers) failsWithoutQuorum(t *testing.T) {
+	var quorum time.Time
+	c.fall(t, func(agent string) func() {
+		c.agent("kill", "consul-server-0")
+		c.agent("kill", "consul-server-1")
+		c.agent("kill", agent)
+		time.Sleep(20 * time.Second) // longer than Consul retries an RPC
+		c.agent("start", "consul-server-0")
+		quorum = time.Now()
+		return func() {
+			t.Logf("from the return of the quorum to the next decision: %s", time.Since(quorum).Round(time.Millisecond))
+			c.agent("start", "consul-server-1")
+			c.agent("start", agent)
+		}
+	})
+}
+
+// survivesChaos is TestChaos's load and faults, and those that only this profile allows.
+func survivesChaos(t *testing.T, c *testCluster, wires []*wire) {
+	s3Outage := blow{"S3 was killed", func(x *chaos) func() {
+		x.stopS3()
+		time.Sleep(time.Duration(x.random.Int64N(int64(min(x.duration/6, 2*time.Minute)))))
+		return x.startS3
+	}}
+	x := newChaos(c, wires)
+	x.duration, x.servers, x.next = *productionChaos, 1, []blow{s3Outage}
+	x.blows = append(slices.Clone(blows), s3Outage,
+		blow{"a Consul server was killed", kills("consul-server", 3)},
+		blow{"a Consul server was paused", freezes("consul-server", 3)},
+		blow{"the Consul client agent of a gangd agent was killed", kills("consul-gangd", chaosAgents)},
+		blow{"the host of a gangd agent died", func(x *chaos) func() {
+			name := fmt.Sprint("gangd-", x.random.IntN(chaosAgents))
+			x.agent("kill", "consul-"+name)
+			x.agent("kill", name)
+			return func() {
+				x.agent("start", "consul-"+name)
+				x.agent("start", name)
+			}
+		}})
+	x.runAndVerify()
+}
