@@ -70,7 +70,7 @@ func newChaos(c *testCluster, wires []*wire) *chaos {
 	}
 	c.t.Logf("-chaos-seed=%d", seed)
 	x := &chaos{testCluster: c, wires: wires, random: rand.New(rand.NewPCG(seed, 0)), attempts: make(map[int]int)}
-	x.duration, x.servers, x.blows = *chaosFor, *chaosServers, blows
+	x.duration, x.servers, x.blows = *chaosFor, *chaosServers, append(slices.Clone(blows), blow{"a spot node was to be taken away", takenAway})
 	x.undisturbed()
 	return x
 }
@@ -263,7 +263,6 @@ var blows = []blow{
 	{"a driver plugin was killed", func(x *chaos) func() { return x.ends(x.drivers(fmt.Sprint("client-", x.random.IntN(chaosClients)))) }},
 	{"a keeper was killed", func(x *chaos) func() { return x.ends(x.keepers()) }},
 	{"a rank was killed", func(x *chaos) func() { return x.ends(x.allRanks()) }},
-	{"a spot node was to be taken away", takenAway},
 	{"a GPU failed", func(x *chaos) func() {
 		node := fmt.Sprint("client-", x.random.IntN(chaosClients))
 		x.fault(node, fmt.Sprint("xid 79 gpu ", x.random.IntN(8)))

@@ -73,6 +73,7 @@ locals {
       min_heartbeat_ttl      = var.min_heartbeat_ttl
       heartbeat_grace        = var.heartbeat_grace
       failover_heartbeat_ttl = var.failover_heartbeat_ttl
+      tls_dir                = local.tls_dir
       production             = var.production
       security               = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = "server-${i}", tls_dir = local.tls_dir })
     })
@@ -162,17 +163,16 @@ module "consul" {
 }
 
 module "server" {
-  source      = "./agent"
-  count       = var.servers
-  cluster     = terraform_data.cluster.id
-  data_dir    = local.data_dir
-  bin_dir     = local.bin_dir
-  kind        = "nomad"
-  name        = local.servers[count.index].name
-  address     = local.servers[count.index].address
-  config      = local.servers[count.index].config
-  environment = var.production ? local.nomad_environment["server-${count.index}"] : {}
-  depends_on  = [module.consul]
+  source     = "./agent"
+  count      = var.servers
+  cluster    = terraform_data.cluster.id
+  data_dir   = local.data_dir
+  bin_dir    = local.bin_dir
+  kind       = "nomad"
+  name       = local.servers[count.index].name
+  address    = local.servers[count.index].address
+  config     = local.servers[count.index].config
+  depends_on = [module.consul]
 }
 
 # A client that finds no leader, or is refused, tries again only after 15 seconds or more: wait before the first client starts.
@@ -194,7 +194,7 @@ module "client" {
   name        = local.clients[count.index].name
   address     = local.clients[count.index].address
   config      = local.clients[count.index].config
-  environment = var.production ? merge(local.nomad_environment["client-${count.index}"], local.s3_environment) : {}
+  environment = var.production ? merge(local.node_environment["client-${count.index}"], local.s3_environment) : {}
   depends_on  = [terraform_data.election]
 }
 

@@ -39,7 +39,7 @@ locals {
   })
 
   # Plugins and keepers inherit the Nomad client's environment.
-  nomad_environment = { for a in concat(local.servers, local.clients) : a.name => {
+  node_environment = { for a in local.clients : a.name => {
     CONSUL_CACERT      = "${local.tls_dir}/ca.pem"
     CONSUL_CLIENT_CERT = "${local.tls_dir}/${a.name}.pem"
     CONSUL_CLIENT_KEY  = "${local.tls_dir}/${a.name}.key"
