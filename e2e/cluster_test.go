@@ -34,6 +34,8 @@ type options struct {
 	clients int
 	agents  int // gangd agents; 0 means 1
 	vars    map[string]string
+	// path is a directory to append to the PATH of the agents.
+	path string
 }
 
 // testCluster is a dev cluster that a test started.
@@ -90,6 +92,9 @@ func start(t testing.TB, o options) *testCluster {
 	terraform := func(verb string, args ...string) error {
 		cmd := exec.Command(filepath.Join(root, ".bin/terraform"), append([]string{"-chdir=" + filepath.Join(root, "terraform/dev"), verb}, args...)...)
 		cmd.Env = append(os.Environ(), "TF_DATA_DIR="+filepath.Join(dir, "tf"), "TF_IN_AUTOMATION=1", "CHECKPOINT_DISABLE=1", "TF_CLI_CONFIG_FILE=")
+		if o.path != "" {
+			cmd.Env = append(cmd.Env, "PATH="+os.Getenv("PATH")+":"+o.path)
+		}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("terraform %s: %w\n%s", verb, err, out)

@@ -62,12 +62,13 @@ func (c *testCluster) only(nodes int) {
 // two leaves.
 func TestGangs(t *testing.T) {
 	t.Parallel()
-	c := start(t, options{base: 5000, clients: 4, vars: map[string]string{
+	c := start(t, options{base: 5000, clients: 4, path: apptainerDir(t), vars: map[string]string{
 		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protected.String(),
 	}})
 	c.tell(t,
 		part{"live", 0, stories(slices.Concat(placementStories, lifecycleStories, inputStories))},
 		part{"make room", 2, stories(preemptionStories)},
+		part{"run in images", 1, containerImages},
 		part{"are watched", 2, watched})
 }
 

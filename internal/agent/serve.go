@@ -168,6 +168,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		loop.Beside = func(ctx context.Context, held leader.Term) { a.videos.Lead(ctx, held) }
 		loop.Changed = func(id gang.ID) { a.videos.GangChanged(id) }
 	}
+	models := a.addModelRegistry(&loop, log.Named("registry"))
 	a.loop = leader.NewLoop(loop)
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if err := loop.Metrics.Register(registry); err != nil {
@@ -176,12 +177,12 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	options := api.Options{
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
-		Logs: ranklog.Reader{Store: a.blobs}, Uploads: a.uploads(),
+		Logs: ranklog.Reader{Store: a.blobs}, Uploads: a.uploads(), Models: models,
 		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http,
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()
-		if a.videos, err = newVideoService(cfg.Videos, a.loop, a.store, a.blobs, shown, log.Named("videos")); err != nil {
+		if a.videos, err = newVideoService(cfg.Videos, a.loop, models, a.store, a.blobs, shown, log.Named("videos")); err != nil {
 			return nil, err
 		}
 		if err := shown.Register(registry); err != nil {

@@ -40,7 +40,7 @@ func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, 
 func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(cfg *config.Videos, gangs service.Gangs, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) (*videoService, error) {
+func newVideoService(cfg *config.Videos, gangs service.Gangs, pinner service.Pinner, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) (*videoService, error) {
 	review, err := newReviewer(cfg, log)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func newVideoService(cfg *config.Videos, gangs service.Gangs, store *consul.Stor
 				Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Keep: cfg.Keep,
 				ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
 			},
-			Catalog: cfg.Catalog, Records: recordsPort{store}, Gangs: gangs, Review: reviewer{review}, Editor: editor{},
+			Catalog: cfg.Catalog, Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Review: reviewer{review}, Editor: editor{},
 			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: &archive.Videos{Store: blobs}, Blobs: blobs, Log: log, Metrics: metrics,
 		}),
 		currency: cfg.Currency, rules: rules,

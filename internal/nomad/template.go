@@ -95,7 +95,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.Requirements = new(requirements(job, job.TaskGroups[0]))
 	t.Estimate, _ = time.ParseDuration(job.Meta[MetaEstimate])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
-	t.ReadyTimeout, t.Overrides = settings.ReadyTimeout, settings.Overrides
+	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
 	task := job.TaskGroups[0].Tasks[0]
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil

@@ -88,10 +88,10 @@ func open(ctx context.Context, reference string) (name.Reference, v1.Image, erro
 	return ref, img, err
 }
 
-// buildCommand runs at the lowest priority, because compression uses every core of the leader.
+// buildCommand runs at a low priority, because compression uses every core of the leader.
 func buildCommand(ctx context.Context, apptainer, source, path string) *exec.Cmd {
 	dir := filepath.Dir(path)
-	cmd := exec.CommandContext(ctx, "nice", "-n", "19", apptainer, "--quiet", "build", "--disable-cache", path, "oci:"+source)
+	cmd := exec.CommandContext(ctx, "nice", "-n", "10", apptainer, "--quiet", "build", "--disable-cache", path, "oci:"+source)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "APPTAINER_CONFIGDIR=" + dir}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }

@@ -58,6 +58,7 @@ var Attributes = []Attribute{
 	{Name: "checkpoint_signal", Kind: Text},
 	{Name: "command", Kind: Text, Required: true},
 	{Name: "env", Kind: Variables},
+	{Name: "image", Kind: Text},
 	{Name: "kill_grace", Kind: Text, Default: "5s"},
 	{Name: "launcher", Kind: List},
 	{Name: "override_tenants", Kind: List},
@@ -72,6 +73,7 @@ type Config struct {
 	Command      string            `codec:"command"`
 	Args         []string          `codec:"args"`
 	Env          map[string]string `codec:"env"`
+	Image        string            `codec:"image"`
 	Processes    string            `codec:"processes"`
 	Protocol     string            `codec:"protocol"`
 	KillGrace    string            `codec:"kill_grace"`
@@ -103,6 +105,8 @@ func (c *Config) text(name string) *string {
 	switch name {
 	case "command":
 		return &c.Command
+	case "image":
+		return &c.Image
 	case "checkpoint_layout":
 		return &c.CheckpointLayout
 	case "checkpoint_settle":
@@ -153,6 +157,7 @@ type Settings struct {
 	ReadyTimeout time.Duration
 	Overrides    *gang.OverridePolicy
 	Checkpoint   Checkpoint
+	Image        string
 }
 
 // Fault is what is wrong with one attribute, and what to write instead.
@@ -176,6 +181,8 @@ func (c Config) Settings() (Settings, []Fault) {
 		check("command", "is required: set it to the runner's path, or to a program in the node's PATH")
 	}
 	check("env", variables(c.Env))
+	s.Image = c.Image
+	check("image", c.imageProblem())
 	var problem string
 	s.KillGrace, problem = duration(c.KillGrace, 0, MaxGrace)
 	check("kill_grace", problem)

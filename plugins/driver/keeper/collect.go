@@ -199,7 +199,7 @@ func (c *collection) findWorkers(signal syscall.Signal) error {
 			continue
 		}
 		var err error
-		if found[local], err = process.Workers(child.PID, signal); err != nil {
+		if found[local], err = process.Workers(c.ranks.programPID(child.PID), signal); err != nil {
 			return fmt.Errorf(`rank %d: %w; unless the program is still starting, set the template's checkpoint_signal to one that it handles, or to "none" if it saves on its own`, c.rank(local), err)
 		}
 	}

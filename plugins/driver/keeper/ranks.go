@@ -126,6 +126,9 @@ func (r *ranks) startResident(ctx context.Context, local int) error {
 // only what does not wait for a file system.
 func (r *ranks) start(local int, of runner.Attempt, env map[string]string) (*process.Child, error) {
 	command, err := expandCommand(r.command(local, env))
+	if err == nil {
+		command, err = r.inContainer(command)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -359,7 +362,7 @@ func (r *ranks) signal(s syscall.Signal) error {
 	defer r.mu.Unlock()
 	var errs []error
 	for _, local := range slices.Sorted(maps.Keys(r.children)) {
-		err := r.children[local].Signal(s)
+		err := r.signalRank(r.children[local], s)
 		if err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 			errs = append(errs, fmt.Errorf("signal rank %d: %w", local, err))
 		}
@@ -382,7 +385,7 @@ func (r *ranks) pids() []int {
 func (r *ranks) heldBytes() uint64 {
 	sum := uint64(0)
 	for _, pid := range r.pids() {
-		if stat, err := process.Read(pid); err == nil {
+		if stat, err := process.Read(r.programPID(pid)); err == nil {
 			sum += stat.RSSBytes
 		}
 	}

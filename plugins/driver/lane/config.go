@@ -31,6 +31,8 @@ type Config struct {
 	// LauncherLen is how many words of Command and Args belong to the launcher.
 	LauncherLen int                  `json:"launcher_len,omitempty"`
 	Overrides   *gang.OverridePolicy `json:"overrides,omitempty"`
+	// Container is set if the template has an image. Apptainer is then the launcher.
+	Container *Container `json:"container,omitempty"`
 
 	// Processes and Protocol are of the constants of internal/nomad/taskconfig.
 	Processes    string        `json:"processes"`
@@ -58,6 +60,14 @@ type Mount struct {
 	ReadOnly bool   `json:"read_only,omitempty"`
 	// FollowHost shows what the host mounts below Source later.
 	FollowHost bool `json:"follow_host,omitempty"`
+}
+
+// Container separates the node's environment from that of ranks in an image.
+type Container struct {
+	// HostEnv names the variables of Env that come from the node rather than the template.
+	HostEnv []string `json:"host_env,omitempty"`
+	// HostPath is the PATH on which Apptainer and its helpers are found.
+	HostPath string `json:"host_path"`
 }
 
 // GPU is one GPU of a lane.

@@ -83,21 +83,14 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 		}
 	}
 	if own.Command != "" {
-		program := "config.command"
-		if len(own.Launcher) > 0 { // which finds the command, maybe in an image
-			program = "config.launcher"
-		}
-		argv := own.Argv()
-		c.Command, err = process.LookPath(argv[0], c.Env["PATH"], c.TaskDir)
-		check(program, err)
-		c.Args = argv[1:]
+		check(setProgram(&c, own))
 	}
 	settings, faults := own.Settings()
 	for _, f := range faults {
 		check("config."+f.Attribute, errors.New(f.Problem))
 	}
 	c.KillGrace, c.Checkpoint = settings.KillGrace, settings.Checkpoint
-	c.Overrides, c.LauncherLen = settings.Overrides, len(own.Launcher)
+	c.Overrides = settings.Overrides
 	// A gang whose template does not say how long it may load has its end from gangd.
 	c.ReadyTimeout = cmp.Or(settings.ReadyTimeout, taskconfig.MaxReadyTimeout)
 	_, err = process.Lookup(task.User)

@@ -1,0 +1,210 @@
+package e2e
+
+import (
+	"archive/tar"
+	"bytes"
+	"fmt"
+	"io"
+	"log"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	ociregistry "github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// imageScript checks its container, and saves on SIGUSR1. It ends once it has been resumed.
+const imageScript = `
+fail() { echo "wrong in the container: $1" >&2; exit 1; }
+[ "$FROM_IMAGE $FROM_TEMPLATE" = "image template" ] || fail "precedence of variables"
+[ -z "$TF_DATA_DIR" ] || fail "the node's environment"
+[ "$NVIDIA_VISIBLE_DEVICES" = "$CUDA_VISIBLE_DEVICES" ] || fail "GPUs"
+[ "$GANGD_PARAM_text" = "it's \"\$(echo)\",
+ok" ] || fail "params: $GANGD_PARAM_text"
+[ "$(cat "$GANGD_MODEL_DIR/weights")" = pushed ] || fail "weights"
+touch "$GANGD_MODEL_DIR/new" 2>/dev/null && fail "writable weights"
+[ -e "$GANGD_CHECKPOINT_DIR/state" ] && exit 0
+trap 'echo saved >"$GANGD_CHECKPOINT_DIR/state"' USR1
+trap 'echo "got SIGTERM" | cat; exit 0' TERM
+echo "handlers installed"
+while :; do sleep 0.2; done
+`
+
+// apptainerDir provides Apptainer, and returns the directory for a cluster's PATH.
+func apptainerDir(t *testing.T) string {
+	cmd := exec.Command("../.tools/conda", "apptainer")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	must(t, err)
+	return filepath.Dir(strings.TrimSpace(string(out)))
+}
+
+// imageLayer returns a tar file with programs of this machine, their libraries, and imageScript.
+func imageLayer(t *testing.T, programs ...string) []byte {
+	var layer bytes.Buffer
+	w := tar.NewWriter(&layer)
+	sources := make(map[string]string)
+	for _, program := range programs {
+		path, err := exec.LookPath(program)
+		must(t, err)
+		sources["/bin/"+filepath.Base(path)] = path
+		libraries, _ := exec.Command("ldd", path).Output() // fails for a static program
+		for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(libraries), -1) {
+			sources[library] = library
+		}
+	}
+	add := func(path string, content []byte) {
+		must(t, w.WriteHeader(&tar.Header{Name: path[1:], Mode: 0o755, Size: int64(len(content))}))
+		_, err := w.Write(content)
+		must(t, err)
+	}
+	for path, source := range sources {
+		content, err := os.ReadFile(source)
+		must(t, err)
+		add(path, content)
+	}
+	add("/app/train.sh", []byte(imageScript))
+	must(t, w.Close())
+	return layer.Bytes()
+}
+
+func pushImage(t *testing.T, reference string, content []byte) {
+	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil })
+	must(t, err)
+	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},
+		Config: v1.Config{Env: []string{"PATH=/bin", "FROM_IMAGE=image", "FROM_TEMPLATE=image", "NVIDIA_VISIBLE_DEVICES=all"}}})
+	must(t, err)
+	img, err = mutate.AppendLayers(img, layer)
+	must(t, err)
+	ref, err := name.ParseReference(reference)
+	must(t, err)
+	must(t, remote.Write(ref, img))
+}
+
+// registerImageTemplate registers a template. It hides the host's /tmp, which would
+// expose the cluster's directories even if gangd did not mount them.
+func (c *testCluster) registerImageTemplate(id, image, config string) {
+	job, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
+	must(c.t, err)
+	config = fmt.Sprintf("env {\nAPPTAINER_NO_MOUNT = \"tmp\"\nFROM_TEMPLATE = \"template\"\n}\nconfig {\nimage = %q\nready_timeout = \"2m\"\n%s\n}", image, config)
+	text := regexp.MustCompile(`config \{[^}]*\}`).ReplaceAllLiteralString(string(job), config)
+	path := filepath.Join(c.t.TempDir(), "boxed.nomad.hcl")
+	must(c.t, os.WriteFile(path, []byte(strings.Replace(text, `job "ddim"`, fmt.Sprintf("job %q", id), 1)), 0o644))
+	c.run("nomad", "job", "run", path)
+}
+
+// containerImages runs gangs from an OCI image on one node, and preempts them.
+func containerImages(t *testing.T, c *testCluster) {
+	origin := httptest.NewServer(ociregistry.New(ociregistry.Logger(log.New(io.Discard, "", 0))))
+	defer origin.Close()
+	image := origin.Listener.Addr().String() + "/team/runner:1"
+	pushImage(t, image, imageLayer(t, "sh", "cat", "sleep", "touch", filepath.Join(c.root, ".bin/gangd-ddim")))
+	if out, _ := c.tryRun("gangd", "model", "pull", image+"0"); !strings.Contains(out, "not found") {
+		t.Errorf("pull of a missing tag: %s", out)
+	}
+	c.run("gangd", "model", "pull", image)
+	origin.Close() // nothing needs it from here on
+
+	script := c.startImageScript(image)
+	c.registerImageTemplate("boxed", image, `command = "/bin/gangd-ddim"`)
+	const params = small + "steps = 75\n"
+	runner := c.submitForTest(ofTemplate("boxed", gangFile("boxed", preemptible(2), params+"step_ms = 200")))
+	c.steps(runner)
+	containers := c.confinedContainers(3)
+	if out, _ := c.tryRun("gangd", "model", "remove", "-all", "image:"+image); !strings.Contains(out, "in use") {
+		t.Errorf("removal of an image in use: %s", out)
+	}
+
+	c.reaches(c.submitForTest(gangFile("urgent", shape(8, 8, `tier = "interactive"`), small+"steps = 2")), patience, gang.Succeeded)
+	undisturbed := c.reaches(c.submitForTest(ofTemplate("boxed", gangFile("reference", shape(2, 2), params))), patience, gang.Succeeded)
+	for _, id := range []gang.ID{script, runner} {
+		if s := c.reaches(id, 2*patience, gang.Succeeded); s.Attempt != 2 || s.Attempts[0].SavedStep == 0 {
+			t.Errorf("the attempts of %s are %+v, want one resume from a checkpoint", id, s.Attempts)
+		}
+	}
+	if c.status(runner).Artifact.SHA256 != undisturbed.Artifact.SHA256 {
+		t.Error("the resumed result differs from that of an undisturbed run")
+	}
+	c.awaitFirstAttemptLog(script, "got SIGTERM")
+	c.gone(containers, patience)
+	c.idle(patience)
+	c.run("gangd", "model", "remove", "-all", "image:"+image)
+	c.run("gangd", "model", "remove", "-all", "script")
+	c.imageIsGone()
+}
+
+func preemptible(gpus int) string {
+	return shape(gpus, gpus, `tier = "background"`, `estimate = "1h"`, "checkpoint {}")
+}
+
+// startImageScript runs imageScript below a shell that a checkpoint signal would kill.
+func (c *testCluster) startImageScript(image string) gang.ID {
+	model := c.t.TempDir()
+	must(c.t, os.WriteFile(filepath.Join(model, "weights"), []byte("pushed"), 0o644))
+	c.run("gangd", "model", "push", "script", model)
+	c.registerImageTemplate("script", image, `command = "sh"
+		args = ["-c", "trap : TERM; sh /app/train.sh; exit $?"]
+		protocol = "none"`)
+	id := c.submitForTest(ofTemplate("script", gangFile("script", preemptible(1), `text = "it's \"$(echo)\",\nok"`)))
+	c.reaches(id, 2*patience, gang.Running)
+	c.awaitFirstAttemptLog(id, "handlers installed")
+	return id
+}
+
+func (c *testCluster) awaitFirstAttemptLog(id gang.ID, text string) {
+	c.eventually(patience, "the log has "+text, func() string {
+		if out, _ := c.tryRun("gangd", "logs", "-attempt", "1", string(id)); !strings.Contains(out, text) {
+			return "it is: " + out
+		}
+		return ""
+	})
+}
+
+func (c *testCluster) containerProcesses() []process {
+	return slices.DeleteFunc(processes(), func(p process) bool { return !strings.Contains(p.getenv("APPTAINER_CONTAINER"), c.dir) })
+}
+
+// confinedContainers checks that containers stay in the cgroups in which the keeper started Apptainer.
+func (c *testCluster) confinedContainers(atLeast int) []process {
+	inside := c.containerProcesses()
+	if len(inside) < atLeast {
+		c.t.Errorf("%d processes run in containers, want at least %d", len(inside), atLeast)
+	}
+	for _, p := range inside {
+		groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.pid))
+		if err == nil && !strings.HasPrefix(p.cmdline, "sleep") && !bytes.Contains(groups, []byte(filepath.Base(p.getenv("GANGD_LANE_DIR")))) {
+			c.t.Errorf("%q is outside its lane's cgroup:\n%s", p.cmdline, groups)
+		}
+	}
+	return inside
+}
+
+func (c *testCluster) imageIsGone() {
+	c.eventually(patience, "nothing is left of the image", func() string {
+		left, _ := filepath.Glob(filepath.Join(filepath.Dir(c.dir), "blob/weights/*/*"))
+		loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
+		for _, loop := range loops {
+			if file, _ := os.ReadFile(loop); bytes.Contains(file, []byte(c.dir)) {
+				left = append(left, loop)
+			}
+		}
+		for _, p := range c.containerProcesses() {
+			left = append(left, p.cmdline)
+		}
+		return strings.Join(left, ", ")
+	})
+}

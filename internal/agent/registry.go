@@ -1,0 +1,83 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/coordinator/leader"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/image"
+	"github.com/gangd/gangd/internal/fleet/registry"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// addModelRegistry makes the loop pin submissions, and run the registry in each term.
+func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *registry.Registry {
+	port := registryPort{a}
+	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Images: image.Converter{}, Log: log})
+	others := loop.Beside
+	loop.Pinner = models
+	loop.Beside = func(ctx context.Context, held leader.Term) {
+		var running sync.WaitGroup
+		defer running.Wait()
+		if others != nil {
+			running.Go(func() { others(ctx, held) })
+		}
+		models.Lead(ctx, held)
+	}
+	return models
+}
+
+// registryPort implements registry.Cluster.
+type registryPort struct{ agent *agent }
+
+func (p registryPort) load(ctx context.Context, prefix string) (map[string][]byte, error) {
+	found, err := p.agent.store.Load(ctx, prefix)
+	records := make(map[string][]byte, len(found))
+	for _, kv := range found {
+		records[kv.Key] = kv.Value
+	}
+	return records, err
+}
+
+// Prefetch implements registry.Cluster.
+func (p registryPort) Prefetch(ctx context.Context, request weights.Prefetch) error {
+	return p.agent.loop.PrefetchWeights(ctx, request)
+}
+
+// Usage implements registry.Cluster.
+func (p registryPort) Usage(ctx context.Context, digest string) (u catalog.Usage, err error) {
+	if videos := p.agent.videos; videos != nil {
+		if u.Videos, err = videos.Pinned(ctx, digest); err != nil {
+			return u, err
+		}
+	}
+	u.Status, err = p.agent.loop.WeightsStatus(ctx, digest)
+	return u, err
+}
+
+// Warm implements registry.Cluster.
+func (p registryPort) Warm(ctx context.Context, spec gang.Spec, lanes int) (int, error) {
+	return 0, gang.Refuse("warming lanes is not available")
+}
+
+// TypicalGang implements registry.Cluster with the default request of the first video model that has these weights.
+func (p registryPort) TypicalGang(name string) gang.Spec {
+	if videos := p.agent.videos; videos != nil {
+		offered := videos.Catalog()
+		for _, m := range offered.Models {
+			if cmp.Or(m.Weights, m.Template) != name {
+				continue
+			}
+			if plan, err := offered.Plan(&video.Request{Model: m.Name, Prompt: "warm-up"}); err == nil {
+				return plan.Gang
+			}
+		}
+	}
+	return gang.Spec{Reuse: gang.ReuseAny}
+}

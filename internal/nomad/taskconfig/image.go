@@ -1,0 +1,21 @@
+package taskconfig
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// imageCharacters catches paths and URLs early. The agent parses the reference when it pulls the image.
+var imageCharacters = regexp.MustCompile(`^[A-Za-z0-9\[][\w.:/@\[\]-]{0,399}$`)
+
+func (c Config) imageProblem() string {
+	switch {
+	case c.Image == "":
+	case !imageCharacters.MatchString(c.Image) || strings.Contains(c.Image, "://"):
+		return fmt.Sprintf(`%q is not an OCI reference such as "registry.example/wan:1"`, c.Image)
+	case len(c.Launcher) > 0:
+		return "cannot be combined with launcher: remove one of them"
+	}
+	return ""
+}
