@@ -33,7 +33,7 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 		return nil, 0, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
 	defer os.Remove(file.Name())
-	_, err = file.Write(src)
+	_, err = file.Write(withoutOrientation(src))
 	if err = errors.Join(err, file.Close()); err != nil {
 		return nil, 0, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
@@ -61,10 +61,8 @@ var heifOrientations = [3][4]int{{1, 8, 3, 6}, {4, 5, 2, 7}, {2, 7, 4, 5}}
 // heifProperties reads the size of the largest image and the orientation, which thumbnails share
 // with it. Older versions of ffmpeg report neither.
 func heifProperties(src []byte) (size image.Point, orientation int) {
-	const versionAndFlags = 4
-	meta := findBox(src, "meta")
 	var turns, mirror byte
-	for kind, body := range boxes(findBox(findBox(meta[min(len(meta), versionAndFlags):], "iprp"), "ipco")) {
+	for kind, body := range boxes(propertyBoxes(src)) {
 		switch {
 		case kind == "ispe" && len(body) >= 12:
 			if s := image.Pt(int(binary.BigEndian.Uint32(body[4:])), int(binary.BigEndian.Uint32(body[8:]))); s.X+s.Y > size.X+size.Y {
@@ -77,6 +75,26 @@ func heifProperties(src []byte) (size image.Point, orientation int) {
 		}
 	}
 	return size, heifOrientations[mirror][turns]
+}
+
+// withoutOrientation returns a copy with rotation and mirroring disabled, because ffmpeg 9 applies
+// them to tiled images despite -noautorotate.
+func withoutOrientation(src []byte) []byte {
+	out := bytes.Clone(src)
+	rest := propertyBoxes(out)
+	for kind, body := range boxes(rest) {
+		if kind == "irot" || kind == "imir" {
+			copy(rest[4:], "free")
+		}
+		rest = rest[8+len(body):]
+	}
+	return out
+}
+
+func propertyBoxes(src []byte) []byte {
+	const versionAndFlags = 4
+	meta := findBox(src, "meta")
+	return findBox(findBox(meta[min(len(meta), versionAndFlags):], "iprp"), "ipco")
 }
 
 // boxes yields the type and body of consecutive ISO base media boxes, up to the first invalid one.

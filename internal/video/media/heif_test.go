@@ -18,6 +18,9 @@ func TestHEIFProperties(t *testing.T) {
 		if size, got := heifProperties([]byte(src)); size != image.Pt(4032, 3024) || got != want {
 			t.Errorf("size %v and orientation %d, want %d", size, got, want)
 		}
+		if _, got := heifProperties(withoutOrientation([]byte(src))); got != 1 {
+			t.Errorf("ffmpeg would still see orientation %d", got)
+		}
 	}
 }
 

@@ -53,11 +53,12 @@ func meanDifference(a, b image.Image) (sum float64) {
 
 func TestEncodingsOfOnePhotoNormalizeAlike(t *testing.T) {
 	want, _ := normalized(t, sampleImage(t, "upright.jpg"))
-	for _, name := range []string{"exif3.jpg", "exif6.jpg", "lossy.webp", "54kb.png", "photo.avif", "photo.heic"} {
+	needRecentFFmpeg := []string{"photo.heic", "rotated-grid.avif"}
+	for _, name := range append([]string{"exif3.jpg", "exif6.jpg", "lossy.webp", "54kb.png", "photo.avif", "rotated.avif"}, needRecentFFmpeg...) {
 		t.Run(name, func(t *testing.T) {
 			src := sampleImage(t, name)
 			_, _, err := Normalize(t.Context(), src, video.Size{})
-			if name == "photo.heic" && errors.Is(err, ErrImage) && strings.Contains(err.Error(), "convert it to JPEG") {
+			if slices.Contains(needRecentFFmpeg, name) && errors.Is(err, ErrImage) && strings.Contains(err.Error(), "convert it to JPEG") {
 				t.Log(err) // the right result with an older ffmpeg
 				return
 			}
