@@ -33,6 +33,7 @@ func TestProduction(t *testing.T) {
 	c.tell(t,
 		part{"requires credentials", 0, requiresCredentials},
 		part{"runs a gang", 0, runsInProduction},
+		part{"attributes failures", 1, attributesFailures},
 		part{"leader host fails", 2, leaderHostFails},
 		part{"chaos", 0, func(t *testing.T, c *testCluster) { survivesChaos(t, c, wires) }},
 	)

@@ -1,0 +1,204 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// attributesFailures checks, on one node, that a failure affects only the party at fault.
+func attributesFailures(t *testing.T, c *testCluster) {
+	for _, s := range []struct {
+		name string
+		run  func(*testCluster)
+	}{
+		{"full state_dir", (*testCluster).excludesFullNode}, // first, while no lane is open
+		{"S3 down at upload", (*testCluster).uploadsAfterOutage},
+		{"stopped template", (*testCluster).waitsForTemplate},
+		{"changed rules and a health check", (*testCluster).reportsChangedRules},
+	} {
+		t.Run(s.name, func(t *testing.T) {
+			c := c.with(t)
+			t.Cleanup(c.cancelAll)
+			s.run(c)
+		})
+	}
+}
+
+// withoutRetries describes a gang that fails if it is ever charged a retry.
+func withoutRetries(name string, gpus int, params string, more ...string) string {
+	return gangFile(name, shape(gpus, gpus, append(more, "infra_retries = 0")...), params)
+}
+
+// awaitFindings waits until doctor's report has all the phrases or, if present is false, none.
+func (c *testCluster) awaitFindings(present bool, phrases ...string) {
+	c.t.Helper()
+	c.eventually(2*patience, fmt.Sprintf("doctor reports %q: %t", phrases, present), func() string {
+		out, _ := c.tryRun("gangd", "doctor", "-json")
+		if !strings.Contains(out, `"findings"`) || slices.ContainsFunc(phrases, func(p string) bool { return strings.Contains(out, p) != present }) {
+			return "it prints " + out
+		}
+		if present {
+			c.t.Log(out)
+		}
+		return ""
+	})
+}
+
+func (c *testCluster) awaitWaitCode(id gang.ID, code gang.Code, phrase string) {
+	c.t.Helper()
+	c.eventually(2*patience, fmt.Sprintf("%s waits with %s and %q", id, code, phrase), func() string {
+		var s gang.Status
+		if err := c.get("/v1/gangs/"+string(id), &s); err != nil || s.Code != code || !strings.Contains(s.Reason, phrase) {
+			return fmt.Sprintf("it is %s with %q: %s (%s, %v)", s.State, s.Code, s.Reason, s.Why, err)
+		}
+		return ""
+	})
+	c.t.Log(c.run("gangd", "explain", string(id)))
+}
+
+func (c *testCluster) uploadsAfterOutage() {
+	c.stopS3()
+	id := c.submit(withoutRetries("upload", 1, brief, "checkpoint {}"))
+	c.awaitWaitCode(id, gang.CodeBlobStore, "connection refused")
+	cancelled := c.submit(withoutRetries("cancelled", 1, brief))
+	c.awaitFindings(true, string(id), "upload its result")
+	c.awaitWaitCode(cancelled, gang.CodeBlobStore, "connection refused")
+	c.run("gangd", "cancel", string(cancelled))
+	c.reaches(cancelled, patience, gang.Cancelled)
+	if *everything {
+		time.Sleep(2 * time.Minute) // longer than every retry of the S3 client
+	}
+	c.startS3()
+	s := c.reaches(id, 2*patience, gang.Succeeded)
+	if s.Attempt != 1 || s.Artifact == nil || !slices.Contains(c.objects("artifacts/"+string(id)), s.Artifact.Key) {
+		c.t.Errorf("attempt %d stored %+v, want the result of the first", s.Attempt, s.Artifact)
+	}
+	c.awaitFindings(false, string(id))
+}
+
+// fillStateDir covers a node's state_dir with a full file system. Without the privilege to
+// mount, it limits the size of the driver plugin's files instead.
+func (c *testCluster) fillStateDir(node string) (free func()) {
+	dir := filepath.Join(c.dir, node, "state")
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=4k"); err != nil {
+		c.t.Logf("using RLIMIT_FSIZE, because mounting on %s failed: %v", dir, err)
+		pid := pids(c.drivers(node))[0]
+		var old unix.Rlimit
+		must(c.t, unix.Prlimit(pid, unix.RLIMIT_FSIZE, nil, &old))
+		must(c.t, unix.Prlimit(pid, unix.RLIMIT_FSIZE, &unix.Rlimit{Max: old.Max}, nil))
+		free = func() { _ = unix.Prlimit(pid, unix.RLIMIT_FSIZE, &old, nil) }
+		c.t.Cleanup(free)
+		return free
+	}
+	free = func() { _ = unix.Unmount(dir, unix.MNT_DETACH) }
+	c.t.Cleanup(free)
+	c.eventually(patience, "the file system is filled", func() string { // the self-check may hold its only page
+		if err := os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 4096), 0o600); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	return free
+}
+
+func (c *testCluster) excludesFullNode() {
+	const node = "client-0"
+	free := c.fillStateDir(node)
+	id := c.submit(withoutRetries("full", 1, brief))
+	c.awaitFindings(true, node, "cannot write to state_dir")
+	c.t.Logf("attempts: %+v", c.reaches(id, patience, gang.Queued).Attempts)
+	if n := c.node(node); n.State != cluster.NodeUnhealthy {
+		c.t.Errorf("the node is %s: %s", n.State, n.Why)
+	}
+	free()
+	c.reaches(id, patience, gang.Succeeded)
+	c.awaitFindings(false, "state_dir")
+}
+
+func (c *testCluster) waitsForTemplate() {
+	c.template("stoppable", []string{})
+	blocker := c.submit(withoutRetries("blocker", 1, long))
+	id := c.submit(ofTemplate("stoppable", withoutRetries("waits", 8, brief)))
+	c.run("nomad", "job", "stop", "-detach", "stoppable")
+	c.run("gangd", "cancel", string(blocker))
+	c.awaitWaitCode(id, gang.CodeTemplateUnavailable, "stopped")
+	c.reaches(c.submit(withoutRetries("unaffected", 1, brief)), patience, gang.Succeeded)
+	c.awaitFindings(true, "template stoppable")
+	c.template("stoppable", []string{})
+	c.reaches(id, patience, gang.Succeeded)
+	c.awaitFindings(false, "stoppable")
+}
+
+// extraAgentConfig returns a function that restarts all agents with an addition to their
+// present configuration. The test ends without any addition.
+func (c *testCluster) extraAgentConfig() func(extra string) {
+	files, err := filepath.Glob(filepath.Join(c.dir, "gangd-*", "agent.hcl"))
+	must(c.t, err)
+	original := make(map[string]string)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		must(c.t, err)
+		original[file] = string(text)
+	}
+	apply := func(extra string) {
+		for _, file := range files {
+			must(c.t, os.WriteFile(file, []byte(original[file]+"\n"+extra+"\n"), 0o600))
+			c.agent("stop", filepath.Base(filepath.Dir(file)))
+		}
+		for _, file := range files {
+			c.agent("start", filepath.Base(filepath.Dir(file)))
+		}
+		c.eventually(patience, "a new leader schedules", func() string {
+			var answer struct{ Nodes []cluster.NodeStatus }
+			err := c.get("/v1/cluster", &answer)
+			if err != nil || !slices.ContainsFunc(answer.Nodes, func(n cluster.NodeStatus) bool { return n.State == cluster.NodeReady }) {
+				return fmt.Sprint("no node is ready: ", err)
+			}
+			return ""
+		})
+	}
+	c.t.Cleanup(func() { apply("") })
+	return apply
+}
+
+func (c *testCluster) reportsChangedRules() {
+	configure := c.extraAgentConfig()
+	configure(`tier "nightly" { priority = 50 }` + "\n" + `health_check { template = "gpu-check" }`)
+	c.passesHealthCheck()
+
+	// The gang waits because it needs two nodes.
+	id := c.submit(gangFile("capped", shape(16, 8, `tenant = "capped"`, `tier = "nightly"`), brief))
+	configure(`tenant "capped" { max_gpus = 4 }` + "\n" + `tenant "promised" { guaranteed = 1000 }`)
+	c.awaitWaitCode(id, gang.CodeQuota, "max_gpus = 4")
+	c.awaitFindings(true, "max_gpus = 4", "tier nightly", "guaranteed 1000 GPUs")
+	c.run("gangd", "cancel", string(id))
+	c.awaitFindings(false, "max_gpus", "tier nightly")
+}
+
+func (c *testCluster) passesHealthCheck() {
+	register := func(script string) {
+		c.run("nomad", "job", "run", "-var", "script="+script, filepath.Join(c.root, "jobspecs/gpu-check/gpu-check.nomad.hcl"))
+	}
+	c.awaitFindings(true, "the health check cannot run")
+	register("exit 3")
+	c.submit(withoutRetries("wrong", 4, small+"steps = 12\nstep_ms = 200\nnan = { rank = 3, step = 4, attempt = 1 }"))
+	c.awaitFindings(true, "quarantined", "failed its health check: exit code 3")
+
+	register(`test -n "$GANGD_GPU_UUID"`)
+	jobs, _, err := c.nomad.Jobs().PrefixList("gangd-check.")
+	must(c.t, err)
+	for _, job := range jobs {
+		c.run("nomad", "job", "stop", "-detach", "-purge", job.ID)
+	}
+	c.awaitFindings(false, "quarantined", "health check")
+}
