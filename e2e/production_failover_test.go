@@ -72,7 +72,7 @@ func survivesChaos(t *testing.T, c *testCluster, wires []*wire) {
 	s3Outage := blow{"S3 was killed", func(x *chaos) func() {
 		x.stopS3()
 		time.Sleep(time.Duration(x.random.Int64N(int64(min(x.duration/6, 2*time.Minute)))))
-		return x.startS3
+		return func() { x.agent("start", "s3") } // writes fail for some seconds more
 	}}
 	x := newChaos(c, wires)
 	x.duration, x.servers, x.next = *productionChaos, 1, []blow{s3Outage}

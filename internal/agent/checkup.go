@@ -291,13 +291,7 @@ func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 			out.Missing[id] = result.Key
 		}
 	}
-	folders, err := c.blobs.Folders(ctx, "checkpoints/")
-	out.Err = err
-	for _, folder := range folders {
-		if id, err := gang.ParseID(strings.TrimSuffix(strings.TrimPrefix(folder, "checkpoints/"), "/")); err == nil {
-			out.Checkpoints = append(out.Checkpoints, id)
-		}
-	}
+	out.Checkpoints, out.Err = gangsWithCheckpoints(ctx, c.blobs)
 }
 
 // probeBlobs writes an object, reads it and removes it.

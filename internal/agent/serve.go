@@ -85,6 +85,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	group.Go(func() error { return a.loop.Run(ctx) })
 	group.Go(func() error { return a.http.Serve(ctx, httpListener) })
 	group.Go(func() error { return a.followLeader(ctx) })
+	group.Go(func() error { return a.runCheckpointSweep(ctx, log.Named("checkpoints")) })
 	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	// The link ends last: this agent sends the nodes on to the next leader.

@@ -182,6 +182,8 @@ func (c *Core) dispatch(in Input) {
 		c.published(in)
 	case SavedFound:
 		c.checkpoints.savedFound(in)
+	case CheckpointsListed:
+		c.checkpoints.sweep(in)
 	case SavedDropped:
 		c.checkpoints.savedDropped(in)
 	case GangArchived:
