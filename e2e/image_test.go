@@ -37,6 +37,8 @@ fail() { echo "wrong in the container: $1" >&2; exit 1; }
 ok" ] || fail "params: $GANGD_PARAM_text"
 [ "$(cat "$GANGD_MODEL_DIR/weights")" = pushed ] || fail "weights"
 touch "$GANGD_MODEL_DIR/new" 2>/dev/null && fail "writable weights"
+[ "$(cat volume/data)" = mounted ] || fail "volume"
+touch volume/new 2>/dev/null && fail "writable volume"
 [ -e "$GANGD_CHECKPOINT_DIR/state" ] && exit 0
 trap 'echo saved >"$GANGD_CHECKPOINT_DIR/state"' USR1
 trap 'echo "got SIGTERM" | cat; exit 0' TERM
@@ -52,6 +54,29 @@ func apptainerDir(t *testing.T) string {
 	must(t, err)
 	return filepath.Dir(strings.TrimSpace(string(out)))
 }
+
+// imageVolume returns a client_config that gives the first node the host volume of imageScript.
+func imageVolume(t *testing.T) string {
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "data"), []byte("mounted"), 0o644))
+	return fmt.Sprintf(`{"client-0": %q}`, fmt.Sprintf(`host_volume "data" { path = %q }`, dir))
+}
+
+const imageTask = `
+volume "data" {
+  type      = "host"
+  source    = "data"
+  read_only = true
+}
+task "runner" {
+  volume_mount {
+    volume      = "data"
+    destination = "volume"
+  }
+  env {
+    APPTAINER_NO_MOUNT = "tmp"
+    FROM_TEMPLATE      = "template"
+  }`
 
 // imageLayer returns a tar file with programs of this machine, their libraries, and imageScript.
 func imageLayer(t *testing.T, programs ...string) []byte {
@@ -100,10 +125,10 @@ func pushImage(t *testing.T, reference string, content []byte) {
 func (c *testCluster) registerImageTemplate(id, image, config string) {
 	job, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
 	must(c.t, err)
-	config = fmt.Sprintf("env {\nAPPTAINER_NO_MOUNT = \"tmp\"\nFROM_TEMPLATE = \"template\"\n}\nconfig {\nimage = %q\nready_timeout = \"2m\"\n%s\n}", image, config)
+	config = fmt.Sprintf("config {\nimage = %q\nready_timeout = \"2m\"\n%s\n}", image, config)
 	text := regexp.MustCompile(`config \{[^}]*\}`).ReplaceAllLiteralString(string(job), config)
 	path := filepath.Join(c.t.TempDir(), "boxed.nomad.hcl")
-	must(c.t, os.WriteFile(path, []byte(strings.Replace(text, `job "ddim"`, fmt.Sprintf("job %q", id), 1)), 0o644))
+	must(c.t, os.WriteFile(path, []byte(strings.NewReplacer(`job "ddim"`, fmt.Sprintf("job %q", id), `task "runner" {`, imageTask).Replace(text)), 0o644))
 	c.run("nomad", "job", "run", path)
 }
 

@@ -63,6 +63,7 @@ func (c *testCluster) only(nodes int) {
 func TestGangs(t *testing.T) {
 	t.Parallel()
 	c := start(t, options{base: 5000, clients: 4, path: apptainerDir(t), vars: map[string]string{
+		"client_config":  imageVolume(t),
 		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protected.String(),
 	}})
 	c.tell(t,

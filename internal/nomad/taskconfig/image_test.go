@@ -1,0 +1,21 @@
+package taskconfig
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestImage(t *testing.T) {
+	for image, valid := range map[string]bool{
+		"ubuntu": true, "registry.example:5000/team/wan:1": true, "wan@sha256:" + strings.Repeat("a", 64): true,
+		"docker://wan": false, "/images/wan.sif": false, "wan:${meta.tag}": false, "wan 1": false,
+	} {
+		s, faults := Review(map[string]any{"command": "python", "image": image})
+		if valid != (len(faults) == 0) || valid && s.Image != image {
+			t.Errorf("%s: got %q and %v, want valid = %v", image, s.Image, faults, valid)
+		}
+	}
+	if _, faults := Review(map[string]any{"command": "python", "image": "wan", "launcher": []any{"bwrap"}}); len(faults) != 1 {
+		t.Errorf("image with launcher: %v, want one fault", faults)
+	}
+}
