@@ -46,8 +46,7 @@ func Open(dir string, limitBytes int64) (*Cache, error) {
 		versions: make(map[string]*version), files: make(map[string]*file), changed: make(chan struct{}),
 		freeBytes: func() int64 { _, free := diskSpace(dir); return free },
 	}
-	// Runners can open only the versions whose digests they know.
-	err := errors.Join(makeDirs(c.dir.path(versionsDir), 0o711), makeDirs(c.dir.path(filesDir), 0o700), makeDirs(c.dir.path(partialDir), 0o700))
+	err := c.dir.create()
 	if err == nil {
 		c.owner, err = lock(c.dir.path(filesDir), syscall.LOCK_EX|syscall.LOCK_NB)
 	}

@@ -67,6 +67,9 @@ func (c *Cache) reserve(encoded []byte, m *weights.Manifest, keep []string) (*Do
 }
 
 func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
+	if err := c.dir.create(); err != nil { // an operator may have emptied the cache
+		return err
+	}
 	for _, f := range v.files {
 		if read(c, func() bool { return f.state == complete }) && !intact(c.dir.file(f.id), f.File) {
 			c.discard(f)

@@ -42,6 +42,11 @@ func (l layout) version(digest string) string  { return l.path(versionsDir, dige
 func (l layout) manifest(digest string) string { return l.path(versionsDir, digest, "manifest") }
 func (l layout) data(digest string) string     { return l.path(versionsDir, digest, "data") }
 
+// create makes the directories. Runners can open only the versions whose digests they know.
+func (l layout) create() error {
+	return errors.Join(makeDirs(l.path(versionsDir), 0o711), makeDirs(l.path(filesDir), 0o700), makeDirs(l.path(partialDir), 0o700))
+}
+
 // intact reports whether the file is unchanged since it was verified.
 func intact(path string, f weights.File) bool {
 	info, err := os.Lstat(path)

@@ -1,0 +1,196 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+type model struct {
+	manifest []byte
+	digest   string
+	contents []string
+	byID     map[string]string
+}
+
+func newModel(contents ...string) model {
+	m, manifest := model{contents: contents, byID: make(map[string]string)}, weights.Manifest{Format: weights.Format}
+	for i, content := range contents {
+		h := weights.NewHasher()
+		h.Write([]byte(content))
+		f := h.File(fmt.Sprint("dir/", i))
+		manifest.Files, m.byID[f.ID()] = append(manifest.Files, f), content
+	}
+	m.manifest, m.digest = manifest.Encode()
+	return m
+}
+
+func (m model) piece(p Piece) *strings.Reader { return strings.NewReader(m.byID[p.FileID][p.Offset:]) }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func open(t *testing.T, dir string, limit int64) *Cache {
+	t.Helper()
+	c, err := Open(dir, limit)
+	must(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// fill downloads a model, and checks its content and how many bytes that took.
+func fill(t *testing.T, c *Cache, m model, wantBytes int64) {
+	t.Helper()
+	d, err := c.Begin(t.Context(), m.manifest, nil)
+	must(t, err)
+	defer d.Close()
+	var bytes int64
+	for p := range d.Missing() {
+		must(t, d.Store(t.Context(), p, m.piece(p)))
+		bytes += p.Bytes
+	}
+	if must(t, d.Publish()); bytes != wantBytes {
+		t.Fatalf("fetched %d bytes, want %d", bytes, wantBytes)
+	}
+	lease, err := Acquire(string(c.dir), m.digest)
+	must(t, err)
+	defer lease.Close()
+	for i, want := range m.contents {
+		if got, err := os.ReadFile(filepath.Join(lease.Dir, fmt.Sprint("dir/", i))); err != nil || string(got) != want {
+			t.Fatalf("file %d is wrong: %v", i, err)
+		}
+	}
+}
+
+func wantUsable(t *testing.T, c *Cache, want bool, models ...model) {
+	t.Helper()
+	for i, m := range models {
+		lease, err := Acquire(string(c.dir), m.digest)
+		if (err == nil) != want {
+			t.Fatalf("model %d: got %v, want usable = %t", i, err, want)
+		} else if err == nil {
+			lease.Close()
+		}
+	}
+}
+
+func wantFault(t *testing.T, err error, code weights.FaultCode) {
+	t.Helper()
+	if f := (weights.Fault{}); !errors.As(err, &f) || f.Code != code {
+		t.Fatalf("got %v, want %s", err, code)
+	}
+}
+
+func TestVersionsShareFilesAndSurviveRestarts(t *testing.T) {
+	dir := t.TempDir()
+	c, first, second := open(t, dir, 12), newModel("shared", "one", "one", ""), newModel("shared", "two")
+	fill(t, c, first, 9)
+	_, err := Open(dir, 12)
+	wantFault(t, err, weights.DiskError)
+	c.Close()
+	c = open(t, dir, 12)
+	if got := c.Copies(); len(got) != 1 || got[0].State != weights.Ready || got[0].Bytes != 9 {
+		t.Fatalf("after a restart: %+v", got)
+	}
+	fill(t, c, second, 3)
+	wantUsable(t, c, true, first, second)
+}
+
+func TestOnlyVerifiedPiecesAreServedAndResumed(t *testing.T) {
+	dir := t.TempDir()
+	c, m := open(t, dir, 0), newModel(strings.Repeat("x", weights.PieceBytes)+"tail")
+	d, err := c.Begin(t.Context(), m.manifest, nil)
+	must(t, err)
+	noWait, cancel := context.WithCancel(t.Context())
+	cancel()
+	for p := range d.Missing() {
+		if p.Offset == 0 {
+			must(t, d.Store(t.Context(), p, m.piece(p)))
+		} else {
+			wantFault(t, d.Store(t.Context(), p, strings.NewReader("t")), weights.SourceUnavailable)
+			wantFault(t, d.Store(t.Context(), p, strings.NewReader("fail")), weights.SourceCorrupt)
+		}
+		f, err := c.OpenRange(noWait, m.digest, p.FileID, 0, p.Offset)
+		if f.Close(); (err == nil) != (p.Offset == 0) {
+			t.Fatalf("serve up to byte %d: %v", p.Offset, err)
+		}
+	}
+	if d.Publish() == nil {
+		t.Fatal("published an incomplete version")
+	}
+	wantUsable(t, c, false, m)
+	c.Close()
+	fill(t, open(t, dir, 0), m, 4)
+}
+
+func TestEvictionSparesVersionsInUse(t *testing.T) {
+	c := open(t, t.TempDir(), 12)
+	leased, old, recent, next := newModel("aaaa"), newModel("bbbb"), newModel("cccc"), newModel("dddd")
+	for _, m := range []model{leased, old, recent} {
+		fill(t, c, m, 4)
+	}
+	lease, err := Acquire(string(c.dir), leased.digest)
+	must(t, err)
+	defer lease.Close()
+	for i, m := range []model{leased, old, recent} {
+		must(t, os.Chtimes(c.dir.version(m.digest), time.Time{}, time.Unix(int64(i+1), 0)))
+	}
+	fill(t, c, next, 4)
+	wantUsable(t, c, false, old)
+
+	_, err = c.Begin(t.Context(), newModel("eeeeeeee").manifest, []string{recent.digest})
+	wantFault(t, err, weights.CacheFull)
+	_, err = c.Begin(t.Context(), newModel("thirteen bytes").manifest, nil)
+	wantFault(t, err, weights.TooLarge)
+	wantUsable(t, c, true, leased, recent, next)
+	if files, _ := os.ReadDir(c.dir.path(filesDir)); len(files) != 3 || len(c.Copies()) != 3 {
+		t.Fatalf("%d files for %+v", len(files), c.Copies())
+	}
+}
+
+func TestAFullDiskEvictsOnlyIfThatHelps(t *testing.T) {
+	c, old := open(t, t.TempDir(), 100), newModel("aaaa")
+	fill(t, c, old, 4)
+	c.freeBytes = func() int64 { return 1 }
+	_, err := c.Begin(t.Context(), newModel("bbbbbb").manifest, nil)
+	wantFault(t, err, weights.DiskFull)
+	wantUsable(t, c, true, old)
+	fill(t, c, newModel("bbbbb"), 5)
+	wantUsable(t, c, false, old)
+}
+
+func TestDamageIsRepaired(t *testing.T) {
+	for _, silent := range []bool{false, true} {
+		c, m, other := open(t, t.TempDir(), 0), newModel("shared", "one"), newModel("shared", "two")
+		fill(t, c, m, 9)
+		fill(t, c, other, 3)
+		path := filepath.Join(c.dir.data(m.digest), "dir/0")
+		must(t, errors.Join(os.Chmod(path, 0o644), os.WriteFile(path, []byte("broken"), 0)))
+		if silent {
+			must(t, os.Chtimes(path, verifiedTime, verifiedTime))
+			must(t, c.Verify(t.Context(), m.digest))
+		}
+		wantUsable(t, c, false, m, other)
+		fill(t, c, m, 6)
+		fill(t, c, other, 0)
+	}
+}
+
+func TestADeletedCacheIsRebuilt(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "cache")
+	c, m := open(t, dir, 0), newModel("content")
+	fill(t, c, m, 7)
+	must(t, os.RemoveAll(dir))
+	fill(t, c, m, 7)
+}

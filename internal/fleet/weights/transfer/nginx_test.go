@@ -1,0 +1,108 @@
+package transfer
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+)
+
+const nginxConfig = `
+daemon off;
+master_process off;
+pid nginx.pid;
+events {}
+http {
+  access_log off;
+  client_body_temp_path body;
+  proxy_temp_path proxy;
+  fastcgi_temp_path fastcgi;
+  uwsgi_temp_path uwsgi;
+  scgi_temp_path scgi;
+  proxy_cache_path cache keys_zone=weights:1m;
+  server {
+    listen %s;
+    location / { %s }
+  }
+}`
+
+// cachingLocation is the one that docs/weights.md recommends.
+const cachingLocation = `
+  proxy_pass %s;
+  proxy_set_header Host $http_host;
+  proxy_cache weights;
+  proxy_cache_key $uri;
+  proxy_cache_valid 200 30d;
+  proxy_cache_lock on;
+  proxy_cache_lock_age 60s;
+  proxy_cache_lock_timeout 60s;`
+
+// startNginx hands nginx a socket that already listens, so there is no race for a port.
+func startNginx(t *testing.T, location string) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer listener.Close()
+	socket, err := listener.(*net.TCPListener).File()
+	must(t, err)
+	defer socket.Close()
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, listener.Addr(), location), 0o644))
+	path, _ := exec.LookPath("nginx")
+	nginx := exec.Command(cmp.Or(path, "/usr/sbin/nginx"), "-p", dir, "-c", "nginx.conf", "-e", "stderr")
+	nginx.Env, nginx.ExtraFiles, nginx.Stderr = []string{"NGINX=3;"}, []*os.File{socket}, t.Output()
+	nginx.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := nginx.Start(); err != nil {
+		t.Fatalf("%v: run .tools/packages test", err)
+	}
+	t.Cleanup(func() {
+		nginx.Process.Kill()
+		nginx.Wait()
+	})
+	return "http://" + listener.Addr().String()
+}
+
+func TestNginxCachesTheOrigin(t *testing.T) {
+	for name, settings := range map[string]func(string) weights.Settings{
+		"proxy":  func(url string) weights.Settings { return weights.Settings{Proxy: url} },
+		"mirror": func(url string) weights.Settings { return weights.Settings{Mirror: url} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s3, nodes := blobtest.NewS3(t), []string{"a", "b", "c", "d"}
+			bucket, err := url.Parse(s3.URL)
+			must(t, err)
+			endpoint := bucket.Query().Get("endpoint")
+			f := newFleet(t, s3.URL, settings(startNginx(t, fmt.Sprintf(cachingLocation, endpoint))), nodes...)
+			digest, file := f.push("model", twoPieces)
+			reads := countReads(s3, func(r *http.Request) {
+				if "http://"+r.Host != endpoint || r.URL.Query().Get("X-Amz-SignedHeaders") != "host" {
+					t.Errorf("S3 would reject the signature of %s %s", r.Host, r.URL)
+				}
+			})
+			f.fetch(digest, nodes...)
+			if f.checkContent(digest, file); reads.Load() != 3 {
+				t.Errorf("the origin was read %d times for a manifest and two pieces", reads.Load())
+			}
+			if address := f.nodes["a"].Report().Address; address != "" {
+				t.Errorf("a node serves peers at %s", address)
+			}
+		})
+	}
+}
+
+func TestNginxServesADirectoryStore(t *testing.T) {
+	dir := t.TempDir()
+	f := newFleet(t, "file://"+dir, weights.Settings{Mirror: startNginx(t, "root "+dir+";")}, "a")
+	digest, file := f.push("model", 1000)
+	f.blobURL = "file://" + t.TempDir() // not mounted on the node
+	f.fetch(digest, "a")
+	f.checkContent(digest, file)
+}
