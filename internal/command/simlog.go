@@ -54,6 +54,12 @@ func (l *simLog) tell(r sim.Record) error {
 		}
 	}
 	if s, last := r.Fact.(*sim.Summary); last {
+		for _, d := range s.Downloads {
+			text := fmt.Sprintf("%s: %d nodes by %s, %.2f copies from the origin", d.Model, d.Downloads, clockText(time.Duration(d.Completed)), d.OriginCopies)
+			if err := l.line(clockText(r.At), "", "downloaded", text); err != nil {
+				return err
+			}
+		}
 		return l.summary(s)
 	}
 	return l.line(clockText(r.At), string(r.Gang), strings.ReplaceAll(r.Fact.Event(), "_", " "), factText(r.Fact))

@@ -29,6 +29,8 @@ type Scenario struct {
 	// in the order of their lines.
 	Gangs  []ScenarioGang
 	Events []ScenarioEvent
+	// Weights is nil if every node has every model on disk.
+	Weights *ScenarioWeights
 }
 
 // EngineRules are the rules with a block for the tenant of each gang. Tenants need
@@ -137,6 +139,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 		}}},
 		r.ruleBlocks(),
 		[]nested{
+			{kind: "weights", read: r.weights},
 			{kind: "gang", label: "name", read: r.arrival},
 			{kind: "event", many: true, read: r.event},
 		})...)

@@ -70,6 +70,7 @@ func (n *node) indexes() []int {
 
 // changed tells the engine of a node, and the account.
 func (w *world) changed(n *node) {
+	w.downloads.nodeChanged(n)
 	w.inform(scheduler.NodeSet{Node: n.observed()})
 	w.recount(n)
 }
@@ -102,6 +103,7 @@ func (w *world) vacate(a *attempt) {
 		n.held &^= cluster.MaskOf(m.GPUs)
 		n.attempts = slices.DeleteFunc(n.attempts, func(o *attempt) bool { return o == a })
 		w.recount(n)
+		w.downloads.released(a.job, m.Node)
 		w.inform(scheduler.Release{Seat: scheduler.Seat{ID: a.job.ID, Attempt: a.number, Member: i}})
 	}
 }

@@ -35,7 +35,7 @@ func (w *world) carryOut(d scheduler.Decision) error {
 			return nil
 		}
 		for i, reason := range w.engine.Reasons(d.IDs) {
-			w.tell(d.IDs[i], Pending{d.Code, reason})
+			w.tell(d.IDs[i], w.downloads.explain(d.IDs[i], Pending{d.Code, reason}))
 		}
 	case scheduler.Reserve:
 		w.tell(d.ID, Reserved{Seconds(d.Start.Sub(epoch)), d.MovedBy})

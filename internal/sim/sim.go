@@ -84,8 +84,11 @@ func Run(s *config.Scenario, e Engine, o Options, tell func(Record) error) ([]Li
 // play is the whole of a simulation: time goes on to the next moment at which
 // something is due, all of it happens, and the engine decides.
 func (w *world) play(until time.Duration) error {
-	for w.living > 0 && w.err == nil {
+	for (w.living > 0 || w.downloads.unfinished()) && w.err == nil {
 		at, due := w.next()
+		if w.downloads.stepBefore(at, due, until) {
+			continue
+		}
 		if !due || w.quiet > maxQuiet {
 			break // nothing can change any more
 		}

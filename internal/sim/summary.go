@@ -19,6 +19,8 @@ type Summary struct {
 	// Makespan is the moment at which the last gang ended, or the play, where
 	// some had not ended by then.
 	Makespan Seconds `json:"makespan"`
+	// Downloads is empty without a weights block.
+	Downloads []DownloadSummary `json:"downloads,omitempty"`
 }
 
 // GPUSeconds are GPUs times the time that they were in some state. What gangs
@@ -117,6 +119,7 @@ func (w *world) summary() *Summary {
 	}
 	c := &w.account
 	s := &Summary{
+		Downloads: w.downloads.summary(),
 		GPUSeconds: GPUSeconds{
 			Capacity: Amount(c.offered), Useful: Amount(c.useful), Lost: Amount(c.lost), Wasted: Amount(c.wasted),
 			Loading: Amount(c.loading), Saving: Amount(c.saving), IdleWhilePending: Amount(c.idled),

@@ -29,6 +29,8 @@ type world struct {
 	order  []*job // as in the file
 	models map[string]scheduler.Model
 
+	downloads *downloads
+
 	// events are what the engine has not been told yet of this moment, and
 	// submitted the jobs that came with them.
 	events    []scheduler.Event
@@ -52,6 +54,7 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 	for _, m := range s.Rules.Models {
 		w.models[m.Name] = m
 	}
+	w.downloads = newDownloads(w)
 	for _, spec := range s.Nodes {
 		n := &node{spec: spec, factor: 1}
 		w.nodes[spec.ID] = n

@@ -14,6 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights/tree"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
 const (
@@ -26,9 +28,17 @@ const (
 	setLifetime = 10 * time.Minute
 )
 
+// Engine is the read-only part of *scheduler.Engine that a Stager needs.
+type Engine interface {
+	Cluster() *cluster.Cluster
+	Waits(gang.ID) bool
+	Backlogs([]gang.ID) []*scheduler.Backlog
+	Vacancies(*scheduler.Backlog, placement.Request, time.Time) []scheduler.Vacancy
+}
+
 // Stager is not safe for concurrent use.
 type Stager struct {
-	engine *scheduler.Engine
+	engine Engine
 	tree   *tree.Planner
 	state  func(gang.ID) gang.State
 
@@ -69,7 +79,7 @@ type version struct {
 
 // New returns a Stager that reads the engine but never changes it. state must return a
 // terminal state for a gang that it does not know.
-func New(engine *scheduler.Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
+func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.State) *Stager {
 	s := &Stager{engine: engine, state: state, gangs: make(map[gang.ID]*pinned), versions: make(map[string]*version)}
 	s.tree = tree.New(settings, tree.Hooks{Ready: s.readyChanged, Busy: func(id string) bool {
 		n := engine.Cluster().Node(id)

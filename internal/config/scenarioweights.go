@@ -1,0 +1,80 @@
+package config
+
+import (
+	"time"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+)
+
+// ScenarioWeights describes the models that simulated nodes must have on disk.
+type ScenarioWeights struct {
+	Settings weights.Settings
+	Hardware Hardware
+	Models   []StoredModel
+}
+
+// Hardware is what limits simulated downloads. Rates are in Mbit/s for each direction.
+type Hardware struct {
+	// UplinkMbit is shared by the nodes of one domain of the narrowest level.
+	LinkMbit, UplinkMbit, DiskMbit, OriginMbit int
+	CacheMiB                                   int
+}
+
+// DefaultHardware has 25 Gbit/s links, a disk of 2 GB/s, and a cache of 1 TiB.
+func DefaultHardware() Hardware {
+	return Hardware{LinkMbit: 25_000, UplinkMbit: 100_000, DiskMbit: 16_000, OriginMbit: 100_000, CacheMiB: 1 << 20}
+}
+
+// CacheBytes is the size of each node's cache.
+func (h Hardware) CacheBytes() int64 { return int64(h.CacheMiB) << 20 }
+
+// StoredModel is a model in the simulated registry.
+type StoredModel struct {
+	Name    string
+	SizeMiB int
+	// Cached puts it on the disks of the initial nodes.
+	Cached bool
+	// PrefetchAt, unless nil, is when all nodes start to download it.
+	PrefetchAt *time.Duration
+}
+
+func (r *scenarioReader) weights(b *hcl.Block) {
+	w := &ScenarioWeights{Settings: weights.DefaultSettings(), Hardware: DefaultHardware()}
+	r.scenario.Weights = w
+	rate := func(name string, into *int) attribute {
+		return attribute{name: name, set: numberBetween(into, minBandwidthMbit, maxBandwidthMbit)}
+	}
+	h := &w.Hardware
+	r.read(b.Body, append(treeAttributes(&w.Settings),
+		rate("link_mbit", &h.LinkMbit), rate("uplink_mbit", &h.UplinkMbit), rate("disk_mbit", &h.DiskMbit), rate("origin_mbit", &h.OriginMbit),
+		attribute{name: "cache", set: size(&h.CacheMiB)},
+	), nested{kind: "model", label: "name", read: r.storedModel})
+}
+
+func (r *scenarioReader) storedModel(b *hcl.Block) {
+	w, m := r.scenario.Weights, StoredModel{Name: b.Labels[0]}
+	if !r.claim("stored model", m.Name, b.LabelRanges[0]) {
+		return
+	}
+	var at time.Duration
+	found := r.read(b.Body, []attribute{
+		{name: "size", required: true, set: size(&m.SizeMiB)},
+		{name: "cached", set: boolean(&m.Cached)},
+		{name: "prefetch_at", set: duration(&at)},
+	})
+	if _, given := found.at["prefetch_at"]; given {
+		m.PrefetchAt = &at
+	}
+	room := w.Hardware.CacheMiB
+	for _, other := range w.Models {
+		if m.Cached && other.Cached {
+			room -= other.SizeMiB
+		}
+	}
+	if where, given := found.at["size"]; given && !found.faulty["size"] && (m.SizeMiB < 1 || m.SizeMiB > room) {
+		r.fault("size", where, "size must be between 1MiB and the %dMiB that the cache has room for.", room)
+	}
+	w.Models = append(w.Models, m)
+}

@@ -1,0 +1,153 @@
+package tree_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/tree"
+	"github.com/gangd/gangd/internal/sim/network"
+)
+
+const (
+	fleetSize  = 64
+	modelBytes = 50e9 // 50 s at the default rates
+)
+
+// fleet is a planner on a simulated network with eight nodes in each leaf.
+type fleet struct {
+	*testing.T
+	settings weights.Settings
+	planner  *tree.Planner
+	network  *network.Network
+	versions map[string]*network.Version
+	now      time.Duration
+	busy     bool
+}
+
+func name(i int) string { return fmt.Sprintf("%d-%d", i/8, i%8) }
+
+func leaf(node string) string { return node[:1] }
+
+func newFleet(t *testing.T, s weights.Settings, digests ...string) *fleet {
+	f := &fleet{T: t, settings: s, network: network.New(config.DefaultHardware(), nil), versions: make(map[string]*network.Version)}
+	for i := range fleetSize {
+		f.network.AddNode(name(i), []string{leaf(name(i))})
+	}
+	f.elect()
+	f.run(network.Tick)
+	for _, digest := range digests {
+		f.versions[digest] = f.network.AddVersion(digest, modelBytes)
+		for i := range fleetSize {
+			f.planner.Want(f.clock(), name(i), digest, modelBytes)
+		}
+	}
+	return f
+}
+
+func (f *fleet) elect() {
+	f.planner = tree.New(f.settings, tree.Hooks{Busy: func(string) bool { return f.busy }, Ready: func(string, string, bool) {}})
+}
+
+func (f *fleet) clock() time.Time { return time.Unix(0, 0).Add(f.now) }
+
+// run checks the limits after every tick.
+func (f *fleet) run(d time.Duration) {
+	for end := f.now + d; f.now < end; f.now += network.Tick {
+		f.network.Step(f.now, func(id string, r weights.Report) {
+			f.planner.Report(f.clock(), tree.Node{ID: id, Name: id, Domains: []string{leaf(id)}}, r)
+		})
+		for _, o := range f.planner.Plan(f.clock()) {
+			f.network.Order(o.Node, o.Order)
+		}
+		readers := 0
+		for digest := range f.versions {
+			children := make(map[string]int)
+			for _, n := range f.planner.Nodes(digest) {
+				if children[n.Source]++; n.Source != "" && n.Source != weights.Origin && children[n.Source] > f.settings.Fanout {
+					f.Fatalf("%s exceeds the fanout at %s", n.Source, f.now)
+				}
+			}
+			readers += children[weights.Origin]
+		}
+		if readers > f.settings.OriginReaders {
+			f.Fatalf("%d origin readers at %s", readers, f.now)
+		}
+	}
+}
+
+func (f *fleet) want(downloads int, originCopies float64) {
+	f.Helper()
+	for digest, v := range f.versions {
+		if v.Downloads != downloads || float64(v.OriginBytes) > originCopies*modelBytes {
+			f.Errorf("%s at %s: got %+v, want %d downloads from %g copies", digest, f.now, *v, downloads, originCopies)
+		}
+	}
+}
+
+func TestEachLeafHasOneIncomingStream(t *testing.T) {
+	f := newFleet(t, weights.DefaultSettings(), "v")
+	f.run(10 * time.Second)
+	incoming := 0
+	for _, n := range f.planner.Nodes("v") {
+		if leaf(n.Source) != leaf(n.Node) {
+			incoming++
+		}
+	}
+	if incoming != fleetSize/8 {
+		t.Errorf("%d streams enter %d leaves", incoming, fleetSize/8)
+	}
+	f.run(45 * time.Second)
+	if f.want(fleetSize, 1); f.planner.Active() || f.network.Active() {
+		t.Error("orders or reports continue after the last download")
+	}
+}
+
+func TestVersionsQueueForTheOrigin(t *testing.T) {
+	f := newFleet(t, weights.Settings{OriginReaders: 1, Fanout: 2}, "a", "b", "c")
+	f.planner.Prioritize([]string{"c"})
+	f.run(4 * time.Minute)
+	if f.want(fleetSize, 1); f.versions["c"].Completed > f.versions["a"].Completed {
+		t.Error("the urgent version was not first")
+	}
+}
+
+func TestASlowNodeDelaysOnlyItself(t *testing.T) {
+	for _, slow := range []int{0, 1, 3, 8, 63} {
+		f := newFleet(t, weights.DefaultSettings(), "v")
+		f.run(5 * time.Second)
+		f.network.SetSpeed(name(slow), 0.01)
+		f.run(85 * time.Second)
+		f.want(fleetSize-1, 1.5)
+	}
+}
+
+func TestANewLeaderAdoptsTheTree(t *testing.T) {
+	f := newFleet(t, weights.DefaultSettings(), "v")
+	f.run(10 * time.Second)
+	f.network.SetSpeed(name(1), 0) // never reports to the new leader
+	f.elect()
+	f.run(55 * time.Second)
+	f.want(fleetSize-1, 1)
+}
+
+func TestANewLeaderBreaksACycle(t *testing.T) {
+	f := newFleet(t, weights.DefaultSettings(), "v")
+	f.run(time.Second)
+	f.network.Order(name(0), weights.Order{Fetches: []weights.Fetch{{Digest: "v", Assignment: 1, Source: weights.Source{Node: name(3)}}}})
+	f.elect()
+	f.run(time.Minute)
+	f.want(fleetSize, 1)
+}
+
+func TestTheCapFollowsRunningGangs(t *testing.T) {
+	f := newFleet(t, weights.Settings{OriginReaders: 1, Fanout: 2, BusyBandwidthMbit: 1000}, "v")
+	f.busy = true
+	f.run(time.Minute)
+	f.want(0, 60*1000*weights.BytesPerMbit/modelBytes)
+	f.busy = false
+	f.run(time.Minute)
+	f.want(fleetSize, 1)
+}
