@@ -13,6 +13,7 @@ export CGO_CFLAGS ?= -O2 -g -Wno-deprecated-declarations
 
 # Packages whose goroutines share state. `make soak` runs the race detector on all packages.
 CONCURRENT := $(addprefix ./internal/,api auth/audit auth/connlimit auth/tlsconfig auth/tokens coordinator/leader mailbox \
+	fleet/weights/cache fleet/weights/transfer \
 	node/... nomad nomad/plugin store/archive store/checkpoint store/consul store/ranklog video/moderation video/service) \
 	./plugins/device ./plugins/driver/keeper ./plugins/driver/task ./jobspecs/ddim/allreduce
 

@@ -18,7 +18,7 @@ import (
 
 const nginxConfig = `
 daemon off;
-master_process off;
+user root root; # ignored unless the test runs as root
 pid nginx.pid;
 events {}
 http {
@@ -59,12 +59,12 @@ func startNginx(t *testing.T, location string) string {
 	path, _ := exec.LookPath("nginx")
 	nginx := exec.Command(cmp.Or(path, "/usr/sbin/nginx"), "-p", dir, "-c", "nginx.conf", "-e", "stderr")
 	nginx.Env, nginx.ExtraFiles, nginx.Stderr = []string{"NGINX=3;"}, []*os.File{socket}, t.Output()
-	nginx.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	nginx.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := nginx.Start(); err != nil {
 		t.Fatalf("%v: run .tools/packages test", err)
 	}
 	t.Cleanup(func() {
-		nginx.Process.Kill()
+		nginx.Process.Signal(syscall.SIGTERM)
 		nginx.Wait()
 	})
 	return "http://" + listener.Addr().String()

@@ -23,10 +23,7 @@ func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
 	if now.Before(v.settled) {
 		return 0
 	}
-	if !v.settled.IsZero() {
-		v.settled = time.Time{}
-		p.cutDeadEdges(v)
-	}
+	p.repair(now, v)
 	waiting := waitingReplicas(now, v)
 	if len(waiting) == 0 {
 		return 0
@@ -46,6 +43,22 @@ func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
 		}
 	}
 	return assigned
+}
+
+// repair reacts to nodes that have come or gone since the last Plan.
+func (p *Planner) repair(now time.Time, v *version) {
+	if !v.planned {
+		p.cutDeadEdges(v)
+	}
+	if v.lostRoot { // it may only have missed a heartbeat
+		v.origin.retry = now.Add(settleTime)
+	}
+	if v.regained {
+		for _, r := range slices.Clone(v.children[weights.Origin]) {
+			p.setSource(r, "")
+		}
+	}
+	v.planned, v.lostRoot, v.regained = true, false, false
 }
 
 // starting reports whether the replica should wait until it can serve: the tree would end at it.

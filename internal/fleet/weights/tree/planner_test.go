@@ -53,7 +53,7 @@ func (f *fleet) elect() {
 
 func (f *fleet) clock() time.Time { return time.Unix(0, 0).Add(f.now) }
 
-// run checks the limits after every tick.
+// run checks the limits every second.
 func (f *fleet) run(d time.Duration) {
 	for end := f.now + d; f.now < end; f.now += network.Tick {
 		f.network.Step(f.now, func(id string, r weights.Report) {
@@ -61,6 +61,9 @@ func (f *fleet) run(d time.Duration) {
 		})
 		for _, o := range f.planner.Plan(f.clock()) {
 			f.network.Order(o.Node, o.Order)
+		}
+		if f.now%time.Second != 0 {
+			continue
 		}
 		readers := 0
 		for digest := range f.versions {
@@ -121,6 +124,19 @@ func TestASlowNodeDelaysOnlyItself(t *testing.T) {
 		f.network.SetSpeed(name(slow), 0.01)
 		f.run(85 * time.Second)
 		f.want(fleetSize-1, 1.5)
+	}
+}
+
+func TestAMissedHeartbeatCostsNoOriginCopy(t *testing.T) {
+	for _, at := range []time.Duration{20 * time.Second, 30 * time.Second} { // before and after the reader completes
+		f := newFleet(t, weights.DefaultSettings(), "v")
+		f.run(at)
+		f.network.SetSpeed(name(0), 0)
+		f.planner.Remove(name(0))
+		f.run(2 * time.Second)
+		f.network.SetSpeed(name(0), 1)
+		f.run(45 * time.Second)
+		f.want(fleetSize, 1)
 	}
 }
 

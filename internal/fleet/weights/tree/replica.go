@@ -15,9 +15,14 @@ type version struct {
 	// children lists the replicas that read each source, which may not have reported yet.
 	children map[string][]*replica
 	// settled is when the nodes have had time to report a tree that an earlier leader built.
-	settled  time.Time
-	bestRate float64
-	origin   originHealth
+	settled time.Time
+	// planned is set once that time has passed.
+	planned bool
+	// lostRoot is set when a node that supplied others has gone, and regained when a complete copy
+	// has appeared while the origin is being read.
+	lostRoot, regained bool
+	bestRate           float64
+	origin             originHealth
 	// slowReaders counts the origin readers that were replaced as slow.
 	slowReaders int
 	// invalid is set once the manifest is known to be unusable.
@@ -124,6 +129,9 @@ func (p *Planner) failAll(now time.Time, v *version, f weights.Fault) {
 }
 
 func (p *Planner) drop(r *replica) {
+	if r.parent() == nil && len(r.children()) > 0 {
+		r.version.lostRoot = true
+	}
 	p.setState(r, weights.Failed)
 	p.releaseChildren(r)
 	p.forget(r)

@@ -51,11 +51,15 @@ func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
 func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 	r := p.add(now, h, c.Digest)
 	r.assignment, r.received, r.receivedBefore = c.Assignment, c.Received, c.Received
-	if c.State == weights.Downloading {
+	switch v := r.version; {
+	case c.State == weights.Ready:
+		v.regained = len(v.children[weights.Origin]) > 0 && !p.settings.Proxied()
+	case c.State != weights.Downloading:
+	case v.planned: // the tree has closed behind it
+		p.setSource(r, "")
+	default:
 		p.link(r, c.Source)
-		if c.Assignment != 0 {
-			r.version.settled = now.Add(settleTime)
-		}
+		v.settled = now.Add(settleTime)
 	}
 	return r
 }
