@@ -2,9 +2,12 @@ package blob
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"time"
 
+	"github.com/aws/smithy-go"
 	gocloud "gocloud.dev/blob"
 )
 
@@ -14,6 +17,10 @@ func (s *Store) OpenOnce(ctx context.Context, key string) (io.ReadCloser, error)
 		return nil, err
 	}
 	r, err := s.bucket.NewReader(ctx, key, nil)
+	var answer smithy.APIError
+	if errors.As(err, &answer) { // without the SDK's request details, which would bury the cause
+		return nil, fmt.Errorf("open %s: %w", key, answer)
+	}
 	if err != nil {
 		return nil, s.failed("open", key, err)
 	}

@@ -1,0 +1,233 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+)
+
+const (
+	weightsBytes    = 256 << 20
+	weightsPatience = 4 * time.Minute
+)
+
+// TestWeights distributes models from S3 to eight nodes. It is not parallel, because it sets
+// S3 credentials in the environment.
+func TestWeights(t *testing.T) {
+	origin := newWeightsOrigin(t)
+	c := start(t, options{base: 16000, clients: 8, agents: 2, vars: map[string]string{"blob_url": origin.url, "gpus_per_node": "1", "ready_timeout": "4m"}})
+	c.run("nomad", "job", "run", "e2e/testdata/compare-weights.nomad.hcl")
+	c.tell(t,
+		part{"one origin copy", 0, origin.oneCopy},
+		part{"origin outage and modified cache", 0, origin.outageAndDamage},
+		part{"corrupt peer, dead peer and failover", 0, origin.faults},
+	)
+}
+
+// weightsOrigin is an S3 server that counts the weights it sends, and can withhold them.
+type weightsOrigin struct {
+	url      string
+	s3       *blobtest.S3
+	sent     atomic.Int64
+	down     atomic.Bool
+	withheld sync.Map // from a piece's hash to a channel that is closed to release it
+}
+
+func newWeightsOrigin(t *testing.T) *weightsOrigin {
+	o := &weightsOrigin{s3: blobtest.NewS3(t)}
+	server := httptest.NewServer(o)
+	t.Cleanup(server.Close)
+	bucket, _, _ := strings.Cut(o.s3.URL, "endpoint=")
+	o.url = bucket + "endpoint=" + server.URL
+	return o
+}
+
+func (o *weightsOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodGet || !strings.Contains(r.URL.Path, "/weights/") {
+		o.s3.ServeHTTP(w, r)
+		return
+	}
+	if o.down.Load() {
+		blobtest.Refuse(http.StatusServiceUnavailable, "ServiceUnavailable")(nil, w, r)
+		return
+	}
+	if released, ok := o.withheld.Load(path.Base(r.URL.Path)); ok {
+		select {
+		case <-released.(chan struct{}):
+		case <-r.Context().Done():
+			return
+		}
+	}
+	o.s3.ServeHTTP(countedResponse{w, &o.sent}, r)
+}
+
+type countedResponse struct {
+	http.ResponseWriter
+	bytes *atomic.Int64
+}
+
+func (w countedResponse) Write(p []byte) (int, error) {
+	n, err := w.ResponseWriter.Write(p)
+	w.bytes.Add(int64(n))
+	return n, err
+}
+
+func (o *weightsOrigin) sentAtMost(t *testing.T, limit float64) {
+	t.Helper()
+	copies := float64(o.sent.Load()) / weightsBytes
+	if t.Logf("the origin sent %.2f copies", copies); copies < 1 || copies > limit {
+		t.Errorf("want between 1 and %.1f", limit)
+	}
+}
+
+// pushedModel is a model in the registry, with its original directory.
+type pushedModel struct {
+	*testCluster
+	name, source string
+	file         weights.File
+}
+
+func (o *weightsOrigin) push(c *testCluster, name string, bytes int64) pushedModel {
+	m, hasher := pushedModel{testCluster: c, name: name, source: c.t.TempDir()}, weights.NewHasher()
+	f, err := os.Create(filepath.Join(m.source, "model.safetensors"))
+	must(c.t, err)
+	var seed [32]byte
+	copy(seed[:], name)
+	_, err = io.CopyN(io.MultiWriter(f, hasher), rand.NewChaCha8(seed), bytes)
+	must(c.t, errors.Join(err, f.Close()))
+	m.file = hasher.File("model.safetensors")
+	c.run("gangd", "model", "push", name, m.source)
+	o.sent.Store(0)
+	return m
+}
+
+// use submits a gang whose members compare their model directory with the original.
+func (m pushedModel) use(nodes int) gang.ID {
+	return m.submit(fmt.Sprintf("gang %q {\n template = \"compare-weights\"\n model = %[1]q\n gpus = %d\n params = { original = %q }\n}\n", m.name, nodes, m.source))
+}
+
+func (m pushedModel) succeeds(id gang.ID) gang.Status {
+	m.t.Helper()
+	s := m.reaches(id, weightsPatience, gang.Succeeded)
+	// A starved machine may lose a node, which is the only acceptable reason for a retry.
+	if lost := slices.DeleteFunc(slices.Clone(s.Attempts), func(a gang.Attempt) bool { return a.Failure != "node_lost" }); s.Failures > len(lost) {
+		m.t.Errorf("gang %s spent %d retries: %+v", id, s.Failures, s.Attempts)
+	}
+	return s
+}
+
+func (m pushedModel) waitsWith(id gang.ID, text string) {
+	m.t.Helper()
+	m.eventually(weightsPatience, "the gang waits with "+text, func() string {
+		if s := m.status(id); s.Code != gang.CodeWeights || !strings.Contains(s.Reason, text) {
+			return fmt.Sprintf("it is %s: %s: %s", s.State, s.Code, s.Reason)
+		}
+		return ""
+	})
+}
+
+// copiesWith waits until so many nodes have a source and at least so many bytes, or are ready.
+func (m pushedModel) copiesWith(nodes int, bytes int64) (copies []client.VersionCopy) {
+	m.t.Helper()
+	m.eventually(weightsPatience, fmt.Sprintf("%d nodes have %d bytes", nodes, bytes), func() string {
+		var model client.RegistryModel
+		if err := m.get("/v1/registry/models/"+m.name, &model); err != nil {
+			return err.Error()
+		}
+		copies = model.Versions[0].Usage.Nodes
+		behind := func(c client.VersionCopy) bool { return c.Bytes < bytes || c.Source == "" && c.State != "ready" }
+		if len(copies) != nodes || slices.ContainsFunc(copies, behind) {
+			return fmt.Sprintf("%+v", copies)
+		}
+		return ""
+	})
+	return copies
+}
+
+// overwrite damages the start of a node's copy, which is in "partial" or "files".
+func (m pushedModel) overwrite(node, subdir string) {
+	name := filepath.Join(m.dir, node, "weights", subdir, m.file.ID())
+	must(m.t, os.Chmod(name, 0o644))
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	must(m.t, err)
+	_, err = f.WriteString("not the weights")
+	must(m.t, errors.Join(err, f.Close()))
+}
+
+func (o *weightsOrigin) oneCopy(t *testing.T, c *testCluster) {
+	m := o.push(c, "first", weightsBytes)
+	m.succeeds(m.use(8))
+	o.sentAtMost(t, 1.5)
+}
+
+func (o *weightsOrigin) outageAndDamage(t *testing.T, c *testCluster) {
+	m := o.push(c, "small", 1<<20)
+	o.down.Store(true)
+	defer o.down.Store(false)
+	id := m.use(8)
+	m.waitsWith(id, "cannot read the blob store")
+	t.Log(c.run("gangd", "explain", string(id)))
+	m.succeeds(c.submit(gangFile("meanwhile", "gpus = 1", "steps = 2")))
+	o.down.Store(false)
+	m.succeeds(id)
+
+	m.overwrite("client-3", "files")
+	s := m.succeeds(m.use(8))
+	if !slices.ContainsFunc(s.Attempts, func(a gang.Attempt) bool { return a.Failure == "weights_unusable" }) {
+		t.Errorf("the modified copy was not noticed: %+v", s.Attempts)
+	}
+}
+
+// faults withholds most of the model, so that every fault happens in the middle of the download.
+func (o *weightsOrigin) faults(t *testing.T, c *testCluster) {
+	const available = weightsBytes / 4
+	m, released := o.push(c, "second", weightsBytes), make(chan struct{})
+	for _, piece := range m.file.Pieces[available/weights.PieceBytes:] {
+		o.withheld.Store(piece, released)
+	}
+	// One node gets a head start, so that its copy can be damaged before the others read it.
+	c.run("gangd", "model", "prefetch", "-detach", "-node", "client-0", m.name)
+	m.copiesWith(1, available)
+	m.overwrite("client-0", "partial")
+	c.run("gangd", "model", "prefetch", "-detach", m.name)
+	id := m.use(7)
+	copies := m.copiesWith(8, available)
+	m.waitsWith(id, "25%")
+	t.Log(c.run("gangd", "status", string(id)), c.run("gangd", "model", "status", m.name))
+
+	reader := slices.IndexFunc(copies, func(c client.VersionCopy) bool { return c.Source == weights.Origin })
+	c.killNode(copies[max(0, reader)].Name)
+	agents := &takeovers{testCluster: c}
+	leader := agents.leader()
+	c.agent("kill", leader)
+	if leader == "gangd-0" {
+		c.gangd = c.addressOf(1)
+	}
+	close(released)
+	m.copiesWith(7, weightsBytes)
+	m.succeeds(id)
+	o.sentAtMost(t, 3)
+	if now := agents.leader(); now == leader {
+		t.Errorf("%s still leads", now)
+	}
+	if log, _ := os.ReadFile(filepath.Join(c.dir, "logs", leader+".log")); !strings.Contains(string(log), "piece 0 of model.safetensors is corrupt") {
+		t.Error("no node received corrupt data")
+	}
+}
