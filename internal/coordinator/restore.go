@@ -78,11 +78,11 @@ func (c *Core) restoreIdle() {
 	for _, l := range c.lanes.all() {
 		if l.rec.Gang == "" && l.rec.State == gang.LaneIdle && c.cfg.LaneIdle > 0 {
 			l.reached, l.idleUntil = partReady, c.now.Add(c.cfg.LaneIdle)
-			c.lanes.heat(l, l.rec.Model)
+			c.lanes.heat(l, l.rec.LaneKey())
 			continue
 		}
 		if c.gangs.active(l.laneRun()) != nil && !l.freed() && l.rec.Reuse != gang.ReuseNever {
-			c.lanes.heat(l, l.rec.Model) // adoption does not tell the engine what is loaded
+			c.lanes.heat(l, l.rec.LaneKey()) // adoption does not tell the engine what is loaded
 		}
 		if g := c.gangs.ofRun(l.laneRun()); g == nil || !g.rec.State.Placed() {
 			c.endLane(l, "gang was stopped")

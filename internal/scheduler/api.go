@@ -214,6 +214,7 @@ type Release struct {
 
 // Warm: the weights of a model are in the memory of a member's GPUs; the empty model
 // says that none are. Without such events they stay where a gang of the model ran.
+// Model is a gang.Lane.LaneKey.
 type Warm struct {
 	Place gang.Member `json:"place"`
 	Model string      `json:"model,omitempty"`

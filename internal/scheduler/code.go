@@ -151,7 +151,7 @@ func (e *Engine) lookAtShapes() {
 func (e *Engine) common(p *class) gang.Code {
 	switch s := p.shape; {
 	case s.pooled:
-		return e.pooledCode(s)
+		return e.pooledCode(p, "")
 	case s.longRound == e.round && p.least < s.long:
 		return ""
 	case s.longRound == e.round:
@@ -275,7 +275,7 @@ func (e *Engine) findCode(w *waiter) (code gang.Code, own bool) {
 // codeFor is why a gang has no room now.
 func (e *Engine) codeFor(w *waiter) gang.Code {
 	if w.shape.pooled {
-		return e.pooledCode(w.shape)
+		return e.pooledCode(w.class, w.ID)
 	}
 	if e.tooLong(w) {
 		return w.shape.longWhy

@@ -40,6 +40,9 @@ func (e *Engine) grow() {
 			return
 		}
 		if f := e.larger(r); f != nil {
+			if e.outranked(e.afterStop(r)) {
+				return
+			}
 			p := &plan{owner: r.id, resizes: true, found: f, at: e.calendar.HoldsOf(f.Members), tenant: r.tenant, more: f.Size.GPUs() - r.size.GPUs()}
 			e.keep(p)
 			e.calendar.Add(p.claim(nil, r))
@@ -55,7 +58,7 @@ func (e *Engine) mayGrow(r *run) bool {
 	}
 	for i := range r.shape.sizes {
 		z := &r.shape.sizes[i]
-		if more := z.GPUs() - r.size.GPUs(); more > 0 && e.supplyFor(r.tier).Horizon(r.shape.pool(z), more, warmpool.SpareLanes).Cold == reservation.Never {
+		if more := z.GPUs() - r.size.GPUs(); more > 0 && e.supplyFor(r.tier).Horizon(r.shape.pool(z), more, warmpool.SpareLanes, e.idleCutoff(r.tier, r.shape)).Cold == reservation.Never {
 			return true
 		}
 	}
@@ -78,7 +81,7 @@ func (e *Engine) larger(r *run) *placement.Result {
 		}
 		mark := e.cluster.Mark()
 		if r.shape.pooled {
-			e.pools.Fence(next.claimant([]placement.Size{z}, warmpool.SpareLanes))
+			e.pools.Fence(e.claimant(next, []placement.Size{z}, warmpool.SpareLanes))
 		}
 		e.selector.Vacate(r)
 		e.calendar.Fence(reservation.Never)
@@ -99,7 +102,7 @@ func (e *Engine) larger(r *run) *placement.Result {
 // placeGrown places a gang at a larger size, on warm lanes if its load matters and there are enough.
 func (e *Engine) placeGrown(w *waiter, z placement.Size) *placement.Result {
 	if warm := z; w.shape.pooled {
-		warm.Warm = w.shape.model
+		warm.Warm = w.shape.lane
 		if f := e.placer.Place(w.timing(e.now), warm); f != nil {
 			return f
 		}

@@ -26,6 +26,9 @@ type Engine struct {
 	calendar *reservation.Calendar
 	selector *preemption.Selector
 	pools    *warmpool.Planner
+	priority priorityGuard
+	// uncontended is the result of queueFits at the start of this pass.
+	uncontended bool
 	// learned holds measured load times; loadsConfigured is set if a model has load or min_warm.
 	learned         map[string]time.Duration
 	loadsConfigured bool
@@ -235,10 +238,9 @@ func (e *Engine) settle() {
 	e.endProtection()
 	e.honourPlans()
 	e.leaveNodes()
+	e.priority = priorityGuard{}
 	for pass := 0; ; pass++ {
-		e.begin()
-		e.considerAll()
-		e.grow()
+		e.schedule()
 		if !e.unsettled() {
 			break
 		}
@@ -258,13 +260,27 @@ func (e *Engine) settle() {
 // a tenant at its cap, changed what those before it in the order can have.
 const maxPasses = 16
 
+// schedule makes one complete pass over the queue and the elastic gangs.
+func (e *Engine) schedule() {
+	for {
+		e.begin()
+		e.uncontended = e.keepsWarm() && e.queueFits()
+		if e.considerAll(); e.priority.restart() {
+			continue
+		}
+		if e.grow(); !e.priority.restart() {
+			return
+		}
+	}
+}
+
 func (e *Engine) considerAll() {
 	e.head = nil
 	for _, t := range e.tiers {
 		t.reserved, t.first = 0, nil
 	}
 	order := e.newOrder()
-	for w := order.next(); w != nil; w = order.next() {
+	for w := order.next(); w != nil && !e.priority.abandon; w = order.next() {
 		order.seen(w, e.consider(w))
 	}
 	e.heads = order.heads[:0]
@@ -303,6 +319,9 @@ func (e *Engine) consider(w *waiter) verdict {
 		e.waits(w, forRoom)
 		return stuck
 	}
+	if w.Spec.Warmup {
+		return e.considerWarmup(w, sizes)
+	}
 	if w.shape.pooled {
 		return e.considerPooled(w, sizes)
 	}
@@ -311,6 +330,10 @@ func (e *Engine) consider(w *waiter) verdict {
 
 // launch starts a gang in its turn.
 func (e *Engine) launch(w *waiter, found *placement.Result) verdict {
+	if e.outranked(w) {
+		return idle
+	}
+	e.priority.taken(w.tier)
 	// Its tenant's usage rises, which can reorder the gangs that were blocked before it.
 	passing := len(e.calendar.All()) > len(e.plans)
 	e.ordered = e.ordered || passing || e.anyOwed()
@@ -431,7 +454,7 @@ func (ev Warm) apply(e *Engine) error {
 	if n == nil {
 		return fmt.Errorf("note what is warm on node %s: %w", ev.Place.Node, ErrUnknown)
 	}
-	n.Heat(ev.Model, cluster.MaskOf(ev.Place.GPUs))
+	n.Heat(e.laneKey(ev.Model), cluster.MaskOf(ev.Place.GPUs))
 	return nil
 }
 

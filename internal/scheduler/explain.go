@@ -94,6 +94,9 @@ func (x *Explainer) reason(w *waiter) gang.WaitReason {
 		return r
 	case gang.CodeReservedOther:
 		r.BlockedBy = w.ahead
+		if w.shape.pooled {
+			r.BlockedBy = cmp.Or(e.blocker(w.class, w.ID), w.ahead)
+		}
 	case gang.CodeWarmLane:
 		r.Model, r.SavesMillis = w.shape.model, w.shape.load.Milliseconds()
 	}
@@ -132,6 +135,9 @@ func (x *Explainer) detail(w *waiter) string {
 		return x.untilWindow(w)
 	case gang.CodeFairShare:
 		return fmt.Sprintf("the free GPUs went to a tenant with lower fair-share usage (this tenant's is %.1f GPUs per unit of weight)", e.share(w.tenant))
+	}
+	if w.Spec.Warmup {
+		return fmt.Sprintf("waiting for free GPUs on which to open another lane of model %s", w.shape.model)
 	}
 	text, known := x.shapes[w.shape]
 	if !known {

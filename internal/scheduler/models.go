@@ -75,12 +75,20 @@ func (e *Engine) loadMatters(g Gang) bool {
 	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore >= load {
 		return false
 	}
-	return e.keepsWarm() && g.Spec.Reuse != gang.ReuseNever && load > e.cfg.Opening && load >= estimateOf(g.Spec)/100
+	return e.keepsWarm() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever && load > e.cfg.Opening && load >= estimateOf(g.Spec)/100
+}
+
+// laneKey reduces a gang.Spec.LaneKey to its model under the rules without warm pools.
+func (e *Engine) laneKey(key string) string {
+	if e.cfg.Policy.NoWarmPools {
+		return gang.ModelOfLaneKey(key)
+	}
+	return key
 }
 
 // pool returns the pool from which a size takes its lanes.
 func (s *shape) pool(z *placement.Size) cluster.Pool {
-	return cluster.Pool{Model: s.model, Width: z.PerNode}
+	return cluster.Pool{Model: s.lane, Width: z.PerNode}
 }
 
 // sampleDemand tells the planner what gangs have requested since the last event.

@@ -74,7 +74,7 @@ func (p *plan) claim(w *waiter, r *run) *reservation.Reservation {
 // victim left.
 func (e *Engine) startPlanned(w *waiter, p *plan) {
 	f := *p.found
-	f.Warm = w.shape.load == 0 || !slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return !h.Timeline.Node.Warm(w.shape.model, h.GPUs) })
+	f.Warm = w.shape.load == 0 || !slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return !h.Timeline.Node.Warm(w.shape.lane, h.GPUs) })
 	e.start(w, &f)
 }
 

@@ -82,6 +82,9 @@ func (e *Engine) mayPlan() bool {
 }
 
 func (e *Engine) carryOut(w *waiter, f *placement.Result, victims []*run) {
+	if e.outranked(w) {
+		return
+	}
 	by := e.now.Add(w.tier.Grace)
 	f.End = reservation.After(f.End, w.tier.Grace)
 	p := &plan{owner: w.ID, found: f, at: e.calendar.HoldsOf(f.Members), victims: victims, by: by, tenant: w.tenant, more: f.Size.GPUs()}

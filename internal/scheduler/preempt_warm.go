@@ -50,7 +50,7 @@ func (e *Engine) preemptCold(w *waiter, sizes []placement.Size, c warmpool.Claim
 			continue
 		}
 		candidates, gpus := e.loadedVictims(w.tier, c.Pool, z.GPUs(), func(p cluster.Pool) bool { return e.pools.Evictable(p, c) > 0 })
-		if gpus == 0 || gpus < z.GPUs() && e.supplyFor(w.tier).Horizon(w.shape.pool(&z), z.GPUs()-gpus, c.Reach).Cold != reservation.Never {
+		if gpus == 0 || gpus < z.GPUs() && e.supplyFor(w.tier).Horizon(w.shape.pool(&z), z.GPUs()-gpus, c.Reach, c.IdleSince).Cold != reservation.Never {
 			continue
 		}
 		mark := e.cluster.Mark()

@@ -87,7 +87,7 @@ func (x *restoration) shapes() error {
 		if len(s.Sizes) == 0 {
 			return fmt.Errorf("shape %q has no size", s.Key)
 		}
-		sh := &shape{key: s.Key, pooled: s.Pooled, model: s.Model, failed: s.Failed, stuck: s.Stuck, futile: make(map[*tier]uint64)}
+		sh := &shape{key: s.Key, pooled: s.Pooled, model: gang.ModelOfLaneKey(s.Model), lane: s.Model, failed: s.Failed, stuck: s.Stuck, futile: make(map[*tier]uint64)}
 		x.e.measure(sh)
 		for _, z := range s.Sizes {
 			if err := x.sound(z); err != nil {

@@ -91,13 +91,13 @@ func (e *Engine) start(w *waiter, f *placement.Result) {
 	warm := 0
 	for i, m := range f.Members {
 		n, gpus := e.cluster.Node(m.Node), cluster.MaskOf(m.GPUs)
-		if w.Spec.Model != "" && n.Warm(w.Spec.Model, gpus) {
+		if w.Spec.Model != "" && n.Warm(w.shape.lane, gpus) {
 			warm++
 		}
 		if w.Spec.Reuse == gang.ReuseNever && e.keepsWarm() {
 			n.Heat("", gpus) // its lane closes when it ends
 		} else {
-			n.Heat(w.Spec.Model, gpus)
+			n.Heat(w.shape.lane, gpus)
 		}
 		e.cluster.Expect(w.Spec.MemberNeed, gpus.Count())
 		e.cluster.Take(n, gpus, w.Spec.MemberNeed)
@@ -142,6 +142,9 @@ func (e *Engine) release(at Seat, s *seat) {
 	e.calendar.SetUntil(s.Node, s.GPUs, time.Time{})
 	delete(e.seats, at)
 	e.gained = append(e.gained, s.Node)
+	if e.keepsWarm() {
+		s.Node.MarkIdle(s.GPUs, e.now.UnixNano())
+	}
 	r := s.run
 	if r == nil {
 		return

@@ -272,7 +272,7 @@ func (x *capture) shape(s *shape) int {
 	if known {
 		return at
 	}
-	out := ShapeState{Key: s.key, Pooled: s.pooled, Model: s.model, Listed: x.e.shapes[s.key] == s, Failed: s.failed, Stuck: s.stuck}
+	out := ShapeState{Key: s.key, Pooled: s.pooled, Model: s.lane, Listed: x.e.shapes[s.key] == s, Failed: s.failed, Stuck: s.stuck}
 	for _, z := range s.sizes {
 		out.Sizes = append(out.Sizes, sizeState(z))
 	}

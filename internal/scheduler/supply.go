@@ -43,7 +43,7 @@ func (e *Engine) supplyFor(t *tier) *warmpool.Supply {
 
 // horizon bounds what one size of a shape can get in a tier.
 func (e *Engine) horizon(t *tier, s *shape, z *placement.Size, reach warmpool.Reach) warmpool.Horizon {
-	return e.supplyFor(t).Horizon(s.pool(z), z.GPUs(), reach)
+	return e.supplyFor(t).Horizon(s.pool(z), z.GPUs(), reach, e.idleCutoff(t, s))
 }
 
 // tooLongFrom returns the run time from which no gang of a pooled class can start on

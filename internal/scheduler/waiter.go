@@ -60,6 +60,8 @@ type waiter struct {
 	place int
 	// deadline ends its wait for warm lanes; zero until it first reaches the front of its tier.
 	deadline time.Time
+	// warmDue is the round in which it last reserved warm lanes that are due before a load would end.
+	warmDue uint64
 	// plan is the preemption under way for it.
 	plan *plan
 }
@@ -71,6 +73,7 @@ type shape struct {
 	sizes   []placement.Size // the preferred one first, then the others, largest first
 	load    time.Duration
 	model   string
+	lane    string // the key of the warm lanes that it can use
 	speed   map[string]float64
 	gangs   int // that wait
 	users   int // gangs that wait or run
@@ -138,10 +141,13 @@ func (e *Engine) measure(sh *shape) {
 
 // shapeOf finds or makes the shape of a gang.
 func (e *Engine) shapeOf(g Gang) (*shape, error) {
-	s := g.Spec
-	key := fmt.Sprint(s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, s.Elastic, s.Model, g.Avoid, s.Checkpoint != nil, g.Only)
+	s, lane := g.Spec, e.laneKey(g.Spec.LaneKey())
+	key := fmt.Sprint(s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, s.Elastic, lane, g.Avoid, s.Checkpoint != nil, g.Only)
 	if len(g.Within) > 0 {
 		key += fmt.Sprintf(" within %q", g.Within)
+	}
+	if s.Warmup {
+		key += " warmup"
 	}
 	pooled := e.loadMatters(g)
 	if pooled {
@@ -150,7 +156,7 @@ func (e *Engine) shapeOf(g Gang) (*shape, error) {
 	if sh := e.shapes[key]; sh != nil && !sh.unknown() {
 		return sh, nil
 	}
-	sh := &shape{key: key, pooled: pooled, model: s.Model, futile: make(map[*tier]uint64)}
+	sh := &shape{key: key, pooled: pooled, model: s.Model, lane: lane, futile: make(map[*tier]uint64)}
 	e.measure(sh)
 	sizes := slices.Clone(s.Elastic)
 	if len(sizes) == 0 {
@@ -241,7 +247,7 @@ func (e *Engine) withinCap(w *waiter) []placement.Size {
 
 // timing describes the gang's remaining work for a start at now.
 func (w *waiter) timing(now time.Time) placement.Timing {
-	t := placement.Timing{Now: now, Model: w.shape.model, Load: w.shape.load, Work: w.estimate - w.Done, Speed: w.shape.speed}
+	t := placement.Timing{Now: now, Model: w.shape.lane, Load: w.shape.load, Work: w.estimate - w.Done, Speed: w.shape.speed}
 	if c := w.Spec.Checkpoint; c != nil && w.Done > 0 {
 		t.Restore = c.Restore
 	}

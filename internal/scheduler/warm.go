@@ -20,6 +20,9 @@ func (w *waiter) patience() time.Duration {
 	return min(max(estimateOf(w.Spec), w.shape.load), maxPatience*w.shape.load)
 }
 
+// frontSince is when the gang's patience began.
+func (w *waiter) frontSince() time.Time { return w.deadline.Add(-w.patience()) }
+
 // considerPooled is the turn of a gang whose load matters. In order of preference it
 // starts on warm lanes, preempts on warm lanes, waits for them, or loads.
 func (e *Engine) considerPooled(w *waiter, sizes []placement.Size) verdict {
@@ -31,7 +34,7 @@ func (e *Engine) considerPooled(w *waiter, sizes []placement.Size) verdict {
 	if f != nil {
 		return e.launch(w, e.sidestep(w, f))
 	}
-	if e.preemptWarm(w, sizes) {
+	if !e.roomToLoad(w, sizes) && e.preemptWarm(w, sizes) {
 		return e.waits(w, gang.CodeVictims)
 	}
 	if front {
@@ -66,7 +69,8 @@ func (e *Engine) waitOrLoad(w *waiter, sizes []placement.Size) verdict {
 	}
 	warm := e.calendar.EarliestWarm(w.timing(e.now), sizes)
 	soon := warm != nil && warm.Start < e.now.Add(w.shape.load).UnixNano()
-	if !soon || e.pools.Short(w.shape.pool(&sizes[0]), w.tier.rank) {
+	overdue := !e.now.Before(w.frontSince().Add(w.shape.load))
+	if !soon || overdue || e.growsPool(w, &sizes[0], warm) {
 		if v, _ := e.load(w, sizes, warmpool.SpareLanes); v != blocked {
 			return v
 		}
@@ -85,6 +89,9 @@ func (e *Engine) waitOrLoad(w *waiter, sizes []placement.Size) verdict {
 		}
 		return e.block(w, sizes, why)
 	}
+	if soon && !overdue {
+		w.warmDue = e.round
+	}
 	warm.Owner, warm.Need = w.ID, w.Spec.MemberNeed
 	w.claim = warm
 	e.reserve(w, warm)
@@ -95,11 +102,17 @@ func (e *Engine) waitOrLoad(w *waiter, sizes []placement.Size) verdict {
 	return blocked
 }
 
+// growsPool reports whether a gang should load although warm lanes are due soon. An extra
+// lane also serves later gangs, so without contention it is worth half a load of delay.
+func (e *Engine) growsPool(w *waiter, z *placement.Size, warm *reservation.Reservation) bool {
+	return e.pools.Short(w.shape.pool(z), w.tier.rank) || e.uncontended && warm.Start > e.now.Add(w.shape.load/2).UnixNano()
+}
+
 // findWarm places a gang on free lanes that have its model loaded.
 func (e *Engine) findWarm(w *waiter, sizes []placement.Size) (*placement.Result, obstacle) {
 	warm, why := e.promising(w, sizes, true, warmpool.SpareLanes)
 	for i := range warm {
-		warm[i].Warm = w.shape.model
+		warm[i].Warm = w.shape.lane
 	}
 	f, found := e.fit(w, warm)
 	return f, cmp.Or(found, why)
@@ -126,14 +139,36 @@ func (e *Engine) promising(w *waiter, sizes []placement.Size, warm bool, reach w
 	return left, why
 }
 
-// pooledCode is the wait code of a shape whose load matters. If it has enough free warm
-// lanes, it waits for the reservation that covers them.
-func (e *Engine) pooledCode(s *shape) gang.Code {
-	code, z := e.shapeCode(s), &s.sizes[0]
-	if code == gang.CodeWarmLane && len(e.calendar.All()) > 0 && e.hasFreeLanes(s.pool(z), z.Members) {
+// pooledCode is the wait code of a class whose load matters, or of one gang in it.
+func (e *Engine) pooledCode(c *class, id gang.ID) gang.Code {
+	code := e.shapeCode(c.shape)
+	if code == gang.CodeWarmLane && e.blocker(c, id) != "" {
 		return gang.CodeReservedOther
 	}
 	return code
+}
+
+// blocker returns the first gang ahead whose reservation keeps a gang of a pooled class
+// from enough free warm lanes, or from enough free GPUs. It is empty if there is none.
+func (e *Engine) blocker(c *class, id gang.ID) gang.ID {
+	z := &c.shape.sizes[0]
+	hasLanes, left := e.hasFreeLanes(c.shape.pool(z), z.Members), e.freeGPUs()
+	for _, r := range e.calendar.All() {
+		if r.Free() == 0 && r.Owner != id {
+			continue
+		}
+		if o := e.ownerOf(r); r.Owner == id || o != nil && o.plan == nil && o.phase == byShare && o.tier.rank > c.tier.rank {
+			break
+		}
+		for _, h := range r.Holds {
+			n := h.Timeline.Node
+			gpus := (h.Timeline.FirstBooked(r) & n.Free()).Count()
+			if left -= gpus; gpus > 0 && (left < z.GPUs() || hasLanes && n.HasWarm(c.shape.lane, z.PerNode)) {
+				return r.Owner
+			}
+		}
+	}
+	return ""
 }
 
 // hasFreeLanes is false if a pool certainly lacks free lanes on so many nodes.
@@ -146,8 +181,8 @@ func (e *Engine) hasFreeLanes(pool cluster.Pool, nodes int) bool {
 	return nodes <= 0
 }
 
-func (w *waiter) claimant(sizes []placement.Size, reach warmpool.Reach) warmpool.Claimant {
-	c := warmpool.Claimant{Pool: w.shape.pool(&sizes[0]), Rank: w.tier.rank, Reach: reach}
+func (e *Engine) claimant(w *waiter, sizes []placement.Size, reach warmpool.Reach) warmpool.Claimant {
+	c := warmpool.Claimant{Pool: w.shape.pool(&sizes[0]), Rank: w.tier.rank, Reach: reach, IdleSince: e.idleCutoff(w.tier, w.shape)}
 	for i := range sizes {
 		c.GPUs = max(c.GPUs, sizes[i].GPUs())
 	}
@@ -166,10 +201,10 @@ func (e *Engine) load(w *waiter, sizes []placement.Size, reach warmpool.Reach) (
 		why = cmp.Or(found, why)
 		return f != nil
 	}
-	if len(cold) > 0 && e.pools.Offer(w.claimant(sizes, reach), try) {
+	if len(cold) > 0 && e.pools.Offer(e.claimant(w, sizes, reach), try) {
 		return e.launch(w, f), why
 	}
-	if e.preemptCold(w, sizes, w.claimant(sizes, reach)) {
+	if e.preemptCold(w, sizes, e.claimant(w, sizes, reach)) {
 		return e.waits(w, gang.CodeVictims), why
 	}
 	return blocked, why
@@ -182,7 +217,7 @@ func (e *Engine) evictLeast(w *waiter, f *placement.Result) *placement.Result {
 		return f
 	}
 	sizes := []placement.Size{f.Size}
-	e.pools.Offer(w.claimant(sizes, warmpool.WantedLanes), func() bool {
+	e.pools.Offer(e.claimant(w, sizes, warmpool.WantedLanes), func() bool {
 		other, _ := e.fit(w, sizes)
 		if other == nil || other.End > f.End || e.placer.LevelOf(other.Members) < e.placer.LevelOf(f.Members) {
 			return false
@@ -195,9 +230,11 @@ func (e *Engine) evictLeast(w *waiter, f *placement.Result) *placement.Result {
 
 // warmWakeups calls wake with the times at which a reserved gang may stop waiting for warm lanes.
 func (e *Engine) warmWakeups(wake func(time.Time)) {
+	e.idleWakeups(wake)
 	for _, r := range e.calendar.All() {
 		if w := e.ownerOf(r); w != nil && w.shape.pooled && w.deadline.After(e.now) {
 			wake(w.deadline)
+			wake(w.frontSince().Add(w.shape.load))
 			wake(e.pools.NextSample())
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"iter"
 	"math/bits"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // Pool identifies interchangeable warm lanes: sets of Width GPUs that have Model loaded.
@@ -78,11 +80,11 @@ func (x *laneIndex) count(n *Node, sign int) {
 // PoolSize counts a pool's usable lanes, busy or free.
 func (c *Cluster) PoolSize(p Pool) int { return c.lanes.pools[p].lanes }
 
-// ModelLanes counts a model's usable lanes of every width.
+// ModelLanes counts a model's usable lanes of every width, template and tenant.
 func (c *Cluster) ModelLanes(model string) int {
 	n := 0
 	for p, entry := range c.lanes.pools {
-		if p.Model == model {
+		if gang.ModelOfLaneKey(p.Model) == model {
 			n += entry.lanes
 		}
 	}

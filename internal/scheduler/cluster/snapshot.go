@@ -31,8 +31,11 @@ type NodeSnapshot struct {
 
 // WarmSet is GPUs that have the weights of a model in their memory.
 type WarmSet struct {
+	// Model is a gang.Spec.LaneKey, as are all models of warm lanes in this package.
 	Model string `json:"model"`
 	GPUs  Mask   `json:"gpus"`
+	// Released is when a gang last left the lane, in Unix nanoseconds; 0 if unknown.
+	Released int64 `json:"released_unix_ns,omitempty"`
 }
 
 // Snapshot copies what the cluster is made of.

@@ -13,7 +13,7 @@ type warmth struct {
 // Warm reports whether a member of a model would find its weights on exactly
 // these GPUs.
 func (n *Node) Warm(model string, gpus Mask) bool {
-	return slices.Contains(n.warm.ran, WarmSet{model, gpus}) ||
+	return slices.ContainsFunc(n.warm.ran, func(s WarmSet) bool { return s.Model == model && s.GPUs == gpus }) ||
 		slices.ContainsFunc(n.warm.declared, func(s WarmSet) bool { return s.Model == model && s.GPUs.Has(gpus) })
 }
 
@@ -51,7 +51,16 @@ func (n *Node) Heat(model string, gpus Mask) {
 		}
 	}
 	if model != "" {
-		n.warm.ran = append(n.warm.ran, WarmSet{model, gpus})
+		n.warm.ran = append(n.warm.ran, WarmSet{Model: model, GPUs: gpus})
+	}
+}
+
+// MarkIdle records when a gang left the lane on some GPUs, in Unix nanoseconds.
+func (n *Node) MarkIdle(gpus Mask, at int64) {
+	for i := range n.warm.ran {
+		if n.warm.ran[i].GPUs == gpus {
+			n.warm.ran[i].Released = at
+		}
 	}
 }
 
@@ -63,7 +72,7 @@ func (n *Node) setWarmth(w warmth) {
 
 func (n *Node) declareWarm(models []string) {
 	for _, m := range models {
-		n.warm.declared = append(n.warm.declared, WarmSet{m, n.All()})
+		n.warm.declared = append(n.warm.declared, WarmSet{Model: m, GPUs: n.All()})
 	}
 }
 

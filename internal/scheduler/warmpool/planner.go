@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -82,7 +83,7 @@ func (p *Planner) Observe(now time.Time, s *Sample, load func(model string) time
 		}
 	}
 	for pool, old := range p.demand {
-		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(pool.Model).Seconds()))
+		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(gang.ModelOfLaneKey(pool.Model)).Seconds()))
 		d := Demand{pool, make([]float64, len(s.tiers)), make([]time.Duration, len(s.tiers))}
 		for rank := range d.Lanes {
 			d.Lanes[rank] = kept*atRank(old.Lanes, rank) + (1-kept)*atRank(entitled[pool], rank)
@@ -129,7 +130,8 @@ func (p *Planner) Spare(pool cluster.Pool, rank int) int {
 	return min(max(0, p.cluster.PoolSize(pool)-int(demand+headroom*math.Sqrt(demand))), p.aboveMinimum(pool.Model))
 }
 
-func (p *Planner) aboveMinimum(model string) int {
+func (p *Planner) aboveMinimum(key string) int {
+	model := gang.ModelOfLaneKey(key)
 	if p.minimum[model] == 0 {
 		return math.MaxInt
 	}

@@ -1,0 +1,31 @@
+package gang
+
+import "strings"
+
+// laneKeySeparator cannot occur in the name of a model, template or tenant.
+const laneKeySeparator = "|"
+
+// LaneKey identifies the warm lanes that the gang can reuse: those of its model and
+// template and, with reuse = "tenant", of its tenant. It is empty if there is no model.
+func (s *Spec) LaneKey() string { return laneKey(s.Model, s.Template, s.Tenant, s.Reuse) }
+
+// LaneKey is the Spec.LaneKey of the gangs that can reuse the lane.
+func (l *Lane) LaneKey() string { return laneKey(l.Model, l.Template, l.Tenant, l.Reuse) }
+
+func laneKey(model, template, tenant string, reuse Reuse) string {
+	switch {
+	case model == "":
+		return ""
+	case reuse == ReuseTenant:
+		return model + laneKeySeparator + template + laneKeySeparator + tenant
+	case template == "" || template == model:
+		return model
+	}
+	return model + laneKeySeparator + template
+}
+
+// ModelOfLaneKey returns the model that the lanes of a key have loaded.
+func ModelOfLaneKey(key string) string {
+	model, _, _ := strings.Cut(key, laneKeySeparator)
+	return model
+}
