@@ -128,7 +128,7 @@ soak: tools build release-binaries ## Run all tests repeatedly: make soak SOAK=2
 # Each property prints its first seed and the number of its events; -rapid.seed=SEED begins there again.
 .PHONY: properties
 properties: cc ## Run the scheduler and control plane property tests with a fresh seed: make properties SOAK=1h
-	go test -count=1 -timeout 0 -v -run 'Always|Strict|Equal|Random|Share|Wide|Flood|Lost' ./internal/scheduler ./internal/sim ./internal/coordinator/simtest -soak=$(SOAK)
+	go test -count=1 -timeout 0 -v -run 'Always|Strict|Equal|Random|Share|Wide|Flood|Lost|Warmth' ./internal/scheduler ./internal/sim ./internal/coordinator/simtest -soak=$(SOAK)
 
 .PHONY: clean
 clean: ## Remove build output; keep tools and videos

@@ -17,6 +17,7 @@ import (
 var omitted = map[string]string{
 	"gang.Saved.FileLists": "storage format",
 	"gang.Spec.Training":   "only selects nodes during an upgrade",
+	"gang.Spec.Warmup":     "shown in the name of the gang",
 
 	"gang.Spec.Submission": "only detects retries",
 	"gang.Window.Names":    "resolved to nodes",
@@ -28,6 +29,7 @@ var serverSet = map[string]string{
 	"gang.Spec.ReadyTimeout": "read from the template",
 	"gang.Spec.MemberNeed":   "read from the template",
 	"gang.Spec.Training":     "read from the template",
+	"gang.Spec.Warmup":       "set by gangd only",
 	"gang.Spec.Submission":   "derived from a header",
 	"gang.Spec.Pins":         "resolved on acceptance",
 	"gang.Spec.Inputs":       "set by the video service",

@@ -115,8 +115,8 @@ func (q *gangQueue) reestimate(like *gang.Spec) {
 }
 
 func (e *estimator) observe(g *entry, kind timings.Kind, took time.Duration) {
-	if g.spec.Overrides != nil {
-		return // a custom command says nothing about other gangs
+	if g.spec.Overrides != nil || g.spec.Warmup {
+		return // a custom command or a warm-up says nothing about other gangs
 	}
 	class := timings.ClassOf(g.spec)
 	if kind == timings.Load {

@@ -174,6 +174,10 @@ func (c *Core) startMembers(g *entry) {
 	if g.rec.Times.Ready == 0 {
 		g.rec.Times.Ready = gang.Millis(c.now)
 	}
+	if g.spec.Warmup {
+		c.finishWarmup(g)
+		return
+	}
 	if !c.prefetchAll(g) {
 		return
 	}

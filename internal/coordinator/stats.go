@@ -45,6 +45,9 @@ func appendRecent[T any](recent []T, value T) []T {
 }
 
 func (s *stats) launched(g *entry) {
+	if g.spec.Warmup {
+		return
+	}
 	warm := !slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.reached < partReady })
 	s.warm[g.rec.Tier] = appendRecent(s.warm[g.rec.Tier], warm)
 	s.act(StartMeasured{g.rec.Tier, warm})

@@ -133,6 +133,8 @@ type Spec struct {
 	Pins Pins `json:"pins,omitempty"`
 	// Checkpoint is nil for a gang that cannot save its state.
 	Checkpoint *Checkpoint `json:"checkpoint,omitempty"`
+	// Warmup gangs open their lanes and succeed without running. Only gangd submits them.
+	Warmup bool `json:"warmup,omitempty"`
 	// Pinned gangs are never stopped for another.
 	Pinned bool            `json:"pinned,omitempty"`
 	Reuse  Reuse           `json:"reuse,omitempty"`

@@ -74,7 +74,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 	releases := e.releasesFor(b, now)
 	for _, model := range e.placer.ModelsFor(r) {
 		for _, n := range e.placer.Eligible(e.cluster.Root(), r, model, cluster.Usable) {
-			free, warm, before := n.Free().Count(), len(n.WarmSets(b.shape.model, r.PerNode)), len(out)
+			free, warm, before := n.Free().Count(), len(n.WarmSets(b.shape.lane, r.PerNode)), len(out)
 			for ; free >= r.PerNode && n.Fits(cluster.Free, r.Need); free, warm = free-r.PerNode, warm-1 {
 				out = append(out, Vacancy{Node: n, Warm: warm > 0})
 			}
@@ -110,7 +110,7 @@ func (e *Engine) releasesFor(b *Backlog, now time.Time) map[*cluster.Node][]gpuR
 		for _, s := range r.seats {
 			if s != nil {
 				gpus := (s.GPUs & s.Node.In(cluster.Usable)).Count()
-				out[s.Node] = append(out[s.Node], gpuRelease{in, gpus, r.shape.model == b.shape.model})
+				out[s.Node] = append(out[s.Node], gpuRelease{in, gpus, r.shape.lane == b.shape.lane})
 			}
 		}
 	}

@@ -122,7 +122,7 @@ func TestReservedWarmLaneIsReportedAsReserved(t *testing.T) {
 	for i := range 6 { // more than get reservations
 		id := fmt.Sprint("late-", i)
 		b.submitModel(id, "low", "a", 10*time.Minute)
-		if r, _, _ := b.e.Explainer(b.now).Reason(gang.ID(id)); r.Code != gang.CodeReservedOther {
+		if r, _, _ := b.e.Explainer(b.now).Reason(gang.ID(id)); r.Code != gang.CodeReservedOther || r.BlockedBy != "wide" {
 			t.Errorf("%s: %+v", id, r)
 		}
 	}

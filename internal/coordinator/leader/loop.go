@@ -245,6 +245,7 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 
 	effects := make(chan coordinator.Effects, maxEffects)
 	workers.Go(func() { newWriter(l, t, held).run(effects) })
+	workers.Go(func() { l.keepMinWarm(termCtx) })
 	if l.cfg.Beside != nil {
 		workers.Go(func() { l.cfg.Beside(termCtx, held) })
 	}

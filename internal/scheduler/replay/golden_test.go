@@ -340,6 +340,11 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.then(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
 		aSubmit("g", 1, "low", "t", 2, wan), aSubmit("h", 2, "low", "t", 2, wan))
+	if !policy.NoWarmPools {
+		b.then(time.Second, twoGPUs("n2", "l0", nil), aSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) { g.Spec.Model, g.Spec.Warmup = "wan", true }),
+			scheduler.Together{scheduler.Hold{ID: "w", Held: true}, scheduler.Release{Seat: scheduler.Seat{ID: "h", Attempt: 1}}},
+			aSubmit("i", 4, "low", "t", 4, func(g *scheduler.Gang) { g.Spec.Model, g.Spec.GPUsPerNode = "wan", 2 }))
+	}
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
 	return b.out.Bytes()

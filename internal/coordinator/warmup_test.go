@@ -1,0 +1,27 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+func TestWarmupGangsOpenLanesThatOtherGangsReuse(t *testing.T) {
+	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 3})
+	w.await(w.submit(simSpec(8, 8)), gang.Succeeded)
+	w.failOver()
+	warmup := w.core.View().MinWarm()["ddim"].Spec
+	for ready := 1; ready < 3; ready++ {
+		id := w.submit(warmup)
+		if got := w.core.View().Warmth("ddim"); got != (Warmth{Ready: ready, Pending: 1}) {
+			t.Fatalf("%+v, want %d ready and 1 pending", got, ready)
+		}
+		w.await(id, gang.Succeeded)
+	}
+	id := w.submit(simSpec(24, 8))
+	if got := w.core.View().Warmth("ddim"); got != (Warmth{Ready: 3}) || !w.state(id).Placed() {
+		t.Errorf("the gang is %s with lanes %+v, want it placed on 3 ready lanes", w.state(id), got)
+	}
+	w.await(id, gang.Succeeded)
+}

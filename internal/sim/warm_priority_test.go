@@ -1,0 +1,115 @@
+package sim
+
+import (
+	"cmp"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim/soak"
+)
+
+// modelTown has one-node production gangs of three models, and no min_share.
+func modelTown(t *rapid.T) *town {
+	w := newTown(t, rapid.IntRange(2, 6).Draw(t, "nodes"), 0)
+	w.over = 8 * longest
+	for i := range w.scenario.Rules.Tiers {
+		w.scenario.Rules.Tiers[i].MinShare = 0
+	}
+	for i, demand := range []float64{0.5, 0.3, 0.1} {
+		w.addModel(names[i])
+		w.streamModel("production", names[i], demand, 8)
+	}
+	return w
+}
+
+func (w *town) streamModel(tier, model string, demand float64, sizes ...int) {
+	kinds := w.kinds("a", tier, w.gpus(), true, sizes...)
+	for _, k := range kinds {
+		k.spec.Model = model
+	}
+	w.stream(kinds, demand)
+}
+
+// observedEngine calls a function after each decision.
+type observedEngine struct {
+	*scheduler.Engine
+	observe func(*scheduler.Engine, []scheduler.Decision, time.Time)
+	events  int
+}
+
+func (e *observedEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	decisions, err := e.Engine.Apply(event, now)
+	e.observe(e.Engine, decisions, now)
+	e.events++
+	return decisions, err
+}
+
+func (w *town) observe(f func(*scheduler.Engine, []scheduler.Decision, time.Time)) (events int) {
+	e := &observedEngine{Engine: scheduler.New(w.scenario.Rules), observe: f}
+	if _, err := Run(w.scenario, e, Options{Until: w.over, Brief: true}, func(Record) error { return nil }); err != nil {
+		w.Fatal(err)
+	}
+	return e.events
+}
+
+// A lower tier gets a node only if no pending gang of a higher tier would begin its work sooner there.
+func TestWarmthNeverBendsTierPriority(t *testing.T) {
+	soak.Check(t, 5_000, func(t *rapid.T) int {
+		w := modelTown(t)
+		w.scenario.Rules.Policy.NoPreemption = true
+		production := w.scenario.Gangs
+		w.streamModel("background", rapid.SampledFrom([]string{"", names[0], names[2]}).Draw(t, "model"), 0.5, 8, 16, w.gpus())
+		background := make(map[gang.ID]bool)
+		for _, g := range w.scenario.Gangs[len(production):] {
+			background[g.ID] = true
+		}
+		return w.observe(func(e *scheduler.Engine, decisions []scheduler.Decision, now time.Time) {
+			for _, d := range decisions {
+				start, is := d.(scheduler.Start)
+				if !is || !background[start.ID] {
+					continue
+				}
+				for _, g := range production {
+					if due, _, _ := e.Expect(g.ID, now); e.Waits(g.ID) && (due.IsZero() || due.Sub(now) >= e.Load(g.Spec.Model)) {
+						t.Fatalf("at %s, %s starts before %s, which is due at %s", now, start.ID, g.ID, due)
+					}
+				}
+			}
+		})
+	})
+}
+
+// The bound is one load time, and a second one only while loading would be slower than waiting.
+func TestWarmthKeepsNoGangBesideAnIdleNode(t *testing.T) {
+	soak.Check(t, 5_000, func(t *rapid.T) int {
+		w := modelTown(t)
+		for i := range w.scenario.Rules.Models {
+			w.scenario.Rules.Models[i].MinWarm = 0
+		}
+		type pair struct{ gang, node int }
+		var since map[pair]time.Time
+		dueSoon := make(map[gang.ID]bool)
+		return w.observe(func(e *scheduler.Engine, _ []scheduler.Decision, now time.Time) {
+			for p, at := range since {
+				if g := w.scenario.Gangs[p.gang]; now.Sub(at) > 2*e.Load(g.Spec.Model) || now.Sub(at) > e.Load(g.Spec.Model) && !dueSoon[g.ID] {
+					t.Fatalf("%s has waited beside idle node %d for %s, to save %s", g.ID, p.node, now.Sub(at), e.Load(g.Spec.Model))
+				}
+			}
+			next := make(map[pair]time.Time)
+			for n := range e.Cluster().FreeNodes() {
+				for i, g := range w.scenario.Gangs {
+					if p := (pair{i, n.Index()}); e.Waits(g.ID) {
+						next[p] = cmp.Or(since[p], now)
+						due, _, _ := e.Expect(g.ID, now)
+						dueSoon[g.ID] = !due.IsZero() && due.Sub(now) < e.Load(g.Spec.Model)
+					}
+				}
+			}
+			since = next
+		})
+	})
+}
