@@ -63,7 +63,7 @@ func (p registryPort) Usage(ctx context.Context, digest string) (u catalog.Usage
 
 // Warm implements registry.Cluster.
 func (p registryPort) Warm(ctx context.Context, spec gang.Spec, lanes int) (int, error) {
-	return 0, gang.Refuse("warming lanes is not available")
+	return p.agent.loop.Warm(ctx, spec, lanes)
 }
 
 // TypicalGang implements registry.Cluster with the default request of the first video model that has these weights.

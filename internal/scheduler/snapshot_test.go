@@ -78,7 +78,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[Engine](): {
 			kept:    "cluster tiers pools learned ledger waiting runs seats ends plans calendar now decision room starts stopped called plansAt looked Counts windows shut",
 			derived: "cfg loadsConfigured omitWaits placer selector models resting shapes leaving elastic unknown limited decided round fleet windowsTurn",
-			passing: "gained took lessRoom overran ordered leaves head passed begun out heads reclaim borrowers lenders spare changed lineup linedUp",
+			passing: "priority uncontended gained took lessRoom overran ordered leaves head passed begun out heads reclaim borrowers lenders spare changed lineup linedUp",
 		},
 		reflect.TypeFor[reservation.Calendar]():    {kept: "reservations", derived: "cluster placer timelines claimed resets times stale closing gaps", passing: "now scratch firsts lanes nodeTimes"},
 		reflect.TypeFor[reservation.Timeline]():    {kept: "until", derived: "Node after overlaid claimed bookings lastStart dirty closed", passing: "scratch"},
@@ -93,13 +93,13 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[class]():             {kept: "shape tier least code lostIn lostAt spared", derived: "subqueues tenants guaranteed next", passing: "triedIn behind"},
 		reflect.TypeFor[subqueue]():          {derived: "tenant Queue ids own", passing: "judged"},
 		reflect.TypeFor[shape](): {
-			kept: "key pooled sizes model failed stuck futile", derived: "load speed gangs users classes coded code tried", passing: "failedIn longRound long longWhy",
+			kept: "key pooled sizes model lane failed stuck futile", derived: "load speed gangs users classes coded code tried", passing: "failedIn longRound long longWhy",
 		},
 		reflect.TypeFor[placement.Size]():    {kept: "Request Slower"},
-		reflect.TypeFor[placement.Request](): {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Avoid Segment NoSpot Missing"},
+		reflect.TypeFor[placement.Request](): {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Within Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[waiter](): {
 			kept: "Gang shape estimate code own ahead seen entered phase start claims since due deadline passed leading plan", derived: "tier tenant shortest class subqueue claim",
-			passing: "judged why round place",
+			passing: "warmDue judged why round place",
 		},
 		reflect.TypeFor[run](): {
 			kept:    "id seq attempt spec shape place size gpu began ready done rate saved tellsSaves estimate end cold owed passing behind stop plan",

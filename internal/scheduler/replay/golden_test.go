@@ -42,7 +42,7 @@ func TestRecordingsAreReadAndWrittenAsTheyWere(t *testing.T) {
 		}
 	}
 	var steps []byte
-	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools} {
+	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets} {
 		path := filepath.Join("testdata", fmt.Sprintf("format%d-%s.jsonl", Format, name))
 		text, err := os.ReadFile(path)
 		if err == nil {
@@ -347,5 +347,22 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 	}
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Minute, scheduler.ModelLoad{Model: "wan", Load: 50 * time.Second}, scheduler.Release{Seat: scheduler.Seat{ID: "g", Attempt: 1}})
+	return b.out.Bytes()
+}
+
+// nodeSets begins while one restricted gang runs and another waits.
+func nodeSets(t *testing.T) []byte {
+	rules := rules
+	rules.Levels = []string{"spine", "leaf"}
+	restricted := func(g *scheduler.Gang) {
+		g.Within, g.Spec.Pins = []string{"s"}, gang.Pins{{Kind: gang.PinImage, Name: "torch", Digest: "0123456789abcdef", Bytes: 1}}
+	}
+	set := scheduler.DefineSet{Name: "s", Nodes: []string{"n2"}, Invert: true, Reason: "nodes that have the image"}
+	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
+	b.then(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), set,
+		aSubmit("g", 1, "low", "t", 2, restricted), aSubmit("h", 2, "low", "t", 2, restricted))
+	b.begin(rules, b.e.Snapshot())
+	b.then(time.Second, set, scheduler.Restrict{ID: "h", Within: []string{"s", "other"}},
+		scheduler.UpdateSet{Name: "s", Add: []string{"n1"}, Remove: []string{"n2"}}, scheduler.DeleteSet{Name: "s"})
 	return b.out.Bytes()
 }

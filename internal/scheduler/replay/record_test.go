@@ -96,6 +96,8 @@ func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 		scheduler.WindowSet{Window: scheduler.Window{Name: "w", From: noon, Until: noon.Add(time.Hour), Nodes: []string{"n"}, Level: "leaf", Domain: "l0"}},
 		scheduler.WindowGone{Name: "w"},
 		scheduler.ModelLoad{Model: "wan", Load: time.Minute},
+		scheduler.DefineSet{Name: "s", Nodes: []string{"n"}, Invert: true, Reason: "r"}, scheduler.UpdateSet{Name: "s", Add: []string{"m"}, Remove: []string{"n"}},
+		scheduler.DeleteSet{Name: "s"}, scheduler.Restrict{ID: "g", Within: []string{"s"}},
 	}
 	if len(all) != len(events) {
 		t.Errorf("%d events are tried, there are %d", len(all), len(events))
