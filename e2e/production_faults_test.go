@@ -21,8 +21,8 @@ func attributesFailures(t *testing.T, c *testCluster) {
 		name string
 		run  func(*testCluster)
 	}{
-		{"full state_dir", (*testCluster).excludesFullNode}, // first, while no lane is open
-		{"S3 down at upload", (*testCluster).uploadsAfterOutage},
+		{"full state_dir", (*testCluster).excludesFullNode},
+		{"S3 down", (*testCluster).uploadsAfterOutage},
 		{"stopped template", (*testCluster).waitsForTemplate},
 		{"changed rules and a health check", (*testCluster).reportsChangedRules},
 	} {
@@ -32,6 +32,7 @@ func attributesFailures(t *testing.T, c *testCluster) {
 			s.run(c)
 		})
 	}
+	c.idle(laneIdle + patience)
 }
 
 // withoutRetries describes a gang that fails if it is ever charged a retry.
@@ -67,23 +68,34 @@ func (c *testCluster) awaitWaitCode(id gang.ID, code gang.Code, phrase string) {
 }
 
 func (c *testCluster) uploadsAfterOutage() {
+	resumed := c.submit(withoutRetries("resumed", 1, long, "checkpoint {}"))
+	c.eventually(patience, "a checkpoint", func() string {
+		if len(c.status(resumed).Saved) == 0 {
+			return "none is committed"
+		}
+		return ""
+	})
 	c.stopS3()
+	c.run("nomad", "job", "stop", "-detach", c.status(resumed).Lanes[0].Job)
 	id := c.submit(withoutRetries("upload", 1, brief, "checkpoint {}"))
-	c.awaitWaitCode(id, gang.CodeBlobStore, "connection refused")
 	cancelled := c.submit(withoutRetries("cancelled", 1, brief))
-	c.awaitFindings(true, string(id), "upload its result")
+	c.awaitWaitCode(resumed, gang.CodeBlobStore, "download")
+	c.awaitWaitCode(id, gang.CodeBlobStore, "connection refused")
+	c.awaitFindings(true, string(resumed), "the blob store")
 	c.awaitWaitCode(cancelled, gang.CodeBlobStore, "connection refused")
 	c.run("gangd", "cancel", string(cancelled))
 	c.reaches(cancelled, patience, gang.Cancelled)
 	if *everything {
-		time.Sleep(2 * time.Minute) // longer than every retry of the S3 client
+		time.Sleep(2 * time.Minute) // longer than ready_timeout
 	}
 	c.startS3()
 	s := c.reaches(id, 2*patience, gang.Succeeded)
 	if s.Attempt != 1 || s.Artifact == nil || !slices.Contains(c.objects("artifacts/"+string(id)), s.Artifact.Key) {
 		c.t.Errorf("attempt %d stored %+v, want the result of the first", s.Attempt, s.Artifact)
 	}
-	c.awaitFindings(false, string(id))
+	c.reaches(resumed, 2*patience, gang.Running)
+	c.run("gangd", "cancel", string(resumed))
+	c.awaitFindings(false, "the blob store")
 }
 
 // fillStateDir covers a node's state_dir with a full file system. Without the privilege to
@@ -113,6 +125,7 @@ func (c *testCluster) fillStateDir(node string) (free func()) {
 
 func (c *testCluster) excludesFullNode() {
 	const node = "client-0"
+	c.idle(laneIdle + patience) // the mount would hide the files of open lanes
 	free := c.fillStateDir(node)
 	id := c.submit(withoutRetries("full", 1, brief))
 	c.awaitFindings(true, node, "cannot write to state_dir")

@@ -51,7 +51,7 @@ func explainCommand(t *terminal) *command {
 func (t *terminal) showOutlook(o client.Explanation) {
 	fmt.Fprintln(t.out, clean(t.verdict(o)))
 	wait := cmp.Or(o.Wait, new(client.WaitReason))
-	t.section("Queue", keyValues([][2]string{
+	t.section(waitHeading(o.Code), keyValues([][2]string{
 		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Expected start", t.ahead(o.Starts)},
 		{"Blocked by", wait.BlockedBy}, {"Preempting", strings.Join(wait.Victims, ", ")},
 	}))

@@ -94,6 +94,14 @@ func stepText(p *client.Progress) string {
 	return fmt.Sprintf("%d/%d", p.Step, p.Steps)
 }
 
+// waitHeading titles the section with a gang's wait reason.
+func waitHeading(code client.WaitCode) string {
+	if code == client.WaitBlobStore {
+		return "Waiting"
+	}
+	return "Queue"
+}
+
 // whyText is the sentence that says most: why it waits, else what led here.
 func whyText(g client.Gang) string {
 	switch {
@@ -129,10 +137,8 @@ func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string
 		return nil
 	}
 	fmt.Fprintln(t.out, keyValues(t.facts(g)))
-	if g.Code == client.WaitBlobStore {
-		t.section("Waiting", keyValues([][2]string{{"Code", string(g.Code)}, {"Reason", g.Reason}}))
-	} else if g.Reason != "" {
-		t.section("Queue", keyValues([][2]string{{"Position", positionText(g)}, {"Code", string(g.Code)}, {"Reason", g.Reason}}))
+	if g.Reason != "" {
+		t.section(waitHeading(g.Code), keyValues([][2]string{{"Position", positionText(g)}, {"Code", string(g.Code)}, {"Reason", g.Reason}}))
 	}
 	if g.Progress != nil {
 		t.section("Progress", progressText(*g.Progress, 0, 40))

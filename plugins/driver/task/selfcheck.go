@@ -21,6 +21,8 @@ const (
 	selfCheckInterval = 5 * time.Second
 	// selfCheckBytes is more than a lane writes to state_dir when it starts.
 	selfCheckBytes = 256 << 10
+	// reportLead is the time that a failed check gets to reach the leader.
+	reportLead = 2 * time.Second
 )
 
 // selfCheck tests whether the node can start lanes. The leader excludes the node while it
@@ -44,6 +46,14 @@ func (s *selfCheck) result() string {
 func (s *selfCheck) watch(ctx context.Context, stateDir string) {
 	for s.run(stateDir); retry.Sleep(ctx, selfCheckInterval) == nil; {
 		s.run(stateDir)
+	}
+}
+
+// afterFailedStart delays Nomad's report if the node is at fault. The leader would charge
+// the gang if it heard of the failure before its cause.
+func (s *selfCheck) afterFailedStart(ctx context.Context, stateDir string) {
+	if s.run(stateDir); s.result() != "" {
+		_ = retry.Sleep(ctx, reportLead)
 	}
 }
 

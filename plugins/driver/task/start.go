@@ -66,7 +66,7 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
 	if err != nil {
-		d.check.run(node.StateDir) // so that the leader learns the cause before Nomad reports the failure
+		d.check.afterFailedStart(ctx, node.StateDir)
 		// Nomad forgets the task: nothing may be left.
 		leftover := &task{id: config.ID, dir: dir, keeper: k.Ref}
 		return plugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy())
