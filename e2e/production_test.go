@@ -29,11 +29,15 @@ func TestProduction(t *testing.T) {
 	c := start(t, options{base: *productionPort, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "agent_link_addresses": links,
 		"nodes_per_leaf": "2", "protected": "1s", "lane_idle": laneIdle.String(), "client_config": string(volume),
+		"gpu_grouping": fmt.Sprintf(`{%q: "shared"}`, sharedClient),
 	}})
 	c.tell(t,
 		part{"requires credentials", 0, requiresCredentials},
 		part{"runs a gang", 0, runsInProduction},
 		part{"attributes failures", 1, attributesFailures},
+		part{"reinstalled node", 0, reinstalledInWindow},
+		part{"templates", 0, templatesInProduction},
+		part{"ordinary jobs", 0, ordinaryJobs},
 		part{"leader host fails", 2, leaderHostFails},
 		part{"chaos", 0, func(t *testing.T, c *testCluster) { survivesChaos(t, c, wires) }},
 	)

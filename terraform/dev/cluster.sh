@@ -56,7 +56,7 @@ elected() {
 lacking() {
 	local id=$1 gpus=$2 status driver healthy
 	read -r status driver healthy < <("$nomad" node status -t "{{.Status}} {{with .Drivers.gang}}{{.Healthy}}{{else}}absent{{end}} \
-{{range .NodeResources.Devices}}{{if eq .Vendor \"gangd\"}}{{range .Instances}}{{if .Healthy}}x{{end}}{{end}}{{end}}{{end}}" "$id" 2>/dev/null) || true
+{{range .NodeResources.Devices}}{{if eq .Type \"gpu\"}}{{range .Instances}}{{if .Healthy}}x{{end}}{{end}}{{end}}{{end}}" "$id" 2>/dev/null) || true
 	if [[ ${status:-} != ready ]]; then
 		echo "its status is ${status:-unknown}"
 	elif ((gpus > 0)) && [[ $driver != true ]]; then

@@ -102,6 +102,7 @@ locals {
       gpus             = var.gpus_per_node
       link_address     = lookup(var.link_addresses, "client-${i}", "")
       spot             = var.spot
+      grouping         = lookup(var.gpu_grouping, "client-${i}", "gpu")
       client_config    = lookup(var.client_config, "client-${i}", "")
       production       = var.production
       tls_dir          = local.tls_dir

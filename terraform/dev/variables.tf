@@ -49,6 +49,12 @@ variable "production" {
   default     = false
 }
 
+variable "gpu_grouping" {
+  description = "The device plugin's grouping, by Nomad client. The default is \"gpu\"."
+  type        = map(string)
+  default     = {}
+}
+
 variable "client_config" {
   description = "Additional HCL for the client block, such as a host_volume, by Nomad client."
   type        = map(string)

@@ -1,0 +1,162 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	nomadapi "github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// sharedClient is the node of TestProduction with grouping = "shared".
+const sharedClient = "client-3"
+
+// ordinaryJobs runs jobs of another namespace on gangd's GPUs.
+func ordinaryJobs(t *testing.T, c *testCluster) {
+	c.restartWithLaneIdle(time.Hour) // so that only yielding closes a lane
+	t.Cleanup(func() {
+		c.restartWithLaneIdle(laneIdle)
+		c.cancelAll()
+		c.idle(laneIdle + patience)
+	})
+	purgeUngrouped := c.ordinaryGPUJob("ungrouped", "client-0")
+	c.template("neighbour", []string{}, `group "member" {`, constraintBlock("${node.unique.name}", "=", sharedClient)+`group "member" {`)
+	runGang := func(gpus int) gang.Status {
+		return c.reaches(c.submit(ofTemplate("neighbour", gangFile("neighbour", shape(gpus, gpus), brief))), patience, gang.Succeeded)
+	}
+	runGang(8)
+	if c.node(sharedClient).GPUs[0].Lane == "" {
+		t.Fatal("the gang left no idle lane")
+	}
+
+	purge := c.ordinaryGPUJob("ordinary", sharedClient)
+	c.awaitForeignUse(2, 64)
+	c.hasExactlyItsGPUs(runGang(4))
+	purge()
+	c.awaitForeignUse(0, 0)
+
+	c.awaitFinding("job ungrouped in namespace default is blocked", true)
+	purgeUngrouped()
+	c.awaitFinding("job ungrouped", false)
+}
+
+func (c *testCluster) restartWithLaneIdle(idle time.Duration) {
+	for i := range chaosAgents {
+		name := fmt.Sprint("gangd-", i)
+		c.agent("stop", name)
+		file := filepath.Join(name, "agent.hcl")
+		text, err := os.ReadFile(filepath.Join(c.dir, file))
+		must(c.t, err)
+		c.write(file, regexp.MustCompile(`lane_idle\s*=.*`).ReplaceAllString(string(text), fmt.Sprintf("lane_idle = %q", idle)))
+	}
+	for i := range chaosAgents {
+		c.agent("start", fmt.Sprint("gangd-", i))
+	}
+	c.awaitAllReady()
+}
+
+func (c *testCluster) awaitAllReady() {
+	c.t.Helper()
+	c.eventually(patience, "all nodes are ready", func() string {
+		var view struct{ Nodes []cluster.NodeStatus }
+		err := c.get("/v1/cluster", &view)
+		if len(view.Nodes) != chaosClients || slices.ContainsFunc(view.Nodes, func(n cluster.NodeStatus) bool { return n.State != cluster.NodeReady || n.Free != 8 }) {
+			return fmt.Sprintf("%+v (error: %v)", view.Nodes, err)
+		}
+		return ""
+	})
+}
+
+// ordinaryGPUJob registers a job that asks for two "nvidia/gpu" and 64 MiB on one node.
+func (c *testCluster) ordinaryGPUJob(name, node string) (purge func()) {
+	task := nomadapi.NewTask("sleep", "raw_exec").SetConfig("command", "sleep").SetConfig("args", []string{"600"}).
+		Require(&nomadapi.Resources{MemoryMB: new(64), Devices: []*nomadapi.RequestedDevice{{Name: "nvidia/gpu", Count: new(uint64(2))}}})
+	job := nomadapi.NewBatchJob(name, name, "global", 50).AddTaskGroup(nomadapi.NewTaskGroup("main", 1).AddTask(task)).
+		Constrain(nomadapi.NewConstraint("${node.unique.name}", "=", node))
+	job.NodePool = new("gpu")
+	options := &nomadapi.WriteOptions{Namespace: "default"}
+	_, _, err := c.nomad.Jobs().Register(job, options)
+	must(c.t, err)
+	purge = func() {
+		_, _, err := c.nomad.Jobs().Deregister(name, true, options)
+		must(c.t, err)
+	}
+	c.t.Cleanup(purge)
+	return purge
+}
+
+func (c *testCluster) awaitForeignUse(gpus, memoryMiB int) {
+	c.t.Helper()
+	began := time.Now()
+	c.eventually(2*patience, fmt.Sprintf("other jobs hold %d GPUs and %d MiB", gpus, memoryMiB), func() string {
+		n := c.node(sharedClient)
+		held := slices.DeleteFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Job == "" })
+		if len(held) != gpus || n.Room.Foreign.MemoryMiB != memoryMiB {
+			return fmt.Sprintf("they hold %d GPUs and %d MiB", len(held), n.Room.Foreign.MemoryMiB)
+		}
+		return ""
+	})
+	c.t.Logf("other jobs hold %d GPUs after %s", gpus, time.Since(began).Round(100*time.Millisecond))
+}
+
+// hasExactlyItsGPUs compares gangd's placement with the allocation of the gang's idle lane.
+func (c *testCluster) hasExactlyItsGPUs(s gang.Status) {
+	n := c.node(sharedClient)
+	var want, got []string
+	for _, index := range s.Members[0].GPUs {
+		want = append(want, n.GPUs[index].UUID)
+	}
+	allocations, _, err := c.nomad.Nodes().Allocations(n.ID, nil)
+	must(c.t, err)
+	for _, a := range allocations {
+		if a.Job.Meta["gangd_lane"] == string(s.Members[0].Lane) {
+			got = a.AllocatedResources.Tasks["runner"].Devices[0].DeviceIDs
+		}
+	}
+	slices.Sort(want)
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		c.t.Errorf("Nomad assigned %v, want %v", got, want)
+	}
+}
+
+// reinstalledInWindow gives a node a new identity during its maintenance window.
+func reinstalledInWindow(t *testing.T, c *testCluster) {
+	const name = "client-2"
+	old := c.nomadNode(name).ID
+	c.run("gangd", "maintenance", "reinstall", "-node", name, "-until", "1h")
+	t.Cleanup(func() {
+		_, _ = c.tryRun("gangd", "maintenance", "reinstall", "-delete") // it is gone unless the test failed
+		c.agent("start", name)
+		c.cancelAll()
+		c.idle(laneIdle + patience)
+		c.awaitAllReady()
+	})
+	c.agent("stop", name)
+	must(t, os.RemoveAll(filepath.Join(c.dir, name, "data/client")))
+	_, _, err := c.nomad.Nodes().Purge(old, nil)
+	must(t, err)
+	c.agent("start", name)
+	c.eventually(patience, "the new node is in the window", func() string {
+		if !slices.ContainsFunc(c.nodes(), func(n cluster.NodeStatus) bool {
+			return n.Name == name && n.ID != old && n.Plugin != "" && n.State == cluster.NodeMaintenance
+		}) {
+			return c.run("gangd", "nodes")
+		}
+		return ""
+	})
+	c.scriptTemplate("returning", "true", constraintBlock("${node.unique.name}", "=", name), "")
+	id := c.submit(oneGPUOf("returning"))
+	if s := c.status(id); s.Attempt != 0 {
+		t.Errorf("the gang is %s during the window", s.State)
+	}
+	c.run("gangd", "maintenance", "reinstall", "-delete")
+	c.succeedsOnNode(id, name)
+}

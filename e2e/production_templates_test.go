@@ -1,0 +1,155 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	nomadapi "github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// templatesInProduction covers the template features that depend on Nomad. The cases
+// mostly wait for Nomad, so they run side by side.
+func templatesInProduction(t *testing.T, c *testCluster) {
+	t.Cleanup(func() {
+		c.cancelAll()
+		c.idle(laneIdle + patience)
+	})
+	var cases sync.WaitGroup
+	for name, run := range map[string]func(*testCluster){
+		"unmet constraint": (*testCluster).unmetConstraint,
+		"one node matches": (*testCluster).oneNodeMatches,
+		"host volume":      (*testCluster).mountsHostVolume,
+		"variables":        (*testCluster).readsVariables,
+	} {
+		cases.Go(func() { t.Run(name, func(t *testing.T) { run(c.with(t)) }) })
+	}
+	cases.Wait()
+}
+
+// scriptTemplate registers a template that runs a shell script, with extra blocks in its group and task.
+func (c *testCluster) scriptTemplate(name, script, group, task string) {
+	c.t.Helper()
+	c.template(name, []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`,
+		`processes = "gpu"`, "processes = \"node\"\nprotocol = \"none\"",
+		`task "runner" {`, group+"\ntask \"runner\" {\n"+task)
+}
+
+func constraintBlock(attribute, operator, value string) string {
+	return fmt.Sprintf("constraint {\nattribute = %q\noperator = %q\nvalue = %q\n}\n", attribute, operator, value)
+}
+
+func oneGPUOf(template string, more ...string) string {
+	return ofTemplate(template, gangFile(template, shape(1, 1, more...), ""))
+}
+
+// awaitFinding waits until the doctor's report has a text, or no longer has it.
+func (c *testCluster) awaitFinding(text string, present bool) {
+	c.t.Helper()
+	c.eventually(patience, fmt.Sprintf("doctor reports %q: %t", text, present), func() string {
+		if out, _ := c.tryRun("gangd", "doctor"); strings.Contains(out, text) != present {
+			return "it says: " + out
+		}
+		return ""
+	})
+}
+
+// succeedsOnNode also requires that the gang was never tried elsewhere.
+func (c *testCluster) succeedsOnNode(id gang.ID, node string) {
+	c.t.Helper()
+	s := c.reaches(id, patience, gang.Succeeded)
+	want := c.nomadNode(node).ID
+	if s.Members[0].Node != want || slices.ContainsFunc(s.Avoid, func(id string) bool { return id != want }) {
+		c.t.Errorf("gang %s ran on %s, want %s; attempts: %+v", id, s.Members[0].Node, want, s.Attempts)
+	}
+}
+
+func (c *testCluster) unmetConstraint() {
+	c.scriptTemplate("picky", "true", constraintBlock("${meta.disk}", "=", "nvme"), "")
+	var ids []gang.ID
+	for range 10 {
+		ids = append(ids, c.submit(oneGPUOf("picky", `tier = "background"`)))
+	}
+	c.reaches(c.submit(gangFile("bystander", shape(1, 1, `tier = "interactive"`, `tenant = "other"`), brief)), patience, gang.Succeeded)
+	c.awaitFinding("template picky's constraint ${meta.disk} = nvme", true)
+	for _, id := range ids {
+		if s := c.status(id); s.Attempt != 0 || s.Code != gang.CodeConstraint || !strings.Contains(s.Reason, "${meta.disk} = nvme") {
+			c.t.Errorf("gang %s had %d attempts, and waits with %s: %s", id, s.Attempt, s.Code, s.Reason)
+		}
+	}
+	c.t.Log(c.status(ids[0]).Reason)
+	for _, n := range c.nodes() {
+		if n.State == cluster.NodeFull {
+			c.t.Errorf("%s is full: %s", n.Name, n.Why)
+		}
+	}
+	for _, id := range ids[1:] {
+		c.run("gangd", "cancel", string(id))
+	}
+	c.run("nomad", "node", "meta", "apply", "-node-id", c.nomadNode("client-1").ID, "disk=nvme")
+	c.succeedsOnNode(ids[0], "client-1")
+	c.awaitFinding("template picky", false)
+}
+
+func (c *testCluster) oneNodeMatches() {
+	leaf := constraintBlock("${meta.gangd_leaf}", "=", "leaf-1")
+	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${node.unique.name}", "regexp", "-[02]"))
+	c.succeedsOnNode(c.submit(oneGPUOf("narrow")), "client-2")
+
+	// A queued gang follows a change of its template.
+	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${attr.nomad.version}", "version", "< 1.0"))
+	id := c.submit(oneGPUOf("narrow"))
+	c.awaitFinding("template narrow", true)
+	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${node.unique.name}", "!=", "client-2"))
+	c.succeedsOnNode(id, "client-3")
+}
+
+func (c *testCluster) mountsHostVolume() {
+	target := filepath.Join(c.dir, "mounted")
+	c.scriptTemplate("mounting", "echo hello > "+target+"/greeting",
+		"volume \"v\" {\ntype = \"host\"\nsource = \"data\"\n}", fmt.Sprintf("volume_mount {\nvolume = \"v\"\ndestination = %q\n}", target))
+	id := c.submit(oneGPUOf("mounting"))
+	c.awaitFinding("add a host_volume block", true)
+
+	policy, _, err := c.nomad.ACLPolicies().Info("gangd", nil)
+	must(c.t, err)
+	policy.Rules += "\nhost_volume \"data\" { policy = \"write\" }\n"
+	_, err = c.nomad.ACLPolicies().Upsert(policy, nil)
+	must(c.t, err)
+
+	c.succeedsOnNode(id, "client-0")
+	if text, err := os.ReadFile(filepath.Join(c.nomadNode("client-0").HostVolumes["data"].Path, "greeting")); string(text) != "hello\n" {
+		c.t.Errorf("the volume has %q: %v", text, err)
+	}
+	c.awaitFinding("template mounting", false)
+}
+
+// readsVariables checks the error for a template's own path, and both alternatives that it names.
+func (c *testCluster) readsVariables() {
+	for name, path := range map[string]string{"secretive": "nomad/jobs/secretive", "communal": "nomad/jobs"} {
+		_, _, err := c.nomad.Variables().Create(&nomadapi.Variable{Path: path, Items: nomadapi.VariableItems{"key": "sesame"}}, nil)
+		must(c.t, err)
+		c.scriptTemplate(name, "grep -q sesame secrets/key", "",
+			fmt.Sprintf("template {\ndestination = \"secrets/key\"\ndata = %q\n}", `{{ with nomadVar "`+path+`" }}{{ .key }}{{ end }}`))
+	}
+	denied := c.submit(oneGPUOf("secretive"))
+	c.reaches(c.submit(oneGPUOf("communal")), patience, gang.Succeeded)
+	s := c.reaches(denied, patience, gang.Failed)
+	if !strings.Contains(s.Why, "nomad/jobs/secretive") || !strings.Contains(s.Why, "-namespace") || strings.Contains(s.Why, "ready_timeout") {
+		c.t.Errorf("the error does not name the path and the alternative")
+	}
+	c.t.Logf("after %d ms: %s", s.Times.Ended-s.Accepted, s.Why)
+	c.awaitFinding("nomad/jobs/secretive", true)
+
+	c.run("nomad", "acl", "policy", "apply", "-namespace", "ml", "secretive",
+		c.write("secretive.policy.hcl", "namespace \"ml\" {\nvariables {\npath \"nomad/jobs/secretive\" { capabilities = [\"read\"] }\n}\n}\n"))
+	c.reaches(c.submit(oneGPUOf("secretive")), patience, gang.Succeeded)
+	c.awaitFinding("nomad/jobs/secretive", false)
+}
