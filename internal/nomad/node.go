@@ -154,16 +154,9 @@ func (w *nodeWire) duplicateGroups(ours []Device) (names []string) {
 // returns the index before which no change is missing. Nodes that go while it
 // reads are left out.
 func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
-	var ids []string
-	index, err := pages(ctx, api.QueryOptions{}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
-		stubs, meta, err := c.api.Nodes().List(opts)
-		for _, stub := range stubs {
-			ids = append(ids, stub.ID)
-		}
-		return meta, err
-	})
+	ids, index, err := c.nodeIDs(ctx)
 	if err != nil {
-		return nil, 0, fmt.Errorf("list nodes: %w", err)
+		return nil, 0, err
 	}
 	found := make([]*nodeWire, len(ids))
 	group, ctx := errgroup.WithContext(ctx)
@@ -184,6 +177,21 @@ func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
 		}
 	}
 	return present, index, nil
+}
+
+func (c *Client) nodeIDs(ctx context.Context) ([]string, uint64, error) {
+	var ids []string
+	index, err := pages(ctx, api.QueryOptions{}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+		stubs, meta, err := c.api.Nodes().List(opts)
+		for _, stub := range stubs {
+			ids = append(ids, stub.ID)
+		}
+		return meta, err
+	})
+	if err != nil {
+		return nil, 0, fmt.Errorf("list nodes: %w", err)
+	}
+	return ids, index, nil
 }
 
 // node returns nil if there is no such node.

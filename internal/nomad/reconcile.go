@@ -5,11 +5,15 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
 	// reconcileInterval bounds how long a missed event keeps resources counted as used.
 	reconcileInterval = time.Minute
+	// nodeListsPerInterval makes the list of nodes, which is much smaller, more frequent.
+	nodeListsPerInterval = 4
 	// purgeDelay lets a burst of deregistered jobs share one list.
 	purgeDelay = 3 * time.Second
 
@@ -92,4 +96,42 @@ func (t *translator) replaceForeign(others *census, index uint64) (changed []Nod
 		}
 	}
 	return changed
+}
+
+// nodeList holds the nodes that were registered at a Raft index.
+type nodeList struct {
+	ids   []string
+	index uint64
+}
+
+// pollNodes lists the nodes periodically until ctx ends. Nomad defines a
+// NodeDeregistration event, but purges and garbage-collects nodes without sending it.
+func (c *Client) pollNodes(ctx context.Context) <-chan nodeList {
+	lists := make(chan nodeList)
+	go func() {
+		for retry.Sleep(ctx, c.reconcileEvery/nodeListsPerInterval) == nil {
+			ids, index, err := c.nodeIDs(ctx)
+			if err != nil {
+				if ctx.Err() == nil {
+					c.log.Warn("failed to reconcile nodes; will retry", "error", err)
+				}
+				continue
+			}
+			select {
+			case lists <- nodeList{ids, index}:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return lists
+}
+
+// unlisted returns the known nodes that a list lacks, except those newer than the list.
+func (t *translator) unlisted(list nodeList) []string {
+	missing := maps.Clone(t.nodes)
+	for _, id := range list.ids {
+		delete(missing, id)
+	}
+	maps.DeleteFunc(missing, func(_ string, modified uint64) bool { return modified > list.index })
+	return slices.Sorted(maps.Keys(missing))
 }

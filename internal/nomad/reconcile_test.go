@@ -5,6 +5,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -58,4 +59,33 @@ func TestOnlyOtherJobsBringReconciliationForward(t *testing.T) {
 			t.Errorf("%s: reconciles soon: %t", job, soon)
 		}
 	}
+}
+
+func TestUnlistedNodesAreGoneUnlessNewerThanTheList(t *testing.T) {
+	known := translator{nodes: map[string]uint64{"listed": 5, "purged": 6, "joined later": 11}}
+	got := known.unlisted(nodeList{ids: []string{"listed", "not seen yet"}, index: 10})
+	if want := []string{"purged"}; !slices.Equal(got, want) {
+		t.Errorf("unlisted nodes: %q, want %q", got, want)
+	}
+}
+
+func TestANodeThatDisappearsWithoutAnEventIsGone(t *testing.T) {
+	target, err := url.Parse(nomadAgent(t).addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var hidden atomic.Bool // other tests need the node, so it is not really purged
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(target)
+		if hidden.Load() && r.Out.URL.Path == "/v1/nodes" {
+			r.Out.URL.RawQuery = url.Values{"filter": {`ID == "none"`}}.Encode()
+		}
+	}})
+	t.Cleanup(proxy.Close)
+	c := open(t, &agent{addr: proxy.URL})
+	c.reconcileEvery = 200 * time.Millisecond
+	w := watch(t, c)
+	all := until(w, "resync", func(Resync) bool { return true })
+	hidden.Store(true)
+	until(w, "removed node", func(e NodeGone) bool { return e.ID == all.Nodes[0].ID })
 }

@@ -124,6 +124,7 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	}
 	emit(all)
 	others, blocked := newReconciler(c), c.watchBlocked(ctx)
+	nodeLists := c.pollNodes(ctx)
 	for {
 		var batch batch
 		var open bool
@@ -135,6 +136,10 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 			}
 		case list := <-blocked.lists:
 			emit(list)
+		case list := <-nodeLists:
+			for _, id := range t.unlisted(list) {
+				emit(t.removeNode(id))
+			}
 		case <-others.timer.C:
 			others.start(ctx)
 		case list := <-others.result:
@@ -284,15 +289,19 @@ func ofLane(raw rawEvent) bool {
 
 func (t *translator) nodeEvent(raw rawEvent, wire *nodeWire) Event {
 	if raw.Type == typeNodeDeregistration {
-		delete(t.nodes, wire.ID)
-		delete(t.withGPUs, wire.ID)
-		return NodeGone{ID: wire.ID}
+		return t.removeNode(wire.ID)
 	}
 	if wire.ModifyIndex < t.nodes[wire.ID] {
 		return nil
 	}
 	t.nodes[wire.ID] = wire.ModifyIndex
 	return NodeChanged{t.node(wire)}
+}
+
+func (t *translator) removeNode(id string) NodeGone {
+	delete(t.nodes, id)
+	delete(t.withGPUs, id)
+	return NodeGone{ID: id}
 }
 
 // node is a node with what other jobs hold of it.
