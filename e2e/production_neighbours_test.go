@@ -148,7 +148,14 @@ func reinstalledInWindow(t *testing.T, c *testCluster) {
 		if !slices.ContainsFunc(c.nodes(), func(n cluster.NodeStatus) bool {
 			return n.Name == name && n.ID != old && n.Plugin != "" && n.State == cluster.NodeMaintenance
 		}) {
+			time.Sleep(commandPoll)
 			return c.run("gangd", "nodes")
+		}
+		return ""
+	})
+	c.eventually(patience, "the purged node is gone", func() string {
+		if slices.ContainsFunc(c.nodes(), func(n cluster.NodeStatus) bool { return n.ID == old }) {
+			return "it is still listed"
 		}
 		return ""
 	})

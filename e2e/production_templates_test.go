@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
@@ -55,6 +56,7 @@ func (c *testCluster) awaitFinding(text string, present bool) {
 	c.t.Helper()
 	c.eventually(patience, fmt.Sprintf("doctor reports %q: %t", text, present), func() string {
 		if out, _ := c.tryRun("gangd", "doctor"); strings.Contains(out, text) != present {
+			time.Sleep(commandPoll)
 			return "it says: " + out
 		}
 		return ""

@@ -12,9 +12,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 )
+
+// commandPoll keeps a wait that repeats a command from using a whole core.
+const commandPoll = 500 * time.Millisecond
 
 var productionPort = flag.Int("production.port", 13000, "first of the 200 ports of TestProduction's cluster")
 
@@ -94,10 +98,10 @@ func runsInProduction(t *testing.T, c *testCluster) {
 		t.Errorf("the download (%d bytes) differs from the object in S3 (%d bytes)", len(downloaded), len(stored))
 	}
 
-	lanes, _, err := c.nomad.Jobs().PrefixList(gang.LanePrefix)
+	template, _, err := c.nomad.Jobs().Info("ddim", nil) // its lanes may have closed already
 	must(t, err)
-	if len(lanes) < 2 || lanes[0].Namespace != "ml" || c.nomadNode("client-0").NodePool != "gpu" {
-		t.Errorf("want two lanes in namespace ml and pool gpu, got %+v", lanes)
+	if len(s.Members) != 2 || *template.Namespace != "ml" || c.nomadNode("client-0").NodePool != "gpu" {
+		t.Errorf("want two members in namespace ml and pool gpu, got %+v in %s", s.Members, *template.Namespace)
 	}
 	c.idle(laneIdle + patience)
 	c.eventually(patience, "doctor finds no problem", func() string {
