@@ -310,7 +310,7 @@ func (c *Core) idleDeadline(l *lane) {
 func (p *lanePool) withinMinWarm(l *lane) bool {
 	least := p.model(l.rec.Model).MinWarm
 	reconnecting := !l.connected() && p.mayReturn(l)
-	return least > 0 && (p.keeps(l) || reconnecting) && p.engine.Cluster().ModelLanes(l.rec.Model) <= least
+	return least > 0 && (p.keeps(l) || reconnecting) && p.engine.Cluster().ModelLanes(gang.ModelName(l.rec.Model)) <= least
 }
 
 // cool tells the engine that the weights of a lane are gone.

@@ -25,3 +25,17 @@ func TestWarmupGangsOpenLanesThatOtherGangsReuse(t *testing.T) {
 	}
 	w.await(id, gang.Succeeded)
 }
+
+func TestMinWarmDoesNotKeepTheLanesOfEveryVersion(t *testing.T) {
+	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 1})
+	for _, version := range []string{"ddim@aaaa", "ddim@bbbb"} {
+		spec := simSpec(8, 8)
+		spec.Model = version
+		w.await(w.submit(spec), gang.Succeeded)
+	}
+	end := w.now.Add(2 * w.laneIdle)
+	w.until(2, "lane_idle", func() bool { return w.now.After(end) })
+	if old, next := w.core.View().Warmth("ddim@aaaa"), w.core.View().Warmth("ddim@bbbb"); old.Ready != 0 || next.Ready != 1 {
+		t.Errorf("the old version has lanes %+v and the new one %+v, want only one of the new", old, next)
+	}
+}

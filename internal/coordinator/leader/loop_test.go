@@ -217,10 +217,13 @@ func (b *bench) set(f func()) {
 }
 
 // inBubble runs a loop in virtual time until f returns.
-func inBubble(t *testing.T, f func(t *testing.T, ctx context.Context, b *bench)) {
+func inBubble(t *testing.T, f func(t *testing.T, ctx context.Context, b *bench), options ...func(*LoopConfig)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		b := newBench()
+		for _, set := range options {
+			set(&b.loop.cfg)
+		}
 		done := make(chan error, 1)
 		go func() { done <- b.loop.Run(ctx) }()
 		b.decides(t, ctx)

@@ -27,6 +27,12 @@ func (l *Loop) Warm(ctx context.Context, spec gang.Spec, lanes int) (ready int, 
 		return 0, gang.Refuse(`opening lanes in advance requires a nonzero lane_idle, reuse = "any" and no overrides`)
 	}
 	warmup := spec.WarmupSpec()
+	// Lanes are counted by version, and spec may predate the model's first push.
+	release, err := l.pin(ctx, &warmup, "")
+	if err != nil {
+		return 0, err
+	}
+	release() // Submit pins the version again
 	w, err := ask(ctx, l, func(v coordinator.View) coordinator.Warmth { return v.Warmth(warmup.Model) })
 	missing := min(lanes-w.Ready, coordinator.MaxSpecs) - w.Pending
 	switch {

@@ -80,11 +80,11 @@ func (x *laneIndex) count(n *Node, sign int) {
 // PoolSize counts a pool's usable lanes, busy or free.
 func (c *Cluster) PoolSize(p Pool) int { return c.lanes.pools[p].lanes }
 
-// ModelLanes counts a model's usable lanes of every width, template and tenant.
+// ModelLanes counts a model's usable lanes of every version, width, template and tenant.
 func (c *Cluster) ModelLanes(model string) int {
 	n := 0
 	for p, entry := range c.lanes.pools {
-		if gang.ModelOfLaneKey(p.Model) == model {
+		if gang.ModelName(gang.ModelOfLaneKey(p.Model)) == model {
 			n += entry.lanes
 		}
 	}

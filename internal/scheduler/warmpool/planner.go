@@ -131,7 +131,7 @@ func (p *Planner) Spare(pool cluster.Pool, rank int) int {
 }
 
 func (p *Planner) aboveMinimum(key string) int {
-	model := gang.ModelOfLaneKey(key)
+	model := gang.ModelName(gang.ModelOfLaneKey(key))
 	if p.minimum[model] == 0 {
 		return math.MaxInt
 	}

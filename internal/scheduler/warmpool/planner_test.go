@@ -37,3 +37,13 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 		t.Errorf("after an idle hour it remembers %+v", left)
 	}
 }
+
+func TestMinimumCoversAllVersions(t *testing.T) {
+	c := clustertest.New(t, "leaf", "leaf", "leaf")
+	for i, key := range []string{"wan@aaaa|wan", "wan@bbbb|wan", "wan@bbbb|wan"} {
+		c.Nodes()[i].Heat(key, clustertest.Whole)
+	}
+	if got := NewPlanner(c, map[string]int{"wan": 2}).Spare(cluster.Pool{Model: "wan@bbbb|wan", Width: 8}, 0); got != 1 {
+		t.Errorf("%d of 3 lanes are spare above a minimum of 2", got)
+	}
+}

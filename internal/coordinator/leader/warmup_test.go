@@ -1,0 +1,33 @@
+package leader
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// fixedVersion resolves every model to one version.
+type fixedVersion string
+
+func (v fixedVersion) Pin(_ context.Context, spec *gang.Spec, _ string) (func(), error) {
+	spec.Model = string(v)
+	return func() {}, nil
+}
+
+func TestWarmCountsTheVersionThatANameResolvesTo(t *testing.T) {
+	const version = "ddim@aaaa"
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		for range 3 {
+			if ready, err := b.loop.Warm(ctx, simSpec(8, 8), 2); ready != 0 || err != nil {
+				t.Errorf("Warm = %d, %v", ready, err)
+			}
+		}
+		got, err := ask(ctx, b.loop, func(v coordinator.View) coordinator.Warmth { return v.Warmth(version) })
+		if got != (coordinator.Warmth{Pending: 2}) || err != nil {
+			t.Errorf("lanes %+v, error %v; want 2 pending", got, err)
+		}
+	}, func(cfg *LoopConfig) { cfg.Pinner, cfg.Core.LaneIdle = fixedVersion(version), time.Minute })
+}
