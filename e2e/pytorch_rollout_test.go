@@ -55,7 +55,7 @@ func wanRollout(t *testing.T, c *testCluster) {
 		t.Fatalf("build the model: %v\n%s", err, out)
 	}
 	c.registerWan("/only/in/the/registry")
-	operator := c.clientAs(filepath.Join(c.dir, "operator.token"))
+	operator := c.clientAs("operator.token")
 	first, _ := pushWan(t, operator, dir)
 	c.run("gangd", "model", "prefetch", "wan")
 	traffic := &wanTraffic{user: c.user("rollout"), results: map[string]string{}}
