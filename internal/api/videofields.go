@@ -104,14 +104,10 @@ func (b *videoBody) seconds(r *video.Request) error {
 
 func (b *videoBody) seed(r *video.Request) error {
 	seed, err := b.integer("seed")
-	switch {
-	case seed == nil || *seed == randomSeed:
-		return err
-	case *seed < 0:
-		return invalid("seed", "seed must be 0 or greater, or -1 for a random seed; got %d", *seed)
+	if seed != nil && *seed != randomSeed {
+		r.Seed = seed
 	}
-	r.Seed = seed
-	return nil
+	return err
 }
 
 // size reconciles size, width and height. r.Model must be set.

@@ -61,7 +61,7 @@ func TestSpellingsOfOneVideoRequest(t *testing.T) {
 			t.Errorf("%s: %s, read as %+v; response %+v", body, answer.Status, s.asked.Request, v)
 		}
 	}
-	for text, want := range map[string]int64{"0": 0, `"42"`: 42, "9223372036854775807.0": 1<<63 - 1} {
+	for text, want := range map[string]int64{"0": 0, "-2": -2, `"42"`: 42, "9223372036854775807.0": 1<<63 - 1} {
 		postLenient[any](t, s, "/v1/videos", `{"prompt": "x", "seed": `+text+`}`)
 		if got := s.asked.Request.Seed; got == nil || *got != want {
 			t.Errorf("seed %s is misread", text)
@@ -98,7 +98,6 @@ func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
 		{with(`"seconds": 4, "duration": 8`), "seconds (4) conflicts with duration"},
 		{with(`"seconds": 4.05`), "must be an integer"},
 		{with(`"duration": "4m"`), "must be an integer"},
-		{with(`"seed": -2`), "-1 for a random seed"},
 		{with(`"seed": 18446744073709551615`), "out of range"},
 		{with(`"image": "boat.png"`), "input_reference"},
 		{with(`"image": "` + dataURL(pixel) + `", "image_url": "` + dataURL(pixel+"2") + `"`), "different images"},
@@ -179,7 +178,7 @@ func FuzzVideoBody(f *testing.F) {
 		if p, ok := errors.AsType[*problem](err); err != nil && (!ok || p.status != http.StatusBadRequest) {
 			t.Errorf("not a 400: %v", err)
 		}
-		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed < 0 {
+		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed == randomSeed {
 			t.Errorf("read %+v", r)
 		}
 	})

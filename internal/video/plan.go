@@ -156,7 +156,8 @@ func (r *Record) Spec() (gang.Spec, error) {
 	if err := json.Unmarshal(spec.Params, &params); err != nil {
 		return spec, fmt.Errorf("read the params of %s: %w", r.ID, err)
 	}
-	params["prompt"], params["seed"] = gang.Encode(r.Request.Prompt), gang.Encode(r.Seed)
+	// Runners may refuse a negative seed. PyTorch converts one in the same way.
+	params["prompt"], params["seed"] = gang.Encode(r.Request.Prompt), gang.Encode(uint64(r.Seed))
 	if r.Request.Negative != "" {
 		params["negative_prompt"] = gang.Encode(r.Request.Negative)
 	}

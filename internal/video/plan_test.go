@@ -220,3 +220,11 @@ func TestMoney(t *testing.T) {
 		t.Errorf("there is no limit to money: %s", m)
 	}
 }
+
+func TestANegativeSeedReachesTheRunnerUnsigned(t *testing.T) {
+	r := request("a", "1", func(*Request) {})
+	r.Seed = -2
+	if spec, err := r.Spec(); err != nil || !strings.Contains(string(spec.Params), `"seed":18446744073709551614`) {
+		t.Errorf("params %s, error %v", spec.Params, err)
+	}
+}
