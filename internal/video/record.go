@@ -105,7 +105,7 @@ type Record struct {
 	Files     *Files    `json:"files,omitempty"`
 	// WebhookSecret signs what Request.Webhook is sent.
 	WebhookSecret string `json:"webhook_secret,omitempty"`
-	// NoReplay is set if an identical request was refused. Retries then need the idempotency key to find it.
+	// NoReplay is set if an identical request may have been refused. Retries then need the idempotency key to find it.
 	NoReplay bool `json:"no_replay,omitempty"`
 	// Submitted: there may be a gang that made something.
 	Submitted bool `json:"submitted,omitempty"`

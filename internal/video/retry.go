@@ -51,6 +51,6 @@ func (d *Desk) noteRefusal(r *Record) {
 
 // othersMayRetry reports whether refused requests identical to a new video's may still come back.
 func (d *Desk) othersMayRetry(in Create) bool {
-	// A retry that is accepted despite an identical video follows a refusal, perhaps by an earlier leader.
-	return in.Again && d.lastIdentical(&in.Record) != nil || d.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, d.millis())
+	// A retry that creates a video may follow a refusal by another agent or an earlier leader.
+	return in.Again || d.tenant(in.Record.Tenant).refusals.recent(in.Record.Sum, d.millis())
 }

@@ -44,3 +44,14 @@ func TestRefusalsAreBoundedAndExpire(t *testing.T) {
 		t.Errorf("%d entries, overflow at %d", len(r.bySum), r.overflow)
 	}
 }
+
+func TestTakesThatAnotherAgentRefusedGetTheirOwnVideos(t *testing.T) {
+	w := newWorld(t)
+	w.begin()
+	for i := range 3 {
+		r := request("a", fmt.Sprint(i), func(r *Request) { r.Prompt = "the same sea" })
+		if a, _ := w.ask(func(reply int) Input { return Create{Record: r, Again: true, Keyless: true, Reply: reply} }); a.Err != nil || a.Replayed {
+			t.Errorf("take %d: replayed %t, error %v", i, a.Replayed, a.Err)
+		}
+	}
+}
