@@ -79,8 +79,8 @@ func (p recordsPort) Load(ctx context.Context, prefix string) ([]service.KV, err
 type reviewer struct{ *moderation.Reviewer }
 
 // NormalizeImage implements service.Reviewer.
-func (reviewer) NormalizeImage(ctx context.Context, content []byte, size video.Size) ([]byte, string, error) {
-	content, contentType, err := moderation.Normalize(ctx, content, size)
+func (r reviewer) NormalizeImage(ctx context.Context, content []byte, size video.Size) ([]byte, string, error) {
+	content, contentType, err := r.Normalize(ctx, content, size)
 	switch {
 	case errors.Is(err, moderation.ErrImage):
 		err = gang.RefuseField("input_reference", "%v", err)

@@ -28,6 +28,12 @@ const (
 // scaled down for a video of the given size, and without metadata. The result is a PNG, or a JPEG if
 // that would exceed 10 MiB. The error wraps ErrImage if the image is at fault.
 func Normalize(ctx context.Context, src []byte, size video.Size) (content []byte, contentType string, err error) {
+	return new(Reviewer).Normalize(ctx, src, size)
+}
+
+// Normalize is like the function, except that it does not let transparency hide a listed image from
+// the review. The first release's fingerprints include the colors of transparent pixels.
+func (r *Reviewer) Normalize(ctx context.Context, src []byte, size video.Size) (content []byte, contentType string, err error) {
 	decode := decodeHEIF
 	if !video.IsHEIF(src) || len(src) > maxImageBytes {
 		if decode, err = decoderFor(src); err != nil {
@@ -45,7 +51,14 @@ func Normalize(ctx context.Context, src []byte, size video.Size) (content []byte
 		return nil, "", err
 	}
 	edge := min(max(minEdgeLimit, size.Width, size.Height), maxEdgeLimit)
-	return encodeWithinLimit(upright(shrink(img, edge), orientation))
+	out := shrink(img, edge)
+	if o, ok := img.(interface{ Opaque() bool }); ok && len(r.config.Images) > 0 && !o.Opaque() {
+		revealed := shrink(opaque(img), edge)
+		if _, listed := look(revealed).match(r.config.Images, r.config.MaxDistance); listed {
+			out = revealed
+		}
+	}
+	return encodeWithinLimit(upright(out, orientation))
 }
 
 // ReadNormalized reads an image as moderation would see it in a request.

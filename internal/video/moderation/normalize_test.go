@@ -132,6 +132,34 @@ func TestTransparentPixelsBecomeWhite(t *testing.T) {
 	}
 }
 
+func TestFingerprintsOfOriginalFilesStillMatch(t *testing.T) {
+	cutout := (*image.NRGBA)(shrink(scene(1, 120, 90), maxEdge))
+	for i := 3; i < len(cutout.Pix)*2/3; i += 4 {
+		cutout.Pix[i] = 0
+	}
+	for name, src := range map[string][]byte{"transparent": asPNG(t, cutout), "rotated": sampleImage(t, "exif6.jpg"), "WebP": sampleImage(t, "lossy.webp")} {
+		original, err := ReadImage(t.Context(), bytes.NewReader(src))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := NewReviewer(Config{Images: []Known{{original.looks[0], "violence"}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		content, _, err := r.Normalize(t.Context(), src, video.Size{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		stored, err := ReadImage(t.Context(), bytes.NewReader(content))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if v, err := r.ReviewPrompt(t.Context(), "", "x", &stored); err != nil || !v.Flagged {
+			t.Errorf("%s: not flagged; error %v", name, err)
+		}
+	}
+}
+
 func TestOversizedImagesAreRefusedBeforeDecoding(t *testing.T) {
 	decoding <- struct{}{}
 	defer func() { <-decoding }()
