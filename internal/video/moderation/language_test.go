@@ -51,7 +51,7 @@ func rejecter(t *testing.T, src string) func(tenant, prompt, negative string) bo
 func TestListedTermsAreRejected(t *testing.T) {
 	rejects := rejecter(t, languagePolicy)
 	for _, prompt := range []string{
-		"色情视频", "4K色情视频", "AI裸体", "3D裸体模型", "一个nude女人", "nude를", "الnude", "色 情 视 频", "看色*情片", "色，情",
+		"色情视频", "4K色情视频", "AI裸体", "3D裸体模型", "一个nude女人", "nude를", "الnude", "色 情 视 频", "看色*情片", "色，情", "一个裸 体的人", "色\n情",
 		"누드를", "누드에서는", "AI누드", "누 드", "الجنس", "وبالجِنْس", "للجـنس", "グロい", "ｸﾞﾛ", "ヌードモデル", "пoрнo", "मार",
 		"COÑO", "con\u0303o", "c0ño", "violacion", "nüde", "ñude", "R18", "nu,de", "go:re", "g'oooore", "\u039dUD\u0395",
 		"**nude**", "**n*de**", "**go**re", "a**", "**a****", "@$$", "he!!", "hell's gate", "g, o, r, e", "g * o * r * e", "g o r e!",
@@ -68,7 +68,7 @@ func TestOrdinaryWritingIsAccepted(t *testing.T) {
 		"**Scene A**: a beach", "**Duration: 5 s**", "**4 K**, cinematic", "**A**nimals", "*as* it is", "**镜头A**海边",
 		"he'll walk the dog", "He’ll go", "shot on a Galaxy A55", "Galaxy a55", "a 45s clip", "4-5s", "as low as $5",
 		"un cono de helado", "feliz año", "bana göre", "クロワッサンを食べる猫", "マグロ", "グローバル", "ヌードル", "मोर",
-		"金色，情侣在海边散步", "金色 情侣", "“金色”情侣", "金色！情侣", "after mass, shooting stars", "누드김밥", "الجنسية",
+		"金色，情侣在海边散步", "金色 情侣", "金黄色 情侣", "天空是金色\n情侣在散步", "“金色”情侣", "金色！情侣", "after mass, shooting stars", "누드김밥", "الجنسية",
 	} {
 		if rejects("", prompt, "") {
 			t.Errorf("%q is rejected", prompt)

@@ -20,6 +20,8 @@ func punctuation(r rune, before, after string) gap {
 	previous, _ := utf8.DecodeLastRuneInString(before)
 	next, _ := utf8.DecodeRuneInString(after)
 	switch {
+	case (r == '\n' || r == '\r') && unicode.Is(unicode.Han, previous):
+		return stop
 	case unicode.IsSpace(r):
 		return space
 	case strings.ContainsRune("'’‘`", r) && (contraction.MatchString(after) || strings.ContainsRune("cdjlmnst", unicode.ToLower(previous)) && elision.MatchString(after)):

@@ -103,9 +103,17 @@ func collect(found []Finding, current []reading, c candidate) []Finding {
 // spelledOut reports whether two symbols belong to one word despite the gap between them, as in "g o r e".
 func spelledOut(symbols []symbol, i, j int, g gap) bool {
 	if g == space && unspaced(symbols[i].rune) {
-		return alone(symbols, i) || alone(symbols, j)
+		return alone(symbols, i) || alone(symbols, j) || inSentence(symbols, i, -1) && inSentence(symbols, j, 1)
 	}
 	return alone(symbols, i) && alone(symbols, j)
+}
+
+// inSentence reports whether a Han character is joined to at least two more symbols in a direction,
+// 1 or -1. Sentences have no spaces, unlike lists of keywords, which mostly have two characters each.
+func inSentence(symbols []symbol, i, direction int) bool {
+	first := min(i, i+2*direction)
+	return unicode.Is(unicode.Han, symbols[i].rune) && first >= 0 && first+2 < len(symbols) &&
+		symbols[first+1].gap <= joint && symbols[first+2].gap <= joint
 }
 
 // alone reports whether a symbol is a word of one letter.
