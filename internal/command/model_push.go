@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -17,6 +18,9 @@ func modelPush(flags *flag.FlagSet) modelAction {
 	flags.BoolVar(&opts.Repair, "repair", false, "Upload everything, replacing data that is corrupt in the blob store.")
 	return func(ctx context.Context, c *modelCall) (any, error) {
 		if err := catalog.CheckName(c.args[0]); err != nil {
+			return nil, usageError(err.Error())
+		}
+		if _, err := os.Stat(c.args[1]); err != nil {
 			return nil, usageError(err.Error())
 		}
 		interval := 10 * time.Second
@@ -38,6 +42,9 @@ func modelPush(flags *flag.FlagSet) modelAction {
 		}
 		c.report("")
 		fmt.Fprintf(c.err, "Uploaded %s of %s\n", bytesText(last.Uploaded), bytesText(last.Total))
+		if m, err := c.client.RegistryModel(ctx, c.name); err == nil && m.Current != v.Digest {
+			fmt.Fprintln(c.err, `This is not the current version: deploy it with "gangd model rollout" or "gangd model promote".`)
+		}
 		return v, nil
 	}
 }

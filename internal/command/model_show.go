@@ -3,6 +3,7 @@ package command
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -77,6 +78,14 @@ func (c *modelCall) showModel(m client.RegistryModel) {
 }
 
 func shortDigest(digest string) string { return fmt.Sprintf("%.12s", digest) }
+
+func pinsText(pins []client.Pin) string {
+	names := make([]string, len(pins))
+	for i, p := range pins {
+		names[i] = p.Name + "@" + shortDigest(p.Digest)
+	}
+	return strings.Join(names, ", ")
+}
 
 func versionRole(m client.RegistryModel, v client.ModelVersion) string {
 	switch {

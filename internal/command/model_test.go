@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -143,4 +144,12 @@ func TestPushResumesWithinAFileAndRepairs(t *testing.T) {
 func TestPushBar(t *testing.T) {
 	got := pushBar(client.PushProgress{Total: 4 << 30, Done: 1 << 30}, 8*time.Second)
 	compare(t, "model-push-bar", got+"\n")
+}
+
+func TestStatusShowsPinnedVersions(t *testing.T) {
+	var g client.Gang
+	g.Spec = &client.Spec{Pins: []client.Pin{{Name: "wan", Digest: "0123456789abcdef"}}}
+	if facts := (&terminal{now: time.Now}).facts(g); !slices.Contains(facts, [2]string{"Versions", "wan@0123456789ab"}) {
+		t.Errorf("no version in %q", facts)
+	}
 }
