@@ -3,8 +3,8 @@ package command
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"strconv"
+	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
 )
