@@ -89,3 +89,25 @@ func TestANodeThatDisappearsWithoutAnEventIsGone(t *testing.T) {
 	hidden.Store(true)
 	until(w, "removed node", func(e NodeGone) bool { return e.ID == all.Nodes[0].ID })
 }
+
+func TestATemplateEventThatPrecedesItsCommitGetsTheNewPlacement(t *testing.T) {
+	c := open(t, nomadAgent(t))
+	register(t, c, template(t.Name(), "true"))
+	old, _, err := c.api.Jobs().Info(t.Name(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	early := TemplateChanged{Name: t.Name(), Version: *old.ModifyIndex + 1}
+	var event Event
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		event, err = c.complete(t.Context(), early)
+	}()
+	time.Sleep(200 * time.Millisecond) // lets a read that does not wait see the old version
+	register(t, c, template(t.Name(), "false"))
+	<-done
+	if p := event.(TemplateChanged).Placement; err != nil || p == nil || p.Version < early.Version {
+		t.Errorf("placement %+v, error %v; want version %d or later", p, err, early.Version)
+	}
+}

@@ -68,13 +68,27 @@ func (c *Client) placement(ctx context.Context, name string) (*TemplatePlacement
 	return &TemplatePlacement{Name: name, Version: t.Version, Need: t.Need, Requirements: *t.Requirements}, nil
 }
 
+// awaitVersion waits until reads return at least this version of a job. Nomad
+// publishes an event before it commits the change, so a prompt read can miss it.
+func (c *Client) awaitVersion(ctx context.Context, name string, version uint64) error {
+	opts, cancel := query(ctx, requestTimeout)
+	defer cancel()
+	opts.WaitIndex = max(version, 1) - 1
+	if _, _, err := c.api.Jobs().Info(name, opts); err != nil && !isNotFound(err) {
+		return fmt.Errorf("wait for version %d of template %q: %w", version, name, err)
+	}
+	return nil
+}
+
 // complete adds the placement to each template of an event. It is read from the API,
 // because lists lack it and the stream encodes jobs differently.
 func (c *Client) complete(ctx context.Context, event Event) (Event, error) {
 	var err error
 	switch e := event.(type) {
 	case TemplateChanged:
-		e.Placement, err = c.placement(ctx, e.Name)
+		if err = c.awaitVersion(ctx, e.Name, e.Version); err == nil {
+			e.Placement, err = c.placement(ctx, e.Name)
+		}
 		event = e
 	case Resync:
 		group, ctx := errgroup.WithContext(ctx)
