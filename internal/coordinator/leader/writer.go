@@ -171,6 +171,8 @@ func needsLock(e coordinator.Effects) bool {
 		switch a.(type) {
 		case coordinator.PurgeLane, coordinator.Publish, coordinator.DropSaved, coordinator.ExpireGangs:
 			return true
+		case coordinator.RefuseLane: // a new keeper has seen no term, so it cannot tell that this one is stale
+			return true
 		}
 		return isCensus(a)
 	})

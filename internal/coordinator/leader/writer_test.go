@@ -78,6 +78,7 @@ func TestAStrayJobIsPurgedOnceAtATime(t *testing.T) {
 func TestADeposedLeaderPublishesNothing(t *testing.T) {
 	for _, a := range []coordinator.Action{
 		coordinator.Publish{Run: coordinator.Run{Gang: "sea-00000000", Attempt: 1}}, coordinator.DropSaved{Gang: "sea-00000000"}, coordinator.PurgeLane{Lane: "l", Job: "gangd.ddim.n.l"}, coordinator.ExpireGangs{},
+		coordinator.RefuseLane{},
 	} {
 		aWriter(t, func(b *bench, w *writer, inputs <-chan coordinator.Input) {
 			b.fail = errors.New("another agent leads")
