@@ -37,11 +37,12 @@ type takeovers struct {
 // until the next one has written a decision.
 func takeOver(t *testing.T, cluster *testCluster) {
 	c := takeovers{testCluster: cluster}
+	defer c.clears()
 	id := c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 5000\n"))
 	c.running = c.onTheWay(id)
 	c.ranks = c.testCluster.ranks(c.running)
 	c.fillQueue(*queuedFlag)
-	for _, way := range []struct {
+	ways := []struct {
 		name string
 		// fall takes a leader away; what it returns brings the agent back.
 		fall func(agent string) (back func())
@@ -64,11 +65,16 @@ func takeOver(t *testing.T, cluster *testCluster) {
 				c.agent("start", agent)
 			}
 		}},
-	} {
-		var took []time.Duration
-		for range *falls {
-			took = append(took, c.fall(t, way.fall))
+	}
+	// In rotation, so that each kind of failure meets what the previous kind left behind.
+	durations := make(map[string][]time.Duration)
+	for range *falls {
+		for _, way := range ways {
+			durations[way.name] = append(durations[way.name], c.fall(t, way.fall))
 		}
+	}
+	for _, way := range ways {
+		took := durations[way.name]
 		slices.Sort(took)
 		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", way.name, len(took), *queuedFlag,
 			took[(len(took)-1)/2].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond))
@@ -77,7 +83,6 @@ func takeOver(t *testing.T, cluster *testCluster) {
 		}
 	}
 	c.nothingLost(*queuedFlag)
-	c.clears()
 }
 
 // clears cancels all gangs.
@@ -230,7 +235,7 @@ func (c *takeovers) nothingLost(queued int) {
 			case strings.HasPrefix(string(r.ID), "probe-") && !r.State.Terminal():
 				others++
 			case strings.HasPrefix(string(r.ID), "waiting-"), strings.HasPrefix(string(r.ID), "probe-"), r.ID == c.running.ID:
-				c.t.Fatalf("gang %s is %s at attempt %d: %s", r.ID, r.State, r.Attempt, r.Why)
+				c.t.Fatalf("gang %s is %s at attempt %d: %s\n%+v", r.ID, r.State, r.Attempt, r.Why, r.Attempts)
 			}
 		}
 		if waiting != queued {
