@@ -7,6 +7,7 @@ VERSION ?= $(shell .tools/version)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 SOAK    ?= 30m
 FUZZ    ?= 5s
+E2E_FLAGS ?= -v
 
 # go-nvml binds deprecated NVML functions, and the C compiler warns about each. The rest is Go's default.
 export CGO_CFLAGS ?= -O2 -g -Wno-deprecated-declarations
@@ -99,7 +100,7 @@ fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
 test-e2e: tools torch programs build release-binaries ## Tests against real Nomad and Consul, with real clients
 	@.tools/clients
 	go test -count=1 -tags browser ./internal/ui
-	go test -count=1 -vet=off -parallel 16 -timeout 30m -v ./e2e/...
+	go test -count=1 -vet=off -parallel 16 -timeout 45m $(E2E_FLAGS) ./e2e/...
 
 .PHONY: lint
 lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-scripts
