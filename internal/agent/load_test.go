@@ -78,7 +78,12 @@ func TestAgentOfALoadRun(t *testing.T) {
 	log := hclog.New(&hclog.LoggerOptions{Name: "gangd", Level: hclog.Info, Output: os.Stderr})
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
 	defer stop()
-	if err := serveWith(ctx, cfg, remoteYard{nomad}, Options{}, log); !errors.Is(err, context.Canceled) {
+	if nomad == "" {
+		err = Serve(ctx, cfg, Options{}, log)
+	} else {
+		err = serveWith(ctx, cfg, remoteYard{nomad}, Options{}, log)
+	}
+	if !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 }

@@ -1,0 +1,296 @@
+package agent
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	nomadapi "github.com/hashicorp/nomad/api"
+	"github.com/prometheus/procfs"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+var loadRunTime = flag.Duration("load.run", 2*time.Second, "how long each gang of TestLoadWithNomad runs")
+
+const nomadServerConfig = `
+bind_addr            = "127.0.0.1"
+data_dir             = %q
+log_level            = "WARN"
+disable_update_check = true
+advertise {
+  http = "127.0.0.1"
+  rpc  = "127.0.0.1"
+  serf = "127.0.0.1"
+}
+ports {
+  http = %s
+  rpc  = %s
+  serf = %s
+}
+server {
+  enabled          = true
+  bootstrap_expect = 1
+}
+# All nodes and agents connect from one address.
+limits {
+  rpc_max_conns_per_client  = 0
+  http_max_conns_per_client = 0
+}
+consul {
+  address          = %q
+  auto_advertise   = false
+  server_auto_join = false
+}
+`
+
+// nomadBench is two agents with real Nomad and Consul servers, and simulated nodes. Requests go to
+// the second agent, which starts as the follower.
+type nomadBench struct {
+	*loadBench
+	api                 *nomadapi.Client
+	server, first, sims *exec.Cmd
+}
+
+// TestLoadWithNomad starts cold with a backlog, submits at the specified rate, and kills the leader
+// halfway. docs/performance.md has the flags of the full-size run.
+func TestLoadWithNomad(t *testing.T) {
+	if rpc := os.Getenv("GANGD_LOAD_NOMAD_RPC"); rpc != "" {
+		runNomadClients(t, rpc, strings.Fields(os.Getenv("GANGD_LOAD_LINK")))
+		return
+	}
+	if testing.Short() {
+		t.Skip("needs a real Nomad and Consul")
+	}
+	b := newNomadBench(t)
+	t.Logf("before the load: %s", b.resources())
+	var (
+		mu       sync.Mutex
+		accepted []gang.Status
+		latency  times
+		sent     atomic.Int64
+		load     sync.WaitGroup
+	)
+	began := time.Now()
+	for left := *loadRunning; left > 0; left -= 50 {
+		accepted = append(accepted, b.submitWithRetries(strings.Repeat(timedGang("background"), min(left, 50)))...)
+	}
+	raw := b.writeRaw(*loadFor)
+	load.Go(func() {
+		evenly(specifiedRate, func() {
+			tier, at := "production", time.Now()
+			if sent.Add(1)%5 == 0 {
+				tier = "interactive"
+			}
+			gangs := b.submitWithRetries(timedGang(tier))
+			mu.Lock()
+			defer mu.Unlock()
+			accepted, latency = append(accepted, gangs...), append(latency, time.Since(at))
+		})
+	})
+	time.Sleep(*loadFor / 2)
+	b.failOver()
+	load.Wait()
+	t.Logf("%d gangs accepted; submission %s; raw Consul write %s\n%s%s", len(accepted), latency, <-raw, b.resources(), b.warnings())
+	b.checkResults(accepted)
+	b.reportFill(began)
+}
+
+func timedGang(tier string) string {
+	return fmt.Sprintf(`gang "load" {
+  template = "ddim"
+  tier     = %q
+  gpus     = 8
+  gpu      = "H100-80GB"
+  estimate = %q
+  params   = { steps = 20, step_ms = %d }
+}
+`, tier, *loadRunTime, loadRunTime.Milliseconds()/20)
+}
+
+// runNomadClients is the process that simulates all nodes.
+func runNomadClients(t *testing.T, rpc string, links []string) {
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(-1) // a collection delays the heartbeats of all nodes at once
+	debug.SetMemoryLimit(6 << 30)
+	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
+	defer stop()
+	var registrations errgroup.Group
+	registrations.SetLimit(32)
+	for i := range *loadNodes {
+		registrations.Go(func() error {
+			c, err := registerWithNomad(rpc, simulate(i, links))
+			if err == nil {
+				go c.heartbeat(ctx)
+				go c.watchAllocations(ctx)
+				go c.node.run(ctx)
+			}
+			return err
+		})
+	}
+	if err := registrations.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	<-ctx.Done()
+}
+
+func newNomadBench(t *testing.T) *nomadBench {
+	b := &nomadBench{loadBench: newLoadBench(t)}
+	rpc := b.startNomad()
+	text, err := os.ReadFile(b.config)
+	b.must(err)
+	config := fmt.Sprintf("%snomad { address = %q }\n", text, b.api.Address())
+	startAgent := func() {
+		b.must(os.WriteFile(b.config, []byte(config), 0o600))
+		b.start()
+		b.await("the agent is ready", func() bool { return b.get("/readyz", &struct{}{}) == http.StatusOK })
+	}
+	startAgent()
+	b.first = b.agent
+
+	address, link := freeAddress(t), freeAddress(t)
+	config = strings.NewReplacer(`"load"`, `"second"`, strings.TrimPrefix(b.address, "http://"), address, b.link, link).Replace(config)
+	leader := b.address
+	b.address = "http://" + address
+	startAgent()
+
+	b.sims = exec.Command(os.Args[0], "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", *loadNodes))
+	b.sims.Env = append(os.Environ(), "GANGD_LOAD_NOMAD_RPC="+rpc, "GANGD_LOAD_LINK="+b.link+" "+link)
+	b.run(b.sims)
+	b.address = leader // only its metrics count the nodes
+	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
+	b.address = "http://" + address
+	return b
+}
+
+func (b *nomadBench) must(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// startNomad starts the server, registers the reference template, and returns the RPC address.
+func (b *nomadBench) startNomad() string {
+	const binary = "../../.bin/nomad"
+	dir, web, rpc := b.t.TempDir(), freeAddress(b.t), freeAddress(b.t)
+	port := func(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
+	file := filepath.Join(dir, "nomad.hcl")
+	b.must(os.WriteFile(file, fmt.Appendf(nil, nomadServerConfig, dir, port(web), port(rpc), port(freeAddress(b.t)), b.consul.Addr), 0o600))
+	// In production, a busy Nomad server takes no CPU time from gangd or from the nodes.
+	b.server = exec.Command("nice", "-n", "5", binary, "agent", "-config", file)
+	b.run(b.server)
+	var err error
+	b.api, err = nomadapi.NewClient(&nomadapi.Config{Address: "http://" + web})
+	b.must(err)
+	b.await("Nomad has a leader", func() bool { _, _, err := b.api.Jobs().List(nil); return err == nil })
+	if out, err := exec.Command(binary, "job", "run", "-address", b.api.Address(), "../../jobspecs/ddim/ddim.nomad.hcl").CombinedOutput(); err != nil {
+		b.t.Fatalf("register the template: %v\n%s", err, out)
+	}
+	return rpc
+}
+
+// get returns the status code, or 0 without a valid response.
+func (b *nomadBench) get(path string, into any) int {
+	resp, err := loadClient.Get(b.address + path)
+	if err != nil {
+		return 0
+	}
+	defer resp.Body.Close()
+	if json.NewDecoder(resp.Body).Decode(into) != nil {
+		return 0
+	}
+	return resp.StatusCode
+}
+
+func (b *nomadBench) submitWithRetries(file string) []gang.Status {
+	var r reply
+	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
+		if r = b.submit(b.t.Context(), file); r.status == http.StatusCreated {
+			return r.gangs
+		}
+	}
+	b.t.Errorf("a submission was still refused after %s: %d %s", patience, r.status, r.why)
+	return nil
+}
+
+func (b *nomadBench) allocations(filter string) []*nomadapi.AllocationListStub {
+	all, _, err := b.api.Allocations().List(&nomadapi.QueryOptions{Filter: filter})
+	if err != nil {
+		b.t.Error(err)
+	}
+	return all
+}
+
+func (b *nomadBench) failOver() {
+	b.t.Logf("killing the leader with %d allocations running: %s", len(b.allocations(`ClientStatus == "running"`)), b.resources())
+	began := time.Now()
+	_ = b.first.Process.Kill()
+	_ = b.first.Wait()
+	b.submitWithRetries(timedGang("interactive"))
+	b.t.Logf("the next submission was accepted after %s", time.Since(began).Round(time.Millisecond))
+}
+
+// checkResults requires that every gang succeeds without spending a retry.
+func (b *nomadBench) checkResults(accepted []gang.Status) {
+	deadline := time.Now().Add(2*patience + 4**loadRunTime)
+	launch := make(map[string]times)
+	for _, g := range accepted {
+		for b.get("/v1/gangs/"+string(g.ID), &g); !g.State.Terminal(); b.get("/v1/gangs/"+string(g.ID), &g) {
+			if time.Now().After(deadline) {
+				b.t.Fatalf("gang %s is lost or still %s: %s", g.ID, g.State, g.Reason)
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+		if g.State != gang.Succeeded || g.Failures > 0 {
+			b.t.Errorf("gang %s is %s after %d failures: %+v", g.ID, g.State, g.Failures, g.Attempts)
+		}
+		launch[g.Tier] = append(launch[g.Tier], time.Duration(g.Times.Started-g.Times.Decided)*time.Millisecond)
+	}
+	b.t.Logf("from decision to start: %v", launch)
+}
+
+// reportFill logs when nodes got their first allocation.
+func (b *nomadBench) reportFill(began time.Time) {
+	all := b.allocations("")
+	first := make(map[string]int64)
+	for _, a := range all {
+		if first[a.NodeID] == 0 || a.CreateTime < first[a.NodeID] {
+			first[a.NodeID] = a.CreateTime
+		}
+	}
+	var filled times
+	for _, at := range first {
+		filled = append(filled, time.Unix(0, at).Sub(began))
+	}
+	b.t.Logf("%d allocations on %d nodes; time to a node's first: %s", len(all), len(first), filled)
+}
+
+// resources lists the CPU time so far and the peak memory of each live process.
+func (b *nomadBench) resources() string {
+	usage := make(map[string]string)
+	for name, pid := range map[string]int{
+		"first agent": b.first.Process.Pid, "second agent": b.agent.Process.Pid, "Nomad": b.server.Process.Pid, "Consul": b.consul.Pid(), "nodes": b.sims.Process.Pid,
+	} {
+		if p, err := procfs.NewProc(pid); err == nil {
+			stat, _ := p.Stat()
+			status, _ := p.NewStatus()
+			usage[name] = fmt.Sprintf("%.0f CPU s, %d MiB;", stat.CPUTime(), status.VmHWM>>20)
+		}
+	}
+	return fmt.Sprint(usage)
+}
