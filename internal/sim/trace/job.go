@@ -193,6 +193,12 @@ func (r *reader) estimate() (time.Duration, error) {
 }
 
 func (r *reader) duration(column string) (time.Duration, error) {
+	if s, ok := r.inSeconds(column); ok {
+		if s < 0 || s > longest.Seconds() {
+			return 0, r.fault(column, "must be from 0 to 10 years, in the unit of its title")
+		}
+		return fromSeconds(s), nil
+	}
 	text := r.text(column)
 	if r.slurm() && strings.Count(text, ":") == 1 { // MM:SS
 		text = "0:" + text
@@ -210,6 +216,12 @@ func (r *reader) instant(column string, ifMissing skip) (time.Duration, error) {
 		return 0, ifMissing
 	}
 	at, kind, err := r.locale.instant(text)
+	if s, ok := r.inSeconds(column); ok {
+		if s < 0 || s > maxUnixSeconds {
+			return 0, r.fault(column, "is out of range in the unit of its title")
+		}
+		at, kind, err = fromSeconds(s), clockNumber, nil
+	}
 	switch {
 	case err != nil:
 		return 0, r.fault(column, "%s", explain(err, "must be seconds, a Unix time or a date such as 2024-03-01 09:00:00"))
@@ -235,6 +247,9 @@ func (r *reader) sizes(preferred int) ([]gang.Size, error) {
 	text := r.text(ColumnElastic)
 	if missing(text) {
 		return nil, nil
+	}
+	if unit := r.units[ColumnElastic]; unit != 0 && unit != time.Second {
+		return nil, r.fault(ColumnElastic, "must be in seconds, but its title names another unit")
 	}
 	var out []gang.Size
 	for one := range strings.SplitSeq(text, ";") {

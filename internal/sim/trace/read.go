@@ -87,7 +87,7 @@ func Read(file string, in io.Reader, o Options) (Trace, error) {
 	}
 	_, _ = text.Discard(f.offset) // within head
 	maxBytes := MaxBytes * int64(min((limit-1)/MaxJobs+1, 1<<20))
-	r := &reader{rows: newRows(file, text, f, maxBytes), locale: inferLocale(o.Locale, f, head), labels: make(map[string]string)}
+	r := &reader{rows: newRows(file, text, f, maxBytes), locale: inferLocale(o.Locale, f, head), units: f.timeUnits(), labels: make(map[string]string)}
 	jobs, err := r.jobs(o.Head, limit)
 	if err != nil {
 		return Trace{}, err
@@ -106,6 +106,7 @@ func Read(file string, in io.Reader, o Options) (Trace, error) {
 type reader struct {
 	*rows
 	locale Locale
+	units  map[string]time.Duration // by column
 	// clock is the kind of the first time read. Times of different kinds are not comparable.
 	clock             clock
 	labels            map[string]string
