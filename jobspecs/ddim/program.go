@@ -7,7 +7,6 @@ import (
 	"log"
 	"net"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/node/runner"
@@ -148,7 +147,8 @@ func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
 	query := bank.Parse(r.Prompt, r.NegativePrompt)
 	query.Seen = bank.ColoursOf(r.picture)
 	if len(query.Unknown) > 0 && r.order.Rank == 0 {
-		r.log.Printf("gang %s: ignoring unknown prompt words: %s", r.order.Gang, strings.Join(query.Unknown, ", "))
+		// Only the count: node logs outlive a deleted video.
+		r.log.Printf("gang %s: unknown prompt words ignored: %d", r.order.Gang, len(query.Unknown))
 	}
 	r.prior = query.Select(r.Seed, r.Clips)
 	if r.VerifyEvery > 0 && r.order.World > 1 {

@@ -83,7 +83,7 @@ def read_params(given: dict[str, Any]) -> dict[str, Any]:
             if type(value) not in types or not low <= value <= high:
                 raise gangrun.Error("bad_params", f"{alias} must be {kind} from {low} to {high}, not {value!r}")
         elif value is not None and not isinstance(value, str):
-            raise gangrun.Error("bad_params", f"{alias} must be a string, not {value!r}")
+            raise gangrun.Error("bad_params", f"{alias} must be a string, not {type(value).__name__}")
         if value is not None:
             params[name] = value
     return params
