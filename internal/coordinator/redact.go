@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// RedactRequest removes the parameters, inputs, messages and checkpoints of a gang that has ended.
+// RedactRequest removes the parameters, inputs, messages, result and checkpoints of a gang that has ended.
 // Once it is answered without an error, this leader no longer writes them to the archive.
 type RedactRequest struct {
 	ID    gang.ID
@@ -27,6 +27,7 @@ func (c *Core) redact(id gang.ID) error {
 	c.gangs.byKey.remove(g)
 	g.spec = g.spec.WithoutParams()
 	g.rec.RedactMessages()
+	g.rec.Artifact, g.rec.Thumbnail, g.rec.Outputs = nil, nil, nil // the files are deleted with the video
 	if g.storage == storageWritten {
 		g.storage = storageRedacted
 	}

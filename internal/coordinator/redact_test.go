@@ -48,3 +48,22 @@ func TestRedactWaitsForAWriteToTheArchive(t *testing.T) {
 	w.until(2, "archived", func() bool { return w.core.gangs.get(id) == nil })
 	w.must(w.redact(id))
 }
+
+// gangd doctor expects every result in the census to be in the blob store.
+func TestRedactedGangHasNoResultInTheCensus(t *testing.T) {
+	w := keepsTwo(t, 810)
+	id := w.submit(simSpec(8, 8))
+	w.until(2, "success", func() bool { return w.ended[id] == gang.Succeeded })
+	expect := func(when string, want int) {
+		t.Helper()
+		if got := (View{core: w.core}).Census().Results; len(got) != want {
+			t.Errorf("%s: results are %v, want %d", when, got, want)
+		}
+	}
+	expect("before deletion", 1)
+	w.must(w.redact(id))
+	expect("after deletion", 0)
+	w.restart(2)
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	expect("after a failover", 0)
+}
