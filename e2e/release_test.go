@@ -26,7 +26,7 @@ func TestRelease(t *testing.T) {
 		t.Fatalf("%v: run make release-binaries", err)
 	}
 	c := start(t, options{base: 11200, clients: 2, vars: map[string]string{
-		"bin_dir": release, "gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s",
+		"bin_dir": release, "weights_cache": "false", "gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s",
 		"videos": filepath.Join(root, "e2e", fixtures, "cluster.hcl"),
 	}})
 	want := c.reaches(c.submit(upgradeGang(0)), 2*time.Minute, gang.Succeeded).Artifact.SHA256

@@ -14,6 +14,10 @@ import (
 // A cluster takes a while to start, and much memory: what wants the same of one is told
 // on the same, part after part.
 
+// busyNodeTimeout is for the largest clusters. Their nodes share a machine with another cluster,
+// whose ranks can delay a heartbeat beyond the default. TestDisturbances tests the default.
+const busyNodeTimeout = "3s"
+
 // part is one test of a cluster.
 type part struct {
 	name string
@@ -119,7 +123,7 @@ func TestChaos(t *testing.T) {
 	wires, links := proxyAgentLinks(t, base)
 	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
 		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": links, "nodes_per_leaf": "2", "spot": "true",
-		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(),
+		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(), "node_timeout": busyNodeTimeout,
 	}})
 	parts := []part{{"gangs save their state", 3, checkpoints}, {"leaders fail", 2, takeOver}, {"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }}}
 	if *everything {

@@ -102,6 +102,7 @@ locals {
       gpus             = var.gpus_per_node
       link_address     = lookup(var.link_addresses, "client-${i}", "")
       spot             = var.spot
+      weights_cache    = var.weights_cache
       grouping         = lookup(var.gpu_grouping, "client-${i}", "gpu")
       client_config    = lookup(var.client_config, "client-${i}", "")
       production       = var.production
@@ -129,6 +130,7 @@ locals {
       tls_dir        = local.tls_dir
       ready_timeout  = var.ready_timeout
       lane_idle      = var.lane_idle
+      node_timeout   = var.node_timeout
       protected      = var.protected
       operator_token = local.operator_token
     }), file(coalesce(var.videos, "${path.module}/videos.hcl"))])

@@ -106,6 +106,18 @@ variable "ready_timeout" {
   default     = "60s"
 }
 
+variable "weights_cache" {
+  description = "Gives each Nomad client its own weights_dir. Disable it for a driver that predates that setting."
+  type        = bool
+  default     = true
+}
+
+variable "node_timeout" {
+  description = "The agent's limits.node_timeout. If empty, the agent's default applies."
+  type        = string
+  default     = ""
+}
+
 variable "lane_idle" {
   description = "How long an idle lane keeps its weights loaded for the next gang. \"0s\" closes it immediately."
   type        = string

@@ -125,6 +125,9 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 	}
 }
 
+// SetNodeTimeout raises the time after which a host is silent from SilentAfter. Call it before Serve.
+func (s *Server) SetNodeTimeout(d time.Duration) { s.silentAfter = max(d, SilentAfter) }
+
 // Serve answers on the listener until ctx ends.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	watch, cancel := context.WithCancel(ctx)
