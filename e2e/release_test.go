@@ -86,12 +86,12 @@ func (c *testCluster) upgradeAgentFromRelease() {
 	if exe, err := os.Readlink("/proc/" + c.agent("pid", "gangd-0") + "/exe"); err != nil || filepath.Base(filepath.Dir(exe)) == "release" {
 		c.t.Fatalf("the agent runs %s: %v", exe, err)
 	}
-	current := c.servedInterface()
-	for _, item := range released {
-		if !slices.Contains(current, item) {
-			c.t.Errorf("no longer served: %s", item)
-		}
-	}
+	// The GPU gauges appear with the first sample after the nodes are known.
+	c.eventually(time.Minute, "everything that the release served is still served", func() string {
+		current := c.servedInterface()
+		missing := slices.DeleteFunc(slices.Clone(released), func(item string) bool { return slices.Contains(current, item) })
+		return strings.Join(missing, ", ")
+	})
 	c.t.Logf("compared %d routes, fields and metrics", len(released))
 }
 
