@@ -23,7 +23,7 @@ func TestASubmissionIsReplayedAfterAFailover(t *testing.T) {
 		b.loses()
 		b.decidesAgain(t, ctx)
 		for _, templateErr := range []error{nil, coordinator.ErrTemplate} {
-			b.check = templateErr
+			b.set(func() { b.check = templateErr })
 			again, err := submit("k", "d")
 			if err != nil || len(again) != 2 || again[0].ID != first[0].ID || again[1].ID != first[1].ID {
 				t.Errorf("retry with template error %v: %+v, %v", templateErr, again, err)

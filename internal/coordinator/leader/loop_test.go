@@ -129,6 +129,8 @@ func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, erro
 }
 
 func (b *bench) CheckTemplate(_ context.Context, name string) (coordinator.Template, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if b.check != nil {
 		return coordinator.Template{}, b.check
 	}

@@ -229,11 +229,11 @@ func TestALimitIsToldApartFromWhatPasses(t *testing.T) {
 		b.loses()
 		b.decidesAgain(t, ctx)
 		b.decides(t, ctx)
-		b.check = errors.New("Nomad does not answer")
+		b.set(func() { b.check = errors.New("Nomad does not answer") })
 		if a := answered(t, b.submits(ctx)); !errors.Is(a.err, gang.ErrNotNow) || errors.Is(a.err, gang.ErrOverloaded) || !errors.Is(a.err, b.check) {
 			t.Errorf("while Nomad is away: %v", a.err)
 		}
-		b.check = nil
+		b.set(func() { b.check = nil })
 		if a := answered(t, b.submits(ctx)); a.err != nil {
 			t.Errorf("the first of a queue of one: %v", a.err)
 		}
