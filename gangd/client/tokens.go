@@ -12,6 +12,7 @@ type Role string
 // Roles.
 const (
 	RoleOperator Role = "operator" // full access
+	RoleViewer   Role = "viewer"   // read-only: metrics, and the state of the cluster and of all gangs
 	RoleTenant   Role = "tenant"   // one tenant's gangs, videos and webhooks
 	RoleNode     Role = "node"     // the node link only
 )

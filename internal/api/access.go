@@ -29,17 +29,34 @@ const (
 	// linked is for tenants, and for whoever has a link that one of them gave away: the handler
 	// checks its signature.
 	linked
+	// viewers is for viewers and operators. readers adds tenants, for their own gangs. Both
+	// are for GET routes that return no tenant content, such as logs, results or prompts.
+	viewers
+	readers
 )
 
 // may reports whether a role is enough.
 func (a access) may(role auth.Role) bool {
-	return a == anybody || role == auth.Operator && a != 0 || role == auth.Tenant && (a == tenants || a == linked)
+	switch role {
+	case auth.Operator:
+		return a != 0
+	case auth.Viewer:
+		return a == anybody || a == viewers || a == readers
+	case auth.Tenant:
+		return a == anybody || a == tenants || a == linked || a == readers
+	}
+	return a == anybody
 }
 
 // whose tells those who were refused whose token they need.
 func (a access) whose() string {
-	if a == tenants || a == linked {
+	switch a {
+	case tenants, linked:
 		return "tenant or operator"
+	case viewers:
+		return "viewer or operator"
+	case readers:
+		return "tenant, viewer or operator"
 	}
 	return "operator"
 }

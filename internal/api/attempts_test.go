@@ -162,7 +162,7 @@ func (a *guardedAgent) sendsAway(t *testing.T, rt route) {
 	for who, secret := range map[string]string{"nobody": "", "a wrong token": a.acme[:len(a.acme)-1] + "v", "a node": a.node, "a tenant": a.acme} {
 		want := http.StatusUnauthorized
 		switch {
-		case rt.access == anybody, rt.access != operators && who == "a tenant":
+		case rt.access == anybody, rt.access != operators && rt.access != viewers && who == "a tenant":
 			continue
 		case who == "a node", who == "a tenant":
 			want = http.StatusForbidden

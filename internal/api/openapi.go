@@ -304,7 +304,7 @@ func tagOf(rt route) string {
 	switch part := strings.Split(rt.path, "/"); {
 	case strings.HasPrefix(rt.path, registryPath):
 		return "registry"
-	case rt.access == operators || rt.access == anybody:
+	case rt.access == operators || rt.access == viewers || rt.access == anybody:
 		return "operators"
 	case part[2] == "usage":
 		return "videos"
@@ -324,7 +324,7 @@ func (s *Server) describe(w http.ResponseWriter, _ *http.Request) error {
 // Enumerations of strings that the document lists, by their types.
 var enumerations = map[reflect.Type][]any{
 	reflect.TypeFor[client.State]():       statesOf(gang.Transitions()),
-	reflect.TypeFor[client.Role]():        {auth.Operator, auth.Tenant, auth.Node},
+	reflect.TypeFor[client.Role]():        {auth.Operator, auth.Viewer, auth.Tenant, auth.Node},
 	reflect.TypeFor[client.VideoStatus](): {client.VideoQueued, client.VideoInProgress, client.VideoCompleted, client.VideoFailed},
 }
 

@@ -39,8 +39,8 @@ type registryAPI struct{ models ModelRegistry }
 func (s *Server) registryRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 	a := s.modelRegistry
 	add(s.quick,
-		route{"GET", "/v1/registry/models", a.list, tenants},
-		route{"GET", "/v1/registry/models/{name}", a.status, operators},
+		route{"GET", "/v1/registry/models", a.list, readers},
+		route{"GET", "/v1/registry/models/{name}", a.status, viewers},
 		route{"DELETE", "/v1/registry/models/{name}", a.remove, operators},
 		route{"POST", "/v1/registry/models/{name}/versions", a.publish, operators},
 		route{"DELETE", "/v1/registry/models/{name}/versions/{version}", a.remove, operators},

@@ -310,7 +310,7 @@ func (s *Server) routes(exposition, page http.Handler) http.Handler {
 		route{"GET", "/metrics", func(w http.ResponseWriter, r *http.Request) error {
 			exposition.ServeHTTP(w, r)
 			return nil
-		}, operators},
+		}, viewers},
 	)
 	for path, methods := range allowed {
 		for _, method := range othersThan(methods) {
@@ -325,28 +325,28 @@ func (s *Server) routes(exposition, page http.Handler) http.Handler {
 func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 	add(s.quick,
 		route{"POST", "/v1/gangs", s.submit, tenants},
-		route{"GET", "/v1/gangs", s.list, tenants},
-		route{"GET", "/v1/gangs/{id}", s.get, tenants},
+		route{"GET", "/v1/gangs", s.list, readers},
+		route{"GET", "/v1/gangs/{id}", s.get, readers},
 		route{"POST", "/v1/gangs/{id}/cancel", s.cancel, tenants},
-		route{"GET", "/v1/gangs/{id}/explain", s.explain, tenants},
+		route{"GET", "/v1/gangs/{id}/explain", s.explain, readers},
 		route{"GET", "/v1/gangs/{id}/logs", limitConcurrency(maxLogReads, s.readLogs), tenants},
 		route{"GET", "/v1/gangs/{id}/failure", limitConcurrency(maxLogReads, s.firstFailure), tenants},
 		route{"POST", "/v1/gangs/{id}/hold", s.hold, tenants},
 		route{"POST", "/v1/gangs/{id}/release", s.release, tenants},
 		route{"POST", "/v1/gangs/{id}/reorder", s.reorder, tenants},
-		route{"GET", "/v1/cluster", s.cluster, operators},
-		route{"GET", "/v1/shares", s.shares, tenants},
-		route{"GET", "/v1/maintenance", s.windows, operators},
+		route{"GET", "/v1/cluster", s.cluster, viewers},
+		route{"GET", "/v1/shares", s.shares, readers},
+		route{"GET", "/v1/maintenance", s.windows, viewers},
 		route{"PUT", "/v1/maintenance/{name}", s.planWindow, operators},
 		route{"DELETE", "/v1/maintenance/{name}", s.callWindowOff, operators},
-		route{"GET", "/v1/quarantine", s.quarantines, operators},
+		route{"GET", "/v1/quarantine", s.quarantines, viewers},
 		route{"DELETE", "/v1/quarantine/{gpu}", s.endQuarantine, operators},
 		route{"GET", "/v1/tokens", s.tokens, operators},
 		route{"POST", "/v1/tokens", s.makeToken, operators},
 		route{"DELETE", "/v1/tokens/{id}", s.revokeToken, operators},
 	)
 	add(s.stream,
-		route{"GET", "/v1/gangs/{id}/events", s.events, tenants},
+		route{"GET", "/v1/gangs/{id}/events", s.events, readers},
 		route{"GET", "/v1/gangs/{id}/artifact", s.artifact, tenants},
 		route{"GET", "/v1/gangs/{id}/thumbnail", s.thumbnail, tenants},
 	)
@@ -406,7 +406,7 @@ func (s *Server) stream(rt route) http.HandlerFunc {
 func (s *Server) quick(rt route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s.refusals.resetRetry(r)
-		if who := visitOf(r).who; who.Role == auth.Tenant {
+		if who := visitOf(r).who; who.Role != auth.Operator {
 			if err := s.roomForTenant(who); err != nil {
 				s.fail(w, r, err)
 				return

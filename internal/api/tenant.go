@@ -15,8 +15,11 @@ import (
 // queue is what the one who asks may see and touch of the gangs. Handlers of routes
 // for tenants use no other way to them.
 func (s *Server) queue(r *http.Request) Queue {
-	if who := visitOf(r).who; who.Role == auth.Tenant {
+	switch who := visitOf(r).who; who.Role {
+	case auth.Tenant:
 		return tenantQueue{s.scheduler, who.Tenant}
+	case auth.Viewer:
+		return viewerQueue{s.scheduler}
 	}
 	return s.scheduler
 }
@@ -147,11 +150,16 @@ func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 	if err != nil {
 		return nil, err
 	}
+	return redactStream(ctx, changes, q.redact), nil
+}
+
+// redactStream forwards redacted changes until they end, ctx ends or redact fails.
+func redactStream(ctx context.Context, changes <-chan gang.Status, redact func(context.Context, gang.Status) (gang.Status, error)) <-chan gang.Status {
 	out := make(chan gang.Status)
 	go func() {
 		defer close(out)
 		for g := range changes {
-			g, err := q.redact(ctx, g)
+			g, err := redact(ctx, g)
 			if err != nil {
 				return // as where this agent can no longer tell
 			}
@@ -162,5 +170,5 @@ func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 			}
 		}
 	}()
-	return out, nil
+	return out
 }

@@ -23,7 +23,7 @@ func (s *Server) tokens(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
 	var body client.TokenRequest
-	if err := readJSON(r, &body, `{"role": "operator", "tenant" or "node"} with optional "tenant", "node", "name" and "ttl_ms"`); err != nil {
+	if err := readJSON(r, &body, `{"role": "operator", "viewer", "tenant" or "node"} with optional "tenant", "node", "name" and "ttl_ms"`); err != nil {
 		return err
 	}
 	if body.TTLMillis < 0 || body.TTLMillis > maxTokenTTL.Milliseconds() {

@@ -22,6 +22,9 @@ type Role string
 const (
 	// Operator may do everything on HTTP.
 	Operator Role = "operator"
+	// Viewer reads the state of the cluster and of all gangs, but not tenants' content. It
+	// is a role and not a flag on Operator, so that older agents reject its tokens.
+	Viewer Role = "viewer"
 	// Tenant sees and touches the gangs of one tenant, and no others.
 	Tenant Role = "tenant"
 	// Node speaks for a node on the link, and is nobody on HTTP.
@@ -53,8 +56,8 @@ func (t Token) Expired(now time.Time) bool {
 // Validate returns a *gang.RefusedError where the token makes no sense.
 func (t Token) Validate() error {
 	switch {
-	case t.Role != Operator && t.Role != Tenant && t.Role != Node:
-		return gang.RefuseField("role", "invalid role %q: must be %s, %s or %s", t.Role, Operator, Tenant, Node)
+	case t.Role != Operator && t.Role != Viewer && t.Role != Tenant && t.Role != Node:
+		return gang.RefuseField("role", "invalid role %q: must be %s, %s, %s or %s", t.Role, Operator, Viewer, Tenant, Node)
 	case t.Role == Tenant && !gang.IsLabel(t.Tenant):
 		return gang.RefuseField("tenant", "a tenant token requires a valid tenant name, got %q", t.Tenant)
 	case t.Role != Tenant && t.Tenant != "":

@@ -40,7 +40,8 @@ func tokenCommand(t *terminal) *command {
 	connect := t.addressFlag(flags)
 	var o tokenFlags
 	flags.StringVar(&o.role, "role", "", "For create: the token's `ROLE`. An operator has full access, a tenant can access\n"+
-		"only its own gangs, and a node can only report its GPUs and lanes.")
+		"only its own gangs, and a node can only report its GPUs and lanes. A viewer has\n"+
+		"read-only access to metrics and cluster state.")
 	flags.StringVar(&o.tenant, "tenant", "", "For create: the tenant's `NAME`. Implies -role=tenant.")
 	flags.StringVar(&o.node, "node", "", "For create: restrict the token to the Nomad node with this `NAME` or ID. Implies\n-role=node.")
 	flags.StringVar(&o.name, "name", "", "For create: a descriptive `NAME`.")
@@ -85,7 +86,7 @@ func (o *tokenFlags) body() (client.TokenRequest, error) {
 	case o.node != "" && role == "":
 		role = client.RoleNode
 	case role == "":
-		return client.TokenRequest{}, errors.New("-role is required: operator, tenant or node")
+		return client.TokenRequest{}, errors.New("-role is required: operator, viewer, tenant or node")
 	}
 	if o.asJSON && o.out == "" {
 		return client.TokenRequest{}, errors.New("-json requires -out, because the JSON output omits the secret")

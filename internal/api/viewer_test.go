@@ -1,0 +1,66 @@
+package api
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// viewer creates a viewer token and returns its secret.
+func (a *guardedAgent) viewer() string {
+	record, secret := auth.New(auth.Token{Role: auth.Viewer}, [auth.RandomBytes]byte{99})
+	a.gate.Set(append(a.records, record))
+	return secret
+}
+
+func TestViewerCannotWriteOrReadContent(t *testing.T) {
+	a := newGuardedWith(t, Options{Videos: newVideos()})
+	secret := a.viewer()
+	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail)$`)
+	for _, rt := range a.server.table {
+		if rt.method == http.MethodGet && !private.MatchString(rt.path) {
+			continue
+		}
+		if status, body := a.call(t, secret, rt.method, inPath.ReplaceAllString(rt.path, string(ours)), bodyOf(rt)); status != http.StatusForbidden {
+			t.Errorf("%s %s: %d %s", rt.method, rt.path, status, body)
+		}
+	}
+}
+
+func TestViewerReadsTheWholeCluster(t *testing.T) {
+	a := newGuarded(t)
+	secret := a.viewer()
+	for _, path := range []string{"/metrics", "/v1/cluster", "/v1/shares", "/v1/maintenance", "/v1/quarantine"} {
+		if status, body := a.call(t, secret, "GET", path, ""); status != http.StatusOK {
+			t.Errorf("%s: %d %s", path, status, body)
+		}
+	}
+	if _, body := a.call(t, secret, "GET", "/v1/gangs", ""); !strings.Contains(body, string(ours)) || !strings.Contains(body, string(theirs)) {
+		t.Errorf("a viewer lists %s", body)
+	}
+}
+
+func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
+	a := newGuarded(t)
+	a.gangs[0].State = gang.Succeeded
+	a.gangs[0].Spec = &gang.Spec{
+		Template: "finetune", Params: []byte(`{"prompt":"private"}`),
+		Overrides: &gang.Overrides{Env: map[string]string{"API_KEY": "private"}},
+	}
+	a.watch = make(chan gang.Status, 1)
+	a.watch <- a.gangs[0]
+	close(a.watch)
+	secret, path := a.viewer(), "/v1/gangs/"+string(ours)
+	for _, suffix := range []string{"", "/explain", "/events"} {
+		if _, body := a.call(t, secret, "GET", path+suffix, ""); !strings.Contains(body, "finetune") || strings.Contains(body, "private") {
+			t.Errorf("%s: %s", path+suffix, body)
+		}
+	}
+	if _, body := a.call(t, a.acme, "GET", path, ""); strings.Count(body, "private") != 2 {
+		t.Errorf("the owner sees %s", body)
+	}
+}
