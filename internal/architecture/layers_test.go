@@ -22,7 +22,7 @@ var layers = []layer{
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
-		"fleet/weights/staging", "fleet/weights/tree",
+		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodes", "coordinator/quarantine",

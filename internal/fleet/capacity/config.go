@@ -1,0 +1,65 @@
+package capacity
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Pool is a group of identical nodes whose count an autoscaler controls.
+type Pool struct {
+	Name string
+	// GPUs is per node, and GPU is their model.
+	GPUs         int
+	GPU          string
+	GPUMemoryMiB int
+	// Room is a node's allocatable CPU and memory. Zero means no limit.
+	Room cluster.Room
+	// DomainSize is the number of nodes that share a domain, by topology level. At a
+	// level that is absent, the whole pool is one domain. Pools share no domains.
+	DomainSize map[string]int
+	Min, Max   int
+	// Price is per node and hour.
+	Price float64
+	Spot  bool
+	// Boot is the expected time from order to ready, until it has been measured.
+	Boot time.Duration
+	// OrderTimeout is when an order becomes overdue. Zero derives it from the boot time.
+	OrderTimeout time.Duration
+}
+
+// NodeSpec describes the pool's node with an index from 0, on topology levels given widest first.
+func (p *Pool) NodeSpec(levels []string, index int) cluster.Spec {
+	id := fmt.Sprintf("%s-%d", p.Name, index)
+	s := cluster.Spec{ID: id, Name: id, Domains: p.domains(levels, index), Capacity: p.Room, Schedulable: true, Spot: p.Spot}
+	for i := range p.GPUs {
+		s.GPUs = append(s.GPUs, cluster.GPU{Index: i, Model: p.GPU, MemoryMiB: p.GPUMemoryMiB, Healthy: true})
+	}
+	return s
+}
+
+func (p *Pool) domains(levels []string, index int) []string {
+	names := make([]string, len(levels))
+	for i, level := range levels {
+		names[i] = p.Name
+		if size := p.DomainSize[level]; size > 0 {
+			names[i] = fmt.Sprintf("%s-%s%d", p.Name, level, index/size)
+		}
+	}
+	return names
+}
+
+// Config holds the pools and the limits that span them. Start from DefaultConfig.
+type Config struct {
+	Pools []Pool
+	// MaxHourlyCost bounds the price of all nodes and outstanding orders. Zero means no limit.
+	MaxHourlyCost float64
+	// MaxSpotShare bounds the share of GPUs on spot nodes, from 0 to 1.
+	MaxSpotShare float64
+	// ScaleDownAfter is how long nodes must be surplus before they are drained.
+	ScaleDownAfter time.Duration
+}
+
+// DefaultConfig returns the default limits, without pools.
+func DefaultConfig() Config { return Config{MaxSpotShare: 1, ScaleDownAfter: 2 * time.Minute} }

@@ -1,0 +1,46 @@
+package capacity
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Input is what one planning round observes.
+type Input struct {
+	Now    time.Time
+	Demand scheduler.Demand
+	// Nodes lists every registered node of every pool, except those that are down. A
+	// node that is missing counts as gone. Other nodes of the cluster are fixed capacity.
+	Nodes []Node
+	// Deadline returns when a gang must be finished, or the zero time. It may be nil.
+	Deadline func(gang.ID) time.Time
+}
+
+// Node is an observed node of a pool.
+type Node struct {
+	ID, Pool string
+	// Phase disregards the planner's own drains.
+	Phase Phase
+	// Occupied is true while it has a lane, even an idle one, or another job's allocation.
+	Occupied bool
+	// Foreign is true if it runs another job, other than a system job. It is then not drained.
+	Foreign bool
+	// CachedBytes is the size of the weights on its disk.
+	CachedBytes int64
+}
+
+// Phase is the condition of a node.
+type Phase int
+
+const (
+	// Ready nodes have reported their GPUs and can run gangs.
+	Ready Phase = iota
+	// NotReady nodes are still starting, or are silent, ineligible or in maintenance.
+	NotReady
+	// Leaving nodes are being drained by Nomad.
+	Leaving
+	// Reclaimed nodes have received a spot notice.
+	Reclaimed
+)

@@ -1,0 +1,85 @@
+package capacity
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// State is what must survive a failover so that nothing is ordered twice.
+type State struct {
+	Pools map[string]PoolState `json:"pools,omitempty"`
+}
+
+// PoolState records every machine that a pool has or may still get.
+type PoolState struct {
+	// Members are the registered nodes, by ID.
+	Members map[string]Member `json:"members,omitempty"`
+	// Orders are the machines that have not registered yet.
+	Orders []Order `json:"orders,omitempty"`
+	// Boots are the newest measured boot times.
+	Boots []time.Duration `json:"boots_ns,omitempty"`
+	// Failures counts the failed deliveries since a node last became ready.
+	Failures int       `json:"failures,omitempty"`
+	RetryAt  time.Time `json:"retry_at,omitzero"`
+	// Reclaims are the times of the newest spot reclaims.
+	Reclaims []time.Time `json:"reclaims,omitempty"`
+	// Delivered is the real shape of its nodes. It applies while Configured is unchanged.
+	Delivered  Shape `json:"delivered,omitzero"`
+	Configured Shape `json:"configured,omitzero"`
+}
+
+// Shape is the hardware of a node.
+type Shape struct {
+	GPUs         int          `json:"gpus"`
+	GPU          string       `json:"gpu"`
+	GPUMemoryMiB int          `json:"gpu_memory_mib"`
+	Room         cluster.Room `json:"room,omitzero"`
+	CoreMHz      int          `json:"core_mhz,omitempty"`
+}
+
+// Member is a registered node.
+type Member struct {
+	Stage Stage `json:"stage,omitempty"`
+	// Since is when it entered the stage. It is zero for a node in service.
+	Since time.Time `json:"since,omitzero"`
+	// Ordered is when a starting node was ordered, if that is known.
+	Ordered time.Time `json:"ordered,omitzero"`
+}
+
+// Stage is where a member is in its life.
+type Stage string
+
+const (
+	starting  Stage = "starting"
+	serving   Stage = ""
+	draining  Stage = "draining"
+	evicting  Stage = "evicting"
+	released  Stage = "released" // empty, and no longer in the wanted count
+	reclaimed Stage = "reclaimed"
+)
+
+// Order is one machine that has not registered.
+type Order struct {
+	Status OrderStatus `json:"status,omitempty"`
+	At     time.Time   `json:"at"`
+}
+
+// OrderStatus says whether an order is relied on. All orders count towards the limits.
+type OrderStatus string
+
+const (
+	placed    OrderStatus = ""
+	replacing OrderStatus = "replacing" // the provider replaces a lost node by itself
+	overdue   OrderStatus = "overdue"
+	renewed   OrderStatus = "renewed"   // was overdue, but the pool delivers again
+	abandoned OrderStatus = "abandoned" // overdue, and no longer in the wanted count
+)
+
+func (s PoolState) clone() PoolState {
+	s.Members, s.Orders = maps.Clone(s.Members), slices.Clone(s.Orders)
+	s.Boots, s.Reclaims = slices.Clone(s.Boots), slices.Clone(s.Reclaims)
+	return s
+}

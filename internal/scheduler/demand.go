@@ -1,0 +1,124 @@
+package scheduler
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+)
+
+// maxDemandPerTier bounds the pending gangs that Demand lists, however deep the queue is.
+const maxDemandPerTier = 8192
+
+// Demand is a read-only view for capacity planning. It is valid until the next event.
+type Demand struct {
+	Cluster *cluster.Cluster
+	// Running is in order of arrival.
+	Running []GangDemand
+	// Pending is by tier, then arrival. It omits gangs that more nodes would not start:
+	// those that are held, and those beyond their tenant's quota. It also omits warm-ups.
+	Pending []GangDemand
+}
+
+// GangDemand is what one gang needs.
+type GangDemand struct {
+	ID   gang.ID
+	Spec *gang.Spec
+	// GPUs is the size at which it runs or would start.
+	GPUs int
+	// Work is the estimated remaining run time at that size and speed 1.
+	Work time.Duration
+	// Load is the time to start on cold GPUs.
+	Load time.Duration
+	// Speed is by GPU model, and 1 where absent.
+	Speed      map[string]float64
+	TargetWait time.Duration
+	// Preempts is true if its tier may preempt another.
+	Preempts bool
+	// Within are the node sets that it is restricted to.
+	Within cluster.Subsets
+	// Start is when a pending gang's reservation begins, or zero.
+	Start time.Time
+	// Placement and End are set for a running gang.
+	Placement gang.Placement
+	End       time.Time
+}
+
+// Demand describes the running and pending gangs at a time since the last event.
+func (e *Engine) Demand(now time.Time) Demand {
+	d := Demand{Cluster: e.cluster, Running: make([]GangDemand, 0, len(e.ends))}
+	for _, r := range e.running() {
+		estimate, done := r.estimate, r.progress(now)
+		for estimate <= done {
+			estimate = grown(estimate)
+		}
+		g := demandOf(r.id, r.spec, r.tier, r.shape)
+		g.GPUs, g.Work = r.size.GPUs(), time.Duration(float64(estimate-done)*r.size.Slower)
+		g.Placement, g.End = r.place, r.ready.Add(time.Duration(float64(estimate-r.done)/r.rate))
+		d.Running = append(d.Running, g)
+	}
+	granted := make(map[*fairshare.Account]int)
+	for _, t := range e.tiers {
+		for _, w := range t.oldest(maxDemandPerTier) {
+			gpus := w.sizeWithinQuota(granted[w.tenant])
+			if gpus == 0 {
+				continue
+			}
+			granted[w.tenant] += gpus
+			g := demandOf(w.ID, w.Spec, t, w.shape)
+			g.GPUs, g.Work = gpus, time.Duration(float64(w.estimate-w.Done)/w.Spec.SpeedAt(gpus))
+			g.Start, _, _ = e.Expect(w.ID, now)
+			d.Pending = append(d.Pending, g)
+		}
+	}
+	return d
+}
+
+func demandOf(id gang.ID, spec *gang.Spec, t *tier, s *shape) GangDemand {
+	return GangDemand{
+		ID: id, Spec: spec, Load: s.load, Speed: s.speed, Within: s.sizes[0].Within,
+		TargetWait: t.TargetWait, Preempts: len(t.Preempts) > 0,
+	}
+}
+
+// oldest lists about limit startable gangs by arrival. A deep queue is cut evenly among tenants.
+func (t *tier) oldest(limit int) []*waiter {
+	if t.gangs > limit {
+		limit = limit/len(t.lines) + 1
+	}
+	var all []*waiter
+	for _, l := range t.lines {
+		full := len(all) + limit
+		for _, w := range l.All() {
+			if len(all) == full {
+				break
+			}
+			if !w.Held && !w.Spec.Warmup {
+				all = append(all, w)
+			}
+		}
+	}
+	slices.SortFunc(all, bySeq)
+	return all
+}
+
+// sizeWithinQuota returns the best size that the quota allows beside granted GPUs, or 0.
+func (w *waiter) sizeWithinQuota(granted int) int {
+	fits := func(gpus int) bool {
+		return w.tenant.MaxGPUs == 0 || w.tenant.Running+granted+gpus <= w.tenant.MaxGPUs
+	}
+	if w.Only > 0 {
+		return w.Only * btoi(fits(w.Only))
+	}
+	if fits(w.Spec.GPUs) {
+		return w.Spec.GPUs
+	}
+	for _, z := range slices.Backward(w.Spec.Elastic) {
+		if fits(z.GPUs) {
+			return z.GPUs
+		}
+	}
+	return 0
+}
