@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -38,6 +39,7 @@ type Agent struct {
 	TLS       TLS
 	Audit     Audit
 	Weights   weights.Settings
+	Capacity  capacity.Config
 
 	HealthCheck HealthCheck
 	// Videos is nil where no videos are made.
@@ -240,6 +242,7 @@ const protected = time.Minute
 
 func (r *agentReader) file(body hcl.Body) {
 	a := r.agent
+	pools := newPoolsReader(&r.rulesReader, &a.Capacity, &a.Topology.Levels, maxAgentPoolNodes)
 	one := func(kind string, attributes ...attribute) nested {
 		return nested{kind: kind, read: func(b *hcl.Block) { r.read(b.Body, attributes) }}
 	}
@@ -270,7 +273,7 @@ func (r *agentReader) file(body hcl.Body) {
 				attribute{name: "levels", set: levels(&a.Topology.Levels)},
 				attribute{name: "meta_prefix", set: nameOf(&a.Topology.MetaPrefix)}),
 			{kind: "videos", read: r.videos}, // before tenants, which have limits of their own
-		}, r.ruleBlocks(), []nested{
+		}, r.ruleBlocks(), pools.blocks(), []nested{
 			one("start",
 				attribute{name: "ready_timeout", set: timeout(&a.Start.ReadyTimeout)},
 				attribute{name: "lane_idle", set: duration(&a.Start.LaneIdle)}),

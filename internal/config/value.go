@@ -134,7 +134,9 @@ const maxSizeMiB = 1 << 20
 
 // size takes an amount of memory and keeps it in MiB, rounded down: "80GB" on
 // a data sheet must not ask for more than the 80 GB card has.
-func size(intoMiB *int) func(cty.Value) error {
+func size(intoMiB *int) func(cty.Value) error { return sizeUpTo(intoMiB, maxSizeMiB) }
+
+func sizeUpTo(intoMiB *int, maxMiB int) func(cty.Value) error {
 	return func(v cty.Value) error {
 		var s string
 		if text(&s)(v) != nil {
@@ -149,8 +151,8 @@ func size(intoMiB *int) func(cty.Value) error {
 			return fmt.Errorf("is %q: %w", s, err)
 		}
 		mib := n * sizeUnits[m[2]] / (1 << 20)
-		if mib > maxSizeMiB {
-			return fmt.Errorf("is %q, but must be at most 1TiB", s)
+		if mib > float64(maxMiB) {
+			return fmt.Errorf("is %q, but must be at most %dTiB", s, maxMiB>>20)
 		}
 		*intoMiB = int(mib)
 		return nil

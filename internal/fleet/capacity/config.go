@@ -10,6 +10,8 @@ import (
 // Pool is a group of identical nodes whose count an autoscaler controls.
 type Pool struct {
 	Name string
+	// NodeClass is the Nomad node class that identifies its nodes.
+	NodeClass string
 	// GPUs is per node, and GPU is their model.
 	GPUs         int
 	GPU          string

@@ -16,6 +16,8 @@ type Input struct {
 	Nodes []Node
 	// Deadline returns when a gang must be finished, or the zero time. It may be nil.
 	Deadline func(gang.ID) time.Time
+	// Allows reports whether a gang's template may run on a pool's nodes. Nil allows all.
+	Allows func(spec *gang.Spec, pool string) bool
 }
 
 // Node is an observed node of a pool.

@@ -1,0 +1,150 @@
+package config
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+const (
+	maxPools = 64
+	// maxAgentPoolNodes keeps the record of a pool within one Consul transaction.
+	maxAgentPoolNodes = 1000
+	maxHostMemoryMiB  = 1 << 30
+	maxHourlyCost     = 1e12
+	minHourlyPrice    = 1e-6
+	maxScalingDelay   = 24 * time.Hour
+)
+
+// poolsReader reads the pool and autoscaling blocks of agents and scenarios.
+type poolsReader struct {
+	*rulesReader
+	config *capacity.Config
+	// levels must be set before the blocks are read.
+	levels   *[]string
+	maxNodes int
+	// extra returns further attributes of a pool block. It may be nil.
+	extra func(pool string) []attribute
+}
+
+func newPoolsReader(rules *rulesReader, into *capacity.Config, levels *[]string, nodesPerPool int) *poolsReader {
+	*into = capacity.DefaultConfig()
+	return &poolsReader{rulesReader: rules, config: into, levels: levels, maxNodes: nodesPerPool}
+}
+
+func (r *poolsReader) blocks() []nested {
+	return []nested{{kind: "pool", label: "name", read: r.pool}, {kind: "autoscaling", read: r.limits}}
+}
+
+func (r *poolsReader) pool(b *hcl.Block) {
+	p := capacity.Pool{Name: b.Labels[0], NodeClass: b.Labels[0], GPUs: 8, Boot: 10 * time.Minute}
+	var parts map[string]int
+	attributes := []attribute{
+		{name: "node_class", set: nameOf(&p.NodeClass)},
+		{name: "gpu", required: true, set: nameOf(&p.GPU)},
+		{name: "gpus", set: numberBetween(&p.GPUs, 1, cluster.MaxGPUsPerNode)},
+		{name: "gpu_memory", set: size(&p.GPUMemoryMiB)},
+		{name: "cpu", set: numberBetween(&p.Room.CPUMHz, 1, 100*maxCount)},
+		{name: "memory", set: sizeUpTo(&p.Room.MemoryMiB, maxHostMemoryMiB)},
+		{name: "fanout", set: fanout(&parts)},
+		{name: "min", set: numberBetween(&p.Min, 0, r.maxNodes)},
+		{name: "max", required: true, set: numberBetween(&p.Max, 0, r.maxNodes)},
+		{name: "hourly_price", required: true, set: fraction(&p.Price, minHourlyPrice, maxHourlyCost)},
+		{name: "spot", set: boolean(&p.Spot)},
+		{name: "boot_time", set: durationBetween(&p.Boot, time.Second, maxScalingDelay)},
+		{name: "boot_timeout", set: durationBetween(&p.OrderTimeout, time.Second, maxScalingDelay)},
+	}
+	if r.extra != nil {
+		attributes = append(attributes, r.extra(p.Name)...)
+	}
+	earlier := len(r.in.diags)
+	found := r.in.read(b.Body, attributes)
+	if !r.claim("pool", p.Name, b.LabelRanges[0]) || len(r.in.diags) > earlier {
+		return
+	}
+	at := func(name string) hcl.Range {
+		if where, set := found.at[name]; set {
+			return where
+		}
+		return b.DefRange
+	}
+	if _, set := found.at["gpu_memory"]; !set {
+		p.GPUMemoryMiB = memoryInName(p.GPU)
+	}
+	p.DomainSize = r.domainSizes(parts, at("fanout"))
+	r.check(p, at)
+	r.config.Pools = append(r.config.Pools, p)
+}
+
+var gigabytesInName = regexp.MustCompile(`[0-9]+GB`)
+
+// memoryInName returns the MiB of a GPU model such as "H100-80GB", or 0.
+func memoryInName(model string) (mib int) {
+	if size(&mib)(cty.StringVal(gigabytesInName.FindString(model))) != nil {
+		return 0
+	}
+	return mib
+}
+
+func (r *poolsReader) check(p capacity.Pool, at func(attribute string) hcl.Range) {
+	if len(r.config.Pools) == maxPools {
+		r.fault("pool", at(""), "At most %d pools are allowed.", maxPools)
+	}
+	if p.Min > p.Max {
+		r.fault("min", at("min"), "min is %d, but max is %d.", p.Min, p.Max)
+	}
+	if p.GPUMemoryMiB == 0 {
+		r.fault("gpu_memory", at("gpu_memory"), `Set gpu_memory to the memory of one %s, such as "80GB".`, p.GPU)
+	}
+	if p.OrderTimeout != 0 && p.OrderTimeout <= p.Boot {
+		r.fault("boot_timeout", at("boot_timeout"), "boot_timeout must be longer than boot_time, %s.", p.Boot)
+	}
+	if i := slices.IndexFunc(r.config.Pools, func(o capacity.Pool) bool { return o.NodeClass == p.NodeClass }); i >= 0 {
+		r.fault("node_class", at("node_class"), "Node class %q already belongs to pool %q.", p.NodeClass, r.config.Pools[i].Name)
+	}
+}
+
+// domainSizes converts a fanout (nodes per leaf, leaves per spine) to nodes per domain.
+func (r *poolsReader) domainSizes(parts map[string]int, at hcl.Range) map[string]int {
+	if len(parts) == 0 {
+		return nil
+	}
+	for _, level := range slices.Sorted(maps.Keys(parts)) {
+		if !slices.Contains(*r.levels, level) {
+			r.fault("fanout", at, "Unknown level %q: the topology has %s, widest first.", level, strings.Join(*r.levels, ", "))
+		}
+	}
+	sizes, nodes := make(map[string]int), 1
+	for _, level := range slices.Backward(*r.levels) {
+		if parts[level] > 0 {
+			nodes = min(nodes*parts[level], maxCount)
+			sizes[level] = nodes
+		}
+	}
+	return sizes
+}
+
+// limits is read after all pools.
+func (r *poolsReader) limits(b *hcl.Block) {
+	c := r.config
+	found := r.in.read(b.Body, []attribute{
+		{name: "max_hourly_cost", set: fraction(&c.MaxHourlyCost, 0, maxHourlyCost)},
+		{name: "max_spot_share", set: fraction(&c.MaxSpotShare, 0, 1)},
+		{name: "scale_down_delay", set: durationBetween(&c.ScaleDownAfter, time.Second, maxScalingDelay)},
+	})
+	least := 0.0
+	for _, p := range c.Pools {
+		least += float64(p.Min) * p.Price
+	}
+	if c.MaxHourlyCost > 0 && least-c.MaxHourlyCost > minHourlyPrice/2 { // allow for rounding
+		r.fault("max_hourly_cost", found.at["max_hourly_cost"], "The pools cost %.2f an hour at their minimum sizes, which is over the limit.", least)
+	}
+}
