@@ -32,6 +32,8 @@ type Spec struct {
 	Reuse           string              `json:"reuse,omitempty"`
 	Params          json.RawMessage     `json:"params,omitempty"`
 	Inputs          map[string]Artifact `json:"inputs,omitempty" jsonschema:"Files provided to the runner, by name"`
+	Array           string              `json:"array,omitempty" jsonschema:"Indexes and concurrency limit of the gang's array"`
+	After           []Dependency        `json:"after,omitempty"`
 	Video           string              `json:"video,omitempty" jsonschema:"ID of the video that this gang generates"`
 	Overrides       *Overrides          `json:"overrides,omitempty" jsonschema:"Parts of the program that the gang supplies instead of its template"`
 }

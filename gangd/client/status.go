@@ -43,6 +43,10 @@ type Gang struct {
 	Progress          *Progress         `json:"progress,omitempty"`
 	Lanes             []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`
 	AvoidNames        []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
+
+	Array        *ArrayElement      `json:"array,omitempty" jsonschema:"Set for an element of an array"`
+	Blocked      bool               `json:"blocked,omitempty" jsonschema:"Queued, but not scheduled until its dependencies or its array's limit allow it"`
+	Dependencies []DependencyStatus `json:"dependencies,omitempty" jsonschema:"Progress of each entry of spec.after while the gang is blocked; omitted from lists"`
 }
 
 // Size returns the GPUs that the gang was placed on, or else those it requested.

@@ -30,6 +30,11 @@ type GangRequest struct {
 	Checkpoint   *CheckpointRequest  `json:"checkpoint,omitempty" jsonschema:"Declares that the gang can checkpoint and resume"`
 	Params       map[string]any      `json:"params,omitempty" jsonschema:"Passed to the runner; up to 64 KiB as JSON"`
 
+	Array    string            `json:"array,omitempty" jsonschema:"Creates a gang for each of up to 1024 indexes, such as 0-99, 1,3,5 or 0-30:5; append %N to run at most N at once"`
+	After    []string          `json:"after,omitempty" jsonschema:"Gangs or arrays that must succeed first: names in this submission, or IDs. NAME[3] is one element, and NAME[i] the one with this gang's index"`
+	AfterAny []string          `json:"after_any,omitempty" jsonschema:"Like after, but they may also fail or be cancelled"`
+	Inputs   map[string]string `json:"inputs,omitempty" jsonschema:"Like after, and the gang receives each one's output under the given name; append .thumbnail for its thumbnail"`
+
 	// The template must list each of these in allow_overrides.
 	Command string            `json:"command,omitempty" jsonschema:"Replaces the template's command and arguments, if the template allows it"`
 	Args    []string          `json:"args,omitzero" jsonschema:"Replaces the template's arguments, if the template allows it; no shell interprets them"`
@@ -75,7 +80,8 @@ func (d *Duration) UnmarshalText(text []byte) error {
 }
 
 // Submit submits gangs atomically, and returns them in the same order once they
-// are durable. Each call has its own idempotency key, and is retried across a failover.
+// are durable, with each array replaced by its elements.
+// Each call has its own idempotency key, and is retried across a failover.
 func (c *Client) Submit(ctx context.Context, gangs ...GangRequest) (Gangs, error) {
 	body, err := json.Marshal(gangs)
 	if err != nil {

@@ -69,6 +69,9 @@ func GangView(g gang.Status) client.Gang {
 		Progress:          viewOptional(g.Progress, progressView),
 		Lanes:             viewAll(g.Lanes, memberStatusView),
 		AvoidNames:        g.AvoidNames,
+		Array:             viewOptional(g.Array, elementView),
+		Blocked:           g.Blocked,
+		Dependencies:      viewAll(g.Dependencies, dependencyStatusView),
 	}
 }
 
@@ -98,6 +101,8 @@ func specView(s gang.Spec) client.Spec {
 		Reuse:           string(s.Reuse),
 		Params:          s.Params,
 		Inputs:          filesView(s.Inputs),
+		Array:           s.Array,
+		After:           viewAll(s.After, dependencyView),
 		Video:           s.Video,
 		Overrides:       viewOptional(s.Overrides, overridesView),
 	}

@@ -143,6 +143,8 @@ func fullRequest() client.GangRequest {
 		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc"},
 		Params:     map[string]any{"prompt": "a ${literal} boat"},
 
+		Array: "0-3%2", After: []string{"a-3o0im9bc"}, AfterAny: []string{"b-3o0im9bc"}, Inputs: map[string]string{"image": "c-3o0im9bc[i].thumbnail"},
+
 		Command: "python", Args: []string{"a.py"}, Env: map[string]string{"A": "b"},
 		Files: map[string]string{"a.py": fmt.Sprintf("sha256:%064d", 0)},
 	}

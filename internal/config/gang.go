@@ -66,6 +66,7 @@ type gangReader struct {
 
 // verdict says what is wrong with all that was read.
 func (r *gangReader) verdict() error {
+	r.checkPipeline()
 	if !r.diags.HasErrors() && r.refusals.HasErrors() {
 		return &gang.RefusedError{Field: fieldOf(r.refusals), Shown: unreadable(r.refusals, r.sources).Error()}
 	}
@@ -79,6 +80,7 @@ func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range,
 	var reuse string
 	var overrides overrideReader
 	more = append(more, overrides.attributes()...)
+	more = append(more, pipelineAttributes(spec)...)
 	found := r.demand(body, spec, append(more,
 		attribute{name: "template", required: true, set: text(&spec.Template)},
 		attribute{name: "reuse", set: text(&reuse)},

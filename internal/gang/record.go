@@ -171,6 +171,10 @@ type Record struct {
 	Thumbnail *Artifact `json:"thumbnail,omitempty"`
 	// Outputs are the output directories, by member.
 	Outputs []Output `json:"outputs,omitempty"`
+	// Array is nil unless the gang is an element of one.
+	Array *ArrayElement `json:"array,omitempty"`
+	// Blocked means that it is queued, but kept from the scheduler by a dependency or its array's limit.
+	Blocked bool `json:"blocked,omitempty"`
 	// Target is where a gang in Stopping goes once its processes are gone.
 	Target State `json:"target,omitempty"`
 }

@@ -141,6 +141,10 @@ type Spec struct {
 	Params json.RawMessage `json:"params,omitempty"`
 	// Inputs are objects of the blob store that its runner finds as files, by their names.
 	Inputs map[string]Artifact `json:"inputs,omitempty"`
+	// Array is in the syntax of ParseArray; empty for a single gang.
+	Array string `json:"array,omitempty"`
+	// After lists the gang's dependencies.
+	After []Dependency `json:"after,omitempty"`
 	// Overrides is nil for a gang that runs its template unchanged.
 	Overrides *Overrides `json:"overrides,omitempty"`
 	// Video is the one that the gang makes, where gangd itself asked for it: the gang's ID
@@ -255,6 +259,8 @@ func (s *Spec) Validate() error {
 	} else if len(s.Params) > 0 && !isObject(s.Params) {
 		f.bad("params", "must be a JSON object")
 	}
+	s.validateArray(&f)
+	s.validateDependencies(&f)
 	f = append(f, s.Overrides.Validate())
 	if err := CheckInputs(s.Inputs); err != nil {
 		f = append(f, err)

@@ -64,6 +64,8 @@ type Status struct {
 	Position int            `json:"position,omitempty"`
 	Progress *Progress      `json:"progress,omitempty"`
 	Lanes    []MemberStatus `json:"lanes,omitempty"`
+	// Dependencies follow Spec.After while the gang is blocked.
+	Dependencies []DependencyStatus `json:"dependencies,omitempty"`
 	// AvoidNames are the names of the nodes of Avoid, in the same order.
 	AvoidNames []string `json:"avoid_names,omitempty"`
 }

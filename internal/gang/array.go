@@ -1,0 +1,142 @@
+package gang
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	// MaxArraySize lets the elements of an array take consecutive Seqs within one SeqStep.
+	MaxArraySize  = SeqStep
+	maxArrayBytes = 1024
+	// CodeArrayLimit means that the gang's array has as many active elements as it allows.
+	CodeArrayLimit Code = "array_limit"
+
+	indexVariable = "${GANGD_ARRAY_INDEX}"
+)
+
+// ArrayElement is a gang's place in an array.
+type ArrayElement struct {
+	// ID names the array. No gang has this ID.
+	ID    ID  `json:"id"`
+	Index int `json:"index"`
+	Size  int `json:"size"`
+	// MaxParallel limits the elements that are scheduled at once; 0 is unlimited.
+	MaxParallel int `json:"max_parallel,omitempty"`
+}
+
+// Element returns the ID of an element of this array: draft-3-k3v9qd2m for draft-k3v9qd2m.
+func (id ID) Element(index int) ID {
+	name := strings.TrimSuffix(string(id), id.Suffix())
+	return ID(name + strconv.Itoa(index) + "-" + id.Suffix())
+}
+
+// Suffix returns the end of an ID, which only an array and its elements share.
+func (id ID) Suffix() string { return string(id[max(0, len(id)-UniqueLen):]) }
+
+var (
+	arrayRule = regexp.MustCompile(`^([^%]+)(?:%\s*([1-9]\d{0,8}))?$`)
+	rangeRule = regexp.MustCompile(`^(\d{1,9})(?:-(\d{1,9})(?::([1-9]\d{0,8}))?)?$`)
+
+	errArraySyntax = errors.New(`must list indexes and ascending ranges, with an optional limit, such as "0-99", "1,3,5", "0-30:5" or "0-99%10"`)
+)
+
+// ParseArray reads the syntax of Slurm's --array option. The indexes are sorted and distinct.
+func ParseArray(text string) (indexes []int, maxParallel int, err error) {
+	if len(text) > maxArrayBytes {
+		return nil, 0, fmt.Errorf("is longer than %d bytes", maxArrayBytes)
+	}
+	whole := arrayRule.FindStringSubmatch(text)
+	if whole == nil {
+		return nil, 0, errArraySyntax
+	}
+	for part := range strings.SplitSeq(whole[1], ",") {
+		m := rangeRule.FindStringSubmatch(strings.TrimSpace(part))
+		if m == nil {
+			return nil, 0, errArraySyntax
+		}
+		first, last, step := digits(m[1]), digits(cmp.Or(m[2], m[1])), max(1, digits(m[3]))
+		if last < first {
+			return nil, 0, errArraySyntax
+		}
+		for i := first; i <= last; i += step {
+			if indexes = append(indexes, i); len(indexes) > MaxArraySize {
+				return nil, 0, fmt.Errorf("has more than %d elements; split it into several arrays", MaxArraySize)
+			}
+		}
+	}
+	slices.Sort(indexes)
+	return slices.Compact(indexes), digits(whole[2]), nil
+}
+
+// digits converts a match of up to nine digits. An empty one is 0.
+func digits(match string) int {
+	n, _ := strconv.Atoi(match)
+	return n
+}
+
+// Indexes returns those of a valid array, or nil.
+func (s *Spec) Indexes() []int {
+	indexes, _, _ := ParseArray(s.Array)
+	return indexes
+}
+
+// Count returns the number of gangs that submitting s creates.
+func (s *Spec) Count() int { return max(1, len(s.Indexes())) }
+
+// CountGangs returns the number of gangs that a submission creates.
+func CountGangs(specs []Spec) int {
+	n := 0
+	for i := range specs {
+		n += specs[i].Count()
+	}
+	return n
+}
+
+func (s *Spec) validateArray(f *faults) {
+	if s.Array == "" {
+		return
+	}
+	indexes, _, err := ParseArray(s.Array)
+	if err != nil {
+		f.bad("array", "%v", err)
+	} else if room := MaxNameLen - 1 - len(strconv.Itoa(slices.Max(indexes))); len(s.Name) > room {
+		f.bad("name", "must have at most %d characters, to leave room for the array index", room)
+	}
+}
+
+var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"(?:\s*:)?`)
+
+// ParamsAt returns the params with ${GANGD_ARRAY_INDEX} replaced in all string values.
+// A string that holds nothing else becomes a number.
+func (s *Spec) ParamsAt(index int) []byte {
+	variable, number := []byte(indexVariable), []byte(strconv.Itoa(index))
+	if !bytes.Contains(s.Params, variable) {
+		return s.Params
+	}
+	return jsonString.ReplaceAllFunc(s.Params, func(quoted []byte) []byte {
+		switch {
+		case bytes.HasSuffix(quoted, []byte(":")):
+			return quoted
+		case string(quoted) == `"`+indexVariable+`"`:
+			return number
+		}
+		return bytes.ReplaceAll(quoted, variable, number)
+	})
+}
+
+// ArrayState summarizes the elements of an array. It is terminal once all of them are.
+func ArrayState(elements []Status) State {
+	for _, state := range []State{Running, Queued, Failed, Cancelled} {
+		if slices.ContainsFunc(elements, func(g Status) bool { return g.State == state || g.State.Placed() }) {
+			return state
+		}
+	}
+	return Succeeded
+}

@@ -1,0 +1,83 @@
+package gang
+
+import (
+	"errors"
+	"slices"
+	"strings"
+)
+
+// Pipeline is the specifications of one submission, which may depend on each other by name.
+type Pipeline []Spec
+
+// Find returns the position of the first gang with a name, or -1.
+func (p Pipeline) Find(name string) int {
+	return slices.IndexFunc(p, func(s Spec) bool { return s.Name == name })
+}
+
+// Check validates the references between specifications that are valid on their own. It
+// returns the position of the first one at fault, and an error that wraps a FieldError.
+func (p Pipeline) Check() (int, error) {
+	var f faults
+	total, acyclic := 0, make(map[int]bool)
+	for i := range p {
+		if total += p[i].Count(); total > MaxSubmissionGangs {
+			f.refuse("array", "the submission has more than %d gangs", MaxSubmissionGangs)
+		}
+		for _, d := range p[i].After {
+			p.checkReference(&f, &p[i], d)
+		}
+		if len(f) > 0 {
+			return i, errors.Join(f...)
+		}
+	}
+	for i := range p {
+		if at := p.findCycle(&f, []int{i}, acyclic); at >= 0 {
+			return at, f[0]
+		}
+	}
+	return 0, nil
+}
+
+func (p Pipeline) checkReference(f *faults, from *Spec, d Dependency) {
+	name := d.Target()
+	switch at := p.Find(name); {
+	case at < 0:
+		if _, err := ParseID(name); err != nil {
+			f.refuse(d.Attribute(), "%q is neither a gang of this file nor the full ID of a gang or array", name)
+		}
+	case p[at+1:].Find(name) >= 0:
+		f.refuse(d.Attribute(), "several gangs of this file are named %q", name)
+	default:
+		there := p[at].Indexes()
+		for _, index := range d.selected(from.Indexes()) {
+			if _, found := slices.BinarySearch(there, index); !found {
+				f.refuse(d.Attribute(), "%q has no array element %d", name, index)
+				return
+			}
+		}
+	}
+}
+
+// findCycle extends path depth first. It returns the gang that closes a cycle, or -1.
+func (p Pipeline) findCycle(f *faults, path []int, acyclic map[int]bool) int {
+	last := path[len(path)-1]
+	for _, d := range p[last].After {
+		next := p.Find(d.Target())
+		if next < 0 || acyclic[next] {
+			continue
+		}
+		if start := slices.Index(path, next); start >= 0 {
+			names := []string{p[last].Name}
+			for _, i := range path[start:] {
+				names = append(names, p[i].Name)
+			}
+			f.refuse(d.Attribute(), "dependency cycle: %s", strings.Join(names, " -> "))
+			return last
+		}
+		if at := p.findCycle(f, append(path, next), acyclic); at >= 0 {
+			return at
+		}
+	}
+	acyclic[last] = true
+	return -1
+}

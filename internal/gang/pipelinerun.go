@@ -1,0 +1,41 @@
+package gang
+
+// MaxInputParts keeps a run order within the message size of the link.
+const MaxInputParts = 2 * MaxArraySize
+
+// PipelineRun is what a keeper needs to run an array element or a dependant.
+type PipelineRun struct {
+	Array  *ArrayElement          `json:"array,omitempty"`
+	Inputs map[string][]InputPart `json:"inputs,omitempty"`
+}
+
+// InputPart is one stored object of an input.
+type InputPart struct {
+	Artifact
+	// Element is the array index under which it appears in the input; empty for a single gang.
+	Element string `json:"element,omitempty"`
+	// Directory means that it is the archive of one Member's output directory.
+	Directory bool `json:"directory,omitempty"`
+	Member    int  `json:"member,omitempty"`
+}
+
+// InputParts returns the output or thumbnail of a gang as a dependant receives it.
+func (r *Record) InputParts(thumbnail bool, element string) []InputPart {
+	part := func(a *Artifact) InputPart {
+		return InputPart{Artifact: Artifact{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}, Element: element}
+	}
+	file, directories := r.Artifact, r.Outputs
+	if thumbnail {
+		file, directories = r.Thumbnail, nil
+	}
+	if file != nil && len(directories) == 0 {
+		return []InputPart{part(file)}
+	}
+	var parts []InputPart
+	for _, o := range directories {
+		p := part(o.Artifact(r.ID))
+		p.Directory, p.Member = true, o.Member
+		parts = append(parts, p)
+	}
+	return parts
+}
