@@ -20,7 +20,7 @@ type Tier struct {
 	// MinShare of the cluster's GPUs is what the tier gets under contention,
 	// whatever the priorities above it want.
 	MinShare float64 `json:"min_share,omitempty"`
-	// TargetWait is the service level, which is reported and decides nothing; 0
+	// TargetWait is the service level, which only capacity planning acts on; 0
 	// where there is none.
 	TargetWait time.Duration `json:"target_wait_ns,omitempty"`
 	// Protected is the time after a start in which nobody preempts a gang.

@@ -37,8 +37,6 @@ type GangDemand struct {
 	TargetWait time.Duration
 	// Preempts is true if its tier may preempt another.
 	Preempts bool
-	// Within are the node sets that it is restricted to.
-	Within cluster.Subsets
 	// Start is when a pending gang's reservation begins, or zero.
 	Start time.Time
 	// Placement and End are set for a running gang.
@@ -51,7 +49,7 @@ func (e *Engine) Demand(now time.Time) Demand {
 	d := Demand{Cluster: e.cluster, Running: make([]GangDemand, 0, len(e.ends))}
 	for _, r := range e.running() {
 		estimate, done := r.estimate, r.progress(now)
-		for estimate <= done {
+		for estimate <= done && estimate < outgrown {
 			estimate = grown(estimate)
 		}
 		g := demandOf(r.id, r.spec, r.tier, r.shape)
@@ -78,7 +76,7 @@ func (e *Engine) Demand(now time.Time) Demand {
 
 func demandOf(id gang.ID, spec *gang.Spec, t *tier, s *shape) GangDemand {
 	return GangDemand{
-		ID: id, Spec: spec, Load: s.load, Speed: s.speed, Within: s.sizes[0].Within,
+		ID: id, Spec: spec, Load: s.load, Speed: s.speed,
 		TargetWait: t.TargetWait, Preempts: len(t.Preempts) > 0,
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // Input is what one planning round observes.
@@ -18,6 +19,8 @@ type Input struct {
 	Deadline func(gang.ID) time.Time
 	// Allows reports whether a gang's template may run on a pool's nodes. Nil allows all.
 	Allows func(spec *gang.Spec, pool string) bool
+	// AllowsNode does the same for a registered node, in a pool or not. Nil allows all.
+	AllowsNode func(spec *gang.Spec, node *cluster.Node) bool
 }
 
 // Node is an observed node of a pool.

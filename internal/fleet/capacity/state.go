@@ -24,8 +24,9 @@ type PoolState struct {
 	// Failures counts the failed deliveries since a node last became ready.
 	Failures int       `json:"failures,omitempty"`
 	RetryAt  time.Time `json:"retry_at,omitzero"`
-	// Reclaims are the times of the newest spot reclaims.
-	Reclaims []time.Time `json:"reclaims,omitempty"`
+	// Reclaims is the decayed sum of the shares of the pool that were reclaimed, as of ReclaimedAt.
+	Reclaims    float64   `json:"reclaims,omitempty"`
+	ReclaimedAt time.Time `json:"reclaimed_at,omitzero"`
 	// Delivered is the real shape of its nodes. It applies while Configured is unchanged.
 	Delivered  Shape `json:"delivered,omitzero"`
 	Configured Shape `json:"configured,omitzero"`
@@ -80,6 +81,6 @@ const (
 
 func (s PoolState) clone() PoolState {
 	s.Members, s.Orders = maps.Clone(s.Members), slices.Clone(s.Orders)
-	s.Boots, s.Reclaims = slices.Clone(s.Boots), slices.Clone(s.Reclaims)
+	s.Boots = slices.Clone(s.Boots)
 	return s
 }

@@ -1,0 +1,133 @@
+package capacity
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// classKey is equal for gangs that can use the same nodes at the same speed.
+type classKey struct {
+	template, model, gpu     string
+	gpus, perNode, memoryMiB int
+	need                     gang.Need
+	topology                 gang.Topology
+	spot                     bool
+}
+
+func keyOf(g *scheduler.GangDemand) classKey {
+	s := g.Spec
+	return classKey{s.Template, s.Model, s.GPU, g.GPUs, s.GPUsPerNode, s.GPUMemoryMiB, s.MemberNeed, s.Topology, s.Checkpoint != nil}
+}
+
+// class caches, for one round, where the gangs of a key fit and what that costs.
+type class struct {
+	classKey
+	sample *scheduler.GangDemand
+	// width is the GPUs of each member.
+	width int
+	// offers are the sources that fit, cheapest first.
+	offers []offer
+	// boot is the longest boot time among them.
+	boot  time.Duration
+	queue machineQueue
+	// blocked is set once nodes could not be ordered for one of its gangs.
+	blocked *Wait
+}
+
+// offer is what a source's nodes do for a class.
+type offer struct {
+	*source
+	// slots is the GPUs that a member takes, including those that its CPU and memory leave unusable.
+	slots int
+	speed float64
+	// yield is the work that one GPU of a full node does, in GPUs at speed 1.
+	yield float64
+	// cost is per hour of such work.
+	cost float64
+}
+
+func (r *round) classOf(g *scheduler.GangDemand) *class { return r.classFor(keyOf(g), g) }
+
+func (r *round) classFor(key classKey, g *scheduler.GangDemand) *class {
+	if c := r.classes[key]; c != nil {
+		return c
+	}
+	c, largest := &class{classKey: key, sample: g}, 1
+	for _, s := range r.sources {
+		if c.accepts(s.shape) {
+			largest = max(largest, s.shape.GPUs)
+		}
+	}
+	c.width = max(1, min(g.GPUs, g.Spec.PerNode(largest)))
+	for _, s := range r.sources {
+		if o, fits := c.offerOf(s, r.Now); fits && (s.pool == nil || r.Allows == nil || r.Allows(g.Spec, s.pool.Name)) {
+			c.offers, c.boot = append(c.offers, o), max(c.boot, s.boot)
+		}
+	}
+	slices.SortStableFunc(c.offers, func(a, b offer) int { return cmp.Compare(a.cost, b.cost) })
+	r.classes[key] = c
+	return c
+}
+
+func (c *class) members() int { return max(1, c.gpus/c.width) }
+
+func (c *class) accepts(s Shape) bool {
+	return (c.gpu == "" || c.gpu == s.GPU) && c.memoryMiB <= s.GPUMemoryMiB
+}
+
+func (c *class) offerOf(s *source, now time.Time) (offer, bool) {
+	o := offer{source: s, slots: s.shape.slots(c.width, c.need), speed: speedOn(c.sample, s.shape.GPU)}
+	if !c.accepts(s.shape) || s.spot && !c.spot || o.slots > s.shape.GPUs {
+		return o, false
+	}
+	work := float64(s.shape.GPUs/o.slots*c.width) * o.speed
+	o.yield = work / float64(s.shape.GPUs)
+	if s.pool != nil {
+		o.cost = s.pool.Price / work
+		if s.spot {
+			o.cost *= 1 + s.pool.reclaimRate(now)*c.reclaimLoss(s.boot).Hours()
+		}
+	}
+	return o, true
+}
+
+// reclaimLoss is the node time that a reclaim wastes: the boots of a substitute and of the
+// replacement, a restart, and the work since the last checkpoint.
+func (c *class) reclaimLoss(boot time.Duration) time.Duration {
+	g := c.sample
+	unsaved := min(g.Work, cmp.Or(g.Spec.Checkpoint.Every, g.Work)) / 2
+	return 2*boot + max(g.Load, g.Spec.Checkpoint.Restore) + unsaved
+}
+
+func speedOn(g *scheduler.GangDemand, gpu string) float64 { return cmp.Or(g.Speed[gpu], 1) }
+
+// slots converts a member's dominant resource to GPUs of this shape.
+func (s Shape) slots(gpus int, need gang.Need) int {
+	share := func(need, have int) int {
+		if have == 0 {
+			return 0
+		}
+		return int(math.Ceil(float64(need*s.GPUs) / float64(have)))
+	}
+	return max(gpus, share(need.MemoryMiB, s.Room.MemoryMiB), share(need.CPUMHz+need.Cores*s.CoreMHz, s.Room.CPUMHz))
+}
+
+// fits reports whether a machine of an offer can take a member of a class.
+func (r *round) fits(c *class, o *offer, m *machine) bool {
+	if len(m.free) < o.slots || m.node != nil && !m.node.Holds(m.node.Capacity.Less(m.node.Foreign), c.need) {
+		return false
+	}
+	return m.node == nil || r.AllowsNode == nil || r.AllowsNode(c.sample.Spec, m.node)
+}
+
+func (s *source) orderable() bool { return s.pool != nil && s.pool.Max > 0 }
+
+// spotLimited reports whether max_spot_share applies to an offer. It does not to gangs that no on-demand pool can run.
+func (r *round) spotLimited(c *class, o *offer) bool {
+	return o.spot && r.cfg.MaxSpotShare < 1 && slices.ContainsFunc(c.offers, func(o offer) bool { return !o.spot && o.orderable() })
+}

@@ -1,0 +1,292 @@
+package capacity
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+const (
+	// actuatorDelay is how long the autoscaler may take to act on a new count.
+	actuatorDelay = 30 * time.Second
+	// removalTimeout is how long an emptied node may stay before it is reported as stuck.
+	removalTimeout = 10 * time.Minute
+	// orderExpiry is when an abandoned order is assumed to have been cancelled.
+	orderExpiry = 24 * time.Hour
+	// maxProbes bounds the extra orders that test a failing pool.
+	maxProbes   = 3
+	bootSamples = 7
+	// reclaimMemory is the time constant of the measured reclaim rate.
+	reclaimMemory = 6 * time.Hour
+	// baseReclaimRate is assumed of every spot pool, per hour.
+	baseReclaimRate = 1.0 / 24
+)
+
+// inventory tracks each machine of a pool from its order to its removal.
+type inventory struct {
+	Pool
+	PoolState
+	surplus lowWater
+	// reason explains the last change of the wanted count.
+	reason string
+}
+
+func newInventory(p Pool, s PoolState) *inventory {
+	v := &inventory{Pool: p, PoolState: s.clone()}
+	if v.Members == nil {
+		v.Members = make(map[string]Member)
+	}
+	if shape := (Shape{GPUs: p.GPUs, GPU: p.GPU, GPUMemoryMiB: p.GPUMemoryMiB, Room: p.Room}); v.Configured != shape || v.Delivered.GPUs <= 0 {
+		v.Configured, v.Delivered = shape, shape
+	}
+	return v
+}
+
+func shapeOf(n *cluster.Node) Shape {
+	return Shape{GPUs: len(n.GPUs), GPU: n.Model, GPUMemoryMiB: n.MemoryMiB, Room: n.Capacity, CoreMHz: n.CoreMHz}
+}
+
+// committed counts the machines that the pool has if every order arrives and none leaves.
+func (v *inventory) committed() int { return len(v.Members) + len(v.Orders) }
+
+func (v *inventory) wanted() int {
+	return v.committed() - v.countMembers(released) - v.countOrders(abandoned)
+}
+
+func (v *inventory) countMembers(stages ...Stage) (n int) {
+	for _, m := range v.Members {
+		if slices.Contains(stages, m.Stage) {
+			n++
+		}
+	}
+	return n
+}
+
+func (v *inventory) countOrders(status OrderStatus) (n int) {
+	for _, o := range v.Orders {
+		if o.Status == status {
+			n++
+		}
+	}
+	return n
+}
+
+func (o Order) expected() bool { return o.Status != overdue && o.Status != abandoned }
+
+func (v *inventory) findOrder(status OrderStatus) int {
+	return slices.IndexFunc(v.Orders, func(o Order) bool { return o.Status == status })
+}
+
+// bootTime is the median of the measured times and the configured one.
+func (v *inventory) bootTime() time.Duration {
+	all := append(slices.Clone(v.Boots), v.Boot)
+	slices.Sort(all)
+	return max(all[len(all)/2], time.Second)
+}
+
+func (v *inventory) timeout() time.Duration {
+	return cmp.Or(v.OrderTimeout, v.bootTime()*3/2+actuatorDelay)
+}
+
+func (v *inventory) failing() bool { return v.Failures > 0 }
+
+// fail backs off, once for all the failures within one backoff period.
+func (v *inventory) fail(now time.Time) {
+	if !now.Before(v.RetryAt) {
+		v.Failures++
+		v.RetryAt = now.Add(v.timeout() << min(v.Failures, maxProbes))
+	}
+}
+
+// mayProbe reports whether a failing pool is due for a test order. Its unfilled orders
+// test it too, but they may be machines that started and will never join.
+func (v *inventory) mayProbe(now time.Time) bool {
+	return v.failing() && !now.Before(v.RetryAt) && !slices.ContainsFunc(v.Orders, Order.expected) && v.countMembers(starting) == 0 &&
+		(v.Failures <= maxProbes || len(v.Orders) == 0 || v.findOrder(abandoned) >= 0)
+}
+
+func (v *inventory) recentReclaims(now time.Time) float64 {
+	return v.Reclaims * math.Exp(-max(0, now.Sub(v.ReclaimedAt).Hours())/reclaimMemory.Hours())
+}
+
+// reclaimRate is per node and hour.
+func (v *inventory) reclaimRate(now time.Time) float64 {
+	return baseReclaimRate + v.recentReclaims(now)/reclaimMemory.Hours()
+}
+
+// order raises the wanted count by one. The provider still holds abandoned orders, so
+// the higher count covers those first.
+func (v *inventory) order(now time.Time) {
+	if i := v.findOrder(abandoned); i >= 0 {
+		v.Orders = slices.Delete(v.Orders, i, i+1)
+	}
+	v.Orders = append(v.Orders, Order{At: now})
+}
+
+// abandon takes up to n overdue orders out of the wanted count.
+func (v *inventory) abandon(now time.Time, n int) {
+	for i, o := range v.Orders {
+		if o.Status == overdue && n > 0 {
+			v.Orders[i] = Order{abandoned, now}
+			n--
+		}
+	}
+}
+
+func (v *inventory) setStage(id string, s Stage, now time.Time) {
+	if s == serving {
+		now = time.Time{}
+	}
+	v.Members[id] = Member{Stage: s, Since: now}
+}
+
+// observe reconciles the records with the pool's nodes, which are sorted by ID. It
+// returns those that have become ready.
+func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (joined []string) {
+	for _, id := range slices.Sorted(maps.Keys(v.Members)) {
+		if _, present := slices.BinarySearchFunc(nodes, id, func(n Node, id string) int { return cmp.Compare(n.ID, id) }); !present {
+			v.depart(now, id, nodes)
+		}
+	}
+	for _, n := range nodes {
+		if _, known := v.Members[n.ID]; !known {
+			v.register(now, n.ID)
+		}
+		if v.advance(now, n, c.Node(n.ID)) {
+			joined = append(joined, n.ID)
+		}
+	}
+	if len(joined) > 0 {
+		v.learnShape(nodes, c)
+	}
+	v.expireOrders(now, nodes)
+	return joined
+}
+
+// depart accounts for a node that is gone. Unless the autoscaler removed it, the provider replaces it.
+func (v *inventory) depart(now time.Time, id string, nodes []Node) {
+	stage := v.Members[id].Stage
+	delete(v.Members, id)
+	switch {
+	case stage == released:
+	case stage == reclaimed:
+		v.Orders = append(v.Orders, Order{overdue, now})
+	case v.retain(nodes, now): // the autoscaler took this node instead of the emptied one
+	default:
+		v.Orders = append(v.Orders, Order{replacing, now})
+	}
+}
+
+// retain returns to service one node that was released by a time, if there is one.
+func (v *inventory) retain(nodes []Node, by time.Time) bool {
+	for _, n := range nodes {
+		if m := v.Members[n.ID]; m.Stage == released && n.Phase == Ready && !m.Since.After(by) {
+			v.Members[n.ID] = Member{}
+			return true
+		}
+	}
+	return false
+}
+
+// register matches a new node with an order. A node that nobody ordered is adopted.
+func (v *inventory) register(now time.Time, id string) {
+	m := Member{Stage: starting, Since: now}
+	for _, status := range []OrderStatus{replacing, renewed, placed, overdue, abandoned} {
+		i := v.findOrder(status)
+		if i < 0 {
+			continue
+		}
+		switch status {
+		case placed, overdue:
+			m.Ordered = v.Orders[i].At
+		case abandoned:
+			m.Stage = released
+			v.resume(now)
+		}
+		v.Orders = slices.Delete(v.Orders, i, i+1)
+		break
+	}
+	v.Members[id] = m
+}
+
+// advance moves a member to its next stage, and reports whether it has become ready.
+func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined bool) {
+	switch m := v.Members[n.ID]; {
+	case m.Stage == released && (seen == nil || seen.GoneAt.IsZero()): // it falls silent when it is terminated
+	case n.Phase == Reclaimed && m.Stage != reclaimed:
+		v.Reclaims, v.ReclaimedAt = v.recentReclaims(now)+1/float64(len(v.Members)), now
+		v.setStage(n.ID, reclaimed, now)
+		v.fail(now)
+	case m.Stage == reclaimed && n.Phase == Ready: // the notice was withdrawn
+		v.setStage(n.ID, serving, now)
+		v.resume(now)
+	case m.Stage == starting && n.Phase == Ready && seen != nil && len(seen.GPUs) > 0:
+		v.learnBoot(now, m.Ordered)
+		v.setStage(n.ID, serving, now)
+		v.resume(now)
+		return true
+	case m.Stage == starting && now.Sub(m.Since) > v.timeout():
+		v.setStage(n.ID, draining, now)
+		v.fail(now)
+	}
+	return false
+}
+
+// learnBoot ignores a delivery so late that it must have waited for stock.
+func (v *inventory) learnBoot(now, ordered time.Time) {
+	if took := now.Sub(ordered); took > 0 && took <= 2*v.timeout() && !v.ReclaimedAt.After(ordered.Add(-v.timeout())) {
+		v.Boots = append(v.Boots[max(0, len(v.Boots)-bootSamples+1):], took)
+	}
+}
+
+// learnShape takes the best node in service, so that one faulty machine does not define the pool.
+func (v *inventory) learnShape(nodes []Node, c *cluster.Cluster) {
+	var best Shape
+	for _, n := range nodes {
+		if seen := c.Node(n.ID); seen != nil && v.Members[n.ID].Stage == serving {
+			if s := shapeOf(seen); cmp.Or(s.GPUs-best.GPUs, s.GPUMemoryMiB-best.GPUMemoryMiB, s.Room.MemoryMiB-best.Room.MemoryMiB) > 0 {
+				best = s
+			}
+		}
+	}
+	v.Delivered = best
+}
+
+// resume ends a backoff, and gives overdue orders another timeout to arrive in.
+func (v *inventory) resume(now time.Time) {
+	if !v.failing() {
+		return
+	}
+	v.Failures, v.RetryAt = 0, time.Time{}
+	for i, o := range v.Orders {
+		if o.Status == overdue {
+			v.Orders[i] = Order{renewed, now}
+		}
+	}
+}
+
+func (v *inventory) expireOrders(now time.Time, nodes []Node) {
+	cutoff, left := now.Add(-v.timeout()), v.Orders[:0]
+	// A few machines that never join must not disable a pool that delivers the rest.
+	tolerated := v.countOrders(renewed) <= max(maxProbes, len(v.Members)/10)
+	for _, o := range v.Orders {
+		if o.Status == abandoned && now.Sub(o.At) > orderExpiry {
+			continue
+		}
+		if o.expected() && o.At.Before(cutoff) {
+			if v.retain(nodes, now.Add(-removalTimeout)) { // the autoscaler saw only the net change
+				continue
+			}
+			if o.Status != renewed || !tolerated {
+				v.fail(now)
+			}
+			o.Status = overdue
+		}
+		left = append(left, o)
+	}
+	v.Orders = left
+}

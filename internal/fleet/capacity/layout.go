@@ -1,0 +1,61 @@
+package capacity
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// layout predicts the topology of a pool's next nodes: they fill the domains in use before they open new ones.
+type layout struct {
+	pool   *Pool
+	levels []string
+	// nodes and children are by domain path.
+	nodes    map[string]int
+	children map[string][]string
+}
+
+func newLayout(p *Pool, levels []string) layout {
+	return layout{p, levels, make(map[string]int), make(map[string][]string)}
+}
+
+func (l layout) clone() layout {
+	l.nodes, l.children = maps.Clone(l.nodes), maps.Clone(l.children)
+	return l
+}
+
+// paths qualifies domain names, which are unique only within their parent.
+func paths(domains []string) []string {
+	out, parent := make([]string, len(domains)), ""
+	for i, name := range domains {
+		parent += "/" + name
+		out[i] = parent
+	}
+	return out
+}
+
+func (l *layout) add(domains []string) {
+	parent := ""
+	for _, path := range domains {
+		if l.nodes[path]++; l.nodes[path] == 1 {
+			l.children[parent] = append(slices.Clip(l.children[parent]), path)
+		}
+		parent = path
+	}
+}
+
+// next adds a node and returns its domains.
+func (l *layout) next() []string {
+	domains, parent := make([]string, len(l.levels)), ""
+	for i, level := range l.levels {
+		size, siblings := l.pool.DomainSize[level], l.children[parent]
+		if at := slices.IndexFunc(siblings, func(path string) bool { return size == 0 || l.nodes[path] < size }); at >= 0 {
+			parent = siblings[at]
+		} else {
+			parent = fmt.Sprintf("%s/%s#%d", parent, l.pool.Name, len(siblings))
+		}
+		domains[i] = parent
+	}
+	l.add(domains)
+	return domains
+}

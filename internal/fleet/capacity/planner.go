@@ -1,0 +1,114 @@
+package capacity
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// deadlineMargin is the slack, in boot times, below which a gang avoids spot nodes.
+const deadlineMargin = 2
+
+// Planner turns demand into node counts. It is not safe for concurrent use.
+type Planner struct {
+	cfg      Config
+	pools    []*inventory
+	forecast forecast
+	// reported is the state as of the last plan.
+	reported State
+}
+
+// New returns a planner that continues from a stored state, which may be zero.
+func New(cfg Config, s State) *Planner {
+	p := new(Planner)
+	p.load(cfg, s)
+	return p
+}
+
+// Reconfigure replaces the pools and limits. It keeps the orders and the arrival history.
+func (p *Planner) Reconfigure(cfg Config) { p.load(cfg, p.State()) }
+
+func (p *Planner) load(cfg Config, s State) {
+	p.cfg, p.pools = cfg, nil
+	for _, pool := range cfg.Pools {
+		p.pools = append(p.pools, newInventory(pool, s.Pools[pool.Name]))
+	}
+}
+
+// State returns a copy of the durable state.
+func (p *Planner) State() State {
+	s := State{Pools: make(map[string]PoolState, len(p.pools))}
+	for _, v := range p.pools {
+		s.Pools[v.Name] = v.clone()
+	}
+	return s
+}
+
+// horizon is the longest boot time.
+func (p *Planner) horizon() time.Duration {
+	longest := time.Second
+	for _, v := range p.pools {
+		longest = max(longest, v.bootTime())
+	}
+	return longest
+}
+
+// AvoidsSpot reports whether a gang with so much work left should enter the queue
+// restricted to on-demand nodes. From the next round on, Plan.AvoidSpot decides.
+func (p *Planner) AvoidsSpot(now, deadline time.Time, work time.Duration) bool {
+	return !deadline.IsZero() && deadline.Sub(now.Add(work)) < deadlineMargin*p.horizon() &&
+		slices.ContainsFunc(p.pools, func(v *inventory) bool { return v.Spot })
+}
+
+// round is the working state of one call to Plan.
+type round struct {
+	Input
+	cfg      *Config
+	forecast *forecast
+	horizon  time.Duration
+	// nodes are by pool, sorted by ID.
+	nodes map[string][]Node
+	// sources are the fixed nodes followed by the pools.
+	sources, pools []*source
+	classes        map[classKey]*class
+	plan           Plan
+}
+
+// Plan runs one round. The caller must apply its drains before the next one.
+func (p *Planner) Plan(in Input) Plan {
+	r := p.observe(in)
+	r.enforceLimits()
+	r.fillMinimums()
+	r.projectQueue()
+	r.coverForecast()
+	r.probe()
+	r.retainForLoad()
+	for _, s := range r.pools {
+		r.shrink(s)
+		r.release(s)
+		r.report(s)
+	}
+	r.plan.Prefetch = r.modelsInDemand()
+	state := p.State()
+	r.plan.Changed, p.reported = !reflect.DeepEqual(state, p.reported), state
+	return r.plan
+}
+
+func (p *Planner) observe(in Input) *round {
+	r := &round{Input: in, cfg: &p.cfg, forecast: &p.forecast, nodes: make(map[string][]Node), classes: make(map[classKey]*class)}
+	r.plan.Waits = make(map[gang.ID]Wait)
+	for _, n := range in.Nodes {
+		r.nodes[n.Pool] = append(r.nodes[n.Pool], n)
+	}
+	for _, v := range p.pools {
+		slices.SortFunc(r.nodes[v.Name], func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
+		r.plan.Joined = append(r.plan.Joined, v.observe(in.Now, r.nodes[v.Name], in.Demand.Cluster)...)
+	}
+	r.horizon = p.horizon()
+	p.forecast.observe(in.Now, in.Demand, r.horizon)
+	r.survey(p.pools)
+	return r
+}

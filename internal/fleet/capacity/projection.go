@@ -1,0 +1,153 @@
+package capacity
+
+import (
+	"cmp"
+	"container/heap"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// projectQueue list-schedules the pending gangs on present and expected nodes, and
+// orders nodes for each gang that would otherwise start too late.
+func (r *round) projectQueue() {
+	for i := range r.Demand.Pending {
+		g := &r.Demand.Pending[i]
+		c := r.classOf(g)
+		if r.projectOnDemand(g, c) {
+			r.plan.AvoidSpot = append(r.plan.AvoidSpot, g.ID)
+			continue
+		}
+		// Short gangs share a new node until it has as much work as its boot costs.
+		due := max(c.boot+max(0, c.boot-g.Work), g.TargetWait-r.forecast.waited(g.ID, r.Now))
+		if slack, has := r.slack(g); has {
+			due = max(c.boot, min(due, slack))
+		}
+		reserved := !g.Start.IsZero() && g.Start.Sub(r.Now) <= due
+		if !r.project(g, c, due, !reserved) && !reserved && c.blocked.Pool != "" {
+			r.plan.Waits[g.ID] = *c.blocked
+		}
+	}
+}
+
+// slack is how long a gang can wait and still meet its deadline.
+func (r *round) slack(g *scheduler.GangDemand) (slack time.Duration, has bool) {
+	if r.Deadline == nil {
+		return 0, false
+	}
+	deadline := r.Deadline(g.ID)
+	return deadline.Sub(r.Now.Add(g.Work + g.Load)), !deadline.IsZero()
+}
+
+// projectOnDemand keeps a gang off spot nodes if a reclaim could cost it its deadline,
+// unless waiting for on-demand nodes certainly would.
+func (r *round) projectOnDemand(g *scheduler.GangDemand, c *class) bool {
+	slack, has := r.slack(g)
+	if !has || slack >= deadlineMargin*r.horizon || !slices.ContainsFunc(c.offers, func(o offer) bool { return o.spot }) {
+		return false
+	}
+	key := c.classKey
+	key.spot = false
+	c = r.classFor(key, g)
+	return r.project(g, c, slack, c.boot <= slack)
+}
+
+// project books machines on which a gang starts by due, and reports whether there are any.
+func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, mayOrder bool) bool {
+	if c.blocked != nil {
+		return false
+	}
+	r.refill(c)
+	var seen, found []candidate
+	for t := r.newTally(c); found == nil; {
+		next, ok := c.queue.popBy(due)
+		if !ok {
+			break
+		}
+		seen, found = append(seen, next), t.add(next)
+	}
+	if found == nil && mayOrder {
+		found = r.orderForGang(g, c, seen, due)
+	}
+	if found != nil {
+		r.book(g, found)
+	}
+	for _, s := range seen {
+		heap.Push(&c.queue, s)
+	}
+	return found != nil
+}
+
+func (r *round) book(g *scheduler.GangDemand, found []candidate) {
+	start, run := time.Duration(0), time.Duration(float64(g.Work)/found[0].offer.speed)
+	for _, f := range found {
+		start = max(start, f.freeAt())
+	}
+	for _, f := range found {
+		f.booked = true
+		f.take(f.offer.slots, start+run, run > r.horizon)
+	}
+	if last := slices.MaxFunc(found, func(a, b candidate) int { return cmp.Compare(a.arrives, b.arrives) }); last.arrives > 0 {
+		pool := last.offer.name()
+		r.plan.Waits[g.ID] = Wait{pool, r.Now.Add(last.arrives), "nodes of pool " + pool + " are on their way"}
+	}
+}
+
+// orderForGang completes the machines that a gang has with new ones: from the cheapest
+// pool that can supply them all, or else from several. It orders all or nothing.
+func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate, due time.Duration) []candidate {
+	var choices [][]*offer
+	var usable []*offer
+	for i := range c.offers {
+		if o := &c.offers[i]; o.orderable() {
+			choices, usable = append(choices, []*offer{o}), append(usable, o)
+		}
+	}
+	for _, first := range usable {
+		if alike := slices.DeleteFunc(slices.Clone(usable), func(o *offer) bool { return o.shape.GPU != first.shape.GPU }); len(alike) > 1 && alike[0] == first {
+			choices = append(choices, alike)
+		}
+	}
+	for _, offers := range choices {
+		t := r.newTally(c)
+		for _, h := range have {
+			t.add(h)
+		}
+		if p, found := r.complete(c, t, offers, due); found != nil {
+			p.commit(fmt.Sprintf("pending gangs need more nodes (%d queued)", len(r.Demand.Pending)))
+			return found
+		}
+	}
+	c.blocked = &Wait{}
+	if len(usable) > 0 {
+		o := usable[0]
+		c.blocked = &Wait{Pool: o.name(), Reason: fmt.Sprintf("pool %s cannot grow: %s", o.name(), o.limit)}
+	}
+	return nil
+}
+
+// complete adds machines to a purchase until the tally holds a whole gang.
+func (r *round) complete(c *class, t *tally, offers []*offer, due time.Duration) (*purchase, []candidate) {
+	p := r.newPurchase()
+	for _, o := range offers {
+		limited := r.spotLimited(c, o)
+		for {
+			if limited && !p.withinSpotShare(o.source, len(offers) > 1, c.members()) {
+				o.limit = "max_spot_share is reached"
+				break
+			}
+			m := p.add(o.source)
+			if m == nil {
+				break
+			}
+			if next := (candidate{machine: m, offer: o}); r.fits(c, o, m) && next.freeAt() <= due {
+				if found := t.add(next); found != nil {
+					return p, found
+				}
+			}
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,149 @@
+package capacity
+
+import "fmt"
+
+// epsilon absorbs rounding in sums of prices and GPUs.
+const epsilon = 1e-6
+
+// purchase is a tentative addition of machines. Every order passes through one, so this
+// is where pool maximums and the cost limit are enforced.
+type purchase struct {
+	round *round
+	items map[*source]*item
+	cost  float64
+	count int
+}
+
+// item is the part of a purchase that one pool supplies.
+type item struct {
+	machines []*machine
+	layout   layout
+	// revived counts the parked machines, which come first.
+	revived int
+	// prepaid is the abandoned orders that are left to reuse, and extra the new commitments.
+	prepaid, extra int
+}
+
+func (r *round) newPurchase() *purchase { return &purchase{round: r, items: make(map[*source]*item)} }
+
+func (p *purchase) item(s *source) *item {
+	if p.items[s] == nil {
+		p.items[s] = &item{layout: s.layout.clone(), prepaid: s.pool.countOrders(abandoned)}
+	}
+	return p.items[s]
+}
+
+// add takes one more machine from a pool. If there is none, it returns nil and sets the source's limit.
+func (p *purchase) add(s *source) (m *machine) {
+	switch it := p.item(s); {
+	case it.revived < len(s.parked):
+		if !p.withinLimits(s, 0) {
+			return nil
+		}
+		m = s.parked[it.revived]
+		it.revived++
+	case s.pool.failing():
+		s.limit = "it is not delivering nodes"
+		return nil
+	case p.reserve(s):
+		m = s.expectedMachine(&it.layout, s.boot)
+	default:
+		return nil
+	}
+	p.items[s].machines = append(p.items[s].machines, m)
+	p.count++
+	return m
+}
+
+// reserve counts one order against the limits.
+func (p *purchase) reserve(s *source) bool {
+	it := p.item(s)
+	if it.prepaid > 0 {
+		it.prepaid--
+		return p.withinLimits(s, 0)
+	}
+	if !p.withinLimits(s, 1) {
+		return false
+	}
+	it.extra++
+	p.cost += s.pool.Price
+	return true
+}
+
+func (p *purchase) withinLimits(s *source, more int) bool {
+	cost := p.cost + float64(more)*s.pool.Price
+	for _, other := range p.round.pools {
+		cost += float64(other.pool.committed()) * other.pool.Price
+	}
+	switch limit := p.round.cfg.MaxHourlyCost; {
+	case s.pool.committed()+p.item(s).extra+more > s.pool.Max:
+		s.limit = fmt.Sprintf("demand exceeds max = %d", s.pool.Max)
+	case limit > 0 && cost > limit+epsilon:
+		s.limit = fmt.Sprintf("demand exceeds max_hourly_cost = %g", limit)
+	default:
+		return true
+	}
+	return false
+}
+
+// withinSpotShare reports whether a gang may get one more spot machine. In a mixed
+// purchase, on-demand machines will make up the rest of its members.
+func (p *purchase) withinSpotShare(next *source, mixed bool, members int) bool {
+	spot, total := next.shape.GPUs, next.shape.GPUs
+	if mixed {
+		total *= max(1, members-p.count)
+	}
+	for _, s := range p.round.sources {
+		nodes := len(s.machines)
+		if it := p.items[s]; it != nil {
+			nodes += len(it.machines)
+		}
+		if total += nodes * s.shape.GPUs; s.spot {
+			spot += nodes * s.shape.GPUs
+		}
+	}
+	return float64(spot) <= p.round.cfg.MaxSpotShare*float64(total)+epsilon
+}
+
+func (p *purchase) commit(reason string) {
+	for s, it := range p.items {
+		for _, m := range it.machines {
+			if m.node != nil {
+				s.pool.setStage(m.ID, serving, p.round.Now)
+			} else {
+				s.pool.order(p.round.Now)
+			}
+			m.needed, s.pool.reason = true, reason
+		}
+		s.machines, s.parked, s.layout = append(s.machines, it.machines...), s.parked[it.revived:], it.layout
+	}
+}
+
+// growByOne returns the added machine, or nil at a limit.
+func (r *round) growByOne(s *source, reason string) *machine {
+	p := r.newPurchase()
+	m := p.add(s)
+	p.commit(reason)
+	return m
+}
+
+// fillMinimums comes before all other orders, so that they cannot use up the cost limit.
+func (r *round) fillMinimums() {
+	for _, s := range r.pools {
+		v := s.pool
+		for n := v.staying(); n < v.Min; n++ {
+			if r.growByOne(s, "minimum size") == nil && r.newPurchase().reserve(s) {
+				v.order(r.Now) // the minimum holds for a failing pool too
+			}
+		}
+	}
+}
+
+// probe places a test order with each failing pool that was asked for nodes and has backed off.
+func (r *round) probe() {
+	for _, s := range r.pools {
+		if s.limit != "" && s.pool.mayProbe(r.Now) && r.newPurchase().reserve(s) {
+			s.pool.order(r.Now)
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package capacity
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	maxPrefetch = 8
+	// prefetchShare is the share of the demand that prefetched models should cover.
+	prefetchShare = 0.95
+)
+
+// report adds a pool's count, status and drains to the plan.
+func (r *round) report(s *source) {
+	v := s.pool
+	p := PoolPlan{
+		Name: v.Name, Wanted: min(v.wanted(), v.Max), Boot: s.boot, Failing: v.failing(), Mismatch: v.Delivered.shortOf(v.Configured),
+		Pending: len(v.Orders), Overdue: v.countOrders(overdue) + v.countOrders(abandoned),
+		HourlyCost: float64(len(v.Members)) * v.Price, CommittedCost: float64(v.committed()) * v.Price,
+	}
+	for _, n := range r.nodes[v.Name] {
+		switch m := v.Members[n.ID]; {
+		case m.Stage == starting:
+			p.Pending++
+		case m.Stage == serving && n.Phase == Ready:
+			p.Ready++
+		case m.Stage == serving || m.Stage == reclaimed:
+			p.Unavailable++
+		default:
+			p.Draining++
+			r.plan.Drains = append(r.plan.Drains, Drain{n.ID, m.Stage == evicting})
+			if m.Stage == released && r.Now.Sub(m.Since) > removalTimeout {
+				p.Stuck = append(p.Stuck, n.ID)
+			}
+		}
+	}
+	p.Reason = r.reason(s, &p)
+	r.plan.Pools = append(r.plan.Pools, p)
+}
+
+func (r *round) reason(s *source, p *PoolPlan) string {
+	switch v := s.pool; {
+	case v.countMembers(reclaimed) > 0:
+		return "spot nodes are being reclaimed"
+	case p.Failing && p.Pending+p.Draining > 0:
+		return "ordered nodes have not become ready"
+	case s.limit != "":
+		return s.limit
+	case p.Pending > p.Overdue:
+		return cmp.Or(v.reason, "nodes are on their way")
+	case p.Draining > 0:
+		return cmp.Or(v.reason, "surplus nodes are leaving")
+	case p.Wanted == 0:
+		return "no demand"
+	case p.Wanted <= v.Min:
+		return "minimum size"
+	case len(v.surplus) > 0:
+		return fmt.Sprintf("surplus nodes are kept for %s", r.cfg.ScaleDownAfter)
+	case r.forecast.outlook.gpus > 0:
+		return fmt.Sprintf("arrivals need %.0f GPUs and headroom %.0f", r.forecast.outlook.gpus, r.forecast.outlook.headroom)
+	}
+	return "nodes are in use"
+}
+
+// shortOf describes the first way in which a shape is less than another. Memory and CPU
+// may be 5 % less, because hardware reports less than its nominal size.
+func (s Shape) shortOf(want Shape) string {
+	less := func(have, want int) bool { return have > 0 && have*100 < want*95 }
+	switch {
+	case s.GPUs < want.GPUs || s.GPU != want.GPU:
+		return fmt.Sprintf("nodes have %d x %s, not %d x %s", s.GPUs, s.GPU, want.GPUs, want.GPU)
+	case less(s.GPUMemoryMiB, want.GPUMemoryMiB):
+		return fmt.Sprintf("GPUs have %d MiB, not %d", s.GPUMemoryMiB, want.GPUMemoryMiB)
+	case less(s.Room.MemoryMiB, want.Room.MemoryMiB):
+		return fmt.Sprintf("nodes have %d MiB of memory, not %d", s.Room.MemoryMiB, want.Room.MemoryMiB)
+	case less(s.Room.CPUMHz, want.Room.CPUMHz):
+		return fmt.Sprintf("nodes have %d MHz of CPU, not %d", s.Room.CPUMHz, want.Room.CPUMHz)
+	}
+	return ""
+}
+
+// modelsInDemand ranks models by the GPUs of their expected, running and pending gangs.
+func (r *round) modelsInDemand() []Model {
+	gpus, newest, total := make(map[string]float64), make(map[string]Model), 0.0
+	add := func(g *scheduler.GangDemand, amount float64) {
+		if s := g.Spec; s.Model != "" {
+			gpus[s.Model], newest[s.Model], total = gpus[s.Model]+amount, Model{s.Model, s.Pins}, total+amount
+		}
+	}
+	for _, p := range r.forecast.outlook.mix {
+		add(p.sample, p.amount*r.forecast.outlook.gpus)
+	}
+	for _, gangs := range [][]scheduler.GangDemand{r.Demand.Running, r.Demand.Pending} {
+		for i := range gangs {
+			add(&gangs[i], float64(gangs[i].GPUs))
+		}
+	}
+	models := slices.SortedFunc(maps.Values(newest), func(a, b Model) int {
+		return cmp.Or(cmp.Compare(gpus[b.Name], gpus[a.Name]), cmp.Compare(a.Name, b.Name))
+	})
+	n := 0
+	for covered := 0.0; n < min(len(models), maxPrefetch) && covered < prefetchShare*total; n++ {
+		covered += gpus[models[n].Name]
+	}
+	return models[:n]
+}

@@ -1,0 +1,160 @@
+package capacity
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// lowWater holds, for each n, since when a count has been greater than n.
+type lowWater []time.Time
+
+// observe returns the lowest count within a period that ends now.
+func (w *lowWater) observe(now time.Time, count int, period time.Duration) (lowest int) {
+	*w = (*w)[:min(count, len(*w))]
+	for len(*w) < count {
+		*w = append(*w, now)
+	}
+	for lowest < count && now.Sub((*w)[lowest]) >= period {
+		lowest++
+	}
+	return lowest
+}
+
+// staying is the wanted count once the current drains have ended.
+func (v *inventory) staying() int { return v.wanted() - v.countMembers(draining, evicting) }
+
+// retainForLoad marks the ready machines that the present load needs. Machines on their
+// way do not count, so a node outlives the boot of its replacement.
+func (r *round) retainForLoad() {
+	var ls loads
+	for i := range r.Demand.Running {
+		if g := &r.Demand.Running[i]; !r.outlasts(g) {
+			ls = ls.plus(r.classOf(g), throughput(g, r.Demand.Cluster))
+		}
+	}
+	f := &r.forecast.outlook
+	ls = r.plusForecast(ls, max(0, f.gpus+f.headroom+f.tolerance-ls.total()))
+	a := r.newAllocation(ls.total())
+	a.readyOnly = true
+	for _, l := range ls.constrainedFirst() {
+		a.useExisting(&l)
+	}
+}
+
+// shrink drains the machines of least value that have been surplus for long enough.
+func (r *round) shrink(s *source) {
+	v := s.pool
+	var surplus []*machine
+	for _, m := range slices.Backward(s.machines) {
+		if m.node != nil && !m.needed && !m.booked && !m.Foreign && (m.held == 0 || r.consolidate(m)) {
+			surplus = append(surplus, m)
+		}
+	}
+	n := v.surplus.observe(r.Now, len(surplus), r.cfg.ScaleDownAfter)
+	n = max(0, min(n, v.countMembers(serving)-v.Min))
+	v.surplus = v.surplus[n:]
+	for _, m := range surplus[:n] {
+		stage := draining
+		if m.held > 0 {
+			stage = evicting
+		}
+		v.setStage(m.ID, stage, r.Now)
+		v.reason = fmt.Sprintf("nodes were not needed for %s", r.cfg.ScaleDownAfter)
+	}
+}
+
+// consolidate reports whether all gangs of a machine can checkpoint and move to machines that stay anyway.
+func (r *round) consolidate(m *machine) bool {
+	if len(r.Demand.Pending) > 0 || slices.ContainsFunc(m.gangs, func(g *scheduler.GangDemand) bool {
+		return g.Spec.Checkpoint == nil || g.Spec.Pinned || len(g.Placement) > 1
+	}) {
+		return false
+	}
+	moved := make(map[*machine]int)
+	for _, g := range m.gangs {
+		if !r.findRoom(r.classOf(g), m, moved) {
+			return false
+		}
+	}
+	for to, slots := range moved {
+		to.take(slots, r.horizon, true)
+		to.spare, to.needed = to.spare-float64(slots), true
+	}
+	m.spare = 0
+	return true
+}
+
+func (r *round) findRoom(c *class, from *machine, moved map[*machine]int) bool {
+	for i := range c.offers {
+		o := &c.offers[i]
+		for _, to := range o.machines {
+			if to.spare < 1 || to == from || to.node == nil || o.pool != nil && to.held == 0 {
+				continue
+			}
+			if slots := moved[to] + o.slots; to.spare >= float64(slots) && to.free[slots-1] == 0 && r.fits(c, o, to) {
+				moved[to] = slots
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// enforceLimits evicts nodes beyond a maximum or a cost limit that has been lowered,
+// from the pool with the highest price per GPU first.
+func (r *round) enforceLimits() {
+	cost := 0.0
+	for _, s := range r.pools {
+		r.evictWhile(s, "the pool is above its maximum", func(size int) bool { return size > s.pool.Max })
+		cost += float64(s.pool.staying()) * s.pool.Price
+	}
+	if r.cfg.MaxHourlyCost == 0 {
+		return
+	}
+	perGPU := func(s *source) float64 { return s.pool.Price / float64(s.shape.GPUs) }
+	for _, s := range slices.SortedStableFunc(slices.Values(r.pools), func(a, b *source) int { return cmp.Compare(perGPU(b), perGPU(a)) }) {
+		v := s.pool
+		cost -= float64(v.staying()) * v.Price
+		r.evictWhile(s, "the fleet is above max_hourly_cost", func(size int) bool {
+			return size > v.Min && cost+float64(size)*v.Price > r.cfg.MaxHourlyCost+epsilon
+		})
+		cost += float64(v.staying()) * v.Price
+	}
+}
+
+func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) bool) {
+	for i, size := len(s.machines)-1, s.pool.staying(); i >= 0 && tooLarge(size); i-- {
+		if m := s.machines[i]; m.node != nil && !m.Foreign {
+			s.pool.setStage(m.ID, evicting, r.Now)
+			s.machines, s.pool.reason = slices.Delete(s.machines, i, i+1), reason
+			size--
+		}
+	}
+}
+
+// release lowers the wanted count for each node that is empty a round after its drain began.
+func (r *round) release(s *source) {
+	v := s.pool
+	// A lower count would cancel an order that the autoscaler has not seen yet.
+	unseen := slices.ContainsFunc(v.Orders, func(o Order) bool { return o.Status == placed && r.Now.Sub(o.At) < actuatorDelay })
+	for _, n := range r.nodes[v.Name] {
+		m, seen := v.Members[n.ID], r.Demand.Cluster.Node(n.ID)
+		if m.Stage != draining && m.Stage != evicting || !r.Now.After(m.Since) {
+			continue
+		}
+		switch empty := !n.Occupied && (seen == nil || seen.Used() == 0); {
+		case empty && !unseen:
+			v.setStage(n.ID, released, r.Now)
+		case !empty && m.Stage == draining && r.Now.Sub(m.Since) > r.horizon:
+			v.setStage(n.ID, evicting, r.Now)
+		}
+	}
+	// While the pool has nodes, a count without its unfilled orders would remove those nodes.
+	if idle := len(r.Demand.Pending) == 0 && s.limit == ""; idle && len(v.Members) == 0 && !slices.ContainsFunc(v.Orders, Order.expected) {
+		v.abandon(r.Now, v.wanted()-v.Min)
+	}
+}

@@ -1,0 +1,184 @@
+package capacity
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// source is the machines of a pool, or the fixed nodes of one shape, during a round.
+type source struct {
+	pool  *inventory // nil for fixed nodes
+	shape Shape
+	spot  bool
+	boot  time.Duration
+	// machines are in service, most valuable first, and then on their way.
+	machines []*machine
+	// parked machines are being drained, and can return to service at once.
+	parked []*machine
+	layout layout
+	// limit says why the pool could not grow in this round.
+	limit string
+}
+
+func (s *source) name() string {
+	if s.pool == nil {
+		return ""
+	}
+	return s.pool.Name
+}
+
+// machine is a node or an expected node. Its times count from the start of the round.
+type machine struct {
+	Node
+	node    *cluster.Node // nil until it is ready
+	domains []string      // paths, widest level first
+	arrives time.Duration
+	// free is when each healthy GPU becomes free, in ascending order.
+	free  []time.Duration
+	gangs []*scheduler.GangDemand
+	// held counts the GPUs of gangs that outlast the horizon.
+	held int
+	// spare is the GPUs that the current allocation has not used.
+	spare float64
+	// booked machines have a pending gang projected on them, and needed ones have a share of the load.
+	booked, needed bool
+}
+
+// take occupies the GPUs that are free first.
+func (m *machine) take(slots int, until time.Duration, long bool) {
+	for i := range min(slots, len(m.free)) {
+		m.free[i] = max(m.free[i], until)
+	}
+	slices.Sort(m.free)
+	if long {
+		m.held = min(m.held+slots, len(m.free))
+	}
+}
+
+func (m *machine) busyUntil() time.Duration {
+	if len(m.free) == 0 {
+		return -1
+	}
+	return m.free[len(m.free)-1]
+}
+
+func readyMachine(observed Node, n *cluster.Node) *machine {
+	healthy := 0
+	for i := range n.GPUs {
+		if n.GPUs[i].Healthy {
+			healthy++
+		}
+	}
+	return &machine{Node: observed, node: n, domains: paths(n.Domains), free: make([]time.Duration, healthy)}
+}
+
+func (s *source) expectedMachine(l *layout, in time.Duration) *machine {
+	in = max(in, time.Second)
+	return &machine{domains: l.next(), arrives: in, free: slices.Repeat([]time.Duration{in}, s.shape.GPUs)}
+}
+
+// survey builds the sources from the nodes, the running gangs and the orders.
+func (r *round) survey(pools []*inventory) {
+	byID := make(map[string]*machine, len(r.Nodes))
+	for _, v := range pools {
+		r.pools = append(r.pools, r.surveyPool(v, byID))
+	}
+	r.surveyFixed(byID)
+	r.sources = append(r.sources, r.pools...)
+	for i := range r.Demand.Running {
+		g := &r.Demand.Running[i]
+		for _, member := range g.Placement {
+			if m := byID[member.Node]; m != nil {
+				m.take(shapeOf(m.node).slots(len(member.GPUs), g.Spec.MemberNeed), max(g.End.Sub(r.Now), time.Second), r.outlasts(g))
+				m.gangs = append(m.gangs, g)
+			}
+		}
+	}
+	for _, s := range r.pools {
+		slices.SortStableFunc(s.machines, func(a, b *machine) int { return s.compareValue(b, a) })
+		r.surveyOrders(s)
+	}
+}
+
+// outlasts reports whether a running gang will still run when a node ordered now is ready.
+func (r *round) outlasts(g *scheduler.GangDemand) bool { return g.End.Sub(r.Now) > r.horizon }
+
+func (r *round) surveyPool(v *inventory, byID map[string]*machine) *source {
+	s := &source{pool: v, shape: v.Delivered, spot: v.Spot, boot: v.bootTime(), layout: newLayout(&v.Pool, r.Demand.Cluster.Levels())}
+	for _, observed := range r.nodes[v.Name] {
+		byID[observed.ID] = nil
+		n, stage := r.Demand.Cluster.Node(observed.ID), v.Members[observed.ID].Stage
+		if n == nil || observed.Phase != Ready || stage == starting {
+			continue
+		}
+		m := readyMachine(observed, n)
+		byID[m.ID] = m
+		s.layout.add(m.domains)
+		if stage == serving {
+			s.machines = append(s.machines, m)
+		} else if len(m.free) > 0 {
+			s.parked = append(s.parked, m)
+		}
+	}
+	return s
+}
+
+func (r *round) surveyFixed(byID map[string]*machine) {
+	for _, n := range r.Demand.Cluster.Nodes() {
+		if _, pooled := byID[n.ID]; pooled || n.Usable() == 0 {
+			continue
+		}
+		i := slices.IndexFunc(r.sources, func(s *source) bool { return s.shape == shapeOf(n) && s.spot == n.Spot })
+		if i < 0 {
+			i, r.sources = len(r.sources), append(r.sources, &source{shape: shapeOf(n), spot: n.Spot})
+		}
+		byID[n.ID] = readyMachine(Node{ID: n.ID}, n)
+		r.sources[i].machines = append(r.sources[i].machines, byID[n.ID])
+	}
+}
+
+// surveyOrders adds the nodes on their way. The orders of a failing pool are not relied on.
+func (r *round) surveyOrders(s *source) {
+	expect := func(ordered time.Time) {
+		s.machines = append(s.machines, s.expectedMachine(&s.layout, min(s.boot, ordered.Add(s.boot).Sub(r.Now))))
+	}
+	for _, n := range r.nodes[s.pool.Name] {
+		if m := s.pool.Members[n.ID]; m.Stage == starting {
+			expect(cmp.Or(m.Ordered, m.Since))
+		}
+	}
+	for _, o := range s.pool.Orders {
+		if o.expected() && !s.pool.failing() {
+			expect(o.At)
+		}
+	}
+}
+
+// compareValue orders ready machines by what removing them would lose.
+func (s *source) compareValue(a, b *machine) int {
+	if c := cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.busyUntil(), b.busyUntil())); c != 0 {
+		return c
+	}
+	return cmp.Or(
+		cmp.Compare(len(a.free), len(b.free)),
+		cmp.Compare(min(1, len(a.node.Loaded())), min(1, len(b.node.Loaded()))),
+		cmp.Compare(min(1, a.CachedBytes), min(1, b.CachedBytes)),
+		cmp.Compare(s.layout.nodes[a.leaf()], s.layout.nodes[b.leaf()]),
+		cmp.Compare(b.leaf(), a.leaf()),
+		cmp.Compare(a.CachedBytes, b.CachedBytes),
+	)
+}
+
+func (m *machine) leaf() string { return m.domain(len(m.domains) - 1) }
+
+// domain returns the path at a level; -1 is the whole cluster.
+func (m *machine) domain(level int) string {
+	if level < 0 {
+		return ""
+	}
+	return m.domains[level]
+}

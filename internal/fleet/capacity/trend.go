@@ -1,0 +1,67 @@
+package capacity
+
+import (
+	"math"
+	"slices"
+)
+
+// trendWindows are the numbers of samples that a trend may be fitted to.
+var trendWindows = [...]int{5, 10, 20, 45, maxBuckets}
+
+// changeThreshold is the disagreement between two windows, in standard errors, that means the rate has changed.
+const changeThreshold = 3.5
+
+// trend is a line through the newest samples of an arrival rate.
+type trend struct {
+	samples     int
+	mean, slope float64
+	// ceiling is the value to which larger samples were cut.
+	ceiling float64
+}
+
+// at evaluates the line a number of samples after the end of its window.
+func (t trend) at(ahead float64) float64 {
+	return max(0, t.mean+t.slope*(float64(t.samples)/2+ahead))
+}
+
+// fitTrend uses the longest window that agrees with all shorter ones (Lepski's method), so
+// it is smooth at a steady rate and quick after a step. The samples are compound Poisson:
+// their variance is their mean times dispersion.
+func fitTrend(samples []float64, dispersion func(window int) float64) trend {
+	var accepted []trend
+	for _, window := range trendWindows {
+		window = min(window, len(samples))
+		d := dispersion(window)
+		t := fitLine(samples[len(samples)-window:], d)
+		if slices.ContainsFunc(accepted, func(short trend) bool {
+			n := float64(short.samples)
+			predicted := t.at(-n / 2)
+			return math.Abs(predicted-short.mean) > changeThreshold*math.Sqrt(d*max(predicted, short.mean)/n)
+		}) {
+			break
+		}
+		accepted = append(accepted, t)
+	}
+	return accepted[len(accepted)-1]
+}
+
+// fitLine is a least-squares fit that cuts the few largest samples, because a burst says
+// nothing about the rate after it. The slope is damped unless it stands out from the noise.
+func fitLine(samples []float64, dispersion float64) trend {
+	t, n := trend{samples: len(samples)}, float64(len(samples))
+	outliers := 2 + len(samples)/20
+	if len(samples) <= outliers {
+		return t
+	}
+	t.ceiling = slices.Sorted(slices.Values(samples))[len(samples)-1-outliers]
+	spread := n * (n*n - 1) / 12
+	for i, v := range samples {
+		t.mean += min(v, t.ceiling) / n
+		t.slope += min(v, t.ceiling) * (float64(i) - (n-1)/2) / spread
+	}
+	if t.slope != 0 {
+		noise := dispersion * t.mean / spread
+		t.slope *= max(0, 1-2*noise/(t.slope*t.slope))
+	}
+	return t
+}
