@@ -24,10 +24,12 @@ type PoolStatus struct {
 	Ready       int     `json:"ready" jsonschema:"Nodes that have joined and are not draining"`
 	Pending     int     `json:"pending" jsonschema:"Nodes that are ordered or booting"`
 	Draining    int     `json:"draining" jsonschema:"Nodes that take no new work and are about to be removed"`
+	Unavailable int     `json:"unavailable" jsonschema:"Nodes that are unreachable, ineligible or in maintenance"`
+	Overdue     int     `json:"overdue" jsonschema:"Pending nodes that are past the boot timeout"`
 	Wanted      int     `json:"wanted" jsonschema:"The count that the Nomad Autoscaler should set"`
 	Reason      string  `json:"reason" jsonschema:"Why that count is wanted"`
 	HourlyPrice float64 `json:"hourly_price" jsonschema:"Price of one node"`
-	HourlyCost  float64 `json:"hourly_cost" jsonschema:"Cost of the ready, pending and draining nodes"`
+	HourlyCost  float64 `json:"hourly_cost" jsonschema:"Cost of all its nodes and outstanding orders"`
 	BootMillis  int64   `json:"boot_ms" jsonschema:"Expected time from order to ready node, configured or learned"`
 }
 

@@ -50,6 +50,7 @@ const (
 	WaitConstraint  WaitCode = "constraint"          // too few nodes meet its restrictions
 	WaitWarmLane    WaitCode = "warm_lane"           // waiting for lanes that have its model loaded
 
+	WaitProvisioning        WaitCode = "provisioning"         // nodes are ordered for it
 	WaitTemplateUnavailable WaitCode = "template_unavailable" // its template is stopped, missing or invalid
 	WaitBlobStore           WaitCode = "blob_store"           // it is placed, and the blob store is unavailable
 )

@@ -59,7 +59,7 @@ type checkup struct {
 // checkUp looks at everything, and with fix mends what can be mended safely.
 func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version string, fix bool) (doctor.Report, error) {
 	log := hclog.NewNullLogger()
-	c := &checkup{cfg: cfg, loop: loop, facts: doctor.Facts{Version: version}}
+	c := &checkup{cfg: cfg, loop: loop, facts: doctor.Facts{Version: version, Autoscaled: len(cfg.Capacity.Pools) > 0}}
 	for _, level := range cfg.Topology.Levels {
 		c.facts.Keys = append(c.facts.Keys, cfg.Topology.MetaPrefix+level)
 	}

@@ -155,7 +155,7 @@ func (p *nomadPort) ours(n nomad.Node) bool {
 // node translates a node; its domain at a level is what its metadata says.
 func (p *nomadPort) node(n nomad.Node) coordinator.NodeView {
 	v := coordinator.NodeView{
-		ID: n.ID, Name: n.Name,
+		ID: n.ID, Name: n.Name, Class: n.Class, OtherJobs: n.Foreign.Occupied,
 		Ready: n.Status == nomad.NodeReady, Down: n.Status == nomad.NodeDown, Eligible: n.Eligible, Draining: n.Draining,
 		Devices:  make(map[string]coordinator.GPUView),
 		Capacity: cluster.Room{CPUMHz: n.CPUMHz, MemoryMiB: n.MemoryMiB}, CoreMHz: n.CoreMHz,

@@ -201,8 +201,8 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 	cfg := a.cfg
 	return leader.LoopConfig{
 		Core: coordinator.Config{
-			Weights: cfg.Weights,
-			Rules:   cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease,
+			Weights: cfg.Weights, Capacity: cfg.Capacity,
+			Rules: cfg.Rules, ReadyTimeout: cfg.Start.ReadyTimeout, LaneIdle: cfg.Start.LaneIdle, Lease: link.Lease,
 			MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening, MaxFinished: maxFinished, Retention: cfg.Retention.Gangs,
 			BlobOutageTimeout: cfg.Blob.OutageTimeout,
 		},

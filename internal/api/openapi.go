@@ -94,6 +94,7 @@ var operations = map[string]operation{
 	"GET /v1/maintenance":           {"listWindows", "List maintenance windows", nil, answers{200: client.Maintenance{}}, "", nil},
 	"PUT /v1/maintenance/{name}":    {"planWindow", "Create or replace a maintenance window", client.Window{}, answers{200: client.Maintenance{}}, "", fails{400, 422}},
 	"DELETE /v1/maintenance/{name}": {"callWindowOff", "Delete a maintenance window", nil, answers{200: client.Maintenance{}}, "", fails{404}},
+	"GET /v1/pools":                 {"listPools", "List capacity pools and their wanted sizes", nil, answers{200: client.Pools{}}, "", nil},
 	"GET /v1/quarantine":            {"listQuarantine", "List quarantined GPUs", nil, answers{200: client.Quarantine{}}, "", nil},
 	"DELETE /v1/quarantine/{gpu}":   {"endQuarantine", "Release a quarantined GPU by UUID or UUID prefix", nil, answers{200: client.Quarantine{}}, "", fails{404, 422}},
 	"GET /v1/tokens":                {"listTokens", "List tokens", nil, answers{200: client.Tokens{}}, "", nil},

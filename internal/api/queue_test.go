@@ -44,6 +44,7 @@ func TestWishesOfGangsThatWait(t *testing.T) {
 		{"DELETE", "/v1/maintenance/night", "", 200, ""},
 		{"DELETE", "/v1/maintenance/night", "", 404, client.CodeNotFound},
 		{"POST", "/v1/maintenance/night", "", 405, "method_not_allowed"},
+		{"GET", "/v1/pools", "", 200, ""},
 		{"GET", "/v1/quarantine", "", 200, ""},
 		{"DELETE", "/v1/quarantine/GPU-1", "", 200, ""},
 		{"DELETE", "/v1/quarantine/GPU-1", "", 404, client.CodeNotFound},

@@ -136,6 +136,10 @@ func (s *scheduler) CallWindowOff(_ context.Context, name string) error {
 	return s.fail
 }
 
+func (s *scheduler) Pools(context.Context) (gang.Pools, error) {
+	return gang.Pools{Pools: []gang.PoolStatus{{Name: "spot", Wanted: 2}}}, s.fail
+}
+
 func (s *scheduler) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
 	return append([]gang.QuarantineStatus{}, s.ill...), s.fail
 }

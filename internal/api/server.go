@@ -84,6 +84,8 @@ type Scheduler interface {
 	MakeToken(ctx context.Context, token auth.Token) (made auth.Token, secret string, err error)
 	RevokeToken(ctx context.Context, id string) error
 	Nodes(ctx context.Context) ([]cluster.NodeStatus, error)
+	// Pools returns the capacity plan once it is durable.
+	Pools(ctx context.Context) (gang.Pools, error)
 	// Windows lists maintenance windows by their beginning. PlanWindow plans one, or
 	// another than before under its name. The error of CallWindowOff wraps
 	// gang.ErrNoWindow where there is none of that name.
@@ -335,6 +337,7 @@ func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 		route{"POST", "/v1/gangs/{id}/release", s.release, tenants},
 		route{"POST", "/v1/gangs/{id}/reorder", s.reorder, tenants},
 		route{"GET", "/v1/cluster", s.cluster, viewers},
+		route{"GET", "/v1/pools", s.pools, viewers},
 		route{"GET", "/v1/shares", s.shares, readers},
 		route{"GET", "/v1/maintenance", s.windows, viewers},
 		route{"PUT", "/v1/maintenance/{name}", s.planWindow, operators},

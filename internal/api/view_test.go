@@ -21,6 +21,8 @@ var omitted = map[string]string{
 
 	"gang.Spec.Submission": "only detects retries",
 	"gang.Window.Names":    "resolved to nodes",
+
+	"gang.Spec.DeadlineMillis": "a property of the video",
 }
 
 // serverSet lists the specification fields that a submission cannot set.
@@ -34,6 +36,8 @@ var serverSet = map[string]string{
 	"gang.Spec.Pins":         "resolved on acceptance",
 	"gang.Spec.Inputs":       "set by the video service",
 	"gang.Spec.Video":        "set by the video service",
+
+	"gang.Spec.DeadlineMillis": "set by the video service",
 }
 
 func TestViewsMapEveryField(t *testing.T) {

@@ -39,6 +39,7 @@ type world struct {
 	windows []gang.WindowStatus
 	wrong   []doctor.Finding
 	ill     []gang.QuarantineStatus
+	pools   gang.Pools
 	tokens  []auth.Token
 	// life is what happens to a gang that is submitted, by its name.
 	life   map[string][]gang.Status
@@ -162,6 +163,8 @@ func (w *world) CallWindowOff(_ context.Context, name string) error {
 	w.windows = nil
 	return nil
 }
+
+func (w *world) Pools(context.Context) (gang.Pools, error) { return w.pools, nil }
 
 func (w *world) Quarantines(context.Context) ([]gang.QuarantineStatus, error) { return w.ill, nil }
 

@@ -16,6 +16,7 @@ func (v View) Conditions() []gang.Condition {
 		v.core.templateFaults.conditions(v.core.now),
 		v.core.blockedJobs.conditions(),
 		v.core.caches.Conditions(),
+		v.core.pools.conditions(),
 		v.capConditions(),
 		v.tierConditions(),
 		v.guaranteeConditions(),
@@ -112,12 +113,9 @@ func (v View) tierConditions() (out []gang.Condition) {
 }
 
 func (v View) guaranteeConditions() []gang.Condition {
-	guaranteed, total := 0, 0
+	guaranteed, total := 0, v.core.pools.maxGPUs()
 	for _, t := range v.core.cfg.Rules.Tenants {
 		guaranteed += t.Guaranteed
-	}
-	for _, n := range v.Cluster().Nodes() {
-		total += len(n.GPUs)
 	}
 	if guaranteed <= total || !v.Deciding() {
 		return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/tokenstore"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -34,6 +35,7 @@ type Core struct {
 	quarantine  *quarantine.Set
 	tokens      *tokenstore.Store
 	stats       *stats
+	reclaims    *reclaims
 
 	blockedJobs    *blockedJobs
 	templateFaults templateFaults
@@ -54,6 +56,8 @@ type Config struct {
 	Fence gang.Fence
 	// Weights configures the distribution of pinned versions.
 	Weights weights.Settings
+	// Capacity has the pools with which the term begins.
+	Capacity capacity.Config
 	// SealKey tells terms that were from those that somebody has made up.
 	SealKey gang.SealKey
 	// ReadyTimeout is how long the members of a gang may take from the
@@ -105,6 +109,8 @@ func NewCore(cfg Config) *Core {
 	e.caches = newNodeCaches(e, c.gangs)
 	c.queue = newGangQueue(e, c.gangs)
 	c.lanes = newLanePool(e, c.gangs, c.ledger)
+	e.pools = newAutoscaler(e, c.nodes, c.gangs, c.lanes)
+	c.reclaims = &reclaims{env: e, nodes: c.nodes, recent: make(map[gang.ID]recentFailure)}
 	c.blockedJobs, c.templateFaults = &blockedJobs{env: e, lanes: c.lanes}, make(templateFaults)
 	c.stats = newStats(e, c.gangs, c.lanes)
 	c.checkpoints = &checkpointer{env: e, gangs: c.gangs, endGrace: c.endGrace, undropped: make(map[gang.ID]time.Time)}
@@ -170,6 +176,8 @@ func (c *Core) dispatch(in Input) {
 		c.observeNode(in)
 	case LaneJobsListed, LaneJobChanged, LaneJobRemoved, LaneBlocked, LaneOpened, LanePurged, TemplatePlacement, JobsBlocked:
 		c.observeNomad(in)
+	case PoolsConfigured:
+		c.pools.reconfigure(in.Capacity)
 	case CacheReported:
 		c.cacheReported(in)
 	case PrefetchRequest:

@@ -33,6 +33,8 @@ func (c *Core) tick() {
 	c.tokens.Expire(c.now)
 	c.engine.tellSaved()
 	c.engine.passTime()
+	c.reviewReclaims()
+	c.autoscale()
 }
 
 // deadlines are those of all lanes, and of the gangs in them.

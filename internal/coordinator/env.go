@@ -18,6 +18,7 @@ type env struct {
 	phase  phase
 	engine *engineFeed
 	caches *nodeCaches
+	pools  *autoscaler
 	// estimator supplies the times that the engine plans with.
 	estimator *estimator
 	// templateNodes restricts gangs to the nodes that their templates allow.

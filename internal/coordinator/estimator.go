@@ -31,10 +31,16 @@ func (e *estimator) expire(before time.Time) { e.history.Expire(before) }
 // forEngine returns the gang for its next attempt, with the current estimates.
 func (e *estimator) forEngine(g *entry) scheduler.Gang {
 	out := g.forEngine()
-	out.Within = append(out.Within, e.env.caches.Track(e.env.now, g.rec.ID, g.spec)...)
 	out.Spec = e.complete(g.spec)
-	out.Within = append(out.Within, e.env.templateNodes.setOf(g.rec.Template))
+	e.env.pools.spot.enqueued(out)
+	out.Within = e.nodeSets(g)
 	return out
+}
+
+// nodeSets names the node sets to which a gang is restricted.
+func (e *estimator) nodeSets(g *entry) []string {
+	sets := append(e.env.caches.Track(e.env.now, g.rec.ID, g.spec), e.env.templateNodes.setOf(g.rec.Template))
+	return append(sets, e.env.pools.spot.sets(g.rec.ID)...)
 }
 
 func (e *estimator) complete(spec *gang.Spec) *gang.Spec { return e.history.Complete(spec) }

@@ -12,6 +12,7 @@ import (
 // processes are gone, because later reports can still correct the cause.
 func (c *Core) fail(g *entry, kind failure.Kind, why string, of *lane) {
 	kind, why, of = c.rootCause(g, kind, why, of)
+	kind, why = c.reclaims.reclassify(g, kind, why)
 	verdict := kind.Verdict()
 	g.failure = kind
 	if verdict.AvoidNode && of != nil {

@@ -13,6 +13,7 @@ func (c *Core) observeNomad(in Input) {
 	switch in := in.(type) {
 	case LaneJobsListed:
 		c.listLaneJobs(in.Jobs)
+		c.pools.nomadListed()
 	case LaneJobChanged:
 		c.laneJob(in.Job)
 	case LaneJobRemoved:

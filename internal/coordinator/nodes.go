@@ -79,6 +79,7 @@ func (c *Core) dropNode(id string) {
 		return
 	}
 	c.nodes.Forget(id)
+	c.pools.nodeChanged(id)
 }
 
 // noRoomOn keeps a node from taking lanes for a while: Nomad places none
@@ -179,6 +180,7 @@ func (c *Core) nodeHooks() nodes.Hooks {
 		Now:         func() time.Time { return c.now },
 		Quarantined: c.quarantine.Reason,
 		Down:        c.nodeDown,
+		Amend:       func(class string, spec *cluster.Spec) { c.pools.Amend(class, spec) },
 		Holder: func(uuid string) *gang.Lane {
 			if l := c.lanes.holder(uuid); l != nil {
 				return &l.rec
@@ -191,6 +193,7 @@ func (c *Core) nodeHooks() nodes.Hooks {
 				c.fault("update node: %w", err)
 			}
 			c.rebindCache(spec)
+			c.pools.nodeChanged(spec.ID)
 		},
 	}
 }

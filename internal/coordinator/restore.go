@@ -15,6 +15,7 @@ func (c *Core) restore(in Restored) {
 	c.gangs.setDamaged(in.Spoilt)
 	c.phase = phaseWarmingUp
 	c.warmUntil = c.now.Add(warmUp)
+	c.pools.Restore(c.cfg.Capacity, in.Pools)
 	for _, rec := range in.Gangs {
 		c.restoreGang(rec, in.Specs[rec.ID])
 	}
@@ -124,6 +125,7 @@ func (p *lanePool) restore(rec gang.Lane) {
 // was.
 func (c *Core) restorePlaced(g *entry) {
 	written := c.lanes.join(g)
+	c.reclaims.restore(g)
 	if g.rec.Saves {
 		c.checkpoints.lookForSaved(g)
 	}

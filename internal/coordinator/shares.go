@@ -54,6 +54,9 @@ func (v View) outlook(g *entry) gang.Outlook {
 		out.Ahead, out.Waiting = reasons.Ahead(g.rec.ID, gang.MaxAhead)
 	}
 	starts, ends, protected := v.core.engine.Expect(g.rec.ID, v.core.now)
+	if out.Code == gang.CodeProvisioning {
+		starts = v.core.pools.Current().Waits[g.rec.ID].Ready
+	}
 	if g.inEngine && !starts.IsZero() {
 		out.Starts = gang.Millis(starts)
 	}

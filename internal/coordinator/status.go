@@ -100,6 +100,7 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		if reason, position, waits := reasons.Reason(g.rec.ID); waits {
 			*wait = reason
 			v.core.caches.Explain(g.rec.ID, wait)
+			v.core.pools.explain(g, wait)
 			v.core.explainRules(g, wait)
 			s.SetWait(wait)
 			s.Position = position

@@ -163,6 +163,9 @@ func (c *Core) settle(g *entry) {
 	case gang.Recovering:
 		c.unmoved(g)
 		if g.rec.Failures > g.spec.InfraRetries {
+			if c.reclaims.mayRefund(g) {
+				return
+			}
 			g.rec.Why += fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.rec.Attempt, g.spec.InfraRetries)
 			c.end(g, gang.Failed)
 			return

@@ -47,7 +47,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		if c.gangs.isDamaged(g.rec.ID) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse("the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.rec.ID))
 		}
-		perNode, err := c.engine.Check(spec)
+		perNode, err := c.pools.admission.check(spec)
 		if err == nil {
 			err = c.checkpoints.inherit(g)
 		}

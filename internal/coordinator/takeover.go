@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
@@ -32,7 +33,7 @@ type Damage struct {
 
 // Prefixes are those of all records that a take-over reads.
 func Prefixes() []string {
-	return []string{"gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/", timings.Prefix}
+	return []string{"gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix}
 }
 
 // Damages finds those among the records as they lie in the store.
@@ -150,6 +151,8 @@ func decode(kv KV) (any, error) {
 		return gang.DecodeQuarantine(kv.Key, kv.Value)
 	case "timings":
 		return timings.Decode(kv.Key, kv.Value)
+	case "pools":
+		return pools.Decode(kv.Key, kv.Value)
 	case "tokens":
 		return auth.Decode(kv.Key, kv.Value)
 	default:
@@ -173,6 +176,8 @@ func (h *Inheritance) take(key string, value any) {
 		h.Tokens = append(h.Tokens, v)
 	case *timings.Record:
 		h.Timings = append(h.Timings, v)
+	case *pools.Record:
+		h.Pools = append(h.Pools, v)
 	case *gang.Lane:
 		h.Lanes = append(h.Lanes, v)
 	}

@@ -81,10 +81,10 @@ func (t *templateNodes) prepare(spec *gang.Spec, read Template) {
 	t.setOf(spec.Template)
 	t.update(TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, Requirements: *read.Requirements})
 	unmet := t.sets[spec.Template].unmet
-	if len(unmet) == 0 || spec.GPUsPerNode > 0 {
+	largest, restricted := t.env.pools.admission.largestPoolNode(spec)
+	if len(unmet) == 0 && !restricted || spec.GPUsPerNode > 0 {
 		return
 	}
-	largest := 0
 	for _, n := range t.env.engine.Cluster().Nodes() {
 		if unmet[n.ID] == "" && (spec.GPU == "" || spec.GPU == n.Model) {
 			largest = max(largest, len(n.GPUs))
@@ -183,6 +183,9 @@ func (v View) constraintConditions() (out []gang.Condition) {
 		}
 	}
 	for _, template := range sortedIDs(stuck) {
+		if len(v.core.pools.allowedPools(template)) > 0 {
+			continue // more nodes can be ordered
+		}
 		s := t.sets[template]
 		out = append(out, gang.Condition{
 			Where: "nomad",

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -56,6 +57,7 @@ type world struct {
 	// laneIdle is how long lanes stay without a gang.
 	laneIdle time.Duration
 	models   []scheduler.Model
+	capacity capacity.Config
 	// retention is for how long the archive keeps gangs.
 	retention time.Duration
 	// rigid runners go on only at the size at which they saved.
@@ -81,6 +83,7 @@ type simNode struct {
 	uuids        []string
 	dead, silent bool
 	notice       *SpotNotice
+	class        string
 }
 
 type simJob struct {
@@ -122,7 +125,7 @@ func (w *world) view(i, perLeaf int) NodeView {
 	for _, g := range n.gpus() {
 		devices[g.UUID] = g
 	}
-	return NodeView{ID: n.id, Name: "client-" + n.id[5:], Ready: !n.dead, Down: n.dead, Eligible: true, Domains: []string{fmt.Sprintf("l%d", i/perLeaf)}, Devices: devices}
+	return NodeView{ID: n.id, Class: n.class, Name: "client-" + n.id[5:], Ready: !n.dead, Down: n.dead, Eligible: true, Domains: []string{fmt.Sprintf("l%d", i/perLeaf)}, Devices: devices}
 }
 
 // worldRules are those of every world: background work gives way to the others.
@@ -150,7 +153,7 @@ func (w *world) boot(perLeaf int) {
 	w.core = NewCore(Config{
 		Rules: rules,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
-		LaneIdle: w.laneIdle, Retention: w.retention,
+		LaneIdle: w.laneIdle, Retention: w.retention, Capacity: w.capacity,
 	})
 	var records []KV
 	for _, key := range slices.Sorted(maps.Keys(w.kv)) {

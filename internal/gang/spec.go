@@ -150,6 +150,8 @@ type Spec struct {
 	// Video is the one that the gang makes, where gangd itself asked for it: the gang's ID
 	// follows from it, and its result is the video's to show.
 	Video string `json:"video,omitempty"`
+	// DeadlineMillis is when its video expires, in Unix milliseconds, or 0.
+	DeadlineMillis int64 `json:"deadline_ms,omitempty"`
 	// Submission is nil for a gang that was submitted without an idempotency key.
 	Submission *Submission `json:"submission,omitempty"`
 }

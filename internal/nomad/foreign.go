@@ -19,6 +19,9 @@ type Foreign struct {
 	// Devices has the job that holds each device, by the device's ID; nil where
 	// none is held.
 	Devices map[string]string
+	// Occupied is true if any of them is not of a system job. Events lack the job type,
+	// so a new allocation counts only from the next list.
+	Occupied bool
 }
 
 const (
@@ -34,7 +37,7 @@ const (
 // foreignWire is what lists and events say of what an allocation holds.
 type foreignWire struct {
 	ID, Namespace, JobID, NodeID string
-	ClientStatus                 string
+	ClientStatus, JobType        string
 	AllocatedResources           *struct {
 		Tasks          map[string]taskUse
 		TaskLifecycles map[string]*struct {
@@ -94,12 +97,14 @@ type allocationID [16]byte
 type share struct {
 	node              *holding
 	cpuMHz, memoryMiB int32
+	occupies          bool
 }
 
 // holding is what is held of one node.
 type holding struct {
 	node              string
 	allocations       int
+	occupants         int // allocations known not to be of system jobs
 	cpuMHz, memoryMiB int
 	devices           map[string]tenant
 }
@@ -147,7 +152,10 @@ func (c *census) add(id allocationID, w *foreignWire) {
 		c.nodes[w.NodeID] = h
 	}
 	cpu, memory := w.uses()
-	s := share{h, int32(cpu), int32(memory)}
+	s := share{h, int32(cpu), int32(memory), w.JobType != "" && w.JobType != api.JobTypeSystem}
+	if s.occupies {
+		h.occupants++
+	}
 	c.at[id] = s
 	h.allocations++
 	h.cpuMHz += int(s.cpuMHz)
@@ -171,6 +179,9 @@ func (c *census) drop(id allocationID, s share) {
 	delete(c.at, id)
 	h := s.node
 	h.allocations--
+	if s.occupies {
+		h.occupants--
+	}
 	h.cpuMHz -= int(s.cpuMHz)
 	h.memoryMiB -= int(s.memoryMiB)
 	maps.DeleteFunc(h.devices, func(_ string, by tenant) bool { return by.allocation == id })
@@ -185,7 +196,7 @@ func (c *census) on(node string) Foreign {
 	if h == nil {
 		return Foreign{}
 	}
-	f := Foreign{CPUMHz: h.cpuMHz, MemoryMiB: h.memoryMiB}
+	f := Foreign{CPUMHz: h.cpuMHz, MemoryMiB: h.memoryMiB, Occupied: h.occupants > 0}
 	for device, by := range h.devices {
 		if f.Devices == nil {
 			f.Devices = make(map[string]string, len(h.devices))

@@ -96,7 +96,7 @@ func TestForeignAllocationsOfARealNomad(t *testing.T) {
 	holds := func(f Foreign) bool { return f.CPUMHz == 50 && f.MemoryMiB == 32 && f.Devices[gpus[3]] == "other" }
 	until(w, "what it holds", func(e NodeChanged) bool { return holds(e.Foreign) })
 	again := watch(t, c)
-	until(again, "the same from the list", func(e Resync) bool { return holds(e.Nodes[0].Foreign) })
+	until(again, "the same from the list", func(e Resync) bool { return holds(e.Nodes[0].Foreign) && e.Nodes[0].Foreign.Occupied })
 
 	if _, _, err := c.api.Jobs().Deregister("other", false, nil); err != nil {
 		t.Fatal(err)

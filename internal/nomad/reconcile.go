@@ -89,7 +89,7 @@ func (t *translator) replaceForeign(others *census, index uint64) (changed []Nod
 	t.others, t.told.foreign = others, index
 	for _, id := range slices.Sorted(maps.Keys(t.withGPUs)) {
 		n, used := t.withGPUs[id], others.on(id)
-		if old := n.Foreign; old.CPUMHz != used.CPUMHz || old.MemoryMiB != used.MemoryMiB || !maps.Equal(old.Devices, used.Devices) {
+		if old := n.Foreign; old.Occupied != used.Occupied || old.CPUMHz != used.CPUMHz || old.MemoryMiB != used.MemoryMiB || !maps.Equal(old.Devices, used.Devices) {
 			n.Foreign = used
 			t.withGPUs[id] = n
 			changed = append(changed, n)

@@ -152,6 +152,7 @@ func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.S
 func (r *Record) Spec() (gang.Spec, error) {
 	spec := r.Plan.Gang
 	spec.Name, spec.Tenant, spec.Video = r.ID.GangName(), r.Tenant, string(r.ID)
+	spec.DeadlineMillis = r.Expiry()
 	params := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(spec.Params, &params); err != nil {
 		return spec, fmt.Errorf("read the params of %s: %w", r.ID, err)

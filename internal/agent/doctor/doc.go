@@ -38,6 +38,8 @@ type Report struct {
 type Facts struct {
 	// Version is gangd's own.
 	Version string
+	// Autoscaled clusters may have no nodes.
+	Autoscaled bool
 	// Keys are those of the metadata in which a node says where it stands.
 	Keys   []string
 	Consul Consul

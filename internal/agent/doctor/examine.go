@@ -92,7 +92,7 @@ func (f Facts) nomad() (out []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(f.Nomad.Models)) {
 		add("nomad", fmt.Sprintf("model %s is configured but cannot run: %v", name, f.Nomad.Models[name]), "register its template with `nomad job run`, or remove the model from gangd's configuration; until then its videos fail")
 	}
-	if len(f.Nomad.Nodes) == 0 {
+	if len(f.Nomad.Nodes) == 0 && !f.Autoscaled {
 		add("nomad", "no nodes found", "start Nomad clients in the node pool set in gangd's configuration")
 	}
 	for _, n := range f.Nomad.Nodes {

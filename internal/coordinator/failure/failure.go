@@ -40,6 +40,7 @@ const (
 	NodeFull     Kind = "node_full"     // Nomad found no room on it
 
 	WeightsUnusable Kind = "weights_unusable" // its copy of a pinned version was evicted or modified
+	NodeReclaimed   Kind = "node_reclaimed"   // the cloud or the autoscaler took it from its pool
 )
 
 // Failures of a shared service.
@@ -98,6 +99,7 @@ var verdicts = map[Kind]Verdict{
 	NodeUnfit:    {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
 	NodeFull:     {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
 
+	NodeReclaimed:   {Party: gang.PartyNode, Response: Requeue},
 	WeightsUnusable: {Party: gang.PartyNode, Response: BackOff},
 
 	NomadUnavailable: {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},

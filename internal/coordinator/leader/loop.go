@@ -12,6 +12,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/retry"
@@ -75,6 +76,8 @@ type Loop struct {
 
 	// prepared: this agent has the records, and could take over at once.
 	prepared atomic.Bool
+	// capacity overrides cfg.Core.Capacity after SetPools.
+	capacity atomic.Pointer[capacity.Config]
 
 	mu   sync.Mutex
 	term *term // nil while this agent does not lead
@@ -317,6 +320,9 @@ type stepper struct {
 func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects) *stepper {
 	cfg := l.cfg.Core
 	cfg.Fence, cfg.SealKey = held.Fence(), held.SealKey()
+	if reloaded := l.capacity.Load(); reloaded != nil {
+		cfg.Capacity = *reloaded
+	}
 	if l.cfg.Recorder != nil {
 		cfg.Applied = l.cfg.Recorder.Take
 	}

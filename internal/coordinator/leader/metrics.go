@@ -28,6 +28,7 @@ type Metrics struct {
 	broken  prometheus.Counter
 	cut     prometheus.Counter
 	goodput *goodputMetrics
+	pools   poolMetrics
 
 	// observed is when the gauges were read last. It belongs to the loop.
 	observed time.Time
@@ -62,7 +63,7 @@ func NewMetrics() *Metrics {
 
 // Register puts the metrics into a registry.
 func (m *Metrics) Register(r prometheus.Registerer) error {
-	for _, c := range append(m.goodput.collectors(), m.steps, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
+	for _, c := range append(m.goodput.collectors(), &m.pools, m.steps, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
 		if err := r.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
@@ -106,6 +107,7 @@ func (m *Metrics) observe(v coordinator.View) {
 	}
 	m.lanes.Set(float64(v.LaneCount()))
 	m.goodput.observe(v)
+	m.pools.observe(v)
 	counts := v.EngineCounts()
 	m.broken.Add(float64(counts.BrokenPlans - m.counted.BrokenPlans))
 	m.cut.Add(float64(counts.CutSearches - m.counted.CutSearches))
@@ -117,6 +119,7 @@ func (m *Metrics) observe(v coordinator.View) {
 func (m *Metrics) deposed() {
 	m.observed, m.counted = time.Time{}, scheduler.Counts{}
 	m.goodput.deposed()
+	m.pools.clear()
 	m.gangs.Reset()
 	m.gpus.Reset()
 	m.lanes.Set(0)

@@ -178,12 +178,16 @@ func needsLock(e coordinator.Effects) bool {
 	})
 }
 
+// isCensus reports whether the action answers a query on which something may be removed.
 func isCensus(a coordinator.Action) bool {
-	d, is := a.(coordinator.QueryResult)
-	if is {
-		_, is = d.Value.(coordinator.Census)
+	d, _ := a.(coordinator.QueryResult)
+	switch value := d.Value.(type) {
+	case coordinator.Census:
+		return true
+	case poolsAnswer:
+		return len(value.pools.Pools) > 0
 	}
-	return is
+	return false
 }
 
 // answer tells those who wait for a group whose commit failed what is known. What

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Hooks connect a Registry to the rest of the coordinator. All are required.
+// Hooks connect a Registry to the rest of the coordinator. All but Amend are required.
 type Hooks struct {
 	// Now returns the time of the current step.
 	Now func() time.Time
@@ -22,6 +22,8 @@ type Hooks struct {
 	Quarantined func(uuid string) (string, bool)
 	// Down is called when Nomad gives up on a node, before Changed.
 	Down func(id string)
+	// Amend may modify the scheduler's description of a node of a Nomad node class.
+	Amend func(class string, spec *cluster.Spec)
 	// Changed is called whenever the scheduler's description of a node changes.
 	Changed func(cluster.Spec)
 }
@@ -192,7 +194,7 @@ func (r *Registry) Unreported() string {
 		return "all nodes"
 	}
 	for _, id := range sortedIDs(r.nodes) {
-		if n := r.nodes[id]; n.view.Ready && n.view.Eligible && !n.told.Schedulable && n.told.State != cluster.NodeUnhealthy {
+		if n := r.nodes[id]; n.view.Ready && n.view.Eligible && !n.told.Schedulable && n.told.State != cluster.NodeUnhealthy && n.told.State != cluster.NodeDraining {
 			return "node " + r.Name(id)
 		}
 	}

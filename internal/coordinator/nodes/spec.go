@@ -53,6 +53,9 @@ func (r *Registry) compose(n *node) cluster.Spec {
 	}
 	spec.State, spec.Why = n.state(h)
 	spec.Schedulable = spec.State == cluster.NodeReady
+	if r.hooks.Amend != nil {
+		r.hooks.Amend(n.view.Class, &spec)
+	}
 	return spec
 }
 

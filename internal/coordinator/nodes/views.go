@@ -11,6 +11,10 @@ import (
 type View struct {
 	ID   string
 	Name string
+	// Class is its Nomad node class.
+	Class string
+	// OtherJobs is true if it runs allocations other than lanes and system jobs.
+	OtherJobs bool
 	// Ready: Nomad's status is ready. Down: Nomad has given the node up.
 	Ready, Down, Eligible, Draining bool
 	// Domains has one name for each level, widest first.

@@ -22,6 +22,7 @@ const (
 	Lane
 	Token
 	Timing
+	Pool
 )
 
 // Record is a value that is stored in Consul. It must be comparable.

@@ -1,0 +1,76 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+func poolsCommand(t *terminal) *command {
+	flags := newFlags("pools")
+	connect := t.addressFlag(flags)
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
+	return &command{
+		name: "pools", flags: flags,
+		synopsis: "Show capacity pools and their wanted sizes",
+		text: "Shows the nodes of each capacity pool, the count that the Nomad Autoscaler should set,\n" +
+			"and the reason for it. Pending nodes are ordered or booting, and are included in the cost.",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) > 0 {
+				return t.misuse("pools takes no arguments")
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			pools, err := c.Pools(ctx)
+			if err != nil {
+				return t.fail(ctx, err)
+			}
+			if *asJSON {
+				return t.printJSON(pools)
+			}
+			t.showPools(pools)
+			return exitOK
+		},
+	}
+}
+
+func (t *terminal) showPools(all client.Pools) {
+	if len(all.Pools) == 0 {
+		fmt.Fprintln(t.out, "No capacity pools are configured")
+		return
+	}
+	rows := [][]string{{"Pool", "Node", "Range", "Ready", "Pending", "Draining", "Wanted", "Boot", "Cost/h"}}
+	var reasons [][2]string
+	for _, p := range all.Pools {
+		rows = append(rows, poolRow(p))
+		reasons = append(reasons, [2]string{p.Name, p.Reason})
+	}
+	fmt.Fprintln(t.out, table(rows))
+	limit := "no limit"
+	if all.MaxHourlyCost > 0 {
+		limit = fmt.Sprintf("limit %.2f", all.MaxHourlyCost)
+	}
+	fmt.Fprintf(t.out, "\nHourly cost: %.2f (%s)\n", all.HourlyCost, limit)
+	t.section("Reasons", keyValues(reasons))
+}
+
+func poolRow(p client.PoolStatus) []string {
+	node, ready, pending := fmt.Sprintf("%d x %s", p.GPUsPerNode, p.GPU), fmt.Sprint(p.Ready), fmt.Sprint(p.Pending)
+	if p.Spot {
+		node += ", spot"
+	}
+	if p.Unavailable > 0 {
+		ready += fmt.Sprintf(" (+%d unavailable)", p.Unavailable)
+	}
+	if p.Overdue > 0 {
+		pending += fmt.Sprintf(" (%d overdue)", p.Overdue)
+	}
+	return []string{
+		p.Name, node, fmt.Sprintf("%d-%d", p.Min, p.Max), ready, pending, fmt.Sprint(p.Draining), fmt.Sprint(p.Wanted),
+		duration(time.Duration(p.BootMillis) * time.Millisecond), fmt.Sprintf("%.2f", p.HourlyCost),
+	}
+}

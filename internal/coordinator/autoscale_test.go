@@ -1,0 +1,405 @@
+package coordinator
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/feasibility"
+)
+
+func onDemandPool() capacity.Pool {
+	return capacity.Pool{Name: "demand", NodeClass: "demand", GPUs: 8, GPU: "H100-80GB", GPUMemoryMiB: 81559, Max: 4, Price: 100, Boot: 30 * time.Second}
+}
+
+func spotPool() capacity.Pool {
+	p := onDemandPool()
+	p.Name, p.NodeClass, p.Spot, p.Price = "spot", "spot", true, 40
+	return p
+}
+
+// withPools returns a world without nodes whose leader has a plan.
+func withPools(t *testing.T, pools ...capacity.Pool) *world {
+	w := newWorld(t, 1, 0, 2)
+	w.capacity, w.laneIdle = capacity.Config{Pools: pools, MaxSpotShare: 1, ScaleDownAfter: 20 * time.Second}, time.Hour
+	w.boot(2)
+	w.awaitPlan()
+	return w
+}
+
+func (w *world) awaitPlan() {
+	w.t.Helper()
+	w.until(2, "a plan", func() bool { _, err := w.core.View().Pools(); return err == nil && w.core.deciding() })
+}
+
+func (w *world) pool(name string) gang.PoolStatus {
+	w.t.Helper()
+	all, err := w.core.View().Pools()
+	w.must(err)
+	return all.Pools[slices.IndexFunc(all.Pools, func(p gang.PoolStatus) bool { return p.Name == name })]
+}
+
+func (w *world) awaitWanted(pool string, nodes int) {
+	w.t.Helper()
+	w.until(2, fmt.Sprintf("%d nodes wanted in %s", nodes, pool), func() bool { return w.pool(pool).Wanted == nodes })
+}
+
+func (w *world) deliver(class string, count int) {
+	for range count {
+		i := len(w.nodes)
+		n := &simNode{id: fmt.Sprintf("node-%d", i), class: class}
+		for g := range 8 {
+			n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", i, g))
+		}
+		w.nodes = append(w.nodes, n)
+		w.tell(NodeChanged{w.view(i, 2)})
+		w.tell(Inventory{n.gpus()})
+		w.tell(DriverUp{UUIDs: n.uuids})
+	}
+}
+
+// powerOff ends a node without notice. Nomad has not noticed yet.
+func (w *world) powerOff(n *simNode) {
+	w.cut(n)
+	w.tell(HostSilent{n.uuids})
+}
+
+func (w *world) markDown(i int) {
+	w.nodes[i].dead = true
+	w.tell(NodeChanged{w.view(i, 2)})
+}
+
+func (w *world) refusalOf(spec gang.Spec) error {
+	reply := len(w.answers) + 1
+	w.tell(SubmitRequest{Specs: []gang.Spec{spec}, Reply: reply})
+	return w.answers[reply].Err
+}
+
+func (w *world) wantNoConditions() {
+	w.t.Helper()
+	if all := w.core.View().Conditions(); len(all) > 0 {
+		w.t.Errorf("conditions: %+v", all)
+	}
+}
+
+func TestPoolsAdmitWhatFitsTheirMaximum(t *testing.T) {
+	demand, spot := onDemandPool(), spotPool()
+	demand.DomainSize, demand.Room.MemoryMiB = map[string]int{"leaf": 2}, 1000
+	spot.GPU = "A100-80GB"
+	w := withPools(t, demand, spot)
+	for name, c := range map[string]struct {
+		edit    func(*gang.Spec)
+		refused string
+	}{
+		"whole pool":           {func(s *gang.Spec) { s.GPUs = 32 }, ""},
+		"one leaf":             {func(s *gang.Spec) { s.Topology.Require = "leaf" }, ""},
+		"video":                {func(s *gang.Spec) { s.Video = "video_0123456789abcdefghijklmnop" }, ""},
+		"spot with checkpoint": {func(s *gang.Spec) { s.GPU, s.Checkpoint = spot.GPU, new(gang.Checkpoint) }, ""},
+		"spot without":         {func(s *gang.Spec) { s.GPU = spot.GPU }, "checkpoint"},
+		"over the maximum":     {func(s *gang.Spec) { s.GPUs = 40 }, "gpus"},
+		"wider than a leaf":    {func(s *gang.Spec) { s.GPU, s.GPUs, s.Topology.Require = demand.GPU, 24, "leaf" }, "gpus"},
+		"unknown model":        {func(s *gang.Spec) { s.GPU = "B200" }, "gpu"},
+		"GPU memory":           {func(s *gang.Spec) { s.GPUMemoryMiB = 100_000 }, "gpu_memory"},
+		"host memory":          {func(s *gang.Spec) { s.GPU, s.MemberNeed.MemoryMiB = demand.GPU, 2000 }, "template"},
+		"quota":                {func(s *gang.Spec) { s.Tenant, s.GPUs = "b", 24 }, "gpus"},
+	} {
+		spec := simSpec(16, 0)
+		c.edit(&spec)
+		err, refused := w.refusalOf(spec), new(gang.RefusedError)
+		if err != nil && !errors.As(err, &refused) || refused.Field != c.refused {
+			t.Errorf("%s: got %v, want refused field %q", name, err, c.refused)
+		}
+	}
+}
+
+func TestPoolsAdmitWithFixedNodesButCountMembersOnce(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.deliver("demand", 1)
+	if w.refusalOf(simSpec(40, 8)) == nil {
+		t.Fatal("five nodes were admitted in a pool of four")
+	}
+	w.deliver("", 1)
+	w.must(w.refusalOf(simSpec(40, 8)))
+	w.tell(NodeRemoved{ID: "node-1"})
+	if w.refusalOf(simSpec(40, 8)) == nil {
+		t.Fatal("a removed fixed node still counts")
+	}
+}
+
+func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	id := w.submit(simSpec(16, 0))
+	w.awaitWanted("demand", 2)
+	w.wantWaitReason(id, gang.CodeProvisioning, "demand")
+	if starts := w.core.View().Outlook(id).Starts; starts <= gang.Millis(w.now) {
+		t.Errorf("expected start: %d", starts)
+	}
+	w.wantNoConditions()
+	w.deliver("demand", 2)
+	w.succeedsIn(id, 1)
+	w.until(2, "an empty pool", func() bool {
+		wanted := w.pool("demand").Wanted
+		if wanted < len(w.keepers) {
+			t.Fatalf("%d nodes wanted while %d have lanes", wanted, len(w.keepers))
+		}
+		return wanted == 0
+	})
+
+	w.restart(2)
+	w.until(2, "a plan", func() bool {
+		for _, n := range w.core.Cluster().Nodes() {
+			if n.Schedulable {
+				t.Fatalf("the failover made released node %s schedulable", n.ID)
+			}
+		}
+		return len(w.core.pools.Current().Pools) > 0
+	})
+	w.pass(time.Hour)
+	w.wantProblem("not been removed", "client-0")
+	w.markDown(0)
+	w.tell(NodeRemoved{ID: "node-1"})
+	w.pass(2 * planInterval)
+	w.wantNoConditions()
+	if p, nodes := w.pool("demand"), w.core.View().Nodes(); p.Wanted != 0 || p.HourlyCost != 0 || len(nodes) != 0 {
+		t.Errorf("pool %+v, nodes %+v", p, nodes)
+	}
+}
+
+func TestPoolOrdersSurviveAFailover(t *testing.T) {
+	w := withPools(t, onDemandPool(), spotPool())
+	w.submit(saver("production", 16, 8))
+	w.awaitWanted("spot", 2)
+	w.awaitWanted("demand", 2) // spot never delivers
+	w.wantProblem("2 of its ordered nodes")
+	spot := w.pool("spot")
+	w.restart(2)
+	if _, err := w.core.View().Pools(); !errors.Is(err, gang.ErrNotNow) {
+		t.Fatalf("counts of a new leader: %v", err)
+	}
+	w.awaitPlan()
+	if now := w.pool("spot"); now.Wanted != spot.Wanted || now.Overdue != 2 || w.pool("demand").Wanted != 2 {
+		t.Errorf("after the failover: %+v and %+v", now, w.pool("demand"))
+	}
+}
+
+func TestPoolCountsWaitForNomadAndTheNodes(t *testing.T) {
+	for _, late := range []string{"nomad", "driver node-0"} {
+		w := withPools(t, onDemandPool())
+		w.deliver("demand", 1)
+		w.restart(2)
+		w.tell(NodesListed{[]NodeView{w.view(0, 2)}}) // the copy that it had as a follower
+		held := w.mail[late]
+		delete(w.mail, late)
+		w.until(2, "deciding", func() bool { return w.core.deciding() && len(w.mail) == 0 })
+		w.pass(2 * planInterval)
+		if _, err := w.core.View().Pools(); !errors.Is(err, gang.ErrNotNow) {
+			t.Errorf("without %s: %v", late, err)
+		}
+		w.mail[late] = held
+		w.awaitPlan()
+	}
+}
+
+// The Autoscaler removes any empty node, not the one that gangd has emptied.
+func TestPoolAcceptsTheRemovalOfAnotherNode(t *testing.T) {
+	pool := onDemandPool()
+	pool.Min = 1
+	w := withPools(t, pool)
+	w.deliver("demand", 2)
+	w.until(2, "a released node", func() bool { p := w.pool("demand"); return p.Draining == 1 && p.Wanted == 1 })
+	kept := 1 - w.nodeIndex(w.core.pools.Current().Drains[0].Node)
+	w.markDown(kept)
+	w.pass(2 * planInterval)
+	if p := w.pool("demand"); p.Wanted != 1 || p.Ready != 1 || p.Pending+p.Draining != 0 {
+		t.Fatalf("pool: %+v", p)
+	}
+	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+}
+
+func TestPoolKeepsANodeWithAnotherJob(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.submit(simSpec(16, 8))
+	w.awaitWanted("demand", 2)
+	w.deliver("demand", 2)
+	view := w.view(0, 2)
+	view.OtherJobs = true
+	w.tell(NodeChanged{view})
+	w.awaitWanted("demand", 1)
+	w.pass(10 * time.Minute)
+	if p := w.pool("demand"); p.Wanted != 1 || !w.core.Cluster().Node("node-0").Schedulable {
+		t.Errorf("pool: %+v", p)
+	}
+}
+
+// runningOn starts a gang without retries on two new nodes.
+func runningOn(t *testing.T, class string) (*world, gang.ID, []*simKeeper) {
+	w := withPools(t, onDemandPool(), spotPool())
+	w.runSteps = 60
+	w.deliver(class, 2)
+	spec := saver("production", 16, 8)
+	spec.InfraRetries = 0
+	id, keepers := w.running(2, spec)
+	w.steps(id, 1)
+	return w, id, keepers
+}
+
+func TestPoolReclaimSpendsNoRetry(t *testing.T) {
+	crash := func(w *world, k *simKeeper) { w.tell(KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"}) }
+	for name, symptom := range map[string]func(*world, []*simKeeper){
+		"silence": func(*world, []*simKeeper) {},
+		"lost peer": func(w *world, k []*simKeeper) {
+			w.tell(KeeperError{Keeper: k[1].id(), Run: k[1].run, Class: ClassPeerLost, Retryable: true})
+		},
+		"crashed peer": func(w *world, k []*simKeeper) { crash(w, k[1]) },
+		"killed after a notice": func(w *world, k []*simKeeper) {
+			w.isSpot(k[0].node, &SpotNotice{Left: time.Minute})
+			crash(w, k[0])
+		},
+		"slow shutdown": func(w *world, k []*simKeeper) {
+			crash(w, k[0])
+			off := w.now.Add(10 * time.Second)
+			w.until(2, "the shutdown", func() bool { return w.now.After(off) })
+		},
+		"failover": func(w *world, k []*simKeeper) {
+			crash(w, k[1])
+			w.cut(k[0].node)
+			w.restart(2)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, id, keepers := runningOn(t, "spot")
+			symptom(w, keepers)
+			w.powerOff(keepers[0].node)
+			w.await(id, gang.Queued)
+			w.deliver("demand", 2)
+			w.await(id, gang.Succeeded)
+			w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
+		})
+	}
+}
+
+func TestPoolReclaimFallsBackToOnDemand(t *testing.T) {
+	w, id, _ := runningOn(t, "spot")
+	w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
+	w.powerOff(w.nodes[0])
+	w.powerOff(w.nodes[1])
+	w.awaitWanted("demand", 2)
+	w.deliver("demand", 2)
+	w.succeedsIn(id, 2)
+}
+
+func TestPoolScaleInSpendsNoRetry(t *testing.T) {
+	w, id, _ := runningOn(t, "demand")
+	view := w.view(0, 2)
+	view.Eligible = false
+	w.tell(NodeChanged{view})
+	w.powerOff(w.nodes[0])
+	w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
+}
+
+func TestPoolsDoNotExcuseOtherFailures(t *testing.T) {
+	w, id, k := runningOn(t, "spot")
+	w.tell(KeeperRankExit{Keeper: k[0].id(), Run: k[0].run, Message: "exit status 1"})
+	w.await(id, gang.Failed)
+	w.wantVerdict(id, failure.RunnerFailed, gang.PartyGang, 1)
+
+	w, id, _ = runningOn(t, "demand")
+	w.powerOff(w.nodes[0])
+	w.await(id, gang.Failed)
+	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+}
+
+func TestPoolsKeepANearDeadlineOffSpot(t *testing.T) {
+	spot := spotPool()
+	spot.Min = 2
+	w := withPools(t, onDemandPool(), spot)
+	w.deliver("spot", 1)
+	spec := saver("production", 8, 8)
+	spec.Estimate, spec.DeadlineMillis = 10*time.Minute, gang.Millis(w.now.Add(10*time.Minute+50*time.Second))
+	urgent := w.submit(spec)
+	w.deliver("spot", 1)
+	w.awaitWanted("demand", 1)
+	spec.DeadlineMillis = gang.Millis(w.now.Add(24 * time.Hour))
+	w.succeedsIn(w.submit(spec), 1)
+	w.deliver("demand", 1)
+	w.succeedsIn(urgent, 1)
+	if m := w.core.gangs.get(urgent).rec.Members; m[0].Node != "node-2" {
+		t.Errorf("the urgent gang ran on %+v", m)
+	}
+}
+
+func TestPoolsFollowTemplateConstraints(t *testing.T) {
+	small := onDemandPool()
+	small.Name, small.NodeClass, small.GPUs = "small", "small", 4
+	w := withPools(t, onDemandPool(), small)
+	only := feasibility.Requirements{Constraints: []feasibility.Constraint{{Attribute: "${node.class}", Operator: "=", Value: "small"}}}
+	w.tell(SubmitRequest{Specs: []gang.Spec{simSpec(8, 0)}, Templates: map[string]Template{"ddim": {Version: 1, Requirements: &only}}, Reply: 1})
+	w.must(w.answers[1].Err)
+	w.awaitWanted("small", 2)
+	if p := w.pool("demand"); p.Wanted != 0 {
+		t.Errorf("excluded pool: %+v", p)
+	}
+}
+
+func TestPoolsStopOrderingNodesThatATemplateRejects(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.tell(TemplatePlacement{Name: "ddim", Version: 1, Requirements: feasibility.Requirements{Datacenters: []string{"west"}}})
+	id := w.submit(simSpec(8, 8))
+	w.awaitWanted("demand", 1)
+	w.tell(HoldRequest{ID: id, Held: true, Reply: 100})
+	w.deliver("demand", 1)
+	view := w.view(0, 2)
+	view.Properties = &feasibility.Node{Datacenter: "east"}
+	w.tell(NodeChanged{view})
+	w.tell(HoldRequest{ID: id, Reply: 101})
+	w.awaitWanted("demand", 0)
+	w.markDown(0)
+	w.pass(time.Minute)
+	w.wantProblem("ddim", "pool")
+	if p := w.pool("demand"); p.Wanted != 0 {
+		t.Errorf("pool: %+v", p)
+	}
+}
+
+func TestPoolNodesPrefetchWeights(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	spec, digest := simSpec(16, 8), strings.Repeat("a", 64)
+	spec.Pins = gang.Pins{{Digest: digest, Bytes: 1 << 30}}
+	w.submit(spec)
+	w.awaitWanted("demand", 2)
+	w.deliver("demand", 1) // too few for the gang
+	w.tell(CacheReported{UUIDs: w.nodes[0].uuids, Report: weights.Report{CapacityBytes: 1 << 40}})
+	w.until(2, "a download", func() bool { return len(w.core.View().Weights(digest).Nodes) == 1 })
+	if p := w.pool("demand"); p.Wanted != 2 {
+		t.Errorf("pool: %+v", p)
+	}
+}
+
+func TestPoolsChangeAtRunTime(t *testing.T) {
+	w := withPools(t)
+	w.deliver("spot", 1)
+	w.capacity.Pools = []capacity.Pool{spotPool()}
+	w.tell(PoolsConfigured{w.capacity})
+	w.awaitPlan()
+	if p := w.pool("spot"); p.Ready != 1 || p.Wanted != 1 || !w.core.Cluster().Node("node-0").Spot {
+		t.Fatalf("the first pool did not adopt its node: %+v", p)
+	}
+	w.awaitWanted("spot", 0)
+
+	w.capacity.Pools = nil
+	w.tell(PoolsConfigured{w.capacity})
+	if all, err := w.core.View().Pools(); err != nil || len(all.Pools) > 0 || w.kv["pools/spot"] != nil {
+		t.Errorf("after the removal: %+v, %v, record %s", all, err, w.kv["pools/spot"])
+	}
+	if w.refusalOf(saver("production", 16, 8)) == nil {
+		t.Error("the removed pool still admits gangs")
+	}
+	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+}

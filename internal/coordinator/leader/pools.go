@@ -1,0 +1,34 @@
+package leader
+
+import (
+	"context"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// poolsAnswer is delivered only after a commit that proves the leader lock, so that a deposed
+// leader cannot resize a pool.
+type poolsAnswer struct {
+	pools gang.Pools
+	err   error
+}
+
+// Pools returns the capacity plan once it is durable.
+func (l *Loop) Pools(ctx context.Context) (gang.Pools, error) {
+	answer, err := ask(ctx, l, func(v coordinator.View) (a poolsAnswer) {
+		a.pools, a.err = v.Pools()
+		return a
+	})
+	if err != nil {
+		return gang.Pools{}, err
+	}
+	return answer.pools, answer.err
+}
+
+// SetPools replaces the capacity pools, for the present term and later ones. Calls must not overlap.
+func (l *Loop) SetPools(config capacity.Config) {
+	l.capacity.Store(&config)
+	l.Observe(coordinator.PoolsConfigured{Capacity: config})
+}

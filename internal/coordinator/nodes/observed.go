@@ -1,0 +1,47 @@
+package nodes
+
+import "github.com/gangd/gangd/internal/scheduler/cluster"
+
+// Observed is a node as Nomad and its plugins report it, before Hooks.Amend.
+type Observed struct {
+	View
+	State cluster.NodeState
+	// Removed is true if it is no longer in Nomad.
+	Removed bool
+	// Connected is true while its driver plugin has a stream. Noticed is true after a spot notice.
+	Connected, Silent, Noticed bool
+}
+
+// IDs lists all nodes in order.
+func (r *Registry) IDs() []string { return sortedIDs(r.nodes) }
+
+// Class returns a node's Nomad node class, or "".
+func (r *Registry) Class(id string) string {
+	if n := r.nodes[id]; n != nil {
+		return n.view.Class
+	}
+	return ""
+}
+
+// Observe describes a node. An unknown node counts as removed.
+func (r *Registry) Observe(id string) Observed {
+	n := r.nodes[id]
+	if n == nil {
+		return Observed{View: View{ID: id}, State: cluster.NodeDown, Removed: true}
+	}
+	o, h := Observed{View: n.view, Removed: n.gone}, r.hostOf(n)
+	o.State, _ = n.state(h)
+	if h != nil {
+		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero()
+	}
+	return o
+}
+
+// RefreshNodes must be called for the nodes that Hooks.Amend now treats differently.
+func (r *Registry) RefreshNodes(ids []string) {
+	for _, id := range ids {
+		if n := r.nodes[id]; n != nil {
+			r.tell(n)
+		}
+	}
+}
