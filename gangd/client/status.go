@@ -46,6 +46,7 @@ type Gang struct {
 
 	Array        *ArrayElement      `json:"array,omitempty" jsonschema:"Set for an element of an array"`
 	Blocked      bool               `json:"blocked,omitempty" jsonschema:"Queued, but not scheduled until its dependencies or its array's limit allow it"`
+	Unblocked    int64              `json:"unblocked_ms,omitempty" jsonschema:"When it stopped being blocked, in Unix milliseconds"`
 	Dependencies []DependencyStatus `json:"dependencies,omitempty" jsonschema:"Progress of each entry of spec.after while the gang is blocked; omitted from lists"`
 }
 

@@ -57,7 +57,11 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	for _, g := range accepted {
-		visitOf(r).touched = append(visitOf(r).touched, string(g.ID))
+		id := g.ID
+		if g.Array != nil {
+			id = g.Array.ID
+		}
+		visitOf(r).touched = slices.Compact(append(visitOf(r).touched, string(id)))
 		if isReplay(g, specs[0].Submission) {
 			w.Header().Set("Idempotent-Replayed", "true")
 		}

@@ -71,6 +71,7 @@ func GangView(g gang.Status) client.Gang {
 		AvoidNames:        g.AvoidNames,
 		Array:             viewOptional(g.Array, elementView),
 		Blocked:           g.Blocked,
+		Unblocked:         g.Unblocked,
 		Dependencies:      viewAll(g.Dependencies, dependencyStatusView),
 	}
 }

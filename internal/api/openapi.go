@@ -73,6 +73,11 @@ var operations = map[string]operation{
 	"GET /v1/gangs/{id}/thumbnail": {"getThumbnail", "Download a gang's thumbnail", nil, answers{200: anyFile, 206: anyFile, 304: nil, 416: nil}, "Range", fails{400, 404}},
 	"GET /v1/shares":               {"getShares", "Get GPU usage and fair share by tenant and tier", nil, answers{200: client.Shares{}}, "", nil},
 
+	"GET /v1/arrays/{id}":          {"getArray", "Get a gang array with its elements", nil, answers{200: client.Array{}}, "", fails{400, 404}},
+	"POST /v1/arrays/{id}/cancel":  {"cancelArray", "Cancel the unfinished elements of an array", nil, answers{200: client.Array{}}, "", fails{400, 404}},
+	"POST /v1/arrays/{id}/hold":    {"holdArray", "Hold the pending elements of an array", nil, answers{200: client.Array{}}, "", fails{400, 404}},
+	"POST /v1/arrays/{id}/release": {"releaseArray", "Release the held elements of an array", nil, answers{200: client.Array{}}, "", fails{400, 404}},
+
 	"GET /v1/registry/models":                              {"listRegistry", "List pushed models and converted images", nil, answers{200: client.Registry{}}, "", nil},
 	"GET /v1/registry/models/{name}":                       {"getRegistryModel", "Get a model's versions, downloads and rollout", nil, answers{200: client.RegistryModel{}}, "", fails{404, 422}},
 	"DELETE /v1/registry/models/{name}":                    {"removeModel", "Remove a model with all its versions", nil, answers{200: client.Registry{}}, "", fails{404, 409, 422}},

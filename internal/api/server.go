@@ -122,6 +122,7 @@ type Server struct {
 	blobs     Blobs
 	logs      Logs
 	uploads   Uploads
+	arrays    Arrays
 	log       hclog.Logger
 	levels    []string
 	doctor    Doctor
@@ -169,6 +170,7 @@ type Options struct {
 	Blobs     Blobs
 	Logs      Logs
 	Uploads   Uploads
+	Arrays    Arrays
 	Models    ModelRegistry
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
@@ -199,6 +201,7 @@ func New(o Options) (*Server, error) {
 		blobs:     o.Blobs,
 		logs:      o.Logs,
 		uploads:   o.Uploads,
+		arrays:    o.Arrays,
 		log:       o.Log,
 		levels:    o.Levels,
 		doctor:    o.Doctor,
@@ -289,6 +292,9 @@ func (s *Server) routes(exposition, page http.Handler) http.Handler {
 		s.table = append(s.table, routes...)
 	}
 	s.gangRoutes(add)
+	if s.arrays != nil {
+		s.arrayRoutes(add)
+	}
 	if s.modelRegistry.models != nil {
 		s.registryRoutes(add)
 	}

@@ -39,6 +39,9 @@ func own(specs []gang.Spec, who auth.Token) error {
 		if who.Role == auth.Tenant && spec.Tenant != who.Tenant {
 			return gang.NameRefused(spec.Name, gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", spec.Tenant, who.ID, who.Tenant))
 		}
+		if err := refuseVideoDependencies(spec); err != nil {
+			return err
+		}
 		if video.IsGangName(spec.Name) {
 			return gang.NameRefused(spec.Name, gang.RefuseField("name", "this name is reserved for the video service"))
 		}

@@ -74,7 +74,8 @@ func downloadDirectory(ctx context.Context, c *client.Client, g client.Gang, pat
 	}
 	defer dir.Close()
 	for _, o := range g.Outputs {
-		if err := unpackOutput(ctx, c, g, o, dir); err != nil {
+		fetch := func(w io.Writer) error { return c.DownloadOutput(ctx, g, o, w) }
+		if err := dirtar.UnpackMember(dir, o.Member, fetch); err != nil {
 			return fmt.Errorf("output of member %d: %w", o.Member, err)
 		}
 	}
@@ -83,15 +84,4 @@ func downloadDirectory(ctx context.Context, c *client.Client, g client.Gang, pat
 		return fmt.Errorf("write output to %s: %w", path, err)
 	}
 	return nil
-}
-
-func unpackOutput(ctx context.Context, c *client.Client, g client.Gang, o client.Output, dir *os.Root) error {
-	r, w := io.Pipe()
-	defer r.Close()
-	go func() { w.CloseWithError(c.DownloadOutput(ctx, g, o, w)) }()
-	if err := dirtar.Unpack(r, dir, fmt.Sprintf(".member-%d", o.Member)); err != nil {
-		return err
-	}
-	_, err := io.Copy(io.Discard, r) // a checksum error follows the last byte
-	return err
 }

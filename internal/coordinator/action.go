@@ -55,11 +55,12 @@ type (
 		Tenant        string
 		Overrides     *gang.Overrides
 		Pins          gang.Pins
+		Pipeline      *gang.PipelineRun
 		// Accepted is the gang's time of acceptance, which locates its logs.
 		Accepted int64
 		// Resume is the checkpoint to go on from; nil for the beginning.
 		Resume *gang.Saved
-		// Prefetch only downloads that checkpoint. It is answered with KeeperPrefetched.
+		// Prefetch only downloads that checkpoint and the inputs of Pipeline. It is answered with KeeperPrefetched.
 		Prefetch bool
 	}
 	// SaveRun has the ranks save the state after one step, which lies ahead of them

@@ -16,6 +16,8 @@ type KeeperPrefetched struct {
 	Err string
 	// Unusable means that this attempt cannot use the checkpoint; Damaged, that none can.
 	Unusable, Damaged bool
+	// BadInput means that the output of a dependency is missing or corrupt.
+	BadInput bool
 }
 
 func (KeeperPrefetched) input() {}
@@ -31,11 +33,11 @@ const (
 
 func (l *lane) prefetching() bool { return l.prefetch == prefetchOrdered && l.reached < partAccepted }
 
-// prefetchAll has all members download the checkpoint at the same time, so that no rank waits
+// prefetchAll has all members download the checkpoint and inputs at the same time, so that no rank waits
 // for a peer's download in its rendezvous. It reports whether the members can start. A keeper
 // without the capability downloads when it is told to run.
 func (c *Core) prefetchAll(g *entry) bool {
-	if g.resumed == nil {
+	if g.resumed == nil && !g.spec.TakesOutputs() {
 		return true
 	}
 	for member, l := range g.lanes {
@@ -64,12 +66,14 @@ func (c *Core) prefetched(l *lane, in KeeperPrefetched) {
 			g.readyBy = c.now.Add(c.readyTimeout(g))
 			c.startMembers(g)
 		}
-	case in.Damaged:
+	case in.BadInput:
+		c.fail(g, failure.Fatal, why, l)
+	case in.Damaged && g.resumed != nil:
 		c.discardCheckpoint(g, l, why)
-	case in.Unusable:
+	case in.Unusable && g.resumed != nil:
 		c.unusable(g, l, why)
 	default:
-		c.fail(g, failure.NotReady, c.checkpoints.noteError(g, "checkpoint download failed: %s", why), l)
+		c.fail(g, failure.NotReady, c.downloadError(g, "failed: %s", why), l)
 	}
 }
 
@@ -80,7 +84,7 @@ func (c *Core) prefetchStalled(g *entry) {
 	if slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.prefetch == prefetchDone }) {
 		g.avoid(l.rec.Node)
 	}
-	c.fail(g, failure.RanksStalled, c.checkpoints.noteError(g, "checkpoint download on %s made no progress for %s (stall_timeout)", c.nodes.Name(l.rec.Node), g.spec.StallTimeout()), l)
+	c.fail(g, failure.RanksStalled, c.downloadError(g, "on %s made no progress for %s (stall_timeout)", c.nodes.Name(l.rec.Node), g.spec.StallTimeout()), l)
 }
 
 // unusable ends an attempt that cannot resume from its checkpoint. If a change of size may be

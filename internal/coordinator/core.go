@@ -140,6 +140,7 @@ func (c *Core) Step(now time.Time, happened ...Input) Effects {
 		c.dispatch(in)
 	}
 	c.beginDeciding()
+	c.advancePipelines()
 	c.conclude()
 	c.lanes.pacer.submit()
 	c.answer()
@@ -156,6 +157,8 @@ func (c *Core) dispatch(in Input) {
 		c.submit(in)
 	case CancelRequest:
 		c.cancel(in)
+	case ArrayRequest:
+		c.changeArray(in)
 	case HoldRequest:
 		c.hold(in)
 	case RedactRequest:

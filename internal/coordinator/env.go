@@ -54,6 +54,9 @@ func (e *env) move(g *entry, to gang.State) bool {
 		return false
 	}
 	g.rec.State = next
+	if next.Terminal() { // every release can read an ended gang
+		g.rec.Blocked, g.rec.Version = false, gang.SchemaVersion
+	}
 	e.touch(g)
 	return true
 }

@@ -18,10 +18,12 @@ type gangTable struct {
 	templates map[string]*known // of live gangs, by name
 	damaged   []gang.ID         // sorted
 	byKey     submissions
+	pipelines pipelineIndex
+	kept      keptGangs
 }
 
 func newGangTable() *gangTable {
-	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known), byKey: make(submissions)}
+	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known), byKey: make(submissions), pipelines: newPipelineIndex()}
 }
 
 // get returns a gang, or nil.
@@ -43,6 +45,7 @@ func (t *gangTable) remove(g *entry) {
 	g.storage = storageDeleted
 	delete(t.byID, g.rec.ID)
 	t.byKey.remove(g)
+	t.pipelines.remove(g)
 	at, _ := slices.BinarySearchFunc(t.bySeq, g.rec.Seq, func(e *entry, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
 	t.bySeq = slices.Delete(t.bySeq, at, at+1)
 }
@@ -68,8 +71,8 @@ func (t *gangTable) active(r Run) *entry {
 func (t *gangTable) insert(g *entry) {
 	t.byID[g.rec.ID] = g
 	t.byKey.add(g)
-	at, _ := slices.BinarySearchFunc(t.bySeq, g.rec.Seq, func(e *entry, seq uint64) int { return cmp.Compare(e.rec.Seq, seq) })
-	t.bySeq = slices.Insert(t.bySeq, at, g)
+	t.pipelines.add(g)
+	t.bySeq = insertBySeq(t.bySeq, g)
 	if !g.rec.State.Terminal() {
 		t.liveTotal++
 		t.live[g.rec.Tenant]++
@@ -80,6 +83,7 @@ func (t *gangTable) insert(g *entry) {
 // retire counts a gang that has ended.
 func (t *gangTable) retire(g *entry) {
 	g.lanes = nil
+	t.pipelines.ended(g)
 	t.liveTotal--
 	if t.live[g.rec.Tenant]--; t.live[g.rec.Tenant] == 0 {
 		delete(t.live, g.rec.Tenant)

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -16,8 +15,7 @@ func (s submissions) add(g *entry) {
 		return
 	}
 	key := g.spec.Submission.Key
-	s[key] = append(s[key], g)
-	slices.SortFunc(s[key], func(a, b *entry) int { return cmp.Compare(a.rec.Seq, b.rec.Seq) })
+	s[key] = insertBySeq(s[key], g)
 }
 
 func (s submissions) remove(g *entry) {
@@ -40,7 +38,7 @@ func (s submissions) replay(specs []gang.Spec) ([]*entry, error) {
 		return nil, nil
 	case earlier[0].spec.Submission.Digest != specs[0].Submission.Digest:
 		return nil, gang.ErrKeyReused
-	case len(earlier) != len(specs):
+	case len(earlier) != gang.CountGangs(specs):
 		return nil, fmt.Errorf("the submission was already accepted, and one of its gangs is archived: %w", gang.ErrTerminal)
 	default:
 		return slices.Clone(earlier), nil

@@ -42,6 +42,9 @@ type SubmitRequest struct {
 	Reply     int
 	// Rejected, if set, is the answer unless the request repeats an accepted one.
 	Rejected error
+	// Archived and Unarchived are the existing gangs that Specs depend on, as they were looked up.
+	Archived   map[gang.ID]gang.Status
+	Unarchived []gang.ID
 }
 
 // CancelRequest asks for a gang to be ended for good.

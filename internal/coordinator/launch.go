@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -178,6 +179,10 @@ func (c *Core) startMembers(g *entry) {
 		c.finishWarmup(g)
 		return
 	}
+	if err := c.gangs.checkInputs(g); err != nil {
+		c.fail(g, failure.Fatal, err.Error(), nil)
+		return
+	}
 	if !c.prefetchAll(g) {
 		return
 	}
@@ -205,6 +210,7 @@ func (c *Core) startMember(g *entry, member int) {
 	l.order = orderRun
 	order := g.memberRun(l, member)
 	order.Params, order.Inputs, order.Resume, order.Prefetch = g.spec.Params, g.spec.Inputs, g.resumed, l.prefetching()
+	order.Pipeline = c.gangs.pipelineRun(g)
 	if member > 0 {
 		order.MasterAddress, order.MasterPort = g.lanes[0].address, g.lanes[0].port
 	}

@@ -36,7 +36,7 @@ func (q *gangQueue) recentWaits(tier string) []int64 {
 func (q *gangQueue) enqueueAll() {
 	var together scheduler.Together
 	for _, g := range q.gangs.all() {
-		if !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.now.Before(g.notBefore) && q.gangs.templateProblem(g.rec.Template) == "" {
+		if !g.rec.Blocked && !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.now.Before(g.notBefore) && q.gangs.templateProblem(g.rec.Template) == "" {
 			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
 			g.inEngine = true
 		}
@@ -60,7 +60,7 @@ func (q *gangQueue) enqueue(g *entry) {
 	if !q.deciding() {
 		return // it goes with the whole queue
 	}
-	if q.gangs.templateProblem(g.rec.Template) != "" {
+	if g.rec.Blocked || q.gangs.templateProblem(g.rec.Template) != "" {
 		return
 	}
 	g.inEngine = true
@@ -101,7 +101,7 @@ func (q *gangQueue) waitOver(g *entry) {
 		w = new(waits)
 		q.waited[g.rec.Tier] = w
 	}
-	wait := max(0, gang.Millis(q.now)-g.rec.Accepted)
+	wait := max(0, gang.Millis(q.now)-g.rec.EligibleSince())
 	if len(w.last) < maxWaits {
 		w.last = append(w.last, wait)
 		return

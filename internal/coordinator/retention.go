@@ -71,6 +71,7 @@ func (r *retention) archiveOld() {
 	if !r.deciding() {
 		return // the names of nodes are not known yet
 	}
+	r.keepNeeded()
 	for ; len(r.ended)-r.leaving > max(1, r.cfg.MaxFinished); r.leaving++ {
 		r.archive(r.ended[r.leaving])
 	}
@@ -99,7 +100,7 @@ func (r *retention) archive(g *entry) {
 func (r *retention) gangArchived(in GangArchived) {
 	g := r.gangs.get(in.Gang)
 	switch {
-	case g == nil:
+	case !slices.Contains(r.ended[:r.leaving], g):
 	case in.Err != nil:
 		r.note("failed to archive gang; will retry", "gang", in.Gang, "waiting", r.leaving, "error", in.Err)
 		r.unarchived[in.Gang] = r.now.Add(archiveAgain)
@@ -113,8 +114,12 @@ func (r *retention) forgetGang(g *entry) {
 	i := slices.Index(r.ended, g)
 	r.ended = slices.Delete(r.ended, i, i+1)
 	r.leaving--
-	r.touch(g)
 	delete(r.unarchived, g.rec.ID)
+	if r.gangs.pipelines.needs(g) { // it has gained a dependant meanwhile
+		r.gangs.kept.add(g)
+		return
+	}
+	r.touch(g)
 	r.gangs.remove(g)
 }
 

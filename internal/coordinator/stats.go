@@ -59,7 +59,7 @@ func (s *stats) stepped(g *entry) {
 		return
 	}
 	g.firstStepCounted = true
-	took := max(0, s.now.Sub(time.UnixMilli(g.rec.Accepted)))
+	took := max(0, s.now.Sub(time.UnixMilli(g.rec.EligibleSince())))
 	s.firstSteps[g.rec.Tier] = appendRecent(s.firstSteps[g.rec.Tier], took)
 	s.act(FirstStepMeasured{g.rec.Tier, took})
 }

@@ -91,6 +91,8 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		s.Reason = "waiting for Nomad to place other lanes (limits.lanes_opening)"
 	case g.rec.State == gang.Queued && !v.core.deciding():
 		s.SetWait(&gang.WaitReason{Code: gang.CodeNotReconciled, Detail: "the new leader is still reconciling cluster state"})
+	case g.rec.Blocked:
+		v.core.gangs.describeBlocked(g, &s)
 	case g.rec.State == gang.Queued && !g.inEngine && v.core.gangs.templateProblem(g.rec.Template) != "":
 		s.SetWait(&gang.WaitReason{Code: gang.CodeTemplateUnavailable, Detail: v.core.gangs.templateProblem(g.rec.Template)})
 	case g.rec.State == gang.Queued && !g.inEngine:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -35,7 +36,6 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	if err := c.engine.CheckTenants(c.now, tenants...); err != nil {
 		return nil, err
 	}
-	var together scheduler.Together
 	var accepted []*entry
 	for i := range in.Specs {
 		spec := in.Specs[i]
@@ -56,20 +56,29 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		}
 		g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
 		accepted = append(accepted, g)
-		together = append(together, scheduler.Submit{Gang: c.estimator.forEngine(g)})
 	}
-	c.cut()
-	for _, g := range accepted {
-		c.gangs.insert(g)
-		c.gangs.seeTemplate(g.rec.Template, in.Templates[g.rec.Template].Version)
-		c.touch(g)
-		g.inEngine = true
+	accepted, err := c.expand(in, accepted)
+	if err != nil {
+		return nil, err
 	}
-	c.cut() // all or none, whatever is decided on them
-	if err := c.engine.tell(together); err != nil {
-		c.fault("queue accepted gangs: %w", err)
-	}
+	c.queue.add(accepted, in.Templates)
 	return accepted, nil
+}
+
+// add stores accepted gangs, and gives the engine those that are not blocked.
+func (q *gangQueue) add(accepted []*entry, templates map[string]Template) {
+	var together scheduler.Together
+	for _, g := range accepted {
+		if g.inEngine = !g.rec.Blocked; g.inEngine {
+			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
+		}
+		q.gangs.insert(g)
+		q.gangs.seeTemplate(g.rec.Template, templates[g.rec.Template].Version)
+	}
+	q.create(accepted) // before anything is decided on them
+	if err := q.engine.tell(together); err != nil {
+		q.fault("queue accepted gangs: %w", err)
+	}
 }
 
 // overFree is how many times the free places of the queue a tenant may have of it. One alone may
@@ -78,17 +87,17 @@ const overFree = 9
 
 // roomFor finds whether so many gangs more may live.
 func (t *gangTable) roomFor(specs []gang.Spec, limit int) error {
-	live := t.liveTotal
-	free := limit - live - len(specs)
+	live := t.liveTotal + len(t.kept.gangs)
+	free := limit - live - gang.CountGangs(specs)
 	if free < 0 {
 		return fmt.Errorf("queue is full: %d active gangs (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
 	}
 	more := make(map[string]int)
 	for _, s := range specs {
-		more[s.Tenant]++
+		more[s.Tenant] += s.Count()
 	}
 	for _, tenant := range sortedIDs(more) {
-		if has := t.live[tenant]; has+more[tenant] > overFree*(free+1) {
+		if has := t.live[tenant] + t.kept.byTenant[tenant]; has+more[tenant] > overFree*(free+1) {
 			return fmt.Errorf("tenant %q uses %d of %d queue slots; the rest are reserved for other tenants: %w", tenant, has, limit, gang.ErrOverloaded)
 		}
 	}
@@ -118,8 +127,8 @@ func (g *entry) creation() []gang.Change {
 	}
 }
 
-// CheckSize refuses gangs whose records do not fit one transaction: they could
-// not be accepted all or none. JSON in Consul can be larger than it was sent,
+// CheckSize refuses gangs whose records do not fit one transaction, and pipelines
+// that are invalid or too large. JSON in Consul can be larger than it was sent,
 // since it has '<', '>' and '&' escaped.
 func CheckSize(specs []gang.Spec) error {
 	size := 0
@@ -127,7 +136,7 @@ func CheckSize(specs []gang.Spec) error {
 		g := newEntry(s, math.MaxUint64, time.UnixMilli(0))
 		g.rec.Accepted = math.MaxInt64
 		g.rec.PerNode, g.spec.GPUsPerNode = s.GPUs, s.GPUs // at most
-		alone := 0
+		alone := expansionBytes(s)
 		for _, change := range g.creation() {
 			alone += len(change.Key) + len(change.Value)
 		}
@@ -135,7 +144,10 @@ func CheckSize(specs []gang.Spec) error {
 			return gang.NameRefused(s.Name, gang.RefuseField("params", "the stored gang is %d bytes, over the transaction limit of %d; put large inputs in the blob store",
 				alone, gang.MaxBatchBytes))
 		}
-		size += alone
+		size += alone * s.Count()
+	}
+	if slices.ContainsFunc(specs, gang.Spec.InPipeline) {
+		return checkPipeline(specs, size)
 	}
 	if size > gang.MaxBatchBytes {
 		return gang.Refuse("the stored gangs total %d bytes, over the transaction limit of %d; submit fewer at a time, or put large inputs in the blob store",

@@ -33,7 +33,7 @@ type Damage struct {
 
 // Prefixes are those of all records that a take-over reads.
 func Prefixes() []string {
-	return []string{"gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix}
+	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix}
 }
 
 // Damages finds those among the records as they lie in the store.
@@ -56,6 +56,7 @@ func Inherit(records []KV) (found Restored, repairs []gang.Batch, err error) {
 // would act on a part of the truth.
 func Reconcile(kvs []KV) (Inheritance, error) {
 	out := Inheritance{Restored: Restored{Specs: make(map[gang.ID]*gang.Spec)}}
+	kvs, out.Repairs = rollBack(kvs)
 	for _, kv := range kvs {
 		value, err := decode(kv)
 		if errors.Is(err, gang.ErrLaterSchema) {
@@ -143,6 +144,8 @@ func decode(kv KV) (any, error) {
 		return gang.DecodeRecord(kv.Key, kv.Value)
 	case "specs":
 		return gang.DecodeSpec(kv.Key, kv.Value)
+	case "submitting":
+		return decodePartial(kv)
 	case "ledger":
 		return gang.DecodeAccount(kv.Key, kv.Value)
 	case "maintenance":

@@ -60,16 +60,22 @@ func (c *Core) hold(in HoldRequest) {
 		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("%s gang %s: %w", verb, in.ID, err)})
 		return
 	}
-	if g.rec.Held != in.Held {
-		g.rec.Held = in.Held
-		c.touch(g)
-		if g.inEngine {
-			if err := c.engine.tell(scheduler.Hold{ID: in.ID, Held: in.Held}); err != nil {
-				c.fault("hold or release: %w", err)
-			}
+	c.queue.setHeld(g, in.Held)
+	c.answers = append(c.answers, gangsAnswer{in.Reply, []*entry{g}, nil})
+}
+
+func (q *gangQueue) setHeld(g *entry, held bool) {
+	if g.rec.Held == held {
+		return
+	}
+	g.rec.Held = held
+	q.touch(g)
+	q.gangs.pipelines.revisit(g)
+	if g.inEngine {
+		if err := q.engine.tell(scheduler.Hold{ID: g.rec.ID, Held: held}); err != nil {
+			q.fault("hold or release: %w", err)
 		}
 	}
-	c.answers = append(c.answers, gangsAnswer{in.Reply, []*entry{g}, nil})
 }
 
 func (c *Core) reorder(in ReorderRequest) {
@@ -89,6 +95,9 @@ func (c *Core) reorder(in ReorderRequest) {
 func (q *gangQueue) moveTo(g *entry, in ReorderRequest) error {
 	if why := q.gangs.templateProblem(g.rec.Template); why != "" {
 		return fmt.Errorf("no queue position while %s: %w", why, gang.ErrNotWaiting)
+	}
+	if g.rec.Blocked {
+		return fmt.Errorf("no queue position while it waits for a dependency or for its turn in an array: %w", gang.ErrNotWaiting)
 	}
 	if !g.inEngine {
 		return fmt.Errorf("no queue position while backing off until %s: %w", g.notBefore.UTC().Format("15:04:05"), gang.ErrNotWaiting)

@@ -140,3 +140,13 @@ func ArrayState(elements []Status) State {
 	}
 	return Succeeded
 }
+
+// ArrayAction is a change to all elements of an array.
+type ArrayAction string
+
+// The actions.
+const (
+	CancelArray  ArrayAction = "cancel"
+	HoldArray    ArrayAction = "hold"
+	ReleaseArray ArrayAction = "release"
+)

@@ -18,6 +18,8 @@ const (
 	CapabilityPrefetch Capability = "prefetch"
 	// CapabilityFileCheckpoints means that the keeper reads and writes shards that are lists of files.
 	CapabilityFileCheckpoints Capability = "file_checkpoints"
+	// CapabilityPipelines means that the keeper applies a PipelineRun.
+	CapabilityPipelines Capability = "pipelines"
 )
 
 // Capabilities is a set of capabilities.
@@ -31,6 +33,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityPrefetch,
 		CapabilityFileCheckpoints,
 		CapabilityPins,
+		CapabilityPipelines,
 	}
 }
 
@@ -42,6 +45,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if len(s.Pins) > 0 {
 		required = append(required, CapabilityPins)
+	}
+	if s.Array != "" || s.TakesOutputs() {
+		required = append(required, CapabilityPipelines)
 	}
 	if s.Training {
 		required = append(required, CapabilityTraining)

@@ -103,3 +103,6 @@ func (s *Spec) validateDependencies(f *faults) {
 		}
 	}
 }
+
+// EligibleSince returns when the gang could first be scheduled, in Unix milliseconds.
+func (r *Record) EligibleSince() int64 { return max(r.Accepted, r.Unblocked) }

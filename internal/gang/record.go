@@ -96,7 +96,7 @@ func (a *Artifact) IsResultOf(id ID) bool {
 // of a start.
 type Times struct {
 	// Queued is when the gang was queued again, or will have rested after a
-	// failure; 0 in the first attempt, which waits since it was accepted.
+	// failure; 0 in a first attempt that has waited since it was accepted.
 	Queued     int64 `json:"queued,omitempty"`
 	Decided    int64 `json:"decided,omitempty"`
 	Dispatched int64 `json:"dispatched,omitempty"`
@@ -175,6 +175,8 @@ type Record struct {
 	Array *ArrayElement `json:"array,omitempty"`
 	// Blocked means that it is queued, but kept from the scheduler by a dependency or its array's limit.
 	Blocked bool `json:"blocked,omitempty"`
+	// Unblocked is when it stopped being blocked before its first attempt, in Unix milliseconds.
+	Unblocked int64 `json:"unblocked_ms,omitempty"`
 	// Target is where a gang in Stopping goes once its processes are gone.
 	Target State `json:"target,omitempty"`
 }
@@ -342,8 +344,12 @@ func checkVersion(key string, value []byte) error {
 	if err := json.Unmarshal(value, &head); err != nil {
 		return fmt.Errorf("read record %s: %w", key, err)
 	}
-	if head.Version > SchemaVersion {
-		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, SchemaVersion, ErrLaterSchema)
+	supported := SchemaVersion
+	if strings.HasPrefix(key, RecordKey("")) {
+		supported = PipelineSchemaVersion
+	}
+	if head.Version > supported {
+		return fmt.Errorf("read record %s: schema version %d is newer than the supported version %d: %w", key, head.Version, supported, ErrLaterSchema)
 	}
 	if head.Version < SchemaVersion {
 		return fmt.Errorf("read record %s: invalid schema version %d", key, head.Version)
@@ -359,6 +365,10 @@ func (r *Record) damage(key string) error {
 		return fmt.Errorf("record belongs to gang %q", r.ID)
 	case !transitions.has(r.State):
 		return fmt.Errorf("invalid gang state %q", r.State)
+	case r.Blocked && r.State != Queued:
+		return fmt.Errorf("gang is %s but blocked", r.State)
+	case r.Array != nil && (r.Array.ID.Element(r.Array.Index) != r.ID || r.Array.Size < 1):
+		return fmt.Errorf("gang is not an element of array %q", r.Array.ID)
 	case r.GPUs < 1 || r.GPUs > MaxGPUs:
 		return fmt.Errorf("invalid gang size: %d GPUs", r.GPUs)
 	case r.PerNode < 0 || r.PerNode > MaxGPUs:

@@ -89,10 +89,10 @@ func TestUnreadableRecordsAreRefused(t *testing.T) {
 	}
 	for kind, read := range readers {
 		for _, c := range []struct{ name, value, words string }{
-			{"of a later schema", `{"v":2,"id":"a-1"}`, "schema version 2"},
+			{"of a later schema", `{"v":3,"id":"a-1"}`, "schema version 3"},
 			// A later schema may have other types: the version must be told, not
 			// the first field that does not fit.
-			{"of a later schema with other types", `{"v":2,"id":{"name":"a"}}`, "schema version 2"},
+			{"of a later schema with other types", `{"v":3,"id":{"name":"a"}}`, "schema version 3"},
 			{"without a version", `{"id":"a-1"}`, "schema version 0"},
 			{"that is cut off", `{"v":1,"id":"a-`, "unexpected end"},
 			{"that is empty", ``, "unexpected end"},

@@ -110,7 +110,7 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 		return coordinator.KeeperCommitted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Err: m.Error}
 	case *linkpb.KeeperReport_Prefetched:
 		m := r.Prefetched
-		return coordinator.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable, Damaged: m.Damaged}
+		return coordinator.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable, Damaged: m.Damaged, BadInput: m.BadInput}
 	case *linkpb.KeeperReport_CheckpointProgress:
 		return coordinator.KeeperCheckpointProgress{Keeper: from, Run: runOf(r.CheckpointProgress.Gang, r.CheckpointProgress.Attempt)}
 	case *linkpb.KeeperReport_Clocks:
@@ -349,6 +349,9 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	}
 	for _, pin := range a.Pins {
 		run.Pins = append(run.Pins, &linkpb.Pin{Kind: string(pin.Kind), Digest: pin.Digest})
+	}
+	if a.Pipeline != nil {
+		run.Pipeline = gang.Encode(a.Pipeline)
 	}
 	if a.Overrides != nil {
 		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides)

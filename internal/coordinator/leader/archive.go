@@ -13,6 +13,9 @@ import (
 // archived looks for a gang that the core does not have.
 func (l *Loop) archived(ctx context.Context, id gang.ID) (gang.Status, error) {
 	g, err := l.cfg.Archive.Find(ctx, id)
+	if err == nil && g.ID != id {
+		return gang.Status{}, fmt.Errorf("%s is an array: %w", id, gang.ErrNotFound)
+	}
 	if err != nil && !errors.Is(err, gang.ErrNotFound) {
 		err = fmt.Errorf("%w: the gang is not in Consul and the archive is unavailable: %w", gang.ErrNotNow, err)
 	}

@@ -60,8 +60,13 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.St
 	if err := coordinator.CheckSize(specs); err != nil {
 		return nil, err
 	}
+	in := coordinator.SubmitRequest{Specs: specs, Templates: checked}
+	if err := l.findDependencies(ctx, &in); err != nil {
+		return nil, err
+	}
 	return l.request(ctx, func(reply int) coordinator.Input {
-		return coordinator.SubmitRequest{Specs: specs, Templates: checked, Reply: reply}
+		in.Reply = reply
+		return in
 	})
 }
 

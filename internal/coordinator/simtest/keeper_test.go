@@ -178,6 +178,9 @@ func (k *keeper) perform(a real.Action) {
 		k.awaitGPUs(k.w.now.Add(freeTimeout), k.prepared)
 	case real.Prefetch:
 		awaitStore(k, a.Run, false, func() (checkpoint.Manifest, error) {
+			if a.Run.GetResume() == "" && !k.w.blobs.down {
+				return checkpoint.Manifest{}, nil // only inputs
+			}
 			m, _, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
 			return m, err
 		}, func(_ checkpoint.Manifest, err error) { k.handle(real.Prefetched{Run: a.Run, Err: err}) })
@@ -281,6 +284,7 @@ func (k *keeper) dispatch(a real.Dispatch) {
 		}
 		if err == nil && !k.ending {
 			k.w.checkStart(k, run)
+			k.w.checkInputs(a.Run)
 			k.w.checkResume(run, from.Step, at)
 			k.run = k.w.join(k, a.Run, port, from.Step, at)
 		}

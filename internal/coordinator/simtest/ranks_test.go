@@ -132,7 +132,7 @@ func (w *world) join(k *keeper, run *linkpb.Run, port uint32, from int, at state
 	c := w.ports[port]
 	if c == nil {
 		c = &computation{w: w, run: name, world: int(run.GetWorld()), from: from, mute: k.mute(), states: []state{at}, pace: w.between(20*time.Millisecond, 200*time.Millisecond)}
-		if _, err := fmt.Sscanf(string(run.GetParams()), `{"steps":%d}`, &c.steps); err != nil {
+		if _, err := fmt.Sscanf(string(run.GetParams()), `{"steps":%d`, &c.steps); err != nil {
 			w.broken("%v has the parameters %s: %v", name, run.GetParams(), err)
 		}
 		if from == 0 {

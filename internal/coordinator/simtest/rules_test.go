@@ -122,6 +122,7 @@ func (w *world) committed(ops api.TxnOps) {
 		}
 	}
 	for _, key := range w.changed {
+		w.interruptSubmission(key)
 		if name, is := strings.CutPrefix(key, prefix+"lanes/"); is {
 			w.laneWritten(laneOf(name), w.store.value(key))
 		}
@@ -141,6 +142,7 @@ func (w *world) gangWritten(id gang.ID, value []byte) {
 		return // it ended long since
 	}
 	now := gang.State(field(value, "state"))
+	w.checkPlacement(id, now)
 	if was, has := w.ended[id]; has && was != now {
 		w.broken("gang %s was %s, and is %s", id, was, now)
 	}
@@ -343,7 +345,7 @@ func (w *world) atRest() string {
 			}
 		case "lanes":
 			return fmt.Sprintf("lane %s is %s", name, field(value, "state"))
-		case "quarantine", "maintenance":
+		case "quarantine", "maintenance", "submitting":
 			return fmt.Sprintf("there is still %s", key)
 		}
 	}

@@ -21,6 +21,8 @@ type users struct {
 	asks  int
 	// longer is how many steps more than others their gangs have.
 	longer int
+
+	pipelines []*pipeline
 }
 
 // wish is a gang that a user wants.
@@ -119,6 +121,7 @@ func (u *users) operate() {
 
 // answered: what a user is told is durable.
 func (u *users) answered(_ *term, a coordinator.Answer) {
+	u.pipelineAnswered(a)
 	x := u.asked[a.Reply]
 	if x == nil {
 		return

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -22,13 +23,17 @@ func (a *Archive) shelf() shelf { return shelf{a.Store, "ended"} }
 
 // Keep writes a gang that has ended, and returns once that is durable. It may be called again.
 func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
-	if err := a.shelf().keep(ctx, string(g.ID), g.Times.Ended, g); err != nil {
+	err := a.shelf().keep(ctx, string(g.ID), g.Times.Ended, g)
+	if err == nil && g.Array != nil && g.Spec != nil && slices.Index(g.Spec.Indexes(), g.Array.Index) == 0 {
+		err = a.shelf().keep(ctx, string(g.Array.ID), g.Times.Ended, g) // its specification leads to the other elements
+	}
+	if err != nil {
 		return fmt.Errorf("archive gang %s: %w", g.ID, err)
 	}
 	return nil
 }
 
-// Find reads a gang; the error wraps gang.ErrNotFound where there is none.
+// Find reads a gang, or the first element of an array; the error wraps gang.ErrNotFound where there is none.
 func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err error) {
 	err = a.Store.ReadManifest(ctx, a.shelf().record(string(id)), &g)
 	if errors.Is(err, blob.ErrNotFound) {

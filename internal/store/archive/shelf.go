@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,7 +55,7 @@ func (s shelf) keep(ctx context.Context, id string, endedMillis int64, record an
 // expire has some removed that ended before a time, the oldest first, and says whether there may be
 // more. Those stay that stays names.
 func (s shelf) expire(ctx context.Context, before time.Time, stays func(id string) bool, remove func(ctx context.Context, id, hour string) error) (more bool, err error) {
-	keys, err := s.store.First(ctx, s.name+"-in/", expireAtOnce)
+	keys, err := s.oldest(ctx, stays)
 	if err != nil {
 		return false, fmt.Errorf("list expired archive entries: %w", err)
 	}
@@ -66,9 +68,6 @@ func (s shelf) expire(ctx context.Context, before time.Time, stays func(id strin
 		if err == nil && began.Add(time.Hour).After(before) {
 			break
 		}
-		if stays(id) {
-			continue
-		}
 		removed++
 		group.Go(func() error { return remove(ctx, id, key) })
 	}
@@ -76,4 +75,16 @@ func (s shelf) expire(ctx context.Context, before time.Time, stays func(id strin
 		return false, fmt.Errorf("remove expired archive entries: %w", err)
 	}
 	return removed > 0 && len(keys) == expireAtOnce, nil
+}
+
+// oldest lists the first expireAtOnce index keys of records that need not stay, however many do.
+func (s shelf) oldest(ctx context.Context, stays func(id string) bool) ([]string, error) {
+	for limit := expireAtOnce; ; limit *= 2 {
+		keys, err := s.store.First(ctx, s.name+"-in/", limit)
+		exhausted := len(keys) < limit
+		keys = slices.DeleteFunc(keys, func(key string) bool { return stays(path.Base(key)) })
+		if err != nil || exhausted || len(keys) >= expireAtOnce {
+			return keys[:min(len(keys), expireAtOnce)], err
+		}
+	}
 }

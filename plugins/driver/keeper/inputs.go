@@ -77,5 +77,9 @@ func inputPaths(run *linkpb.Run, taskDir string) map[string]string {
 	for name := range run.GetInputs() {
 		paths[name] = filepath.Join(taskDir, runInputDir(run), name)
 	}
+	p, _ := pipelineOf(run)
+	for name := range p.Inputs {
+		paths[name] = filepath.Join(taskDir, runInputDir(run), name)
+	}
 	return paths
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// Before a gang resumes, all of its lanes download the checkpoint at the same time. A lane
+// Before a gang runs, all of its lanes download its checkpoint and inputs at the same time. A lane
 // stays idle meanwhile, and the Run order that follows finds the files in place.
 
 type (
@@ -49,6 +49,7 @@ func (m *Machine) reportPrefetch(run *linkpb.Run, err error) {
 	if err != nil {
 		report.Error, report.Unusable = clip(err.Error(), maxMessageBytes), errors.Is(err, checkpoint.ErrUnusable)
 		report.Damaged = errors.Is(err, blob.ErrDamaged) || errors.Is(err, blob.ErrNotFound)
+		report.BadInput = errors.Is(err, errInput)
 	}
 	m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Prefetched{Prefetched: report}}})
 }
@@ -92,7 +93,10 @@ func (r *ranks) download(ctx context.Context, a Dispatch) *download {
 		if previous != nil {
 			r.discard(previous)
 		}
-		d.result, d.err = r.restore(r.awaitStore(ctx, a.Run, false), a)
+		ctx := r.awaitStore(ctx, a.Run, false)
+		if d.result, d.err = r.restore(ctx, a); d.err == nil {
+			d.err = r.fetchOutputs(ctx, a.Run)
+		}
 	}()
 	return d
 }
@@ -100,15 +104,21 @@ func (r *ranks) download(ctx context.Context, a Dispatch) *download {
 func (r *ranks) discard(d *download) {
 	d.cancel()
 	f, _ := d.wait()
-	if f.dir == "" {
-		return
+	if f.dir != "" {
+		r.removeDownload(f.dir)
 	}
+	if len(d.run.GetPipeline()) > 0 {
+		r.removeDownload(runInputDir(d.run))
+	}
+}
+
+func (r *ranks) removeDownload(dir string) {
 	task, err := os.OpenRoot(r.cfg.TaskDir)
 	if err == nil {
-		err = errors.Join(task.RemoveAll(f.dir), task.Close())
+		err = errors.Join(task.RemoveAll(dir), task.Close())
 	}
 	if err != nil {
-		r.log.Warn("failed to delete a downloaded checkpoint", "dir", f.dir, "error", err)
+		r.log.Warn("failed to delete a download", "dir", dir, "error", err)
 	}
 }
 

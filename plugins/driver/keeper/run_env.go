@@ -22,7 +22,7 @@ var paramName = regexp.MustCompile(`^\w+$`)
 // GANGD_*, they are those of torchrun's LocalElasticAgent.
 func (r *ranks) runEnv(run *linkpb.Run, local int, address string, port uint32) map[string]string {
 	rank, world := strconv.Itoa(int(run.GetFirstRank())+local), int(run.GetWorld())
-	return map[string]string{
+	env := map[string]string{
 		"RANK":                rank,
 		"WORLD_SIZE":          strconv.Itoa(world),
 		"GROUP_RANK":          strconv.Itoa(int(run.GetMember())),
@@ -35,6 +35,8 @@ func (r *ranks) runEnv(run *linkpb.Run, local int, address string, port uint32) 
 		"GANGD_GANG_ID":       run.GetGang(),
 		"GANGD_ATTEMPT":       strconv.Itoa(int(run.GetAttempt())),
 	}
+	r.addPipelineEnv(env, run)
+	return env
 }
 
 // defaultEnv returns the variables of torchrun that a template may override.

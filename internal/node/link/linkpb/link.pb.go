@@ -2870,7 +2870,9 @@ type Prefetched struct {
 	// Whether the checkpoint itself is at fault, so that a retry cannot help.
 	Unusable bool `protobuf:"varint,4,opt,name=unusable,proto3" json:"unusable,omitempty"`
 	// Whether an object is missing or corrupt, so that another world size cannot help either.
-	Damaged       bool `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Damaged bool `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// The output of a dependency is missing or corrupt.
+	BadInput      bool `protobuf:"varint,6,opt,name=bad_input,json=badInput,proto3" json:"bad_input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2936,6 +2938,13 @@ func (x *Prefetched) GetUnusable() bool {
 func (x *Prefetched) GetDamaged() bool {
 	if x != nil {
 		return x.Damaged
+	}
+	return false
+}
+
+func (x *Prefetched) GetBadInput() bool {
+	if x != nil {
+		return x.BadInput
 	}
 	return false
 }
@@ -3942,7 +3951,9 @@ type Run struct {
 	Overrides []byte `protobuf:"bytes,21,opt,name=overrides,proto3" json:"overrides,omitempty"`
 	Tenant    string `protobuf:"bytes,22,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Versions in the node's cache. They apply to the whole lane, and require the capability "pins".
-	Pins          []*Pin `protobuf:"bytes,70,rep,name=pins,proto3" json:"pins,omitempty"`
+	Pins []*Pin `protobuf:"bytes,70,rep,name=pins,proto3" json:"pins,omitempty"`
+	// gang.PipelineRun as JSON, or empty. Requires the capability "pipelines".
+	Pipeline      []byte `protobuf:"bytes,71,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4085,6 +4096,13 @@ func (x *Run) GetTenant() string {
 func (x *Run) GetPins() []*Pin {
 	if x != nil {
 		return x.Pins
+	}
+	return nil
+}
+
+func (x *Run) GetPipeline() []byte {
+	if x != nil {
+		return x.Pipeline
 	}
 	return nil
 }
@@ -4731,14 +4749,15 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\rR\x04step\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\x86\x01\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\xa3\x01\n" +
 	"\n" +
 	"Prefetched\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1a\n" +
 	"\bunusable\x18\x04 \x01(\bR\bunusable\x12\x18\n" +
-	"\adamaged\x18\x05 \x01(\bR\adamaged\"B\n" +
+	"\adamaged\x18\x05 \x01(\bR\adamaged\x12\x1b\n" +
+	"\tbad_input\x18\x06 \x01(\bR\bbadInput\"B\n" +
 	"\x12CheckpointProgress\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\"g\n" +
@@ -4807,7 +4826,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xb2\x04\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xce\x04\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -4828,7 +4847,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"log_prefix\x18\x14 \x01(\tR\tlogPrefix\x12\x1c\n" +
 	"\toverrides\x18\x15 \x01(\fR\toverrides\x12\x16\n" +
 	"\x06tenant\x18\x16 \x01(\tR\x06tenant\x12&\n" +
-	"\x04pins\x18F \x03(\v2\x12.gangd.link.v1.PinR\x04pins\x1aR\n" +
+	"\x04pins\x18F \x03(\v2\x12.gangd.link.v1.PinR\x04pins\x12\x1a\n" +
+	"\bpipeline\x18G \x01(\fR\bpipeline\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +

@@ -1,0 +1,54 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// acmeArrays has one array, which waits behind another tenant's gang.
+type acmeArrays struct{ actions []gang.ArrayAction }
+
+func (a *acmeArrays) Array(_ context.Context, id gang.ID, tenant string) ([]gang.Status, error) {
+	if tenant != "" && tenant != "acme" {
+		return nil, gang.ErrNotFound
+	}
+	record := gang.Record{ID: id.Element(0), State: gang.Queued, Array: &gang.ArrayElement{ID: id, Size: 1}}
+	return []gang.Status{{Record: record, Spec: &gang.Spec{}, Wait: &gang.WaitReason{BlockedBy: theirs}}}, nil
+}
+
+func (a *acmeArrays) ChangeArray(_ context.Context, _ gang.ID, action gang.ArrayAction) error {
+	a.actions = append(a.actions, action)
+	return nil
+}
+
+func TestArrayRoutesAreScopedToTheTenant(t *testing.T) {
+	const id = "draft-00000000"
+	arrays := new(acmeArrays)
+	a := newGuardedWith(t, Options{Arrays: arrays})
+	for _, call := range []func(*client.Client, context.Context, string) (client.Array, error){
+		(*client.Client).Array, (*client.Client).HoldArray, (*client.Client).ReleaseArray, (*client.Client).CancelArray,
+	} {
+		if _, err := call(a.client(t, a.other), t.Context(), id); client.ErrorCode(err) != client.CodeNotFound {
+			t.Errorf("as another tenant: %v", err)
+		}
+		got, err := call(a.client(t, a.acme), t.Context(), id)
+		if err != nil || got.ID != id || got.Counts["queued"] != 1 || got.Gangs[0].Spec != nil || got.Gangs[0].Wait.BlockedBy != "" {
+			t.Errorf("as its tenant: %+v, %v", got, err)
+		}
+	}
+	if !slices.Equal(arrays.actions, []gang.ArrayAction{gang.HoldArray, gang.ReleaseArray, gang.CancelArray}) {
+		t.Errorf("actions: %v", arrays.actions)
+	}
+}
+
+func TestAVideoCannotBeAnInput(t *testing.T) {
+	a := newGuarded(t)
+	request := client.GangRequest{Name: "copy", Template: "ddim", GPUs: 1, Inputs: map[string]string{"x": "video-3o0im9bc6v1k2f8q0a-5r7t4s9e"}}
+	if _, err := a.client(t, a.acme).Submit(t.Context(), request); client.ErrorCode(err) != client.CodeRefused {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,0 +1,122 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// parallelArchiveReads limits the requests to the blob store for one array.
+const parallelArchiveReads = 16
+
+// Array returns the elements of an array by index. Unless tenant is empty, the arrays of
+// other tenants are not found.
+func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Status, error) {
+	current, archived, err := l.findGroup(ctx, id, tenant)
+	if err != nil {
+		return nil, err
+	}
+	all := slices.DeleteFunc(append(current, archived...), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
+	// The state of a partly expired array is unknown.
+	if len(all) == 0 || len(all) < all[0].Array.Size && gang.ArrayState(all).Terminal() {
+		return nil, fmt.Errorf("find array %s: %w", id, gang.ErrNotFound)
+	}
+	slices.SortFunc(all, func(a, b gang.Status) int { return a.Array.Index - b.Array.Index })
+	return all, nil
+}
+
+// ChangeArray applies an action to each element whose state allows it. It may be repeated.
+func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction) error {
+	_, err := l.request(ctx, func(reply int) coordinator.Input {
+		return coordinator.ArrayRequest{ID: id, Action: action, Reply: reply}
+	})
+	return err
+}
+
+// findGroup returns a gang or the elements of an array, from Consul and from the archive.
+// Another tenant's ID takes the same path as an unknown one, even during an outage.
+func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (current, archived []gang.Status, err error) {
+	hidden := func(g gang.Status) bool { return tenant != "" && g.Tenant != tenant }
+	if current, err = ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Group(id) }); err != nil {
+		return nil, nil, err
+	}
+	if current = slices.DeleteFunc(current, hidden); len(current) > 0 {
+		archived, err = l.readArchive(ctx, missingElements(id, current[0], current))
+		return current, archived, err
+	}
+	archived, err = l.readArchive(ctx, []gang.ID{id})
+	if archived = slices.DeleteFunc(archived, hidden); len(archived) > 0 && archived[0].ID != id {
+		archived, err = l.readArchive(ctx, missingElements(id, archived[0], nil))
+	}
+	return nil, archived, err
+}
+
+// missingElements lists the elements of array id that are not present, given any one of them.
+func missingElements(id gang.ID, sample gang.Status, present []gang.Status) (missing []gang.ID) {
+	if sample.ID == id || sample.Spec == nil {
+		return nil
+	}
+	has := make(map[gang.ID]bool)
+	for _, g := range present {
+		has[g.ID] = true
+	}
+	for _, index := range sample.Spec.Indexes() {
+		if !has[id.Element(index)] {
+			missing = append(missing, id.Element(index))
+		}
+	}
+	return missing
+}
+
+// readArchive returns the records that exist among ids.
+func (l *Loop) readArchive(ctx context.Context, ids []gang.ID) ([]gang.Status, error) {
+	found := make([]gang.Status, len(ids))
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(parallelArchiveReads)
+	for i, id := range ids {
+		reads.Go(func() (err error) {
+			if found[i], err = l.cfg.Archive.Find(ctx, id); errors.Is(err, gang.ErrNotFound) {
+				return nil
+			}
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, fmt.Errorf("%w: the archive is unavailable: %w", gang.ErrNotNow, err)
+	}
+	return slices.DeleteFunc(found, func(g gang.Status) bool { return g.ID == "" }), nil
+}
+
+// findDependencies adds the existing gangs that a submission names to its request.
+func (l *Loop) findDependencies(ctx context.Context, in *coordinator.SubmitRequest) error {
+	seen := make(map[string]bool)
+	in.Archived = make(map[gang.ID]gang.Status)
+	for _, s := range in.Specs {
+		for _, d := range s.After {
+			if seen[d.Target()] || gang.Pipeline(in.Specs).Find(d.Target()) >= 0 {
+				continue
+			}
+			seen[d.Target()] = true
+			current, archived, err := l.findGroup(ctx, gang.ID(d.Target()), s.Tenant)
+			if err != nil || len(current)+len(archived) == 0 {
+				return err // the core refuses an unknown dependency
+			}
+			for _, g := range current {
+				in.Unarchived = append(in.Unarchived, g.ID)
+			}
+			for _, g := range archived {
+				in.Archived[g.ID] = g
+			}
+			if len(in.Archived) > gang.MaxSubmissionGangs {
+				return gang.NameRefused(s.Name, gang.RefuseField(d.Attribute(), "the submission depends on more than %d archived gangs", gang.MaxSubmissionGangs))
+			}
+		}
+	}
+	return nil
+}

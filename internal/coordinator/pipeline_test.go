@@ -1,0 +1,236 @@
+package coordinator
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func stageSpec(name, array string, after ...gang.Dependency) gang.Spec {
+	s := simSpec(1, 1)
+	s.Name, s.Array, s.After = name, array, after
+	return s
+}
+
+func (w *world) trySubmit(specs ...gang.Spec) Answer {
+	reply := len(w.answers) + 1
+	w.tell(SubmitRequest{Specs: specs, Templates: map[string]Template{"ddim": {Version: w.version}}, Archived: w.archived, Reply: reply})
+	return w.answers[reply]
+}
+
+func (w *world) submitAll(specs ...gang.Spec) (ids []gang.ID) {
+	w.t.Helper()
+	a := w.trySubmit(specs...)
+	w.must(a.Err)
+	for _, s := range a.Statuses {
+		ids = append(ids, s.ID)
+	}
+	return ids
+}
+
+func (w *world) awaitSuccess(id gang.ID) {
+	w.t.Helper()
+	w.until(2, "success of "+string(id), func() bool { return w.ended[id] == gang.Succeeded })
+}
+
+func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
+	w := keepsTwo(t, 1)
+	ids := w.submitAll(stageSpec("draft", "0-1%1"), stageSpec("last", "", gang.Dependency{Gang: "draft"}))
+	for range 2 {
+		_, engine := w.core.Engine()
+		for id, code := range map[gang.ID]gang.Code{ids[0]: "", ids[1]: gang.CodeArrayLimit, ids[2]: gang.CodeDependency} {
+			s, known := w.core.View().Gang(id), bytes.Contains(gang.Encode(engine), []byte(id))
+			if s.Code != code || known != (code == "") || s.Version != gang.PipelineSchemaVersion {
+				t.Errorf("%s has code %q and version %d; known to the engine: %v", id, s.Code, s.Version, known)
+			}
+		}
+		w.failOver()
+	}
+	w.awaitSuccess(ids[2])
+	for key, value := range w.kv {
+		if !bytes.HasPrefix(value, []byte(`{"v":1,`)) {
+			t.Errorf("%s still keeps older agents from leading: %s", key, value)
+		}
+	}
+}
+
+func TestAnUnsuccessfulDependencyEndsItsDependants(t *testing.T) {
+	for _, outcome := range []gang.State{gang.Failed, gang.Cancelled} {
+		w := warmWorld(t, 2, 2, 2)
+		first := stageSpec("a", "0-1")
+		if outcome == gang.Failed {
+			first.MaxRun, w.runSteps = time.Millisecond, 100
+		}
+		ids := w.submitAll(first, stageSpec("b", "", gang.Dependency{Gang: "a"}), stageSpec("c", "", gang.Dependency{Gang: "b"}),
+			stageSpec("cleanup", "", gang.Dependency{Gang: "c", AnyOutcome: true}))
+		if outcome == gang.Cancelled {
+			w.tell(CancelRequest{ID: ids[1]})
+		}
+		w.awaitSuccess(ids[4])
+		late := w.submitAll(stageSpec("late", "", gang.Dependency{Gang: string(ids[3])}))[0]
+		for id, cause := range map[gang.ID]gang.ID{ids[2]: "dependency a-", ids[3]: ids[2], late: ids[3]} {
+			if s := w.core.View().Gang(id); s.State != outcome || s.Attempt != 0 || !strings.Contains(s.Why, string(cause)) {
+				t.Errorf("%s is %s after %d attempts: %s; want %s", id, s.State, s.Attempt, s.Why, outcome)
+			}
+		}
+	}
+}
+
+func TestADependantFailsWithoutItsInput(t *testing.T) {
+	for _, says := range []string{"left no thumbnail", "missing or corrupt"} {
+		w := warmWorld(t, 3, 2, 2)
+		ids := w.submitAll(stageSpec("a", "0-1%1"), stageSpec("b", "", gang.Dependency{Gang: "a", Input: "image", Thumbnail: true}))
+		if says == "missing or corrupt" {
+			w.kv[gang.RecordKey(ids[1])] = []byte("{")
+			w.failOver()
+		}
+		w.until(2, "failure", func() bool { return w.ended[ids[2]] == gang.Failed })
+		if s := w.core.View().Gang(ids[2]); s.Attempt != 0 || !strings.Contains(s.Why, says) {
+			t.Errorf("attempt %d: %s", s.Attempt, s.Why)
+		}
+	}
+}
+
+func TestHoldingAndCancellingAnArray(t *testing.T) {
+	w := warmWorld(t, 4, 2, 2)
+	w.submit(simSpec(16, 8))
+	ids := w.submitAll(stageSpec("a", "0-3%1"))
+	array := w.core.gangs.get(ids[0]).groupID()
+	w.tell(ArrayRequest{ID: array, Action: gang.HoldArray})
+	w.tell(HoldRequest{ID: ids[2]})
+	w.awaitSuccess(ids[2]) // the held first element gave up its slot
+	w.tell(ArrayRequest{ID: array, Action: gang.ReleaseArray})
+	w.tell(ArrayRequest{ID: array, Action: gang.CancelArray})
+	w.until(2, "the end", func() bool { return gang.ArrayState(w.core.View().Group(array)) == gang.Cancelled })
+	for i, attempts := range []int{1, 0, 1, 0} {
+		if s := w.core.View().Gang(ids[i]); s.Attempt != attempts || (s.State == gang.Succeeded) != (i == 2) {
+			t.Errorf("%s is %s after %d attempts", s.ID, s.State, s.Attempt)
+		}
+	}
+}
+
+func TestFailoverAfterEachTransactionOfASubmission(t *testing.T) {
+	specs := []gang.Spec{stageSpec("last", "", gang.Dependency{Gang: "draft"}), stageSpec("draft", "1-120%1")}
+	specs[1].Params = []byte(`{"prompt":"` + strings.Repeat("x", 5000) + `"}`)
+	outcomes := make(map[int]int)
+	for committed, total := 0, 1; committed <= total; committed++ {
+		w := warmWorld(t, 5, 2, 2)
+		specs[0].Submission = &gang.Submission{Key: "k"}
+		specs[1].Submission = specs[0].Submission
+		batches := w.core.Step(w.now, SubmitRequest{Specs: specs}).Batches
+		total = len(batches)
+		for _, b := range batches[:committed] {
+			w.commit(b)
+		}
+		w.failOver()
+		if outcomes[w.recordsOfGangs()]++; w.recordsOfGangs() == 0 && len(w.kv) > 0 {
+			t.Errorf("the rollback left %v", sortedIDs(w.kv))
+		}
+		if ids := w.submitAll(specs...); len(ids) != 121 || w.recordsOfGangs() != 121 {
+			t.Errorf("after %d transactions, the retry returns %d gangs of %d", committed, len(ids), w.recordsOfGangs())
+		}
+	}
+	if len(outcomes) != 2 || outcomes[0] < 5 || outcomes[121] == 0 {
+		t.Errorf("failovers by surviving gangs: %v", outcomes)
+	}
+}
+
+// heldDependant returns a dependant that will not start until it is released.
+func (w *world) heldDependant(of gang.ID) gang.ID {
+	id := w.submitAll(stageSpec("last", "", gang.Dependency{Gang: string(of), Input: "x"}, gang.Dependency{Gang: "gate"}), stageSpec("gate", ""))[0]
+	w.tell(HoldRequest{ID: id, Held: true})
+	return id
+}
+
+func TestOutputsAreKeptWhileADependantNeedsThem(t *testing.T) {
+	for name, reached := range map[string]func(*world, gang.ID) bool{
+		"in Consul":      func(*world, gang.ID) bool { return true },
+		"being archived": func(w *world, id gang.ID) bool { return w.archived[id].ID == id },
+		"archived":       func(w *world, id gang.ID) bool { return w.state(id) == "" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := keepsTwo(t, 6)
+			ids := w.submitAll(stageSpec("a", "0-3%1"))
+			array := w.core.gangs.get(ids[0]).groupID()
+			w.until(2, name, func() bool { return reached(w, ids[0]) })
+			last := w.heldDependant(array)
+			w.awaitSuccess(ids[3])
+			w.ends(3)
+			w.retention = time.Millisecond
+			w.failOver()
+			w.ends(1)
+			if parts := w.core.gangs.pipelineRun(w.core.gangs.get(last)).Inputs["x"]; len(parts) != 4 || parts[0].Element != "0" {
+				t.Fatalf("inputs: %+v", parts)
+			}
+			w.core.retention.expireAt, w.core.out = time.Time{}, Effects{}
+			if w.core.retention.expire(); !w.core.out.Actions[0].(ExpireGangs).Lives[ids[0]] {
+				t.Error("the output may expire")
+			}
+			w.tell(HoldRequest{ID: last})
+			w.awaitSuccess(last)
+			w.until(2, "archiving", func() bool { return w.recordsOfGangs() == 2 })
+			if x := w.core.gangs; len(x.pipelines.arrays)+len(x.pipelines.dependants)+len(x.kept.byTenant) > 0 {
+				t.Errorf("left over: %+v, %+v", x.pipelines, x.kept)
+			}
+		})
+	}
+}
+
+func TestForeignExpiredAndUnknownDependenciesLookAlike(t *testing.T) {
+	w := keepsTwo(t, 7)
+	ids := w.ends(3)
+	w.until(2, "archiving", func() bool { return w.state(ids[0]) == "" })
+	element := w.submitAll(stageSpec("a", "0-1"))[0]
+	before := maps.Clone(w.kv)
+	refusal := func(tenant string, id gang.ID) string {
+		spec := stageSpec("b", "", gang.Dependency{Gang: string(id)})
+		spec.Tenant = tenant
+		err := w.trySubmit(spec).Err
+		if !errors.As(err, new(*gang.RefusedError)) || !maps.EqualFunc(before, w.kv, bytes.Equal) {
+			t.Fatalf("%s after %s: %v", tenant, id, err)
+		}
+		return strings.ReplaceAll(err.Error(), string(id), "ID")
+	}
+	for _, id := range append(ids, element, w.core.gangs.get(element).groupID()) {
+		if got, want := refusal("a", id), refusal("a", "none-00000000"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	w.core.cfg.Retention = time.Millisecond
+	refusal("default", ids[0])
+}
+
+func TestElementsCountAgainstTheLimits(t *testing.T) {
+	spec := stageSpec("a", "0-1023%1")
+	if err := keepsTwo(t, 8).trySubmit(spec).Err; !errors.Is(err, gang.ErrOverloaded) {
+		t.Errorf("limits.queue: %v", err)
+	}
+	if err := CheckSize(slices.Repeat([]gang.Spec{spec}, 4)); err != nil {
+		t.Errorf("the largest submission: %v", err)
+	}
+	spec.Params = []byte(`{"a":"` + strings.Repeat("x", 9000) + `"}`)
+	if CheckSize([]gang.Spec{spec}) == nil {
+		t.Error("9 MB of params are accepted")
+	}
+}
+
+func TestABurstOfEndedElementsWaitsForTheArchive(t *testing.T) {
+	w := keepsTwo(t, 9)
+	w.core.cfg.MaxQueue = 100_000
+	cancelled := w.submit(simSpec(1, 1))
+	w.tell(CancelRequest{ID: cancelled})
+	w.until(2, "the end", func() bool { return w.ended[cancelled] != "" })
+	for range maxLeaving/1000 + 1 {
+		w.core.Step(w.now, SubmitRequest{Specs: []gang.Spec{stageSpec("a", "1-1000", gang.Dependency{Gang: string(cancelled)})}})
+	}
+	w.tell(Tick{}) // a dropped gang would be a fault
+	if n := w.core.View().GangsByState()[gang.Cancelled]; n != maxLeaving+1001 {
+		t.Errorf("%d gangs are left", n)
+	}
+}

@@ -1,0 +1,211 @@
+package simtest
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// pipeline is a submission that its user repeats until it is accepted.
+type pipeline struct {
+	specs    []gang.Spec
+	replies  []int
+	accepted bool
+}
+
+// pipelineGraph is what each stage must wait for, independently of how gangd resolves references.
+var pipelineGraph = map[string][]string{
+	"refine-0": {"draft-0"}, "refine-2": {"draft-2"},
+	"join":    {"refine-0", "refine-2"},
+	"cleanup": {"join", "draft-0", "draft-1", "draft-2", "draft-3"},
+}
+
+const parallelDrafts = 2
+
+// newPipeline has params so large that it needs several transactions. Its stages are named pN-STAGE.
+func (u *users) newPipeline() *pipeline {
+	tag := fmt.Sprintf("p%d-", len(u.pipelines))
+	stage := func(name, array string, after ...gang.Dependency) gang.Spec {
+		s := u.anyGang().spec
+		s.Name, s.Template, s.Tenant, s.Array, s.After = tag+name, "ddim", "a", array, after
+		s.Submission = &gang.Submission{Key: tag}
+		return s
+	}
+	p := &pipeline{specs: []gang.Spec{
+		stage("cleanup", "", gang.Dependency{Gang: tag + "join", AnyOutcome: true}, gang.Dependency{Gang: tag + "draft", AnyOutcome: true}),
+		stage("draft", fmt.Sprint("0-3%", parallelDrafts)),
+		stage("refine", "0,2", gang.Dependency{Gang: tag + "draft[i]", Input: "in"}),
+		stage("join", "", gang.Dependency{Gang: tag + "refine", Input: "in"}),
+	}}
+	for i := range p.specs[:3] {
+		p.specs[i].Params = fmt.Appendf(nil, `{"steps":%d,"pad":"%060000d"}`, 3+u.w.rng.IntN(10), 0)
+	}
+	u.pipelines = append(u.pipelines, p)
+	return p
+}
+
+func (u *users) submitPipeline(p *pipeline) {
+	if p.accepted {
+		return
+	}
+	w := u.w
+	w.after(time.Second, func() { u.submitPipeline(p) })
+	t := w.leader()
+	if t == nil {
+		return
+	}
+	u.asks++
+	p.replies = append(p.replies, u.asks)
+	t.observe(coordinator.SubmitRequest{Specs: p.specs, Templates: map[string]coordinator.Template{"ddim": {Version: w.nomad.version}}, Reply: u.asks})
+}
+
+func (u *users) pipelineAnswered(a coordinator.Answer) {
+	for _, p := range u.pipelines {
+		if p.accepted || !slices.Contains(p.replies, a.Reply) {
+			continue
+		}
+		p.accepted = a.Err == nil || errors.Is(a.Err, gang.ErrTerminal)
+		for _, s := range a.Statuses {
+			u.gangs[s.ID] = &wish{spec: *s.Spec}
+		}
+	}
+}
+
+// interruptSubmission often kills a leader between the transactions of a submission.
+func (w *world) interruptSubmission(key string) {
+	if strings.HasPrefix(key, prefix+"submitting/") && w.store.value(key) != nil && w.rng.IntN(2) == 0 {
+		w.counts["submissions interrupted"]++
+		w.writing.after(0, w.writing.crash)
+	}
+}
+
+// stagesOf returns the stage of a gang, and all durable gangs of its pipeline by stage.
+func (w *world) stagesOf(id gang.ID) (string, map[string]gang.Record) {
+	split := func(id gang.ID) (string, string) {
+		tag, stage, _ := strings.Cut(strings.TrimSuffix(string(id), "-"+id.Suffix()), "-")
+		return tag, stage
+	}
+	tag, own := split(id)
+	ids := slices.Collect(maps.Keys(w.ended))
+	for key := range w.store.pairs {
+		if name, is := strings.CutPrefix(key, prefix+"gangs/"); is && w.ended[gang.ID(name)] == "" {
+			ids = append(ids, gang.ID(name))
+		}
+	}
+	stages := make(map[string]gang.Record)
+	for _, other := range ids {
+		if of, stage := split(other); of == tag {
+			if _, twice := stages[stage]; twice {
+				w.broken("pipeline %s was accepted twice", tag)
+			}
+			stages[stage] = w.blobs.latestOf(other)
+		}
+	}
+	return own, stages
+}
+
+func (w *world) inPipeline(id gang.ID) bool { return len(w.users.pipelines) > 0 && id[0] == 'p' }
+
+// checkPlacement: a gang of a pipeline holds GPUs only if the whole pipeline is durable, its
+// dependencies have durably ended as required, and its array is within its limit.
+func (w *world) checkPlacement(id gang.ID, state gang.State) {
+	if !w.inPipeline(id) || state != gang.Launching {
+		return
+	}
+	own, stages := w.stagesOf(id)
+	if len(stages) != gang.CountGangs(w.users.pipelines[0].specs) {
+		w.broken("%s is placed, but its pipeline has only %d gangs", id, len(stages))
+	}
+	for _, stage := range pipelineGraph[own] {
+		if s := stages[stage].State; !s.Terminal() || s != gang.Succeeded && own != "cleanup" {
+			w.broken("%s is placed while %s is %s", id, stage, s)
+		}
+	}
+	maps.DeleteFunc(stages, func(stage string, r gang.Record) bool { return !strings.HasPrefix(stage, "draft") || !r.State.Placed() })
+	if len(stages) > parallelDrafts {
+		w.broken("%d drafts are placed with %s", len(stages), id)
+	}
+}
+
+// checkInputs: ranks receive exactly the published results of their dependencies.
+func (w *world) checkInputs(run *linkpb.Run) {
+	id := gang.ID(run.GetGang())
+	if !w.inPipeline(id) || strings.Contains(run.GetGang(), "cleanup") {
+		return
+	}
+	var got gang.PipelineRun
+	w.must(json.Unmarshal(run.GetPipeline(), &got))
+	own, stages := w.stagesOf(id)
+	if !slices.EqualFunc(got.Inputs["in"], pipelineGraph[own], func(part gang.InputPart, stage string) bool {
+		return part.Key == w.blobs.results[stages[stage].ID].Artifact.Key
+	}) {
+		w.broken("%s runs with the inputs %+v", id, got.Inputs)
+	}
+	w.counts["inputs passed on"] += len(got.Inputs["in"])
+}
+
+// excuseDependants allows the dependants of a cancelled gang to be cancelled.
+func (w *world) excuseDependants() {
+	for id, wish := range w.users.gangs {
+		if !w.inPipeline(id) {
+			continue
+		}
+		own, stages := w.stagesOf(id)
+		if own != "cleanup" && slices.ContainsFunc(pipelineGraph[own], func(stage string) bool { return stages[stage].State == gang.Cancelled }) {
+			wish.cancelled = true
+			w.counts["dependants cancelled"]++
+		}
+	}
+}
+
+func (w *world) playPipelines() string {
+	return w.breaks(func() {
+		for range 2 {
+			w.users.submitPipeline(w.users.newPipeline())
+			w.trouble(1, 4+w.rng.IntN(10))
+			w.users.cancel()
+		}
+		w.calm()
+		for limit := w.now.Add(time.Hour); slices.ContainsFunc(w.users.pipelines, func(p *pipeline) bool { return !p.accepted }); w.pass(time.Second) {
+			if w.now.After(limit) {
+				w.broken("a pipeline is never accepted")
+			}
+		}
+		w.rest(2 * time.Hour)
+		w.excuseDependants()
+		w.checkEnds()
+	})
+}
+
+var pipelineSeeds = flag.Uint64("drill.pipelines", 20, "drill: number of seeds for pipelines")
+
+func TestPipelinesRunInOrder(t *testing.T) {
+	if *again != 0 {
+		playAgain(t, (*world).playPipelines)
+		return
+	}
+	counts := map[string]int{"submissions interrupted": 0, "inputs passed on": 0, "dependants cancelled": 0, "archived": 0}
+	for seed := uint64(1); seed <= *pipelineSeeds; seed++ {
+		w := newWorld(seed, planted{})
+		if broken := w.playPipelines(); broken != "" {
+			t.Fatalf("%s\n%.20000s\nreproduce it with -drill.seed=%d", broken, w.story.tail(), seed)
+		}
+		for what := range counts {
+			counts[what] += w.counts[what]
+		}
+	}
+	t.Log(counts)
+	if slices.Contains(slices.Collect(maps.Values(counts)), 0) {
+		t.Error("a case never occurred")
+	}
+}

@@ -1,0 +1,32 @@
+package archive
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+func TestRecordsThatStayDoNotHideLaterOnes(t *testing.T) {
+	dir := t.TempDir()
+	store, err := blob.Open(t.Context(), "file://"+dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	s := shelf{store, "ended"}
+	if err := s.keep(t.Context(), "unused", 0, struct{}{}); err != nil {
+		t.Fatal(err)
+	}
+	for i := range expireAtOnce {
+		if err := os.WriteFile(filepath.Join(dir, s.hour(fmt.Sprint("needed-", i), 0)), []byte("{}"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	keys, err := s.oldest(t.Context(), func(id string) bool { return id != "unused" })
+	if err != nil || len(keys) != 1 || keys[0] != s.hour("unused", 0) {
+		t.Errorf("got %v, %v", keys, err)
+	}
+}
