@@ -13,7 +13,7 @@ E2E_FLAGS ?= -v
 export CGO_CFLAGS ?= -O2 -g -Wno-deprecated-declarations
 
 # Packages whose goroutines share state. `make soak` runs the race detector on all packages.
-CONCURRENT := $(addprefix ./internal/,api auth/audit auth/connlimit auth/tlsconfig auth/tokens coordinator/leader mailbox \
+CONCURRENT := $(addprefix ./internal/,api api/console auth/audit auth/connlimit auth/tlsconfig auth/tokens coordinator/leader mailbox \
 	fleet/weights/cache fleet/weights/transfer \
 	node/... nomad nomad/plugin store/archive store/checkpoint store/consul store/ranklog video/moderation video/service) \
 	./plugins/device ./plugins/driver/keeper ./plugins/driver/task ./jobspecs/ddim/allreduce
@@ -107,7 +107,7 @@ lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-
 	@.tools/lint/run
 
 .PHONY: lint-scripts
-lint-scripts: ## ruff, mypy, eslint, shellcheck
+lint-scripts: ## ruff, mypy, eslint, tsc, shellcheck
 	@.tools/lint/scripts
 
 .PHONY: vuln

@@ -17,6 +17,7 @@ type QuarantineStatus struct {
 	UUID    string `json:"uuid"`
 	Since   int64  `json:"since_ms" jsonschema:"Unix milliseconds"`
 	Why     string `json:"why"`
+	Manual  bool   `json:"manual,omitempty" jsonschema:"An operator started the quarantine, so no health check ends it"`
 	Gang    string `json:"gang,omitempty" jsonschema:"Gang that was using the GPU"`
 	Attempt int    `json:"attempt,omitempty"`
 	Lane    string `json:"lane,omitempty" jsonschema:"Lane with unkillable processes; the quarantine ends when they exit"`
@@ -27,6 +28,17 @@ type QuarantineStatus struct {
 // Quarantine lists quarantined GPUs. It requires an operator token.
 func (c *Client) Quarantine(ctx context.Context) (Quarantine, error) {
 	return call[Quarantine](ctx, c, http.MethodGet, "/v1/quarantine", nil)
+}
+
+// QuarantineRequest starts a quarantine.
+type QuarantineRequest struct {
+	Why string `json:"why,omitempty"`
+}
+
+// QuarantineGPU excludes a GPU from scheduling, and returns all quarantined GPUs. A gang
+// that is using it continues. It requires an operator token.
+func (c *Client) QuarantineGPU(ctx context.Context, uuid, why string) (Quarantine, error) {
+	return call[Quarantine](ctx, c, http.MethodPut, "/v1/quarantine/"+url.PathEscape(uuid), QuarantineRequest{why})
 }
 
 // ReleaseGPU ends the quarantine of the GPU with this UUID or unique UUID prefix,

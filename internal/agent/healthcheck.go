@@ -72,6 +72,7 @@ func (h healthChecker) reconcile(ctx context.Context, now time.Time) error {
 		check, started := checks[name]
 		switch {
 		case q.Lane != "" || q.NodeID == "": // hung processes still hold it, or its node is unknown
+		case q.Manual: // the operator may know of a fault that the check cannot find
 		case !started:
 			errs = append(errs, h.nomad.StartGPUCheck(ctx, name, h.cfg.Template, q.NodeID, q.UUID))
 		case check.Passed:

@@ -48,11 +48,13 @@ func TestHealthCheckReconciliation(t *testing.T) {
 	type checks = map[string]nomad.GPUCheck
 	for name, tc := range map[string]struct {
 		lane   gang.LaneID
+		manual bool
 		checks checks
 		want   string
 	}{
 		"new quarantine":        {want: "start GPU-a.2"},
 		"hung processes":        {lane: "lane"},
+		"manual":                {manual: true},
 		"running":               {checks: checks{"GPU-a.2": {Submitted: now}}},
 		"failed":                {checks: checks{"GPU-a.2": {Submitted: now, Failure: "exit code 1"}}},
 		"passed":                {checks: checks{"GPU-a.2": {Submitted: now, Passed: true}}, want: "release GPU-a"},
@@ -60,7 +62,7 @@ func TestHealthCheckReconciliation(t *testing.T) {
 		"passed an earlier one": {checks: checks{"GPU-a.1": {Submitted: now, Passed: true}}, want: "start GPU-a.2, purge GPU-a.1"},
 	} {
 		r := &checkRecorder{checks: tc.checks}
-		r.quarantine = gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: "GPU-a", Since: 2, Lane: tc.lane}, NodeID: "node"}
+		r.quarantine = gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: "GPU-a", Since: 2, Lane: tc.lane, Manual: tc.manual}, NodeID: "node"}
 		err := healthChecker{config.HealthCheck{Template: "check", Interval: time.Hour}, r, r}.reconcile(t.Context(), now)
 		if got := strings.Join(r.calls, ", "); err != nil || got != tc.want {
 			t.Errorf("%s: calls %q, error %v; want %q", name, got, err, tc.want)

@@ -139,6 +139,7 @@ func TestLoad(t *testing.T) {
 }`)
 	t.Logf("%d gangs that wait were accepted in %s; %s", *loadQueued, time.Since(began).Round(time.Millisecond), b.memory())
 	b.await("all nodes are heard after that", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
+	closeConsoles := b.openConsoles()
 	for _, text := range strings.Split(*loadRates, ",") {
 		rate, err := strconv.Atoi(text)
 		if err != nil {
@@ -146,6 +147,7 @@ func TestLoad(t *testing.T) {
 		}
 		b.atRate(rate)
 	}
+	closeConsoles()
 	accepted := b.flood()
 	b.coldStart()
 	b.awaitState(accepted, func(gang.State) bool { return true })

@@ -180,7 +180,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
 		Logs: ranklog.Reader{Store: a.blobs}, Uploads: a.uploads(), Arrays: a.loop, Models: models,
-		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http,
+		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(),
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()

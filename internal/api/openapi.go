@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/console"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -101,6 +102,7 @@ var operations = map[string]operation{
 	"DELETE /v1/maintenance/{name}": {"callWindowOff", "Delete a maintenance window", nil, answers{200: client.Maintenance{}}, "", fails{404}},
 	"GET /v1/pools":                 {"listPools", "List capacity pools and their wanted sizes", nil, answers{200: client.Pools{}}, "", nil},
 	"GET /v1/quarantine":            {"listQuarantine", "List quarantined GPUs", nil, answers{200: client.Quarantine{}}, "", nil},
+	"PUT /v1/quarantine/{gpu}":      {"startQuarantine", "Quarantine a GPU by UUID; a gang that is using it continues", client.QuarantineRequest{}, answers{200: client.Quarantine{}}, "", fails{400, 422}},
 	"DELETE /v1/quarantine/{gpu}":   {"endQuarantine", "Release a quarantined GPU by UUID or UUID prefix", nil, answers{200: client.Quarantine{}}, "", fails{404, 422}},
 	"GET /v1/tokens":                {"listTokens", "List tokens", nil, answers{200: client.Tokens{}}, "", nil},
 	"POST /v1/tokens":               {"createToken", "Create a token; its secret is returned only once", client.TokenRequest{}, answers{201: client.CreatedToken{}}, "", fails{400, 422}},
@@ -112,6 +114,11 @@ var operations = map[string]operation{
 	"GET /metrics":                  {"getMetrics", "Get Prometheus metrics", nil, answers{200: file{"text/plain"}}, "", nil},
 	"GET /ui/":                      {"getPage", "Get the web UI", nil, answers{200: file{"text/html"}}, "", nil},
 	"GET /openapi.json":             {"getDocument", "Get this OpenAPI document", nil, answers{200: file{"application/json"}}, "", nil},
+
+	"GET /v1/console/summary":      {"getConsoleSummary", "Get cached totals for the console (unstable)", nil, answers{200: ConsoleSummary{}}, "", nil},
+	"GET /v1/console/map":          {"getConsoleMap", "Get the cached GPU map for the console (unstable)", nil, answers{200: console.GPUMap{}}, "", nil},
+	"GET /v1/console/gangs":        {"listConsoleGangs", "List cached gangs for the console (unstable)", nil, answers{200: ConsoleGangs{}}, "phase tenant search page", fails{400}},
+	"GET /v1/console/nodes/{name}": {"getConsoleNode", "Get a cached node for the console (unstable)", nil, answers{200: client.NodeStatus{}}, "", fails{404}},
 }
 
 var (
@@ -125,6 +132,9 @@ var parameters = map[string]object{
 	"limit":           query("limit", "Page size", object{"type": "integer", "minimum": 1, "maximum": maxPage, "default": defaultPage}),
 	"order":           query("order", "Sort order by creation time", object{"type": "string", "enum": []string{"asc", "desc"}, "default": "desc"}),
 	"member":          query("member", "Download the output directory of this member", object{"type": "integer", "minimum": 0}),
+	"phase":           query("phase", "Filter by group of states", object{"type": "string", "enum": []string{"placed", "pending", "finished"}}),
+	"search":          query("search", "A state, or part of an ID, template or model", object{"type": "string"}),
+	"page":            query("page", "Page number", object{"type": "integer", "minimum": 1}),
 	"variant":         query("variant", "File to download", object{"type": "string", "enum": []string{"video", "thumbnail", "spritesheet"}, "default": "video"}),
 	"expires":         query("expires", "Expiry of a signed URL in Unix seconds", object{"type": "integer", "format": "int64"}),
 	"signature":       query("signature", "Signature of a signed URL; replaces the bearer token", object{"type": "string"}),

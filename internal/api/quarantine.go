@@ -15,6 +15,17 @@ func (s *Server) quarantines(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+func (s *Server) startQuarantine(w http.ResponseWriter, r *http.Request) error {
+	var body client.QuarantineRequest
+	if err := readJSON(r, &body, `{"why": "TEXT"}`); err != nil {
+		return err
+	}
+	if err := s.scheduler.StartQuarantine(r.Context(), r.PathValue("gpu"), body.Why); err != nil {
+		return err
+	}
+	return s.quarantines(w, r)
+}
+
 func (s *Server) endQuarantine(w http.ResponseWriter, r *http.Request) error {
 	if err := s.scheduler.EndQuarantine(r.Context(), r.PathValue("gpu")); err != nil {
 		return err

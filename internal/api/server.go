@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/gangd/gangd/internal/api/console"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/gang"
@@ -75,6 +76,7 @@ type Queue interface {
 // gang.ErrOverloaded, gang.ErrNotNow and *gang.RefusedError are told apart, all others are the server's fault.
 type Scheduler interface {
 	Queue
+	console.Source
 	// Owners are the tenants of those of the gangs that are known.
 	Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error)
 	// Tokens lists those that stand. MakeToken makes one, durably, and returns its
@@ -97,6 +99,8 @@ type Scheduler interface {
 	// gang.ErrNoQuarantine where there is none.
 	Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
 	EndQuarantine(ctx context.Context, gpu string) error
+	// StartQuarantine excludes a GPU from scheduling. It may be repeated.
+	StartQuarantine(ctx context.Context, uuid, why string) error
 	// Ready returns nil when this agent leads, or follows a known leader.
 	Ready() error
 	// Leader returns where the leader is reached, which may be this agent itself; an
@@ -301,6 +305,7 @@ func (s *Server) routes(exposition, page http.Handler) http.Handler {
 	if s.videos != nil {
 		s.videoRoutes(add)
 	}
+	s.consoleRoutes(add)
 	if page != nil {
 		add(s.own, route{"GET", "/ui/", func(w http.ResponseWriter, r *http.Request) error {
 			page.ServeHTTP(w, r)
@@ -349,6 +354,7 @@ func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 		route{"PUT", "/v1/maintenance/{name}", s.planWindow, operators},
 		route{"DELETE", "/v1/maintenance/{name}", s.callWindowOff, operators},
 		route{"GET", "/v1/quarantine", s.quarantines, viewers},
+		route{"PUT", "/v1/quarantine/{gpu}", s.startQuarantine, operators},
 		route{"DELETE", "/v1/quarantine/{gpu}", s.endQuarantine, operators},
 		route{"GET", "/v1/tokens", s.tokens, operators},
 		route{"POST", "/v1/tokens", s.makeToken, operators},

@@ -10,11 +10,13 @@ import (
 func quarantineCommand(t *terminal) *command {
 	flags := newFlags("quarantine")
 	connect := t.addressFlag(flags)
+	start := flags.String("start", "", "Quarantine the GPU with this `UUID`. A gang that is using it continues.")
+	reason := flags.String("reason", "", "Record this `TEXT` with -start.")
 	end := flags.String("end", "", "Release the `GPU` with this UUID or UUID prefix.")
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	return &command{
 		name: "quarantine", flags: flags,
-		synopsis: "List or release quarantined GPUs",
+		synopsis: "List, quarantine or release GPUs",
 		text: "Lists the GPUs that are excluded from scheduling. A GPU that produced incorrect\n" +
 			"results stays quarantined until an operator releases it with -end. A GPU with\n" +
 			"unkillable processes is released when they exit.",
@@ -22,14 +24,20 @@ func quarantineCommand(t *terminal) *command {
 			if len(args) > 0 {
 				return t.misuse("quarantine takes no arguments; use -end to release a GPU")
 			}
+			if *start != "" && *end != "" || *start == "" && *reason != "" {
+				return t.misuse("use either -start, with an optional -reason, or -end")
+			}
 			c, err := connect()
 			if err != nil {
 				return t.misuse("%v", err)
 			}
 			var q client.Quarantine
-			if *end != "" {
+			switch {
+			case *start != "":
+				q, err = c.QuarantineGPU(ctx, *start, *reason)
+			case *end != "":
 				q, err = c.ReleaseGPU(ctx, *end)
-			} else {
+			default:
 				q, err = c.Quarantine(ctx)
 			}
 			if err != nil {

@@ -168,6 +168,15 @@ func (w *world) Pools(context.Context) (gang.Pools, error) { return w.pools, nil
 
 func (w *world) Quarantines(context.Context) ([]gang.QuarantineStatus, error) { return w.ill, nil }
 
+func (w *world) Overview(context.Context) (gang.Overview, error) { return gang.Overview{}, nil }
+
+func (w *world) Conditions(context.Context) ([]gang.Condition, error) { return nil, nil }
+
+func (w *world) StartQuarantine(_ context.Context, uuid, why string) error {
+	w.ill = append(w.ill, gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
+	return nil
+}
+
 func (w *world) EndQuarantine(_ context.Context, gpu string) error {
 	left := slices.DeleteFunc(slices.Clone(w.ill), func(q gang.QuarantineStatus) bool { return strings.HasPrefix(q.UUID, gpu) })
 	if len(left) == len(w.ill) {

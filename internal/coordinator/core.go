@@ -169,6 +169,8 @@ func (c *Core) dispatch(in Input) {
 		c.maintenance.plan(in)
 	case WindowGoneRequest:
 		c.maintenance.cancel(in)
+	case QuarantineRequest:
+		c.startQuarantine(in)
 	case EndQuarantineRequest:
 		c.endQuarantine(in)
 	case TokenRequest:

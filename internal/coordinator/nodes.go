@@ -140,7 +140,7 @@ func (c *Core) beginDeciding() {
 
 // Nodes lists the nodes as an operator sees them.
 func (v View) Nodes() []cluster.NodeStatus {
-	out := []cluster.NodeStatus{}
+	out := make([]cluster.NodeStatus, 0, len(v.core.engine.Cluster().Nodes()))
 	for _, n := range v.core.engine.Cluster().Nodes() {
 		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1}
 		if n.Capacity != (cluster.Room{}) {
@@ -148,6 +148,7 @@ func (v View) Nodes() []cluster.NodeStatus {
 		}
 		plugin, ahead := v.core.nodes.Plugin(n.ID)
 		s.Plugin, s.ClockAheadMillis = plugin, ahead.Milliseconds()
+		s.GPUs = make([]cluster.GPUStatus, 0, len(n.GPUs))
 		for _, g := range n.GPUs {
 			gs := cluster.GPUStatus{Index: g.Index, UUID: g.UUID, Model: g.Model, MemoryMiB: g.MemoryMiB, Island: g.Island, NUMA: g.NUMA, Healthy: g.Healthy, Reason: g.Reason, Job: g.Job, Faults: g.Faults}
 			if l := v.core.lanes.holder(g.UUID); l != nil {

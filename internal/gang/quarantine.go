@@ -19,6 +19,8 @@ type Quarantine struct {
 	// Lane is the one whose processes are still there, where that is why: it ends by
 	// itself when they are gone.
 	Lane LaneID `json:"lane,omitempty"`
+	// Manual is set if an operator started it. No health check ends it then.
+	Manual bool `json:"manual,omitempty"`
 }
 
 // QuarantineStatus is one as an operator sees it.

@@ -1,2 +1,2 @@
-// Package ui serves the web UI at /ui/, which is an ordinary client of /v1/videos.
+// Package ui serves the video page and the operator console, which are ordinary clients of the HTTP API.
 package ui

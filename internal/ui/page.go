@@ -15,7 +15,10 @@ import (
 // prefix is where the page is mounted.
 const prefix = "/ui/"
 
-//go:embed site
+// consolePath and all paths below it serve the console, which routes them itself.
+const consolePath = prefix + "cluster"
+
+//go:embed site console/*.html console/*.css console/*.js
 var site embed.FS
 
 // contentTypes are told by name: what the system has for them differs, and a browser runs no
@@ -29,8 +32,8 @@ var contentTypes = map[string]string{
 
 // policy lets the page load and ask what its own server has, and nothing else. No text can
 // become markup in it, and no other page can frame it.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; media-src 'self'; " +
-	"img-src 'self' blob:; " + // blob: the picture that a person has chosen
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; media-src 'self' blob:; " +
+	"img-src 'self' blob:; " + // blob: the picture that a person has chosen, or a gang's result
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"require-trusted-types-for 'script'; trusted-types 'none'"
 
@@ -39,7 +42,15 @@ type file struct {
 	contentType, etag string
 }
 
-// Handler serves the page below /ui/.
+// ConsoleHandler is Handler for an agent without the video service: /ui/ redirects to the console.
+func ConsoleHandler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET "+prefix+"{$}", http.RedirectHandler(consolePath, http.StatusFound))
+	mux.Handle("/", Handler())
+	return mux
+}
+
+// Handler serves the video page at /ui/ and the console at /ui/cluster.
 func Handler() http.Handler {
 	files := load()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -55,6 +66,9 @@ func Handler() http.Handler {
 			return
 		}
 		f, ok := files[r.URL.Path]
+		if strings.HasPrefix(r.URL.Path+"/", consolePath+"/") {
+			f, ok = files[consolePath]
+		}
 		if !ok {
 			http.Error(w, "not found; the web UI is at "+prefix, http.StatusNotFound)
 			return
@@ -69,22 +83,32 @@ func Handler() http.Handler {
 
 // load lists the files by the paths that they are served at.
 func load() map[string]file {
-	entries, err := site.ReadDir("site")
+	files := make(map[string]file)
+	loadDir(files, "site", prefix, prefix)
+	loadDir(files, "console", prefix+"console/", consolePath)
+	return files
+}
+
+// loadDir adds a directory's files below mount, and its index.html at index.
+func loadDir(files map[string]file, dir, mount, index string) {
+	entries, err := site.ReadDir(dir)
 	if err != nil {
 		panic(fmt.Sprintf("list UI assets: %v", err)) // they are part of the program
 	}
-	files := make(map[string]file)
 	for _, e := range entries {
-		content, err := site.ReadFile("site/" + e.Name())
+		content, err := site.ReadFile(path.Join(dir, e.Name()))
 		if err != nil {
 			panic(fmt.Sprintf("read UI asset %s: %v", e.Name(), err))
 		}
 		sum := sha256.Sum256(content)
-		files[prefix+strings.TrimSuffix(e.Name(), "index.html")] = file{
+		at := mount + e.Name()
+		if e.Name() == "index.html" {
+			at = index
+		}
+		files[at] = file{
 			content:     content,
 			contentType: contentTypes[path.Ext(e.Name())],
 			etag:        `"` + hex.EncodeToString(sum[:8]) + `"`,
 		}
 	}
-	return files
 }

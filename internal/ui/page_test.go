@@ -3,6 +3,7 @@ package ui
 import (
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,6 +31,9 @@ func TestWhatIsServed(t *testing.T) {
 		{"GET", "/ui/page.js", 200, "text/javascript; charset=utf-8"},
 		{"GET", "/ui/style.css", 200, "text/css; charset=utf-8"},
 		{"GET", "/ui/icon.svg", 200, "image/svg+xml"},
+		{"GET", "/ui/cluster", 200, "text/html; charset=utf-8"},
+		{"GET", "/ui/cluster/nodes/dgx.example.js", 200, "text/html; charset=utf-8"},
+		{"GET", "/ui/clusters", 404, "text/plain; charset=utf-8"},
 		{"GET", "/ui/nothing.js", 404, "text/plain; charset=utf-8"},
 		{"GET", "/ui/../page.go", 404, "text/plain; charset=utf-8"},
 		{"POST", "/ui/", 405, "text/plain; charset=utf-8"},
@@ -73,7 +77,8 @@ func TestFilesNameOnlyEachOther(t *testing.T) {
 	names := regexp.MustCompile(`(?:(?:src|href)="|from "\./)([^"]+)"`)
 	for path, f := range files {
 		for _, m := range names.FindAllSubmatch(f.content, -1) {
-			if _, ok := files[prefix+string(m[1])]; !ok {
+			target := (&url.URL{Path: path}).ResolveReference(&url.URL{Path: string(m[1])})
+			if _, ok := files[target.Path]; !ok {
 				t.Errorf("%s names %s, which is not there", path, m[1])
 			}
 		}

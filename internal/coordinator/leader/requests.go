@@ -110,6 +110,14 @@ func (l *Loop) Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
 	return ask(ctx, l, coordinator.View.Quarantines)
 }
 
+// StartQuarantine excludes a GPU from scheduling at an operator's request.
+func (l *Loop) StartQuarantine(ctx context.Context, uuid, why string) error {
+	_, err := l.request(ctx, func(reply int) coordinator.Input {
+		return coordinator.QuarantineRequest{UUID: uuid, Why: why, Reply: reply}
+	})
+	return err
+}
+
 // EndQuarantine gives a GPU free again, which is named by its UUID or the beginning of
 // that.
 func (l *Loop) EndQuarantine(ctx context.Context, gpu string) error {

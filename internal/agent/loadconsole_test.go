@@ -1,0 +1,88 @@
+package agent
+
+import (
+	"context"
+	"flag"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/gangd/gangd/internal/ui/uitest"
+)
+
+var (
+	loadConsoles = flag.Int("load.consoles", 0, "consoles that are open in Chromium during the submissions: half on the map, half on the queue")
+	loadShots    = flag.String("load.shots", "", "write screenshots of the consoles to `DIR`")
+)
+
+// consolePages are opened in turn.
+var consolePages = []struct {
+	name, path string
+	drawn      uitest.Action
+}{
+	{"map", "/ui/cluster", uitest.MapDrawn()},
+	{"queue", "/ui/cluster/gangs?phase=pending", uitest.Shows("h1", "Gangs")},
+}
+
+// openConsoles opens the consoles and logs their draw times. The function that it returns checks that
+// they stayed live, and closes them.
+func (b *loadBench) openConsoles() (closeAll func()) {
+	if *loadConsoles == 0 {
+		return func() {}
+	}
+	browser, closeBrowser := uitest.Browser(context.Background())
+	b.t.Cleanup(closeBrowser)
+	if _, err := uitest.Watch(browser); err != nil {
+		b.t.Fatal(err)
+	}
+	checks := make([]func() int, *loadConsoles)
+	for i := range checks {
+		checks[i] = b.openConsole(browser, i)
+	}
+	return func() {
+		var refreshes []int
+		for _, check := range checks {
+			refreshes = append(refreshes, check())
+		}
+		b.t.Logf("refreshes of each console: %v", refreshes)
+		closeBrowser()
+	}
+}
+
+func (b *loadBench) openConsole(browser context.Context, i int) (refreshes func() int) {
+	tab, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext()) // its own window, and an empty cache
+	b.t.Cleanup(closeTab)
+	faults, err := uitest.Watch(tab)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	page := consolePages[i%len(consolePages)]
+	const nextFrame = `new Promise((done) => requestAnimationFrame(() => setTimeout(() => done(Math.round(performance.now())))))`
+	millis := b.evaluateAfter(tab, nextFrame, uitest.On(uitest.Desktop), chromedp.Navigate(b.address+page.path), page.drawn)
+	b.t.Logf("console %d drew the %s %s after navigation began", i+1, page.name, time.Duration(millis)*time.Millisecond)
+	b.evaluateAfter(tab, `performance.setResourceTimingBufferSize(100_000), 0`)
+	return func() int {
+		steps := []uitest.Action{uitest.Until(`!document.hidden`), uitest.Shows("#session", "Live")}
+		if i < len(consolePages) {
+			steps = append(steps, uitest.Shot(*loadShots, page.name))
+		}
+		if err := faults.Err(); err != nil {
+			b.t.Error(err)
+		}
+		return b.evaluateAfter(tab, `performance.getEntriesByName(origin + "/v1/console/summary").length`, steps...)
+	}
+}
+
+func (b *loadBench) evaluateAfter(tab context.Context, expression string, steps ...uitest.Action) (result int) {
+	b.t.Helper()
+	ctx, cancel := context.WithTimeout(tab, patience)
+	defer cancel()
+	evaluate := chromedp.Func(func(ctx context.Context, target *chromedp.Target) (err error) {
+		result, err = chromedp.Evaluate[int](expression, chromedp.EvalAwaitPromise)(ctx, target)
+		return err
+	})
+	if err := chromedp.Do(ctx, chromedp.Steps(append(steps, evaluate)...)); err != nil {
+		b.t.Fatal(err)
+	}
+	return result
+}

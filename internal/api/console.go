@@ -1,0 +1,159 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/console"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// ConsoleSummary is what every page of the console shows. A tenant gets no windows, quarantines or conditions.
+type ConsoleSummary struct {
+	Role           string                    `json:"role" jsonschema:"The caller's role"`
+	Tenant         string                    `json:"tenant,omitempty" jsonschema:"The caller's tenant"`
+	Now            int64                     `json:"now_ms" jsonschema:"The leader's clock in Unix milliseconds"`
+	LifetimeMillis int64                     `json:"lifetime_ms" jsonschema:"How long the snapshot is cached"`
+	Videos         bool                      `json:"videos" jsonschema:"The video service is enabled"`
+	Levels         []string                  `json:"levels,omitempty"`
+	Gangs          console.GangCounts        `json:"gangs"`
+	Shares         client.Shares             `json:"shares"`
+	Windows        []client.WindowStatus     `json:"windows,omitempty"`
+	Quarantines    []client.QuarantineStatus `json:"quarantines,omitempty"`
+	Conditions     []client.Finding          `json:"conditions,omitempty"`
+}
+
+// ConsoleGangs is a page of the console's gang table.
+type ConsoleGangs struct {
+	Gangs    []ConsoleGang `json:"gangs"`
+	Page     int           `json:"page"`
+	PageSize int           `json:"page_size"`
+	Total    int           `json:"total"`
+}
+
+// ConsoleGang is a row of that table.
+type ConsoleGang struct {
+	ID       string `json:"id"`
+	State    string `json:"state"`
+	Tenant   string `json:"tenant"`
+	Tier     string `json:"tier"`
+	Model    string `json:"model,omitempty"`
+	GPUs     int    `json:"gpus"`
+	Held     bool   `json:"held,omitempty"`
+	Since    int64  `json:"since_ms" jsonschema:"When the gang was last queued, was placed, or ended, in Unix milliseconds"`
+	Position int    `json:"position,omitempty"`
+	Code     string `json:"code,omitempty"`
+	Reason   string `json:"reason,omitempty" jsonschema:"Why the gang is pending, or why it was stopped"`
+	Starts   int64  `json:"starts_ms,omitempty" jsonschema:"Reserved start in Unix milliseconds"`
+	Step     int    `json:"step,omitempty"`
+	Steps    int    `json:"steps,omitempty"`
+}
+
+// consoleHandler answers from a snapshot. The tenant is empty for a caller who may see everything.
+type consoleHandler func(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error
+
+func (s *Server) consoleRoutes(add func(func(route) http.HandlerFunc, ...route)) {
+	cache := console.NewCache(s.scheduler)
+	cached := func(serve consoleHandler) handlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) error {
+			snapshot, err := cache.Get(r.Context())
+			if err != nil {
+				return err
+			}
+			if who := visitOf(r).who; who.Role == auth.Tenant {
+				return serve(w, r, snapshot, who.Tenant)
+			}
+			return serve(w, r, snapshot, "")
+		}
+	}
+	add(s.quick,
+		route{"GET", "/v1/console/summary", cached(s.consoleSummary), readers},
+		route{"GET", "/v1/console/map", cached(consoleMap), readers},
+		route{"GET", "/v1/console/gangs", cached(consoleGangs), readers},
+		route{"GET", "/v1/console/nodes/{name}", cached(consoleNode), viewers},
+	)
+}
+
+func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
+	out := ConsoleSummary{
+		Role: string(visitOf(r).who.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
+		Videos: s.videos != nil, Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
+	}
+	if tenant != "" {
+		out.Shares.Tenants = slices.DeleteFunc(out.Shares.Tenants, func(t client.TenantShare) bool { return t.Name != tenant })
+	} else {
+		out.Windows, out.Quarantines = viewAll(snapshot.Windows, windowView), viewAll(snapshot.Quarantines, quarantineView)
+		out.Conditions = viewAll(snapshot.Conditions, func(c gang.Condition) client.Finding {
+			return client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy}
+		})
+	}
+	writeJSON(w, http.StatusOK, out)
+	return nil
+}
+
+func consoleMap(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
+	document, err := snapshot.Map(tenant)
+	if err != nil {
+		return fmt.Errorf("encode the GPU map: %w", err)
+	}
+	body, h := document.JSON, w.Header()
+	if slices.Contains(strings.Split(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ","), "gzip") {
+		body = document.Gzip
+		h.Set("Content-Encoding", "gzip")
+	}
+	h.Set("Vary", "Accept-Encoding")
+	h.Set("Content-Type", "application/json")
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	_, _ = w.Write(body) // the viewer may have left
+	return nil
+}
+
+func consoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
+	filter, err := consoleFilter(r.URL.Query())
+	if err != nil {
+		return err
+	}
+	gangs, page, total := snapshot.Gangs(tenant, filter)
+	rows := viewAll(gangs, func(g *gang.Summary) ConsoleGang {
+		return ConsoleGang{
+			ID: string(g.ID), State: string(g.State), Tenant: g.Tenant, Tier: g.Tier, Model: g.Model, GPUs: g.GPUs, Held: g.Held,
+			Since: g.Since, Position: g.Position, Code: string(g.Code), Starts: g.Starts, Step: g.Step, Steps: g.Steps,
+			Reason: redactLegacy(cmp.Or(g.Detail, g.Why), func(gang.ID) bool { return tenant != "" }),
+		}
+	})
+	writeJSON(w, http.StatusOK, ConsoleGangs{Gangs: rows, Page: page, PageSize: console.PageSize, Total: total})
+	return nil
+}
+
+var consolePhases = map[string]console.Phase{"": console.AnyPhase, "placed": console.Placed, "pending": console.Pending, "finished": console.Finished}
+
+func consoleFilter(q url.Values) (console.Filter, error) {
+	phase, known := consolePhases[q.Get("phase")]
+	if !known {
+		return console.Filter{}, invalid("phase", "phase must be one of placed, pending, finished")
+	}
+	page, err := strconv.Atoi(cmp.Or(q.Get("page"), "1"))
+	if err != nil || page < 1 {
+		return console.Filter{}, invalid("page", "page must be a positive integer")
+	}
+	return console.Filter{
+		Phase: phase, Tenant: q.Get("tenant"), Tier: q.Get("tier"), Code: gang.Code(q.Get("code")), Search: strings.TrimSpace(q.Get("search")), Page: page,
+	}, nil
+}
+
+func consoleNode(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, _ string) error {
+	node, found := snapshot.Node(r.PathValue("name"))
+	if !found {
+		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "name", message: fmt.Sprintf("node %q not found", r.PathValue("name"))}
+	}
+	writeJSON(w, http.StatusOK, nodeView(node))
+	return nil
+}

@@ -1,0 +1,138 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+type fakeSource struct {
+	nodes []cluster.NodeStatus
+	gangs []gang.Summary
+	delay time.Duration
+	err   error
+	reads int
+}
+
+func (f *fakeSource) Nodes(context.Context) ([]cluster.NodeStatus, error) { return f.nodes, nil }
+func (*fakeSource) Shares(context.Context) (gang.Shares, error)           { return gang.Shares{}, nil }
+func (*fakeSource) Windows(context.Context) ([]gang.WindowStatus, error)  { return nil, nil }
+func (*fakeSource) Conditions(context.Context) ([]gang.Condition, error)  { return nil, nil }
+
+func (*fakeSource) Quarantines(context.Context) ([]gang.QuarantineStatus, error) {
+	return []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-bad"}}}, nil
+}
+
+func (f *fakeSource) Overview(ctx context.Context) (gang.Overview, error) {
+	f.reads++
+	time.Sleep(f.delay)
+	return gang.Overview{Gangs: f.gangs, WarmModels: map[gang.LaneID]string{"idle": "wan"}}, errors.Join(f.err, ctx.Err())
+}
+
+func snapshotOf(t *testing.T, f *fakeSource) *Snapshot {
+	t.Helper()
+	s, err := take(t.Context(), f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func TestViewersShareOneSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := &fakeSource{delay: time.Second}
+		cache := NewCache(source)
+		impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := cache.Get(impatient); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a viewer who left got %v", err)
+		}
+		for _, want := range []int{1, 1, 2} {
+			var viewers sync.WaitGroup
+			for range 10 {
+				viewers.Go(func() {
+					if _, err := cache.Get(t.Context()); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			if viewers.Wait(); source.reads != want {
+				t.Errorf("%d reads, want %d", source.reads, want)
+			}
+			time.Sleep(minLifetime * 3 / 4)
+		}
+	})
+}
+
+func TestErrorsAreNotCached(t *testing.T) {
+	source := &fakeSource{err: gang.ErrNotLeading}
+	cache := NewCache(source)
+	if _, err := cache.Get(t.Context()); !errors.Is(err, gang.ErrNotLeading) {
+		t.Errorf("got %v", err)
+	}
+	source.err = nil
+	if _, err := cache.Get(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestMapClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
+	s := snapshotOf(t, &fakeSource{
+		gangs: []gang.Summary{{ID: "a", Tenant: "acme", State: gang.Running, Model: "wan"}, {ID: "b", Tenant: "other", State: gang.Launching}},
+		nodes: []cluster.NodeStatus{
+			{Name: "n0", State: cluster.NodeReady, GPUs: []cluster.GPUStatus{
+				{Healthy: true, Gang: "a", Faults: 1}, {Healthy: true, Gang: "b"}, {Healthy: true, Lane: "idle"}, {Healthy: true}, {Job: "batch"}, {UUID: "GPU-bad"}, {},
+			}},
+			{Name: "n1", State: cluster.NodeDown, GPUs: []cluster.GPUStatus{{Healthy: true}}},
+		},
+	})
+	want := []GPUUse{
+		{"running", "recent_faults", "a", "acme", "wan"}, {"starting", "", "b", "other", ""}, {State: "warm", Model: "wan"}, {State: "free"}, {State: "other_job"},
+		{State: "unavailable", Health: "quarantined"}, {State: "unavailable", Health: "unhealthy"}, {State: "unavailable", Health: "node_not_ready"},
+	}
+	if got := s.gpuMap("").Uses; !slices.Equal(got, want) {
+		t.Errorf("got  %v\nwant %v", got, want)
+	}
+	const own = `{"nodes":[{"name":"n0","gpus":[0,1,1,1,1,1,1]}],"uses":[{"state":"running","gang":"a","tenant":"acme","model":"wan"},{"state":"hidden"}]}`
+	if got, err := s.Map("acme"); err != nil || string(got.JSON) != own {
+		t.Errorf("a tenant's map: %s, %v", got.JSON, err)
+	}
+}
+
+func TestGangsAreFilteredAndPagedInQueueOrder(t *testing.T) {
+	gangs := []gang.Summary{
+		{ID: "done", Tenant: "acme", State: gang.Failed},
+		{ID: "retry", Tenant: "acme", State: gang.Queued, Code: gang.CodeBackoff},
+		{ID: "busy", Tenant: "other", State: gang.Running, Tier: "batch", Model: "wan"},
+	}
+	for position := 2 * PageSize; position > 0; position-- {
+		gangs = append(gangs, gang.Summary{ID: gang.ID(fmt.Sprint("q", position)), Tenant: "acme", State: gang.Queued, Position: position})
+	}
+	s := snapshotOf(t, &fakeSource{gangs: gangs})
+	for _, c := range []struct {
+		filter      Filter
+		first       gang.ID
+		page, total int
+	}{
+		{Filter{}, "busy", 1, 103},
+		{Filter{Phase: Pending, Page: 2}, "q51", 2, 101},
+		{Filter{Phase: Pending, Page: 9}, "retry", 3, 101},
+		{Filter{Tenant: "acme"}, "q1", 1, 102},
+		{Filter{Tier: "batch"}, "busy", 1, 1},
+		{Filter{Code: gang.CodeBackoff}, "retry", 1, 1},
+		{Filter{Search: "wa"}, "busy", 1, 1},
+		{Filter{Search: "failed"}, "done", 1, 1},
+	} {
+		if got, page, total := s.Gangs("", c.filter); got[0].ID != c.first || page != c.page || total != c.total {
+			t.Errorf("%+v: page %d starts with %s, of %d gangs", c, page, got[0].ID, total)
+		}
+	}
+}

@@ -1,0 +1,131 @@
+package console
+
+import (
+	"cmp"
+	"math"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// PageSize is the number of gangs in a page.
+const PageSize = 50
+
+// Phase groups gang states.
+type Phase int
+
+// Phases, in table order.
+const (
+	AnyPhase Phase = iota
+	Placed
+	Pending
+	Finished
+)
+
+func phaseOf(g *gang.Summary) Phase {
+	switch {
+	case g.State.Terminal():
+		return Finished
+	case g.State.Placed():
+		return Placed
+	}
+	return Pending
+}
+
+// tableOrder sorts pending gangs by queue position, and the others newest first.
+func tableOrder(a, b *gang.Summary) int {
+	if a.Position > 0 && b.Position > 0 {
+		return cmp.Compare(a.Position, b.Position)
+	}
+	return cmp.Or(
+		cmp.Compare(phaseOf(a), phaseOf(b)),
+		cmp.Compare(cmp.Or(a.Position, math.MaxInt), cmp.Or(b.Position, math.MaxInt)),
+		cmp.Compare(b.Since, a.Since),
+		cmp.Compare(a.ID, b.ID),
+	)
+}
+
+func visible(g *gang.Summary, tenant string) bool { return tenant == "" || g.Tenant == tenant }
+
+// Filter selects gangs. Zero fields match all.
+type Filter struct {
+	Phase        Phase
+	Tenant, Tier string
+	Code         gang.Code
+	// Search matches a state, or a part of the ID, template or model.
+	Search string
+	// Page counts from 1. A page beyond the end selects the last.
+	Page int
+}
+
+func (f Filter) matches(g *gang.Summary) bool {
+	return (f.Phase == AnyPhase || phaseOf(g) == f.Phase) && visible(g, f.Tenant) &&
+		(f.Tier == "" || g.Tier == f.Tier) && (f.Code == "" || g.Code == f.Code) &&
+		(strings.Contains(string(g.ID), f.Search) || strings.Contains(g.Template, f.Search) ||
+			strings.Contains(g.Model, f.Search) || string(g.State) == f.Search)
+}
+
+// Gangs returns a page of the matching gangs, its number, and the number of matches.
+func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*gang.Summary, page, total int) {
+	page = 1
+	for _, g := range s.gangs {
+		if !visible(g, tenant) || !f.matches(g) {
+			continue
+		}
+		total++
+		if len(gangs) == PageSize && page < f.Page {
+			gangs, page = gangs[:0], page+1
+		}
+		if len(gangs) < PageSize {
+			gangs = append(gangs, g)
+		}
+	}
+	return gangs, page, total
+}
+
+// GangCounts counts the gangs that are not archived.
+type GangCounts struct {
+	Placed      int            `json:"placed"`
+	Pending     int            `json:"pending"`
+	Finished    int            `json:"finished"`
+	PendingGPUs int            `json:"pending_gpus"`
+	Oldest      int64          `json:"oldest_ms,omitempty" jsonschema:"When the oldest pending gang that is neither held nor blocked was queued, in Unix milliseconds"`
+	Reasons     map[string]int `json:"reasons" jsonschema:"Pending gangs by wait code"`
+}
+
+// Counts counts a tenant's gangs.
+func (s *Snapshot) Counts(tenant string) GangCounts {
+	if tenant == "" {
+		return s.fullCounts()
+	}
+	return s.count(tenant)
+}
+
+func (s *Snapshot) count(tenant string) GangCounts {
+	c := GangCounts{Reasons: make(map[string]int)}
+	for _, g := range s.gangs {
+		if !visible(g, tenant) {
+			continue
+		}
+		switch phaseOf(g) {
+		case Placed:
+			c.Placed++
+		case Finished:
+			c.Finished++
+		default:
+			c.addPending(g)
+		}
+	}
+	return c
+}
+
+func (c *GangCounts) addPending(g *gang.Summary) {
+	c.Pending++
+	c.PendingGPUs += g.GPUs
+	if g.Code != "" {
+		c.Reasons[string(g.Code)]++
+	}
+	if !g.Held && !g.Blocked && (c.Oldest == 0 || g.Since < c.Oldest) {
+		c.Oldest = g.Since
+	}
+}

@@ -1,0 +1,102 @@
+// Package console derives the operator console's views from one cached snapshot of the cluster,
+// so that the load on the leader's loop does not grow with the number of viewers.
+//
+// Methods that take a tenant return only that tenant's work. The empty tenant sees everything.
+package console
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Source reads the leader's state. The caller owns the results.
+type Source interface {
+	Nodes(ctx context.Context) ([]cluster.NodeStatus, error)
+	Overview(ctx context.Context) (gang.Overview, error)
+	Shares(ctx context.Context) (gang.Shares, error)
+	Windows(ctx context.Context) ([]gang.WindowStatus, error)
+	Quarantines(ctx context.Context) ([]gang.QuarantineStatus, error)
+	Conditions(ctx context.Context) ([]gang.Condition, error)
+}
+
+// Snapshot is the cluster's state. Viewers share it and must not modify it.
+type Snapshot struct {
+	Taken       time.Time
+	Shares      gang.Shares
+	Windows     []gang.WindowStatus
+	Quarantines []gang.QuarantineStatus
+	Conditions  []gang.Condition
+
+	nodes       []cluster.NodeStatus
+	gangs       []*gang.Summary // in table order
+	placed      map[gang.ID]*gang.Summary
+	warmModels  map[gang.LaneID]string
+	quarantined map[string]bool
+
+	// The unrestricted views are computed once.
+	fullCounts func() GangCounts
+	fullMap    func() (Document, error)
+}
+
+// take reads each part in its own turn of the leader's loop, so that submissions pass in between.
+func take(ctx context.Context, source Source) (*Snapshot, error) {
+	s := &Snapshot{Taken: time.Now()}
+	var err error
+	if s.nodes, err = source.Nodes(ctx); err != nil {
+		return nil, err
+	}
+	overview, err := source.Overview(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.Shares, err = source.Shares(ctx); err != nil {
+		return nil, err
+	}
+	if s.Windows, err = source.Windows(ctx); err != nil {
+		return nil, err
+	}
+	if s.Quarantines, err = source.Quarantines(ctx); err != nil {
+		return nil, err
+	}
+	if s.Conditions, err = source.Conditions(ctx); err != nil {
+		return nil, err
+	}
+	s.index(overview)
+	return s, nil
+}
+
+func (s *Snapshot) index(overview gang.Overview) {
+	s.gangs = make([]*gang.Summary, len(overview.Gangs))
+	s.placed = make(map[gang.ID]*gang.Summary)
+	for i := range overview.Gangs {
+		g := &overview.Gangs[i]
+		s.gangs[i] = g
+		if phaseOf(g) != Pending { // a finished gang's lanes may still be closing
+			s.placed[g.ID] = g
+		}
+	}
+	slices.SortFunc(s.gangs, tableOrder)
+	s.warmModels = overview.WarmModels
+	s.quarantined = make(map[string]bool)
+	for _, q := range s.Quarantines {
+		s.quarantined[q.UUID] = true
+	}
+	s.fullCounts = sync.OnceValue(func() GangCounts { return s.count("") })
+	s.fullMap = sync.OnceValues(func() (Document, error) { return encode(s.gpuMap("")) })
+}
+
+// Node finds a node by ID, or else by name.
+func (s *Snapshot) Node(key string) (cluster.NodeStatus, bool) {
+	// A host that rejoined Nomad has several nodes of one name, and the last is current.
+	for _, n := range slices.Backward(s.nodes) {
+		if n.ID == key || n.Name == key {
+			return n, true
+		}
+	}
+	return cluster.NodeStatus{}, false
+}

@@ -1,0 +1,60 @@
+package api
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (s *scheduler) Overview(context.Context) (out gang.Overview, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range s.gangs {
+		out.Gangs = append(out.Gangs, gang.Summary{ID: g.ID, State: g.State, Tenant: g.Tenant, GPUs: g.GPUs, Why: g.Why})
+	}
+	return out, s.fail
+}
+
+func (s *scheduler) Conditions(context.Context) ([]gang.Condition, error) {
+	return []gang.Condition{{Where: "gangd", Problem: "gang " + string(theirs) + " cannot start"}}, s.fail
+}
+
+func (s *scheduler) StartQuarantine(_ context.Context, uuid, why string) error {
+	s.ill = append(s.ill, gang.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
+	return s.fail
+}
+
+func TestConsoleShowsATenantOnlyItsOwnWork(t *testing.T) {
+	a := newGuarded(t)
+	a.gangs[0].Why = "stopped to make room for gang " + string(theirs)
+	a.ill = []gang.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}
+	for path, want := range map[string]string{
+		"summary": `"pending":1,`, "gangs": string(ours), "gangs?tenant=other": `"total":0`, "gangs?search=theirs": `"total":0`,
+	} {
+		status, body := a.call(t, a.acme, "GET", "/v1/console/"+path, "")
+		if status != 200 || !strings.Contains(body, want) || strings.Contains(body, string(theirs)) || strings.Contains(body, `"name":"a"`) {
+			t.Errorf("%s for a tenant: %d %s", path, status, body)
+		}
+		if _, body := a.call(t, a.operator, "GET", "/v1/console/"+path, ""); !strings.Contains(body, string(theirs)) {
+			t.Errorf("%s for an operator: %s", path, body)
+		}
+	}
+}
+
+func TestConsoleStatusCodes(t *testing.T) {
+	a := newGuarded(t)
+	for path, want := range map[string]int{"map": 200, "gangs?page=9": 200, "gangs?page=0": 400, "gangs?phase=soon": 400, "nodes/none": 404} {
+		if status, body := a.call(t, a.operator, "GET", "/v1/console/"+path, ""); status != want {
+			t.Errorf("%s: got %d, want %d: %s", path, status, want, body)
+		}
+	}
+}
+
+func TestOperatorQuarantinesAGPU(t *testing.T) {
+	a := newGuarded(t)
+	if status, body := a.call(t, a.operator, "PUT", "/v1/quarantine/GPU-1", `{"why": "fan noise"}`); status != 200 || !strings.Contains(body, `"why":"fan noise"`) {
+		t.Errorf("%d %s", status, body)
+	}
+}

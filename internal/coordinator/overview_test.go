@@ -1,0 +1,26 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestOverviewAgreesWithStatuses(t *testing.T) {
+	w := ready(t, 412, 2, 2)
+	w.still(simSpec(16, 8))
+	w.submit(simSpec(16, 8))
+	w.tell(HoldRequest{ID: w.submit(simSpec(8, 8)), Held: true, Reply: 900})
+	w.tell(CancelRequest{ID: w.submit(simSpec(4, 4)), Reply: 900})
+
+	rows := w.core.View().Overview().Gangs
+	if len(rows) != 4 || rows[1].Starts == 0 || rows[2].Code != gang.CodeHeld {
+		t.Fatalf("rows: %+v", rows)
+	}
+	for _, row := range rows {
+		want := w.core.View().Outlook(row.ID)
+		if row.State != want.State || row.Code != want.Code || row.Position != want.Position || row.GPUs != want.Size() || row.Since == 0 {
+			t.Errorf("row %+v\ndiffers from %+v", row, want)
+		}
+	}
+}

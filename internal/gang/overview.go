@@ -1,0 +1,29 @@
+package gang
+
+// Overview describes every gang that is not archived, at a fraction of the cost of their statuses.
+type Overview struct {
+	Gangs []Summary // in order of acceptance
+	// WarmModels has the model loaded in each idle lane.
+	WarmModels map[LaneID]string
+}
+
+// Summary is one row of a gang table. It names no other gang. Times are Unix milliseconds.
+type Summary struct {
+	ID                            ID
+	State                         State
+	Tenant, Tier, Template, Model string
+	GPUs                          int
+	Held, Blocked                 bool
+	// Since is when the gang was last queued, was placed, or ended.
+	Since int64
+
+	// Position, Code, Detail and Starts describe a pending gang. Starts is 0 without a reservation.
+	Position int
+	Code     Code
+	Detail   string
+	Starts   int64
+
+	Step, Steps int
+	// Why is the stop reason of a gang that has ended.
+	Why string
+}

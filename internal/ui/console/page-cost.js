@@ -1,0 +1,53 @@
+import { get } from "./api.js";
+import { h, render } from "./dom.js";
+import { hours, money, number } from "./format.js";
+import { badge, bar, card, choice, code, empty, heading, muted, paged, table, tabs } from "./widgets.js";
+
+const groups = { tenant: "Tenant", tier: "Tier", model: "Model" };
+const periods = { month: "This month", today: "Today" };
+
+/** Usage reports do not come from the shared snapshot, so they are read less often. */
+const usageLifetimeMillis = 30_000;
+
+/** @returns {Page} */
+export function costPage() {
+  const element = h("div", { class: "stack" });
+  /** @type {{query: string, at: number, usage: API.Usage} | undefined} */
+  let last;
+  return {
+    element,
+    async update({ tenant, now_ms: now }, signal) {
+      const by = /** @type {keyof typeof groups} */ (choice("by", Object.keys(groups)));
+      const today = new Date(now).toISOString().slice(0, 10);
+      const from = choice("period", Object.keys(periods)) === "today" ? today : `${today.slice(0, 8)}01`;
+      if (last?.query !== by + from || now - last.at > usageLifetimeMillis) {
+        last = { query: by + from, at: now, usage: await get("/v1/usage/gpu", signal, { from, by, period: "all" }) };
+      }
+      render(element, heading(tenant ? "Cost" : "Pools and cost"), !tenant && poolCard(await get("/v1/pools", signal)), usageCard(last.usage, by));
+    },
+  };
+}
+
+/** @param {API.Pools} status */
+const poolCard = ({ pools, hourly_cost: cost, max_hourly_cost: limit }) => card("Pools", table(pools, (p) => p.name, [
+  ["Pool", (p) => [p.name, " ", p.spot && badge("spot")]],
+  ["Node", (p) => `${p.gpus_per_node} × ${p.gpu}`],
+  ["Ready of maximum", (p) => h("span", { class: "progress" }, bar(p.ready, p.max, p.wanted), `${number(p.ready)} / ${number(p.max)}`)],
+  ["Pending", (p) => number(p.pending), "number"],
+  ["Draining", (p) => number(p.draining), "number"],
+  ["Wanted", (p) => number(p.wanted), "number"],
+  ["Reason", (p) => p.reason, "wide"],
+  ["Cost per hour", (p) => money(p.hourly_cost), "number"],
+]) ?? empty("No pools", "Add ", code("pool"), " blocks to the agent's configuration to price and autoscale nodes."),
+pools.length > 0 && [h("strong", {}, `${money(cost)} per hour`), limit && muted(`limit ${money(limit)}`)]);
+
+/** @param {API.Usage} usage @param {keyof typeof groups} by */
+const usageCard = ({ rows, total }, by) => card("Usage", [
+  paged(rows.toSorted((a, b) => b.gpu_ms - a.gpu_ms), (page) => table(page, (r) => r[by] ?? "", [
+    [groups[by], (r) => r[by] || muted("none")],
+    ["Share of GPU time", (r) => bar(r.gpu_ms, total.gpu_ms), "wide"],
+    ["GPU-hours", (r) => hours(r.gpu_ms), "number"],
+    ["Cost", (r) => money(r.cost), "number"],
+  ]) ?? empty("No usage in this period")),
+  h("footer", { class: "muted" }, `Total: ${hours(total.gpu_ms)} GPU-hours at a cost of ${money(total.cost)}. Days are in UTC.`),
+], tabs("period", periods), tabs("by", groups));

@@ -1,0 +1,62 @@
+import { gangActions, isPending } from "./actions.js";
+import { get } from "./api.js";
+import { h, render } from "./dom.js";
+import { count, number, words } from "./format.js";
+import { parameters } from "./location.js";
+import { choice, code, empty, gangBadge, gangLink, heading, link, menu, muted, pager, progress, relative, searchBox, table, tabs } from "./widgets.js";
+
+/** @returns {Page} */
+export function gangsPage() {
+  const element = h("div", { class: "stack" });
+  return {
+    element,
+    async update(summary, signal) {
+      const phase = choice("phase", ["", "pending", "placed", "finished"]);
+      /** @type {API.GangPage} */
+      const list = await get("/v1/console/gangs", signal, { ...parameters(), phase });
+      render(element, heading("Gangs", muted(count(list.total, "gang"))), h("section", { class: "card" },
+        filters(summary), gangTable(list.gangs, phase, summary) ?? noGangs(phase), pager(list.page, list.page_size, list.total)));
+    },
+  };
+}
+
+/** @param {API.Summary} summary */
+function filters({ gangs, shares, tenant }) {
+  /** @param {string} label @param {number} n */
+  const counted = (label, n) => [label, " ", muted(number(n))];
+  return h("header", {},
+    tabs("phase", { "": "All", pending: counted("Queued", gangs.pending), placed: counted("Running", gangs.placed), finished: counted("Finished", gangs.finished) }),
+    h("div", { class: "row" },
+      searchBox("ID, model, template or state"),
+      !tenant && menu("tenant", "All tenants", shares.tenants.map((t) => t.name)),
+      menu("tier", "All tiers", shares.tiers.map((t) => t.name)),
+      menu("code", "All reasons", Object.keys(gangs.reasons), words)));
+}
+
+/** @param {API.GangRow[]} gangs @param {string} phase @param {API.Summary} summary */
+function gangTable(gangs, phase, summary) {
+  const queue = phase === "" || phase === "pending";
+  return table(gangs, (g) => g.id, [
+    queue && ["#", (g) => g.position && muted(number(g.position)), "number"],
+    ["Gang", (g) => gangLink(g.id)],
+    ["State", gangBadge],
+    !summary.tenant && ["Tenant", (g) => g.tenant],
+    ["Tier", (g) => g.tier],
+    !queue && ["Model", (g) => g.model],
+    ["GPUs", (g) => number(g.gpus), "number"],
+    ["Since", (g) => g.since_ms > 0 && relative(g.since_ms, summary.now_ms), "time"],
+    queue && ["Expected start", (g) => (g.starts_ms ? relative(g.starts_ms, summary.now_ms) : isPending(g) && h("span", { class: "muted", title: "No reservation yet" }, "–")), "time"],
+    ["Progress or reason", (g) => (g.steps ? progress(g.step ?? 0, g.steps) : g.reason), "wide"],
+    ["", (g) => gangActions(g, summary), "actions"],
+  ]);
+}
+
+/** @param {string} phase */
+function noGangs(phase) {
+  const { search, tenant, tier, code: reason } = parameters();
+  if (search || tenant || tier || reason) {
+    const looksLikeID = /^[a-z0-9-]+-[a-z0-9]{8}$/.test(search ?? "");
+    return empty("No gangs match", link("Clear the filters", ["gangs"], { phase }), looksLikeID && [", or look for ", gangLink(search), " in the archive"]);
+  }
+  return empty(phase === "pending" ? "The queue is empty" : "No gangs", "Submit one with ", code("gangd submit FILE"), ".");
+}

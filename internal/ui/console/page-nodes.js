@@ -1,0 +1,80 @@
+import { quarantineAction, scheduleWindowAction } from "./actions.js";
+import { get } from "./api.js";
+import { h, render } from "./dom.js";
+import { bytes, compareNames, count, duration, number, words } from "./format.js";
+import { parameters } from "./location.js";
+import { categorize } from "./map-colors.js";
+import { domainOf } from "./map-layout.js";
+import { badge, card, code, empty, facts, gangLink, heading, link, muted, paged, searchBox, table, tabs } from "./widgets.js";
+
+/** @returns {Page} */
+export function nodesPage() {
+  const element = h("div", { class: "stack" });
+  return {
+    element,
+    async update(_, signal) {
+      /** @type {API.GPUMap} */
+      const map = await get("/v1/console/map", signal);
+      const { show, search = "" } = parameters();
+      const troubled = map.nodes.filter((n) => n.gpus.some((use) => map.uses[use].health));
+      const nodes = (show === "problems" ? troubled : map.nodes)
+        .filter((n) => [n.name, domainOf(n), n.gpu_model, n.state].some((text) => text?.includes(search)))
+        .sort((a, b) => compareNames(a.name, b.name));
+      render(element, heading("Nodes", muted(count(nodes.length, "node"))), h("section", { class: "card" },
+        h("header", {}, tabs("show", { "": "All", problems: ["With problems ", muted(number(troubled.length))] }), searchBox("Name, domain, GPU or state")),
+        paged(nodes, (rows) => nodeTable(rows, map) ?? empty(map.nodes.length ? "No nodes match" : "No GPU nodes"))));
+    },
+  };
+}
+
+/** @param {API.MapNode[]} nodes @param {API.GPUMap} map */
+function nodeTable(nodes, { uses }) {
+  const { ofUse } = categorize({ nodes, uses }, "state");
+  const faults = (/** @type {API.MapNode} */ n) => n.gpus.flatMap((use, i) => (uses[use].health ? `GPU ${i}: ${words(uses[use].health)}` : [])).join(", ");
+  return table(nodes, (n) => n.id ?? n.name, [
+    ["Node", (n) => link(n.name, ["nodes", n.id ?? n.name])],
+    ["State", (n) => badge(n.state ?? "unknown")],
+    ["Domain", (n) => link(domainOf(n), [], { domain: domainOf(n) })],
+    ["GPU model", (n) => n.gpu_model],
+    ["GPUs", (n) => n.gpus.map((use) => h("i", { class: "swatch", title: ofUse[use].label, style: `background: var(--${ofUse[use].color})` }))],
+    ["Allocated", (n) => `${n.gpus.filter((use) => uses[use].gang).length} / ${n.gpus.length}`, "number"],
+    ["Problem", (n) => n.why ?? faults(n), "wide"],
+  ]);
+}
+
+/** @param {string} name @returns {Page} */
+export function nodePage(name) {
+  const element = h("div", { class: "stack" });
+  return {
+    element,
+    async update(summary, signal) {
+      /** @type {API.Node} */
+      const node = await get(`/v1/console/nodes/${encodeURIComponent(name)}`, signal);
+      const domain = (node.domains ?? []).join("/");
+      render(element, heading([node.name, badge(node.state)], scheduleWindowAction(summary, node.name)),
+        node.why && h("p", { class: "notice warn" }, node.why),
+        facts({
+          Domain: domain && link(domain, [], { domain }),
+          "Free GPUs": `${node.free} of ${node.gpus.length}`,
+          "Free CPU": node.room && `${number(node.room.left.cpu_mhz)} of ${number(node.room.capacity.cpu_mhz)} MHz`,
+          "Free memory": node.room && `${bytes(node.room.left.memory_mib * 2 ** 20)} of ${bytes(node.room.capacity.memory_mib * 2 ** 20)}`,
+          "Last heartbeat": node.heard_ms < 0 ? "never" : `${duration(node.heard_ms)} ago`,
+          "Driver plugin": node.plugin,
+          "Nomad ID": code(node.id),
+        }),
+        card("GPUs", gpuTable(node, summary) ?? empty("This node reports no GPUs")));
+    },
+  };
+}
+
+/** @param {API.Node} node @param {API.Summary} summary */
+const gpuTable = (node, summary) => table(node.gpus, (g) => g.uuid, [
+  ["#", (g) => g.index, "number"],
+  ["UUID", (g) => code(g.uuid)],
+  ["Model", (g) => g.model],
+  ["Health", (g) => badge(summary.quarantines?.some((q) => q.uuid === g.uuid) ? "quarantined" : g.healthy || g.job ? "healthy" : "unhealthy")],
+  ["Used by", (g) => (g.gang ? gangLink(g.gang) : g.job ?? muted(g.lane ? "warm lane" : "–"))],
+  ["Faults in 24h", (g) => g.faults_24h ?? 0, "number"],
+  ["Reason", (g) => g.reason, "wide"],
+  ["", (g) => quarantineAction(g.uuid, summary), "actions"],
+]);

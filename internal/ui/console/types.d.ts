@@ -1,0 +1,78 @@
+// The parts of the HTTP API that the console reads. /openapi.json describes the fields.
+declare namespace API {
+  interface Summary {
+    role: string; tenant?: string; now_ms: number; lifetime_ms: number; videos: boolean; levels?: string[];
+    gangs: { placed: number; pending: number; finished: number; pending_gpus: number; oldest_ms?: number; reasons: Record<string, number> };
+    shares: { capacity: number; running: number; free: number; goodput?: number; goodput_window_ms?: number; tenants: TenantShare[]; tiers: TierShare[] };
+    windows?: Window[];
+    quarantines?: Quarantine[];
+    conditions?: { where: string; problem: string; do?: string }[];
+  }
+  interface TenantShare {
+    name: string; weight: number; guaranteed?: number; max_gpus?: number; running: number; waiting: number; wanted: number; entitled: number; gpu_ms: number;
+  }
+  interface TierShare {
+    name: string; priority: number; running: number; waiting: number; oldest_ms?: number; starts?: number; median_wait_ms?: number;
+    target_wait_ms?: number; met?: number; attempts?: number; warm_attempts?: number; median_first_step_ms?: number;
+  }
+  interface Window { name: string; from_ms: number; until_ms: number; node_names?: string[]; level?: string; domain?: string }
+  interface Quarantine { uuid: string; since_ms: number; why: string; gang?: string; node?: string; index: number }
+
+  interface GPUMap { nodes: MapNode[]; uses: GPUUse[] }
+  interface MapNode { name: string; id?: string; domains?: string[]; state?: string; why?: string; gpu_model?: string; gpus: number[] }
+  interface GPUUse { state: string; health?: string; gang?: string; tenant?: string; model?: string }
+  interface Node {
+    id: string; name: string; domains: string[]; state: string; why?: string; gpus: GPU[]; free: number; heard_ms: number; plugin?: string;
+    room?: Record<"capacity" | "left", { cpu_mhz: number; memory_mib: number }>;
+  }
+  interface GPU {
+    index: number; uuid: string; model: string; healthy: boolean; reason?: string; faults_24h?: number; job?: string; gang?: string; lane?: string;
+  }
+
+  interface GangBase { id: string; state: string; tenant: string; tier: string; gpus: number; held?: boolean; position?: number; code?: string; reason?: string }
+  interface GangRow extends GangBase { model?: string; since_ms: number; starts_ms?: number; step?: number; steps?: number }
+  interface GangPage { gangs: GangRow[]; page: number; page_size: number; total: number }
+  interface Gang extends GangBase {
+    tmpl: string; accepted: number; attempt?: number; gpu_ms?: number; why?: string; checkpoint_error?: string;
+    waiting?: number; starts?: number; ends?: number;
+    times?: { decided?: number; started?: number; ended?: number };
+    progress?: { stage?: string; step: number; steps: number };
+    attempts?: Attempt[];
+    saved?: { n: number; step: number; steps: number; at: number; from_gang?: string }[];
+    lanes?: { member: number; node: string; node_name: string; gpus: number[]; allocation?: string }[];
+    ahead?: { id: string; tier: string; gpus: number }[];
+    artifact?: { key: string; bytes: number; type?: string };
+    outputs?: { member: number; bytes: number }[];
+    spec?: { model?: string; video?: string };
+    array?: { id: string; index: number; size: number };
+    dependencies?: { gang: string; state?: string }[];
+  }
+  interface Attempt {
+    n: number; decided: number; started?: number; ended: number; why?: string; failure?: string; cause?: string; for?: string; lost_gpu_ms?: number;
+  }
+  interface GangArray { id: string; state: string; size: number; max_parallel?: number; counts: Record<string, number>; gangs: Gang[] }
+  interface LogLine { time_ms: number; attempt: number; rank: number; kind: string; text: string }
+  interface LogPage { lines: LogLine[]; cursor: string; more: boolean; complete: boolean }
+
+  interface Model {
+    name: string; current: string; versions: { digest: string; bytes: number; pushed_ms: number }[];
+    rollout?: { version: string; percent: number; phase: string; waiting?: string };
+  }
+  interface Pools { pools: Pool[]; hourly_cost: number; max_hourly_cost?: number }
+  interface Pool {
+    name: string; gpu: string; gpus_per_node: number; spot: boolean; min: number; max: number;
+    ready: number; pending: number; draining: number; wanted: number; reason: string; hourly_cost: number;
+  }
+  interface UsageRow { tenant?: string; tier?: string; model?: string; gpu_ms: number; cost: number | string }
+  interface Usage { rows: UsageRow[]; total: UsageRow }
+}
+
+/** What an element may contain. Strings always become text, and false, null and undefined are skipped. */
+type Child = Node | string | number | false | null | undefined | Child[];
+
+/** A page is created on navigation, and updated on every refresh until the next one. */
+interface Page {
+  element: HTMLElement;
+  update(summary: API.Summary, signal: AbortSignal): Promise<void> | void;
+  close?(): void;
+}

@@ -1,0 +1,90 @@
+//go:build browser
+
+package ui
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/api/console"
+	"github.com/gangd/gangd/internal/ui/uitest"
+)
+
+// consoleResponses describe a cluster with 120 nodes, 12 tenants, a pool and a rollout.
+func consoleResponses() map[string]any {
+	var gpus console.GPUMap
+	for i := range 120 {
+		gpus.Uses = append(gpus.Uses, console.GPUUse{State: "running", Gang: fmt.Sprint("gang-", i), Tenant: fmt.Sprint("team-", i%12)})
+		gpus.Nodes = append(gpus.Nodes, console.MapNode{
+			Name: fmt.Sprint("node-", i), State: "ready", Domains: []string{fmt.Sprint("s", i/60), fmt.Sprint("l", i/10)}, GPUs: []int{i, i, i, i},
+		})
+	}
+	return map[string]any{
+		"/v1/console/map": gpus,
+		"/v1/console/summary": api.ConsoleSummary{
+			Role: "operator", Levels: []string{"spine", "leaf"},
+			Gangs: console.GangCounts{Reasons: map[string]int{}}, Shares: client.Shares{Tenants: []client.TenantShare{}},
+		},
+		"/v1/usage/gpu": json.RawMessage(`{"rows": [], "total": {"gpu_ms": 0, "cost": 0}}`),
+		"/v1/pools": client.Pools{HourlyCost: 1179.6, MaxHourlyCost: 2000, Pools: []client.PoolStatus{
+			{Name: "h100", GPU: "H100-80GB", GPUsPerNode: 8, Spot: true, Max: 20, Ready: 10, Pending: 2, Wanted: 12, HourlyCost: 1179.6, Reason: "2 gangs are queued"},
+		}},
+		"/v1/registry/models": client.Registry{Models: []client.RegistryModel{{
+			Name: "wan", Current: "aaaa", Versions: []client.ModelVersion{{Digest: "aaaa", Bytes: 3 << 30}},
+			Rollout: &client.Rollout{RolloutRequest: client.RolloutRequest{Version: "bbbb", Percent: 25}, Phase: client.RolloutServing},
+		}}},
+	}
+}
+
+// TestConsole covers the states that the end-to-end test's small, healthy cluster does not reach.
+func TestConsole(t *testing.T) {
+	var failWith atomic.Int32
+	responses, pages := consoleResponses(), ConsoleHandler()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		response, isAPI := responses[r.URL.Path]
+		if !isAPI {
+			pages.ServeHTTP(w, r)
+			return
+		}
+		if status := failWith.Load(); status != 0 {
+			w.WriteHeader(int(status))
+			response = client.ErrorBody{Error: client.ErrorDetail{Message: "no leader is known"}}
+		}
+		_ = json.NewEncoder(w).Encode(response) // the page may have moved on
+	}))
+	defer server.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	tab, closeBrowser := uitest.Browser(ctx)
+	defer closeBrowser()
+	faults, err := uitest.Watch(tab)
+	if err != nil {
+		t.Fatal(err)
+	}
+	step := func(name string, status int32, actions ...uitest.Action) {
+		failWith.Store(status)
+		if err := errors.Join(chromedp.Do(tab, chromedp.Steps(actions...), uitest.Shot(shots("console"), name)), faults.Err()); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+	}
+	step("unavailable", 503, uitest.On(uitest.Desktop), chromedp.Navigate(server.URL+"/ui/"), uitest.Shows("main", "no leader is known"))
+	step("many-tenants", 0, uitest.MapDrawn(), uitest.Shows(".legend", "other tenants 80"))
+	step("stale", 503, uitest.Shows("#banner", "no leader is known"), uitest.Shows(".legend", "team-0 40"))
+	step("recovered", 0, uitest.Absent("#banner:not(:empty)"))
+	step("zoom", 0, uitest.Click(".map", "spine s1"), uitest.Shows(".legend", "other tenants 40"))
+	step("paging", 0, uitest.Click("nav", "Nodes"), uitest.Click("main", "Next"), uitest.Shows("tbody tr:first-child", "node-50"))
+	step("rollout", 0, uitest.Click("nav", "Models"), uitest.Shows("[data-key=Rollouts]", "25%"), uitest.Shows("[data-key=Registry]", "3 GiB"))
+	step("pools", 0, uitest.Click("nav", "Cost"), uitest.Shows("[data-key=h100]", "10 / 20"), uitest.Shows("[data-key=Pools]", "1,179.60 per hour"))
+	step("revoked", 401, uitest.Shows("h1", "Sign in"), uitest.Absent("table"))
+}
