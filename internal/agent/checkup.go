@@ -90,7 +90,7 @@ func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version 
 
 // checkUp implements api.Doctor.
 func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
-	report, err := checkUp(ctx, a.cfg, a.loop, a.version, fix)
+	report, err := checkUp(ctx, a.reloader.config().Agent, a.loop, a.version, fix)
 	report.By = a.cfg.Name
 	return report, err
 }
@@ -182,6 +182,8 @@ func (c *checkup) lookAtAgents(ctx context.Context) {
 	out := &c.facts.Consul
 	out.ClocksAhead = make(map[string]time.Duration)
 	agents, _ := c.consul.Agents(ctx) // Consul has answered before
+	out.Configs, _, _ = loadStatuses(ctx, c.consul)
+	maps.DeleteFunc(out.Configs, func(name string, _ doctor.ConfigStatus) bool { return !agents[name].Alive })
 	for _, name := range slices.Sorted(maps.Keys(agents)) {
 		if !agents[name].Alive { // to ask it could take the others' time
 			out.Silent = append(out.Silent, name)

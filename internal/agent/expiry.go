@@ -3,10 +3,12 @@ package agent
 import (
 	"context"
 	"errors"
+	"io"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/ranklog"
 	"github.com/gangd/gangd/internal/store/upload"
@@ -16,7 +18,18 @@ import (
 const expiryInterval = 15 * time.Minute
 
 func (a *agent) uploads() upload.Store {
-	return upload.Store{Blobs: a.blobs, DailyBytes: int64(a.cfg.Limits.UploadsPerDayMiB) << 20}
+	return upload.Store{Blobs: a.blobs, DailyBytes: int64(a.reloader.config().Limits.UploadsPerDayMiB) << 20}
+}
+
+// uploadsPort applies the quota that is in force at each upload.
+type uploadsPort struct {
+	upload.Store
+	agent *agent
+}
+
+// Put implements api.Uploads.
+func (p uploadsPort) Put(ctx context.Context, now time.Time, owner string, content io.Reader) (gang.Artifact, error) {
+	return p.agent.uploads().Put(ctx, now, owner, content)
 }
 
 // runExpiry removes old logs and uploads whenever this agent leads, until ctx ends. A pass that

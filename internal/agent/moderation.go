@@ -49,7 +49,7 @@ func checkModeration(cfg *config.Videos) []doctor.Finding {
 	if cfg == nil || cfg.Moderation == "" {
 		return nil
 	}
-	f := doctor.Finding{Where: "gangd", Do: "correct the file, test it with gangd moderate, and restart the agents"}
+	f := doctor.Finding{Where: "gangd", Do: "correct the file, test it with gangd moderate, and reload the agents"}
 	switch policy, err := moderation.Load(cfg.Moderation); {
 	case err != nil:
 		f.Problem = err.Error()

@@ -9,12 +9,12 @@ import (
 	"io/fs"
 	"maps"
 	"net"
+	"os"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/agent/linkadapter"
@@ -45,6 +45,9 @@ type Options struct {
 	Version string
 	// Recorder, if set, records the scheduler's events and decisions. The caller closes it.
 	Recorder *replay.Writer
+	// Each signal on Reload makes the agent reload its configuration from ConfigPaths.
+	Reload      <-chan os.Signal
+	ConfigPaths []string
 }
 
 // Serve runs the agent until ctx ends: the coordinator's loop, the link for
@@ -88,6 +91,8 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	group.Go(func() error { return a.runCheckpointSweep(ctx, log.Named("checkpoints")) })
 	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
+	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.ConfigPaths) })
+	group.Go(func() error { return a.publishConfigStatus(ctx, log) })
 	// The link ends last: this agent sends the nodes on to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })
@@ -122,6 +127,8 @@ type agent struct {
 	link    *link.Server
 	http    *api.Server
 	videos  *videoService // nil without a videos block
+	// reloader has the settings in force; cfg keeps those of the start.
+	reloader *reloader
 
 	mu     sync.Mutex
 	leader consul.Leadership // as Consul tells it
@@ -143,6 +150,9 @@ func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
 func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
 	a := &agent{cfg: cfg}
 	var err error
+	if a.reloader, err = newReloader(cfg, a.applyConfig, log); err != nil {
+		return nil, err
+	}
 	if a.guards, err = newGuards(cfg, log); err != nil {
 		return nil, err
 	}
@@ -172,21 +182,19 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	}
 	models := a.addModelRegistry(&loop, log.Named("registry"))
 	a.loop = leader.NewLoop(loop)
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(a.collectors()...)
 	if err := loop.Metrics.Register(registry); err != nil {
 		return nil, err
 	}
 	options := api.Options{
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
-		Logs: ranklog.Reader{Store: a.blobs}, Uploads: a.uploads(), Arrays: a.loop, Models: models,
+		Logs: ranklog.Reader{Store: a.blobs}, Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
 		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(),
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()
-		if a.videos, err = newVideoService(cfg.Videos, a.loop, models, a.store, a.blobs, shown, log.Named("videos")); err != nil {
-			return nil, err
-		}
+		a.videos = newVideoService(a.reloader.config(), a.loop, models, a.store, a.blobs, shown, log.Named("videos"))
 		if err := shown.Register(registry); err != nil {
 			return nil, err
 		}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -40,26 +39,28 @@ func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, 
 func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(cfg *config.Videos, gangs service.Gangs, pinner service.Pinner, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) (*videoService, error) {
-	review, err := newReviewer(cfg, log)
-	if err != nil {
-		return nil, err
-	}
+func newVideoService(loaded *loadedConfig, gangs service.Gangs, pinner service.Pinner, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
+	cfg, settings := loaded.Videos, videoSettings(loaded)
 	if err := media.CheckDecoder(); err != nil {
 		log.Warn("no video decoder: only GIFs can be published", "error", err)
 	}
 	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
 	return &videoService{
 		Studio: service.New(service.Config{
-			Desk: video.Config{
-				Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Keep: cfg.Keep,
-				ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
-			},
-			Catalog: cfg.Catalog, Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Review: reviewer{review}, Editor: editor{},
+			Desk: settings.Desk, Catalog: settings.Catalog, Review: settings.Review,
+			Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Editor: editor{},
 			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: &archive.Videos{Store: blobs}, Blobs: blobs, Log: log, Metrics: metrics,
 		}),
 		currency: cfg.Currency, rules: rules,
-	}, nil
+	}
+}
+
+func videoSettings(loaded *loadedConfig) service.Settings {
+	cfg := loaded.Videos
+	return service.Settings{Catalog: cfg.Catalog, Review: reviewer{loaded.review}, Desk: video.Config{
+		Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Keep: cfg.Keep,
+		ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
+	}}
 }
 
 // recordsPort makes Consul what the studio reads its records from.

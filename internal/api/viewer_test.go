@@ -32,7 +32,7 @@ func TestViewerCannotWriteOrReadContent(t *testing.T) {
 }
 
 func TestViewerReadsTheWholeCluster(t *testing.T) {
-	a := newGuarded(t)
+	a := newGuardedWith(t, Options{Levels: []string{"leaf"}})
 	secret := a.viewer()
 	for _, path := range []string{"/metrics", "/v1/cluster", "/v1/shares", "/v1/maintenance", "/v1/quarantine"} {
 		if status, body := a.call(t, secret, "GET", path, ""); status != http.StatusOK {

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -35,6 +38,7 @@ func agentCommand(t *terminal) *command {
 		synopsis: "Run an agent",
 		text: "Runs an agent until it receives SIGINT or SIGTERM. One agent is elected leader.\n" +
 			"Followers forward requests to it, renew keeper leases, and take over if it fails.\n\n" +
+			"On SIGHUP it reloads tenants, tiers, limits, models, prices, pools and moderation.\n\n" +
 			"Use -record to record the scheduler's events and decisions for gangd sim -replay.",
 		action: func(ctx context.Context, args []string) int {
 			switch {
@@ -86,6 +90,9 @@ func (r *recordFlags) recorder(log hclog.Logger) *replay.Writer {
 // runAgent reads the configuration and serves until ctx ends, which is no
 // failure.
 func (t *terminal) runAgent(ctx context.Context, files []string, rec recordFlags) int {
+	reload := make(chan os.Signal, 1)
+	signal.Notify(reload, syscall.SIGHUP)
+	defer signal.Stop(reload)
 	cfg, err := config.LoadAgent(files...)
 	if err != nil {
 		fmt.Fprintln(t.err, err)
@@ -94,7 +101,7 @@ func (t *terminal) runAgent(ctx context.Context, files []string, rec recordFlags
 	log := hclog.New(&hclog.LoggerOptions{
 		Name: "gangd", Level: hclog.LevelFromString(cfg.LogLevel), JSONFormat: cfg.LogJSON, Output: t.err,
 	})
-	opts := agent.Options{Version: version, Recorder: rec.recorder(log)}
+	opts := agent.Options{Version: version, Recorder: rec.recorder(log), Reload: reload, ConfigPaths: files}
 	if opts.Recorder != nil {
 		defer opts.Recorder.Close()
 	}

@@ -235,6 +235,8 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		return ev.Seat.ID, releaseText(ev.Seat.Attempt, []int{ev.Seat.Member})
 	case scheduler.WindowSet:
 		return "", l.windowText(ev.Window)
+	case scheduler.Reconfigure:
+		return "", "configuration reloaded"
 	case scheduler.ModelLoad:
 		return "", fmt.Sprintf("%s loads in %s", ev.Model, clockText(ev.Load))
 	case scheduler.WindowGone:

@@ -203,6 +203,8 @@ func (c *Core) dispatch(in Input) {
 		c.retention.gangArchived(in)
 	case GangsExpired:
 		c.retention.gangsExpired(in)
+	case Reconfigure:
+		c.reconfigure(in)
 	case Tick:
 		c.tick()
 	case KeeperAdmit:

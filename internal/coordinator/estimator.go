@@ -17,11 +17,11 @@ type estimator struct {
 
 func (e *estimator) restore(records []*timings.Record) {
 	e.history.Restore(records)
-	models := make(map[string]bool)
-	for _, r := range records {
-		models[r.Model] = true
-	}
-	for _, model := range sortedIDs(models) {
+	e.reportLoads()
+}
+
+func (e *estimator) reportLoads() {
+	for _, model := range e.history.Models() {
 		e.reportLoad(model)
 	}
 }

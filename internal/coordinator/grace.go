@@ -81,6 +81,7 @@ func (c *Core) stopAsDecided(g *entry, d scheduler.Stop, mode scheduler.Mode) {
 	c.stop(g, gang.Preempting, "", c.whyStopped(g, d), nil)
 	if kept := g.rec.EndedAttempt(); kept != nil {
 		kept.Cause, kept.For, kept.Mode = string(d.Cause), d.For, string(mode)
+		c.stats.preempted(g, kept.Cause)
 		c.touch(g)
 	}
 }

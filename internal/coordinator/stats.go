@@ -9,21 +9,6 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// StartMeasured reports an attempt for the metrics. It is warm if it opened no lane.
-type StartMeasured struct {
-	Tier string
-	Warm bool
-}
-
-// FirstStepMeasured reports a gang's time from acceptance to its first step, for the metrics.
-type FirstStepMeasured struct {
-	Tier string
-	Took time.Duration
-}
-
-func (StartMeasured) action()     {}
-func (FirstStepMeasured) action() {}
-
 // stats measures goodput, warm starts and time to first step during one term.
 type stats struct {
 	*env
@@ -50,7 +35,7 @@ func (s *stats) launched(g *entry) {
 	}
 	warm := !slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.reached < partReady })
 	s.warm[g.rec.Tier] = appendRecent(s.warm[g.rec.Tier], warm)
-	s.act(StartMeasured{g.rec.Tier, warm})
+	s.act(StartMeasured{Workload: g.workload(), Warm: warm, Waited: g.queuedFor(s.now)})
 }
 
 // stepped counts a gang's first step, once over all attempts.
@@ -61,7 +46,7 @@ func (s *stats) stepped(g *entry) {
 	g.firstStepCounted = true
 	took := max(0, s.now.Sub(time.UnixMilli(g.rec.EligibleSince())))
 	s.firstSteps[g.rec.Tier] = appendRecent(s.firstSteps[g.rec.Tier], took)
-	s.act(FirstStepMeasured{g.rec.Tier, took})
+	s.act(FirstStepMeasured{Workload: g.workload(), Took: took})
 }
 
 // requeued counts the ended attempt's run time since its last checkpoint as lost.
@@ -74,7 +59,9 @@ func (s *stats) requeued(g *entry) {
 	if saved := g.rec.Newest(); saved != nil {
 		from = max(from, times.Stepped, saved.At)
 	}
-	s.meter.Lose(g.rec.Members.GPUs(), time.Duration(times.Ended-from)*time.Millisecond)
+	gpus, lost := g.rec.Members.GPUs(), time.Duration(max(0, times.Ended-from))*time.Millisecond
+	s.meter.Lose(gpus, lost)
+	s.act(LossMeasured{Workload: g.workload(), GPUSeconds: float64(gpus) * lost.Seconds()})
 }
 
 // restoring reports whether a resumed attempt has yet to report a step.

@@ -104,6 +104,7 @@ func (c *Core) lost(l *lane, why string) {
 	c.keepAttempt(g, clip(why), l)
 	kept := g.rec.EndedAttempt()
 	kept.Cause, kept.Mode = string(scheduler.Spot), string(scheduler.Hard)
+	c.stats.preempted(g, kept.Cause)
 	c.stop(g, gang.Preempting, "", why, l)
 }
 
@@ -192,6 +193,7 @@ func (c *Core) end(g *entry, outcome gang.State) {
 			g.rec.Times.Ended = g.endedAt(c.now)
 		}
 		c.checkpoints.gangEnded(g)
+		c.stats.ended(g)
 		c.retention.add(g)
 		c.gangs.retire(g)
 	}

@@ -208,6 +208,7 @@ func (c *Core) endQueued(g *entry, state gang.State, why string) {
 	g.rec.Times.Ended = g.endedAt(c.now)
 	if c.move(g, state) {
 		c.checkpoints.gangEnded(g) // of an earlier attempt
+		c.stats.ended(g)
 		c.retention.add(g)
 		c.gangs.retire(g)
 	}

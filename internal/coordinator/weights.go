@@ -142,6 +142,9 @@ func (c *Core) cacheReported(in CacheReported) {
 		return
 	}
 	previous := c.caches.store(in)
+	for _, m := range measureDownloads(previous, in.Report) {
+		c.act(m)
+	}
 	h := c.caches.host(in.UUIDs)
 	c.caches.bind(h, c.nodeOfCache(h))
 	for _, cached := range in.Report.Copies {

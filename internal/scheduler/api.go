@@ -41,7 +41,7 @@ type Model struct {
 	Speed map[string]float64 `json:"speed,omitempty"`
 }
 
-// Config is what does not change while the engine runs.
+// Config is the engine's rules. Only a Reconfigure event changes them.
 type Config struct {
 	// Levels of the topology, widest first.
 	Levels []string `json:"levels,omitempty"`

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -143,22 +142,7 @@ func New(c Config) *Engine {
 		fleet:   1,
 	}
 	e.attach(cluster.New(c.Levels))
-	for _, t := range c.Tiers {
-		e.tiers = append(e.tiers, newTier(t))
-	}
-	slices.SortStableFunc(e.tiers, func(a, b *tier) int { return cmp.Compare(b.Priority, a.Priority) })
-	for i, t := range e.tiers {
-		t.rank = i
-	}
-	for _, t := range c.Tenants {
-		if t.MaxGPUs > 0 {
-			e.limited = append(e.limited, e.ledger.Account(t.Name))
-		}
-	}
-	for _, m := range c.Models {
-		e.models[m.Name] = m
-		e.loadsConfigured = e.loadsConfigured || m.Load > 0 || m.MinWarm > 0
-	}
+	e.configure()
 	return e
 }
 
@@ -168,11 +152,7 @@ func (e *Engine) attach(c *cluster.Cluster) {
 	e.placer = placement.New(c, placement.Options{LaneOpening: e.cfg.Opening, FirstFit: e.cfg.Policy.NoTopology})
 	e.calendar = reservation.NewCalendar(c, e.placer)
 	e.selector = preemption.NewSelector(c, e.placer, e.calendar)
-	minimum := make(map[string]int)
-	for _, m := range e.cfg.Models {
-		minimum[m.Name] = m.MinWarm
-	}
-	e.pools = warmpool.NewPlanner(c, minimum)
+	e.pools = warmpool.NewPlanner(c, e.minWarm())
 }
 
 // Cluster gives access to what is where, for reading.
@@ -500,9 +480,11 @@ func (e *Engine) tierFor(g Gang) *tier {
 }
 
 func (e *Engine) tierNames() string {
-	names := make([]string, len(e.tiers))
-	for i, t := range e.tiers {
-		names[i] = t.Name
+	var names []string
+	for _, t := range e.tiers {
+		if e.offers(t.Name) {
+			names = append(names, t.Name)
+		}
 	}
 	return strings.Join(names, ", ")
 }

@@ -54,7 +54,7 @@ func (e *Engine) request(g Gang, gpus int) (placement.Request, error) {
 // run the gang, and returns the GPUs that each of its members would have. It
 // leaves nothing behind. Its error is a *gang.RefusedError.
 func (e *Engine) Check(s gang.Spec) (perNode int, err error) {
-	if e.tier(s.Tier) == nil {
+	if !e.offers(s.Tier) {
 		return 0, e.noTier(s.Tier)
 	}
 	unknown := e.unknown

@@ -222,6 +222,10 @@ func (e *Engine) learnShapes() {
 // reshape derives the shape of a pending gang again.
 func (e *Engine) reshape(w *waiter) {
 	e.dequeue(w)
+	e.enqueueReshaped(w)
+}
+
+func (e *Engine) enqueueReshaped(w *waiter) {
 	if s, err := e.shapeOf(w.Gang); err == nil {
 		w.shape = s
 		w.shortest = w.atLeast()

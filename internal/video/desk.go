@@ -204,6 +204,8 @@ func (d *Desk) take(in Input) {
 		d.sent(in)
 	case Resend:
 		d.resend(in)
+	case Reconfigure:
+		d.reconfigure(in)
 	case Tick:
 		d.tick()
 	}

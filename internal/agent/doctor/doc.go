@@ -69,6 +69,8 @@ type Consul struct {
 	Idle   bool
 	// Silent are agents that have not taken their leave, and of which Consul hears nothing.
 	Silent []string
+	// Configs are those of the live agents, by name.
+	Configs map[string]ConfigStatus
 	// Damaged are records that the next leader will set aside: by key, with what to do.
 	Damaged []Damage
 	// Gangs have a record, be it damaged.

@@ -9,15 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/goodput"
 )
 
-// goodputMetrics exports goodput, warm starts and time to first step.
+// goodputMetrics exports goodput and warm starts.
 type goodputMetrics struct {
-	starts    *prometheus.CounterVec
-	firstStep *prometheus.HistogramVec
-	gpuTime   *prometheus.CounterVec
-	lost      prometheus.Counter
-	ratio     *prometheus.GaugeVec // without labels, so that followers can omit it
-	lanes     *prometheus.GaugeVec
-	loads     *prometheus.GaugeVec
+	starts  *prometheus.CounterVec
+	gpuTime *prometheus.CounterVec
+	lost    prometheus.Counter
+	ratio   *prometheus.GaugeVec // without labels, so that followers can omit it
+	lanes   *prometheus.GaugeVec
+	loads   *prometheus.GaugeVec
 
 	counted goodput.Totals                    // in this term; belongs to the loop
 	models  map[string]coordinator.ModelStats // last exported
@@ -27,9 +26,6 @@ func newGoodputMetrics() *goodputMetrics {
 	return &goodputMetrics{
 		starts: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "gangd_starts_total", Help: "Attempts started, by tier and whether all their lanes were warm."}, []string{"tier", "warm"}),
-		firstStep: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "gangd_first_step_seconds", Help: "Time from a gang's acceptance to its first completed step.",
-			Buckets: prometheus.ExponentialBuckets(0.125, 2, 18)}, []string{"tier"}),
 		gpuTime: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "gangd_gpu_seconds_total", Help: "GPU time by use: idle, overhead (loading, restoring or stopping) or running."}, []string{"use"}),
 		lost: prometheus.NewCounter(prometheus.CounterOpts{
@@ -44,15 +40,11 @@ func newGoodputMetrics() *goodputMetrics {
 }
 
 func (m *goodputMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.starts, m.firstStep, m.gpuTime, m.lost, m.ratio, m.lanes, m.loads}
+	return []prometheus.Collector{m.starts, m.gpuTime, m.lost, m.ratio, m.lanes, m.loads}
 }
 
 func (m *goodputMetrics) started(a coordinator.StartMeasured) {
 	m.starts.WithLabelValues(a.Tier, strconv.FormatBool(a.Warm)).Inc()
-}
-
-func (m *goodputMetrics) stepped(a coordinator.FirstStepMeasured) {
-	m.firstStep.WithLabelValues(a.Tier).Observe(a.Took.Seconds())
 }
 
 func (m *goodputMetrics) observe(v coordinator.View) {

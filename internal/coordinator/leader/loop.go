@@ -88,6 +88,7 @@ func NewLoop(cfg LoopConfig) *Loop {
 	if cfg.Metrics == nil {
 		cfg.Metrics = NewMetrics()
 	}
+	cfg.Metrics.workloads.tenants.configure(cfg.Core.Rules.Tenants)
 	if cfg.Archive == nil {
 		cfg.Archive = noArchive{}
 	}
@@ -318,7 +319,7 @@ type stepper struct {
 }
 
 func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects) *stepper {
-	cfg := l.cfg.Core
+	cfg := l.coreConfig()
 	cfg.Fence, cfg.SealKey = held.Fence(), held.SealKey()
 	if reloaded := l.capacity.Load(); reloaded != nil {
 		cfg.Capacity = *reloaded

@@ -30,6 +30,10 @@ type Metrics struct {
 	goodput *goodputMetrics
 	pools   poolMetrics
 
+	workloads *workloadMetrics
+	downloads downloadMetrics
+	state     *stateMetrics
+
 	// observed is when the gauges were read last. It belongs to the loop.
 	observed time.Time
 	// counted is what the engine of this term had counted by then.
@@ -39,7 +43,9 @@ type Metrics struct {
 // NewMetrics makes the metrics; Register puts them into a registry.
 func NewMetrics() *Metrics {
 	latency := prometheus.ExponentialBuckets(10e-6, 2, 18) // 10 us to 1.3 s
+	workloads := newWorkloadMetrics()
 	return &Metrics{
+		workloads: workloads, downloads: newDownloadMetrics(), state: &stateMetrics{tenants: workloads.tenants},
 		goodput: newGoodputMetrics(),
 		steps: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "gangd_step_seconds", Help: "Time to process a batch of inputs and make scheduling decisions.", Buckets: latency}),
@@ -63,7 +69,9 @@ func NewMetrics() *Metrics {
 
 // Register puts the metrics into a registry.
 func (m *Metrics) Register(r prometheus.Registerer) error {
-	for _, c := range append(m.goodput.collectors(), &m.pools, m.steps, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
+	parts := append(m.goodput.collectors(), m.workloads.collectors()...)
+	parts = append(parts, &m.pools, m.state, m.downloads.bytes, m.downloads.failures)
+	for _, c := range append(parts, m.steps, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
 		if err := r.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
@@ -85,6 +93,21 @@ func (m *Metrics) committed(batches int, took time.Duration) {
 
 func (m *Metrics) full(queue string) { m.queues.WithLabelValues(queue).Inc() }
 
+func (m *Metrics) record(a coordinator.Measurement) {
+	m.workloads.record(a)
+	switch a := a.(type) {
+	case coordinator.StartMeasured:
+		m.goodput.started(a)
+	case coordinator.DownloadMeasured:
+		m.downloads.record(a)
+	}
+}
+
+func (m *Metrics) sample(g coordinator.Gauges, elapsed time.Duration) {
+	g.Workloads = m.workloads.sample(g.Workloads, elapsed)
+	m.state.latest.Store(&g)
+}
+
 // observeEvery is how often the gauges are read off the core, which walks over
 // all gangs for it.
 const observeEvery = time.Second
@@ -93,6 +116,9 @@ const observeEvery = time.Second
 func (m *Metrics) observe(v coordinator.View) {
 	if v.Now().Sub(m.observed) < observeEvery {
 		return
+	}
+	if v.Deciding() && !m.observed.IsZero() { // nodes are unknown while a new leader reconciles
+		m.sample(v.Gauges(), v.Now().Sub(m.observed))
 	}
 	m.observed = v.Now()
 	states := v.GangsByState()
@@ -120,6 +146,7 @@ func (m *Metrics) deposed() {
 	m.observed, m.counted = time.Time{}, scheduler.Counts{}
 	m.goodput.deposed()
 	m.pools.clear()
+	m.state.latest.Store(nil)
 	m.gangs.Reset()
 	m.gpus.Reset()
 	m.lanes.Set(0)

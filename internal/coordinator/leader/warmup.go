@@ -61,6 +61,7 @@ func (l *Loop) keepMinWarm(ctx context.Context) {
 			continue // the term is starting or ending
 		}
 		maps.Copy(models, recent)
+		refreshMinWarm(models, l.coreConfig().Rules.Models)
 		for name, m := range models {
 			if _, err := l.Warm(ctx, m.Spec, m.Lanes); err != nil && ctx.Err() == nil && !errors.Is(err, gang.ErrNotNow) {
 				l.cfg.Log.Warn("failed to open lanes for min_warm; will retry", "model", name, "error", err)

@@ -236,10 +236,8 @@ func (w *writer) do(a coordinator.Action) {
 	case coordinator.Fault:
 		w.loop.cfg.Metrics.faults.Inc()
 		log.Error("internal error", "error", a.Err)
-	case coordinator.StartMeasured:
-		w.loop.cfg.Metrics.goodput.started(a)
-	case coordinator.FirstStepMeasured:
-		w.loop.cfg.Metrics.goodput.stepped(a)
+	case coordinator.Measurement:
+		w.loop.cfg.Metrics.record(a)
 	case coordinator.Note:
 		log.Info(a.Text, a.Args...)
 	default:

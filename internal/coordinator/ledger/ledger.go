@@ -19,6 +19,9 @@ func New(writes *writeset.Set, halfLife time.Duration) *Ledger {
 	return &Ledger{writeset.NewTable[gang.Account](writes, writeset.Account, gang.AccountKey), halfLife}
 }
 
+// SetHalfLife changes how fast past usage decays. Totals are not affected.
+func (l *Ledger) SetHalfLife(halfLife time.Duration) { l.halfLife = halfLife }
+
 // Restore loads stored accounts.
 func (l *Ledger) Restore(accounts []*gang.Account) {
 	for _, a := range accounts {

@@ -35,6 +35,8 @@ type agent struct {
 	paused bool
 	later  []func() // what came while it was paused
 	link   server
+	// settings override the world's rules after a reload.
+	settings *coordinator.Reconfigure
 
 	session string
 	free    func()    // what it does once the lock is free
@@ -288,6 +290,9 @@ func (t *term) begin(records []coordinator.KV) {
 	found, repairs, err := coordinator.Inherit(records)
 	t.w.must(err)
 	cfg := t.w.rules
+	if t.settings != nil {
+		t.settings.ApplyTo(&cfg)
+	}
 	cfg.Fence, cfg.SealKey = t.chain.Fence(), t.chain.SealKey()
 	t.loaded = true
 	t.w.terms++

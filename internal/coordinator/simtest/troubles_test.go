@@ -43,7 +43,7 @@ func (w *world) crashes(a *agent) bool {
 func (w *world) disturb() {
 	w.events++
 	a, n := w.agents[w.rng.IntN(len(w.agents))], w.nodes[w.rng.IntN(len(w.nodes))]
-	switch w.rng.IntN(27) {
+	switch w.rng.IntN(29) {
 	case 0:
 		a.crash()
 	case 1, 2:
@@ -110,6 +110,8 @@ func (w *world) disturb() {
 		}
 	case 24:
 		w.partMany(a)
+	case 27, 28:
+		w.reload()
 	default:
 		w.outage(n)
 	}

@@ -216,7 +216,7 @@ func (wr *writer) do(a coordinator.Action) {
 		w.broken("%s: %v", wr.agent, a.Err)
 	case coordinator.Note:
 		w.note("%s notes: %s %v", wr.agent, a.Text, a.Args)
-	case coordinator.Changed, coordinator.StartMeasured, coordinator.FirstStepMeasured:
+	case coordinator.Changed, coordinator.Measurement:
 	default:
 		to, order := linkadapter.Order(a, "")
 		if order == nil {

@@ -47,6 +47,16 @@ func (h *History) Restore(records []*Record) {
 	}
 }
 
+// Models lists the models that have samples, sorted.
+func (h *History) Models() []string {
+	var models []string
+	for class := range h.current {
+		models = append(models, class.Model)
+	}
+	slices.Sort(models)
+	return slices.Compact(models)
+}
+
 // Observe adds a sample. It returns the class that was evicted for it, or the zero Class.
 func (h *History) Observe(class Class, kind Kind, took time.Duration, now time.Time) (evicted Class) {
 	if class.Model == "" || outOfRange(took) {

@@ -22,11 +22,28 @@ type Ledger struct {
 
 // NewLedger opens an account for each configured tenant. A half-life of 0 ignores past use.
 func NewLedger(tenants []Tenant, halfLife time.Duration) *Ledger {
-	l := &Ledger{tenants: make(map[string]*Account), halfLife: halfLife}
-	for _, t := range tenants {
-		l.tenants[t.Name] = newAccount(t)
-	}
+	l := &Ledger{tenants: make(map[string]*Account)}
+	l.Configure(tenants, halfLife)
 	return l
+}
+
+// Configure replaces the tenants' settings and the half-life. Accounts keep their usage.
+func (l *Ledger) Configure(tenants []Tenant, halfLife time.Duration) {
+	configured := make(map[string]bool)
+	for _, t := range tenants {
+		l.Account(t.Name).Tenant, configured[t.Name] = newAccount(t).Tenant, true
+	}
+	l.halfLife, l.unconfigured = halfLife, nil
+	for _, name := range slices.Sorted(maps.Keys(l.tenants)) {
+		t := l.tenants[name]
+		if !configured[name] {
+			t.Tenant = Tenant{Name: name, Weight: 1}
+			l.unconfigured = append(l.unconfigured, t)
+		}
+		if halfLife == 0 {
+			t.Past = 0 // it would never decay
+		}
+	}
 }
 
 // Tenant is who pays.

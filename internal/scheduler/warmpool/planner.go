@@ -53,6 +53,9 @@ func NewPlanner(c *cluster.Cluster, minimum map[string]int) *Planner {
 	return &Planner{cluster: c, minimum: minimum, demand: make(map[cluster.Pool]Demand)}
 }
 
+// SetMinimum replaces the minimum number of lanes of each model.
+func (p *Planner) SetMinimum(minimum map[string]int) { p.minimum = minimum }
+
 // Snapshot copies the state.
 func (p *Planner) Snapshot() State {
 	s := State{Sampled: p.sampled}

@@ -72,6 +72,9 @@ func NewReviewer(c Config) (*Reviewer, error) {
 	return r, nil
 }
 
+// Digest identifies the policies of all tenants together.
+func (r *Reviewer) Digest() string { return version(r.versions, r.config.Classifier != nil) }
+
 // version is a short hash of what decides.
 func version(of ...any) string {
 	text, err := json.Marshal(of)

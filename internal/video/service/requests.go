@@ -70,7 +70,7 @@ func (s *Studio) record(t *term, ask video.Ask) (*video.Record, error) {
 	if len(ask.Image) > 0 {
 		r.Request.Image = &gang.Artifact{SHA256: sum(ask.Image), Bytes: int64(len(ask.Image)), ContentType: ask.ImageType}
 	}
-	plan, err := s.cfg.Catalog.Plan(&r.Request)
+	plan, err := s.Catalog().Plan(&r.Request)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (s *Studio) storeImage(ctx context.Context, r *video.Record, ask video.Ask)
 	if err != nil {
 		return err
 	}
-	content, contentType, err := s.cfg.Review.NormalizeImage(ctx, ask.Image, size)
+	content, contentType, err := s.settings.Load().Review.NormalizeImage(ctx, ask.Image, size)
 	if err != nil {
 		return err
 	}
@@ -188,10 +188,10 @@ func (s *Studio) Delete(ctx context.Context, id video.ID) error {
 }
 
 // Estimate says what a request would come to.
-func (s *Studio) Estimate(r *video.Request) (*video.Plan, error) { return s.cfg.Catalog.Plan(r) }
+func (s *Studio) Estimate(r *video.Request) (*video.Plan, error) { return s.Catalog().Plan(r) }
 
 // Catalog is what may be asked for.
-func (s *Studio) Catalog() *video.Catalog { return &s.cfg.Catalog }
+func (s *Studio) Catalog() *video.Catalog { return &s.settings.Load().Catalog }
 
 // Video returns one, wherever it is kept.
 func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {

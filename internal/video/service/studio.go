@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -54,6 +55,7 @@ type Config struct {
 // Studio takes requests on all agents, and serves them on the one that leads.
 type Studio struct {
 	cfg      Config
+	settings atomic.Pointer[Settings] // supersedes their initial values in cfg
 	watchers *mailbox.Watchers[video.ID]
 	news     *news
 	decoding chan struct{} // has room for maxDecoding
@@ -67,9 +69,11 @@ func New(cfg Config) *Studio {
 	if cfg.Metrics == nil {
 		cfg.Metrics = NewMetrics()
 	}
-	return &Studio{
+	s := &Studio{
 		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), news: newNews(), decoding: make(chan struct{}, maxDecoding),
 	}
+	s.settings.Store(&Settings{cfg.Desk, cfg.Catalog, cfg.Review})
+	return s
 }
 
 // term is one time of leading, between two reads of the records.
@@ -81,6 +85,7 @@ type term struct {
 	queries  chan func(*video.Desk)
 	replies  *mailbox.Replies
 	pool     *pool
+	settings *Settings // that the desk has
 	// damaged are the keys of records that cannot be read, and stay.
 	damaged map[string]bool
 }
@@ -118,7 +123,8 @@ func (s *Studio) run(parent context.Context, held Term) error {
 		ctx: ctx, held: held, inputs: make(chan video.Input, maxInputs), requests: make(chan video.Input),
 		queries: make(chan func(*video.Desk)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), damaged: damaged,
 	}
-	desk := video.NewDesk(s.cfg.Desk, time.Now(), found)
+	t.settings = s.settings.Load()
+	desk := video.NewDesk(t.settings.Desk, time.Now(), found)
 	s.cfg.Log.Info("video service started", "videos", len(found.Videos))
 	for _, id := range desk.Live() {
 		s.news.add(id)
@@ -190,7 +196,7 @@ func (t *term) waiting(first video.Input) []video.Input {
 // step decides, writes, and then acts. Without anything to write the lock is asked for where
 // something is to be done that another leader must not find undone, or done.
 func (s *Studio) step(t *term, desk *video.Desk, inputs ...video.Input) error {
-	out := desk.Step(time.Now(), inputs...)
+	out := desk.Step(time.Now(), t.withSettings(s.settings.Load(), inputs)...)
 	if len(out.Batches) > 0 || needsLock(out.Actions) {
 		if _, err := t.held.Commit(t.ctx, out.Batches); err != nil {
 			return fmt.Errorf("write %d changes of videos: %w", len(out.Batches), err)

@@ -104,8 +104,9 @@ func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, err
 			return video.Verdict{}, fmt.Errorf("fetch the image of %s: %w", a.ID, err)
 		}
 	}
-	text := s.cfg.Review.PromptText(a.Tenant, a.Request.Prompt, a.Request.Negative)
-	verdict, err := s.cfg.Review.Prompt(ctx, a.Tenant, text, image.Bytes())
+	review := s.settings.Load().Review
+	text := review.PromptText(a.Tenant, a.Request.Prompt, a.Request.Negative)
+	verdict, err := review.Prompt(ctx, a.Tenant, text, image.Bytes())
 	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
 	return verdict, err
 }
@@ -145,7 +146,7 @@ func (s *Studio) inspect(ctx context.Context, a video.Inspect) video.Inspected {
 		out.Err = err
 		return out
 	}
-	if out.Verdict, out.Err = s.cfg.Review.Frames(ctx, a.Tenant, look.Frames); out.Err != nil {
+	if out.Verdict, out.Err = s.settings.Load().Review.Frames(ctx, a.Tenant, look.Frames); out.Err != nil {
 		return out
 	}
 	out.Verdict.Stage, out.Verdict.At = "output", time.Now().UnixMilli()

@@ -1,0 +1,45 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// ConfigStatus is what an agent reports about its configuration.
+type ConfigStatus struct {
+	Version string `json:"version"`
+	// Digests are those of the settings in force on which agents should agree, by name.
+	Digests map[string]string `json:"digests"`
+	// ReloadError is set if the last reload failed.
+	ReloadError string `json:"reload_error,omitempty"`
+	// NeedRestart names the changed settings that are not in force.
+	NeedRestart []string `json:"need_restart,omitempty"`
+}
+
+func (f Facts) configuration() (out []Finding) {
+	leader := f.Consul.Configs[f.Consul.Leader]
+	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
+		add := func(problem, do string) { out = append(out, Finding{Where: name, Problem: problem, Do: do}) }
+		status := f.Consul.Configs[name]
+		if status.ReloadError != "" {
+			add("the last reload failed: "+status.ReloadError, "see the agent's log, correct the file and send SIGHUP; the previous configuration is in force")
+		}
+		if len(status.NeedRestart) > 0 {
+			add("changed settings need a restart: "+strings.Join(status.NeedRestart, ", "), "restart the agent, or revert them and send SIGHUP")
+		}
+		// Digests are not comparable across versions.
+		if differ := differing(leader.Digests, status.Digests); leader.Digests != nil && status.Version == leader.Version && len(differ) > 0 {
+			add(fmt.Sprintf("configuration differs from that of the leader %s: %s", f.Consul.Leader, strings.Join(differ, ", ")),
+				"give all agents the same files and send each SIGHUP; otherwise a failover changes these settings")
+		}
+	}
+	return out
+}
+
+func differing(a, b map[string]string) []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return a[name] == b[name] })
+}

@@ -1,0 +1,30 @@
+package doctor
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestConfigurationFindings(t *testing.T) {
+	same := map[string]string{"tier": "1", "tenant": "1"}
+	f := Facts{Consul: Consul{Leader: "a", Configs: map[string]ConfigStatus{
+		"a": {Digests: same, NeedRestart: []string{"http", "tls"}},
+		"b": {Digests: same, ReloadError: "agent.hcl:3: Invalid weight"},
+		"c": {Digests: map[string]string{"tier": "1", "tenant": "2", "videos.model": "1"}},
+		"d": {Digests: map[string]string{"tier": "2"}, Version: "newer"},
+	}}}
+	var got []string
+	for _, finding := range f.configuration() {
+		got = append(got, finding.Where+": "+finding.Problem)
+	}
+	if !slices.Equal(got, []string{
+		"a: changed settings need a restart: http, tls",
+		"b: the last reload failed: agent.hcl:3: Invalid weight",
+		"c: configuration differs from that of the leader a: tenant, videos.model",
+	}) {
+		t.Errorf("got %q", got)
+	}
+	if f.Consul.Leader = ""; len(f.configuration()) != 2 {
+		t.Errorf("without a leader: %+v", f.configuration())
+	}
+}

@@ -1,0 +1,38 @@
+package agent
+
+import (
+	"hash/crc32"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// collectors returns the metrics that every agent reports about itself.
+func (a *agent) collectors() []prometheus.Collector {
+	gauge := func(name, help string, value func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
+	}
+	cfg := a.reloader.config
+	return []prometheus.Collector{
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		gauge("gangd_leader", "1 if this agent is the leader.",
+			func() float64 { return oneIf(a.loop.Leading()) }),
+		gauge("gangd_config_last_reload_successful", "0 if the last reload failed.",
+			func() float64 { return oneIf(cfg().status.ReloadError == "") }),
+		gauge("gangd_config_last_reload_success_timestamp_seconds", "Time of the last successful reload, or of the start.",
+			func() float64 { return float64(cfg().at.UnixMilli()) / 1000 }),
+		gauge("gangd_config_pending_restart_settings", "Changed settings that need a restart.",
+			func() float64 { return float64(len(cfg().status.NeedRestart)) }),
+		gauge("gangd_config_hash", "Hash of the settings in force on which all agents should agree.",
+			func() float64 { return float64(crc32.ChecksumIEEE(gang.Encode(cfg().status.Digests))) }),
+	}
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,153 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/video/moderation"
+)
+
+// moderationSetting names the digest of the moderation policy's content.
+const moderationSetting = "videos.moderation"
+
+// loadedConfig is a configuration with the files that it names. It is immutable once in force.
+type loadedConfig struct {
+	*config.Agent
+	review *moderation.Reviewer // nil without a videos block
+	status doctor.ConfigStatus
+	at     time.Time
+}
+
+// prepareConfig does everything that can fail before a configuration takes effect.
+func prepareConfig(cfg *config.Agent, log hclog.Logger) (_ *loadedConfig, err error) {
+	out := &loadedConfig{Agent: cfg, at: time.Now()}
+	if out.status.Digests, err = cfg.Digests(); err != nil {
+		return nil, err
+	}
+	if cfg.Videos != nil {
+		if out.review, err = newReviewer(cfg.Videos, log.Named("videos")); err != nil {
+			return nil, err
+		}
+		out.status.Digests[moderationSetting] = out.review.Digest()
+	}
+	return out, nil
+}
+
+// CheckConfig validates the moderation files that a configuration names, offline.
+func CheckConfig(cfg *config.Agent) error {
+	_, err := prepareConfig(cfg, hclog.NewNullLogger())
+	return err
+}
+
+// reloader holds the configuration in force, and replaces it completely or not at all.
+type reloader struct {
+	current atomic.Pointer[loadedConfig]
+	apply   func(*loadedConfig)
+	// attempted is signalled after each reload, successful or not.
+	attempted chan struct{}
+	log       hclog.Logger
+}
+
+func newReloader(cfg *config.Agent, apply func(*loadedConfig), log hclog.Logger) (*reloader, error) {
+	first, err := prepareConfig(cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	r := &reloader{apply: apply, attempted: make(chan struct{}, 1), log: log}
+	r.current.Store(first)
+	return r, nil
+}
+
+// config returns the configuration in force.
+func (r *reloader) config() *loadedConfig { return r.current.Load() }
+
+func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, paths []string) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-signals:
+			r.reload(paths)
+		}
+	}
+}
+
+func (r *reloader) reload(paths []string) {
+	if err := r.replace(paths); err != nil {
+		kept := *r.config()
+		summary, detail := describeReloadError(err)
+		kept.status.ReloadError = summary
+		r.current.Store(&kept)
+		r.log.Error("reload failed; keeping the previous configuration", "error", detail)
+	}
+	select {
+	case r.attempted <- struct{}{}:
+	default:
+	}
+}
+
+func (r *reloader) replace(paths []string) error {
+	loaded, err := config.LoadAgent(paths...)
+	if err != nil {
+		return err
+	}
+	previous := r.config()
+	plan, err := config.PlanReload(previous.Agent, loaded)
+	if err != nil {
+		return err
+	}
+	next, err := prepareConfig(plan.Effective, r.log)
+	if err != nil {
+		return err
+	}
+	next.status.NeedRestart = plan.NeedRestart
+	if next.status.Digests[moderationSetting] != previous.status.Digests[moderationSetting] && !slices.Contains(plan.Applied, moderationSetting) {
+		plan.Applied = append(plan.Applied, moderationSetting)
+	}
+	r.apply(next)
+	r.current.Store(next)
+	r.log.SetLevel(hclog.LevelFromString(next.LogLevel))
+	r.log.Info("reloaded the configuration", "changed", plan.Applied)
+	if len(plan.NeedRestart) > 0 {
+		r.log.Warn("changed settings need a restart", "settings", plan.NeedRestart)
+	}
+	return nil
+}
+
+// describeReloadError returns a summary for Consul and the detail for the log. Neither quotes
+// lines of the agent's files, which can hold tokens.
+func describeReloadError(err error) (summary, detail string) {
+	var unreadable *config.UnreadableError
+	if !errors.As(err, &unreadable) || len(unreadable.Diagnostics) == 0 {
+		summary, _, _ = strings.Cut(err.Error(), "\n")
+		return fmt.Sprintf("%.500s", summary), err.Error()
+	}
+	first := unreadable.Diagnostics[0]
+	if first.Subject == nil {
+		return first.Summary + ": " + first.Detail, err.Error()
+	}
+	return fmt.Sprintf("%s:%d: %s", first.Subject.Filename, first.Subject.Start.Line, first.Summary), unreadable.Diagnostics.Error()
+}
+
+// applyConfig passes the reloadable settings on. The scheduler goes first, because a new
+// video model may use a new tier.
+func (a *agent) applyConfig(cfg *loadedConfig) {
+	a.loop.Reconfigure(coordinator.Reconfigure{
+		Rules: cfg.Rules, MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening,
+		ReadyTimeout: cfg.Start.ReadyTimeout, BlobOutageTimeout: cfg.Blob.OutageTimeout,
+	})
+	if a.videos != nil {
+		a.videos.Reconfigure(videoSettings(cfg))
+	}
+}

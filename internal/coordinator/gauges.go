@@ -1,0 +1,110 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Gauges is the state that the metrics export. It shares nothing with the core.
+type Gauges struct {
+	Workloads map[Workload]*WorkloadGauges
+	Shares    gang.Shares
+	Nodes     map[cluster.NodeState]int
+	GPUs      map[string]*GPUStates // by model
+	// Copies counts model versions on nodes. RemainingBytes is what their downloads lack.
+	Copies         map[weights.State]int
+	RemainingBytes int64
+}
+
+// WorkloadGauges is what a workload waits for and holds. Gangs that are held, or
+// blocked by a dependency, do not count as queued.
+type WorkloadGauges struct {
+	QueuedGangs, QueuedGPUs   int
+	Oldest                    time.Duration
+	RunningGPUs, OverheadGPUs int
+}
+
+// Add merges another workload into w.
+func (w *WorkloadGauges) Add(o WorkloadGauges) {
+	w.QueuedGangs += o.QueuedGangs
+	w.QueuedGPUs += o.QueuedGPUs
+	w.Oldest = max(w.Oldest, o.Oldest)
+	w.RunningGPUs += o.RunningGPUs
+	w.OverheadGPUs += o.OverheadGPUs
+}
+
+// GPUStates counts each GPU once. Foreign GPUs belong to other Nomad jobs, and
+// unavailable ones are on nodes that accept no gangs.
+type GPUStates struct{ Free, Allocated, Foreign, Unhealthy, Quarantined, Unavailable int }
+
+// Gauges visits every gang, lane and GPU.
+func (v View) Gauges() Gauges {
+	out := Gauges{
+		Workloads: v.workloadGauges(), Shares: v.core.engine.Shares(v.core.now),
+		Nodes: make(map[cluster.NodeState]int), GPUs: make(map[string]*GPUStates), Copies: make(map[weights.State]int),
+	}
+	for _, n := range v.Cluster().Nodes() {
+		if out.Nodes[n.State]++; len(n.GPUs) > 0 {
+			v.countGPUs(n, tallyOf(out.GPUs, n.Model))
+		}
+	}
+	for _, host := range v.core.caches.byNode {
+		for _, c := range host.Report.Copies {
+			if out.Copies[c.State]++; c.State == weights.Downloading {
+				out.RemainingBytes += max(0, c.Total-c.Bytes)
+			}
+		}
+	}
+	return out
+}
+
+func tallyOf[K comparable, V any](m map[K]*V, key K) *V {
+	tally := m[key]
+	if tally == nil {
+		tally = new(V)
+		m[key] = tally
+	}
+	return tally
+}
+
+func (v View) workloadGauges() map[Workload]*WorkloadGauges {
+	c, out := v.core, make(map[Workload]*WorkloadGauges)
+	for _, g := range c.gangs.all() {
+		if g.rec.State == gang.Queued && !g.rec.Held && !g.rec.Blocked && !g.spec.Warmup {
+			tallyOf(out, g.workload()).Add(WorkloadGauges{QueuedGangs: 1, QueuedGPUs: g.rec.GPUs, Oldest: g.queuedFor(c.now)})
+		}
+	}
+	for _, l := range c.lanes.all() {
+		switch g := c.gangs.get(l.rec.Gang); {
+		case g == nil || l.freed():
+		case l.laneRun() == g.run() && g.rec.State == gang.Running && !g.restoring():
+			tallyOf(out, g.workload()).RunningGPUs += len(l.rec.GPUs)
+		default:
+			tallyOf(out, g.workload()).OverheadGPUs += len(l.rec.GPUs)
+		}
+	}
+	return out
+}
+
+func (v View) countGPUs(n *cluster.Node, states *GPUStates) {
+	for _, g := range n.GPUs {
+		bit := cluster.MaskOf([]int{g.Index})
+		switch _, quarantined := v.core.quarantine.Reason(g.UUID); {
+		case quarantined:
+			states.Quarantined++
+		case g.Job != "":
+			states.Foreign++
+		case !g.Healthy && n.State == cluster.NodeReady:
+			states.Unhealthy++
+		case n.Used().Has(bit):
+			states.Allocated++
+		case n.Free().Has(bit):
+			states.Free++
+		default:
+			states.Unavailable++
+		}
+	}
+}

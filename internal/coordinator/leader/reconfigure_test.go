@@ -1,0 +1,39 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+func TestReconfigureAppliesToThisTermAndTheNext(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		rules := b.loop.coreConfig().Rules
+		rules.Tenants = []scheduler.Tenant{{Name: simSpec(8, 8).Tenant, MaxGPUs: 4}}
+		b.loop.Reconfigure(coordinator.Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		for term := range 2 {
+			var refused *gang.RefusedError
+			if a := answered(t, b.submits(ctx)); !errors.As(a.err, &refused) || refused.Field != "gpus" {
+				t.Errorf("term %d: a gang above the quota gets %v", term, a.err)
+			}
+			if term == 0 {
+				b.loses()
+				b.decidesAgain(t, ctx)
+				b.decides(t, ctx)
+			}
+		}
+	})
+}
+
+func TestReconfiguredMinWarmReplacesTheRememberedOne(t *testing.T) {
+	models := map[string]coordinator.MinWarm{"lowered": {Lanes: 4}, "removed": {Lanes: 4}}
+	refreshMinWarm(models, []scheduler.Model{{Name: "lowered", MinWarm: 1}})
+	if len(models) != 1 || models["lowered"].Lanes != 1 {
+		t.Errorf("got %+v", models)
+	}
+}

@@ -1,0 +1,102 @@
+package leader
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+var (
+	queuedGangsDesc = gaugeDesc("gangd_queued_gangs", "Gangs that wait for GPUs.", "tier", "tenant")
+	queuedGPUsDesc  = gaugeDesc("gangd_queued_gpus", "GPUs that the queued gangs request.", "tier", "tenant")
+	oldestDesc      = gaugeDesc("gangd_queue_oldest_seconds", "Longest current wait.", "tier", "tenant")
+	allocatedDesc   = gaugeDesc("gangd_allocated_gpus", "GPUs that gangs hold.", "tier", "tenant")
+	entitledDesc    = gaugeDesc("gangd_entitled_gpus", "Fair share of the GPUs at the current demand.", "tenant")
+	targetWaitDesc  = gaugeDesc("gangd_tier_target_wait_seconds", "The tier's target_wait, or 0.", "tier")
+	nodesDesc       = gaugeDesc("gangd_nodes", "Nodes by state.", "state")
+	gpuStatesDesc   = gaugeDesc("gangd_gpu_states", "GPUs by model and state.", "model", "state")
+	copiesDesc      = gaugeDesc("gangd_weights_copies", "Model versions and images on nodes, by state.", "state")
+	remainingDesc   = gaugeDesc("gangd_weights_remaining_bytes", "Bytes left in the downloads under way.")
+)
+
+func gaugeDesc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help, labels, nil)
+}
+
+// stateMetrics exports the leader's last sample. A scrape is therefore consistent, and
+// never waits for the loop.
+type stateMetrics struct {
+	tenants *tenantLabels
+	latest  atomic.Pointer[coordinator.Gauges] // nil on followers
+}
+
+// Describe implements prometheus.Collector.
+func (m *stateMetrics) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{
+		queuedGangsDesc, queuedGPUsDesc, oldestDesc, allocatedDesc, entitledDesc, targetWaitDesc, nodesDesc, gpuStatesDesc, copiesDesc, remainingDesc,
+	} {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (m *stateMetrics) Collect(out chan<- prometheus.Metric) {
+	if g := m.latest.Load(); g != nil {
+		m.collectQueue(out, g)
+		collectFleet(out, g)
+	}
+}
+
+func sendGauge[T int | int64 | float64](out chan<- prometheus.Metric, d *prometheus.Desc, value T, labels ...string) {
+	out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
+}
+
+func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *coordinator.Gauges) {
+	entitled := make(map[string]float64)
+	for w, load := range g.Workloads {
+		sendGauge(out, queuedGangsDesc, load.QueuedGangs, w.Tier, w.Tenant)
+		sendGauge(out, queuedGPUsDesc, load.QueuedGPUs, w.Tier, w.Tenant)
+		sendGauge(out, oldestDesc, load.Oldest.Seconds(), w.Tier, w.Tenant)
+		sendGauge(out, allocatedDesc, load.RunningGPUs+load.OverheadGPUs, w.Tier, w.Tenant)
+		entitled[w.Tenant] = 0
+	}
+	for _, t := range g.Shares.Tenants {
+		if t.Entitled > 0 { // an idle tenant takes no label
+			entitled[m.tenants.of(t.Name)] += t.Entitled
+		}
+	}
+	for tenant, gpus := range entitled {
+		sendGauge(out, entitledDesc, gpus, tenant)
+	}
+	for _, t := range g.Shares.Tiers {
+		sendGauge(out, targetWaitDesc, (time.Duration(t.TargetMillis) * time.Millisecond).Seconds(), t.Name)
+	}
+}
+
+func collectFleet(out chan<- prometheus.Metric, g *coordinator.Gauges) {
+	for state, n := range g.Nodes {
+		sendGauge(out, nodesDesc, n, string(state))
+	}
+	for _, state := range []cluster.NodeState{cluster.NodeReady, cluster.NodeSilent, cluster.NodeUnhealthy, cluster.NodeUnknown, cluster.NodeDown} {
+		if g.Nodes[state] == 0 { // alerts read these
+			sendGauge(out, nodesDesc, 0, string(state))
+		}
+	}
+	for model, s := range g.GPUs {
+		for state, n := range map[string]int{
+			"free": s.Free, "allocated": s.Allocated, "foreign": s.Foreign,
+			"unhealthy": s.Unhealthy, "quarantined": s.Quarantined, "unavailable": s.Unavailable,
+		} {
+			sendGauge(out, gpuStatesDesc, n, model, state)
+		}
+	}
+	for _, state := range []weights.State{weights.Downloading, weights.Ready, weights.Failed} {
+		sendGauge(out, copiesDesc, g.Copies[state], string(state))
+	}
+	sendGauge(out, remainingDesc, g.RemainingBytes)
+}

@@ -1,0 +1,48 @@
+package leader
+
+import (
+	"sync"
+
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// Tenants with a tenant block have their own budget, so that others cannot crowd them out.
+	maxConfiguredLabels   = 200
+	maxUnconfiguredLabels = 50
+	// otherTenants is not a valid tenant name.
+	otherTenants = "(other)"
+)
+
+// tenantLabels bounds the values of the tenant label. A tenant that has its own value
+// keeps it until the process exits, so that its counters stay continuous.
+type tenantLabels struct {
+	mu                       sync.Mutex
+	named                    map[string]bool
+	configured, unconfigured int
+}
+
+func newTenantLabels() *tenantLabels { return &tenantLabels{named: make(map[string]bool)} }
+
+func (l *tenantLabels) configure(tenants []scheduler.Tenant) {
+	for _, t := range tenants {
+		l.assign(t.Name, &l.configured, maxConfiguredLabels)
+	}
+}
+
+func (l *tenantLabels) of(tenant string) string {
+	return l.assign(tenant, &l.unconfigured, maxUnconfiguredLabels)
+}
+
+func (l *tenantLabels) assign(tenant string, used *int, limit int) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.named[tenant] {
+		if *used == limit {
+			return otherTenants
+		}
+		l.named[tenant] = true
+		*used++
+	}
+	return tenant
+}

@@ -1,0 +1,105 @@
+package leader
+
+import (
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// delayBuckets span 125 ms to 36 hours.
+var delayBuckets = prometheus.ExponentialBuckets(0.125, 2, 21)
+
+// workloadMetrics exports the counters and histograms by tier and tenant.
+type workloadMetrics struct {
+	tenants                              *tenantLabels
+	wait, firstStep                      *prometheus.HistogramVec
+	preemptions, finished, gpuTime, lost *prometheus.CounterVec
+
+	mu   sync.Mutex
+	seen map[coordinator.Workload]bool // by label values
+}
+
+func newWorkloadMetrics() *workloadMetrics {
+	counter := func(name, help string, more ...string) *prometheus.CounterVec {
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"tier", "tenant"}, more...))
+	}
+	histogram := func(name, help string) *prometheus.HistogramVec {
+		return prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: delayBuckets}, []string{"tier", "tenant"})
+	}
+	return &workloadMetrics{
+		tenants: newTenantLabels(), seen: make(map[coordinator.Workload]bool),
+		wait:        histogram("gangd_wait_seconds", "Time in the queue before each attempt."),
+		firstStep:   histogram("gangd_first_step_seconds", "Time from a gang's acceptance to its first completed step."),
+		preemptions: counter("gangd_preemptions_total", "Attempts that gangd stopped and requeued, by cause.", "cause"),
+		finished:    counter("gangd_gangs_finished_total", "Gangs that reached a terminal state.", "state"),
+		gpuTime:     counter("gangd_tenant_gpu_seconds_total", "Allocated GPU time by use: overhead or running.", "use"),
+		lost:        counter("gangd_tenant_lost_gpu_seconds_total", "Running GPU time that has to be repeated."),
+	}
+}
+
+func (m *workloadMetrics) collectors() []prometheus.Collector {
+	return []prometheus.Collector{m.wait, m.firstStep, m.preemptions, m.finished, m.gpuTime, m.lost}
+}
+
+// labels returns a workload's label values. It starts new series at zero, because
+// rate() misses the increment that creates a series.
+func (m *workloadMetrics) labels(w coordinator.Workload) (tier, tenant string) {
+	w.Tenant = m.tenants.of(w.Tenant)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.seen[w] {
+		m.seen[w] = true
+		m.wait.WithLabelValues(w.Tier, w.Tenant)
+		m.firstStep.WithLabelValues(w.Tier, w.Tenant)
+		m.lost.WithLabelValues(w.Tier, w.Tenant)
+		m.preemptions.WithLabelValues(w.Tier, w.Tenant, string(scheduler.Preempted))
+		for _, state := range []gang.State{gang.Succeeded, gang.Failed, gang.Cancelled} {
+			m.finished.WithLabelValues(w.Tier, w.Tenant, string(state))
+		}
+	}
+	return w.Tier, w.Tenant
+}
+
+func (m *workloadMetrics) record(a coordinator.Measurement) {
+	switch a := a.(type) {
+	case coordinator.StartMeasured:
+		m.wait.WithLabelValues(m.labels(a.Workload)).Observe(a.Waited.Seconds())
+	case coordinator.FirstStepMeasured:
+		m.firstStep.WithLabelValues(m.labels(a.Workload)).Observe(a.Took.Seconds())
+	case coordinator.LossMeasured:
+		m.lost.WithLabelValues(m.labels(a.Workload)).Add(a.GPUSeconds)
+	case coordinator.PreemptionMeasured:
+		tier, tenant := m.labels(a.Workload)
+		m.preemptions.WithLabelValues(tier, tenant, a.Cause).Inc()
+	case coordinator.EndMeasured:
+		tier, tenant := m.labels(a.Workload)
+		m.finished.WithLabelValues(tier, tenant, string(a.State)).Inc()
+	}
+}
+
+// sample attributes the elapsed time to the GPUs that are allocated now. It returns the
+// workloads by label values, with zeros for those that have become idle.
+func (m *workloadMetrics) sample(all map[coordinator.Workload]*coordinator.WorkloadGauges, elapsed time.Duration) map[coordinator.Workload]*coordinator.WorkloadGauges {
+	merged := make(map[coordinator.Workload]*coordinator.WorkloadGauges)
+	for w, gauges := range all {
+		if _, w.Tenant = m.labels(w); merged[w] == nil {
+			merged[w] = new(coordinator.WorkloadGauges)
+		}
+		merged[w].Add(*gauges)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for w := range m.seen {
+		if merged[w] == nil {
+			merged[w] = new(coordinator.WorkloadGauges)
+		}
+		m.gpuTime.WithLabelValues(w.Tier, w.Tenant, "running").Add(float64(merged[w].RunningGPUs) * elapsed.Seconds())
+		m.gpuTime.WithLabelValues(w.Tier, w.Tenant, "overhead").Add(float64(merged[w].OverheadGPUs) * elapsed.Seconds())
+	}
+	return merged
+}

@@ -1,0 +1,25 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.startCold(simSpec(8, 8))
+	load := func(models ...scheduler.Model) time.Duration {
+		rules := w.core.View().Rules()
+		rules.Models = models
+		w.tell(Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		return w.core.engine.Load("ddim")
+	}
+	if got := load(scheduler.Model{Name: "ddim", Load: time.Hour}); got != time.Hour {
+		t.Errorf("configured load is %s", got)
+	}
+	if got := load(); !about(got, testLoad) {
+		t.Errorf("learned load is %s", got)
+	}
+}

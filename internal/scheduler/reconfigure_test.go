@@ -1,0 +1,126 @@
+package scheduler
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/sim/soak"
+)
+
+func (b *bout) reconfigure(change func(*Config)) {
+	b.t.Helper()
+	rules := b.e.Rules()
+	rules.Tiers = slices.Clone(rules.Tiers)
+	change(&rules)
+	b.apply(Reconfigure{rules})
+}
+
+func (b *bout) wantCode(id gang.ID, want gang.Code) {
+	b.t.Helper()
+	if w := b.e.waiting[id]; w == nil || w.told() != want {
+		b.t.Fatalf("%s is not pending with code %s: %+v", id, want, b.out)
+	}
+}
+
+func TestReconfigureQuota(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"))
+	b.submitOf("a", "first", 1, time.Hour)
+	b.submitOf("a", "second", 1, time.Hour)
+	b.reconfigure(func(c *Config) { c.Tenants = []Tenant{{Name: "a", MaxGPUs: 4}} })
+	b.wantCode("second", gang.CodeQuota)
+	b.apply(NodeSet{benchNode("n-1", "l0")})
+	b.wantCode("second", gang.CodeQuota)
+	b.reconfigure(func(c *Config) { c.Tenants = nil })
+	if !b.has("second") || b.e.runs["first"].stop != nil {
+		t.Errorf("want both gangs running: %+v", b.out)
+	}
+}
+
+func TestReconfigureGuaranteeAndProtection(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"))
+	b.submitOf("borrower", "first", 1, time.Hour)
+	b.submitOf("owner", "second", 1, time.Hour)
+	b.reconfigure(func(c *Config) {
+		c.Tenants, c.Tiers[1].Protected = []Tenant{{Name: "owner", Guaranteed: 8}}, time.Minute
+	})
+	b.wantCode("second", gang.CodeCapacity)
+	b.pass(2 * time.Minute)
+	b.wantCode("second", gang.CodeVictims)
+}
+
+func TestReconfigureRemovesATier(t *testing.T) {
+	b := newBout(t, benchNode("n-0", "l0"))
+	for _, g := range [][2]string{{"running", "high"}, {"demoted", "high"}, {"other", "low"}} {
+		b.submit(needing(g[0], g[1], 8, gang.Need{}, time.Hour))
+	}
+	b.reconfigure(func(c *Config) { c.Tiers = c.Tiers[1:] })
+	if got := restored(t, b.e, b.e.Rules()).queue(); !slices.Equal(got, []gang.ID{"other", "demoted"}) || !b.has("running") {
+		t.Errorf("the queue is %v", got)
+	}
+	if _, err := b.e.Check(*b.e.waiting["demoted"].Spec); err == nil {
+		t.Error("the removed tier accepts new gangs")
+	}
+}
+
+// reloadingPlayer also changes the rules, within what the player's checks assume of preemption.
+type reloadingPlayer struct{ *player }
+
+func (p reloadingPlayer) Reconfigure(t *rapid.T) {
+	draw := func(label string, of ...int) int { return rapid.SampledFrom(of).Draw(t, label) }
+	seconds := func(label string, of ...int) time.Duration { return time.Duration(draw(label, of...)) * time.Second }
+	c := p.cfg
+	c.Tiers = append(slices.Clone(c.Tiers[:3]), Tier{Name: "extra", Priority: draw("priority", 0, 9)})[:draw("tiers", 3, 4)]
+	c.Tiers[0].MinShare, c.Tiers[0].Protected = float64(draw("min_share", 0, 3))/10, seconds("protected", 0, 300)
+	c.Tiers[1].Preempts = []string{"low", "mid"}[:draw("preempts", 0, 1, 2)]
+	c.Tenants = []Tenant{{Name: "b", Guaranteed: draw("guaranteed", 0, 8, 32)}, {Name: "a", Weight: float64(draw("weight", 1, 5))}}[:draw("tenants", 0, 1, 2)]
+	if len(p.e.plans) == 0 { // a plan completes even above a lowered cap
+		c.Tenants = append(c.Tenants, Tenant{Name: "c", MaxGPUs: draw("max_gpus", 0, 2, 16)})
+	}
+	c.Models = []Model{
+		{Name: "wan", Load: seconds("load", 0, 40), Speed: map[string]float64{"B200": float64(draw("speed", 1, 2))}},
+		{Name: "ltx", Load: 20 * time.Second, MinWarm: draw("min_warm", 0, 2)},
+	}[:draw("models", 0, 1, 2)]
+	c.HalfLife = seconds("half_life", 0, 60, 3600)
+	p.cfg = c
+	must(t, p.apply(t, Reconfigure{c}))
+	p.sameState(t)
+	p.twin = restored(t, p.e, c)
+}
+
+// After a change of rules the invariants hold, and the engine decides like one that was
+// built with the new rules.
+func TestReconfiguredEqualsRebuilt(t *testing.T) {
+	soak.Check(t, 10_000, func(t *rapid.T) int {
+		p := newPlayer(t)
+		for range 4 {
+			p.Node(t)
+		}
+		for range 8 {
+			p.Submit(t)
+		}
+		t.Repeat(rapid.StateMachineActions(reloadingPlayer{p}))
+		p.sameState(t)
+		return p.happened
+	})
+}
+
+// BenchmarkReconfigure takes the slow path: every queued gang gets a new shape.
+func BenchmarkReconfigure(b *testing.B) {
+	s := newSite(b, 2000, 0, 1)
+	var all Together
+	for range 100_000 {
+		spec := s.shapes[s.rng.IntN(len(s.shapes))]
+		spec.Model = "wan"
+		all = append(all, s.submission(spec))
+	}
+	s.apply(all)
+	rules := s.e.Rules()
+	for speed := 2.0; b.Loop(); speed++ {
+		rules.Models = []Model{{Name: "wan", Speed: map[string]float64{"H100": speed}}}
+		s.apply(Reconfigure{rules})
+	}
+}

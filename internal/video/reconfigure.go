@@ -1,0 +1,36 @@
+package video
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+)
+
+// Reconfigure replaces the configuration. Accepted videos keep their plans and prices,
+// and count against the new limits.
+type Reconfigure struct{ Config Config }
+
+func (Reconfigure) input() {}
+
+func (d *Desk) reconfigure(in Reconfigure) {
+	d.cfg = in.Config
+	for _, name := range slices.Sorted(maps.Keys(d.tenants)) {
+		t := d.tenants[name]
+		t.adoptLimits(d.stranger(name), d.now)
+		d.freed = append(d.freed, t) // a higher limit may admit queued videos
+	}
+}
+
+// adoptLimits takes the limits of a fresh tenant. Recent requests count against the new
+// rate, so that a reload does not refill the bucket.
+func (t *tenant) adoptLimits(fresh *tenant, now time.Time) {
+	if fresh.limits.PerMinute != t.limits.PerMinute {
+		if t.bucket != nil && fresh.bucket != nil {
+			used := t.limits.PerMinute - int(math.Floor(t.bucket.TokensAt(now)))
+			fresh.bucket.AllowN(now, min(used, fresh.limits.PerMinute))
+		}
+		t.bucket = fresh.bucket
+	}
+	t.limits = fresh.limits
+}
