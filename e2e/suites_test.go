@@ -92,9 +92,12 @@ func TestLanes(t *testing.T) {
 		part{"are warm", 1, warmLanes},
 		part{"of gangs of tenants", 0, tokens},
 		part{"are preempted across tenants", 1, preemptionAcrossTenants},
+		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", base+195))},
 		part{"of gangs that are cancelled", 2, cancelled},
 		part{"of gangs that are disturbed", 0, lives},
-		part{"of videos", 0, videos(moderation)})
+		part{"of videos", 0, videos(moderation)},
+		part{"reload under load", 0, reloadUnderLoad},
+		part{"reload videos", 0, reloadVideos})
 }
 
 // TestDisturbances is about what is around gangs, and comes and goes. Between two
@@ -126,6 +129,7 @@ func TestChaos(t *testing.T) {
 		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(), "node_timeout": busyNodeTimeout,
 	}})
 	parts := []part{{"gangs save their state", 3, checkpoints}, {"leaders fail", 2, takeOver}, {"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }}}
+	parts = append(parts, part{"followers reload", 0, reloadFollowers})
 	if *everything {
 		parts = append(parts, part{"all is upgraded", 0, upgraded})
 	}

@@ -1,0 +1,144 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// promServer is a Prometheus that scrapes a cluster with the shipped configuration.
+type promServer struct {
+	c       *testCluster
+	address string
+}
+
+func (c *testCluster) monitoringFile(name string) string {
+	text, err := os.ReadFile(filepath.Join(c.root, "terraform/monitoring", name))
+	must(c.t, err)
+	return string(text)
+}
+
+func (c *testCluster) startPrometheus(address string) promServer {
+	c.run("gangd", "token", "create", "-role", "viewer", "-name", "prometheus", "-out", filepath.Join(c.dir, "prometheus.token"))
+	c.write("alerts.yml", c.monitoringFile("alerts.yml"))
+	local := strings.NewReplacer("127.0.0.1:4750", strings.TrimPrefix(c.gangd, "http://"), "15s", "1s")
+	config := c.write("prometheus.yml", local.Replace(c.monitoringFile("prometheus.yml")))
+	cmd := exec.CommandContext(c.t.Context(), "prometheus", "--config.file", config, "--web.listen-address", address,
+		"--storage.tsdb.path", c.t.TempDir(), "--log.level", "warn")
+	cmd.Stderr = c.t.Output()
+	if err := cmd.Start(); err != nil {
+		c.t.Fatalf("%v: run .tools/packages test", err)
+	}
+	c.t.Cleanup(func() { _ = cmd.Wait() }) // killed with the context
+	return promServer{c, address}
+}
+
+// await waits until each query returns a number.
+func (p promServer) await(queries ...string) {
+	p.c.t.Helper()
+	for _, query := range queries {
+		p.c.eventually(patience, query, func() string { return p.lacksNumber(query) })
+	}
+}
+
+func (p promServer) lacksNumber(query string) string {
+	response, err := (&http.Client{Timeout: patience}).PostForm("http://"+p.address+"/api/v1/query", url.Values{"query": {query}})
+	if err != nil {
+		return err.Error()
+	}
+	defer response.Body.Close()
+	type sample struct{ Value [2]any }
+	var body struct {
+		Error string
+		Data  struct{ Result []sample }
+	}
+	err = json.NewDecoder(response.Body).Decode(&body)
+	return missingUnless(slices.ContainsFunc(body.Data.Result, func(s sample) bool { return s.Value[1] != "NaN" }), "%+v, %v", body, err)
+}
+
+// dashboardQueries returns the queries of all panels and variables, as Grafana expands them.
+func (c *testCluster) dashboardQueries() (queries []string) {
+	var dashboard struct {
+		Panels []struct {
+			Type, Title string
+			Collapsed   bool
+			Targets     []struct{ Expr, LegendFormat string }
+		}
+		Templating struct {
+			List []struct{ Type, Query string }
+		}
+	}
+	variables := strings.NewReplacer("$job", "gangd", "$tier", "background", "$tenant", "watched", "$__rate_interval", "1h")
+	must(c.t, json.Unmarshal([]byte(variables.Replace(c.monitoringFile("dashboard.json"))), &dashboard))
+	// Only series without the label match vector(0).
+	const withLabel = "(%s) unless on (%s) vector(0)"
+	inLegend, labelValues := regexp.MustCompile(`\{\{(\w+)\}\}`), regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
+	for _, panel := range dashboard.Panels {
+		if panel.Collapsed || panel.Type != "row" && len(panel.Targets) == 0 {
+			c.t.Errorf("panel %q has no queries to check", panel.Title)
+		}
+		for _, target := range panel.Targets {
+			query := target.Expr
+			for _, label := range inLegend.FindAllStringSubmatch(target.LegendFormat, -1) {
+				query = fmt.Sprintf(withLabel, query, label[1])
+			}
+			queries = append(queries, query)
+		}
+	}
+	for _, v := range dashboard.Templating.List {
+		if v.Type == "query" {
+			queries = append(queries, labelValues.ReplaceAllString(v.Query, fmt.Sprintf(withLabel, "$1", "$2")))
+		}
+	}
+	return queries
+}
+
+// alertSelectors returns the series that the alerts read. A healthy agent has no 5xx responses, so 2xx stands in.
+func (c *testCluster) alertSelectors() []string {
+	rules := strings.ReplaceAll(c.monitoringFile("alerts.yml"), `"5.."`, `"2.."`)
+	return regexp.MustCompile(`\b(gangd_\w+|up\b)(\{.*?\})?`).FindAllString(rules, -1)
+}
+
+// monitoring runs a preemption on one node while Prometheus scrapes, and then checks
+// the dashboard and the alerts against what it scraped.
+func monitoring(address string) func(*testing.T, *testCluster) {
+	return func(t *testing.T, c *testCluster) {
+		t.Cleanup(c.cancelAll)
+		p, file := c.startPrometheus(address), c.configOf("gangd-0")
+		file.reload("model \"unused\" {}\npool \"spare\" {\n gpu = \"B200\"\n max = 3\n hourly_price = 50\n}")
+		submit := func(tier, params string) gang.ID {
+			return c.submit(gangFile("watched", shape(8, 8, `tenant = "watched"`, `tier = "`+tier+`"`), params))
+		}
+		const of = `{tenant="watched", tier="background"}`
+		victim := c.onTheWay(submit("background", long)).ID
+		queued := submit("background", brief)
+		p.await("gangd_queued_gangs"+of+" == 1", "gangd_queued_gpus"+of+" == 8", "gangd_allocated_gpus"+of+" == 8",
+			"gangd_queue_oldest_seconds"+of+" > 0", "increase(gangd_tenant_gpu_seconds_total"+of+"[1h]) > 0",
+			`gangd_gpu_states{state="allocated"} == 8`, `gangd_gpu_states{state="unavailable"} >= 16`, `gangd_nodes{state="ready"} == 1`,
+			`gangd_pool_max_nodes{pool="spare"} == 3`)
+
+		c.reaches(submit("interactive", brief), patience, gang.Succeeded)
+		c.run("gangd", "cancel", string(victim))
+		c.reaches(queued, patience, gang.Succeeded)
+		p.await("gangd_preemptions_total"+of+" >= 1", "gangd_tenant_lost_gpu_seconds_total"+of+" > 0", "gangd_queued_gangs"+of+" == 0",
+			"sum(gangd_gangs_finished_total"+of+") == 2", "gangd_wait_seconds_count"+of+" >= 2", "gangd_first_step_seconds_count"+of+" == 2")
+
+		queries, selectors := c.dashboardQueries(), c.alertSelectors()
+		if t.Logf("%d dashboard queries, %d alert selectors", len(queries), len(selectors)); len(queries) == 0 || len(selectors) == 0 {
+			t.Error("nothing to check")
+		}
+		p.await(slices.Concat(queries, selectors)...)
+		file.reload("not HCL")
+		p.await(`ALERTS{alertname="GangdReloadFailed"}`)
+	}
+}

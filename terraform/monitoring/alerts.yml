@@ -1,0 +1,164 @@
+# Prometheus alert rules. Each runbook is a section of the manual.
+groups:
+  - name: gangd
+    rules:
+      - alert: GangdNoLeader
+        expr: count by (job) (up{job=~"gangd.*"}) unless on (job) gangd_leader == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The cluster has no leader, so no gang can start.
+          runbook: docs/troubleshooting.md#no-leader
+
+      - alert: GangdAgentDown
+        expr: up{job=~"gangd.*"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Agent {{ $labels.instance }} cannot be scraped.
+          runbook: docs/troubleshooting.md#an-agent-is-down
+
+      - alert: GangdLeaderFlapping
+        expr: sum by (job) (resets(gangd_leader[30m])) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: Leadership was lost more than 3 times in 30 minutes.
+          runbook: docs/troubleshooting.md#no-leader
+
+      - alert: GangdInternalErrors
+        expr: increase(gangd_faults_total[15m]) > 0 or increase(gangd_video_faults_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Agent {{ $labels.instance }} logged an internal error or a corrupt record.
+          runbook: docs/troubleshooting.md#internal-errors
+
+      - alert: GangdSlowCommits
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(gangd_commit_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The p99 latency of Consul commits is above 500 ms.
+          runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+
+      - alert: GangdAPIErrors
+        expr: |
+          sum by (job) (rate(gangd_http_requests_total{route=~"/v1/.*", status=~"5.."}[5m]))
+          / sum by (job) (rate(gangd_http_requests_total{route=~"/v1/.*"}[5m])) > 0.05
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: More than 5% of API requests fail with a server error.
+          runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+
+      - alert: GangdReloadFailed
+        expr: gangd_config_last_reload_successful == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Agent {{ $labels.instance }} rejected its configuration files.
+          runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+
+      - alert: GangdRestartPending
+        expr: gangd_config_pending_restart_settings > 0
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: Agent {{ $labels.instance }} has changed settings that need a restart.
+          runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+
+      - alert: GangdConfigurationDiffers
+        expr: max by (job) (gangd_config_hash) != min by (job) (gangd_config_hash)
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Agents have different settings, so a failover would change them.
+          runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+
+      - alert: GangdWaitAboveTarget
+        expr: |
+          max by (job, tier) (gangd_queue_oldest_seconds)
+          > max by (job, tier) (gangd_tier_target_wait_seconds > 0)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Gangs of tier {{ $labels.tier }} wait longer than its target_wait.
+          runbook: docs/troubleshooting.md#why-a-gang-is-pending
+
+      - alert: GangdIdleGPUsWithQueue
+        expr: |
+          sum by (job) (gangd_gpu_states{state="free"}) / sum by (job) (gangd_gpu_states) > 0.5
+          and max by (job) (gangd_queue_oldest_seconds) > 1800
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Gangs have waited for an hour while most GPUs are free.
+          runbook: docs/troubleshooting.md#why-a-gang-is-pending
+
+      - alert: GangdGangsFailing
+        expr: |
+          sum by (job) (increase(gangd_gangs_finished_total{state="failed"}[30m])) > 5
+          > 0.2 * sum by (job) (increase(gangd_gangs_finished_total[30m]))
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 20% of gangs fail.
+          runbook: docs/troubleshooting.md#a-gang-fails-or-restarts
+
+      - alert: GangdLowGoodput
+        expr: |
+          (sum by (job) (rate(gangd_gpu_seconds_total{use="running"}[1h])) - sum by (job) (rate(gangd_lost_gpu_seconds_total[1h])))
+          / (sum by (job) (rate(gangd_gpu_seconds_total{use!="idle"}[1h])) > 8) < 0.7
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Less than 70% of allocated GPU time does useful work.
+          runbook: docs/troubleshooting.md#goodput-is-low
+
+      - alert: GangdNodesUnavailable
+        expr: sum by (job) (gangd_nodes{state=~"silent|unhealthy|unknown|down"}) / sum by (job) (gangd_nodes) > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: More than 5% of nodes are silent, unhealthy, unknown or down.
+          runbook: docs/troubleshooting.md#a-node-accepts-no-gangs
+
+      - alert: GangdGPUsOutOfService
+        expr: sum by (job, state) (gangd_gpu_states{state=~"unhealthy|quarantined"}) > 0
+        for: 30m
+        labels:
+          severity: info
+        annotations:
+          summary: Some GPUs are {{ $labels.state }}.
+          runbook: docs/troubleshooting.md#a-gpu-is-out-of-service
+
+      - alert: GangdWeightDownloadsFailing
+        expr: sum by (job, code) (increase(gangd_weights_download_failures_total[10m])) > 0
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: Weight downloads keep failing with {{ $labels.code }}.
+          runbook: docs/troubleshooting.md#weight-downloads-fail
+
+      - alert: GangdPoolNodesOverdue
+        expr: max by (job, pool) (gangd_pool_overdue_nodes) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Nodes of pool {{ $labels.pool }} have not joined within boot_timeout.
+          runbook: docs/troubleshooting.md#a-pool-does-not-grow

@@ -1,0 +1,286 @@
+# Each alert stays quiet on harmless input, and then fires.
+rule_files:
+  - ../alerts.yml
+
+tests:
+  - interval: 1m
+    input_series:
+      - series: up{job="gangd",instance="a"}
+        values: 1+0x9 0+0x20
+      - series: up{job="gangd",instance="b"}
+        values: 1+0x30
+      - series: gangd_leader{job="gangd",instance="a"}
+        values: 1 1 1 1 1 0 1 1 1 1 stale
+      - series: gangd_leader{job="gangd",instance="b"}
+        values: 0+0x30
+    alert_rule_test:
+      - {alertname: GangdNoLeader, eval_time: 5m, exp_alerts: []}
+      - alertname: GangdNoLeader
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: critical}
+            exp_annotations:
+              summary: The cluster has no leader, so no gang can start.
+              runbook: docs/troubleshooting.md#no-leader
+
+  - interval: 1m
+    input_series:
+      - series: up{job="gangd",instance="a"}
+        values: 1 0+0x20
+      - series: up{job="other",instance="x"}
+        values: 0+0x20
+    alert_rule_test:
+      - {alertname: GangdAgentDown, eval_time: 4m, exp_alerts: []}
+      - alertname: GangdAgentDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: gangd, instance: a, severity: warning}
+            exp_annotations:
+              summary: Agent a cannot be scraped.
+              runbook: docs/troubleshooting.md#an-agent-is-down
+
+  - interval: 1m
+    input_series:
+      - series: gangd_leader{job="gangd",instance="a"}
+        values: 1 0 1 0 1 1
+      - series: gangd_leader{job="gangd",instance="b"}
+        values: 0 1 0 1 0 0
+    alert_rule_test:
+      - {alertname: GangdLeaderFlapping, eval_time: 3m, exp_alerts: []}
+      - alertname: GangdLeaderFlapping
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: Leadership was lost more than 3 times in 30 minutes.
+              runbook: docs/troubleshooting.md#no-leader
+
+  - interval: 1m
+    input_series:
+      - series: gangd_faults_total{job="gangd",instance="a"}
+        values: 2+0x20 3+0x10
+    alert_rule_test:
+      - {alertname: GangdInternalErrors, eval_time: 19m, exp_alerts: []}
+      - alertname: GangdInternalErrors
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {job: gangd, instance: a, severity: warning}
+            exp_annotations:
+              summary: Agent a logged an internal error or a corrupt record.
+              runbook: docs/troubleshooting.md#internal-errors
+
+  - interval: 1m
+    input_series:
+      - series: gangd_commit_seconds_bucket{job="gangd",instance="a",le="0.04096"}
+        values: 0+100x20 2000+0x30
+      - series: gangd_commit_seconds_bucket{job="gangd",instance="a",le="1.31072"}
+        values: 0+100x50
+      - series: gangd_commit_seconds_bucket{job="gangd",instance="a",le="+Inf"}
+        values: 0+100x50
+    alert_rule_test:
+      - {alertname: GangdSlowCommits, eval_time: 20m, exp_alerts: []}
+      - alertname: GangdSlowCommits
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: The p99 latency of Consul commits is above 500 ms.
+              runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+
+  - interval: 1m
+    input_series:
+      - series: gangd_http_requests_total{job="gangd",instance="a",route="/v1/gangs",status="201"}
+        values: 0+100x50
+      - series: gangd_http_requests_total{job="gangd",instance="a",route="/v1/gangs",status="503"}
+        values: 0+1x20 40+20x30
+      - series: gangd_http_requests_total{job="gangd",instance="a",route="/readyz",status="503"}
+        values: 0+100x50
+    alert_rule_test:
+      - {alertname: GangdAPIErrors, eval_time: 20m, exp_alerts: []}
+      - alertname: GangdAPIErrors
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: critical}
+            exp_annotations:
+              summary: More than 5% of API requests fail with a server error.
+              runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+
+  - interval: 1m
+    input_series:
+      - series: gangd_config_last_reload_successful{job="gangd",instance="a"}
+        values: 1+0x10 0+0x10
+    alert_rule_test:
+      - {alertname: GangdReloadFailed, eval_time: 12m, exp_alerts: []}
+      - alertname: GangdReloadFailed
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {job: gangd, instance: a, severity: warning}
+            exp_annotations:
+              summary: Agent a rejected its configuration files.
+              runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+
+  - interval: 1m
+    input_series:
+      - series: gangd_config_pending_restart_settings{job="gangd",instance="a"}
+        values: 0+0x10 2+0x70
+    alert_rule_test:
+      - {alertname: GangdRestartPending, eval_time: 65m, exp_alerts: []}
+      - alertname: GangdRestartPending
+        eval_time: 75m
+        exp_alerts:
+          - exp_labels: {job: gangd, instance: a, severity: info}
+            exp_annotations:
+              summary: Agent a has changed settings that need a restart.
+              runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+
+  - interval: 1m
+    input_series:
+      - series: gangd_config_hash{job="gangd",instance="a"}
+        values: 7+0x10 8+0x40
+      - series: gangd_config_hash{job="gangd",instance="b"}
+        values: 7+0x50
+    alert_rule_test:
+      - {alertname: GangdConfigurationDiffers, eval_time: 35m, exp_alerts: []}
+      - alertname: GangdConfigurationDiffers
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: Agents have different settings, so a failover would change them.
+              runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+
+  - interval: 1m
+    input_series:
+      - series: gangd_queue_oldest_seconds{job="gangd",instance="a",tier="production",tenant="x"}
+        values: 0+60x40
+      - series: gangd_queue_oldest_seconds{job="gangd",instance="a",tier="background",tenant="x"}
+        values: 0+60x40
+      - series: gangd_tier_target_wait_seconds{job="gangd",instance="a",tier="production"}
+        values: 600+0x40
+      - series: gangd_tier_target_wait_seconds{job="gangd",instance="a",tier="background"}
+        values: 0+0x40
+    alert_rule_test:
+      - {alertname: GangdWaitAboveTarget, eval_time: 20m, exp_alerts: []}
+      - alertname: GangdWaitAboveTarget
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: gangd, tier: production, severity: warning}
+            exp_annotations:
+              summary: Gangs of tier production wait longer than its target_wait.
+              runbook: docs/troubleshooting.md#why-a-gang-is-pending
+
+  - interval: 1m
+    input_series:
+      - series: gangd_queue_oldest_seconds{job="gangd",instance="a"}
+        values: 0+60x120
+      - series: gangd_gpu_states{job="gangd",instance="a",state="free"}
+        values: 1+0x70 60+0x50
+      - series: gangd_gpu_states{job="gangd",instance="a",state="allocated"}
+        values: 63+0x70 4+0x50
+    alert_rule_test:
+      - {alertname: GangdIdleGPUsWithQueue, eval_time: 70m, exp_alerts: []}
+      - alertname: GangdIdleGPUsWithQueue
+        eval_time: 110m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: Gangs have waited for an hour while most GPUs are free.
+              runbook: docs/troubleshooting.md#why-a-gang-is-pending
+
+  - interval: 1m
+    input_series:
+      - series: gangd_gangs_finished_total{job="gangd",instance="a",state="succeeded"}
+        values: 0+10x70
+      - series: gangd_gangs_finished_total{job="gangd",instance="a",state="failed"}
+        values: 0+1x30 40+10x40
+    alert_rule_test:
+      - {alertname: GangdGangsFailing, eval_time: 30m, exp_alerts: []}
+      - alertname: GangdGangsFailing
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: More than 20% of gangs fail.
+              runbook: docs/troubleshooting.md#a-gang-fails-or-restarts
+
+  - interval: 1m
+    input_series:
+      - series: gangd_gpu_seconds_total{job="gangd",instance="a",use="running"}
+        values: 0+900x180
+      - series: gangd_gpu_seconds_total{job="gangd",instance="a",use="overhead"}
+        values: 0+100x180
+      - series: gangd_gpu_seconds_total{job="gangd",instance="a",use="idle"}
+        values: 0+9000x180
+      - series: gangd_lost_gpu_seconds_total{job="gangd",instance="a"}
+        values: 0+0x60 0+400x120
+    alert_rule_test:
+      - {alertname: GangdLowGoodput, eval_time: 60m, exp_alerts: []}
+      - alertname: GangdLowGoodput
+        eval_time: 150m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: Less than 70% of allocated GPU time does useful work.
+              runbook: docs/troubleshooting.md#goodput-is-low
+
+  - interval: 1m
+    input_series:
+      - series: gangd_nodes{job="gangd",instance="a",state="ready"}
+        values: 80+0x40
+      - series: gangd_nodes{job="gangd",instance="a",state="maintenance"}
+        values: 20+0x40
+      - series: gangd_nodes{job="gangd",instance="a",state="silent"}
+        values: 1+0x20 9+0x20
+    alert_rule_test:
+      - {alertname: GangdNodesUnavailable, eval_time: 20m, exp_alerts: []}
+      - alertname: GangdNodesUnavailable
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: More than 5% of nodes are silent, unhealthy, unknown or down.
+              runbook: docs/troubleshooting.md#a-node-accepts-no-gangs
+
+  - interval: 1m
+    input_series:
+      - series: gangd_gpu_states{job="gangd",instance="a",state="foreign"}
+        values: 8+0x50
+      - series: gangd_gpu_states{job="gangd",instance="a",state="quarantined"}
+        values: 0+0x10 1+0x40
+    alert_rule_test:
+      - {alertname: GangdGPUsOutOfService, eval_time: 35m, exp_alerts: []}
+      - alertname: GangdGPUsOutOfService
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {job: gangd, state: quarantined, severity: info}
+            exp_annotations:
+              summary: Some GPUs are quarantined.
+              runbook: docs/troubleshooting.md#a-gpu-is-out-of-service
+
+  - interval: 1m
+    input_series:
+      - series: gangd_weights_download_failures_total{job="gangd",instance="a",code="disk_full"}
+        values: 0 1+0x30 2+1x30
+    alert_rule_test:
+      - {alertname: GangdWeightDownloadsFailing, eval_time: 25m, exp_alerts: []}
+      - alertname: GangdWeightDownloadsFailing
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: gangd, code: disk_full, severity: warning}
+            exp_annotations:
+              summary: Weight downloads keep failing with disk_full.
+              runbook: docs/troubleshooting.md#weight-downloads-fail
+
+  - interval: 1m
+    input_series:
+      - series: gangd_pool_overdue_nodes{job="gangd",instance="a",pool="h100"}
+        values: 0+0x10 2+0x20
+    alert_rule_test:
+      - {alertname: GangdPoolNodesOverdue, eval_time: 20m, exp_alerts: []}
+      - alertname: GangdPoolNodesOverdue
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: gangd, pool: h100, severity: warning}
+            exp_annotations:
+              summary: Nodes of pool h100 have not joined within boot_timeout.
+              runbook: docs/troubleshooting.md#a-pool-does-not-grow
