@@ -4,12 +4,14 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Reconfigure replaces the parts of Config that can change during a term.
 type Reconfigure struct {
 	Rules                           scheduler.Config
+	Capacity                        capacity.Config
 	MaxQueue, MaxOpening            int
 	ReadyTimeout, BlobOutageTimeout time.Duration
 }
@@ -18,13 +20,14 @@ func (Reconfigure) input() {}
 
 // ApplyTo copies the settings into a configuration.
 func (in Reconfigure) ApplyTo(cfg *Config) {
-	cfg.Rules = cfg.Rules.Reconfigured(in.Rules)
+	cfg.Rules, cfg.Capacity = cfg.Rules.Reconfigured(in.Rules), in.Capacity
 	cfg.MaxQueue, cfg.MaxOpening = in.MaxQueue, in.MaxOpening
 	cfg.ReadyTimeout, cfg.BlobOutageTimeout = in.ReadyTimeout, in.BlobOutageTimeout
 }
 
 func (c *Core) reconfigure(in Reconfigure) {
 	in.ApplyTo(&c.cfg)
+	c.pools.reconfigure(in.Capacity)
 	if reflect.DeepEqual(c.cfg.Rules, c.engine.Rules()) {
 		return
 	}

@@ -36,7 +36,8 @@ func (w *world) drawRules() scheduler.Config {
 func (a *agent) reload(rules scheduler.Config, maxOpening int) {
 	base := a.w.rules
 	a.settings = &coordinator.Reconfigure{
-		Rules: rules, MaxOpening: maxOpening, MaxQueue: base.MaxQueue, ReadyTimeout: base.ReadyTimeout, BlobOutageTimeout: base.BlobOutageTimeout,
+		Rules: rules, MaxOpening: maxOpening,
+		Capacity: base.Capacity, MaxQueue: base.MaxQueue, ReadyTimeout: base.ReadyTimeout, BlobOutageTimeout: base.BlobOutageTimeout,
 	}
 	a.after(0, func() {
 		if a.term != nil {

@@ -42,7 +42,7 @@ func TestRecordingsAreReadAndWrittenAsTheyWere(t *testing.T) {
 		}
 	}
 	var steps []byte
-	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets} {
+	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets, "reload": reloaded} {
 		path := filepath.Join("testdata", fmt.Sprintf("format%d-%s.jsonl", Format, name))
 		text, err := os.ReadFile(path)
 		if err == nil {
@@ -321,6 +321,17 @@ func underAPolicy(t *testing.T) []byte {
 	b := &scribe{t: t, e: scheduler.New(rules), at: noon}
 	b.begin(rules, b.e.Snapshot())
 	b.then(time.Second, twoGPUs("n1", "l0", nil), aSubmit("g", 1, "low", "t", 1, nil))
+	return b.out.Bytes()
+}
+
+// reloaded begins with a gang that waits for its tenant's quota, which is then lifted.
+func reloaded(t *testing.T) []byte {
+	capped := rules
+	capped.Levels, capped.Tenants = []string{"spine", "leaf"}, []scheduler.Tenant{{Name: "t", MaxGPUs: 2}}
+	b := &scribe{t: t, e: scheduler.New(capped), at: noon}
+	b.then(time.Second, twoGPUs("n1", "l0", nil), twoGPUs("n2", "l0", nil), aSubmit("g", 1, "low", "t", 2, nil), aSubmit("h", 2, "low", "t", 2, nil))
+	b.begin(capped, b.e.Snapshot())
+	b.then(time.Second, scheduler.Reconfigure{Rules: scheduler.Config{Tiers: rules.Tiers}})
 	return b.out.Bytes()
 }
 
