@@ -115,7 +115,7 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 	return func(t *testing.T, c *testCluster) {
 		t.Cleanup(c.cancelAll)
 		p, file := c.startPrometheus(address), c.configOf("gangd-0")
-		file.reload("model \"unused\" {}\npool \"spare\" {\n gpu = \"B200\"\n max = 3\n hourly_price = 50\n}")
+		file.reload("model \"unused\" {}\npool \"spare\" {\n gpu = \"B200-180GB\"\n max = 3\n hourly_price = 50\n}")
 		submit := func(tier, params string) gang.ID {
 			return c.submit(gangFile("watched", shape(8, 8, `tenant = "watched"`, `tier = "`+tier+`"`), params))
 		}
