@@ -162,6 +162,8 @@ func (a *autoscaler) phase(o nodes.Observed, pool *capacity.Pool) capacity.Phase
 		return capacity.Leaving
 	case o.Noticed, pool.Spot && o.State == cluster.NodeSilent: // Nomad takes minutes to notice
 		return capacity.Reclaimed
+	case pool.Spot && o.Eligible && !o.Heard && a.InService(pool.Name, o.ID): // it vanished during a failover
+		return capacity.Reclaimed
 	case n == nil || n.State == cluster.NodeMaintenance:
 		return capacity.NotReady
 	case o.State == cluster.NodeReady || o.State == cluster.NodeFull:

@@ -295,6 +295,26 @@ func TestPoolReclaimFallsBackToOnDemand(t *testing.T) {
 	w.succeedsIn(id, 2)
 }
 
+func TestPoolReclaimDuringAFailover(t *testing.T) {
+	for _, purged := range []bool{false, true} {
+		w, id, _ := runningOn(t, "spot")
+		w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
+		w.cut(w.nodes[0])
+		w.cut(w.nodes[1])
+		if purged {
+			w.nodes = nil
+		}
+		w.restart(2)
+		w.await(id, gang.Queued)
+		w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
+		w.awaitPlan()
+		w.awaitWanted("demand", 2)
+		if p := w.pool("spot"); p.Wanted > 2 {
+			t.Errorf("purged %t: more spot nodes were ordered: %+v", purged, p)
+		}
+	}
+}
+
 func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 	w, id, _ := runningOn(t, "demand")
 	view := w.view(0, 2)

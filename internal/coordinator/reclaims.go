@@ -30,12 +30,17 @@ type recentFailure struct {
 
 // takenNode names a pool node of the placement that is being taken away, or returns "".
 func (r *reclaims) takenNode(members gang.Placement) string {
+	if !r.env.pools.Enabled() {
+		return ""
+	}
 	for _, m := range members {
-		pool := r.env.pools.poolOf(m.Node)
+		pool, o := r.env.pools.poolOf(m.Node), r.nodes.Observe(m.Node)
+		if o.Removed && o.Name == "" && r.nodes.Listed() {
+			return m.Node // purged before this leader could learn its pool
+		}
 		if pool == nil {
 			continue
 		}
-		o := r.nodes.Observe(m.Node)
 		// Just after a failover no plugin is connected yet.
 		unreachable := o.Down || o.Removed || o.Silent || !o.Connected && r.env.deciding()
 		// The Autoscaler drains a node, which makes it ineligible, before it deletes it.

@@ -38,6 +38,8 @@ type Metrics struct {
 	observed time.Time
 	// counted is what the engine of this term had counted by then.
 	counted scheduler.Counts
+	// gpuModels are those seen in this term. Their gauges drop to 0 when their last node leaves.
+	gpuModels map[string]bool
 }
 
 // NewMetrics makes the metrics; Register puts them into a registry.
@@ -46,7 +48,8 @@ func NewMetrics() *Metrics {
 	workloads := newWorkloadMetrics()
 	return &Metrics{
 		workloads: workloads, downloads: newDownloadMetrics(), state: &stateMetrics{tenants: workloads.tenants},
-		goodput: newGoodputMetrics(),
+		goodput:   newGoodputMetrics(),
+		gpuModels: make(map[string]bool),
 		steps: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "gangd_step_seconds", Help: "Time to process a batch of inputs and make scheduling decisions.", Buckets: latency}),
 		inputs: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -127,6 +130,9 @@ func (m *Metrics) observe(v coordinator.View) {
 	}
 	root := v.Cluster().Root()
 	for _, model := range v.Cluster().Models() {
+		m.gpuModels[model] = true
+	}
+	for model := range m.gpuModels {
 		m.gpus.WithLabelValues(model, "total").Set(float64(root.GPUs(cluster.Total, model)))
 		m.gpus.WithLabelValues(model, "usable").Set(float64(root.GPUs(cluster.Usable, model)))
 		m.gpus.WithLabelValues(model, "free").Set(float64(root.GPUs(cluster.Free, model)))
@@ -149,5 +155,6 @@ func (m *Metrics) deposed() {
 	m.state.latest.Store(nil)
 	m.gangs.Reset()
 	m.gpus.Reset()
+	clear(m.gpuModels)
 	m.lanes.Set(0)
 }

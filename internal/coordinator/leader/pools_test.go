@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,17 +14,19 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func wantedSeries(t *testing.T, m *Metrics) (values []float64) {
+func gaugeValues(t *testing.T, c prometheus.Collector, name string) (values []float64) {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(&m.pools)
+	registry.MustRegister(c)
 	families, err := registry.Gather()
 	if err != nil {
 		t.Error(err)
 	}
 	for _, family := range families {
-		if family.GetName() == "gangd_pool_wanted_nodes" {
-			values = append(values, family.GetMetric()[0].GetGauge().GetValue())
+		if family.GetName() == name {
+			for _, series := range family.GetMetric() {
+				values = append(values, series.GetGauge().GetValue())
+			}
 		}
 	}
 	return values
@@ -39,7 +42,7 @@ func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
 		if all, err := b.loop.Pools(ctx); err != nil || len(all.Pools) != 1 || all.Pools[0].Wanted != 2 {
 			t.Errorf("from the leader: %+v, %v", all, err)
 		}
-		if series := wantedSeries(t, b.loop.cfg.Metrics); len(series) != 1 || series[0] != 2 {
+		if series := gaugeValues(t, &b.loop.cfg.Metrics.pools, "gangd_pool_wanted_nodes"); len(series) != 1 || series[0] != 2 {
 			t.Errorf("metric of the leader: %v", series)
 		}
 		b.set(func() { b.fail = errors.New("deposed") })
@@ -47,8 +50,19 @@ func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
 			t.Errorf("from a deposed leader: %+v, %v", all, err)
 		}
 		time.Sleep(time.Millisecond)
-		if series := wantedSeries(t, b.loop.cfg.Metrics); len(series) != 0 {
+		if series := gaugeValues(t, &b.loop.cfg.Metrics.pools, "gangd_pool_wanted_nodes"); len(series) != 0 {
 			t.Errorf("metric of a deposed leader: %v", series)
+		}
+	})
+}
+
+func TestGPUGaugesDropWhenTheLastNodeLeaves(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ context.Context, b *bench) {
+		time.Sleep(2 * observeEvery)
+		b.loop.Observe(coordinator.NodesListed{})
+		time.Sleep(2 * observeEvery)
+		if series := gaugeValues(t, b.loop.cfg.Metrics.gpus, "gangd_gpus"); !slices.Equal(series, []float64{0, 0, 0}) {
+			t.Errorf("free, total and usable GPUs: %v", series)
 		}
 	})
 }

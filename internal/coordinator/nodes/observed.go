@@ -8,6 +8,8 @@ type Observed struct {
 	State cluster.NodeState
 	// Removed is true if it is no longer in Nomad.
 	Removed bool
+	// Heard is true if its plugins have reached this leader at all.
+	Heard bool
 	// Connected is true while its driver plugin has a stream. Noticed is true after a spot notice.
 	Connected, Silent, Noticed bool
 }
@@ -32,6 +34,7 @@ func (r *Registry) Observe(id string) Observed {
 	o, h := Observed{View: n.view, Removed: n.gone}, r.hostOf(n)
 	o.State, _ = n.state(h)
 	if h != nil {
+		o.Heard = true
 		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero()
 	}
 	return o

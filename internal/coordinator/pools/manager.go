@@ -76,6 +76,12 @@ func (m *Manager) OfClass(class string) *capacity.Pool {
 	return nil
 }
 
+// InService reports whether the last plan, of this leader or the previous one, relied on a node.
+func (m *Manager) InService(pool, node string) bool {
+	r, _ := m.records.Get(pool)
+	return r.InService(node)
+}
+
 // Plan runs a round and adds the new state to the write set. It also returns the nodes for
 // which the result of Amend has changed.
 func (m *Manager) Plan(in capacity.Input) (plan capacity.Plan, amended []string) {

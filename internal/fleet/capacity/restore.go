@@ -23,6 +23,12 @@ func (s State) Drains() (out []Drain) {
 	return out
 }
 
+// InService reports whether a node has become ready, and is not leaving.
+func (s PoolState) InService(node string) bool {
+	m, known := s.Members[node]
+	return known && m.Stage == serving
+}
+
 // Validate rejects stored values that the planner cannot have written.
 func (s PoolState) Validate() error {
 	switch {
