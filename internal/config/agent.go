@@ -150,6 +150,7 @@ func defaultAgent() *Agent {
 		Retention: Retention{Gangs: 90 * 24 * time.Hour, Logs: 7 * 24 * time.Hour},
 		Auth:      Auth{NodeTokens: true},
 		Weights:   weights.DefaultSettings(),
+		Capacity:  capacity.DefaultConfig(),
 	}
 }
 

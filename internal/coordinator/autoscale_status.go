@@ -6,6 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Pools returns the capacity plan. The error wraps gang.ErrNotNow until this leader has one.
@@ -35,13 +36,26 @@ func (a *autoscaler) explain(g *entry, reason *gang.WaitReason) {
 	case gang.CodeHeld, gang.CodeQuota, gang.CodeVictims: // more nodes are not what it needs
 		return
 	}
-	if wait.Ready.IsZero() || reason.StartsInMillis > 0 && reason.StartsInMillis < wait.Ready.Sub(a.env.now).Milliseconds() {
+	ordered, reserved, left := !wait.Ready.IsZero(), reason.StartsInMillis > 0, wait.Ready.Sub(a.env.now)
+	switch {
+	case ordered && (!reserved || left.Milliseconds() <= reason.StartsInMillis):
+		*reason = gang.WaitReason{Code: gang.CodeProvisioning, Detail: wait.Reason}
+		if left >= time.Second {
+			reason.StartsInMillis = left.Milliseconds()
+		}
+	case !reserved && reason.Code == gang.CodeCapacity: // the engine would blame unavailable nodes
+		reason.Detail = fmt.Sprintf("needs %d GPUs, but %s", g.smallestSize(), wait.Reason)
+	default:
 		reason.Detail += "; " + wait.Reason
-		return
 	}
-	*reason = gang.WaitReason{Code: gang.CodeProvisioning, Detail: wait.Reason}
-	if left := wait.Ready.Sub(a.env.now); left >= time.Second {
-		reason.StartsInMillis = left.Milliseconds()
+}
+
+// explainAhead gives the gangs ahead of another the codes that their own statuses show.
+func (v View) explainAhead(out *gang.Outlook, reasons *scheduler.Explainer) {
+	for i, ahead := range out.Ahead {
+		if _, needsNodes := v.core.pools.Current().Waits[ahead.ID]; needsNodes {
+			out.Ahead[i].Code = v.describe(v.core.gangs.get(ahead.ID), false, reasons).Code
+		}
 	}
 }
 

@@ -172,6 +172,34 @@ func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
 	}
 }
 
+func TestPoolCostLimitIsExplained(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.capacity.MaxHourlyCost = 150
+	w.tell(PoolsConfigured{w.capacity})
+	w.submit(simSpec(8, 8))
+	wide := w.submit(simSpec(24, 8))
+	w.awaitPlan()
+	w.wantWaitReason(wide, gang.CodeCapacity, "24 GPUs", "max_hourly_cost")
+	if ahead := w.core.View().Outlook(wide).Ahead; ahead[0].Code != gang.CodeProvisioning {
+		t.Errorf("ahead: %+v", ahead)
+	}
+}
+
+func TestPoolEvictionResumesFromACheckpoint(t *testing.T) {
+	w, id, _ := runningOn(t, "spot")
+	retired := spotPool()
+	retired.Max = 0
+	w.capacity.Pools = []capacity.Pool{onDemandPool(), retired}
+	w.tell(PoolsConfigured{w.capacity})
+	w.awaitPlan()
+	w.awaitWanted("demand", 2)
+	w.deliver("demand", 2)
+	w.succeedsIn(id, 2)
+	if rec := w.core.gangs.get(id).rec; rec.Failures != 0 || rec.Attempts[0].SavedStep == 0 || rec.Attempts[0].Cause != "drained" {
+		t.Errorf("%d retries spent, attempts %+v", rec.Failures, rec.Attempts)
+	}
+}
+
 func TestPoolOrdersSurviveAFailover(t *testing.T) {
 	w := withPools(t, onDemandPool(), spotPool())
 	w.submit(saver("production", 16, 8))

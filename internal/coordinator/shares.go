@@ -52,6 +52,7 @@ func (v View) outlook(g *entry) gang.Outlook {
 	out := gang.Outlook{Status: v.describe(g, true, reasons)}
 	if g.inEngine {
 		out.Ahead, out.Waiting = reasons.Ahead(g.rec.ID, gang.MaxAhead)
+		v.explainAhead(&out, reasons)
 	}
 	starts, ends, protected := v.core.engine.Expect(g.rec.ID, v.core.now)
 	if out.Code == gang.CodeProvisioning {
