@@ -4,23 +4,13 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strconv"
 )
 
 // Gangs is a list of gangs.
 type Gangs struct {
 	Gangs []Gang `json:"gangs"`
 	Total int    `json:"total" jsonschema:"Number of matching gangs, including those beyond the limit"`
-}
-
-// GangFilter selects gangs. Empty fields match every gang.
-type GangFilter struct {
-	State  State
-	Tenant string
-	// Prefix matches the start of the ID.
-	Prefix string
-	// Limit defaults to 1,000 and may be up to 10,000.
-	Limit int
+	Next  string `json:"next,omitempty" jsonschema:"Cursor of the next page; absent on the last"`
 }
 
 // Reorder says where to move a pending gang. Set exactly one field.
@@ -36,21 +26,6 @@ const (
 )
 
 func gangPath(id string) string { return "/v1/gangs/" + url.PathEscape(id) }
-
-// Gangs lists active gangs in order of acceptance, followed by recently finished
-// ones. Archived gangs are available only through Gang.
-func (c *Client) Gangs(ctx context.Context, filter GangFilter) (Gangs, error) {
-	query := url.Values{}
-	for name, value := range map[string]string{"state": string(filter.State), "tenant": filter.Tenant, "prefix": filter.Prefix} {
-		if value != "" {
-			query.Set(name, value)
-		}
-	}
-	if filter.Limit != 0 {
-		query.Set("limit", strconv.Itoa(filter.Limit))
-	}
-	return call[Gangs](ctx, c, http.MethodGet, withQuery("/v1/gangs", query), nil)
-}
 
 // Gang returns a gang by its full ID.
 func (c *Client) Gang(ctx context.Context, id string) (Gang, error) {

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"mime"
 	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -103,43 +100,6 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 		return nil, r.Context().Err()
 	}
 	return parse("request", body)
-}
-
-func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
-	want, err := selection(r.URL.Query())
-	if err != nil {
-		return err
-	}
-	gangs, total, err := s.queue(r).Gangs(r.Context(), want)
-	if err != nil {
-		return err
-	}
-	writeJSON(w, http.StatusOK, client.Gangs{Gangs: viewAll(gangs, GangView), Total: total})
-	return nil
-}
-
-func selection(q url.Values) (gang.Selection, error) {
-	for _, name := range slices.Sorted(maps.Keys(q)) {
-		if !slices.Contains([]string{"state", "tenant", "prefix", "limit"}, name) {
-			return gang.Selection{}, invalid(name, "unknown filter %q: use state, tenant, prefix or limit", name)
-		}
-	}
-	want := gang.Selection{State: gang.State(q.Get("state")), Tenant: q.Get("tenant"), Prefix: q.Get("prefix"), Limit: DefaultListLimit}
-	var states []string
-	for _, row := range gang.Transitions() {
-		states = append(states, string(row.From))
-	}
-	if want.State != "" && !slices.Contains(states, string(want.State)) {
-		return gang.Selection{}, invalid("state", "invalid state %q: must be one of %s", want.State, strings.Join(states, ", "))
-	}
-	if text := q.Get("limit"); text != "" {
-		limit, err := strconv.Atoi(text)
-		if err != nil || limit < 1 || limit > MaxListLimit {
-			return gang.Selection{}, invalid("limit", "invalid limit %q: must be an integer between 1 and %d", text, MaxListLimit)
-		}
-		want.Limit = limit
-	}
-	return want, nil
 }
 
 func (s *Server) get(w http.ResponseWriter, r *http.Request) error {

@@ -340,6 +340,7 @@ func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 		route{"POST", "/v1/gangs", s.submit, tenants},
 		route{"GET", "/v1/gangs", s.list, readers},
 		route{"GET", "/v1/gangs/{id}", s.get, readers},
+		route{"POST", "/v1/gangs/cancel", limitConcurrency(maxBulkCancels, s.cancelMany), tenants},
 		route{"POST", "/v1/gangs/{id}/cancel", s.cancel, tenants},
 		route{"GET", "/v1/gangs/{id}/explain", s.explain, readers},
 		route{"GET", "/v1/gangs/{id}/logs", limitConcurrency(maxLogReads, s.readLogs), tenants},

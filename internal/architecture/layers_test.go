@@ -35,7 +35,7 @@ var layers = []layer{
 	{name: "client", packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5"}},
 
 	// Libraries.
-	{name: "text", packages: []string{"textfile"}},
+	{name: "text", packages: []string{"safetext", "textfile"}},
 	{name: "base", uses: []string{"model"}, packages: []string{
 		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
 		"mailbox", "retry", "node/gpu", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",

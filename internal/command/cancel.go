@@ -1,8 +1,10 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/gangd/gangd/gangd/client"
 )
@@ -10,41 +12,91 @@ import (
 func cancelCommand(t *terminal) *command {
 	flags := newFlags("cancel")
 	connect := t.addressFlag(flags)
+	filter := t.filterFlags(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
+	all := flags.Bool("all", false, "Cancel every active gang that the token can see.")
+	dryRun := flags.Bool("dry-run", false, "List the selected gangs, and cancel nothing.")
 	return &command{
-		name: "cancel", arguments: " ID", flags: flags,
-		synopsis: "Cancel a gang",
-		text: "Removes a gang from the queue or stops its processes. Does not wait for the\n" +
-			"processes to exit. ID may be a prefix that matches one gang, or one active gang.",
+		name: "cancel", arguments: " [ID...]", flags: flags,
+		synopsis: "Cancel gangs",
+		text: "Removes gangs from the queue or stops their processes. Does not wait for the\n" +
+			"processes to exit. An ID may be a prefix that matches one gang, or one active gang.\n" +
+			"Without IDs, cancels the active gangs that match all filters.",
 		action: func(ctx context.Context, args []string) int {
-			if len(args) != 1 {
-				return t.misuse("cancel takes one ID")
+			if err := checkTargets(args, *filter, *all); err != nil {
+				return t.misuse("%v", err)
 			}
 			c, err := connect()
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			g, err := cancel(ctx, c, args[0])
-			if err != nil {
-				return t.fail(ctx, err)
+			filter.State = cmp.Or(filter.State, client.AnyActive)
+			gangs, err := selectGangs(ctx, c, args, *filter)
+			switch {
+			case err != nil:
+				return t.failQuery(ctx, err)
+			case *dryRun && *asJSON:
+				return t.printJSON(client.Gangs{Gangs: gangs, Total: len(gangs)})
+			case *dryRun, len(gangs) == 0 && !*asJSON:
+				t.printGangs(gangs)
+				return exitOK
+			case len(args) == 1 && len(gangs) == 1:
+				return t.cancelOne(ctx, c, gangs[0].ID, *asJSON)
 			}
-			if *asJSON {
-				return t.printJSON(g)
-			}
-			if g.State == client.Cancelled {
-				fmt.Fprintf(t.out, "%s is cancelled\n", g.ID)
-			} else {
-				fmt.Fprintf(t.out, "%s is stopping; its GPUs will be released when its processes exit\n", g.ID)
-			}
-			return exitOK
+			return t.cancelMany(ctx, c, gangs, *asJSON)
 		},
 	}
 }
 
-func cancel(ctx context.Context, c *client.Client, prefix string) (client.Gang, error) {
-	id, err := resolve(ctx, c, prefix)
+func (t *terminal) cancelOne(ctx context.Context, c *client.Client, id string, asJSON bool) int {
+	g, err := c.Cancel(ctx, id)
 	if err != nil {
-		return client.Gang{}, err
+		return t.fail(ctx, err)
 	}
-	return c.Cancel(ctx, id)
+	if asJSON {
+		return t.printJSON(g)
+	}
+	t.printCancelled(client.CancelResult{ID: g.ID, State: g.State})
+	return exitOK
+}
+
+// cancelMany takes pending gangs first, so that they do not start on the GPUs of the others.
+// A gang that has already finished is not an error.
+func (t *terminal) cancelMany(ctx context.Context, c *client.Client, gangs []client.Gang, asJSON bool) int {
+	var pending, placed []string
+	for _, g := range slices.Backward(gangs) {
+		if g.State.Placed() {
+			placed = append(placed, g.ID)
+		} else {
+			pending = append(pending, g.ID)
+		}
+	}
+	done, err := c.CancelMany(ctx, pending...)
+	if err == nil {
+		var more client.CancelResults
+		more, err = c.CancelMany(ctx, placed...)
+		done.Results = append(done.Results, more.Results...)
+	}
+	if asJSON {
+		t.printJSON(done)
+	} else {
+		for _, r := range done.Results {
+			t.printCancelled(r)
+		}
+	}
+	if err != nil {
+		return t.fail(ctx, fmt.Errorf("%d of %d cancellations are confirmed, so repeat the command: %w", len(done.Results), len(gangs), err))
+	}
+	return exitOK
+}
+
+func (t *terminal) printCancelled(r client.CancelResult) {
+	switch {
+	case r.Error != "":
+		fmt.Fprintf(t.out, "%s was not cancelled: %s\n", r.ID, r.Error)
+	case r.State == client.Cancelled:
+		fmt.Fprintf(t.out, "%s is cancelled\n", r.ID)
+	default:
+		fmt.Fprintf(t.out, "%s is stopping; its GPUs will be released when its processes exit\n", r.ID)
+	}
 }

@@ -144,7 +144,7 @@ func parseFlags(f *flag.FlagSet, args []string) ([]string, error) {
 
 // misuse says what is wrong with the arguments, before the usage line.
 func (t *terminal) misuse(format string, args ...any) int {
-	fmt.Fprintf(t.err, "Error: "+format+"\n", args...)
+	fmt.Fprintln(t.err, "Error:", clean(fmt.Sprintf(format, args...)))
 	return exitUsageShown
 }
 
@@ -156,7 +156,7 @@ func (t *terminal) fail(ctx context.Context, err error) int {
 	if ctx.Err() != nil {
 		return exitInterrupted
 	}
-	fmt.Fprintf(t.err, "Error: %s\n", clean(err.Error()))
+	fmt.Fprintf(t.err, "Error: %s\n", strings.NewReplacer("\n ", "\n ", "\n", "\n  ").Replace(cleanLines(err.Error())))
 	if hint := connectionHint(err); hint != "" {
 		fmt.Fprintln(t.err, hint)
 	}

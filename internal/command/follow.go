@@ -238,7 +238,7 @@ func (f *follower) conclude(g client.Gang) {
 		f.print("    resume    %s", block)
 	}
 	if a := g.Artifact; a != nil {
-		f.print("    artifact  %s (%s, %s)", a.Key, bytesText(a.Bytes), a.ContentType)
+		f.print("    artifact  %s (%s, %s)", a.Key, bytesText(a.Bytes), clean(a.ContentType))
 		f.print("    sha256    %s", a.SHA256)
 	}
 }
@@ -276,7 +276,7 @@ func (f *follower) print(format string, args ...any) {
 		return
 	}
 	f.erase()
-	fmt.Fprintln(f.t.out, clean(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(f.t.out, cleanLines(fmt.Sprintf(format, args...)))
 }
 
 // draw puts the live line on a terminal.
@@ -294,7 +294,7 @@ func (f *follower) draw() {
 // erase takes the live line away.
 func (f *follower) erase() {
 	if f.drawn {
-		fmt.Fprint(f.t.out, "\r\x1b[K")
+		f.t.eraseLine()
 		f.drawn = false
 	}
 }

@@ -114,7 +114,7 @@ func (t *terminal) printFailure(ctx context.Context, c *client.Client, id string
 
 func formatFailure(id string, f client.RankFailure) string {
 	heading := strings.TrimSpace(fmt.Sprintf("Rank %d of %s failed first in attempt %d: %s", f.Rank, id, f.Attempt, f.Message))
-	return clean(strings.Join(append([]string{heading}, f.Traceback...), "\n  "))
+	return strings.ReplaceAll(cleanLines(strings.Join(append([]string{heading}, f.Traceback...), "\n")), "\n", "\n  ")
 }
 
 // showTraceback adds the first failure to the report of a gang that has had one. The report stands

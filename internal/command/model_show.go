@@ -16,7 +16,8 @@ func (c *modelCall) report(text string) {
 	switch {
 	case text == c.lastReport || c.asJSON:
 	case c.live:
-		fmt.Fprint(c.out, "\r\x1b[K", c.fit(clean(text)))
+		c.eraseLine()
+		fmt.Fprint(c.out, c.fit(clean(text)))
 	case text != "":
 		fmt.Fprintln(c.err, clean(text))
 	}

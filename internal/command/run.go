@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/safetext"
 )
 
 // Exit codes.
@@ -55,17 +56,17 @@ func standardTerminal() *terminal {
 
 // run executes one command line.
 func run(ctx context.Context, t *terminal, args []string) int {
+	t.out, t.err = safetext.NewWriter(t.out), safetext.NewWriter(t.err)
 	if len(args) > 0 && args[0] == "help" {
 		args = append(slices.Clone(args[1:]), "-h")
 	}
 	c := cli.NewCLI("gangd", versionText())
 	c.Args = args
-	c.Autocomplete = false
 	c.HelpWriter = t.out
 	c.ErrorWriter = t.err
 	c.Commands = commands(ctx, t)
 	c.HelpFunc = help
-	if name := c.Subcommand(); name != "" && c.Commands[name] == nil {
+	if name := c.Subcommand(); name != "" && c.Commands[name] == nil && t.getenv("COMP_LINE") == "" {
 		fmt.Fprintf(t.err, "Error: unknown command %q\n\n", name)
 	}
 	code, err := c.Run()
@@ -83,14 +84,15 @@ func run(ctx context.Context, t *terminal, args []string) int {
 func help(commands map[string]cli.CommandFactory) string {
 	return strings.TrimRight(cli.BasicHelpFunc("gangd")(commands), "\n") + "\n\n" +
 		"Run \"gangd COMMAND -h\" for help on a command. Set the agent address with -address or\n" +
-		"GANGD_ADDR. The default is " + client.DefaultAddress + "."
+		"GANGD_ADDR. The default is " + client.DefaultAddress + ".\n" +
+		"Run \"gangd -autocomplete-install\" to set up shell completion."
 }
 
 func commands(ctx context.Context, t *terminal) map[string]cli.CommandFactory {
 	factories := map[string]cli.CommandFactory{}
 	for _, c := range append(modelCommands(t),
 		agentCommand(t), cancelCommand(t), doctorCommand(t), downloadCommand(t), explainCommand(t), fingerprintCommand(t), holdCommand(t), logsCommand(t), maintenanceCommand(t), moderateCommand(t), nodesCommand(t), poolsCommand(t), quarantineCommand(t), releaseCommand(t), reorderCommand(t),
-		sharesCommand(t), simCommand(t), statusCommand(t), submitCommand(t), tokenCommand(t), traceCommand(t), versionCommand(t), webhooksCommand(t),
+		sharesCommand(t), simCommand(t), statusCommand(t), submitCommand(t), tokenCommand(t), traceCommand(t), versionCommand(t), waitCommand(t), webhooksCommand(t),
 	) {
 		c.ctx, c.terminal = ctx, t
 		factories[c.name] = func() (cli.Command, error) { return c, nil }

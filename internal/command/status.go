@@ -1,84 +1,13 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 )
-
-func statusCommand(t *terminal) *command {
-	flags := newFlags("status")
-	connect := t.addressFlag(flags)
-	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	return &command{
-		name: "status", arguments: " [ID]", flags: flags,
-		synopsis: "List gangs or show the status of one",
-		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs. Given an\n" +
-			"ID, shows that gang in detail. ID may be a prefix that matches one gang, or one\n" +
-			"active gang.",
-		action: func(ctx context.Context, args []string) int {
-			if len(args) > 1 {
-				return t.misuse("status takes one ID")
-			}
-			c, err := connect()
-			if err != nil {
-				return t.misuse("%v", err)
-			}
-			if len(args) == 0 {
-				err = t.listGangs(ctx, c, *asJSON)
-			} else {
-				err = t.showGang(ctx, c, args[0], *asJSON)
-			}
-			if err != nil {
-				return t.fail(ctx, err)
-			}
-			return exitOK
-		},
-	}
-}
-
-func (t *terminal) listGangs(ctx context.Context, c *client.Client, asJSON bool) error {
-	list, err := c.Gangs(ctx, client.GangFilter{})
-	if err != nil {
-		return err
-	}
-	if asJSON {
-		t.printJSON(list)
-		return nil
-	}
-	if len(list.Gangs) == 0 {
-		fmt.Fprintln(t.out, "No gangs")
-		return nil
-	}
-	sortQueue(list.Gangs)
-	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Age", "Reason"}}
-	for _, g := range list.Gangs {
-		rows = append(rows, []string{
-			g.ID, g.Tier, g.Tenant, fmt.Sprint(g.Size()), stateText(g), stepText(g.Progress),
-			duration(t.now().Sub(millis(g.Accepted))), whyText(g),
-		})
-	}
-	fmt.Fprintln(t.out, t.fit(table(rows)))
-	if n := list.Total - len(list.Gangs); n > 0 {
-		fmt.Fprintf(t.out, "\n%d more not shown. Query /v1/gangs with state, tenant, prefix or limit to see them.\n", n)
-	}
-	return nil
-}
-
-// sortQueue puts the gangs that wait behind the others that live, by their places
-// in the queue: the API lists them as they were accepted.
-func sortQueue(gangs []client.Gang) {
-	live := slices.IndexFunc(gangs, func(g client.Gang) bool { return g.State.Terminal() })
-	if live < 0 {
-		live = len(gangs)
-	}
-	slices.SortStableFunc(gangs[:live], func(a, b client.Gang) int { return cmp.Compare(a.Position, b.Position) })
-}
 
 func stateText(g client.Gang) string {
 	if g.Position > 0 {

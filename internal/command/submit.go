@@ -99,7 +99,7 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 func (t *terminal) refuse(ctx context.Context, err error, path string, src []byte) int {
 	err = asRefusal(err)
 	if located := config.Locate(fileName(path), src, err); located != err {
-		fmt.Fprintln(t.err, clean(located.Error()))
+		fmt.Fprintln(t.err, cleanLines(located.Error()))
 		return exitRefused
 	}
 	return t.fail(ctx, err)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/ryanuber/columnize"
+
+	"github.com/gangd/gangd/internal/safetext"
 )
 
 // delimiter separates cells on their way into columnize; clean keeps it out of
@@ -47,7 +49,7 @@ func columns(rows [][]string, glue string) string {
 	for i, row := range rows {
 		cells := make([]string, len(row))
 		for j, cell := range row {
-			cells[j] = strings.ReplaceAll(clean(cell), "\n", " ")
+			cells[j] = clean(cell)
 		}
 		lines[i] = strings.Join(cells, delimiter)
 	}
@@ -62,19 +64,16 @@ func columns(rows [][]string, glue string) string {
 // colours is what runners' messages carry when they expect a terminal.
 var colours = regexp.MustCompile(`\x1b\[[0-9;]*[A-Za-z]`)
 
-// clean keeps what an agent or a runner wrote from steering the terminal.
-func clean(s string) string {
-	s = colours.ReplaceAllString(s, "")
-	return strings.Map(func(r rune) rune {
-		switch {
-		case r == '\t':
-			return ' '
-		case r != '\n' && (r < ' ' || r == 0x7f || r >= 0x80 && r < 0xa0):
-			return -1
-		}
-		return r
-	}, s)
+// clean makes one line of untrusted text, so that it cannot pass for a row or a message.
+func clean(s string) string { return safetext.Line(cleanLines(s)) }
+
+// cleanLines drops colours and carriage returns, and escapes other controls except newlines.
+func cleanLines(s string) string {
+	return safetext.Escape(strings.ReplaceAll(colours.ReplaceAllString(s, ""), "\r", ""))
 }
+
+// eraseLine returns the cursor to the start of an empty line.
+func (t *terminal) eraseLine() { safetext.Control(t.out, "\r\x1b[K") }
 
 // fit cuts lines to the width of a terminal; what goes elsewhere stays whole.
 func (t *terminal) fit(text string) string {
@@ -93,10 +92,16 @@ func (t *terminal) section(title, text string) {
 	if text == "" {
 		return
 	}
-	if t.bold {
-		title = "\x1b[1m" + title + "\x1b[0m"
+	style := func(sequence string) {
+		if t.bold {
+			safetext.Control(t.out, sequence)
+		}
 	}
-	fmt.Fprintf(t.out, "\n%s\n%s\n", title, text)
+	fmt.Fprintln(t.out)
+	style("\x1b[1m")
+	fmt.Fprint(t.out, clean(title))
+	style("\x1b[0m")
+	fmt.Fprintf(t.out, "\n%s\n", text)
 }
 
 // printJSON prints a value as the API gives it, indented.

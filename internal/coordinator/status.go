@@ -2,46 +2,11 @@ package coordinator
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
-
-// Listing is what a list shows of the gangs, and how many matched.
-type Listing struct {
-	Gangs []gang.Status
-	Total int
-}
-
-// List makes no more than what is shown: it runs within the loop, which renews
-// the leader's lock.
-func (v View) List(want gang.Selection) Listing {
-	var shown []*entry
-	total := 0
-	add := func(g *entry, ended bool) {
-		if g.rec.State.Terminal() != ended || !want.Takes(&g.rec) {
-			return
-		}
-		if total++; len(shown) < want.Limit {
-			shown = append(shown, g)
-		}
-	}
-	for _, g := range v.core.gangs.all() {
-		add(g, false)
-	}
-	for _, g := range slices.Backward(v.core.gangs.all()) {
-		add(g, true)
-	}
-	out := Listing{make([]gang.Status, len(shown)), total}
-	reasons := v.core.engine.Explainer(v.core.now)
-	waits := make([]gang.WaitReason, len(shown))
-	for i, g := range shown {
-		out.Gangs[i] = v.describeInto(g, false, reasons, &waits[i])
-	}
-	return out
-}
 
 // gangsAnswer is an answer that shows gangs as they are once the engine has decided.
 type gangsAnswer struct {

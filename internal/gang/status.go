@@ -3,7 +3,6 @@ package gang
 import (
 	"errors"
 	"fmt"
-	"strings"
 )
 
 // Code says in one word why a gang waits.
@@ -72,22 +71,6 @@ type Status struct {
 
 // SetWait records why the gang is pending.
 func (s *Status) SetWait(r *WaitReason) { s.Wait, s.Code, s.Reason = r, r.Code, r.String() }
-
-// Selection says which gangs a list is to hold.
-type Selection struct {
-	// State and Tenant are those of the gangs, and Prefix begins their IDs; where
-	// one is empty, any will do.
-	State  State
-	Tenant string
-	Prefix string
-	// Limit is how many are listed at most; all that match are counted.
-	Limit int
-}
-
-// Takes reports whether a gang matches, whatever the limit.
-func (s Selection) Takes(r *Record) bool {
-	return (s.State == "" || r.State == s.State) && (s.Tenant == "" || r.Tenant == s.Tenant) && strings.HasPrefix(string(r.ID), s.Prefix)
-}
 
 // ErrNotFound is wrapped where no gang has the ID that was asked for.
 var ErrNotFound = errors.New("no such gang")

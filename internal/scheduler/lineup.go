@@ -1,6 +1,10 @@
 package scheduler
 
-import "container/heap"
+import (
+	"container/heap"
+
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // inOrder lists the gangs that wait in the order in which they would start, and
 // tells each its place. It does so once between two events, whoever asks.
@@ -85,4 +89,14 @@ func (f *fronts) Pop() any {
 	x := (*f)[last]
 	*f = (*f)[:last]
 	return x
+}
+
+// Position returns a gang's place in the queue, from 1, or 0 if it is not pending.
+func (x *Explainer) Position(id gang.ID) int {
+	w := x.engine.waiting[id]
+	if w == nil {
+		return 0
+	}
+	x.engine.inOrder()
+	return w.place
 }

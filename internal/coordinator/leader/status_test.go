@@ -51,8 +51,8 @@ func TestAListHasWhatIsWanted(t *testing.T) {
 	}{
 		{gang.Selection{Limit: 10}, []gang.ID{"sim-00000000", "sim-00000002", "sim-00000004", "sim-00000005", "sim-00000006", "sim-00000007", "sim-00000003", "sim-00000001"}, 8},
 		{gang.Selection{Limit: 2}, []gang.ID{"sim-00000000", "sim-00000002"}, 8},
-		{gang.Selection{Limit: 10, State: gang.Cancelled}, []gang.ID{"sim-00000003", "sim-00000001"}, 2},
-		{gang.Selection{Limit: 1, State: gang.Queued}, []gang.ID{"sim-00000002"}, 5},
+		{gang.Selection{Limit: 10, States: []gang.State{gang.Cancelled}}, []gang.ID{"sim-00000003", "sim-00000001"}, 2},
+		{gang.Selection{Limit: 1, States: []gang.State{gang.Queued}}, []gang.ID{"sim-00000002"}, 5},
 		{gang.Selection{Limit: 10, Tenant: "nobody"}, nil, 0},
 		{gang.Selection{Limit: 10, Prefix: "sim-00000007"}, []gang.ID{"sim-00000007"}, 1},
 	} {
@@ -93,7 +93,7 @@ func TestALongQueueIsShownCheaply(t *testing.T) {
 		}
 	}
 	const n = 9_999
-	perGang := testing.AllocsPerRun(1, func() { long.View().List(gang.Selection{Limit: n, State: gang.Queued}) }) / n
+	perGang := testing.AllocsPerRun(1, func() { long.View().List(gang.Selection{Limit: n, States: []gang.State{gang.Queued}}) }) / n
 	if perGang > 0.1 {
 		t.Errorf("a list of all that wait makes %v allocations for each", perGang)
 	}

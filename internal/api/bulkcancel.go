@@ -1,0 +1,71 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	maxBulkCancels = 8
+	// cancelsAtOnce lets the cancellations of one request share Consul transactions.
+	cancelsAtOnce = 16
+)
+
+func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
+	var body client.CancelRequest
+	if err := readJSON(r, &body, `{"ids": ["ID", ...]}`); err != nil {
+		return err
+	}
+	if len(body.IDs) == 0 || len(body.IDs) > client.MaxCancelIDs {
+		return invalid("ids", "ids must list 1 to %d gangs, got %d", client.MaxCancelIDs, len(body.IDs))
+	}
+	for _, id := range body.IDs {
+		if _, err := gang.ParseID(id); err != nil {
+			return invalid("ids", "%v", err)
+		}
+	}
+	results, queue := make([]client.CancelResult, len(body.IDs)), s.queue(r)
+	group, ctx := errgroup.WithContext(r.Context())
+	group.SetLimit(cancelsAtOnce)
+	for i, id := range body.IDs {
+		group.Go(func() (err error) {
+			results[i], err = cancelOne(ctx, queue, id)
+			return err
+		})
+	}
+	err := group.Wait()
+	for _, result := range results {
+		if result.State != "" {
+			visitOf(r).touched = append(visitOf(r).touched, result.ID)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	writeJSON(w, http.StatusOK, client.CancelResults{Results: results})
+	return nil
+}
+
+// cancelOne returns an error only if the whole request should be repeated.
+func cancelOne(ctx context.Context, queue Queue, id string) (client.CancelResult, error) {
+	g, err := queue.Gang(ctx, gang.ID(id))
+	switch {
+	case err != nil, cancelOrdered(g):
+	case g.State.Terminal():
+		return client.CancelResult{ID: id, Code: client.CodeEnded, Error: "has already " + string(g.State)}, nil
+	default:
+		g, err = queue.Cancel(ctx, g.ID)
+	}
+	if err == nil {
+		return client.CancelResult{ID: id, State: client.State(g.State)}, nil
+	}
+	if p := problemOf(err); p.code == client.CodeEnded || p.code == client.CodeNotFound {
+		return client.CancelResult{ID: id, Code: p.code, Error: p.message}, nil
+	}
+	return client.CancelResult{}, err
+}

@@ -1,0 +1,128 @@
+package api
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// listParameters are the keys in parameters that GET /v1/gangs accepts.
+const listParameters = "state tenant tier template model name array prefix code since_ms until_ms sort cursor most"
+
+func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
+	want, err := selection(r.URL.Query())
+	if err != nil {
+		return err
+	}
+	limit := want.Limit
+	want.Limit++ // shows whether another page follows
+	gangs, total, err := s.queue(r).Gangs(r.Context(), want)
+	if err != nil {
+		return err
+	}
+	out := client.Gangs{Gangs: viewAll(gangs[:min(limit, len(gangs))], GangView), Total: total}
+	if len(gangs) > limit {
+		last := &gangs[limit-1]
+		out.Next = want.Order.Token(want.Order.Cursor(&last.Record, last.Position))
+	}
+	writeJSON(w, http.StatusOK, out)
+	return nil
+}
+
+func selection(q url.Values) (gang.Selection, error) {
+	want := gang.Selection{
+		Tenant: q.Get("tenant"), Tier: q.Get("tier"), Template: q.Get("template"), Model: q.Get("model"),
+		Name: q.Get("name"), Array: gang.ID(q.Get("array")), Prefix: q.Get("prefix"), Code: gang.Code(q.Get("code")),
+	}
+	limit := int64(DefaultListLimit)
+	err := cmp.Or(
+		onlyParameters(q, listParameters), readStates(q, &want), readOrder(q, &want),
+		readInteger(q, "limit", 1, MaxListLimit, &limit),
+		readInteger(q, "since_ms", 0, math.MaxInt64, &want.Since),
+		readInteger(q, "until_ms", 1, math.MaxInt64, &want.Until),
+	)
+	want.Limit = int(limit)
+	return want, err
+}
+
+// onlyParameters rejects unknown names, because a misspelled filter would match everything.
+func onlyParameters(q url.Values, keys string) error {
+	known := viewAll(strings.Fields(keys), func(key string) string { return parameters[key]["name"].(string) })
+	for _, name := range slices.Sorted(maps.Keys(q)) {
+		if !slices.Contains(known, name) {
+			return invalid(name, "unknown filter %q: use %s", name, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}
+
+// listValues returns the values of a parameter that is repeated or separated by commas.
+func listValues(q url.Values, name string) []string {
+	return strings.FieldsFunc(strings.Join(q[name], ","), func(r rune) bool { return r == ',' || r == ' ' })
+}
+
+func readInteger(q url.Values, name string, least, most int64, into *int64) (err error) {
+	text := q.Get(name)
+	if text == "" {
+		return nil
+	}
+	if *into, err = strconv.ParseInt(text, 10, 64); err != nil || *into < least || *into > most {
+		return invalid(name, "invalid %s %q: must be an integer between %d and %d", name, text, least, most)
+	}
+	return nil
+}
+
+// stateFilters maps each value of the state parameter to the states that it matches.
+var stateFilters = func() map[string][]gang.State {
+	filters := make(map[string][]gang.State)
+	for _, row := range gang.Transitions() {
+		class := string(client.AnyActive)
+		if row.From.Terminal() {
+			class = string(client.AnyFinished)
+		}
+		filters[class] = append(filters[class], row.From)
+		filters[string(row.From)] = []gang.State{row.From}
+	}
+	return filters
+}()
+
+func stateFilterNames() []string { return slices.Sorted(maps.Keys(stateFilters)) }
+
+func readStates(q url.Values, want *gang.Selection) error {
+	for _, name := range listValues(q, "state") {
+		if stateFilters[name] == nil {
+			return invalid("state", "invalid state %q: must be one of %s", name, strings.Join(stateFilterNames(), ", "))
+		}
+		want.States = append(want.States, stateFilters[name]...)
+	}
+	slices.Sort(want.States)
+	want.States = slices.Compact(want.States)
+	return nil
+}
+
+func readOrder(q url.Values, want *gang.Selection) error {
+	want.Order = cmp.Or(gang.ListOrder(q.Get("sort")), gang.ActiveFirst)
+	if !slices.Contains(gang.ListOrders(), want.Order) {
+		return invalid("sort", "invalid sort %q: must be active, queue, newest or oldest", want.Order)
+	}
+	if q.Get("cursor") == "" {
+		return nil
+	}
+	order, after, err := gang.ParseCursor(q.Get("cursor"))
+	if err != nil {
+		return invalid("cursor", "%v", err)
+	}
+	if q.Get("sort") != "" && order != want.Order {
+		return invalid("cursor", "the cursor belongs to a list with sort %q", order)
+	}
+	want.Order, want.After = order, &after
+	return nil
+}

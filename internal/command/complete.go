@@ -1,0 +1,125 @@
+package command
+
+import (
+	"context"
+	"flag"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/posener/complete"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Completion is derived from the placeholders in each command's help, so a new command
+// needs no code here.
+
+const (
+	completionTimeout = 5 * time.Second
+	maxCompletions    = 200
+)
+
+var (
+	pathPlaceholder = regexp.MustCompile(`FILE|PATH|DIR|POLICY|IMAGE\.\.\.`)
+	literalArgument = regexp.MustCompile(`[ \[]([a-z]+)\b`)
+)
+
+// AutocompleteFlags implements cli.CommandAutocomplete.
+func (c *command) AutocompleteFlags() complete.Flags {
+	flags := make(complete.Flags)
+	c.flags.VisitAll(func(f *flag.Flag) {
+		placeholder, _ := flag.UnquoteUsage(f)
+		flags["-"+f.Name] = c.predictValue(placeholder)
+	})
+	return flags
+}
+
+func (c *command) predictValue(placeholder string) complete.Predictor {
+	switch placeholder {
+	case "": // a boolean flag
+		return complete.PredictNothing
+	case "ID":
+		return c.predictRemote(completeGangs)
+	case "TENANT":
+		return c.predictRemote(completeTenants)
+	case "TIER":
+		return c.predictRemote(completeTiers)
+	case "ORDER":
+		return complete.PredictSet(client.SortQueue, client.SortActive, client.SortNewest, client.SortOldest)
+	case "STATES":
+		states := []string{string(client.AnyActive), string(client.AnyFinished)}
+		for _, row := range gang.Transitions() {
+			states = append(states, string(row.From))
+		}
+		return complete.PredictSet(states...)
+	}
+	if strings.Contains(placeholder, "|") {
+		return complete.PredictSet(strings.Split(placeholder, "|")...)
+	}
+	if pathPlaceholder.MatchString(placeholder) {
+		return complete.PredictFiles("*")
+	}
+	return complete.PredictAnything
+}
+
+// AutocompleteArgs implements cli.CommandAutocomplete.
+func (c *command) AutocompleteArgs() complete.Predictor {
+	var predictors []complete.Predictor
+	for _, word := range literalArgument.FindAllStringSubmatch(c.arguments, -1) {
+		predictors = append(predictors, complete.PredictSet(word[1]))
+	}
+	if pathPlaceholder.MatchString(c.arguments) {
+		predictors = append(predictors, complete.PredictFiles("*"))
+	}
+	if strings.HasPrefix(strings.TrimLeft(c.arguments, " ["), "ID") {
+		predictors = append(predictors, c.predictRemote(completeGangs))
+	}
+	return complete.PredictOr(predictors...)
+}
+
+// predictRemote asks the agent that the command line names. It is silent on errors.
+func (c *command) predictRemote(list func(ctx context.Context, c *client.Client, prefix string) []string) complete.Predictor {
+	return complete.PredictFunc(func(args complete.Args) []string {
+		address := c.flags.Lookup("address")
+		if address == nil || strings.HasPrefix(args.Last, "-") {
+			return nil
+		}
+		_, _ = parseFlags(c.flags, args.Completed) // the line is incomplete
+		flags := newFlags(c.name)
+		connect := c.terminal.addressFlag(flags)
+		_ = flags.Set("address", address.Value.String())
+		agent, err := connect()
+		if err != nil {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(c.ctx, completionTimeout)
+		defer cancel()
+		return list(ctx, agent, args.Last)
+	})
+}
+
+func completeGangs(ctx context.Context, c *client.Client, prefix string) (ids []string) {
+	list, _ := c.Gangs(ctx, client.GangFilter{Prefix: prefix, Limit: maxCompletions})
+	for _, g := range list.Gangs {
+		ids = append(ids, g.ID)
+	}
+	return ids
+}
+
+func completeTenants(ctx context.Context, c *client.Client, _ string) (names []string) {
+	shares, _ := c.Shares(ctx)
+	for _, tenant := range shares.Tenants {
+		names = append(names, tenant.Name)
+	}
+	return names
+}
+
+func completeTiers(ctx context.Context, c *client.Client, _ string) (names []string) {
+	shares, _ := c.Shares(ctx)
+	for _, tier := range shares.Tiers {
+		names = append(names, tier.Name)
+	}
+	return names
+}

@@ -1,0 +1,112 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// filterFlag rejects an empty or repeated value. Otherwise an unset shell variable would
+// select every gang.
+func filterFlag[S ~string](flags *flag.FlagSet, into *S, name, usage string) {
+	flags.Func(name, usage, func(value string) error {
+		switch {
+		case strings.Trim(value, ", ") == "":
+			return errors.New("must not be empty")
+		case *into != "":
+			return errors.New("may be given only once")
+		}
+		*into = S(value)
+		return nil
+	})
+}
+
+// filterFlags declares the filters of status, cancel and wait.
+func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
+	f := new(client.GangFilter)
+	filterFlag(flags, &f.State, "state", "Select gangs in these comma-separated `STATES`, or active or finished ones.")
+	filterFlag(flags, &f.Tenant, "tenant", "Select the gangs of `TENANT`.")
+	filterFlag(flags, &f.Tier, "tier", "Select the gangs of `TIER`.")
+	filterFlag(flags, &f.Template, "template", "Select the gangs of `TEMPLATE`.")
+	filterFlag(flags, &f.Model, "model", "Select the gangs of `MODEL`, or of MODEL@VERSION.")
+	filterFlag(flags, &f.Name, "name", "Select gangs with exactly this `NAME`.")
+	filterFlag(flags, &f.Array, "array", "Select the elements of the `ARRAY` with this full ID.")
+	filterFlag(flags, &f.Prefix, "prefix", "Select gangs whose ID starts with `TEXT`.")
+	filterFlag(flags, &f.Code, "code", "Select gangs that wait with this `CODE`, such as quota or held.")
+	flags.Func("since", "Select gangs accepted since `TIME`: an age such as 2h, a UTC date, or an RFC 3339 time.", t.pastTime(&f.Since))
+	flags.Func("until", "Select gangs accepted before `TIME`.", t.pastTime(&f.Until))
+	return f
+}
+
+func (t *terminal) pastTime(into *time.Time) func(string) error {
+	return func(value string) error {
+		if age, err := time.ParseDuration(value); err == nil && age >= 0 {
+			*into = t.now().Add(-age)
+			return nil
+		}
+		for _, layout := range []string{time.DateOnly, time.RFC3339} {
+			if at, err := time.Parse(layout, value); err == nil && at.Unix() > 0 {
+				*into = at
+				return nil
+			}
+		}
+		return errors.New("expected an age such as 48h, a date such as 2026-03-14, or a time such as 2026-03-14T09:00:00Z")
+	}
+}
+
+// checkTargets requires either IDs, or filters or -all.
+func checkTargets(ids []string, filter client.GangFilter, all bool) error {
+	switch filtered := all || filter != (client.GangFilter{}); {
+	case len(ids) == 0 && !filtered:
+		return errors.New("specify IDs, filters or -all")
+	case len(ids) > 0 && filtered:
+		return errors.New("IDs cannot be combined with filters or -all")
+	case slices.Contains(ids, ""):
+		return errors.New("an ID must not be empty")
+	}
+	return nil
+}
+
+func collectGangs(ctx context.Context, c *client.Client, filter client.GangFilter) ([]client.Gang, error) {
+	gangs := []client.Gang{}
+	for g, err := range c.AllGangs(ctx, filter) {
+		if err != nil {
+			return nil, err
+		}
+		gangs = append(gangs, g)
+	}
+	return gangs, nil
+}
+
+// selectGangs returns the gangs with the ID prefixes or, without any, those that match the filter.
+func selectGangs(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter) ([]client.Gang, error) {
+	if len(prefixes) == 0 {
+		filter.Sort = client.SortNewest // later submissions cannot extend the list
+		gangs, err := collectGangs(ctx, c, filter)
+		slices.Reverse(gangs)
+		return gangs, err
+	}
+	var gangs []client.Gang
+	seen := make(map[string]bool)
+	for _, prefix := range prefixes {
+		id, err := resolve(ctx, c, prefix)
+		if err != nil {
+			return nil, err
+		}
+		if seen[id] {
+			continue
+		}
+		g, err := c.Gang(ctx, id)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", id, err)
+		}
+		gangs, seen[id] = append(gangs, g), true
+	}
+	return gangs, nil
+}

@@ -1,0 +1,40 @@
+package command
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// compareSession checks several command lines against one golden file.
+func compareSession(t *testing.T, name string, s session, lines ...string) {
+	t.Helper()
+	var all []string
+	for _, line := range lines {
+		s.args = strings.Fields(line)
+		code, out, errOut := play(t.Context(), s)
+		all = append(all, transcript(s, code, out, errOut))
+	}
+	compare(t, name, strings.Join(all, "\n"))
+}
+
+func TestFilters(t *testing.T) {
+	compareSession(t, "filters", session{address: start(t, &world{gangs: testGangs()})},
+		"status -state running,finished -since 10m -quiet", "status -tenant acme -limit 1", "status -state done",
+		"status -sort oldest -cursor queue.0.0.1", "status -cursor 7", "status -since yesterday",
+		"cancel -tenant acme -dry-run", "cancel -all", "cancel -name moon", "cancel sea dune sea -json", "cancel sea moon",
+		"cancel -tenant= -tier production", "cancel -all sea",
+		"wait hill", "wait hill dune", "wait -name moon", "wait -name moon -state active", "wait -timeout 10ms sea")
+}
+
+func TestWaitSurvivesAFailover(t *testing.T) {
+	w := &world{life: map[string][]gang.Status{"sea": life("sea", gang.Failed)}}
+	w.gangs = w.life["sea"][:1]
+	w.broken.Store(1)
+	w.leaderless.Store(1)
+	code, out, errOut := play(t.Context(), session{args: []string{"wait", "-all"}, address: start(t, w)})
+	if code != exitRefused || out != "sea-00000000 failed: rank 3 said: out of memory\n" {
+		t.Errorf("%d: %s%s", code, out, errOut)
+	}
+}

@@ -1,0 +1,91 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// exitTimeout is the code that timeout(1) uses.
+const exitTimeout = 124
+
+func waitCommand(t *terminal) *command {
+	flags := newFlags("wait")
+	connect := t.addressFlag(flags)
+	filter := t.filterFlags(flags)
+	asJSON := flags.Bool("json", false, "Print the final status of the gangs as JSON.")
+	all := flags.Bool("all", false, "Wait for every active gang that the token can see.")
+	timeout := flags.Duration("timeout", 0, "Give up after this `DURATION`. The gangs keep running.")
+	return &command{
+		name: "wait", arguments: " [ID...]", flags: flags,
+		synopsis: "Wait for gangs to finish",
+		text: "Waits for the given gangs, or for those that match all filters when it starts.\n" +
+			"Filters also match finished gangs, unless you add -state active.\n\n" +
+			"Exits with 0 if all succeed; 1 if any fails or is cancelled, or if filters without\n" +
+			"-state match nothing; and 124 after -timeout.",
+		action: func(ctx context.Context, args []string) int {
+			if err := checkTargets(args, *filter, *all); err != nil {
+				return t.misuse("%v", err)
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			if *timeout < 0 {
+				return t.misuse("-timeout must not be negative")
+			} else if *timeout > 0 {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, *timeout)
+				defer cancel()
+			}
+			if *all {
+				filter.State = cmp.Or(filter.State, client.AnyActive)
+			}
+			code := t.waitFor(ctx, c, args, *filter, *asJSON)
+			if code == exitInterrupted && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				fmt.Fprintf(t.err, "Error: timed out after %s; nothing was cancelled\n", *timeout)
+				return exitTimeout
+			}
+			return code
+		},
+	}
+}
+
+// waitFor follows one gang at a time, so that any number of them needs one connection.
+func (t *terminal) waitFor(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter, asJSON bool) int {
+	gangs, err := selectGangs(ctx, c, prefixes, filter)
+	if err != nil {
+		return t.failQuery(ctx, err)
+	}
+	if len(gangs) == 0 && filter.State == "" {
+		return t.fail(ctx, errors.New("no gang matches the filters"))
+	}
+	code := exitOK
+	for i, g := range gangs {
+		if !g.State.Terminal() {
+			if g, err = c.Wait(ctx, g.ID); err != nil {
+				return t.fail(ctx, err)
+			}
+		}
+		if gangs[i] = g; g.State != client.Succeeded {
+			code = exitRefused
+		}
+		if !asJSON {
+			fmt.Fprintln(t.out, outcomeLine(g))
+		}
+	}
+	if asJSON {
+		return max(code, t.printJSON(client.Gangs{Gangs: gangs, Total: len(gangs)}))
+	}
+	return code
+}
+
+func outcomeLine(g client.Gang) string {
+	if g.State == client.Succeeded || g.Why == "" || g.Why == string(g.State) {
+		return fmt.Sprintf("%s %s", g.ID, g.State)
+	}
+	return fmt.Sprintf("%s %s: %s", g.ID, g.State, clean(g.Why))
+}

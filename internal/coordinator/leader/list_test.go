@@ -1,0 +1,58 @@
+package leader
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// nextPage returns the last digit of each ID, and advances the cursor.
+func nextPage(c *coordinator.Core, want *gang.Selection) (digits string) {
+	for _, g := range c.View().List(*want).Gangs {
+		digits += strings.TrimPrefix(string(g.ID), "sim-0000000")
+		want.After = new(want.Order.Cursor(&g.Record, g.Position))
+	}
+	return digits
+}
+
+func TestListPages(t *testing.T) {
+	c := queuedCore(t, 9)
+	c.Step(simStart, coordinator.CancelRequest{ID: "sim-00000001"}, coordinator.CancelRequest{ID: "sim-00000003"},
+		coordinator.ReorderRequest{ID: "sim-00000007"}, coordinator.HoldRequest{ID: "sim-00000008", Held: true})
+	for _, test := range []struct {
+		gang.Selection
+		want string
+	}{
+		{gang.Selection{}, "024567831"},
+		{gang.Selection{Order: gang.QueueOrder}, "072456831"},
+		{gang.Selection{Order: gang.NewestFirst}, "876543210"},
+		{gang.Selection{Order: gang.OldestFirst, Name: "sim", Tier: "production", Template: "ddim", Until: 1}, "012345678"},
+		{gang.Selection{Code: gang.CodeHeld}, "8"},
+		{gang.Selection{Name: "si"}, ""},
+		{gang.Selection{Model: "wan"}, ""},
+		{gang.Selection{Array: "sim-00000000"}, ""},
+		{gang.Selection{Since: 1}, ""},
+	} {
+		for test.Limit = 1; test.Limit <= 10; test.Limit++ {
+			got, selection := "", test.Selection
+			for range 10 {
+				got += nextPage(c, &selection)
+			}
+			if got != test.want {
+				t.Errorf("%+v: got %s", test, got)
+			}
+		}
+	}
+}
+
+func TestPagingSkipsNothingWhenTheQueueAdvances(t *testing.T) {
+	c := queuedCore(t, 9)
+	want := gang.Selection{Order: gang.QueueOrder, Limit: 4}
+	got := nextPage(c, &want)
+	c.Step(simStart, coordinator.CancelRequest{ID: "sim-00000001"})
+	if got += nextPage(c, &want); got != "01234567" {
+		t.Errorf("got %s", got)
+	}
+}

@@ -1,0 +1,116 @@
+package gang
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Selection is the filter, order and page of a list. An empty field matches every gang.
+type Selection struct {
+	States                 []State
+	Tenant, Tier, Template string
+	// Prefix begins the ID. Name is the ID without its unique suffix and array index.
+	Prefix, Name string
+	Array        ID
+	// Model is NAME, or NAME@ and the start of a version.
+	Model string
+	Code  Code
+	// Since (inclusive) and Until (exclusive) bound the acceptance, in Unix milliseconds.
+	Since, Until int64
+
+	Order ListOrder
+	// After is the last gang of the previous page.
+	After *Cursor
+	// Limit is the page size. All matches are counted.
+	Limit int
+}
+
+// Takes applies the filters that a record can answer: all but Model and Code.
+func (s *Selection) Takes(r *Record) bool {
+	matches := func(want, have string) bool { return want == "" || want == have }
+	id := string(r.ID)
+	if r.Array != nil {
+		id = string(r.Array.ID)
+	}
+	return (len(s.States) == 0 || slices.Contains(s.States, r.State)) &&
+		matches(s.Tenant, r.Tenant) && matches(s.Tier, r.Tier) && matches(s.Template, r.Template) &&
+		(s.Array == "" || r.Array != nil && r.Array.ID == s.Array) &&
+		strings.HasPrefix(string(r.ID), s.Prefix) && matches(s.Name, id[:max(0, len(id)-UniqueLen-1)]) &&
+		r.Accepted >= s.Since && (s.Until == 0 || r.Accepted < s.Until)
+}
+
+// TakesModel applies the Model filter.
+func (s *Selection) TakesModel(spec *Spec) bool {
+	return s.Model == "" || ModelName(spec.Model) == ModelName(s.Model) && strings.HasPrefix(spec.Model, s.Model)
+}
+
+// ListOrder sorts a list. The zero value means ActiveFirst.
+type ListOrder string
+
+// The list orders.
+const (
+	ActiveFirst ListOrder = "active" // active gangs, oldest first; then finished ones, newest first
+	QueueOrder  ListOrder = "queue"  // the same, but placed gangs first, and pending ones by position
+	NewestFirst ListOrder = "newest"
+	OldestFirst ListOrder = "oldest"
+)
+
+// ListOrders returns the valid orders.
+func ListOrders() []ListOrder { return []ListOrder{ActiveFirst, QueueOrder, NewestFirst, OldestFirst} }
+
+// Cursor is a gang's sort key. It remains valid after the gang has left the list.
+type Cursor struct {
+	Section, Position int
+	// Seq is negative in a section that lists the newest first.
+	Seq int64
+}
+
+const (
+	sectionFirst      = iota
+	sectionQueue      // pending, with a position
+	sectionIneligible // pending, without one
+	sectionFinished
+)
+
+// Cursor returns the sort key of a gang with a queue position, which is 0 if it has none.
+func (o ListOrder) Cursor(r *Record, position int) Cursor {
+	seq := int64(r.Seq)
+	switch {
+	case o == OldestFirst:
+		return Cursor{sectionFirst, 0, seq}
+	case o == NewestFirst:
+		return Cursor{sectionFirst, 0, -seq}
+	case r.State.Terminal():
+		return Cursor{sectionFinished, 0, -seq}
+	case o != QueueOrder || r.State.Placed():
+		return Cursor{sectionFirst, 0, seq}
+	case position == 0:
+		return Cursor{sectionIneligible, 0, seq}
+	}
+	return Cursor{sectionQueue, position, seq}
+}
+
+// Compare orders two keys of one ListOrder.
+func (c Cursor) Compare(o Cursor) int {
+	return cmp.Or(cmp.Compare(c.Section, o.Section), cmp.Compare(c.Position, o.Position), cmp.Compare(c.Seq, o.Seq))
+}
+
+// Token encodes a cursor for clients.
+func (o ListOrder) Token(c Cursor) string {
+	return fmt.Sprintf("%s.%x.%x.%x", o, c.Section, c.Position, c.Seq)
+}
+
+// ParseCursor decodes the result of Token.
+func ParseCursor(token string) (ListOrder, Cursor, error) {
+	var c Cursor
+	name, key, _ := strings.Cut(token, ".")
+	order := ListOrder(name)
+	_, err := fmt.Sscanf(key, "%x.%x.%x", &c.Section, &c.Position, &c.Seq)
+	if err != nil || !slices.Contains(ListOrders(), order) || order.Token(c) != token {
+		return "", c, errors.New(`invalid cursor: use the "next" value of the previous page`)
+	}
+	return order, c, nil
+}
