@@ -351,6 +351,7 @@ func (x *chaos) chargedOnce() {
 	if gangs != accounts || gangs == 0 {
 		x.t.Errorf("%d gangs were charged %d GPU-ms, the accounts have %d", len(charged), gangs, accounts)
 	}
+	x.usageMatchesLedger(0)
 	x.t.Logf("%d gangs, %d of them in the archive, were charged %.0f GPU-s", len(charged), len(archived), float64(accounts)/1000)
 }
 

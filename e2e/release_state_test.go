@@ -80,6 +80,7 @@ func (c *testCluster) restoreReleasedState() {
 	c.agent("stop", "gangd-0")
 	c.run("consul", "kv", "delete", "-recurse", "gangd/")
 	c.run("consul", "kv", "import", "@"+filepath.Join("e2e", fixtures, "consul.json"))
+	_, releasedUsage := c.accounts()
 	blobs := filepath.Join(c.dir, "../blob")
 	must(c.t, os.RemoveAll(blobs))
 	must(c.t, os.CopyFS(blobs, os.DirFS(filepath.Join(fixtures, "blob"))))
@@ -109,6 +110,7 @@ func (c *testCluster) restoreReleasedState() {
 			c.respondsAsReleased(e)
 		}
 	}
+	c.usageMatchesLedger(releasedUsage)
 	if _, metrics := c.resend(recordedExchange{Request: "GET /metrics"}); !strings.Contains(string(metrics), "\ngangd_faults_total 0\n") ||
 		!strings.Contains(string(metrics), "\ngangd_video_faults_total 0\n") {
 		c.t.Error("the agent counted faults in the released state")

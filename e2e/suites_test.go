@@ -74,7 +74,8 @@ func TestGangs(t *testing.T) {
 		part{"live", 0, stories(slices.Concat(placementStories, lifecycleStories, inputStories))},
 		part{"make room", 2, stories(preemptionStories)},
 		part{"run in images", 1, containerImages},
-		part{"are watched", 2, watched})
+		part{"are watched", 2, watched},
+		part{"are accounted", 1, accounting})
 }
 
 // TestLanes is about lanes that outlive their gangs, on four nodes in one leaf, and about the videos

@@ -92,9 +92,13 @@ func (c *Client) Submit(ctx context.Context, gangs ...GangRequest) (Gangs, error
 
 // SubmitFile is like Submit for the contents of a gang file in HCL or JSON.
 func (c *Client) SubmitFile(ctx context.Context, src []byte) (Gangs, error) {
-	req := request{method: http.MethodPost, path: "/v1/gangs", contentType: "application/hcl", body: src}
+	return c.submit(ctx, fileRequest("/v1/gangs", src))
+}
+
+func fileRequest(path string, src []byte) request {
+	req := request{method: http.MethodPost, path: path, contentType: "application/hcl", body: src}
 	if start := bytes.TrimSpace(src); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
 		req.contentType = "application/json"
 	}
-	return c.submit(ctx, req)
+	return req
 }

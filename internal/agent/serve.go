@@ -190,6 +190,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
 		Logs: ranklog.Reader{Store: a.blobs}, Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
+		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs},
 		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(),
 	}
 	if cfg.Videos != nil {

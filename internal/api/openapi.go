@@ -93,6 +93,10 @@ var operations = map[string]operation{
 	"GET /v1/registry/pieces/{sha256}":                     {"getPiece", "Get the size of a stored piece", nil, answers{200: client.Piece{}}, "", fails{404}},
 	"PUT /v1/registry/pieces/{sha256}":                     {"putPiece", "Upload a piece of up to 4 MiB", file{"application/octet-stream"}, answers{200: client.Piece{}}, "", fails{400, 413, 422}},
 
+	"POST /v1/gangs/plan": {"planGangs", "Predict where and when gangs would start, without submitting them", client.GangRequest{}, answers{200: client.Plan{}}, "", fails{400, 413, 415, 422}},
+	"GET /v1/usage/gpu":   {"getGPUUsage", "Report charged GPU time and cost", nil, answers{200: client.GPUUsage{}}, usageParameters, fails{400, 422}},
+	"GET /v1/usage/trace": {"getTrace", "Stream finished gangs as JSON lines with id, accepted, gpus, run_ms, estimate_ms, tenant, tier and model", nil, answers{200: file{jsonLines}}, traceParameters, fails{400}},
+
 	"GET /v1/gangs/{id}/logs":    {"getLogs", "Get a page of the output of a gang's ranks", nil, answers{200: client.LogPage{}}, "attempt rank cursor", fails{400, 404}},
 	"GET /v1/gangs/{id}/failure": {"getFailure", "Get the traceback of the rank that failed first", nil, answers{200: client.RankFailure{}}, "attempt", fails{400, 404}},
 	"POST /v1/uploads":           {"createUpload", "Upload a file of up to 64 MiB for a gang's files attribute", file{"application/octet-stream"}, answers{201: client.Upload{}}, "", fails{400, 413}},
@@ -146,6 +150,10 @@ var parameters = map[string]object{
 	"name":            query("name", "Filter by gang name", object{"type": "string"}),
 	"code":            query("code", "Filter by wait code", object{"type": "string"}),
 	"array":           query("array", "Filter by array ID", object{"type": "string"}),
+	"from":            query("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string"}),
+	"to":              query("to", "Last UTC date or month, inclusive", object{"type": "string"}),
+	"period":          query("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),
+	"by":              query("by", "Comma-separated columns to group by, or none", object{"type": "string", "default": "tenant,tier,model"}),
 	"since_ms":        query("since_ms", "Accepted at or after this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
 	"until_ms":        query("until_ms", "Accepted before this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
 	"sort":            query("sort", "Default: that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": gang.ListOrders()}),
@@ -332,9 +340,9 @@ func tagOf(rt route) string {
 		return "registry"
 	case rt.access == operators || rt.access == viewers || rt.access == anybody:
 		return "operators"
-	case part[2] == "usage":
+	case rt.path == "/v1/usage":
 		return "videos"
-	case part[2] == "shares", part[2] == "uploads":
+	case part[2] == "shares", part[2] == "usage", part[2] == "uploads":
 		return "gangs"
 	default:
 		return part[2]

@@ -156,6 +156,8 @@ type Server struct {
 	closing chan struct{}
 
 	modelRegistry registryAPI
+	reports       Reports
+	archive       Archive
 
 	refusals sdkRefusals
 }
@@ -176,6 +178,8 @@ type Options struct {
 	Uploads   Uploads
 	Arrays    Arrays
 	Models    ModelRegistry
+	Reports   Reports
+	Archive   Archive
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -216,6 +220,8 @@ func New(o Options) (*Server, error) {
 		headerTimeout: headerTimeout,
 		bodyTimeout:   bodyTimeout,
 		modelRegistry: registryAPI{o.Models},
+		reports:       o.Reports,
+		archive:       o.Archive,
 
 		gate:    o.Gate,
 		audit:   o.Audit,
@@ -296,6 +302,7 @@ func (s *Server) routes(exposition, page http.Handler) http.Handler {
 		s.table = append(s.table, routes...)
 	}
 	s.gangRoutes(add)
+	s.reportRoutes(add)
 	if s.arrays != nil {
 		s.arrayRoutes(add)
 	}

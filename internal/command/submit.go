@@ -20,12 +20,13 @@ import (
 type submission struct {
 	detach, asJSON bool
 	output         string
+	vars           *config.VariableInputs
 }
 
 func submitCommand(t *terminal) *command {
 	flags := newFlags("submit")
 	connect := t.addressFlag(flags)
-	var s submission
+	s := submission{vars: t.variableFlags(flags)}
 	flags.BoolVar(&s.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
 	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
 	flags.StringVar(&s.output, "o", "", "Download the artifact to `FILE` when the gang succeeds.")
@@ -54,25 +55,12 @@ func submitCommand(t *terminal) *command {
 }
 
 func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s submission) int {
-	src, err := t.read(path)
-	if err != nil {
-		return t.fail(ctx, err)
+	f, code := t.loadGangFile(ctx, path, s.vars)
+	if code != exitOK {
+		return code
 	}
-	files := newLocalFiles(path)
-	resolved, err := config.ResolveFiles(fileName(path), src, files.resolve)
-	var specs []gang.Spec
-	if err == nil {
-		specs, err = parseGangs(path, resolved)
-	}
-	if err != nil {
-		fmt.Fprintln(t.err, err)
-		if refused := new(gang.RefusedError); errors.As(err, &refused) {
-			return exitRefused
-		}
-		return exitUsage
-	}
-	if s.output != "" && len(specs) > 1 {
-		fmt.Fprintf(t.err, "Error: -o requires a single gang, but %s defines %d\n", path, len(specs))
+	if s.output != "" && len(f.specs) > 1 {
+		fmt.Fprintf(t.err, "Error: -o requires a single gang, but %s defines %d\n", path, len(f.specs))
 		return exitUsage
 	}
 	if dir := filepath.Dir(filepath.Clean(s.output)); s.output != "" { // found out now, and not once the gang has run
@@ -81,12 +69,12 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 			return exitUsage
 		}
 	}
-	if err := files.upload(ctx, c); err != nil {
+	if err := f.uploads.upload(ctx, c); err != nil {
 		return t.fail(ctx, err)
 	}
-	accepted, err := c.SubmitFile(ctx, resolved)
+	accepted, err := c.SubmitFile(ctx, f.request)
 	if err != nil {
-		return t.refuse(ctx, err, path, src)
+		return t.refuse(ctx, err, path, f.source)
 	}
 	if s.detach {
 		return t.printIDs(accepted, s.asJSON)

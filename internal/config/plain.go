@@ -23,6 +23,15 @@ const (
 
 // parse reads HCL that holds plain values only.
 func parse(filename string, src []byte) (*hcl.File, hcl.Diagnostics) {
+	file, diags := parseExpressions(filename, src)
+	if diags.HasErrors() {
+		return file, diags
+	}
+	return file, outermost(hclsyntax.VisitAll(file.Body.(*hclsyntax.Body), plainValue))
+}
+
+// parseExpressions reads HCL of limited size and depth. Ranges refer to the normalized file.Bytes.
+func parseExpressions(filename string, src []byte) (*hcl.File, hcl.Diagnostics) {
 	file := &hcl.File{Bytes: src, Body: hcl.EmptyBody()}
 	start := hcl.InitialPos
 	if len(src) > MaxFileBytes {
@@ -41,7 +50,7 @@ func parse(filename string, src []byte) (*hcl.File, hcl.Diagnostics) {
 		}
 		return file, first(diags)
 	}
-	return parsed, outermost(hclsyntax.VisitAll(parsed.Body.(*hclsyntax.Body), plainValue))
+	return parsed, nil
 }
 
 // first keeps the fault that comes first in the text: after a string that is not
@@ -132,6 +141,9 @@ func plainValue(node hclsyntax.Node) hcl.Diagnostics {
 	}
 	switch n := node.(type) {
 	case *hclsyntax.ScopeTraversalExpr:
+		if n.Traversal.RootName() == "var" {
+			return refuse("Variables work only in gang files that the gangd CLI reads.")
+		}
 		return refuse(fmt.Sprintf("Variables are not supported; for a string, write %q.", n.Traversal.RootName()))
 	case *hclsyntax.LiteralValueExpr:
 		if n.Val.Type().FriendlyName() == "number" && n.Val.AsBigFloat().MantExp(nil) > 1024 {
@@ -159,6 +171,8 @@ func plainValue(node hclsyntax.Node) hcl.Diagnostics {
 	return nil
 }
 
+const duplicateKey = "Duplicate key"
+
 // plainKeys also refuses a key that occurs twice, of which the syntax would
 // silently keep the last.
 func plainKeys(n *hclsyntax.ObjectConsExpr) hcl.Diagnostics {
@@ -172,7 +186,7 @@ func plainKeys(n *hclsyntax.ObjectConsExpr) hcl.Diagnostics {
 			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), "Literal value required", "A key must be an identifier or a quoted string.")}
 		}
 		if seen[name] {
-			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), "Duplicate key", fmt.Sprintf("%q is already set in this object.", name))}
+			return hcl.Diagnostics{fault("", item.KeyExpr.Range(), duplicateKey, fmt.Sprintf("%q is already set in this object.", name))}
 		}
 		seen[name] = true
 	}

@@ -26,7 +26,7 @@ func widestGang(c *Core, name string) *entry {
 	return g
 }
 
-// A leader can die after any transaction, so each must leave the three records in agreement.
+// A leader can die after any transaction, so each must leave the records in agreement.
 func TestChargesOfWideGangsAreAtomic(t *testing.T) {
 	c := NewCore(Config{Rules: worldRules})
 	c.now = time.Unix(1_800_000_000, 0)
@@ -43,11 +43,15 @@ func TestChargesOfWideGangsAreAtomic(t *testing.T) {
 	for i, batch := range c.out.Batches {
 		for _, change := range batch {
 			var stored struct {
-				GPUMillis int64 `json:"gpu_ms"`
-				Charged   bool  `json:"charged"`
+				GPUMillis int64   `json:"gpu_ms"`
+				ByDay     []int64 `json:"gpu_ms_by_day"`
+				Charged   bool    `json:"charged"`
 			}
 			if err := json.Unmarshal(change.Value, &stored); err != nil {
 				t.Fatal(err)
+			}
+			for _, day := range stored.ByDay {
+				stored.GPUMillis += day
 			}
 			if stored.Charged {
 				stored.GPUMillis = 1000
@@ -56,7 +60,7 @@ func TestChargesOfWideGangsAreAtomic(t *testing.T) {
 			totals[kind] += stored.GPUMillis - millis[change.Key]
 			millis[change.Key] = stored.GPUMillis
 		}
-		if totals["gangs"] != totals["lanes"] || totals["ledger"] != totals["lanes"] {
+		if totals["gangs"] != totals["lanes"] || totals["ledger"] != totals["lanes"] || totals["charges"] != totals["lanes"] {
 			t.Fatalf("GPU milliseconds after transaction %d: %v", i, totals)
 		}
 	}

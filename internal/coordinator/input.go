@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
@@ -23,6 +24,7 @@ type Restored struct {
 	Lanes []*gang.Lane
 	// Accounts are those of all tenants that were charged.
 	Accounts []*gang.Account
+	Months   []*ledger.Month
 	Windows  []*gang.Window
 	// Quarantines are those of single GPUs.
 	Quarantines []*gang.Quarantine

@@ -158,6 +158,7 @@ func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
 // take gives an idle lane to a member of a gang.
 func (p *lanePool) take(l *lane, g *entry, member int) {
 	l.seat(g, member, p.now)
+	p.price(l)
 	l.rec.Fence, l.rec.Why = p.cfg.Fence, ""
 	l.reached, l.port, l.order = partReady, 0, orderNone
 	p.touch(l)

@@ -54,6 +54,7 @@ func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
 		Job: gang.LaneJobID(g.rec.Template, m.Node, m.Lane),
 	}}
 	l.seat(g, member, c.now)
+	c.lanes.price(l)
 	c.lanes.add(l)
 	c.lanes.holds(l)
 	c.touch(l)

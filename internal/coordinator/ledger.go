@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -15,33 +16,31 @@ func (p *lanePool) charge(l *lane) {
 		return
 	}
 	g := p.gangs.get(l.rec.Gang)
-	p.bindCharge(l, g)
+	use := p.use(l, g)
+	p.bindCharge(l, g, use.Months())
 	l.rec.Charged = true
-	since := l.since
-	if since.IsZero() { // since an earlier term
-		since = time.UnixMilli(l.rec.Held)
-	}
-	p.ledger.Charge(l.rec.Tenant, len(l.rec.GPUs), since, p.now)
+	p.ledger.Charge(use)
 	if g != nil {
-		g.rec.GPUMillis += int64(len(l.rec.GPUs)) * max(0, p.now.Sub(since).Milliseconds())
+		g.rec.GPUMillis += int64(len(l.rec.GPUs)) * max(0, p.now.Sub(use.From).Milliseconds())
 	}
 }
 
 // chargeBytes bounds the stored size of a lane and its tenant's account.
 const chargeBytes = 2 << 10
 
-// bindCharge keeps a lane, its gang (which may be nil) and the account in one transaction.
+// bindCharge keeps a lane, its gang (which may be nil), the account and its months in one transaction.
 // Otherwise a leader could die between two, and its successor would charge again.
-func (p *lanePool) bindCharge(l *lane, g *entry) {
-	p.leaveRoom(3)
-	need := chargeBytes
+func (p *lanePool) bindCharge(l *lane, g *entry, months int) {
+	p.leaveRoom(3 + months)
+	own := chargeBytes + months*ledger.MaxMonthBytes
+	need := own
 	if g != nil && !p.writes.Bound(g) {
 		need += g.maxRecordBytes()
 	}
 	if !p.writes.CanBind(need) {
 		p.cut()
 	}
-	p.writes.Bind(l, chargeBytes)
+	p.writes.Bind(l, own)
 	if g != nil {
 		p.writes.Bind(g, g.maxRecordBytes())
 	}

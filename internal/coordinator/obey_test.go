@@ -6,15 +6,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 // checkLedger: what tenants were charged is what gangs used.
 func (w *world) checkLedger() {
 	w.t.Helper()
-	charged, used := make(map[string]int64), make(map[string]int64)
+	charged, used, itemized := make(map[string]int64), make(map[string]int64), make(map[string]int64)
 	for key, value := range w.kv {
 		switch {
+		case strings.HasPrefix(key, ledger.MonthPrefix):
+			m, err := ledger.DecodeMonth(key, value)
+			w.must(err)
+			for _, millis := range m.GPUMillis {
+				itemized[m.Tenant] += millis
+			}
 		case strings.HasPrefix(key, "ledger/"):
 			a, err := gang.DecodeAccount(key, value)
 			w.must(err)
@@ -26,6 +33,9 @@ func (w *world) checkLedger() {
 		}
 	}
 	for _, tenant := range []string{"a", "b", "default"} {
+		if charged[tenant] != itemized[tenant] {
+			w.t.Fatalf("the accounts hold %v, and their months %v", charged, itemized)
+		}
 		if charged[tenant] != used[tenant] {
 			w.t.Fatalf("tenant %s was charged %d GPU-milliseconds, and its gangs used %d\n%s", tenant, charged[tenant], used[tenant], w.tail())
 		}

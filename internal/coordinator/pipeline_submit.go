@@ -28,22 +28,36 @@ func (c *Core) expand(in SubmitRequest, blocks []*entry) ([]*entry, error) {
 	if !slices.ContainsFunc(in.Specs, gang.Spec.InPipeline) {
 		return blocks, nil
 	}
-	x := expansion{
+	x := c.newExpansion(in, blocks)
+	all, err := x.all()
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range sortedIDs(x.recalled) {
+		c.retention.recall(x.recalled[id])
+	}
+	return all, nil
+}
+
+func (c *Core) newExpansion(in SubmitRequest, blocks []*entry) *expansion {
+	x := &expansion{
 		env: c.env, gangs: c.gangs, in: in, blocks: blocks,
 		archived: make(map[gang.ID][]*gang.Status), owners: make(map[gang.ID]string), recalled: make(map[gang.ID]*gang.Status),
 	}
 	x.indexArchived()
+	return x
+}
+
+// all returns the gangs of the submission. It changes nothing in the core.
+func (x *expansion) all() ([]*entry, error) {
 	var all []*entry
-	for _, block := range blocks {
+	for _, block := range x.blocks {
 		all = append(all, block.elements()...)
 	}
 	for _, g := range all {
 		if err := x.bind(g); err != nil {
 			return nil, gang.NameRefused(g.spec.Name, err)
 		}
-	}
-	for _, id := range sortedIDs(x.recalled) {
-		c.retention.recall(x.recalled[id])
 	}
 	return all, nil
 }

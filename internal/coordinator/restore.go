@@ -23,7 +23,7 @@ func (c *Core) restore(in Restored) {
 	c.queue.probeAllTemplates()
 	c.maintenance.restore(in.Windows)
 	c.tokens.Restore(in.Tokens)
-	c.ledger.Restore(in.Accounts)
+	c.ledger.Restore(in.Accounts, in.Months)
 	c.estimator.restore(in.Timings)
 	// Of two lanes on a GPU the one that came later is to have it.
 	slices.SortStableFunc(in.Lanes, func(a, b *gang.Lane) int { return cmp.Compare(a.Held, b.Held) })

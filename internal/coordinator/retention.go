@@ -151,7 +151,9 @@ func (r *retention) expire() {
 // forgetAccounts ends those of tenants that the configuration does not name, and that
 // were not charged since a time: their gangs are forgotten as well.
 func (r *retention) forgetAccounts(before time.Time) {
-	r.ledger.Expire(before, func(name string) bool {
+	r.cut() // the deletions must not split a charge over two transactions
+	defer r.cut()
+	r.ledger.Expire(r.now, before, func(name string) bool {
 		return slices.ContainsFunc(r.cfg.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == name })
 	})
 }

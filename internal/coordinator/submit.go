@@ -23,17 +23,7 @@ func (c *Core) submit(in SubmitRequest) {
 }
 
 func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
-	if !c.deciding() {
-		return nil, fmt.Errorf("accept gangs: the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
-	}
-	if err := c.gangs.roomFor(in.Specs, c.cfg.MaxQueue); err != nil {
-		return nil, fmt.Errorf("accept gangs: %w", err)
-	}
-	tenants := make([]string, len(in.Specs))
-	for i, spec := range in.Specs {
-		tenants[i] = spec.Tenant
-	}
-	if err := c.engine.CheckTenants(c.now, tenants...); err != nil {
+	if err := c.checkLimits(in.Specs); err != nil {
 		return nil, err
 	}
 	var accepted []*entry
@@ -47,14 +37,9 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		if c.gangs.isDamaged(g.rec.ID) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse("the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.rec.ID))
 		}
-		perNode, err := c.pools.admission.check(spec)
-		if err == nil {
-			err = c.checkpoints.inherit(g)
+		if err := c.checkEntry(g, spec); err != nil {
+			return nil, err
 		}
-		if err != nil {
-			return nil, gang.NameRefused(spec.Name, err)
-		}
-		g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
 		accepted = append(accepted, g)
 	}
 	accepted, err := c.expand(in, accepted)
@@ -63,6 +48,34 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	}
 	c.queue.add(accepted, in.Templates)
 	return accepted, nil
+}
+
+// checkLimits reports whether the leader can take more gangs now.
+func (c *Core) checkLimits(specs []gang.Spec) error {
+	if !c.deciding() {
+		return fmt.Errorf("accept gangs: the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
+	}
+	if err := c.gangs.roomFor(specs, c.cfg.MaxQueue); err != nil {
+		return fmt.Errorf("accept gangs: %w", err)
+	}
+	tenants := make([]string, len(specs))
+	for i, spec := range specs {
+		tenants[i] = spec.Tenant
+	}
+	return c.engine.CheckTenants(c.now, tenants...)
+}
+
+// checkEntry refuses a new gang that could never run, and otherwise completes its record.
+func (c *Core) checkEntry(g *entry, spec gang.Spec) error {
+	perNode, err := c.pools.admission.check(spec)
+	if err == nil {
+		err = c.checkpoints.inherit(g)
+	}
+	if err != nil {
+		return gang.NameRefused(spec.Name, err)
+	}
+	g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
+	return nil
 }
 
 // add stores accepted gangs, and gives the engine those that are not blocked.
@@ -217,3 +230,11 @@ func (c *Core) endQueued(g *entry, state gang.State, why string) {
 // MaxSpecs bounds the gangs of one submission: with their specifications they
 // fit one transaction.
 const MaxSpecs = gang.MaxBatch / 2
+
+// CheckCount refuses a submission that is empty or exceeds MaxSpecs.
+func CheckCount(specs []gang.Spec) error {
+	if len(specs) == 0 || len(specs) > MaxSpecs {
+		return gang.Refuse("a submission must contain 1 to %d gangs, got %d", MaxSpecs, len(specs))
+	}
+	return nil
+}

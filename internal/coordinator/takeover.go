@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
@@ -33,7 +34,7 @@ type Damage struct {
 
 // Prefixes are those of all records that a take-over reads.
 func Prefixes() []string {
-	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix}
+	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", ledger.MonthPrefix, "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix}
 }
 
 // Damages finds those among the records as they lie in the store.
@@ -148,6 +149,8 @@ func decode(kv KV) (any, error) {
 		return decodePartial(kv)
 	case "ledger":
 		return gang.DecodeAccount(kv.Key, kv.Value)
+	case "charges":
+		return ledger.DecodeMonth(kv.Key, kv.Value)
 	case "maintenance":
 		return gang.DecodeWindow(kv.Key, kv.Value)
 	case "quarantine":
@@ -171,6 +174,8 @@ func (h *Inheritance) take(key string, value any) {
 		h.Specs[gang.ID(strings.TrimPrefix(key, "specs/"))] = v
 	case *gang.Account:
 		h.Accounts = append(h.Accounts, v)
+	case *ledger.Month:
+		h.Months = append(h.Months, v)
 	case *gang.Window:
 		h.Windows = append(h.Windows, v)
 	case *gang.Quarantine:

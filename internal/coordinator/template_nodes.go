@@ -80,7 +80,10 @@ func (t *templateNodes) prepare(spec *gang.Spec, read Template) {
 	}
 	t.setOf(spec.Template)
 	t.update(TemplatePlacement{Name: spec.Template, Version: read.Version, Need: read.Need, Requirements: *read.Requirements})
-	unmet := t.sets[spec.Template].unmet
+	t.derivePerNode(spec, t.sets[spec.Template].unmet)
+}
+
+func (t *templateNodes) derivePerNode(spec *gang.Spec, unmet map[string]string) {
 	largest, restricted := t.env.pools.admission.largestPoolNode(spec)
 	if len(unmet) == 0 && !restricted || spec.GPUsPerNode > 0 {
 		return
@@ -94,20 +97,25 @@ func (t *templateNodes) prepare(spec *gang.Spec, read Template) {
 }
 
 func (t *templateNodes) evaluate(template string) {
-	s := &templateSet{checker: t.placements[template].Requirements.Compile(), unmet: make(map[string]string), reasons: make(map[string]int)}
-	for id, n := range t.nodes {
-		s.record(id, s.checker.Unmet(n))
-	}
-	t.sets[template] = s
+	t.sets[template] = t.build(t.placements[template].Requirements)
 	t.define(template)
 }
 
-func (t *templateNodes) define(template string) {
-	s := t.sets[template]
-	t.tell(scheduler.DefineSet{
+func (t *templateNodes) build(r feasibility.Requirements) *templateSet {
+	s := &templateSet{checker: r.Compile(), unmet: make(map[string]string), reasons: make(map[string]int)}
+	for id, n := range t.nodes {
+		s.record(id, s.checker.Unmet(n))
+	}
+	return s
+}
+
+func (t *templateNodes) define(template string) { t.tell(t.sets[template].definition(template)) }
+
+func (s *templateSet) definition(template string) scheduler.DefineSet {
+	return scheduler.DefineSet{
 		Name: templateSetName(template), Nodes: sortedIDs(s.unmet), Invert: true,
 		Reason: fmt.Sprintf("nodes with template %s's %s", template, s.requirements()),
-	})
+	}
 }
 
 func (t *templateNodes) tell(ev scheduler.Event) {

@@ -222,6 +222,8 @@ type Lane struct {
 	Tenant  string `json:"tenant,omitempty"`
 	Held    int64  `json:"held,omitempty"`
 	Charged bool   `json:"charged,omitempty"`
+	// GPUHourPrice is the price of one of its GPUs as of Held.
+	GPUHourPrice float64 `json:"gpu_hour_price,omitempty"`
 	// Pins is the Pins.Key of the versions that it holds.
 	Pins string `json:"pins,omitempty"`
 	// Model is what its runner has loaded, and Reuse who may have the lane next, as

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -208,7 +209,40 @@ type HoldState struct {
 // Snapshot copies the state. What it shares with the engine does not change. It
 // may not be taken while an event is applied.
 func (e *Engine) Snapshot() Snapshot {
-	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int), plans: make(map[*plan]int)}
+	s := e.copyState(slices.Values(slices.SortedFunc(maps.Values(e.waiting), bySeq)))
+	s.normalize()
+	return s
+}
+
+// Capture is the part of taking a snapshot that needs the engine.
+type Capture struct{ state Snapshot }
+
+// Capture copies the state without sorting it.
+func (e *Engine) Capture() Capture { return Capture{e.copyState(maps.Values(e.waiting))} }
+
+// Snapshot completes the capture, on any goroutine. Only the numbering of its shapes can
+// differ from Engine.Snapshot.
+func (c Capture) Snapshot() Snapshot {
+	slices.SortFunc(c.state.Waiting, func(a, b WaiterState) int {
+		return cmp.Or(cmp.Compare(a.Gang.Seq, b.Gang.Seq), cmp.Compare(a.Gang.ID, b.Gang.ID))
+	})
+	c.state.normalize()
+	return c.state
+}
+
+// normalize sorts the seats, and drops what users gave their runners.
+func (s *Snapshot) normalize() {
+	slices.SortFunc(s.Seats, func(a, b SeatState) int { return a.Seat.compare(b.Seat) })
+	for i := range s.Waiting {
+		s.Waiting[i].Gang.Spec = s.Waiting[i].Gang.Spec.WithoutParams()
+	}
+	for i := range s.Runs {
+		s.Runs[i].Spec = s.Runs[i].Spec.WithoutParams()
+	}
+}
+
+func (e *Engine) copyState(waiting iter.Seq[*waiter]) Snapshot {
+	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int, len(e.ends)), plans: make(map[*plan]int)}
 	s := Snapshot{
 		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plansAt),
 		Decisions: e.decision, Room: e.room, Starts: e.starts, Stops: e.stopped, CalledOff: e.called, Counts: e.Counts,
@@ -220,7 +254,8 @@ func (e *Engine) Snapshot() Snapshot {
 	for i, p := range e.plans {
 		x.plans[p] = i
 	}
-	for _, w := range slices.SortedFunc(maps.Values(e.waiting), bySeq) {
+	s.Waiting, s.Runs, s.Seats = slices.Grow(s.Waiting, len(e.waiting)), slices.Grow(s.Runs, len(e.ends)), slices.Grow(s.Seats, len(e.seats))
+	for w := range waiting {
 		s.Waiting = append(s.Waiting, x.waiter(w))
 	}
 	for i, r := range e.ends {
@@ -234,8 +269,8 @@ func (e *Engine) Snapshot() Snapshot {
 		t := e.ledger.Accounts()[name]
 		s.Tenants = append(s.Tenants, TenantState{name, t.Past, t.Reported})
 	}
-	for _, at := range slices.SortedFunc(maps.Keys(e.seats), Seat.compare) {
-		s.Seats = append(s.Seats, x.seat(at, e.seats[at]))
+	for at, held := range e.seats {
+		s.Seats = append(s.Seats, x.seat(at, held))
 	}
 	s.Windows = slices.Clone(e.windows)
 	for _, id := range slices.Sorted(maps.Keys(e.shut)) {
@@ -287,10 +322,8 @@ func (x *capture) shape(s *shape) int {
 }
 
 func (x *capture) waiter(w *waiter) WaiterState {
-	g := w.Gang
-	g.Spec = g.Spec.WithoutParams()
 	return WaiterState{
-		Gang: g, Estimate: w.estimate, Shape: x.shape(w.shape), Code: w.code, Own: w.own, Look: w.seen, For: w.ahead, Entered: w.entered,
+		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Code: w.code, Own: w.own, Look: w.seen, For: w.ahead, Entered: w.entered,
 		Phase: int(w.phase), Start: w.start, Holds: w.claims == x.e.decided, Since: w.since, Due: w.due, Deadline: w.deadline, Passed: w.passed, Leading: w.leading,
 	}
 }
@@ -315,7 +348,7 @@ func (x *capture) tier(t *tier) TierState {
 
 func (x *capture) run(r *run) RunState {
 	out := RunState{
-		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs[r.id] == r, Spec: r.spec.WithoutParams(), Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
+		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs[r.id] == r, Spec: r.spec, Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
 		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.tellsSaves,
 		Estimate: r.estimate, End: r.end, Owed: r.owed, Cold: r.cold, Passing: r.passing,
 	}

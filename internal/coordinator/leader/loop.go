@@ -73,6 +73,7 @@ type Loop struct {
 
 	watchers *mailbox.Watchers[gang.ID]
 	checks   *checks
+	planning chan struct{} // held by the plan in progress
 
 	// prepared: this agent has the records, and could take over at once.
 	prepared atomic.Bool
@@ -98,7 +99,7 @@ func NewLoop(cfg LoopConfig) *Loop {
 	if cfg.MaxRequests == 0 {
 		cfg.MaxRequests = 1024
 	}
-	return &Loop{cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad)}
+	return &Loop{cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad), planning: make(chan struct{}, 1)}
 }
 
 // term is one time of leading.

@@ -14,8 +14,8 @@ import (
 
 // Submit accepts all gangs or none; what it returns is durable.
 func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
-	if len(specs) == 0 || len(specs) > coordinator.MaxSpecs {
-		return nil, gang.Refuse("a submission must contain 1 to %d gangs, got %d", coordinator.MaxSpecs, len(specs))
+	if err := coordinator.CheckCount(specs); err != nil {
+		return nil, err
 	}
 	accepted, err := l.checkAndSubmit(ctx, specs)
 	if specs[0].Submission == nil || !errors.As(err, new(*gang.RefusedError)) {
@@ -28,10 +28,34 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, er
 }
 
 func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+	var releases []func()
+	defer func() {
+		for _, release := range releases {
+			release()
+		}
+	}()
+	in, err := l.checkSubmission(ctx, specs, func(spec *gang.Spec, image string) error {
+		release, err := l.pin(ctx, spec, image)
+		if err == nil {
+			releases = append(releases, release)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return l.request(ctx, func(reply int) coordinator.Input {
+		in.Reply = reply
+		return in
+	})
+}
+
+// checkSubmission does the part of a submission that needs I/O. pin resolves each gang's versions.
+func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(spec *gang.Spec, image string) error) (in coordinator.SubmitRequest, _ error) {
 	checked := make(map[string]coordinator.Template)
 	for _, s := range specs {
 		if err := s.Validate(); err != nil {
-			return nil, gang.NameRefused(s.Name, gang.Refuse("%v", err))
+			return in, gang.NameRefused(s.Name, gang.Refuse("%v", err))
 		}
 		if _, done := checked[s.Template]; done {
 			continue
@@ -39,9 +63,9 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.St
 		template, err := l.checks.template(ctx, s.Template)
 		switch {
 		case errors.Is(err, coordinator.ErrTemplate):
-			return nil, gang.NameRefused(s.Name, gang.RefuseField("template", "%v", err))
+			return in, gang.NameRefused(s.Name, gang.RefuseField("template", "%v", err))
 		case err != nil:
-			return nil, fmt.Errorf("check template %s: %w: %w", s.Template, err, gang.ErrNotNow)
+			return in, fmt.Errorf("check template %s: %w: %w", s.Template, err, gang.ErrNotNow)
 		}
 		checked[s.Template] = template
 	}
@@ -49,25 +73,20 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.St
 	for i := range specs {
 		checked[specs[i].Template].Fill(&specs[i])
 		if err := checked[specs[i].Template].Overrides.Admit(&specs[i]); err != nil {
-			return nil, gang.NameRefused(specs[i].Name, err)
+			return in, gang.NameRefused(specs[i].Name, err)
 		}
-		release, err := l.pin(ctx, &specs[i], checked[specs[i].Template].Image)
-		if err != nil {
-			return nil, err
+		if err := pin(&specs[i], checked[specs[i].Template].Image); err != nil {
+			return in, err
 		}
-		defer release()
 	}
 	if err := coordinator.CheckSize(specs); err != nil {
-		return nil, err
+		return in, err
 	}
-	in := coordinator.SubmitRequest{Specs: specs, Templates: checked}
+	in = coordinator.SubmitRequest{Specs: specs, Templates: checked}
 	if err := l.findDependencies(ctx, &in); err != nil {
-		return nil, err
+		return in, err
 	}
-	return l.request(ctx, func(reply int) coordinator.Input {
-		in.Reply = reply
-		return in
-	})
+	return in, nil
 }
 
 // Cancel ends a gang for good.

@@ -11,32 +11,35 @@ import (
 // Ledger holds one account for each tenant that has been charged.
 type Ledger struct {
 	accounts *writeset.Table[gang.Account]
+	history  *history
 	halfLife time.Duration
 }
 
 // New returns an empty ledger whose past usage decays with the given half-life.
 func New(writes *writeset.Set, halfLife time.Duration) *Ledger {
-	return &Ledger{writeset.NewTable[gang.Account](writes, writeset.Account, gang.AccountKey), halfLife}
+	return &Ledger{writeset.NewTable[gang.Account](writes, writeset.Account, gang.AccountKey), newHistory(writes), halfLife}
 }
 
 // SetHalfLife changes how fast past usage decays. Totals are not affected.
 func (l *Ledger) SetHalfLife(halfLife time.Duration) { l.halfLife = halfLife }
 
-// Restore loads stored accounts.
-func (l *Ledger) Restore(accounts []*gang.Account) {
+// Restore loads stored accounts and their history.
+func (l *Ledger) Restore(accounts []*gang.Account, months []*Month) {
+	l.history.restore(months)
 	for _, a := range accounts {
 		l.accounts.Load(a.Tenant, *a)
 	}
 }
 
 // Charge records that a tenant held GPUs for an interval.
-func (l *Ledger) Charge(tenant string, gpus int, from, until time.Time) {
-	a, ok := l.accounts.Get(tenant)
+func (l *Ledger) Charge(u Use) {
+	a, ok := l.accounts.Get(u.Tenant)
 	if !ok {
-		a = gang.Account{Version: gang.SchemaVersion, Tenant: tenant}
+		a = gang.Account{Version: gang.SchemaVersion, Tenant: u.Tenant}
 	}
-	a.Charge(gpus, from, until, l.halfLife)
-	l.accounts.Put(tenant, a)
+	a.Charge(u.GPUs, u.From, u.Until, l.halfLife)
+	l.accounts.Put(u.Tenant, a)
+	l.history.add(u)
 }
 
 // Decayed returns each tenant's decayed past usage, in GPUs.
@@ -57,7 +60,13 @@ func (l *Ledger) Totals() map[string]int64 {
 	return out
 }
 
-// Expire deletes the accounts last charged before a time, except those to keep.
-func (l *Ledger) Expire(before time.Time, keep func(tenant string) bool) {
-	l.accounts.DeleteFunc(func(a gang.Account) bool { return a.At < gang.Millis(before) && !keep(a.Tenant) })
+// Expire deletes old history, and the accounts last charged before a time, except those to keep.
+// History goes first, so that it never exceeds its account between two transactions.
+func (l *Ledger) Expire(now, before time.Time, keep func(tenant string) bool) {
+	unused := func(a gang.Account) bool { return a.At < gang.Millis(before) && !keep(a.Tenant) }
+	l.history.expire(now, func(tenant string) bool {
+		a, ok := l.accounts.Get(tenant)
+		return !ok || unused(a)
+	})
+	l.accounts.DeleteFunc(unused)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
@@ -376,10 +377,16 @@ func (w *world) checkEnds() {
 			w.broken("gang %s has ended as %q: %s", id, end, w.store.value(prefix+gang.RecordKey(id)))
 		}
 	}
-	charged, used := make(map[string]int64), make(map[string]int64)
+	charged, used, itemized := make(map[string]int64), make(map[string]int64), make(map[string]int64)
 	for key, pair := range w.store.pairs {
 		key = strings.TrimPrefix(key, prefix)
 		switch kind, _, _ := strings.Cut(key, "/"); kind {
+		case "charges":
+			m, err := ledger.DecodeMonth(key, pair.Value)
+			w.must(err)
+			for _, millis := range m.GPUMillis {
+				itemized[m.Tenant] += millis
+			}
 		case "ledger":
 			a, err := gang.DecodeAccount(key, pair.Value)
 			w.must(err)
@@ -397,6 +404,9 @@ func (w *world) checkEnds() {
 		}
 	}
 	for tenant := range used {
+		if charged[tenant] != itemized[tenant] {
+			w.broken("the accounts hold %v, and their months %v", charged, itemized)
+		}
 		if charged[tenant] != used[tenant] {
 			w.broken("tenants were charged the GPU-milliseconds %v, and their gangs used %v", charged, used)
 		}

@@ -94,3 +94,12 @@ func (t *Table[T]) All() iter.Seq2[string, T] {
 		}
 	}
 }
+
+// Unordered returns the records without the cost of sorting them.
+func (t *Table[T]) Unordered() []T {
+	values := make([]T, 0, len(t.rows))
+	for _, r := range t.rows {
+		values = append(values, *r.value)
+	}
+	return values
+}

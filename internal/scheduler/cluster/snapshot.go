@@ -41,6 +41,7 @@ type WarmSet struct {
 // Snapshot copies what the cluster is made of.
 func (c *Cluster) Snapshot() Snapshot {
 	s := Snapshot{Seen: c.seen, Most: c.most, Subsets: c.subsetSpecs()}
+	s.Nodes = slices.Grow(s.Nodes, len(c.nodes))
 	for _, n := range c.nodes {
 		s.Nodes = append(s.Nodes, NodeSnapshot{n.Spec, n.index, slices.Clone(n.warm.ran), slices.Clone(n.warm.declared)})
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/safetext"
 )
 
 // skip is the reason why a well-formed row is not a job to simulate.
@@ -237,7 +238,7 @@ func (r *reader) label(column string) string {
 	text := r.text(column)
 	if _, seen := r.labels[text]; !seen {
 		text = strings.Clone(text)
-		r.labels[text] = label(text)
+		r.labels[text] = label(safetext.Unquote(text))
 	}
 	return r.labels[text]
 }

@@ -1,0 +1,145 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// accountedGang runs until it is cancelled, unless steps is small.
+const accountedGang = `
+variables {
+  tenant = "billed"
+  tier   = "background"
+  steps  = 1000
+  array  = null
+}
+gang "accounted" {
+  template = "ddim"
+  gpus     = 8
+  tenant   = var.tenant
+  tier     = var.tier
+  array    = var.array
+  params   = { prompt = "a red ball", steps = var.steps, step_ms = 500, frames = 8, width = 64, height = 64 }
+}
+`
+
+// accounting follows usage on one node through a preemption, a new leader term, archiving and
+// retention. It shortens the retention, so it must be its cluster's last part.
+func accounting(t *testing.T, c *testCluster) {
+	t.Cleanup(c.cancelAll)
+	c.idle(time.Minute)
+	file := filepath.Join(c.dir, "accounted.hcl")
+	must(t, os.WriteFile(file, []byte(accountedGang), 0o644))
+	gangd := func(line string) string {
+		return strings.TrimSpace(c.run("gangd", append(strings.Fields(line), file)...))
+	}
+	victim := gang.ID(gangd("submit -detach"))
+	c.reaches(victim, 2*time.Minute, gang.Running)
+
+	const urgent = " -var tenant=guest -var tier=interactive -var steps=2"
+	c.eventually(time.Minute, "the plan names the node and the victim", func() string {
+		if plan := gangd("plan" + urgent); !strings.Contains(plan, "client-0[") || !strings.Contains(plan, string(victim)) {
+			return plan
+		}
+		return ""
+	})
+	preemptor := gangd("submit -detach" + urgent)
+	c.contains(c.run("gangd", "wait", "-tenant", "guest"), preemptor+" succeeded")
+	c.reaches(victim, 2*time.Minute, gang.Running)
+	c.restartAgentWith("")
+	c.run("gangd", "cancel", "-tenant", "billed")
+	c.idle(time.Minute)
+	charged := c.status(victim).GPUMillis
+	if itemized := c.usageMatchesLedger(0); itemized["billed"] != charged || itemized["guest"] == 0 || charged == 0 {
+		t.Errorf("usage is %v, and the victim was charged %d", itemized, charged)
+	}
+
+	gangd("submit -detach -var tenant=filler -var array=0-1023%1")
+	c.run("gangd", "cancel", "-tenant", "filler")
+	c.idle(time.Minute)
+	c.tracesArchived(string(victim), preemptor)
+	c.usageMatchesLedger(0)
+
+	c.restartAgentWith("\nretention {\n  gangs = \"1ms\"\n}\ntenant \"billed\" {}\n")
+	c.eventually(time.Minute, "only the unconfigured tenant expires", func() string {
+		if itemized := c.usageMatchesLedger(0); itemized["billed"] != charged || itemized["guest"] != 0 {
+			return fmt.Sprint(itemized)
+		}
+		return ""
+	})
+}
+
+func (c *testCluster) restartAgentWith(moreConfig string) {
+	path := filepath.Join(c.dir, "gangd-0", "agent.hcl")
+	config, err := os.ReadFile(path)
+	must(c.t, err)
+	must(c.t, os.WriteFile(path, append(config, moreConfig...), 0o600))
+	c.run("gangd", "validate", path)
+	c.agent("stop", "gangd-0")
+	c.agent("start", "gangd-0")
+	c.eventually(time.Minute, "the agent leads", func() string {
+		if err := c.get("/v1/shares", new(any)); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+}
+
+// tracesArchived waits for gangs to leave Consul, and then finds them in a readable trace.
+func (c *testCluster) tracesArchived(ids ...string) {
+	for _, id := range ids {
+		c.eventually(2*time.Minute, id+" is archived", func() string { return c.run("gangd", "status", "-quiet", "-prefix", id) })
+	}
+	trace, path := c.run("gangd", "usage", "-trace"), filepath.Join(c.dir, "trace.csv")
+	c.contains(trace, ids...)
+	must(c.t, os.WriteFile(path, []byte(trace), 0o644))
+	c.contains(c.run("gangd", "trace", "-cluster", "internal/command/testdata/trace-cluster.hcl", path), fmt.Sprintf("Read %d jobs", strings.Count(trace, "\n")-1))
+}
+
+// accounts reads the ledger from Consul, by tenant.
+func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
+	pairs, _, err := c.consul().KV().List("gangd/ledger/", nil)
+	must(c.t, err)
+	byTenant = make(map[string]int64)
+	for _, p := range pairs {
+		if millis := gpuMillis(c.t, p.Value); millis > 0 {
+			byTenant[strings.TrimPrefix(p.Key, "gangd/ledger/")], total = millis, total+millis
+		}
+	}
+	return byTenant, total
+}
+
+// usageMatchesLedger returns each tenant's usage, of which all but undated must be itemized.
+func (c *testCluster) usageMatchesLedger(undated int64) map[string]int64 {
+	c.t.Helper()
+	reported := make(map[string]int64)
+	c.eventually(time.Minute, "usage equals the ledger", func() string {
+		var report client.GPUUsage
+		out, err := c.tryRun("gangd", "usage", "-json", "-period", "day")
+		if err != nil {
+			return err.Error()
+		}
+		must(c.t, json.Unmarshal([]byte(out), &report))
+		clear(reported)
+		var itemized int64
+		for _, r := range report.Rows {
+			if reported[r.Tenant] += r.GPUMillis; r.Period != gang.UndatedPeriod {
+				itemized += r.GPUMillis
+			}
+		}
+		if stored, total := c.accounts(); !maps.Equal(reported, stored) || report.Total.GPUMillis != total || itemized+undated != total {
+			return fmt.Sprintf("the ledger has %v, of which %d is undated, and the report is %s", stored, undated, out)
+		}
+		return ""
+	})
+	return reported
+}

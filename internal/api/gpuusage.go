@@ -1,0 +1,133 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	traceParameters = "from to tenant tier model"
+	usageParameters = traceParameters + " period by"
+	maxUsageReports = 16
+)
+
+var usagePeriods = []string{"day", "week", "month", "all"}
+
+// Reports computes answers from a copy of the leader's state.
+type Reports interface {
+	Usage(ctx context.Context, q gang.UsageQuery) (gang.UsageReport, error)
+	// Finished returns the finished gangs that are still in Consul.
+	Finished(ctx context.Context) ([]gang.Status, error)
+	// Plan predicts what submitting the gangs would do, and changes nothing.
+	Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error)
+}
+
+// reportRoutes adds the routes of Reports. Without one, they respond with 404.
+func (s *Server) reportRoutes(add func(func(route) http.HandlerFunc, ...route)) {
+	limited := func(limit int, serve handlerFunc) handlerFunc {
+		if s.reports == nil {
+			return noSuchPath
+		}
+		return limitConcurrency(limit, serve)
+	}
+	add(s.quick,
+		route{"GET", "/v1/usage/gpu", limited(maxUsageReports, s.gpuUsage), readers},
+		route{"POST", "/v1/gangs/plan", limited(maxPlans, s.plan), tenants},
+	)
+	add(s.stream, route{"GET", "/v1/usage/trace", limited(maxTraces, s.trace), readers})
+}
+
+func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
+	q, err := usageQuery(r, usageParameters)
+	if err != nil {
+		return err
+	}
+	report, err := s.reports.Usage(r.Context(), q)
+	if err != nil {
+		return err
+	}
+	var total gang.UsageRow
+	for _, row := range report.Rows {
+		total.GPUMillis += row.GPUMillis
+		total.CostMicros += row.CostMicros
+	}
+	writeJSON(w, http.StatusOK, client.GPUUsage{
+		Rows: viewAll(report.Rows, usageRowView), Total: usageRowView(total),
+		UnchargedGPUMillis: report.UnchargedMillis, OmittedGPUMillis: report.OmittedMillis,
+	})
+	return nil
+}
+
+func usageRowView(r gang.UsageRow) client.GPUUsageRow {
+	return client.GPUUsageRow{
+		Period: r.Period, Tenant: r.Tenant, Tier: r.Tier, Model: r.Model, GPUMillis: r.GPUMillis,
+		GPUHours: float64(r.GPUMillis) / float64(time.Hour.Milliseconds()), Cost: float64(r.CostMicros) / 1e6,
+	}
+}
+
+// usageQuery confines a tenant token to its tenant.
+func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
+	values := r.URL.Query()
+	q := gang.UsageQuery{Filter: gang.UsageKey{Tenant: values.Get("tenant"), Tier: values.Get("tier"), Model: values.Get("model")}}
+	if who := visitOf(r).who; who.Role == auth.Tenant {
+		if q.Filter.Tenant = cmp.Or(q.Filter.Tenant, who.Tenant); q.Filter.Tenant != who.Tenant {
+			return q, &problem{status: http.StatusForbidden, code: client.CodeForbidden, param: "tenant", message: "a tenant token can read only its own usage"}
+		}
+	}
+	if gang.ModelName(q.Filter.Model) != q.Filter.Model {
+		return q, invalid("model", "usage is not recorded by version: use the model's name")
+	}
+	err := cmp.Or(onlyParameters(values, allowed), readDates(values, &q), readGrouping(values, &q))
+	return q, err
+}
+
+func readDates(values url.Values, q *gang.UsageQuery) (err error) {
+	if q.From, _, err = dateRange(values, "from"); err != nil {
+		return err
+	}
+	if _, q.Until, err = dateRange(values, "to"); !q.Until.IsZero() && !q.From.Before(q.Until) {
+		return invalid("to", "to must not be before from")
+	}
+	return err
+}
+
+// dateRange returns the bounds of the day or month that a parameter names.
+func dateRange(values url.Values, name string) (start, end time.Time, err error) {
+	text := values.Get(name)
+	if text == "" {
+		return start, end, nil
+	}
+	if start, err = time.Parse(time.DateOnly, text); err == nil {
+		return start, start.AddDate(0, 0, 1), nil
+	}
+	if start, err = time.Parse("2006-01", text); err == nil {
+		return start, start.AddDate(0, 1, 0), nil
+	}
+	return start, end, invalid(name, "invalid %s %q: expected a date such as 2026-03-14, or a month such as 2026-03", name, text)
+}
+
+func readGrouping(values url.Values, q *gang.UsageQuery) error {
+	if q.Period = cmp.Or(values.Get("period"), "month"); !slices.Contains(usagePeriods, q.Period) {
+		return invalid("period", "invalid period %q: must be day, week, month or all", q.Period)
+	}
+	names := listValues(values, "by")
+	if len(names) == 0 {
+		names = []string{"tenant", "tier", "model"}
+	}
+	columns := map[string]*bool{"tenant": &q.ByTenant, "tier": &q.ByTier, "model": &q.ByModel, "none": new(bool)}
+	for _, name := range names {
+		if columns[name] == nil {
+			return invalid("by", "cannot group by %q: use tenant, tier, model or none", name)
+		}
+		*columns[name] = true
+	}
+	return nil
+}

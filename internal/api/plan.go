@@ -1,0 +1,44 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// maxPlans limits the plans that wait; the leader computes one at a time.
+const maxPlans = 8
+
+func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
+	specs, err := s.readGangs(r)
+	if err != nil {
+		return err
+	}
+	who := visitOf(r).who
+	if err := own(specs, who); err != nil {
+		return err
+	}
+	plan, err := s.reports.Plan(r.Context(), specs)
+	if err != nil {
+		return err
+	}
+	writeJSON(w, http.StatusOK, planView(plan, who))
+	return nil
+}
+
+func planView(p gang.Plan, who auth.Token) client.Plan {
+	victimView := func(v gang.Victim) client.Victim {
+		if who.Role == auth.Tenant && v.Tenant != who.Tenant {
+			v.ID, v.Tenant = "", ""
+		}
+		return client.Victim{ID: string(v.ID), Tenant: v.Tenant, Tier: v.Tier, GPUs: v.GPUs, ShrinksTo: v.ShrinksTo, Mode: v.Mode, At: v.At}
+	}
+	return client.Plan{At: p.At, CutOff: p.CutOff, Gangs: viewAll(p.Gangs, func(g gang.PlannedGang) client.PlannedGang {
+		return client.PlannedGang{
+			Name: g.Name, GPUs: g.GPUs, Starts: g.Starts, Ends: g.Ends, Members: viewAll(g.Members, memberStatusView), Warm: g.Warm,
+			Code: client.WaitCode(g.Code), Reason: g.Reason, Position: g.Position, Victims: viewAll(g.Victims, victimView), Downloads: g.Downloads,
+		}
+	})}
+}

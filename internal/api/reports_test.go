@@ -1,0 +1,66 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// fakeReports has work of the tenants acme and other, both in Consul and in the archive.
+type fakeReports struct{ scanError error }
+
+func (fakeReports) Usage(_ context.Context, q gang.UsageQuery) (out gang.UsageReport, _ error) {
+	for _, key := range []gang.UsageKey{{Tenant: "acme"}, {Tenant: "other"}} {
+		if q.Matches(key) {
+			out.Rows = append(out.Rows, gang.UsageRow{UsageKey: key, GPUMillis: 1})
+		}
+	}
+	return out, nil
+}
+
+func (fakeReports) Plan(context.Context, []gang.Spec) (gang.Plan, error) {
+	return gang.Plan{Gangs: []gang.PlannedGang{{Victims: []gang.Victim{{ID: ours, Tenant: "acme"}, {ID: theirs, Tenant: "other"}}}}}, nil
+}
+
+func (fakeReports) Finished(context.Context) ([]gang.Status, error) {
+	return []gang.Status{{Record: gang.Record{ID: ours, Tenant: "acme", RunMillis: 1}}, {Record: gang.Record{ID: theirs, Tenant: "other", RunMillis: 1}}}, nil
+}
+
+func (f fakeReports) Scan(ctx context.Context, _ func(time.Time) bool, visit func(gang.Status) error) error {
+	gangs, _ := f.Finished(ctx)
+	return errors.Join(visit(gangs[0]), visit(gangs[1]), f.scanError)
+}
+
+func TestReportsHideOtherTenants(t *testing.T) {
+	a := newGuardedWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
+	for _, r := range [][3]string{{"GET", "/v1/usage/gpu"}, {"GET", "/v1/usage/trace"}, {"POST", "/v1/gangs/plan", seaJSON}} {
+		if _, body := a.call(t, a.acme, r[0], r[1], r[2]); strings.Count(body, "acme") != 1 || strings.Contains(body, "other") || strings.Contains(body, "theirs") {
+			t.Errorf("a tenant gets %s", body)
+		}
+		if _, body := a.call(t, a.operator, r[0], r[1], r[2]); strings.Count(body, "other") != 1 {
+			t.Errorf("an operator gets %s", body)
+		}
+	}
+	if status, body := a.call(t, a.acme, "GET", "/v1/usage/gpu?tenant=other", ""); status != 403 {
+		t.Errorf("%d %s", status, body)
+	}
+}
+
+func TestIncompleteTraceIsAnError(t *testing.T) {
+	a := newGuardedWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{errors.New("unavailable")}})
+	c, err := client.New(client.Config{Address: a.url, Token: a.operator})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, err := range c.Trace(t.Context(), client.GPUUsageQuery{}) {
+		if err != nil {
+			return
+		}
+	}
+	t.Error("the trace ended without an error")
+}

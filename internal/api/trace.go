@@ -1,0 +1,70 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// maxTraces is small because an export reads every archived gang of its days.
+	maxTraces    = 4
+	traceTimeout = time.Hour
+	jsonLines    = "application/x-ndjson"
+)
+
+// Archive holds the finished gangs that have left Consul.
+type Archive interface {
+	// Scan visits the gangs that ended in the hours that covers accepts, one at a time.
+	Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(gang.Status) error) error
+}
+
+// trace reads Consul before the archive, so it cannot miss a gang that moves meanwhile.
+func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
+	q, err := usageQuery(r, traceParameters)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), traceTimeout)
+	defer cancel()
+	recent, err := s.reports.Finished(ctx)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", jsonLines)
+	w.WriteHeader(http.StatusOK)
+	_ = http.NewResponseController(w).Flush() // a forwarding agent waits only so long for the header
+	out, sent := json.NewEncoder(w), make(map[gang.ID]bool)
+	send := func(g gang.Status) error {
+		if job, selected := traceJob(&g, &q); selected && !sent[g.ID] {
+			return out.Encode(job)
+		}
+		return nil
+	}
+	for _, g := range recent {
+		if send(g) != nil {
+			return nil // the client has left
+		}
+		sent[g.ID] = true
+	}
+	if err := s.archive.Scan(ctx, q.Covers, send); err != nil {
+		s.log.Warn("trace export failed", "id", r.Header.Get(requestIDHeader), "error", err)
+		panic(http.ErrAbortHandler) // a clean end would pass for a complete trace
+	}
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the last match may be long ago
+	return nil
+}
+
+func traceJob(g *gang.Status, q *gang.UsageQuery) (job client.TraceJob, selected bool) {
+	spec := cmp.Or(g.Spec, new(gang.Spec))
+	key := gang.UsageKey{Tenant: g.Tenant, Tier: g.Tier, Model: gang.ModelName(cmp.Or(spec.Model, g.Template))}
+	return client.TraceJob{
+		ID: string(g.ID), Accepted: g.Accepted, GPUs: g.Size(), RunMillis: g.RunMillis, EstimateMillis: spec.Estimate.Milliseconds(),
+		Tenant: key.Tenant, Tier: key.Tier, Model: key.Model,
+	}, g.RunMillis > 0 && !spec.Warmup && q.Matches(key) && q.Covers(time.UnixMilli(g.Times.Ended))
+}

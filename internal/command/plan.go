@@ -1,0 +1,126 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// shownElements is how many elements are shown at each end of a long array.
+const shownElements = 4
+
+func planCommand(t *terminal) *command {
+	flags := newFlags("plan")
+	connect := t.addressFlag(flags)
+	vars := t.variableFlags(flags)
+	asJSON := flags.Bool("json", false, "Print the API response as JSON, with every node and array element.")
+	return &command{
+		name: "plan", arguments: " FILE", flags: flags,
+		synopsis: "Predict where and when gangs would start",
+		text: "Runs the scheduler on a copy of the cluster, and shows each gang's start, placement\n" +
+			"and the gangs that it would preempt. Submits, uploads and reserves nothing. Assumes\n" +
+			"that gangs run for their estimates, and that no other gangs or nodes arrive.\n\n" +
+			"Exits with 0 if the file would be accepted, 1 if not, and 2 if it cannot be read.",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) != 1 {
+				return t.misuse("plan takes one FILE, or - for standard input")
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			f, code := t.loadGangFile(ctx, args[0], vars)
+			if code != exitOK {
+				return code
+			}
+			plan, err := c.PlanFile(ctx, f.request)
+			switch {
+			case err != nil:
+				return t.refuse(ctx, err, args[0], f.source)
+			case *asJSON:
+				return t.printJSON(plan)
+			}
+			t.showPlan(plan)
+			return exitOK
+		},
+	}
+}
+
+func (t *terminal) showPlan(p client.Plan) {
+	starts := [][]string{{"Gang", "GPUs", "Start", "End", "Warm", "Placement"}}
+	waits := [][]string{{"Gang", "Position", "Code", "Reason"}}
+	for i, g := range p.Gangs {
+		if insideArray(p.Gangs, i) {
+			if !insideArray(p.Gangs, i-1) {
+				starts = append(starts, []string{"...", "", "", "", "", ""})
+			}
+			continue
+		}
+		starts = append(starts, plannedRow(p, g))
+		if g.Code != "" {
+			waits = append(waits, []string{g.Name, positionText(client.Gang{Position: g.Position}), string(g.Code), g.Reason})
+		}
+	}
+	fmt.Fprintln(t.out, t.fit(table(starts)))
+	if len(waits) > 1 {
+		t.section("Would wait", table(waits))
+	}
+	t.section("Would preempt", victimTable(p))
+	fmt.Fprintln(t.out)
+	if slices.ContainsFunc(p.Gangs, func(g client.PlannedGang) bool { return g.Downloads }) {
+		fmt.Fprintln(t.out, "Nodes must first download weights or an image. The times do not include that.")
+	}
+	fmt.Fprintln(t.out, "Nothing was submitted. Times follow the gangs' estimates.")
+}
+
+func insideArray(gangs []client.PlannedGang, i int) bool {
+	name, _, _ := strings.Cut(gangs[i].Name, "[")
+	sibling := func(j int) bool { return j >= 0 && j < len(gangs) && strings.HasPrefix(gangs[j].Name, name+"[") }
+	return sibling(i-shownElements) && sibling(i+shownElements)
+}
+
+func plannedRow(p client.Plan, g client.PlannedGang) []string {
+	start, warm, placement := cmp.Or(plannedTime(p, g.Starts), "unknown"), "", ""
+	if g.Starts == 0 && p.CutOff > p.At {
+		start = "in more than " + duration(millis(p.CutOff).Sub(millis(p.At)))
+	}
+	if g.Warm > 0 {
+		warm = fmt.Sprintf("%d of %d", g.Warm, len(g.Members))
+	}
+	if len(g.Members) > 0 {
+		placement = placementText(client.Gang{Lanes: g.Members})
+	}
+	return []string{g.Name, fmt.Sprint(g.GPUs), start, plannedTime(p, g.Ends), warm, placement}
+}
+
+// plannedTime is relative to the plan, because the local clock may differ from the leader's.
+func plannedTime(p client.Plan, at int64) string {
+	switch {
+	case at == 0:
+		return ""
+	case at-p.At < 100:
+		return "now"
+	}
+	return "in " + duration(millis(at).Sub(millis(p.At)))
+}
+
+func victimTable(p client.Plan) string {
+	rows := [][]string{{"Gang", "Tenant", "Tier", "GPUs", "Stop", "When", "For"}}
+	for _, g := range p.Gangs {
+		for _, v := range g.Victims {
+			stop := v.Mode
+			if v.ShrinksTo > 0 {
+				stop += fmt.Sprintf(", shrinks to %d", v.ShrinksTo)
+			}
+			rows = append(rows, []string{cmp.Or(v.ID, "(another tenant's)"), v.Tenant, v.Tier, fmt.Sprint(v.GPUs), stop, plannedTime(p, v.At), g.Name})
+		}
+	}
+	if len(rows) == 1 {
+		return ""
+	}
+	return table(rows)
+}

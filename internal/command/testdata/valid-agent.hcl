@@ -1,0 +1,3 @@
+blob {
+  url = "file:///var/lib/gangd"
+}

@@ -1,0 +1,132 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/safetext"
+)
+
+func usageCommand(t *terminal) *command {
+	flags := newFlags("usage")
+	connect := t.addressFlag(flags)
+	var q client.GPUUsageQuery
+	filterFlag(flags, &q.From, "from", "Start with this UTC `DATE` or month, such as 2026-03-14 or 2026-03.")
+	filterFlag(flags, &q.To, "to", "End with this `DATE` or month, inclusive.")
+	filterFlag(flags, &q.Tenant, "tenant", "Report only `TENANT`.")
+	filterFlag(flags, &q.Tier, "tier", "Report only `TIER`.")
+	filterFlag(flags, &q.Model, "model", "Report only `MODEL`.")
+	filterFlag(flags, &q.Period, "period", "Sum by `day|week|month|all`. Default: month.")
+	filterFlag(flags, &q.By, "by", "Group by a comma-separated list of `tenant|tier|model|none`. Default: tenant,tier,model.")
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
+	asCSV := flags.Bool("csv", false, "Print CSV, without a total row.")
+	asTrace := flags.Bool("trace", false, "Print the gangs that finished on these days, as CSV for gangd trace.")
+	return &command{
+		name: "usage", flags: flags,
+		synopsis: "Report GPU-hours and cost",
+		text: "Reports the GPU time charged to tenants. An attempt is charged when it releases its\n" +
+			"GPUs, to the days on which it held them. Cost uses the hourly_price of node pools.",
+		action: func(ctx context.Context, args []string) int {
+			switch {
+			case len(args) > 0:
+				return t.misuse("unexpected argument %q", args[0])
+			case *asJSON && (*asCSV || *asTrace), *asCSV && *asTrace:
+				return t.misuse("use only one of -json, -csv and -trace")
+			case *asTrace && q.Period+q.By != "":
+				return t.misuse("-trace cannot be combined with -period or -by")
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			if *asTrace {
+				return t.exportTrace(ctx, c, q)
+			}
+			report, err := c.GPUUsage(ctx, q)
+			switch {
+			case err != nil:
+				return t.failQuery(ctx, err)
+			case *asJSON:
+				return t.printJSON(report)
+			}
+			defer t.noteExcluded(report)
+			if *asCSV {
+				return t.printUsageCSV(ctx, report)
+			}
+			fmt.Fprintln(t.out, usageTable(report))
+			return exitOK
+		},
+	}
+}
+
+func usageTable(report client.GPUUsage) string {
+	if len(report.Rows) == 0 {
+		return "No usage"
+	}
+	total := report.Total
+	total.Period = "total"
+	hoursWidth, costWidth := max(len("GPU-hours"), len(fixedPoint(total.GPUHours, 3))), len(fixedPoint(total.Cost, 2))
+	rows := [][]string{{"Period", "Tenant", "Tier", "Model", "GPU-hours", fmt.Sprintf("%*s", costWidth, "Cost")}}
+	for _, r := range append(slices.Clip(report.Rows), total) {
+		cost := ""
+		if r.Cost != 0 {
+			cost = fmt.Sprintf("%*.2f", costWidth, r.Cost)
+		}
+		rows = append(rows, []string{r.Period, r.Tenant, r.Tier, r.Model, fmt.Sprintf("%*.3f", hoursWidth, r.GPUHours), cost})
+	}
+	return table(rows)
+}
+
+func (t *terminal) noteExcluded(report client.GPUUsage) {
+	if ms := report.UnchargedGPUMillis; ms > 0 {
+		fmt.Fprintf(t.err, "Not included: %s of attempts that are still running.\n", gpuTime(ms))
+	}
+	if ms := report.OmittedGPUMillis; ms > 0 {
+		fmt.Fprintf(t.err, "Not included: %s with no recorded date, tier or model.\n", gpuTime(ms))
+	}
+}
+
+func fixedPoint(x float64, decimals int) safetext.Value {
+	return safetext.Value(strconv.FormatFloat(x, 'f', decimals, 64))
+}
+
+func (t *terminal) printUsageCSV(ctx context.Context, report client.GPUUsage) int {
+	w := safetext.NewCSVWriter(t.out, "period", "tenant", "tier", "model", "gpu_hours", "cost", "gpu_ms")
+	for _, r := range report.Rows {
+		if w.Write(safetext.Value(r.Period), safetext.Text(r.Tenant), safetext.Text(r.Tier), safetext.Text(r.Model),
+			fixedPoint(r.GPUHours, 6), fixedPoint(r.Cost, 6), safetext.Value(fmt.Sprint(r.GPUMillis))) != nil {
+			break
+		}
+	}
+	return t.flushCSV(ctx, w)
+}
+
+func (t *terminal) exportTrace(ctx context.Context, c *client.Client, q client.GPUUsageQuery) int {
+	// With three decimals, the point could be read as a thousands separator.
+	seconds := func(ms int64) safetext.Value { return fixedPoint(float64(ms)/1000, 4) }
+	w := safetext.NewCSVWriter(t.out, "submit_s", "gpus", "duration_s", "estimate", "tenant", "tier", "model", "id")
+	for job, err := range c.Trace(ctx, q) {
+		if err != nil {
+			return t.failQuery(ctx, err)
+		}
+		var estimate safetext.Value
+		if job.EstimateMillis > 0 {
+			estimate = seconds(job.EstimateMillis)
+		}
+		if w.Write(seconds(job.Accepted), safetext.Value(fmt.Sprint(job.GPUs)), seconds(job.RunMillis), estimate,
+			safetext.Text(job.Tenant), safetext.Text(job.Tier), safetext.Text(job.Model), safetext.Text(job.ID)) != nil {
+			break
+		}
+	}
+	return t.flushCSV(ctx, w)
+}
+
+func (t *terminal) flushCSV(ctx context.Context, w *safetext.CSVWriter) int {
+	if err := w.Flush(); err != nil {
+		return t.fail(ctx, fmt.Errorf("write CSV: %w", err))
+	}
+	return exitOK
+}

@@ -1,0 +1,91 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/gangd/gangd/internal/agent"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func validateCommand(t *terminal) *command {
+	flags := newFlags("validate")
+	vars := t.variableFlags(flags)
+	return &command{
+		name: "validate", arguments: " FILE...", flags: flags,
+		synopsis: "Check gang files or agent configuration offline",
+		text: "Checks each gang file on its own; - is standard input. All other files and\n" +
+			"directories are checked together as one agent's configuration. To also check a gang's\n" +
+			"template, tier and size against the cluster, use gangd plan.\n\n" +
+			"Exits with 0 if all are valid, and otherwise with 1 or 2, as submit does.",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) == 0 {
+				return t.misuse("validate takes at least one FILE")
+			}
+			code := exitOK
+			var agentFiles []string
+			for _, path := range args {
+				if t.isAgentConfig(path) {
+					agentFiles = append(agentFiles, path)
+				} else {
+					code = max(code, t.validateGangs(ctx, path, vars))
+				}
+			}
+			if len(agentFiles) == len(args) && len(vars.Files)+len(vars.Assignments) > 0 {
+				return t.misuse("-var and -var-file apply only to gang files")
+			}
+			if len(agentFiles) > 0 {
+				code = max(code, t.validateAgent(agentFiles))
+			}
+			return code
+		},
+	}
+}
+
+// isAgentConfig does not look into a pipe, which can be read only once.
+func (t *terminal) isAgentConfig(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil || path == "-" || strings.HasSuffix(path, ".gang.hcl") {
+		return false
+	}
+	if !info.Mode().IsRegular() {
+		return info.IsDir()
+	}
+	src, err := t.read(path)
+	return err == nil && !config.IsGangFile(src)
+}
+
+func (t *terminal) validateGangs(ctx context.Context, path string, vars *config.VariableInputs) int {
+	f, code := t.loadGangFile(ctx, path, vars)
+	if code != exitOK {
+		return code
+	}
+	if err := agent.CheckSubmission(f.specs); err != nil {
+		return t.refuse(ctx, err, path, f.source)
+	}
+	fmt.Fprintf(t.out, "%s: valid, %s\n", clean(fileName(path)), gangCount(gang.CountGangs(f.specs)))
+	return exitOK
+}
+
+func gangCount(n int) string {
+	if n == 1 {
+		return "1 gang"
+	}
+	return fmt.Sprintf("%d gangs", n)
+}
+
+func (t *terminal) validateAgent(files []string) int {
+	cfg, err := config.LoadAgent(files...)
+	if err == nil {
+		err = agent.CheckConfig(cfg)
+	}
+	if err != nil {
+		fmt.Fprintln(t.err, err)
+		return exitUsage
+	}
+	fmt.Fprintf(t.out, "%s: valid agent configuration\n", clean(strings.Join(files, ", ")))
+	return exitOK
+}

@@ -1,0 +1,56 @@
+package leader
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// planTime limits the simulation of one plan, and planWait the wait for other plans.
+	planTime = 3 * time.Second
+	planWait = 10 * time.Second
+	// planSpacing keeps plans to 1/planSpacing of the loop's time.
+	planSpacing = 100
+)
+
+// Plan predicts what Submit would do. The loop only checks the gangs and copies the scheduler's
+// state. The simulation runs on the caller's goroutine, one at a time.
+func (l *Loop) Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error) {
+	if err := coordinator.CheckCount(specs); err != nil {
+		return gang.Plan{}, err
+	}
+	in, err := l.checkSubmission(ctx, specs, func(spec *gang.Spec, image string) error { return l.peek(ctx, spec, image) })
+	if err != nil {
+		return gang.Plan{}, err
+	}
+	select {
+	case l.planning <- struct{}{}:
+	case <-time.After(planWait):
+		return gang.Plan{}, fmt.Errorf("other plans are in progress: %w", gang.ErrOverloaded)
+	case <-ctx.Done():
+		return gang.Plan{}, ctx.Err()
+	}
+	type copied struct {
+		run     *coordinator.DryRun
+		refusal error
+		next    time.Time // earliest start of another plan
+	}
+	// A caller that leaves must not free the slot early.
+	c, err := ask(context.WithoutCancel(ctx), l, func(v coordinator.View) copied {
+		began := time.Now()
+		run, refusal := v.DryRun(in)
+		return copied{run, refusal, began.Add(min(planWait, planSpacing*time.Since(began)))}
+	})
+	defer func() { time.AfterFunc(time.Until(c.next), func() { <-l.planning }) }()
+	if c.run == nil {
+		return gang.Plan{}, cmp.Or(err, c.refusal)
+	}
+	ctx, cancel := context.WithTimeout(ctx, planTime)
+	defer cancel()
+	return c.run.Plan(func() bool { return ctx.Err() != nil })
+}

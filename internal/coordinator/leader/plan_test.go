@@ -1,0 +1,37 @@
+package leader
+
+import (
+	"context"
+	"sync"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (v fixedVersion) Peek(_ context.Context, spec *gang.Spec, _ string) error {
+	spec.Model, spec.Pins = string(v), gang.Pins{{Digest: "aaaa"}}
+	return nil
+}
+
+func TestPlansRunBesideSubmissions(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		var callers sync.WaitGroup
+		for range 4 {
+			callers.Go(func() {
+				if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
+					t.Error(err)
+				}
+				if _, err := b.loop.Plan(ctx, []gang.Spec{simSpec(64, 8)}); err == nil {
+					t.Error("an oversized gang was planned")
+				}
+				if p, err := b.loop.Plan(ctx, []gang.Spec{simSpec(8, 8)}); err != nil || p.Gangs[0].Starts <= p.At || !p.Gangs[0].Downloads {
+					t.Errorf("%+v, %v", p, err)
+				}
+			})
+		}
+		callers.Wait()
+		if _, total, err := b.loop.Gangs(ctx, gang.Selection{}); total != 4 || err != nil {
+			t.Errorf("%d gangs exist: %v", total, err)
+		}
+	}, func(cfg *LoopConfig) { cfg.Pinner = fixedVersion("ddim@aaaa") })
+}

@@ -1,0 +1,86 @@
+package ledger
+
+import (
+	"math"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// historyMonths are kept before the current one.
+	historyMonths = 12
+	// Model names are free text. Beyond maxTenantMonths records for a tenant in one month, or
+	// half of maxMonths in all, further models share OtherModels. Beyond maxMonths, charges are undated.
+	maxTenantMonths = 200
+	maxMonths       = 50_000
+
+	// OtherModels is not a valid model name.
+	OtherModels = "(other)"
+)
+
+func historyStart(now time.Time) time.Time {
+	year, month, _ := now.UTC().Date()
+	return time.Date(year, month-historyMonths, 1, 0, 0, 0, 0, time.UTC)
+}
+
+// history itemizes the accounts. Its records commit in the same transaction as theirs.
+type history struct {
+	months *writeset.Table[*Month]
+	counts map[tenantMonth]int
+}
+
+type tenantMonth struct{ tenant, month string }
+
+func newHistory(writes *writeset.Set) *history {
+	return &history{writeset.NewTable[*Month](writes, writeset.Account, monthKey), make(map[tenantMonth]int)}
+}
+
+func (h *history) restore(months []*Month) {
+	for _, m := range months {
+		h.months.Load(monthID(m.Month, m.UsageKey), m)
+		h.counts[tenantMonth{m.Tenant, m.Month}]++
+	}
+}
+
+func (h *history) add(u Use) {
+	microsPerMilli := u.GPUHourPrice * 1e6 / float64(time.Hour.Milliseconds())
+	for date, millis := range u.days() {
+		if m, ok := h.open(date.Format(monthLayout), u.UsageKey); ok {
+			m.GPUMillis[date.Day()-1] += millis
+			m.CostMicros[date.Day()-1] += int64(math.Round(float64(millis) * microsPerMilli))
+			h.months.Put(monthID(m.Month, m.UsageKey), &m)
+		}
+	}
+}
+
+// open returns a copy of the record to charge, unless the history is full.
+func (h *history) open(month string, key gang.UsageKey) (Month, bool) {
+	if m, ok := h.months.Get(monthID(month, key)); ok {
+		return *m, true
+	}
+	owner := tenantMonth{key.Tenant, month}
+	if key.Model != OtherModels && (h.counts[owner] >= maxTenantMonths || h.months.Len() >= maxMonths/2) {
+		key.Model = OtherModels
+		return h.open(month, key)
+	}
+	if h.months.Len() >= maxMonths {
+		return Month{}, false
+	}
+	h.counts[owner]++
+	return Month{Version: gang.SchemaVersion, Month: month, UsageKey: key}, true
+}
+
+// expire deletes old months, and all months of tenants that are gone.
+func (h *history) expire(now time.Time, gone func(tenant string) bool) {
+	oldest, before := historyStart(now).Format(monthLayout), len(h.counts)
+	for owner := range h.counts {
+		if owner.month < oldest || gone(owner.tenant) {
+			delete(h.counts, owner)
+		}
+	}
+	if len(h.counts) < before {
+		h.months.DeleteFunc(func(m *Month) bool { return h.counts[tenantMonth{m.Tenant, m.Month}] == 0 })
+	}
+}

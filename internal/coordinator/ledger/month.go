@@ -1,0 +1,87 @@
+package ledger
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// MonthPrefix starts the keys of Month records in Consul.
+	MonthPrefix = "charges/"
+	// MaxMonthBytes bounds a stored Month with its key.
+	MaxMonthBytes = 2 << 10
+
+	monthLayout = "2006-01"
+	day         = 24 * time.Hour
+)
+
+// Month itemizes the charges of one tenant, tier and model by UTC day. Snapshots share it, so
+// a charge replaces it with a copy.
+type Month struct {
+	Version int    `json:"v"`
+	Month   string `json:"month"`
+	gang.UsageKey
+	GPUMillis  [31]int64 `json:"gpu_ms_by_day"`
+	CostMicros [31]int64 `json:"cost_by_day,omitzero"`
+}
+
+// monthID hashes the names, which may contain slashes.
+func monthID(month string, k gang.UsageKey) string {
+	sum := sha256.Sum256([]byte(k.Tenant + "|" + k.Tier + "|" + k.Model))
+	return fmt.Sprintf("%s/%x", month, sum[:12])
+}
+
+func monthKey(id string) string { return MonthPrefix + id }
+
+// DecodeMonth reads a stored Month.
+func DecodeMonth(key string, value []byte) (*Month, error) {
+	m := new(Month)
+	return m, gang.Decode(key, value, m, func(key string) error {
+		if key != monthKey(monthID(m.Month, m.UsageKey)) {
+			return errors.New("the record does not match its key")
+		}
+		for i := range m.GPUMillis {
+			if m.GPUMillis[i] < 0 || m.CostMicros[i] < 0 {
+				return errors.New("usage must not be negative")
+			}
+		}
+		_, err := time.Parse(monthLayout, m.Month)
+		return err
+	})
+}
+
+// Use is an interval in which GPUs were held.
+type Use struct {
+	gang.UsageKey
+	GPUs        int
+	From, Until time.Time
+	// GPUHourPrice is 0 if the node has no price.
+	GPUHourPrice float64
+}
+
+// days yields the GPU-milliseconds of each retained UTC day. The length comes from the monotonic
+// clock, as in the account, so that the two agree even if the wall clock was set meanwhile.
+func (u Use) days() iter.Seq2[time.Time, int64] {
+	return func(yield func(time.Time, int64) bool) {
+		end := u.Until.UnixMilli()
+		for at := max(end-u.Until.Sub(u.From).Milliseconds(), historyStart(u.Until).UnixMilli()); at < end; {
+			midnight := time.UnixMilli(at).UTC().Truncate(day)
+			next := min(end, midnight.Add(day).UnixMilli())
+			if !yield(midnight, int64(u.GPUs)*(next-at)) {
+				return
+			}
+			at = next
+		}
+	}
+}
+
+// Months bounds the number of Month records that charging u writes.
+func (u Use) Months() int {
+	const shortestMonth = 28 * day
+	return min(historyMonths+1, 2+int(max(0, u.Until.Sub(u.From))/shortestMonth))
+}

@@ -1,0 +1,103 @@
+package ledger
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+var (
+	newYear = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	acme    = gang.UsageKey{Tenant: "acme", Tier: "production", Model: "wan"}
+)
+
+func TestReport(t *testing.T) {
+	const hour = 3_600_000
+	l := New(new(writeset.Set), time.Hour)
+	l.Restore([]*gang.Account{{Tenant: "acme", GPUMillis: 100 * hour}}, nil)
+	local := newYear.In(time.FixedZone("", -8*3600))
+	l.Charge(Use{UsageKey: acme, GPUs: 8, From: local.Add(-time.Hour), Until: local.Add(26 * time.Hour), GPUHourPrice: 2.5})
+	snapshot := l.Snapshot([]Use{{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(3 * time.Hour)}})
+	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Hour)}) // must not change the snapshot
+	for want, q := range map[string]gang.UsageQuery{
+		"2026-12-31 8 20, 2027-01-01 192 480, 2027-01-02 16 40, undated 100 0, +3 +0": {Period: "day"},
+		"2026-W53acme 216 540, undatedacme 100 0, +3 +0":                              {Period: "week", ByTenant: true},
+		"2027-01wan 208 520, +3 +100":                                                 {Period: "month", ByModel: true, From: newYear},
+		"production 8 20, +0 +100":                                                    {ByTier: true, Until: newYear},
+		"+0 +100":                                                                     {Filter: gang.UsageKey{Tier: "background"}},
+		"+0 +0":                                                                       {Filter: gang.UsageKey{Tenant: "other"}},
+	} {
+		report, err := snapshot.Report(q)
+		got := ""
+		for _, r := range report.Rows {
+			got += fmt.Sprintf("%s %g %g, ", r.Period+r.Tenant+r.Tier+r.Model, float64(r.GPUMillis)/hour, float64(r.CostMicros)/1e6)
+		}
+		if got += fmt.Sprintf("+%d +%d", report.UnchargedMillis/hour, report.OmittedMillis/hour); got != want || err != nil {
+			t.Errorf("got %q, %v; want %q", got, err, want)
+		}
+	}
+}
+
+func TestReportsAddUpToTheAccounts(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		writes, now := new(writeset.Set), newYear
+		l := New(writes, time.Hour)
+		span := rapid.Map(rapid.Int64Range(-100, 12_000), func(n int64) time.Duration { return time.Duration(n) * (time.Hour + 1_234_567) })
+		for range 20 {
+			now = now.Add(span.Draw(t, "pause") / 4)
+			u := Use{GPUs: 8, From: now.Add(-span.Draw(t, "held")), Until: now}
+			u.Tenant = rapid.SampledFrom([]string{"kept", "a", "b"}).Draw(t, "tenant")
+			writes.Take()
+			if l.Charge(u); writes.Len() > 1+u.Months() {
+				t.Fatalf("%d writes for %d months", writes.Len(), u.Months())
+			}
+			l.Expire(now, now.Add(-90*day), func(tenant string) bool { return tenant == "kept" })
+			report, _ := l.Snapshot(nil).Report(gang.UsageQuery{Period: "month", ByTenant: true})
+			left := l.Totals()
+			for _, r := range report.Rows {
+				if left[r.Tenant] -= r.GPUMillis; r.GPUMillis <= 0 || r.Period < historyStart(now).Format(monthLayout) {
+					t.Fatalf("row %+v at %s", r, now)
+				}
+			}
+			if maps.DeleteFunc(left, func(_ string, millis int64) bool { return millis == 0 }); len(left) > 0 {
+				t.Fatalf("not reported: %v", left)
+			}
+		}
+	})
+}
+
+func TestModelNamesCannotFillTheHistory(t *testing.T) {
+	l := New(new(writeset.Set), time.Hour)
+	u := Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Millisecond)}
+	for i := range maxTenantMonths + 50 {
+		u.Model = fmt.Sprint("model-", i)
+		l.Charge(u)
+	}
+	report, _ := l.Snapshot(nil).Report(gang.UsageQuery{ByModel: true})
+	if first := report.Rows[0]; len(report.Rows) != maxTenantMonths+1 || first.Model != OtherModels || first.GPUMillis != 50 {
+		t.Errorf("%d rows, starting with %+v", len(report.Rows), first)
+	}
+}
+
+func TestStoredMonth(t *testing.T) {
+	name := strings.Repeat("/", gang.MaxLabelLen)
+	m := Month{Version: gang.SchemaVersion, Month: "2027-01", UsageKey: gang.UsageKey{Tenant: name, Tier: name, Model: name}}
+	for i := range m.GPUMillis {
+		m.GPUMillis[i], m.CostMicros[i] = math.MaxInt64, math.MaxInt64
+	}
+	key, value := monthKey(monthID(m.Month, m.UsageKey)), gang.Encode(m)
+	if got, err := DecodeMonth(key, value); err != nil || *got != m || len(key)+len(value) > MaxMonthBytes {
+		t.Errorf("%d bytes: %v", len(key)+len(value), err)
+	}
+	if _, err := DecodeMonth(key+"0", value); err == nil {
+		t.Error("a record was accepted under another key")
+	}
+}

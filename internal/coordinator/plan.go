@@ -1,0 +1,170 @@
+package coordinator
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// DryRun is a checked submission with a copy of the scheduler's state. It shares nothing
+// mutable with the Core.
+type DryRun struct {
+	now     time.Time
+	rules   scheduler.Config
+	capture scheduler.Capture
+	// sets are the node sets of the candidates.
+	sets       map[string]scheduler.DefineSet
+	candidates []scheduler.Candidate
+	arrays     map[gang.ID]gang.ID // see scheduler.NewForecast
+	results    []gang.PlannedGang
+	names      map[gang.ID]string
+}
+
+// DryRun refuses a submission as accepting it would, but changes nothing.
+func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
+	c := v.core
+	if err := c.checkLimits(in.Specs); err != nil {
+		return nil, err
+	}
+	b := &dryRunBuilder{
+		core: c, templates: make(map[string]*templateSet), tracked: make(map[gang.Dependency]string),
+		DryRun: &DryRun{
+			now: c.now, rules: c.cfg.Rules,
+			sets: make(map[string]scheduler.DefineSet), arrays: make(map[gang.ID]gang.ID), names: make(map[gang.ID]string),
+		},
+	}
+	blocks := make([]*entry, len(in.Specs))
+	for i, spec := range in.Specs {
+		spec.Params = nil
+		b.applyTemplate(&spec, in.Templates[spec.Template])
+		blocks[i] = newEntry(spec, c.gangs.nextSeq(c.now)+uint64(i)*gang.SeqStep, c.now)
+		if err := c.checkEntry(blocks[i], spec); err != nil {
+			return nil, err
+		}
+	}
+	b.expansion = c.newExpansion(in, blocks)
+	gangs, err := b.expansion.all()
+	if err != nil {
+		return nil, err
+	}
+	b.results = make([]gang.PlannedGang, len(gangs))
+	for i, g := range gangs {
+		b.add(g, &b.results[i])
+	}
+	b.capture = c.engine.Capture()
+	return b.DryRun, nil
+}
+
+// Plan runs the scheduler on the copy until expired says to stop. Call it once.
+func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
+	engine, err := scheduler.Restore(d.rules, d.capture.Snapshot())
+	if err != nil {
+		return gang.Plan{}, err
+	}
+	for _, name := range sortedIDs(d.sets) {
+		if err := engine.Take(d.sets[name], d.now); err != nil {
+			return gang.Plan{}, err
+		}
+	}
+	cutOff, err := scheduler.NewForecast(engine, d.candidates, d.arrays).Run(d.now, expired)
+	for _, g := range d.results {
+		for i, v := range g.Victims {
+			g.Victims[i].ID = cmp.Or(gang.ID(d.names[v.ID]), v.ID)
+		}
+	}
+	return gang.Plan{At: gang.Millis(d.now), CutOff: max(0, gang.Millis(cutOff)), Gangs: d.results}, err
+}
+
+type dryRunBuilder struct {
+	*DryRun
+	core      *Core
+	expansion *expansion
+	templates map[string]*templateSet
+	// tracked holds the result of track.
+	tracked map[gang.Dependency]string
+}
+
+func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read Template) {
+	name, nodes := spec.Template, b.core.templateNodes
+	if b.templates[name] == nil {
+		b.templates[name] = nodes.build(*cmp.Or(read.Requirements, new(nodes.placements[name].Requirements)))
+		b.sets[templateSetName(name)] = b.templates[name].definition(name)
+	}
+	nodes.derivePerNode(spec, b.templates[name].unmet)
+}
+
+func (b *dryRunBuilder) add(g *entry, result *gang.PlannedGang) {
+	result.Name, result.GPUs = g.spec.Name, g.spec.GPUs
+	if a := g.rec.Array; a != nil {
+		result.Name = fmt.Sprintf("%s[%d]", g.spec.Name, a.Index)
+	}
+	b.names[g.rec.ID] = result.Name
+	b.expect(g)
+	c := scheduler.Candidate{Gang: g.forEngine(), MaxParallel: g.maxParallel(), Result: result}
+	for _, d := range g.spec.After {
+		if broken := b.track(d); broken != "" {
+			result.Code, result.Reason = gang.CodeDependency, broken
+			return
+		}
+		c.After = append(c.After, gang.ID(d.Gang))
+	}
+	c.Gang.Spec = b.core.estimator.complete(g.spec)
+	for _, pin := range g.spec.Pins {
+		if set := b.nodesWith(pin); len(set.Nodes) >= g.spec.Members() {
+			c.Gang.Within = append(c.Gang.Within, set.Name)
+		} else {
+			result.Downloads = true
+		}
+	}
+	c.Gang.Within = append(c.Gang.Within, templateSetName(g.spec.Template))
+	b.candidates = append(b.candidates, c)
+}
+
+// expect makes dependants wait for a gang.
+func (b *dryRunBuilder) expect(g *entry) {
+	b.arrays[g.rec.ID] = cmp.Or(g.rec.Array, new(gang.ArrayElement)).ID
+}
+
+// track follows the existing gangs of a dependency. It returns why that can never be met, or "".
+func (b *dryRunBuilder) track(d gang.Dependency) string {
+	broken, known := b.tracked[d]
+	if known {
+		return broken
+	}
+	ended := func(r *gang.Record) {
+		if !d.AnyOutcome && r.State != gang.Succeeded {
+			broken = fmt.Sprintf("would never run: dependency %s ended as %s", r.ID, r.State)
+		}
+	}
+	for _, g := range b.core.gangs.group(gang.ID(d.Gang)).gangs {
+		if g.rec.State.Terminal() {
+			ended(&g.rec)
+		} else {
+			b.expect(g)
+		}
+	}
+	for _, s := range b.expansion.archived[gang.ID(d.Gang)] {
+		ended(&s.Record)
+	}
+	b.tracked[d] = broken
+	return broken
+}
+
+func (b *dryRunBuilder) nodesWith(pin gang.Pin) scheduler.DefineSet {
+	set := scheduler.DefineSet{Name: "planned/" + pin.Digest}
+	if known, ok := b.sets[set.Name]; ok || pin.Digest == "" {
+		return known
+	}
+	set.Reason = "nodes that have " + pin.String() + " on disk"
+	for _, n := range b.core.caches.Tree().Nodes(pin.Digest) {
+		if n.State == weights.Ready {
+			set.Nodes = append(set.Nodes, n.Node)
+		}
+	}
+	b.sets[set.Name] = set
+	return set
+}

@@ -1,0 +1,104 @@
+package coordinator
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func noTimeLimit() bool { return false }
+
+// dryRun also checks that planning leaves the core as it was.
+func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p gang.Plan, err error) {
+	w.t.Helper()
+	before := gang.Encode(w.core.engine.Snapshot())
+	run, err := w.core.View().DryRun(SubmitRequest{Specs: specs})
+	if err == nil {
+		p, err = run.Plan(expired)
+	}
+	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) || w.core.writes.Len() > 0 || w.core.engine.undecided() {
+		w.t.Error("planning changed the core")
+	}
+	return p, err
+}
+
+func hourLong(name string, gpus int, after ...string) gang.Spec {
+	s := simSpec(gpus, min(gpus, 8))
+	s.Name, s.Estimate = name, time.Hour
+	for _, target := range after {
+		s.After = append(s.After, gang.Dependency{Gang: target})
+	}
+	return s
+}
+
+func TestPlanPredictsPlacementAndVictims(t *testing.T) {
+	w := ready(t, 30, 2, 2)
+	w.submit(hourLong("keep", 8))
+	low := w.submit(tiered("background", 8, 8))
+	w.now = w.now.Add(time.Second) // no longer protected
+	w.tell(Tick{})
+	urgent := tiered("interactive", 4, 4)
+	p, err := w.dryRun(noTimeLimit, urgent)
+	w.must(err)
+	got := p.Gangs[0]
+	if got.Code != gang.CodeVictims || len(got.Victims) != 1 || got.Victims[0].ID != low || got.Starts != p.At {
+		t.Fatalf("%+v", p)
+	}
+	id := w.submit(urgent)
+	w.until(2, "placed", func() bool { return w.state(id).Placed() })
+	if m := w.core.gangs.get(id).rec.Members[0]; m.Node != got.Members[0].Node || !slices.Equal(m.GPUs, got.Members[0].GPUs) {
+		t.Errorf("planned %+v, placed %+v", got.Members, m)
+	}
+}
+
+func TestPlanFollowsTheQueueArraysAndDependencies(t *testing.T) {
+	w := ready(t, 31, 2, 2)
+	w.submit(hourLong("running", 16))
+	queued, cancelled := w.submit(hourLong("queued", 8)), w.submit(hourLong("cancelled", 8))
+	w.tell(CancelRequest{ID: cancelled})
+	draft, upscale := hourLong("draft", 1, string(queued)), hourLong("upscale", 1, "draft[i]")
+	draft.Array, upscale.Array = "0-2%2", "0-2"
+	p, err := w.dryRun(noTimeLimit, hourLong("next", 1), draft, upscale, hourLong("cut", 16, "upscale"),
+		hourLong("never", 1, string(cancelled)), hourLong("neither", 1, "never"))
+	w.must(err)
+	var hours []int64
+	for _, g := range p.Gangs {
+		hours = append(hours, max(-1, (g.Starts-p.At)/time.Hour.Milliseconds()))
+	}
+	if !slices.Equal(hours, []int64{1, 2, 2, 3, 3, 3, 4, 5, -1, -1}) || p.CutOff != 0 || p.Gangs[0].Position != 2 || p.Gangs[3].Name != "draft[2]" {
+		t.Errorf("starts after %v hours: %+v", hours, p)
+	}
+}
+
+func TestPlanFallsBackOnReservations(t *testing.T) {
+	w := ready(t, 32, 2, 2)
+	w.submit(hourLong("running", 16))
+	p, err := w.dryRun(func() bool { return true }, hourLong("next", 16))
+	w.must(err)
+	if p.CutOff != p.At || (p.Gangs[0].Starts-p.At)/time.Minute.Milliseconds() != 60 {
+		t.Errorf("%+v", p)
+	}
+}
+
+func TestPlanRefusesWhatSubmitRefuses(t *testing.T) {
+	w := ready(t, 33, 2, 2)
+	foreign := hourLong("foreign", 1, string(w.submit(hourLong("running", 8))))
+	foreign.Tenant = "a"
+	for field, spec := range map[string]gang.Spec{"tier": tiered("gold", 8, 8), "gpus": hourLong("wide", 64), "after": foreign} {
+		_, err := w.dryRun(noTimeLimit, spec)
+		if refused, ok := errors.AsType[*gang.RefusedError](err); !ok || refused.Field != field {
+			t.Errorf("%s: %v", field, err)
+		}
+	}
+}
+
+func TestPlanAcceptsWhatOnlyNewNodesCouldRun(t *testing.T) {
+	p, err := withPools(t, onDemandPool()).dryRun(noTimeLimit, hourLong("first", 16))
+	if err != nil || p.Gangs[0].Starts != 0 || p.Gangs[0].Code == "" {
+		t.Errorf("%+v, %v", p, err)
+	}
+}

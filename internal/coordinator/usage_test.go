@@ -1,0 +1,28 @@
+package coordinator
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestCostKeepsThePriceAtPlacement(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.deliver("demand", 1)
+	id := w.submit(simSpec(4, 4))
+	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
+	w.now = w.now.Add(time.Second)
+	w.capacity.Pools[0].Price *= 2
+	w.restart(2)
+	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
+	w.restart(2)
+	report, err := w.core.View().Usage().Report(gang.UsageQuery{ByTenant: true, ByTier: true, ByModel: true})
+	w.must(err)
+	row, millis := report.Rows[0], w.core.gangs.get(id).rec.GPUMillis
+	cost := float64(millis) / 3_600_000 * onDemandPool().Price / 8
+	if row.UsageKey != (gang.UsageKey{Tenant: "default", Tier: "production", Model: "ddim"}) || row.GPUMillis != millis || math.Abs(float64(row.CostMicros)-cost*1e6) > 1 {
+		t.Errorf("%+v, want %d GPU-ms for %g", report, millis, cost)
+	}
+}

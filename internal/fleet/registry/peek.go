@@ -1,0 +1,45 @@
+package registry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Peek is Pin without effects: it converts no image, holds no version, and does not count
+// towards a rollout. An image that has not been converted gets a pin without a digest.
+func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) error {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return err
+	}
+	name, version := gang.SplitModel(cmp.Or(spec.Model, spec.Template))
+	switch pin, err := t.table.peek(name, version); {
+	case err == nil:
+		spec.Model, spec.Pins = pin.String(), gang.Pins{pin}
+	case !errors.Is(err, catalog.ErrNotFound):
+		return err
+	case version != "":
+		return gang.RefuseField("model", "%v", err)
+	}
+	if image != "" {
+		pin, _ := t.table.peek(catalog.ImagePrefix+image, "")
+		spec.Pins = append(spec.Pins, pin)
+	}
+	return nil
+}
+
+func (t *table) peek(name, version string) (gang.Pin, error) {
+	m, err := t.get(name)
+	if err != nil {
+		return gang.Pin{}, err
+	}
+	digest, err := m.Find(cmp.Or(version, m.Current))
+	if err != nil {
+		return gang.Pin{}, err
+	}
+	return m.Pin(digest), nil
+}
