@@ -23,7 +23,8 @@ gangd        := ./gangd
 gangd-device := ./plugins/device
 gangd-driver := ./plugins/driver
 gangd-ddim   := ./jobspecs/ddim
-COMMANDS     := gangd gangd-device gangd-driver gangd-ddim
+gangd-autoscaler := ./plugins/autoscaler
+COMMANDS     := gangd gangd-device gangd-driver gangd-ddim gangd-autoscaler
 
 .PHONY: help
 help: ## List the targets
@@ -46,8 +47,13 @@ torch: ## Install pinned PyTorch and diffusers for the tests (2 minutes, once), 
 programs: ## Install the pinned programs that tests run, such as a current Nomad and SeaweedFS, and print their paths
 	@.tools/conda
 
+.PHONY: autoscaler
+autoscaler: cc ## Install the Nomad Autoscaler (3 minutes, once) and the dev cluster's target plugin in .bin
+	@.tools/provide nomad-autoscaler
+	go build -buildvcs=false -ldflags '-s -w' -o .bin/gangd-dev-target ./plugins/autoscaler/devtarget
+
 .PHONY: build
-build: cc ## Build gangd, both Nomad plugins and the reference runner into .bin
+build: cc ## Build gangd, its plugins and the reference runner into .bin
 	@mkdir -p .bin
 	$(foreach c,$(COMMANDS),go build -buildvcs=false -ldflags '$(LDFLAGS)' -o .bin/$(c) $($(c)) &&) true
 
@@ -76,7 +82,7 @@ down: ## Stop the development cluster
 .PHONY: test
 test: ## Install what is missing, then run unit, race and end-to-end tests, fuzz, lint and vuln: what CI runs
 	@.tools/packages test
-	@$(MAKE) --no-print-directory tools torch programs build release-binaries
+	@$(MAKE) --no-print-directory tools autoscaler torch programs build release-binaries
 	@.tools/test
 
 .PHONY: test-unit
@@ -97,7 +103,7 @@ fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
 	@.tools/fuzz $(FUZZ)
 
 .PHONY: test-e2e
-test-e2e: tools torch programs build release-binaries ## Tests against real Nomad and Consul, with real clients
+test-e2e: tools autoscaler torch programs build release-binaries ## Tests against real Nomad and Consul, with real clients
 	@.tools/clients
 	go test -count=1 -tags browser ./internal/ui
 	go test -count=1 -vet=off -parallel 16 -timeout 45m $(E2E_FLAGS) ./e2e/...
@@ -123,7 +129,7 @@ bench: tools build ## Run benchmarks, including those against a real cluster
 	go test -run '^$$' -bench . -benchmem ./...
 
 .PHONY: soak
-soak: tools build release-binaries ## Run all tests repeatedly: make soak SOAK=2h
+soak: tools autoscaler build release-binaries ## Run all tests repeatedly: make soak SOAK=2h
 	@.tools/soak $(SOAK)
 
 # Each property prints its first seed and the number of its events; -rapid.seed=SEED begins there again.

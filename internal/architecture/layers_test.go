@@ -81,6 +81,7 @@ var layers = []layer{
 		"plugins/device", "plugins/driver", "plugins/driver/cgroup", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task",
 	}},
+	{name: "autoscaler plugins", uses: []string{"text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},
 	{name: "runners", uses: []string{"base"}, packages: []string{
 		"jobspecs/ddim", "jobspecs/ddim/allreduce", "jobspecs/ddim/bank", "jobspecs/ddim/sampler", "jobspecs/ddim/video",
 	}},

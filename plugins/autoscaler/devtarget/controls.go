@@ -1,0 +1,58 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/textfile"
+)
+
+// noReclaim is the notice period when no reclaim is requested.
+const noReclaim time.Duration = -1
+
+// controls are the files in a group's directory with which a user injects faults.
+type controls struct {
+	bootDelay time.Duration
+	// stock is the number of machines above which no more are launched.
+	stock int
+	// notice is the time until all current machines are reclaimed, or noReclaim.
+	notice time.Duration
+}
+
+// takeControls reads the files, and consumes a reclaim request unless it fails.
+func takeControls(dir string) (controls, error) {
+	c := controls{stock: math.MaxInt, notice: noReclaim}
+	err := errors.Join(
+		readControl(filepath.Join(dir, "reclaim"), &c.notice, time.ParseDuration, "a duration, such as 30s"),
+		readControl(filepath.Join(dir, "stock"), &c.stock, strconv.Atoi, "a number of machines"),
+		readControl(filepath.Join(dir, "boot_delay"), &c.bootDelay, time.ParseDuration, "a duration, such as 30s"),
+	)
+	if err == nil && c.notice != noReclaim {
+		err = os.Remove(filepath.Join(dir, "reclaim"))
+	}
+	return c, err
+}
+
+// readControl leaves the value unchanged if the file is absent. An empty file is an
+// error, because it may be about to be written.
+func readControl[T int | time.Duration](path string, value *T, parse func(string) (T, error), expected string) error {
+	content, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	text := strings.TrimSpace(string(textfile.Normalize(content)))
+	if *value, err = parse(text); err != nil || *value < 0 {
+		return fmt.Errorf("%s: invalid value %.40q: expected %s", path, text, expected)
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+type recordingHost struct {
+	mu      sync.Mutex
+	calls   []string
+	failure error
+}
+
+func (h *recordingHost) boot(m machine) error      { return h.record("boot " + m.Name) }
+func (h *recordingHost) notify(m machine) error    { return h.record("notify " + m.Name) }
+func (h *recordingHost) terminate(m machine) error { return h.record("terminate " + m.Name) }
+
+func (h *recordingHost) record(call string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.calls = append(h.calls, call)
+	return h.failure
+}
+
+// fixture is a group of size 2 with room for the machines a, b and c.
+type fixture struct {
+	*group
+	t        *testing.T
+	now      time.Time
+	recorder recordingHost
+}
+
+func newFixture(t *testing.T) *fixture {
+	f, dir := &fixture{t: t, now: time.Unix(1e9, 0)}, t.TempDir()
+	must(t, os.Mkdir(filepath.Join(dir, "machines"), 0o755))
+	for _, name := range []string{"a.hcl", "a.env", "b.hcl", "c.hcl"} {
+		must(t, os.WriteFile(filepath.Join(dir, "machines", name), nil, 0o644))
+	}
+	f.open(dir)
+	must(t, f.grow(2))
+	return f
+}
+
+func (f *fixture) open(dir string) {
+	var err error
+	f.group, err = openGroup(dir, &f.recorder, hclog.NewNullLogger())
+	must(f.t, err)
+}
+
+func (f *fixture) set(control, value string) {
+	must(f.t, os.WriteFile(filepath.Join(f.dir, control), []byte(value), 0o644))
+}
+
+// after advances the clock, and checks the sorted calls to the host since the last check.
+func (f *fixture) after(d time.Duration, want ...string) {
+	f.t.Helper()
+	f.now = f.now.Add(d)
+	must(f.t, f.reconcile(f.now))
+	if slices.Sort(f.recorder.calls); !slices.Equal(f.recorder.calls, want) {
+		f.t.Fatalf("got calls %q, want %q", f.recorder.calls, want)
+	}
+	f.recorder.calls = nil
+}
+
+func TestBootDelaySurvivesARestart(t *testing.T) {
+	f := newFixture(t)
+	f.set("boot_delay", "\ufeff10s\r\n")
+	f.after(0)
+	f.open(f.dir)
+	f.after(9 * time.Second)
+	if ids := f.inService(); len(ids) != 0 || f.size() != 2 {
+		t.Errorf("while booting: size %d, in service %v", f.size(), ids)
+	}
+	f.after(time.Second, "boot a", "boot b")
+	f.open(f.dir)
+	f.after(time.Hour)
+}
+
+func TestReclaimedMachinesAreReplacedWhenStockReturns(t *testing.T) {
+	f := newFixture(t)
+	f.after(0, "boot a", "boot b")
+	old := f.inService()
+	f.set("stock", "0")
+	f.set("reclaim", "30s")
+	f.after(0, "notify a", "notify b")
+	f.after(29 * time.Second)
+	f.after(time.Second, "terminate a", "terminate b")
+	f.after(time.Hour)
+	f.set("stock", "1")
+	f.after(0, "boot a")
+	if id := f.inService()[0]; slices.Contains(old, id) {
+		t.Errorf("the replacement reuses node ID %s", id)
+	}
+}
+
+func TestRemovedMachinesAreNotReplaced(t *testing.T) {
+	f := newFixture(t)
+	f.after(0, "boot a", "boot b")
+	must(t, f.remove(f.now, f.inService()[:1]))
+	f.after(time.Hour, "terminate a")
+	must(t, f.grow(3))
+	f.after(0, "boot a", "boot c")
+	if err := f.grow(4); err == nil || f.current.Load().Ordered != 4 {
+		t.Errorf("growth beyond the maximum: %v, with state %+v", err, f.current.Load())
+	}
+}
+
+func TestFailedBootsAreReplaced(t *testing.T) {
+	f := newFixture(t)
+	f.recorder.failure = errors.New("port in use")
+	if err := f.reconcile(f.now); !errors.Is(err, f.recorder.failure) {
+		t.Fatalf("got %v, want the host's error", err)
+	}
+	f.recorder.failure, f.recorder.calls = nil, nil
+	f.after(0, "terminate a", "terminate b")
+	f.after(0, "boot a", "boot b")
+}
+
+func TestInvalidControlsPauseTheGroup(t *testing.T) {
+	for _, c := range [][2]string{{"stock", ""}, {"stock", "-1"}, {"stock", "many"}, {"boot_delay", "10"}, {"reclaim", "-1ns"}} {
+		f := newFixture(t)
+		f.set(c[0], c[1])
+		if err := f.reconcile(f.now); err == nil || !strings.Contains(err.Error(), c[0]+": invalid value") || len(f.recorder.calls) > 0 {
+			t.Errorf("%s = %q: got %v after calls %q", c[0], c[1], err, f.recorder.calls)
+		}
+	}
+}

@@ -1,0 +1,15 @@
+// Command gangd-autoscaler is an APM plugin for the Nomad Autoscaler. It serves the node
+// count that gangd wants in each capacity pool.
+package main
+
+import (
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/nomad-autoscaler/plugins"
+)
+
+// version is set by the linker.
+var version = "dev"
+
+func main() {
+	plugins.Serve(func(hclog.Logger) any { return new(apmPlugin) })
+}

@@ -1,0 +1,7 @@
+# Not tested on Azure: only checked against the documentation and source of the azure-vmss target.
+#
+# Set ARM_TENANT_ID, ARM_SUBSCRIPTION_ID, ARM_CLIENT_ID and ARM_CLIENT_SECRET. Version 0.5.0 requires all four,
+# so it cannot use a managed identity.
+target "azure-vmss" {
+  driver = "azure-vmss"
+}

@@ -1,0 +1,6 @@
+# Not tested on Google Cloud: only checked against the documentation and source of the gce-mig target.
+#
+# It uses Application Default Credentials, unless config sets credentials to the path of a key file.
+target "gce-mig" {
+  driver = "gce-mig"
+}
