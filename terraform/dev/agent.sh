@@ -9,7 +9,7 @@
 #   agent.sh pid    DATA_DIR NAME                        prints its process ID; fails if it does not run
 #   agent.sh status DATA_DIR                             one line an agent; fails unless all of them run
 #
-# KIND is consul, nomad, gangd or weed, which is also the binary's name in BIN_DIR; ADDRESS is its HTTP address.
+# KIND is consul, nomad, nomad-autoscaler, gangd or weed, which is also the binary's name in BIN_DIR; ADDRESS is its HTTP address.
 # In DATA_DIR: NAME/ (configuration, state, pid), logs/NAME.log.
 set -euo pipefail
 
@@ -71,6 +71,7 @@ ready() {
 	case $kind in
 	consul) [[ $(api_get "$address" /v1/status/leader) == *:* ]] ;;
 	nomad) api_get "$address" /v1/metrics >/dev/null ;; # needs no token
+	nomad-autoscaler) http_get "$address" /v1/health >/dev/null ;;
 	weed) http_get "$address" /healthz >/dev/null ;;
 	gangd) api_get "$address" /readyz >/dev/null ;;
 	*) die "$name: unknown agent kind: $kind" ;;
@@ -84,7 +85,7 @@ launch() {
 	local open
 	case $kind in
 	consul) command=(consul agent "-config-file=$dir/agent.hcl") ;;
-	nomad) command=(nomad agent "-config=$dir/agent.hcl") ;;
+	nomad | nomad-autoscaler) command=("$kind" agent "-config=$dir/agent.hcl") ;;
 	gangd) command=(gangd agent -config "$dir/agent.hcl" -record "$dir/record.jsonl" -record-mib 16) ;;
 	weed) command=(weed -logtostderr server "-options=$dir/agent.hcl") ;;
 	esac
@@ -158,7 +159,7 @@ status() {
 		recall_process
 		state=dead
 		if alive "$pid" "$started"; then state=running; else all=1; fi
-		printf '%-16s %-8s %-8s %s://%s\n' "$name" "$state" "${pid:--}" "$([[ $kind == weed ]] && echo http || scheme)" "$address"
+		printf '%-16s %-8s %-8s %s://%s\n' "$name" "$state" "${pid:--}" "$([[ $kind == weed || $kind == nomad-autoscaler ]] && echo http || scheme)" "$address"
 	done
 	return "$all"
 }

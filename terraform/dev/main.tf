@@ -79,20 +79,31 @@ locals {
     })
   }]
 
-  clients = [for i in range(var.clients) : {
-    name    = "client-${i}"
-    address = "127.0.0.1:${var.base_port + 50 + i}"
+  fixed_nodes = [for i in range(var.clients) : {
+    name  = "client-${i}"
+    port  = var.base_port + 50 + i
+    leaf  = floor(i / var.nodes_per_leaf)
+    spine = floor(i / var.nodes_per_leaf / var.leaves_per_spine)
+    spot  = var.spot
+    pool  = ""
+  }]
+
+  # See also autoscaling.tf.
+  nodes = [for i, node in concat(local.fixed_nodes, local.pool_nodes) : {
+    name    = node.name
+    pool    = node.pool
+    address = "127.0.0.1:${node.port}"
     config = templatefile("${path.module}/templates/nomad-client.hcl.tftpl", {
-      name             = "client-${i}"
-      dir              = "${local.data_dir}/client-${i}"
+      name             = node.name
+      dir              = "${local.data_dir}/${node.name}"
       log_level        = var.log_level
-      http_port        = var.base_port + 50 + i
+      http_port        = node.port
       task_ports       = 20000 + 120 * i
       consul_address   = local.consul_http
       server_addresses = [for p in local.server_ports : "127.0.0.1:${p.rpc}"]
       node_pool        = local.node_pool
-      leaf             = floor(i / var.nodes_per_leaf)
-      spine            = floor(i / var.nodes_per_leaf / var.leaves_per_spine)
+      leaf             = node.leaf
+      spine            = node.spine
       cpu_mhz          = var.node_cpu_mhz
       memory_mib       = var.node_memory_mib
       max_kill_timeout = var.max_kill_timeout
@@ -100,17 +111,18 @@ locals {
       plugin_dir       = "${local.data_dir}/plugins"
       with_plugins     = var.with_plugins
       gpus             = var.gpus_per_node
-      link_address     = lookup(var.link_addresses, "client-${i}", "")
-      spot             = var.spot
+      link_address     = lookup(var.link_addresses, node.name, "")
+      spot             = node.spot
       weights_cache    = var.weights_cache
-      grouping         = lookup(var.gpu_grouping, "client-${i}", "gpu")
-      client_config    = lookup(var.client_config, "client-${i}", "")
+      grouping         = lookup(var.gpu_grouping, node.name, "gpu")
+      client_config    = join("\n", compact([node.pool == "" ? "" : "node_class = \"${node.pool}\"", lookup(var.client_config, node.name, "")]))
       production       = var.production
       tls_dir          = local.tls_dir
-      security         = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = "client-${i}", tls_dir = local.tls_dir })
+      security         = templatefile("${path.module}/templates/nomad-security.hcl.tftpl", { name = node.name, tls_dir = local.tls_dir })
       auth             = local.auth
     })
   }]
+  clients = slice(local.nodes, 0, var.clients)
 
   agents = [for i, port in local.gangd_ports : {
     name    = "gangd-${i}"
@@ -133,7 +145,7 @@ locals {
       node_timeout   = var.node_timeout
       protected      = var.protected
       operator_token = local.operator_token
-    }), file(coalesce(var.videos, "${path.module}/videos.hcl"))])
+    }), local.pools_config, file(coalesce(var.videos, "${path.module}/videos.hcl"))])
   }]
 }
 

@@ -39,7 +39,7 @@ locals {
   })
 
   # Plugins and keepers inherit the Nomad client's environment.
-  node_environment = { for a in local.clients : a.name => {
+  node_environment = { for a in local.nodes : a.name => {
     CONSUL_CACERT      = "${local.tls_dir}/ca.pem"
     CONSUL_CLIENT_CERT = "${local.tls_dir}/${a.name}.pem"
     CONSUL_CLIENT_KEY  = "${local.tls_dir}/${a.name}.key"
@@ -50,7 +50,8 @@ locals {
     ["operator=cli.global.nomad", "gangd=cli.global.nomad"],
     [for name in keys(local.consul_configs) : "${name}=${contains(keys(local.consul_servers), name) ? "server" : "client"}.dc1.consul"],
     [for s in local.servers : "${s.name}=server.global.nomad"],
-    [for c in local.clients : "${c.name}=client.global.nomad"],
+    [for c in local.nodes : "${c.name}=client.global.nomad"],
+    var.autoscaling ? ["autoscaler=cli.global.nomad"] : [],
   )
 }
 

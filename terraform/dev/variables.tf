@@ -26,6 +26,12 @@ variable "spot" {
   default     = false
 }
 
+variable "autoscaling" {
+  description = "Adds a spot and an on-demand pool, whose nodes the Nomad Autoscaler starts and stops. Requires make autoscaler."
+  type        = bool
+  default     = false
+}
+
 variable "agents" {
   description = "Number of gangd agents. One is elected leader."
   type        = number

@@ -16,7 +16,7 @@ variable "bin_dir" {
 }
 
 variable "kind" {
-  description = "consul, nomad, gangd or weed. Selects the binary, start command and readiness check."
+  description = "consul, nomad, nomad-autoscaler, gangd or weed. Selects the binary, start command and readiness check."
   type        = string
 }
 
