@@ -14,8 +14,6 @@ import (
 	"syscall"
 	"time"
 	"unicode"
-
-	"golang.org/x/sys/unix"
 )
 
 // Limits of each decoder's process.
@@ -142,18 +140,6 @@ func run(ctx context.Context, most int, program string, args ...string) ([]byte,
 		return nil, unreadable("%s: %v", program, err)
 	}
 	return out.kept.Bytes(), nil
-}
-
-// limit bounds what a process may use, from its first moments on.
-func limit(pid int) error {
-	for resource, most := range map[int]uint64{
-		unix.RLIMIT_AS: maxMemory, unix.RLIMIT_CPU: maxCPUSeconds, unix.RLIMIT_FSIZE: 0, unix.RLIMIT_CORE: 0,
-	} {
-		if err := unix.Prlimit(pid, resource, &unix.Rlimit{Cur: most, Max: most}, nil); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func killed(err error) bool {
