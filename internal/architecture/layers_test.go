@@ -62,6 +62,7 @@ var layers = []layer{
 	}},
 
 	// Programs.
+	{name: "dev cluster", uses: []string{"client", "base"}, packages: []string{"devcluster", "jobspecs", "terraform/dev"}},
 	{name: "simulator", uses: []string{"text", "model", "scheduler", "config"}, packages: []string{
 		"sim", "sim/armada", "sim/chart", "sim/network", "sim/report", "sim/trace",
 	}},
@@ -70,7 +71,7 @@ var layers = []layer{
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "video service",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{
-		"text", "model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent",
+		"text", "model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"base"}, packages: []string{

@@ -49,5 +49,5 @@ func connectionHint(err error) string {
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
 		return "The agent may not have TLS enabled. Try an http:// address."
 	}
-	return `Set the address with -address or GANGD_ADDR, start an agent with "gangd agent", or start a dev cluster with "make dev".`
+	return `Set the address with -address or GANGD_ADDR, start an agent with "gangd agent", or start a dev cluster with "gangd dev".`
 }

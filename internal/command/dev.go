@@ -1,0 +1,84 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+
+	"github.com/gangd/gangd/internal/devcluster"
+)
+
+func devCommand(t *terminal) *command {
+	flags := newFlags("dev")
+	var o devcluster.Options
+	flags.IntVar(&o.Nodes, "nodes", devcluster.DefaultNodes, "Simulate `N` nodes with 8 GPUs each.")
+	flags.IntVar(&o.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")
+	flags.Var((*paths)(&o.Configs), "config", "An additional agent configuration `FILE`, with tenants for example. May be repeated.")
+	return &command{
+		name: "dev", flags: flags,
+		synopsis: "Run a local cluster with simulated GPUs",
+		text: "Runs Consul, Nomad, simulated GPU nodes and a gangd agent on loopback, with the\n" +
+			"template and video model \"ddim\". Ctrl-C stops the cluster and deletes its data.\n\n" +
+			"Needs Linux, and nomad and consul on PATH, but neither root nor a GPU.\n" +
+			"Authentication is disabled, so any local user can run programs as you.",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) > 0 {
+				return t.misuse("unexpected argument %q", args[0])
+			}
+			if err := o.Validate(); err != nil {
+				return t.misuse("%v", err)
+			}
+			for _, path := range o.Configs {
+				if _, err := os.Stat(path); err != nil {
+					return t.misuse("invalid -config: %v", err)
+				}
+			}
+			if err := t.runDev(ctx, o); err != nil {
+				fmt.Fprintf(t.err, "Error: %v\n", err)
+				return exitRefused
+			}
+			return exitOK
+		},
+	}
+}
+
+func (t *terminal) runDev(ctx context.Context, o devcluster.Options) error {
+	cluster, err := devcluster.New(ctx, o)
+	if ctx.Err() != nil {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := exec.LookPath("ffmpeg"); err != nil {
+		fmt.Fprintln(t.err, "Warning: ffmpeg is not on PATH, so videos will be GIFs.")
+	}
+	fmt.Fprintf(t.out, "==> Starting Consul, Nomad and gangd with %d simulated GPUs\n", o.Nodes*devcluster.GPUsPerNode)
+	if err := cluster.Run(ctx, func(info devcluster.Info) { t.showDevCluster(o, info) }); err != nil {
+		return err
+	}
+	fmt.Fprintln(t.out, "\n==> Stopped the cluster and deleted its data")
+	return nil
+}
+
+func (t *terminal) showDevCluster(o devcluster.Options, info devcluster.Info) {
+	fmt.Fprintf(t.out, `
+  Videos:   %[1]s/ui/
+  Console:  %[1]s/ui/cluster
+  Logs:     %[4]s
+  Reload:   kill -HUP %[5]d
+
+In another terminal:
+
+  export GANGD_ADDR=%[1]s
+  export NOMAD_ADDR=%[2]s
+  export CONSUL_HTTP_ADDR=%[3]s
+  gangd nodes
+`, o.Ports.GangdURL(), o.Ports.NomadURL(), o.Ports.ConsulURL(), info.Logs, info.AgentPID)
+	if o.Nodes > 1 {
+		fmt.Fprintf(t.out, "  gangd submit -o sea.mp4 %s\n", info.ExampleGang)
+	}
+	fmt.Fprintln(t.out, "\nAuthentication is disabled: any local user can run programs as you.")
+	fmt.Fprintln(t.out, "==> Ready. Ctrl-C stops the cluster and deletes its data.")
+}

@@ -1,0 +1,118 @@
+// Package devcluster runs a temporary cluster of Consul, Nomad, simulated GPU nodes and
+// gangd on loopback, from installed binaries and without root.
+package devcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+
+	"github.com/gangd/gangd/jobspecs"
+)
+
+// Defaults and limits of Options, as in terraform/dev.
+const (
+	DefaultNodes    = 2
+	DefaultBasePort = 4600
+	GPUsPerNode     = 8
+
+	maxNodes    = 100
+	minBasePort = 1024
+	maxBasePort = 32400
+)
+
+// Options describes a cluster.
+type Options struct {
+	Nodes int
+	Ports Ports
+	// Configs lists additional configuration files or directories of the gangd agent.
+	Configs []string
+}
+
+// Validate reports an option that is out of range.
+func (o Options) Validate() error {
+	if o.Nodes < 1 || o.Nodes > maxNodes {
+		return fmt.Errorf("invalid -nodes %d: must be between 1 and %d", o.Nodes, maxNodes)
+	}
+	if o.Ports.Base < minBasePort || o.Ports.Base > maxBasePort {
+		return fmt.Errorf("invalid -base-port %d: must be between %d and %d", o.Ports.Base, minBasePort, maxBasePort)
+	}
+	return nil
+}
+
+// Cluster is a cluster that is ready to run.
+type Cluster struct {
+	options  Options
+	programs programs
+}
+
+// Info describes a running cluster.
+type Info struct {
+	// Logs is the directory with one log file per agent.
+	Logs string
+	// ExampleGang is the path of a gang file that needs two nodes.
+	ExampleGang string
+	// AgentPID is the process ID of the gangd agent.
+	AgentPID int
+}
+
+// New checks that the programs are installed and the ports are free. It starts nothing.
+func New(ctx context.Context, o Options) (*Cluster, error) {
+	if runtime.GOOS != "linux" {
+		return nil, errors.New("gangd dev needs Linux: run it in a virtual machine")
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("locate the gangd binary: %w", err)
+	}
+	found, err := findPrograms(ctx, self)
+	if err = errors.Join(err, o.Ports.checkFree(o.Nodes)); err != nil {
+		return nil, err
+	}
+	return &Cluster{options: o, programs: found}, nil
+}
+
+// Run starts the cluster, calls ready, and waits until ctx ends or an agent exits. It then
+// stops every process and deletes the cluster's data. After a failure it keeps the logs.
+func (c *Cluster) Run(ctx context.Context, ready func(Info)) error {
+	dir, err := newWorkdir()
+	if err != nil {
+		return err
+	}
+	running, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	agents := &supervisor{dir: dir.path, fail: fail}
+	info, err := c.start(running, dir.path, agents)
+	if err == nil {
+		ready(info)
+		<-running.Done()
+		err = context.Cause(running)
+	}
+	agents.stop()
+	if ctx.Err() != nil {
+		return dir.remove(false)
+	}
+	return errors.Join(fmt.Errorf("%w\nThe logs remain in %s", err, info.Logs), dir.remove(true))
+}
+
+func (c *Cluster) start(ctx context.Context, dir string, agents *supervisor) (Info, error) {
+	info := Info{Logs: filepath.Join(dir, "logs"), ExampleGang: filepath.Join(dir, "sea.gang.hcl")}
+	stages, err := c.stages()
+	if err != nil {
+		return info, err
+	}
+	err = errors.Join(c.programs.link(dir), writeConfigs(dir, c.options), os.WriteFile(info.ExampleGang, []byte(jobspecs.ExampleGang), 0o644))
+	if err != nil {
+		return info, err
+	}
+	for _, s := range stages {
+		if err := s.run(ctx, agents); err != nil {
+			return info, err
+		}
+	}
+	info.AgentPID = agents.pid(gangdName)
+	return info, nil
+}

@@ -1,0 +1,145 @@
+package devcluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty/function"
+	"github.com/zclconf/go-cty/cty/function/stdlib"
+	ctyjson "github.com/zclconf/go-cty/cty/json"
+
+	"github.com/gangd/gangd/terraform/dev"
+)
+
+// Each agent has a directory of its name, with its configuration file.
+const (
+	consulName = "consul"
+	serverName = "server-0"
+	gangdName  = "gangd-0"
+	configName = "agent.hcl"
+)
+
+func clientName(i int) string { return fmt.Sprint("client-", i) }
+
+const (
+	nodesPerLeaf   = 2
+	leavesPerSpine = 4
+	// These allow for ranks that compete with all agents for one machine's CPUs.
+	nodeTimeout    = "5s"
+	heartbeatGrace = "20s"
+)
+
+// template is a file in terraform/dev/templates, with the variables that main.tf gives it by
+// default. TestConfigsEqualTerraforms keeps the two equal.
+type template struct {
+	file      string
+	variables map[string]any
+}
+
+func consulTemplate(dir string, p Ports) template {
+	return template{"consul.hcl.tftpl", map[string]any{
+		"name": consulName, "data_dir": filepath.Join(dir, consulName, "data"), "log_level": "INFO",
+		"base_port": p.Base, "server": true, "join": []string{}, "production": false,
+	}}
+}
+
+func serverTemplate(dir string, p Ports) template {
+	return template{"nomad-server.hcl.tftpl", map[string]any{
+		"name": serverName, "data_dir": filepath.Join(dir, serverName, "data"), "log_level": "INFO",
+		"ports":          map[string]int{"http": p.Base + nomadHTTP, "rpc": p.Base + nomadRPC, "serf": p.Base + nomadSerf},
+		"consul_address": p.address(consulHTTP), "servers": 1, "production": false,
+		"min_heartbeat_ttl": "5s", "heartbeat_grace": heartbeatGrace, "failover_heartbeat_ttl": "20s",
+	}}
+}
+
+func clientTemplate(dir string, p Ports, i int) template {
+	return template{"nomad-client.hcl.tftpl", map[string]any{
+		"name": clientName(i), "dir": filepath.Join(dir, clientName(i)), "log_level": "INFO",
+		"http_port": p.Base + firstClientHTTP + i, "task_ports": 20000 + 120*i,
+		"consul_address": p.address(consulHTTP), "server_addresses": []string{p.address(nomadRPC)}, "link_address": "",
+		"node_pool": nil, "leaf": i / nodesPerLeaf, "spine": i / nodesPerLeaf / leavesPerSpine,
+		"gpus": GPUsPerNode, "grouping": "gpu", "cpu_mhz": 200000, "memory_mib": 1 << 20,
+		"max_kill_timeout": "10m", "cgroup_parent": fmt.Sprintf("/gangd-dev-%d-%d", p.Base, i), "client_config": "",
+		"with_plugins": true, "plugin_dir": filepath.Join(dir, "plugins"), "weights_cache": true,
+		"spot": false, "auth": false, "production": false,
+	}}
+}
+
+func gangdTemplate(dir string, p Ports) template {
+	return template{"gangd.hcl.tftpl", map[string]any{
+		"name": gangdName, "log_level": "info", "blob_url": "file://" + filepath.Join(dir, "blob"),
+		"http_address": p.address(gangdHTTP), "link_address": p.address(gangdLink), "link_advertise": "",
+		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
+		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": nodeTimeout, "protected": "60s",
+		"operator_token": "", "production": false,
+	}}
+}
+
+// render does what Terraform's templatefile does.
+func (t template) render() (string, error) {
+	source, err := dev.Files.ReadFile("templates/" + t.file)
+	if err != nil {
+		return "", err
+	}
+	expression, diags := hclsyntax.ParseTemplate(source, t.file, hcl.InitialPos)
+	if diags.HasErrors() {
+		return "", diags
+	}
+	encoded, err := json.Marshal(t.variables)
+	if err != nil {
+		return "", err
+	}
+	var variables ctyjson.SimpleJSONValue
+	if err := variables.UnmarshalJSON(encoded); err != nil {
+		return "", err
+	}
+	text, diags := expression.Value(&hcl.EvalContext{
+		Variables: variables.AsValueMap(),
+		Functions: map[string]function.Function{"jsonencode": stdlib.JSONEncodeFunc, "length": stdlib.LengthFunc, "max": stdlib.MaxFunc},
+	})
+	if diags.HasErrors() {
+		return "", diags
+	}
+	return text.AsString(), nil
+}
+
+// renderConfigs returns each agent's configuration, by name.
+func renderConfigs(dir string, o Options) (map[string]string, error) {
+	templates := map[string]template{
+		consulName: consulTemplate(dir, o.Ports), serverName: serverTemplate(dir, o.Ports), gangdName: gangdTemplate(dir, o.Ports),
+	}
+	for i := range o.Nodes {
+		templates[clientName(i)] = clientTemplate(dir, o.Ports, i)
+	}
+	configs := make(map[string]string)
+	for name, t := range templates {
+		text, err := t.render()
+		if err != nil {
+			return nil, fmt.Errorf("configure %s: %w", name, err)
+		}
+		configs[name] = text
+	}
+	videos, err := dev.Files.ReadFile("videos.hcl")
+	configs[gangdName] += string(videos)
+	return configs, err
+}
+
+func writeConfigs(dir string, o Options) error {
+	configs, err := renderConfigs(dir, o)
+	if err != nil {
+		return err
+	}
+	for name, text := range configs {
+		if err := os.MkdirAll(filepath.Join(dir, name, "data"), 0o711); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(dir, name, configName), []byte(text), 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,50 @@
+package devcluster
+
+import (
+	"fmt"
+	"net"
+)
+
+// portRange is the distance between the base ports of two clusters on one machine.
+const portRange = 200
+
+// Ports assigns a cluster's ports, with the offsets of terraform/dev.
+type Ports struct{ Base int }
+
+// Offsets from the base port.
+const (
+	consulHTTP, consulSerf, consulRPC = 0, 1, 2
+	nomadHTTP, nomadRPC, nomadSerf    = 10, 11, 12
+	firstClientHTTP                   = 50
+	gangdHTTP, gangdLink              = 150, 151
+)
+
+// ConsulURL is the address of Consul's API.
+func (p Ports) ConsulURL() string { return "http://" + p.address(consulHTTP) }
+
+// NomadURL is the address of the Nomad server's API.
+func (p Ports) NomadURL() string { return "http://" + p.address(nomadHTTP) }
+
+// GangdURL is the address of the gangd agent's API.
+func (p Ports) GangdURL() string { return "http://" + p.address(gangdHTTP) }
+
+func (p Ports) address(offset int) string { return fmt.Sprint("127.0.0.1:", p.Base+offset) }
+
+func (p Ports) checkFree(nodes int) error {
+	offsets := []int{consulHTTP, consulSerf, consulRPC, nomadHTTP, nomadRPC, nomadSerf, gangdHTTP, gangdLink}
+	for i := range nodes {
+		offsets = append(offsets, firstClientHTTP+i)
+	}
+	other := p.Base + portRange
+	if other > maxBasePort {
+		other = DefaultBasePort
+	}
+	for _, offset := range offsets {
+		listener, err := net.Listen("tcp", p.address(offset))
+		if err != nil {
+			return fmt.Errorf("%w\nAnother cluster may be running. Stop it, or choose other ports: gangd dev -base-port %d", err, other)
+		}
+		listener.Close()
+	}
+	return nil
+}

@@ -1,0 +1,72 @@
+package devcluster
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func writeProgram(t *testing.T, path, script string) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(t, os.WriteFile(path, []byte("#!/bin/sh\n"+script+"\n"), 0o755))
+}
+
+func requireMentions(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if err == nil || !strings.Contains(err.Error(), part) {
+			t.Errorf("the error does not mention %q: %v", part, err)
+		}
+	}
+}
+
+func TestAllMissingProgramsAreReportedAtOnce(t *testing.T) {
+	path := t.TempDir()
+	t.Setenv("PATH", path)
+	writeProgram(t, path+"/consul", "echo Consul v1.7.3")
+	_, err := findPrograms(t.Context(), t.TempDir()+"/bin/gangd")
+	requireMentions(t, err, "nomad is not on PATH", "/nomad/install", "consul is version 1.7.3", "1.14 or newer", "gangd-driver", "gangd-ddim")
+}
+
+func TestOwnPluginsWinOverThoseOnPath(t *testing.T) {
+	path, prefix := t.TempDir(), t.TempDir()
+	t.Setenv("PATH", path)
+	want := programs{
+		"nomad": path + "/nomad", "consul": prefix + "/bin/consul", "gangd-ddim": prefix + "/bin/gangd-ddim",
+		"gangd-driver": prefix + "/lib/gangd/plugins/gangd-driver", "gangd-device": path + "/gangd-device",
+	}
+	for _, file := range want {
+		writeProgram(t, file, "echo Product v1.14.0+ent")
+	}
+	writeProgram(t, path+"/gangd-driver", "")
+	got, err := findPrograms(t.Context(), prefix+"/bin/gangd")
+	must(t, err)
+	for name := range want {
+		if got[name] != want[name] {
+			t.Errorf("%s is %s, want %s", name, got[name], want[name])
+		}
+	}
+}
+
+func TestABusyPortIsNamed(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer listener.Close()
+	err = Ports{Base: listener.Addr().(*net.TCPAddr).Port}.checkFree(1)
+	if !errors.Is(err, syscall.EADDRINUSE) {
+		t.Errorf("got %v, want EADDRINUSE", err)
+	}
+	requireMentions(t, err, listener.Addr().String(), "-base-port")
+}
+
+func TestOptionsOutOfRange(t *testing.T) {
+	requireMentions(t, Options{Nodes: 0, Ports: Ports{DefaultBasePort}}.Validate(), "-nodes")
+	requireMentions(t, Options{Nodes: 101, Ports: Ports{DefaultBasePort}}.Validate(), "-nodes")
+	requireMentions(t, Options{Nodes: 1, Ports: Ports{80}}.Validate(), "-base-port")
+	requireMentions(t, Options{Nodes: 1, Ports: Ports{65500}}.Validate(), "-base-port")
+}

@@ -1,0 +1,89 @@
+package devcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/hashicorp/go-version"
+)
+
+const versionTimeout = time.Minute
+
+// programs maps a program's name to its absolute path.
+type programs map[string]string
+
+// dependencies are the programs that users install themselves.
+var dependencies = []struct{ name, minimum string }{{"nomad", "1.6"}, {"consul", "1.14"}}
+
+// companions are installed with gangd. Each is linked into a directory of the cluster.
+var companions = []struct{ name, dir string }{{"gangd-device", "plugins"}, {"gangd-driver", "plugins"}, {"gangd-ddim", "bin"}}
+
+var versionLine = regexp.MustCompile(`(?m)^\w+ v(\d+\.\d+\.\d+)`)
+
+// findPrograms reports all missing programs at once. self is the path of the gangd binary.
+func findPrograms(ctx context.Context, self string) (programs, error) {
+	found, bin := programs{"gangd": self}, filepath.Dir(self)
+	var errs []error
+	for _, d := range dependencies {
+		path, err := findDependency(ctx, d.name, d.minimum, bin)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%w: install version %s or newer from https://developer.hashicorp.com/%s/install", err, d.minimum, d.name))
+		}
+		found[d.name] = path
+	}
+	plugins := filepath.Join(bin, "../lib/gangd/plugins")
+	for _, c := range companions {
+		found[c.name] = firstExecutable(filepath.Join(plugins, c.name), filepath.Join(bin, c.name), c.name)
+		if found[c.name] == "" {
+			errs = append(errs, fmt.Errorf("%s is not in %s, %s or PATH: install the complete gangd package", c.name, plugins, bin))
+		}
+	}
+	return found, errors.Join(errs...)
+}
+
+// findDependency looks on PATH, and then in bin, where `make tools` puts it.
+func findDependency(ctx context.Context, name, minimum, bin string) (string, error) {
+	path := firstExecutable(name, filepath.Join(bin, name))
+	if path == "" {
+		return "", fmt.Errorf("%s is not on PATH", name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, path, "version").Output()
+	if err != nil {
+		return "", fmt.Errorf("%s version: %w", path, err)
+	}
+	match := versionLine.FindSubmatch(out)
+	if match == nil {
+		return "", fmt.Errorf("%s reports no version", path)
+	}
+	if v, err := version.NewVersion(string(match[1])); err != nil || v.LessThan(version.Must(version.NewVersion(minimum))) {
+		return "", fmt.Errorf("%s is version %s", path, match[1])
+	}
+	return path, nil
+}
+
+func firstExecutable(candidates ...string) string {
+	for _, candidate := range candidates {
+		if path, err := exec.LookPath(candidate); err == nil {
+			return path
+		}
+	}
+	return ""
+}
+
+// link gives the plugins a directory of their own, because Nomad runs everything in plugin_dir.
+func (p programs) link(dir string) error {
+	for _, c := range companions {
+		if err := os.Symlink(p[c.name], filepath.Join(dir, c.dir, c.name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
