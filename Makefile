@@ -8,6 +8,9 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 SOAK    ?= 30m
 FUZZ    ?= 5s
 E2E_FLAGS ?= -v
+PREFIX  ?= /usr/local
+DIST    ?= .dist
+PLATFORMS ?= darwin/arm64 darwin/amd64 linux/amd64 linux/arm64
 
 # go-nvml binds deprecated NVML functions, and the C compiler warns about each. The rest is Go's default.
 export CGO_CFLAGS ?= -O2 -g -Wno-deprecated-declarations
@@ -36,7 +39,7 @@ cc:
 	@command -v "$$(go env CC)" >/dev/null || { echo "no C compiler ($$(go env CC)) on PATH: go-nvml needs cgo. Debian, Ubuntu: apt-get install gcc libc6-dev" >&2; exit 1; }
 
 .PHONY: tools
-tools: cc ## Install nomad, consul and terraform in .bin, from PATH or from source (12 minutes, once)
+tools: cc ## Install nomad, consul and terraform in .bin, from PATH, a package or source (up to 12 minutes, once)
 	@.tools/provide
 
 .PHONY: torch
@@ -57,6 +60,23 @@ build: cc ## Build gangd, its plugins and the reference runner into .bin
 	@mkdir -p .bin
 	$(foreach c,$(COMMANDS),go build -buildvcs=false -ldflags '$(LDFLAGS)' -o .bin/$(c) $($(c)) &&) true
 
+# sudo's PATH often has no Go: install what the user has built.
+.PHONY: install
+install: $(if $(shell command -v go),build) ## Install binaries, systemd unit and examples: make install PREFIX=~/.local
+	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' .tools/install
+
+.PHONY: uninstall
+uninstall: ## Remove what make install put under PREFIX
+	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' .tools/install --remove
+
+.PHONY: dist
+dist: build ## Write a tarball, a .deb and their checksums to .dist
+	@VERSION='$(VERSION)' DIST='$(DIST)' .tools/dist packages
+
+.PHONY: dist-cli
+dist-cli: ## Cross-compile gangd alone, without cgo, into .dist: make dist-cli PLATFORMS=darwin/arm64
+	@VERSION='$(VERSION)' DIST='$(DIST)' .tools/dist cli $(PLATFORMS)
+
 .PHONY: release-binaries
 release-binaries: cc ## Build the last release into .bin/release, for the upgrade test
 	@.tools/release-binaries
@@ -64,8 +84,13 @@ release-binaries: cc ## Build the last release into .bin/release, for the upgrad
 .PHONY: demo
 demo: ## Start a cluster, render a video with a 16-GPU gang, and stop the cluster
 	@.tools/packages demo
-	@$(MAKE) --no-print-directory tools build
+	@$(MAKE) --no-print-directory --jobs 3 demo-nomad demo-consul build COMMANDS='gangd gangd-device gangd-driver gangd-ddim'
 	@.tools/demo
+
+# Separate targets, so that downloads and compilation overlap.
+.PHONY: demo-nomad demo-consul
+demo-nomad demo-consul: cc
+	@.tools/provide --packaged $(@:demo-%=%)
 
 .PHONY: demo-wan
 demo-wan: tools build ## Three videos through /v1/videos from a real diffusers pipeline with tiny weights, on the CPU
@@ -140,4 +165,4 @@ properties: cc ## Run the scheduler and control plane property tests with a fres
 .PHONY: clean
 clean: ## Remove build output; keep tools and videos
 	rm -f $(addprefix .bin/,$(COMMANDS) staticcheck govulncheck judge-vulnerabilities)
-	rm -rf .bin/vulndb .bin/release
+	rm -rf .bin/vulndb .bin/release .dist
