@@ -37,6 +37,8 @@ type GangDemand struct {
 	TargetWait time.Duration
 	// Preempts is true if its tier may preempt another.
 	Preempts bool
+	// Resizable is true if a pending gang may start at its other elastic sizes.
+	Resizable bool
 	// Start is when a pending gang's reservation begins, or zero.
 	Start time.Time
 	// Placement and End are set for a running gang.
@@ -67,6 +69,7 @@ func (e *Engine) Demand(now time.Time) Demand {
 			granted[w.tenant] += gpus
 			g := demandOf(w.ID, w.Spec, t, w.shape)
 			g.GPUs, g.Work = gpus, time.Duration(float64(w.estimate-w.Done)/w.Spec.SpeedAt(gpus))
+			g.Resizable = w.Only == 0
 			g.Start, _, _ = e.Expect(w.ID, now)
 			d.Pending = append(d.Pending, g)
 		}

@@ -17,11 +17,20 @@ type classKey struct {
 	need                     gang.Need
 	topology                 gang.Topology
 	spot                     bool
+	// saveEvery decides how much a reclaim loses.
+	saveEvery time.Duration
 }
 
 func keyOf(g *scheduler.GangDemand) classKey {
 	s := g.Spec
-	return classKey{s.Template, s.Model, s.GPU, g.GPUs, s.GPUsPerNode, s.GPUMemoryMiB, s.MemberNeed, s.Topology, s.Checkpoint != nil}
+	k := classKey{
+		template: s.Template, model: s.Model, gpu: s.GPU, gpus: g.GPUs, perNode: s.GPUsPerNode,
+		memoryMiB: s.GPUMemoryMiB, need: s.MemberNeed, topology: s.Topology,
+	}
+	if s.Checkpoint != nil {
+		k.spot, k.saveEvery = true, s.Checkpoint.Every
+	}
+	return k
 }
 
 // class caches, for one round, where the gangs of a key fit and what that costs.
@@ -100,7 +109,7 @@ func (c *class) offerOf(s *source, now time.Time) (offer, bool) {
 // replacement, a restart, and the work since the last checkpoint.
 func (c *class) reclaimLoss(boot time.Duration) time.Duration {
 	g := c.sample
-	unsaved := min(g.Work, cmp.Or(g.Spec.Checkpoint.Every, g.Work)) / 2
+	unsaved := min(g.Work, cmp.Or(c.saveEvery, g.Work)) / 2
 	return 2*boot + max(g.Load, g.Spec.Checkpoint.Restore) + unsaved
 }
 

@@ -86,6 +86,8 @@ func throughput(g *scheduler.GangDemand, c *cluster.Cluster) float64 {
 	return 0
 }
 
+func (f *forecast) settled() bool { return len(f.buckets) >= bucketsPerBoot }
+
 func (f *forecast) waited(id gang.ID, now time.Time) time.Duration { return now.Sub(f.gangs[id].first) }
 
 // observe counts a gang as an arrival when it first appears in the demand, so gangs
@@ -158,8 +160,7 @@ func (f *forecast) predict(horizon time.Duration) (o outlook) {
 		rates[i] = b.work / b.seconds
 	}
 	t, width := fitTrend(rates, f.dispersion), f.newest(1)[0].seconds
-	// A short window supports only a short extrapolation.
-	if o.gpus = min(t.at(min(horizon.Seconds()/width, float64(t.samples)/4)), 1.25*t.ceiling); o.gpus < epsilon {
+	if o.gpus = t.extrapolate(horizon.Seconds() / width); o.gpus < epsilon {
 		return outlook{}
 	}
 	for _, b := range f.newest(t.samples) {

@@ -17,6 +17,8 @@ const (
 	removalTimeout = 10 * time.Minute
 	// orderExpiry is when an abandoned order is assumed to have been cancelled.
 	orderExpiry = 24 * time.Hour
+	// shapeExpiry is when an empty pool is trusted again to deliver the configured shape.
+	shapeExpiry = 6 * time.Hour
 	// maxProbes bounds the extra orders that test a failing pool.
 	maxProbes   = 3
 	bootSamples = 7
@@ -31,6 +33,8 @@ type inventory struct {
 	Pool
 	PoolState
 	surplus lowWater
+	// superseded counts the replaced members as of this round.
+	superseded int
 	// reason explains the last change of the wanted count.
 	reason string
 }
@@ -51,7 +55,7 @@ func shapeOf(n *cluster.Node) Shape {
 }
 
 // committed counts the machines that the pool has if every order arrives and none leaves.
-func (v *inventory) committed() int { return len(v.Members) + len(v.Orders) }
+func (v *inventory) committed() int { return len(v.Members) - v.superseded + len(v.Orders) }
 
 func (v *inventory) wanted() int {
 	return v.committed() - v.countMembers(released) - v.countOrders(abandoned)
@@ -154,6 +158,9 @@ func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (jo
 	}
 	for _, n := range nodes {
 		if _, known := v.Members[n.ID]; !known {
+			if len(v.Orders) == 0 {
+				v.supersede(now, nodes)
+			}
 			v.register(now, n.ID)
 		}
 		if v.advance(now, n, c.Node(n.ID)) {
@@ -161,9 +168,12 @@ func (v *inventory) observe(now time.Time, nodes []Node, c *cluster.Cluster) (jo
 		}
 	}
 	if len(joined) > 0 {
-		v.learnShape(nodes, c)
+		v.Delivered, v.DeliveredAt = v.bestShape(nodes, c), now
+	} else if len(nodes) == 0 && now.Sub(v.DeliveredAt) > shapeExpiry {
+		v.Delivered = v.Configured
 	}
 	v.expireOrders(now, nodes)
+	v.superseded = v.countMembers(replaced)
 	return joined
 }
 
@@ -172,7 +182,7 @@ func (v *inventory) depart(now time.Time, id string, nodes []Node) {
 	stage := v.Members[id].Stage
 	delete(v.Members, id)
 	switch {
-	case stage == released:
+	case stage == released || stage == replaced:
 	case stage == reclaimed:
 		v.Orders = append(v.Orders, Order{overdue, now})
 	case v.retain(nodes, now): // the autoscaler took this node instead of the emptied one
@@ -190,6 +200,20 @@ func (v *inventory) retain(nodes []Node, by time.Time) bool {
 		}
 	}
 	return false
+}
+
+// supersede takes a node without an order as the successor of a lost one, if there is any.
+// A provider can replace a machine before Nomad marks it down.
+func (v *inventory) supersede(now time.Time, nodes []Node) {
+	for _, n := range nodes {
+		if n.Phase != Reclaimed && n.Phase != NotReady {
+			continue
+		}
+		if m, known := v.Members[n.ID]; known && m.Stage != starting && m.Stage != released && m.Stage != replaced {
+			v.setStage(n.ID, replaced, now)
+			return
+		}
+	}
 }
 
 // register matches a new node with an order. A node that nobody ordered is adopted.
@@ -217,6 +241,10 @@ func (v *inventory) register(now time.Time, id string) {
 func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined bool) {
 	switch m := v.Members[n.ID]; {
 	case m.Stage == released && (seen == nil || seen.GoneAt.IsZero()): // it falls silent when it is terminated
+	case m.Stage == replaced:
+		if n.Phase == Ready {
+			v.setStage(n.ID, serving, now)
+		}
 	case n.Phase == Reclaimed && m.Stage != reclaimed:
 		v.Reclaims, v.ReclaimedAt = v.recentReclaims(now)+1/float64(len(v.Members)), now
 		v.setStage(n.ID, reclaimed, now)
@@ -243,9 +271,8 @@ func (v *inventory) learnBoot(now, ordered time.Time) {
 	}
 }
 
-// learnShape takes the best node in service, so that one faulty machine does not define the pool.
-func (v *inventory) learnShape(nodes []Node, c *cluster.Cluster) {
-	var best Shape
+// bestShape is that of the best node in service, so that one faulty machine does not define the pool.
+func (v *inventory) bestShape(nodes []Node, c *cluster.Cluster) (best Shape) {
 	for _, n := range nodes {
 		if seen := c.Node(n.ID); seen != nil && v.Members[n.ID].Stage == serving {
 			if s := shapeOf(seen); cmp.Or(s.GPUs-best.GPUs, s.GPUMemoryMiB-best.GPUMemoryMiB, s.Room.MemoryMiB-best.Room.MemoryMiB) > 0 {
@@ -253,7 +280,7 @@ func (v *inventory) learnShape(nodes []Node, c *cluster.Cluster) {
 			}
 		}
 	}
-	v.Delivered = best
+	return best
 }
 
 // resume ends a backoff, and gives overdue orders another timeout to arrive in.

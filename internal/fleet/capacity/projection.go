@@ -26,10 +26,28 @@ func (r *round) projectQueue() {
 			due = max(c.boot, min(due, slack))
 		}
 		reserved := !g.Start.IsZero() && g.Start.Sub(r.Now) <= due
-		if !r.project(g, c, due, !reserved) && !reserved && c.blocked.Pool != "" {
+		if r.project(g, c, due, !reserved) || reserved || r.projectSmaller(g, due) {
+			continue
+		}
+		if c.blocked.Pool != "" {
 			r.plan.Waits[g.ID] = *c.blocked
 		}
 	}
+}
+
+// projectSmaller tries the smaller sizes of an elastic gang, largest first.
+func (r *round) projectSmaller(g *scheduler.GangDemand, due time.Duration) bool {
+	for _, size := range slices.Backward(g.Spec.Elastic) {
+		if size.GPUs >= g.GPUs || !g.Resizable {
+			continue
+		}
+		smaller := *g
+		smaller.GPUs, smaller.Work = size.GPUs, time.Duration(float64(g.Work)*g.Spec.SpeedAt(g.GPUs)/g.Spec.SpeedAt(size.GPUs))
+		if r.project(&smaller, r.classOf(&smaller), due, true) {
+			return true
+		}
+	}
+	return false
 }
 
 // slack is how long a gang can wait and still meet its deadline.

@@ -21,7 +21,7 @@ func (r *round) report(s *source) {
 	p := PoolPlan{
 		Name: v.Name, Wanted: min(v.wanted(), v.Max), Boot: s.boot, Failing: v.failing(), Mismatch: v.Delivered.shortOf(v.Configured),
 		Pending: len(v.Orders), Overdue: v.countOrders(overdue) + v.countOrders(abandoned),
-		HourlyCost: float64(len(v.Members)) * v.Price, CommittedCost: float64(v.committed()) * v.Price,
+		HourlyCost: float64(len(v.Members)-v.superseded) * v.Price, CommittedCost: float64(v.committed()) * v.Price,
 	}
 	for _, n := range r.nodes[v.Name] {
 		switch m := v.Members[n.ID]; {
@@ -29,7 +29,7 @@ func (r *round) report(s *source) {
 			p.Pending++
 		case m.Stage == serving && n.Phase == Ready:
 			p.Ready++
-		case m.Stage == serving || m.Stage == reclaimed:
+		case m.Stage == serving || m.Stage == reclaimed || m.Stage == replaced:
 			p.Unavailable++
 		default:
 			p.Draining++

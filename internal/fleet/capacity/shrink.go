@@ -37,17 +37,30 @@ func (r *round) retainForLoad() {
 		}
 	}
 	f := &r.forecast.outlook
-	ls = r.plusForecast(ls, max(0, f.gpus+f.headroom+f.tolerance-ls.total()))
+	missing := f.gpus + f.headroom - ls.total()
+	ls = r.plusForecast(ls, max(0, missing))
 	a := r.newAllocation(ls.total())
 	a.readyOnly = true
 	for _, l := range ls.constrainedFirst() {
 		a.useExisting(&l)
+	}
+	// The tolerance does not keep a pool alive that the load has left.
+	for _, l := range r.plusForecast(nil, f.tolerance+min(0, missing)) {
+		for _, o := range l.class.offers {
+			if slices.ContainsFunc(o.machines, func(m *machine) bool { return m.needed }) {
+				a.use(&l, &o, o.machines, false)
+			}
+		}
 	}
 }
 
 // shrink drains the machines of least value that have been surplus for long enough.
 func (r *round) shrink(s *source) {
 	v := s.pool
+	if v.Forecasting && !r.forecast.settled() { // a new leader has no arrival history yet
+		return
+	}
+	v.Forecasting = r.forecast.settled() && r.forecast.outlook.gpus > 0
 	var surplus []*machine
 	for _, m := range slices.Backward(s.machines) {
 		if m.node != nil && !m.needed && !m.booked && !m.Foreign && (m.held == 0 || r.consolidate(m)) {

@@ -17,6 +17,8 @@ type State struct {
 type PoolState struct {
 	// Members are the registered nodes, by ID.
 	Members map[string]Member `json:"members,omitempty"`
+	// Forecasting is true while nodes are kept for expected arrivals.
+	Forecasting bool `json:"forecasting,omitempty"`
 	// Orders are the machines that have not registered yet.
 	Orders []Order `json:"orders,omitempty"`
 	// Boots are the newest measured boot times.
@@ -28,8 +30,9 @@ type PoolState struct {
 	Reclaims    float64   `json:"reclaims,omitempty"`
 	ReclaimedAt time.Time `json:"reclaimed_at,omitzero"`
 	// Delivered is the real shape of its nodes. It applies while Configured is unchanged.
-	Delivered  Shape `json:"delivered,omitzero"`
-	Configured Shape `json:"configured,omitzero"`
+	Delivered   Shape     `json:"delivered,omitzero"`
+	Configured  Shape     `json:"configured,omitzero"`
+	DeliveredAt time.Time `json:"delivered_at,omitzero"`
 }
 
 // Shape is the hardware of a node.
@@ -60,6 +63,7 @@ const (
 	evicting  Stage = "evicting"
 	released  Stage = "released" // empty, and no longer in the wanted count
 	reclaimed Stage = "reclaimed"
+	replaced  Stage = "replaced" // still registered, but its successor has joined
 )
 
 // Order is one machine that has not registered.

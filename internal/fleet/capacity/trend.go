@@ -11,6 +11,8 @@ var trendWindows = [...]int{5, 10, 20, 45, maxBuckets}
 // changeThreshold is the disagreement between two windows, in standard errors, that means the rate has changed.
 const changeThreshold = 3.5
 
+const maxOvershoot = 1.25
+
 // trend is a line through the newest samples of an arrival rate.
 type trend struct {
 	samples     int
@@ -22,6 +24,12 @@ type trend struct {
 // at evaluates the line a number of samples after the end of its window.
 func (t trend) at(ahead float64) float64 {
 	return max(0, t.mean+t.slope*(float64(t.samples)/2+ahead))
+}
+
+// extrapolate goes no further than a quarter of the window, and little above what was
+// observed, because a step looks like a steep ramp at first.
+func (t trend) extrapolate(ahead float64) float64 {
+	return min(t.at(min(ahead, float64(t.samples)/4)), maxOvershoot*t.ceiling)
 }
 
 // fitTrend uses the longest window that agrees with all shorter ones (Lepski's method), so
