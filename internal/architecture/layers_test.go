@@ -64,7 +64,7 @@ var layers = []layer{
 	// Programs.
 	{name: "dev cluster", uses: []string{"client", "base"}, packages: []string{"devcluster", "jobspecs", "terraform/dev"}},
 	{name: "simulator", uses: []string{"text", "model", "scheduler", "config"}, packages: []string{
-		"sim", "sim/armada", "sim/chart", "sim/network", "sim/report", "sim/trace",
+		"sim", "sim/armada", "sim/chart", "sim/cloud", "sim/fleets", "sim/network", "sim/report", "sim/trace",
 	}},
 	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",

@@ -31,6 +31,8 @@ type Scenario struct {
 	Events []ScenarioEvent
 	// Weights is nil if every node has every model on disk.
 	Weights *ScenarioWeights
+	// Capacity has no pools if the cluster is fixed.
+	Capacity ScenarioCapacity
 }
 
 // EngineRules are the rules with a block for the tenant of each gang. Tenants need
@@ -138,12 +140,13 @@ func (r *scenarioReader) file(body hcl.Body) {
 			r.cluster(b)
 		}}},
 		r.ruleBlocks(),
+		r.poolBlocks(),
 		[]nested{
 			{kind: "weights", read: r.weights},
 			{kind: "gang", label: "name", read: r.arrival},
 			{kind: "event", many: true, read: r.event},
 		})...)
-	if !clustered && !r.diags.HasErrors() {
+	if !clustered && len(r.scenario.Capacity.Pools) == 0 && !r.diags.HasErrors() {
 		r.diags = append(r.diags, fault("cluster", body.MissingItemRange(), "Missing cluster block",
 			`A scenario requires a cluster, such as cluster { node "n" { count = 2 } }.`))
 	}

@@ -88,6 +88,10 @@ func (w *world) arrive(j *job) {
 	w.tell(j.ID, Submitted{j.Spec.Tenant, j.Spec.Tier, j.Spec.GPUs})
 	w.account.arrivals++
 	j.seq = w.account.arrivals
+	if err := w.fleet.admit(j); err != nil {
+		w.reject(j, err.Error())
+		return
+	}
 	w.submitted = append(w.submitted, j)
 	w.submit(j, time.Time{})
 }
@@ -97,7 +101,7 @@ func (w *world) submit(j *job, notBefore time.Time) {
 	w.move(j, waiting)
 	w.inform(scheduler.Submit{Gang: scheduler.Gang{
 		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.done,
-		NotBefore: notBefore, Accepted: j.attempts > 0, Avoid: j.avoid, Within: w.downloads.track(j),
+		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil, Avoid: j.avoid, Within: w.downloads.track(j),
 	}})
 }
 

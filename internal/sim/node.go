@@ -19,6 +19,8 @@ type node struct {
 	noticed bool
 	// factor is how much longer members take here.
 	factor float64
+	// cordoned nodes take no new gangs. hasLanes is set from a start until a cordon closes them.
+	cordoned, hasLanes bool
 
 	held     cluster.Mask
 	attempts []*attempt // with a member here, oldest first
@@ -47,6 +49,8 @@ func (n *node) observed() cluster.Spec {
 		s.Why = "it will be taken away"
 	case n.drained:
 		s.Why = "it is drained"
+	case n.cordoned:
+		s.Why = "its pool is shrinking"
 	}
 	s.Schedulable = s.Why == ""
 	return s
@@ -54,7 +58,7 @@ func (n *node) observed() cluster.Spec {
 
 // usable are the GPUs that a new member could have if nothing ran.
 func (n *node) usable() cluster.Mask {
-	if n.down || n.drained || n.noticed {
+	if n.down || n.drained || n.noticed || n.cordoned {
 		return 0
 	}
 	return cluster.MaskOf(n.indexes()) &^ n.bad
@@ -92,7 +96,7 @@ func (w *world) occupy(a *attempt) {
 	for _, m := range a.members {
 		n := w.nodes[m.Node]
 		n.held |= cluster.MaskOf(m.GPUs)
-		n.attempts = append(n.attempts, a)
+		n.attempts, n.hasLanes = append(n.attempts, a), true
 		w.recount(n)
 	}
 }

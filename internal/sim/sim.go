@@ -54,6 +54,7 @@ type Options struct {
 	Capacity func(at time.Duration, node string, gpus int)
 	// Brief leaves out why gangs wait: to say so takes longer than to decide.
 	Brief bool
+	Fleet FleetOptions
 }
 
 // Estimator stands for what people and services know of run times.
@@ -101,6 +102,7 @@ func (w *world) play(until time.Duration) error {
 		if err := w.decide(); err != nil {
 			return err
 		}
+		w.fleet.scale()
 	}
 	w.tell("", w.summary())
 	return w.err

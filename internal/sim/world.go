@@ -30,6 +30,7 @@ type world struct {
 	models map[string]scheduler.Model
 
 	downloads *downloads
+	fleet     *fleet
 
 	// events are what the engine has not been told yet of this moment, and
 	// submitted the jobs that came with them.
@@ -60,6 +61,7 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 		w.nodes[spec.ID] = n
 		w.changed(n)
 	}
+	w.fleet = newFleet(w)
 	for i := range s.Gangs {
 		j := &job{ScenarioGang: s.Gangs[i]}
 		w.jobs[j.ID] = j

@@ -20,6 +20,9 @@ func speeds(s *config.Scenario) cluster {
 			c.memoryMiB[g.Model] = max(c.memoryMiB[g.Model], g.MemoryMiB)
 		}
 	}
+	for _, p := range s.Capacity.Pools {
+		c.memoryMiB[p.GPU] = max(c.memoryMiB[p.GPU], p.GPUMemoryMiB)
+	}
 	for _, m := range s.Rules.Models {
 		c.speed[m.Name] = m.Speed
 	}

@@ -32,11 +32,14 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 			return nil, 0, err
 		}
 	}
-	s = &config.Scenario{Rules: on.Rules, Nodes: on.Nodes, Gangs: make([]config.ScenarioGang, 0, len(w.Jobs))}
+	s = &config.Scenario{Rules: on.Rules, Nodes: on.Nodes, Capacity: on.Capacity, Gangs: make([]config.ScenarioGang, 0, len(w.Jobs))}
 	s.Events = slices.DeleteFunc(slices.Clone(on.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
 	largest := 0
 	for _, n := range s.Nodes {
 		largest = max(largest, len(n.GPUs))
+	}
+	for _, p := range s.Capacity.Pools {
+		largest = max(largest, p.GPUs)
 	}
 	for i := range w.Jobs {
 		j := &w.Jobs[i]

@@ -1,0 +1,46 @@
+package config
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/capacity"
+)
+
+// ScenarioCapacity is a scenario's pools, and how their provider behaves.
+type ScenarioCapacity struct {
+	capacity.Config
+	// Markets are by pool name.
+	Markets map[string]*Market
+}
+
+// Market is what the planner does not know about a simulated pool.
+type Market struct {
+	// Boot is the true mean boot time. Zero means the configured one.
+	Boot time.Duration
+	// ReclaimMean and StockoutMean are the mean times between reclaims of the whole
+	// pool, and between other stock-outs. Zero means never.
+	ReclaimMean, StockoutMean time.Duration
+	// Notice is the time from a spot notice to termination.
+	Notice time.Duration
+	// Stockout is how long orders go unfilled after either.
+	Stockout time.Duration
+}
+
+func (r *scenarioReader) poolBlocks() []nested {
+	c := &r.scenario.Capacity
+	pools := newPoolsReader(&r.rulesReader, &c.Config, &r.scenario.Rules.Levels, maxNodes)
+	c.Markets = make(map[string]*Market)
+	pools.extra = func(pool string) []attribute {
+		m := &Market{Notice: 2 * time.Minute, Stockout: 30 * time.Minute}
+		c.Markets[pool] = m
+		const year = 365 * 24 * time.Hour
+		return []attribute{
+			{name: "actual_boot_time", set: durationBetween(&m.Boot, time.Second, maxScalingDelay)},
+			{name: "reclaim_mtbf", set: durationBetween(&m.ReclaimMean, time.Minute, year)},
+			{name: "reclaim_notice", set: durationBetween(&m.Notice, 0, maxScalingDelay)},
+			{name: "stockout_mtbf", set: durationBetween(&m.StockoutMean, time.Minute, year)},
+			{name: "stockout_time", set: durationBetween(&m.Stockout, 0, year)},
+		}
+	}
+	return pools.blocks()
+}

@@ -1,0 +1,98 @@
+package chart
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/sim/fleets"
+)
+
+// WriteFleets draws the cost, the nodes and the waits of fleets that ran the same workload.
+func WriteFleets(out io.Writer, title string, results []*fleets.Result) error {
+	f := fleetCharts{results: results}
+	p := page{
+		Title: title, Classes: classes(),
+		Words: "Goodput is useful work as a share of the paid GPU time, which includes boots. " +
+			"A fixed or threshold-based fleet is the leanest of its kind that gives the planned fleet's service.",
+	}
+	for i, r := range results {
+		note := fmt.Sprintf("goodput %s, up to %d nodes", percent(r.Goodput), r.PeakNodes)
+		if !r.SameService {
+			note += "; worse service"
+		}
+		p.Tiles = append(p.Tiles, tile{"Cost, " + r.Name(), short(r.Cost), note})
+		f.end, f.legend = max(f.end, r.End), append(f.legend, key{series(len(results) - 1 - i), r.Name(), true})
+	}
+	p.Subtitle = span(f.end) + " of virtual time on capacity pools"
+	p.Figures = []figure{f.cost(), f.waits(), f.nodes()}
+	if err := pageTemplate.Execute(out, p); err != nil {
+		return fmt.Errorf("draw %s: %w", title, err)
+	}
+	return nil
+}
+
+// fleetCharts share a time axis and a colour per fleet. The planned fleet is the last.
+type fleetCharts struct {
+	results []*fleets.Result
+	legend  []key
+	end     time.Duration
+}
+
+// lines draws one series per fleet.
+func (f *fleetCharts) lines(label, unit string, atLeast float64, of func(*fleets.Result) []float64) *chart {
+	for _, r := range f.results {
+		atLeast = max(atLeast, slices.Max(of(r)))
+	}
+	c := newChart(label, unit, fullWidth, 230, f.end, atLeast)
+	for i, r := range f.results {
+		values := of(r)
+		c.line(f.legend[i].Class, c.steps(&timeline{width: r.Step}, r.End, len(values)), values)
+	}
+	return c
+}
+
+func (f *fleetCharts) cost() figure {
+	c := f.lines("Hourly cost of each fleet over time", "per hour", 0, func(r *fleets.Result) []float64 {
+		total := r.Pools[0].HourlyCost
+		for _, p := range r.Pools[1:] {
+			total = sum(total, p.HourlyCost)
+		}
+		return total
+	})
+	return figure{Title: "Hourly cost", Note: "A node is paid for from its launch to its termination.", Legend: f.legend, Panels: []panel{{Chart: c}}}
+}
+
+func (f *fleetCharts) waits() figure {
+	out := figure{
+		Title: "Time to first step", Note: "The 95th percentile by time of submission, including queueing and loading.",
+		Legend: append(slices.Clip(f.legend), key{"limit", "target", true}),
+	}
+	for i, s := range f.results[0].Tiers {
+		c := f.lines("Time to first step of tier "+s.Tier, "seconds", math.Ceil(s.Target), func(r *fleets.Result) []float64 { return r.Tiers[i].Series })
+		c.line("limit", []float64{c.Left, c.Right}, []float64{s.Target})
+		note := "within " + seconds(s.Target)
+		for _, r := range f.results {
+			note += fmt.Sprintf(" · %s %s", r.Fleet, percent(r.Tiers[i].Met))
+		}
+		out.Panels = append(out.Panels, panel{Title: s.Tier, Note: note, Chart: c})
+	}
+	return out
+}
+
+func (f *fleetCharts) nodes() figure {
+	r := f.results[len(f.results)-1]
+	out := figure{Title: "Nodes of the planned fleet", Note: "Booting, ready and draining nodes by pool."}
+	var rows [][]float64
+	var colours []string
+	for i, p := range r.Pools {
+		rows, colours = append(rows, p.Nodes), append(colours, series(i+4))
+		out.Legend = append(out.Legend, key{colours[i], p.Name, false})
+	}
+	c := newChart("Nodes by pool over time", "nodes", fullWidth, 230, f.end, float64(r.PeakNodes))
+	c.stack(c.steps(&timeline{width: r.Step}, r.End, len(rows[0])), colours, rows)
+	out.Panels = []panel{{Chart: c}}
+	return out
+}

@@ -1,0 +1,144 @@
+// Package fleets compares the cost of a planned fleet with that of a fixed and a
+// threshold-based fleet that give the same service.
+package fleets
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim"
+)
+
+const (
+	// ServiceLevel is the share of a tier's gangs that should start within its target.
+	ServiceLevel = 0.95
+	// Thresholds from 98 % down to 10 % are tried.
+	thresholdStep, thresholdSteps = 2, 45
+)
+
+// Period is a span of simulated time.
+type Period struct{ From, To time.Duration }
+
+// Comparison is a workload on pools. All of its fleets see the same stock-outs and reclaims.
+type Comparison struct {
+	Scenario *config.Scenario
+	Policy   scheduler.Policy
+	// Until ends each simulation early, unless it is sim.Forever.
+	Until time.Duration
+	Seed  uint64
+	// Exclude lists the periods whose arrivals do not count towards the service.
+	Exclude []Period
+	// Estimator returns a new estimator. It may be nil.
+	Estimator func() sim.Estimator
+	// Progress, if not nil, receives the result of each simulation.
+	Progress func(*Result)
+}
+
+// Planned simulates the capacity planner, starting from the pools' minimums.
+func (c *Comparison) Planned(ctx context.Context) (*Result, error) {
+	return c.simulate(ctx, &Result{Fleet: "planned", SameService: true}, sim.FleetOptions{}, nil)
+}
+
+// Run returns the smallest fixed fleet and the highest threshold that match the planned
+// fleet's service, and the planned fleet.
+func (c *Comparison) Run(ctx context.Context) ([]*Result, error) {
+	planned, err := c.Planned(ctx)
+	if err != nil {
+		return nil, err
+	}
+	smallest, err := c.smallestFixed(ctx, planned)
+	if err != nil {
+		return nil, err
+	}
+	best, err := c.bestThreshold(ctx, planned)
+	if err != nil {
+		return nil, err
+	}
+	return []*Result{smallest, best, planned}, nil
+}
+
+func (c *Comparison) smallestFixed(ctx context.Context, planned *Result) (*Result, error) {
+	pools := c.Scenario.Capacity.Pools
+	step, most := pools[0].GPUs, 0
+	for _, p := range pools {
+		step, most = min(step, p.GPUs), most+p.Max*p.GPUs
+	}
+	return bisect(0, (most+step-1)/step, func(i int) (*Result, error) {
+		counts := spread(pools, i*step)
+		return c.simulate(ctx, &Result{Fleet: "fixed"}, sim.FleetOptions{Scaler: fixed{pools, counts}, Initial: counts}, planned)
+	})
+}
+
+// bestThreshold starts each fleet at the size that the first hour needs, because a
+// threshold grows slowly from zero.
+func (c *Comparison) bestThreshold(ctx context.Context, planned *Result) (*Result, error) {
+	load := 0.0
+	for _, g := range c.Scenario.Gangs {
+		load += float64(g.Spec.GPUs) * max(0, min(g.Duration, time.Hour-g.At)).Hours()
+	}
+	return bisect(1, thresholdSteps, func(i int) (*Result, error) {
+		t := &threshold{pools: c.Scenario.Capacity.Pools, target: float64(100-i*thresholdStep) / 100, fixedGPUs: c.fixedGPUs()}
+		t.initial = int(load / t.target)
+		o := sim.FleetOptions{Scaler: t, Initial: spread(t.pools, t.initial-t.fixedGPUs)}
+		return c.simulate(ctx, &Result{Fleet: "threshold", Threshold: t.target}, o, planned)
+	})
+}
+
+// bisect returns the first result in a range that gives the same service, or else the last.
+func bisect(low, high int, try func(int) (*Result, error)) (best *Result, err error) {
+	for low <= high {
+		middle := (low + high) / 2
+		r, err := try(middle)
+		if err != nil {
+			return nil, err
+		}
+		if r.SameService || best == nil || !best.SameService {
+			best = r
+		}
+		if r.SameService {
+			high = middle - 1
+		} else {
+			low = middle + 1
+		}
+	}
+	return best, nil
+}
+
+func (c *Comparison) fixedGPUs() (gpus int) {
+	for _, n := range c.Scenario.Nodes {
+		gpus += len(n.GPUs)
+	}
+	return gpus
+}
+
+func (c *Comparison) excluded(at time.Duration) bool {
+	return slices.ContainsFunc(c.Exclude, func(p Period) bool { return p.From <= at && at < p.To })
+}
+
+// simulate fills in a result. Its service is judged against that of planned, unless that is nil.
+func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOptions, planned *Result) (*Result, error) {
+	rules, m := c.Scenario.EngineRules(), newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())
+	rules.Policy, fleet.Seed, fleet.Observe = c.Policy, c.Seed, m.observe
+	o := sim.Options{Until: c.Until, Brief: true, Fleet: fleet}
+	if c.Estimator != nil {
+		o.Estimator = c.Estimator()
+	}
+	lives, err := sim.Run(c.Scenario, scheduler.New(rules), o, func(record sim.Record) error {
+		if s, last := record.Fact.(*sim.Summary); last {
+			m.close(r, s)
+		}
+		return ctx.Err()
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s fleet: %w", r.Fleet, err)
+	}
+	c.judge(r, lives, planned)
+	if c.Progress != nil {
+		c.Progress(r)
+	}
+	return r, nil
+}

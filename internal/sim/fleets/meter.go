@@ -1,0 +1,87 @@
+package fleets
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/sim"
+	"github.com/gangd/gangd/internal/sim/cloud"
+)
+
+// seriesLength is about the number of values in a series.
+const seriesLength = 240
+
+// meter records the machines that are paid for.
+type meter struct {
+	pools     []capacity.Pool
+	fixedGPUs int
+	// changes are by pool.
+	changes [][]change
+	peak    int
+}
+
+type change struct {
+	at            time.Duration
+	paid, booting int
+}
+
+func newMeter(pools []capacity.Pool, fixedGPUs int) *meter {
+	return &meter{pools: pools, fixedGPUs: fixedGPUs, changes: make([][]change, len(pools))}
+}
+
+func (m *meter) observe(at time.Duration, _ capacity.Plan, groups []*cloud.Group) {
+	total := 0
+	for i, g := range groups {
+		c := change{at: at, paid: len(g.Machines())}
+		for _, machine := range g.Machines() {
+			if !machine.Joined {
+				c.booting++
+			}
+		}
+		if old := m.changes[i]; len(old) == 0 || old[len(old)-1].paid != c.paid || old[len(old)-1].booting != c.booting {
+			m.changes[i] = append(old, c)
+		}
+		total += c.paid
+	}
+	m.peak = max(m.peak, total)
+}
+
+// close writes the costs until the end of the last gang into a result.
+func (m *meter) close(r *Result, s *sim.Summary) {
+	r.End, r.PeakNodes = time.Duration(s.Makespan), m.peak
+	r.Step = r.End/seriesLength + time.Millisecond
+	paid, booting := float64(m.fixedGPUs)*r.End.Seconds(), 0.0
+	for i, p := range m.pools {
+		use, bootHours := integrate(p, m.changes[i], r.Step, r.End)
+		r.Pools, r.Cost = append(r.Pools, use), r.Cost+use.Cost
+		gpuSeconds := float64(p.GPUs) * time.Hour.Seconds()
+		paid, booting = paid+use.NodeHours*gpuSeconds, booting+bootHours*gpuSeconds
+	}
+	if g := s.GPUSeconds; paid > 0 {
+		r.Goodput, r.Booting, r.Loading = float64(g.Useful)/paid, booting/paid, float64(g.Loading)/paid
+		r.Redone = float64(g.Lost / max(g.Useful, 1))
+	}
+}
+
+func integrate(p capacity.Pool, changes []change, step, end time.Duration) (use PoolUse, bootHours float64) {
+	use = PoolUse{Name: p.Name, Nodes: make([]float64, end/step+1)}
+	for i, c := range changes {
+		until := end
+		if i+1 < len(changes) {
+			until = min(end, changes[i+1].at)
+		}
+		for at := c.at; at < until; {
+			column := at / step
+			span := min(until, (column+1)*step) - at
+			use.Nodes[column] += float64(c.paid) * float64(span) / float64(min(step, end-column*step))
+			use.NodeHours += float64(c.paid) * span.Hours()
+			bootHours += float64(c.booting) * span.Hours()
+			at += span
+		}
+	}
+	for _, nodes := range use.Nodes {
+		use.HourlyCost = append(use.HourlyCost, nodes*p.Price)
+	}
+	use.Cost = use.NodeHours * p.Price
+	return use, bootHours
+}
