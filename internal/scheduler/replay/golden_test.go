@@ -352,7 +352,11 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 	b.then(10*time.Second, twoGPUs("n1", "l0", nil), scheduler.ModelLoad{Model: "wan", Load: time.Minute},
 		aSubmit("g", 1, "low", "t", 2, wan), aSubmit("h", 2, "low", "t", 2, wan))
 	if !policy.NoWarmPools {
-		b.then(time.Second, twoGPUs("n2", "l0", nil), aSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) { g.Spec.Model, g.Spec.Warmup = "wan", true }),
+		b.then(time.Second, twoGPUs("n2", "l0", nil), aSubmit("w", 3, "low", "t", 2, func(g *scheduler.Gang) {
+			g.Spec.Model, g.Spec.Warmup = "wan", true
+			g.Spec.DeadlineMillis, g.Spec.Array = 1, "0-1"
+			g.Spec.After = []gang.Dependency{{Gang: "a", AnyOutcome: true, Input: "image", Thumbnail: true}}
+		}),
 			scheduler.Together{scheduler.Hold{ID: "w", Held: true}, scheduler.Release{Seat: scheduler.Seat{ID: "h", Attempt: 1}}},
 			aSubmit("i", 4, "low", "t", 4, func(g *scheduler.Gang) { g.Spec.Model, g.Spec.GPUsPerNode = "wan", 2 }))
 	}
