@@ -18,9 +18,9 @@ import (
 // admitTimeout is how long a lane waits to be admitted.
 const admitTimeout = 30 * time.Second
 
-// blameTimeout is how long a lane that lost a peer waits for the word of one of
-// its own ranks that is to blame: that may be slower than the news of its loss.
-const blameTimeout = 300 * time.Millisecond
+// blameTimeout delays the report of a lost peer, so that its cause arrives first, from this node or another.
+// A failing rank closes its connections before it reports its error, and stopping the gang would discard that error.
+const blameTimeout = time.Second
 
 // Machine is the life of a lane: events in, actions out. It does no I/O and
 // reads no clock.

@@ -204,9 +204,6 @@ func (m *Machine) losePeer(local int, e runner.Error) {
 		r.blameBy = m.now.Add(blameTimeout)
 	}
 	r.peerLost = append(r.peerLost, peerLost{local, e})
-	if len(r.peerLost) == m.ranks {
-		m.leaveWithoutPeer()
-	}
 }
 
 func (m *Machine) failRun(local int, e runner.Error) {
