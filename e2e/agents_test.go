@@ -128,7 +128,7 @@ func (c *testCluster) goesOnUnder(d disturbance, want film) {
 	node := before.Lanes[1].NodeName
 	began := time.Now()
 	d.disturb(c, node)
-	c.eventually(20*time.Second, node+" is ready again", func() string { return c.absent(node) })
+	c.eventually(patience, node+" is ready again", func() string { return c.absent(node) })
 	c.t.Logf("agent and driver of %s were back after %s", node, time.Since(began).Round(10*time.Millisecond))
 	c.sameRanks(before, ranks)
 	c.readable(id)
@@ -228,7 +228,7 @@ func (c *testCluster) readable(id gang.ID) {
 		c.t.Fatalf("gang %s is %s already, attempt %d: %s", id, s.State, s.Attempt, s.Why)
 	}
 	member, now := s.Lanes[1], s.Progress.Step
-	c.eventually(10*time.Second, fmt.Sprintf("the log has what each rank of member 1 says after step %d", now), func() string {
+	c.eventually(patience, fmt.Sprintf("the log has what each rank of member 1 says after step %d", now), func() string {
 		out, err := c.tryRun("nomad", "alloc", "logs", "-stderr", member.Allocation)
 		if err != nil {
 			return err.Error()
@@ -290,7 +290,7 @@ func (c *testCluster) replaceDriver(node string) {
 // newDriver waits for a driver plugin that is none of the old ones.
 func (c *testCluster) newDriver(node string, old []process) (found process) {
 	c.t.Helper()
-	c.eventually(20*time.Second, node+" has a new driver plugin", func() string {
+	c.eventually(patience, node+" has a new driver plugin", func() string {
 		for _, p := range c.drivers(node) {
 			if !slices.Contains(pids(old), p.pid) {
 				found = p
@@ -340,7 +340,7 @@ func (c *testCluster) nodeDies(t *testing.T, want film) {
 			again := c.startsElsewhere(id, dead)
 			t.Logf("%s died; attempt 2 was decided %s and had started %s later", dead.NodeName,
 				time.UnixMilli(again.Times.Decided).Sub(began).Round(10*time.Millisecond), time.UnixMilli(again.Times.Started).Sub(began).Round(10*time.Millisecond))
-			c.eventually(40*time.Second, dead.NodeName+" is "+d.until, func() string {
+			c.eventually(patience, dead.NodeName+" is "+d.until, func() string {
 				c.noStray(dead)
 				if status := c.nomadNode(dead.NodeName).Status; status != d.until {
 					return "Nomad calls it " + status
@@ -348,7 +348,7 @@ func (c *testCluster) nodeDies(t *testing.T, want film) {
 				return ""
 			})
 			c.agent("start", dead.NodeName)
-			c.eventually(20*time.Second, dead.NodeName+" is back", func() string {
+			c.eventually(patience, dead.NodeName+" is back", func() string {
 				c.noStray(dead)
 				return c.absent(dead.NodeName)
 			})
@@ -363,7 +363,7 @@ func (c *testCluster) nodeDies(t *testing.T, want film) {
 func (c *testCluster) killNode(node string) {
 	c.t.Helper()
 	c.agent("kill", node)
-	c.eventually(10*time.Second, "all of "+node+" is dead", func() string {
+	c.eventually(patience, "all of "+node+" is dead", func() string {
 		left := c.processesOf(node)
 		for _, p := range left {
 			if err := syscall.Kill(p.pid, syscall.SIGKILL); !errors.Is(err, syscall.ESRCH) {

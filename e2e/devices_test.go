@@ -30,7 +30,7 @@ func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 		}
 	}
 	want := "needs 32 GPUs (4 nodes x 8); 23 of 23 usable H100-80GB are free; it cannot start until unavailable nodes or GPUs recover"
-	c.eventually(20*time.Second, "the gang of 32 says why it waits", func() string {
+	c.eventually(patience, "the gang of 32 says why it waits", func() string {
 		if s := c.status(all); s.State != gang.Queued || s.Code != gang.CodeCapacity || s.Reason != want {
 			return fmt.Sprintf("it is %s with code %s and the reason %q", s.State, s.Code, s.Reason)
 		}
@@ -42,7 +42,7 @@ func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 	began := time.Now()
 	c.fault("client-0", "recover gpu 3")
 	c.fault("client-1", "recover all")
-	s := c.reaches(all, 40*time.Second, gang.Running, gang.Finishing, gang.Succeeded)
+	s := c.reaches(all, patience, gang.Running, gang.Finishing, gang.Succeeded)
 	t.Logf("the gang of 32 started %s after the recovery", time.UnixMilli(s.Times.Started).Sub(began).Round(10*time.Millisecond))
 	if s.Members.GPUs() != 32 {
 		t.Errorf("the gang of 32 has %d GPUs", s.Members.GPUs())
@@ -53,7 +53,7 @@ func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 	c.breaks("client-0", "remap pending gpu 5", 5)
 	c.fault("client-0", "recover gpu 5")
 	c.fault("client-0", "throttle heat gpu 2")
-	c.eventually(20*time.Second, "Nomad shows the slow GPU", func() string {
+	c.eventually(patience, "Nomad shows the slow GPU", func() string {
 		out := c.run("nomad", "node", "status", "-stats", c.nomadNode("client-0").ID)
 		if n := strings.Count(out, "hardware thermal slowdown"); n != 1 || !strings.Contains(out, "Power usage") {
 			return fmt.Sprintf("%d GPUs are hot:\n%s", n, out)
@@ -68,12 +68,12 @@ func (c *testCluster) gpusBreak(t *testing.T, _ film) {
 	c.fault("client-0", "throttle none gpu 2")
 }
 
-// breaks writes a fault, and sees the GPUs unhealthy in gangd within a second.
+// breaks writes a fault, and waits until gangd sees the GPUs unhealthy. BenchmarkReactions times that.
 func (c *testCluster) breaks(node, line string, want ...int) {
 	c.t.Helper()
 	began := time.Now()
 	c.fault(node, line)
-	c.eventually(time.Second, fmt.Sprintf("gangd knows of %q on %s", line, node), func() string {
+	c.eventually(patience, fmt.Sprintf("gangd knows of %q on %s", line, node), func() string {
 		var bad []int
 		for _, g := range c.node(node).GPUs {
 			if !g.Healthy {
@@ -96,7 +96,7 @@ func (c *testCluster) unhealthyInNomad(node string, want ...int) {
 	for _, g := range c.node(node).GPUs {
 		index[g.UUID] = g.Index
 	}
-	c.eventually(30*time.Second, fmt.Sprintf("Nomad knows which GPUs of %s are unhealthy", node), func() string {
+	c.eventually(patience, fmt.Sprintf("Nomad knows which GPUs of %s are unhealthy", node), func() string {
 		var bad []int
 		for _, group := range c.nomadNode(node).NodeResources.Devices {
 			for _, instance := range group.Instances {

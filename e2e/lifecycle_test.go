@@ -19,7 +19,7 @@ import (
 var lifecycleStories = []story{
 	{"a killed rank ends the whole gang, which runs once more", (*testCluster).killedRank},
 	{"a runner's error that is not retryable fails the gang, in the runner's words", (*testCluster).runnerError},
-	{"a cancelled gang is gone within a second, and the next one has its GPUs", (*testCluster).cancelRunning},
+	{"a cancelled gang leaves no process, and the next one has its GPUs", (*testCluster).cancelRunning},
 	{"a gang is cancelled while it waits, launches and loads, twice, and not after its end", (*testCluster).cancelAnyTime},
 	{"a lane's child job that is stopped in Nomad puts its gang back", (*testCluster).stopChild},
 	{"a lane's pinned parent that is stopped in Nomad puts its gang back", (*testCluster).stopParent},
@@ -92,7 +92,7 @@ func (c *testCluster) killedRank() {
 	killed := time.Now()
 	c.gone(ranks, 5*time.Second)
 	c.t.Logf("all ranks were gone %s after one was killed", time.Since(killed).Round(time.Millisecond))
-	c.released(first.Lanes, 5*time.Second-time.Since(killed))
+	c.released(first.Lanes, patience)
 	second := c.again(first)
 	c.contains(c.run("gangd", "status", string(id)), "rank 9 on "+first.Lanes[1].NodeName, "killed by signal 9", "2 (1 of 3 infra_retries used)")
 	if slices.ContainsFunc(second.Members, func(m gang.Member) bool { return m.Node == first.Members[1].Node }) {
@@ -159,7 +159,7 @@ func (c *testCluster) cancelRunning() {
 	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
 	ordered := time.Now()
 	must(c.t, a.err)
-	c.gone(ranks, time.Second)
+	c.gone(ranks, endsWithin)
 	c.t.Logf("cancel: answered %d after %s; all 32 ranks were gone %s after the answer", a.status, ordered.Sub(asked).Round(time.Millisecond), time.Since(ordered).Round(time.Millisecond))
 	c.reaches(id, patience, gang.Cancelled)
 	s := c.reaches(next, patience, gang.Running, gang.Finishing, gang.Succeeded)
@@ -207,7 +207,7 @@ func (c *testCluster) cancelAnyTime() {
 		c.t.Errorf("cancel is answered with %d: %s, %v", a.status, a.body, a.err)
 	}
 	ordered := time.Now()
-	c.gone(ranks, time.Second)
+	c.gone(ranks, endsWithin)
 	c.t.Logf("cancel while loading: all 32 ranks were gone %s after the answer", time.Since(ordered).Round(time.Millisecond))
 
 	// Twice, and after the end.

@@ -42,9 +42,9 @@ func ordinaryJobs(t *testing.T, c *testCluster) {
 	purge()
 	c.awaitForeignUse(0, 0)
 
-	c.awaitFinding("job ungrouped in namespace default is blocked", true)
+	c.awaitFindings(true, "job ungrouped in namespace default is blocked")
 	purgeUngrouped()
-	c.awaitFinding("job ungrouped", false)
+	c.awaitFindings(false, "job ungrouped")
 }
 
 func (c *testCluster) restartWithLaneIdle(idle time.Duration) {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	nomadapi "github.com/hashicorp/nomad/api"
 
@@ -52,17 +51,6 @@ func oneGPUOf(template string, more ...string) string {
 }
 
 // awaitFinding waits until the doctor's report has a text, or no longer has it.
-func (c *testCluster) awaitFinding(text string, present bool) {
-	c.t.Helper()
-	c.eventually(patience, fmt.Sprintf("doctor reports %q: %t", text, present), func() string {
-		if out, _ := c.tryRun("gangd", "doctor"); strings.Contains(out, text) != present {
-			time.Sleep(commandPoll)
-			return "it says: " + out
-		}
-		return ""
-	})
-}
-
 // succeedsOnNode also requires that the gang was never tried elsewhere.
 func (c *testCluster) succeedsOnNode(id gang.ID, node string) {
 	c.t.Helper()
@@ -80,7 +68,7 @@ func (c *testCluster) unmetConstraint() {
 		ids = append(ids, c.submit(oneGPUOf("picky", `tier = "background"`)))
 	}
 	c.reaches(c.submit(gangFile("bystander", shape(1, 1, `tier = "interactive"`, `tenant = "other"`), brief)), patience, gang.Succeeded)
-	c.awaitFinding("template picky's constraint ${meta.disk} = nvme", true)
+	c.awaitFindings(true, "template picky's constraint ${meta.disk} = nvme")
 	for _, id := range ids {
 		if s := c.status(id); s.Attempt != 0 || s.Code != gang.CodeConstraint || !strings.Contains(s.Reason, "${meta.disk} = nvme") {
 			c.t.Errorf("gang %s had %d attempts, and waits with %s: %s", id, s.Attempt, s.Code, s.Reason)
@@ -97,7 +85,7 @@ func (c *testCluster) unmetConstraint() {
 	}
 	c.run("nomad", "node", "meta", "apply", "-node-id", c.nomadNode("client-1").ID, "disk=nvme")
 	c.succeedsOnNode(ids[0], "client-1")
-	c.awaitFinding("template picky", false)
+	c.awaitFindings(false, "template picky")
 }
 
 func (c *testCluster) oneNodeMatches() {
@@ -108,7 +96,7 @@ func (c *testCluster) oneNodeMatches() {
 	// A queued gang follows a change of its template.
 	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${attr.nomad.version}", "version", "< 1.0"))
 	id := c.submit(oneGPUOf("narrow"))
-	c.awaitFinding("template narrow", true)
+	c.awaitFindings(true, "template narrow")
 	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${node.unique.name}", "!=", "client-2"))
 	c.succeedsOnNode(id, "client-3")
 }
@@ -118,7 +106,7 @@ func (c *testCluster) mountsHostVolume() {
 	c.scriptTemplate("mounting", "echo hello > "+target+"/greeting",
 		"volume \"v\" {\ntype = \"host\"\nsource = \"data\"\n}", fmt.Sprintf("volume_mount {\nvolume = \"v\"\ndestination = %q\n}", target))
 	id := c.submit(oneGPUOf("mounting"))
-	c.awaitFinding("add a host_volume block", true)
+	c.awaitFindings(true, "add a host_volume block")
 
 	policy, _, err := c.nomad.ACLPolicies().Info("gangd", nil)
 	must(c.t, err)
@@ -130,7 +118,7 @@ func (c *testCluster) mountsHostVolume() {
 	if text, err := os.ReadFile(filepath.Join(c.nomadNode("client-0").HostVolumes["data"].Path, "greeting")); string(text) != "hello\n" {
 		c.t.Errorf("the volume has %q: %v", text, err)
 	}
-	c.awaitFinding("template mounting", false)
+	c.awaitFindings(false, "template mounting")
 }
 
 // readsVariables checks the error for a template's own path, and both alternatives that it names.
@@ -148,10 +136,10 @@ func (c *testCluster) readsVariables() {
 		c.t.Errorf("the error does not name the path and the alternative")
 	}
 	c.t.Logf("after %d ms: %s", s.Times.Ended-s.Accepted, s.Why)
-	c.awaitFinding("nomad/jobs/secretive", true)
+	c.awaitFindings(true, "nomad/jobs/secretive")
 
 	c.run("nomad", "acl", "policy", "apply", "-namespace", "ml", "secretive",
 		c.write("secretive.policy.hcl", "namespace \"ml\" {\nvariables {\npath \"nomad/jobs/secretive\" { capabilities = [\"read\"] }\n}\n}\n"))
 	c.reaches(c.submit(oneGPUOf("secretive")), patience, gang.Succeeded)
-	c.awaitFinding("nomad/jobs/secretive", false)
+	c.awaitFindings(false, "nomad/jobs/secretive")
 }
