@@ -46,16 +46,28 @@ func (g *priorityGuard) restart() bool {
 // outranked reports whether higher tiers must be offered the free GPUs before w may take
 // any. If so, it abandons the pass.
 func (e *Engine) outranked(w *waiter) bool {
-	if w.phase != byShare || w.tier.rank <= e.priority.above || !e.keepsWarm() {
+	if w.phase != byShare || !e.declinedAbove(w.tier) {
 		return false
 	}
-	for _, t := range e.tiers[e.priority.above:w.tier.rank] {
-		if slices.ContainsFunc(t.classes, e.declines) {
-			e.priority.offer(w.tier)
-			return true
-		}
-	}
-	return false
+	e.priority.offer(w.tier)
+	return true
+}
+
+// nearlyFullFree is the share of free GPUs below which a cluster counts as nearly full. It
+// bounds what defersToHigherTiers can leave idle.
+const nearlyFullFree = 0.1
+
+// defersToHigherTiers reports whether a tier's pooled gangs skip their turn instead of forcing an offer.
+// On a nearly full cluster, the lanes that an offer would evict are soon needed by their own models.
+func (e *Engine) defersToHigherTiers(t *tier) bool {
+	return t.rank > 0 && float64(e.freeGPUs()) < nearlyFullFree*float64(e.capacity()) && e.declinedAbove(t)
+}
+
+// declinedAbove reports whether a higher tier declines free GPUs that it has not been offered.
+func (e *Engine) declinedAbove(t *tier) bool {
+	return t.rank > e.priority.above && e.keepsWarm() && slices.ContainsFunc(e.tiers[e.priority.above:t.rank], func(higher *tier) bool {
+		return slices.ContainsFunc(higher.classes, e.declines)
+	})
 }
 
 // declines reports whether a gang of a class fits on the free GPUs and has no warm lanes due.

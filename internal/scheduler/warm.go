@@ -26,6 +26,11 @@ func (w *waiter) frontSince() time.Time { return w.deadline.Add(-w.patience()) }
 // considerPooled is the turn of a gang whose load matters. In order of preference it
 // starts on warm lanes, preempts on warm lanes, waits for them, or loads.
 func (e *Engine) considerPooled(w *waiter, sizes []placement.Size) verdict {
+	if w.phase == byShare && e.defersToHigherTiers(w.tier) {
+		e.skipFrom(w.shape, 0)
+		e.waits(w, forRoom)
+		return blocked
+	}
 	front := w.tier.reserved < e.maxReserved() || w.phase != byShare
 	if front {
 		w.shape.longRound = 0 // it may evict more than the gangs of its shape before it

@@ -105,6 +105,24 @@ func TestWarmPoolsRaiseGoodputInThePeakHour(t *testing.T) {
 	}
 }
 
+// peakRules has the agent's defaults.
+func peakRules(s *config.Scenario) scheduler.Config {
+	rules := s.EngineRules()
+	rules.Opening = time.Second
+	for i := range rules.Tiers {
+		rules.Tiers[i].Protected = time.Minute
+	}
+	return rules
+}
+
+// If each background gang forces production gangs to evict idle lanes, goodput is below 87 %.
+func TestLowerTiersDoNotForceLoadsOnAFullCluster(t *testing.T) {
+	s := peakHour(t, 200)
+	if goodput, delay := runPeakHour(t, s, scheduler.New(peakRules(s))); goodput < 0.875 || delay > 3 {
+		t.Errorf("goodput %.3f and delay %.1f s, want at least 0.875 and at most 3 s", goodput, delay)
+	}
+}
+
 // timedEngine records the CPU time of each decision. Its goroutine must be locked to a thread.
 type timedEngine struct {
 	*scheduler.Engine
@@ -135,11 +153,7 @@ func BenchmarkPeakHour(b *testing.B) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			s := peakHour(b, nodes)
-			rules := s.EngineRules()
-			rules.Opening = time.Second
-			for i := range rules.Tiers {
-				rules.Tiers[i].Protected = time.Minute
-			}
+			rules := peakRules(s)
 			for b.Loop() {
 				e := &timedEngine{Engine: scheduler.New(rules), tb: b}
 				before := e.threadTime()
