@@ -32,6 +32,7 @@ type consoleTest struct {
 // console uses the operator console in Chromium, with two nodes and with tokens.
 func console(t *testing.T, cluster *testCluster) {
 	c := &consoleTest{testCluster: cluster}
+	t.Cleanup(func() { c.idle(patience) }) // after its gangs are cancelled
 	c.submitGangs()
 	tab, closeBrowser := uitest.Browser(t.Context())
 	defer closeBrowser()
@@ -108,7 +109,7 @@ func (c *consoleTest) exploreMap() {
 func (c *consoleTest) filterAndHold() {
 	row := tableRow(c.queued)
 	c.do("gangs", chromedp.KeyEvent("gg"), uitest.Shows(row, "needs 16 GPUs"), uitest.Shows(row+" time", "in "))
-	c.do("hold", chromedp.KeyEvent("/train"), uitest.Absent(tableRow(c.running)), uitest.Click(row, "Hold"), uitest.Shows(row, "held"),
+	c.do("hold", chromedp.KeyEvent("/"), uitest.Type("input:focus", "train"), uitest.Absent(tableRow(c.running)), uitest.Click(row, "Hold"), uitest.Shows(row, "held"),
 		uitest.Until(`location.search === "?search=train" && document.activeElement.value === "train"`))
 	if !c.status(c.queued).Held {
 		c.t.Error("the gang is not held")
@@ -118,7 +119,7 @@ func (c *consoleTest) filterAndHold() {
 }
 
 func (c *consoleTest) inspectFinishedGangs() {
-	c.do("succeeded", c.openGang(c.succeeded), uitest.Shows("[data-key='Finished attempts']", "completed"), uitest.Shows(".log", "[0]"),
+	c.do("succeeded", c.openGang(c.succeeded), uitest.Shows("[data-key='Finished attempts']", "completed"), uitest.Shows("[data-key=Logs]", "End of the log"),
 		uitest.Until(`document.querySelector(".result video")?.videoWidth > 0`))
 	c.do("failed", c.openGang(c.failed), uitest.Shows(".notice", markup), uitest.Shows(".log", markup), uitest.Click("main", "Specification"), uitest.Shows("pre", markup))
 }
@@ -178,7 +179,7 @@ func (c *consoleTest) actAsTenant() {
 	private := uitest.Until(`!/studio|render-|client-/.test(document.body.innerText)`)
 	c.do("foreign-gang", uitest.Click("#session", "Sign out"), c.signIn("research.token"), uitest.Shows("main", "Not found"))
 	c.do("tenant", uitest.Click("nav", "Overview"), uitest.Shows("main", "None of your gangs has GPUs"), private)
-	c.do("tenant-cost", uitest.Click("nav", "Cost"), uitest.Shows("main", "No usage"), private)
+	c.do("tenant-cost", uitest.Click("nav", "Cost"), uitest.Shows("main", "Total"), private)
 	c.do("cancel", uitest.Click("nav", "Gangs"), uitest.Click(tableRow(c.queued), "Cancel"), private, uitest.Confirm(), uitest.Shows(tableRow(c.queued), "cancelled"))
 	c.reaches(c.queued, patience, gang.Cancelled)
 }

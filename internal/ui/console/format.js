@@ -3,14 +3,12 @@ const twoPlaces = new Intl.NumberFormat("en", { minimumFractionDigits: 2, maximu
 const clockFields = /** @type {const} */ ({ hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" });
 
 export const number = decimal.format;
+export const money = twoPlaces.format;
 export const clock = new Intl.DateTimeFormat("en", clockFields).format;
 export const dateTime = new Intl.DateTimeFormat("en", { month: "short", day: "numeric", ...clockFields }).format;
 
 /** Orders node-2 before node-10. */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
-
-/** @param {number | string} amount */
-export const money = (amount) => twoPlaces.format(Number(amount));
 
 /** @param {number} millis */
 export const hours = (millis) => twoPlaces.format(millis / 3_600_000);

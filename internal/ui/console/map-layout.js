@@ -6,11 +6,12 @@ import { compareNames } from "./format.js";
 /**
  * @typedef {{x: number, y: number, node: API.MapNode}} NodeBox
  * @typedef {{x: number, y: number, width: number, text: string, domain: string, section: boolean}} Label
- * @typedef {{cell: number, nameWidth: number, height: number, boxes: NodeBox[], labels: Label[]}} Layout
+ * @typedef {{cell: number, row: number, nameWidth: number, height: number, boxes: NodeBox[], labels: Label[]}} Layout where a GPU is cell wide and row high
  * @typedef {[domain: string, nodes: API.MapNode[]]} Group
  */
 
-const cellSizes = [48, 40, 32, 26, 20, 16, 13, 10, 8, 7, 6, 5, 4];
+const cellSizes = [160, 140, 110, 72, 48, 36, 32, 26, 20, 16, 13, 10, 8, 7, 6, 5, 4];
+const maxRowHeight = 40;
 const minCellWithNames = 16;
 const rowsPerBlock = 16;
 const labelHeight = 18;
@@ -20,6 +21,9 @@ export const domainOf = (node) => (node.domains ?? []).join("/");
 
 /** @param {API.MapNode[]} nodes @param {(node: API.MapNode) => string} key @returns {Group[]} */
 const group = (nodes, key) => [...Map.groupBy(nodes, key)].sort(([a], [b]) => compareNames(a, b));
+
+/** Prefixes a domain with its level, unless its name says that already. @param {string} name */
+const qualified = (name, level = "") => (name.includes(level) ? name : `${level} ${name}`);
 
 /**
  * Uses the largest cells that fit the height, or else the smallest.
@@ -46,9 +50,9 @@ class Flow {
   /** @param {number} cell @param {number} nameWidth @param {number} gpus per node @param {number} width @param {string[]} levels */
   constructor(cell, nameWidth, gpus, width, levels) {
     /** @type {Layout} */
-    this.layout = { cell, nameWidth, height: 0, boxes: [], labels: [] };
+    this.layout = { cell, row: Math.min(cell, maxRowHeight), nameWidth, height: 0, boxes: [], labels: [] };
     this.nodeWidth = nameWidth + gpus * cell;
-    this.gap = Math.max(8, cell);
+    this.gap = Math.max(8, this.layout.row);
     this.width = width;
     this.levels = levels;
   }
@@ -69,7 +73,7 @@ class Flow {
   addSection(domain, blocks) {
     const width = blocks.reduce((sum, [, nodes]) => sum + this.measure(nodes).width + this.gap, -this.gap);
     this.wrap(width, labelHeight + 10);
-    const text = `${this.levels.at(-2)} ${domain}`;
+    const text = qualified(domain, this.levels.at(-2));
     if (domain) this.layout.labels.push({ x: this.x, y: this.y - labelHeight, width: Math.min(width, this.width), text, domain, section: true });
     for (const block of blocks) this.addBlock(block);
     this.x = width > this.width ? Infinity : this.x + this.gap;
@@ -81,10 +85,10 @@ class Flow {
     const { pitch, rows, width } = this.measure(nodes);
     this.wrap(width, 4);
     const name = nodes[0].domains?.at(-1);
-    if (name) layout.labels.push({ x: this.x, y: this.y, width, text: layout.nameWidth ? `${this.levels.at(-1)} ${name}` : name, domain, section: false });
+    if (name) layout.labels.push({ x: this.x, y: this.y, width, text: layout.nameWidth ? qualified(name, this.levels.at(-1)) : name, domain, section: false });
     const top = this.y + labelHeight;
-    nodes.forEach((node, i) => layout.boxes.push({ x: this.x + layout.nameWidth + Math.floor(i / rows) * pitch, y: top + (i % rows) * layout.cell, node }));
-    layout.height = Math.max(layout.height, top + rows * layout.cell);
+    nodes.forEach((node, i) => layout.boxes.push({ x: this.x + layout.nameWidth + Math.floor(i / rows) * pitch, y: top + (i % rows) * layout.row, node }));
+    layout.height = Math.max(layout.height, top + rows * layout.row);
     this.x += width + this.gap;
   }
 }

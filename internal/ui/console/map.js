@@ -17,6 +17,14 @@ import { muted } from "./widgets.js";
 /** Height of the page above and below the map. */
 const surroundings = 330;
 
+const minCellWithText = 72;
+
+/** @param {number} row */
+const gapOf = (row) => Math.ceil(row / 14);
+
+/** Compares a color's luma (ITU-R BT.601) with the point where white text stops being legible. @param {string} color as #rrggbb */
+const isDark = (color) => [0.299, 0.587, 0.114].reduce((luma, weight, i) => luma + weight * parseInt(color.slice(1 + 2 * i, 3 + 2 * i), 16), 0) < 130;
+
 /** @type {Record<string, [nodes: number, gpus: number]>} */
 const moves = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0], PageUp: [-16, 0], PageDown: [16, 0] };
 
@@ -76,10 +84,10 @@ export class GPUMap {
 
   /** @param {CanvasRenderingContext2D} context */
   #paint(context) {
-    const { cell, nameWidth, boxes } = this.#layout;
+    const { cell, row, nameWidth, boxes } = this.#layout;
     const style = getComputedStyle(this.element);
     const values = Object.fromEntries([...new Set(this.#scene.colors)].map((name) => [name, style.getPropertyValue(`--${name}`)]));
-    const side = cell - Math.ceil(cell / 12);
+    const gap = gapOf(row);
     Object.assign(context, { font: `12px ${style.fontFamily}`, textBaseline: "middle" });
     for (const { x, y, node } of boxes) {
       node.gpus.forEach((use, i) => {
@@ -87,19 +95,32 @@ export class GPUMap {
           context.fillStyle = values[this.#scene.colors[use]];
           context.globalAlpha = this.#scene.highlighted(node, use) ? 1 : 0.15;
         }
-        context.fillRect(x + i * cell, y, side, side);
+        context.fillRect(x + i * cell, y, cell - gap, row - gap);
+        if (cell >= minCellWithText) this.#caption(context, this.#scene.map.uses[use], x + i * cell, y + (row - gap) / 2);
       });
       if (nameWidth) {
         Object.assign(context, { fillStyle: style.color, globalAlpha: 1 });
-        context.fillText(node.name, x - nameWidth, y + side / 2, nameWidth - 8);
+        context.fillText(node.name, x - nameWidth, y + (row - gap) / 2, nameWidth - 8);
       }
     }
   }
 
+  /** Labels the cell that was just filled. @param {CanvasRenderingContext2D} context @param {API.GPUUse} use @param {number} x @param {number} y */
+  #caption(context, use, x, y) {
+    const text = use.gang ?? words(use.state);
+    const width = this.#layout.cell - 18;
+    const length = Math.floor(width / 6.5);
+    context.save();
+    context.fillStyle = isDark(String(context.fillStyle)) ? "#fff" : "#14201c";
+    context.globalAlpha *= use.state === "free" || use.state === "hidden" ? 0.6 : 1;
+    context.fillText(text.length > length ? `${text.slice(0, length - 1)}…` : text, x + 8, y, width);
+    context.restore();
+  }
+
   /** @param {MouseEvent} event */
   #point({ offsetX: x, offsetY: y }) {
-    const { cell, boxes } = this.#layout;
-    const box = boxes.findIndex((b) => y >= b.y && y < b.y + cell && x >= b.x && x < b.x + b.node.gpus.length * cell);
+    const { cell, row, boxes } = this.#layout;
+    const box = boxes.findIndex((b) => y >= b.y && y < b.y + row && x >= b.x && x < b.x + b.node.gpus.length * cell);
     this.#select(box, box < 0 ? 0 : Math.floor((x - boxes[box].x) / cell));
   }
 
@@ -115,7 +136,7 @@ export class GPUMap {
 
   /** @param {number} index of a box, or -1 for none @param {number} gpu */
   #select(index, gpu) {
-    const { cell, boxes, height } = this.#layout;
+    const { cell, row, boxes, height } = this.#layout;
     const box = boxes[index];
     this.#selected = { box: index, gpu: box ? Math.min(gpu, box.node.gpus.length - 1) : 0 };
     this.#cursor.hidden = !box;
@@ -124,8 +145,8 @@ export class GPUMap {
     const x = box.x + this.#selected.gpu * cell;
     const { offsetWidth, offsetHeight } = this.#tooltip;
     const above = box.y > height / 2 && box.y > offsetHeight;
-    this.#cursor.style.cssText = `left: ${x}px; top: ${box.y}px; width: ${cell - Math.ceil(cell / 12)}px`;
-    this.#tooltip.style.cssText = `left: ${Math.min(x, this.element.clientWidth - offsetWidth)}px; top: ${above ? box.y - offsetHeight - 8 : box.y + cell + 8}px`;
+    this.#cursor.style.cssText = `left: ${x}px; top: ${box.y}px; width: ${cell - gapOf(row)}px; height: ${row - gapOf(row)}px`;
+    this.#tooltip.style.cssText = `left: ${Math.min(x, this.element.clientWidth - offsetWidth)}px; top: ${above ? box.y - offsetHeight - 8 : box.y + row + 8}px`;
   }
 
   /** @param {API.MapNode} node @param {number} gpu */

@@ -42,12 +42,13 @@ const poolCard = ({ pools, hourly_cost: cost, max_hourly_cost: limit }) => card(
 pools.length > 0 && [h("strong", {}, `${money(cost)} per hour`), limit && muted(`limit ${money(limit)}`)]);
 
 /** @param {API.Usage} usage @param {keyof typeof groups} by */
-const usageCard = ({ rows, total }, by) => card("Usage", [
+const usageCard = ({ rows, total, uncharged_gpu_ms: uncharged }, by) => card("Usage", [
   paged(rows.toSorted((a, b) => b.gpu_ms - a.gpu_ms), (page) => table(page, (r) => r[by] ?? "", [
     [groups[by], (r) => r[by] || muted("none")],
     ["Share of GPU time", (r) => bar(r.gpu_ms, total.gpu_ms), "wide"],
     ["GPU-hours", (r) => hours(r.gpu_ms), "number"],
     ["Cost", (r) => money(r.cost), "number"],
   ]) ?? empty("No usage in this period")),
-  h("footer", { class: "muted" }, `Total: ${hours(total.gpu_ms)} GPU-hours at a cost of ${money(total.cost)}. Days are in UTC.`),
+  h("footer", { class: "muted" }, `Total: ${hours(total.gpu_ms)} GPU-hours at a cost of ${money(total.cost)}. Days are in UTC.`,
+    uncharged > 0 && ` Running gangs have used another ${hours(uncharged)} GPU-hours, which count when they stop.`),
 ], tabs("period", periods), tabs("by", groups));

@@ -63,8 +63,8 @@ declare namespace API {
     name: string; gpu: string; gpus_per_node: number; spot: boolean; min: number; max: number;
     ready: number; pending: number; draining: number; wanted: number; reason: string; hourly_cost: number;
   }
-  interface UsageRow { tenant?: string; tier?: string; model?: string; gpu_ms: number; cost: number | string }
-  interface Usage { rows: UsageRow[]; total: UsageRow }
+  interface UsageRow { tenant?: string; tier?: string; model?: string; gpu_ms: number; cost: number }
+  interface Usage { rows: UsageRow[]; total: UsageRow; uncharged_gpu_ms: number }
 }
 
 /** What an element may contain. Strings always become text, and false, null and undefined are skipped. */
