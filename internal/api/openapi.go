@@ -122,7 +122,7 @@ var operations = map[string]operation{
 
 	"GET /v1/console/summary":      {"getConsoleSummary", "Get cached totals for the console (unstable)", nil, answers{200: ConsoleSummary{}}, "", nil},
 	"GET /v1/console/map":          {"getConsoleMap", "Get the cached GPU map for the console (unstable)", nil, answers{200: console.GPUMap{}}, "", nil},
-	"GET /v1/console/gangs":        {"listConsoleGangs", "List cached gangs for the console (unstable)", nil, answers{200: ConsoleGangs{}}, "phase tenant search page", fails{400}},
+	"GET /v1/console/gangs":        {"listConsoleGangs", "List cached gangs for the console (unstable)", nil, answers{200: ConsoleGangs{}}, "phase tenant tier code search page", fails{400}},
 	"GET /v1/console/nodes/{name}": {"getConsoleNode", "Get a cached node for the console (unstable)", nil, answers{200: client.NodeStatus{}}, "", fails{404}},
 }
 

@@ -25,6 +25,7 @@ export const words = (code) => code.replaceAll("_", " ").replace("gpu", "GPU");
 /** @param {number} millis */
 export function duration(millis) {
   const s = Math.max(0, Math.floor(millis / 1000));
+  if (millis > 0 && millis < 100) return `${number(millis)}ms`;
   if (s < 10) return `${number(Math.max(0, millis) / 1000)}s`;
   if (s < 60) return `${s}s`;
   if (s < 3600) return `${Math.floor(s / 60)}m ${s % 60}s`;

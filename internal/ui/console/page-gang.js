@@ -59,7 +59,7 @@ const gangFacts = (gang, { now_ms: now }) => facts({
   "Expected end": gang.ends && relative(gang.ends, now),
   Stage: gang.progress?.stage,
   Steps: gang.progress?.steps && progress(gang.progress.step, gang.progress.steps),
-  "GPU-hours charged": gang.gpu_ms && hours(gang.gpu_ms),
+  "GPU time charged": gang.gpu_ms && (gang.gpu_ms < 3_600_000 ? duration(gang.gpu_ms) : `${hours(gang.gpu_ms)} hours`),
 });
 
 /** @param {API.Gang} gang */
