@@ -152,7 +152,7 @@ func (p *plays) play(ctx context.Context, policy report.Policy, drawn *chart.Rec
 	if p.progress != nil {
 		hear = append(hear, traceProgress(p.progress, p.now, policy.Name, len(p.scenario.Gangs)))
 	}
-	o := sim.Options{Until: p.until, Estimator: p.estimator(), Brief: !p.reasons}
+	o := sim.Options{Until: p.until, Estimator: p.estimator(), Brief: !p.reasons, Fleet: sim.FleetOptions{Seed: p.failures.Seed}}
 	if drawn != nil {
 		hear, o.Capacity = append(hear, drawn.Take), drawn.Capacity
 	}

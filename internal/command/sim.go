@@ -58,6 +58,9 @@ func (t *terminal) simulate(ctx context.Context, path string, o *playFlags, reco
 		fmt.Fprintln(t.err, err)
 		return exitUsage
 	}
+	if o.html != "" && len(scenario.Capacity.Pools) > 0 {
+		return t.misuse("sim cannot chart pools: use gangd trace -html")
+	}
 	o.failures.Befall(scenario)
 	p := plays{playFlags: o, scenario: scenario, estimator: func() sim.Estimator { return nil }, now: t.now, title: filepath.Base(path), record: record}
 	if o.compare {

@@ -27,6 +27,7 @@ type traceFlags struct {
 	tiers              []trace.TierRule
 	saves              gang.Checkpoint
 	export, exportDir  string
+	fleets             fleetFlags
 }
 
 func (o *traceFlags) declare(f *flag.FlagSet) {
@@ -43,6 +44,7 @@ func (o *traceFlags) declare(f *flag.FlagSet) {
 		"                tier, model and GPU count. With fewer than 5 samples, falls back\n"+
 		"                to all tenants, then the tier, then all gangs, then 10m.")
 	o.declareInput(f)
+	o.fleets.declare(f)
 	f.Func("tier", "A `RULE` that assigns a tier to jobs without one: TIER or TIER:CONDITION,...\n"+
 		"Conditions are min-gpus=N, max-gpus=N, max-estimate=DURATION and tenant=NAME.\n"+
 		"May be repeated; the first match wins. The default tier is "+config.DefaultTier+".\n"+
@@ -110,6 +112,8 @@ func traceCommand(t *terminal) *command {
 			"model, estimate (seconds) and elastic (GPUS:SECONDS pairs, such as 4:120;8:70). The\n" +
 			"headers of the Alibaba, Acme and Helios traces are recognized. Skipped rows, unused\n" +
 			"columns and progress are reported on standard error.\n\n" +
+			"If the cluster file has pool blocks, compares the cost and waits of a fixed, a\n" +
+			"threshold-based and a planned fleet instead.\n\n" +
 			"A multi-node job uses as few nodes as possible, and its GPU count is rounded up to\n" +
 			"divide evenly among them.\n" +
 			fmt.Sprintf("The default limits are %d jobs, %d MiB per file and %d KiB per line.\n\n", trace.MaxJobs, trace.MaxBytes>>20, trace.MaxLineBytes>>10) +
@@ -132,16 +136,24 @@ func (t *terminal) trace(ctx context.Context, path string, o *traceFlags) int {
 	if err != nil {
 		return t.unreadable(err)
 	}
+	hasPools := len(scenario.Capacity.Pools) > 0
+	if err := o.checkPools(hasPools); err != nil {
+		return t.misuse("%v", err)
+	}
 	if o.export != "" {
 		return t.export(ctx, scenario, o)
 	}
-	return t.report(ctx, &plays{
+	p := &plays{
 		playFlags: &o.playFlags, scenario: scenario, now: t.now, progress: t.err, title: filepath.Base(fileName(path)),
 		estimator: func() sim.Estimator {
 			e, _ := trace.NewEstimator(o.estimates) // which was tried
 			return e
 		},
-	})
+	}
+	if hasPools {
+		return t.compareFleets(ctx, p, &o.fleets)
+	}
+	return t.report(ctx, p)
 }
 
 // unreadable prints what is wrong with the input.
