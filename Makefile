@@ -164,5 +164,5 @@ properties: cc ## Run the scheduler and control plane property tests with a fres
 
 .PHONY: clean
 clean: ## Remove build output; keep tools and videos
-	rm -f $(addprefix .bin/,$(COMMANDS) staticcheck govulncheck judge-vulnerabilities)
+	rm -f $(addprefix .bin/,$(COMMANDS) gangd-dev-target staticcheck govulncheck judge-vulnerabilities)
 	rm -rf .bin/vulndb .bin/release .dist
