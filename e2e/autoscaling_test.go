@@ -1,0 +1,220 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	spotPool     = "spot"
+	onDemandPool = "on-demand"
+	// scalingPatience covers an order, a boot and a run on a loaded machine.
+	scalingPatience = 4 * time.Minute
+)
+
+// TestAutoscaling runs the Nomad Autoscaler against the dev cluster's simulated cloud.
+func TestAutoscaling(t *testing.T) {
+	t.Parallel()
+	c := &scalingCluster{testCluster: start(t, options{base: 21000, agents: 2, vars: map[string]string{
+		"autoscaling": "true", "auth": "true", "lane_idle": "1h", "node_timeout": busyNodeTimeout, "heartbeat_grace": "20s",
+	}})}
+	t.Cleanup(c.logAutoscaler)
+	c.control(spotPool, "boot_delay", "1s")
+	c.awaitEmptyFleet()
+
+	c.stage("a gang runs from zero nodes")
+	id := c.submit(savingGang("film", time.Second))
+	c.runsIn(c.awaitState(id, gang.Running), spotPool)
+	c.savesOnce(id)
+
+	c.stage("both spot nodes are reclaimed")
+	c.control(onDemandPool, "boot_delay", "1h")
+	c.control(spotPool, "stock", "0")
+	c.control(spotPool, "reclaim", "30s")
+	c.awaitOrder(id, onDemandPool, 2)
+
+	c.stage("the leader fails while the replacements boot")
+	c.failOver()
+	c.awaitOrder(id, onDemandPool, 2)
+	c.control(onDemandPool, "boot_delay", "0s")
+
+	c.stage("the gang resumes")
+	c.runsIn(c.awaitState(id, gang.Running), onDemandPool)
+	resumed := c.awaitState(id, gang.Succeeded)
+	if first := resumed.Attempts[0]; first.Cause != "spot" || first.SavedStep == 0 || resumed.Failures != 0 {
+		t.Errorf("want a resume from a checkpoint without a retry, got %d failures and attempts %+v", resumed.Failures, resumed.Attempts)
+	}
+	c.checkOrdered(onDemandPool, 2)
+	undisturbed := c.awaitState(c.submit(savingGang("undisturbed", 0)), gang.Succeeded)
+	if got, want := resumed.Artifact.SHA256, undisturbed.Artifact.SHA256; got != want {
+		t.Errorf("the resumed gang made video %s, want %s", got, want)
+	}
+
+	// The Autoscaler cannot withdraw the spot order. Its nodes arrive late, and must leave too.
+	c.stage("the fleet returns to zero")
+	c.control(spotPool, "stock", "4")
+	c.awaitEmptyFleet()
+	c.checkOrdered(spotPool, 2)
+}
+
+type scalingCluster struct{ *testCluster }
+
+// cloudGroup is the state.json of a pool in the simulated cloud.
+type cloudGroup struct {
+	Size, Ordered int
+	Machines      []struct{ Name, Phase string }
+}
+
+func (c *scalingCluster) stage(name string) {
+	c.t.Helper()
+	c.t.Log(time.Now().Format(time.TimeOnly), name)
+}
+
+func (c *scalingCluster) control(pool, name, value string) {
+	c.t.Helper()
+	must(c.t, os.WriteFile(filepath.Join(c.dir, "cloud", pool, name), []byte(value+"\n"), 0o644))
+}
+
+func (c *scalingCluster) group(pool string) (g cloudGroup) {
+	c.t.Helper()
+	c.eventually(patience, "the Autoscaler opens pool "+pool, func() string {
+		content, err := os.ReadFile(filepath.Join(c.dir, "cloud", pool, "state.json"))
+		if err != nil {
+			return err.Error()
+		}
+		must(c.t, json.Unmarshal(content, &g))
+		return ""
+	})
+	return g
+}
+
+func (c *scalingCluster) checkOrdered(pool string, want int) {
+	c.t.Helper()
+	if got := c.group(pool).Ordered; got != want {
+		c.t.Errorf("%d %s nodes were ordered, want %d", got, pool, want)
+	}
+}
+
+// awaitPool waits until gangd's and the cloud's views of a pool meet a condition.
+func (c *scalingCluster) awaitPool(name, what string, done func(client.PoolStatus, cloudGroup) bool) {
+	c.t.Helper()
+	c.eventually(scalingPatience, "pool "+name+" "+what, func() string {
+		var response client.Pools
+		if err := c.get("/v1/pools", &response); err != nil {
+			return err.Error()
+		}
+		g := c.group(name)
+		for _, pool := range response.Pools {
+			if pool.Name == name && done(pool, g) {
+				return ""
+			}
+		}
+		time.Sleep(200 * time.Millisecond)
+		return fmt.Sprintf("gangd has %+v, and the cloud %+v", response.Pools, g)
+	})
+}
+
+// awaitState is like reaches, but tolerates an unplanned election.
+func (c *scalingCluster) awaitState(id gang.ID, want gang.State) (s gang.Status) {
+	c.t.Helper()
+	c.eventually(scalingPatience, fmt.Sprintf("gang %s is %s", id, want), func() string {
+		s = gang.Status{}
+		err := c.get("/v1/gangs/"+string(id), &s)
+		if s.State == want {
+			return ""
+		}
+		if s.State.Terminal() {
+			c.t.Fatalf("gang %s is %s: %s", id, s.State, s.Why)
+		}
+		time.Sleep(200 * time.Millisecond)
+		return fmt.Sprintf("it is %s: %s%s (%v)", s.State, s.Why, s.Reason, err)
+	})
+	return s
+}
+
+// awaitOrder waits until a gang waits for nodes that the cloud is booting.
+func (c *scalingCluster) awaitOrder(id gang.ID, pool string, nodes int) {
+	c.t.Helper()
+	c.awaitPool(pool, fmt.Sprintf("boots %d nodes", nodes), func(p client.PoolStatus, g cloudGroup) bool {
+		return p.Wanted == nodes && p.Pending == nodes && len(g.Machines) == nodes
+	})
+	c.awaitWaitCode(id, "provisioning", "")
+}
+
+func (c *scalingCluster) awaitEmptyFleet() {
+	c.t.Helper()
+	for _, pool := range []string{spotPool, onDemandPool} {
+		c.awaitPool(pool, "is empty", func(p client.PoolStatus, g cloudGroup) bool {
+			return p.Wanted+p.Ready+p.Pending+p.Draining == 0 && p.HourlyCost == 0 && g.Size+len(g.Machines) == 0
+		})
+	}
+	if keepers := c.keepers(); len(keepers) > 0 {
+		c.t.Errorf("%d keepers outlived their machines", len(keepers))
+	}
+}
+
+func (c *scalingCluster) runsIn(s gang.Status, pool string) {
+	c.t.Helper()
+	if len(s.Lanes) != 2 || !strings.HasPrefix(s.Lanes[0].NodeName, pool) || !strings.HasPrefix(s.Lanes[1].NodeName, pool) {
+		c.t.Fatalf("want two %s nodes, got %+v", pool, s.Lanes)
+	}
+}
+
+// failOver kills the leader, and waits until the Autoscaler has received counts from the other agent.
+func (c *scalingCluster) failOver() {
+	c.t.Helper()
+	old := c.awaitLeaderOtherThan("")
+	c.agent("kill", old)
+	if c.awaitLeaderOtherThan(old) == "gangd-1" {
+		c.gangd = c.addressOf(1)
+		c.env = append(c.env, "GANGD_ADDR="+c.gangd)
+	}
+	evaluations := func() int { return strings.Count(c.autoscalerLog(), "calculating scaling target") }
+	want := evaluations() + 4 // two for each pool, so that the first has taken effect
+	c.eventually(scalingPatience, "the Autoscaler queries the new leader", func() string {
+		if missing := want - evaluations(); missing > 0 {
+			return fmt.Sprintf("%d evaluations are missing", missing)
+		}
+		return ""
+	})
+}
+
+func (c *scalingCluster) awaitLeaderOtherThan(old string) (name string) {
+	c.t.Helper()
+	agents := takeovers{testCluster: c.testCluster}
+	c.eventually(scalingPatience, "a leader is elected", func() string {
+		if name = agents.leader(); name == "" || name == old {
+			return fmt.Sprintf("the leader is %q", name)
+		}
+		return ""
+	})
+	return name
+}
+
+func (c *scalingCluster) autoscalerLog() string {
+	content, err := os.ReadFile(filepath.Join(c.dir, "logs", "autoscaler.log"))
+	must(c.t, err)
+	return string(content)
+}
+
+// logAutoscaler prints the Autoscaler's last actions and errors if the test failed.
+func (c *scalingCluster) logAutoscaler() {
+	if !c.t.Failed() {
+		return
+	}
+	var lines []string
+	for line := range strings.Lines(c.autoscalerLog()) {
+		if strings.Contains(line, "[ERROR]") || strings.Contains(line, "machine is") || strings.Contains(line, "desired_count") {
+			lines = append(lines, line)
+		}
+	}
+	c.t.Logf("autoscaler.log ends with:\n%s", strings.Join(lines[max(0, len(lines)-60):], ""))
+}
