@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -121,7 +122,7 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 		}
 		const of = `{tenant="watched", tier="background"}`
 		victim := c.onTheWay(submit("background", long)).ID
-		queued := submit("background", brief)
+		queued := submit("background", paced(200*time.Millisecond))
 		p.await("gangd_queued_gangs"+of+" == 1", "gangd_queued_gpus"+of+" == 8", "gangd_allocated_gpus"+of+" == 8",
 			"gangd_queue_oldest_seconds"+of+" > 0", "increase(gangd_tenant_gpu_seconds_total"+of+"[1h]) > 0",
 			`gangd_gpu_states{state="allocated"} == 8`, `gangd_gpu_states{state="unavailable"} >= 16`, `gangd_nodes{state="ready"} == 1`,
