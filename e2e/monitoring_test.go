@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -16,6 +17,20 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 )
+
+// metric reads one series from an agent. It is 0 if absent.
+func (c *testCluster) metric(agent int, series string) (value float64) {
+	response, err := c.client.Get(c.addressOf(agent) + "/metrics")
+	must(c.t, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	must(c.t, err)
+	if _, rest, found := strings.Cut(string(text), "\n"+series+" "); found {
+		_, err = fmt.Sscan(rest, &value)
+		must(c.t, err)
+	}
+	return value
+}
 
 // promServer is a Prometheus that scrapes a cluster with the shipped configuration.
 type promServer struct {

@@ -73,6 +73,7 @@ func (c *testCluster) survives(upgrade func()) {
 }
 
 func (c *testCluster) upgradeAgentFromRelease() {
+	viewer := c.viewerThatTheReleaseRejects()
 	released := c.servedInterface()
 	c.survives(func() {
 		c.agent("stop", "gangd-0")
@@ -85,6 +86,9 @@ func (c *testCluster) upgradeAgentFromRelease() {
 	})
 	if exe, err := os.Readlink("/proc/" + c.agent("pid", "gangd-0") + "/exe"); err != nil || filepath.Base(filepath.Dir(exe)) == "release" {
 		c.t.Fatalf("the agent runs %s: %v", exe, err)
+	}
+	if _, err := viewer.Cluster(c.t.Context()); err != nil {
+		c.t.Errorf("a viewer lists nodes after the upgrade: %v", err)
 	}
 	// The GPU gauges appear with the first sample after the nodes are known.
 	c.eventually(time.Minute, "everything that the release served is still served", func() string {

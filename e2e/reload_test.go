@@ -166,12 +166,12 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 		c.reaches(id, patience, gang.Succeeded)
 	}
 	t.Logf("%d other gangs ran during the reloads", len(steady))
-	c.chargedOnce("steady", steady...)
-	c.chargedOnce("capped", first, second, third)
+	c.ledgerMatches("steady", steady...)
+	c.ledgerMatches("capped", first, second, third)
 }
 
-// chargedOnce checks that the scheduler stopped none of a tenant's gangs, and that the ledger has their GPU time.
-func (c *testCluster) chargedOnce(tenant string, all ...gang.ID) {
+// ledgerMatches checks that the scheduler stopped none of a tenant's gangs, and that the ledger has their GPU time.
+func (c *testCluster) ledgerMatches(tenant string, all ...gang.ID) {
 	c.eventually(patience, "the ledger matches the gangs of "+tenant, func() string {
 		var used int64
 		for _, id := range all {
@@ -213,6 +213,16 @@ func reloadVideos(t *testing.T, c *testCluster) {
 	if usage, err := api.Usage(ctx, request.Tenant); err != nil || len(usage.Days) == 0 || usage.Days[0].Cost != oldPrice.Cost {
 		t.Errorf("usage %+v (%v), want the agreed price %v", usage, err, oldPrice.Cost)
 	}
+}
+
+// reloadMinWarm checks that a new min_warm opens lanes.
+func reloadMinWarm(_ *testing.T, c *testCluster) {
+	c.reaches(c.submit(gangFile("first", shape(1, 1, `model = "prewarmed"`), brief)), patience, gang.Succeeded)
+	c.configOf("gangd-0").reload(`model "prewarmed" { min_warm = 2 }`)
+	c.eventually(2*patience, "two lanes are warm", func() string {
+		lanes := c.metric(0, `gangd_warm_lanes{model="prewarmed"}`)
+		return missingUnless(lanes >= 2, "%v are", lanes)
+	})
 }
 
 // reloadFollowers checks that doctor notices a partial reload, and that a complete one survives a failover.

@@ -98,7 +98,8 @@ func TestLanes(t *testing.T) {
 		part{"of gangs that are disturbed", 0, lives},
 		part{"of videos", 0, videos(moderation)},
 		part{"reload under load", 0, reloadUnderLoad},
-		part{"reload videos", 0, reloadVideos})
+		part{"reload videos", 0, reloadVideos},
+		part{"reload min_warm", 0, reloadMinWarm})
 }
 
 // TestDisturbances is about what is around gangs, and comes and goes. Between two

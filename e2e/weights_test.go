@@ -175,6 +175,14 @@ func (o *weightsOrigin) oneCopy(t *testing.T, c *testCluster) {
 	m := o.push(c, "first", weightsBytes)
 	m.succeeds(m.use(8))
 	o.sentAtMost(t, 1.5)
+	for _, source := range []string{"origin", "peer"} {
+		series := fmt.Sprintf("gangd_weights_downloaded_bytes_total{source=%q}", source)
+		copies := (c.metric(0, series) + c.metric(1, series)) / weightsBytes
+		// A node that reconnects loses a report, so the exact count is not guaranteed.
+		if t.Logf("%s: %.2f copies", series, copies); copies == 0 {
+			t.Errorf("%s counts nothing", series)
+		}
+	}
 }
 
 func (o *weightsOrigin) outageAndDamage(t *testing.T, c *testCluster) {

@@ -15,11 +15,6 @@ import (
 
 const planInterval = 2 * time.Second
 
-// PoolsConfigured replaces Config.Capacity.
-type PoolsConfigured struct{ Capacity capacity.Config }
-
-func (PoolsConfigured) input() {}
-
 // autoscaler feeds the capacity planner and carries out its plans.
 type autoscaler struct {
 	*pools.Manager

@@ -175,7 +175,7 @@ func TestPoolGrowsFromZeroAndReturns(t *testing.T) {
 func TestPoolCostLimitIsExplained(t *testing.T) {
 	w := withPools(t, onDemandPool())
 	w.capacity.MaxHourlyCost = 150
-	w.tell(PoolsConfigured{w.capacity})
+	w.reloadPools()
 	w.submit(simSpec(8, 8))
 	wide := w.submit(simSpec(24, 8))
 	w.awaitPlan()
@@ -190,7 +190,7 @@ func TestPoolEvictionResumesFromACheckpoint(t *testing.T) {
 	retired := spotPool()
 	retired.Max = 0
 	w.capacity.Pools = []capacity.Pool{onDemandPool(), retired}
-	w.tell(PoolsConfigured{w.capacity})
+	w.reloadPools()
 	w.awaitPlan()
 	w.awaitWanted("demand", 2)
 	w.deliver("demand", 2)
@@ -434,7 +434,7 @@ func TestPoolsChangeAtRunTime(t *testing.T) {
 	w := withPools(t)
 	w.deliver("spot", 1)
 	w.capacity.Pools = []capacity.Pool{spotPool()}
-	w.tell(PoolsConfigured{w.capacity})
+	w.reloadPools()
 	w.awaitPlan()
 	if p := w.pool("spot"); p.Ready != 1 || p.Wanted != 1 || !w.core.Cluster().Node("node-0").Spot {
 		t.Fatalf("the first pool did not adopt its node: %+v", p)
@@ -442,7 +442,7 @@ func TestPoolsChangeAtRunTime(t *testing.T) {
 	w.awaitWanted("spot", 0)
 
 	w.capacity.Pools = nil
-	w.tell(PoolsConfigured{w.capacity})
+	w.reloadPools()
 	if all, err := w.core.View().Pools(); err != nil || len(all.Pools) > 0 || w.kv["pools/spot"] != nil {
 		t.Errorf("after the removal: %+v, %v, record %s", all, err, w.kv["pools/spot"])
 	}

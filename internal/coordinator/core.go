@@ -181,8 +181,6 @@ func (c *Core) dispatch(in Input) {
 		c.observeNode(in)
 	case LaneJobsListed, LaneJobChanged, LaneJobRemoved, LaneBlocked, LaneOpened, LanePurged, TemplatePlacement, JobsBlocked:
 		c.observeNomad(in)
-	case PoolsConfigured:
-		c.pools.reconfigure(in.Capacity)
 	case CacheReported:
 		c.cacheReported(in)
 	case PrefetchRequest:

@@ -7,6 +7,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
+func (w *world) reloadPools() {
+	c := w.core.cfg
+	w.tell(Reconfigure{c.Rules, w.capacity, c.MaxQueue, c.MaxOpening, c.ReadyTimeout, c.BlobOutageTimeout})
+}
+
 func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.startCold(simSpec(8, 8))

@@ -12,7 +12,6 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
-	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/mailbox"
 	"github.com/gangd/gangd/internal/retry"
@@ -77,8 +76,6 @@ type Loop struct {
 
 	// prepared: this agent has the records, and could take over at once.
 	prepared atomic.Bool
-	// capacity overrides cfg.Core.Capacity after SetPools.
-	capacity atomic.Pointer[capacity.Config]
 
 	mu   sync.Mutex
 	term *term // nil while this agent does not lead
@@ -322,9 +319,6 @@ type stepper struct {
 func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects) *stepper {
 	cfg := l.coreConfig()
 	cfg.Fence, cfg.SealKey = held.Fence(), held.SealKey()
-	if reloaded := l.capacity.Load(); reloaded != nil {
-		cfg.Capacity = *reloaded
-	}
 	if l.cfg.Recorder != nil {
 		cfg.Applied = l.cfg.Recorder.Take
 	}
@@ -337,6 +331,9 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects
 
 // step has the core take in what has happened, and hands on what follows.
 func (s *stepper) step(happened ...coordinator.Input) {
+	if reconfigures(happened) { // it visits every queued gang, which must not cost the lock
+		defer pulseFor(s.held, beginWithin)()
+	}
 	began := time.Now()
 	// Time goes on as the monotonic clock has it, without its reading: what is
 	// recorded is all that the core knows of the time. A step of the wall clock

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/gangd/gangd/internal/coordinator"
-	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -25,10 +24,4 @@ func (l *Loop) Pools(ctx context.Context) (gang.Pools, error) {
 		return gang.Pools{}, err
 	}
 	return answer.pools, answer.err
-}
-
-// SetPools replaces the capacity pools, for the present term and later ones. Calls must not overlap.
-func (l *Loop) SetPools(config capacity.Config) {
-	l.capacity.Store(&config)
-	l.Observe(coordinator.PoolsConfigured{Capacity: config})
 }

@@ -36,7 +36,7 @@ func TestPoolCountsComeOnlyFromTheLockHolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		config := capacity.DefaultConfig()
 		config.Pools = []capacity.Pool{{Name: "a", NodeClass: "a", GPUs: 8, GPU: "H100-80GB", Min: 2, Max: 4, Price: 1, Boot: time.Hour}}
-		b.loop.SetPools(config)
+		b.loop.Reconfigure(coordinator.Reconfigure{Rules: b.loop.coreConfig().Rules, Capacity: config, MaxQueue: 10, ReadyTimeout: time.Minute})
 		b.loop.Observe(coordinator.LaneJobsListed{})
 		time.Sleep(time.Minute)
 		if all, err := b.loop.Pools(ctx); err != nil || len(all.Pools) != 1 || all.Pools[0].Wanted != 2 {
