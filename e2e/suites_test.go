@@ -132,6 +132,7 @@ func TestChaos(t *testing.T) {
 	}})
 	parts := []part{{"gangs save their state", 3, checkpoints}, {"leaders fail", 2, takeOver}, {"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }}}
 	parts = append(parts, part{"followers reload", 0, reloadFollowers})
+	parts = slices.Insert(parts, 2, part{"pipelines continue", 0, pipelineAcrossFailover})
 	if *everything {
 		parts = append(parts, part{"all is upgraded", 0, upgraded})
 	}

@@ -30,6 +30,11 @@ func cancelCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
+			if len(args) == 1 && !*dryRun {
+				if code, handled := t.changeArray(ctx, c, args[0], (*client.Client).CancelArray, "is cancelled", *asJSON); handled {
+					return code
+				}
+			}
 			filter.State = cmp.Or(filter.State, client.AnyActive)
 			gangs, err := selectGangs(ctx, c, args, *filter)
 			switch {

@@ -22,7 +22,7 @@ func downloadCommand(t *terminal) *command {
 		text: "Writes the output of a gang that has succeeded to PATH. If the output is a directory,\n" +
 			"PATH must be new or empty, and receives the files of all members. Where members wrote\n" +
 			"different content under one name, later ones get the suffix .member-N.\n" +
-			"The ID may be shortened.",
+			"For an array, PATH is a directory with an entry for each index. ID may be a prefix.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) != 2 {
 				return t.misuse("download takes an ID and a path")
@@ -40,6 +40,11 @@ func downloadCommand(t *terminal) *command {
 }
 
 func downloadByID(ctx context.Context, c *client.Client, prefix, path string) error {
+	if a, err := findArray(ctx, c, prefix); err != nil {
+		return err
+	} else if a != nil {
+		return downloadArray(ctx, c, *a, path)
+	}
 	id, err := resolve(ctx, c, prefix)
 	if err != nil {
 		return err

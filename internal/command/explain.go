@@ -31,6 +31,11 @@ func explainCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
+			if shown, err := t.showArray(ctx, c, args[0], *asJSON); err != nil {
+				return t.fail(ctx, err)
+			} else if shown {
+				return exitOK
+			}
 			var o client.Explanation
 			id, err := resolve(ctx, c, args[0])
 			if err == nil {
@@ -55,6 +60,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Expected start", t.ahead(o.Starts)},
 		{"Blocked by", wait.BlockedBy}, {"Preempting", strings.Join(wait.Victims, ", ")},
 	}))
+	t.section("Dependencies", dependencyTable(o.Gang))
 	if len(o.Ahead) > 0 {
 		rows := [][]string{{"Gang ahead", "Tier", "Tenant", "GPUs", "Code"}}
 		for _, a := range o.Ahead {

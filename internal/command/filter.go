@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -95,18 +94,15 @@ func selectGangs(ctx context.Context, c *client.Client, prefixes []string, filte
 	var gangs []client.Gang
 	seen := make(map[string]bool)
 	for _, prefix := range prefixes {
-		id, err := resolve(ctx, c, prefix)
+		named, err := gangsNamed(ctx, c, prefix)
 		if err != nil {
 			return nil, err
 		}
-		if seen[id] {
-			continue
+		for _, g := range named {
+			if !seen[g.ID] {
+				gangs, seen[g.ID] = append(gangs, g), true
+			}
 		}
-		g, err := c.Gang(ctx, id)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", id, err)
-		}
-		gangs, seen[id] = append(gangs, g), true
 	}
 	return gangs, nil
 }

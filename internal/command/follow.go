@@ -35,6 +35,8 @@ type followed struct {
 	tenths int
 	stage  string
 	ended  bool
+	// elements is set if it stands for a whole array.
+	elements []client.Gang
 }
 
 // phase is what a change of is worth a line. A place in the queue, and the
@@ -47,7 +49,10 @@ type phase struct {
 
 func newFollower(t *terminal, c *client.Client, gangs []client.Gang, quiet bool) *follower {
 	f := &follower{t: t, c: c, quiet: quiet}
-	for _, g := range gangs {
+	for _, g := range firstOfGroups(gangs) {
+		if g.Array != nil {
+			g.ID, g.Position, g.Progress, g.Reason = g.Array.ID, 0, nil, ""
+		}
 		f.gangs = append(f.gangs, &followed{Gang: g})
 	}
 	return f
@@ -61,7 +66,7 @@ func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 	updates := make(chan update)
 	for _, g := range f.gangs {
 		f.print("==> %s accepted: %s", g.ID, requestText(g.Gang))
-		go f.watch(ctx, g.ID, updates)
+		go f.watch(ctx, g.Gang, updates)
 	}
 	redraw := make(<-chan time.Time)
 	if f.t.live && !f.quiet && f.t.redraw > 0 {
@@ -88,7 +93,9 @@ func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 	}
 	var ended []client.Gang
 	for _, g := range f.gangs {
-		ended = append(ended, g.Gang)
+		if ended = append(ended, g.elements...); g.Array == nil {
+			ended = append(ended, g.Gang)
+		}
 	}
 	return ended, nil
 }
@@ -96,16 +103,22 @@ func (f *follower) follow(ctx context.Context) ([]client.Gang, error) {
 // update is a notification about one gang, or the error that ended its watch.
 type update struct {
 	client.Update
-	id  string
-	err error
+	id    string
+	array *client.Array
+	err   error
 }
 
-func (f *follower) watch(ctx context.Context, id string, updates chan<- update) {
+func (f *follower) watch(ctx context.Context, g client.Gang, updates chan<- update) {
+	id := g.ID
 	send := func(u update) {
 		select {
 		case updates <- u:
 		case <-ctx.Done():
 		}
+	}
+	if g.Array != nil {
+		f.pollArray(ctx, id, send)
+		return
 	}
 	if _, err := f.c.Watch(ctx, id, func(u client.Update) { send(update{Update: u, id: id}) }); err != nil {
 		send(update{id: id, err: err})
@@ -113,7 +126,11 @@ func (f *follower) watch(ctx context.Context, id string, updates chan<- update) 
 }
 
 func requestText(g client.Gang) string {
-	return fmt.Sprintf("%s%s, template %s, tier %s", gpuCount(g.GPUs), shapeText(g), g.Template, g.Tier)
+	text := fmt.Sprintf("%s%s, template %s, tier %s", gpuCount(g.GPUs), shapeText(g), g.Template, g.Tier)
+	if a := g.Array; a != nil {
+		return fmt.Sprintf("array of %s; each %s", arraySizeText(a.Size, a.MaxParallel), text)
+	}
+	return text
 }
 
 // apply takes in an update, and reports whether the gang has ended by it.
@@ -126,6 +143,9 @@ func (f *follower) apply(u update) bool {
 	}
 	if g == nil || g.ended {
 		return false
+	}
+	if u.array != nil {
+		return f.applyArray(g, *u.array)
 	}
 	if u.Reconnecting != nil {
 		f.say(g, fmt.Sprintf("connection lost, retrying: %v", u.Reconnecting))
@@ -320,7 +340,7 @@ func (f *follower) liveText() string {
 	for _, g := range f.gangs {
 		switch {
 		case g.ended:
-		case len(f.gangs) > 1:
+		case len(f.gangs) > 1 || g.Array != nil:
 			parts = append(parts, strings.TrimSpace(fmt.Sprintf("%s %s %s", g.ID, stateText(g.Gang), stepText(g.Progress))))
 		case g.State == client.Running && g.Progress != nil && g.Reason == "":
 			return "    " + progressText(*g.Progress, f.t.now().Sub(g.heard), 30)

@@ -10,19 +10,19 @@ import (
 func holdCommand(t *terminal) *command {
 	return t.wish("hold", "Hold a pending gang",
 		"Prevents a pending gang from starting until \"gangd release\". The gang keeps its\n"+
-			"queue position. ID may be a prefix.", "is held", (*client.Client).Hold)
+			"queue position. ID may be a prefix.", "is held", (*client.Client).Hold, (*client.Client).HoldArray)
 }
 
 func releaseCommand(t *terminal) *command {
 	return t.wish("release", "Release a held gang",
-		"Allows a gang held by \"gangd hold\" to start. ID may be a prefix.", "is released", (*client.Client).Release)
+		"Allows a gang held by \"gangd hold\" to start. ID may be a prefix.", "is released", (*client.Client).Release, (*client.Client).ReleaseArray)
 }
 
 // queueChange is a client method that changes a pending gang.
 type queueChange func(c *client.Client, ctx context.Context, id string) (client.Gang, error)
 
 // wish makes a command that asks for one thing of a gang that waits.
-func (t *terminal) wish(name, synopsis, text, done string, change queueChange) *command {
+func (t *terminal) wish(name, synopsis, text, done string, change queueChange, changeAll arrayChange) *command {
 	flags := newFlags(name)
 	connect := t.addressFlag(flags)
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
@@ -35,6 +35,9 @@ func (t *terminal) wish(name, synopsis, text, done string, change queueChange) *
 			c, err := connect()
 			if err != nil {
 				return t.misuse("%v", err)
+			}
+			if code, handled := t.changeArray(ctx, c, args[0], changeAll, done, *asJSON); handled {
+				return code
 			}
 			return t.ask(ctx, c, args[0], change, done, *asJSON)
 		},

@@ -53,6 +53,9 @@ func overcome(g client.Gang) bool {
 }
 
 func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string, asJSON bool) error {
+	if shown, err := t.showArray(ctx, c, prefix, asJSON); shown || err != nil {
+		return err
+	}
 	id, err := resolve(ctx, c, prefix)
 	if err != nil {
 		return err
@@ -69,6 +72,7 @@ func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string
 	if g.Reason != "" {
 		t.section(waitHeading(g.Code), keyValues([][2]string{{"Position", positionText(g)}, {"Code", string(g.Code)}, {"Reason", g.Reason}}))
 	}
+	t.section("Dependencies", dependencyTable(g))
 	if g.Progress != nil {
 		t.section("Progress", progressText(*g.Progress, 0, 40))
 	}
@@ -97,7 +101,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 		why = "Last attempt ended"
 	}
 	pairs := [][2]string{
-		{"ID", g.ID}, {"State", targetText(g)}, {why, g.Why}, {"Logs", logsText(g)},
+		{"ID", g.ID}, {"Array", elementText(g)}, {"State", targetText(g)}, {why, g.Why}, {"Logs", logsText(g)},
 		{"Tier", g.Tier}, {"Tenant", g.Tenant}, {"Template", g.Template}, {"GPUs", gpusText(g)},
 	}
 	if s := g.Spec; s != nil {
@@ -247,6 +251,9 @@ func startTable(g client.Gang) string {
 	from, begin := "accepted", g.Accepted
 	if g.Times.Queued != 0 {
 		from, begin = "requeued", g.Times.Queued
+	}
+	if g.Attempt == 1 && g.Unblocked != 0 {
+		from = "unblocked"
 	}
 	rows := [][]string{{"Phase", "Since " + from, "Duration"}, {from, "0 ms", "-"}}
 	last := begin

@@ -20,6 +20,7 @@ import (
 type submission struct {
 	detach, asJSON bool
 	output         string
+	final          int // position of the gang whose artifact is downloaded
 	vars           *config.VariableInputs
 }
 
@@ -59,8 +60,8 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 	if code != exitOK {
 		return code
 	}
-	if s.output != "" && len(f.specs) > 1 {
-		fmt.Fprintf(t.err, "Error: -o requires a single gang, but %s defines %d\n", path, len(f.specs))
+	if s.final = finalGang(f.specs); s.output != "" && s.final < 0 {
+		fmt.Fprintf(t.err, "Error: -o requires a single gang, or a pipeline that ends in one, but %s defines %d\n", path, gang.CountGangs(f.specs))
 		return exitUsage
 	}
 	if dir := filepath.Dir(filepath.Clean(s.output)); s.output != "" { // found out now, and not once the gang has run
@@ -111,8 +112,8 @@ func (t *terminal) printIDs(accepted client.Gangs, asJSON bool) int {
 	if asJSON {
 		return t.printJSON(accepted)
 	}
-	for _, g := range accepted.Gangs {
-		fmt.Fprintln(t.out, g.ID)
+	for _, g := range firstOfGroups(accepted.Gangs) {
+		fmt.Fprintln(t.out, groupID(g))
 	}
 	return exitOK
 }
@@ -139,11 +140,11 @@ func (t *terminal) await(ctx context.Context, c *client.Client, accepted client.
 	if s.output == "" {
 		return exitOK
 	}
-	if err := download(ctx, c, ended[0], s.output); err != nil {
+	if err := download(ctx, c, ended[s.final], s.output); err != nil {
 		return t.fail(ctx, err)
 	}
 	if !s.asJSON {
-		fmt.Fprintf(t.out, "    saved     %s%s\n", s.output, otherKind(s.output, ended[0].Artifact))
+		fmt.Fprintf(t.out, "    saved     %s%s\n", s.output, otherKind(s.output, ended[s.final].Artifact))
 	}
 	return exitOK
 }

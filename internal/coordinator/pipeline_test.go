@@ -60,6 +60,23 @@ func TestBlockedGangsAreUnknownToTheScheduler(t *testing.T) {
 	}
 }
 
+func TestBlockedGangsAreNoAutoscalingDemand(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	first, last := stageSpec("first", "0-3%1"), stageSpec("last", "", gang.Dependency{Gang: "first"})
+	first.GPUs, first.GPUsPerNode, last.GPUs, last.GPUsPerNode = 8, 8, 32, 8
+	ids := w.submitAll(first, last)
+	w.awaitWanted("demand", 1)
+	w.deliver("demand", 1)
+	w.until(2, "the end of the array", func() bool {
+		done := w.ended[ids[3]] != ""
+		if wanted := w.pool("demand").Wanted; wanted > 1 && !done {
+			t.Fatalf("%d nodes are wanted", wanted)
+		}
+		return done
+	})
+	w.awaitWanted("demand", 4)
+}
+
 func TestAnUnsuccessfulDependencyEndsItsDependants(t *testing.T) {
 	for _, outcome := range []gang.State{gang.Failed, gang.Cancelled} {
 		w := warmWorld(t, 2, 2, 2)

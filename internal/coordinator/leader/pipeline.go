@@ -57,7 +57,7 @@ func (l *Loop) findGroup(ctx context.Context, id gang.ID, tenant string) (curren
 	return nil, archived, err
 }
 
-// missingElements lists the elements of array id that are not present, given any one of them.
+// missingElements lists the elements of array id that are not present, given one of them or its header.
 func missingElements(id gang.ID, sample gang.Status, present []gang.Status) (missing []gang.ID) {
 	if sample.ID == id || sample.Spec == nil {
 		return nil

@@ -88,7 +88,8 @@ type Checkpoints interface {
 type Archive interface {
 	// Keep returns once the gang is durable there. It may be called again.
 	Keep(ctx context.Context, g gang.Status) error
-	// Find returns a gang, or the first element of an array; its error wraps gang.ErrNotFound where there is none.
+	// Find returns a gang, or an array's tenant and indexes with the ID of its first element;
+	// its error wraps gang.ErrNotFound where there is none.
 	Find(ctx context.Context, id gang.ID) (gang.Status, error)
 	// Redact removes a gang's parameters, inputs and messages, if it is archived.
 	Redact(ctx context.Context, id gang.ID) error

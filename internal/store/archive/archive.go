@@ -25,7 +25,8 @@ func (a *Archive) shelf() shelf { return shelf{a.Store, "ended"} }
 func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
 	err := a.shelf().keep(ctx, string(g.ID), g.Times.Ended, g)
 	if err == nil && g.Array != nil && g.Spec != nil && slices.Index(g.Spec.Indexes(), g.Array.Index) == 0 {
-		err = a.shelf().keep(ctx, string(g.Array.ID), g.Times.Ended, g) // its specification leads to the other elements
+		header := gang.Status{Record: gang.Record{ID: g.ID, Tenant: g.Tenant, Array: g.Array}, Spec: &gang.Spec{Array: g.Spec.Array}}
+		err = a.shelf().keep(ctx, string(g.Array.ID), g.Times.Ended, header)
 	}
 	if err != nil {
 		return fmt.Errorf("archive gang %s: %w", g.ID, err)
@@ -33,7 +34,8 @@ func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
 	return nil
 }
 
-// Find reads a gang, or the first element of an array; the error wraps gang.ErrNotFound where there is none.
+// Find reads a gang, or an array's header, which has its tenant, its indexes and the ID of its
+// first element; the error wraps gang.ErrNotFound where there is none.
 func (a *Archive) Find(ctx context.Context, id gang.ID) (g gang.Status, err error) {
 	err = a.Store.ReadManifest(ctx, a.shelf().record(string(id)), &g)
 	if errors.Is(err, blob.ErrNotFound) {

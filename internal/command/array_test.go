@@ -1,0 +1,98 @@
+package command
+
+import (
+	"context"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// arrayWorld has an active array, an older one of the same name, and a dependant.
+type arrayWorld struct {
+	*world
+	changes []string
+}
+
+const activeArray, endedArray gang.ID = "draft-k3v9qd2m", "draft-00000000"
+
+func newArrayWorld() *arrayWorld {
+	w := &arrayWorld{world: new(world)}
+	add := func(array gang.ID, states ...gang.State) {
+		for i, state := range states {
+			g := gang.Status{Record: gang.Record{
+				ID: array.Element(i), State: state, Tenant: "default", Tier: "production", Template: "ddim", GPUs: 8, Accepted: after(0),
+				Array: &gang.ArrayElement{ID: array, Index: i, Size: len(states), MaxParallel: 1},
+			}}
+			if state == gang.Failed {
+				g.Why = "rank 0 exited with code 1"
+			}
+			w.gangs = append(w.gangs, g)
+		}
+	}
+	add(activeArray, gang.Running, gang.Queued)
+	add(endedArray, gang.Succeeded, gang.Failed, gang.Failed)
+	dependant := gang.Status{
+		Record:       gang.Record{ID: "upscale-00000001", State: gang.Queued, Blocked: true},
+		Spec:         &gang.Spec{After: []gang.Dependency{{Gang: string(activeArray), Input: "clips"}}},
+		Dependencies: []gang.DependencyStatus{{Gang: activeArray, Size: 2}},
+	}
+	dependant.SetWait(&gang.WaitReason{Code: gang.CodeDependency, Detail: "waiting for " + string(activeArray)})
+	w.gangs = append(w.gangs, dependant)
+	return w
+}
+
+func (w *arrayWorld) Submit(ctx context.Context, _ []gang.Spec) ([]gang.Status, error) {
+	return w.Array(ctx, endedArray, "")
+}
+
+func (w *arrayWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
+	found := slices.DeleteFunc(slices.Clone(w.gangs), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
+	if len(found) == 0 {
+		return nil, gang.ErrNotFound
+	}
+	return found, nil
+}
+
+func (w *arrayWorld) ChangeArray(_ context.Context, id gang.ID, action gang.ArrayAction) error {
+	w.changes = append(w.changes, string(action)+" "+string(id))
+	return nil
+}
+
+func TestArrayCommands(t *testing.T) {
+	w := newArrayWorld()
+	agent, err := api.New(api.Options{Scheduler: w, Arrays: w, Logs: failedLogs{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(agent.Handler())
+	defer server.Close()
+	var all strings.Builder
+	for _, line := range []string{
+		"submit -detach -", "submit -", "status draft", "explain draft-00000000", "explain upscale", "wait draft-00000000",
+		"cancel -dry-run draft", "cancel draft-0", "hold draft", "release draft", "cancel draft",
+	} {
+		s := session{args: strings.Fields(line), address: server.URL, stdin: `{"name": "draft", "template": "ddim", "gpus": 8, "array": "0-2%1"}`}
+		code, out, errOut := play(t.Context(), s)
+		all.WriteString(transcript(s, code, out, errOut))
+	}
+	compare(t, "arrays", all.String())
+	if want := []string{"hold draft-k3v9qd2m", "release draft-k3v9qd2m", "cancel draft-k3v9qd2m"}; !slices.Equal(w.changes, want) {
+		t.Errorf("changes: %v", w.changes)
+	}
+}
+
+func TestFinalGang(t *testing.T) {
+	draft, upscale := gang.Spec{Name: "draft", Array: "1-3"}, gang.Spec{Name: "upscale", After: []gang.Dependency{{Gang: "draft"}}}
+	for want, specs := range map[int][]gang.Spec{3: {draft, upscale}, 0: {upscale, draft}, -1: {draft}} {
+		if got := finalGang(specs); got != want {
+			t.Errorf("got %d, want %d", got, want)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package command
+
+import (
+	"context"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/retry"
+)
+
+const arrayPollInterval = time.Second
+
+// pollArray follows a whole array, because a stream for each element would exhaust the token's limit.
+func (f *follower) pollArray(ctx context.Context, id string, send func(update)) {
+	for reached := time.Now(); ; {
+		a, err := f.c.Array(ctx, id)
+		switch {
+		case err == nil:
+			reached = time.Now()
+			send(update{id: id, array: &a})
+		case time.Since(reached) > f.t.patience:
+			send(update{id: id, err: err})
+			return
+		}
+		if a.State.Terminal() || retry.Sleep(ctx, arrayPollInterval) != nil {
+			return
+		}
+	}
+}
+
+// applyArray prints what has changed, and reports whether the array has ended.
+func (f *follower) applyArray(g *followed, a client.Array) bool {
+	g.State, g.elements, g.ended = a.State, a.Gangs, a.State.Terminal()
+	now := phase{why: countsText(a)}
+	if !g.ended {
+		if now != g.said {
+			g.said = now
+			f.say(g, now.why)
+		}
+		return false
+	}
+	f.print("==> %s %s: %s", a.ID, a.State, now.why)
+	for _, element := range a.Gangs {
+		if element.State == a.State && a.State != client.Succeeded {
+			f.print("    first     %s: %s", element.ID, element.Why)
+			f.print("    rerun     array = %q", unsuccessfulIndexes(a))
+			break
+		}
+	}
+	return true
+}
