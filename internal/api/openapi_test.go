@@ -18,7 +18,7 @@ import (
 
 // served is the document of a server that has all routes, as clients read it.
 var served = sync.OnceValues(func() (*openapi3.T, error) {
-	s, err := New(Options{Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
+	s, err := New(Options{Arrays: new(acmeArrays), Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
 	if err != nil {
 		return nil, err
 	}

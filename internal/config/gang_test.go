@@ -96,8 +96,8 @@ func TestSizes(t *testing.T) {
 
 // What a gang finds as files may lie anywhere in the blob store: gangd alone names it.
 func TestUsersNameNoInputs(t *testing.T) {
-	_, inHCL := ParseGangs("g.hcl", []byte("gang \"a\" {\n  template = \"t\"\n  gpus = 1\n  inputs = {}\n}"))
-	_, inJSON := ParseGangsJSON("request", []byte(`{"name": "a", "template": "t", "gpus": 1, "inputs": {}}`))
+	_, inHCL := ParseGangs("g.hcl", []byte("gang \"a\" {\n  template = \"t\"\n  gpus = 1\n  inputs = { x = \"artifacts/b-00000000/video.mp4\" }\n}"))
+	_, inJSON := ParseGangsJSON("request", []byte(`{"name": "a", "template": "t", "gpus": 1, "inputs": {"x": {"key": "artifacts/b-00000000/video.mp4"}}}`))
 	for _, err := range []error{inHCL, inJSON} {
 		if err == nil || !strings.Contains(err.Error(), "inputs") {
 			t.Errorf("%v, want a refusal of inputs", err)
