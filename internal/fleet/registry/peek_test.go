@@ -9,13 +9,13 @@ import (
 func TestPeekConvertsNoImage(t *testing.T) {
 	f := newFixture(t)
 	digest, spec := f.push("wan", "weights"), gang.Spec{Model: "wan"}
-	f.must(f.Peek(t.Context(), &spec, "example.test/runner:1"))
-	models, err := f.List(t.Context())
+	f.must(f.r.Peek(t.Context(), &spec, "example.test/runner:1"))
+	models, err := f.r.List(t.Context())
 	f.must(err)
 	if len(spec.Pins) != 2 || spec.Pins[0].Digest != digest || spec.Pins[1].Digest != "" || len(models) != 1 {
 		t.Errorf("pins %+v, models %+v", spec.Pins, models)
 	}
-	if f.Peek(t.Context(), &gang.Spec{Model: "other@abcd"}, "") == nil {
+	if f.r.Peek(t.Context(), &gang.Spec{Model: "other@abcd"}, "") == nil {
 		t.Error("an unknown version was accepted")
 	}
 }
