@@ -151,12 +151,20 @@ func (t *terminal) misuse(format string, args ...any) int {
 // errUnreadable marks input that cannot be read, which is a usage error.
 var errUnreadable = errors.New("cannot read input")
 
+// hangingIndent keeps the later lines of a message from passing for messages of their own.
+func hangingIndent(message string) string {
+	if strings.Count(message, "\n") == strings.Count(message, "\n ") {
+		return message
+	}
+	return strings.ReplaceAll(message, "\n", "\n  ")
+}
+
 // fail prints an error and chooses the exit code for it.
 func (t *terminal) fail(ctx context.Context, err error) int {
 	if ctx.Err() != nil {
 		return exitInterrupted
 	}
-	fmt.Fprintf(t.err, "Error: %s\n", strings.NewReplacer("\n ", "\n ", "\n", "\n  ").Replace(cleanLines(err.Error())))
+	fmt.Fprintf(t.err, "Error: %s\n", hangingIndent(cleanLines(err.Error())))
 	if hint := connectionHint(err); hint != "" {
 		fmt.Fprintln(t.err, hint)
 	}
