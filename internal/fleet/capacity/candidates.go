@@ -3,12 +3,17 @@ package capacity
 import (
 	"cmp"
 	"container/heap"
+	"fmt"
+	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // candidate is a machine that can take a member of a class.
 type candidate struct {
 	*machine
+	// offer may belong to any class that shares the queue: only its source and slots apply.
 	offer *offer
 	// at is freeAt when it was last looked at, and rank breaks ties.
 	at   time.Duration
@@ -53,12 +58,31 @@ func (q *machineQueue) popBy(due time.Duration) (candidate, bool) {
 	return candidate{}, false
 }
 
+// queueKey is equal for classes that prefer the same machines in the same order. They share
+// a queue, because each booking must be corrected in every queue.
+type queueKey struct {
+	template, offers string
+	need             gang.Need
+}
+
+func (r *round) queueFor(c *class) *machineQueue {
+	var offers []byte
+	for _, o := range c.offers {
+		offers = fmt.Appendln(offers, slices.Index(r.sources, o.source), o.slots)
+	}
+	key := queueKey{c.template, string(offers), c.need}
+	if r.queues[key] == nil {
+		r.queues[key] = &machineQueue{listed: make([]int, len(c.offers))}
+	}
+	return r.queues[key]
+}
+
 // refill adds the machines that are new to a class's queue.
 func (r *round) refill(c *class) {
-	q := &c.queue
-	if q.listed == nil {
-		q.listed = make([]int, len(c.offers))
+	if c.queue == nil {
+		c.queue = r.queueFor(c)
 	}
+	q := c.queue
 	for i := range c.offers {
 		o := &c.offers[i]
 		for _, m := range o.machines[q.listed[i]:] {
@@ -81,14 +105,14 @@ type tally struct {
 
 type group struct{ gpu, domain string }
 
-func (r *round) newTally(c *class) *tally {
+func (r *round) newTally(c *class, topology gang.Topology) *tally {
 	t := &tally{members: c.members(), segment: 1}
 	if t.members == 1 {
 		return t
 	}
-	t.level, _ = r.Demand.Cluster.Level(c.topology.Require)
+	t.level, _ = r.Demand.Cluster.Level(topology.Require)
 	t.partial, t.whole = make(map[group][]candidate), make(map[group][]candidate)
-	if s := c.topology.Segment; s > 0 && t.members%s == 0 {
+	if s := topology.Segment; s > 0 && t.members%s == 0 {
 		t.segment = s
 	}
 	return t

@@ -43,7 +43,9 @@ type class struct {
 	offers []offer
 	// boot is the longest boot time among them.
 	boot  time.Duration
-	queue machineQueue
+	queue *machineQueue
+	// feasible is set once machines with the right topology were found for one of its gangs.
+	feasible bool
 	// blocked is set once nodes could not be ordered for one of its gangs.
 	blocked *Wait
 }

@@ -300,6 +300,7 @@ func (v *inventory) expireOrders(now time.Time, nodes []Node) {
 	cutoff, left := now.Add(-v.timeout()), v.Orders[:0]
 	// A few machines that never join must not disable a pool that delivers the rest.
 	tolerated := v.countOrders(renewed) <= max(maxProbes, len(v.Members)/10)
+	few := v.fewOrdersLate(cutoff)
 	for _, o := range v.Orders {
 		if o.Status == abandoned && now.Sub(o.At) > orderExpiry {
 			continue
@@ -308,7 +309,8 @@ func (v *inventory) expireOrders(now time.Time, nodes []Node) {
 			if v.retain(nodes, now.Add(-removalTimeout)) { // the autoscaler saw only the net change
 				continue
 			}
-			if o.Status != renewed || !tolerated {
+			isolated := few && (o.Status == replacing || v.DeliveredAt.After(o.At))
+			if !isolated && (o.Status != renewed || !tolerated) {
 				v.fail(now)
 			}
 			o.Status = overdue

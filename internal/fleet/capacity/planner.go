@@ -74,7 +74,10 @@ type round struct {
 	// sources are the fixed nodes followed by the pools.
 	sources, pools []*source
 	classes        map[classKey]*class
-	plan           Plan
+	queues         map[queueKey]*machineQueue
+	// skipped counts the candidates that gangs have passed over.
+	skipped int
+	plan    Plan
 }
 
 // Plan runs one round. The caller must apply its drains before the next one.
@@ -99,13 +102,14 @@ func (p *Planner) Plan(in Input) Plan {
 
 func (p *Planner) observe(in Input) *round {
 	r := &round{Input: in, cfg: &p.cfg, forecast: &p.forecast, nodes: make(map[string][]Node), classes: make(map[classKey]*class)}
-	r.plan.Waits = make(map[gang.ID]Wait)
+	r.plan.Waits, r.queues = make(map[gang.ID]Wait), make(map[queueKey]*machineQueue)
 	for _, n := range in.Nodes {
 		r.nodes[n.Pool] = append(r.nodes[n.Pool], n)
 	}
 	for _, v := range p.pools {
 		slices.SortFunc(r.nodes[v.Name], func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 		r.plan.Joined = append(r.plan.Joined, v.observe(in.Now, r.nodes[v.Name], in.Demand.Cluster)...)
+		r.drainFaulty(v)
 	}
 	r.horizon = p.horizon()
 	p.forecast.observe(in.Now, in.Demand, r.horizon)

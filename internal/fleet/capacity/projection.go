@@ -7,8 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
+
+// maxSkipped bounds a round's search for topologies, which runs in the leader's loop.
+const maxSkipped = 20_000
 
 // projectQueue list-schedules the pending gangs on present and expected nodes, and
 // orders nodes for each gang that would otherwise start too late.
@@ -79,7 +83,8 @@ func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, ma
 	}
 	r.refill(c)
 	var seen, found []candidate
-	for t := r.newTally(c); found == nil; {
+	topology := r.topologyOf(c, mayOrder)
+	for t := r.newTally(c, topology); found == nil; {
 		next, ok := c.queue.popBy(due)
 		if !ok {
 			break
@@ -91,15 +96,27 @@ func (r *round) project(g *scheduler.GangDemand, c *class, due time.Duration, ma
 	}
 	if found != nil {
 		r.book(g, found)
+		c.feasible = c.feasible || topology == c.topology
 	}
+	r.skipped += max(0, len(seen)-len(found))
 	for _, s := range seen {
-		heap.Push(&c.queue, s)
+		s.at = s.freeAt()
+		heap.Push(c.queue, s)
 	}
 	return found != nil
 }
 
+// topologyOf ignores a class's topology once the round's search is used up, unless that
+// could order nodes for gangs that fit nowhere.
+func (r *round) topologyOf(c *class, mayOrder bool) gang.Topology {
+	if r.skipped > maxSkipped && (c.feasible || !mayOrder) {
+		return gang.Topology{}
+	}
+	return c.topology
+}
+
 func (r *round) book(g *scheduler.GangDemand, found []candidate) {
-	start, run := time.Duration(0), time.Duration(float64(g.Work)/found[0].offer.speed)
+	start, run := time.Duration(0), time.Duration(float64(g.Work)/speedOn(g, found[0].offer.shape.GPU))
 	for _, f := range found {
 		start = max(start, f.freeAt())
 	}
@@ -129,7 +146,7 @@ func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate
 		}
 	}
 	for _, offers := range choices {
-		t := r.newTally(c)
+		t := r.newTally(c, r.topologyOf(c, true))
 		for _, h := range have {
 			t.add(h)
 		}

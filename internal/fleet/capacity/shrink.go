@@ -166,6 +166,7 @@ func (r *round) release(s *source) {
 			v.setStage(n.ID, evicting, r.Now)
 		}
 	}
+	v.abandonForStuck(r.Now)
 	// While the pool has nodes, a count without its unfilled orders would remove those nodes.
 	if idle := len(r.Demand.Pending) == 0 && s.limit == ""; idle && len(v.Members) == 0 && !slices.ContainsFunc(v.Orders, Order.expected) {
 		v.abandon(r.Now, v.wanted()-v.Min)

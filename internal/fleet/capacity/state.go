@@ -47,7 +47,7 @@ type Shape struct {
 // Member is a registered node.
 type Member struct {
 	Stage Stage `json:"stage,omitempty"`
-	// Since is when it entered the stage. It is zero for a node in service.
+	// Since is when it entered the stage. For a node in service, it is when a fault began, or zero.
 	Since time.Time `json:"since,omitzero"`
 	// Ordered is when a starting node was ordered, if that is known.
 	Ordered time.Time `json:"ordered,omitzero"`

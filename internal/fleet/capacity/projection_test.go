@@ -1,0 +1,58 @@
+package capacity
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// deepQueue has 2,000 nodes and 10,000 pending gangs.
+func deepQueue(tb testing.TB, gpus, models int, require string, target time.Duration) *rig {
+	pool := onDemand()
+	pool.Max, pool.DomainSize = 2000, map[string]int{"leaf": 16}
+	r := newRig(tb, pool)
+	r.join(pool, pool.Max)
+	r.round()
+	for i := range 10_000 {
+		spec := &gang.Spec{GPUs: gpus, GPUsPerNode: 8, Model: fmt.Sprint(i % models), Topology: gang.Topology{Require: require}}
+		r.in.Demand.Pending = append(r.in.Demand.Pending, scheduler.GangDemand{
+			ID: gang.ID(fmt.Sprint(i)), Spec: spec, GPUs: gpus, Work: time.Duration(90+i*37%180) * time.Second, TargetWait: target,
+		})
+	}
+	return r
+}
+
+func TestProjectionOfADeepQueueIsBounded(t *testing.T) {
+	r := deepQueue(t, 96, 6, "leaf", time.Hour)
+	round := r.planner.observe(r.in)
+	round.projectQueue()
+	if round.skipped > 2*maxSkipped || len(round.queues) != 1 {
+		t.Errorf("%d candidates skipped in %d queues", round.skipped, len(round.queues))
+	}
+	if _, waits := round.plan.Waits["9999"]; !waits {
+		t.Error("the last gang does not ask for nodes")
+	}
+}
+
+func BenchmarkProjection(b *testing.B) {
+	for _, c := range []struct {
+		name, require string
+		gpus, models  int
+		target        time.Duration
+	}{
+		{"videos", "", 8, 6, boot},
+		{"many-models", "", 8, 200, boot},
+		{"half-leaves", "leaf", 64, 6, boot},
+		{"uneven-leaves", "leaf", 96, 6, 4 * time.Hour},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			r := deepQueue(b, c.gpus, c.models, c.require, c.target)
+			for b.Loop() {
+				r.planner.Plan(r.in)
+			}
+		})
+	}
+}

@@ -1,0 +1,77 @@
+package capacity
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// faultStates are the states of an unusable node that no operator has asked for.
+var faultStates = []cluster.NodeState{cluster.NodeUnhealthy, cluster.NodeUnknown, cluster.NodeSilent}
+
+// drainFaulty removes the nodes that have been unusable for the order timeout. Faults in over
+// a fifth of a pool suggest an outage that new nodes would share, so those leave only without demand.
+func (r *round) drainFaulty(v *inventory) {
+	faulty := r.trackFaults(v)
+	limit := len(faulty)
+	if limit > max(1, len(v.Members)/5) {
+		if len(r.Demand.Pending) > 0 {
+			return
+		}
+		limit = v.staying() - v.Min
+	}
+	for _, id := range faulty {
+		if limit > 0 && r.Now.Sub(v.Members[id].Since) > v.timeout() {
+			v.setStage(id, draining, r.Now)
+			v.reason = "faulty nodes are leaving"
+			limit--
+		}
+	}
+}
+
+// trackFaults lists the faulty nodes in service, and records when each fault began.
+func (r *round) trackFaults(v *inventory) (faulty []string) {
+	for _, n := range r.nodes[v.Name] {
+		m, seen := v.Members[n.ID], r.Demand.Cluster.Node(n.ID)
+		if m.Stage != serving {
+			continue
+		}
+		if n.Phase != NotReady || n.Foreign || seen == nil || !slices.Contains(faultStates, seen.State) {
+			m.Since = time.Time{}
+		} else if faulty = append(faulty, n.ID); m.Since.IsZero() {
+			m.Since = r.Now
+		}
+		v.Members[n.ID] = m
+	}
+	return faulty
+}
+
+// fewOrdersLate reports whether the orders from before cutoff are few enough to be faulty
+// machines, rather than a lack of stock.
+func (v *inventory) fewOrdersLate(cutoff time.Time) bool {
+	allowed := len(v.Members) / 10
+	if !v.Spot && len(v.Members) > 0 {
+		allowed = max(1, allowed)
+	}
+	for _, o := range v.Orders {
+		if o.At.Before(cutoff) {
+			allowed--
+		}
+	}
+	return allowed >= 0
+}
+
+// abandonForStuck gives up one overdue order for each released node that stays. If the autoscaler
+// has removed a reclaimed or faulty node instead, the replacement that the count includes does not exist.
+func (v *inventory) abandonForStuck(now time.Time) {
+	stuck := 0
+	for _, m := range v.Members {
+		if m.Stage == released && now.Sub(m.Since) > removalTimeout {
+			stuck++
+		}
+	}
+	if stuck > 0 {
+		v.abandon(now, min(stuck-v.countOrders(abandoned), v.staying()-v.Min))
+	}
+}

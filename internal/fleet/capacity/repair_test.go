@@ -1,0 +1,106 @@
+package capacity
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+func (r *rig) setState(node int, phase Phase, state cluster.NodeState) {
+	s := r.node(r.in.Nodes[node].ID).Spec
+	r.in.Nodes[node].Phase, s.State, s.Schedulable = phase, state, phase == Ready
+	r.apply(scheduler.NodeSet{Node: s})
+}
+
+func TestOneMissingMachineDoesNotCostAGangTheRest(t *testing.T) {
+	r := newRig(t, onDemand())
+	id := r.submit(1, 64*8, 5*time.Hour)
+	r.pass(boot)
+	r.join(onDemand(), 63)
+	r.pass(boot)
+	r.wants(65)
+	r.join(onDemand(), 1)
+	r.expect(!r.engine.Waits(id), "the gang to start")
+}
+
+func TestPartialDeliveryFallsBackAfterOneMoreOrder(t *testing.T) {
+	r := newRig(t, onDemand(), spot())
+	r.submit(1, 64*8, 5*time.Hour)
+	r.pass(boot)
+	r.join(spot(), 63)
+	r.pass(25 * time.Minute)
+	r.wants(1, 65)
+}
+
+func TestOneDeadClientDoesNotStopGrowth(t *testing.T) {
+	pool := onDemand()
+	pool.Min = 4
+	r := newRig(t, pool)
+	r.join(pool, 4)
+	r.round()
+	r.remove("on-demand-0")
+	r.pass(2 * boot)
+	r.submit(10, 8, time.Hour)
+	r.wants(11)
+}
+
+func TestFaultyNodesLeaveAnIdlePool(t *testing.T) {
+	for state, wanted := range map[cluster.NodeState]int{
+		cluster.NodeUnhealthy: 0, cluster.NodeUnknown: 0, cluster.NodeSilent: 0, cluster.NodeIneligible: 2,
+	} {
+		r := newRig(t, onDemand())
+		r.join(onDemand(), 2)
+		r.round()
+		r.setState(0, NotReady, state)
+		r.setState(1, NotReady, state)
+		r.pass(boot)
+		r.wants(2)
+		r.failOver()
+		r.pass(boot)
+		r.wants(wanted)
+	}
+}
+
+func TestOnlyIsolatedLastingFaultsAreReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		faulty, replaced int
+		recovers         bool
+	}{
+		"one node":     {faulty: 1, replaced: 1},
+		"intermittent": {faulty: 1, recovers: true},
+		"outage":       {faulty: 5},
+	} {
+		pool := onDemand()
+		pool.Min = 5
+		r := newRig(t, pool)
+		r.join(pool, 5)
+		for range 2 {
+			r.round()
+			for i := range c.faulty {
+				r.setState(i, NotReady, cluster.NodeUnhealthy)
+			}
+			if r.pass(boot); c.recovers {
+				r.setState(0, Ready, cluster.NodeReady)
+			}
+		}
+		r.wants(5)
+		if p := r.plan.Pools[0]; p.Draining != c.replaced || p.Pending != c.replaced {
+			t.Errorf("%s: want %d replaced, got %+v", name, c.replaced, p)
+		}
+	}
+}
+
+func TestAutoscalerRemovesAReclaimedNodeInsteadOfTheEmptiedOne(t *testing.T) {
+	r := newRig(t, spot())
+	r.join(spot(), 2)
+	r.round()
+	r.in.Nodes[0].Phase = Reclaimed
+	r.pass(3 * time.Minute)
+	r.wants(1)
+	r.remove("spot-0") // the group now has the wanted size, and launches no replacement
+	r.pass(removalTimeout)
+	r.wants(0)
+	r.expect(r.plan.Pools[0].CommittedCost == 80, "the replacement to count, in case it does arrive")
+}
