@@ -231,7 +231,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 // observe takes in what the nodes say.
 func (a *agent) observe(e link.Event) {
 	if _, alone := e.(link.Alone); alone {
-		a.loop.HandOver("no heartbeats from any node: this agent may be partitioned from them")
+		a.loop.HeartbeatsStopped()
 		return
 	}
 	if in := linkadapter.Input(e); in != nil {

@@ -1,0 +1,26 @@
+package coordinator
+
+// SilenceExpected reports whether scale-in and spot notices explain why no node sends heartbeats.
+func (v View) SilenceExpected() bool { return v.core.pools.allLeaving() }
+
+func (a *autoscaler) allLeaving() bool {
+	if !a.Enabled() || !a.nodes.Listed() {
+		return false
+	}
+	emptied := make(map[string]bool)
+	for _, d := range a.Current().Drains {
+		n := a.env.engine.Cluster().Node(d.Node)
+		emptied[d.Node] = n == nil || n.Used() == 0
+	}
+	for _, id := range a.nodes.IDs() {
+		o := a.nodes.Observe(id)
+		if !o.Heard || o.Silent || o.Down || o.Removed {
+			continue
+		}
+		// The Autoscaler drains a node, which makes it ineligible, before it deletes it.
+		if leaving := emptied[id] || o.Noticed || !o.Eligible; !leaving || a.poolOf(id) == nil {
+			return false
+		}
+	}
+	return true
+}

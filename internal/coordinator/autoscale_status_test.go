@@ -1,0 +1,56 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+)
+
+func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
+	check := func(w *world, when string, want bool) {
+		t.Helper()
+		if got := w.core.View().SilenceExpected(); got != want {
+			t.Errorf("%s: got %t, want %t", when, got, want)
+		}
+	}
+	check(withPools(t), "without pools", false)
+
+	w := withPools(t, onDemandPool(), spotPool())
+	w.deliver("demand", 3)
+	w.awaitWanted("demand", 3)
+	check(w, "in service", false)
+	w.awaitWanted("demand", 0)
+	check(w, "scaled to zero", true)
+	w.deliver("spot", 1)
+	check(w, "with a spot node", false)
+	w.isSpot(w.nodes[3], &SpotNotice{Left: time.Minute})
+	check(w, "after its notice", true)
+	w.deliver("", 1)
+	check(w, "with a fixed node", false)
+}
+
+func TestPoolCostOverTheLimitIsReported(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.capacity.MaxHourlyCost = 200
+	w.restart(2)
+	w.awaitPlan()
+	w.deliver("demand", 2)
+	w.pass(2 * planInterval)
+	w.wantNoConditions()
+	w.deliver("demand", 1)
+	w.pass(2 * planInterval)
+	w.wantProblem("300.00", "max_hourly_cost = 200.00")
+}
+
+func TestPoolNodeThatPausesTheAutoscalerIsReported(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.deliver("demand", 1)
+	w.awaitWanted("demand", 1)
+	view := w.view(0, 2)
+	view.Draining, view.Eligible = true, false
+	w.tell(NodeChanged{view})
+	w.submit(simSpec(8, 8))
+	w.awaitWanted("demand", 2)
+	w.wantNoConditions()
+	w.pass(2 * time.Minute)
+	w.wantProblem("client-0", "pauses the Autoscaler")
+}

@@ -1,0 +1,20 @@
+package leader
+
+import (
+	"context"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+)
+
+// silenceQueryTimeout bounds how long a stalled leader delays its step-down.
+const silenceQueryTimeout = 500 * time.Millisecond
+
+// HeartbeatsStopped ends the term because no node is heard, unless all nodes were leaving their pools.
+func (l *Loop) HeartbeatsStopped() {
+	ctx, cancel := context.WithTimeout(context.Background(), silenceQueryTimeout)
+	defer cancel()
+	if expected, err := ask(ctx, l, coordinator.View.SilenceExpected); err != nil || !expected {
+		l.HandOver("no heartbeats from any node: this agent may be partitioned from them")
+	}
+}

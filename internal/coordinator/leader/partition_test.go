@@ -1,0 +1,30 @@
+package leader
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/fleet/capacity"
+)
+
+func TestSilenceEndsTheTermUnlessThePoolsAreEmpty(t *testing.T) {
+	withPool := func(c *LoopConfig) {
+		c.Core.Capacity.Pools = []capacity.Pool{{Name: "a", NodeClass: "a", GPUs: 8, Max: 4, Price: 1, Boot: time.Hour}}
+	}
+	for empty, want := range map[bool]uint64{false: 1, true: 0} {
+		inBubble(t, func(t *testing.T, _ context.Context, b *bench) {
+			before := b.campaigns()
+			if empty {
+				b.loop.Observe(coordinator.NodesListed{})
+			}
+			time.Sleep(time.Second)
+			b.loop.HeartbeatsStopped()
+			time.Sleep(time.Minute)
+			if got := b.campaigns() - before; got != want {
+				t.Errorf("empty %t: %d elections, want %d", empty, got, want)
+			}
+		}, withPool)
+	}
+}
