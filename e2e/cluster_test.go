@@ -56,6 +56,20 @@ type testCluster struct {
 // themselves, so that -parallel cannot.
 var slots = make(chan struct{}, 2)
 
+// runAlone waits until all other clusters have had their turn, because a browser or a video decoder
+// would make them miss their timeouts. Only one cluster may call it: two could deadlock.
+func runAlone(t *testing.T) {
+	<-slots
+	for range cap(slots) {
+		slots <- struct{}{}
+	}
+	t.Cleanup(func() {
+		for range cap(slots) - 1 {
+			<-slots
+		}
+	})
+}
+
 // start applies terraform/dev and registers the reference template. The
 // cluster is destroyed when the test ends, and must then have left nothing.
 func start(t testing.TB, o options) *testCluster {

@@ -15,6 +15,7 @@ import (
 // pipelineAcrossFailover runs the example pipeline. One leader sees the drafts succeed, and the
 // next one passes their outputs to a plain command and a protocol runner.
 func pipelineAcrossFailover(t *testing.T, c *testCluster) {
+	t.Cleanup(c.cancelAll)
 	c.run("nomad", "job", "run", "jobspecs/pipeline/upscale.nomad.hcl")
 	example, err := os.ReadFile(filepath.Join(c.root, "jobspecs/pipeline/film.gang.hcl"))
 	must(t, err)

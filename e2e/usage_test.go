@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,6 +58,7 @@ func accounting(t *testing.T, c *testCluster) {
 	c.reaches(victim, 2*time.Minute, gang.Running)
 	c.restartAgentWith("")
 	c.run("gangd", "cancel", "-tenant", "billed")
+	c.reaches(victim, patience, gang.Cancelled)
 	c.idle(time.Minute)
 	charged := c.status(victim).GPUMillis
 	if itemized := c.usageMatchesLedger(0); itemized["billed"] != charged || itemized["guest"] == 0 || charged == 0 {
@@ -86,18 +88,19 @@ func (c *testCluster) restartAgentWith(moreConfig string) {
 	c.run("gangd", "validate", path)
 	c.agent("stop", "gangd-0")
 	c.agent("start", "gangd-0")
-	c.eventually(time.Minute, "the agent leads", func() string {
-		if err := c.get("/v1/shares", new(any)); err != nil {
-			return err.Error()
-		}
-		return ""
+	c.eventually(time.Minute, "the agent has reconciled, and accepts gangs", func() string {
+		a := c.post("/v1/gangs/plan", gangFile("probe", shape(1, 1), brief))
+		return missingUnless(a.status == http.StatusOK, "%d %s, %v", a.status, a.body, a.err)
 	})
 }
 
 // tracesArchived waits for gangs to leave Consul, and then finds them in a readable trace.
 func (c *testCluster) tracesArchived(ids ...string) {
 	for _, id := range ids {
-		c.eventually(2*time.Minute, id+" is archived", func() string { return c.run("gangd", "status", "-quiet", "-prefix", id) })
+		c.eventually(2*time.Minute, id+" is archived", func() string {
+			time.Sleep(commandPoll)
+			return c.run("gangd", "status", "-quiet", "-prefix", id)
+		})
 	}
 	trace, path := c.run("gangd", "usage", "-trace"), filepath.Join(c.dir, "trace.csv")
 	c.contains(trace, ids...)
@@ -118,7 +121,8 @@ func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
 	return byTenant, total
 }
 
-// usageMatchesLedger returns each tenant's usage, of which all but undated must be itemized.
+// usageMatchesLedger returns each tenant's usage, of which all but undated must be itemized. With
+// restored state, undated is a minimum: its lanes may be older than the history reaches.
 func (c *testCluster) usageMatchesLedger(undated int64) map[string]int64 {
 	c.t.Helper()
 	reported := make(map[string]int64)
@@ -136,7 +140,9 @@ func (c *testCluster) usageMatchesLedger(undated int64) map[string]int64 {
 				itemized += r.GPUMillis
 			}
 		}
-		if stored, total := c.accounts(); !maps.Equal(reported, stored) || report.Total.GPUMillis != total || itemized+undated != total {
+		stored, total := c.accounts()
+		dated := itemized+undated == total || undated > 0 && itemized > 0 && itemized+undated < total
+		if !maps.Equal(reported, stored) || report.Total.GPUMillis != total || !dated {
 			return fmt.Sprintf("the ledger has %v, of which %d is undated, and the report is %s", stored, undated, out)
 		}
 		return ""

@@ -201,17 +201,7 @@ func (c *testCluster) script(env []string, args ...string) *exec.Cmd {
 // videos is the video service, as those see it who use it.
 func videos(c *classifier) func(*testing.T, *testCluster) {
 	return func(t *testing.T, cluster *testCluster) {
-		// A browser, and films that are decoded, leave no other cluster the time that it is held to. So this one
-		// rests until all others have had their turn.
-		<-slots
-		for range cap(slots) {
-			slots <- struct{}{}
-		}
-		t.Cleanup(func() {
-			for range cap(slots) - 1 {
-				<-slots
-			}
-		})
+		runAlone(t)
 		t.Run("through OpenAI's client", cluster.with(t).openAI)
 		t.Run("through the Python SDK", func(t *testing.T) { cluster.with(t).pythonSDK(t) })
 		t.Run("are deleted everywhere", func(t *testing.T) { cluster.with(t).deletionRemovesThePrompt(t) })
