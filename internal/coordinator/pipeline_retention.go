@@ -10,13 +10,13 @@ import (
 const (
 	// keptInterval is how often kept gangs are checked for being archivable.
 	keptInterval = 5 * time.Second
-	// maxPipelineLeaving paces the archiving of pipelines, whose gangs can end by the
+	// maxPacedLeaving paces the archiving of pipelines and cancelled gangs, which can end by the
 	// thousand, so that they never exceed maxLeaving.
-	maxPipelineLeaving = maxLeaving / 4
+	maxPacedLeaving = maxLeaving / 4
 )
 
-// keptGangs holds ended gangs that stay in Consul for a pipeline. Their outputs do not
-// expire, and they count against limits.queue.
+// keptGangs holds ended gangs that stay in Consul for a pipeline, or for maxPacedLeaving.
+// Their outputs do not expire, and they count against limits.queue.
 type keptGangs struct {
 	gangs    []*entry
 	byTenant map[string]int
@@ -54,10 +54,11 @@ func (k *keptGangs) release(now time.Time, limit int, needed func(*entry) bool) 
 // back those that no longer must.
 func (r *retention) keepNeeded() {
 	needed := r.gangs.pipelines.needs
-	r.ended = slices.Insert(r.ended, r.leaving, r.gangs.kept.release(r.now, maxPipelineLeaving-r.leaving, needed)...)
+	r.ended = slices.Insert(r.ended, r.leaving, r.gangs.kept.release(r.now, maxPacedLeaving-r.leaving, needed)...)
 	next, end := r.leaving, max(r.leaving, len(r.ended)-max(1, r.cfg.MaxFinished))
 	for _, g := range r.ended[next:end] {
-		if needed(g) || g.spec.InPipeline() && next >= maxPipelineLeaving {
+		paced := g.spec.InPipeline() || g.rec.State == gang.Cancelled
+		if needed(g) || paced && next >= maxPacedLeaving {
 			r.gangs.kept.add(g)
 		} else {
 			r.ended[next] = g

@@ -76,7 +76,7 @@ func (w *writer) callFor(a coordinator.Action) {
 			return coordinator.SavedDropped{Gang: a.Gang, Err: err}
 		})
 	case coordinator.ArchiveGang:
-		w.call(gangCalls(a.Gang.ID), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
+		w.call(gangCalls(a.Gang.ID), &call{}, w.archive, func(ctx context.Context) coordinator.Input {
 			err := doWithRetries(ctx, func() error { return cfg.Archive.Keep(ctx, a.Gang) })
 			return coordinator.GangArchived{Gang: a.Gang.ID, Err: err}
 		})

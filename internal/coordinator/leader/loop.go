@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -331,7 +332,7 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects
 
 // step has the core take in what has happened, and hands on what follows.
 func (s *stepper) step(happened ...coordinator.Input) {
-	if reconfigures(happened) { // it visits every queued gang, which must not cost the lock
+	if slices.ContainsFunc(happened, takesLong) {
 		defer pulseFor(s.held, beginWithin)()
 	}
 	began := time.Now()
@@ -346,6 +347,15 @@ func (s *stepper) step(happened ...coordinator.Input) {
 	if len(out.Batches)+len(out.Actions) > 0 { // a slow commit is not made slower by ticks
 		hand(s.term, s.held, s.effects, out)
 	}
+}
+
+// takesLong reports whether an input can take seconds with a long queue, which must not cost the lock.
+func takesLong(in coordinator.Input) bool {
+	switch in.(type) {
+	case coordinator.Reconfigure, coordinator.ArrayRequest:
+		return true
+	}
+	return false
 }
 
 // waiting is the first input with those that wait behind it.

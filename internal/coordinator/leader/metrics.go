@@ -36,6 +36,8 @@ type Metrics struct {
 
 	// observed is when the gauges were read last. It belongs to the loop.
 	observed time.Time
+	// visited is the number of gangs at that time.
+	visited int
 	// counted is what the engine of this term had counted by then.
 	counted scheduler.Counts
 	// gpuModels are those seen in this term. Their gauges drop to 0 when their last node leaves.
@@ -115,17 +117,21 @@ func (m *Metrics) sample(g coordinator.Gauges, elapsed time.Duration) {
 // all gangs for it.
 const observeEvery = time.Second
 
+// observePerGang lengthens that interval for a long queue, to bound its share of the loop.
+const observePerGang = 100 * time.Microsecond
+
 // observe reads the gauges off the core; it runs within the loop.
 func (m *Metrics) observe(v coordinator.View) {
-	if v.Now().Sub(m.observed) < observeEvery {
+	if v.Now().Sub(m.observed) < max(observeEvery, time.Duration(m.visited)*observePerGang) {
 		return
 	}
 	if v.Deciding() && !m.observed.IsZero() { // nodes are unknown while a new leader reconciles
 		m.sample(v.Gauges(), v.Now().Sub(m.observed))
 	}
-	m.observed = v.Now()
+	m.observed, m.visited = v.Now(), 0
 	states := v.GangsByState()
 	for _, row := range gang.Transitions() {
+		m.visited += states[row.From]
 		m.gangs.WithLabelValues(string(row.From)).Set(float64(states[row.From]))
 	}
 	root := v.Cluster().Root()

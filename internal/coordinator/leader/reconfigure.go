@@ -25,13 +25,6 @@ func (l *Loop) Reconfigure(settings coordinator.Reconfigure) {
 	}
 }
 
-func reconfigures(inputs []coordinator.Input) bool {
-	return slices.ContainsFunc(inputs, func(in coordinator.Input) bool {
-		_, is := in.(coordinator.Reconfigure)
-		return is
-	})
-}
-
 func (l *Loop) coreConfig() coordinator.Config {
 	l.mu.Lock()
 	defer l.mu.Unlock()

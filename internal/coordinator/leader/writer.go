@@ -34,8 +34,10 @@ type writer struct {
 	held  Term
 	nomad chan struct{} // has room for maxCalls, as blobs has
 	blobs chan struct{}
-	calls sync.WaitGroup
-	next  time.Time // when the next commit may begin
+	// archive has its own slots, so that results do not queue behind a bulk cancellation.
+	archive chan struct{}
+	calls   sync.WaitGroup
+	next    time.Time // when the next commit may begin
 
 	mu   sync.Mutex
 	last map[callKey]*call
@@ -44,7 +46,7 @@ type writer struct {
 func newWriter(l *Loop, t *term, held Term) *writer {
 	return &writer{
 		loop: l, term: t, held: held, last: make(map[callKey]*call),
-		nomad: make(chan struct{}, maxCalls), blobs: make(chan struct{}, maxCalls),
+		nomad: make(chan struct{}, maxCalls), blobs: make(chan struct{}, maxCalls), archive: make(chan struct{}, maxCalls),
 	}
 }
 

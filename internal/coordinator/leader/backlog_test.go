@@ -1,0 +1,64 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+type stalledArchive struct{ noArchive }
+
+func (stalledArchive) Keep(ctx context.Context, _ gang.Status) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestResultsDoNotWaitForTheArchive(t *testing.T) {
+	aWriter(t, func(b *bench, w *writer, _ <-chan coordinator.Input) {
+		b.loop.cfg.Archive = stalledArchive{}
+		for i := range 2 * maxCalls {
+			w.do(coordinator.ArchiveGang{Gang: gang.Status{Record: gang.Record{ID: gang.ID(fmt.Sprint(i))}}})
+		}
+		synctest.Wait()
+		w.do(coordinator.Publish{Run: coordinator.Run{Gang: "sea-00000000", Attempt: 1}})
+		synctest.Wait()
+		b.set(func() {
+			if !slices.Contains(b.calls, "publish gangs/sea-00000000.json") {
+				t.Errorf("calls: %v", b.calls)
+			}
+		})
+	})
+}
+
+func TestManyGangsAreSampledLessOften(t *testing.T) {
+	var found coordinator.Restored
+	for i := range 20_000 {
+		found.Gangs = append(found.Gangs, &gang.Record{ID: gang.ID(fmt.Sprint(i)), Seq: uint64(i), State: gang.Failed})
+	}
+	m, core, start := NewMetrics(), coordinator.NewCore(newBench().loop.coreConfig()), time.Unix(1_800_000_000, 0)
+	core.Step(start, found)
+	for second, want := range []bool{true, false, true} {
+		now := start.Add(time.Duration(second) * time.Second)
+		core.Step(now)
+		if m.observe(core.View()); m.observed.Equal(now) != want {
+			t.Errorf("after %d s, the last sample is from %s", second, m.observed)
+		}
+	}
+}
+
+func TestLongStepsKeepTheLock(t *testing.T) {
+	for _, in := range []coordinator.Input{coordinator.ArrayRequest{}, coordinator.Reconfigure{}} {
+		if !takesLong(in) {
+			t.Errorf("the lock is not renewed during %T", in)
+		}
+	}
+	if takesLong(coordinator.Tick{}) {
+		t.Error("a loop that hangs in a tick would keep the lock")
+	}
+}
