@@ -55,7 +55,7 @@ func (f *fleetCharts) lines(label, unit string, atLeast float64, of func(*fleets
 }
 
 func (f *fleetCharts) cost() figure {
-	c := f.lines("Hourly cost of each fleet over time", "per hour", 0, func(r *fleets.Result) []float64 {
+	c := f.lines("Hourly cost of each fleet over time", "cost", 0, func(r *fleets.Result) []float64 {
 		total := r.Pools[0].HourlyCost
 		for _, p := range r.Pools[1:] {
 			total = sum(total, p.HourlyCost)
@@ -71,7 +71,7 @@ func (f *fleetCharts) waits() figure {
 		Legend: append(slices.Clip(f.legend), key{"limit", "target", true}),
 	}
 	for i, s := range f.results[0].Tiers {
-		c := f.lines("Time to first step of tier "+s.Tier, "seconds", math.Ceil(s.Target), func(r *fleets.Result) []float64 { return r.Tiers[i].Series })
+		c := f.lines("Time to first step of tier "+s.Tier, "s", math.Ceil(s.Target), func(r *fleets.Result) []float64 { return r.Tiers[i].Series })
 		c.line("limit", []float64{c.Left, c.Right}, []float64{s.Target})
 		note := "within " + seconds(s.Target)
 		for _, r := range f.results {
