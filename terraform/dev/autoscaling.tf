@@ -26,6 +26,7 @@ locals {
     gpus       = var.gpus_per_node
     cpu_mhz    = var.node_cpu_mhz
     memory_mib = var.node_memory_mib
+    timeout    = var.boot_timeout
   })
   scaling_policies = templatefile("${path.module}/templates/scaling.hcl.tftpl", { pools = keys(local.pools), max = local.pool_max })
 }

@@ -32,6 +32,12 @@ variable "autoscaling" {
   default     = false
 }
 
+variable "boot_timeout" {
+  description = "With autoscaling: how long an order may stay unfilled before demand falls back to the other pool."
+  type        = string
+  default     = "2m"
+}
+
 variable "agents" {
   description = "Number of gangd agents. One is elected leader."
   type        = number

@@ -16,9 +16,12 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
+// startTimeout allows for a first start on a machine that also runs clusters and a compiler.
+const startTimeout = 2 * time.Minute
+
 // Browser starts a Chromium. It ends with ctx, or when it is closed.
 func Browser(ctx context.Context) (browser context.Context, closed context.CancelFunc) {
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WindowSize(1440, 900))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WindowSize(1440, 900), chromedp.StartTimeout(startTimeout))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // it refuses to start as root with one
 	}
