@@ -87,7 +87,7 @@ function windowDialog({ levels = [], windows, now_ms: now }, node) {
     return send("PUT", windowPath(name.value), { from_ms: Date.parse(from.value), until_ms: Date.parse(until.value), ...(target.disabled ? {} : covered) });
   };
   openDialog("Schedule maintenance", [
-    h("p", {}, "Gangs start on these nodes only if they should end in time. Those still running are stopped and requeued."),
+    h("p", {}, "Gangs start on these nodes only if they should end in time. When the window begins, gangs that can checkpoint move away. The others keep running, so drain the nodes before you work on them."),
     field("Name", name),
     h("div", { class: "pair" }, field("Scope", scope), field("Node names, or domain", target), field("From (local time)", from), field("Until", until)),
   ], { label: "Schedule", done: "Maintenance scheduled", run });
