@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -121,6 +122,15 @@ func (c *consoleTest) filterAndHold() {
 func (c *consoleTest) inspectFinishedGangs() {
 	c.do("succeeded", c.openGang(c.succeeded), uitest.Shows("[data-key='Finished attempts']", "completed"), uitest.Shows("[data-key=Logs]", "End of the log"),
 		uitest.Until(`document.querySelector(".result video")?.videoWidth > 0`))
+	dir := c.t.TempDir()
+	c.do("download", uitest.DownloadTo(dir), uitest.Click("[data-key=Result]", "Download"))
+	want := c.status(c.succeeded).Artifact.SHA256
+	c.eventually(patience, "the result is downloaded", func() string {
+		if file, err := os.ReadFile(filepath.Join(dir, string(c.succeeded)+".mp4")); fmt.Sprintf("%x", sha256.Sum256(file)) != want {
+			return fmt.Sprintf("%d bytes: %v", len(file), err)
+		}
+		return ""
+	})
 	c.do("failed", c.openGang(c.failed), uitest.Shows(".notice", markup), uitest.Shows(".log", markup), uitest.Click("main", "Specification"), uitest.Shows("pre", markup))
 }
 

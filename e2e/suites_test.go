@@ -88,12 +88,14 @@ func TestLanes(t *testing.T) {
 	must(t, os.WriteFile(offer, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
 	c := start(t, options{base: base, clients: 4, vars: map[string]string{
 		"nodes_per_leaf": "4", "ready_timeout": readyTimeout.String(), "protected": "500ms", "lane_idle": laneIdle.String(), "auth": "true", "videos": offer,
+		"node_timeout": busyNodeTimeout,
 	}})
 	c.tell(t,
 		part{"are warm", 1, warmLanes},
 		part{"of gangs of tenants", 0, tokens},
 		part{"are preempted across tenants", 1, preemptionAcrossTenants},
 		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", base+195))},
+		part{"in the console", 2, console},
 		part{"of gangs that are cancelled", 2, cancelled},
 		part{"of gangs that are disturbed", 0, lives},
 		part{"of videos", 0, videos(moderation)},

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api"
@@ -83,6 +84,7 @@ func TestConsole(t *testing.T) {
 	step("stale", 503, uitest.Shows("#banner", "no leader is known"), uitest.Shows(".legend", "team-0 40"))
 	step("recovered", 0, uitest.Absent("#banner:not(:empty)"))
 	step("zoom", 0, uitest.Click(".map", "spine s1"), uitest.Shows(".legend", "other tenants 40"))
+	step("click", 0, uitest.Type("canvas", kb.PageUp+kb.PageDown), uitest.Shows(".tooltip", "node-76"), uitest.ClickAt(".cursor"), uitest.Until(`location.pathname.endsWith("/gangs/gang-76")`))
 	step("paging", 0, uitest.Click("nav", "Nodes"), uitest.Click("main", "Next"), uitest.Shows("tbody tr:first-child", "node-50"))
 	step("rollout", 0, uitest.Click("nav", "Models"), uitest.Shows("[data-key=Rollouts]", "25%"), uitest.Shows("[data-key=Registry]", "3 GiB"))
 	step("pools", 0, uitest.Click("nav", "Cost"), uitest.Shows("[data-key=h100]", "10 / 20"), uitest.Shows("[data-key=Pools]", "1,179.60 per hour"))

@@ -1,8 +1,11 @@
 package uitest
 
 import (
+	"context"
 	"fmt"
 
+	"github.com/chromedp/cdproto/browser"
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 )
@@ -39,3 +42,23 @@ func Confirm() Action {
 
 // MapDrawn waits until the console has drawn its GPU map.
 func MapDrawn() Action { return Until(`performance.getEntriesByName("map-drawn").length > 0`) }
+
+// DownloadTo makes the browser save downloads in dir.
+func DownloadTo(dir string) Action {
+	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		_, err := cdp.Call(ctx, t, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: dir})
+		return err
+	})
+}
+
+// ClickAt clicks with the mouse on whatever is at the center of an element.
+func ClickAt(selector string) Action {
+	center := fmt.Sprintf(`((r) => [r.x + r.width / 2, r.y + r.height / 2])(document.querySelector(%q).getBoundingClientRect())`, selector)
+	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		at, err := chromedp.Evaluate[[2]float64](center)(ctx, t)
+		if err == nil {
+			_, err = chromedp.MouseClickXY(at[0], at[1])(ctx, t)
+		}
+		return err
+	})
+}
