@@ -13,6 +13,9 @@ const fixedColors = {
   healthy: "gpu-healthy", recent_faults: "series-1", node_not_ready: "gpu-foreign", quarantined: "series-3", unhealthy: "gpu-bad",
 };
 
+/** @param {API.GPUUse} use */
+export const isFaulty = (use) => use.health === "unhealthy" || use.health === "quarantined";
+
 /** The key of a tenant or model starts with "=", so that none collides with a state. @param {API.GPUUse} use @param {string} mode */
 function keyOf(use, mode) {
   if (mode === "health") return use.health ?? "healthy";

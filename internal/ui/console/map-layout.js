@@ -10,7 +10,7 @@ import { compareNames } from "./format.js";
  * @typedef {[domain: string, nodes: API.MapNode[]]} Group
  */
 
-const cellSizes = [160, 140, 110, 72, 48, 36, 32, 26, 20, 16, 13, 10, 8, 7, 6, 5, 4];
+const cellSizes = [160, 140, 110, 72, 48, 36, 32, 26, 20, 16, 13, 10, 8, 7, 6, 5];
 const maxRowHeight = 40;
 const minCellWithNames = 16;
 const rowsPerBlock = 16;

@@ -3,6 +3,7 @@
 import { h, render } from "./dom.js";
 import { words } from "./format.js";
 import { href, navigate, parameters } from "./location.js";
+import { isFaulty } from "./map-colors.js";
 import { domainOf, layOut } from "./map-layout.js";
 import { muted } from "./widgets.js";
 
@@ -15,7 +16,7 @@ import { muted } from "./widgets.js";
  */
 
 /** Height of the page above and below the map. */
-const surroundings = 330;
+const surroundings = 280;
 
 const minCellWithText = 72;
 
@@ -74,6 +75,7 @@ export class GPUMap {
     this.#canvas.style.height = `${height}px`;
     context.scale(devicePixelRatio, devicePixelRatio);
     this.#paint(context);
+    this.#circleFaults(context);
     render(this.#labels, labels.map((label) => h("a", {
       class: label.section && "section", href: href([], { ...parameters(), domain: label.domain }), title: `Zoom to ${label.domain}`,
       style: `left: ${label.x}px; top: ${label.y}px; width: ${label.width}px`,
@@ -102,6 +104,20 @@ export class GPUMap {
         Object.assign(context, { fillStyle: style.color, globalAlpha: 1 });
         context.fillText(node.name, x - nameWidth, y + (row - gap) / 2, nameWidth - 8);
       }
+    }
+  }
+
+  /** Makes a single faulty GPU visible among thousands. @param {CanvasRenderingContext2D} context */
+  #circleFaults(context) {
+    const { cell, nameWidth, boxes } = this.#layout;
+    if (nameWidth) return; // the cells are large enough
+    Object.assign(context, { strokeStyle: getComputedStyle(this.element).color, lineWidth: 1.5, globalAlpha: 1 });
+    for (const { x, y, node } of boxes) {
+      const i = node.gpus.findIndex((use) => isFaulty(this.#scene.map.uses[use]));
+      if (i < 0) continue;
+      context.beginPath();
+      context.arc(x + i * cell + (cell - 1) / 2, y + (cell - 1) / 2, cell + 1, 0, 2 * Math.PI);
+      context.stroke();
     }
   }
 

@@ -3,7 +3,7 @@ import { h, render } from "./dom.js";
 import { count, duration, number, percent, words } from "./format.js";
 import { parameters, setParameters } from "./location.js";
 import { GPUMap } from "./map.js";
-import { categorize } from "./map-colors.js";
+import { categorize, isFaulty } from "./map-colors.js";
 import { domainOf } from "./map-layout.js";
 import { bar, button, card, choice, code, empty, figures, link, muted, searchBox, table, tabs } from "./widgets.js";
 
@@ -55,7 +55,7 @@ function noNodes(summary, domain) {
 function headline({ shares, gangs, tenant, now_ms: now }, { nodes, uses }) {
   const own = shares.tenants[0];
   const ready = nodes.filter((n) => n.state === "ready").length;
-  const faulty = nodes.flatMap((n) => n.gpus.filter((use) => uses[use].health === "unhealthy" || uses[use].health === "quarantined")).length;
+  const faulty = nodes.flatMap((n) => n.gpus.filter((use) => isFaulty(uses[use]))).length;
   const problems = [ready < nodes.length && `${number(nodes.length - ready)} not ready`, faulty && count(faulty, "unhealthy GPU")].filter(Boolean).join(", ");
   return figures([
     tenant
