@@ -24,11 +24,7 @@ func (r *round) projectQueue() {
 			r.plan.AvoidSpot = append(r.plan.AvoidSpot, g.ID)
 			continue
 		}
-		// Short gangs share a new node until it has as much work as its boot costs.
-		due := max(c.boot+max(0, c.boot-g.Work), g.TargetWait-r.forecast.waited(g.ID, r.Now))
-		if slack, has := r.slack(g); has {
-			due = max(c.boot, min(due, slack))
-		}
+		due := r.latestStart(g, c)
 		reserved := !g.Start.IsZero() && g.Start.Sub(r.Now) <= due
 		if r.project(g, c, due, !reserved) || reserved || r.projectSmaller(g, due) {
 			continue
@@ -37,6 +33,21 @@ func (r *round) projectQueue() {
 			r.plan.Waits[g.ID] = *c.blocked
 		}
 	}
+}
+
+// latestStart is how long a gang may wait before nodes are ordered for it.
+func (r *round) latestStart(g *scheduler.GangDemand, c *class) time.Duration {
+	// Short gangs share a new node until it has as much work as its boot costs.
+	due := max(c.boot, 2*c.boot-g.Work)
+	if g.Work < c.boot && r.forecast.outlook.gpus > 0 {
+		// coverForecast orders for this backlog. A shorter limit here would override it in every burst.
+		due = backlogBoots*c.boot - g.Work
+	}
+	due = max(due, g.TargetWait-r.forecast.waited(g.ID, r.Now))
+	if slack, has := r.slack(g); has {
+		due = max(c.boot, min(due, slack))
+	}
+	return due
 }
 
 // projectSmaller tries the smaller sizes of an elastic gang, largest first.

@@ -37,6 +37,26 @@ func TestProjectionOfADeepQueueIsBounded(t *testing.T) {
 	}
 }
 
+func TestBurstDuringSteadyArrivalsIsOrderedAsBacklog(t *testing.T) {
+	// The burst is 600 node-minutes. Over 30 minutes, it needs 20 nodes beside the 7 for arrivals.
+	for name, c := range map[string]struct {
+		deadline time.Duration
+		nodes    int
+	}{
+		"three boot times":    {time.Hour, 27},
+		"an earlier deadline": {2 * boot, 54},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, onDemand())
+			r.join(onDemand(), 7)
+			r.stream(time.Hour)
+			r.in.Deadline = func(gang.ID) time.Time { return r.in.Now.Add(c.deadline) }
+			r.submit(600, 8, time.Minute)
+			r.wants(c.nodes)
+		})
+	}
+}
+
 func BenchmarkProjection(b *testing.B) {
 	for _, c := range []struct {
 		name, require string
