@@ -52,7 +52,7 @@ func (t *terminal) runDev(ctx context.Context, o devcluster.Options) error {
 		return err
 	}
 	if _, err := exec.LookPath("ffmpeg"); err != nil {
-		fmt.Fprintln(t.err, "Warning: ffmpeg is not on PATH. Install it for the video API and its page; without it, gangs produce GIFs.")
+		fmt.Fprintln(t.err, "Warning: ffmpeg is not on PATH. Videos will be GIFs.")
 	}
 	fmt.Fprintf(t.out, "==> Starting Consul, Nomad and gangd with %d simulated GPUs\n", o.Nodes*devcluster.GPUsPerNode)
 	if err := cluster.Run(ctx, func(info devcluster.Info) { t.showDevCluster(o, info) }); err != nil {

@@ -10,8 +10,9 @@ import (
 	"slices"
 )
 
-// A GIF has 256 colours, and its pixels are coarse anyway: larger frames are shrunk to this width.
-const gifMaxWidth = 480
+// The encoder keeps all frames in memory, so wider frames are shrunk to this width. It covers the sizes
+// of the development cluster, whose video service rejects a result that differs from the requested size.
+const gifMaxWidth = 1280
 
 // writeGIF encodes the frames as an endless animation with one palette, found by median cut over all frames.
 func writeGIF(path string, s Stream) (err error) {

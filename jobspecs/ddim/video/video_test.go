@@ -98,14 +98,16 @@ func TestGIFWhereThereIsNoFFmpeg(t *testing.T) {
 	}
 }
 
-func TestLargeGIFsShrink(t *testing.T) {
+func TestOnlyLargeGIFsShrink(t *testing.T) {
 	t.Setenv("PATH", "")
-	s := clip(1)
-	s.Width, s.Height = 960, 540
-	_, movie, _ := write(t, s)
-	g, err := gif.DecodeConfig(bytes.NewReader(movie))
-	if err != nil || g.Width != 480 || g.Height != 270 {
-		t.Errorf("%dx%d, %v", g.Width, g.Height, err)
+	for width, want := range map[int]int{640: 640, 1280: 1280, 1920: 1280} {
+		s := clip(1)
+		s.Width, s.Height = width, width*9/16
+		_, movie, _ := write(t, s)
+		g, err := gif.DecodeConfig(bytes.NewReader(movie))
+		if err != nil || g.Width != want || g.Height != want*9/16 {
+			t.Errorf("width %d: got %dx%d, %v", width, g.Width, g.Height, err)
+		}
 	}
 }
 
