@@ -12,6 +12,7 @@ import (
 // Values of GangFilter.State that match several states.
 const (
 	AnyActive   State = "active"
+	AnyPending  State = "pending"
 	AnyFinished State = "finished"
 )
 

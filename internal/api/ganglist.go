@@ -82,7 +82,7 @@ func readInteger(q url.Values, name string, least, most int64, into *int64) (err
 
 // stateFilters maps each value of the state parameter to the states that it matches.
 var stateFilters = func() map[string][]gang.State {
-	filters := make(map[string][]gang.State)
+	filters := map[string][]gang.State{string(client.AnyPending): {gang.Queued, gang.Reserved}}
 	for _, row := range gang.Transitions() {
 		class := string(client.AnyActive)
 		if row.From.Terminal() {
@@ -94,7 +94,14 @@ var stateFilters = func() map[string][]gang.State {
 	return filters
 }()
 
-func stateFilterNames() []string { return slices.Sorted(maps.Keys(stateFilters)) }
+// stateFilterNames lists the states in lifecycle order, and then their groups.
+func stateFilterNames() []string {
+	var names []string
+	for _, row := range gang.Transitions() {
+		names = append(names, string(row.From))
+	}
+	return append(names, string(client.AnyPending), string(client.AnyActive), string(client.AnyFinished))
+}
 
 func readStates(q url.Values, want *gang.Selection) error {
 	for _, name := range listValues(q, "state") {

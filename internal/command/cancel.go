@@ -3,7 +3,9 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -88,6 +90,9 @@ func (t *terminal) cancelMany(ctx context.Context, c *client.Client, gangs []cli
 		for _, r := range done.Results {
 			t.printCancelled(r)
 		}
+	}
+	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.StatusCode == http.StatusForbidden {
+		return t.fail(ctx, err)
 	}
 	if err != nil {
 		return t.fail(ctx, fmt.Errorf("%d of %d cancellations are confirmed, so repeat the command: %w", len(done.Results), len(gangs), err))

@@ -49,7 +49,7 @@ func (c *command) predictValue(placeholder string) complete.Predictor {
 	case "ORDER":
 		return complete.PredictSet(client.SortQueue, client.SortActive, client.SortNewest, client.SortOldest)
 	case "STATES":
-		states := []string{string(client.AnyActive), string(client.AnyFinished)}
+		states := []string{string(client.AnyActive), string(client.AnyPending), string(client.AnyFinished)}
 		for _, row := range gang.Transitions() {
 			states = append(states, string(row.From))
 		}

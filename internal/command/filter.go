@@ -29,7 +29,7 @@ func filterFlag[S ~string](flags *flag.FlagSet, into *S, name, usage string) {
 // filterFlags declares the filters of status, cancel and wait.
 func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 	f := new(client.GangFilter)
-	filterFlag(flags, &f.State, "state", "Select gangs in these comma-separated `STATES`, or active or finished ones.")
+	filterFlag(flags, &f.State, "state", "Select gangs in these comma-separated `STATES`, or pending, active or finished ones.")
 	filterFlag(flags, &f.Tenant, "tenant", "Select the gangs of `TENANT`.")
 	filterFlag(flags, &f.Tier, "tier", "Select the gangs of `TIER`.")
 	filterFlag(flags, &f.Template, "template", "Select the gangs of `TEMPLATE`.")

@@ -1,6 +1,9 @@
 package command
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -22,7 +25,7 @@ func compareSession(t *testing.T, name string, s session, lines ...string) {
 func TestFilters(t *testing.T) {
 	compareSession(t, "filters", session{address: start(t, &world{gangs: testGangs()})},
 		"status -state running,finished -since 10m -quiet", "status -tenant acme -limit 1", "status -state done",
-		"status -sort oldest -cursor queue.0.0.1", "status -cursor 7", "status -since yesterday",
+		"status -sort oldest -cursor queue.0.0.1", "status -cursor 7", "status -since yesterday", "status -state pending",
 		"cancel -tenant acme -dry-run", "cancel -all", "cancel -name moon", "cancel sea dune sea -json", "cancel sea moon",
 		"cancel -tenant= -tier production", "cancel -all sea",
 		"wait hill", "wait hill dune", "wait -name moon", "wait -name moon -state active", "wait -timeout 10ms sea")
@@ -36,5 +39,22 @@ func TestWaitSurvivesAFailover(t *testing.T) {
 	code, out, errOut := play(t.Context(), session{args: []string{"wait", "-all"}, address: start(t, w)})
 	if code != exitRefused || out != "sea-00000000 failed: rank 3 said: out of memory\n" {
 		t.Errorf("%d: %s%s", code, out, errOut)
+	}
+}
+
+func TestForbiddenCancelSuggestsNoRetry(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if r.Method == http.MethodGet {
+			io.WriteString(w, `{"gangs": [{"id": "sea-00000000", "state": "queued"}], "total": 1}`)
+			return
+		}
+		w.WriteHeader(http.StatusForbidden)
+		io.WriteString(w, `{"error": {"code": "forbidden", "message": "permission denied"}}`)
+	}))
+	defer server.Close()
+	code, _, errOut := play(t.Context(), session{args: []string{"cancel", "-all"}, address: server.URL})
+	if code != exitRefused || errOut != "Error: permission denied\n" {
+		t.Errorf("%d: %s", code, errOut)
 	}
 }

@@ -74,6 +74,9 @@ func (t *terminal) showPlan(p client.Plan) {
 	if slices.ContainsFunc(p.Gangs, func(g client.PlannedGang) bool { return g.Downloads }) {
 		fmt.Fprintln(t.out, "Nodes must first download weights or an image. The times do not include that.")
 	}
+	if slices.ContainsFunc(p.Gangs, func(g client.PlannedGang) bool { return g.Starts == 0 }) {
+		fmt.Fprintln(t.out, "The plan does not include nodes that autoscaling would add.")
+	}
 	fmt.Fprintln(t.out, "Nothing was submitted. Times follow the gangs' estimates.")
 }
 

@@ -82,7 +82,7 @@ func TestValidate(t *testing.T) {
 	s := session{address: "unused", stdin: variableHCL}
 	compareSession(t, "validate", s,
 		"validate -var gpus=8 - testdata/valid-agent.hcl", "validate -", "validate -var gpus=0 -", "validate -var gpus=many -",
-		"validate -var-file none.hcl -", "validate testdata/agent.hcl", "validate none.hcl")
+		"validate -var-file none.hcl -", "validate testdata/agent.hcl", "validate none.hcl", "validate ../../jobspecs/pipeline")
 	s.stdin = strings.Repeat(seaHCL, 51)
 	compareSession(t, "validate-too-many", s, "validate -")
 }

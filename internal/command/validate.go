@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/gangd/gangd/internal/agent"
@@ -17,14 +18,16 @@ func validateCommand(t *terminal) *command {
 	return &command{
 		name: "validate", arguments: " FILE...", flags: flags,
 		synopsis: "Check gang files or agent configuration offline",
-		text: "Checks each gang file on its own; - is standard input. All other files and\n" +
-			"directories are checked together as one agent's configuration. To also check a gang's\n" +
-			"template, tier and size against the cluster, use gangd plan.\n\n" +
+		text: "Checks each gang file on its own; - is standard input. A directory with *.gang.hcl\n" +
+			"files stands for those files. All other files and directories are checked together\n" +
+			"as one agent's configuration.\n\n" +
+			"To also check a gang's template, tier and size against the cluster, use gangd plan.\n\n" +
 			"Exits with 0 if all are valid, and otherwise with 1 or 2, as submit does.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) == 0 {
 				return t.misuse("validate takes at least one FILE")
 			}
+			args = expandGangDirectories(args)
 			code := exitOK
 			var agentFiles []string
 			for _, path := range args {
@@ -43,6 +46,24 @@ func validateCommand(t *terminal) *command {
 			return code
 		},
 	}
+}
+
+// expandGangDirectories replaces each directory that has gang files with those files.
+func expandGangDirectories(paths []string) []string {
+	var expanded []string
+	for _, path := range paths {
+		before := len(expanded)
+		entries, _ := os.ReadDir(path) // validation reports an unreadable path
+		for _, entry := range entries {
+			if strings.HasSuffix(entry.Name(), ".gang.hcl") {
+				expanded = append(expanded, filepath.Join(path, entry.Name()))
+			}
+		}
+		if len(expanded) == before {
+			expanded = append(expanded, path)
+		}
+	}
+	return expanded
 }
 
 // isAgentConfig does not look into a pipe, which can be read only once.
