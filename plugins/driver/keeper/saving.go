@@ -49,9 +49,7 @@ func (m *Machine) letGoOn(now gang.Fence) {
 func (m *Machine) checkpoint(local int, msg runner.Checkpoint) {
 	r := m.run
 	if msg.Path == "" {
-		m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{
-			Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), Done: uint32(msg.I),
-		}}}})
+		m.do(Report{m.missedReport(msg.I)})
 		return
 	}
 	if r.leaving != nil || r.whole() {
@@ -98,6 +96,10 @@ func (m *Machine) uploaded(e Uploaded) {
 	defer m.moved()
 	r := m.run
 	if !r.awaitsSave(e.Step, e.Round) || r.leaving != nil || !m.resident && (r.whole() || m.ending != nil) {
+		return
+	}
+	if e.Err != nil && r.whole() { // the keeper cancelled the upload when the ranks finished
+		m.saveEnded(m.missedReport(e.Step), e.Err)
 		return
 	}
 	if e.Err != nil {
@@ -162,6 +164,13 @@ func (m *Machine) committed(e Committed) {
 	}
 	m.do(Report{r})
 	m.moved()
+}
+
+// missedReport says that it is too late to save any step up to done.
+func (m *Machine) missedReport(done int) *linkpb.KeeperReport {
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{
+		Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Done: uint32(done),
+	}}}
 }
 
 // savedReport says whether there is a checkpoint of the step.

@@ -1,0 +1,24 @@
+package keeper
+
+import (
+	"context"
+	"testing"
+
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
+	m := NewMachine(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
+	done := runner.Result{Attempt: sea1}
+	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Said{0, done}, Said{1, done}} {
+		m.Apply(t0, e)
+	}
+	actions := m.Apply(t0, Uploaded{Attempt: sea1, Step: 7, Local: 1, Err: context.Canceled})
+	if len(actions) != 2 || describe(actions[1]) != "store" {
+		t.Fatalf("actions = %+v, want a report and Store", actions)
+	}
+	if report, ok := actions[0].(Report); !ok || report.GetMissed().GetDone() != 7 {
+		t.Errorf("got %+v, want a missed save", actions[0])
+	}
+}
