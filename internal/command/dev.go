@@ -55,7 +55,7 @@ func (t *terminal) runDev(ctx context.Context, o devcluster.Options) error {
 		fmt.Fprintln(t.err, "Warning: ffmpeg is not on PATH. Videos will be GIFs.")
 	}
 	fmt.Fprintf(t.out, "==> Starting Consul, Nomad and gangd with %d simulated GPUs\n", o.Nodes*devcluster.GPUsPerNode)
-	if err := cluster.Run(ctx, func(info devcluster.Info) { t.showDevCluster(o, info) }); err != nil {
+	if err := cluster.Run(ctx, t.out, func(info devcluster.Info) { t.showDevCluster(o, info) }); err != nil {
 		return err
 	}
 	fmt.Fprintln(t.out, "\n==> Stopped the cluster and deleted its data")

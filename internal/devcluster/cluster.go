@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -77,7 +78,8 @@ func New(ctx context.Context, o Options) (*Cluster, error) {
 
 // Run starts the cluster, calls ready, and waits until ctx ends or an agent exits. It then
 // stops every process and deletes the cluster's data. After a failure it keeps the logs.
-func (c *Cluster) Run(ctx context.Context, ready func(Info)) error {
+// The outcome of each configuration reload is written to reloads.
+func (c *Cluster) Run(ctx context.Context, reloads io.Writer, ready func(Info)) error {
 	dir, err := newWorkdir()
 	if err != nil {
 		return err
@@ -88,8 +90,7 @@ func (c *Cluster) Run(ctx context.Context, ready func(Info)) error {
 	info, err := c.start(running, dir.path, agents)
 	if err == nil {
 		ready(info)
-		<-running.Done()
-		err = context.Cause(running)
+		err = followReloads(running, filepath.Join(info.Logs, gangdName+".log"), reloads)
 	}
 	agents.stop()
 	if ctx.Err() != nil {
