@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,14 +39,14 @@ func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 	filterFlag(flags, &f.Array, "array", "Select the elements of the `ARRAY` with this full ID.")
 	filterFlag(flags, &f.Prefix, "prefix", "Select gangs whose ID starts with `TEXT`.")
 	filterFlag(flags, &f.Code, "code", "Select gangs that wait with this `CODE`, such as quota or held.")
-	flags.Func("since", "Select gangs accepted since `TIME`: an age such as 2h, a UTC date, or an RFC 3339 time.", t.pastTime(&f.Since))
+	flags.Func("since", "Select gangs accepted since `TIME`: an age such as 2h or 7d, a UTC date, or an RFC 3339 time.", t.pastTime(&f.Since))
 	flags.Func("until", "Select gangs accepted before `TIME`.", t.pastTime(&f.Until))
 	return f
 }
 
 func (t *terminal) pastTime(into *time.Time) func(string) error {
 	return func(value string) error {
-		if age, err := time.ParseDuration(value); err == nil && age >= 0 {
+		if age, err := parseAge(value); err == nil && age >= 0 {
 			*into = t.now().Add(-age)
 			return nil
 		}
@@ -55,8 +56,17 @@ func (t *terminal) pastTime(into *time.Time) func(string) error {
 				return nil
 			}
 		}
-		return errors.New("expected an age such as 48h, a date such as 2026-03-14, or a time such as 2026-03-14T09:00:00Z")
+		return errors.New("expected an age such as 2h or 7d, a date such as 2026-03-14, or a time such as 2026-03-14T09:00:00Z")
 	}
+}
+
+// parseAge accepts a Go duration, or a whole number of days such as 7d.
+func parseAge(value string) (time.Duration, error) {
+	if number, found := strings.CutSuffix(value, "d"); found {
+		days, err := strconv.ParseUint(number, 10, 16) // 16 bits cannot overflow a Duration
+		return time.Duration(days) * 24 * time.Hour, err
+	}
+	return time.ParseDuration(value)
 }
 
 // checkTargets requires either IDs, or filters or -all.

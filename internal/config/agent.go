@@ -335,7 +335,8 @@ func (r *agentReader) finish(body hcl.Body) {
 	a := r.agent
 	if a.Blob.URL == "" && !r.diags.HasErrors() {
 		r.diags = append(r.diags, fault("blob", body.MissingItemRange(), "Missing blob block",
-			`Configure artifact storage: blob { url = "file:///var/lib/gangd/blobs" }, or "s3://BUCKET?region=REGION".`))
+			`Configure artifact storage: blob { url = "file:///var/lib/gangd/blobs" }, or "s3://BUCKET?region=REGION".`+
+				" If this is only part of a configuration, pass all of its files or their directory."))
 	}
 	if !a.Auth.NodeTokens && a.TLS.NodeCAFile == "" && !r.diags.HasErrors() {
 		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Missing node authentication",
