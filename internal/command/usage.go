@@ -27,7 +27,7 @@ func usageCommand(t *terminal) *command {
 	return &command{
 		name: "usage", flags: flags,
 		synopsis: "Report GPU-hours and cost",
-		text: "Reports the GPU time charged to tenants. An attempt is charged when it releases its\n" +
+		text: "Reports the GPU time charged to tenants. Each member is charged when it releases its\n" +
 			"GPUs, to the days on which it held them. Cost uses the hourly_price of node pools.",
 		action: func(ctx context.Context, args []string) int {
 			switch {

@@ -40,7 +40,9 @@ func (a *autoscaler) explain(g *entry, reason *gang.WaitReason) {
 	switch {
 	case ordered && (!reserved || left.Milliseconds() <= reason.StartsInMillis):
 		*reason = gang.WaitReason{Code: gang.CodeProvisioning, Detail: wait.Reason}
-		if left >= time.Second {
+		if a.expectedStart(g.rec.ID).IsZero() {
+			reason.Detail += ", but are taking longer than expected"
+		} else {
 			reason.StartsInMillis = left.Milliseconds()
 		}
 	case !reserved && reason.Code == gang.CodeCapacity: // the engine would blame unavailable nodes
@@ -48,6 +50,15 @@ func (a *autoscaler) explain(g *entry, reason *gang.WaitReason) {
 	default:
 		reason.Detail += "; " + wait.Reason
 	}
+}
+
+// expectedStart is when a gang's nodes should be ready, or zero once they are late. The
+// planner always expects a late node within a second.
+func (a *autoscaler) expectedStart(id gang.ID) time.Time {
+	if ready := a.Current().Waits[id].Ready; ready.Sub(a.env.now) > time.Second {
+		return ready
+	}
+	return time.Time{}
 }
 
 // explainAhead gives the gangs ahead of another the codes that their own statuses show.

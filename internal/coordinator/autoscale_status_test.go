@@ -3,6 +3,8 @@ package coordinator
 import (
 	"testing"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
@@ -53,4 +55,38 @@ func TestPoolNodeThatPausesTheAutoscalerIsReported(t *testing.T) {
 	w.wantNoConditions()
 	w.pass(2 * time.Minute)
 	w.wantProblem("client-0", "pauses the Autoscaler")
+}
+
+func TestPoolWithLateNodesPromisesNoStart(t *testing.T) {
+	pool := onDemandPool()
+	pool.OrderTimeout = time.Hour
+	w := withPools(t, pool)
+	id := w.submit(simSpec(8, 8))
+	w.awaitWanted("demand", 1)
+	w.pass(2 * pool.Boot)
+	w.wantWaitReason(id, gang.CodeProvisioning, "longer than expected")
+	if starts := w.core.View().Outlook(id).Starts; starts != 0 {
+		t.Errorf("expected start: %d", starts)
+	}
+}
+
+func TestPoolNodeKeepsItsNameAfterScaleIn(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.deliver("demand", 1)
+	id := w.submit(simSpec(8, 8))
+	w.succeedsIn(id, 1)
+	w.awaitWanted("demand", 0)
+	w.tell(NodeRemoved{ID: "node-0"})
+	if members, nodes := w.core.View().Gang(id).Lanes, w.core.View().Nodes(); len(nodes) != 0 || members[0].NodeName != "client-0" {
+		t.Errorf("members %+v, nodes %+v", members, nodes)
+	}
+}
+
+func TestPlanOnAnEmptyPoolWaitsForMoreNodes(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	plan, err := w.dryRun(func() bool { return false }, simSpec(16, 8))
+	w.must(err)
+	if reason := plan.Gangs[0].Reason; !mentions(reason, "16 GPUs", "more nodes") || mentions(reason, "recover") {
+		t.Errorf("reason: %s", reason)
+	}
 }

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -22,6 +23,7 @@ type DryRun struct {
 	arrays     map[gang.ID]gang.ID // see scheduler.NewForecast
 	results    []gang.PlannedGang
 	names      map[gang.ID]string
+	autoscaled bool
 }
 
 // DryRun refuses a submission as accepting it would, but changes nothing.
@@ -33,7 +35,7 @@ func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
 	b := &dryRunBuilder{
 		core: c, templates: make(map[string]*templateSet), tracked: make(map[gang.Dependency]string),
 		DryRun: &DryRun{
-			now: c.now, rules: c.cfg.Rules,
+			now: c.now, rules: c.cfg.Rules, autoscaled: c.pools.Enabled(),
 			sets: make(map[string]scheduler.DefineSet), arrays: make(map[gang.ID]gang.ID), names: make(map[gang.ID]string),
 		},
 	}
@@ -71,7 +73,10 @@ func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
 		}
 	}
 	cutOff, err := scheduler.NewForecast(engine, d.candidates, d.arrays).Run(d.now, expired)
-	for _, g := range d.results {
+	for n, g := range d.results {
+		if shortage, found := strings.CutSuffix(g.Reason, scheduler.AwaitsRecovery); found && d.autoscaled {
+			d.results[n].Reason = shortage + "; it cannot start until more nodes are in service"
+		}
 		for i, v := range g.Victims {
 			g.Victims[i].ID = cmp.Or(gang.ID(d.names[v.ID]), v.ID)
 		}

@@ -56,7 +56,7 @@ func (v View) outlook(g *entry) gang.Outlook {
 	}
 	starts, ends, protected := v.core.engine.Expect(g.rec.ID, v.core.now)
 	if out.Code == gang.CodeProvisioning {
-		starts = v.core.pools.Current().Waits[g.rec.ID].Ready
+		starts = v.core.pools.expectedStart(g.rec.ID)
 	}
 	if g.inEngine && !starts.IsZero() {
 		out.Starts = gang.Millis(starts)

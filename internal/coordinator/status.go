@@ -49,7 +49,7 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		s.Attempts = nil
 	}
 	for _, id := range g.rec.Avoid {
-		s.AvoidNames = append(s.AvoidNames, v.core.nodes.Name(id))
+		s.AvoidNames = append(s.AvoidNames, v.nodeName(g, id))
 	}
 	switch {
 	case g.paced():
@@ -81,7 +81,7 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		}
 	}
 	for i, m := range g.rec.Members {
-		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.core.nodes.Name(m.Node), GPUs: m.GPUs, Lane: m.Lane}
+		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
 		if l := v.core.lanes.get(m.Lane); l != nil && l.laneRun() == g.run() {
 			ms.LaneState, ms.Job, ms.Allocation, ms.UUIDs = l.rec.State, l.rec.Job, l.allocation(), l.rec.UUIDs
 		} else if g.rec.State == gang.Running { // it was done early
@@ -92,6 +92,21 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		s.Lanes = append(s.Lanes, ms)
 	}
 	return s
+}
+
+// nodeName falls back on the gang's attempts for a node that has left the cluster.
+func (v View) nodeName(g *entry, id string) string {
+	if name := v.core.nodes.Name(id); name != id {
+		return name
+	}
+	for _, a := range g.rec.Attempts {
+		for _, m := range a.Members {
+			if m.Node == id && m.NodeName != "" {
+				return m.NodeName
+			}
+		}
+	}
+	return id
 }
 
 // stateOfLeft is where a lane stands that a gang has left: it may outlive the gang.

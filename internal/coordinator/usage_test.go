@@ -26,3 +26,18 @@ func TestCostKeepsThePriceAtPlacement(t *testing.T) {
 		t.Errorf("%+v, want %d GPU-ms for %g", report, millis, cost)
 	}
 }
+
+func TestUsageCountsAMemberThatFinishesEarlyOnce(t *testing.T) {
+	w, id, _ := runningOn(t, "demand")
+	w.now = w.now.Add(time.Second)
+	w.tell(Tick{})
+	before, err := w.core.View().Usage().Report(gang.UsageQuery{})
+	w.must(err)
+	g := w.core.gangs.get(id)
+	w.core.doneEarly(g, g.lanes[1])
+	after, err := w.core.View().Usage().Report(gang.UsageQuery{})
+	w.must(err)
+	if half := before.UnchargedMillis / 2; len(after.Rows) != 1 || after.Rows[0].GPUMillis != half || after.UnchargedMillis != half {
+		t.Errorf("before: %+v, after: %+v", before, after)
+	}
+}

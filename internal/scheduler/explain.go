@@ -232,6 +232,9 @@ func beside(n *cluster.Node, need gang.Need) (left, takes string) {
 	return fmt.Sprintf("%d MHz of CPU", max(0, has.CPUMHz)), takes
 }
 
+// AwaitsRecovery ends the reason of a gang that the usable nodes could not hold even if idle.
+const AwaitsRecovery = "; it cannot start until unavailable nodes or GPUs recover"
+
 // sentence says what the request needs, what is there, and so what is short.
 func (e *Engine) sentence(r placement.Request, s placement.Shortage) string {
 	if r.Missing != "" {
@@ -264,7 +267,7 @@ func (e *Engine) sentence(r placement.Request, s placement.Shortage) string {
 	bare := r
 	bare.Need = gang.Need{} // that is told by itself
 	if !e.placer.CouldRun(bare) {
-		have += "; it cannot start until unavailable nodes or GPUs recover"
+		have += AwaitsRecovery
 	}
 	return "needs " + gpusOf(r, "") + e.bounds(r) + "; " + have
 }

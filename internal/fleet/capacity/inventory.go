@@ -35,8 +35,8 @@ type inventory struct {
 	surplus lowWater
 	// superseded counts the replaced members as of this round.
 	superseded int
-	// reason explains the last change of the wanted count.
-	reason string
+	// orderReason and drainReason explain the latest order and drain, while any is in progress.
+	orderReason, drainReason string
 }
 
 func newInventory(p Pool, s PoolState) *inventory {

@@ -36,6 +36,7 @@ func TestExhaustedSpotFallsBackAndReturns(t *testing.T) {
 	r.expect(r.plan.Pools[1].CommittedCost == 80, "unfilled orders to stay committed")
 	r.join(spot(), 2)
 	r.wants(2, 0)
+	r.expect(r.plan.Pools[1].Reason == "surplus nodes are leaving", "the late nodes to leave as surplus")
 	r.submit(1, 32, time.Hour)
 	r.wants(2, 4)
 }

@@ -162,7 +162,7 @@ func (r *round) orderForGang(g *scheduler.GangDemand, c *class, have []candidate
 			t.add(h)
 		}
 		if p, found := r.complete(c, t, offers, due); found != nil {
-			p.commit(fmt.Sprintf("pending gangs need more nodes (%d queued)", len(r.Demand.Pending)))
+			p.commit("nodes were ordered for pending gangs")
 			return found
 		}
 	}

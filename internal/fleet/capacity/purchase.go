@@ -113,7 +113,7 @@ func (p *purchase) commit(reason string) {
 			} else {
 				s.pool.order(p.round.Now)
 			}
-			m.needed, s.pool.reason = true, reason
+			m.needed, s.pool.orderReason = true, reason
 		}
 		s.machines, s.parked, s.layout = append(s.machines, it.machines...), s.parked[it.revived:], it.layout
 	}

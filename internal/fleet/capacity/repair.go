@@ -24,7 +24,7 @@ func (r *round) drainFaulty(v *inventory) {
 	for _, id := range faulty {
 		if limit > 0 && r.Now.Sub(v.Members[id].Since) > v.timeout() {
 			v.setStage(id, draining, r.Now)
-			v.reason = "faulty nodes are leaving"
+			v.drainReason = "faulty nodes are leaving"
 			limit--
 		}
 	}

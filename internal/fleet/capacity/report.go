@@ -39,6 +39,12 @@ func (r *round) report(s *source) {
 			}
 		}
 	}
+	if p.Pending == 0 {
+		v.orderReason = ""
+	}
+	if p.Draining == 0 {
+		v.drainReason = ""
+	}
 	p.Reason = r.reason(s, &p)
 	r.plan.Pools = append(r.plan.Pools, p)
 }
@@ -52,9 +58,9 @@ func (r *round) reason(s *source, p *PoolPlan) string {
 	case s.limit != "":
 		return s.limit
 	case p.Pending > p.Overdue:
-		return cmp.Or(v.reason, "nodes are on their way")
+		return cmp.Or(v.orderReason, "nodes are on their way")
 	case p.Draining > 0:
-		return cmp.Or(v.reason, "surplus nodes are leaving")
+		return cmp.Or(v.drainReason, "surplus nodes are leaving")
 	case p.Wanted == 0:
 		return "no demand"
 	case p.Wanted <= v.Min:

@@ -76,7 +76,7 @@ func (r *round) shrink(s *source) {
 			stage = evicting
 		}
 		v.setStage(m.ID, stage, r.Now)
-		v.reason = fmt.Sprintf("nodes were not needed for %s", r.cfg.ScaleDownAfter)
+		v.drainReason = fmt.Sprintf("nodes were not needed for %s", r.cfg.ScaleDownAfter)
 	}
 }
 
@@ -143,7 +143,7 @@ func (r *round) evictWhile(s *source, reason string, tooLarge func(size int) boo
 	for i, size := len(s.machines)-1, s.pool.staying(); i >= 0 && tooLarge(size); i-- {
 		if m := s.machines[i]; m.node != nil && !m.Foreign {
 			s.pool.setStage(m.ID, evicting, r.Now)
-			s.machines, s.pool.reason = slices.Delete(s.machines, i, i+1), reason
+			s.machines, s.pool.drainReason = slices.Delete(s.machines, i, i+1), reason
 			size--
 		}
 	}
