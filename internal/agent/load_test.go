@@ -177,8 +177,11 @@ http { address = %q }
 link { address = %q }
 consul { address = "http://%s" }
 blob { url = "file://%s" }
-limits { queue = %d }
-`, http, link, consul.Addr, blobs, 2*(*loadRunning+*loadQueued)+10_000)
+limits {
+  queue        = %d
+  node_timeout = %q
+}
+`, http, link, consul.Addr, blobs, 2*(*loadRunning+*loadQueued)+10_000, *loadNodeTimeout)
 	if err := os.WriteFile(b.config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

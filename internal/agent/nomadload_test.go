@@ -23,9 +23,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
 )
 
-var loadRunTime = flag.Duration("load.run", 2*time.Second, "how long each gang of TestLoadWithNomad runs")
+var (
+	loadRunTime     = flag.Duration("load.run", 2*time.Second, "how long each gang of TestLoadWithNomad runs")
+	loadNodeTimeout = flag.Duration("load.node-timeout", link.SilentAfter, "the agents' limits.node_timeout")
+	loadFirstNode   = flag.Int("load.first-node", 0, "internal: the first node that this process simulates")
+)
+
+// nodesPerProcess keeps one garbage collection from delaying the heartbeats of the whole fleet.
+const nodesPerProcess = 250
 
 const nomadServerConfig = `
 bind_addr            = "127.0.0.1"
@@ -62,8 +70,9 @@ consul {
 // the second agent, which starts as the follower.
 type nomadBench struct {
 	*loadBench
-	api                 *nomadapi.Client
-	server, first, sims *exec.Cmd
+	api           *nomadapi.Client
+	server, first *exec.Cmd
+	sims          []*exec.Cmd
 }
 
 // TestLoadWithNomad starts cold with a backlog, submits at the specified rate, and kills the leader
@@ -122,16 +131,15 @@ func timedGang(tier string) string {
 `, tier, *loadRunTime, loadRunTime.Milliseconds()/20)
 }
 
-// runNomadClients is the process that simulates all nodes.
+// runNomadClients is a process that simulates nodes.
 func runNomadClients(t *testing.T, rpc string, links []string) {
 	runtime.GOMAXPROCS(1)
-	debug.SetGCPercent(-1) // a collection delays the heartbeats of all nodes at once
-	debug.SetMemoryLimit(6 << 30)
+	debug.SetGCPercent(300)
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
 	defer stop()
 	var registrations errgroup.Group
-	registrations.SetLimit(32)
-	for i := range *loadNodes {
+	registrations.SetLimit(8)
+	for i := *loadFirstNode; i < min(*loadNodes, *loadFirstNode+nodesPerProcess); i++ {
 		registrations.Go(func() error {
 			c, err := registerWithNomad(rpc, simulate(i, links))
 			if err == nil {
@@ -168,9 +176,12 @@ func newNomadBench(t *testing.T) *nomadBench {
 	b.address = "http://" + address
 	startAgent()
 
-	b.sims = exec.Command(os.Args[0], "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", *loadNodes))
-	b.sims.Env = append(os.Environ(), "GANGD_LOAD_NOMAD_RPC="+rpc, "GANGD_LOAD_LINK="+b.link+" "+link)
-	b.run(b.sims)
+	for first := 0; first < *loadNodes; first += nodesPerProcess {
+		sim := exec.Command(os.Args[0], "-test.run=^TestLoadWithNomad$", "-test.timeout=0", fmt.Sprint("-load.nodes=", *loadNodes), fmt.Sprint("-load.first-node=", first))
+		sim.Env = append(os.Environ(), "GANGD_LOAD_NOMAD_RPC="+rpc, "GANGD_LOAD_LINK="+b.link+" "+link)
+		b.run(sim)
+		b.sims = append(b.sims, sim)
+	}
 	b.address = leader // only its metrics count the nodes
 	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
 	b.address = "http://" + address
@@ -284,7 +295,7 @@ func (b *nomadBench) reportFill(began time.Time) {
 func (b *nomadBench) resources() string {
 	usage := make(map[string]string)
 	for name, pid := range map[string]int{
-		"first agent": b.first.Process.Pid, "second agent": b.agent.Process.Pid, "Nomad": b.server.Process.Pid, "Consul": b.consul.Pid(), "nodes": b.sims.Process.Pid,
+		"first agent": b.first.Process.Pid, "second agent": b.agent.Process.Pid, "Nomad": b.server.Process.Pid, "Consul": b.consul.Pid(), "first node process": b.sims[0].Process.Pid,
 	} {
 		if p, err := procfs.NewProc(pid); err == nil {
 			stat, _ := p.Stat()

@@ -146,15 +146,15 @@ func (s *Server) watchHosts(ctx context.Context) {
 	defer tick.Stop()
 	last := time.Now()
 	grace := last
-	var lastAlone, patientUntil time.Time
+	var lastAlone, patientUntil, restartedAt time.Time
 	restart := s.restarted()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-restart:
-			restart = s.restarted()
-			grace = time.Now().Add(s.silentAfter + backoffMax)
+			restart, restartedAt = s.restarted(), time.Now()
+			grace = restartedAt.Add(s.silentAfter + backoffMax)
 			continue
 		case <-tick.C:
 		}
@@ -177,6 +177,9 @@ func (s *Server) watchHosts(ctx context.Context) {
 		if now.Sub(lastAlone) > aloneEvery && s.alone(now) {
 			lastAlone, grace = now, now.Add(s.silentAfter+backoffMax)
 			s.observe(Alone{})
+			continue
+		}
+		if now.Sub(restartedAt) < patience { // the hosts are still reconnecting
 			continue
 		}
 		s.tell.Lock()
@@ -211,13 +214,20 @@ func (s *Server) manyAreLate(now time.Time) bool {
 // nobody is heard soon after that, the hosts are silent.
 const aloneEvery = time.Minute
 
+// A failover makes every node reconnect. From largeFleet hosts on, that costs more than a brief
+// outage, so the agent waits largeFleetPatience times as long before it considers itself cut off.
+const (
+	largeFleet         = 100
+	largeFleetPatience = 3
+)
+
 // alone reports whether one of several hosts is silent now, and the others have not been
 // heard for half of the time that this takes, in which each of them beats: they are not
 // heard for the same reason.
 func (s *Server) alone(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	silent, all := false, 0
+	longest, all := time.Duration(0), 0
 	for h := range s.hosts.known {
 		if h.silent {
 			continue
@@ -226,9 +236,12 @@ func (s *Server) alone(now time.Time) bool {
 		if unheard < s.silentAfter/2 {
 			return false
 		}
-		all, silent = all+1, silent || unheard > s.silentAfter
+		all, longest = all+1, max(longest, unheard)
 	}
-	return silent && all > 2 // of two, one may be dead and the other late
+	if all >= largeFleet {
+		return longest > largeFleetPatience*s.silentAfter
+	}
+	return longest > s.silentAfter && all > 2 // of two, one may be dead and the other late
 }
 
 func later(a, b time.Time) time.Time {
