@@ -55,7 +55,7 @@ func warmLanes(t *testing.T, c *testCluster) {
 	_, metrics := c.resend(recordedExchange{Request: "GET /metrics"})
 	for _, series := range []string{
 		`gangd_starts_total{tier="production",warm="true"}`, `gangd_starts_total{tier="production",warm="false"}`,
-		`gangd_first_step_seconds_sum{tier="production"}`, `gangd_gpu_seconds_total{use="overhead"}`,
+		`gangd_first_step_seconds_sum{tenant="default",tier="production"}`, `gangd_gpu_seconds_total{use="overhead"}`,
 	} {
 		if _, value, found := strings.Cut(string(metrics), series+" "); !found || strings.HasPrefix(value, "0\n") {
 			t.Errorf("metric %s is missing or zero", series)

@@ -159,7 +159,7 @@ func (a *autoscaler) phase(o nodes.Observed, pool *capacity.Pool) capacity.Phase
 		return capacity.Reclaimed
 	case pool.Spot && o.Eligible && !o.Heard && a.InService(pool.Name, o.ID): // it vanished during a failover
 		return capacity.Reclaimed
-	case n == nil || n.State == cluster.NodeMaintenance:
+	case n == nil || n.State == cluster.NodeMaintenance || o.Superseded:
 		return capacity.NotReady
 	case o.State == cluster.NodeReady || o.State == cluster.NodeFull:
 		return capacity.Ready

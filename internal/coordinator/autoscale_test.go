@@ -451,3 +451,16 @@ func TestPoolsChangeAtRunTime(t *testing.T) {
 	}
 	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
 }
+
+func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
+	w, _, _ := runningOn(t, "spot")
+	w.until(2, "ready nodes", func() bool { return w.pool("spot").Ready == 2 })
+	successor := w.view(0, 2)
+	successor.ID = "successor"
+	w.tell(NodeChanged{successor})
+	planned := w.now.Add(5 * time.Second)
+	w.until(2, "two planning rounds", func() bool { return w.now.After(planned) })
+	if p := w.pool("spot"); p.Wanted != 2 || p.Ready != 2 {
+		t.Errorf("want two nodes, got %+v", p)
+	}
+}

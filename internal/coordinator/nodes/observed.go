@@ -8,6 +8,8 @@ type Observed struct {
 	State cluster.NodeState
 	// Removed is true if it is no longer in Nomad.
 	Removed bool
+	// Superseded is true if a newer node has its GPUs. The plugins that are heard are then that node's.
+	Superseded bool
 	// Heard is true if its plugins have reached this leader at all.
 	Heard bool
 	// Connected is true while its driver plugin has a stream. Noticed is true after a spot notice.
@@ -31,13 +33,24 @@ func (r *Registry) Observe(id string) Observed {
 	if n == nil {
 		return Observed{View: View{ID: id}, State: cluster.NodeDown, Removed: true}
 	}
-	o, h := Observed{View: n.view, Removed: n.gone}, r.hostOf(n)
+	o, h := Observed{View: n.view, Removed: n.gone, Superseded: r.superseded(n)}, r.hostOf(n)
 	o.State, _ = n.state(h)
 	if h != nil {
 		o.Heard = true
 		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero()
 	}
 	return o
+}
+
+func (r *Registry) superseded(n *node) bool {
+	for uuid := range n.view.Devices {
+		for _, other := range r.shown[uuid] {
+			if other != n && !other.gone && other.newer(n) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // RefreshNodes must be called for the nodes that Hooks.Amend now treats differently.

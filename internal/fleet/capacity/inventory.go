@@ -242,7 +242,8 @@ func (v *inventory) advance(now time.Time, n Node, seen *cluster.Node) (joined b
 	switch m := v.Members[n.ID]; {
 	case m.Stage == released && (seen == nil || seen.GoneAt.IsZero()): // it falls silent when it is terminated
 	case m.Stage == replaced:
-		if n.Phase == Ready {
+		// A new machine on the same GPUs makes it look ready until that machine has registered.
+		if n.Phase == Ready && now.Sub(m.Since) > v.timeout() {
 			v.setStage(n.ID, serving, now)
 		}
 	case n.Phase == Reclaimed && m.Stage != reclaimed:

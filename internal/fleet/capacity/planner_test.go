@@ -133,6 +133,9 @@ func TestReplacementJoinsBeforeTheLostNodeIsDown(t *testing.T) {
 		r.wants(2)
 		r.join(spot(), 2)
 		r.wants(2)
+		r.in.Nodes[1].Phase = Ready // another machine reports its GPUs
+		r.wants(2)
+		r.in.Nodes[1].Phase = NotReady
 		r.failOver()
 		r.remove("spot-0")
 		r.wants(2)
