@@ -3,6 +3,10 @@ package agent
 import (
 	"context"
 	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"time"
 
 	"github.com/chromedp/chromedp"
@@ -30,6 +34,7 @@ func (b *loadBench) openConsoles() (closeAll func()) {
 	if *loadConsoles == 0 {
 		return func() {}
 	}
+	b.deprioritizeBrowser()
 	browser, closeBrowser := uitest.Browser(context.Background())
 	b.t.Cleanup(closeBrowser)
 	if _, err := uitest.Watch(browser); err != nil {
@@ -85,4 +90,18 @@ func (b *loadBench) evaluateAfter(tab context.Context, expression string, steps 
 		b.t.Fatal(err)
 	}
 	return result
+}
+
+// deprioritizeBrowser runs Chromium at the lowest priority. In production, browsers take no CPU time
+// from the agent or the nodes.
+func (b *loadBench) deprioritizeBrowser() {
+	binary, err := exec.LookPath("chromium")
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	dir := b.t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "chromium"), fmt.Appendf(nil, "#!/bin/sh\nexec chrt --idle 0 %q \"$@\"\n", binary), 0o700); err != nil {
+		b.t.Fatal(err)
+	}
+	b.t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }

@@ -77,7 +77,7 @@ type idler struct {
 	admit  *linkpb.Admit
 	orders chan *linkpb.KeeperOrder
 	out    *link.Queue
-	// outcome holds the final reports of the last run, which are sent again after a reconnect.
+	// outcome holds the start and the final reports of the last run, which are sent again after a reconnect.
 	outcome atomic.Pointer[[]*linkpb.KeeperReport]
 
 	run   *linkpb.Run
@@ -154,7 +154,7 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 func (k *idler) say(r *linkpb.KeeperReport) {
 	switch {
 	case r.GetAccepted() != nil:
-		k.outcome.Store(new([]*linkpb.KeeperReport))
+		k.outcome.Store(&[]*linkpb.KeeperReport{r})
 	case r.GetResult() != nil, r.GetEnded() != nil:
 		k.outcome.Store(new(append(*k.outcome.Load(), r)))
 	}
