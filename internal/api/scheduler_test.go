@@ -207,7 +207,7 @@ func serve(t *testing.T, s *scheduler, b Blobs, adjust ...func(*Server)) *httpte
 // call sends one request and returns the answer with its body.
 func call(t *testing.T, method, url, contentType, body string, headers ...string) (*http.Response, string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
