@@ -117,7 +117,7 @@ func (m *Machine) swept(e Swept) {
 }
 
 // left: once no rank does anything for the run, and nothing of it is being saved, the
-// lane is idle.
+// lane is idle. It closes if one of its ranks has exited.
 func (m *Machine) left() {
 	r := m.run
 	if slices.Contains(r.leaving.out, false) || r.moving > 0 {
@@ -125,6 +125,9 @@ func (m *Machine) left() {
 	}
 	m.do(Clear{r.order})
 	m.tell("Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), r.leaving.reason)
-	m.ended(linkpb.Outcome_OUTCOME_YIELDED, !m.resident, r.leaving.reason, false)
+	m.ended(linkpb.Outcome_OUTCOME_YIELDED, !m.resident, r.leaving.reason, r.departed != "")
 	m.state = linkpb.LaneState_LANE_STATE_IDLE
+	if r.departed != "" {
+		m.fail(ending{runnerFailed: true, reason: r.departed})
+	}
 }

@@ -68,7 +68,7 @@ type run struct {
 	steps    []int                // the newest that each rank has reported
 	stage    *linkpb.KeeperReport // the newest of its first rank
 	storing  bool
-	departed string // how a rank ended after its result
+	departed string // how a rank ended after its result, or after it lost a peer
 	saving   *saving
 	signals  signalSaves
 	own      *saving // the newest whose shards gangd was not told, since this is member 0

@@ -289,6 +289,9 @@ func (m *Machine) lose(local int, exit lane.Exit, how string, said *linkpb.RankE
 		m.fail(ending{runnerFailed: true, exit: exit, reason: fmt.Sprintf("rank %d %s %s", local, how, when)})
 	case m.run.results[local] != nil:
 		m.run.departed = fmt.Sprintf("rank %d %s after its run", m.global(local), how)
+	case slices.ContainsFunc(m.run.peerLost, func(p peerLost) bool { return p.local == local }):
+		// Reporting the exit would blame this node for the peer's failure.
+		m.run.departed = fmt.Sprintf("rank %d %s after it lost a peer", m.global(local), how)
 	default:
 		m.report(m.rankExit(local, said))
 		m.fail(ending{
