@@ -18,8 +18,9 @@ type addressFinder struct {
 }
 
 // find returns the source address of the route to gangd, or else to Consul. If both
-// are on loopback, it returns the first address that other nodes may reach.
-func (f *addressFinder) find(ctx context.Context, c nodeConfig, source func(address string) net.IP) string {
+// are on loopback, it returns the first address that other nodes may reach. It is a guess
+// while no agent has been discovered.
+func (f *addressFinder) find(ctx context.Context, c nodeConfig, source func(address string) net.IP) (address string, guess bool) {
 	agents := c.GangdAddrs
 	if len(agents) == 0 {
 		agents, _ = link.ConsulCatalog(c.ConsulAddr, c.ConsulToken).Addresses(ctx) // the link logs failures
@@ -31,12 +32,12 @@ func (f *addressFinder) find(ctx context.Context, c nodeConfig, source func(addr
 		f.last = toAgent
 	}
 	if f.last != "" {
-		return f.last
+		return f.last, false
 	}
 	if toConsul := firstSource([]string{c.ConsulAddr}, source); toConsul != "" {
-		return toConsul
+		return toConsul, len(agents) == 0
 	}
-	return firstInterfaceAddress()
+	return firstInterfaceAddress(), len(agents) == 0
 }
 
 func firstSource(destinations []string, source func(address string) net.IP) string {

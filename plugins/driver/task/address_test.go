@@ -26,9 +26,12 @@ func TestDefaultAddressIsTheRouteToTheAgentsInConsul(t *testing.T) {
 	}
 	var finder addressFinder
 	for _, state := range []string{"up", "down"} {
-		if got := finder.find(t.Context(), config, routes); got != "10.1.7.7" {
+		if got, guess := finder.find(t.Context(), config, routes); got != "10.1.7.7" || guess {
 			t.Errorf("with Consul %s the address is %s, want 10.1.7.7", state, got)
 		}
 		consul.Close()
+	}
+	if _, guess := new(addressFinder).find(t.Context(), config, routes); !guess {
+		t.Error("with Consul down from the start, the address is not a guess")
 	}
 }

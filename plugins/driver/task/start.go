@@ -56,7 +56,7 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []lane.Mount) (plugin.Started, error) {
 	node := d.node()
 	if node.AdvertiseAddr == "" {
-		node.AdvertiseAddr = d.address.find(ctx, node, routeSource)
+		node.AdvertiseAddr, _ = d.address.find(ctx, node, routeSource)
 	}
 	c, err := laneConfig(config, node.keeper())
 	if err != nil {

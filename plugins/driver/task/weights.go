@@ -2,6 +2,7 @@ package task
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -30,8 +31,22 @@ func (c nodeConfig) checkWeights() error {
 func (d *Driver) startCache(ctx context.Context, c nodeConfig) *transfer.Node {
 	node := transfer.New(transfer.Config{
 		Dir: c.WeightsDir, LimitBytes: int64(c.WeightsMaxMiB) << 20,
-		Host: c.keeper().AdvertiseAddress, Port: c.WeightsPort, TLS: c.CAFile != "", Log: d.log.Named("weights"),
+		Host: func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
+		Port: c.WeightsPort, TLS: c.CAFile != "", Log: d.log.Named("weights"),
 	})
 	go node.Run(ctx)
 	return node
+}
+
+// peerHost returns advertise_addr or its default. It refuses a guess, because the peer server
+// keeps its address until the driver restarts.
+func (d *Driver) peerHost(ctx context.Context, c nodeConfig) (string, error) {
+	if c.AdvertiseAddr != "" {
+		return c.AdvertiseAddr, nil
+	}
+	address, guess := d.address.find(ctx, c, routeSource)
+	if guess {
+		return "", errors.New("the default address is unknown until a gangd agent is found in Consul")
+	}
+	return address, nil
 }

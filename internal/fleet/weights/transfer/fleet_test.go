@@ -48,8 +48,10 @@ func must(t testing.TB, err error) {
 	}
 }
 
+func loopback(context.Context) (string, error) { return "127.0.0.1", nil }
+
 func (f *fleet) start(id, dir string) (stop func()) {
-	n := New(Config{Dir: dir, Host: "127.0.0.1", TLS: true, Log: hclog.New(&hclog.LoggerOptions{Name: id, Level: hclog.Warn, Output: f.Output()})})
+	n := New(Config{Dir: dir, Host: loopback, TLS: true, Log: hclog.New(&hclog.LoggerOptions{Name: id, Level: hclog.Warn, Output: f.Output()})})
 	ctx, cancel := context.WithCancel(f.Context())
 	var running sync.WaitGroup
 	running.Go(func() { n.Run(ctx) })

@@ -22,6 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
@@ -35,8 +36,9 @@ type Config struct {
 	// Dir and LimitBytes are those of cache.Open.
 	Dir        string
 	LimitBytes int64
-	// Host is where peers reach the node. A Port of 0 selects a free one.
-	Host string
+	// Host returns where peers reach the node. It is called when there is something to serve,
+	// and again after an error. A Port of 0 selects a free one.
+	Host func(context.Context) (string, error)
 	Port int
 	// TLS encrypts transfers between peers.
 	TLS bool
@@ -54,6 +56,8 @@ type Node struct {
 	report          atomic.Pointer[weights.Report]
 	order           atomic.Pointer[weights.Order]
 	changed, wakeUp chan struct{}
+	// needServer is signaled once the cache is open and peers may read it.
+	needServer chan struct{}
 	// downloads belongs to Run.
 	downloads map[string]*download
 
@@ -67,7 +71,8 @@ type Node struct {
 func New(cfg Config) *Node {
 	return &Node{
 		cfg: cfg, secret: rand.Text(), silence: silenceTimeout, sending: newThrottle(), receiving: newThrottle(),
-		changed: make(chan struct{}, 1), wakeUp: make(chan struct{}, 1), downloads: make(map[string]*download),
+		changed: make(chan struct{}, 1), wakeUp: make(chan struct{}, 1), needServer: make(chan struct{}, 1),
+		downloads: make(map[string]*download),
 	}
 }
 
@@ -97,6 +102,7 @@ func (n *Node) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer n.close()
 	defer running.Wait()
+	running.Go(func() { n.serve(ctx) })
 	n.apply(ctx, &running, n.reopen())
 	for ctx.Err() == nil {
 		if o := n.order.Swap(nil); o != nil {
@@ -194,17 +200,40 @@ func (n *Node) open(serve bool) (_ *cache.Cache, err error) {
 			return nil, err
 		}
 	}
-	if serve && n.server == nil {
-		if err := n.listen(); err != nil {
-			n.cfg.Log.Error("cannot serve weights to peers: check advertise_addr and weights_port", "error", err)
-		}
-		n.wake()
+	if serve {
+		signal(n.needServer)
 	}
 	return n.cache, nil
 }
 
-func (n *Node) listen() error {
-	listener, err := net.Listen("tcp", net.JoinHostPort(n.cfg.Host, strconv.Itoa(n.cfg.Port)))
+// serve starts the peer server when it is first needed, and retries until that succeeds.
+func (n *Node) serve(ctx context.Context) {
+	select {
+	case <-n.needServer:
+	case <-ctx.Done():
+		return
+	}
+	for delays := retry.Exponential(retryFirst, retryLimit); ; {
+		err := n.listen(ctx)
+		if err == nil {
+			n.wake()
+			return
+		}
+		n.cfg.Log.Error("cannot serve weights to peers: check advertise_addr and weights_port", "error", err)
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
+			return
+		}
+	}
+}
+
+func (n *Node) listen(ctx context.Context) error {
+	host, err := n.cfg.Host(ctx)
+	if err != nil {
+		return err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	listener, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(n.cfg.Port)))
 	if err != nil {
 		return err
 	}

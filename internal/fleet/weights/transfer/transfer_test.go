@@ -10,9 +10,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
@@ -136,6 +139,27 @@ func TestThePeerServerChecksRequests(t *testing.T) {
 			t.Errorf("%+v: got %v", c, err)
 		}
 		peer.close()
+	}
+}
+
+func TestThePeerServerWaitsForItsAddress(t *testing.T) {
+	t.Parallel()
+	dir, lookups := t.TempDir(), 0
+	must(t, os.Mkdir(filepath.Join(dir, "files"), 0o700))
+	n := New(Config{Dir: dir, Log: hclog.NewNullLogger(), Host: func(ctx context.Context) (string, error) {
+		if lookups++; lookups == 1 {
+			return "", errors.New("not known yet")
+		}
+		return loopback(ctx)
+	}})
+	var running sync.WaitGroup
+	running.Go(func() { n.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	for <-n.Changed(); n.Report().Address == ""; {
+		<-n.Changed()
+	}
+	if got := n.Report().Address; !strings.HasPrefix(got, "127.0.0.1:") {
+		t.Errorf("peers are sent to %s", got)
 	}
 }
 

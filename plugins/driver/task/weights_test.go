@@ -1,0 +1,30 @@
+package task
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+func TestPeersGetTheDefaultAddress(t *testing.T) {
+	d, dir := New("test", hclog.NewNullLogger()), t.TempDir()
+	d.address.last = "127.0.0.1"                                         // a new lookup would leave loopback
+	if err := os.Mkdir(filepath.Join(dir, "files"), 0o700); err != nil { // an existing cache is served without an order
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	node := d.startCache(ctx, nodeConfig{WeightsDir: dir, GangdAddrs: []string{"127.0.0.1:4751"}})
+	for range node.Changed() {
+		if address := node.Report().Address; address != "" {
+			if host, _, _ := net.SplitHostPort(address); host != d.address.last {
+				t.Errorf("peers are sent to %s, want %s", address, d.address.last)
+			}
+			return
+		}
+	}
+}
