@@ -207,7 +207,7 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 	}
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
 	switch {
-	case in.Class == weights.ErrorClass && l.reached < partReady && len(g.spec.Pins) > 0:
+	case in.Class == weights.ErrorClass && l.reached < partAccepted && len(g.spec.Pins) > 0:
 		c.weightsUnusable(g, l, in.Message)
 	case in.Class == ClassBadCheckpoint && g.resumed != nil:
 		c.unusable(g, l, why)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
@@ -295,6 +296,9 @@ func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, er
 // startMute starts the ranks of a run that speak no protocol.
 func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, address string, port uint32) error {
 	if err := awaitFree(ctx, r.gpus, r.cfg.GPUs); err != nil {
+		return err
+	}
+	if err := r.checkPins((*cache.Lease).CheckFiles); err != nil { // new processes read the files again
 		return err
 	}
 	if err := r.openCheckpointDirs(run, from.plan); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
@@ -312,6 +313,8 @@ func (m *Machine) dispatched(e Dispatched) {
 		switch {
 		case errors.Is(e.Err, checkpoint.ErrUnusable):
 			failure.Class = runner.ClassBadCheckpoint
+		case errors.Is(e.Err, errPinUnusable):
+			failure.Class = weights.ErrorClass
 		case errors.Is(e.Err, errInput):
 			failure.Class, failure.Retryable = classInput, false
 		}

@@ -3,6 +3,7 @@ package keeper
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -27,7 +28,7 @@ func (r *ranks) acquirePins(run *linkpb.Run) error {
 	for _, pin := range run.GetPins() {
 		lease, err := cache.Acquire(r.cfg.Node.WeightsDir, pin.GetDigest())
 		if err != nil {
-			return fmt.Errorf("%s %.12s: %w: %v", pin.GetKind(), pin.GetDigest(), errPinUnusable, err)
+			return unusablePin(gang.PinKind(pin.GetKind()), pin.GetDigest(), err)
 		}
 		leases[gang.PinKind(pin.GetKind())] = lease
 		if err := r.spawner.MountReadOnly(lease.Dir); err != nil {
@@ -35,6 +36,24 @@ func (r *ranks) acquirePins(run *linkpb.Run) error {
 		}
 	}
 	r.pins.Store(&leases)
+	return nil
+}
+
+func unusablePin(kind gang.PinKind, digest string, err error) error {
+	return fmt.Errorf("%s %.12s: %w: %v", kind, digest, errPinUnusable, err)
+}
+
+// checkPins applies a check to each of the lane's leases.
+func (r *ranks) checkPins(check func(*cache.Lease) error) error {
+	leases := r.pins.Load()
+	if leases == nil {
+		return nil
+	}
+	for _, kind := range slices.Sorted(maps.Keys(*leases)) {
+		if err := check((*leases)[kind]); err != nil {
+			return unusablePin(kind, (*leases)[kind].Digest, err)
+		}
+	}
 	return nil
 }
 

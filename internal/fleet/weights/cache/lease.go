@@ -13,8 +13,11 @@ import (
 type Lease struct {
 	Digest string
 	// Dir holds the version's files.
-	Dir  string
-	lock *os.File
+	Dir string
+
+	lock     *os.File
+	cache    layout
+	manifest *weights.Manifest
 }
 
 // Acquire leases a version of the cache in dir. It fails unless every file is verified and unmodified.
@@ -27,17 +30,20 @@ func Acquire(dir, digest string) (*Lease, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := l.readManifest(digest)
-	if err == nil {
-		err = l.checkData(digest, m)
+	lease := &Lease{Digest: digest, Dir: l.data(digest), lock: locked, cache: l}
+	if lease.manifest, err = l.readManifest(digest); err == nil {
+		err = lease.CheckFiles()
 	}
 	if err != nil {
 		locked.Close()
 		return nil, err
 	}
 	touch(locked.Name())
-	return &Lease{Digest: digest, Dir: l.data(digest), lock: locked}, nil
+	return lease, nil
 }
+
+// CheckFiles fails if a file is missing or was modified.
+func (l *Lease) CheckFiles() error { return l.cache.checkData(l.Digest, l.manifest) }
 
 // Close ends the lease.
 func (l *Lease) Close() error {

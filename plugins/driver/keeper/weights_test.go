@@ -1,0 +1,91 @@
+package keeper
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// pinnedLane holds a lease on a model with one file.
+type pinnedLane struct {
+	*ranks
+	t        *testing.T
+	events   <-chan Event
+	cache    *cache.Cache
+	manifest []byte
+	lease    *cache.Lease
+}
+
+const modelContent = "weights"
+
+type unusedGPUs struct{ gpuUsage }
+
+func (unusedGPUs) Usage(string) (gpu.Usage, error) { return gpu.Usage{}, nil }
+
+func newPinnedLane(t *testing.T, cfg lane.Config) *pinnedLane {
+	p, dir, h := &pinnedLane{t: t}, t.TempDir(), weights.NewHasher()
+	h.Write([]byte(modelContent))
+	var err error
+	p.cache, err = cache.Open(dir, 0)
+	p.must(err)
+	t.Cleanup(func() { p.cache.Close() })
+	p.manifest, _ = (&weights.Manifest{Format: weights.Format, Files: []weights.File{h.File("model")}}).Encode()
+	p.fill()
+	p.lease, err = cache.Acquire(dir, weights.Sum(p.manifest))
+	p.must(err)
+	t.Cleanup(func() { p.lease.Close() })
+	p.ranks, p.events = newTestRanks(t, cfg)
+	p.gpus = func() (gpuUsage, error) { return unusedGPUs{}, nil }
+	p.pins.Store(&pinLeases{gang.PinModel: p.lease})
+	return p
+}
+
+func (p *pinnedLane) must(err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// fill downloads or repairs the model.
+func (p *pinnedLane) fill() {
+	d, err := p.cache.Begin(p.t.Context(), p.manifest, nil)
+	p.must(err)
+	defer d.Close()
+	for piece := range d.Missing() {
+		p.must(d.Store(p.t.Context(), piece, strings.NewReader(modelContent)))
+	}
+	p.must(d.Publish())
+}
+
+func (p *pinnedLane) damage() {
+	path := filepath.Join(p.lease.Dir, "model")
+	p.must(errors.Join(os.Chmod(path, 0o644), os.WriteFile(path, []byte("damaged"), 0), os.Chtimes(path, time.Time{}, time.Now())))
+}
+
+// expectUnusable dispatches a run, and checks what the keeper reports.
+func (p *pinnedLane) expectUnusable() {
+	p.t.Helper()
+	_, err := p.dispatch(p.t.Context(), Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}})
+	got := play(p.t, newTestMachine(p.cfg.Protocol), []Event{admit, Prepared{}, readyA, readyB, runIt, Dispatched{Attempt: sea1, Err: err}})
+	if want := "prepare Ready dispatch Error/weights_unusable end/0s"; got != want {
+		p.t.Errorf("after the error %v:\ngot  %s\nwant %s", err, got, want)
+	}
+}
+
+func TestEachRunWithoutProtocolChecksTheFiles(t *testing.T) {
+	p := newPinnedLane(t, lane.Config{Protocol: taskconfig.ProtocolNone, Command: "/bin/true"})
+	p.damage()
+	p.expectUnusable()
+}
