@@ -198,6 +198,10 @@ func (c *Core) result(l *lane, in KeeperResult) {
 // runnerError: a runner said that it failed. Its peers may have been quicker to
 // say that they lost one; the word of the one that is to blame goes before that.
 func (c *Core) runnerError(l *lane, in KeeperError) {
+	if in.Class == weights.ErrorClass && l.reached < partAccepted && l.rec.Pins != "" {
+		c.weightsUnusable(l, in.Message)
+		return
+	}
 	if in.Class != ClassPeerLost && l.laneRun() == in.Run {
 		l.doom()
 	}
@@ -207,8 +211,6 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 	}
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
 	switch {
-	case in.Class == weights.ErrorClass && l.reached < partAccepted && len(g.spec.Pins) > 0:
-		c.weightsUnusable(g, l, in.Message)
 	case in.Class == ClassBadCheckpoint && g.resumed != nil:
 		c.unusable(g, l, why)
 	case in.Class == ClassCorrupt || in.Class == ClassDisputed || in.Class == ClassNotFinite:

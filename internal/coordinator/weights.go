@@ -192,12 +192,22 @@ func (c *Core) prefetchWeights(in PrefetchRequest) {
 	c.act(Answer{Reply: in.Reply, Err: err})
 }
 
-// weightsUnusable requeues a gang whose keeper found a version evicted or modified.
-func (c *Core) weightsUnusable(g *entry, l *lane, message string) {
-	for _, pin := range g.spec.Pins {
-		c.caches.Tree().Suspect(c.now, l.rec.Node, pin.Digest)
+// weightsUnusable handles a lane whose keeper found a version evicted or modified. The node
+// repairs its copy even if another member has already ended the attempt.
+func (c *Core) weightsUnusable(l *lane, message string) {
+	l.doom()
+	for digest := range strings.SplitSeq(l.rec.Pins, "+") {
+		c.caches.Tree().Suspect(c.now, l.rec.Node, digest)
 	}
-	c.fail(g, failure.WeightsUnusable, fmt.Sprintf("node %s: %s", c.nodes.Name(l.rec.Node), message), l)
+	why := fmt.Sprintf("node %s: %s", c.nodes.Name(l.rec.Node), message)
+	switch g := c.gangs.ofRun(l.laneRun()); {
+	case g == nil:
+		c.closeIdle(l, why)
+	case c.gangs.active(l.laneRun()) != nil:
+		c.fail(g, failure.WeightsUnusable, why, l)
+	case g.cause == causeGuessed:
+		c.acquit(g, l, failure.WeightsUnusable, why)
+	}
 }
 
 // Weights describes a version.

@@ -48,3 +48,15 @@ func TestModifiedWeightsInAReusedLaneSpendNoRetry(t *testing.T) {
 	w.tell(unusableWeights(g.lanes[0], g.run()))
 	w.expectRepair(g)
 }
+
+func TestEveryMemberWithModifiedWeightsIsRepaired(t *testing.T) {
+	w, spec := pinnedWorld(t, 2)
+	g := w.core.gangs.get(w.submit(spec))
+	for _, l := range g.lanes {
+		w.until(2, "admission", func() bool { return l.reached >= partAdmitted })
+	}
+	for _, l := range g.lanes {
+		w.tell(unusableWeights(l, g.run()))
+	}
+	w.expectRepair(g)
+}
