@@ -55,6 +55,12 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	return out
 }
 
+// Preempting reports whether a pending gang has been given GPUs and waits for their release.
+func (e *Engine) Preempting(id gang.ID) bool {
+	w := e.waiting[id]
+	return w != nil && w.plan != nil
+}
+
 // Vacancy is room for one member on a node, now or later.
 type Vacancy struct {
 	Node *cluster.Node

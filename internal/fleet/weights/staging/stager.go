@@ -32,6 +32,7 @@ const (
 type Engine interface {
 	Cluster() *cluster.Cluster
 	Waits(gang.ID) bool
+	Preempting(gang.ID) bool
 	Backlogs([]gang.ID) []*scheduler.Backlog
 	Vacancies(*scheduler.Backlog, placement.Request, time.Time) []scheduler.Vacancy
 }
@@ -203,7 +204,7 @@ func (s *Stager) survey(now time.Time, out *Result) {
 }
 
 // countGangs forgets the gangs that have ended. It returns the pending ones, and the versions
-// of those that are launching, whose lanes may not hold them yet.
+// of those that are launching or preempting, whose lanes may not hold them yet.
 func (s *Stager) countGangs(now time.Time) (pending []gang.ID, launching []string) {
 	for _, v := range s.versions {
 		v.gpus = 0
@@ -217,10 +218,11 @@ func (s *Stager) countGangs(now time.Time) (pending []gang.ID, launching []strin
 		if state == gang.Queued {
 			pending = append(pending, id)
 		}
+		starting := state == gang.Launching || state == gang.Queued && s.engine.Preempting(id)
 		for _, pin := range g.pins {
 			v := s.versions[pin.Digest]
 			v.gpus, v.lastUsed = v.gpus+g.gpus, now
-			if state == gang.Launching {
+			if starting {
 				launching = append(launching, pin.Digest)
 			}
 		}
