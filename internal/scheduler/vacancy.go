@@ -21,6 +21,10 @@ type Backlog struct {
 	Load time.Duration
 	// Reserved is the earliest reserved start among the gangs, if any.
 	Reserved time.Time
+	// OverQuota is set if every gang waits for its tenant's quota.
+	OverQuota bool
+	// Constrained is set if too few nodes meet their constraints, node sets included.
+	Constrained bool
 
 	shape *shape
 	tier  *tier
@@ -44,9 +48,10 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 		requested[tenant] += gpus
 		if b == nil {
 			b = &Backlog{Sizes: slices.Clone(w.shape.sizes), Load: w.shape.load, shape: w.shape, tier: w.tier}
+			b.OverQuota, b.Constrained = true, w.told() == gang.CodeConstraint
 			out, groups[w.class] = append(out, b), b
 		}
-		b.Gangs = append(b.Gangs, id)
+		b.Gangs, b.OverQuota = append(b.Gangs, id), b.OverQuota && e.capped(w)
 		if w.claims == e.decided && (b.Reserved.IsZero() || w.start.Before(b.Reserved)) {
 			b.Reserved = w.start
 		}

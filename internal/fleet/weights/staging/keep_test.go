@@ -53,3 +53,29 @@ func TestAPreemptingGangKeepsItsWeights(t *testing.T) {
 		t.Error("the weights may be evicted during the victim's grace period")
 	}
 }
+
+func TestAGangOverQuotaKeepsNoWeights(t *testing.T) {
+	for tenant, want := range map[string]bool{"capped": false, "t": true} {
+		f := newContest(t)
+		f.enqueue("running", "capped", "high")
+		f.enqueue("next", tenant, "high", model)
+		if f.enqueue("later", "t", "low", otherModel); f.keepsModel() != want {
+			t.Errorf("tenant %s: its weights are kept: %t", tenant, !want)
+		}
+	}
+}
+
+func TestAGangWithoutSuitableNodesKeepsNoWeights(t *testing.T) {
+	for _, everywhere := range []bool{true, false} {
+		f := newContest(t)
+		if !everywhere {
+			f.join("without a cache")
+		}
+		spec := &gang.Spec{Tenant: "t", Tier: "high", GPUs: 1, Pins: gang.Pins{model}}
+		within := append(f.stager.Track(f.now, "confined", spec), "none")
+		f.step(scheduler.DefineSet{Name: "none"}, scheduler.Submit{Gang: scheduler.Gang{ID: "confined", Attempt: 1, Spec: spec, Within: within}})
+		if f.enqueue("later", "t", "low", otherModel); f.keepsModel() {
+			t.Errorf("on every node: %t: the weights of a gang that cannot start are kept", everywhere)
+		}
+	}
+}

@@ -74,7 +74,8 @@ func (s *Stager) stage(now time.Time, b *scheduler.Backlog, out *Result) bool {
 		found = min(found, s.stageSize(now, b, withoutPins(b.Sizes[i].Request, pins)))
 	}
 	for _, id := range b.Gangs {
-		s.gangs[id].obstacle = found
+		g := s.gangs[id]
+		g.obstacle, g.unplaceable = found, found == notWeights && (!everywhere || b.Constrained)
 	}
 	return !everywhere
 }

@@ -65,6 +65,8 @@ type pinned struct {
 	rounds    int
 	nextRound time.Time
 	obstacle  obstacle
+	// unplaceable is set if no nodes would suit it, even with its weights.
+	unplaceable bool
 }
 
 // version is one that gangs use. It has a node set in the engine.
@@ -188,8 +190,11 @@ func (s *Stager) survey(now time.Time, out *Result) {
 	s.backlogs = s.engine.Backlogs(pending)
 	progressed := s.summarize(now)
 	for _, b := range s.backlogs {
-		for _, pin := range s.gangs[b.Gangs[0]].pins {
-			urgent = append(urgent, pin.Digest)
+		first := s.gangs[b.Gangs[0]]
+		for _, pin := range first.pins {
+			if !b.OverQuota && !first.unplaceable { // gangs that cannot start must not block others' downloads
+				urgent = append(urgent, pin.Digest)
+			}
 			if v := s.versions[pin.Digest]; v.summary.Ready > 0 && v.summary.Downloading == 0 {
 				v.waited = min(time.Hour, v.waited+time.Duration(len(b.Gangs))*surveyInterval)
 			}
