@@ -48,6 +48,13 @@ func (s *Stager) locate(now time.Time, node string, pins gang.Pins) (l locality,
 	return l, bytes
 }
 
+func (s *Stager) stalled(now time.Time, node string, pins gang.Pins) (longest time.Duration) {
+	for _, pin := range pins {
+		longest = max(longest, s.tree.Stalled(now, node, pin.Digest))
+	}
+	return longest
+}
+
 func (s *Stager) downloadTime(bytes int64) time.Duration {
 	return time.Duration(float64(bytes) / s.tree.Speed() * float64(time.Second))
 }
@@ -122,7 +129,11 @@ func (s *Stager) stageSize(now time.Time, b *scheduler.Backlog, r placement.Requ
 	var slots []slot
 	for _, v := range s.engine.Vacancies(b, r, now) {
 		l, bytes := s.locate(now, v.Node.ID, first.pins)
-		slots = append(slots, slot{Vacancy: v, locality: l, download: s.downloadTime(bytes)})
+		next := slot{Vacancy: v, locality: l, download: s.downloadTime(bytes)}
+		if l == arriving {
+			next.stalled, next.download = s.stalled(now, v.Node.ID, first.pins), s.downloadTime(first.pins.Bytes())
+		}
+		slots = append(slots, next)
 	}
 	switch due := func(id gang.ID) bool { return !now.Before(s.gangs[id].nextRound) }; {
 	case !fits(slots, r, unavailable):
@@ -160,6 +171,8 @@ type pricing struct {
 
 func (p pricing) of(s slot) time.Duration {
 	switch {
+	case s.stalled > 0: // as a new download that first stalls for as long again
+		return s.stalled + max(s.FreeIn, s.download) + minDownloadTime + p.load
 	case s.locality == arriving:
 		return 0 // already paid for
 	case s.locality == remote:

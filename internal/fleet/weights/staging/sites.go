@@ -15,7 +15,9 @@ type slot struct {
 	scheduler.Vacancy
 	locality        locality
 	download, price time.Duration
-	taken           bool
+	// stalled is the time for which an arriving version has made no progress.
+	stalled time.Duration
+	taken   bool
 }
 
 // fits reports whether one gang fits on slots of this locality or a better one.

@@ -137,6 +137,26 @@ func TestFullDisksAreSkippedAndRetried(t *testing.T) {
 	f.downloading("a")
 }
 
+func TestAStalledDownloadDoesNotHoldAGang(t *testing.T) {
+	f := newFixture(t, 10<<30, "a", "b", "c")
+	f.submit(model)
+	progress := weights.Copy{Digest: model.Digest, State: weights.Downloading}
+	for range 100 {
+		progress.Bytes++
+		f.report("a", progress)
+	}
+	f.downloading("a")
+	for range 70 {
+		f.report("a", progress)
+	}
+	if f.downloading("a", "b"); f.orders["b"].Fetches[0].Source.Node != weights.Origin {
+		t.Errorf("the second node reads %+v", f.orders["b"].Fetches[0].Source)
+	}
+	if f.report("b", ready(model)); f.startedOn != "b" {
+		t.Errorf("started on %q", f.startedOn)
+	}
+}
+
 func TestImpossibleVersionsFailTheirGangs(t *testing.T) {
 	tooSmall, invalid := newFixture(t, 4<<30, "a"), newFixture(t, 4<<30, "a")
 	tooSmall.submit(model, image)

@@ -24,6 +24,9 @@ func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
 		return 0
 	}
 	p.repair(now, v)
+	if !p.settings.Proxied() {
+		p.detachHung(now, v)
+	}
 	waiting := waitingReplicas(now, v)
 	if len(waiting) == 0 {
 		return 0
@@ -40,6 +43,8 @@ func (p *Planner) assign(now time.Time, v *version, budget int) (assigned int) {
 			p.setSource(r, source)
 			f.attach(r)
 			assigned++
+		} else if p.originReaders >= p.settings.OriginReaders && r.stalled(now) == 0 {
+			r.progressed = now // any other node would wait too
 		}
 	}
 	return assigned
@@ -86,7 +91,7 @@ func (p *Planner) choose(f *forest, r *replica) string {
 func waitingReplicas(now time.Time, v *version) []*replica {
 	var out []*replica
 	for _, r := range v.downloading {
-		if r.source == "" && r.verify == 0 {
+		if r.source == "" && r.verify == 0 && now.Sub(r.hungAt) >= RetryAfter {
 			out = append(out, r)
 		}
 	}
@@ -155,7 +160,7 @@ func (f *forest) graft(r *replica, depth int) {
 	if peer := r.parent(); peer != nil && peer.host.leaf != r.host.leaf {
 		f.exports[peer.host.leaf]++
 	}
-	if !f.now.Before(r.bannedUntil) && r.host.report.Address != "" && len(r.children()) < f.fanout {
+	if !f.now.Before(r.bannedUntil) && r.hungAt.IsZero() && r.host.report.Address != "" && len(r.children()) < f.fanout {
 		f.open = append(f.open, r)
 	}
 	for _, child := range r.children() {

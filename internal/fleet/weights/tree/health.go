@@ -1,7 +1,9 @@
 package tree
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -21,6 +23,9 @@ const (
 	slowFactor    = 4
 	tolerableTime = 30 * time.Second
 
+	// stallTime is how long a download may go without progress before others are preferred.
+	stallTime = time.Minute
+
 	// originPause separates attempts to read a failing origin, and originPatience ends them.
 	originPause    = 2 * time.Second
 	originPatience = 10 * time.Minute
@@ -38,6 +43,11 @@ type health struct {
 	blames, slowMoves int
 	slowSource        string
 	originFailed      time.Time
+	// progressed is when it last verified data, or waited for an origin slot.
+	progressed time.Time
+	// silentSince is when it began to ignore data that its source has. hungAt is when it lost
+	// its source for that. Any activity clears both.
+	silentSince, hungAt time.Time
 }
 
 // sample begins a rateWindow.
@@ -70,6 +80,47 @@ func (p *Planner) checkHealth(now time.Time, r *replica, c weights.Copy) {
 		p.peerFailed(now, r, c.Fault)
 	case p.slow(now, r) && !p.settings.Proxied():
 		p.leaveSlowSource(now, r)
+	}
+}
+
+// noteActivity must precede any other use of a report.
+func (r *replica) noteActivity(now time.Time, c weights.Copy) {
+	if c.Bytes > r.bytes {
+		r.progressed = now
+	}
+	if c.Bytes != r.bytes || c.Received > r.received || c.Fault.Code != "" || c.State == weights.Ready {
+		r.silentSince, r.hungAt = time.Time{}, time.Time{}
+	}
+}
+
+// stalled returns the time since the last progress, or 0 if that is below stallTime.
+func (r *replica) stalled(now time.Time) time.Duration {
+	if idle := min(now.Sub(r.since), now.Sub(r.progressed)); r.state == weights.Downloading && idle >= stallTime {
+		return idle
+	}
+	return 0
+}
+
+// detachHung frees the origin slots and children of downloads that report neither data nor a
+// fault, as with a hung disk. It does not fail them, which would restart a long scan of a file.
+func (p *Planner) detachHung(now time.Time, v *version) {
+	var hung []*replica
+	for _, r := range v.downloading {
+		peer := r.parent()
+		switch supplied := r.source == weights.Origin || peer != nil && peer.bytes > r.bytes; {
+		case !supplied:
+			r.silentSince = time.Time{}
+		case r.silentSince.IsZero():
+			r.silentSince = now
+		case now.Sub(r.silentSince) >= stallTime:
+			hung = append(hung, r)
+		}
+	}
+	slices.SortFunc(hung, func(a, b *replica) int { return cmp.Compare(a.host.ID, b.host.ID) })
+	for _, r := range hung {
+		r.silentSince, r.hungAt, r.originFailed = time.Time{}, now, now
+		p.releaseChildren(r)
+		p.setSource(r, "")
 	}
 }
 

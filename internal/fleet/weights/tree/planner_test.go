@@ -127,6 +127,17 @@ func TestASlowNodeDelaysOnlyItself(t *testing.T) {
 	}
 }
 
+func TestAHungNodeLosesItsOriginSlotAndChildren(t *testing.T) {
+	f := newFleet(t, weights.Settings{OriginReaders: 1, Fanout: 2}, "v")
+	f.run(5 * time.Second)
+	f.network.SetSpeed(name(0), 0) // the reader stays connected, but reports nothing
+	f.run(3 * time.Minute)
+	f.want(fleetSize-1, 1.5)
+	f.network.SetSpeed(name(0), 1)
+	f.run(2 * time.Minute)
+	f.want(fleetSize, 1.5)
+}
+
 func TestAMissedHeartbeatCostsNoOriginCopy(t *testing.T) {
 	for _, at := range []time.Duration{20 * time.Second, 30 * time.Second} { // before and after the reader completes
 		f := newFleet(t, weights.DefaultSettings(), "v")

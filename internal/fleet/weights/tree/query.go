@@ -41,6 +41,14 @@ func (p *Planner) State(now time.Time, node, digest string) (s weights.State, by
 	return "", 0
 }
 
+// Stalled returns for how long a download has verified no data, or 0 if that is under a minute.
+func (p *Planner) Stalled(now time.Time, node, digest string) time.Duration {
+	if r := p.replica(node, digest); r != nil {
+		return r.stalled(now)
+	}
+	return 0
+}
+
 // Summary describes the distribution of a version.
 type Summary struct {
 	Ready, Downloading int

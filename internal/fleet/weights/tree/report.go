@@ -66,6 +66,7 @@ func (p *Planner) adopt(now time.Time, h *host, c weights.Copy) *replica {
 
 func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 	v := r.version
+	r.noteActivity(now, c)
 	v.total, r.bytes = cmp.Or(c.Total, v.total), c.Bytes
 	if c.Verified == r.verify {
 		r.verify = 0
