@@ -198,7 +198,7 @@ func (c *Core) result(l *lane, in KeeperResult) {
 // runnerError: a runner said that it failed. Its peers may have been quicker to
 // say that they lost one; the word of the one that is to blame goes before that.
 func (c *Core) runnerError(l *lane, in KeeperError) {
-	if in.Class == weights.ErrorClass && l.reached < partAccepted && l.rec.Pins != "" {
+	if in.Class == weights.ErrorClass && l.rec.Pins != "" {
 		c.weightsUnusable(l, in.Message)
 		return
 	}

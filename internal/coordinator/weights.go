@@ -192,8 +192,8 @@ func (c *Core) prefetchWeights(in PrefetchRequest) {
 	c.act(Answer{Reply: in.Reply, Err: err})
 }
 
-// weightsUnusable handles a lane whose keeper found a version evicted or modified. The node
-// repairs its copy even if another member has already ended the attempt.
+// weightsUnusable handles a lane whose keeper found a version evicted, modified or discarded.
+// The node repairs its copy even if the lane is idle or its attempt has already ended.
 func (c *Core) weightsUnusable(l *lane, message string) {
 	l.doom()
 	for digest := range strings.SplitSeq(l.rec.Pins, "+") {

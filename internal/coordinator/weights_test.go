@@ -60,3 +60,28 @@ func TestEveryMemberWithModifiedWeightsIsRepaired(t *testing.T) {
 	}
 	w.expectRepair(g)
 }
+
+func TestWeightsDiscardedDuringARunSpendNoRetry(t *testing.T) {
+	for _, peerFirst := range []bool{false, true} {
+		w, spec := pinnedWorld(t, 2)
+		id, _ := w.running(2, spec)
+		g := w.core.gangs.get(id)
+		if peerFirst {
+			w.tell(KeeperError{Keeper: g.lanes[1].keeper(), Run: g.run(), Class: ClassPeerLost, Retryable: true})
+		}
+		for _, l := range g.lanes {
+			w.tell(unusableWeights(l, g.run()))
+		}
+		w.expectRepair(g)
+	}
+}
+
+func TestAnIdleLaneWithDiscardedWeightsIsClosed(t *testing.T) {
+	w, spec := pinnedWorld(t, 1)
+	id := w.submit(spec)
+	w.await(id, gang.Succeeded)
+	l := w.core.lanes.all()[0]
+	if w.tell(unusableWeights(l, Run{id, 1})); l.rec.State == gang.LaneIdle {
+		t.Error("the lane can still be reused")
+	}
+}

@@ -39,7 +39,7 @@ const (
 	NodeUnfit    Kind = "node_unfit"    // it lacks something that this gang needs
 	NodeFull     Kind = "node_full"     // Nomad found no room on it
 
-	WeightsUnusable Kind = "weights_unusable" // its copy of a pinned version was evicted or modified
+	WeightsUnusable Kind = "weights_unusable" // its copy of a pinned version was evicted or damaged
 	NodeReclaimed   Kind = "node_reclaimed"   // the cloud or the autoscaler took it from its pool
 )
 

@@ -19,6 +19,8 @@ type (
 	// Prepared: after the action Prepare, the GPUs are free and, with a
 	// runner that stays, its processes were started; or that failed.
 	Prepared struct{ Err error }
+	// PinDiscarded: the cache has discarded a damaged file that the ranks may have read.
+	PinDiscarded struct{ Err error }
 	// Said: a rank sent a message.
 	Said struct {
 		Local   int

@@ -136,6 +136,8 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 		m.ordered(e.Order)
 	case Prepared:
 		m.prepared(e.Err)
+	case PinDiscarded:
+		m.pinDiscarded(e.Err)
 	case Said, Broke, Exited:
 		m.rank(e)
 	case Prefetched:

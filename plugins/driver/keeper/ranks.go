@@ -79,6 +79,9 @@ func (r *ranks) prepare(ctx context.Context, run *linkpb.Run) error {
 	if err := r.acquirePins(run); err != nil {
 		return err
 	}
+	if len(run.GetPins()) > 0 {
+		go r.watchPins(ctx)
+	}
 	if err := r.applyOverrides(r.awaitStore(ctx, run, false), run); err != nil {
 		return err
 	}
@@ -177,6 +180,9 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	}
 	exit := child.Exit()
 	r.log.Info("rank exited", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
+	if unasked {
+		r.postDiscard()
+	}
 	r.post(Exited{
 		Local: local, Exit: exit, LastLine: outputs[len(outputs)-1].lastLine(),
 		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
@@ -253,6 +259,10 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 		if err != nil {
 			return err
 		}
+		switch message.(type) {
+		case runner.Result, runner.Failure:
+			r.postDiscard()
+		}
 		r.post(Said{Local: local, Message: message})
 	}
 }
@@ -262,6 +272,9 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, err error) {
 	from, err := r.download(ctx, a).wait()
 	if err != nil {
+		return 0, err
+	}
+	if err := r.checkPins((*cache.Lease).CheckDiscards); err != nil {
 		return 0, err
 	}
 	run := a.Run

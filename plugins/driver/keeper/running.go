@@ -175,6 +175,9 @@ func (m *Machine) store() {
 // failure takes a runner's own word that it failed, in a run or before it was
 // ready.
 func (m *Machine) failure(local int, msg runner.Failure) {
+	if msg.Class == weights.ErrorClass { // reserved for the keeper, because it spends no retry
+		msg.Class = "runner_" + msg.Class
+	}
 	if msg.Attempt == (runner.Attempt{}) {
 		var exit lane.Exit
 		if msg.Class == runner.ClassBadModel {

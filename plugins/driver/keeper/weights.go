@@ -1,20 +1,26 @@
 package keeper
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 const (
 	envModelDir     = "GANGD_MODEL_DIR"
 	envModelVersion = "GANGD_MODEL_VERSION"
+
+	discardPoll = time.Second
 )
 
 var errPinUnusable = errors.New("the cached copy is unusable")
@@ -57,6 +63,25 @@ func (r *ranks) checkPins(check func(*cache.Lease) error) error {
 	return nil
 }
 
+// watchPins posts PinDiscarded once, unless ctx ends first.
+func (r *ranks) watchPins(ctx context.Context) {
+	for retry.Sleep(ctx, discardPoll) == nil {
+		if r.postDiscard() {
+			return
+		}
+	}
+}
+
+// postDiscard reports whether it has posted PinDiscarded. It precedes every event that ends a run,
+// so that a missing file is not blamed on the gang, and no result comes from damaged weights.
+func (r *ranks) postDiscard() bool {
+	err := r.checkPins((*cache.Lease).CheckDiscards)
+	if err != nil {
+		r.post(PinDiscarded{err})
+	}
+	return err != nil
+}
+
 func (r *ranks) pinLease(kind gang.PinKind) *cache.Lease {
 	if leases := r.pins.Load(); leases != nil {
 		return (*leases)[kind]
@@ -91,5 +116,17 @@ func (m *Machine) reportUnusablePin(err error) {
 			Gang: run.GetGang(), Attempt: run.GetAttempt(), Rank: run.GetFirstRank(),
 			Class: weights.ErrorClass, Retryable: true, Message: clip(err.Error(), maxMessageBytes),
 		}}})
+	}
+}
+
+// pinDiscarded closes the lane, whatever its state.
+func (m *Machine) pinDiscarded(err error) {
+	switch {
+	case m.ending != nil:
+	case m.run != nil:
+		m.failRun(0, runner.Error{Class: weights.ErrorClass, Retryable: true, Message: err.Error()})
+	default:
+		m.reportUnusablePin(err)
+		m.fail(ending{runnerFailed: true, reason: err.Error()})
 	}
 }

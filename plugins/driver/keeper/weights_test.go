@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
@@ -88,4 +89,49 @@ func TestEachRunWithoutProtocolChecksTheFiles(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{Protocol: taskconfig.ProtocolNone, Command: "/bin/true"})
 	p.damage()
 	p.expectUnusable()
+}
+
+func TestALaneIsNotReusedAfterARepair(t *testing.T) {
+	p := newPinnedLane(t, lane.Config{})
+	p.damage()
+	p.fill()
+	p.expectUnusable()
+}
+
+func TestAFileDiscardedWhileLoadingIsNotBlamedOnTheGang(t *testing.T) {
+	p := newPinnedLane(t, lane.Config{Command: "/bin/sh", Args: []string{"-c", `cat "$GANGD_MODEL_DIR/model"`}})
+	p.damage()
+	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
+	_, err := p.start(0, runner.Attempt{}, nil)
+	p.must(err)
+	if got, want := play(t, newTestMachine(""), []Event{admit, Prepared{}, <-p.events}), "prepare Error/weights_unusable end/0s"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestARunnerCannotClaimUnusableWeights(t *testing.T) {
+	claim := Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: weights.ErrorClass}}}
+	if got := play(t, newTestMachine(""), []Event{admit, readyA, readyB, runIt, onAll, claim}); strings.Contains(got, "Error/weights_unusable") {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestADiscardClosesIdleAndBusyLanes(t *testing.T) {
+	p := newPinnedLane(t, lane.Config{})
+	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
+	if p.postDiscard() {
+		t.Fatal("an intact copy was reported")
+	}
+	p.damage()
+	p.fill()
+	p.watchPins(t.Context())
+	discard := <-p.events
+	for before, events := range map[string][]Event{
+		"prepare Ready":                   {admit, readyA, readyB, discard, discard},
+		"prepare Ready dispatch Accepted": {admit, readyA, readyB, runIt, onAll, resultA, discard, resultB},
+	} {
+		if got, want := play(t, newTestMachine(""), events), before+" Error/weights_unusable end/0s"; got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
 }

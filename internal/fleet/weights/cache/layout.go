@@ -4,6 +4,7 @@
 //	files/ID                      a complete file, shared by versions
 //	versions/DIGEST               locked by the lanes that use it; its time is the last use
 //	versions/DIGEST/manifest
+//	versions/DIGEST/discards      grows whenever one of its files is discarded as damaged
 //	versions/DIGEST/data/PATH     hard links to files, which runners read
 //
 // The driver plugin owns the Cache. Keepers outlive it, and use only Acquire.
@@ -41,6 +42,25 @@ func (l layout) file(id string) string         { return l.path(filesDir, id) }
 func (l layout) version(digest string) string  { return l.path(versionsDir, digest) }
 func (l layout) manifest(digest string) string { return l.path(versionsDir, digest, "manifest") }
 func (l layout) data(digest string) string     { return l.path(versionsDir, digest, "data") }
+func (l layout) discards(digest string) string { return l.path(versionsDir, digest, "discards") }
+
+// discardMark returns a number that grows with every markDiscard.
+func (l layout) discardMark(digest string) int64 {
+	info, err := os.Stat(l.discards(digest))
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+// markDiscard tells the holders of leases. It writes no data, because the disk may be full.
+// A failure must not prevent the repair.
+func (l layout) markDiscard(digest string) {
+	if f, err := os.OpenFile(l.discards(digest), os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
+		_ = f.Truncate(l.discardMark(digest) + 1)
+		f.Close()
+	}
+}
 
 // create makes the directories. Runners can open only the versions whose digests they know.
 func (l layout) create() error {

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"syscall"
@@ -15,9 +16,10 @@ type Lease struct {
 	// Dir holds the version's files.
 	Dir string
 
-	lock     *os.File
-	cache    layout
-	manifest *weights.Manifest
+	lock        *os.File
+	cache       layout
+	manifest    *weights.Manifest
+	discardMark int64
 }
 
 // Acquire leases a version of the cache in dir. It fails unless every file is verified and unmodified.
@@ -30,7 +32,7 @@ func Acquire(dir, digest string) (*Lease, error) {
 	if err != nil {
 		return nil, err
 	}
-	lease := &Lease{Digest: digest, Dir: l.data(digest), lock: locked, cache: l}
+	lease := &Lease{Digest: digest, Dir: l.data(digest), lock: locked, cache: l, discardMark: l.discardMark(digest)}
 	if lease.manifest, err = l.readManifest(digest); err == nil {
 		err = lease.CheckFiles()
 	}
@@ -44,6 +46,15 @@ func Acquire(dir, digest string) (*Lease, error) {
 
 // CheckFiles fails if a file is missing or was modified.
 func (l *Lease) CheckFiles() error { return l.cache.checkData(l.Digest, l.manifest) }
+
+// CheckDiscards fails if the cache has found a file damaged since Acquire, even if it has been
+// repaired. It costs one system call.
+func (l *Lease) CheckDiscards() error {
+	if l.cache.discardMark(l.Digest) > l.discardMark {
+		return errors.New("a file was found damaged after the lane opened")
+	}
+	return nil
+}
 
 // Close ends the lease.
 func (l *Lease) Close() error {

@@ -51,11 +51,13 @@ func (c *Cache) discard(f *file) {
 			continue
 		}
 		c.update(func() { v.ready = false })
+		c.dir.markDiscard(v.digest) // before a runner can miss the file
 		for _, entry := range v.manifest.Files {
 			if entry.Bytes == f.Bytes && entry.ID() == f.id {
 				_ = os.Remove(filepath.Join(c.dir.data(v.digest), entry.Path)) // Publish replaces what stays
 			}
 		}
+		c.dir.markDiscard(v.digest) // for leases acquired since the first mark
 	}
 	c.update(func() { f.reset(unscanned) })
 	// A lane may have the file open, so the repair must not write to it.
