@@ -66,6 +66,12 @@ func (p registryPort) Warm(ctx context.Context, spec gang.Spec, lanes int) (int,
 	return p.agent.loop.Warm(ctx, spec, lanes)
 }
 
+// CheckTemplate implements registry.Cluster.
+func (p registryPort) CheckTemplate(ctx context.Context, name string) error {
+	_, err := p.agent.loop.CheckTemplate(ctx, name)
+	return err
+}
+
 // TypicalGang implements registry.Cluster with the default request of the first video model that has these weights.
 func (p registryPort) TypicalGang(name string) gang.Spec {
 	if videos := p.agent.videos; videos != nil {

@@ -60,12 +60,9 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 		if _, done := checked[s.Template]; done {
 			continue
 		}
-		template, err := l.checks.template(ctx, s.Template)
-		switch {
-		case errors.Is(err, coordinator.ErrTemplate):
-			return in, gang.NameRefused(s.Name, gang.RefuseField("template", "%v", err))
-		case err != nil:
-			return in, fmt.Errorf("check template %s: %w: %w", s.Template, err, gang.ErrNotNow)
+		template, err := l.CheckTemplate(ctx, s.Template)
+		if err != nil {
+			return in, gang.NameRefused(s.Name, err)
 		}
 		checked[s.Template] = template
 	}
@@ -87,6 +84,18 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 		return in, err
 	}
 	return in, nil
+}
+
+// CheckTemplate returns a template, or a *gang.RefusedError if it is missing or invalid.
+func (l *Loop) CheckTemplate(ctx context.Context, name string) (coordinator.Template, error) {
+	template, err := l.checks.template(ctx, name)
+	switch {
+	case errors.Is(err, coordinator.ErrTemplate):
+		err = gang.RefuseField("template", "%v", err)
+	case err != nil:
+		err = fmt.Errorf("check template %s: %w: %w", name, err, gang.ErrNotNow)
+	}
+	return template, err
 }
 
 // Cancel ends a gang for good.

@@ -45,6 +45,8 @@ func (m *Model) Start(r Rollout) error {
 		return gang.RefuseField("nodes", "%d is negative", r.Nodes)
 	case r.Warm.Count < 0 || r.Warm.Count > maxWarmLanes:
 		return gang.RefuseField("warm_lanes", "%d is not between 0 and %d", r.Warm.Count, maxWarmLanes)
+	case r.Warm.Count == 0 && r.Warm != Lanes{}:
+		return gang.RefuseField("warm_lanes", "specify the number of lanes that the template and GPUs are for")
 	case r.Digest == m.Current:
 		return gang.RefuseField("version", "%s is already the current version", m.Pin(r.Digest))
 	case before.Active() && before.Digest != r.Digest:

@@ -89,6 +89,13 @@ func (f *fixture) Warm(context.Context, gang.Spec, int) (n int, _ error) {
 	return n, nil
 }
 
+func (f *fixture) CheckTemplate(_ context.Context, name string) error {
+	if name != "wan" {
+		return gang.RefuseField("template", "%s does not exist", name)
+	}
+	return nil
+}
+
 func (f *fixture) Resolve(context.Context, string) (string, error) {
 	if f.tag == "" {
 		return "", errors.New("connection refused")
@@ -266,6 +273,20 @@ func TestRolloutSurvivesFailoverInEveryPhase(t *testing.T) {
 	expect("", "", second)
 	f.must(f.r.RollBack(t.Context(), "wan"))
 	expect("", "", first)
+}
+
+func TestRolloutRefusesInvalidLanes(t *testing.T) {
+	f := newFixture(t)
+	f.push("wan", "a")
+	second := f.push("wan", "b")
+	for _, lanes := range []catalog.Lanes{{Count: 1, Template: "typo", GPUs: 8}, {Template: "wan"}, {GPUs: 8}} {
+		if err := f.r.StartRollout(t.Context(), "wan", catalog.Rollout{Digest: second, Warm: lanes}); !errors.As(err, new(*gang.RefusedError)) {
+			t.Errorf("%+v: got %v", lanes, err)
+		}
+	}
+	if s, err := f.r.Status(t.Context(), "wan"); err != nil || s.Rollout.Active() {
+		t.Errorf("rollout %+v, error %v", s.Rollout, err)
+	}
 }
 
 func TestImageIsConvertedOnceAndStaysPinned(t *testing.T) {

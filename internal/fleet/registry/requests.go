@@ -100,17 +100,34 @@ func (r *Registry) checkUnused(ctx context.Context, pins gang.Pins) error {
 
 // StartRollout begins or adjusts a rollout. Its Digest may be a prefix.
 func (r *Registry) StartRollout(ctx context.Context, name string, rollout catalog.Rollout) error {
+	if rollout.Warm.Count > 0 {
+		if err := r.checkLanes(ctx, name, rollout); err != nil {
+			return err
+		}
+	}
 	return r.change(ctx, name, func(m *catalog.Model) (err error) {
 		if rollout.Digest, err = m.Find(rollout.Digest); err != nil {
 			return err
 		}
-		if rollout.Warm.Count > 0 {
-			if _, err := warmSpec(r.cfg.Cluster, m.Pin(rollout.Digest), rollout.Warm); err != nil {
-				return err
-			}
-		}
 		return m.Start(rollout)
 	})
+}
+
+// checkLanes validates a rollout's warm lanes. It may wait for Nomad, so it must not run within an update.
+func (r *Registry) checkLanes(ctx context.Context, name string, rollout catalog.Rollout) error {
+	t, err := r.leading(ctx)
+	if err != nil {
+		return err
+	}
+	pin, err := t.table.peek(name, rollout.Digest)
+	if err != nil {
+		return err
+	}
+	spec, err := warmSpec(r.cfg.Cluster, pin, rollout.Warm)
+	if err != nil {
+		return err
+	}
+	return r.cfg.Cluster.CheckTemplate(ctx, spec.Template)
 }
 
 // Promote makes a version current. An empty version means the rollout's candidate.
