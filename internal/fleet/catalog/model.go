@@ -31,6 +31,8 @@ var (
 	ErrMissingPiece = errors.New("a piece has not been uploaded")
 	ErrStore        = errors.New("blob store error")
 	ErrConverting   = errors.New("still being converted")
+	// ErrBuild may be the fault of the image or of the agent, such as a full disk.
+	ErrBuild = errors.New("apptainer build failed")
 )
 
 // Version is an immutable set of files.

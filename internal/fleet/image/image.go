@@ -22,6 +22,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
+	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -65,7 +66,7 @@ func (Converter) Convert(ctx context.Context, resolved, path string) error {
 	}
 	if out, err := buildCommand(ctx, apptainer, string(source), path).CombinedOutput(); err != nil {
 		tail := strings.TrimSpace(string(out[max(0, len(out)-maxErrorBytes):]))
-		return gang.RefuseField("image", "convert %s: apptainer build: %v: %s", resolved, err, tail)
+		return fmt.Errorf("convert %s: %w: %v: %s", resolved, catalog.ErrBuild, err, tail)
 	}
 	return nil
 }

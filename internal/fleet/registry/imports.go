@@ -22,6 +22,10 @@ const (
 	importWait = 20 * time.Second
 	// failureMemory is how long a failure is reported before the import is tried again.
 	failureMemory = 10 * time.Second
+	// Each failed build doubles that time. After maxBuilds in a row, the image is refused.
+	maxBuilds = 5
+	// buildMemory is how long failed builds are counted after the last attempt.
+	buildMemory = time.Hour
 )
 
 // Images reads OCI registries. Errors that a retry cannot fix are *gang.RefusedError.
@@ -29,6 +33,7 @@ type Images interface {
 	// Resolve returns REPOSITORY@DIGEST for a reference.
 	Resolve(ctx context.Context, reference string) (string, error)
 	// Convert writes a SIF file. It may leave other files in the same directory.
+	// Its error wraps catalog.ErrBuild if the conversion itself failed.
 	Convert(ctx context.Context, resolved, path string) error
 }
 
@@ -48,6 +53,16 @@ type importJob struct {
 	started, ended time.Time // ended is guarded by imports.mu
 	done           chan struct{}
 	err            error
+	// failedBuilds includes those of earlier jobs for the image. It is guarded by imports.mu.
+	failedBuilds int
+}
+
+// backoff is how long the job's failure is reported.
+func (j *importJob) backoff() time.Duration {
+	if j.failedBuilds == 0 || j.failedBuilds >= maxBuilds {
+		return failureMemory
+	}
+	return failureMemory << (j.failedBuilds - 1)
 }
 
 func newImports(cfg Config, t *table, c *content) *imports {
@@ -82,12 +97,16 @@ func (im *imports) join(image string) (*importJob, error) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	maps.DeleteFunc(im.jobs, func(_ string, j *importJob) bool {
-		return !j.ended.IsZero() && (j.err == nil || time.Since(j.ended) > failureMemory)
+		age := time.Since(j.ended)
+		return !j.ended.IsZero() && (j.err == nil || age > buildMemory || j.failedBuilds == 0 && age > failureMemory)
 	})
-	if job := im.jobs[image]; job != nil {
-		return job, job.err
-	}
 	job := &importJob{image: image, started: time.Now(), done: make(chan struct{})}
+	if last := im.jobs[image]; last != nil {
+		if last.ended.IsZero() || time.Since(last.ended) <= last.backoff() {
+			return last, last.err
+		}
+		job.failedBuilds = last.failedBuilds
+	}
 	select {
 	case im.queue <- job:
 		im.jobs[image] = job
@@ -113,14 +132,19 @@ func (im *imports) run(ctx context.Context) {
 }
 
 func (im *imports) finish(job *importJob, err error) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	if errors.Is(err, catalog.ErrBuild) {
+		if job.failedBuilds++; job.failedBuilds >= maxBuilds {
+			err = gang.RefuseField("image", "%v (%d attempts)", err, job.failedBuilds)
+		}
+	}
 	if err != nil {
 		im.cfg.Log.Warn("failed to import an image", "image", job.image, "error", err)
 		if !errors.As(err, new(*gang.RefusedError)) {
 			err = fmt.Errorf("import image %s: %v: %w", job.image, err, gang.ErrNotNow)
 		}
 	}
-	im.mu.Lock()
-	defer im.mu.Unlock()
 	job.ended, job.err = time.Now(), err
 	close(job.done)
 }
