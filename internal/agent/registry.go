@@ -66,6 +66,11 @@ func (p registryPort) Warm(ctx context.Context, spec gang.Spec, lanes int) (int,
 	return p.agent.loop.Warm(ctx, spec, lanes)
 }
 
+// CancelWarmups implements registry.Cluster.
+func (p registryPort) CancelWarmups(ctx context.Context, model string) error {
+	return p.agent.loop.CancelWarmups(ctx, model)
+}
+
 // CheckTemplate implements registry.Cluster.
 func (p registryPort) CheckTemplate(ctx context.Context, name string) error {
 	_, err := p.agent.loop.CheckTemplate(ctx, name)

@@ -58,6 +58,16 @@ func (v View) Warmth(model string) (w Warmth) {
 	return w
 }
 
+// QueuedWarmups lists a model's warm-up gangs that have no lane.
+func (v View) QueuedWarmups(model string) (ids []gang.ID) {
+	for _, g := range v.core.gangs.all() {
+		if g.rec.State == gang.Queued && g.spec.Warmup && g.spec.Model == model {
+			ids = append(ids, g.rec.ID)
+		}
+	}
+	return ids
+}
+
 // MinWarm is a model's configured minimum, and the warm-up gang that opens one of its lanes.
 type MinWarm struct {
 	Lanes int

@@ -45,6 +45,20 @@ func (l *Loop) Warm(ctx context.Context, spec gang.Spec, lanes int) (ready int, 
 	return w.Ready, err
 }
 
+// CancelWarmups cancels a model's queued warm-up gangs. Those of min_warm are submitted again later.
+func (l *Loop) CancelWarmups(ctx context.Context, model string) error {
+	ids, err := ask(ctx, l, func(v coordinator.View) []gang.ID { return v.QueuedWarmups(model) })
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if _, err := l.Cancel(ctx, id); err != nil && !errors.Is(err, gang.ErrTerminal) {
+			return err
+		}
+	}
+	return nil
+}
+
 // keepMinWarm opens the lanes that models lack of their min_warm, until the term ends.
 func (l *Loop) keepMinWarm(ctx context.Context) {
 	models := make(map[string]coordinator.MinWarm) // outlasts the archiving of a model's gangs

@@ -31,3 +31,25 @@ func TestWarmCountsTheVersionThatANameResolvesTo(t *testing.T) {
 		}
 	}, func(cfg *LoopConfig) { cfg.Pinner, cfg.Core.LaneIdle = fixedVersion(version), time.Minute })
 }
+
+func TestCancelWarmupsSparesOtherGangs(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		rejected, current := simSpec(8, 8), simSpec(8, 8)
+		rejected.Model, current.Model = "ddim@aaaa", "ddim@bbbb"
+		if _, err := b.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil { // fills the only node
+			t.Fatal(err)
+		}
+		gangs, err := b.loop.Submit(ctx, []gang.Spec{rejected.WarmupSpec(), rejected, current.WarmupSpec()})
+		if err == nil {
+			err = b.loop.CancelWarmups(ctx, rejected.Model)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, want := range []gang.State{gang.Cancelled, gang.Queued, gang.Queued} {
+			if got, err := b.loop.Gang(ctx, gangs[i].ID); err != nil || got.State != want {
+				t.Errorf("gang %d is %s (%v), want %s", i, got.State, err, want)
+			}
+		}
+	})
+}

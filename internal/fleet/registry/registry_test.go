@@ -31,12 +31,13 @@ type fixture struct {
 	records     map[string][]byte
 	usage       catalog.Usage
 	warm        int
+	warming     map[string]bool // models with queued warm-up gangs
 	tag         string
 	conversions int
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, dir: t.TempDir(), records: map[string][]byte{}, resign: func() {}}
+	f := &fixture{t: t, dir: t.TempDir(), records: map[string][]byte{}, warming: map[string]bool{}, resign: func() {}}
 	f.failOver()
 	t.Cleanup(func() { f.resign() })
 	return f
@@ -84,9 +85,14 @@ func (f *fixture) Usage(context.Context, string) (u catalog.Usage, _ error) {
 	return u, nil
 }
 
-func (f *fixture) Warm(context.Context, gang.Spec, int) (n int, _ error) {
-	f.locked(func() { n = f.warm })
+func (f *fixture) Warm(_ context.Context, spec gang.Spec, lanes int) (n int, _ error) {
+	f.locked(func() { n, f.warming[spec.Model] = f.warm, f.warm < lanes })
 	return n, nil
+}
+
+func (f *fixture) CancelWarmups(_ context.Context, model string) error {
+	f.locked(func() { delete(f.warming, model) })
+	return nil
 }
 
 func (f *fixture) CheckTemplate(_ context.Context, name string) error {
@@ -287,6 +293,21 @@ func TestRolloutRefusesInvalidLanes(t *testing.T) {
 	if s, err := f.r.Status(t.Context(), "wan"); err != nil || s.Rollout.Active() {
 		t.Errorf("rollout %+v, error %v", s.Rollout, err)
 	}
+}
+
+func TestRollbackCancelsQueuedWarmups(t *testing.T) {
+	f := newFixture(t)
+	f.push("wan", "a")
+	second := f.push("wan", "b")
+	queued := func() (is bool) {
+		f.locked(func() { is = f.warming[gang.Pin{Name: "wan", Digest: second}.String()] })
+		return is
+	}
+	f.locked(func() { f.usage.Nodes = []weights.NodeStatus{{State: weights.Ready}} })
+	f.must(f.r.StartRollout(t.Context(), "wan", catalog.Rollout{Digest: second, Warm: catalog.Lanes{Count: 2, Template: "wan", GPUs: 8}}))
+	f.eventually("warm-up gangs are queued", queued)
+	f.must(f.r.RollBack(t.Context(), "wan"))
+	f.eventually("they are cancelled", func() bool { return !queued() })
 }
 
 func TestImageIsConvertedOnceAndStaysPinned(t *testing.T) {

@@ -29,13 +29,15 @@ type rollouts struct {
 	changed chan struct{}
 	// requested holds the recent prefetch requests. Only run uses it.
 	requested map[catalog.Rollout]time.Time
+	// warmed holds the candidates that may have queued warm-up gangs. Only run uses it.
+	warmed map[gang.Pin]bool
 
 	mu      sync.Mutex
 	waiting map[catalog.Rollout]string
 }
 
 func newRollouts(cfg Config, t *table) *rollouts {
-	return &rollouts{cfg: cfg, table: t, changed: make(chan struct{}, 1), requested: map[catalog.Rollout]time.Time{}}
+	return &rollouts{cfg: cfg, table: t, changed: make(chan struct{}, 1), requested: map[catalog.Rollout]time.Time{}, warmed: map[gang.Pin]bool{}}
 }
 
 func (r *rollouts) waitingFor(m catalog.Model) string {
@@ -60,6 +62,9 @@ func (r *rollouts) reconcile(ctx context.Context) {
 	maps.DeleteFunc(r.requested, func(_ catalog.Rollout, at time.Time) bool { return time.Since(at) > prefetchInterval })
 	waiting := make(map[catalog.Rollout]string)
 	for _, m := range r.table.list() {
+		if m.Rollout.Warm.Count > 0 {
+			r.warmed[m.Pin(m.Rollout.Digest)] = true
+		}
 		if !m.Rollout.Active() || m.Rollout.Phase == catalog.Serving {
 			continue
 		}
@@ -67,9 +72,25 @@ func (r *rollouts) reconcile(ctx context.Context) {
 			waiting[m.Rollout] = err.Error()
 		}
 	}
+	r.cancelWarmups(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.waiting = waiting
+}
+
+// cancelWarmups cleans up after candidates that were rolled back or replaced. It does so once,
+// because min_warm may keep warming a version that gangs name explicitly.
+func (r *rollouts) cancelWarmups(ctx context.Context) {
+	for pin := range r.warmed {
+		if m, _ := r.table.get(pin.Name); m.Current == pin.Digest || m.Rollout.Digest == pin.Digest {
+			continue
+		}
+		if err := r.cfg.Cluster.CancelWarmups(ctx, pin.String()); err == nil {
+			delete(r.warmed, pin)
+		} else if ctx.Err() == nil {
+			r.cfg.Log.Warn("failed to cancel warm-up gangs; will retry", "version", pin.String(), "error", err)
+		}
+	}
 }
 
 // advance moves a rollout to its next phase, or returns what it is waiting for.
