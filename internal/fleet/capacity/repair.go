@@ -10,19 +10,19 @@ import (
 // faultStates are the states of an unusable node that no operator has asked for.
 var faultStates = []cluster.NodeState{cluster.NodeUnhealthy, cluster.NodeUnknown, cluster.NodeSilent}
 
-// drainFaulty removes the nodes that have been unusable for the order timeout. Faults in over
+// drainFaulty removes the empty nodes that have been unusable for the order timeout. Faults in over
 // a fifth of a pool suggest an outage that new nodes would share, so those leave only without demand.
 func (r *round) drainFaulty(v *inventory) {
-	faulty := r.trackFaults(v)
+	faulty, leaving := r.trackFaults(v)
 	limit := len(faulty)
-	if limit > max(1, len(v.Members)/5) {
+	if limit+leaving > max(1, len(v.Members)/5) {
 		if len(r.Demand.Pending) > 0 {
 			return
 		}
 		limit = v.staying() - v.Min
 	}
 	for _, id := range faulty {
-		if limit > 0 && r.Now.Sub(v.Members[id].Since) > v.timeout() {
+		if limit > 0 && r.Now.Sub(v.Members[id].Since) > v.timeout() && r.Demand.Cluster.Node(id).Used() == 0 {
 			v.setStage(id, draining, r.Now)
 			v.drainReason = "faulty nodes are leaving"
 			limit--
@@ -30,21 +30,25 @@ func (r *round) drainFaulty(v *inventory) {
 	}
 }
 
-// trackFaults lists the faulty nodes in service, and records when each fault began.
-func (r *round) trackFaults(v *inventory) (faulty []string) {
+// trackFaults lists the faulty nodes in service, counts those that are leaving, and records when each fault began.
+func (r *round) trackFaults(v *inventory) (faulty []string, leaving int) {
 	for _, n := range r.nodes[v.Name] {
 		m, seen := v.Members[n.ID], r.Demand.Cluster.Node(n.ID)
+		unusable := n.Phase == NotReady && !n.Foreign && seen != nil && slices.Contains(faultStates, seen.State)
 		if m.Stage != serving {
+			if unusable {
+				leaving++
+			}
 			continue
 		}
-		if n.Phase != NotReady || n.Foreign || seen == nil || !slices.Contains(faultStates, seen.State) {
+		if !unusable {
 			m.Since = time.Time{}
 		} else if faulty = append(faulty, n.ID); m.Since.IsZero() {
 			m.Since = r.Now
 		}
 		v.Members[n.ID] = m
 	}
-	return faulty
+	return faulty, leaving
 }
 
 // fewOrdersLate reports whether the orders from before cutoff are few enough to be faulty

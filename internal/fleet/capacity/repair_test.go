@@ -63,6 +63,31 @@ func TestFaultyNodesLeaveAnIdlePool(t *testing.T) {
 	}
 }
 
+func TestFaultyNodeStaysWhileItRunsAGang(t *testing.T) {
+	r := newRig(t, onDemand())
+	r.join(onDemand(), 1)
+	r.submit(1, 8, 5*time.Hour)
+	r.round()
+	r.setState(0, NotReady, cluster.NodeUnhealthy)
+	r.pass(4 * boot)
+	r.expect(len(r.plan.Drains) == 0, "no drain, which would evict the gang once the node recovers")
+}
+
+func TestOutageDoesNotDrainBelowTheMinimum(t *testing.T) {
+	pool := onDemand()
+	pool.Min = 2
+	r := newRig(t, pool)
+	r.join(pool, 10)
+	r.round()
+	for i := range 10 {
+		r.setState(i, NotReady, cluster.NodeUnhealthy)
+	}
+	r.pass(2 * boot)
+	if p := r.plan.Pools[0]; p.Wanted != 2 || p.Pending != 0 {
+		t.Errorf("want two nodes to stay and no orders, got %+v", p)
+	}
+}
+
 func TestOnlyIsolatedLastingFaultsAreReplaced(t *testing.T) {
 	for name, c := range map[string]struct {
 		faulty, replaced int
