@@ -7,18 +7,19 @@ func (a *autoscaler) allLeaving() bool {
 	if !a.Enabled() || !a.nodes.Listed() {
 		return false
 	}
-	emptied := make(map[string]bool)
+	draining := make(map[string]bool)
 	for _, d := range a.Current().Drains {
-		n := a.env.engine.Cluster().Node(d.Node)
-		emptied[d.Node] = n == nil || n.Used() == 0
+		draining[d.Node] = true
 	}
 	for _, id := range a.nodes.IDs() {
 		o := a.nodes.Observe(id)
 		if !o.Heard || o.Silent || o.Down || o.Removed {
 			continue
 		}
+		n := a.env.engine.Cluster().Node(id)
+		empty := n == nil || n.Used() == 0
 		// The Autoscaler drains a node, which makes it ineligible, before it deletes it.
-		if leaving := emptied[id] || o.Noticed || !o.Eligible; !leaving || a.poolOf(id) == nil {
+		if leaving := o.Noticed || empty && (draining[id] || !o.Eligible); !leaving || a.poolOf(id) == nil {
 			return false
 		}
 	}

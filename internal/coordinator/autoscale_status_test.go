@@ -30,6 +30,19 @@ func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
 	check(w, "with a fixed node", false)
 }
 
+func TestPoolSilenceIsUnexpectedWhileAnIneligibleNodeRunsAGang(t *testing.T) {
+	w := withPools(t, onDemandPool())
+	w.deliver("demand", 1)
+	w.awaitWanted("demand", 1)
+	w.running(2, simSpec(8, 8))
+	view := w.view(0, 2)
+	view.Eligible = false
+	w.tell(NodeChanged{view})
+	if w.core.View().SilenceExpected() {
+		t.Error("a partitioned leader would stay in office and stop the gang")
+	}
+}
+
 func TestPoolCostOverTheLimitIsReported(t *testing.T) {
 	w := withPools(t, onDemandPool())
 	w.capacity.MaxHourlyCost = 200
