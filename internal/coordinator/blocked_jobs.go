@@ -139,8 +139,28 @@ func (g *BlockedGroup) missingDevice(n *feasibility.Node) *feasibility.Device {
 	return nil
 }
 
-// conditions reports the jobs that only the grouping of GPUs keeps off gangd's nodes.
-func (b *blockedJobs) conditions() (out []gang.Condition) {
+// conditions reports the ordinary jobs that gangd keeps from being placed.
+func (b *blockedJobs) conditions() []gang.Condition {
+	return slices.Concat(b.blockedByIdleLanes(), b.blockedByGrouping())
+}
+
+func (b *blockedJobs) blockedByIdleLanes() (out []gang.Condition) {
+	for i := range b.groups {
+		group := &b.groups[i]
+		if lanes := b.victims(group); len(lanes) > 0 {
+			out = append(out, gang.Condition{
+				Where: "nomad",
+				Problem: fmt.Sprintf("job %s in namespace %s is blocked by idle lanes on nodes such as %s",
+					group.Job, group.Namespace, b.engine.Cluster().Node(lanes[0].rec.Node).Name),
+				Remedy: fmt.Sprintf("wait: gangd closes such lanes every %s", yieldInterval),
+			})
+		}
+	}
+	return out
+}
+
+// blockedByGrouping reports the jobs that only the grouping of GPUs keeps off gangd's nodes.
+func (b *blockedJobs) blockedByGrouping() (out []gang.Condition) {
 	for _, group := range b.groups {
 		if group.Exhausted || group.gpus() == 0 {
 			continue

@@ -131,8 +131,14 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		w.inDatacenters("a", "b")
 		w.tell(TemplatePlacement{Name: "ddim", Version: 1, Need: gang.Need{MemoryMiB: 400}})
 		w.tell(JobsBlocked{[]BlockedGroup{tc.group}})
+		if reported := w.reportsCondition("blocked by idle lanes"); reported != (tc.idle < 4) {
+			t.Errorf("%s: reported as blocked by idle lanes: %t", name, reported)
+		}
 		for range 6 { // the job stays blocked
 			w.pass(yieldInterval / 2)
+		}
+		if w.reportsCondition("blocked by idle lanes") {
+			t.Errorf("%s: still reported after the lanes have closed", name)
 		}
 		if idle() != tc.idle {
 			t.Errorf("%s: %d lanes are left, want %d", name, idle(), tc.idle)
