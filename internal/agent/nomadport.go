@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -134,7 +135,7 @@ func (p *nomadPort) all(e nomad.Resync) []coordinator.Input {
 	for _, t := range e.Templates {
 		out = append(out, templateInputs(t)...)
 	}
-	var jobs coordinator.LaneJobsListed
+	jobs := coordinator.LaneJobsListed{Age: time.Since(e.Began)}
 	var befell []coordinator.Input
 	for _, l := range e.Lanes {
 		jobs.Jobs = append(jobs.Jobs, laneJob(l))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/nomad"
@@ -140,5 +141,12 @@ func TestWhatANodeHasBesideGPUsIsHandedOn(t *testing.T) {
 	v := (&nomadPort{}).inputs(nomad.NodeChanged{Node: n})[0].(coordinator.NodeChanged).Node
 	if v.Capacity != (cluster.Room{CPUMHz: 4700, MemoryMiB: 24_000}) || v.CoreMHz != 2400 || v.Foreign != (cluster.Room{CPUMHz: 950, MemoryMiB: 2080}) || v.HeldBy["GPU-0"] != "notebook" {
 		t.Errorf("%+v becomes %+v", n, v)
+	}
+}
+
+func TestJobListCarriesItsAge(t *testing.T) {
+	inputs := (&nomadPort{}).inputs(nomad.Resync{Began: time.Now().Add(-time.Minute)})
+	if jobs, _ := inputs[1].(coordinator.LaneJobsListed); jobs.Age < time.Minute {
+		t.Errorf("a list requested a minute ago has the age %s", jobs.Age)
 	}
 }

@@ -29,7 +29,7 @@ var plays = map[string]func(t *testing.T, w *world){
 	},
 	JobWithoutLane: func(t *testing.T, w *world) {
 		stray := w.strayJob("stray")
-		w.post("nomad", LaneJobsListed{[]LaneJob{w.jobs[stray].shown(stray)}})
+		w.post("nomad", LaneJobsListed{Jobs: []LaneJob{w.jobs[stray].shown(stray)}})
 		w.until(2, "neither job nor keeper", func() bool { return len(w.jobs) == 0 && len(w.keepers) == 0 })
 	},
 	AllocationWithoutKeeper: func(t *testing.T, w *world) {
@@ -225,7 +225,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.pass(2 * blockedAfter)
 		w.mail = make(map[string][]Input)
 		w.post("nomad", NodesListed{[]NodeView{w.view(0, 2), w.view(1, 2)}})
-		w.post("nomad", LaneJobsListed{[]LaneJob{w.jobs[stray].shown(stray)}})
+		w.post("nomad", LaneJobsListed{Jobs: []LaneJob{w.jobs[stray].shown(stray)}})
 		w.succeedsIn(id, 2)
 		w.until(2, "the stray job's end", func() bool { return w.jobs[stray] == nil })
 	},
@@ -237,7 +237,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		}
 		old := w.strayJob("old")
 		w.pass(2 * blockedAfter)
-		w.post("nomad", LaneJobsListed{[]LaneJob{w.jobs[old].shown(old)}})
+		w.post("nomad", LaneJobsListed{Jobs: []LaneJob{w.jobs[old].shown(old)}})
 		w.succeedsIn(id, 2)
 		w.wantFailures(id, 0)
 		w.until(2, "the old job's end", func() bool { return w.jobs[old] == nil })

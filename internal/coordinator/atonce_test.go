@@ -22,7 +22,7 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 			for _, l := range w.core.lanes.all() {
 				jobs = append(jobs, LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "a", Ended: true, Message: "exit code 1"})
 			}
-			return LaneJobsListed{jobs}
+			return LaneJobsListed{Jobs: jobs}
 		},
 		"jobs that are gone": func(w *world) Input {
 			w.now = w.now.Add(blockedAfter + time.Second)

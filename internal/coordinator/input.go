@@ -300,7 +300,11 @@ type LaneJob struct {
 
 // What Nomad says of lanes. LaneJobsListed is the whole list of pinned parents.
 type (
-	LaneJobsListed struct{ Jobs []LaneJob }
+	LaneJobsListed struct {
+		Jobs []LaneJob
+		// Age is how long ago the list was requested. It may lack lanes opened since.
+		Age time.Duration
+	}
 	LaneJobChanged struct{ Job LaneJob }
 	// LaneJobRemoved: a lane's parent or child was purged or stopped.
 	LaneJobRemoved struct{ Lane gang.LaneID }

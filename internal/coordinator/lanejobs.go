@@ -3,6 +3,7 @@ package coordinator
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
@@ -12,7 +13,7 @@ import (
 func (c *Core) observeNomad(in Input) {
 	switch in := in.(type) {
 	case LaneJobsListed:
-		c.listLaneJobs(in.Jobs)
+		c.listLaneJobs(in.Jobs, c.now.Add(-in.Age))
 		c.pools.nomadListed()
 	case LaneJobChanged:
 		c.laneJob(in.Job)
@@ -38,7 +39,7 @@ func (c *Core) observeNomad(in Input) {
 
 // listLaneJobs compares all pinned parents in Nomad with the lanes there
 // should be. A stray one is purged: nobody would admit its keeper.
-func (c *Core) listLaneJobs(jobs []LaneJob) {
+func (c *Core) listLaneJobs(jobs []LaneJob, listedAt time.Time) {
 	listed := make(map[gang.LaneID]bool, len(jobs))
 	for _, j := range jobs {
 		listed[j.Lane] = true
@@ -53,7 +54,7 @@ func (c *Core) listLaneJobs(jobs []LaneJob) {
 		c.laneJob(j)
 	}
 	for _, l := range c.lanes.all() {
-		if !listed[l.rec.ID] && l.reached >= partDispatched && c.now.Sub(l.openedAt) > blockedAfter {
+		if !listed[l.rec.ID] && l.reached >= partDispatched && listedAt.Sub(l.openedAt) > blockedAfter {
 			c.laneJobGone(l)
 		}
 	}

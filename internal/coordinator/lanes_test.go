@@ -121,7 +121,7 @@ func TestALaneThatIsOpenedTooLateIsPurged(t *testing.T) {
 func TestALostLaneThatIsOpenedAnewIsPurged(t *testing.T) {
 	for name, tell := range map[string]func(LaneJob) Input{
 		"a change": func(j LaneJob) Input { return LaneJobChanged{j} },
-		"a list":   func(j LaneJob) Input { return LaneJobsListed{[]LaneJob{j}} },
+		"a list":   func(j LaneJob) Input { return LaneJobsListed{Jobs: []LaneJob{j}} },
 	} {
 		w := ready(t, 34, 1, 1)
 		_, keepers := w.running(1, simSpec(8, 8))
@@ -169,7 +169,7 @@ func TestAStrayIsPurgedInTheEnd(t *testing.T) {
 		}
 		return n
 	}
-	if purges(Restored{}) != 0 || purges(LaneJobsListed{[]LaneJob{{Job: "gangd.ddim.n.stray", Lane: "stray"}}}) != 1 {
+	if purges(Restored{}) != 0 || purges(LaneJobsListed{Jobs: []LaneJob{{Job: "gangd.ddim.n.stray", Lane: "stray"}}}) != 1 {
 		t.Fatal("it is not purged")
 	}
 	for i, c := range []struct {

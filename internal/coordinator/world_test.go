@@ -175,7 +175,7 @@ func (w *world) boot(perLeaf int) {
 	for _, id := range slices.Sorted(maps.Keys(w.jobs)) {
 		jobs = append(jobs, w.jobs[id].shown(id))
 	}
-	w.post("nomad", LaneJobsListed{jobs})
+	w.post("nomad", LaneJobsListed{Jobs: jobs})
 	for _, n := range w.nodes {
 		if !n.dead && !n.silent {
 			w.hello(n)

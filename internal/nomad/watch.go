@@ -21,6 +21,8 @@ type Resync struct {
 	Nodes     []Node
 	Lanes     []LaneJob
 	Templates []TemplateChanged
+	// Began is when the first list was requested. Reading a large cluster takes many seconds.
+	Began time.Time
 }
 
 // NodeChanged is a node as it is now, or what other jobs hold of it.
@@ -169,6 +171,7 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 }
 
 func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
+	began := time.Now()
 	lanes, at, err := c.lanes(ctx)
 	if err != nil {
 		return nil, Resync{}, err
@@ -189,7 +192,7 @@ func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 		return nil, Resync{}, err
 	}
 	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others}
-	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates}
+	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: began}
 	for i, wire := range nodes {
 		t.nodes[wire.ID] = wire.ModifyIndex
 		all.Nodes[i] = t.node(wire)

@@ -1,0 +1,29 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// A new leader opens lanes while it lists Nomad's jobs, which takes long on a large cluster.
+func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
+	for name, c := range map[string]struct {
+		age          time.Duration
+		keepsRunning bool
+	}{
+		"requested before the lane opened": {time.Minute, true},
+		"requested after the lane opened":  {0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := ready(t, 34, 1, 1)
+			id, _ := w.running(1, simSpec(8, 8))
+			w.now = w.now.Add(2 * blockedAfter)
+			w.tell(LaneJobsListed{Age: c.age})
+			if state := w.state(id); (state == gang.Running) != c.keepsRunning {
+				t.Errorf("the gang is %s after a list without its lane", state)
+			}
+		})
+	}
+}
