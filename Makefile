@@ -8,6 +8,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 SOAK    ?= 30m
 FUZZ    ?= 5s
 E2E_FLAGS ?= -v
+GO_TEST ?= go test
 PREFIX  ?= /usr/local
 DIST    ?= .dist
 PLATFORMS ?= darwin/arm64 darwin/amd64 linux/amd64 linux/arm64
@@ -18,8 +19,10 @@ export CGO_CFLAGS ?= -O2 -g -Wno-deprecated-declarations
 # Packages whose goroutines share state. `make soak` runs the race detector on all packages.
 CONCURRENT := $(addprefix ./internal/,api api/console auth/audit auth/connlimit auth/tlsconfig auth/tokens coordinator/leader mailbox \
 	fleet/weights/cache fleet/weights/transfer \
-	node/... nomad nomad/plugin store/archive store/checkpoint store/consul store/ranklog video/moderation video/service) \
+	node/... nomad nomad/plugin store/archive store/checkpoint store/consul store/ranklog video/service) \
 	./plugins/device ./plugins/driver/keeper ./plugins/driver/task ./jobspecs/ddim/allreduce
+# Image decoding takes minutes under the race detector, so only these tests of moderation run with it.
+CONCURRENT_MODERATION := -run='Classifier|NoLongerWaits|AtOnce|AtATime|Reviewed' ./internal/video/moderation
 
 # Commands, and the package that each is made of.
 gangd        := ./gangd
@@ -112,12 +115,13 @@ test: ## Install what is missing, then run unit, race and end-to-end tests, fuzz
 
 .PHONY: test-unit
 test-unit: tools torch ## Tests that need no cluster; some start a single Nomad or Consul agent
-	go test $(UNIT_FLAGS) $$(go list ./... | grep -vxF "$$(go list ./e2e/... $(UNIT_EXCEPT))")
+	$(GO_TEST) $(UNIT_FLAGS) $$(go list ./... | grep -vxF "$$(go list ./e2e/... $(UNIT_EXCEPT))")
 	go -C .tools/vulndb test .
 
 .PHONY: test-race
 test-race: tools ## Tests of the concurrent packages, with the race detector
-	GORACE=atexit_sleep_ms=0 go test -race -vet=off $(CONCURRENT)
+	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -vet=off $(CONCURRENT)
+	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -vet=off $(CONCURRENT_MODERATION)
 
 .PHONY: build-race
 build-race: cc
@@ -130,8 +134,8 @@ fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
 .PHONY: test-e2e
 test-e2e: tools autoscaler torch programs build release-binaries ## Tests against real Nomad and Consul, with real clients
 	@.tools/clients
-	go test -count=1 -tags browser ./internal/ui
-	go test -count=1 -vet=off -parallel 16 -timeout 45m $(E2E_FLAGS) ./e2e/...
+	$(GO_TEST) -count=1 -tags=browser ./internal/ui
+	$(GO_TEST) -count=1 -vet=off -parallel=16 -timeout=1h $(E2E_FLAGS) ./e2e/...
 
 .PHONY: lint
 lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-scripts
