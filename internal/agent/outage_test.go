@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -31,7 +30,7 @@ func TestConsulIsAway(t *testing.T) {
 		leave, back func()
 	}{
 		{"killed", b.consul.Kill, func() { b.must(b.consul.Again()) }},
-		{"stopped", func() { b.must(b.consul.Signal(syscall.SIGSTOP)) }, func() { b.must(b.consul.Signal(syscall.SIGCONT)) }},
+		{"stopped", func() { b.must(b.consul.Suspend()) }, func() { b.must(b.consul.Resume()) }},
 	} {
 		accepted := b.running()
 		way.leave()
@@ -49,7 +48,8 @@ func TestConsulIsAway(t *testing.T) {
 		}
 		way.back()
 		b.submitMany(1, lasting)
-		b.await("the next gang runs too", func() bool { return b.running() > accepted })
+		// The first refused submission may have been committed when Consul came back.
+		b.await("the next gang runs too", func() bool { n := b.running(); return n > accepted && n == len(b.list()) })
 		b.ranOnce(t, way.name)
 	}
 }

@@ -143,8 +143,21 @@ func (s *Server) Kill() {
 	<-s.exited
 }
 
-// Signal sends a signal to the server, as SIGSTOP.
-func (s *Server) Signal(sig syscall.Signal) error { return s.process.Signal(sig) }
+// Suspend stops the server until Resume. It waits for every thread to stop, because a busy
+// machine can let the server commit a transaction after the signal was sent.
+func (s *Server) Suspend() error {
+	if err := s.process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	for {
+		if _, err := syscall.Wait4(s.process.Pid, nil, syscall.WUNTRACED, nil); !errors.Is(err, syscall.EINTR) {
+			return err
+		}
+	}
+}
+
+// Resume continues a suspended server.
+func (s *Server) Resume() error { return s.process.Signal(syscall.SIGCONT) }
 
 // Pid is the server's process ID.
 func (s *Server) Pid() int { return s.process.Pid }
