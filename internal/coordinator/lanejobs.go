@@ -113,6 +113,9 @@ func (c *Core) laneJob(j LaneJob) {
 		c.fail(c.gangs.active(l.laneRun()), failure.NodeFull, why, l)
 	case j.Stopped:
 		c.endedByNomad(l, why)
+	case l.inherited && l.rec.Allocation == "" && c.gangs.active(l.laneRun()) != nil:
+		// Its keeper gives up when no leader admits it, as during a Consul outage.
+		c.fail(c.gangs.active(l.laneRun()), failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
 	case l.rec.State == gang.LaneOpening || l.rec.State == gang.LaneIdle:
 		c.unfit(l, why)
 	default:

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -25,5 +26,23 @@ func TestJobListOnlyClosesLanesOlderThanItself(t *testing.T) {
 				t.Errorf("the gang is %s after a list without its lane", state)
 			}
 		})
+	}
+}
+
+func TestLaneThatEndsUnadmittedSpendsARetryUnlessTheLeaderChanged(t *testing.T) {
+	for _, failover := range []bool{false, true} {
+		w := ready(t, 34, 1, 1)
+		w.withoutKeepers()
+		id := w.submit(simSpec(8, 8))
+		if failover {
+			w.restart(1)
+		}
+		l := w.core.gangs.get(id).lanes[0]
+		w.tell(LaneJobChanged{LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "a", Ended: true, Failed: true}})
+		if failover {
+			w.wantVerdict(id, failure.LeaderUnavailable, gang.PartyService, 0)
+		} else {
+			w.wantVerdict(id, failure.NotReady, gang.PartyGang, 1)
+		}
 	}
 }

@@ -20,6 +20,8 @@ type lane struct {
 	// since is when its gang had it, whatever the clock was set to meanwhile; zero
 	// where that was in an earlier term.
 	since time.Time
+	// inherited is true if an earlier term opened it.
+	inherited bool
 
 	reached  part
 	purge    purge

@@ -96,7 +96,7 @@ func (c *Core) restoreIdle() {
 
 func (p *lanePool) restore(rec gang.Lane) {
 	// Whether it had the order to run went with the last term.
-	l := &lane{rec: rec}
+	l := &lane{rec: rec, inherited: true}
 	l.conn.lose(p.now.Add(keeperReturn))
 	if rec.Gang != "" && rec.Allocation != "" {
 		l.order = orderRun

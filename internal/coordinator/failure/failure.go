@@ -45,9 +45,10 @@ const (
 
 // Failures of a shared service.
 const (
-	NomadUnavailable Kind = "nomad_unavailable"
-	BlobUnavailable  Kind = "blob_unavailable" // a download failed before the run
-	ResultLost       Kind = "result_lost"      // the upload of the result was given up
+	NomadUnavailable  Kind = "nomad_unavailable"
+	LeaderUnavailable Kind = "leader_unavailable" // a lane ended unadmitted across a failover
+	BlobUnavailable   Kind = "blob_unavailable"   // a download failed before the run
+	ResultLost        Kind = "result_lost"        // the upload of the result was given up
 )
 
 // Response is what happens to the gang.
@@ -102,7 +103,8 @@ var verdicts = map[Kind]Verdict{
 	NodeReclaimed:   {Party: gang.PartyNode, Response: Requeue},
 	WeightsUnusable: {Party: gang.PartyNode, Response: BackOff},
 
-	NomadUnavailable: {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
+	NomadUnavailable:  {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
+	LeaderUnavailable: {Party: gang.PartyService, Response: Requeue},
 	// The store may be unreachable from this node only.
 	BlobUnavailable: {Party: gang.PartyService, Response: BackOff, AvoidNode: true},
 	ResultLost:      {Party: gang.PartyService, Response: Retry},
