@@ -212,6 +212,7 @@ func TestLifeOfALane(t *testing.T) {
 		"a peer elsewhere is lost":  {events: after(running, lostPeer(0), lostPeer(1), blameTimeout), want: started + " Error/peer_lost dismiss Ended/YIELDED/false"},
 		"a remote cause goes first": {events: after(running, lostPeer(0), lostPeer(1), blameTimeout/2, yield), want: started + " dismiss Ended/YIELDED/false"},
 		"exit after a lost peer":    {events: after(running, lostPeer(0), lostPeer(1), Exited{Local: 0}, blameTimeout, Gone{}), want: started + " Error/peer_lost dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
+		"exit during a yield":       {events: after(running, yield, lostPeer(0), Exited{Local: 0}, stoppedB, Gone{}), want: started + " dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
 		"yield after a rank left":   {events: after(running, resultA, Exited{Local: 0}, yield, stoppedB, Gone{}), want: started + " dismiss Ended/YIELDED/false end/0s Closed/nomad=false/failed=true finish/1"},
 		"who is to blame":           {events: after(running, lostPeer(0), Said{1, runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom"}}}), want: started + " Error/oom end/0s"},
 		"who was killed":            {events: after(running, lostPeer(0), Exited{Local: 1, Exit: killed9}), want: started + " RankExit end/0s"},

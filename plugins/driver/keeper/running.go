@@ -192,6 +192,9 @@ func (m *Machine) failure(local int, msg runner.Failure) {
 	switch {
 	case !m.runs(msg.Attempt):
 	case m.run.leaving != nil:
+		if msg.Class == runner.ClassPeerLost {
+			m.losePeer(local, msg.Error)
+		}
 		m.out(local)
 	case msg.Class == runner.ClassPeerLost:
 		m.losePeer(local, msg.Error)
