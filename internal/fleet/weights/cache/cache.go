@@ -81,6 +81,9 @@ func (c *Cache) load() error {
 				}
 			}
 			v.ready = v.complete() && c.dir.checkData(digest, m) == nil
+			if !v.ready && c.leased(digest) { // it was intact when the lease began
+				c.dir.markDiscard(digest)
+			}
 			return true
 		}),
 		c.prune(filesDir, func(id string) bool { return c.files[id] != nil && c.files[id].state == complete }),

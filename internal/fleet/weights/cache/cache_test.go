@@ -187,6 +187,25 @@ func TestDamageIsRepaired(t *testing.T) {
 	}
 }
 
+func TestDamageFoundAtARestartReachesLeases(t *testing.T) {
+	dir := t.TempDir()
+	c, m := open(t, dir, 0), newModel("weights")
+	fill(t, c, m, 7)
+	lease, err := Acquire(dir, m.digest)
+	must(t, err)
+	defer lease.Close()
+	c.Close()
+	open(t, dir, 0).Close()
+	must(t, lease.CheckDiscards())
+
+	path := filepath.Join(lease.Dir, "dir/0")
+	must(t, errors.Join(os.Chmod(path, 0o644), os.Truncate(path, 1)))
+	open(t, dir, 0)
+	if lease.CheckDiscards() == nil {
+		t.Error("the lane would keep serving the damaged file")
+	}
+}
+
 func TestADeletedCacheIsRebuilt(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cache")
 	c, m := open(t, dir, 0), newModel("content")
