@@ -16,6 +16,8 @@ const (
 	yieldInterval = 10 * time.Second
 	// blockedJobsTTL outlasts the period at which Nomad's adapter repeats a list.
 	blockedJobsTTL = 90 * time.Second
+	// maxIdleLaneChecks bounds the groups that one report examines, because each visits every node.
+	maxIdleLaneChecks = 5
 )
 
 // BlockedGroup is a task group of an ordinary Nomad job that Nomad cannot place.
@@ -145,7 +147,7 @@ func (b *blockedJobs) conditions() []gang.Condition {
 }
 
 func (b *blockedJobs) blockedByIdleLanes() (out []gang.Condition) {
-	for i := range b.groups {
+	for i := range min(len(b.groups), maxIdleLaneChecks) {
 		group := &b.groups[i]
 		if lanes := b.victims(group); len(lanes) > 0 {
 			out = append(out, gang.Condition{
