@@ -175,7 +175,9 @@ func (c *testCluster) keepLogs() {
 	logs, _ := filepath.Glob(filepath.Join(c.dir, "logs", "gangd-*.log"))
 	for _, name := range logs {
 		b, _ := os.ReadFile(name)
-		lines := slices.DeleteFunc(strings.Split(string(b), "\n"), func(line string) bool { return strings.Contains(line, ".http: request") })
+		lines := slices.DeleteFunc(strings.Split(string(b), "\n"), func(line string) bool {
+			return strings.Contains(line, ".http: request") || strings.Contains(line, ".audit: ")
+		})
 		c.t.Logf("%s ends with:\n%s", filepath.Base(name), strings.Join(lines[max(0, len(lines)-60):], "\n"))
 	}
 }
@@ -274,10 +276,29 @@ func (c *testCluster) get(path string, into any) error {
 	if err != nil {
 		return err
 	}
-	if resp.StatusCode/100 != 2 {
+	switch {
+	case resp.StatusCode == http.StatusServiceUnavailable:
+		return fmt.Errorf("GET %s: %w: %s", path, errUnavailable, body)
+	case resp.StatusCode/100 != 2:
 		return fmt.Errorf("GET %s: %s: %s", path, resp.Status, body)
 	}
 	return json.Unmarshal(body, into)
+}
+
+var errUnavailable = errors.New("503 Service Unavailable")
+
+// getFromLeader retries during an election, as clients do. Consul shares its disk with
+// the nodes, whose writes can stall it for long enough to depose the leader.
+func (c *testCluster) getFromLeader(path string, into any) {
+	c.t.Helper()
+	c.eventually(patience, "a leader answers", func() string {
+		err := c.get(path, into)
+		if errors.Is(err, errUnavailable) {
+			return err.Error()
+		}
+		must(c.t, err)
+		return ""
+	})
 }
 
 // gangFile writes the HCL of one gang of the reference template. The
@@ -297,14 +318,14 @@ func (c *testCluster) submit(file string) gang.ID {
 func (c *testCluster) status(id gang.ID) gang.Status {
 	c.t.Helper()
 	var s gang.Status
-	must(c.t, c.get("/v1/gangs/"+string(id), &s))
+	c.getFromLeader("/v1/gangs/"+string(id), &s)
 	return s
 }
 
 func (c *testCluster) nodes() []cluster.NodeStatus {
 	c.t.Helper()
 	var answer struct{ Nodes []cluster.NodeStatus }
-	must(c.t, c.get("/v1/cluster", &answer))
+	c.getFromLeader("/v1/cluster", &answer)
 	return answer.Nodes
 }
 
