@@ -3,16 +3,19 @@ package agent
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/coordinator/leader"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/image"
 	"github.com/gangd/gangd/internal/fleet/registry"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -90,5 +93,13 @@ func (p registryPort) TypicalGang(name string) gang.Spec {
 			}
 		}
 	}
-	return gang.Spec{Reuse: gang.ReuseAny}
+	return gang.Spec{Reuse: gang.ReuseAny, Tier: warmupTier(p.agent.reloader.config().Rules.Tiers)}
+}
+
+// warmupTier returns the default tier or, if the configuration lacks it, the lowest.
+func warmupTier(tiers []scheduler.Tier) string {
+	if len(tiers) == 0 || slices.ContainsFunc(tiers, func(t scheduler.Tier) bool { return t.Name == config.DefaultTier }) {
+		return config.DefaultTier
+	}
+	return tiers[len(tiers)-1].Name
 }
