@@ -17,7 +17,7 @@ import (
 )
 
 // fixtures holds what the release stored and served.
-const fixtures = "compat/testdata"
+const fixtures = "compat/testdata/6e0c557"
 
 // recordedExchange is a request with the release's response: decoded JSON, or
 // the SHA-256 of any other body.

@@ -40,7 +40,7 @@ func decode[T any](t *testing.T, text string) (value T) {
 }
 
 func released(t *testing.T) releasedNames {
-	return decode[releasedNames](t, read(t, "testdata/interface.json"))
+	return decode[releasedNames](t, read(t, "testdata/6e0c557/interface.json"))
 }
 
 // gangd runs the binary of `make build`, and returns its standard output.
@@ -139,7 +139,7 @@ func TestHCLAttributesRemain(t *testing.T) {
 }
 
 func TestReleasedFilesLoad(t *testing.T) {
-	const dir = "testdata/config/"
+	const dir = "testdata/6e0c557/config/"
 	if _, err := config.LoadAgent(dir+"agent.hcl", dir+"videos.hcl"); err != nil {
 		t.Error(err)
 	}
@@ -153,7 +153,7 @@ func TestReleasedFilesLoad(t *testing.T) {
 
 // Replay exits 1 at the first decision that differs from the recorded one.
 func TestReleasedRecordingPrintsWhole(t *testing.T) {
-	const path = "testdata/recording.jsonl"
+	const path = "testdata/6e0c557/recording.jsonl"
 	recorded := strings.Split(strings.TrimSpace(read(t, path)), "\n")[1:] // after the header
 	printed := strings.Split(strings.TrimSpace(gangd(t, "sim", "-replay", path, "-json")), "\n")
 	if len(printed) != len(recorded) {

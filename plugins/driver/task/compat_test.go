@@ -12,7 +12,7 @@ import (
 
 // Every field that the release's driver and keeper stored is read with its value.
 func TestReleasedDriverStateOpensWhole(t *testing.T) {
-	const dir = "../../../e2e/compat/testdata/lane/"
+	const dir = "../../../e2e/compat/testdata/6e0c557/lane/"
 	var handle driverState
 	text, readErr := os.ReadFile(dir + "handle.json")
 	config, configErr := lane.Dir(dir).Config()
