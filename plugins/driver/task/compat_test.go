@@ -4,15 +4,25 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/gangd/gangd/e2e/compat"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// Every field that the release's driver and keeper stored is read with its value.
-func TestReleasedDriverStateOpensWhole(t *testing.T) {
-	const dir = "../../../e2e/compat/testdata/6e0c557/lane/"
+// Every field that a release's driver and keeper stored is read with its value.
+func TestDriverState_KeepsReleasedValues(t *testing.T) {
+	dirs, err := filepath.Glob("../../../e2e/compat/testdata/*/lane")
+	if len(dirs) == 0 {
+		t.Fatalf("no fixtures: %v", err)
+	}
+	for _, dir := range dirs {
+		t.Run(filepath.Base(filepath.Dir(dir)), func(t *testing.T) { requireReleasedLane(t, dir+"/") })
+	}
+}
+
+func requireReleasedLane(t *testing.T, dir string) {
 	var handle driverState
 	text, readErr := os.ReadFile(dir + "handle.json")
 	config, configErr := lane.Dir(dir).Config()

@@ -1,0 +1,195 @@
+package compat
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+// releasedNames is the content of interface.json.
+type releasedNames struct {
+	Commands, HCL, Plugins                   map[string][]string
+	Task, Codes, Metrics, Targets, Variables []string
+	// Defaults are the HCL expressions of Terraform variables.
+	Defaults map[string]string
+}
+
+func eachInterface(t *testing.T, check func(*testing.T, releasedNames)) {
+	eachRelease(t, "interface.json", func(t *testing.T, dir string) {
+		check(t, decode[releasedNames](t, read(t, dir, "interface.json")))
+	})
+}
+
+// sources concatenates the Go files under the directories, without tests.
+func sources(t *testing.T, dirs ...string) string {
+	t.Helper()
+	var all strings.Builder
+	for _, dir := range dirs {
+		must(t, filepath.WalkDir(filepath.Join(root, dir), func(path string, _ fs.DirEntry, err error) error {
+			if strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
+				all.WriteString(read(t, path))
+			}
+			return err
+		}))
+	}
+	return all.String()
+}
+
+// requireNames checks that text matches pattern with each name in place of NAME.
+func requireNames(t *testing.T, kind string, names []string, pattern, text string) {
+	t.Helper()
+	for _, name := range names {
+		if !regexp.MustCompile("(?m)" + strings.Replace(pattern, "NAME", regexp.QuoteMeta(name), 1)).MatchString(text) {
+			t.Errorf("the released %s %s is gone", kind, name)
+		}
+	}
+}
+
+func requireAll(t *testing.T, released, current []string) {
+	t.Helper()
+	for _, item := range released {
+		if !slices.Contains(current, item) {
+			t.Errorf("removed or changed: %s", item)
+		}
+	}
+}
+
+func TestCLI_KeepsCommandsAndFlags(t *testing.T) {
+	eachInterface(t, func(t *testing.T, names releasedNames) {
+		for command, flags := range names.Commands {
+			help := gangd(t, append(strings.Fields(command), "-h")...)
+			requireNames(t, "command", []string{command}, `^Usage: gangd NAME\b`, help)
+			requireNames(t, command+" flag", flags, `^ +NAME( |=|$)`, help)
+		}
+	})
+}
+
+// The output may gain lines and fields, and its sentences may change.
+func TestCLI_KeepsExitCodesAndJSONOutput(t *testing.T) {
+	type invocation struct {
+		Args   []string
+		Exit   int
+		Output []any
+	}
+	eachRelease(t, "commands.json", func(t *testing.T, dir string) {
+		for _, released := range decode[[]invocation](t, read(t, dir, "commands.json")) {
+			stdout, stderr, exit := runGangd(t, filepath.Join(dir, "config"), released.Args...)
+			if exit != released.Exit {
+				t.Errorf("gangd %v: exit code was %d, is %d\n%s", released.Args, released.Exit, exit, stderr)
+				continue
+			}
+			rest := lines(stdout)
+			for _, was := range released.Output {
+				at := slices.IndexFunc(rest, func(line string) bool { return Missing(was, decode[any](t, line), "reason") == nil })
+				if at < 0 {
+					t.Errorf("gangd %v no longer prints %v:\n%s", released.Args, was, stdout)
+				}
+				rest = rest[at+1:]
+			}
+		}
+	})
+}
+
+// TestRelease sees most codes and metrics on a running agent. This also covers
+// those that appear only after a rare fault.
+func TestSources_DeclareReleasedNames(t *testing.T) {
+	code := sources(t, "internal", "gangd")
+	eachInterface(t, func(t *testing.T, names releasedNames) {
+		requireNames(t, "code", names.Codes, `"NAME"`, code)
+		requireNames(t, "metric", names.Metrics, `"NAME"`, code)
+		requireNames(t, "make target", names.Targets, `^NAME:`, read(t, root, "Makefile"))
+		for plugin, attributes := range names.Plugins {
+			requireNames(t, plugin+" plugin attribute", attributes, `Attr\("NAME"`, sources(t, "plugins/"+plugin))
+		}
+	})
+}
+
+func TestTerraform_KeepsVariablesAndDefaults(t *testing.T) {
+	variables := read(t, root, "terraform/dev/variables.tf")
+	eachInterface(t, func(t *testing.T, names releasedNames) {
+		requireNames(t, "variable", names.Variables, `^variable "NAME"`, variables)
+		for name, value := range names.Defaults {
+			requireNames(t, "default of "+name+",", []string{value}, `^variable "`+name+`" \{\n(  .*\n)*  default += NAME$`, variables)
+		}
+	})
+}
+
+func TestTaskConfig_KeepsAttributes(t *testing.T) {
+	var current []string
+	for _, attribute := range taskconfig.Attributes {
+		current = append(current, attribute.Name)
+	}
+	eachInterface(t, func(t *testing.T, names releasedNames) { requireAll(t, names.Task, current) })
+}
+
+func parse(t *testing.T, kind, text string) (err error) {
+	switch kind {
+	case "gang":
+		_, err = config.ParseGangs("probe.hcl", []byte(text))
+	case "scenario":
+		_, err = config.ParseScenario("probe.hcl", []byte(text))
+	default:
+		path := filepath.Join(t.TempDir(), "probe.hcl")
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		_, err = config.LoadAgent(path)
+	}
+	return err
+}
+
+// HCL rejects a misspelling of each attribute, which shows that its block is
+// read, and does not reject the attribute itself.
+func TestConfig_KeepsAttributes(t *testing.T) {
+	eachInterface(t, func(t *testing.T, names releasedNames) {
+		rejected := func(kind, path string) bool {
+			text := strings.ReplaceAll(path, "/", " {\n") + " = 1\n" + strings.Repeat("}\n", strings.Count(path, "/"))
+			if strings.Contains(path, "/videos/") {
+				text += "videos {}\n" // required by a tenant's video limits
+			}
+			return strings.Contains(fmt.Sprint(parse(t, kind, text)), "Unsupported argument")
+		}
+		for kind, paths := range names.HCL {
+			for _, path := range paths {
+				if rejected(kind, path) || !rejected(kind, path+"_unknown") {
+					t.Errorf("the released attribute %s of %s files is gone", path, kind)
+				}
+			}
+		}
+	})
+}
+
+func TestConfig_LoadsReleasedFiles(t *testing.T) {
+	eachRelease(t, "config", func(t *testing.T, dir string) {
+		configValues(t, dir)
+		gangd(t, "sim", filepath.Join(dir, "config/scenario.hcl"))
+	})
+}
+
+func TestConfig_KeepsValuesAndDefaults(t *testing.T) {
+	eachRelease(t, "config.json", func(t *testing.T, dir string) {
+		requireValues(t, "config", read(t, dir, "config.json"), configValues(t, dir))
+	})
+}
+
+func TestGoClient_KeepsExportedAPI(t *testing.T) {
+	current := clientAPI(t)
+	eachRelease(t, "client.txt", func(t *testing.T, dir string) { requireAll(t, lines(read(t, dir, "client.txt")), current) })
+}
+
+func TestGangrun_KeepsPublicAPI(t *testing.T) {
+	current, err := exec.CommandContext(t.Context(), "python3", "record/gangrun_api.py", root+"/jobspecs/wan/gangrun.py").CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, current)
+	}
+	eachRelease(t, "gangrun.txt", func(t *testing.T, dir string) {
+		requireAll(t, lines(read(t, dir, "gangrun.txt")), lines(string(current)))
+	})
+}

@@ -1,0 +1,50 @@
+"""Copies what a release has stored into the fixtures."""
+
+import base64
+import json
+import re
+import shutil
+import sys
+
+from release import Release, wait
+
+
+def export_state(release: Release) -> None:
+    """Kills the agent and the Nomad client, so that nothing changes during the copy."""
+    for name in ("gangd-0", "client-0"):
+        release.agent("kill", name)
+    pairs = json.loads(release.run("consul", "kv", "export", "gangd/"))
+    release.write_list("consul.json", [p for p in pairs if b"filler" not in p["key"].encode() + base64.b64decode(p["value"])])
+    release.write("recording.jsonl", (release.data / "gangd-0/record.jsonl").read_text())
+    export_lane(release)
+    export_blobs(release)
+    # Git keeps neither hard links nor modification times, and the cache depends on both.
+    release.run("tar", "-cf", str(release.out / "weights-cache.tar"), "-C", str(release.data / "client-0/weights"), ".")
+
+
+def export_blobs(release: Release) -> None:
+    shutil.copytree(release.blobs, release.out / "blob", ignore=shutil.ignore_patterns("*filler*"))
+    newest = max(release.out.glob("blob/checkpoints/running-*/*/manifest.json")).parent
+    for other in set(release.out.glob("blob/checkpoints/running-*/*")) - {newest}:  # each has 340 KB
+        shutil.rmtree(other)
+
+
+def export_lane(release: Release) -> None:
+    """Exports the lane of the script template, which has the most settings."""
+    lanes = [file.parent for file in (release.data / "client-0/state").glob("*/config.json")]
+    lane = next(lane for lane in lanes if '"overrides"' in (lane / "config.json").read_text())
+    wait("the keepers' leases to expire", lambda: all((lane / "exit.json").exists() for lane in lanes))
+    for file in lane.glob("*.json"):
+        release.write("lane/" + file.name, file.read_text())
+    database = next((release.data / "client-0").rglob("state.db")).read_bytes()
+    handle = re.findall(rb'\{"dir":"%b".*?"started_at":"[^"]*"\}' % bytes(lane), database)[0]
+    release.write("lane/handle.json", handle.decode() + "\n")
+
+
+def reject_machine_paths(release: Release) -> None:
+    """Blobs and Consul values are stored unchanged, so a path in them has to be avoided at its source."""
+    contents = {str(file): file.read_bytes() for file in release.out.rglob("*") if file.is_file()}
+    contents |= {p["key"]: base64.b64decode(p["value"]) for p in json.loads((release.out / "consul.json").read_text())}
+    found = [name for name, data in contents.items() if bytes(release.checkout) in data or bytes(release.out) in data]
+    if found:
+        sys.exit(f"paths of this machine are in {found}")

@@ -1,0 +1,121 @@
+"""Records the parts of a release's interface that need no cluster."""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from release import HERE, Release
+
+EXAMPLES = [
+    "internal/config/testdata/agent.hcl",
+    "internal/config/testdata/videos.hcl",
+    "internal/command/testdata/scenario.hcl",
+    "jobspecs/ddim/sea.gang.hcl",
+    "jobspecs/finetune/finetune.gang.hcl",
+    "jobspecs/pipeline/film.gang.hcl",
+    "jobspecs/wan/wan.gang.hcl",
+]
+
+# They run in the directory config. None may reach an agent.
+COMMAND_LINES = [
+    "validate sea.gang.hcl film.gang.hcl",
+    "validate minimal.agent.hcl",
+    "validate refused.hcl",
+    "validate -var gpus=4 variables.gang.hcl",
+    "validate -var gpus=many variables.gang.hcl",
+    "validate -var undeclared=1 variables.gang.hcl",
+    "validate missing.hcl",
+    "agent",
+    "submit missing.gang.hcl",
+    "submit -unknown sea.gang.hcl",
+    "logs",
+    "model push toy",
+    "unknown",
+    "sim missing.hcl",
+    "sim -json uncontended.hcl",
+]
+
+DESCRIBE = """package compat
+
+import ("encoding/json"; "os"; "testing")
+
+func TestDescribe(t *testing.T) {
+    text, _ := json.Marshal(map[string]any{"config": configValues(t, os.Getenv("FIXTURES")), "client": clientAPI(t)})
+    if err := os.WriteFile("described.json", text, 0o644); err != nil {
+        t.Fatal(err)
+    }
+}
+"""
+
+
+def hcl_names(release: Release, command: list[str], blocks: list[str]) -> Iterator[str]:
+    """Lists attributes and blocks, from what the release expects in place of an unknown attribute."""
+    required = "videos {}\n" if "videos" in blocks[1:] else ""
+    with tempfile.NamedTemporaryFile("w", suffix=".hcl") as probe:
+        probe.write(required + "".join(block + " {\n" for block in blocks) + "unknown = 1\n" + "}\n" * len(blocks))
+        probe.flush()
+        expected = re.findall(r"Expected here: (.*)\.", release.run("gangd", *command, probe.name, check=False))[0]
+    for name in expected.split(", "):
+        if name.endswith("{ }"):
+            yield from hcl_names(release, command, [*blocks, re.sub('".*"', '"x"', name.removesuffix(" { }"))])
+        else:
+            yield "/".join([*blocks, name])
+
+
+def commands(release: Release, parent: list[str]) -> Iterator[tuple[str, list[str]]]:
+    """Lists commands and subcommands with their flags."""
+    text = release.run("gangd", *parent, "-h")
+    if parent:
+        yield " ".join(parent), re.findall(r"^  (-[\w-]+)", text, re.MULTILINE)
+    for listing in re.findall(r"(?:Available commands are|Subcommands):\n(.*?)(?:\n\n|\Z)", text, re.DOTALL):
+        for name in re.findall(r"^    (\w+) ", listing, re.MULTILINE):
+            yield from commands(release, [*parent, name])
+
+
+def record_names(release: Release) -> None:
+    def find(pattern: str, *globs: str) -> list[Any]:
+        files = [file for glob in globs for file in release.checkout.glob(glob) if not file.name.endswith("_test.go")]
+        return sorted({name for file in files for name in re.findall(pattern, file.read_text(), re.MULTILINE)})
+
+    readers = {"agent": ["agent", "-config"], "gang": ["submit"], "scenario": ["sim"]}
+    code_files = ["gangd/client/*.go", *(f"internal/{package}/*.go" for package in ("api", "video", "gang"))]
+    variables = "terraform/dev/variables.tf"
+    names = {
+        "commands": dict(commands(release, [])),
+        "hcl": {kind: list(hcl_names(release, command, [])) for kind, command in readers.items()},
+        "plugins": {name: find(r'schema\.Attr\("(\w+)"', f"plugins/{name}/**/*.go") for name in ("device", "driver")},
+        "task": find(r'\{Name: "(\w+)", Kind', "internal/nomad/taskconfig/config.go"),
+        "codes": find(r'\b[cC]ode(?:\w* +(?:Code )?= |: +)"([\w.]+)"', *code_files),
+        "metrics": find(r'"(gangd_\w+)",\s+(?:Help: +)?"[^"]* ', "internal/**/*.go"),
+        "targets": find(r"^([\w-]+):.*## ", "Makefile"),
+        "variables": find(r'^variable "(\w+)"', variables),
+        "defaults": dict(find(r'^variable "(\w+)" \{\n(?:  .*\n)*?  default += (.*)', variables)),
+    }
+    release.write("interface.json", json.dumps(names, indent=1) + "\n")
+
+
+def record_go_values(release: Release) -> None:
+    """Runs the tests' own describe_test.go against the release's packages."""
+    package = release.checkout / "e2e/compat/describe"
+    package.mkdir(exist_ok=True)
+    shutil.copy(HERE.parent / "describe_test.go", package)
+    (package / "main_test.go").write_text(DESCRIBE)
+    subprocess.run(["env", f"FIXTURES={release.out}", "go", "test", "-count=1", "-vet=off"], cwd=package, check=True)
+    described = json.loads((package / "described.json").read_text())
+    release.write("config.json", json.dumps(described["config"], indent=1) + "\n")
+    release.write("client.txt", "\n".join(described["client"]) + "\n")
+
+
+def record_interface(release: Release) -> None:
+    for example in EXAMPLES:
+        shutil.copy(release.checkout / example, release.out / "config" / Path(example).name)
+    record_names(release)
+    release.write_list("commands.json", [release.invocation(line) for line in COMMAND_LINES])
+    release.write("gangrun.txt", release.run(sys.executable, str(HERE / "gangrun_api.py"), "jobspecs/wan/gangrun.py"))
+    record_go_values(release)

@@ -1,0 +1,122 @@
+"""Runs a release's programs, calls its agent, and writes fixtures."""
+
+import hashlib
+import json
+import re
+import subprocess
+import sys
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).resolve().parent
+PORT = 11200  # as in TestRelease, so that stored addresses lead to the test's own cluster
+ADDRESS = f"http://127.0.0.1:{PORT + 150}"
+
+Headers = dict[str, str]
+Object = dict[str, Any]
+
+
+def wait(what: str, done: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 60
+    while not done():
+        if time.monotonic() > deadline:
+            sys.exit(f"timed out waiting for {what}")
+        time.sleep(0.05)
+
+
+class Release:
+    """A built checkout of a release, with its development cluster. The fixtures go to out."""
+
+    def __init__(self, checkout: Path, out: Path) -> None:
+        self.checkout, self.out = checkout, out
+        self.data, self.blobs = checkout / ".dev/dev/cluster", checkout / ".dev/blob"
+        self.env = {
+            "PATH": f"{checkout}/.bin:/usr/sbin:/usr/bin:/bin",
+            "HOME": str(checkout),
+            "GANGD_ADDR": ADDRESS,
+            "NOMAD_ADDR": f"http://127.0.0.1:{PORT + 10}",
+            "CONSUL_HTTP_ADDR": f"http://127.0.0.1:{PORT}",
+            "TF_VAR_base_port": str(PORT),
+            "TF_VAR_clients": "1",
+            "TF_VAR_gpus_per_node": "4",
+            "TF_VAR_auth": "true",
+            "TF_VAR_lane_idle": "0s",
+            "TF_VAR_node_timeout": "5s",
+            "TF_VAR_heartbeat_grace": "60s",
+            "TF_VAR_videos": str(out / "cluster.hcl"),
+        }
+
+    def run(self, *args: str, check: bool = True) -> str:
+        done = subprocess.run(
+            args, cwd=self.checkout, env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
+        )
+        if check and done.returncode:
+            sys.exit(f"{args}: {done.stdout}")
+        return done.stdout
+
+    def invocation(self, line: str) -> Object:
+        """Runs gangd in the fixtures' directory config, and describes its exit code and JSON lines."""
+        command = [str(self.checkout / ".bin/gangd"), *line.split()]
+        done = subprocess.run(command, cwd=self.out / "config", env=self.env, capture_output=True, text=True, check=False)
+        recorded: Object = {"args": line.split(), "exit": done.returncode}
+        if "-json" in line:
+            recorded["output"] = [json.loads(event) for event in done.stdout.splitlines()]
+        return recorded
+
+    def agent(self, verb: str, name: str, check: bool = True) -> None:
+        self.run("terraform/dev/agent.sh", verb, str(self.data), name, check=check)
+
+    def write(self, name: str, text: str) -> None:
+        """Writes a fixture, with neutral paths in place of this machine's."""
+        (self.out / name).parent.mkdir(exist_ok=True)
+        text = text.replace(str(self.out), "/etc/gangd").replace(str(self.checkout), "/opt/gangd")
+        (self.out / name).write_text(re.sub(r'(/sys/fs/cgroup(?:/\w+)?)/[^"]*/gangd/', r"\1/gangd/", text))
+
+    def write_list(self, name: str, items: list[Any]) -> None:
+        self.write(name, "[\n" + ",\n".join(json.dumps(item, separators=(",", ":")) for item in items) + "\n]\n")
+
+    def exchange(self, request: str, body: Any = None, headers: Headers | None = None) -> Object:
+        """Sends a request, by default as the operator. A response that is not JSON is represented by its SHA-256."""
+        method, path = request.split()
+        text = "" if body is None else body if isinstance(body, str) else json.dumps(body)
+        token = (self.data / "operator.token").read_text().strip()
+        usual = {"Authorization": "Bearer " + token, "Content-Type": "application/json"}
+        sent = urllib.request.Request(ADDRESS + path, text.encode() or None, usual | (headers or {}), method=method)
+        try:
+            reply = urllib.request.urlopen(sent, timeout=60)
+        except urllib.error.HTTPError as error:
+            reply = error
+        raw = reply.read()
+        response = json.loads(raw) if "json" in reply.headers.get("Content-Type", "") else hashlib.sha256(raw).hexdigest()
+        return {"request": request, "headers": headers or {}, "body": text, "status": reply.status, "response": response}
+
+    def call(self, request: str, body: Any = None, headers: Headers | None = None) -> Any:
+        done = self.exchange(request, body, headers)
+        if done["status"] >= 300:
+            sys.exit(str(done))
+        return done["response"]
+
+    def reach(self, path: str, state: str) -> str:
+        """Waits until the gang, array or video at path is in a state, and returns path."""
+
+        def reached() -> bool:
+            status = self.call("GET " + path)
+            now = status["stage" if "/videos/" in path else "state"]
+            if now != state and now in ("succeeded", "failed", "cancelled"):
+                sys.exit(f"{path} did not become {state}: {status}")
+            return bool(now == state)
+
+        wait(f"{path} to be {state}", reached)
+        return path
+
+    def await_node(self) -> None:
+        def ready() -> bool:
+            nodes = self.exchange("GET /v1/cluster")["response"].get("nodes", [])
+            return any(node["name"] == "client-0" and node["state"] == "ready" for node in nodes)
+
+        wait("the node", ready)
+        wait("a leader with a capacity plan", lambda: self.exchange("GET /v1/pools")["status"] == 200)

@@ -1,0 +1,276 @@
+"""Creates one of everything that a release stores, and records its responses and results."""
+
+import base64
+import hashlib
+import json
+import re
+import time
+from pathlib import Path
+from typing import Any
+
+from release import ADDRESS, Headers, Object, Release, wait
+
+YEAR_2100_MS = 4102444800000
+
+PRODUCE = """
+echo "part $GANGD_ARRAY_INDEX of rank $RANK"; sleep 0.1; echo "a warning, in UTF-8: é" >&2
+mkdir -p "$GANGD_OUTPUT_DIR/nested"
+echo "part $GANGD_ARRAY_INDEX" >"$GANGD_OUTPUT_DIR/nested/part.txt"
+cat "$GANGD_MODEL_DIR/weights/shard.bin" >"$GANGD_OUTPUT_DIR/weights.txt"
+"""
+MERGE = 'cp -RL "$GANGD_INPUT_DIR/." conf "$GANGD_OUTPUT_DIR"'
+FAIL = r"""printf 'Traceback (most recent call last):\n  File "train.py", line 1\nValueError: no data\n' >&2; exit 3"""
+# It ends only after a resume, with the restored checkpoint as its output.
+TRAIN = """
+cd "$GANGD_CHECKPOINT_DIR"
+if [ -e model/layer.bin ]; then exec cp -RL . "$GANGD_OUTPUT_DIR"; fi
+trap 'mkdir -p model; echo "saved by $GANGD_GANG_ID" >model/layer.bin; echo momentum >optimizer.bin' USR1
+while :; do sleep 0.1 || true; done
+"""
+
+
+def ddim(name: str, gpus: int = 1, **params: Any) -> Object:
+    usual = {"prompt": "a red ball", "seed": 5, "steps": 30, "frames": min(gpus, 4), "clips": 2, "width": 64, "height": 64}
+    return {"name": name, "template": "ddim", "tenant": "acme", "gpus": gpus, "checkpoint": {}, "params": usual | params}
+
+
+def script(name: str, text: str, **attributes: Any) -> Object:
+    return {"name": name, "template": "script", "tenant": "acme", "gpus": 1, "args": ["-ec", text]} | attributes
+
+
+def id_of(path: str) -> str:
+    return path.rsplit("/", 1)[1]
+
+
+def bearer(token: Object) -> Headers:
+    return {"Authorization": "Bearer " + token["secret"]}
+
+
+def read_tree(root: Path) -> dict[str, str]:
+    return {str(file.relative_to(root)): file.read_text() for file in sorted(root.rglob("*")) if file.is_file()}
+
+
+class Workload:
+    """The gangs, videos and models of the fixtures. They are named by their API paths."""
+
+    def __init__(self, release: Release) -> None:
+        self.release = release
+        self.call, self.exchange, self.reach = release.call, release.exchange, release.reach
+        self.tenant = bearer(self.call("POST /v1/tokens", {"role": "tenant", "tenant": "acme"}))
+        self.viewer = bearer(self.call("POST /v1/tokens", {"role": "viewer", "name": "dashboard"}))
+        revoked = self.call("POST /v1/tokens", {"role": "operator"})
+        self.call(f"DELETE /v1/tokens/{revoked['id']}")
+        self.revoked = bearer(revoked)
+        self.keyed = self.tenant | {"Idempotency-Key": "order-1"}
+        self.ended: dict[str, str] = {}
+        self.arrays: list[str] = []
+        self.videos: list[str] = []
+        self.live: list[str] = []
+        self.versions: dict[str, dict[str, str]] = {}
+
+    def submit_all(self, specs: list[Object], headers: Headers | None = None) -> list[str]:
+        return [f"/v1/gangs/{gang['id']}" for gang in self.call("POST /v1/gangs", specs, headers)["gangs"]]
+
+    def submit(self, spec: Object, headers: Headers | None = None) -> str:
+        return self.submit_all([spec], headers)[0]
+
+    def array_of(self, element: str) -> str:
+        return f"/v1/arrays/{self.call('GET ' + element)['array']['id']}"
+
+    def video(self, headers: Headers, **fields: Any) -> str:
+        request = {"prompt": "a red ball", "metadata": {"order": "1"}} | fields
+        return f"/v1/videos/{self.call('POST /v1/videos', request, headers)['id']}"
+
+    def push(self, content: str) -> str:
+        """Pushes a version of the model toy and downloads it to the node. All versions share one file."""
+        source = self.release.data / "model"
+        (source / "weights").mkdir(parents=True, exist_ok=True)
+        (source / "config.json").write_text('{"layers": 1}\n')
+        (source / "weights/shard.bin").write_text(content)
+        self.release.run("gangd", "model", "push", "toy", str(source))
+        digest: str = self.call("GET /v1/registry/models/toy")["versions"][-1]["digest"]
+        self.release.run("gangd", "model", "prefetch", "toy@" + digest)
+        self.versions[digest] = {name: hashlib.sha256(text.encode()).hexdigest() for name, text in read_tree(source).items()}
+        return digest
+
+    def create(self) -> None:
+        self.deliver_pool_node()
+        self.push("first weights\n")
+        self.create_archived()
+        self.release.run("gangd", "model", "promote", "toy@" + self.push("second weights\n"))
+        self.create_ended()
+        self.postpone_expiry()
+        self.create_quarantine()
+        self.create_live()
+        self.release.write("weights.json", json.dumps(self.versions, indent=1) + "\n")
+
+    def deliver_pool_node(self) -> None:
+        """Replaces the node by one of the pool that has ordered it, which gives a learned boot time and a price."""
+        self.release.await_node()
+        old = self.call("GET /v1/cluster")["nodes"][0]["id"]
+        self.release.agent("stop", "client-0")
+        self.release.run("curl", "-fsS", "-X", "POST", f"{self.release.env['NOMAD_ADDR']}/v1/node/{old}/purge")
+        config = self.release.data / "client-0/agent.hcl"
+        config.write_text(config.read_text().replace("client {", 'client {\n  node_class = "h100"', 1))
+        self.release.agent("start", "client-0")
+        wait("a learned boot time", lambda: self.call("GET /v1/pools")["pools"][0]["boot_ms"] != 1000)
+        self.release.await_node()
+
+    def create_archived(self) -> None:
+        """Consul keeps the last 1,000 ended gangs. The filler gangs that push others out are not exported."""
+        billed = {"tenant": "billed", "model": "toy"}
+        paths = self.submit_all(
+            [script("archived", PRODUCE, tier="background", **billed), script("archived-array", PRODUCE, array="1,3", **billed)]
+        )
+        for path in paths:
+            self.ended[id_of(path)[:-9]] = self.reach(path, "succeeded")
+        self.arrays.append(self.array_of(paths[1]))
+        now = int(time.time() * 1000)
+        self.call("PUT /v1/maintenance/filler", {"from_ms": now, "until_ms": now + 3_600_000})
+        self.call(f"POST {self.array_of(self.submit(script('filler', 'true', array='0-1023%1')))}/cancel")
+        self.call("DELETE /v1/maintenance/filler")
+        wait("the archive", lambda: "archived" not in self.release.run("consul", "kv", "get", "-keys", "gangd/gangs/"))
+
+    def create_ended(self) -> None:
+        self.ended["succeeded"] = self.reach(self.submit(ddim("succeeded", 3), self.keyed), "succeeded")
+        self.ended["failed"] = self.reach(self.submit(script("failed", FAIL, infra_retries=0)), "failed")
+        paths = self.submit_all(
+            [script("draft", PRODUCE, array="0-1", model="toy"), script("report", "true", after_any=["draft"], gpus=2)]
+        )
+        for path in paths:
+            self.ended[id_of(path)[:-9]] = self.reach(path, "succeeded")
+        self.arrays.append(self.array_of(paths[0]))
+        retained = self.submit(script("retained", TRAIN, checkpoint={"every": "1s", "retain": "720h"}))
+        wait("a directory checkpoint", lambda: self.call("GET " + retained).get("saved"))
+        self.call(f"POST {retained}/cancel")
+        self.ended["retained"] = self.reach(retained, "cancelled")
+        # The receiver is the agent itself, which refuses deliveries, so that they stay pending.
+        self.call("POST /v1/webhooks", {"url": ADDRESS + "/receiver"}, self.tenant)
+        self.videos += [self.reach(self.video(headers), "succeeded") for headers in (self.tenant, self.keyed)]
+        wait("idle GPUs", lambda: not self.release.run("consul", "kv", "get", "-keys", "gangd/lanes/").strip())
+
+    def postpone_expiry(self) -> None:
+        """Moves to 2100 what no setting can keep: a retained checkpoint (30 days), and itemized usage (13 months).
+
+        The restarted agent reads the changed records, so its responses agree with them. It also starts a new recording.
+        """
+        self.release.agent("stop", "gangd-0")
+        for pair in json.loads(self.release.run("consul", "kv", "export", "gangd/")):
+            key, value = pair["key"], base64.b64decode(pair["value"]).decode()
+            if key.startswith("gangd/charges/") and '"billed"' in value:
+                self.release.run("consul", "kv", "delete", key)
+                month = key.split("/")[2]
+                self.release.run("consul", "kv", "put", key.replace(month, "2100-01"), value.replace(month, "2100-01"))
+            elif "retained_until_ms" in value:
+                self.release.run("consul", "kv", "put", key, re.sub(r'(?<="retained_until_ms":)\d+', str(YEAR_2100_MS), value))
+        self.release.agent("start", "gangd-0")
+        self.release.await_node()
+
+    def create_quarantine(self) -> None:
+        path = self.submit(ddim("cancelled", 4, step_ms=300, nan={"rank": 3, "step": 4}) | {"checkpoint": None})
+        wait("a quarantine", lambda: "GPU-" in json.dumps(self.call("GET /v1/quarantine")))
+        self.call(f"POST {path}/cancel")
+        self.ended["cancelled"] = self.reach(path, "cancelled")
+        self.call("PUT /v1/maintenance/future", {"from_ms": YEAR_2100_MS, "until_ms": YEAR_2100_MS + 3_600_000})
+
+    def resume_spec(self, name: str) -> Object:
+        return script(name, TRAIN, checkpoint={"resume_from": id_of(self.ended["retained"])})
+
+    def create_live(self) -> None:
+        """Leaves gangs in each live state. Two running gangs fill the three healthy GPUs, so the others wait."""
+        upload = self.call("POST /v1/uploads", "rate: 0.1\n", self.tenant | {"Content-Type": "application/octet-stream"})
+        files = {"conf/train.yaml": upload["id"]}
+        inputs = {"parts": "sweep", "draft": id_of(self.ended["draft-1"])}
+        first, *pipeline = self.submit_all(
+            [
+                script("sweep", "sleep 1" + PRODUCE, array="0-2%1", model="toy"),
+                script("merge", MERGE, inputs=inputs, files=files),
+            ],
+            self.tenant,
+        )
+        for element in pipeline[:2]:
+            self.call(f"POST {element}/hold")
+        self.ended["sweep-0"] = self.reach(first, "succeeded")
+        candidate = self.push("third weights\n")
+        self.release.run("gangd", "model", "rollout", "toy@" + candidate, "-percent", "50")
+        occupant = script("occupant", "exec sleep 3600", gpus=2, model="toy", files=files, env={"MODE": "idle"})
+        self.reach(self.submit(occupant, self.tenant), "running")
+        running = self.reach(self.submit(ddim("running", step_ms=300)), "running")
+        self.live += [running, self.submit(ddim("queued")), self.submit(ddim("held")), *pipeline]
+        self.call(f"POST {self.live[2]}/hold")
+        self.live += self.submit_all([script("canary", PRODUCE, model="toy@" + candidate), self.resume_spec("resumed")])
+        self.videos.append(self.video(self.tenant))
+        self.call(f"POST {self.videos[-1]}/cancel")
+        self.reach(self.videos[-1], "cancelled")
+        image = base64.b64encode(min(self.release.blobs.glob("artifacts/succeeded-*/*.png")).read_bytes()).decode()
+        self.live.append(self.reach(self.video(self.tenant, image="data:image/png;base64," + image), "scheduled"))
+        wait("a checkpoint", lambda: any(saved["step"] >= 12 for saved in self.call("GET " + running).get("saved", [])))
+
+    def record_responses(self) -> None:
+        """responses.json has what stays the same when the live gangs continue, and live.json has those gangs."""
+        live = [self.exchange("GET " + path, None, self.tenant) for path in self.live]
+        self.release.write_list("live.json", live)
+        self.release.write_list("responses.json", self.gang_reads() + self.other_reads() + self.writes())
+        lines = ["wait succeeded", "wait failed", "wait -timeout 100ms held", "status none", "hold succeeded"]
+        self.release.write_list("cluster-commands.json", [self.release.invocation(line) for line in lines])
+
+    def gang_reads(self) -> list[Object]:
+        paths = [*self.ended.values(), *self.arrays]
+        for name in ("archived", "archived-array-3", "succeeded", "failed", "draft-1"):
+            paths += [self.ended[name] + part for part in ("/artifact", "/thumbnail", "/explain", "/failure")]
+        paths += [self.ended["draft-0"] + "/artifact?member=0", self.ended["retained"] + "/explain"]
+        logs = [self.ended[name] + "/logs" for name in ("archived", "archived-array-3", "failed", "draft-1", "sweep-0")]
+        logs += [self.ended["succeeded"] + "/logs?rank=1", logs[0] + "?cursor=" + self.call("GET " + logs[0])["cursor"]]
+        return [self.exchange("GET " + path) for path in paths] + [
+            self.exchange("GET " + path) | {"volatile": ["cursor"]} for path in logs
+        ]
+
+    def other_reads(self) -> list[Object]:
+        variants = ("video", "thumbnail", "spritesheet")
+        paths = self.videos + [f"{video}/content?variant={variant}" for video in self.videos for variant in variants]
+        paths += ["/v1/webhooks", "/v1/models", "/v1/registry/models", "/v1/tokens", self.ended["archived"]]
+        paths += ["/v1/gangs?state=failed", "/v1/gangs?limit=x", "/v1/gangs/none-00000000"]
+        reads = [self.exchange("GET " + path, None, self.tenant) for path in paths]
+        paths = ["/v1/quarantine", "/v1/maintenance", self.ended["archived"], self.ended["archived"] + "/logs"]
+        paths += ["/v1/usage/gpu?tenant=billed&period=day", "/v1/usage/gpu?tenant=billed&period=all&by=none"]
+        reads += [self.exchange("GET " + path, None, self.viewer) for path in paths]
+        counts = ["ready", "pending", "draining", "unavailable", "overdue", "wanted", "hourly_cost"]  # of the nodes of the moment
+        reads.append(self.exchange("GET /v1/pools", None, self.viewer) | {"volatile": counts})
+        return [*reads, self.exchange("GET /v1/tokens"), self.exchange("GET /v1/gangs", None, self.revoked)]
+
+    def writes(self) -> list[Object]:
+        """Each is refused or repeats an earlier request, so none changes the state."""
+        ended = self.ended["succeeded"]
+        return [
+            self.exchange(f"POST {ended}/cancel"),
+            self.exchange(f"POST {ended}/hold"),
+            self.exchange(f"POST {self.videos[-1]}/remix", {"prompt": "a boat"}),
+            self.exchange("PATCH /v1/gangs"),
+            self.exchange("POST /v1/gangs", [ddim("succeeded", 3)], self.keyed),
+            self.exchange("POST /v1/gangs", ddim("other"), self.keyed),
+            self.exchange("POST /v1/gangs", ddim("viewed"), self.viewer),
+            self.exchange("POST /v1/gangs", {"name": "x", "template": "ddim", "gpus": "many"}),
+            self.exchange("POST /v1/gangs", ddim("wide", 4096)),
+            self.exchange("POST /v1/gangs", script("orphan", "true", after=["none-00000000"])),
+            self.exchange("POST /v1/gangs", {}, {"Content-Type": "image/png"}),
+            self.exchange("POST /v1/videos", {"prompt": "a boat", "size": "1x1"}),
+            self.exchange("POST /v1/videos", {"prompt": "a boat"}, self.keyed),
+            self.exchange(f"DELETE /v1/registry/models/toy/versions/{list(self.versions)[-1]}"),
+        ]
+
+    def record_results(self) -> None:
+        """Lets the release continue after the export. A later version must get the same files from the same state."""
+        for name in ("gangd-0", "client-0"):
+            self.release.agent("start", name)
+        self.release.await_node()
+        self.release.run("gangd", "cancel", "occupant")
+        self.release.run("gangd", "release", "sweep")
+        scripts = [path for path in self.live if self.call("GET " + path).get("tmpl") == "script"]
+        results = [{"gang": id_of(path), "files": self.output(path)} for path in scripts]
+        spec = self.resume_spec("resumed-later")
+        self.release.write_list("results.json", [*results, {"submit": spec, "files": self.output(self.submit(spec))}])
+
+    def output(self, path: str) -> dict[str, str]:
+        target = self.release.data / id_of(self.reach(path, "succeeded"))
+        self.release.run("gangd", "download", id_of(path), str(target))
+        return read_tree(target)

@@ -1,0 +1,104 @@
+package compat
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// decodeRecord reads a record as its owner does. It returns nil for the keys of
+// the election and the change log, which hold no lasting state.
+func decodeRecord(key string, value []byte) (any, error) {
+	switch kind, _, _ := strings.Cut(key, "/"); kind {
+	case "leader", "epoch", "seal", "heartbeat", "agents", "log":
+		return nil, nil
+	case "models":
+		return catalog.Decode(key, value)
+	case "videos":
+		return video.Decode(key, value)
+	case "usage":
+		return video.DecodeUsage(key, value)
+	case "webhooks":
+		return video.DecodeEndpoint(key, value)
+	case "outbox":
+		return video.DecodeDelivery(key, value)
+	}
+	if record := coordinator.ReadAhead(key, value); record != nil {
+		return record, nil
+	}
+	return nil, fmt.Errorf("the coordinator rejects %s: %s", key, value)
+}
+
+// This covers what the API does not show or the calendar changes, such as pool orders and learned times.
+func TestConsulRecords_KeepEveryValue(t *testing.T) {
+	type pair struct {
+		Key   string
+		Value []byte
+	}
+	eachRelease(t, "consul.json", func(t *testing.T, dir string) {
+		for _, p := range decode[[]pair](t, read(t, dir, "consul.json")) {
+			record, err := decodeRecord(strings.TrimPrefix(p.Key, "gangd/"), p.Value)
+			if err != nil {
+				t.Error(err)
+			} else if record != nil {
+				requireValues(t, p.Key, string(p.Value), record)
+			}
+		}
+	})
+}
+
+// A cache that is not recognized is silently downloaded again, so a cluster would not show the loss.
+func TestWeightsCache_OpensWithEveryVersionReady(t *testing.T) {
+	eachRelease(t, "weights-cache.tar", func(t *testing.T, dir string) {
+		cacheDir := t.TempDir()
+		if out, err := exec.Command("tar", "-xf", filepath.Join(dir, "weights-cache.tar"), "-C", cacheDir).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		opened, err := cache.Open(cacheDir, 1<<20)
+		must(t, err)
+		defer opened.Close()
+		for digest, files := range decode[map[string]map[string]string](t, read(t, dir, "weights.json")) {
+			if !slices.ContainsFunc(opened.Copies(), func(c weights.Copy) bool { return c.Digest == digest && c.State == weights.Ready }) {
+				t.Errorf("version %s is not ready: %+v", digest, opened.Copies())
+			}
+			lease, err := cache.Acquire(cacheDir, digest)
+			must(t, err)
+			for name, want := range files {
+				if got := fmt.Sprintf("%x", sha256.Sum256([]byte(read(t, lease.Dir, name)))); got != want {
+					t.Errorf("%s of %s has SHA-256 %s, want %s", name, digest, got, want)
+				}
+			}
+			must(t, lease.Close())
+		}
+	})
+}
+
+func TestRecording_PrintsEveryValue(t *testing.T) {
+	eachRelease(t, "recording.jsonl", func(t *testing.T, dir string) {
+		path := filepath.Join(dir, "recording.jsonl")
+		recorded := lines(read(t, path))[1:] // after the header
+		printed := lines(gangd(t, "sim", "-replay", path, "-json"))
+		if len(printed) != len(recorded) {
+			t.Fatalf("%d of %d steps are printed", len(printed), len(recorded))
+		}
+		var decided []string
+		for i, line := range recorded {
+			requireValues(t, fmt.Sprint("step ", i+1), line, decode[any](t, printed[i]))
+			if step := decode[map[string]any](t, line); step["decisions"] != nil {
+				decided = append(decided, strconv.Itoa(int(step["n"].(float64))))
+			}
+		}
+		requireNames(t, "step", decided, `^ *NAME `, gangd(t, "sim", "-replay", path))
+	})
+}
