@@ -3,21 +3,21 @@ package e2e
 import (
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"maps"
 	"net/http"
 	"os"
-	"path"
+	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/gangd/gangd/e2e/compat"
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 )
-
-// fixtures holds what the release stored and served.
-const fixtures = "compat/testdata/6e0c557"
 
 // recordedExchange is a request with the release's response: decoded JSON, or
 // the SHA-256 of any other body.
@@ -26,12 +26,12 @@ type recordedExchange struct {
 	Headers       map[string]string
 	Status        int
 	Response      any
+	// Volatile names further fields whose values may differ.
+	Volatile []string
 }
 
-func (c *testCluster) recordedExchanges(name string) (all []recordedExchange) {
-	text, err := os.ReadFile(filepath.Join(fixtures, name))
-	must(c.t, err)
-	must(c.t, json.Unmarshal(text, &all))
+func (c *testCluster) recordedExchanges(release, name string) (all []recordedExchange) {
+	must(c.t, json.Unmarshal([]byte(c.readText(release, name)), &all))
 	return all
 }
 
@@ -68,83 +68,182 @@ func (c *testCluster) respondsAsReleased(e recordedExchange) {
 		c.t.Errorf("%s: status was %d, is %d: %v", e.Request, e.Status, status, response)
 		return
 	}
-	for _, lost := range compat.Missing(e.Response, response, "message", "why", "reason", "links", "node_name") {
+	volatile := append([]string{"message", "why", "reason", "links", "node_name"}, e.Volatile...)
+	for _, lost := range compat.Missing(e.Response, response, volatile...) {
 		c.t.Errorf("%s: %s", e.Request, lost)
 	}
 }
 
-// restoreReleasedState replaces the cluster's state with the release's Consul
-// export and blob directory, as after the loss of all nodes.
-func (c *testCluster) restoreReleasedState() {
-	c.idle(time.Minute)
+func (c *testCluster) registerTemplates(release string) {
+	templates, err := filepath.Glob(filepath.Join(release, "*.nomad.hcl"))
+	must(c.t, err)
+	for _, template := range templates {
+		c.run("nomad", "job", "run", template)
+	}
+}
+
+// restoreReleasedState continues from the Consul export and blob store in a release's directory of
+// fixtures, as after the loss of all nodes. The release's cluster.hcl is appended to baseConfig.
+func (c *testCluster) restoreReleasedState(release, baseConfig string) {
+	for _, node := range releaseNodes {
+		c.upgradeNode(node)
+	}
+	c.registerTemplates(release)
 	c.agent("stop", "gangd-0")
+	must(c.t, os.WriteFile(filepath.Join(c.dir, "gangd-0/agent.hcl"), []byte(baseConfig+c.readText(release, "cluster.hcl")), 0o600))
 	c.run("consul", "kv", "delete", "-recurse", "gangd/")
-	c.run("consul", "kv", "import", "@"+filepath.Join("e2e", fixtures, "consul.json"))
-	_, releasedUsage := c.accounts()
+	c.run("consul", "kv", "import", "@"+filepath.Join(release, "consul.json"))
+	restored, _ := c.accounts()
 	blobs := filepath.Join(c.dir, "../blob")
 	must(c.t, os.RemoveAll(blobs))
-	must(c.t, os.CopyFS(blobs, os.DirFS(filepath.Join(fixtures, "blob"))))
-	c.agent("start", "gangd-0")
-	c.eventually(time.Minute, "the agent has read the records", func() string {
-		if err := c.get("/v1/videos", new(any)); err != nil {
-			return err.Error()
-		}
-		return ""
+	must(c.t, os.CopyFS(blobs, os.DirFS(filepath.Join(release, "blob"))))
+	c.startCurrentAgent()
+	c.eventually(patience, "the agent has read the records", func() string {
+		err := c.get("/v1/videos", new(any))
+		return missingUnless(err == nil, "%v", err)
 	})
 	// The list of tokens changes when the nodes get new ones.
-	recorded := c.recordedExchanges("responses.json")
+	const listTokens = "GET /v1/tokens"
+	recorded := c.recordedExchanges(release, "responses.json")
 	for _, e := range recorded {
-		if e.Request == "GET /v1/tokens" {
+		if e.Request == listTokens {
 			c.respondsAsReleased(e)
 		}
 	}
-	for _, node := range []string{"client-0", "client-1"} {
+	for _, node := range releaseNodes {
 		file := filepath.Join(c.dir, node, "gangd.token")
 		must(c.t, os.Remove(file))
 		c.run("gangd", "token", "create", "-node", node, "-out", file)
 	}
 	c.awaitNodes()
-	c.finishReleasedWork(c.recordedExchanges("live.json"))
+	c.finishReleasedWork(release)
 	for _, e := range recorded {
-		if e.Request != "GET /v1/tokens" {
+		if e.Request != listTokens {
 			c.respondsAsReleased(e)
 		}
 	}
-	c.usageMatchesLedger(releasedUsage)
-	if _, metrics := c.resend(recordedExchange{Request: "GET /metrics"}); !strings.Contains(string(metrics), "\ngangd_faults_total 0\n") ||
-		!strings.Contains(string(metrics), "\ngangd_video_faults_total 0\n") {
-		c.t.Error("the agent counted faults in the released state")
+	c.idle(patience)
+	c.requireUsageSince(restored)
+	_, metrics := c.resend(recordedExchange{Request: "GET /metrics"})
+	c.contains(string(metrics), "\ngangd_faults_total 0\n", "\ngangd_video_faults_total 0\n")
+}
+
+// requireUsageSince checks that each tenant's reported usage equals its account, which includes
+// the restored one. How much of it is itemized depends on the age of the fixtures.
+func (c *testCluster) requireUsageSince(restored map[string]int64) {
+	c.eventually(patience, "usage equals the accounts", func() string {
+		var report client.GPUUsage
+		c.getFromLeader("/v1/usage/gpu?period=day", &report)
+		reported := make(map[string]int64)
+		for _, row := range report.Rows {
+			reported[row.Tenant] += row.GPUMillis
+		}
+		stored, _ := c.accounts()
+		return missingUnless(maps.Equal(reported, stored), "the accounts are %v, and the report has %v", stored, reported)
+	})
+	stored, _ := c.accounts()
+	for tenant, millis := range restored {
+		if stored[tenant] < millis {
+			c.t.Errorf("tenant %s had used %d GPU-ms, and now %d", tenant, millis, stored[tenant])
+		}
 	}
 }
 
-// finishReleasedWork runs what was live: a running, a queued and a held gang
-// with the same result, and a video.
-func (c *testCluster) finishReleasedWork(live []recordedExchange) {
-	for _, e := range live {
-		kept := make(map[string]any)
-		for _, field := range []string{"id", "spec", "accepted", "seq", "held", "tenant", "tier", "prompt", "metadata", "created_at", "gang"} {
-			if value, present := e.Response.(map[string]any)[field]; present {
+// finishReleasedWork runs the gangs and videos that were live when the release's state was exported.
+func (c *testCluster) finishReleasedWork(release string) {
+	var videos []string
+	gangs := make(map[string]gang.Status) // by name
+	for _, e := range c.recordedExchanges(release, "live.json") {
+		recorded, kept := e.Response.(map[string]any), make(map[string]any)
+		for _, field := range []string{
+			"id", "spec", "accepted", "seq", "held", "array", "blocked", "dependencies", "tenant", "tier", "prompt", "metadata", "created_at", "gang",
+		} {
+			if value, present := recorded[field]; present {
 				kept[field] = value
 			}
 		}
 		e.Response = kept
 		c.respondsAsReleased(e)
-	}
-	c.run("gangd", "cancel", "occupant") // it kept the others waiting
-	id := func(i int) gang.ID { return gang.ID(path.Base(live[i].Request)) }
-	running, queued, held := id(0), id(1), id(2)
-	want := film{sha256: c.reaches(queued, 2*time.Minute, gang.Succeeded).Artifact.SHA256}
-	c.run("gangd", "release", string(held))
-	c.succeedsAs(held, 1, want)
-	c.succeedsAs(running, 2, want)
-	if first := c.status(running).Attempts[0]; first.SavedStep < 12 {
-		c.t.Errorf("the release's checkpoint was not used: %+v", first)
-	}
-	c.eventually(time.Minute, "the live video completes", func() string {
-		var video struct{ Stage string }
-		if must(c.t, c.get(strings.TrimPrefix(live[3].Request, "GET "), &video)); video.Stage != "succeeded" {
-			return "it is " + video.Stage
+		if id := recorded["id"].(string); strings.Contains(e.Request, "/videos/") {
+			videos = append(videos, id)
+		} else {
+			gangs[id[:strings.LastIndexByte(id, '-')]] = c.status(gang.ID(id))
 		}
-		return ""
-	})
+	}
+	c.compareExitCodes(release)
+	c.run("gangd", "cancel", "occupant") // it kept the others waiting
+	for _, g := range gangs {
+		if g.Held {
+			c.run("gangd", "release", string(g.ID))
+		}
+	}
+	c.compareReleasedResults(release)
+
+	// A video depends on the build of ffmpeg, so these three, which have the same prompt, are compared with each other.
+	want := film{sha256: c.reaches(gangs["queued"].ID, patience, gang.Succeeded).Artifact.SHA256}
+	c.succeedsAs(gangs["held"].ID, 1, want)
+	c.succeedsAs(gangs["running"].ID, 2, want)
+	if log := c.run("gangd", "logs", "-f", string(gangs["running"].ID)); strings.Contains(log, "step 12 of 30") || !strings.Contains(log, "step 27 of 30") {
+		c.t.Errorf("the second attempt did not start from the release's checkpoint:\n%s", log)
+	}
+	for _, id := range videos {
+		c.eventually(patience, "the live video completes", func() string {
+			var video struct{ Stage string }
+			c.getFromLeader("/v1/videos/"+id, &video)
+			return missingUnless(video.Stage == "succeeded", "it is %s", video.Stage)
+		})
+	}
+}
+
+// optionalFixture decodes a fixture that the first release lacks.
+func (c *testCluster) optionalFixture(release, name string, into any) {
+	if text, err := os.ReadFile(filepath.Join(release, name)); !errors.Is(err, fs.ErrNotExist) {
+		must(c.t, errors.Join(err, json.Unmarshal(text, into)))
+	}
+}
+
+func (c *testCluster) compareExitCodes(release string) {
+	var commands []struct {
+		Args []string
+		Exit int
+	}
+	c.optionalFixture(release, "cluster-commands.json", &commands)
+	for _, command := range commands {
+		_, err := c.tryRun("gangd", command.Args...)
+		var exit *exec.ExitError
+		if errors.As(err, &exit) && exit.ExitCode() == command.Exit || err == nil && command.Exit == 0 {
+			continue
+		}
+		c.t.Errorf("gangd %v exited with %d, and now: %v", command.Args, command.Exit, err)
+	}
+}
+
+// compareReleasedResults expects the output files that the release itself made from the same state.
+func (c *testCluster) compareReleasedResults(release string) {
+	var results []struct {
+		// Gang is a live gang, or else Submit is the specification of a new one.
+		Gang   gang.ID
+		Submit json.RawMessage
+		Files  map[string]string
+	}
+	c.optionalFixture(release, "results.json", &results)
+	for i, r := range results {
+		if r.Submit != nil {
+			results[i].Gang = c.submit(string(r.Submit))
+		}
+	}
+	for _, r := range results {
+		c.reaches(r.Gang, patience, gang.Succeeded)
+		dir, files := c.t.TempDir(), make(map[string]string)
+		c.run("gangd", "download", string(r.Gang), dir)
+		must(c.t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+			if err == nil && !entry.IsDir() {
+				files[name] = c.readText(dir, name)
+			}
+			return err
+		}))
+		if !maps.Equal(files, r.Files) {
+			c.t.Errorf("gang %s made %q, and under the release %q", r.Gang, files, r.Files)
+		}
+	}
 }

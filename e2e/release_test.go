@@ -14,162 +14,255 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// TestRelease starts a cluster with the released binaries and upgrades it under
-// running gangs: first the agent, then the plugins. Finally it restores state
-// that the release stored. Each step builds on the one before.
+// newestRelease names the fixtures of the release that .tools/release-binaries builds.
+const newestRelease = "2957c51d"
+
+var releaseNodes = []string{"client-0", "client-1"}
+
+// TestRelease starts a cluster with the newest release's binaries and upgrades it under
+// running gangs. Then it restores the state that each release stored.
 func TestRelease(t *testing.T) {
 	t.Parallel()
-	root, err := filepath.Abs("..")
+	binaries, err := filepath.Abs("../.bin/release")
 	must(t, err)
-	release := filepath.Join(root, ".bin/release")
-	if _, err := os.Stat(filepath.Join(release, "gangd")); err != nil {
+	if _, err := os.Stat(filepath.Join(binaries, "gangd")); err != nil {
 		t.Fatalf("%v: run make release-binaries", err)
 	}
-	c := start(t, options{base: 11200, clients: 2, vars: map[string]string{
-		"bin_dir": release, "weights_cache": "false", "gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s",
-		"videos": filepath.Join(root, "e2e", fixtures, "cluster.hcl"),
+	newest, err := filepath.Abs(filepath.Join("compat/testdata", newestRelease))
+	must(t, err)
+	c := start(t, options{base: 11200, clients: len(releaseNodes), vars: map[string]string{
+		"bin_dir": binaries, "gpus_per_node": "4", "auth": "true", "protected": "500ms", "node_timeout": "5s", "heartbeat_grace": "60s",
+		"videos": filepath.Join(newest, "cluster.hcl"),
 	}})
-	want := c.reaches(c.submit(upgradeGang(0)), 2*time.Minute, gang.Succeeded).Artifact.SHA256
-	for _, step := range []struct {
-		name string
-		run  func(*testCluster)
-	}{
-		{"agent upgrade", (*testCluster).upgradeAgentFromRelease},
-		{"preemption on released plugins", func(c *testCluster) { c.preemptAndResume(want) }},
-		{"released CLI", (*testCluster).useReleasedCLI},
-		{"plugin upgrade", func(c *testCluster) { c.upgradePluginsFromRelease(want) }},
-		{"stored state", (*testCluster).restoreReleasedState},
-	} {
-		t.Run(step.name, func(t *testing.T) {
+	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the user of the script template
+	baseConfig := strings.TrimSuffix(c.readText(c.dir, "gangd-0/agent.hcl"), c.readText(newest, "cluster.hcl"))
+
+	// Each subtest also passes alone.
+	run := func(name string, test func(*testCluster)) {
+		t.Run(name, func(t *testing.T) {
 			c := c.with(t)
 			t.Cleanup(c.cancelAll)
-			step.run(c)
+			test(c)
+		})
+	}
+	run("live upgrade", func(c *testCluster) {
+		c.registerTemplates(newest)
+		c.upgradeUnderRunningGangs()
+	})
+	releases, err := os.ReadDir(filepath.Dir(newest))
+	must(t, err)
+	for _, release := range releases {
+		run("state of "+release.Name(), func(c *testCluster) {
+			c.restoreReleasedState(filepath.Join(filepath.Dir(newest), release.Name()), baseConfig)
 		})
 	}
 }
 
-// upgradeGang spans both nodes. Its result does not depend on the step time.
-func upgradeGang(step time.Duration) string {
-	return gangFile("upgrade", "gpus = 6\ngpus_per_node = 3\ncheckpoint {}",
-		fmt.Sprintf("steps = 30\nstep_ms = %d\nframes = 8\nclips = 2\nwidth = 64\nheight = 64", step.Milliseconds()))
+func (c *testCluster) readText(path ...string) string {
+	c.t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	must(c.t, err)
+	return string(text)
 }
 
-// survives checks that a running gang keeps its processes and makes progress
-// across an upgrade, and that it can be cancelled afterwards.
-func (c *testCluster) survives(upgrade func()) {
-	before := c.onTheWay(c.submit(strings.Replace(upgradeGang(300*time.Millisecond), "steps = 30", "steps = 1000", 1)))
-	ranks := c.ranks(before)
-	upgrade()
-	step := c.onTheWay(before.ID).Progress.Step
-	c.eventually(time.Minute, "a checkpoint after the upgrade", func() string {
-		if s := c.status(before.ID); len(s.Saved) == 0 || s.Saved[0].Step <= step {
-			return fmt.Sprintf("the gang is %s with checkpoints %v", s.State, s.Saved)
-		}
-		return ""
-	})
-	c.sameRanks(before, ranks)
-	c.run("gangd", "cancel", string(before.ID))
-	c.idle(time.Minute)
+// upgradeGang has one rank on each node. Its result does not depend on the step time.
+func upgradeGang(name string, steps int, step time.Duration) string {
+	return gangFile(name, "gpus = 2\ngpus_per_node = 1\ncheckpoint { every = \"1s\" }",
+		fmt.Sprintf("steps = %d\nstep_ms = %d\nframes = 2\nclips = 2\nwidth = 64\nheight = 64", steps, step.Milliseconds()))
 }
 
-func (c *testCluster) upgradeAgentFromRelease() {
-	viewer := c.viewerThatTheReleaseRejects()
-	released := c.servedInterface()
-	c.survives(func() {
-		c.agent("stop", "gangd-0")
-		launch := filepath.Join(c.dir, "gangd-0", "launch")
-		text, err := os.ReadFile(launch)
-		must(c.t, err)
-		must(c.t, os.WriteFile(launch, []byte(strings.Replace(string(text), ".bin/release", ".bin", 1)), 0o644))
-		c.agent("start", "gangd-0")
-		c.awaitNodes()
-	})
+// upgradeUnderRunningGangs upgrades the agent and then each node, while one gang keeps its processes.
+// The nodes' PATH keeps the released gangd-ddim, which checks the runner protocol.
+func (c *testCluster) upgradeUnderRunningGangs() {
+	const steps = 20
+	survivorFile := strings.Replace(upgradeGang("survivor", 1000, 400*time.Millisecond), "gpus = 2", "gpus = 2\npreemptible = false", 1)
+	id := c.submit(survivorFile)
+	want := film{sha256: c.reaches(c.submit(upgradeGang("undisturbed", steps, 0)), patience, gang.Succeeded).Artifact.SHA256}
+	survivor := c.onTheWay(id)
+	ranks, released := c.ranks(survivor), c.servedInterface()
+	survives := func() {
+		step := c.onTheWay(id).Progress.Step
+		c.eventually(patience, "a checkpoint after the upgrade", func() string {
+			s := c.status(id)
+			return missingUnless(len(s.Saved) > 0 && s.Saved[0].Step > step, "the gang is %s with checkpoints %v", s.State, s.Saved)
+		})
+		c.sameRanks(survivor, ranks)
+	}
+
+	c.agent("stop", "gangd-0")
+	c.startCurrentAgent()
+	c.awaitNodes()
+	survives()
+	c.runPipelineWithReleasedCLI()
+
+	// Released keepers save this gang, and one of each version resumes it.
+	victim := c.onTheWay(c.submit(upgradeGang("victim", steps, 300*time.Millisecond))).ID
+	c.preemptUntil(func() { c.upgradeNode("client-0") })
+	c.succeedsAs(victim, 2, want)
+	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
+		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
+	}
+
+	c.upgradeNode("client-1")
+	survives()
+	c.run("gangd", "cancel", string(id))
+	c.idle(patience)
+	c.stillServes(released)
+}
+
+// preemptUntil occupies all but one GPU of each node with an interactive gang, while it calls meanwhile.
+func (c *testCluster) preemptUntil(meanwhile func()) {
+	id := c.submit(`gang "urgent" {
+  template      = "script"
+  tier          = "interactive"
+  gpus          = 6
+  gpus_per_node = 3
+  args          = ["-c", "exec sleep 3600"]
+}`)
+	c.reaches(id, patience, gang.Running)
+	meanwhile()
+	if s := c.status(id); s.State != gang.Running || s.Attempt != 1 {
+		c.t.Errorf("the plain command is %s in attempt %d: %s", s.State, s.Attempt, s.Why)
+	}
+	c.run("gangd", "cancel", string(id))
+}
+
+// startCurrentAgent starts the stopped agent from the binary of `make build`.
+func (c *testCluster) startCurrentAgent() {
+	launch := filepath.Join(c.dir, "gangd-0", "launch")
+	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), ".bin/release", ".bin", 1)), 0o644))
+	c.agent("start", "gangd-0")
 	if exe, err := os.Readlink("/proc/" + c.agent("pid", "gangd-0") + "/exe"); err != nil || filepath.Base(filepath.Dir(exe)) == "release" {
 		c.t.Fatalf("the agent runs %s: %v", exe, err)
 	}
-	if _, err := viewer.Cluster(c.t.Context()); err != nil {
-		c.t.Errorf("a viewer lists nodes after the upgrade: %v", err)
+}
+
+// upgradeNode restarts a Nomad client with the current plugins, unless it runs them already.
+func (c *testCluster) upgradeNode(name string) {
+	isReleased := func() bool { return strings.Contains(c.node(name).Plugin, "-release+") }
+	if !isReleased() {
+		return
 	}
-	// The GPU gauges appear with the first sample after the nodes are known.
-	c.eventually(time.Minute, "everything that the release served is still served", func() string {
-		current := c.servedInterface()
-		missing := slices.DeleteFunc(slices.Clone(released), func(item string) bool { return slices.Contains(current, item) })
-		return strings.Join(missing, ", ")
+	for _, plugin := range []string{"gangd-device", "gangd-driver"} {
+		installed := filepath.Join(c.dir, "plugins", plugin)
+		must(c.t, os.Remove(installed))
+		must(c.t, os.WriteFile(installed, []byte(c.readText(c.root, ".bin", plugin)), 0o755))
+	}
+	c.agent("stop", name)
+	c.agent("start", name)
+	c.eventually(patience, name+" runs the new driver", func() string {
+		if isReleased() {
+			return "it runs the released one"
+		}
+		return c.absent(name)
 	})
-	c.t.Logf("compared %d routes, fields and metrics", len(released))
 }
 
 func (c *testCluster) awaitNodes() {
-	c.eventually(time.Minute, "the agent leads and knows its nodes", func() string {
+	c.eventually(patience, "the agent leads and knows its nodes", func() string {
 		// Until the agent has listed Nomad's nodes, it knows them by ID only.
 		type node struct{ Name string }
 		var known struct{ Nodes []node }
 		err := c.get("/v1/cluster", &known)
-		if !slices.Contains(known.Nodes, node{"client-0"}) || !slices.Contains(known.Nodes, node{"client-1"}) {
-			return fmt.Sprintf("nodes %v, error %v", known.Nodes, err)
+		for _, name := range releaseNodes {
+			if !slices.Contains(known.Nodes, node{name}) {
+				return fmt.Sprintf("nodes %v, error %v", known.Nodes, err)
+			}
+			if missing := c.absent(name); missing != "" {
+				return missing
+			}
 		}
-		return c.absent("client-0") + c.absent("client-1")
+		return ""
 	})
 }
 
-// servedInterface lists the agent's API, and its metrics with their types and labels.
-func (c *testCluster) servedInterface() []string {
+// servedNames is what an agent shows of its interface.
+type servedNames struct {
+	api []string
+	// metricTypes and metricLabels are by metric name.
+	metricTypes  map[string]string
+	metricLabels map[string][]string
+}
+
+var (
+	metricTypeLine   = regexp.MustCompile(`(?m)^# TYPE (gangd_\w+) (\w+)`)
+	metricSeriesLine = regexp.MustCompile(`(?m)^(gangd_\w+?)(?:_count)?\{.*`)
+	metricLabelName  = regexp.MustCompile(`[{,](\w+)="`)
+)
+
+func (c *testCluster) servedInterface() servedNames {
 	_, document := c.resend(recordedExchange{Request: "GET /openapi.json"})
-	items, err := compat.API(document)
+	api, err := compat.API(document)
 	must(c.t, err)
+	served := servedNames{api, make(map[string]string), make(map[string][]string)}
 	_, metrics := c.resend(recordedExchange{Request: "GET /metrics"})
-	items = append(items, regexp.MustCompile(`# TYPE gangd_.*`).FindAllString(string(metrics), -1)...)
-	labels := regexp.MustCompile(`(\w+)="`)
-	for _, series := range regexp.MustCompile(`(?m)^(gangd_\w+)\{.*`).FindAllStringSubmatch(string(metrics), -1) {
-		for _, label := range labels.FindAllStringSubmatch(series[0], -1) {
-			items = append(items, series[1]+" by "+label[1])
+	for _, line := range metricTypeLine.FindAllStringSubmatch(string(metrics), -1) {
+		served.metricTypes[line[1]] = line[2]
+	}
+	for _, series := range metricSeriesLine.FindAllStringSubmatch(string(metrics), -1) {
+		var labels []string
+		for _, label := range metricLabelName.FindAllStringSubmatch(series[0], -1) {
+			labels = append(labels, label[1])
+		}
+		served.metricLabels[series[1]] = labels
+	}
+	return served
+}
+
+// stillServes compares routes, fields, and the types and labels of metrics. A metric with labels is absent while
+// it has no series, such as gangd_warm_lanes without an idle lane. Package compat checks that its name remains.
+func (c *testCluster) stillServes(released servedNames) {
+	current := c.servedInterface()
+	for _, item := range released.api {
+		if _, found := slices.BinarySearch(current.api, item); !found {
+			c.t.Errorf("the API no longer has %s", item)
 		}
 	}
-	slices.Sort(items)
-	return slices.Compact(items)
-}
-
-func (c *testCluster) preemptAndResume(want string) {
-	victim := c.onTheWay(c.submit(upgradeGang(300 * time.Millisecond))).ID
-	urgent := c.submit(strings.Replace(upgradeGang(0), "checkpoint {}", `tier = "interactive"`, 1))
-	c.succeedsAs(urgent, 1, film{sha256: want})
-	c.succeedsAs(victim, 2, film{sha256: want})
-	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
-		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
+	compared := 0
+	for name, was := range released.metricTypes {
+		is, labels := current.metricTypes[name], released.metricLabels[name]
+		if is == "" && labels != nil {
+			continue
+		}
+		if compared++; is != was || slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(current.metricLabels[name], label) }) {
+			c.t.Errorf("%s was a %s by %v, and is a %q by %v", name, was, labels, is, current.metricLabels[name])
+		}
 	}
+	c.t.Logf("compared %d routes and fields, and %d of %d metrics", len(released.api), compared, len(released.metricTypes))
 }
 
-func (c *testCluster) useReleasedCLI() {
+const releasedPipeline = `
+gang "part" {
+  template = "script"
+  gpus     = 1
+  array    = "7"
+  model    = "upgrade"
+  args     = ["-ec", "cp $GANGD_MODEL_DIR/weights $GANGD_OUTPUT_DIR"]
+}
+gang "merge" {
+  template = "script"
+  gpus     = 1
+  inputs   = { parts = "part" }
+  files    = ["upload"]
+  args     = ["-ec", "cat $GANGD_INPUT_DIR/parts/7/weights upload | tee $GANGD_OUTPUT_DIR/merged"]
+}`
+
+// runPipelineWithReleasedCLI has the current agent serve the released CLI and released nodes.
+func (c *testCluster) runPipelineWithReleasedCLI() {
 	dir := c.t.TempDir()
-	file := filepath.Join(dir, "gang.hcl")
-	must(c.t, os.WriteFile(file, []byte(upgradeGang(0)), 0o644))
-	c.run("release/gangd", "submit", "-o", filepath.Join(dir, "video.mp4"), file)
-	for _, command := range []string{"status", "nodes", "shares", "quarantine", "maintenance", "token list"} {
+	must(c.t, os.Mkdir(filepath.Join(dir, "model"), 0o755))
+	for name, text := range map[string]string{"model/weights": "weights ", "upload": "and upload\n", "gang.hcl": releasedPipeline} {
+		must(c.t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
+	}
+	c.run("release/gangd", "model", "push", "upgrade", filepath.Join(dir, "model"))
+	c.run("release/gangd", "submit", "-o", filepath.Join(dir, "out"), filepath.Join(dir, "gang.hcl"))
+	if merged := c.readText(dir, "out/merged"); merged != "weights and upload\n" {
+		c.t.Errorf("the pipeline's output is %q", merged)
+	}
+	c.contains(c.run("release/gangd", "logs", "-f", "merge"), "weights and upload")
+	for _, command := range []string{
+		"status", "explain merge", "nodes", "shares", "usage", "pools", "model status upgrade", "quarantine", "maintenance", "token list",
+	} {
 		c.run("release/gangd", strings.Fields(command)...)
-	}
-}
-
-// upgradePluginsFromRelease has the new driver recover the released driver's
-// tasks. In between, a gang runs with one member on each version.
-func (c *testCluster) upgradePluginsFromRelease(want string) {
-	for _, plugin := range []string{"gangd-device", "gangd-driver"} {
-		binary, err := os.ReadFile(filepath.Join(c.root, ".bin", plugin))
-		must(c.t, err)
-		must(c.t, os.Remove(filepath.Join(c.dir, "plugins", plugin)))
-		must(c.t, os.WriteFile(filepath.Join(c.dir, "plugins", plugin), binary, 0o755))
-	}
-	for _, name := range []string{"client-0", "client-1"} {
-		released := c.node(name).Plugin
-		c.survives(func() {
-			c.agent("stop", name)
-			c.agent("start", name)
-			c.eventually(time.Minute, name+" runs the new driver", func() string {
-				if c.node(name).Plugin == released {
-					return "it runs " + released
-				}
-				return c.absent(name)
-			})
-		})
-		c.succeedsAs(c.submit(upgradeGang(0)), 1, film{sha256: want})
 	}
 }
