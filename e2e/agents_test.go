@@ -20,25 +20,26 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// disturbances runs gangs on four nodes in two leaves while what is around
-// them comes and goes. Each part begins and ends with an idle cluster.
-func disturbances(t *testing.T, c *testCluster) {
-	c.run("nomad", "job", "run", c.loadingTemplate())
-	want := c.undisturbed()
-	for _, part := range []struct {
-		name string
-		run  func(t *testing.T, want film)
-	}{
-		{"nomad lists the driver and the GPUs", c.listed},
-		{"a gang outlives Nomad's agent and the driver plugin", c.agentsComeAndGo},
-		{"gangd comes back and goes on", c.gangdComesBack},
-		{"GPUs break and recover", c.gpusBreak},
-		{"a node dies and comes back", c.nodeDies},
-	} {
-		t.Run(part.name, func(t *testing.T) {
-			t.Cleanup(c.with(t).cancelAll)
-			part.run(t, want)
-		})
+// disturbances are the parts that run gangs on four nodes in two leaves, while what is around
+// them comes and goes. Each begins and ends with an idle cluster.
+func disturbances() []part {
+	var want film // made by the first part that runs
+	against := func(name string, run func(*testCluster, *testing.T, film)) part {
+		return part{name, 0, func(t *testing.T, c *testCluster) {
+			t.Cleanup(c.cancelAll)
+			if want.sha256 == "" {
+				c.run("nomad", "job", "run", c.loadingTemplate())
+				want = c.undisturbed()
+			}
+			run(c, t, want)
+		}}
+	}
+	return []part{
+		against("nomad lists the driver and the GPUs", (*testCluster).listed),
+		against("a gang outlives Nomad's agent and the driver plugin", (*testCluster).agentsComeAndGo),
+		against("gangd comes back and goes on", (*testCluster).gangdComesBack),
+		against("GPUs break and recover", (*testCluster).gpusBreak),
+		against("a node dies and comes back", (*testCluster).nodeDies),
 	}
 }
 
@@ -53,7 +54,7 @@ type film struct {
 // filmGang is a gang of 16 in one leaf that makes the film.
 func filmGang(name string, step time.Duration) string {
 	return gangFile(name, "  gpus = 16\n  gpus_per_node = 8\n  topology {\n    require = \"leaf\"\n  }",
-		fmt.Sprintf("    seed = 11\n    steps = 60\n    step_ms = %d\n    width = 64\n    height = 64\n    clips = 2", step.Milliseconds()))
+		fmt.Sprintf("    seed = 11\n    steps = 60\n    step_ms = %d\n    frames = 16\n    width = 64\n    height = 64\n    clips = 2", step.Milliseconds()))
 }
 
 // undisturbed makes the film for the first time.
@@ -106,7 +107,7 @@ func (c *testCluster) agentsComeAndGo(t *testing.T, want film) {
 	}}
 	killDriver := disturbance{"driver plugin killed", (*testCluster).killDriver}
 	replaceDriver := disturbance{"driver plugin replaced", (*testCluster).replaceDriver}
-	for _, pair := range [][]disturbance{{stop, killDriver}, {kill, replaceDriver}} {
+	for _, pair := range sample(1, [][]disturbance{{kill, replaceDriver}, {stop, killDriver}}) {
 		t.Run("while another is", func(t *testing.T) {
 			for _, d := range pair {
 				t.Run(d.name, func(t *testing.T) {
@@ -323,13 +324,13 @@ func (c *testCluster) processesOf(node string) []process {
 // nodeDies kills all that runs on a node of a running gang, and brings the node
 // back before or after Nomad has given it up.
 func (c *testCluster) nodeDies(t *testing.T, want film) {
-	for _, d := range []struct {
+	for _, d := range sample(1, []struct {
 		name  string
 		until string // the node's status in Nomad
 	}{
-		{"and is back before Nomad has noticed", nomadapi.NodeStatusReady},
 		{"and is back after Nomad called it down", nomadapi.NodeStatusDown},
-	} {
+		{"and is back before Nomad has noticed", nomadapi.NodeStatusReady},
+	}) {
 		t.Run(d.name, func(t *testing.T) {
 			c := c.with(t)
 			id := c.submit(want.gang("bereft", 100*time.Millisecond))

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
@@ -34,7 +35,7 @@ func tokens(t *testing.T, c *testCluster) {
 	for _, tenant := range []string{"acme", "other"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
 	}
-	file := c.write("sea.hcl", gangFile("sea", "  gpus = 16\n  gpus_per_node = 8", "    steps = 100\n    step_ms = 50"))
+	file := c.write("sea.hcl", gangFile("sea", "  gpus = 16\n  gpus_per_node = 8", paced(300*time.Millisecond)))
 	out, err := c.as("acme", "submit", "-detach", file)
 	must(t, err)
 	id := gang.ID(strings.TrimSpace(out))

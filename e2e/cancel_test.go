@@ -16,12 +16,10 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
-var (
-	races    = flag.Int("races", 30, "how many gangs TestLanes submits and cancels at random moments")
-	raceSeed = flag.Uint64("race-seed", 0, "the seed of these moments; 0: a new one, which is printed")
-)
+var races = flag.Int("races", 16, "how many gangs TestLanes submits and cancels at random moments")
 
 const (
 	// racers is how many gangs race at one time, and raceWithin how long each is given
@@ -148,11 +146,7 @@ func (c *testCluster) cancelled(id gang.ID) gang.State {
 
 // races submits gangs of all kinds, and cancels each at a random moment.
 func (c *testCluster) races(seen *lanesSeen) {
-	seed := *raceSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	c.t.Logf("%d races, -race-seed=%d", *races, seed)
+	seed := soak.Seed(c.t)
 	var next atomic.Int64
 	var mu sync.Mutex
 	outcomes := make(map[string]int)

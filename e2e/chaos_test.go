@@ -21,21 +21,20 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 var (
-	chaosFor     = flag.Duration("chaos", 45*time.Second, "how long TestChaos disturbs its cluster under load")
-	chaosEvery   = flag.Duration("chaos-every", 6*time.Second, "how often it does")
+	chaosFor     = flag.Duration("chaos", 0, "how long TestChaos injects faults under load; 0 injects each fault once")
+	chaosEvery   = flag.Duration("chaos-every", 4*time.Second, "the time between two faults")
 	chaosServers = flag.Int("chaos-servers", 3, "the Nomad servers of that cluster: 1 or 3")
-	chaosSeed    = flag.Uint64("chaos-seed", 0, "the seed of what befalls it; 0: a new one, which is printed")
 )
 
 const (
 	chaosAgents  = 3
 	chaosClients = 4
-	// submitEvery is the pace of submissions, and mostLive how many gangs may be under way.
+	// submitEvery is the pace of submissions.
 	submitEvery = 700 * time.Millisecond
-	mostLive    = 40
 	// endsAfter bounds how long a gang may live once nothing is disturbed any more.
 	endsAfter = 4 * time.Minute
 )
@@ -64,12 +63,7 @@ type chaosFilm struct{ file, sha256 string }
 
 // newChaos is a cluster before anything befalls it. Each film was made once.
 func newChaos(c *testCluster, wires []*wire) *chaos {
-	seed := *chaosSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	c.t.Logf("-chaos-seed=%d", seed)
-	x := &chaos{testCluster: c, wires: wires, random: rand.New(rand.NewPCG(seed, 0)), attempts: make(map[int]int)}
+	x := &chaos{testCluster: c, wires: wires, random: rand.New(rand.NewPCG(soak.Seed(c.t), 0)), attempts: make(map[int]int)}
 	x.duration, x.servers, x.blows = *chaosFor, *chaosServers, append(slices.Clone(blows), blow{"a spot node was to be taken away", takenAway})
 	x.undisturbed()
 	return x
@@ -102,7 +96,8 @@ func (x *chaos) underLoad(do func()) {
 	x.t.Helper()
 	began := time.Now()
 	over := make(chan struct{})
-	x.all.Go(func() { x.submitUntil(over) })
+	random := rand.New(rand.NewPCG(x.random.Uint64(), 1)) // x.random belongs to this goroutine
+	x.all.Go(func() { x.submitUntil(over, random) })
 	x.all.Go(func() { x.tidyUntil(over) })
 	do()
 	close(over)
@@ -116,27 +111,26 @@ func (x *chaos) underLoad(do func()) {
 // undisturbed makes each film once. A frame a rank is little work for the processor: what
 // is tried is the way of many gangs.
 func (x *chaos) undisturbed() {
-	for i, size := range [][2]int{{1, 1}, {2, 2}, {4, 4}, {8, 8}, {8, 4}, {16, 8}} {
+	for i, size := range scaled([][2]int{{1, 1}, {2, 1}, {4, 2}}, [][2]int{{1, 1}, {2, 2}, {4, 4}, {8, 8}, {8, 4}, {16, 8}}) {
 		tier := fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[i%3])
 		file := gangFile("chaos", shape(size[0], size[1], tier, `estimate = "5s"`, "infra_retries = 100", "checkpoint {}"),
-			fmt.Sprintf("width = 64\nheight = 64\nclips = 2\nframes = %d\nseed = %d\nsteps = %d\nstep_ms = %d\n", max(2, size[0]), i, 4+4*i, 20*i))
+			fmt.Sprintf("width = 64\nheight = 64\nclips = 2\nframes = %d\nseed = %d\nsteps = %d\nstep_ms = %d\n", max(2, size[0]), i, 4+4*i, scaled(300, 20*i)))
 		s := x.reaches(x.accepted(x.post("/v1/gangs", file)), patience, gang.Succeeded)
 		x.films = append(x.films, chaosFilm{file, s.Artifact.SHA256})
 	}
 }
 
 // submitUntil has gangs accepted at a pace, by any agent, and follows each to its end.
-func (x *chaos) submitUntil(over <-chan struct{}) {
+func (x *chaos) submitUntil(over <-chan struct{}, random *rand.Rand) {
 	pace := time.NewTicker(submitEvery)
 	defer pace.Stop()
-	random := rand.New(rand.NewPCG(x.random.Uint64(), 1))
 	for {
 		select {
 		case <-over:
 			return
 		case <-pace.C:
 		}
-		if x.live.Load() >= mostLive {
+		if x.live.Load() >= scaled[int64](4, 40) {
 			continue
 		}
 		n := len(x.films)
@@ -296,17 +290,18 @@ func freezes(kind string, of int) func(*chaos) func() {
 
 // ends kills one of some processes, if there are any; nothing has to be mended.
 func (x *chaos) ends(ps []process) func() {
-	if len(ps) > 0 {
-		_ = syscall.Kill(ps[x.random.IntN(len(ps))].pid, syscall.SIGKILL) // it may have ended by itself
+	// It draws even without processes, so that the seed alone determines the later faults.
+	if n := x.random.Int(); len(ps) > 0 {
+		_ = syscall.Kill(ps[n%len(ps)].pid, syscall.SIGKILL) // it may have ended by itself
 	}
 	return func() {}
 }
 
 // disturbFor strikes one blow after another, each for a part of the time to the next,
-// and counts them.
+// and counts them. It continues for d, and until each has come once.
 func (x *chaos) disturbFor(d time.Duration) map[string]int {
 	befell := make(map[string]int)
-	for until := time.Now().Add(d); time.Now().Before(until); {
+	for until := time.Now().Add(d); len(befell) < len(x.blows) || time.Now().Before(until); {
 		if len(x.next) == 0 {
 			x.next = slices.Clone(x.blows)
 			x.random.Shuffle(len(x.next), func(i, j int) { x.next[i], x.next[j] = x.next[j], x.next[i] })

@@ -24,8 +24,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// everything has stories told that take minutes: make soak.
-var everything = flag.Bool("everything", false, "tell also the stories that take minutes")
+var everything = flag.Bool("everything", false, "add the long and the exhaustive cases, as make soak does")
 
 // options are those of a test's cluster.
 type options struct {
@@ -34,8 +33,8 @@ type options struct {
 	clients int
 	agents  int // gangd agents; 0 means 1
 	vars    map[string]string
-	// path is a directory to append to the PATH of the agents.
-	path string
+	// env is added to the environment of the agents.
+	env []string
 }
 
 // testCluster is a dev cluster that a test started.
@@ -52,30 +51,10 @@ type testCluster struct {
 	blobURL string
 }
 
-// slots bounds the clusters that run at one time: tests of a cluster may be parallel
-// themselves, so that -parallel cannot.
-var slots = make(chan struct{}, 2)
-
-// runAlone waits until all other clusters have had their turn, because a browser or a video decoder
-// would make them miss their timeouts. Only one cluster may call it: two could deadlock.
-func runAlone(t *testing.T) {
-	<-slots
-	for range cap(slots) {
-		slots <- struct{}{}
-	}
-	t.Cleanup(func() {
-		for range cap(slots) - 1 {
-			<-slots
-		}
-	})
-}
-
 // start applies terraform/dev and registers the reference template. The
 // cluster is destroyed when the test ends, and must then have left nothing.
 func start(t testing.TB, o options) *testCluster {
 	t.Helper()
-	slots <- struct{}{}
-	t.Cleanup(func() { <-slots }) // after the cluster is destroyed
 	root, err := filepath.Abs("..")
 	must(t, err)
 	for _, tool := range []string{"nomad", "consul", "terraform", "gangd", "gangd-device", "gangd-driver", "gangd-ddim"} {
@@ -106,9 +85,7 @@ func start(t testing.TB, o options) *testCluster {
 	terraform := func(verb string, args ...string) error {
 		cmd := exec.Command(filepath.Join(root, ".bin/terraform"), append([]string{"-chdir=" + filepath.Join(root, "terraform/dev"), verb}, args...)...)
 		cmd.Env = append(os.Environ(), "TF_DATA_DIR="+filepath.Join(dir, "tf"), "TF_IN_AUTOMATION=1", "CHECKPOINT_DISABLE=1", "TF_CLI_CONFIG_FILE=")
-		if o.path != "" {
-			cmd.Env = append(cmd.Env, "PATH="+os.Getenv("PATH")+":"+o.path)
-		}
+		cmd.Env = append(cmd.Env, o.env...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("terraform %s: %w\n%s", verb, err, out)
@@ -329,19 +306,20 @@ func (c *testCluster) nodes() []cluster.NodeStatus {
 	return answer.Nodes
 }
 
-// eventually polls until done, which returns what is still missing.
+// eventually polls until done, which returns what is still missing. All clusters share the CPUs,
+// so it polls less often the longer it has waited, and the longer a check takes.
 func (c *testCluster) eventually(within time.Duration, what string, done func() (missing string)) {
 	c.t.Helper()
-	deadline := time.Now().Add(within)
-	for {
+	for began := time.Now(); ; {
+		asked := time.Now()
 		missing := done()
 		if missing == "" {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(began) > within {
 			c.t.Fatalf("%s: not within %s: %s", what, within, missing)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(min(20*time.Millisecond+time.Since(began)/25+3*time.Since(asked), 300*time.Millisecond))
 	}
 }
 

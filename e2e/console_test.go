@@ -32,7 +32,6 @@ type consoleTest struct {
 
 // console uses the operator console in Chromium, with two nodes and with tokens.
 func console(t *testing.T, cluster *testCluster) {
-	runAlone(t)
 	c := &consoleTest{testCluster: cluster}
 	t.Cleanup(func() { c.idle(patience) }) // after its gangs are cancelled
 	c.submitGangs()

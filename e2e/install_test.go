@@ -29,9 +29,7 @@ const (
 // TestInstall follows a new user who has the installed files, Nomad and Consul, and no privileges.
 // With -everything, the files come from the .deb.
 func TestInstall(t *testing.T) {
-	t.Parallel()
-	slots <- struct{}{}
-	t.Cleanup(func() { <-slots })
+	computeSlots.run(t)
 	i := newInstallation(t)
 	i.checkFiles()
 

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,25 +10,20 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
-
-var lifeSeed = flag.Uint64("life-seed", 0, "the seed of the steps at which TestLanes disturbs a gang; 0: a new one, which is printed")
 
 // shortSteps of a gang that is stopped after each of them.
 const shortSteps = 8
 
-// lives disturbs gangs on four nodes. Their videos are those of undisturbed ones.
-func lives(t *testing.T, c *testCluster) {
-	t.Run("one that loses a rank after each step", func(t *testing.T) {
-		c.with(t).diesAfterEachStep()
-	})
-	t.Run("one that is stopped after each step", func(t *testing.T) {
-		c.with(t).movesAfterEachStep()
-	})
-	t.Run("one whose keepers are killed while they save", func(t *testing.T) { c.with(t).losesKeepers() })
-	t.Run("one to which everything happens", func(t *testing.T) { c.with(t).eventfulLife() })
-	c.idle(patience)
-	c.noCheckpoints()
+// disturbed returns a part that disturbs gangs on four nodes, and then expects no checkpoint to remain.
+func disturbed(name string, run func(*testCluster)) part {
+	return part{name, 0, func(_ *testing.T, c *testCluster) {
+		c.t.Cleanup(c.cancelAll)
+		run(c)
+		c.idle(patience)
+		c.noCheckpoints()
+	}}
 }
 
 // shortFilm is made by two ranks.
@@ -135,12 +129,7 @@ func (c *testCluster) losesKeepers() {
 
 // eventfulLife disturbs one gang of 16 GPUs, again and again, after random steps.
 func (c *testCluster) eventfulLife() {
-	seed := *lifeSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	c.t.Logf("-life-seed=%d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(soak.Seed(c.t), 0))
 	film := func(name string, step time.Duration) string {
 		return gangFile(name, shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`, "checkpoint {}"),
 			fmt.Sprintf("%sseed = 7\nsampler = \"dpmpp_2m_sde\"\nsteps = 160\nstep_ms = %d\n", small, step.Milliseconds()))

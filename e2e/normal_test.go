@@ -17,7 +17,7 @@ var normalFor = flag.Duration("normal", 15*time.Second, "how long gangs are watc
 // TestNoFalseAlarm runs gangs one after another on sound GPUs while other work takes
 // the CPU from them, in turns: none is stopped, and no GPU is blamed.
 func TestNoFalseAlarm(t *testing.T) {
-	t.Parallel()
+	computeSlots.run(t)
 	if !*everything {
 		t.Skip("it takes minutes: make soak tells it")
 	}

@@ -28,18 +28,16 @@ const readyTimeout = 30 * time.Second
 // patience bounds what is not promised in seconds.
 const patience = time.Minute
 
-// stories are told one after another; each begins and ends with an idle cluster.
-func stories(all []story) func(*testing.T, *testCluster) {
-	return func(t *testing.T, c *testCluster) {
-		for _, s := range all {
-			t.Run(s.name, func(t *testing.T) {
-				c := c.with(t)
-				t.Cleanup(c.cancelAll)
-				s.tell(c)
-				c.idle(patience)
-			})
-		}
+// stories returns a part for each story, on so many nodes.
+func stories(nodes int, all ...story) (parts []part) {
+	for _, s := range all {
+		parts = append(parts, part{s.name, nodes, func(t *testing.T, c *testCluster) {
+			t.Cleanup(c.cancelAll)
+			s.tell(c)
+			c.idle(patience)
+		}})
 	}
+	return parts
 }
 
 // with is the same cluster for a subtest.
@@ -325,7 +323,7 @@ func (c *testCluster) wholeOrNot() {
 
 func (c *testCluster) oneAfterTheOther() {
 	c.shell("sleeping", "sleep 0.5")
-	for round := range 3 {
+	for round := range scaled(1, 3) {
 		answers := make(chan answer, 2)
 		for i := range 2 {
 			go func() {

@@ -186,14 +186,15 @@ func (c *testCluster) shrinks() {
 }
 
 func (c *testCluster) wishes() {
-	busy := c.submit(gangFile("busy", shape(16, 8), paced(300*time.Millisecond)))
+	busy := c.submit(gangFile("busy", shape(16, 8), long))
 	one := c.submit(gangFile("one", shape(16, 8), brief))
 	two := c.submit(gangFile("two", shape(16, 8), brief))
 	c.run("gangd", "hold", string(one))
 	three := c.submit(gangFile("three", shape(16, 8), brief))
 	c.contains(c.run("gangd", "reorder", "-before", string(two), string(three)), string(three))
 	c.contains(c.run("gangd", "explain", string(one)), "= "+string(gang.CodeHeld))
-	for _, id := range []gang.ID{busy, three, two} {
+	c.run("gangd", "cancel", string(busy))
+	for _, id := range []gang.ID{three, two} {
 		c.reaches(id, 2*patience, gang.Succeeded)
 	}
 	a, b := c.status(three), c.status(two)

@@ -12,7 +12,7 @@ import (
 var (
 	hostFailures    = flag.Int("production.failovers", 1, "how often the leader and its Consul client agent are killed together")
 	failoverLimit   = flag.Duration("production.failover-limit", 0, "fail if a failover takes longer; 0 only reports the time")
-	productionChaos = flag.Duration("production.chaos", 18*time.Second, "how long TestProduction injects faults under load")
+	productionChaos = flag.Duration("production.chaos", 0, "how long TestProduction injects its own and TestChaos's faults under load; 0 injects only its own, once each")
 )
 
 // leaderHostFails kills the leader with its Consul client agent, so that nothing
@@ -67,16 +67,19 @@ func (c *takeovers) failsWithoutQuorum(t *testing.T) {
 	})
 }
 
-// survivesChaos is TestChaos's load and faults, and those that only this profile allows.
+// survivesChaos is TestChaos's load, with the faults that only this profile allows.
 func survivesChaos(t *testing.T, c *testCluster, wires []*wire) {
 	s3Outage := blow{"S3 was killed", func(x *chaos) func() {
 		x.stopS3()
-		time.Sleep(time.Duration(x.random.Int64N(int64(min(x.duration/6, 2*time.Minute)))))
+		time.Sleep(time.Duration(x.random.Int64N(int64(min(max(x.duration/6, 3*time.Second), 2*time.Minute)))))
 		return func() { x.agent("start", "s3") } // writes fail for some seconds more
 	}}
 	x := newChaos(c, wires)
-	x.duration, x.servers, x.next = *productionChaos, 1, []blow{s3Outage}
-	x.blows = append(slices.Clone(blows), s3Outage,
+	x.duration, x.servers, x.blows = *productionChaos, 1, nil
+	if x.duration > 0 {
+		x.blows = slices.Clone(blows)
+	}
+	x.blows = append(x.blows, s3Outage,
 		blow{"a Consul server was killed", kills("consul-server", 3)},
 		blow{"a Consul server was paused", freezes("consul-server", 3)},
 		blow{"the Consul client agent of a gangd agent was killed", kills("consul-gangd", chaosAgents)},

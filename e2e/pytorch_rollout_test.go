@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -50,10 +49,7 @@ func (w *wanTraffic) expect(v client.Video, want string) {
 
 // wanRollout pushes two versions of the tiny Wan model, and rolls the second out and back on one template.
 func wanRollout(t *testing.T, c *testCluster) {
-	dir := t.TempDir()
-	if out, err := exec.Command(torchPython(t), "../jobspecs/wan/tiny_model.py", dir).CombinedOutput(); err != nil {
-		t.Fatalf("build the model: %v\n%s", err, out)
-	}
+	dir := tinyWanModel(t)
 	c.registerWan("/only/in/the/registry")
 	operator := c.clientAs("operator.token")
 	first, _ := pushWan(t, operator, dir)

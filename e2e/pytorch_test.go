@@ -22,7 +22,7 @@ var pytorchParts []part
 // authentication, warm lanes and default timeouts. Only the minimum run time before a preemption
 // is shortened.
 func TestPyTorch(t *testing.T) {
-	t.Parallel()
+	computeSlots.run(t)
 	torchPython(t)
 	videos, err := filepath.Abs("../jobspecs/wan/tiny.videos.hcl")
 	must(t, err)

@@ -40,13 +40,16 @@ func training(t *testing.T, c *testCluster) {
 			t.Run(name, func(t *testing.T) { run(trainingCase{c.with(t), func() { arrive(); <-preempted }}) })
 		})
 	}
-	for name, run := range map[string]func(trainingCase){
+	cases := map[string]func(trainingCase){
 		"DDP with torchrun and a file per rank": func(c trainingCase) { c.finetunes("torchrun", 4, "ddp", "per-rank") },
-		"DDP with accelerate and one file":      func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0") },
 		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.finetunes("direct", 2, "fsdp", "dcp") },
 		"only SIGTERM is handled":               trainingCase.savesOnSIGTERM,
 		"SIGTERM on preemption":                 trainingCase.terminatesOnPreemption,
-	} {
+	}
+	if *everything {
+		cases["DDP with accelerate and one file"] = func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0") }
+	}
+	for name, run := range cases {
 		ready.Add(1)
 		begin(name, run, sync.OnceFunc(ready.Done))
 	}
@@ -117,10 +120,12 @@ func (c trainingCase) finetuneTemplate(name, launcher string) string {
 	return name
 }
 
-// finetunes trains for over 90 s with one preemption, and expects the exact weights of an undisturbed run.
+// finetunes trains with one preemption, and expects the exact weights of an undisturbed run.
+// With -everything it trains for longer than every default timeout on its path.
 func (c trainingCase) finetunes(launcher string, gpus int, strategy, format string) {
+	seconds := scaled[int64](40, 90)
 	params := func(stepSeconds float64) string {
-		return fmt.Sprintf("params = { strategy = %q, format = %q, steps = 182, step_seconds = %v }\n", strategy, format, stepSeconds)
+		return fmt.Sprintf("params = { strategy = %q, format = %q, steps = %d, step_seconds = %v }\n", strategy, format, 2*seconds+2, stepSeconds)
 	}
 	id := c.submitTraining(c.finetuneTemplate("train-"+launcher, launcher), gpus, "background", params(0.5)+`checkpoint { every = "10s" }`)
 	c.await(id, "a periodic checkpoint", hasCheckpoint)
@@ -132,7 +137,7 @@ func (c trainingCase) finetunes(launcher string, gpus int, strategy, format stri
 	got, s := c.output(id), c.status(id)
 	first := s.Attempts[0]
 	c.t.Logf("%d s in %d attempts; %s preemption; resumed after step %s", s.RunMillis/1000, s.Attempt, first.Mode, got("resumed_from.txt"))
-	if first.Cause != "preempted" || len(first.Members) != 2 || s.Failures != 0 || s.RunMillis < 90_000 || got("resumed_from.txt") == "0" {
+	if first.Cause != "preempted" || len(first.Members) != 2 || s.Failures != 0 || s.RunMillis < 1000*seconds || got("resumed_from.txt") == "0" {
 		c.t.Errorf("%d failures; attempts: %+v", s.Failures, s.Attempts)
 	}
 	if got("model.pt") != want("model.pt") {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -32,20 +33,41 @@ func init() { pytorchParts = append(pytorchParts, part{"wan", 0, wanVideos}) }
 
 // wanVideos runs the shipped Wan runner and template with a tiny model, on two GPUs of each node.
 func wanVideos(t *testing.T, c *testCluster) {
-	model := t.TempDir()
-	if out, err := exec.Command(torchPython(t), "../jobspecs/wan/tiny_model.py", model).CombinedOutput(); err != nil {
-		t.Fatalf("build the model: %v\n%s", err, out)
-	}
+	model := tinyWanModel(t)
 	c.registerWan(model)
 	c.occupyGPUs(12, 6)
 	t.Run("six videos on warm lanes", func(t *testing.T) { c.with(t).sixWanVideos(model) })
 	t.Run("disturbed", func(t *testing.T) {
 		want := c.with(t).undisturbedWan()
 		t.Run("preempted", func(t *testing.T) { c.with(t).preemptWan(want) })
-		t.Run("rank killed", func(t *testing.T) { c.with(t).killWanRank(want) })
-		t.Run("shrunk", func(t *testing.T) { c.with(t).shrinkWan(want) })
+		if *everything {
+			t.Run("rank killed", func(t *testing.T) { c.with(t).killWanRank(want) })
+			t.Run("shrunk", func(t *testing.T) { c.with(t).shrinkWan(want) })
+		}
 	})
-	t.Run("missing model", func(t *testing.T) { c.with(t).missingWanModel() })
+	if *everything {
+		t.Run("missing model", func(t *testing.T) { c.with(t).missingWanModel() })
+	}
+}
+
+// tinyWanFiles keeps the model in memory after its first use, because building it imports diffusers.
+var tinyWanFiles fstest.MapFS
+
+// tinyWanModel returns a new directory with the tiny Wan model.
+func tinyWanModel(t *testing.T) string {
+	dir := t.TempDir()
+	if tinyWanFiles != nil {
+		must(t, os.CopyFS(dir, tinyWanFiles))
+		return dir
+	}
+	if out, err := exec.Command(torchPython(t), "../jobspecs/wan/tiny_model.py", dir).CombinedOutput(); err != nil {
+		t.Fatalf("build the model: %v\n%s", err, out)
+	}
+	tinyWanFiles = make(fstest.MapFS)
+	visitFiles(t, dir, func(path string, content []byte) {
+		tinyWanFiles[strings.TrimPrefix(path, dir+"/")] = &fstest.MapFile{Data: content}
+	})
+	return dir
 }
 
 func (c *testCluster) registerWan(model string) {

@@ -22,7 +22,7 @@ var releaseNodes = []string{"client-0", "client-1"}
 // TestRelease starts a cluster with the newest release's binaries and upgrades it under
 // running gangs. Then it restores the state that each release stored.
 func TestRelease(t *testing.T) {
-	t.Parallel()
+	waitSlots.run(t)
 	binaries, err := filepath.Abs("../.bin/release")
 	must(t, err)
 	if _, err := os.Stat(filepath.Join(binaries, "gangd")); err != nil {
@@ -96,7 +96,7 @@ func (c *testCluster) upgradeUnderRunningGangs() {
 	c.runPipelineWithReleasedCLI()
 
 	// Released keepers save this gang, and one of each version resumes it.
-	victim := c.onTheWay(c.submit(upgradeGang("victim", steps, 300*time.Millisecond))).ID
+	victim := c.onTheWay(c.submit(upgradeGang("victim", steps, 500*time.Millisecond))).ID
 	c.preemptUntil(func() { c.upgradeNode("client-0") })
 	c.succeedsAs(victim, 2, want)
 	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {

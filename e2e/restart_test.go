@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 // loadingTemplate is the reference template under the name "loading", with a
@@ -28,18 +29,16 @@ func (c *testCluster) loadingTemplate() string {
 // gangdComesBack ends gangd again and again while one gang runs, another one is
 // launching and two wait.
 func (c *testCluster) gangdComesBack(t *testing.T, want film) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
-	for _, end := range []struct {
+	for _, end := range sample(1, []struct {
 		verb  string
 		after time.Duration // the launching gang was accepted
 	}{
 		{"kill", within(500 * time.Millisecond)},
 		{"kill", within(2500 * time.Millisecond)},
 		{"stop", within(1500 * time.Millisecond)},
-	} {
+	}) {
 		t.Run(fmt.Sprintf("%s after %s", end.verb, end.after.Round(time.Millisecond)), func(t *testing.T) {
 			c := c.with(t)
 			running := c.submit(want.gang("running", 150*time.Millisecond))

@@ -7,72 +7,23 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
-
-// A cluster takes a while to start, and much memory: what wants the same of one is told
-// on the same, part after part.
 
 // busyNodeTimeout is for the largest clusters. Their nodes share a machine with another cluster,
 // whose ranks can delay a heartbeat beyond the default. TestDisturbances tests the default.
 const busyNodeTimeout = "3s"
 
-// part is one test of a cluster.
-type part struct {
-	name string
-	// nodes are how many of the cluster's gangs may have meanwhile; 0: all.
-	nodes int
-	run   func(t *testing.T, c *testCluster)
-}
-
-// tell runs the parts; -run 'TestLanes/cancelled' picks one.
-func (c *testCluster) tell(t *testing.T, parts ...part) {
-	for _, p := range parts {
-		t.Run(p.name, func(t *testing.T) {
-			c := c.with(t)
-			if p.nodes > 0 {
-				c.only(p.nodes)
-			}
-			p.run(t, c)
-		})
-	}
-}
-
-// only has gangs find no more than the first nodes, until the test ends.
-func (c *testCluster) only(nodes int) {
-	c.t.Helper()
-	all := len(c.nodes())
-	for i := nodes; i < all; i++ {
-		id := c.nomadNode(fmt.Sprint("client-", i)).ID
-		c.run("nomad", "node", "eligibility", "-disable", id)
-		c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", id) })
-	}
-	c.eventually(patience, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
-		ready := 0
-		for _, n := range c.nodes() {
-			if n.State == cluster.NodeReady {
-				ready++
-			}
-		}
-		if ready != nodes {
-			return fmt.Sprintf("%d are ready", ready)
-		}
-		return ""
-	})
-}
-
 // TestGangs is about gangs whose lanes close when they end, on four nodes of 8 GPUs in
 // two leaves.
 func TestGangs(t *testing.T) {
-	t.Parallel()
-	c := start(t, options{base: 5000, clients: 4, path: apptainerDir(t), vars: map[string]string{
+	waitSlots.run(t)
+	c := start(t, options{base: 5000, clients: 4, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
 		"client_config":  imageVolume(t),
 		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protected.String(),
 	}})
+	c.tell(t, stories(0, slices.Concat(placementStories, lifecycleStories, inputStories)...)...)
+	c.tell(t, stories(2, preemptionStories...)...)
 	c.tell(t,
-		part{"live", 0, stories(slices.Concat(placementStories, lifecycleStories, inputStories))},
-		part{"make room", 2, stories(preemptionStories)},
 		part{"run in images", 1, containerImages},
 		part{"are watched", 2, watched},
 		part{"are accounted", 1, accounting})
@@ -81,7 +32,7 @@ func TestGangs(t *testing.T) {
 // TestLanes is about lanes that outlive their gangs, on four nodes in one leaf, and about the videos
 // that are made in them. Everybody needs a token there.
 func TestLanes(t *testing.T) {
-	t.Parallel()
+	computeSlots.run(t)
 	const base = 6200
 	moderation := newClassifier(t, fmt.Sprint("127.0.0.1:", base+190))
 	offer := filepath.Join(t.TempDir(), "videos.hcl")
@@ -96,10 +47,17 @@ func TestLanes(t *testing.T) {
 		part{"are preempted across tenants", 1, preemptionAcrossTenants},
 		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", base+195))},
 		part{"of gangs that are cancelled", 2, cancelled},
-		part{"of gangs that are disturbed", 0, lives},
+		disturbed("keepers are killed during a save", (*testCluster).losesKeepers),
 		part{"in the console", 2, console},
-		part{"of videos", 0, videos(moderation)},
-		part{"reload under load", 0, reloadUnderLoad},
+		part{"reload under load", 0, reloadUnderLoad})
+	if *everything {
+		c.tell(t,
+			disturbed("a rank exits after each step", (*testCluster).diesAfterEachStep),
+			disturbed("a node is drained after each step", (*testCluster).movesAfterEachStep),
+			disturbed("one gang meets every fault", (*testCluster).eventfulLife))
+	}
+	c.tell(t, videoParts(moderation)...)
+	c.tell(t,
 		part{"reload videos", 0, reloadVideos},
 		part{"reload min_warm", 0, reloadMinWarm})
 }
@@ -107,7 +65,7 @@ func TestLanes(t *testing.T) {
 // TestDisturbances is about what is around gangs, and comes and goes. Between two
 // heartbeats Nomad gives an agent the grace alone.
 func TestDisturbances(t *testing.T) {
-	t.Parallel()
+	waitSlots.run(t)
 	const base = 5200
 	wires := make(map[string]*wire)
 	addresses := make(map[string]string)
@@ -119,13 +77,14 @@ func TestDisturbances(t *testing.T) {
 	text, err := json.Marshal(addresses)
 	must(t, err)
 	c := start(t, options{base: base, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "heartbeat_grace": "20s", "link_addresses": string(text)}})
-	c.tell(t, part{"around gangs", 0, disturbances}, part{"between nodes and gangd", 2, func(t *testing.T, c *testCluster) { partitions(t, c, wires) }})
+	c.tell(t, disturbances()...)
+	c.tell(t, part{"between nodes and gangd", 2, func(t *testing.T, c *testCluster) { partitions(t, c, wires) }})
 }
 
 // TestChaos is about three agents, three Nomad servers and four nodes that may be taken
 // away, all of which die and come back while gangs come without end.
 func TestChaos(t *testing.T) {
-	t.Parallel()
+	waitSlots.run(t)
 	const base = 8400
 	wires, links := proxyAgentLinks(t, base)
 	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{

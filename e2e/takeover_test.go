@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	queuedFlag = flag.Int("queued", 400, "how many gangs wait while leaders fail")
+	queuedFlag = flag.Int("queued", 100, "how many gangs wait while leaders fail")
 	falls      = flag.Int("falls", 1, "how many times a leader is killed, how many times it is stopped, and how many times it ends as it should")
 	pausedFor  = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
 )

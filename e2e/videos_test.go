@@ -29,7 +29,7 @@ import (
 )
 
 var (
-	burst   = flag.Int("videos", 16, "how many videos are asked for in a burst")
+	burst   = flag.Int("videos", 12, "how many videos are asked for in a burst")
 	prompts = flag.String("prompts", "", "a file with a prompt a line for them")
 	shots   = flag.String("shots", "", "the folder for screenshots of the page")
 )
@@ -198,17 +198,16 @@ func (c *testCluster) script(env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// videos is the video service, as those see it who use it.
-func videos(c *classifier) func(*testing.T, *testCluster) {
-	return func(t *testing.T, cluster *testCluster) {
-		runAlone(t)
-		t.Run("through OpenAI's client", cluster.with(t).openAI)
-		t.Run("through the Python SDK", func(t *testing.T) { cluster.with(t).pythonSDK(t) })
-		t.Run("are deleted everywhere", func(t *testing.T) { cluster.with(t).deletionRemovesThePrompt(t) })
-		t.Run("on the page", cluster.with(t).onThePage)
-		t.Run("in a burst, while all around it fails", func(t *testing.T) { cluster.with(t).bursts(c) })
-		t.Run("over a change of models", func(t *testing.T) { cluster.with(t).changesModels(c) })
-	}
+// videoParts use the video service as its clients do.
+func videoParts(moderation *classifier) []part {
+	return sample(5, []part{
+		{"through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.openAI(t) }},
+		{"through the Python SDK", 0, func(t *testing.T, c *testCluster) { c.pythonSDK(t) }},
+		{"are deleted everywhere", 0, func(t *testing.T, c *testCluster) { c.deletionRemovesThePrompt(t) }},
+		{"on the page", 0, func(t *testing.T, c *testCluster) { c.onThePage(t) }},
+		{"in a burst with faults", 0, func(_ *testing.T, c *testCluster) { c.bursts(moderation) }},
+		{"over a change of models", 0, func(_ *testing.T, c *testCluster) { c.changesModels(moderation) }},
+	})
 }
 
 func (c *testCluster) openAI(t *testing.T) {

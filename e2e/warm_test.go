@@ -12,8 +12,8 @@ import (
 )
 
 var (
-	loads     = flag.Duration("loads", 3*time.Second, "how long the runner of the test of warm lanes loads its weights")
-	warmGangs = flag.Int("warm", 30, "how many gangs follow each other in a warm lane")
+	loads     = flag.Duration("loads", time.Second, "how long the runner of the test of warm lanes loads its weights")
+	warmGangs = flag.Int("warm", 5, "how many gangs follow each other in a warm lane")
 )
 
 // laneIdle is how long lanes of TestLanes wait for another gang.

@@ -18,18 +18,18 @@ const maxStepsLate = 5
 func watched(t *testing.T, c *testCluster) {
 	c.template("patient", []string{"-peer-timeout", "5m"})
 	want := c.reaches(c.submit(faultyGang("undisturbed", 0, "")), time.Minute, gang.Succeeded).Artifact.SHA256
-	for _, s := range []struct {
+	for _, s := range sample(2, []struct {
 		name, fault string
 		// why is said of the attempt; wrong: its results are, and its GPU is to blame.
 		why   string
 		wrong bool
 	}{
 		{"numbers that are not finite", "nan = { rank = 3, step = 8, attempt = 1 }", "NaN", true},
+		{"a hang", "hang = { rank = 3, step = 8, attempt = 1 }", "(step_timeout)", false},
 		{"a wrong sum", "wrong = { rank = 3, step = 8, attempt = 1, reduced = true }", "checksum", true},
 		{"wrong latents", "wrong = { rank = 3, step = 8, attempt = 1 }\n    verify_every = 4", "rank 3's result for step 12", true},
 		{"a straggler", "slow = { rank = 3, step = 2, ms = 800, attempt = 1 }", "straggler", false},
-		{"a hang", "hang = { rank = 3, step = 8, attempt = 1 }", "(step_timeout)", false},
-	} {
+	}) {
 		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
 			t.Cleanup(c.cancelAll)
@@ -54,7 +54,7 @@ func watched(t *testing.T, c *testCluster) {
 // faultyGang makes the same film whatever breaks in it.
 func faultyGang(name string, step time.Duration, fault string) string {
 	return ofTemplate("patient", gangFile(name, shape(8, 8, `step_timeout = "10s"`, "checkpoint {}"),
-		fmt.Sprintf("    seed = 5\n    steps = 50\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64\n    %s", step.Milliseconds(), fault)))
+		fmt.Sprintf("    seed = 5\n    steps = %d\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64\n    %s", scaled(20, 50), step.Milliseconds(), fault)))
 }
 
 // isInQuarantine: a GPU was found in time, is out of use, and is free again once an

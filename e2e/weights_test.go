@@ -23,16 +23,15 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-const (
-	weightsBytes    = 256 << 20
-	weightsPatience = 4 * time.Minute
-)
+const weightsPatience = 4 * time.Minute
 
-// TestWeights distributes models from S3 to eight nodes. It is not parallel, because it sets
-// S3 credentials in the environment.
+func weightsBytes() int64 { return scaled[int64](64, 256) << 20 }
+
+// TestWeights distributes models from S3 to eight nodes.
 func TestWeights(t *testing.T) {
+	computeSlots.run(t)
 	origin := newWeightsOrigin(t)
-	c := start(t, options{base: 16000, clients: 8, agents: 2, vars: map[string]string{"blob_url": origin.url, "gpus_per_node": "1", "ready_timeout": "4m"}})
+	c := start(t, options{base: 16000, clients: 8, agents: 2, env: blobtest.Credentials, vars: map[string]string{"blob_url": origin.url, "gpus_per_node": "1", "ready_timeout": "4m"}})
 	c.run("nomad", "job", "run", "e2e/testdata/compare-weights.nomad.hcl")
 	c.tell(t,
 		part{"one origin copy", 0, origin.oneCopy},
@@ -51,7 +50,7 @@ type weightsOrigin struct {
 }
 
 func newWeightsOrigin(t *testing.T) *weightsOrigin {
-	o := &weightsOrigin{s3: blobtest.NewS3(t)}
+	o := &weightsOrigin{s3: blobtest.StartS3(t)}
 	server := httptest.NewServer(o)
 	t.Cleanup(server.Close)
 	bucket, _, _ := strings.Cut(o.s3.URL, "endpoint=")
@@ -91,7 +90,7 @@ func (w countedResponse) Write(p []byte) (int, error) {
 
 func (o *weightsOrigin) sentAtMost(t *testing.T, limit float64) {
 	t.Helper()
-	copies := float64(o.sent.Load()) / weightsBytes
+	copies := float64(o.sent.Load()) / float64(weightsBytes())
 	if t.Logf("the origin sent %.2f copies", copies); copies < 1 || copies > limit {
 		t.Errorf("want between 1 and %.1f", limit)
 	}
@@ -172,12 +171,12 @@ func (m pushedModel) overwrite(node, subdir string) {
 }
 
 func (o *weightsOrigin) oneCopy(t *testing.T, c *testCluster) {
-	m := o.push(c, "first", weightsBytes)
+	m := o.push(c, "first", weightsBytes())
 	m.succeeds(m.use(8))
 	o.sentAtMost(t, 1.5)
 	for _, source := range []string{"origin", "peer"} {
 		series := fmt.Sprintf("gangd_weights_downloaded_bytes_total{source=%q}", source)
-		copies := (c.metric(0, series) + c.metric(1, series)) / weightsBytes
+		copies := (c.metric(0, series) + c.metric(1, series)) / float64(weightsBytes())
 		// A node that reconnects loses a report, so the exact count is not guaranteed.
 		if t.Logf("%s: %.2f copies", series, copies); copies == 0 {
 			t.Errorf("%s counts nothing", series)
@@ -205,8 +204,8 @@ func (o *weightsOrigin) outageAndDamage(t *testing.T, c *testCluster) {
 
 // faults withholds most of the model, so that every fault happens in the middle of the download.
 func (o *weightsOrigin) faults(t *testing.T, c *testCluster) {
-	const available = weightsBytes / 4
-	m, released := o.push(c, "second", weightsBytes), make(chan struct{})
+	available := weightsBytes() / 4
+	m, released := o.push(c, "second", weightsBytes()), make(chan struct{})
 	for _, piece := range m.file.Pieces[available/weights.PieceBytes:] {
 		o.withheld.Store(piece, released)
 	}
@@ -229,7 +228,7 @@ func (o *weightsOrigin) faults(t *testing.T, c *testCluster) {
 		c.gangd = c.addressOf(1)
 	}
 	close(released)
-	m.copiesWith(7, weightsBytes)
+	m.copiesWith(7, weightsBytes())
 	m.succeeds(id)
 	o.sentAtMost(t, 3)
 	if now := agents.leader(); now == leader {

@@ -1,3 +1,3 @@
-// Package soak runs property tests for a number of events, or with -soak for a duration.
-// It says how many there were, and from which seed.
+// Package soak gives randomized tests their seed, and runs property tests for a number of
+// events, or with -soak for a duration.
 package soak

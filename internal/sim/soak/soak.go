@@ -11,33 +11,38 @@ import (
 
 var duration = flag.Duration("soak", 0, "soak: additional time to test each property, from a fresh seed")
 
-// gateSeed is the first seed where neither -soak nor -rapid.seed is given: the
-// same code then has the same verdict each time.
+// gateSeed is the seed if none is given, so that the same code has the same verdict each time.
 const gateSeed = 1
+
+// Seed returns the seed of a test's random choices, and logs it. It is -rapid.seed or
+// $RAPID_SEED if given, a fresh one under -soak, and otherwise a constant.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	seed, err := strconv.ParseUint(flag.Lookup("rapid.seed").Value.String(), 10, 64)
+	if err != nil {
+		t.Fatalf("read the flag rapid.seed: %v", err)
+	}
+	switch {
+	case seed != 0:
+	case *duration > 0:
+		seed = uint64(time.Now().UnixNano())
+	default:
+		seed = gateSeed
+	}
+	t.Logf("RAPID_SEED=%d", seed)
+	return seed
+}
 
 // Check plays a property in rounds, of -rapid.checks plays each, until they have
 // had at least so many events in all and the time of -soak is over. The property
 // returns the number of events of a play. Rounds have seeds that follow each
-// other; -rapid.seed says the first one, else it is a fresh one under -soak, and
-// always the same without. What fails is told by rapid, with the seed that shows
-// it again.
+// other, starting at Seed. rapid reports a failure with the seed that reproduces it.
 func Check(t *testing.T, least int, property func(*rapid.T) int) {
 	t.Helper()
 	given := flag.Lookup("rapid.seed").Value
 	before := given.String()
 	defer func() { _ = given.Set(before) }()
-	first, err := strconv.ParseUint(before, 10, 64)
-	if err != nil {
-		t.Fatalf("read the flag rapid.seed: %v", err)
-	}
-	began := time.Now()
-	switch {
-	case first != 0:
-	case *duration > 0:
-		first = uint64(began.UnixNano())
-	default:
-		first = gateSeed
-	}
+	first, began := Seed(t), time.Now()
 	events, rounds := 0, 0
 	t.Cleanup(func() {
 		t.Logf("seed %d: %d events in %d rounds, %s", first, events, rounds, time.Since(began).Round(time.Millisecond))

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/sim/soak"
 )
 
 var mirrored = []string{"gangs/", "lanes/"}
@@ -64,9 +65,7 @@ func change(rng *rand.Rand) gang.Batch {
 func TestAMirrorIsAFullLoad(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	term, _ := lead(t, s)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	for range 15 {
 		m := NewMirror(s, nil, mirrored...)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -35,11 +35,22 @@ type S3 struct {
 	faults map[string][]Fault
 }
 
-// NewS3 starts a server with an empty bucket.
+// Credentials are the environment variables that a client of the server needs.
+var Credentials = []string{"AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test"}
+
+// NewS3 is StartS3 for clients in this process. It sets Credentials, so the test cannot be parallel.
 func NewS3(t testing.TB) *S3 {
 	t.Helper()
-	t.Setenv("AWS_ACCESS_KEY_ID", "test")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
+	for _, variable := range Credentials {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+	return StartS3(t)
+}
+
+// StartS3 starts a server with an empty bucket.
+func StartS3(t testing.TB) *S3 {
+	t.Helper()
 	s := &S3{objects: s3mem.New(), faults: make(map[string][]Fault)}
 	if err := s.objects.CreateBucket(Bucket); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,64 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// part is one test on a shared cluster. It must also pass alone, because a failed part is
+// reproduced and rerun on a cluster of its own.
+type part struct {
+	name string
+	// nodes is how many of the cluster's nodes are eligible meanwhile; 0 means all.
+	nodes int
+	run   func(t *testing.T, c *testCluster)
+}
+
+// tell runs the parts in order. -run TestLanes/cancelled selects one.
+func (c *testCluster) tell(t *testing.T, parts ...part) {
+	for _, p := range parts {
+		t.Run(p.name, func(t *testing.T) {
+			c := c.with(t)
+			if p.nodes > 0 {
+				c.only(p.nodes)
+			}
+			p.run(t, c)
+		})
+	}
+}
+
+// scaled returns a test's size: the least that shows its behaviour, or with -everything the full one.
+func scaled[T any](least, full T) T {
+	if *everything {
+		return full
+	}
+	return least
+}
+
+// sample returns the first n cases, or with -everything all. Cheaper tests cover the others.
+func sample[T any](n int, cases []T) []T { return scaled(cases[:n], cases) }
+
+// only has gangs find no more than the first nodes, until the test ends.
+func (c *testCluster) only(nodes int) {
+	c.t.Helper()
+	all := len(c.nodes())
+	for i := nodes; i < all; i++ {
+		id := c.nomadNode(fmt.Sprint("client-", i)).ID
+		c.run("nomad", "node", "eligibility", "-disable", id)
+		c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", id) })
+	}
+	c.eventually(patience, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
+		ready := 0
+		for _, n := range c.nodes() {
+			if n.State == cluster.NodeReady {
+				ready++
+			}
+		}
+		if ready != nodes {
+			return fmt.Sprintf("%d are ready", ready)
+		}
+		return ""
+	})
+}

@@ -1,0 +1,21 @@
+package e2e
+
+import "testing"
+
+// A cluster needs a tenth of a core while idle, and misses heartbeats when it is starved. So
+// only three run at once: one that mostly computes, beside two that mostly wait. -parallel
+// cannot say that, because it also counts parallel subtests.
+var (
+	computeSlots = make(slots, 1)
+	waitSlots    = make(slots, 2)
+)
+
+type slots chan struct{}
+
+// run makes a top-level test parallel, and returns when it has a slot. It comes first in the
+// test, so that the slot is released after the cluster is destroyed.
+func (s slots) run(t *testing.T) {
+	t.Parallel()
+	s <- struct{}{}
+	t.Cleanup(func() { <-s })
+}
