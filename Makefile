@@ -7,6 +7,7 @@ VERSION ?= $(shell .tools/version)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 SOAK    ?= 30m
 FUZZ    ?= 5s
+SEED    ?= 1
 E2E_FLAGS ?= -v
 GO_TEST ?= go test
 PREFIX  ?= /usr/local
@@ -21,8 +22,13 @@ CONCURRENT := $(addprefix ./internal/,api api/console auth/audit auth/connlimit 
 	fleet/weights/cache fleet/weights/transfer \
 	node/... nomad nomad/plugin store/archive store/checkpoint store/consul store/ranklog video/service) \
 	./plugins/device ./plugins/driver/keeper ./plugins/driver/task ./jobspecs/ddim/allreduce
-# Image decoding takes minutes under the race detector, so only these tests of moderation run with it.
-CONCURRENT_MODERATION := -run='Classifier|NoLongerWaits|AtOnce|AtATime|Reviewed' ./internal/video/moderation
+# Its image decoding tests take minutes under the race detector, and are built only without it.
+PARTLY_CONCURRENT := ./internal/video/moderation
+# Packages whose tests take long and have no timeouts, so that they can run at the lowest priority.
+COMPUTE := ./internal/scheduler/... ./internal/sim/... ./internal/architecture
+
+# $(call except,PATTERNS) lists the packages that match none of the patterns. `go list` fails on a missing package.
+except = $$(go list ./... | grep -vxF "$$(go list $(1))")
 
 # Commands, and the package that each is made of.
 gangd        := ./gangd
@@ -56,12 +62,12 @@ programs: ## Install the pinned programs that tests run, such as a current Nomad
 .PHONY: autoscaler
 autoscaler: cc ## Install the Nomad Autoscaler (3 minutes, once) and the dev cluster's target plugin in .bin
 	@.tools/provide nomad-autoscaler
-	go build -buildvcs=false -ldflags '-s -w' -o .bin/gangd-dev-target ./plugins/autoscaler/devtarget
+	.tools/compile go build -buildvcs=false -ldflags '-s -w' -o .bin/gangd-dev-target ./plugins/autoscaler/devtarget
 
 .PHONY: build
 build: cc ## Build gangd, its plugins and the reference runner into .bin
 	@mkdir -p .bin
-	$(foreach c,$(COMMANDS),go build -buildvcs=false -ldflags '$(LDFLAGS)' -o .bin/$(c) $($(c)) &&) true
+	$(foreach c,$(COMMANDS),.tools/compile go build -buildvcs=false -ldflags '$(LDFLAGS)' -o .bin/$(c) $($(c)) &&) true
 
 # sudo's PATH often has no Go: install what the user has built.
 .PHONY: install
@@ -108,38 +114,58 @@ down: ## Stop the development cluster
 	@.tools/cluster down dev
 
 .PHONY: test
-test: ## Install what is missing, then run unit, race and end-to-end tests, fuzz, lint and vuln: what CI runs
+test: ## Install what is missing, then run unit, race and end-to-end tests, lint and vuln: what CI runs. SEED=1
 	@.tools/packages test
-	@$(MAKE) --no-print-directory tools autoscaler torch programs build release-binaries
-	@.tools/test
+	@$(MAKE) --no-print-directory setup
+	@RAPID_SEED='$(SEED)' .tools/test
+
+# Two jobs, so that downloads and compilation overlap.
+.PHONY: setup setup-packaged setup-compiled
+setup: cc
+	@$(MAKE) --no-print-directory --jobs 2 setup-packaged setup-compiled
+setup-packaged:
+	@$(MAKE) --no-print-directory --jobs 1 torch programs
+	@.tools/clients
+setup-compiled:
+	@$(MAKE) --no-print-directory --jobs 1 build tools autoscaler release-binaries
+	@GOWORK=off go -C .tools/testrun build -buildvcs=false -o '$(CURDIR)/.bin/testrun' .
 
 .PHONY: test-unit
 test-unit: tools torch ## Tests that need no cluster; some start a single Nomad or Consul agent
-	$(GO_TEST) $(UNIT_FLAGS) $$(go list ./... | grep -vxF "$$(go list ./e2e/... $(UNIT_EXCEPT))")
+	$(GO_TEST) $(call except,./e2e/...)
+	$(MAKE) --no-print-directory test-tools
+
+# `make test` runs the packages of test-unit in three stages: test-short, test-compute and test-race.
+.PHONY: test-short test-compute test-tools
+test-short:
+	@.tools/compile go list -test -deps -export ./... >/dev/null
+	@$(GO_TEST) -p=3 $(call except,./e2e/... $(COMPUTE) $(CONCURRENT))
+test-compute: test-tools
+	@$(GO_TEST) $(COMPUTE)
+test-tools:
 	go -C .tools/vulndb test .
+	go -C .tools/testrun test .
 
 .PHONY: test-race
 test-race: tools ## Tests of the concurrent packages, with the race detector
-	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -vet=off $(CONCURRENT)
-	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -vet=off $(CONCURRENT_MODERATION)
+	@GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -p=3 $(CONCURRENT) $(PARTLY_CONCURRENT)
 
 .PHONY: build-race
 build-race: cc
-	@go list -race -test -deps -export $(CONCURRENT) >/dev/null
+	@.tools/compile go list -race -test -deps -export $(CONCURRENT) $(PARTLY_CONCURRENT) >/dev/null
 
 .PHONY: fuzz
 fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
 	@.tools/fuzz $(FUZZ)
 
 .PHONY: test-e2e
-test-e2e: tools autoscaler torch programs build release-binaries ## Tests against real Nomad and Consul, with real clients
-	@.tools/clients
-	$(GO_TEST) -count=1 -tags=browser ./internal/ui
-	$(GO_TEST) -count=1 -vet=off -parallel=16 -timeout=1h $(E2E_FLAGS) ./e2e/...
+test-e2e: setup ## Tests against real Nomad and Consul, with real clients
+	@$(GO_TEST) -count=1 -tags=browser ./internal/ui
+	@$(GO_TEST) -count=1 -parallel=32 -timeout=1h $(E2E_FLAGS) ./e2e/...
 
 .PHONY: lint
 lint: tools lint-scripts ## gofmt, go vet, staticcheck, terraform fmt, and lint-scripts
-	@.tools/lint/run
+	@.tools/compile .tools/lint/run
 
 .PHONY: lint-scripts
 lint-scripts: ## ruff, mypy, eslint, tsc, shellcheck
@@ -147,7 +173,7 @@ lint-scripts: ## ruff, mypy, eslint, tsc, shellcheck
 
 .PHONY: vuln
 vuln: cc ## Check dependencies for reachable vulnerabilities that have a fix
-	@.tools/vulndb/run
+	@.tools/compile .tools/vulndb/run
 
 .PHONY: proto
 proto: ## Generate the Go code of the .proto files
@@ -158,15 +184,15 @@ bench: tools build ## Run benchmarks, including those against a real cluster
 	go test -run '^$$' -bench . -benchmem ./...
 
 .PHONY: soak
-soak: tools autoscaler build release-binaries ## Run all tests repeatedly: make soak SOAK=2h
+soak: setup ## Run all tests repeatedly, with the long cases, fuzzing and fresh seeds: make soak SOAK=2h
 	@.tools/soak $(SOAK)
 
 # Each property prints its first seed and the number of its events; -rapid.seed=SEED begins there again.
 .PHONY: properties
 properties: cc ## Run the scheduler and control plane property tests with a fresh seed: make properties SOAK=1h
-	go test -count=1 -timeout 0 -v -run 'Always|Strict|Equal|Random|Share|Wide|Flood|Lost|Warmth' ./internal/scheduler ./internal/sim ./internal/coordinator/simtest -soak=$(SOAK)
+	go test -count=1 -timeout 0 -v ./internal/scheduler ./internal/sim ./internal/coordinator/simtest -soak=$(SOAK)
 
 .PHONY: clean
 clean: ## Remove build output; keep tools and videos
-	rm -f $(addprefix .bin/,$(COMMANDS) gangd-dev-target staticcheck govulncheck judge-vulnerabilities)
+	rm -f $(addprefix .bin/,$(COMMANDS) gangd-dev-target testrun staticcheck govulncheck judge-vulnerabilities)
 	rm -rf .bin/vulndb .bin/release .dist

@@ -1,3 +1,7 @@
+//go:build !race
+
+// Decoding these images takes minutes under the race detector.
+
 package moderation
 
 import (

@@ -1,0 +1,125 @@
+// Command testrun runs `go test` for `make test`, and reruns failed parts once with the same seed.
+//
+//	testrun DIR [-FLAG[=VALUE]...] PACKAGE...
+//
+// It appends to three files in DIR: "times" has the seconds that each part took, "flaky" the
+// commands of parts that passed on their rerun, and "failed" those that reproduce each failure.
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"gotest.tools/gotestsum/testjson"
+)
+
+// maxReruns is the number of failed parts above which the cause is assumed not to be a timeout.
+const maxReruns = 5
+
+func main() {
+	if len(os.Args) < 3 {
+		fmt.Fprintln(os.Stderr, "usage: testrun DIR [-FLAG[=VALUE]...] PACKAGE...")
+		os.Exit(2)
+	}
+	if err := run(os.Stdout, os.Args[1], os.Args[2:]); err != nil {
+		fmt.Fprintln(os.Stderr, "testrun:", err)
+		os.Exit(1)
+	}
+}
+
+func run(out io.Writer, dir string, args []string) error {
+	flags := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return !strings.HasPrefix(arg, "-") })
+	first, failure := goTest(out, args)
+	if first == nil {
+		return failure
+	}
+	if err := appendLines(dir, "times", times(first)...); err != nil || failure == nil {
+		return err
+	}
+	failed := failedParts(first)
+	if len(failed) == 0 {
+		return errors.Join(failure, appendLines(dir, "failed", command(args)))
+	}
+	// A part without a name is a package that failed to build, or in TestMain.
+	final := first.HasPanic() || first.HasDataRace() || len(failed) > maxReruns ||
+		slices.ContainsFunc(failed, func(p part) bool { return p.name == "" })
+	var errs []error
+	for _, p := range failed {
+		again, list := slices.Concat(flags, p.arguments()), "failed"
+		if !final {
+			fmt.Fprintln(out, "==> rerun:", command(again))
+			// A pattern that matches nothing passes too.
+			if rerun, err := goTest(out, again); err == nil && p.passedIn(rerun) {
+				list = "flaky"
+			}
+		}
+		if list == "failed" {
+			errs = append(errs, fmt.Errorf("%s failed", p))
+		}
+		errs = append(errs, appendLines(dir, list, command(again)))
+	}
+	return errors.Join(errs...)
+}
+
+// goTest prints the progress and the summary of `go test`. The result is nil if its output could not be read.
+func goTest(out io.Writer, args []string) (*testjson.Execution, error) {
+	cmd := exec.Command("go", slices.Concat([]string{"test", "-json"}, args)...)
+	cmd.Stderr = os.Stderr
+	events, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	result, err := testjson.ScanTestOutput(testjson.ScanConfig{
+		Stdout:  events,
+		Handler: printer{testjson.NewEventFormatter(out, "pkgname", testjson.FormatOptions{HideEmptyPackages: true})},
+		Stop:    func() { _ = cmd.Process.Signal(os.Interrupt) },
+	})
+	if err != nil {
+		return nil, errors.Join(err, cmd.Wait())
+	}
+	testjson.PrintSummary(out, result, testjson.SummarizeAll)
+	return result, cmd.Wait()
+}
+
+// printer adapts a formatter to testjson.EventHandler.
+type printer struct{ testjson.EventFormatter }
+
+func (p printer) Event(e testjson.TestEvent, x *testjson.Execution) error { return p.Format(e, x) }
+func (p printer) Err(string) error                                        { return nil }
+
+// command returns the shell command that runs `go test` with these arguments and this run's seed.
+func command(args []string) string {
+	words := []string{"go", "test"}
+	if seed := os.Getenv("RAPID_SEED"); seed != "" {
+		words = slices.Insert(words, 0, "RAPID_SEED="+seed)
+	}
+	for _, arg := range slices.Compact(slices.Clone(args)) {
+		if strings.ContainsAny(arg, " ^$\\'\"()|*") {
+			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+		}
+		words = append(words, arg)
+	}
+	return strings.Join(words, " ")
+}
+
+func appendLines(dir, name string, lines ...string) error {
+	file, err := os.OpenFile(filepath.Join(dir, name), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	var text strings.Builder
+	for _, line := range lines {
+		text.WriteString(line + "\n")
+	}
+	_, err = file.WriteString(text.String()) // one write, because other stages append too
+	return errors.Join(err, file.Close())
+}

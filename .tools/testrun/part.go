@@ -1,0 +1,76 @@
+package main
+
+import (
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"gotest.tools/gotestsum/testjson"
+)
+
+// part is the smallest test that can run alone: a top-level test or, in the package e2e, one of its
+// direct subtests. Deeper subtests may depend on each other.
+type part struct{ pkg, name string }
+
+func partOf(test testjson.TestCase) part {
+	depth := 1
+	if path.Base(test.Package) == "e2e" {
+		depth = 2
+	}
+	levels := strings.Split(test.Test.Name(), "/")
+	return part{test.Package, strings.Join(levels[:min(depth, len(levels))], "/")}
+}
+
+func (p part) directory() string { return path.Clean(testjson.RelativePackagePath(p.pkg)) }
+
+func (p part) String() string { return strings.TrimSpace(p.directory() + " " + p.name) }
+
+// arguments selects the part for `go test`.
+func (p part) arguments() []string {
+	if p.name == "" {
+		return []string{"./" + p.directory()}
+	}
+	levels := strings.Split(p.name, "/")
+	for i, level := range levels {
+		levels[i] = "^" + regexp.QuoteMeta(level) + "$"
+	}
+	return []string{"./" + p.directory(), "-run", strings.Join(levels, "/")}
+}
+
+func (p part) passedIn(result *testjson.Execution) bool {
+	pkg := result.Package(p.pkg)
+	return pkg != nil && slices.ContainsFunc(pkg.Passed, func(test testjson.TestCase) bool { return test.Test.Name() == p.name })
+}
+
+// parts returns the tests that are parts, without those that only contain other parts of the list.
+func parts(tests []testjson.TestCase) []testjson.TestCase {
+	parents := make(map[part]bool)
+	for _, test := range tests {
+		p := partOf(test)
+		if root, _, nested := strings.Cut(p.name, "/"); nested {
+			parents[part{p.pkg, root}] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(tests), func(test testjson.TestCase) bool {
+		return partOf(test).name != test.Test.Name() || parents[partOf(test)]
+	})
+}
+
+func failedParts(result *testjson.Execution) (failed []part) {
+	for _, test := range parts(result.Failed()) {
+		failed = append(failed, partOf(test))
+	}
+	return failed
+}
+
+// times returns a line for each part, which starts with its duration in seconds.
+func times(result *testjson.Execution) (lines []string) {
+	for _, name := range result.Packages() {
+		for _, test := range parts(result.Package(name).TestCases()) {
+			lines = append(lines, fmt.Sprintf("%6.1f s  %s", max(0, test.Elapsed.Seconds()), partOf(test)))
+		}
+	}
+	return lines
+}

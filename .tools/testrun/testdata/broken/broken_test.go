@@ -1,0 +1,3 @@
+package broken
+
+var _ int = "does not compile"

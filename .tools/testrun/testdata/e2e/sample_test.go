@@ -1,0 +1,43 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestCluster logs each run of a part with its seed, and fails as $FAULT says.
+func TestCluster(t *testing.T) {
+	path := filepath.Join(os.Getenv("RESULTS"), "runs")
+	earlier, _ := os.ReadFile(path)
+	log, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	t.Run("first", func(*testing.T) { fmt.Fprintln(log, "first", os.Getenv("RAPID_SEED")) })
+	name := "node's (second)"
+	if os.Getenv("FAULT") == "renamed" && len(earlier) > 0 {
+		name = "other"
+	}
+	t.Run(name, func(t *testing.T) {
+		fmt.Fprintln(log, "second", os.Getenv("RAPID_SEED"))
+		t.Run("nested", func(t *testing.T) {
+			switch os.Getenv("FAULT") {
+			case "always", "renamed":
+				t.Fail()
+			case "once":
+				if !strings.Contains(string(earlier), "second") {
+					t.Fail()
+				}
+			case "panic":
+				panic("planted")
+			default:
+				time.Sleep(100 * time.Millisecond)
+			}
+		})
+	})
+}
