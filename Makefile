@@ -7,7 +7,7 @@ VERSION ?= $(shell .tools/version)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 SOAK    ?= 30m
 FUZZ    ?= 5s
-SEED    ?= 1
+SEED    ?= $(or $(RAPID_SEED),1)
 E2E_FLAGS ?= -v
 GO_TEST ?= go test
 PREFIX  ?= /usr/local
@@ -24,7 +24,7 @@ CONCURRENT := $(addprefix ./internal/,api api/console auth/audit auth/connlimit 
 	./plugins/device ./plugins/driver/keeper ./plugins/driver/task ./jobspecs/ddim/allreduce
 # Its image decoding tests take minutes under the race detector, and are built only without it.
 PARTLY_CONCURRENT := ./internal/video/moderation
-# Packages whose tests take long and have no timeouts, so that they can run at the lowest priority.
+# Packages whose tests only compute, and take long. They run at the lowest priority.
 COMPUTE := ./internal/scheduler/... ./internal/sim/... ./internal/architecture
 
 # $(call except,PATTERNS) lists the packages that match none of the patterns. `go list` fails on a missing package.
@@ -124,10 +124,11 @@ test: ## Install what is missing, then run unit, race and end-to-end tests, lint
 setup: cc
 	@$(MAKE) --no-print-directory --jobs 2 setup-packaged setup-compiled
 setup-packaged:
-	@$(MAKE) --no-print-directory --jobs 1 torch programs
+	@.tools/python/provide torch >/dev/null
+	@.tools/conda >/dev/null
 	@.tools/clients
 setup-compiled:
-	@$(MAKE) --no-print-directory --jobs 1 build tools autoscaler release-binaries
+	@MAKEFLAGS= $(MAKE) --no-print-directory VERSION='$(VERSION)' build tools autoscaler release-binaries
 	@GOWORK=off go -C .tools/testrun build -buildvcs=false -o '$(CURDIR)/.bin/testrun' .
 
 .PHONY: test-unit
@@ -141,7 +142,7 @@ test-short:
 	@.tools/compile go list -test -deps -export ./... >/dev/null
 	@$(GO_TEST) -p=3 $(call except,./e2e/... $(COMPUTE) $(CONCURRENT))
 test-compute: test-tools
-	@$(GO_TEST) $(COMPUTE)
+	@$(GO_TEST) -timeout=1h $(COMPUTE)
 test-tools:
 	go -C .tools/vulndb test .
 	go -C .tools/testrun test .

@@ -322,7 +322,7 @@ func (c *testCluster) processesOf(node string) []process {
 }
 
 // nodeDies kills all that runs on a node of a running gang, and brings the node
-// back before or after Nomad has given it up.
+// back after Nomad has given it up, or with -everything also before.
 func (c *testCluster) nodeDies(t *testing.T, want film) {
 	for _, d := range sample(1, []struct {
 		name  string

@@ -31,6 +31,7 @@ func (c *testCluster) as(file string, args ...string) (string, error) {
 
 // tokens: where gangd asks for tokens, nodes that have theirs run a tenant's gang to its end;
 // another tenant is told that there is none. Nobody gets in without a token.
+// It counts all tokens, so it must come before the parts that create some.
 func tokens(t *testing.T, c *testCluster) {
 	for _, tenant := range []string{"acme", "other"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))

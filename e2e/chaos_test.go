@@ -73,7 +73,10 @@ func newChaos(c *testCluster, wires []*wire) *chaos {
 // is killed, stopped for a while, started again or cut off. Each gang that was accepted
 // ends well, once, with the video of an undisturbed one, and nothing is left of it.
 func outlives(t *testing.T, c *testCluster, wires []*wire) {
-	newChaos(c, wires).runAndVerify()
+	x := newChaos(c, wires)
+	if x.runAndVerify(); x.failures == 0 {
+		t.Error("no fault hit a running gang")
+	}
 }
 
 func (x *chaos) runAndVerify() {
@@ -99,9 +102,11 @@ func (x *chaos) underLoad(do func()) {
 	random := rand.New(rand.NewPCG(x.random.Uint64(), 1)) // x.random belongs to this goroutine
 	x.all.Go(func() { x.submitUntil(over, random) })
 	x.all.Go(func() { x.tidyUntil(over) })
-	do()
-	close(over)
-	x.all.Wait()
+	func() {
+		defer x.all.Wait() // also after a fatal error, because they report to the test
+		defer close(over)
+		do()
+	}()
 	lasted := time.Since(began)
 	x.t.Logf("%d gangs were accepted and %d ended in %s, %.2f a second; %d submissions had no good answer", x.acknowledged.Load(), x.ended.Load(),
 		lasted.Round(time.Second), float64(x.ended.Load())/lasted.Seconds(), x.unanswered.Load())
@@ -172,7 +177,7 @@ func (x *chaos) lives(f chaosFilm, agent int) {
 	x.acknowledged.Add(1)
 	s := x.follow(gang.ID(out.Gangs[0].ID), agent)
 	if s.State != gang.Succeeded || s.Artifact == nil || s.Artifact.SHA256 != f.sha256 {
-		x.t.Errorf("%s is %s at attempt %d, with %+v; undisturbed it makes %s: %s%s", gang.ID(out.Gangs[0].ID), s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
+		x.violated("%s is %s at attempt %d, with %+v; undisturbed it makes %s: %s%s", gang.ID(out.Gangs[0].ID), s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
 		return
 	}
 	x.ended.Add(1)
@@ -192,7 +197,7 @@ func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
 			continue
 		}
 		if code != http.StatusOK {
-			x.t.Errorf("%s was accepted, and gangd-%d answers with %d: %s", id, agent, code, body)
+			x.violated("%s was accepted, and gangd-%d answers with %d: %s", id, agent, code, body)
 			return s
 		}
 		s = gang.Status{}
@@ -250,18 +255,38 @@ var blows = []blow{
 		return func() { x.agent("start", "consul") }
 	}},
 	{"a whole node died", func(x *chaos) func() {
-		name := fmt.Sprint("client-", x.random.IntN(chaosClients))
+		name := x.runningGang().Lanes[0].NodeName
 		x.killNode(name)
 		return func() { x.agent("start", name) }
 	}},
 	{"a driver plugin was killed", func(x *chaos) func() { return x.ends(x.drivers(fmt.Sprint("client-", x.random.IntN(chaosClients)))) }},
-	{"a keeper was killed", func(x *chaos) func() { return x.ends(x.keepers()) }},
-	{"a rank was killed", func(x *chaos) func() { return x.ends(x.allRanks()) }},
+	{"a keeper was killed", func(x *chaos) func() { return x.ends(x.keepersOf(x.runningGang())) }},
+	{"a rank was killed", func(x *chaos) func() { return x.ends(x.ranks(x.runningGang())) }},
 	{"a GPU failed", func(x *chaos) func() {
-		node := fmt.Sprint("client-", x.random.IntN(chaosClients))
+		node := x.runningGang().Lanes[0].NodeName
 		x.fault(node, fmt.Sprint("xid 79 gpu ", x.random.IntN(8)))
 		return func() { x.fault(node, "recover all") }
 	}},
+}
+
+// runningGang waits for a gang to run, so that a fault has a victim.
+func (x *chaos) runningGang() (s gang.Status) {
+	x.eventually(2*patience, "a gang runs", func() string {
+		var running struct{ Gangs []gang.Status }
+		if err := x.get("/v1/gangs?state=running", &running); len(running.Gangs) == 0 {
+			return fmt.Sprint("none does: ", err)
+		}
+		s = x.status(running.Gangs[0].ID)
+		return missingUnless(s.State == gang.Running, "%s is already %s", s.ID, s.State)
+	})
+	return s
+}
+
+func (x *chaos) keepersOf(s gang.Status) []process {
+	ranks := x.ranks(s)
+	return slices.DeleteFunc(x.keepers(), func(keeper process) bool {
+		return !slices.ContainsFunc(ranks, func(rank process) bool { return rank.parent == keeper.pid })
+	})
 }
 
 // takenAway gives notice to a spot node, which stays after all.
@@ -344,9 +369,9 @@ func (x *chaos) chargedOnce() {
 		accounts += gpuMillis(x.t, p.Value)
 	}
 	if gangs != accounts || gangs == 0 {
-		x.t.Errorf("%d gangs were charged %d GPU-ms, the accounts have %d", len(charged), gangs, accounts)
+		x.violated("%d gangs were charged %d GPU-ms, the accounts have %d", len(charged), gangs, accounts)
 	}
-	x.usageMatchesLedger(0)
+	x.usageMatchesLedger()
 	x.t.Logf("%d gangs, %d of them in the archive, were charged %.0f GPU-s", len(charged), len(archived), float64(accounts)/1000)
 }
 

@@ -17,10 +17,10 @@ var normalFor = flag.Duration("normal", 15*time.Second, "how long gangs are watc
 // TestNoFalseAlarm runs gangs one after another on sound GPUs while other work takes
 // the CPU from them, in turns: none is stopped, and no GPU is blamed.
 func TestNoFalseAlarm(t *testing.T) {
-	computeSlots.run(t)
 	if !*everything {
 		t.Skip("it takes minutes: make soak tells it")
 	}
+	computeSlots.run(t)
 	c := start(t, options{base: 8000, clients: 2, vars: map[string]string{"nodes_per_leaf": "2", "lane_idle": "5s"}})
 	gangs, until := 0, time.Now().Add(*normalFor)
 	var sha string

@@ -29,6 +29,13 @@ func (c *testCluster) tell(t *testing.T, parts ...part) {
 	}
 }
 
+// violated reports a broken invariant. A slow machine is no excuse for that, so `make test` does not rerun it.
+func (c *testCluster) violated(format string, args ...any) {
+	c.t.Helper()
+	c.t.Attr("rerun", "never")
+	c.t.Errorf(format, args...)
+}
+
 // scaled returns a test's size: the least that shows its behaviour, or with -everything the full one.
 func scaled[T any](least, full T) T {
 	if *everything {
@@ -37,7 +44,7 @@ func scaled[T any](least, full T) T {
 	return least
 }
 
-// sample returns the first n cases, or with -everything all. Cheaper tests cover the others.
+// sample returns the first n cases, or with -everything all. Other tests must cover the rest.
 func sample[T any](n int, cases []T) []T { return scaled(cases[:n], cases) }
 
 // only has gangs find no more than the first nodes, until the test ends.

@@ -42,8 +42,8 @@ func wanVideos(t *testing.T, c *testCluster) {
 		t.Run("preempted", func(t *testing.T) { c.with(t).preemptWan(want) })
 		if *everything {
 			t.Run("rank killed", func(t *testing.T) { c.with(t).killWanRank(want) })
-			t.Run("shrunk", func(t *testing.T) { c.with(t).shrinkWan(want) })
 		}
+		t.Run("shrunk", func(t *testing.T) { c.with(t).shrinkWan(want) })
 	})
 	if *everything {
 		t.Run("missing model", func(t *testing.T) { c.with(t).missingWanModel() })

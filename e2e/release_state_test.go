@@ -197,7 +197,7 @@ func (c *testCluster) finishReleasedWork(release string) {
 
 // optionalFixture decodes a fixture that the first release lacks.
 func (c *testCluster) optionalFixture(release, name string, into any) {
-	if text, err := os.ReadFile(filepath.Join(release, name)); !errors.Is(err, fs.ErrNotExist) {
+	if text, err := os.ReadFile(filepath.Join(release, name)); !errors.Is(err, fs.ErrNotExist) || filepath.Base(release) == newestRelease {
 		must(c.t, errors.Join(err, json.Unmarshal(text, into)))
 	}
 }

@@ -28,6 +28,9 @@ func TestRelease(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(binaries, "gangd")); err != nil {
 		t.Fatalf("%v: run make release-binaries", err)
 	}
+	if commit, err := os.ReadFile(filepath.Join(binaries, ".stamp")); !strings.HasPrefix(string(commit), newestRelease) {
+		t.Fatalf("the release's binaries are of commit %q (%v), want %s", commit, err, newestRelease)
+	}
 	newest, err := filepath.Abs(filepath.Join("compat/testdata", newestRelease))
 	must(t, err)
 	c := start(t, options{base: 11200, clients: len(releaseNodes), vars: map[string]string{
@@ -218,17 +221,21 @@ func (c *testCluster) stillServes(released servedNames) {
 			c.t.Errorf("the API no longer has %s", item)
 		}
 	}
-	compared := 0
+	var absent []string
 	for name, was := range released.metricTypes {
 		is, labels := current.metricTypes[name], released.metricLabels[name]
 		if is == "" && labels != nil {
+			absent = append(absent, name)
 			continue
 		}
-		if compared++; is != was || slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(current.metricLabels[name], label) }) {
+		if is != was || slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(current.metricLabels[name], label) }) {
 			c.t.Errorf("%s was a %s by %v, and is a %q by %v", name, was, labels, is, current.metricLabels[name])
 		}
 	}
-	c.t.Logf("compared %d routes and fields, and %d of %d metrics", len(released.api), compared, len(released.metricTypes))
+	c.t.Logf("compared %d routes and fields, and %d metrics except %v", len(released.api), len(released.metricTypes), absent)
+	if len(absent) > len(released.metricTypes)/10 {
+		c.t.Error("too many metrics have no series")
+	}
 }
 
 const releasedPipeline = `

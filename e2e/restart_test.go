@@ -26,7 +26,7 @@ func (c *testCluster) loadingTemplate() string {
 	return name
 }
 
-// gangdComesBack ends gangd again and again while one gang runs, another one is
+// gangdComesBack ends and restarts gangd while one gang runs, another one is
 // launching and two wait.
 func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
@@ -125,7 +125,7 @@ func (c *testCluster) openedOnce() {
 	}
 	for parent, all := range children {
 		if len(all) > 1 {
-			c.t.Errorf("lane job %s was dispatched %d times: %v", parent, len(all), all)
+			c.violated("lane job %s was dispatched %d times: %v", parent, len(all), all)
 		}
 	}
 }
@@ -142,6 +142,6 @@ func (c *testCluster) allocatedOnce(lane gang.LaneID) {
 		}
 	}
 	if len(of) != 1 {
-		c.t.Errorf("lane %s has the allocations %v", lane, of)
+		c.violated("lane %s has the allocations %v", lane, of)
 	}
 }

@@ -1,6 +1,9 @@
 package e2e
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 // A cluster needs a tenth of a core while idle, and misses heartbeats when it is starved. So
 // only three run at once: one that mostly computes, beside two that mostly wait. -parallel
@@ -16,6 +19,8 @@ type slots chan struct{}
 // test, so that the slot is released after the cluster is destroyed.
 func (s slots) run(t *testing.T) {
 	t.Parallel()
+	since := time.Now()
 	s <- struct{}{}
+	t.Attr("queued", time.Since(since).String())
 	t.Cleanup(func() { <-s })
 }

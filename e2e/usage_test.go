@@ -61,7 +61,7 @@ func accounting(t *testing.T, c *testCluster) {
 	c.reaches(victim, patience, gang.Cancelled)
 	c.idle(time.Minute)
 	charged := c.status(victim).GPUMillis
-	if itemized := c.usageMatchesLedger(0); itemized["billed"] != charged || itemized["guest"] == 0 || charged == 0 {
+	if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 || charged == 0 {
 		t.Errorf("usage is %v, and the victim was charged %d", itemized, charged)
 	}
 
@@ -69,11 +69,11 @@ func accounting(t *testing.T, c *testCluster) {
 	c.run("gangd", "cancel", "-tenant", "filler")
 	c.idle(time.Minute)
 	c.tracesArchived(string(victim), preemptor)
-	c.usageMatchesLedger(0)
+	c.usageMatchesLedger()
 
 	c.restartAgentWith("\nretention {\n  gangs = \"1ms\"\n}\ntenant \"billed\" {}\n")
 	c.eventually(time.Minute, "only the unconfigured tenant expires", func() string {
-		if itemized := c.usageMatchesLedger(0); itemized["billed"] != charged || itemized["guest"] != 0 {
+		if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] != 0 {
 			return fmt.Sprint(itemized)
 		}
 		return ""
@@ -121,9 +121,8 @@ func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
 	return byTenant, total
 }
 
-// usageMatchesLedger returns each tenant's usage, of which all but undated must be itemized. With
-// restored state, undated is a minimum: its lanes may be older than the history reaches.
-func (c *testCluster) usageMatchesLedger(undated int64) map[string]int64 {
+// usageMatchesLedger returns each tenant's usage, all of which must be itemized.
+func (c *testCluster) usageMatchesLedger() map[string]int64 {
 	c.t.Helper()
 	reported := make(map[string]int64)
 	c.eventually(time.Minute, "usage equals the ledger", func() string {
@@ -141,9 +140,8 @@ func (c *testCluster) usageMatchesLedger(undated int64) map[string]int64 {
 			}
 		}
 		stored, total := c.accounts()
-		dated := itemized+undated == total || undated > 0 && itemized > 0 && itemized+undated < total
-		if !maps.Equal(reported, stored) || report.Total.GPUMillis != total || !dated {
-			return fmt.Sprintf("the ledger has %v, of which %d is undated, and the report is %s", stored, undated, out)
+		if !maps.Equal(reported, stored) || report.Total.GPUMillis != total || itemized != total {
+			return fmt.Sprintf("the ledger has %v, and the report is %s", stored, out)
 		}
 		return ""
 	})

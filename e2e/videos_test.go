@@ -200,14 +200,14 @@ func (c *testCluster) script(env []string, args ...string) *exec.Cmd {
 
 // videoParts use the video service as its clients do.
 func videoParts(moderation *classifier) []part {
-	return sample(5, []part{
+	return []part{
 		{"through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.openAI(t) }},
 		{"through the Python SDK", 0, func(t *testing.T, c *testCluster) { c.pythonSDK(t) }},
 		{"are deleted everywhere", 0, func(t *testing.T, c *testCluster) { c.deletionRemovesThePrompt(t) }},
 		{"on the page", 0, func(t *testing.T, c *testCluster) { c.onThePage(t) }},
 		{"in a burst with faults", 0, func(_ *testing.T, c *testCluster) { c.bursts(moderation) }},
 		{"over a change of models", 0, func(_ *testing.T, c *testCluster) { c.changesModels(moderation) }},
-	})
+	}
 }
 
 func (c *testCluster) openAI(t *testing.T) {

@@ -4,6 +4,9 @@
 //
 // It appends to three files in DIR: "times" has the seconds that each part took, "flaky" the
 // commands of parts that passed on their rerun, and "failed" those that reproduce each failure.
+//
+// A test can set two attributes with T.Attr. If "rerun" is "never", its failure is final.
+// "queued" is a duration that does not count as its time.
 package main
 
 import (
@@ -42,13 +45,11 @@ func run(out io.Writer, dir string, args []string) error {
 	if err := appendLines(dir, "times", times(first)...); err != nil || failure == nil {
 		return err
 	}
-	failed := failedParts(first)
+	failed := parts(first.Failed())
 	if len(failed) == 0 {
 		return errors.Join(failure, appendLines(dir, "failed", command(args)))
 	}
-	// A part without a name is a package that failed to build, or in TestMain.
-	final := first.HasPanic() || first.HasDataRace() || len(failed) > maxReruns ||
-		slices.ContainsFunc(failed, func(p part) bool { return p.name == "" })
+	final := len(failed) > maxReruns || isFinal(first)
 	var errs []error
 	for _, p := range failed {
 		again, list := slices.Concat(flags, p.arguments()), "failed"
@@ -65,6 +66,14 @@ func run(out io.Writer, dir string, args []string) error {
 		errs = append(errs, appendLines(dir, list, command(again)))
 	}
 	return errors.Join(errs...)
+}
+
+// isFinal reports whether a rerun could hide a real failure, or tests that never ran.
+func isFinal(result *testjson.Execution) bool {
+	return result.HasPanic() || result.HasDataRace() || slices.ContainsFunc(result.Failed(), func(test testjson.TestCase) bool {
+		crashed := test.Test == "" || test.Elapsed < 0 // in the build or in TestMain, or before the test ended
+		return crashed || test.Attributes["rerun"] == "never"
+	})
 }
 
 // goTest prints the progress and the summary of `go test`. The result is nil if its output could not be read.

@@ -26,11 +26,13 @@ func runSample(t *testing.T, fault string, packages ...string) (func(name string
 func TestRun_RerunsOnlyTheFailedPartWithTheSameSeed(t *testing.T) {
 	const once, twice = "first 7\nsecond 7\n", "first 7\nsecond 7\nsecond 7\n"
 	for fault, want := range map[string]struct{ runs, flaky, failed string }{
-		"none":    {runs: once},
-		"once":    {runs: twice, flaky: secondPart},
-		"always":  {runs: twice, failed: secondPart},
-		"panic":   {runs: once, failed: secondPart},
-		"renamed": {runs: once, failed: secondPart},
+		"none":      {runs: once},
+		"once":      {runs: twice, flaky: secondPart},
+		"always":    {runs: twice, failed: secondPart},
+		"panic":     {runs: once, failed: secondPart},
+		"crash":     {runs: once, failed: secondPart},
+		"invariant": {runs: once, failed: secondPart},
+		"renamed":   {runs: once, failed: secondPart},
 	} {
 		t.Run(fault, func(t *testing.T) {
 			read, err := runSample(t, fault)
@@ -58,7 +60,7 @@ func TestRun_BuildFailureIsFinal(t *testing.T) {
 
 func TestRun_TimesPartsButNotTheirParents(t *testing.T) {
 	read, err := runSample(t, "none")
-	want := regexp.MustCompile(`^ +\d+\.\d s  testdata/e2e TestCluster/first\n +(0\.[1-9]|[1-9]\d*\.\d) s  testdata/e2e TestCluster/node's_\(second\)\n$`)
+	want := regexp.MustCompile(`^ +0\.0 s  testdata/e2e TestCluster/first\n +(0\.[1-9]|[1-9]\d*\.\d) s  testdata/e2e TestCluster/node's_\(second\)\n$`)
 	if err != nil || !want.MatchString(read("times")) {
 		t.Errorf("error %v, times:\n%s", err, read("times"))
 	}

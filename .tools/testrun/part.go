@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"gotest.tools/gotestsum/testjson"
 )
@@ -44,32 +45,31 @@ func (p part) passedIn(result *testjson.Execution) bool {
 	return pkg != nil && slices.ContainsFunc(pkg.Passed, func(test testjson.TestCase) bool { return test.Test.Name() == p.name })
 }
 
-// parts returns the tests that are parts, without those that only contain other parts of the list.
-func parts(tests []testjson.TestCase) []testjson.TestCase {
+// parts returns the parts that the tests belong to, without those that contain others of the result.
+func parts(tests []testjson.TestCase) (all []part) {
 	parents := make(map[part]bool)
 	for _, test := range tests {
 		p := partOf(test)
 		if root, _, nested := strings.Cut(p.name, "/"); nested {
 			parents[part{p.pkg, root}] = true
 		}
+		if !slices.Contains(all, p) {
+			all = append(all, p)
+		}
 	}
-	return slices.DeleteFunc(slices.Clone(tests), func(test testjson.TestCase) bool {
-		return partOf(test).name != test.Test.Name() || parents[partOf(test)]
-	})
-}
-
-func failedParts(result *testjson.Execution) (failed []part) {
-	for _, test := range parts(result.Failed()) {
-		failed = append(failed, partOf(test))
-	}
-	return failed
+	return slices.DeleteFunc(all, func(p part) bool { return parents[p] })
 }
 
 // times returns a line for each part, which starts with its duration in seconds.
 func times(result *testjson.Execution) (lines []string) {
 	for _, name := range result.Packages() {
-		for _, test := range parts(result.Package(name).TestCases()) {
-			lines = append(lines, fmt.Sprintf("%6.1f s  %s", max(0, test.Elapsed.Seconds()), partOf(test)))
+		tests := result.Package(name).TestCases()
+		timed := parts(tests)
+		for _, test := range tests {
+			if p := (part{name, test.Test.Name()}); slices.Contains(timed, p) {
+				queued, _ := time.ParseDuration(test.Attributes["queued"]) // usually absent
+				lines = append(lines, fmt.Sprintf("%6.1f s  %s", max(0, test.Elapsed-queued).Seconds(), p))
+			}
 		}
 	}
 	return lines

@@ -299,8 +299,9 @@ func TestHealthReachesNomadAndGangd(t *testing.T) {
 	if got := unhealthy(next(t, stream)); len(got) != 0 {
 		t.Fatalf("unhealthy at first: %v", got)
 	}
-	a.fault("xid 31 gpu 2")
-	a.fault("xid 63 gpu 2")
+	// On another GPU, because they cause a probe, which could find the next fault before its XID arrives.
+	a.fault("xid 31 gpu 3")
+	a.fault("xid 63 gpu 3")
 	a.fault("xid 119 gpu 2")
 	got := unhealthy(next(t, stream))
 	if len(got) != 1 || !strings.Contains(got[uuids[2]], "XID 119") || !strings.Contains(got[uuids[2]], "--gpu-reset") {

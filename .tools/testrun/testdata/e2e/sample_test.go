@@ -18,7 +18,17 @@ func TestCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	t.Run("first", func(*testing.T) { fmt.Fprintln(log, "first", os.Getenv("RAPID_SEED")) })
+	if os.Getenv("FAULT") == "invariant" && len(earlier) == 0 {
+		t.Cleanup(func() {
+			t.Attr("rerun", "never")
+			t.Fail()
+		})
+	}
+	t.Run("first", func(t *testing.T) {
+		fmt.Fprintln(log, "first", os.Getenv("RAPID_SEED"))
+		time.Sleep(100 * time.Millisecond)
+		t.Attr("queued", "1h")
+	})
 	name := "node's (second)"
 	if os.Getenv("FAULT") == "renamed" && len(earlier) > 0 {
 		name = "other"
@@ -29,12 +39,14 @@ func TestCluster(t *testing.T) {
 			switch os.Getenv("FAULT") {
 			case "always", "renamed":
 				t.Fail()
-			case "once":
+			case "once", "invariant":
 				if !strings.Contains(string(earlier), "second") {
 					t.Fail()
 				}
 			case "panic":
 				panic("planted")
+			case "crash":
+				os.Exit(3)
 			default:
 				time.Sleep(100 * time.Millisecond)
 			}
