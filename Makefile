@@ -48,7 +48,7 @@ cc:
 	@command -v "$$(go env CC)" >/dev/null || { echo "no C compiler ($$(go env CC)) on PATH: go-nvml needs cgo. Debian, Ubuntu: apt-get install gcc libc6-dev" >&2; exit 1; }
 
 .PHONY: tools
-tools: cc ## Install nomad, consul and terraform in .bin, from PATH, a package or source (up to 12 minutes, once)
+tools: cc ## Install nomad, consul and terraform in .bin, from PATH, a package or source (up to 9 minutes, once)
 	@.tools/provide
 
 .PHONY: torch
@@ -60,7 +60,7 @@ programs: ## Install the pinned programs that tests run, such as a current Nomad
 	@.tools/conda
 
 .PHONY: autoscaler
-autoscaler: cc ## Install the Nomad Autoscaler (3 minutes, once) and the dev cluster's target plugin in .bin
+autoscaler: cc ## Install the Nomad Autoscaler (2 minutes, once) and the dev cluster's target plugin in .bin
 	@.tools/provide nomad-autoscaler
 	.tools/compile go build -buildvcs=false -ldflags '-s -w' -o .bin/gangd-dev-target ./plugins/autoscaler/devtarget
 
@@ -149,11 +149,8 @@ test-tools:
 
 .PHONY: test-race
 test-race: tools ## Tests of the concurrent packages, with the race detector
-	@GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -p=3 $(CONCURRENT) $(PARTLY_CONCURRENT)
-
-.PHONY: build-race
-build-race: cc
 	@.tools/compile go list -race -test -deps -export $(CONCURRENT) $(PARTLY_CONCURRENT) >/dev/null
+	@GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -p=3 $(CONCURRENT) $(PARTLY_CONCURRENT)
 
 .PHONY: fuzz
 fuzz: cc ## Fuzz each input decoder for 5 s, or longer: make fuzz FUZZ=1h
