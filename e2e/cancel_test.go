@@ -128,7 +128,7 @@ func (c *testCluster) cancelled(id gang.ID) gang.State {
 		wanted = gang.Succeeded
 	}
 	if s.State != wanted || published != (wanted == gang.Succeeded) {
-		c.violated("the cancel of %s was answered with %d; it is %s, published %t: %s", id, a.status, s.State, published, s.Why)
+		c.t.Errorf("the cancel of %s was answered with %d; it is %s, published %t: %s", id, a.status, s.State, published, s.Why)
 	}
 	if s.State == gang.Cancelled && len(s.Members) > 0 {
 		// A member that was done before has left its lane, which stays for others.

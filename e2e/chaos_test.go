@@ -177,7 +177,7 @@ func (x *chaos) lives(f chaosFilm, agent int) {
 	x.acknowledged.Add(1)
 	s := x.follow(gang.ID(out.Gangs[0].ID), agent)
 	if s.State != gang.Succeeded || s.Artifact == nil || s.Artifact.SHA256 != f.sha256 {
-		x.violated("%s is %s at attempt %d, with %+v; undisturbed it makes %s: %s%s", gang.ID(out.Gangs[0].ID), s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
+		x.t.Errorf("%s is %s at attempt %d, with %+v; undisturbed it makes %s: %s%s", gang.ID(out.Gangs[0].ID), s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
 		return
 	}
 	x.ended.Add(1)
@@ -197,7 +197,7 @@ func (x *chaos) follow(id gang.ID, agent int) (s gang.Status) {
 			continue
 		}
 		if code != http.StatusOK {
-			x.violated("%s was accepted, and gangd-%d answers with %d: %s", id, agent, code, body)
+			x.t.Errorf("%s was accepted, and gangd-%d answers with %d: %s", id, agent, code, body)
 			return s
 		}
 		s = gang.Status{}
@@ -369,7 +369,7 @@ func (x *chaos) chargedOnce() {
 		accounts += gpuMillis(x.t, p.Value)
 	}
 	if gangs != accounts || gangs == 0 {
-		x.violated("%d gangs were charged %d GPU-ms, the accounts have %d", len(charged), gangs, accounts)
+		x.t.Errorf("%d gangs were charged %d GPU-ms, the accounts have %d", len(charged), gangs, accounts)
 	}
 	x.usageMatchesLedger()
 	x.t.Logf("%d gangs, %d of them in the archive, were charged %.0f GPU-s", len(charged), len(archived), float64(accounts)/1000)

@@ -45,7 +45,7 @@ func checkpoints(t *testing.T, c *testCluster) {
 			})
 			done := c.reaches(id, time.Minute, gang.Succeeded)
 			if done.Artifact.SHA256 != want {
-				c.violated("attempt %d made the video %s, undisturbed it is %s", done.Attempt, done.Artifact.SHA256, want)
+				c.t.Errorf("attempt %d made the video %s, undisturbed it is %s", done.Attempt, done.Artifact.SHA256, want)
 			}
 			a := c.status(id).Attempts[0]
 			t.Logf("the first attempt ended by %q, %s, after step %d was saved; %.1f GPU-s were lost: %s", a.Cause, a.Mode, a.SavedStep, float64(a.LostGPUMillis)/1000, a.Why)

@@ -169,7 +169,7 @@ func (c *testCluster) replays() {
 		out, err := c.tryRun("gangd", "sim", "-replay", name, "-at", "9999-01-01T00:00:00Z")
 		lines := strings.Split(strings.TrimSpace(out), "\n")
 		if c.t.Logf("%s: %s", filepath.Base(filepath.Dir(name)), lines[len(lines)-1]); err != nil {
-			c.violated("replay %s: %v", name, err)
+			c.t.Errorf("replay %s: %v", name, err)
 		}
 	}
 }
@@ -177,11 +177,11 @@ func (c *testCluster) replays() {
 // nothingLeft: no process and no mount of the cluster outlives it.
 func (c *testCluster) nothingLeft() {
 	if mounts, err := os.ReadFile("/proc/mounts"); err == nil && bytes.Contains(mounts, []byte(c.dir)) {
-		c.violated("mounts are left below %s", c.dir)
+		c.t.Errorf("mounts are left below %s", c.dir)
 	}
 	for _, p := range processes() {
 		if strings.Contains(p.cmdline, c.dir) || strings.Contains(strings.Join(p.env, "\n"), c.dir) {
-			c.violated("process %d is left: %s", p.pid, p.cmdline)
+			c.t.Errorf("process %d is left: %s", p.pid, p.cmdline)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (c *testCluster) endAlike(ids []gang.ID) (disturbed int) {
 			continue
 		}
 		if s.Artifact.SHA256 != want {
-			c.violated("%s made %s at attempt %d, undisturbed it is %s", id, s.Artifact.SHA256, s.Attempt, want)
+			c.t.Errorf("%s made %s at attempt %d, undisturbed it is %s", id, s.Artifact.SHA256, s.Attempt, want)
 		}
 		if a := s.Attempts[0]; s.Attempt > 1 {
 			disturbed++
@@ -184,7 +184,7 @@ func (c *testCluster) eventfulLife() {
 		c.t.Logf("attempt %d: %q, %s; step %d was saved, %.1f GPU-s were lost: %s", i+1, a.Cause, a.Mode, a.SavedStep, float64(a.LostGPUMillis)/1000, a.Why)
 	}
 	if s.Artifact.SHA256 != want {
-		c.violated("attempt %d made the video %s, undisturbed it is %s", s.Attempt, s.Artifact.SHA256, want)
+		c.t.Errorf("attempt %d made the video %s, undisturbed it is %s", s.Attempt, s.Artifact.SHA256, want)
 	}
 }
 

@@ -212,7 +212,7 @@ func (c *testCluster) noGPUTwice() {
 		}
 		for _, gpu := range visible {
 			if other, used := lanes[gpu]; used && other != lane {
-				c.violated("lanes %s and %s both use GPU %s", other, lane, gpu)
+				c.t.Errorf("lanes %s and %s both use GPU %s", other, lane, gpu)
 				c.t.FailNow()
 			}
 			lanes[gpu] = lane

@@ -8,7 +8,7 @@ import (
 )
 
 // part is one test on a shared cluster. It must also pass alone, because a failed part is
-// reproduced and rerun on a cluster of its own.
+// reproduced on a cluster of its own.
 type part struct {
 	name string
 	// nodes is how many of the cluster's nodes are eligible meanwhile; 0 means all.
@@ -27,13 +27,6 @@ func (c *testCluster) tell(t *testing.T, parts ...part) {
 			p.run(t, c)
 		})
 	}
-}
-
-// violated reports a broken invariant. A slow machine is no excuse for that, so `make test` does not rerun it.
-func (c *testCluster) violated(format string, args ...any) {
-	c.t.Helper()
-	c.t.Attr("rerun", "never")
-	c.t.Errorf(format, args...)
 }
 
 // scaled returns a test's size: the least that shows its behaviour, or with -everything the full one.

@@ -162,7 +162,7 @@ func (c *testCluster) chargedRightly() {
 	}
 	for _, r := range c.shares().Tenants {
 		if r.GPUMillis != used[r.Name] || r.Running != 0 {
-			c.violated("tenant %s was charged %d GPU-ms, its gangs used %d; it runs on %d", r.Name, r.GPUMillis, used[r.Name], r.Running)
+			c.t.Errorf("tenant %s was charged %d GPU-ms, its gangs used %d; it runs on %d", r.Name, r.GPUMillis, used[r.Name], r.Running)
 		}
 	}
 	c.t.Logf("gangd shares\n%s", c.run("gangd", "shares"))

@@ -125,7 +125,7 @@ func (c *testCluster) openedOnce() {
 	}
 	for parent, all := range children {
 		if len(all) > 1 {
-			c.violated("lane job %s was dispatched %d times: %v", parent, len(all), all)
+			c.t.Errorf("lane job %s was dispatched %d times: %v", parent, len(all), all)
 		}
 	}
 }
@@ -142,6 +142,6 @@ func (c *testCluster) allocatedOnce(lane gang.LaneID) {
 		}
 	}
 	if len(of) != 1 {
-		c.violated("lane %s has the allocations %v", lane, of)
+		c.t.Errorf("lane %s has the allocations %v", lane, of)
 	}
 }

@@ -1,12 +1,10 @@
-// Command testrun runs `go test` for `make test`, and reruns failed parts once with the same seed.
+// Command testrun runs `go test` for `make test`, and collects the material for its summary.
 //
 //	testrun DIR [-FLAG[=VALUE]...] PACKAGE...
 //
-// It appends to three files in DIR: "times" has the seconds that each part took, "flaky" the
-// commands of parts that passed on their rerun, and "failed" those that reproduce each failure.
-//
-// A test can set two attributes with T.Attr. If "rerun" is "never", its failure is final.
-// "queued" is a duration that does not count as its time.
+// It appends to two files in DIR: "times" has the seconds that each part took, and "failed" the
+// command that reproduces each failure. A test's attribute "queued", set with T.Attr, is a
+// duration that does not count as its time.
 package main
 
 import (
@@ -22,9 +20,6 @@ import (
 	"gotest.tools/gotestsum/testjson"
 )
 
-// maxReruns is the number of failed parts above which the cause is assumed not to be a timeout.
-const maxReruns = 5
-
 func main() {
 	if len(os.Args) < 3 {
 		fmt.Fprintln(os.Stderr, "usage: testrun DIR [-FLAG[=VALUE]...] PACKAGE...")
@@ -38,42 +33,22 @@ func main() {
 
 func run(out io.Writer, dir string, args []string) error {
 	flags := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return !strings.HasPrefix(arg, "-") })
-	first, failure := goTest(out, args)
-	if first == nil {
+	result, failure := goTest(out, args)
+	if result == nil {
 		return failure
 	}
-	if err := appendLines(dir, "times", times(first)...); err != nil || failure == nil {
+	if err := appendLines(dir, "times", times(result)...); err != nil || failure == nil {
 		return err
 	}
-	failed := parts(first.Failed())
+	failed := parts(result.Failed())
 	if len(failed) == 0 {
 		return errors.Join(failure, appendLines(dir, "failed", command(args)))
 	}
-	final := len(failed) > maxReruns || isFinal(first)
 	var errs []error
 	for _, p := range failed {
-		again, list := slices.Concat(flags, p.arguments()), "failed"
-		if !final {
-			fmt.Fprintln(out, "==> rerun:", command(again))
-			// A pattern that matches nothing passes too.
-			if rerun, err := goTest(out, again); err == nil && p.passedIn(rerun) {
-				list = "flaky"
-			}
-		}
-		if list == "failed" {
-			errs = append(errs, fmt.Errorf("%s failed", p))
-		}
-		errs = append(errs, appendLines(dir, list, command(again)))
+		errs = append(errs, fmt.Errorf("%s failed", p), appendLines(dir, "failed", command(slices.Concat(flags, p.arguments()))))
 	}
 	return errors.Join(errs...)
-}
-
-// isFinal reports whether a rerun could hide a real failure, or tests that never ran.
-func isFinal(result *testjson.Execution) bool {
-	return result.HasPanic() || result.HasDataRace() || slices.ContainsFunc(result.Failed(), func(test testjson.TestCase) bool {
-		crashed := test.Test == "" || test.Elapsed < 0 // in the build or in TestMain, or before the test ended
-		return crashed || test.Attributes["rerun"] == "never"
-	})
 }
 
 // goTest prints the progress and the summary of `go test`. The result is nil if its output could not be read.

@@ -23,35 +23,26 @@ func runSample(t *testing.T, fault string, packages ...string) (func(name string
 	}, err
 }
 
-func TestRun_RerunsOnlyTheFailedPartWithTheSameSeed(t *testing.T) {
-	const once, twice = "first 7\nsecond 7\n", "first 7\nsecond 7\nsecond 7\n"
-	for fault, want := range map[string]struct{ runs, flaky, failed string }{
-		"none":      {runs: once},
-		"once":      {runs: twice, flaky: secondPart},
-		"always":    {runs: twice, failed: secondPart},
-		"panic":     {runs: once, failed: secondPart},
-		"crash":     {runs: once, failed: secondPart},
-		"invariant": {runs: once, failed: secondPart},
-		"renamed":   {runs: once, failed: secondPart},
-	} {
+func TestRun_ListsTheFailedPartAndRunsItOnce(t *testing.T) {
+	for fault, want := range map[string]string{"none": "", "fail": secondPart, "panic": secondPart, "crash": secondPart} {
 		t.Run(fault, func(t *testing.T) {
 			read, err := runSample(t, fault)
-			if (err != nil) != (want.failed != "") || read("runs") != want.runs || read("flaky") != want.flaky || read("failed") != want.failed {
-				t.Errorf("error %v, runs %q, flaky %q, failed %q; want %+v", err, read("runs"), read("flaky"), read("failed"), want)
+			if (err != nil) != (want != "") || read("runs") != "first 7\nsecond 7\n" || read("failed") != want {
+				t.Errorf("error %v, runs %q, failed %q; want failed %q", err, read("runs"), read("failed"), want)
 			}
 		})
 	}
 }
 
 func TestRun_PrintedCommandReproducesTheFailure(t *testing.T) {
-	read, _ := runSample(t, "always")
+	read, _ := runSample(t, "fail")
 	out, err := exec.Command("sh", "-c", read("failed")).CombinedOutput()
 	if err == nil || !regexp.MustCompile(`FAIL: TestCluster/node's_\(second\)/nested`).Match(out) {
 		t.Errorf("%s: %v\n%s", read("failed"), err, out)
 	}
 }
 
-func TestRun_BuildFailureIsFinal(t *testing.T) {
+func TestRun_ListsAPackageThatDoesNotBuild(t *testing.T) {
 	read, err := runSample(t, "none", "./testdata/broken")
 	if want := "RAPID_SEED=7 go test -count=1 ./testdata/broken\n"; err == nil || read("failed") != want {
 		t.Errorf("error %v, failed %q; want %q", err, read("failed"), want)

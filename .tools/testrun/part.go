@@ -40,11 +40,6 @@ func (p part) arguments() []string {
 	return []string{"./" + p.directory(), "-run", strings.Join(levels, "/")}
 }
 
-func (p part) passedIn(result *testjson.Execution) bool {
-	pkg := result.Package(p.pkg)
-	return pkg != nil && slices.ContainsFunc(pkg.Passed, func(test testjson.TestCase) bool { return test.Test.Name() == p.name })
-}
-
 // parts returns the parts that the tests belong to, without those that contain others of the result.
 func parts(tests []testjson.TestCase) (all []part) {
 	parents := make(map[part]bool)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 )
@@ -12,37 +11,22 @@ import (
 // TestCluster logs each run of a part with its seed, and fails as $FAULT says.
 func TestCluster(t *testing.T) {
 	path := filepath.Join(os.Getenv("RESULTS"), "runs")
-	earlier, _ := os.ReadFile(path)
 	log, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	if os.Getenv("FAULT") == "invariant" && len(earlier) == 0 {
-		t.Cleanup(func() {
-			t.Attr("rerun", "never")
-			t.Fail()
-		})
-	}
 	t.Run("first", func(t *testing.T) {
 		fmt.Fprintln(log, "first", os.Getenv("RAPID_SEED"))
 		time.Sleep(100 * time.Millisecond)
 		t.Attr("queued", "1h")
 	})
-	name := "node's (second)"
-	if os.Getenv("FAULT") == "renamed" && len(earlier) > 0 {
-		name = "other"
-	}
-	t.Run(name, func(t *testing.T) {
+	t.Run("node's (second)", func(t *testing.T) {
 		fmt.Fprintln(log, "second", os.Getenv("RAPID_SEED"))
 		t.Run("nested", func(t *testing.T) {
 			switch os.Getenv("FAULT") {
-			case "always", "renamed":
+			case "fail":
 				t.Fail()
-			case "once", "invariant":
-				if !strings.Contains(string(earlier), "second") {
-					t.Fail()
-				}
 			case "panic":
 				panic("planted")
 			case "crash":
