@@ -24,7 +24,7 @@ const (
 func TestAutoscaling(t *testing.T) {
 	waitSlots.run(t)
 	c := &scalingCluster{testCluster: start(t, options{base: 21000, agents: 2, vars: map[string]string{
-		"autoscaling": "true", "auth": "true", "lane_idle": "1h", "node_timeout": busyNodeTimeout, "heartbeat_grace": "20s",
+		"autoscaling": "true", "auth": "true", "lane_idle": "1h", "heartbeat_grace": "20s",
 		"boot_timeout": "30m", // no order becomes overdue, however slow the machine is
 	}})}
 	t.Cleanup(c.logAutoscaler)

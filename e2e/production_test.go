@@ -31,7 +31,7 @@ func TestProduction(t *testing.T) {
 	must(t, err)
 	wires, links := proxyAgentLinks(t, *productionPort)
 	c := start(t, options{base: *productionPort, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
-		"production": "true", "node_timeout": busyNodeTimeout, "log_level": "INFO", "heartbeat_grace": "20s", "agent_link_addresses": links,
+		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "agent_link_addresses": links,
 		"nodes_per_leaf": "2", "protected": "1s", "lane_idle": laneIdle.String(), "client_config": string(volume),
 		"gpu_grouping": fmt.Sprintf(`{%q: "shared"}`, sharedClient),
 	}})

@@ -17,6 +17,9 @@ import (
 // newestRelease names the fixtures of the release that .tools/release-binaries builds.
 const newestRelease = "2957c51d"
 
+// releasedNodeTimeout is only for the released agent, which restarts a node's gangs after one late heartbeat.
+const releasedNodeTimeout = "5s"
+
 var releaseNodes = []string{"client-0", "client-1"}
 
 // TestRelease starts a cluster with the newest release's binaries and upgrades it under
@@ -34,11 +37,11 @@ func TestRelease(t *testing.T) {
 	newest, err := filepath.Abs(filepath.Join("compat/testdata", newestRelease))
 	must(t, err)
 	c := start(t, options{base: 11200, clients: len(releaseNodes), vars: map[string]string{
-		"bin_dir": binaries, "gpus_per_node": "4", "auth": "true", "protected": "500ms", "node_timeout": "5s", "heartbeat_grace": "60s",
-		"videos": filepath.Join(newest, "cluster.hcl"),
+		"bin_dir": binaries, "gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s",
+		"videos": filepath.Join(newest, "cluster.hcl"), "node_timeout": releasedNodeTimeout,
 	}})
 	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the user of the script template
-	baseConfig := strings.TrimSuffix(c.readText(c.dir, "gangd-0/agent.hcl"), c.readText(newest, "cluster.hcl"))
+	baseConfig := strings.TrimSuffix(withoutNodeTimeout(c.readText(c.dir, "gangd-0/agent.hcl")), c.readText(newest, "cluster.hcl"))
 
 	// Each subtest also passes alone.
 	run := func(name string, test func(*testCluster)) {
@@ -130,8 +133,18 @@ func (c *testCluster) preemptUntil(meanwhile func()) {
 	c.run("gangd", "cancel", string(id))
 }
 
-// startCurrentAgent starts the stopped agent from the binary of `make build`.
+func withoutNodeTimeout(config string) string {
+	return strings.Replace(config, fmt.Sprintf("limits {\n  node_timeout = %q\n}\n", releasedNodeTimeout), "", 1)
+}
+
+// startCurrentAgent starts the stopped agent from the binary of `make build`, with the default limits.
 func (c *testCluster) startCurrentAgent() {
+	config := filepath.Join(c.dir, "gangd-0", "agent.hcl")
+	current := withoutNodeTimeout(c.readText(config))
+	if strings.Contains(current, "node_timeout") {
+		c.t.Fatalf("the agent's configuration still sets node_timeout:\n%s", current)
+	}
+	must(c.t, os.WriteFile(config, []byte(current), 0o600))
 	launch := filepath.Join(c.dir, "gangd-0", "launch")
 	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), ".bin/release", ".bin", 1)), 0o644))
 	c.agent("start", "gangd-0")

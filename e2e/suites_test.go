@@ -9,10 +9,6 @@ import (
 	"testing"
 )
 
-// busyNodeTimeout is for the largest clusters. Their nodes share a machine with another cluster,
-// whose ranks can delay a heartbeat beyond the default. TestDisturbances tests the default.
-const busyNodeTimeout = "3s"
-
 // TestGangs is about gangs whose lanes close when they end, on four nodes of 8 GPUs in
 // two leaves.
 func TestGangs(t *testing.T) {
@@ -39,7 +35,6 @@ func TestLanes(t *testing.T) {
 	must(t, os.WriteFile(offer, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
 	c := start(t, options{base: base, clients: 4, vars: map[string]string{
 		"nodes_per_leaf": "4", "ready_timeout": readyTimeout.String(), "protected": "500ms", "lane_idle": laneIdle.String(), "auth": "true", "videos": offer,
-		"node_timeout": busyNodeTimeout,
 	}})
 	c.tell(t,
 		part{"are warm", 1, warmLanes},
@@ -89,7 +84,7 @@ func TestChaos(t *testing.T) {
 	wires, links := proxyAgentLinks(t, base)
 	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
 		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": links, "nodes_per_leaf": "2", "spot": "true",
-		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(), "node_timeout": busyNodeTimeout,
+		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(),
 	}})
 	parts := []part{{"gangs save their state", 3, checkpoints}, {"leaders fail", 2, takeOver}, {"gangs outlive it", 0, func(t *testing.T, c *testCluster) { outlives(t, c, wires) }}}
 	parts = append(parts, part{"followers reload", 0, reloadFollowers})

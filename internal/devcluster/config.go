@@ -28,8 +28,7 @@ func clientName(i int) string { return fmt.Sprint("client-", i) }
 const (
 	nodesPerLeaf   = 2
 	leavesPerSpine = 4
-	// These allow for ranks that compete with all agents for one machine's CPUs.
-	nodeTimeout    = "5s"
+	// heartbeatGrace allows for ranks that compete with Nomad's agents for one machine's CPUs.
 	heartbeatGrace = "20s"
 )
 
@@ -74,7 +73,7 @@ func gangdTemplate(dir string, p Ports) template {
 		"name": gangdName, "log_level": "info", "blob_url": "file://" + filepath.Join(dir, "blob"),
 		"http_address": p.address(gangdHTTP), "link_address": p.address(gangdLink), "link_advertise": "",
 		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
-		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": nodeTimeout, "protected": "60s",
+		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": "", "protected": "60s",
 		"operator_token": "", "production": false,
 	}}
 }
