@@ -68,10 +68,7 @@ func (c *Client) create(ctx context.Context, o LaneOrder, opened *Opened) error 
 	if _, shared := c.sharedNodes.Load(o.Node); shared {
 		pinShared(parent.TaskGroups[0].Tasks[0], o.UUIDs)
 	}
-	opts, cancel := write(ctx)
-	defer cancel()
-	// Index 0 means that the job must not exist.
-	if _, _, err := c.api.Jobs().EnforceRegister(parent, 0, opts); err != nil {
+	if err := c.registerLane(ctx, parent); err != nil {
 		return fmt.Errorf("register job %s: %w", opened.Job, blameVolumes(parent, err))
 	}
 	return nil

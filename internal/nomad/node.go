@@ -103,6 +103,10 @@ func (w *nodeWire) node() Node {
 		ID: w.ID, Name: w.Name, Pool: w.NodePool, Class: w.NodeClass, Status: w.Status, Meta: w.Meta,
 		Eligible: w.SchedulingEligibility == api.NodeSchedulingEligible, Draining: w.DrainStrategy != nil,
 	}
+	// Both mean missed heartbeats. Nomad says disconnected if the node has lanes.
+	if n.Status == api.NodeStatusDisconnected {
+		n.Status = NodeDown
+	}
 	switch d, known := w.Drivers[Driver]; {
 	case !known || !d.Detected:
 		n.Driver = "not detected by Nomad"

@@ -1,0 +1,116 @@
+package nomad
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// serverAndClient starts them as two processes, with short heartbeats.
+func serverAndClient(t *testing.T) (server, client *agent) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("needs a real Nomad")
+	}
+	var leader string
+	server, err := startAgent(false, "server {\n heartbeat_grace = \"3s\"\n min_heartbeat_ttl = \"1s\"\n}\n", "", func(c *api.Client) (err error) {
+		leader, err = c.Status().Leader()
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(server.remove)
+	client, err = startAgent(true, fmt.Sprintf("server {\n enabled = false\n}\nclient {\n servers = [%q]\n}\n", leader), "", func(*api.Client) error { return nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.remove)
+	if err := server.awaitGPUs(); err != nil {
+		t.Fatal(err)
+	}
+	return server, client
+}
+
+func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
+	server, client := serverAndClient(t)
+	c, dir := open(t, server), t.TempDir()
+	register(t, c, template("away", fmt.Sprintf("cd %s && echo $$ > $NOMAD_META_gangd_lane.part && mv $NOMAD_META_gangd_lane.part $NOMAD_META_gangd_lane && exec sleep 600", dir)))
+	lanes, pids := make(map[string]Opened), make(map[string]int)
+	reaches := func(name, status string) {
+		t.Helper()
+		eventually(t, name+" is "+status, func() bool {
+			l := lane(t, c, lanes[name].Job)
+			return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == status
+		})
+	}
+	for i, name := range []string{"kept", "stopped", "collected"} {
+		lanes[name] = openLane(t, c, LaneOrder{Lane: gang.LaneID(name), Template: "away", Node: theNode(t, c).ID, UUIDs: gpus[i : i+1]})
+		reaches(name, api.AllocClientStatusRunning)
+		pids[name], _ = strconv.Atoi(strings.TrimSpace(readFile(t, filepath.Join(dir, name))))
+	}
+
+	client.cmd.Process.Signal(syscall.SIGSTOP)
+	defer client.cmd.Process.Signal(syscall.SIGCONT)
+	for name := range lanes {
+		reaches(name, api.AllocClientStatusUnknown)
+	}
+	if l := lane(t, c, lanes["kept"].Job); l.Gone || l.Blocked() != "" || l.Children[0].Allocation.Ended() || theNode(t, c).Status != NodeDown {
+		t.Errorf("while disconnected: lane %+v, node %s", l, theNode(t, c).Status)
+	}
+	for _, name := range []string{"stopped", "collected"} {
+		if err := c.PurgeLane(t.Context(), lanes[name].Job); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := c.deregister(t.Context(), lanes["collected"].Child, true); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.api.System().GarbageCollect(); err != nil {
+		t.Fatal(err)
+	}
+
+	client.cmd.Process.Signal(syscall.SIGCONT)
+	reaches("kept", api.AllocClientStatusRunning)
+	for _, name := range []string{"stopped", "collected"} {
+		eventually(t, name+" has exited", func() bool { return syscall.Kill(pids[name], 0) != nil })
+	}
+	eventually(t, "the node is ready, and Nomad has evaluated its return", func() bool {
+		pending, _, err := c.api.Evaluations().List(&api.QueryOptions{Filter: `Status == "pending" and TriggeredBy != "max-disconnect-timeout"`})
+		return err == nil && len(pending) == 0 && theNode(t, c).Status == NodeReady
+	})
+	all, _, err := c.api.Jobs().Allocations(lanes["kept"].Child, true, nil)
+	if err != nil || len(all) != 1 || all[0].DesiredStatus != api.AllocDesiredStatusRun || syscall.Kill(pids["kept"], 0) != nil {
+		t.Errorf("the kept lane has %d allocations (%v), want only the original, still running", len(all), err)
+	}
+}
+
+func TestRegisterLane_BothSettingsRejected(t *testing.T) {
+	var accepted map[string]any
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var request struct {
+			Job struct{ TaskGroups []map[string]any }
+		}
+		json.NewDecoder(r.Body).Decode(&request)
+		if group := request.Job.TaskGroups[0]; group["MaxClientDisconnect"] != nil && group["Disconnect"] != nil {
+			http.Error(w, "using both lost_after and max_client_disconnect is not allowed", http.StatusInternalServerError)
+			return
+		}
+		accepted = request.Job.TaskGroups[0]
+		fmt.Fprint(w, "{}")
+	}))
+	defer server.Close()
+	if err := open(t, &agent{addr: server.URL}).registerLane(t.Context(), template("t", "true")); err != nil || accepted["Disconnect"] == nil {
+		t.Errorf("error %v, registered %v", err, accepted)
+	}
+}
