@@ -19,6 +19,7 @@ type Spec struct {
 	GPUMemoryMiB    int                 `json:"gpu_memory_mib,omitempty" jsonschema:"Minimum memory per GPU"`
 	Topology        Topology            `json:"topology,omitzero"`
 	Estimate        time.Duration       `json:"estimate_ns,omitempty" jsonschema:"Expected run time"`
+	LostAfter       time.Duration       `json:"lost_after_ns,omitempty" jsonschema:"Overrides the tier's lost_after"`
 	MaxRun          time.Duration       `json:"max_run_ns,omitempty" jsonschema:"Run time limit across all attempts"`
 	Timeouts        HangTimeouts        `json:"timeouts,omitzero" jsonschema:"Hang timeouts that the gang sets"`
 	ReadyTimeout    time.Duration       `json:"ready_timeout_ns,omitempty" jsonschema:"Startup time limit, from the template"`

@@ -19,7 +19,7 @@ type Gang struct {
 	Members           []Member          `json:"members,omitempty" jsonschema:"Placement in rank order"`
 	Avoid             []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes on which earlier attempts failed"`
 	BackoffUntil      int64             `json:"rest_until_ms,omitempty" jsonschema:"End of the retry backoff in Unix milliseconds"`
-	Failures          int               `json:"failures,omitempty" jsonschema:"Failed attempts that count against infra_retries"`
+	Failures          int               `json:"failures,omitempty" jsonschema:"Consecutive failures without progress, which count against infra_retries"`
 	RunMillis         int64             `json:"run_ms,omitempty" jsonschema:"Total run time of finished attempts"`
 	GPUMillis         int64             `json:"gpu_ms,omitempty" jsonschema:"GPU time charged to the tenant"`
 	FixedSize         bool              `json:"rigid,omitempty" jsonschema:"The runner can resume only at the size of its checkpoint"`

@@ -21,7 +21,8 @@ type GangRequest struct {
 	Tier         string              `json:"tier,omitempty" jsonschema:"Priority tier. Default: production"`
 	Estimate     Duration            `json:"estimate,omitempty" jsonschema:"Expected run time, used for reservations and backfill; not a limit"`
 	MaxRun       Duration            `json:"max_run,omitempty" jsonschema:"The gang fails when its run time across all attempts reaches this limit"`
-	InfraRetries *int                `json:"infra_retries,omitempty" jsonschema:"Restarts after the loss of a node, GPU or runner, from 0 to 100. Default: 3"`
+	LostAfter    Duration            `json:"lost_after,omitempty" jsonschema:"How long the gang keeps running on a silent node before it restarts elsewhere. Default: that of the tier"`
+	InfraRetries *int                `json:"infra_retries,omitempty" jsonschema:"Consecutive restarts without progress after the loss of a node, GPU or runner, from 0 to 100. Default: 3"`
 	Elastic      map[string]Duration `json:"elastic,omitempty" jsonschema:"Expected run time by GPU count, for each allowed size; must include gpus"`
 	Model        string              `json:"model,omitempty" jsonschema:"Model that the runner loads; placement prefers lanes that have it loaded"`
 	Preemptible  *bool               `json:"preemptible,omitempty" jsonschema:"Whether other gangs may preempt this one. Default: true"`

@@ -89,6 +89,7 @@ func specView(s gang.Spec) client.Spec {
 		GPUMemoryMiB:    s.GPUMemoryMiB,
 		Topology:        client.Topology{Require: s.Topology.Require, Prefer: s.Topology.Prefer, Segment: s.Topology.Segment},
 		Estimate:        s.Estimate,
+		LostAfter:       s.LostAfter,
 		MaxRun:          s.MaxRun,
 		ReadyTimeout:    s.ReadyTimeout,
 		MemberResources: client.MemberResources{CPUMHz: s.MemberNeed.CPUMHz, Cores: s.MemberNeed.Cores, MemoryMiB: s.MemberNeed.MemoryMiB},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -111,7 +112,7 @@ type Start struct{ ReadyTimeout, LaneIdle time.Duration }
 // Limits bound what an agent holds at once.
 type Limits struct {
 	Queue, SubmissionsInFlight int
-	// NodeTimeout is how long a node may miss heartbeats; 0 means the link's default.
+	// NodeTimeout is the lost_after of tiers that do not set it; 0 keeps their defaults.
 	NodeTimeout time.Duration
 	// LanesOpening limits the lanes that wait for placement in Nomad.
 	LanesOpening int
@@ -285,7 +286,7 @@ func (r *agentReader) file(body hcl.Body) {
 			one("limits",
 				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000)},
 				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB)},
-				attribute{name: "node_timeout", set: durationBetween(&a.Limits.NodeTimeout, 900*time.Millisecond, 5*time.Second)},
+				attribute{name: "node_timeout", set: durationBetween(&a.Limits.NodeTimeout, 900*time.Millisecond, gang.MaxLostAfter)},
 				attribute{name: "lanes_opening", set: numberBetween(&a.Limits.LanesOpening, 1, 65_536)},
 				attribute{name: "submissions_in_flight", set: numberBetween(&a.Limits.SubmissionsInFlight, 1, 65_536)}),
 			one("auth",

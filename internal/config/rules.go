@@ -98,6 +98,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "min_share", set: fraction(&t.MinShare, 0, 1)},
 		{name: "target_wait", set: duration(&t.TargetWait)},
 		{name: "protected", set: duration(&t.Protected)},
+		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter)},
 	})
 	if i := slices.IndexFunc(r.rules.Tiers, func(o scheduler.Tier) bool { return o.Name == name }); known {
 		r.rules.Tiers[i] = t

@@ -20,6 +20,8 @@ const (
 	CapabilityFileCheckpoints Capability = "file_checkpoints"
 	// CapabilityPipelines means that the keeper applies a PipelineRun.
 	CapabilityPipelines Capability = "pipelines"
+	// CapabilityAutonomy means that the keeper can run without a lease.
+	CapabilityAutonomy Capability = "autonomy"
 )
 
 // Capabilities is a set of capabilities.

@@ -139,9 +139,10 @@ type Record struct {
 	// RestUntil is when a gang that is queued is tried again, in milliseconds of
 	// Unix time; 0 where it does not rest.
 	RestUntil int64 `json:"rest_until_ms,omitempty"`
-	// Failures counts the attempts that ended by loss of a node, a GPU or a
-	// runner, against the specification's InfraRetries.
+	// Failures counts the consecutive failures without progress, against the specification's InfraRetries.
 	Failures int `json:"failures,omitempty"`
+	// FailedAtStep is the step of the newest checkpoint at the last of them.
+	FailedAtStep int `json:"failed_at_step,omitempty"`
 	// RunMillis is the run time of all ended attempts.
 	RunMillis int64 `json:"run_ms,omitempty"`
 	// GPUMillis is the GPU time of all its lanes that was charged to its tenant.
@@ -217,6 +218,12 @@ type Lane struct {
 	Job string `json:"job"`
 	// Allocation is the one that was admitted; empty before.
 	Allocation string `json:"alloc,omitempty"`
+	// Autonomous is true if its keeper runs on without gangd. Otherwise it stops when its lease expires.
+	Autonomous bool `json:"autonomous,omitempty"`
+	// WritesVolume is true if an autonomous keeper stops its run after LostAfterMillis without the leader.
+	WritesVolume bool `json:"writes_volume,omitempty"`
+	// LostAfterMillis is the lost_after of its gang, fixed for the attempt because the keeper has it too.
+	LostAfterMillis int64 `json:"lost_after_ms,omitempty"`
 	// Tenant pays for its GPUs since Held, in Unix milliseconds, until they are
 	// free; Charged says that this was done.
 	Tenant  string `json:"tenant,omitempty"`

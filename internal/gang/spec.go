@@ -110,6 +110,8 @@ type Spec struct {
 	// MaxRun ends a gang as failed when its run time over all attempts reaches
 	// it; 0 means no such end.
 	MaxRun time.Duration `json:"max_run_ns,omitempty"`
+	// LostAfter overrides the tier's lost_after unless it is 0.
+	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
 	// Timeouts configure hang detection.
 	Timeouts HangTimeouts `json:"timeouts,omitzero"`
 	// ReadyTimeout is how long the members may take from the decision until all
@@ -121,8 +123,7 @@ type Spec struct {
 	MemberNeed Need `json:"member_need,omitzero"`
 	// Training is true if the template requires CapabilityTraining.
 	Training bool `json:"training,omitempty"`
-	// InfraRetries bounds the restarts after the loss of a node, a GPU or a
-	// runner.
+	// InfraRetries bounds the consecutive restarts without progress.
 	InfraRetries int `json:"infra_retries"`
 	// Elastic lists the sizes at which it can run, ascending, GPUs among them;
 	// empty where that is the only one.
@@ -400,7 +401,7 @@ type namedDuration struct {
 }
 
 func (s *Spec) durations() []namedDuration {
-	all := []namedDuration{{"estimate", s.Estimate}, {"max_run", s.MaxRun}}
+	all := []namedDuration{{"estimate", s.Estimate}, {"max_run", s.MaxRun}, {"lost_after", s.LostAfter}}
 	if c := s.Checkpoint; c != nil {
 		all = append(all, namedDuration{"every", c.Every}, namedDuration{"cost", c.Cost}, namedDuration{"restore", c.Restore})
 	}

@@ -25,6 +25,9 @@ type Tier struct {
 	TargetWait time.Duration `json:"target_wait_ns,omitempty"`
 	// Protected is the time after a start in which nobody preempts a gang.
 	Protected time.Duration `json:"protected_ns,omitempty"`
+	// LostAfter is how long its gangs keep running on a silent node; 0 selects the default.
+	// Only the coordinator acts on it.
+	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
 }
 
 // Tenant is a tenant's weight, guarantee and cap.

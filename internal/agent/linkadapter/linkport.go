@@ -59,6 +59,12 @@ func took(millis float64) float64 {
 func driverUp(e link.DriverHello) coordinator.DriverUp {
 	hello := e.Hello
 	up := coordinator.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem}
+	if hello.Live != nil {
+		up.LiveLanes = make([]gang.LaneID, len(hello.Live.Lanes))
+		for i, id := range hello.Live.Lanes {
+			up.LiveLanes[i] = gang.LaneID(id)
+		}
+	}
 	if hello.ClockMillis != 0 {
 		up.ClockAhead = time.UnixMilli(hello.ClockMillis).Sub(e.At)
 	}

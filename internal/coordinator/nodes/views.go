@@ -3,6 +3,7 @@ package nodes
 import (
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -57,6 +58,8 @@ type Driver struct {
 	UUIDs []string
 	// Problem is why the plugin's self-check fails, or empty.
 	Problem string
+	// LiveLanes are the lanes that have processes on the host; nil if the plugin does not say.
+	LiveLanes []gang.LaneID
 	// Spot hosts may be taken away. Notice is there once it is known when.
 	Spot   bool
 	Notice *SpotNotice

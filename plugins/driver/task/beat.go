@@ -42,9 +42,10 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
-			Problem: d.check.result(),
+			Problem: d.check.result(), Live: liveLanes(c.StateDir),
 		}
 	}
+	go d.repeatHello(ctx)
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: d.log}, interval,
 		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed})

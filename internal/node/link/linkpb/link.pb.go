@@ -97,7 +97,7 @@ const (
 	// A rank's process ended in the midst of a run.
 	Outcome_OUTCOME_RANK_LOST Outcome = 3
 	Outcome_OUTCOME_CANCELLED Outcome = 4
-	// The keeper's lease ran out.
+	// The keeper stopped the run because it had no contact with gangd.
 	Outcome_OUTCOME_LEASE_EXPIRED Outcome = 5
 	// The result could not be made durable.
 	Outcome_OUTCOME_STORE_FAILED Outcome = 6
@@ -369,7 +369,9 @@ type NodeHello struct {
 	// Nothing is decided by it: it tells who is to set a clock.
 	ClockMillis int64 `protobuf:"varint,9,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
 	// Why the plugin's self-check fails; empty if it passes.
-	Problem       string `protobuf:"bytes,60,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,60,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Absent if the plugin is older, or cannot read its state directory.
+	Live          *LiveLanes `protobuf:"bytes,80,opt,name=live,proto3" json:"live,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,6 +476,58 @@ func (x *NodeHello) GetProblem() string {
 	return ""
 }
 
+func (x *NodeHello) GetLive() *LiveLanes {
+	if x != nil {
+		return x.Live
+	}
+	return nil
+}
+
+// LiveLanes lists the lanes whose keepers are running on the node. The processes of any other lane are gone.
+type LiveLanes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lanes         []string               `protobuf:"bytes,1,rep,name=lanes,proto3" json:"lanes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveLanes) Reset() {
+	*x = LiveLanes{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveLanes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveLanes) ProtoMessage() {}
+
+func (x *LiveLanes) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveLanes.ProtoReflect.Descriptor instead.
+func (*LiveLanes) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LiveLanes) GetLanes() []string {
+	if x != nil {
+		return x.Lanes
+	}
+	return nil
+}
+
 // SpotNotice: the node will be gone after so long. Its clock may be another than
 // gangd's.
 type SpotNotice struct {
@@ -486,7 +540,7 @@ type SpotNotice struct {
 
 func (x *SpotNotice) Reset() {
 	*x = SpotNotice{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +552,7 @@ func (x *SpotNotice) String() string {
 func (*SpotNotice) ProtoMessage() {}
 
 func (x *SpotNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[4]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +565,7 @@ func (x *SpotNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpotNotice.ProtoReflect.Descriptor instead.
 func (*SpotNotice) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{4}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SpotNotice) GetLeftMillis() uint64 {
@@ -541,7 +595,7 @@ type NodeOrder struct {
 
 func (x *NodeOrder) Reset() {
 	*x = NodeOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +607,7 @@ func (x *NodeOrder) String() string {
 func (*NodeOrder) ProtoMessage() {}
 
 func (x *NodeOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[5]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +620,7 @@ func (x *NodeOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOrder.ProtoReflect.Descriptor instead.
 func (*NodeOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{5}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NodeOrder) GetOrder() isNodeOrder_Order {
@@ -625,7 +679,7 @@ type CacheReport struct {
 
 func (x *CacheReport) Reset() {
 	*x = CacheReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +691,7 @@ func (x *CacheReport) String() string {
 func (*CacheReport) ProtoMessage() {}
 
 func (x *CacheReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[6]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +704,7 @@ func (x *CacheReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheReport.ProtoReflect.Descriptor instead.
 func (*CacheReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{6}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CacheReport) GetAddress() string {
@@ -706,7 +760,7 @@ type CachedCopy struct {
 
 func (x *CachedCopy) Reset() {
 	*x = CachedCopy{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -718,7 +772,7 @@ func (x *CachedCopy) String() string {
 func (*CachedCopy) ProtoMessage() {}
 
 func (x *CachedCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -731,7 +785,7 @@ func (x *CachedCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CachedCopy.ProtoReflect.Descriptor instead.
 func (*CachedCopy) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CachedCopy) GetDigest() string {
@@ -817,7 +871,7 @@ type Downloads struct {
 
 func (x *Downloads) Reset() {
 	*x = Downloads{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +883,7 @@ func (x *Downloads) String() string {
 func (*Downloads) ProtoMessage() {}
 
 func (x *Downloads) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +896,7 @@ func (x *Downloads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Downloads.ProtoReflect.Descriptor instead.
 func (*Downloads) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Downloads) GetBlobUrl() string {
@@ -896,7 +950,7 @@ type Fetch struct {
 
 func (x *Fetch) Reset() {
 	*x = Fetch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +962,7 @@ func (x *Fetch) String() string {
 func (*Fetch) ProtoMessage() {}
 
 func (x *Fetch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +975,7 @@ func (x *Fetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
 func (*Fetch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Fetch) GetDigest() string {
@@ -992,7 +1046,7 @@ type DeviceReport struct {
 
 func (x *DeviceReport) Reset() {
 	*x = DeviceReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1058,7 @@ func (x *DeviceReport) String() string {
 func (*DeviceReport) ProtoMessage() {}
 
 func (x *DeviceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1071,7 @@ func (x *DeviceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceReport.ProtoReflect.Descriptor instead.
 func (*DeviceReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeviceReport) GetGpus() []*Gpu {
@@ -1061,7 +1115,7 @@ type Gpu struct {
 
 func (x *Gpu) Reset() {
 	*x = Gpu{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1127,7 @@ func (x *Gpu) String() string {
 func (*Gpu) ProtoMessage() {}
 
 func (x *Gpu) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1140,7 @@ func (x *Gpu) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gpu.ProtoReflect.Descriptor instead.
 func (*Gpu) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Gpu) GetUuid() string {
@@ -1171,7 +1225,7 @@ type DeviceOrder struct {
 
 func (x *DeviceOrder) Reset() {
 	*x = DeviceOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1237,7 @@ func (x *DeviceOrder) String() string {
 func (*DeviceOrder) ProtoMessage() {}
 
 func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1250,7 @@ func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceOrder.ProtoReflect.Descriptor instead.
 func (*DeviceOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeviceOrder) GetOrder() isDeviceOrder_Order {
@@ -1260,7 +1314,7 @@ type KeeperReport struct {
 
 func (x *KeeperReport) Reset() {
 	*x = KeeperReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1272,7 +1326,7 @@ func (x *KeeperReport) String() string {
 func (*KeeperReport) ProtoMessage() {}
 
 func (x *KeeperReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1285,7 +1339,7 @@ func (x *KeeperReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperReport.ProtoReflect.Descriptor instead.
 func (*KeeperReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeeperReport) GetReport() isKeeperReport_Report {
@@ -1635,14 +1689,16 @@ type Admit struct {
 	// The newest term whose order this keeper obeyed.
 	Fence *Fence `protobuf:"bytes,13,opt,name=fence,proto3" json:"fence,omitempty"`
 	// Optional features that this keeper supports, as named by gang.Capability.
-	Capabilities  []string `protobuf:"bytes,14,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
+	Capabilities []string `protobuf:"bytes,14,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
+	// Whether the lane has a writable volume.
+	WritesVolume  bool `protobuf:"varint,80,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1710,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1723,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -1768,6 +1824,13 @@ func (x *Admit) GetCapabilities() []string {
 	return nil
 }
 
+func (x *Admit) GetWritesVolume() bool {
+	if x != nil {
+		return x.WritesVolume
+	}
+	return false
+}
+
 type KeeperBeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1776,7 +1839,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1788,7 +1851,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1801,7 +1864,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -1814,7 +1877,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1889,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1902,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -1867,7 +1930,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +1942,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +1955,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -1942,7 +2005,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2017,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2030,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Stage) GetGang() string {
@@ -2022,7 +2085,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2034,7 +2097,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2047,7 +2110,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Step) GetGang() string {
@@ -2135,7 +2198,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2147,7 +2210,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2160,7 +2223,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -2217,7 +2280,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2292,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2305,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -2287,7 +2350,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2299,7 +2362,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2312,7 +2375,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Result) GetGang() string {
@@ -2355,7 +2418,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2430,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2443,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Artifact) GetKey() string {
@@ -2427,7 +2490,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2502,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2515,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -2505,7 +2568,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2580,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2593,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -2589,7 +2652,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2664,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2677,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -2679,7 +2742,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2691,7 +2754,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2704,7 +2767,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -2741,7 +2804,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +2816,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +2829,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -2804,7 +2867,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +2879,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +2892,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -2879,7 +2942,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +2954,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +2967,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -2961,7 +3024,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3036,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3049,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -3018,7 +3081,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3093,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3106,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -3087,7 +3150,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +3162,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3175,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -3147,7 +3210,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3222,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3235,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -3246,7 +3309,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3321,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3334,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RankExit) GetGang() string {
@@ -3334,7 +3397,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3346,7 +3409,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3359,7 +3422,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Ended) GetGang() string {
@@ -3419,7 +3482,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3431,7 +3494,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3444,7 +3507,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -3488,7 +3551,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3500,7 +3563,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3513,7 +3576,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -3560,7 +3623,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3635,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +3648,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -3779,14 +3842,16 @@ type Admitted struct {
 	LeaseMillis uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
 	// The run that a new lane was opened for, without peers, parameters or checkpoint. Its overrides
 	// apply to the lane, and its log receives the runner's startup output.
-	OpenedFor     *Run `protobuf:"bytes,20,opt,name=opened_for,json=openedFor,proto3" json:"opened_for,omitempty"`
+	OpenedFor *Run `protobuf:"bytes,20,opt,name=opened_for,json=openedFor,proto3" json:"opened_for,omitempty"`
+	// A keeper with the capability "autonomy" ignores its lease until it is admitted without this.
+	Autonomous    bool `protobuf:"varint,80,opt,name=autonomous,proto3" json:"autonomous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3798,7 +3863,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3811,7 +3876,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -3828,6 +3893,13 @@ func (x *Admitted) GetOpenedFor() *Run {
 	return nil
 }
 
+func (x *Admitted) GetAutonomous() bool {
+	if x != nil {
+		return x.Autonomous
+	}
+	return false
+}
+
 // Refused: this lane may not run. The keeper ends its runner, if it has one,
 // and itself.
 type Refused struct {
@@ -3839,7 +3911,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3851,7 +3923,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3864,7 +3936,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Refused) GetReason() string {
@@ -3874,7 +3946,7 @@ func (x *Refused) GetReason() string {
 	return ""
 }
 
-// Lease renews the right to run.
+// Lease renews the right to run of a keeper that is not autonomous. Only the leader's has a fence.
 type Lease struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaseMillis   uint32                 `protobuf:"varint,1,opt,name=lease_millis,json=leaseMillis,proto3" json:"lease_millis,omitempty"`
@@ -3884,7 +3956,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3896,7 +3968,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3909,7 +3981,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -3953,14 +4025,18 @@ type Run struct {
 	// Versions in the node's cache. They apply to the whole lane, and require the capability "pins".
 	Pins []*Pin `protobuf:"bytes,70,rep,name=pins,proto3" json:"pins,omitempty"`
 	// gang.PipelineRun as JSON, or empty. Requires the capability "pipelines".
-	Pipeline      []byte `protobuf:"bytes,71,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
+	Pipeline []byte `protobuf:"bytes,71,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
+	// With a writable volume, an autonomous keeper kills the run after this long without the leader.
+	LostAfterMillis uint64 `protobuf:"varint,80,opt,name=lost_after_millis,json=lostAfterMillis,proto3" json:"lost_after_millis,omitempty"`
+	// What is left of max_run, or 0 for no limit. The keeper enforces it while it has no leader.
+	MaxRunMillis  uint64 `protobuf:"varint,81,opt,name=max_run_millis,json=maxRunMillis,proto3" json:"max_run_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4048,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4061,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Run) GetGang() string {
@@ -4107,6 +4183,20 @@ func (x *Run) GetPipeline() []byte {
 	return nil
 }
 
+func (x *Run) GetLostAfterMillis() uint64 {
+	if x != nil {
+		return x.LostAfterMillis
+	}
+	return 0
+}
+
+func (x *Run) GetMaxRunMillis() uint64 {
+	if x != nil {
+		return x.MaxRunMillis
+	}
+	return 0
+}
+
 type Pin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -4117,7 +4207,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4129,7 +4219,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4142,7 +4232,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Pin) GetKind() string {
@@ -4182,7 +4272,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4194,7 +4284,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4207,7 +4297,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Save) GetGang() string {
@@ -4278,7 +4368,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4290,7 +4380,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4303,7 +4393,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Commit) GetGang() string {
@@ -4361,7 +4451,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4373,7 +4463,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4386,7 +4476,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Cancel) GetGang() string {
@@ -4424,7 +4514,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4436,7 +4526,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4449,7 +4539,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Yield) GetGang() string {
@@ -4483,7 +4573,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4495,7 +4585,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4508,7 +4598,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Close) GetReason() string {
@@ -4535,7 +4625,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"NodeReport\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05hello\x120\n" +
-	"\x05cache\x18F \x01(\v2\x1a.gangd.link.v1.CacheReportR\x05cacheJ\x04\b\x02\x10\x03\"\xbd\x02\n" +
+	"\x05cache\x18F \x01(\v2\x1a.gangd.link.v1.CacheReportR\x05cacheJ\x04\b\x02\x10\x03\"\xeb\x02\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -4547,7 +4637,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04spot\x18\a \x01(\bR\x04spot\x121\n" +
 	"\x06notice\x18\b \x01(\v2\x19.gangd.link.v1.SpotNoticeR\x06notice\x12!\n" +
 	"\fclock_millis\x18\t \x01(\x03R\vclockMillis\x12\x18\n" +
-	"\aproblem\x18< \x01(\tR\aproblem\"E\n" +
+	"\aproblem\x18< \x01(\tR\aproblem\x12,\n" +
+	"\x04live\x18P \x01(\v2\x18.gangd.link.v1.LiveLanesR\x04live\"!\n" +
+	"\tLiveLanes\x12\x14\n" +
+	"\x05lanes\x18\x01 \x03(\tR\x05lanes\"E\n" +
 	"\n" +
 	"SpotNotice\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
@@ -4644,7 +4737,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x13checkpoint_progress\x18) \x01(\v2!.gangd.link.v1.CheckpointProgressH\x00R\x12checkpointProgress\x129\n" +
 	"\n" +
 	"store_wait\x18< \x01(\v2\x18.gangd.link.v1.StoreWaitH\x00R\tstoreWaitB\b\n" +
-	"\x06report\"\xb0\x03\n" +
+	"\x06report\"\xd5\x03\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -4664,7 +4757,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04gang\x18\v \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x12*\n" +
 	"\x05fence\x18\r \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\"\n" +
-	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\"\x12\n" +
+	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\x12#\n" +
+	"\rwrites_volume\x18P \x01(\bR\fwritesVolume\"\x12\n" +
 	"\n" +
 	"KeeperBeatJ\x04\b\x01\x10\x02\".\n" +
 	"\tLaneReady\x12!\n" +
@@ -4818,15 +4912,18 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\v2\x15.gangd.link.v1.CommitH\x00R\x06commit\x12,\n" +
 	"\x05yield\x18\v \x01(\v2\x14.gangd.link.v1.YieldH\x00R\x05yield\x120\n" +
 	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetchB\a\n" +
-	"\x05order\"`\n" +
+	"\x05order\"\x80\x01\n" +
 	"\bAdmitted\x12!\n" +
 	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x121\n" +
 	"\n" +
-	"opened_for\x18\x14 \x01(\v2\x12.gangd.link.v1.RunR\topenedFor\"!\n" +
+	"opened_for\x18\x14 \x01(\v2\x12.gangd.link.v1.RunR\topenedFor\x12\x1e\n" +
+	"\n" +
+	"autonomous\x18P \x01(\bR\n" +
+	"autonomous\"!\n" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xce\x04\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xa0\x05\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -4848,7 +4945,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\toverrides\x18\x15 \x01(\fR\toverrides\x12\x16\n" +
 	"\x06tenant\x18\x16 \x01(\tR\x06tenant\x12&\n" +
 	"\x04pins\x18F \x03(\v2\x12.gangd.link.v1.PinR\x04pins\x12\x1a\n" +
-	"\bpipeline\x18G \x01(\fR\bpipeline\x1aR\n" +
+	"\bpipeline\x18G \x01(\fR\bpipeline\x12*\n" +
+	"\x11lost_after_millis\x18P \x01(\x04R\x0flostAfterMillis\x12$\n" +
+	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
@@ -4915,7 +5014,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -4923,122 +5022,124 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*Leader)(nil),              // 3: gangd.link.v1.Leader
 	(*NodeReport)(nil),          // 4: gangd.link.v1.NodeReport
 	(*NodeHello)(nil),           // 5: gangd.link.v1.NodeHello
-	(*SpotNotice)(nil),          // 6: gangd.link.v1.SpotNotice
-	(*NodeOrder)(nil),           // 7: gangd.link.v1.NodeOrder
-	(*CacheReport)(nil),         // 8: gangd.link.v1.CacheReport
-	(*CachedCopy)(nil),          // 9: gangd.link.v1.CachedCopy
-	(*Downloads)(nil),           // 10: gangd.link.v1.Downloads
-	(*Fetch)(nil),               // 11: gangd.link.v1.Fetch
-	(*DeviceReport)(nil),        // 12: gangd.link.v1.DeviceReport
-	(*Gpu)(nil),                 // 13: gangd.link.v1.Gpu
-	(*DeviceOrder)(nil),         // 14: gangd.link.v1.DeviceOrder
-	(*KeeperReport)(nil),        // 15: gangd.link.v1.KeeperReport
-	(*Admit)(nil),               // 16: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 17: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 18: gangd.link.v1.LaneReady
-	(*RunAccepted)(nil),         // 19: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 20: gangd.link.v1.Stage
-	(*Step)(nil),                // 21: gangd.link.v1.Step
-	(*RankStep)(nil),            // 22: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 23: gangd.link.v1.PastStep
-	(*Result)(nil),              // 24: gangd.link.v1.Result
-	(*Artifact)(nil),            // 25: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 26: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 27: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 28: gangd.link.v1.SaveStatus
-	(*Interrupted)(nil),         // 29: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 30: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 31: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 32: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 33: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 34: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 35: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 36: gangd.link.v1.RunnerError
-	(*RankExit)(nil),            // 37: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 38: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 39: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 40: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 41: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 42: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 43: gangd.link.v1.Refused
-	(*Lease)(nil),               // 44: gangd.link.v1.Lease
-	(*Run)(nil),                 // 45: gangd.link.v1.Run
-	(*Pin)(nil),                 // 46: gangd.link.v1.Pin
-	(*Save)(nil),                // 47: gangd.link.v1.Save
-	(*Commit)(nil),              // 48: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 49: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 50: gangd.link.v1.Yield
-	(*Close)(nil),               // 51: gangd.link.v1.Close
-	nil,                         // 52: gangd.link.v1.Run.InputsEntry
+	(*LiveLanes)(nil),           // 6: gangd.link.v1.LiveLanes
+	(*SpotNotice)(nil),          // 7: gangd.link.v1.SpotNotice
+	(*NodeOrder)(nil),           // 8: gangd.link.v1.NodeOrder
+	(*CacheReport)(nil),         // 9: gangd.link.v1.CacheReport
+	(*CachedCopy)(nil),          // 10: gangd.link.v1.CachedCopy
+	(*Downloads)(nil),           // 11: gangd.link.v1.Downloads
+	(*Fetch)(nil),               // 12: gangd.link.v1.Fetch
+	(*DeviceReport)(nil),        // 13: gangd.link.v1.DeviceReport
+	(*Gpu)(nil),                 // 14: gangd.link.v1.Gpu
+	(*DeviceOrder)(nil),         // 15: gangd.link.v1.DeviceOrder
+	(*KeeperReport)(nil),        // 16: gangd.link.v1.KeeperReport
+	(*Admit)(nil),               // 17: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 18: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 19: gangd.link.v1.LaneReady
+	(*RunAccepted)(nil),         // 20: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 21: gangd.link.v1.Stage
+	(*Step)(nil),                // 22: gangd.link.v1.Step
+	(*RankStep)(nil),            // 23: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 24: gangd.link.v1.PastStep
+	(*Result)(nil),              // 25: gangd.link.v1.Result
+	(*Artifact)(nil),            // 26: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 27: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 28: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 29: gangd.link.v1.SaveStatus
+	(*Interrupted)(nil),         // 30: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 31: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 32: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 33: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 34: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 35: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 36: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 37: gangd.link.v1.RunnerError
+	(*RankExit)(nil),            // 38: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 39: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 40: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 41: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 42: gangd.link.v1.KeeperOrder
+	(*Admitted)(nil),            // 43: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 44: gangd.link.v1.Refused
+	(*Lease)(nil),               // 45: gangd.link.v1.Lease
+	(*Run)(nil),                 // 46: gangd.link.v1.Run
+	(*Pin)(nil),                 // 47: gangd.link.v1.Pin
+	(*Save)(nil),                // 48: gangd.link.v1.Save
+	(*Commit)(nil),              // 49: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 50: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 51: gangd.link.v1.Yield
+	(*Close)(nil),               // 52: gangd.link.v1.Close
+	nil,                         // 53: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
 	5,  // 1: gangd.link.v1.NodeReport.hello:type_name -> gangd.link.v1.NodeHello
-	8,  // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
-	6,  // 3: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
-	3,  // 4: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
-	10, // 5: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
-	9,  // 6: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
-	11, // 7: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
-	13, // 8: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
-	3,  // 9: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	16, // 10: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	17, // 11: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	18, // 12: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	19, // 13: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	20, // 14: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	21, // 15: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	24, // 16: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	36, // 17: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	37, // 18: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	38, // 19: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	39, // 20: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	40, // 21: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	26, // 22: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	30, // 23: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	31, // 24: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	28, // 25: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	29, // 26: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	35, // 27: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	32, // 28: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	33, // 29: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	34, // 30: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	0,  // 31: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 32: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	23, // 33: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	22, // 34: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	23, // 35: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	25, // 36: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	25, // 37: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	27, // 38: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 39: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 40: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 41: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	42, // 42: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	43, // 43: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	44, // 44: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	45, // 45: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	49, // 46: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	51, // 47: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	47, // 48: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	48, // 49: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	50, // 50: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	45, // 51: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	45, // 52: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	52, // 53: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	46, // 54: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	25, // 55: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 56: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	12, // 57: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	15, // 58: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	7,  // 59: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	14, // 60: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	41, // 61: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	59, // [59:62] is the sub-list for method output_type
-	56, // [56:59] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	9,  // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
+	7,  // 3: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
+	6,  // 4: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
+	3,  // 5: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
+	11, // 6: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
+	10, // 7: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
+	12, // 8: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
+	14, // 9: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
+	3,  // 10: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
+	17, // 11: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	18, // 12: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	19, // 13: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	20, // 14: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	21, // 15: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	22, // 16: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	25, // 17: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	37, // 18: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	38, // 19: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	39, // 20: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	40, // 21: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	41, // 22: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	27, // 23: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	31, // 24: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	32, // 25: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	29, // 26: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	30, // 27: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	36, // 28: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	33, // 29: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	34, // 30: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	35, // 31: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	0,  // 32: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 33: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	24, // 34: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	23, // 35: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	24, // 36: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	26, // 37: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	26, // 38: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	28, // 39: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 40: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 41: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 42: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	43, // 43: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	44, // 44: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	45, // 45: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	46, // 46: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	50, // 47: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	52, // 48: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	48, // 49: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	49, // 50: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	51, // 51: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	46, // 52: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	46, // 53: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	53, // 54: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	47, // 55: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	26, // 56: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 57: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	13, // 58: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	16, // 59: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	8,  // 60: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	15, // 61: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	42, // 62: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	60, // [60:63] is the sub-list for method output_type
+	57, // [57:60] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -5046,14 +5147,14 @@ func file_internal_node_link_linkpb_link_proto_init() {
 	if File_internal_node_link_linkpb_link_proto != nil {
 		return
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[5].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[6].OneofWrappers = []any{
 		(*NodeOrder_Leader)(nil),
 		(*NodeOrder_Downloads)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[12].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[13].OneofWrappers = []any{
 		(*DeviceOrder_Leader)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[13].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[14].OneofWrappers = []any{
 		(*KeeperReport_Admit)(nil),
 		(*KeeperReport_Beat)(nil),
 		(*KeeperReport_Ready)(nil),
@@ -5076,8 +5177,8 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_CheckpointProgress)(nil),
 		(*KeeperReport_StoreWait)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[34].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[39].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[35].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[40].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -5096,7 +5197,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

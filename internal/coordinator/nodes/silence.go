@@ -1,0 +1,64 @@
+package nodes
+
+import (
+	"slices"
+	"time"
+)
+
+// Silence is widespread if it affects more than this many nodes, and more than this share of all.
+const (
+	widespreadNodes   = 3
+	widespreadPercent = 30
+)
+
+// SilentSince returns when the host of a lane's GPUs became silent, or the zero time.
+func (r *Registry) SilentSince(uuids []string) time.Time {
+	if len(uuids) > 0 {
+		if h := r.hosts[uuids[0]]; h != nil && h.silent {
+			return h.silentSince
+		}
+	}
+	return time.Time{}
+}
+
+// WidespreadSilence reports whether so many nodes are silent that a common cause is likely.
+// It ignores nodes that are expected to leave, and those that were silent before the given time.
+func (r *Registry) WidespreadSilence(since time.Time) bool {
+	if !r.listed {
+		return true // the size of the cluster is unknown
+	}
+	silent, all := 0, 0
+	for _, n := range r.nodes {
+		if n.gone || !n.view.Eligible || len(n.view.Devices) == 0 {
+			continue
+		}
+		switch h := r.hostOf(n); {
+		case h == nil && !n.view.Ready && !r.hasLanes(n):
+			continue // it died before this term
+		case h == nil:
+			silent++
+		case !h.goneAt.IsZero() || h.silent && h.silentSince.Before(since):
+			continue
+		case h.silent:
+			silent++
+		}
+		all++
+	}
+	return silent > widespreadNodes && 100*silent > widespreadPercent*all
+}
+
+func (r *Registry) hasLanes(n *node) bool {
+	for uuid := range n.view.Devices {
+		if r.hooks.Holder(uuid) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// Decommissioned reports whether Nomad has removed a node, and no other node has taken over its GPUs.
+func (r *Registry) Decommissioned(id string, uuids []string) bool {
+	present := func(n *node) bool { return n != nil && !n.gone }
+	return r.listed && !present(r.nodes[id]) &&
+		!slices.ContainsFunc(uuids, func(u string) bool { return slices.ContainsFunc(r.shown[u], present) })
+}

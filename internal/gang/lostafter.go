@@ -1,0 +1,23 @@
+package gang
+
+import "time"
+
+// Limits of lost_after, the time for which a gang keeps running on a silent node.
+const (
+	MinLostAfter = 5 * time.Second
+	MaxLostAfter = 24 * time.Hour
+)
+
+// CodeNodeSuspect means that a member of a placed gang is on a silent node.
+const CodeNodeSuspect Code = "node_suspect"
+
+// DefaultLostAfter applies if neither the gang, its tier nor limits.node_timeout sets lost_after.
+func DefaultLostAfter(tier string) time.Duration {
+	switch tier {
+	case "interactive":
+		return 15 * time.Second
+	case "background":
+		return 10 * time.Minute
+	}
+	return 2 * time.Minute
+}

@@ -1,0 +1,52 @@
+package task
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// helloInterval bounds how long the leader withholds the GPUs of a lost lane whose end neither
+// its keeper nor Nomad has reported.
+const helloInterval = 20 * time.Second
+
+// liveLanes lists the lanes that may have processes. It returns nil in doubt, because the
+// leader reuses the GPUs of the others.
+func liveLanes(stateDir string) *linkpb.LiveLanes {
+	dirs, err := lane.List(stateDir)
+	if err != nil {
+		return nil
+	}
+	live := new(linkpb.LiveLanes)
+	for _, dir := range dirs {
+		cfg, err := dir.Config()
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil
+		}
+		if k, err := dir.Keeper(); err == nil && !k.Alive() {
+			if pids, _ := k.Group.PIDs(); len(pids) == 0 {
+				continue
+			}
+		}
+		live.Lanes = append(live.Lanes, cfg.Lane)
+	}
+	return live
+}
+
+// repeatHello keeps the leader's list of live lanes current, until ctx ends.
+func (d *Driver) repeatHello(ctx context.Context) {
+	for retry.Sleep(ctx, helloInterval) == nil {
+		select {
+		case d.changed <- struct{}{}:
+		default:
+		}
+	}
+}
