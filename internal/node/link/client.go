@@ -369,12 +369,15 @@ type Node struct {
 	Changed <-chan struct{}
 	// Cache is optional.
 	Cache Cache
+	// Check carries out a check, and may block. It is required if the hello offers checks.
+	Check func(context.Context, *linkpb.Check) *linkpb.CheckResult
 }
 
 // RunNode keeps the driver plugin's stream, and beats at the interval. It
 // returns when ctx ends.
 func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n Node) error {
 	cache := cmp.Or[Cache](n.Cache, noCache{})
+	checks := newChecker(n.Check)
 	pump := func(ctx context.Context, send func(*linkpb.NodeReport) error) error {
 		hello := func() error {
 			return send(&linkpb.NodeReport{Hello: n.Hello(), Cache: encodeReport(cache.Report())})
@@ -396,6 +399,10 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 				if err := send(&linkpb.NodeReport{Cache: encodeReport(cache.Report())}); err != nil {
 					return err
 				}
+			case result := <-checks.results:
+				if err := send(&linkpb.NodeReport{Checked: result}); err != nil {
+					return err
+				}
 			case <-n.Changed:
 				if err := hello(); err != nil {
 					return err
@@ -412,7 +419,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		},
 		pump:    pump,
 		leader:  (*linkpb.NodeOrder).GetLeader,
-		deliver: deliverDownloads(cache),
+		deliver: checks.deliver(deliverDownloads(cache)),
 	})
 }
 

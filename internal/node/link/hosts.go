@@ -24,6 +24,7 @@ type host struct {
 	driver int
 	// downloads holds the next order for that stream.
 	downloads chan *linkpb.NodeOrder
+	checks    chan *linkpb.NodeOrder
 }
 
 // hosts finds a host by any of its GPUs.

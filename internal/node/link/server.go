@@ -236,6 +236,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 		return err
 	}
 	host := s.join(hello.GpuUuids)
+	checks := s.checkOrders(host)
 	mine := s.driverUp(host, hello)
 	defer s.driverGone(host, mine)
 	orders := s.downloadOrders(host, mine)
@@ -253,6 +254,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 			heard.Store(true)
 			h = s.rejoin(h, hello.GpuUuids)
 			s.cacheReported(host, mine, hello.GpuUuids, report.GetCache())
+			s.checked(hello.GpuUuids, report.GetChecked())
 			if again := report.GetHello(); again != nil {
 				if err := s.claim(ctx, "", again.GpuUuids); err != nil {
 					end(err)
@@ -266,6 +268,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 		ctx:     ctx,
 		heard:   heard,
 		orders:  orders,
+		checks:  checks,
 		send:    stream.Send,
 		restart: restart,
 		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {
@@ -319,8 +322,8 @@ type writer[O any] struct {
 	// ctx ends with the stream, or with the token that it came with, or when its handler cancels it.
 	ctx  context.Context
 	send func(*O) error
-	// orders are sent on; nil where there are none.
-	orders <-chan *O
+	// orders and checks are sent on; nil where there are none.
+	orders, checks <-chan *O
 	// restart is what restarted returned before the first word of the stream was
 	// told to anybody, so that no hello is said to a follower alone.
 	restart <-chan struct{}
@@ -367,6 +370,8 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 			leader, _ = s.leaderNow()
 			err = w.send(w.renew(leader))
 		case next := <-w.orders:
+			err = w.send(next)
+		case next := <-w.checks:
 			err = w.send(next)
 		case <-w.restart:
 			return status.Error(helloAgain, "this agent became the leader: reconnect")

@@ -303,6 +303,7 @@ type NodeReport struct {
 	Hello *NodeHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
 	// Sent with the hello, on every change of state, and each second during a download.
 	Cache         *CacheReport `protobuf:"bytes,70,opt,name=cache,proto3" json:"cache,omitempty"`
+	Checked       *CheckResult `protobuf:"bytes,80,opt,name=checked,proto3" json:"checked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +352,13 @@ func (x *NodeReport) GetCache() *CacheReport {
 	return nil
 }
 
+func (x *NodeReport) GetChecked() *CheckResult {
+	if x != nil {
+		return x.Checked
+	}
+	return nil
+}
+
 type NodeHello struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Protocol uint32                 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
@@ -371,9 +379,16 @@ type NodeHello struct {
 	// Why the plugin's self-check fails; empty if it passes.
 	Problem string `protobuf:"bytes,60,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Absent if the plugin is older, or cannot read its state directory.
-	Live          *LiveLanes `protobuf:"bytes,80,opt,name=live,proto3" json:"live,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Live *LiveLanes `protobuf:"bytes,80,opt,name=live,proto3" json:"live,omitempty"`
+	// Whether the plugin answers Check.
+	Checks bool `protobuf:"varint,90,opt,name=checks,proto3" json:"checks,omitempty"`
+	// The host at which ranks on other nodes reach this one; empty while it is unknown.
+	Address string `protobuf:"bytes,91,opt,name=address,proto3" json:"address,omitempty"`
+	// When the node's client certificate and its CA file expire, in Unix milliseconds; 0 without one.
+	CertificateExpiresMillis int64 `protobuf:"varint,92,opt,name=certificate_expires_millis,json=certificateExpiresMillis,proto3" json:"certificate_expires_millis,omitempty"`
+	CaExpiresMillis          int64 `protobuf:"varint,93,opt,name=ca_expires_millis,json=caExpiresMillis,proto3" json:"ca_expires_millis,omitempty"`
+	unknownFields            protoimpl.UnknownFields
+	sizeCache                protoimpl.SizeCache
 }
 
 func (x *NodeHello) Reset() {
@@ -483,6 +498,34 @@ func (x *NodeHello) GetLive() *LiveLanes {
 	return nil
 }
 
+func (x *NodeHello) GetChecks() bool {
+	if x != nil {
+		return x.Checks
+	}
+	return false
+}
+
+func (x *NodeHello) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *NodeHello) GetCertificateExpiresMillis() int64 {
+	if x != nil {
+		return x.CertificateExpiresMillis
+	}
+	return 0
+}
+
+func (x *NodeHello) GetCaExpiresMillis() int64 {
+	if x != nil {
+		return x.CaExpiresMillis
+	}
+	return 0
+}
+
 // LiveLanes lists the lanes whose keepers are running on the node. The processes of any other lane are gone.
 type LiveLanes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -588,6 +631,7 @@ type NodeOrder struct {
 	//
 	//	*NodeOrder_Leader
 	//	*NodeOrder_Downloads
+	//	*NodeOrder_Check
 	Order         isNodeOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -648,6 +692,15 @@ func (x *NodeOrder) GetDownloads() *Downloads {
 	return nil
 }
 
+func (x *NodeOrder) GetCheck() *Check {
+	if x != nil {
+		if x, ok := x.Order.(*NodeOrder_Check); ok {
+			return x.Check
+		}
+	}
+	return nil
+}
+
 type isNodeOrder_Order interface {
 	isNodeOrder_Order()
 }
@@ -661,9 +714,142 @@ type NodeOrder_Downloads struct {
 	Downloads *Downloads `protobuf:"bytes,70,opt,name=downloads,proto3,oneof"`
 }
 
+type NodeOrder_Check struct {
+	// Sent only to nodes whose hello sets checks.
+	Check *Check `protobuf:"bytes,80,opt,name=check,proto3,oneof"`
+}
+
 func (*NodeOrder_Leader) isNodeOrder_Order() {}
 
 func (*NodeOrder_Downloads) isNodeOrder_Order() {}
+
+func (*NodeOrder_Check) isNodeOrder_Order() {}
+
+// Check asks a node to test its access to other nodes, or to the blob store.
+type Check struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Hosts to open a TCP connection to.
+	Peers []string `protobuf:"bytes,2,rep,name=peers,proto3" json:"peers,omitempty"`
+	// If set, a small object is written to this store and deleted.
+	BlobUrl       string `protobuf:"bytes,3,opt,name=blob_url,json=blobUrl,proto3" json:"blob_url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Check) Reset() {
+	*x = Check{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Check) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Check) ProtoMessage() {}
+
+func (x *Check) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Check.ProtoReflect.Descriptor instead.
+func (*Check) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Check) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Check) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *Check) GetBlobUrl() string {
+	if x != nil {
+		return x.BlobUrl
+	}
+	return ""
+}
+
+// CheckResult answers Check.
+type CheckResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// For each peer, whether it accepted or refused the connection.
+	Reached []bool `protobuf:"varint,2,rep,packed,name=reached,proto3" json:"reached,omitempty"`
+	// Why the blob store could not be written; empty if it could.
+	BlobError     string `protobuf:"bytes,3,opt,name=blob_error,json=blobError,proto3" json:"blob_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckResult) Reset() {
+	*x = CheckResult{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckResult) ProtoMessage() {}
+
+func (x *CheckResult) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
+func (*CheckResult) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CheckResult) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *CheckResult) GetReached() []bool {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
+}
+
+func (x *CheckResult) GetBlobError() string {
+	if x != nil {
+		return x.BlobError
+	}
+	return ""
+}
 
 // The next four messages are Report, Copy, Order and Fetch of internal/fleet/weights.
 type CacheReport struct {
@@ -679,7 +865,7 @@ type CacheReport struct {
 
 func (x *CacheReport) Reset() {
 	*x = CacheReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +877,7 @@ func (x *CacheReport) String() string {
 func (*CacheReport) ProtoMessage() {}
 
 func (x *CacheReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[7]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +890,7 @@ func (x *CacheReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheReport.ProtoReflect.Descriptor instead.
 func (*CacheReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{7}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CacheReport) GetAddress() string {
@@ -760,7 +946,7 @@ type CachedCopy struct {
 
 func (x *CachedCopy) Reset() {
 	*x = CachedCopy{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +958,7 @@ func (x *CachedCopy) String() string {
 func (*CachedCopy) ProtoMessage() {}
 
 func (x *CachedCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[8]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +971,7 @@ func (x *CachedCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CachedCopy.ProtoReflect.Descriptor instead.
 func (*CachedCopy) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{8}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CachedCopy) GetDigest() string {
@@ -871,7 +1057,7 @@ type Downloads struct {
 
 func (x *Downloads) Reset() {
 	*x = Downloads{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +1069,7 @@ func (x *Downloads) String() string {
 func (*Downloads) ProtoMessage() {}
 
 func (x *Downloads) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[9]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +1082,7 @@ func (x *Downloads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Downloads.ProtoReflect.Descriptor instead.
 func (*Downloads) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{9}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Downloads) GetBlobUrl() string {
@@ -950,7 +1136,7 @@ type Fetch struct {
 
 func (x *Fetch) Reset() {
 	*x = Fetch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1148,7 @@ func (x *Fetch) String() string {
 func (*Fetch) ProtoMessage() {}
 
 func (x *Fetch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[10]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1161,7 @@ func (x *Fetch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fetch.ProtoReflect.Descriptor instead.
 func (*Fetch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{10}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Fetch) GetDigest() string {
@@ -1046,7 +1232,7 @@ type DeviceReport struct {
 
 func (x *DeviceReport) Reset() {
 	*x = DeviceReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1244,7 @@ func (x *DeviceReport) String() string {
 func (*DeviceReport) ProtoMessage() {}
 
 func (x *DeviceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[11]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1257,7 @@ func (x *DeviceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceReport.ProtoReflect.Descriptor instead.
 func (*DeviceReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{11}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeviceReport) GetGpus() []*Gpu {
@@ -1115,7 +1301,7 @@ type Gpu struct {
 
 func (x *Gpu) Reset() {
 	*x = Gpu{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1127,7 +1313,7 @@ func (x *Gpu) String() string {
 func (*Gpu) ProtoMessage() {}
 
 func (x *Gpu) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[12]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1140,7 +1326,7 @@ func (x *Gpu) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gpu.ProtoReflect.Descriptor instead.
 func (*Gpu) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{12}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Gpu) GetUuid() string {
@@ -1225,7 +1411,7 @@ type DeviceOrder struct {
 
 func (x *DeviceOrder) Reset() {
 	*x = DeviceOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1423,7 @@ func (x *DeviceOrder) String() string {
 func (*DeviceOrder) ProtoMessage() {}
 
 func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[13]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1436,7 @@ func (x *DeviceOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceOrder.ProtoReflect.Descriptor instead.
 func (*DeviceOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{13}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeviceOrder) GetOrder() isDeviceOrder_Order {
@@ -1314,7 +1500,7 @@ type KeeperReport struct {
 
 func (x *KeeperReport) Reset() {
 	*x = KeeperReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1512,7 @@ func (x *KeeperReport) String() string {
 func (*KeeperReport) ProtoMessage() {}
 
 func (x *KeeperReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[14]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1525,7 @@ func (x *KeeperReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperReport.ProtoReflect.Descriptor instead.
 func (*KeeperReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{14}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KeeperReport) GetReport() isKeeperReport_Report {
@@ -1698,7 +1884,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +1896,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[15]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +1909,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{15}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Admit) GetProtocol() uint32 {
@@ -1839,7 +2025,7 @@ type KeeperBeat struct {
 
 func (x *KeeperBeat) Reset() {
 	*x = KeeperBeat{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +2037,7 @@ func (x *KeeperBeat) String() string {
 func (*KeeperBeat) ProtoMessage() {}
 
 func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[16]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +2050,7 @@ func (x *KeeperBeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperBeat.ProtoReflect.Descriptor instead.
 func (*KeeperBeat) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{16}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
 }
 
 // LaneReady: all ranks of the lane said that they are ready.
@@ -1877,7 +2063,7 @@ type LaneReady struct {
 
 func (x *LaneReady) Reset() {
 	*x = LaneReady{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2075,7 @@ func (x *LaneReady) String() string {
 func (*LaneReady) ProtoMessage() {}
 
 func (x *LaneReady) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[17]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +2088,7 @@ func (x *LaneReady) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneReady.ProtoReflect.Descriptor instead.
 func (*LaneReady) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{17}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LaneReady) GetModelDigest() string {
@@ -1930,7 +2116,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2128,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[18]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2141,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{18}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -2005,7 +2191,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2203,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[19]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2216,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{19}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Stage) GetGang() string {
@@ -2085,7 +2271,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2283,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[20]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2296,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{20}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Step) GetGang() string {
@@ -2198,7 +2384,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2396,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[21]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2409,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{21}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -2280,7 +2466,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2478,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[22]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2491,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{22}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -2350,7 +2536,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2548,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2561,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Result) GetGang() string {
@@ -2418,7 +2604,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2616,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2629,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Artifact) GetKey() string {
@@ -2490,7 +2676,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2688,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2701,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -2568,7 +2754,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2580,7 +2766,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2593,7 +2779,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -2652,7 +2838,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2850,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2863,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -2742,7 +2928,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2940,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2953,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -2804,7 +2990,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2816,7 +3002,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2829,7 +3015,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -2867,7 +3053,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3065,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3078,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -2942,7 +3128,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3140,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3153,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -3024,7 +3210,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3036,7 +3222,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3049,7 +3235,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -3081,7 +3267,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3279,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3292,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -3150,7 +3336,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3348,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3361,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -3210,7 +3396,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3408,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3421,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -3309,7 +3495,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3507,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3520,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RankExit) GetGang() string {
@@ -3397,7 +3583,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3409,7 +3595,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3422,7 +3608,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Ended) GetGang() string {
@@ -3482,7 +3668,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +3680,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +3693,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -3551,7 +3737,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3749,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3762,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -3623,7 +3809,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3635,7 +3821,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3648,7 +3834,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -3851,7 +4037,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +4049,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +4062,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -3911,7 +4097,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3923,7 +4109,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3936,7 +4122,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Refused) GetReason() string {
@@ -3956,7 +4142,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3968,7 +4154,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3981,7 +4167,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -4036,7 +4222,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4234,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4247,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Run) GetGang() string {
@@ -4207,7 +4393,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4219,7 +4405,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4232,7 +4418,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Pin) GetKind() string {
@@ -4272,7 +4458,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4470,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4483,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Save) GetGang() string {
@@ -4368,7 +4554,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4380,7 +4566,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4393,7 +4579,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Commit) GetGang() string {
@@ -4451,7 +4637,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4649,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4662,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Cancel) GetGang() string {
@@ -4514,7 +4700,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4526,7 +4712,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4539,7 +4725,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Yield) GetGang() string {
@@ -4573,7 +4759,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4585,7 +4771,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4598,7 +4784,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Close) GetReason() string {
@@ -4621,11 +4807,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04self\x18\x01 \x01(\bR\x04self\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12*\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\x1a\n" +
-	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"t\n" +
+	"\bprotocol\x18\x04 \x01(\rR\bprotocol\"\xaa\x01\n" +
 	"\n" +
 	"NodeReport\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.gangd.link.v1.NodeHelloR\x05hello\x120\n" +
-	"\x05cache\x18F \x01(\v2\x1a.gangd.link.v1.CacheReportR\x05cacheJ\x04\b\x02\x10\x03\"\xeb\x02\n" +
+	"\x05cache\x18F \x01(\v2\x1a.gangd.link.v1.CacheReportR\x05cache\x124\n" +
+	"\achecked\x18P \x01(\v2\x1a.gangd.link.v1.CheckResultR\acheckedJ\x04\b\x02\x10\x03\"\x87\x04\n" +
 	"\tNodeHello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x17\n" +
@@ -4638,18 +4825,32 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06notice\x18\b \x01(\v2\x19.gangd.link.v1.SpotNoticeR\x06notice\x12!\n" +
 	"\fclock_millis\x18\t \x01(\x03R\vclockMillis\x12\x18\n" +
 	"\aproblem\x18< \x01(\tR\aproblem\x12,\n" +
-	"\x04live\x18P \x01(\v2\x18.gangd.link.v1.LiveLanesR\x04live\"!\n" +
+	"\x04live\x18P \x01(\v2\x18.gangd.link.v1.LiveLanesR\x04live\x12\x16\n" +
+	"\x06checks\x18Z \x01(\bR\x06checks\x12\x18\n" +
+	"\aaddress\x18[ \x01(\tR\aaddress\x12<\n" +
+	"\x1acertificate_expires_millis\x18\\ \x01(\x03R\x18certificateExpiresMillis\x12*\n" +
+	"\x11ca_expires_millis\x18] \x01(\x03R\x0fcaExpiresMillis\"!\n" +
 	"\tLiveLanes\x12\x14\n" +
 	"\x05lanes\x18\x01 \x03(\tR\x05lanes\"E\n" +
 	"\n" +
 	"SpotNotice\x12\x1f\n" +
 	"\vleft_millis\x18\x01 \x01(\x04R\n" +
 	"leftMillis\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x85\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb3\x01\n" +
 	"\tNodeOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x128\n" +
-	"\tdownloads\x18F \x01(\v2\x18.gangd.link.v1.DownloadsH\x00R\tdownloadsB\a\n" +
-	"\x05orderJ\x04\b\x02\x10\x03\"\xbb\x01\n" +
+	"\tdownloads\x18F \x01(\v2\x18.gangd.link.v1.DownloadsH\x00R\tdownloads\x12,\n" +
+	"\x05check\x18P \x01(\v2\x14.gangd.link.v1.CheckH\x00R\x05checkB\a\n" +
+	"\x05orderJ\x04\b\x02\x10\x03\"H\n" +
+	"\x05Check\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05peers\x18\x02 \x03(\tR\x05peers\x12\x19\n" +
+	"\bblob_url\x18\x03 \x01(\tR\ablobUrl\"V\n" +
+	"\vCheckResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\areached\x18\x02 \x03(\bR\areached\x12\x1d\n" +
+	"\n" +
+	"blob_error\x18\x03 \x01(\tR\tblobError\"\xbb\x01\n" +
 	"\vCacheReport\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\tR\vcertificate\x12\x16\n" +
@@ -5014,7 +5215,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -5025,121 +5226,125 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*LiveLanes)(nil),           // 6: gangd.link.v1.LiveLanes
 	(*SpotNotice)(nil),          // 7: gangd.link.v1.SpotNotice
 	(*NodeOrder)(nil),           // 8: gangd.link.v1.NodeOrder
-	(*CacheReport)(nil),         // 9: gangd.link.v1.CacheReport
-	(*CachedCopy)(nil),          // 10: gangd.link.v1.CachedCopy
-	(*Downloads)(nil),           // 11: gangd.link.v1.Downloads
-	(*Fetch)(nil),               // 12: gangd.link.v1.Fetch
-	(*DeviceReport)(nil),        // 13: gangd.link.v1.DeviceReport
-	(*Gpu)(nil),                 // 14: gangd.link.v1.Gpu
-	(*DeviceOrder)(nil),         // 15: gangd.link.v1.DeviceOrder
-	(*KeeperReport)(nil),        // 16: gangd.link.v1.KeeperReport
-	(*Admit)(nil),               // 17: gangd.link.v1.Admit
-	(*KeeperBeat)(nil),          // 18: gangd.link.v1.KeeperBeat
-	(*LaneReady)(nil),           // 19: gangd.link.v1.LaneReady
-	(*RunAccepted)(nil),         // 20: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 21: gangd.link.v1.Stage
-	(*Step)(nil),                // 22: gangd.link.v1.Step
-	(*RankStep)(nil),            // 23: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 24: gangd.link.v1.PastStep
-	(*Result)(nil),              // 25: gangd.link.v1.Result
-	(*Artifact)(nil),            // 26: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 27: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 28: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 29: gangd.link.v1.SaveStatus
-	(*Interrupted)(nil),         // 30: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 31: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 32: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 33: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 34: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 35: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 36: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 37: gangd.link.v1.RunnerError
-	(*RankExit)(nil),            // 38: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 39: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 40: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 41: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 42: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 43: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 44: gangd.link.v1.Refused
-	(*Lease)(nil),               // 45: gangd.link.v1.Lease
-	(*Run)(nil),                 // 46: gangd.link.v1.Run
-	(*Pin)(nil),                 // 47: gangd.link.v1.Pin
-	(*Save)(nil),                // 48: gangd.link.v1.Save
-	(*Commit)(nil),              // 49: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 50: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 51: gangd.link.v1.Yield
-	(*Close)(nil),               // 52: gangd.link.v1.Close
-	nil,                         // 53: gangd.link.v1.Run.InputsEntry
+	(*Check)(nil),               // 9: gangd.link.v1.Check
+	(*CheckResult)(nil),         // 10: gangd.link.v1.CheckResult
+	(*CacheReport)(nil),         // 11: gangd.link.v1.CacheReport
+	(*CachedCopy)(nil),          // 12: gangd.link.v1.CachedCopy
+	(*Downloads)(nil),           // 13: gangd.link.v1.Downloads
+	(*Fetch)(nil),               // 14: gangd.link.v1.Fetch
+	(*DeviceReport)(nil),        // 15: gangd.link.v1.DeviceReport
+	(*Gpu)(nil),                 // 16: gangd.link.v1.Gpu
+	(*DeviceOrder)(nil),         // 17: gangd.link.v1.DeviceOrder
+	(*KeeperReport)(nil),        // 18: gangd.link.v1.KeeperReport
+	(*Admit)(nil),               // 19: gangd.link.v1.Admit
+	(*KeeperBeat)(nil),          // 20: gangd.link.v1.KeeperBeat
+	(*LaneReady)(nil),           // 21: gangd.link.v1.LaneReady
+	(*RunAccepted)(nil),         // 22: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 23: gangd.link.v1.Stage
+	(*Step)(nil),                // 24: gangd.link.v1.Step
+	(*RankStep)(nil),            // 25: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 26: gangd.link.v1.PastStep
+	(*Result)(nil),              // 27: gangd.link.v1.Result
+	(*Artifact)(nil),            // 28: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 29: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 30: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 31: gangd.link.v1.SaveStatus
+	(*Interrupted)(nil),         // 32: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 33: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 34: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 35: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 36: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 37: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 38: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 39: gangd.link.v1.RunnerError
+	(*RankExit)(nil),            // 40: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 41: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 42: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 43: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 44: gangd.link.v1.KeeperOrder
+	(*Admitted)(nil),            // 45: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 46: gangd.link.v1.Refused
+	(*Lease)(nil),               // 47: gangd.link.v1.Lease
+	(*Run)(nil),                 // 48: gangd.link.v1.Run
+	(*Pin)(nil),                 // 49: gangd.link.v1.Pin
+	(*Save)(nil),                // 50: gangd.link.v1.Save
+	(*Commit)(nil),              // 51: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 52: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 53: gangd.link.v1.Yield
+	(*Close)(nil),               // 54: gangd.link.v1.Close
+	nil,                         // 55: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
 	5,  // 1: gangd.link.v1.NodeReport.hello:type_name -> gangd.link.v1.NodeHello
-	9,  // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
-	7,  // 3: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
-	6,  // 4: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
-	3,  // 5: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
-	11, // 6: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
-	10, // 7: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
-	12, // 8: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
-	14, // 9: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
-	3,  // 10: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
-	17, // 11: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
-	18, // 12: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
-	19, // 13: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	20, // 14: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	21, // 15: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	22, // 16: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	25, // 17: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	37, // 18: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	38, // 19: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	39, // 20: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	40, // 21: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	41, // 22: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	27, // 23: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	31, // 24: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	32, // 25: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	29, // 26: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	30, // 27: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	36, // 28: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	33, // 29: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	34, // 30: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	35, // 31: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	0,  // 32: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 33: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	24, // 34: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	23, // 35: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	24, // 36: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	26, // 37: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	26, // 38: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	28, // 39: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 40: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 41: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 42: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	43, // 43: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	44, // 44: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	45, // 45: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	46, // 46: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	50, // 47: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	52, // 48: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	48, // 49: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	49, // 50: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	51, // 51: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	46, // 52: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	46, // 53: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	53, // 54: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	47, // 55: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	26, // 56: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 57: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	13, // 58: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	16, // 59: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	8,  // 60: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	15, // 61: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	42, // 62: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	60, // [60:63] is the sub-list for method output_type
-	57, // [57:60] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	11, // 2: gangd.link.v1.NodeReport.cache:type_name -> gangd.link.v1.CacheReport
+	10, // 3: gangd.link.v1.NodeReport.checked:type_name -> gangd.link.v1.CheckResult
+	7,  // 4: gangd.link.v1.NodeHello.notice:type_name -> gangd.link.v1.SpotNotice
+	6,  // 5: gangd.link.v1.NodeHello.live:type_name -> gangd.link.v1.LiveLanes
+	3,  // 6: gangd.link.v1.NodeOrder.leader:type_name -> gangd.link.v1.Leader
+	13, // 7: gangd.link.v1.NodeOrder.downloads:type_name -> gangd.link.v1.Downloads
+	9,  // 8: gangd.link.v1.NodeOrder.check:type_name -> gangd.link.v1.Check
+	12, // 9: gangd.link.v1.CacheReport.copies:type_name -> gangd.link.v1.CachedCopy
+	14, // 10: gangd.link.v1.Downloads.fetches:type_name -> gangd.link.v1.Fetch
+	16, // 11: gangd.link.v1.DeviceReport.gpus:type_name -> gangd.link.v1.Gpu
+	3,  // 12: gangd.link.v1.DeviceOrder.leader:type_name -> gangd.link.v1.Leader
+	19, // 13: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
+	20, // 14: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
+	21, // 15: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
+	22, // 16: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	23, // 17: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	24, // 18: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	27, // 19: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	39, // 20: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	40, // 21: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	41, // 22: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	42, // 23: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	43, // 24: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	29, // 25: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	33, // 26: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	34, // 27: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	31, // 28: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	32, // 29: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	38, // 30: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	35, // 31: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	36, // 32: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	37, // 33: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	0,  // 34: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 35: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	26, // 36: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	25, // 37: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	26, // 38: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	28, // 39: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	28, // 40: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	30, // 41: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 42: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 43: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 44: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	45, // 45: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	46, // 46: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	47, // 47: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	48, // 48: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	52, // 49: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	54, // 50: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	50, // 51: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	51, // 52: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	53, // 53: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	48, // 54: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	48, // 55: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	55, // 56: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	49, // 57: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	28, // 58: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 59: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	15, // 60: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	18, // 61: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	8,  // 62: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	17, // 63: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	44, // 64: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	62, // [62:65] is the sub-list for method output_type
+	59, // [59:62] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -5150,11 +5355,12 @@ func file_internal_node_link_linkpb_link_proto_init() {
 	file_internal_node_link_linkpb_link_proto_msgTypes[6].OneofWrappers = []any{
 		(*NodeOrder_Leader)(nil),
 		(*NodeOrder_Downloads)(nil),
+		(*NodeOrder_Check)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[13].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[15].OneofWrappers = []any{
 		(*DeviceOrder_Leader)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[14].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[16].OneofWrappers = []any{
 		(*KeeperReport_Admit)(nil),
 		(*KeeperReport_Beat)(nil),
 		(*KeeperReport_Ready)(nil),
@@ -5177,8 +5383,8 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_CheckpointProgress)(nil),
 		(*KeeperReport_StoreWait)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[35].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[40].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[37].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[42].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -5197,7 +5403,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   52,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,100 @@
+package link
+
+import (
+	"context"
+	"strings"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+const (
+	// maxChecks bounds the checks that wait for one node, and those that it runs at once.
+	maxChecks = 32
+	// maxCheckPeers bounds the connections of one check.
+	maxCheckPeers = 16
+)
+
+// Checked is the answer of the host with these GPUs to a check.
+type Checked struct {
+	UUIDs  []string
+	Result *linkpb.CheckResult
+}
+
+func (Checked) event() {}
+
+// OrderCheck sends a check to the driver plugin of the host with this GPU. It reports false if
+// the check was dropped. A check that was sent may still go unanswered.
+func (s *Server) OrderCheck(uuid string, c *linkpb.Check) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.hosts.byUUID[uuid]
+	if h == nil || !s.leader.Self {
+		return false
+	}
+	select {
+	case h.checks <- &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Check{Check: c}}:
+		return true
+	default:
+		return false
+	}
+}
+
+// checkOrders redirects a host's checks to a new stream. It must precede the DriverHello
+// event, which the leader may answer with a check.
+func (s *Server) checkOrders(h *host) <-chan *linkpb.NodeOrder {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h.checks = make(chan *linkpb.NodeOrder, maxChecks)
+	return h.checks
+}
+
+func (s *Server) checked(uuids []string, m *linkpb.CheckResult) {
+	if m != nil && len(m.Reached) <= maxCheckPeers {
+		m.BlobError = strings.Clone(truncate(m.BlobError, maxFaultBytes))
+		s.observe(Checked{uuids, m})
+	}
+}
+
+// checker runs a node's checks beside its stream, so that they delay no heartbeat.
+type checker struct {
+	run     func(context.Context, *linkpb.Check) *linkpb.CheckResult
+	running chan struct{}
+	results chan *linkpb.CheckResult
+}
+
+func newChecker(run func(context.Context, *linkpb.Check) *linkpb.CheckResult) *checker {
+	return &checker{run: run, running: make(chan struct{}, maxChecks), results: make(chan *linkpb.CheckResult)}
+}
+
+// deliver starts checks, and passes other orders on. A check ends with its stream, because its
+// ID means nothing to another leader.
+func (c *checker) deliver(others func(context.Context, *linkpb.NodeOrder)) func(context.Context, *linkpb.NodeOrder) {
+	return func(ctx context.Context, order *linkpb.NodeOrder) {
+		check := order.GetCheck()
+		if check == nil {
+			others(ctx, order)
+			return
+		}
+		if c.run == nil || len(check.Peers) > maxCheckPeers {
+			return
+		}
+		select {
+		case c.running <- struct{}{}:
+			go c.answer(ctx, check)
+		default:
+		}
+	}
+}
+
+func (c *checker) answer(ctx context.Context, check *linkpb.Check) {
+	defer func() { <-c.running }()
+	result := c.run(ctx, check)
+	if ctx.Err() != nil {
+		return
+	}
+	result.Id, result.BlobError = check.Id, truncate(result.BlobError, maxFaultBytes)
+	select {
+	case c.results <- result:
+	case <-ctx.Done():
+	}
+}
