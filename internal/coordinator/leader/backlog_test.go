@@ -51,14 +51,3 @@ func TestManyGangsAreSampledLessOften(t *testing.T) {
 		}
 	}
 }
-
-func TestLongStepsKeepTheLock(t *testing.T) {
-	for _, in := range []coordinator.Input{coordinator.ArrayRequest{}, coordinator.Reconfigure{}} {
-		if !takesLong(in) {
-			t.Errorf("the lock is not renewed during %T", in)
-		}
-	}
-	if takesLong(coordinator.Tick{}) {
-		t.Error("a loop that hangs in a tick would keep the lock")
-	}
-}

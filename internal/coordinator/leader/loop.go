@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,9 +35,9 @@ const (
 	restFirst = 100 * time.Millisecond
 	restMost  = 5 * time.Second
 	longTerm  = time.Minute
-	// beginWithin bounds for how long a loop may be silent before its first decision:
-	// with 100,000 gangs queued single steps take seconds.
-	beginWithin = 15 * time.Second
+	// stuckAfter is how long one turn of the loop may take before the agent steps down. With
+	// 100,000 gangs queued a step takes seconds, and a commit may wait 15 s for Consul.
+	stuckAfter = 30 * time.Second
 )
 
 // LoopConfig is what a loop needs.
@@ -112,6 +111,7 @@ type term struct {
 	requests chan coordinator.Input
 	deciding chan struct{}      // closed once the core decides
 	full     func(queue string) // counts
+	watchdog *time.Timer        // reset by each turn of the loop
 }
 
 // query reads the core within the loop; what it returns is delivered once all
@@ -137,16 +137,20 @@ func (l *Loop) Run(ctx context.Context) error {
 		}
 		rest := delays.NextBackOff()
 		l.cfg.Log.Warn("no longer leading", "reason", reason, "backoff", rest)
-		resign, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		if err := held.Resign(resign); err != nil {
-			l.cfg.Log.Debug("failed to release the leader lock; it will expire", "error", err)
-		}
-		cancel()
+		l.resign(ctx, held)
 		if retry.Sleep(ctx, rest) != nil {
 			break
 		}
 	}
 	return nil
+}
+
+func (l *Loop) resign(ctx context.Context, held Term) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	if err := held.Resign(ctx); err != nil {
+		l.cfg.Log.Debug("failed to release the leader lock; it will expire", "error", err)
+	}
 }
 
 // campaign waits until this agent leads. Until then it follows what the leader
@@ -233,12 +237,23 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	l.mu.Lock()
 	l.term = t
 	l.mu.Unlock()
-	var workers sync.WaitGroup
-	defer func() {
+	withdraw := sync.OnceFunc(func() {
 		l.mu.Lock()
 		l.term = nil
 		l.mu.Unlock()
 		l.cfg.Nodes.Lead(false, gang.Sealed{})
+	})
+	// The lock is held for as long as the process runs, so a stuck loop or worker must give it up.
+	t.watchdog = time.AfterFunc(stuckAfter, func() {
+		l.cfg.Log.Error("the event loop is stuck; stepping down", "after", stuckAfter)
+		end(errors.New("the event loop was stuck"))
+		withdraw()
+		l.resign(ctx, held)
+	})
+	defer t.watchdog.Stop()
+	var workers sync.WaitGroup
+	defer func() {
+		withdraw()
 		end(nil)
 		workers.Wait()
 	}()
@@ -266,14 +281,11 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 // turn is the loop itself.
 func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects chan<- coordinator.Effects) {
 	s := l.newStepper(t, held, effects)
-	endPulse := pulseFor(held, beginWithin)
-	defer endPulse()
 	hand(t, held, effects, coordinator.Effects{Batches: writeset.Pack(found.Repairs)})
 	s.step(found.Restored)
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
 	began := sync.OnceFunc(func() {
-		endPulse()
 		close(t.deciding)
 		l.cfg.Log.Info("deciding", "after", time.Since(s.began).Round(time.Millisecond))
 	})
@@ -283,7 +295,7 @@ func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects c
 		if s.core.View().Deciding() {
 			began()
 		}
-		held.Pulse()
+		t.watchdog.Reset(stuckAfter)
 		select {
 		case in := <-inputs:
 			s.step(t.waiting(in)...)
@@ -332,9 +344,6 @@ func (l *Loop) newStepper(t *term, held Term, effects chan<- coordinator.Effects
 
 // step has the core take in what has happened, and hands on what follows.
 func (s *stepper) step(happened ...coordinator.Input) {
-	if slices.ContainsFunc(happened, takesLong) {
-		defer pulseFor(s.held, beginWithin)()
-	}
 	began := time.Now()
 	// Time goes on as the monotonic clock has it, without its reading: what is
 	// recorded is all that the core knows of the time. A step of the wall clock
@@ -349,42 +358,12 @@ func (s *stepper) step(happened ...coordinator.Input) {
 	}
 }
 
-// takesLong reports whether an input can take seconds with a long queue, which must not cost the lock.
-func takesLong(in coordinator.Input) bool {
-	switch in.(type) {
-	case coordinator.Reconfigure, coordinator.ArrayRequest:
-		return true
-	}
-	return false
-}
-
 // waiting is the first input with those that wait behind it.
 func (t *term) waiting(first coordinator.Input) []coordinator.Input {
 	return mailbox.Gather(first, maxTogether, t.inputs, t.requests)
 }
 
-// pulseFor keeps the lock for a time, or until the returned function is called, which
-// may be done more than once.
-func pulseFor(held Term, limit time.Duration) (stop func()) {
-	ctx, stop := context.WithTimeout(context.Background(), limit)
-	go func() {
-		tick := time.NewTicker(tickEvery)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				held.Pulse()
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return stop
-}
-
-// hand gives effects to the writer. While that is behind, as when Consul elects a
-// leader of its own, the loop is not stuck, and says so: how long the writer may
-// take for a commit is bounded by the store.
+// hand gives effects to the writer, and waits while that is behind.
 func hand(t *term, held Term, effects chan<- coordinator.Effects, out coordinator.Effects) {
 	select {
 	case effects <- out:
@@ -392,20 +371,11 @@ func hand(t *term, held Term, effects chan<- coordinator.Effects, out coordinato
 	default:
 		t.full("effects")
 	}
-	tick := time.NewTicker(tickEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case effects <- out:
-			return
-		case <-tick.C:
-			held.Pulse()
-		case <-held.Lost():
-			t.end(errors.New("lost the leader lock in Consul"))
-			return
-		case <-t.ctx.Done():
-			return
-		}
+	select {
+	case effects <- out:
+	case <-held.Lost():
+		t.end(errors.New("lost the leader lock in Consul"))
+	case <-t.ctx.Done():
 	}
 }
 

@@ -39,7 +39,7 @@ type bench struct {
 	refuse  error // OpenLane's answer where a version is ordered
 	check   error // CheckTemplate's answer
 	orders  []coordinator.Action
-	pulses  int
+	resigns int
 	away    error        // Watch's answer, at once
 	log     bytes.Buffer // what is logged as an error
 }
@@ -82,15 +82,15 @@ type benchTerm struct {
 	lost  chan struct{}
 }
 
-func (t *benchTerm) Fence() gang.Fence            { return t.fence }
-func (t *benchTerm) SealKey() gang.SealKey        { return "" }
-func (t *benchTerm) Lost() <-chan struct{}        { return t.lost }
-func (t *benchTerm) Resign(context.Context) error { return nil }
+func (t *benchTerm) Fence() gang.Fence     { return t.fence }
+func (t *benchTerm) SealKey() gang.SealKey { return "" }
+func (t *benchTerm) Lost() <-chan struct{} { return t.lost }
 
-func (t *benchTerm) Pulse() {
+func (t *benchTerm) Resign(context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.pulses++
+	t.resigns++
+	return nil
 }
 
 func (t *benchTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error) {
@@ -441,46 +441,36 @@ func TestCallsForOneLaneKeepTheirOrder(t *testing.T) {
 	})
 }
 
-func TestTheLoopPulsesWhileNothingHappens(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ context.Context, b *bench) {
-		b.set(func() { b.pulses = 0 })
-		time.Sleep(10 * time.Second) // virtual
-		synctest.Wait()
-		b.set(func() {
-			if b.pulses < 20 {
-				t.Errorf("%d pulses in 10 s: the lock is lost after 1.5 s without one", b.pulses)
-			}
-		})
+// wantResigns checks how often the lock was given up, after some virtual time.
+func (b *bench) wantResigns(t *testing.T, after time.Duration, want int) {
+	t.Helper()
+	time.Sleep(after)
+	synctest.Wait()
+	b.set(func() {
+		if b.resigns != want {
+			t.Errorf("after another %s the lock was released %d times, want %d", after, b.resigns, want)
+		}
 	})
 }
 
-func TestALoopThatIsStuckLosesTheLock(t *testing.T) {
+func TestLoop_StepsDownOnlyWhenStuck(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		b.wantResigns(t, 2*stuckAfter, 0)
 		free := make(chan struct{})
-		stuck := make(chan error, 1)
-		go func() {
-			_, err := ask(ctx, b.loop, func(coordinator.View) int { <-free; return 0 })
-			stuck <- err
-		}()
-		synctest.Wait()
-		b.set(func() { b.pulses = 0 })
-		time.Sleep(time.Minute) // virtual
-		synctest.Wait()
-		b.set(func() {
-			if b.pulses > 0 {
-				t.Errorf("%d pulses of a loop that does not turn", b.pulses)
-			}
-		})
-		close(free)
-		if err := <-stuck; err != nil {
-			t.Error(err)
+		go ask(ctx, b.loop, func(coordinator.View) int { <-free; return 0 })
+		b.wantResigns(t, stuckAfter-time.Second, 0)
+		b.wantResigns(t, 2*time.Second, 1)
+		if b.loop.Leading() {
+			t.Error("the stuck agent still claims to lead")
 		}
+		close(free)
+		b.decidesAgain(t, ctx)
 	})
 }
 
 // While Consul elects a leader of its own, commits wait for seconds, and more and
 // more waits for the writer: the lock is kept.
-func TestTheLoopPulsesWhileTheWriterWaits(t *testing.T) {
+func TestLoop_KeepsTheLockWhileTheWriterWaits(t *testing.T) {
 	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
 		hold := make(chan struct{})
 		b.set(func() { b.hold = hold })
@@ -489,15 +479,8 @@ func TestTheLoopPulsesWhileTheWriterWaits(t *testing.T) {
 			b.loop.Observe(coordinator.CancelRequest{ID: "nobody-00000000"}) // which is answered
 		}
 		synctest.Wait()
-		b.set(func() { b.pulses = 0 })
-		time.Sleep(5 * time.Second) // virtual
-		synctest.Wait()
-		b.set(func() {
-			if b.pulses < 20 {
-				t.Errorf("%d pulses in 5 s: the lock is lost after 1.5 s without one", b.pulses)
-			}
-			b.hold = nil
-		})
+		b.wantResigns(t, 5*time.Second, 0)
+		b.set(func() { b.hold = nil })
 		close(hold)
 		if a := answered(t, submitted); a.err != nil {
 			t.Errorf("the submission: %v", a.err)

@@ -33,8 +33,7 @@ type Term interface {
 	Fence() gang.Fence
 	// SealKey is the secret that proves terms.
 	SealKey() gang.SealKey
-	// Pulse says that the loop is alive; without it the term ends.
-	Pulse()
+	// Lost is closed when the lock is lost. Until then, or Resign, the term keeps it.
 	Lost() <-chan struct{}
 	// Commit makes batches durable, in order. On an error, which ends the term,
 	// the first committed of them are. Without batches it makes sure that this agent

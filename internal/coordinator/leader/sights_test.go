@@ -161,31 +161,3 @@ func TestTheArchiveIsTidiedByTheLeaderAlone(t *testing.T) {
 		<-done
 	})
 }
-
-// The first decision takes a while where many gangs wait: meanwhile the lock is kept, but not for ever.
-func TestTheFirstDecisionHasItsTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newBench()
-		pulses := func(d time.Duration) int {
-			b.set(func() { b.pulses = 0 })
-			time.Sleep(d) // virtual
-			synctest.Wait()
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			return b.pulses
-		}
-		began := pulseFor(&benchTerm{bench: b}, beginWithin)
-		if n := pulses(beginWithin); n < int(beginWithin/tickEvery)-1 {
-			t.Errorf("%d pulses while it begins", n)
-		}
-		if n := pulses(time.Minute); n > 0 {
-			t.Errorf("%d pulses of one that never begins", n)
-		}
-		began()
-		pulseFor(&benchTerm{bench: b}, beginWithin)()
-		synctest.Wait()
-		if n := pulses(time.Minute); n > 0 {
-			t.Errorf("%d pulses after it has begun", n)
-		}
-	})
-}

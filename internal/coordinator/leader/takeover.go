@@ -31,19 +31,13 @@ func (l *Loop) load(ctx context.Context, held Term) (coordinator.Inheritance, er
 		found, err := l.read(ctx)
 		done <- result{found, err}
 	}()
-	tick := time.NewTicker(tickEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case r := <-done:
-			return r.Inheritance, r.err
-		case <-tick.C:
-			held.Pulse()
-		case <-held.Lost():
-			return coordinator.Inheritance{}, errors.New("lost the leader lock in Consul while loading records")
-		case <-ctx.Done():
-			return coordinator.Inheritance{}, context.Cause(ctx)
-		}
+	select {
+	case r := <-done:
+		return r.Inheritance, r.err
+	case <-held.Lost():
+		return coordinator.Inheritance{}, errors.New("lost the leader lock in Consul while loading records")
+	case <-ctx.Done():
+		return coordinator.Inheritance{}, context.Cause(ctx)
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/consul/consultest"
 )
 
@@ -63,7 +62,7 @@ func openStore(t *testing.T, addr, agent string) *Store {
 		Identity: Identity{
 			Name:     t.Name() + "-" + agent,
 			HTTPAddr: "127.0.0.1:4750",
-			LinkAddr: "127.0.0.1:4751",
+			LinkAddr: listen(t).Addr().String(),
 		},
 		Log: hclog.New(&hclog.LoggerOptions{Name: agent, Output: testWriter{t}, Level: hclog.Debug}),
 	})
@@ -98,22 +97,19 @@ func campaign(t *testing.T, s *Store) *Term {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(term.finish)
 	return term
 }
 
-// lead campaigns and keeps the loop's pulse going until the returned function
-// stops it, as if the loop were stuck.
-func lead(t *testing.T, s *Store) (term *Term, stick func()) {
+// listen opens a port that accepts connections, as an agent's link does.
+func listen(t *testing.T) net.Listener {
 	t.Helper()
-	term = campaign(t, s)
-	ctx, cancel := context.WithCancel(t.Context())
-	t.Cleanup(cancel)
-	go func() {
-		for retry.Sleep(ctx, 50*time.Millisecond) == nil {
-			term.Pulse()
-		}
-	}()
-	return term, cancel
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	return l
 }
 
 func await[T any](t *testing.T, what string, c <-chan T) T {

@@ -22,8 +22,7 @@ const lockDelay = time.Millisecond
 const firstEpoch = "1"
 
 // Campaign waits until this agent leads. It tries again whatever happens, and
-// returns an error only when ctx ends. The caller begins to call Pulse at
-// once.
+// returns an error only when ctx ends. The caller must call Resign.
 func (s *Store) Campaign(ctx context.Context) (*Term, error) {
 	monitoring, stop := context.WithCancel(ctx)
 	defer stop()
@@ -43,10 +42,11 @@ func (s *Store) Campaign(ctx context.Context) (*Term, error) {
 // the lock itself.
 type candidacy struct {
 	store   *Store
-	alive   *liveness
 	checkID string
 	session string
 	refused int // times in a row, though the lock was free
+	// stopCheck stops refreshing the health check.
+	stopCheck context.CancelFunc
 }
 
 // maxRefused is how often the lock may be refused though it is free: after its delay, or where another agent
@@ -65,10 +65,10 @@ func (s *Store) stand(ctx context.Context) (*Term, error) {
 	if err := s.registerCheck(ctx, c.checkID); err != nil {
 		return nil, err
 	}
-	c.alive = keepAlive(s, c.checkID)
+	c.stopCheck = s.keepPassing(c.checkID)
 	term, err := c.win(ctx)
 	if err != nil {
-		c.alive.stop()
+		c.stopCheck()
 		c.destroySession(context.WithoutCancel(ctx))
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (c *candidacy) tryLock(ctx context.Context) (*Term, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Term{candidacy: c, chain: chain, pulses: make(chan struct{}, 1), lost: make(chan struct{})}
+	t := &Term{candidacy: c, chain: chain, lost: make(chan struct{})}
 	t.start()
 	return t, nil
 }

@@ -42,7 +42,7 @@ func head(t *testing.T, s *Store) logHead {
 
 func TestCommitPacksBatchesAndLogsThem(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	var batches []gang.Batch
 	for i := range 200 {
 		batches = append(batches, set(fmt.Sprintf("gangs/g%03d", i), fmt.Sprintf("specs/g%03d", i)))
@@ -70,7 +70,7 @@ func TestCommitPacksBatchesAndLogsThem(t *testing.T) {
 	if err := term.Resign(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	next, _ := lead(t, s)
+	next := campaign(t, s)
 	if n, err := next.Commit(t.Context(), []gang.Batch{{{Key: "gangs/g000"}}}); n != 1 || err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestCommitPacksBatchesAndLogsThem(t *testing.T) {
 
 func TestConcurrentCreates(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	const callers = 8
 	results := make([]error, callers)
 	var wg sync.WaitGroup
@@ -109,7 +109,7 @@ func TestConcurrentCreates(t *testing.T) {
 func TestLostAnswersDoNotRepeatACommit(t *testing.T) {
 	proxy := newLossy(t)
 	s := openStore(t, proxy.addr, "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	for round := range 3 {
 		proxy.lose.Store(int64(round))
 		n, err := term.Commit(t.Context(), []gang.Batch{create(fmt.Sprintf("gangs/g%d", round))})
@@ -126,7 +126,7 @@ func TestUnknownOutcomeEndsTheTerm(t *testing.T) {
 	t.Parallel()
 	proxy := newLossy(t)
 	s := openStore(t, proxy.addr, "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	proxy.lose.Store(1 << 30)
 	n, err := term.Commit(t.Context(), []gang.Batch{create("gangs/a")})
 	if n != 0 || !errors.Is(err, ErrDeposed) {
@@ -137,7 +137,7 @@ func TestUnknownOutcomeEndsTheTerm(t *testing.T) {
 
 func TestCommitRefusesWhatIsTooLarge(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	for name, batch := range map[string]gang.Batch{
 		"value":   {{Key: "gangs/a", Value: bytes.Repeat([]byte("x"), maxTransactionBytes)}},
 		"changes": set(strings.Split(strings.Repeat("k,", gang.MaxBatch)+"k", ",")...),

@@ -1,14 +1,13 @@
 // Package consul stores gangd's durable state in Consul, and elects the leader.
 //
 // Everything lies below one prefix of the key-value store. An agent leads
-// while its session holds the key `leader`; the session hangs on a check that
-// the agent's own loop refreshes, so that a dead, stopped or stuck leader
-// loses the lock in about two seconds. Every record goes through a Term, in a
+// while its session holds the key `leader`; candidates release it when its
+// heartbeats stop for 2.5 s. Every record goes through a Term, in a
 // transaction that first checks the session and the cluster's epoch: what a
 // deposed leader writes is refused.
 //
 //	leader          the lock; its value is the Identity of the last holder
-//	heartbeat       {session, n}, rewritten while the leader's loop runs; candidates
+//	heartbeat       {session, n}, rewritten while the leader's process runs; candidates
 //	                release the lock when it stops changing
 //	epoch           raised by a leader whom nodes outrank, since Consul was set back;
 //	                a term is of one epoch

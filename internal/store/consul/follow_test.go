@@ -13,7 +13,7 @@ import (
 // no others.
 func TestFollow(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	seen := make(chan string, 100)

@@ -3,27 +3,30 @@ package consul
 import (
 	"context"
 	"encoding/json"
-	"fmt"
+	"errors"
+	"net"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/consul/api"
-
-	"github.com/gangd/gangd/internal/retry"
 )
 
-// The timer of a TTL check runs in the local Consul agent. If that agent dies
-// with the leader, the servers keep the session until gossip declares the node
-// dead; if it cannot report the expiry, until its next anti-entropy sync. A
-// session TTL does not help, because its minimum is 10 s. So the leader also
-// writes a heartbeat, and candidates release the lock when that stops. This
-// affects only liveness: every commit checks who holds the lock.
+// The leader writes heartbeats, and candidates release its lock when they stop. A TTL check
+// cannot do this well: its timer runs in the local Consul agent, which may die with the leader,
+// and it expires when Consul itself stalls. This affects only liveness, because every commit
+// checks who holds the lock.
 const (
-	heartbeatInterval = 500 * time.Millisecond
-	// The lock is released after this many consecutive reads of one heartbeat.
-	// Counting reads instead of time keeps a Consul outage, or a pause of the
-	// candidate, from being charged to the leader.
-	maxUnchangedReads = 10
+	heartbeatInterval = 300 * time.Millisecond
 	heartbeatPoll     = 250 * time.Millisecond
+	// The lock is released after this many consecutive reads of one heartbeat, so a leader
+	// survives a stall of 2.2 s. Counting reads instead of time keeps a Consul outage, or a
+	// pause of the candidate, from being charged to the leader.
+	maxUnchangedReads = 10
+	// From this many on, it is released as soon as the leader's process is known to have exited.
+	overdueReads = 2
+	// unheardLimit is how long an agent trusts its idea of who leads without an answer from
+	// Consul's servers. A leader keeps its nodes from a successor for this long.
+	unheardLimit = 3500 * time.Millisecond
 )
 
 // heartbeat is the value of heartbeatKey.
@@ -33,19 +36,25 @@ type heartbeat struct {
 	N uint64 `json:"n"`
 }
 
-// sendHeartbeats writes heartbeats while the leader's loop pulses, until ctx ends.
+// sendHeartbeats writes heartbeats until ctx ends, and ends the term if none succeeds for unheardLimit.
 func (t *Term) sendHeartbeats(ctx context.Context) {
+	deadline := time.AfterFunc(unheardLimit, func() {
+		t.store.log.Error("Consul servers are unreachable; giving up leadership", "after", unheardLimit)
+		t.finish()
+	})
+	defer deadline.Stop()
+	tick := time.NewTicker(heartbeatInterval)
+	defer tick.Stop()
 	for beat := (heartbeat{Session: t.session}); ; beat.N++ {
-		if err := t.store.putHeartbeat(ctx, beat); err != nil && ctx.Err() == nil {
+		if err := t.store.putHeartbeat(ctx, beat); err == nil {
+			deadline.Reset(unheardLimit)
+		} else if ctx.Err() == nil {
 			t.store.log.Warn("failed to write the leader's heartbeat", "error", err)
-		}
-		if retry.Sleep(ctx, heartbeatInterval) != nil {
-			return
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.pulses:
+		case <-tick.C:
 		}
 	}
 }
@@ -55,7 +64,7 @@ func (s *Store) putHeartbeat(ctx context.Context, beat heartbeat) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, passTimeout)
+	ctx, cancel := context.WithTimeout(ctx, unheardLimit/2) // a lost request leaves time for another
 	defer cancel()
 	_, err = s.client.KV().Put(&api.KVPair{Key: s.prefix + heartbeatKey, Value: value}, new(api.WriteOptions).WithContext(ctx))
 	return err
@@ -64,40 +73,78 @@ func (s *Store) putHeartbeat(ctx context.Context, beat heartbeat) error {
 // monitorLeader releases the lock whenever its holder's heartbeats stop, until ctx ends.
 func (s *Store) monitorLeader(ctx context.Context) {
 	var index uint64
+	var port leaderPort
 	unchanged := 0
-	for retry.Sleep(ctx, heartbeatPoll) == nil {
-		pair, _, err := s.get(ctx, heartbeatKey, &api.QueryOptions{RequireConsistent: true})
-		switch {
-		case err != nil || pair == nil: // the campaign logs outages
-			index, unchanged = 0, 0
-		case pair.ModifyIndex != index:
-			index, unchanged = pair.ModifyIndex, 0
-		default:
-			unchanged++
+	tick := time.NewTicker(heartbeatPoll)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
 		}
-		if unchanged < maxUnchangedReads {
+		pair, _, err := s.get(ctx, heartbeatKey, &api.QueryOptions{RequireConsistent: true})
+		var beat heartbeat
+		if err != nil || pair == nil || json.Unmarshal(pair.Value, &beat) != nil { // the campaign logs outages
+			index, unchanged = 0, 0
 			continue
 		}
-		unchanged = 0
-		if err := s.releaseStaleLock(ctx, pair); err != nil && ctx.Err() == nil {
-			s.log.Warn("failed to release the lock of a leader without heartbeats", "error", err)
+		if unchanged++; pair.ModifyIndex != index {
+			index, unchanged = pair.ModifyIndex, 0
+		}
+		if beat.Session != port.session {
+			port = s.findLeaderPort(ctx, beat.Session)
+		}
+		if unchanged >= maxUnchangedReads || unchanged >= overdueReads && port.closed(ctx) {
+			unchanged = 0
+			if err := s.releaseStaleLock(ctx, beat.Session, index); err != nil && ctx.Err() == nil {
+				s.log.Warn("failed to release the lock of a leader without heartbeats", "error", err)
+			}
 		}
 	}
 }
 
-// releaseStaleLock releases the lock if last is still the newest heartbeat and
-// its writer still leads. A leader of a version without heartbeats keeps the lock.
-func (s *Store) releaseStaleLock(ctx context.Context, last *api.KVPair) error {
-	var beat heartbeat
-	if err := json.Unmarshal(last.Value, &beat); err != nil {
-		return fmt.Errorf("decode %s: %w", last.Key, err)
+// leaderPort tells a leader that has exited from one that stalls, whose kernel still accepts connections.
+type leaderPort struct {
+	session string
+	// address is empty unless it accepted a connection in this session: a firewall refuses them too.
+	address string
+}
+
+func (s *Store) findLeaderPort(ctx context.Context, session string) leaderPort {
+	pair, _, err := s.get(ctx, leaderKey, &api.QueryOptions{RequireConsistent: true})
+	if err != nil {
+		return leaderPort{}
 	}
+	holder, err := leadership(pair)
+	if err != nil || !holder.Held || pair.Session != session || connect(ctx, holder.LinkAddr) != nil {
+		return leaderPort{session: session}
+	}
+	return leaderPort{session, holder.LinkAddr}
+}
+
+func (p leaderPort) closed(ctx context.Context) bool {
+	return p.address != "" && errors.Is(connect(ctx, p.address), syscall.ECONNREFUSED)
+}
+
+// connect opens and closes a TCP connection, without delaying the next read.
+func connect(ctx context.Context, address string) error {
+	conn, err := (&net.Dialer{Timeout: heartbeatPoll * 4 / 5}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// releaseStaleLock releases the lock if the heartbeat at index is still the newest and its
+// session still leads. A leader of a version without heartbeats keeps the lock.
+func (s *Store) releaseStaleLock(ctx context.Context, session string, index uint64) error {
 	result, err := s.transact(ctx, api.TxnOps{
-		{KV: &api.KVTxnOp{Verb: api.KVCheckIndex, Key: last.Key, Index: last.ModifyIndex}},
-		{KV: &api.KVTxnOp{Verb: api.KVUnlock, Key: s.prefix + leaderKey, Session: beat.Session, Value: []byte("{}")}},
+		{KV: &api.KVTxnOp{Verb: api.KVCheckIndex, Key: s.prefix + heartbeatKey, Index: index}},
+		{KV: &api.KVTxnOp{Verb: api.KVUnlock, Key: s.prefix + leaderKey, Session: session, Value: []byte("{}")}},
 	})
 	if err == nil && len(result.Errors) == 0 {
-		s.log.Warn("released the leader lock because its holder's heartbeats stopped", "session", beat.Session)
+		s.log.Warn("released the leader lock because its holder's heartbeats stopped", "session", session)
 	}
 	return err
 }

@@ -1,13 +1,20 @@
 package consul
 
 import (
-	"errors"
+	"context"
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/consul/api"
-
-	"github.com/gangd/gangd/internal/gang"
+	"github.com/hashicorp/go-hclog"
 )
 
 // lockWithoutTTL takes the lock with a session that never expires. That is how the
@@ -18,26 +25,96 @@ func lockWithoutTTL(t *testing.T, s *Store) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if ok, _, err := s.client.KV().Acquire(&api.KVPair{Key: s.prefix + leaderKey, Session: session, Value: []byte("{}")}, nil); !ok || err != nil {
+	identity, _ := json.Marshal(s.identity)
+	if ok, _, err := s.client.KV().Acquire(&api.KVPair{Key: s.prefix + leaderKey, Session: session, Value: identity}, nil); !ok || err != nil {
 		t.Fatalf("acquire the lock: %t, %v", ok, err)
 	}
 	return session
 }
 
-func TestLeaderIsReplacedAlthoughItsCheckStillPasses(t *testing.T) {
+// campaignInBackground returns the term once it is won.
+func campaignInBackground(t *testing.T, s *Store) <-chan *Term {
+	won := make(chan *Term, 1)
+	go func() {
+		if term, err := s.Campaign(t.Context()); err == nil {
+			context.AfterFunc(t.Context(), term.finish)
+			won <- term
+		}
+	}()
+	return won
+}
+
+func TestHeartbeat_FrozenLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	first, second := openStore(t, consulAddr(t), "first"), openStore(t, consulAddr(t), "second")
-	old := campaign(t, first) // and never pulses
-	defer keepAlive(first, old.checkID).stop()
-
-	next, _ := lead(t, second)
-	if !old.Fence().Before(next.Fence()) {
+	old := campaign(t, first)
+	won := campaignInBackground(t, second)
+	select {
+	case <-won:
+		t.Fatal("the lock went to another while its holder was alive")
+	case <-old.Lost():
+		t.Fatal("the holder lost the lock while it was alive")
+	case <-time.After(checkTTL + time.Second):
+	}
+	old.finish()
+	defer first.keepPassing(old.checkID)() // as if its Consul agent could not report the expiry
+	if next := await(t, "next leader", won); !old.Fence().Before(next.Fence()) {
 		t.Errorf("fence %s does not follow %s", next.Fence(), old.Fence())
 	}
-	if _, err := old.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("late")}}}); !errors.Is(err, ErrDeposed) {
-		t.Errorf("commit of the replaced leader: %v", err)
+}
+
+// The proxy counts the candidate's reads, so no clock is involved.
+func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		closeAtRead int64 // 0: before the first, -1: never
+		want        int64
+	}{
+		"stalled":         {-1, 1 + maxUnchangedReads},
+		"exited":          {2, 1 + overdueReads},
+		"always refusing": {0, 1 + maxUnchangedReads},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, port := openStore(t, consulAddr(t), "leader"), listen(t)
+			s.identity.LinkAddr = port.Addr().String()
+			put(t, s, heartbeatKey, fmt.Sprintf(`{"session": %q}`, lockWithoutTTL(t, s)))
+			if c.closeAtRead == 0 {
+				port.Close()
+			}
+			var reads atomic.Int64
+			released := make(chan int64, 1)
+			proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: consulAddr(t)})
+			proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)
+			agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if strings.HasSuffix(r.URL.Path, heartbeatKey) && reads.Add(1) == c.closeAtRead {
+					port.Close()
+				}
+				if r.URL.Path == "/v1/txn" && len(released) == 0 {
+					released <- reads.Load()
+				}
+				proxy.ServeHTTP(w, r)
+			}))
+			t.Cleanup(agent.Close)
+			go openStore(t, agent.Listener.Addr().String(), "candidate").monitorLeader(t.Context())
+			if got := await(t, "release", released); got != c.want {
+				t.Errorf("the lock was released after %d reads, want %d", got, c.want)
+			}
+		})
 	}
-	await(t, "end of the old term", old.Lost())
+}
+
+func TestWatchLeader_ForgetsTheLeaderWithoutConsul(t *testing.T) {
+	t.Parallel()
+	campaign(t, openStore(t, consulAddr(t), "leader"))
+	proxy := newLossy(t)
+	seen := openStore(t, proxy.addr, "follower").WatchLeader(t.Context())
+	for _, reachable := range []bool{true, false, true} {
+		proxy.down.Store(!reachable)
+		if l := await(t, "change", seen); l.Held != reachable {
+			t.Errorf("Consul reachable %t: %+v", reachable, l)
+		}
+	}
 }
 
 func TestOnlyTheHoldersLastHeartbeatReleasesTheLock(t *testing.T) {
@@ -53,7 +130,11 @@ func TestOnlyTheHoldersLastHeartbeatReleasesTheLock(t *testing.T) {
 		return pair
 	}
 	expect := func(name string, stale *api.KVPair, held bool) {
-		if err := s.releaseStaleLock(t.Context(), stale); err != nil {
+		var beat heartbeat
+		if err := json.Unmarshal(stale.Value, &beat); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.releaseStaleLock(t.Context(), beat.Session, stale.ModifyIndex); err != nil {
 			t.Fatal(err)
 		}
 		if l, err := s.Leader(t.Context()); err != nil || l.Held != held {

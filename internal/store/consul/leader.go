@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/consul/api"
 )
@@ -35,8 +36,9 @@ func leadership(pair *api.KVPair) (Leadership, error) {
 	return l, nil
 }
 
-// WatchLeader sends who leads, now and after each change. A receiver that is
-// late gets only the newest. The channel is closed when ctx ends.
+// WatchLeader sends who leads, now and after each change: nobody, once Consul has not answered
+// for unheardLimit. A receiver that is late gets only the newest. The channel is closed when
+// ctx ends.
 func (s *Store) WatchLeader(ctx context.Context) <-chan Leadership {
 	out := make(chan Leadership, 1)
 	go func() {
@@ -49,26 +51,34 @@ func (s *Store) WatchLeader(ctx context.Context) <-chan Leadership {
 func (s *Store) watchLeader(ctx context.Context, out chan Leadership) {
 	var index uint64
 	var last Leadership
-	sent := false
+	sent, answered := false, time.Now()
+	send := func(now Leadership) {
+		if !sent || now != last {
+			replace(out, now)
+			sent, last = true, now
+		}
+	}
 	again := s.backoff("failed to look up the leader")
 	for ctx.Err() == nil {
-		opts := &api.QueryOptions{WaitIndex: index, WaitTime: watchTime}
-		pair, meta, err := s.get(ctx, leaderKey, opts)
+		// The wait is short, because a query that blocks looks like one that is lost.
+		attempt, cancel := context.WithTimeout(ctx, unheardLimit)
+		pair, meta, err := s.get(attempt, leaderKey, &api.QueryOptions{WaitIndex: index, WaitTime: unheardLimit / 3})
+		cancel()
 		var now Leadership
 		if err == nil {
 			now, err = leadership(pair)
 		}
 		if err != nil {
+			if time.Since(answered) >= unheardLimit {
+				send(Leadership{})
+			}
 			index = 0
 			_ = again.failed(ctx, err) // only ends early
 			continue
 		}
 		again.worked()
-		index = nextIndex(index, meta.LastIndex)
-		if !sent || now != last {
-			replace(out, now)
-			sent, last = true, now
-		}
+		index, answered = nextIndex(index, meta.LastIndex), time.Now()
+		send(now)
 	}
 }
 

@@ -64,7 +64,7 @@ func change(rng *rand.Rand) gang.Batch {
 // until then, it has what a full load gives.
 func TestAMirrorIsAFullLoad(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	rng := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	for range 15 {
 		m := NewMirror(s, nil, mirrored...)
@@ -100,7 +100,7 @@ func TestAMirrorIsAFullLoad(t *testing.T) {
 // can be made of a record is kept in its place.
 func TestAMirrorReadsOnlyWhatChanged(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	if _, err := term.Commit(t.Context(), []gang.Batch{set("gangs/a", "gangs/b")}); err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +150,7 @@ func held(m *Mirror) string {
 // another.
 func TestAMirrorStartsAnew(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	for _, key := range []string{"gangs/a", "gangs/b"} {
 		if _, err := term.Commit(t.Context(), []gang.Batch{set(key)}); err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ func TestATermEndsWhenOnlyTheLocalAgentAnswers(t *testing.T) {
 		proxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(agent.Close)
-	term, _ := lead(t, openStore(t, agent.Listener.Addr().String(), "partitioned"))
+	term := campaign(t, openStore(t, agent.Listener.Addr().String(), "partitioned"))
 	partitioned.Store(true)
 	defer partitioned.Store(false)
 	await(t, "the end of the term", term.Lost())

@@ -59,7 +59,7 @@ func TestTheLeastPolicies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "tokens/a", Value: []byte("1")}}}); err != nil {
 		t.Errorf("the leader cannot write: %v", err)
 	}

@@ -24,7 +24,7 @@ func TestARestoreEndsTheTerm(t *testing.T) {
 	t.Cleanup(server.Remove)
 	s := openStore(t, server.Addr, "a")
 	follower := NewMirror(s, nil, "gangs/")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	write := func(key string) error {
 		_, err := term.Commit(t.Context(), []gang.Batch{{{Key: key, Value: []byte("x")}}})
 		return err
@@ -49,7 +49,7 @@ func TestARestoreEndsTheTerm(t *testing.T) {
 	if err := write("gangs/late"); !errors.Is(err, ErrDeposed) {
 		t.Errorf("a write on top of the restored state gives %v", err)
 	}
-	next, _ := lead(t, s)
+	next := campaign(t, s)
 	if !term.Fence().Before(next.Fence()) {
 		t.Errorf("the next term %v does not come after %v", next.Fence(), term.Fence())
 	}
@@ -78,7 +78,7 @@ func TestAQuietLeaderNoticesARestore(t *testing.T) {
 	}
 	t.Cleanup(server.Remove)
 	s := openStore(t, server.Addr, "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	snapshot, _, err := s.client.Snapshot().Save(&api.QueryOptions{RequireConsistent: true})
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestAQuietLeaderNoticesARestore(t *testing.T) {
 // What the doctor tries leaves nothing, and disturbs nobody.
 func TestTryLeading(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	if err := s.TryLeading(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -115,14 +115,14 @@ func TestTryLeading(t *testing.T) {
 // others, and ends its own term by that.
 func TestALeaderRaisesTheEpoch(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: gang.EpochKey, Value: []byte("7")}}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/late", Value: []byte("x")}}}); !errors.Is(err, ErrDeposed) {
 		t.Errorf("after that a commit gives %v", err)
 	}
-	if next, _ := lead(t, s); next.Fence().Epoch != 7 {
+	if next := campaign(t, s); next.Fence().Epoch != 7 {
 		t.Errorf("the next term is %v", next.Fence())
 	}
 }

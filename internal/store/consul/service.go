@@ -13,17 +13,18 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 )
 
 // HTTPService is the name under which Consul's catalog has gangd's API; gang.LinkService is the nodes' one.
 const HTTPService = "gangd"
 
 const (
-	// checkTTL is how long an agent that says nothing counts as alive.
-	checkTTL = 1500 * time.Millisecond
-	// passEvery keeps the check passing with room for a lost request, and is
-	// the least time between two refreshes.
-	passEvery = 300 * time.Millisecond
+	// checkTTL is how long a silent agent is healthy in the catalog. Candidates release
+	// its lock sooner: see heartbeat.go.
+	checkTTL = 5 * time.Second
+	// passEvery leaves room for a stall as long as unheardLimit.
+	passEvery = 500 * time.Millisecond
 	// passTimeout bounds one refresh.
 	passTimeout = time.Second
 	// forgetAfter is when Consul removes an agent that died without a word.
@@ -41,7 +42,7 @@ func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	alive := &api.AgentServiceCheck{
-		CheckID: checkID, Name: "gangd event loop liveness", TTL: checkTTL.String(),
+		CheckID: checkID, Name: "gangd agent liveness", TTL: checkTTL.String(),
 		Status: api.HealthPassing, DeregisterCriticalServiceAfter: forgetAfter,
 	}
 	likewise := &api.AgentServiceCheck{
@@ -100,6 +101,23 @@ func (s *Store) pass(ctx context.Context, checkID string) error {
 	return nil
 }
 
+// keepPassing refreshes a check until the returned function is called.
+func (s *Store) keepPassing(checkID string) context.CancelFunc {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		for retry.Sleep(ctx, passEvery) == nil {
+			err := s.pass(ctx, checkID)
+			if hasStatus(err, http.StatusNotFound) {
+				err = s.registerCheck(ctx, checkID) // the service was removed, but nodes need it
+			}
+			if err != nil && ctx.Err() == nil {
+				s.log.Warn("failed to refresh the agent's health check", "error", err)
+			}
+		}
+	}()
+	return stop
+}
+
 // waitPassing waits until the servers know that the check passes: a session
 // that hangs on an unknown or failing check is refused.
 func (s *Store) waitPassing(ctx context.Context, checkID string) error {
@@ -124,7 +142,7 @@ func (s *Store) waitPassing(ctx context.Context, checkID string) error {
 // Agent is one of gangd's as Consul's catalog has it.
 type Agent struct {
 	HTTPAddr string
-	// Alive: Consul hears of it that its loop turns.
+	// Alive is whether its health check passes.
 	Alive bool
 }
 

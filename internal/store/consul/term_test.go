@@ -15,44 +15,6 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-func TestStuckLeaderLosesTheLock(t *testing.T) {
-	t.Parallel()
-	addr := consulAddr(t)
-	first, second := openStore(t, addr, "first"), openStore(t, addr, "second")
-	held, stick := lead(t, first)
-
-	won := make(chan *Term, 1)
-	go func() {
-		if term, err := second.Campaign(t.Context()); err == nil {
-			won <- term
-		}
-	}()
-	// As long as the loop turns, the lock stays: for longer than the check's TTL.
-	select {
-	case <-won:
-		t.Fatal("the lock went to another while its holder was alive")
-	case <-held.Lost():
-		t.Fatal("the holder lost the lock while it was alive")
-	case <-time.After(2 * checkTTL):
-	}
-
-	stick()
-	start := time.Now()
-	term := await(t, "next leader", won)
-	t.Logf("the next leader came %s after the last pulse", time.Since(start).Round(time.Millisecond))
-	if took := time.Since(start); took > 5*time.Second {
-		t.Errorf("the next leader took %s", took)
-	}
-	if !held.Fence().Before(term.Fence()) {
-		t.Errorf("fence %s does not come after %s", term.Fence(), held.Fence())
-	}
-	await(t, "word of the loss", held.Lost())
-	_, err := held.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("late")}}})
-	if !errors.Is(err, ErrDeposed) {
-		t.Errorf("a deposed leader's commit: %v", err)
-	}
-}
-
 // The transaction itself refuses a deposed leader who does not know of it yet.
 func TestTransactionRefusesTheDeposed(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
@@ -60,7 +22,7 @@ func TestTransactionRefusesTheDeposed(t *testing.T) {
 		"session ended": func(term *Term) { term.destroySession(t.Context()) },
 		"epoch changed": func(*Term) { put(t, s, epochKey, "2") },
 	} {
-		term, stick := lead(t, s)
+		term := campaign(t, s)
 		depose(term)
 		_, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("late")}}})
 		if !errors.Is(err, ErrDeposed) {
@@ -70,7 +32,6 @@ func TestTransactionRefusesTheDeposed(t *testing.T) {
 		if _, found, err := s.Get(t.Context(), "gangs/a"); found || err != nil {
 			t.Errorf("%s: it was written (%v)", name, err)
 		}
-		stick()
 	}
 }
 
@@ -83,13 +44,8 @@ func put(t *testing.T, s *Store, key, value string) {
 
 func TestRestartedAgentEndsItsOldLock(t *testing.T) {
 	addr := consulAddr(t)
-	lead(t, openStore(t, addr, "a")) // its process is about to die
-
-	start := time.Now()
+	campaign(t, openStore(t, addr, "a")) // its heartbeats go on, so only the restart can end its lock
 	term := campaign(t, openStore(t, addr, "a"))
-	if took := time.Since(start); took > checkTTL {
-		t.Errorf("it took %s to end the lock of the process before", took)
-	}
 	if n, err := term.Commit(t.Context(), []gang.Batch{{{Key: "gangs/a", Value: []byte("x")}}}); n != 1 || err != nil {
 		t.Errorf("commit: %d, %v", n, err)
 	}
@@ -98,13 +54,8 @@ func TestRestartedAgentEndsItsOldLock(t *testing.T) {
 func TestResignHandsOver(t *testing.T) {
 	addr := consulAddr(t)
 	first, second := openStore(t, addr, "first"), openStore(t, addr, "second")
-	held, _ := lead(t, first)
-	won := make(chan *Term, 1)
-	go func() {
-		if term, err := second.Campaign(t.Context()); err == nil {
-			won <- term
-		}
-	}()
+	held := campaign(t, first)
+	won := campaignInBackground(t, second)
 	awaitSessions(t, second, 2)
 	start := time.Now()
 	if err := held.Resign(t.Context()); err != nil {
@@ -139,7 +90,7 @@ func awaitSessions(t *testing.T, s *Store, n int) {
 
 func TestCampaignEndsWithItsContext(t *testing.T) {
 	addr := consulAddr(t)
-	lead(t, openStore(t, addr, "first"))
+	campaign(t, openStore(t, addr, "first"))
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
@@ -156,11 +107,11 @@ func TestSilentConsulEndsTheTerm(t *testing.T) {
 	t.Parallel()
 	proxy := newLossy(t)
 	s := openStore(t, proxy.addr, "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	proxy.down.Store(true)
 	await(t, "end of the term", term.Lost())
 	proxy.down.Store(false)
-	next, _ := lead(t, s)
+	next := campaign(t, s)
 	if !term.Fence().Before(next.Fence()) {
 		t.Errorf("fence %s does not come after %s", next.Fence(), term.Fence())
 	}
@@ -175,7 +126,7 @@ func TestWatchLeaderFollows(t *testing.T) {
 	if l := await(t, "first word", seen); l.Held {
 		t.Errorf("before the first: %+v", l)
 	}
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	if l := await(t, "leader", seen); !l.Held || l.Identity != s.identity {
 		t.Errorf("after the campaign: %+v", l)
 	}
@@ -213,7 +164,7 @@ func healthOf(t *testing.T, s *Store) map[string]string {
 	return health
 }
 
-// An agent that lives is in the catalog under both names, one that is stuck or
+// An agent that lives is in the catalog under both names, one that is frozen or
 // dead is ill under both, and one that has ended under none.
 func TestServicesFollowTheAgent(t *testing.T) {
 	t.Parallel()
@@ -230,11 +181,11 @@ func TestServicesFollowTheAgent(t *testing.T) {
 		}
 		t.Fatalf("the catalog has %v, want %v", got, want)
 	}
-	_, stick := lead(t, s)
+	term := campaign(t, s)
 	awaitHealth(map[string]string{HTTPService: api.HealthPassing, gang.LinkService: api.HealthPassing})
-	stick()
+	term.finish()
 	awaitHealth(map[string]string{HTTPService: api.HealthCritical, gang.LinkService: api.HealthCritical})
-	lead(t, s)
+	campaign(t, s)
 	awaitHealth(map[string]string{HTTPService: api.HealthPassing, gang.LinkService: api.HealthPassing})
 	if err := s.Deregister(t.Context()); err != nil {
 		t.Fatal(err)
@@ -266,7 +217,7 @@ func TestOpenRefuses(t *testing.T) {
 // has nothing to write, it notices by the epoch that what it knows is no more.
 func TestALeaderSeesThatTheEpochWasRaised(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
-	term, _ := lead(t, s)
+	term := campaign(t, s)
 	put(t, s, epochKey, "2")
 	put(t, s, leaderKey, "{}") // the watch would look again within half a minute
 	await(t, "end of the term", term.Lost())
