@@ -177,11 +177,8 @@ http { address = %q }
 link { address = %q }
 consul { address = "http://%s" }
 blob { url = "file://%s" }
-limits {
-  queue        = %d
-  node_timeout = %q
-}
-`, http, link, consul.Addr, blobs, 2*(*loadRunning+*loadQueued)+10_000, *loadNodeTimeout)
+limits { queue = %d }
+`, http, link, consul.Addr, blobs, 2*(*loadRunning+*loadQueued)+10_000)
 	if err := os.WriteFile(b.config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

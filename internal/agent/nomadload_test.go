@@ -23,13 +23,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/node/link"
 )
 
 var (
-	loadRunTime     = flag.Duration("load.run", 2*time.Second, "how long each gang of TestLoadWithNomad runs")
-	loadNodeTimeout = flag.Duration("load.node-timeout", link.SilentAfter, "the agents' limits.node_timeout")
-	loadFirstNode   = flag.Int("load.first-node", 0, "internal: the first node that this process simulates")
+	loadRunTime   = flag.Duration("load.run", 2*time.Second, "how long each gang of TestLoadWithNomad runs")
+	loadFirstNode = flag.Int("load.first-node", 0, "internal: the first node that this process simulates")
 )
 
 // nodesPerProcess keeps one garbage collection from delaying the heartbeats of the whole fleet.

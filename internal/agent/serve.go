@@ -166,7 +166,6 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		return a.loop.Owns(ctx, node, lane, uuids)
 	}
 	a.link = link.NewServer(log.Named("link"), a.observe, a.guards.link)
-	a.link.SetNodeTimeout(cfg.Limits.NodeTimeout)
 	loop := a.loopConfig(lanes, log.Named("coordinator"))
 	registry := prometheus.NewRegistry()
 	if recorder != nil { // a nil *Writer in an interface is not nil

@@ -13,7 +13,7 @@ func (a *autoscaler) allLeaving() bool {
 	}
 	for _, id := range a.nodes.IDs() {
 		o := a.nodes.Observe(id)
-		if !o.Heard || o.Silent || o.Down || o.Removed {
+		if !o.Heard || o.Down || o.Removed {
 			continue
 		}
 		n := a.env.engine.Cluster().Node(id)

@@ -28,6 +28,10 @@ func TestPoolSilenceIsExpectedOnlyIfEveryNodeIsLeaving(t *testing.T) {
 	check(w, "after its notice", true)
 	w.deliver("", 1)
 	check(w, "with a fixed node", false)
+	for _, n := range w.nodes {
+		w.tell(HostSilent{UUIDs: n.uuids})
+	}
+	check(w, "with a fixed node that is silent", false)
 }
 
 func TestPoolSilenceIsUnexpectedWhileAnIneligibleNodeRunsAGang(t *testing.T) {

@@ -11,14 +11,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/retry"
 )
 
 // ClientConfig is what every stream of a node needs.
@@ -50,7 +48,7 @@ type endpoint[R, O any] struct {
 
 var errMoved = errors.New("another agent is the leader")
 var errDead = errors.New("timed out waiting for the agent")
-var errLeaderless = errors.New("the agent has no known leader")
+var errLeaderless = errors.New("the agent knows no reachable leader")
 
 // run keeps a stream open, to the leader where one is known. It returns when ctx ends, or once
 // an agent has read all that there was to say.
@@ -58,99 +56,24 @@ func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) erro
 	cfg.deadAfter = cmp.Or(cfg.deadAfter, deadAfter)
 	s := newSearch(cfg, e.name)
 	if e.home != nil {
-		s.leader = *e.home
+		s.redirect = *e.home
 	}
-	for ctx.Err() == nil {
-		for _, address := range s.candidates(ctx) {
-			began := time.Now()
-			next, err := session(ctx, address, s.silent, s.patience, cfg, e)
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if errors.Is(err, errClosed) {
-				if e.home != nil {
-					*e.home = address
-				}
-				return nil
-			}
-			if s.ended(address, next, time.Since(began), err); s.leader != "" {
-				break
-			}
+	for {
+		address, err := s.next(ctx)
+		if err != nil {
+			return err
 		}
-		s.pause(ctx)
-	}
-	return ctx.Err()
-}
-
-// search is what a client knows of where the leader may be found.
-type search struct {
-	cfg     ClientConfig
-	trouble troubles
-	leader  string   // whom to go to next; empty where nobody has told
-	known   []string // agents that were found last
-	silent  suspect
-	// patience is how long an agent may know of no leader: usual, and more while nobody knows one.
-	patience, usual time.Duration
-	delays          backoff.BackOff // before all are tried again
-}
-
-func newSearch(cfg ClientConfig, stream string) *search {
-	usual := cmp.Or(cfg.leaderless, leaderlessFirst)
-	return &search{
-		cfg: cfg, trouble: troubles{log: cfg.Log.With("stream", stream), patience: 5 * cfg.deadAfter},
-		patience: usual, usual: usual, delays: retry.Jittered(backoffMin, backoffMax),
-	}
-}
-
-// candidates are the addresses to try now: that of the leader alone, where it is known.
-func (s *search) candidates(ctx context.Context) []string {
-	if s.leader != "" {
-		to := s.leader
-		s.leader = ""
-		return []string{to}
-	}
-	found, err := candidates(ctx, s.cfg.Resolver, s.silent.address)
-	if err != nil {
-		s.trouble.tell("no gangd link address found", err)
-	}
-	if len(found) > 0 {
-		s.known = found
-	} // or else Consul may be away, and the agents are not
-	return s.known
-}
-
-// ended takes in how the session with an agent ended, after how long, and which one that agent said leads.
-func (s *search) ended(address, next string, lasted time.Duration, err error) {
-	s.trouble.ended(address, err)
-	switch {
-	case errors.Is(err, errDead): // which says nothing about a leader
-		s.silent = suspect{address, time.Now().Add(s.cfg.deadAfter / 2)}
-	case errors.Is(err, errLeaderless):
-		s.patience = min(2*s.patience, leaderlessMost)
-	default:
-		s.patience = s.usual
-	}
-	if !errors.Is(err, errDead) && s.silent.over() {
-		s.silent = suspect{}
-	}
-	if lasted > backoffMax {
-		s.delays.Reset()
-	}
-	if status.Code(err) == helloAgain {
-		s.leader = address // so nobody need be asked who leads
-	} else if next != address {
-		s.leader = next
-	}
-}
-
-// pause waits before the next attempt: hardly, where it is known who leads.
-func (s *search) pause(ctx context.Context) {
-	if s.leader != "" {
-		s.delays.Reset()
-	}
-	_ = retry.Sleep(ctx, s.delays.NextBackOff()) // the caller checks ctx
-	if s.leader != "" {
-		s.delays.Reset()
+		v := session(ctx, address, s, cfg, e)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if errors.Is(v.err, errClosed) {
+			if e.home != nil {
+				*e.home = address
+			}
+			return nil
+		}
+		s.ended(address, v)
 	}
 }
 
@@ -190,17 +113,6 @@ func (t *troubles) ended(address string, err error) {
 	}
 }
 
-// suspect is an agent from which nothing came. Others may say that it leads until Consul has
-// given the lock to the next one. Who believed them at once would wait for it again, or, where
-// it is dead, go to and fro, and with all other nodes ask Consul whom to try, which has better
-// things to do then.
-type suspect struct {
-	address string
-	until   time.Time
-}
-
-func (s suspect) over() bool { return !time.Now().Before(s.until) }
-
 // errCredentials is wrapped where the files of the node's credentials will not do.
 var errCredentials = errors.New("invalid node credentials")
 
@@ -208,18 +120,6 @@ var errCredentials = errors.New("invalid node credentials")
 func kept(err error) bool {
 	code := status.Code(err)
 	return errors.Is(err, errCredentials) || code == codes.Unauthenticated || code == codes.PermissionDenied
-}
-
-// candidates are the addresses to try, in their order: the one from which nothing was
-// heard comes last, since to find that out again takes as long.
-func candidates(ctx context.Context, r Resolver, silent string) ([]string, error) {
-	found, err := r.Addresses(ctx)
-	found = slices.Clone(found)
-	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
-	if i := slices.Index(found, silent); i >= 0 {
-		found = append(slices.Delete(found, i, i+1), silent)
-	}
-	return found, err
 }
 
 // unreached is the error of a stream on which no word came: where not even a refusal did,
@@ -231,36 +131,35 @@ func unreached(err error) error {
 	return fmt.Errorf("%w: %w", errDead, err)
 }
 
-// session runs one stream to its end, and returns the address of the leader
-// where the stream ended because another agent leads. It ends when nothing was
-// heard for cfg.deadAfter, be it before or after the connection stands: an address
-// from which nothing comes back must not keep a node from the others.
-func session[R, O any](ctx context.Context, address string, silent suspect, leaderless time.Duration, cfg ClientConfig, e endpoint[R, O]) (string, error) {
+// session runs one stream to its end. It ends when nothing was heard for cfg.deadAfter,
+// before or after the connection is established.
+func session[R, O any](ctx context.Context, address string, s *search, cfg ClientConfig, e endpoint[R, O]) visit {
+	began := time.Now()
 	transport, err := cfg.Credentials.transport(address)
 	if err == nil {
 		ctx, err = cfg.Credentials.show(ctx)
 	}
 	if err != nil {
-		return "", fmt.Errorf("%w: %w", errCredentials, err)
+		return visit{err: fmt.Errorf("%w: %w", errCredentials, err)}
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, transport,
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
 		grpc.WithStaticConnWindowSize(windowBytes), grpc.WithStaticStreamWindowSize(windowBytes),
 		grpc.WithNoProxy())
 	if err != nil {
-		return "", fmt.Errorf("dial gangd's link at %s: %w", address, err)
+		return visit{err: fmt.Errorf("dial gangd's link at %s: %w", address, err)}
 	}
 	defer conn.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watch := watchAgent(cancel, silent, cfg.deadAfter, leaderless)
+	watch := watchAgent(cancel, s, cfg.deadAfter)
 	defer watch.stop()
 	stream, err := e.open(ctx, linkpb.NewLinkClient(conn))
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
 		}
-		return "", fmt.Errorf("open %s stream to gangd at %s: %w", e.name, address, unreached(err))
+		return visit{err: fmt.Errorf("open %s stream to gangd at %s: %w", e.name, address, unreached(err))}
 	}
 	pumped := make(chan error, 1)
 	go func() {
@@ -272,91 +171,75 @@ func session[R, O any](ctx context.Context, address string, silent suspect, lead
 		}
 		pumped <- err
 	}()
-	next, err := receive(ctx, stream, e, watch)
+	redirect, err := receive(ctx, stream, e, watch)
 	cancel(err)
 	if said := <-pumped; errors.Is(said, errClosed) && errors.Is(err, io.EOF) {
-		return "", said
+		return visit{err: said}
 	}
 	if !watch.spoke {
 		err = unreached(err)
 	}
-	return next, err
+	return visit{err: err, lasted: time.Since(began), led: watch.led, redirect: redirect}
 }
 
-// agentWatch ends a stream whose agent is dead, or is not to be stayed with.
+// agentWatch ends a stream whose agent is dead, or does not lead.
 type agentWatch struct {
-	suspect    suspect
-	silence    time.Duration // after which the agent is dead
-	leaderless time.Duration // for which it may know of no leader
+	search  *search
+	silence time.Duration // after which the agent is dead
 
-	spoke, leads     bool // it has said something; there is a leader, or none was asked for yet
-	dead, back, lost *time.Timer
+	spoke, led  bool
+	told        *linkpb.Leader
+	dead, leave *time.Timer
 }
 
-func watchAgent(end context.CancelCauseFunc, suspect suspect, silence, leaderless time.Duration) *agentWatch {
+func watchAgent(end context.CancelCauseFunc, s *search, silence time.Duration) *agentWatch {
 	return &agentWatch{
-		suspect: suspect, silence: silence, leaderless: leaderless, leads: true,
-		dead: time.AfterFunc(silence, func() { end(errDead) }),
-		back: time.AfterFunc(math.MaxInt64, func() { end(errMoved) }),
-		lost: time.AfterFunc(math.MaxInt64, func() { end(errLeaderless) }),
+		search: s, silence: silence,
+		dead:  time.AfterFunc(silence, func() { end(errDead) }),
+		leave: time.AfterFunc(math.MaxInt64, func() { end(errLeaderless) }),
 	}
 }
 
 func (w *agentWatch) stop() {
-	for _, t := range []*time.Timer{w.dead, w.back, w.lost} {
-		t.Stop()
-	}
+	w.dead.Stop()
+	w.leave.Stop()
 }
 
-// told takes in that the agent has changed its mind about who leads.
-func (w *agentWatch) told(leader *linkpb.Leader) {
-	leads := leader.Self || leader.Address != ""
-	switch {
-	case leads == w.leads:
-	case leads:
-		w.lost.Reset(math.MaxInt64)
-	default:
-		w.lost.Reset(w.leaderless)
-	}
-	w.leads = leads
-}
-
-// heard takes in a sign of life, and reports whether to leave for the agent at the address that leads,
-// which is empty where this one does, or none is known.
-func (w *agentWatch) heard(leader string) bool {
+// heard notes a message, and the leader that it names, if any. It reports whether to follow
+// a redirect to that leader now.
+func (w *agentWatch) heard(leader *linkpb.Leader) bool {
 	w.spoke = true
 	w.dead.Reset(w.silence)
-	w.back.Stop()
-	if leader != w.suspect.address || w.suspect.over() {
-		return leader != ""
+	if leader == nil || w.told != nil && leader.Self == w.told.Self && leader.Address == w.told.Address {
+		return false
 	}
-	w.back.Reset(time.Until(w.suspect.until))
+	w.told = leader
+	switch {
+	case leader.Self:
+		w.led = true
+		w.leave.Stop()
+		w.search.patience.Reset()
+	case leader.Address == "":
+		w.leave.Reset(w.search.patience.NextBackOff())
+	default:
+		wait := w.search.distrust(leader.Address)
+		if wait <= 0 {
+			return true
+		}
+		w.leave.Reset(wait) // this agent is the first to learn of a successor
+	}
 	return false
 }
 
-// receive hands orders on until the stream ends, or is to be left for the agent that leads, whose address
-// it returns.
+// receive delivers orders until the stream ends, or redirects to the address that it returns.
 func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O], e endpoint[R, O], watch *agentWatch) (string, error) {
-	leader := ""
 	for {
 		order, err := stream.Recv()
 		if err != nil {
-			if cause := context.Cause(ctx); cause != nil {
-				err = cause
-			}
-			if !errors.Is(err, errMoved) {
-				leader = ""
-			}
-			return leader, err
+			return "", cmp.Or(context.Cause(ctx), err)
 		}
-		if l := e.leader(order); l != nil {
-			watch.told(l)
-			if leader = l.Address; l.Self {
-				leader = ""
-			}
-		}
-		if watch.heard(leader) {
-			return leader, errMoved
+		if leader := e.leader(order); watch.heard(leader) {
+			return leader.Address, errMoved
 		}
 		e.deliver(ctx, order)
 	}

@@ -22,10 +22,9 @@ const (
 	protocolDevicesLeave = 3 // it takes Nomad's word for GPUs until their device plugin comes again
 )
 
-// Times of the link. A node is silent when nothing of it was heard for SilentAfter, or for longer where
-// many are late (see manyPatience). That leaves room for a beat of its driver plugin that is 0.5 s late;
-// keepers answer where they are asked. A keeper's lease outlives a change of leaders and a restart of gangd
-// by far, and bounds how long a node that was cut off goes on for nothing.
+// Times of the link. A host is silent when none of its processes was heard for SilentAfter, which
+// allows a heartbeat to be 0.5 s late. Lease is for keepers of released versions, which stop
+// their ranks after that long without any agent.
 const (
 	BeatInterval  = 400 * time.Millisecond
 	SilentAfter   = 900 * time.Millisecond
@@ -35,6 +34,10 @@ const (
 	// before it looks for another: an agent says something each renewInterval. One
 	// that is stopped has lost the lock by then, or is about to.
 	deadAfter = 2700 * time.Millisecond
+	// aloneAfter is how long a leader hears no host before it considers itself cut off.
+	aloneAfter = 5 * time.Second
+	// reconnectWithin is how long the nodes of a frozen leader may take to reach its successor.
+	reconnectWithin = 2 * time.Second
 )
 
 // helloAgain ends the streams of an agent that begins to lead: its clients come
@@ -64,13 +67,6 @@ const (
 	// that are silent at most so many GPUs are remembered that there are maxKnownGPUs in all.
 	maxHostGPUs  = 4 * cluster.MaxGPUsPerNode
 	maxKnownGPUs = 1 << 16
-	// Where more than manyLate hosts are late at the same time, and more than one in manyShare of all, it is
-	// something that they share: a network that looks for new ways, or no processor for this agent. They may
-	// then say nothing for manyPatience times as long as one alone. Their gangs run on, and would be stopped for
-	// nothing; those that are dead give their GPUs back so much later.
-	manyLate     = 3
-	manyShare    = 10
-	manyPatience = 8
 	// quietRenewals is how many renewals in a row may pass without a word on the stream of a driver
 	// plugin, which beats, or of a keeper, which answers each: other processes of its host may live,
 	// but this one is frozen. Times would not do: after a pause of this agent all are long ago.
@@ -83,15 +79,9 @@ const (
 	retellSlower = 4
 	retellMost   = 4 * time.Minute
 	retellIll    = 15 * time.Second
-	// An agent that knows of no leader for leaderlessFirst is left for another: it may be the only one
-	// that is cut off from Consul. While none of them knows one, they are tried ever more slowly.
-	leaderlessFirst = 3 * time.Second
-	leaderlessMost  = time.Minute
 	// maxQueuedOrders bounds what waits for one keeper. One that lets so much
 	// pile up is disconnected: it will come back and say where it stands.
 	maxQueuedOrders = 64
 	// handoverWithin bounds how long nodes may take to go on to the next leader when this agent ends.
 	handoverWithin = 250 * time.Millisecond
-	backoffMin     = 50 * time.Millisecond
-	backoffMax     = 2 * time.Second
 )

@@ -112,6 +112,7 @@ func (s *Server) rejoin(h *host, uuids []string) *host {
 func (s *Server) hear(h *host) {
 	s.mu.Lock()
 	h.heard = time.Now()
+	s.heardInTerm = h.heard
 	back := h.silent
 	s.mu.Unlock()
 	if !back {
@@ -139,23 +140,20 @@ func (s *Server) LastHeard(uuid string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// watchHosts suspects hosts that say nothing. It gives everybody time to be
-// heard before it judges when it was itself held up (the process was stopped,
-// the machine slept), and when this agent has ended all streams to lead.
+// watchHosts reports silent hosts, and that the leader hears none. Hosts get time to be
+// heard after a pause of this process, and after it has ended all streams to lead.
 func (s *Server) watchHosts(ctx context.Context) {
 	tick := time.NewTicker(s.silentAfter / 9)
 	defer tick.Stop()
 	last := time.Now()
 	grace := last
-	var lastAlone, patientUntil, restartedAt time.Time
 	restart := s.restarted()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-restart:
-			restart, restartedAt = s.restarted(), time.Now()
-			grace = restartedAt.Add(s.silentAfter + backoffMax)
+			restart, grace = s.restarted(), time.Now().Add(reconnectWithin+s.silentAfter)
 			continue
 		case <-tick.C:
 		}
@@ -164,85 +162,34 @@ func (s *Server) watchHosts(ctx context.Context) {
 			grace = later(grace, now.Add(s.silentAfter))
 		}
 		last = now
-		s.askKeepers(now) // also in the grace, at whose end all are judged
-		patience := s.silentAfter
-		if s.manyAreLate(now) {
-			patientUntil = now.Add(manyPatience * s.silentAfter) // the last ones to come back are late for the same reason
-		}
-		if now.Before(patientUntil) {
-			patience *= manyPatience
-		}
+		s.askKeepers(now) // also during the grace period, which ends with a verdict
 		if now.Before(grace) {
 			continue
 		}
-		if now.Sub(lastAlone) > aloneEvery && s.alone(now) {
-			lastAlone, grace = now, now.Add(s.silentAfter+backoffMax)
-			s.observe(Alone{})
-			continue
-		}
-		if now.Sub(restartedAt) < patience { // the hosts are still reconnecting
-			continue
-		}
 		s.tell.Lock()
-		for _, uuids := range s.silentSince(now.Add(-patience)) {
+		for _, uuids := range s.silentSince(now.Add(-s.silentAfter)) {
 			s.observe(HostSilent{uuids})
 		}
 		s.tell.Unlock()
+		if s.becameAlone(now) {
+			s.observe(Alone{})
+		}
 	}
 }
 
-// lateAfter is after how long a beat is late by more than chance has it: it leaves time to ask.
+// lateAfter is when a heartbeat is overdue, with time left to ask the host's keepers.
 func (s *Server) lateAfter() time.Duration { return s.silentAfter * 2 / 3 }
 
-// manyAreLate reports whether so many hosts are late, also with the answer of a keeper, that it is not
-// they: see manyPatience.
-func (s *Server) manyAreLate(now time.Time) bool {
+// becameAlone reports, once, that the leader heard hosts in its term and then none for aloneAfter.
+// A leader that never heard one stays, so agents do not take turns while all nodes are down.
+func (s *Server) becameAlone(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	late, all := 0, 0
-	for h := range s.hosts.known {
-		if h.silent {
-			continue
-		}
-		if all++; now.Sub(h.heard) > s.lateAfter()+s.silentAfter/9 {
-			late++
-		}
+	if !s.leader.Self || s.heardInTerm.IsZero() || now.Sub(s.heardInTerm) < aloneAfter {
+		return false
 	}
-	return late > manyLate && late > all/manyShare
-}
-
-// aloneEvery is how often this agent may take itself for the one that is cut off. If
-// nobody is heard soon after that, the hosts are silent.
-const aloneEvery = time.Minute
-
-// A failover makes every node reconnect. From largeFleet hosts on, that costs more than a brief
-// outage, so the agent waits largeFleetPatience times as long before it considers itself cut off.
-const (
-	largeFleet         = 100
-	largeFleetPatience = 3
-)
-
-// alone reports whether one of several hosts is silent now, and the others have not been
-// heard for half of the time that this takes, in which each of them beats: they are not
-// heard for the same reason.
-func (s *Server) alone(now time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	longest, all := time.Duration(0), 0
-	for h := range s.hosts.known {
-		if h.silent {
-			continue
-		}
-		unheard := now.Sub(h.heard)
-		if unheard < s.silentAfter/2 {
-			return false
-		}
-		all, longest = all+1, max(longest, unheard)
-	}
-	if all >= largeFleet {
-		return longest > largeFleetPatience*s.silentAfter
-	}
-	return longest > s.silentAfter && all > 2 // of two, one may be dead and the other late
+	s.heardInTerm = time.Time{}
+	return true
 }
 
 func later(a, b time.Time) time.Time {

@@ -73,7 +73,7 @@ func TestNobodyIsSilentRightAfterTheAgentBeginsToLead(t *testing.T) {
 	a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 	before := len(await[HostSilent](t, a.recorder, 0))
 	await[HostSilent](t, a.recorder, before+1)
-	if after := time.Since(began); after < backoffMax {
+	if after := time.Since(began); after < reconnectWithin {
 		t.Errorf("it was suspected after %s", after)
 	}
 }
@@ -107,90 +107,50 @@ func TestAHostIsSilentAfterNineTenthsOfASecond(t *testing.T) {
 	}
 }
 
-// One host of three that is not heard is silent; where none is, this agent is cut off,
-// though it has heard one of them a little later than the others.
-func TestWhoHearsNobodyIsAlone(t *testing.T) {
-	s, _ := idle()
-	now := time.Now()
-	first, second, third := s.join([]string{"u0"}), s.join([]string{"u1"}), s.join([]string{"u2"})
-	for _, at := range []struct {
-		first, second time.Duration // since they were heard
-		alone         bool
-	}{
-		{0, 0, false},
-		{SilentAfter - 1, SilentAfter - 1, false},
-		{SilentAfter + 1, BeatInterval, false},
-		{SilentAfter + 1, SilentAfter - BeatInterval, true},
-		{time.Minute, time.Minute, true},
-	} {
-		first.heard, second.heard, third.heard = now.Add(-at.first), now.Add(-at.second), now.Add(-at.first)
-		if alone := s.alone(now); alone != at.alone {
-			t.Errorf("it heard two hosts %s ago and another %s: alone %t", at.first, at.second, alone)
+// beat has the hosts from first to before end send heartbeats for a virtual time.
+func beat(s *Server, first, end int, d time.Duration) {
+	for began := time.Now(); time.Since(began) < d; time.Sleep(BeatInterval / 4) {
+		for i := first; i < end; i++ {
+			s.join([]string{fmt.Sprint("u", i)})
 		}
 	}
-	if first.silent = true; s.alone(now) {
-		t.Error("it is alone as the last two of its hosts go silent")
-	}
+	synctest.Wait()
 }
 
-// A few hosts that die together are suspected at once. Where a good part of all is late their gangs run on, until
-// it is plain that nothing comes any more.
-func TestManyHostsThatAreLateTogetherAreWaitedFor(t *testing.T) {
-	for _, of := range []struct {
-		late, all int
-		patience  time.Duration
-	}{
-		{1, 4, SilentAfter},
-		{3, 4, SilentAfter},
-		{16, 200, SilentAfter},
-		{20, 200, SilentAfter},
-		{21, 200, manyPatience * SilentAfter},
-		{4, 5, manyPatience * SilentAfter},
-	} {
+func TestWatchHosts_ReportsWithinASecondAtAnySize(t *testing.T) {
+	for _, c := range []struct{ silent, all int }{{1, 1}, {1, 4}, {4, 5}, {1000, 2000}, {2000, 2000}} {
 		synctest.Test(t, func(t *testing.T) {
 			s, r := idle()
-			ctx, end := context.WithCancel(t.Context())
-			go s.watchHosts(ctx)
-			host := func(i int) []string { return []string{fmt.Sprint("u", i)} }
-			for i := range of.late {
-				s.join(host(i))
+			go s.watchHosts(t.Context())
+			beat(s, 0, c.all, time.Second)
+			beat(s, c.silent, c.all, time.Second-BeatInterval/4)
+			if got := len(await[HostSilent](t, r, 0)); got != c.silent {
+				t.Errorf("%d of %d hosts are silent, and %d were reported", c.silent, c.all, got)
 			}
-			began := time.Now() // virtual
-			for time.Since(began) < manyPatience*SilentAfter+time.Second {
-				for i := of.late; i < of.all; i++ {
-					s.join(host(i))
-				}
-				time.Sleep(BeatInterval / 3)
-				synctest.Wait()
-				events, _ := r.all()
-				if got, after := len(events), time.Since(began); got > 0 && after <= of.patience || got != of.late && after > of.patience+2*BeatInterval {
-					t.Fatalf("%d of %d hosts are late: %s later it has told %d times that one is silent", of.late, of.all, after, got)
-				}
-			}
-			end()
-			synctest.Wait()
 		})
 	}
 }
 
-// A network is away for 3 s for half of the hosts, which are heard again one after another.
-func TestTheLastOfManyToComeBackAreWaitedFor(t *testing.T) {
+func TestWatchHosts_AloneOncePerSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, r := idle()
-		ctx, end := context.WithCancel(t.Context())
-		go s.watchHosts(ctx)
-		for began := time.Now(); time.Since(began) < 6*time.Second; time.Sleep(BeatInterval / 3) {
-			for i := range 200 {
-				if back := 3*time.Second + time.Duration(i)*10*time.Millisecond; i >= 100 || began.Equal(time.Now()) || time.Since(began) > back {
-					s.join([]string{fmt.Sprint("u", i)})
-				}
+		go s.watchHosts(t.Context())
+		expect := func(after time.Duration, want int, when string) {
+			t.Helper()
+			beat(s, 0, 0, after)
+			if got := len(await[Alone](t, r, 0)); got != want {
+				t.Errorf("%s: alone %d times, want %d", when, got, want)
 			}
 		}
-		end()
-		synctest.Wait()
-		if events, _ := r.all(); len(events) > 0 {
-			t.Errorf("%d hosts were suspected", len(events))
-		}
+		beat(s, 0, 2, time.Second)
+		expect(time.Minute, 0, "as a follower")
+		s.SetLeader(true, "", gang.Sealed{})
+		expect(time.Minute, 0, "without a host in this term")
+		beat(s, 0, 2, time.Second)
+		beat(s, 0, 1, time.Minute)
+		expect(aloneAfter-time.Second, 0, "after a short outage")
+		expect(2*time.Second, 1, "after a longer one")
+		expect(time.Hour, 1, "an hour later")
 	})
 }
 
@@ -233,24 +193,6 @@ func TestHostsWithKeepersAloneAreNotLate(t *testing.T) {
 		end()
 		synctest.Wait()
 	})
-}
-
-func TestWhoIsAloneSaysSoBeforeItSuspectsAnybody(t *testing.T) {
-	s, r := idle()
-	quiet(s)
-	for _, uuid := range []string{"u0", "u1", "u2"} {
-		s.join([]string{uuid})
-	}
-	background(t, func(ctx context.Context) error {
-		s.watchHosts(ctx)
-		return nil
-	})
-	await[HostSilent](t, r, 3)
-	events, _ := r.all()
-	alone := slices.IndexFunc(events, func(e Event) bool { return e == Event(Alone{}) })
-	if silent := slices.IndexFunc(events, func(e Event) bool { _, is := e.(HostSilent); return is }); alone < 0 || silent < alone {
-		t.Errorf("it was told %v", events)
-	}
 }
 
 // Two keepers were heard before the driver told which GPUs are on one host.

@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -21,6 +22,10 @@ type Queue struct {
 	replay  func() []*linkpb.KeeperReport
 	changed chan struct{}
 }
+
+// maxBacklog is how many progress reports a new stream starts with: those of a failover, at ten
+// a second. After a long outage, older ones from every keeper would flood the leader.
+const maxBacklog = 32
 
 // errClosed says that there is nothing more to send.
 var errClosed = errors.New("report queue is closed")
@@ -41,6 +46,11 @@ func (q *Queue) Replay(f func() []*linkpb.KeeperReport) {
 // Put adds a report; it never blocks.
 func (q *Queue) Put(r *linkpb.KeeperReport) {
 	q.mu.Lock()
+	if clocks := r.GetClocks(); clocks != nil { // it can flap for hours, and only the newest counts
+		q.reports = slices.DeleteFunc(q.reports, func(old *linkpb.KeeperReport) bool {
+			return old.GetClocks() != nil && old.GetClocks().GpuUuid == clocks.GpuUuid
+		})
+	}
 	if len(q.reports) >= q.limit && !q.dropOldest() {
 		q.dropped++
 		q.mu.Unlock()
@@ -121,10 +131,20 @@ func (q *Queue) take(ctx context.Context) ([]*linkpb.KeeperReport, error) {
 	}
 }
 
-// restart prepares for a new stream: what waits is kept, behind what must be
-// told again.
+// restart prepares for a new stream. It discards stale progress, and returns what must be
+// sent again before the reports that wait.
 func (q *Queue) restart() []*linkpb.KeeperReport {
 	q.mu.Lock()
+	progress := 0
+	slices.Reverse(q.reports)
+	q.reports = slices.DeleteFunc(q.reports, func(r *linkpb.KeeperReport) bool {
+		if !givesWay(r) {
+			return false
+		}
+		progress++
+		return progress > maxBacklog
+	})
+	slices.Reverse(q.reports)
 	f := q.replay
 	q.mu.Unlock()
 	if f == nil {

@@ -38,12 +38,11 @@ type DriverGone struct{ UUIDs []string }
 // Inventory: a device plugin told its GPUs, all of them.
 type Inventory struct{ GPUs []*linkpb.Gpu }
 
-// Alone: of more than two hosts that were heard before, one has been silent for SilentAfter, and
-// none was heard for half of that. More likely than that all are gone is that this agent is cut off.
+// Alone: this agent leads, and no longer hears any host. It may be cut off from them.
 type Alone struct{}
 
 // HostSilent: nothing was heard for SilentAfter from any process of the host
-// with these GPUs, or for longer: see manyPatience. HostHeard: something was again.
+// with these GPUs. HostHeard: something was again.
 type HostSilent struct{ UUIDs []string }
 type HostHeard struct{ UUIDs []string }
 
@@ -93,6 +92,8 @@ type Server struct {
 	leader  *linkpb.Leader
 	hosts   hosts
 	keepers map[Keeper]*keeperStream
+	// heardInTerm is when any host was last heard; zero if none was since this agent began to lead.
+	heardInTerm time.Time
 	// changed is closed and replaced when leader changes, restart when this
 	// agent begins to lead.
 	changed, restart chan struct{}
@@ -124,9 +125,6 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 		streams:     connlimit.New(maxNodeStreams),
 	}
 }
-
-// SetNodeTimeout raises the time after which a host is silent from SilentAfter. Call it before Serve.
-func (s *Server) SetNodeTimeout(d time.Duration) { s.silentAfter = max(d, SilentAfter) }
 
 // Serve answers on the listener until ctx ends.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
@@ -173,6 +171,7 @@ func (s *Server) SetLeader(self bool, address string, term gang.Sealed) {
 	close(s.changed)
 	s.changed = make(chan struct{})
 	if self {
+		s.heardInTerm = time.Time{}
 		close(s.restart)
 		s.restart = make(chan struct{})
 	}
