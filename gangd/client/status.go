@@ -17,7 +17,7 @@ type Gang struct {
 	Attempt           int               `json:"attempt,omitempty" jsonschema:"Current attempt, starting at 1"`
 	Fence             Fence             `json:"fence,omitzero" jsonschema:"Leader term that placed the current attempt"`
 	Members           []Member          `json:"members,omitempty" jsonschema:"Placement in rank order"`
-	Avoid             []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes on which earlier attempts failed"`
+	Avoid             []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes on which recent attempts failed"`
 	BackoffUntil      int64             `json:"rest_until_ms,omitempty" jsonschema:"End of the retry backoff in Unix milliseconds"`
 	Failures          int               `json:"failures,omitempty" jsonschema:"Consecutive failures without progress, which count against infra_retries"`
 	RunMillis         int64             `json:"run_ms,omitempty" jsonschema:"Total run time of finished attempts"`

@@ -31,6 +31,9 @@ func (p nodesPort) Order(a coordinator.Action) bool {
 		d.Order.BlobURL = p.blobURL
 		return p.server.OrderDownloads(d.UUID, d.Order)
 	}
+	if c, ok := a.(coordinator.CheckNode); ok {
+		return p.server.OrderCheck(c.UUID, linkadapter.Check(c, p.blobURL))
+	}
 	to, order := linkadapter.Order(a, p.blobURL)
 	return order != nil && p.server.Send(to, order)
 }

@@ -25,7 +25,7 @@ var layers = []layer{
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
-		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodes", "coordinator/pools", "coordinator/quarantine",
+		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodehealth", "coordinator/nodes", "coordinator/pools", "coordinator/quarantine",
 		"coordinator/rankhealth", "coordinator/timings", "coordinator/tokenstore", "coordinator/writeset",
 	}},
 	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},

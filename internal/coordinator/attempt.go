@@ -39,6 +39,8 @@ type attempt struct {
 	cause causeState
 	// failure is empty unless the attempt has failed.
 	failure failure.Kind
+	// blamed are the nodes on which it failed.
+	blamed []string
 	// wrongFrom is the first step whose results were wrong.
 	wrongFrom int
 	// kill: its processes are to end at once, and not to stay for others.

@@ -12,6 +12,7 @@ import (
 func (v View) Conditions() []gang.Condition {
 	return slices.Concat(
 		v.storeConditions(),
+		v.core.health.conditions(),
 		v.constraintConditions(),
 		v.core.templateFaults.conditions(v.core.now),
 		v.core.blockedJobs.conditions(),

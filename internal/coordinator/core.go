@@ -36,6 +36,7 @@ type Core struct {
 	tokens      *tokenstore.Store
 	stats       *stats
 	reclaims    *reclaims
+	health      *healthChecks
 
 	blockedJobs    *blockedJobs
 	templateFaults templateFaults
@@ -106,6 +107,7 @@ func NewCore(cfg Config) *Core {
 		tokens:     tokenstore.New(&e.writes),
 	}
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
+	c.health = newHealthChecks(e, c.nodes)
 	e.caches = newNodeCaches(e, c.gangs)
 	c.queue = newGangQueue(e, c.gangs)
 	c.lanes = newLanePool(e, c.gangs, c.ledger)
@@ -177,7 +179,7 @@ func (c *Core) dispatch(in Input) {
 		c.act(Answer{Reply: in.Reply, Err: c.tokens.Create(in.Record, c.now)})
 	case TokenGoneRequest:
 		c.act(Answer{Reply: in.Reply, Err: c.tokens.Revoke(in.ID)})
-	case NodesListed, NodeChanged, NodeRemoved, Inventory, DriverUp, DriverDown, HostSilent, HostHeard:
+	case NodesListed, NodeChanged, NodeRemoved, Inventory, DriverUp, DriverDown, NodeChecked, HostSilent, HostHeard:
 		c.observeNode(in)
 	case LaneJobsListed, LaneJobChanged, LaneJobRemoved, LaneBlocked, LaneOpened, LanePurged, TemplatePlacement, JobsBlocked:
 		c.observeNomad(in)

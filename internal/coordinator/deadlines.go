@@ -15,6 +15,8 @@ func (c *Core) tick() {
 	c.stats.sample()
 	c.lanes.expireDeleted()
 	c.nodes.SweepHosts()
+	c.checkNodes()
+	c.queue.expireAvoidance()
 	c.queue.endRests()
 	c.queue.probeDueTemplates()
 	c.results.publishAgain()

@@ -33,6 +33,7 @@ func (c *Core) fail(g *entry, kind failure.Kind, why string, of *lane) {
 	if pause > 0 {
 		g.rest(c.now.Add(pause))
 	}
+	c.health.attemptFailed(g)
 	c.stop(g, next, target, why, of)
 }
 

@@ -33,12 +33,16 @@ func (c *Core) observeNode(in Input) {
 		}
 		in.Problem = clip(in.Problem)
 		c.nodes.DriverUp(nodes.Driver(in))
+		c.health.driverUp(in)
 		if in.Problem != "" {
 			c.leaveExcludedNode(in.UUIDs, in.Problem)
 		}
 	case DriverDown:
 		c.caches.disconnect(in.UUIDs)
 		c.nodes.DriverDown(in.UUIDs)
+		c.health.driverDown(in.UUIDs)
+	case NodeChecked:
+		c.nodeChecked(in)
 	case HostSilent:
 		c.silence(in.UUIDs)
 	case HostHeard:
@@ -145,6 +149,9 @@ func (v View) Nodes() []cluster.NodeStatus {
 		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1}
 		if n.Capacity != (cluster.Room{}) {
 			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
+		}
+		if n.State == cluster.NodeUnhealthy && len(n.GPUs) > 0 {
+			s.FailedCheck = v.core.nodes.FailedCheck(n.GPUs[0].UUID)
 		}
 		plugin, ahead := v.core.nodes.Plugin(n.ID)
 		s.Plugin, s.ClockAheadMillis = plugin, ahead.Milliseconds()

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -15,10 +16,13 @@ type gangQueue struct {
 
 	resting map[gang.ID]*entry // backing off
 	waited  map[string]*waits  // recent queue times, by tier
+
+	avoiding       map[gang.ID]*entry // with entries in Avoid that have yet to expire
+	avoidanceSwept time.Time
 }
 
 func newGangQueue(e *env, gangs *gangTable) *gangQueue {
-	return &gangQueue{env: e, gangs: gangs, resting: make(map[gang.ID]*entry), waited: make(map[string]*waits)}
+	return &gangQueue{env: e, gangs: gangs, resting: make(map[gang.ID]*entry), waited: make(map[string]*waits), avoiding: make(map[gang.ID]*entry)}
 }
 
 // backOff keeps a queued gang from the engine until its notBefore.
@@ -36,6 +40,7 @@ func (q *gangQueue) recentWaits(tier string) []int64 {
 func (q *gangQueue) enqueueAll() {
 	var together scheduler.Together
 	for _, g := range q.gangs.all() {
+		q.trackAvoidance(g)
 		if !g.rec.Blocked && !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.now.Before(g.notBefore) && q.gangs.templateProblem(g.rec.Template) == "" {
 			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
 			g.inEngine = true

@@ -77,9 +77,6 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 	return why
 }
 
-// avoid notes a node on which the gang failed.
-func (g *entry) avoid(node string) { g.rec.Avoid = gang.AddAvoided(g.rec.Avoid, node) }
-
 // unfit: a lane will not become ready. The gang is stopped whole, and avoids
 // the node.
 func (c *Core) unfit(l *lane, why string) {
@@ -163,6 +160,9 @@ func (c *Core) settle(g *entry) {
 	switch g.rec.State {
 	case gang.Recovering:
 		c.unmoved(g)
+		if c.health.holds(g) {
+			return
+		}
 		if g.rec.Failures > g.spec.InfraRetries {
 			if c.reclaims.mayRefund(g) {
 				return
@@ -184,6 +184,7 @@ func (c *Core) settle(g *entry) {
 }
 
 func (c *Core) end(g *entry, outcome gang.State) {
+	c.health.attemptOver(g)
 	if c.move(g, outcome) {
 		g.rec.Target, g.cause = "", causeKnown
 		if outcome == gang.Succeeded {
@@ -208,6 +209,8 @@ func (c *Core) requeue(g *entry) {
 		c.keepAttempt(g, g.rec.Why, nil)
 	}
 	c.stats.requeued(g)
+	c.health.attemptOver(g)
+	c.queue.learnFromAttempt(g)
 	again := c.now
 	if again.Before(g.notBefore) {
 		again = g.notBefore

@@ -73,6 +73,7 @@ func (c *Core) storeWaitChanged(l *lane, in KeeperStoreWait) {
 	}
 	if in.Err != "" && l.storeWait.cause == "" {
 		l.storeWait.since = c.now
+		c.health.suspectStore(l.rec.Node)
 		c.note("gang is waiting for the blob store", "gang", g.rec.ID, "node", c.nodes.Name(l.rec.Node), "error", elide(in.Err, maxCause))
 	}
 	l.storeWait.cause, l.storeWait.result, g.storeOutage = elide(in.Err, maxCause), in.Result, true

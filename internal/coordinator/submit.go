@@ -173,8 +173,9 @@ func CheckSize(specs []gang.Spec) error {
 func (g *entry) forEngine() scheduler.Gang {
 	out := scheduler.Gang{
 		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
-		Avoid: g.rec.Avoid, Held: g.rec.Held, Accepted: true,
+		Held: g.rec.Held, Accepted: true,
 	}
+	out.Avoid, out.Disfavor = g.rec.NodePreferences()
 	if g.resumed != nil {
 		out.Done = time.Duration(g.resumed.RunMillis) * time.Millisecond
 		if g.rec.Rigid {

@@ -74,6 +74,9 @@ type world struct {
 	onSave func(*simKeeper, SaveRun)
 	// runSteps is how many steps a run has.
 	runSteps int
+	// isolated is a node that reaches no other; readOnly nodes cannot write to the blob store.
+	isolated string
+	readOnly []string
 	// wasSetBack: Consul has forgotten something.
 	wasSetBack bool
 }
@@ -295,6 +298,8 @@ func (w *world) act(a Action) {
 			key = string(a.Lane)
 		}
 		w.calls[key] = append(w.calls[key], a)
+	case CheckNode:
+		w.answerCheck(a)
 	case ProbeTemplate:
 		w.post("probe", TemplateProbed{Name: a.Name, Version: w.version, Err: w.templateErr})
 	case Answer:

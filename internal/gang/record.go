@@ -134,8 +134,9 @@ type Record struct {
 	// Fence is the term that decided the present attempt.
 	Fence   Fence     `json:"fence,omitzero"`
 	Members Placement `json:"members,omitempty"`
-	// Avoid names nodes on which an earlier attempt failed.
-	Avoid []string `json:"avoid,omitempty"`
+	// Avoid names nodes on which a recent attempt failed. Avoidance has the details.
+	Avoid     []string    `json:"avoid,omitempty"`
+	Avoidance []Avoidance `json:"avoidance,omitempty"`
 	// RestUntil is when a gang that is queued is tried again, in milliseconds of
 	// Unix time; 0 where it does not rest.
 	RestUntil int64 `json:"rest_until_ms,omitempty"`

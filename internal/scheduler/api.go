@@ -105,6 +105,9 @@ type Gang struct {
 	// Avoid names nodes that are taken only where the gang could not run
 	// without them.
 	Avoid []string `json:"avoid,omitempty"`
+	// Disfavor names nodes, worst first, that are taken only if no others are free. For a node
+	// that is in Avoid too, the gang waits but does not preempt.
+	Disfavor []string `json:"disfavor,omitempty"`
 	// Within names node sets (DefineSet). The gang is placed only on nodes that are in
 	// all of them. If those are too few it waits, and blocks no other gang.
 	Within []string `json:"within,omitempty"`

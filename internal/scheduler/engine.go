@@ -317,7 +317,7 @@ func (e *Engine) launch(w *waiter, found *placement.Result) verdict {
 	// Its tenant's usage rises, which can reorder the gangs that were blocked before it.
 	passing := len(e.calendar.All()) > len(e.plans)
 	e.ordered = e.ordered || passing || e.anyOwed()
-	e.start(w, found)
+	e.start(w, e.steer(w, found))
 	e.runs[w.ID].passing = passing
 	e.notePassed(w)
 	return started

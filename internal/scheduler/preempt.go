@@ -14,7 +14,7 @@ import (
 
 // mayPreempt reports whether others may be stopped for a gang.
 func (e *Engine) mayPreempt(w *waiter) bool {
-	if e.cfg.Policy.NoPreemption {
+	if e.cfg.Policy.NoPreemption || e.declinesRoom(w) {
 		return false
 	}
 	return len(w.tier.Preempts) > 0 || e.withinGuarantee(w, smallest(w.Spec))

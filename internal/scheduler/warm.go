@@ -39,7 +39,7 @@ func (e *Engine) considerPooled(w *waiter, sizes []placement.Size) verdict {
 	if f != nil {
 		return e.launch(w, e.sidestep(w, f))
 	}
-	if !e.roomToLoad(w, sizes) && e.preemptWarm(w, sizes) {
+	if !e.roomToLoad(w, sizes) && !e.declinesRoom(w) && e.preemptWarm(w, sizes) {
 		return e.waits(w, gang.CodeVictims)
 	}
 	if front {
@@ -209,7 +209,7 @@ func (e *Engine) load(w *waiter, sizes []placement.Size, reach warmpool.Reach) (
 	if len(cold) > 0 && e.pools.Offer(e.claimant(w, sizes, reach), try) {
 		return e.launch(w, f), why
 	}
-	if e.preemptCold(w, sizes, e.claimant(w, sizes, reach)) {
+	if !e.declinesRoom(w) && e.preemptCold(w, sizes, e.claimant(w, sizes, reach)) {
 		return e.waits(w, gang.CodeVictims), why
 	}
 	return blocked, why

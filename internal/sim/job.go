@@ -101,7 +101,7 @@ func (w *world) submit(j *job, notBefore time.Time) {
 	w.move(j, waiting)
 	w.inform(scheduler.Submit{Gang: scheduler.Gang{
 		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.done,
-		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil, Avoid: j.avoid, Within: w.downloads.track(j),
+		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil, Disfavor: j.avoid, Within: w.downloads.track(j),
 	}})
 }
 

@@ -57,7 +57,7 @@ func (p *puppet) hear(event scheduler.Event, now time.Time) {
 		}
 	case scheduler.Submit:
 		say("submit %s attempt=%d seq=%d done=%s not_before=%s avoid=%v accepted=%t", e.Gang.ID, e.Gang.Attempt, e.Gang.Seq, e.Gang.Done,
-			sinceEpoch(e.Gang.NotBefore), e.Gang.Avoid, e.Gang.Accepted)
+			sinceEpoch(e.Gang.NotBefore), e.Gang.Disfavor, e.Gang.Accepted)
 	case scheduler.Withdraw:
 		say("withdraw %s", e.ID)
 	case scheduler.Release:

@@ -128,6 +128,13 @@ func (f Facts) blob() (out []Finding) {
 	return out
 }
 
+var remedies = map[cluster.HealthCheck]string{
+	cluster.CheckStateDir:     "free space or repair the file system; the node is probed every 5s and returns by itself",
+	cluster.CheckNetwork:      "check its network, firewall and advertise_addr: ranks need TCP on ephemeral ports; the node is probed every 10s and returns by itself",
+	cluster.CheckBlobStore:    "check the mount, or the credentials in its Nomad client's environment; the node is probed every 10s and returns by itself",
+	cluster.CheckGangFailures: "read the logs of the failed attempts; to keep the node out of service, run `nomad node eligibility -disable`",
+}
+
 // nodes are those as gangd's leader sees them.
 func (f Facts) nodes() (out []Finding) {
 	for _, n := range f.Nodes {
@@ -136,7 +143,7 @@ func (f Facts) nodes() (out []Finding) {
 		}
 		switch n.State {
 		case cluster.NodeUnhealthy:
-			add("node is unhealthy: "+n.Why, "free space or repair the file system; the node is probed every 5s and returns by itself")
+			add("node is unhealthy: "+n.Why, remedies[cmp.Or(n.FailedCheck, cluster.CheckStateDir)])
 		case cluster.NodeUnknown, cluster.NodeSilent, cluster.NodeDown, cluster.NodeFull:
 			add(fmt.Sprintf("node is %s: %s", n.State, n.Why), "see the node states in docs/troubleshooting.md")
 		}

@@ -28,6 +28,8 @@ func Input(e link.Event) coordinator.Input {
 		return driverUp(e)
 	case link.CacheReported:
 		return coordinator.CacheReported(e)
+	case link.Checked:
+		return coordinator.NodeChecked{UUIDs: e.UUIDs, ID: e.Result.Id, Reached: e.Result.Reached, BlobError: e.Result.BlobError}
 	case link.DriverGone:
 		return coordinator.DriverDown{UUIDs: e.UUIDs}
 	case link.Inventory:
@@ -56,6 +58,17 @@ func took(millis float64) float64 {
 	return min(millis, maxMillis)
 }
 
+// maxHostName is the limit of a DNS name.
+const maxHostName = 253
+
+// Check translates an order to a driver plugin.
+func Check(c coordinator.CheckNode, blobURL string) *linkpb.Check {
+	if len(c.Peers) > 0 {
+		return &linkpb.Check{Id: c.ID, Peers: c.Peers}
+	}
+	return &linkpb.Check{Id: c.ID, BlobUrl: blobURL}
+}
+
 func driverUp(e link.DriverHello) coordinator.DriverUp {
 	hello := e.Hello
 	up := coordinator.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem}
@@ -64,6 +77,9 @@ func driverUp(e link.DriverHello) coordinator.DriverUp {
 		for i, id := range hello.Live.Lanes {
 			up.LiveLanes[i] = gang.LaneID(id)
 		}
+	}
+	if up.Checks = hello.Checks; up.Checks && len(hello.Address) <= maxHostName {
+		up.Address = hello.Address
 	}
 	if hello.ClockMillis != 0 {
 		up.ClockAhead = time.UnixMilli(hello.ClockMillis).Sub(e.At)

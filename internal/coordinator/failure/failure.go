@@ -2,7 +2,7 @@
 // follows for the gang.
 //
 // No verdict excludes a node for other gangs. That takes evidence from the node itself,
-// such as its self-check or its GPUs' health, so a bad job cannot remove healthy nodes.
+// or from unrelated gangs (package nodehealth), so a bad job cannot remove healthy nodes.
 package failure
 
 import (
@@ -41,6 +41,7 @@ const (
 
 	WeightsUnusable Kind = "weights_unusable" // its copy of a pinned version was evicted or damaged
 	NodeReclaimed   Kind = "node_reclaimed"   // the cloud or the autoscaler took it from its pool
+	NodeUnreachable Kind = "node_unreachable" // a probe found it cut off from other nodes
 )
 
 // Failures of a shared service.
@@ -73,6 +74,8 @@ type Verdict struct {
 	Response Response
 	// AvoidNode makes this gang, and no other, prefer other nodes.
 	AvoidNode bool
+	// Suspicion decides how firmly, if the failure repeats there.
+	Suspicion gang.Suspicion
 	// Pause is the least time before the next attempt.
 	Pause time.Duration
 }
@@ -83,35 +86,39 @@ const NomadPause = 10 * time.Second
 // NodeLost, GPUFailed and ResultLost spend a retry although another party failed: a program
 // can provoke them, and must not do so on one node after another without limit.
 var verdicts = map[Kind]Verdict{
-	RunnerFailed: {Party: gang.PartyGang, Response: Retry, AvoidNode: true},
+	RunnerFailed: {Party: gang.PartyGang, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 	RanksStalled: {Party: gang.PartyGang, Response: Retry},
-	NotReady:     {Party: gang.PartyGang, Response: Retry, AvoidNode: true},
+	NotReady:     {Party: gang.PartyGang, Response: Retry, AvoidNode: true, Suspicion: gang.Blamed},
 	Fatal:        {Party: gang.PartyGang, Response: Fail},
 
 	TemplateChanged:     {Party: gang.PartyTemplate, Response: Requeue},
 	TemplateUnavailable: {Party: gang.PartyTemplate, Response: HoldTemplate},
-	TemplateMismatch:    {Party: gang.PartyTemplate, Response: BackOff, AvoidNode: true},
+	TemplateMismatch:    {Party: gang.PartyTemplate, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 	TemplateBroken:      {Party: gang.PartyTemplate, Response: Fail},
 
 	NodeLost:     {Party: gang.PartyNode, Response: Retry, AvoidNode: true},
 	GPUFailed:    {Party: gang.PartyNode, Response: Retry, AvoidNode: true},
 	WrongResult:  {Party: gang.PartyNode, Response: Requeue},
 	NodeExcluded: {Party: gang.PartyNode, Response: Requeue},
-	NodeUnfit:    {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
-	NodeFull:     {Party: gang.PartyNode, Response: BackOff, AvoidNode: true},
+	NodeUnfit:    {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
+	NodeFull:     {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 
 	NodeReclaimed:   {Party: gang.PartyNode, Response: Requeue},
+	NodeUnreachable: {Party: gang.PartyNode, Response: Requeue},
 	WeightsUnusable: {Party: gang.PartyNode, Response: BackOff},
 
 	NomadUnavailable:  {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
 	LeaderUnavailable: {Party: gang.PartyService, Response: Requeue},
 	// The store may be unreachable from this node only.
-	BlobUnavailable: {Party: gang.PartyService, Response: BackOff, AvoidNode: true},
+	BlobUnavailable: {Party: gang.PartyService, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 	ResultLost:      {Party: gang.PartyService, Response: Retry},
 }
 
 // Verdict classifies a failure.
 func (k Kind) Verdict() Verdict { return verdicts[k] }
+
+// MayBeNetwork reports whether ranks that cannot connect to each other could fail in this way.
+func (k Kind) MayBeNetwork() bool { return k == RunnerFailed || k == RanksStalled || k == NotReady }
 
 // Streak counts the latest consecutive attempts that ended with this kind.
 func (k Kind) Streak(attempts []gang.Attempt) int {

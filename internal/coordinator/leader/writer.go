@@ -225,6 +225,8 @@ func (w *writer) do(a coordinator.Action) {
 		}
 	case coordinator.OrderDownloads:
 		w.loop.cfg.Nodes.Order(a) // if it is lost, the next report causes another
+	case coordinator.CheckNode:
+		w.loop.cfg.Nodes.Order(a) // if it is lost, it times out
 	case coordinator.Answer:
 		if errors.Is(a.Err, gang.ErrOverloaded) {
 			w.term.full("gangs")

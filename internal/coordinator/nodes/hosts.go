@@ -13,7 +13,10 @@ type host struct {
 	driver bool // its driver plugin can be reached
 	silent bool
 	// problem is why its self-check fails, or empty.
-	problem string
+	problem    string
+	exclusions []exclusion
+	// address is empty unless it answers probes.
+	address string
 	// inventoryDueSince is when inventory became inventoryAwaited.
 	inventory         inventoryState
 	inventoryDueSince time.Time
@@ -68,6 +71,7 @@ const noticeSlack = time.Second
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
 	h.driver, h.spot, h.problem = true, in.Spot, in.Problem
+	h.address = in.Address
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
 		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
 	}

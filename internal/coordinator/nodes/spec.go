@@ -107,6 +107,8 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 		return cluster.NodeUnknown, "driver plugin is not connected; check the Nomad client's logs"
 	case h.problem != "":
 		return cluster.NodeUnhealthy, h.problem
+	case len(h.exclusions) > 0:
+		return cluster.NodeUnhealthy, h.exclusions[0].why
 	case h.inventory == inventoryOverdue:
 		return cluster.NodeUnknown, "device plugin has not reported any GPUs; check the Nomad client's logs"
 	case !n.noRoomUntil.IsZero():

@@ -60,6 +60,9 @@ type Driver struct {
 	Problem string
 	// LiveLanes are the lanes that have processes on the host; nil if the plugin does not say.
 	LiveLanes []gang.LaneID
+	// Checks is true if the plugin answers the leader's checks. Address is where ranks reach the host.
+	Checks  bool
+	Address string
 	// Spot hosts may be taken away. Notice is there once it is known when.
 	Spot   bool
 	Notice *SpotNotice

@@ -20,6 +20,17 @@ const (
 	NodeUnknown NodeState = "unknown"
 )
 
+// HealthCheck names a check that can make a node unhealthy.
+type HealthCheck string
+
+// The health checks.
+const (
+	CheckStateDir     HealthCheck = "state_dir"
+	CheckNetwork      HealthCheck = "network"
+	CheckBlobStore    HealthCheck = "blob_store"
+	CheckGangFailures HealthCheck = "gang_failures"
+)
+
 // NodeStatus is a node as an operator sees it.
 type NodeStatus struct {
 	ID   string `json:"id"`
@@ -31,6 +42,8 @@ type NodeStatus struct {
 	Why  string      `json:"why,omitempty"`
 	GPUs []GPUStatus `json:"gpus"`
 	Free int         `json:"free"`
+	// FailedCheck is set for an unhealthy node.
+	FailedCheck HealthCheck `json:"failed_check,omitempty"`
 	// Room is nil where Nomad does not tell what the node has beside GPUs.
 	Room *RoomStatus `json:"room,omitempty"`
 	// HeardMillis is the age of the last word from the node; -1 if none came.

@@ -230,7 +230,7 @@ func everything(t *testing.T) []byte {
 		Levels: []string{"spine", "leaf"}, HalfLife: time.Hour, PlansPerMinute: 60,
 		Tiers: []scheduler.Tier{
 			{Name: "high", Priority: 2, Preempts: []string{"low"}, Grace: 10 * time.Second, TargetWait: time.Minute},
-			{Name: "low", Priority: 1, MinShare: 0.1, Protected: time.Second},
+			{Name: "low", Priority: 1, MinShare: 0.1, Protected: time.Second, LostAfter: time.Minute},
 		},
 		Tenants: []scheduler.Tenant{{Name: "sure", Weight: 2, Guaranteed: 4}, {Name: "capped", MaxGPUs: 2}},
 		Models:  []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"H100": 2}}},
@@ -281,7 +281,7 @@ func everything(t *testing.T) []byte {
 		aSubmit("asks", 10, "low", "sure", 2, nil), aSubmit("mighty", 15, "high", "t", 12, nil),
 		aSubmit("absent", 11, "low", "t", 2, func(g *scheduler.Gang) { g.Accepted, g.Spec.Topology.Require = true, "pod" }),
 		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) { g.NotBefore, g.Avoid, g.Only = noon.Add(time.Hour), []string{"n1"}, 2 }),
-		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) { g.Held = true }),
+		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) { g.Held, g.Disfavor, g.Spec.LostAfter = true, []string{"n1"}, time.Minute }),
 	)
 	s := b.e.Snapshot()
 	// What takes a long story, or none.

@@ -38,17 +38,18 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	}
 	host = strings.ToValidUTF8(host, "?") // Linux takes any bytes, a message does not
 	notices := d.watchNotices(ctx, c)
+	checks := d.startChecker(ctx, c)
 	hello := func() *linkpb.NodeHello {
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
-			Problem: d.check.result(), Live: liveLanes(c.StateDir),
+			Problem: d.check.result(), Live: liveLanes(c.StateDir), Checks: true, Address: checks.rankAddress(),
 		}
 	}
 	go d.repeatHello(ctx)
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: d.log}, interval,
-		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed})
+		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed, Check: checks.run})
 	d.log.Info("node heartbeat stopped", "error", err)
 }
 

@@ -1,0 +1,146 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/coordinator/nodehealth"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// answerCheck models a driver plugin. A node's address is its ID.
+func (w *world) answerCheck(c CheckNode) {
+	n := w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return slices.Contains(n.uuids, c.UUID) })]
+	answer := NodeChecked{UUIDs: n.uuids, ID: c.ID}
+	for _, peer := range c.Peers {
+		answer.Reached = append(answer.Reached, n.id != w.isolated && peer != w.isolated)
+	}
+	if len(c.Peers) == 0 && slices.Contains(w.readOnly, n.id) {
+		answer.BlobError = "read-only file system"
+	}
+	w.post("driver "+n.id, answer)
+}
+
+func checkedWorld(t *testing.T, nodes int) *world {
+	w := ready(t, 7, nodes, 4)
+	for _, n := range w.nodes {
+		w.tell(DriverUp{UUIDs: n.uuids, Checks: true, Address: n.id})
+	}
+	return w
+}
+
+func (w *world) failedCheck(id string) cluster.HealthCheck {
+	all := w.core.View().Nodes()
+	return all[slices.IndexFunc(all, func(n cluster.NodeStatus) bool { return n.ID == id })].FailedCheck
+}
+
+// failAttempt reports an error in one lane, and waits for the next attempt or the end.
+func (w *world) failAttempt(k *simKeeper, class string) *gang.Record {
+	run := k.run
+	w.tell(KeeperError{Keeper: k.id(), Run: run, Class: class, Retryable: true, Message: "injected"})
+	rec := &w.core.gangs.get(run.Gang).rec
+	w.until(4, "the attempt is over", func() bool { return rec.Attempt > run.Attempt || rec.State == gang.Queued || rec.State.Terminal() })
+	return rec
+}
+
+func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
+	w := checkedWorld(t, 3)
+	spec := simSpec(16, 8)
+	spec.InfraRetries = 0
+	id, keepers := w.running(4, spec)
+	w.isolated = keepers[1].node.id
+	rec := w.failAttempt(keepers[0], "crash")
+	if rec.Failures != 0 || len(rec.Avoid) != 0 || rec.Attempts[0].Failure != string(failure.NodeUnreachable) {
+		t.Fatalf("the gang is %+v", rec)
+	}
+	w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded })
+	if slices.Contains(nodesOf(rec.Members), w.isolated) || w.failedCheck(w.isolated) != cluster.CheckNetwork {
+		t.Errorf("it ran on %v; nodes are %+v", rec.Members, w.core.View().Nodes())
+	}
+	repaired := w.isolated
+	w.isolated = ""
+	w.until(4, "the node returns", func() bool { return w.failedCheck(repaired) == "" })
+}
+
+func TestHealth_LostPeerChangesPlacement(t *testing.T) {
+	for name, w := range map[string]*world{"probes pass": checkedWorld(t, 3), "released plugins": ready(t, 7, 3, 4)} {
+		_, keepers := w.running(4, simSpec(16, 8))
+		before := []string{keepers[0].node.id, keepers[1].node.id}
+		rec := w.failAttempt(keepers[0], ClassPeerLost)
+		w.until(4, "it is placed again", func() bool { return rec.Attempt == 2 })
+		moved := slices.ContainsFunc(rec.Members, func(m gang.Member) bool { return !slices.Contains(before, m.Node) })
+		if !moved || rec.Failures != 1 || w.core.View().Gauges().Nodes[cluster.NodeReady] != 3 {
+			t.Errorf("%s: after %v the gang is %+v", name, before, rec)
+		}
+	}
+}
+
+func TestHealth_UnrelatedFailuresSetNodeAside(t *testing.T) {
+	w := checkedWorld(t, 3)
+	var bad string
+	for _, tenant := range []string{"a", "b", "a"} {
+		spec := simSpec(8, 8)
+		spec.Tenant = tenant
+		id, keepers := w.running(4, spec)
+		if bad != "" && keepers[0].node.id != bad {
+			t.Fatalf("the gang is on %s, not on %s", keepers[0].node.id, bad)
+		}
+		bad = keepers[0].node.id
+		w.failAttempt(keepers[0], "crash")
+		w.until(4, "it succeeds", func() bool { return w.state(id) == gang.Succeeded && len(w.core.lanes.all()) == 0 })
+	}
+	w.until(4, "the node is set aside", func() bool { return w.failedCheck(bad) == cluster.CheckGangFailures })
+	w.now = w.now.Add(nodehealth.SetAsideFor)
+	if w.tell(Tick{}); w.failedCheck(bad) != "" {
+		t.Error("the node did not return")
+	}
+}
+
+func TestHealth_BlobStore(t *testing.T) {
+	w := checkedWorld(t, 2)
+	w.readOnly = []string{"node-0", "node-1"}
+	w.until(4, "both report it", func() bool { return len(w.core.health.store.Failures()) == 2 })
+	if w.failedCheck("node-0")+w.failedCheck("node-1") != "" || len(w.core.View().Conditions()) != 1 {
+		t.Fatalf("in an outage: nodes %+v, conditions %+v", w.core.View().Nodes(), w.core.View().Conditions())
+	}
+	w.readOnly = w.readOnly[:1]
+	w.until(4, "one is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })
+	if _, keepers := w.running(4, simSpec(8, 8)); keepers[0].node.id != "node-1" {
+		t.Errorf("a gang runs on %s", keepers[0].node.id)
+	}
+	w.readOnly = nil
+	w.until(4, "it returns", func() bool { return w.failedCheck("node-0") == "" })
+}
+
+func TestAvoidance_OnlyFreeNode(t *testing.T) {
+	w := ready(t, 7, 2, 4)
+	w.runSteps = 1 << 30
+	neighbour := simSpec(8, 8)
+	neighbour.Tier = "background"
+	other, _ := w.running(4, neighbour)
+	id, keepers := w.running(4, simSpec(8, 8))
+	rec := w.failAttempt(keepers[0], "crash")
+	if rec.Attempt != 2 {
+		t.Fatalf("after one failure the gang is %s", rec.State)
+	}
+	w.until(4, "it runs", func() bool { return rec.State == gang.Running })
+	w.failAttempt(w.keepers[w.core.gangs.get(id).lanes[0].rec.ID], "crash")
+	waited := w.now.Add(20 * time.Second)
+	if w.until(4, "its backoff is over", func() bool { return w.now.After(waited) }); rec.State != gang.Queued {
+		t.Fatalf("after two failures the gang is %s", rec.State)
+	}
+	w.until(4, "it tries the node again", func() bool { return rec.State == gang.Running })
+	if got := w.core.gangs.get(other).rec.Attempt; got != 1 {
+		t.Errorf("the neighbour is in attempt %d", got)
+	}
+	w.now = w.now.Add(gang.AvoidFor)
+	if w.core.now = w.now; len(rec.Avoid) == 0 {
+		t.Fatal("the entry expired early")
+	}
+	if w.core.queue.expireAvoidance(); len(rec.Avoid) != 0 {
+		t.Errorf("it still avoids %v", rec.Avoid)
+	}
+}

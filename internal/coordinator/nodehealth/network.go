@@ -1,0 +1,221 @@
+package nodehealth
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// probePeers leaves two healthy peers even if two others are broken as well.
+	probePeers = 4
+	// ProbeTimeout bounds a probe. Nodes give up on a connection after 2 s.
+	ProbeTimeout = 4 * time.Second
+	// ReprobeEvery is the pause between the probes of an isolated node.
+	ReprobeEvery = 10 * time.Second
+	// maxInconclusive probes in a row end a node's isolation, which can no longer be confirmed.
+	maxInconclusive = 3
+)
+
+// Node is a node whose driver plugin can take part in a probe.
+type Node struct {
+	ID, Name string
+	// UUID is that of any of its GPUs.
+	UUID    string
+	Address string
+	// Domains is its place in the topology, widest first.
+	Domains []string
+}
+
+// Network probes whether nodes can connect to each other. The zero value is ready to use.
+type Network struct {
+	probes   map[string]*probe // running, by suspect
+	awaited  map[uint64]*probe // by the ID of each unanswered check
+	isolated map[string]*isolation
+	lastID   uint64
+}
+
+// probe has a suspect, nodes[0], and its peers all connect to each other.
+type probe struct {
+	nodes []Node
+	// firstID is the check of nodes[0]; the others follow in order.
+	firstID uint64
+	// reached[i][j] is whether node i reached node j; reached[i] is nil until node i answers.
+	reached  [][]bool
+	deadline time.Time
+}
+
+type isolation struct {
+	why          string
+	next         time.Time
+	inconclusive int
+}
+
+// Probe starts a probe of each suspect that is among nodes and has none running. It takes three
+// nodes to tell which one is at fault.
+func (n *Network) Probe(now time.Time, suspects []string, nodes []Node) (checks []Check) {
+	if n.probes == nil {
+		n.probes, n.awaited, n.isolated = make(map[string]*probe), make(map[uint64]*probe), make(map[string]*isolation)
+	}
+	for _, id := range suspects {
+		at := slices.IndexFunc(nodes, func(o Node) bool { return o.ID == id })
+		if n.probes[id] != nil {
+			continue
+		}
+		var group []Node
+		if at >= 0 {
+			group = append([]Node{nodes[at]}, n.nearest(nodes, at)...)
+		}
+		if len(group) < 3 {
+			n.conclude(now, id, inconclusive, "", 0)
+			continue
+		}
+		checks = append(checks, n.start(now, group)...)
+	}
+	return checks
+}
+
+func (n *Network) start(now time.Time, group []Node) (checks []Check) {
+	p := &probe{nodes: group, firstID: n.lastID + 1, reached: make([][]bool, len(group)), deadline: now.Add(ProbeTimeout)}
+	n.probes[group[0].ID] = p
+	for i, from := range group {
+		n.lastID++
+		n.awaited[n.lastID] = p
+		check := Check{UUID: from.UUID, ID: n.lastID}
+		for j, to := range group {
+			if j != i {
+				check.Peers = append(check.Peers, to.Address)
+			}
+		}
+		checks = append(checks, check)
+	}
+	return checks
+}
+
+// nearest picks peers that are close in the topology, because distant ones may be on a separate
+// network by design. Ties go to the nodes that follow the suspect, which spreads the load.
+func (n *Network) nearest(nodes []Node, at int) (peers []Node) {
+	own := nodes[at].Domains
+	for shared := len(own); shared >= 0; shared-- {
+		for i := 1; i < len(nodes) && len(peers) < probePeers; i++ {
+			if o := nodes[(at+i)%len(nodes)]; commonPrefix(own, o.Domains) == shared && n.isolated[o.ID] == nil {
+				peers = append(peers, o)
+			}
+		}
+	}
+	return peers
+}
+
+func commonPrefix(a, b []string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// Answer records the result of a check from the host with these GPUs.
+func (n *Network) Answer(id uint64, uuids []string, reached []bool) {
+	p := n.awaited[id]
+	if p == nil {
+		return
+	}
+	if i := int(id - p.firstID); slices.Contains(uuids, p.nodes[i].UUID) && len(reached) == len(p.nodes)-1 {
+		p.reached[i] = slices.Insert(slices.Clone(reached), i, true)
+		delete(n.awaited, id)
+	}
+}
+
+type verdict int
+
+const (
+	pending verdict = iota
+	connected
+	isolated
+	inconclusive
+)
+
+// linked requires both directions, as ranks do.
+func (p *probe) linked(i, j int) bool {
+	return p.reached[i] != nil && p.reached[j] != nil && p.reached[i][j] && p.reached[j][i]
+}
+
+func (p *probe) verdict(now time.Time) (v verdict, why string) {
+	var witnesses []string
+	outbound := false
+	for i := 1; i < len(p.nodes); i++ {
+		if p.linked(0, i) {
+			return connected, ""
+		}
+		for j := 1; j < len(p.nodes); j++ {
+			if j != i && p.linked(i, j) {
+				witnesses = append(witnesses, cmp.Or(p.nodes[i].Name, p.nodes[i].ID))
+				outbound = outbound || p.reached[0] != nil && p.reached[0][i]
+				break
+			}
+		}
+	}
+	switch {
+	case now.Before(p.deadline) && slices.ContainsFunc(p.reached, func(r []bool) bool { return r == nil }):
+		return pending, ""
+	case p.reached[0] == nil || len(witnesses) == 0:
+		return inconclusive, ""
+	case outbound:
+		return isolated, fmt.Sprintf("network probe failed: not reachable at %s from %s, which reach each other", p.nodes[0].Address, strings.Join(witnesses, ", "))
+	}
+	return isolated, fmt.Sprintf("network probe failed: cannot connect to %s, which reach each other", strings.Join(witnesses, ", "))
+}
+
+// Conclude ends the probes that are decided or overdue, and returns their suspects. At most half
+// of the cluster's nodes are isolated.
+func (n *Network) Conclude(now time.Time, clusterSize int) (suspects []string) {
+	for _, id := range slices.Sorted(maps.Keys(n.probes)) {
+		p := n.probes[id]
+		v, why := p.verdict(now)
+		if v == pending {
+			continue
+		}
+		delete(n.probes, id)
+		for i := range p.nodes {
+			delete(n.awaited, p.firstID+uint64(i))
+		}
+		n.conclude(now, id, v, why, clusterSize/2)
+		suspects = append(suspects, id)
+	}
+	return suspects
+}
+
+func (n *Network) conclude(now time.Time, id string, v verdict, why string, limit int) {
+	switch was := n.isolated[id]; {
+	case v == isolated && (was != nil || len(n.isolated) < limit):
+		n.isolated[id] = &isolation{why: why, next: now.Add(ReprobeEvery)}
+	case v == inconclusive && was != nil && was.inconclusive+1 < maxInconclusive:
+		was.inconclusive++
+		was.next = now.Add(ReprobeEvery)
+	default:
+		delete(n.isolated, id)
+	}
+}
+
+// Due lists the isolated nodes that are to be probed again.
+func (n *Network) Due(now time.Time) (ids []string) {
+	for _, id := range slices.Sorted(maps.Keys(n.isolated)) {
+		if n.probes[id] == nil && !now.Before(n.isolated[id].next) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// Probing reports whether a probe of the node is running.
+func (n *Network) Probing(id string) bool { return n.probes[id] != nil }
+
+// Problem says why a node is isolated, or returns "".
+func (n *Network) Problem(id string) string {
+	if i := n.isolated[id]; i != nil {
+		return i.why
+	}
+	return ""
+}

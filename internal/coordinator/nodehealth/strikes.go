@@ -1,0 +1,149 @@
+package nodehealth
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// StrikeWindow is how long a failure or a success counts.
+	StrikeWindow = time.Hour
+	// SetAsideFor is how long a node takes no gangs because of their failures.
+	SetAsideFor = 10 * time.Minute
+	// minStrikes gangs make a node suspect. It is set aside if they are of minWorkloads workloads.
+	minStrikes   = 3
+	minWorkloads = 2
+	// At most one node in setAsideShare is set aside, or one in a smaller cluster.
+	setAsideShare = 10
+	// maxTracked bounds the gangs, and the workloads, that are remembered.
+	maxTracked = 4096
+)
+
+// Workload groups gangs that may share a bug.
+type Workload struct{ Tenant, Template string }
+
+// Strikes finds nodes on which gangs fail that work elsewhere. The zero value is ready to use.
+//
+// A gang counts against the nodes that all its failed attempts have in common, so a gang that
+// fails everywhere counts against none. A success on a node clears it.
+type Strikes struct {
+	gangs     map[gang.ID]*history
+	succeeded map[Workload]time.Time
+	aside     map[string]time.Time // until when
+	suspects  []Suspect
+}
+
+type history struct {
+	workload Workload
+	nodes    []string
+	failures int
+	last     time.Time
+	// recovered is set once the gang has succeeded on other nodes.
+	recovered bool
+}
+
+// Suspect is a node on which gangs keep failing.
+type Suspect struct {
+	Node             string
+	Gangs, Workloads int
+	SetAside         bool
+}
+
+// String describes the evidence. It names no gang or tenant, because all tenants can read it.
+func (s Suspect) String() string {
+	return fmt.Sprintf("%d gangs failed on this node in the last hour, while they or their templates succeeded on other nodes", s.Gangs)
+}
+
+// Failed records a failed attempt, and the nodes that may have caused it.
+func (s *Strikes) Failed(now time.Time, id gang.ID, w Workload, nodes []string) {
+	if s.gangs == nil {
+		s.gangs, s.succeeded, s.aside = make(map[gang.ID]*history), make(map[Workload]time.Time), make(map[string]time.Time)
+	}
+	h := s.gangs[id]
+	if h == nil {
+		if len(s.gangs) == maxTracked {
+			return
+		}
+		h = &history{workload: w, nodes: slices.Clone(nodes)}
+		s.gangs[id] = h
+	}
+	h.nodes = slices.DeleteFunc(h.nodes, func(n string) bool { return !slices.Contains(nodes, n) })
+	h.failures++
+	h.last = now
+}
+
+// Succeeded records a gang's success on these nodes.
+func (s *Strikes) Succeeded(now time.Time, id gang.ID, w Workload, nodes []string) {
+	if len(s.gangs) == 0 {
+		return
+	}
+	if _, known := s.succeeded[w]; known || len(s.succeeded) < maxTracked {
+		s.succeeded[w] = now
+	}
+	if h := s.gangs[id]; h != nil {
+		h.recovered = true
+	}
+	s.clear(nodes)
+}
+
+func (s *Strikes) clear(nodes []string) {
+	for _, h := range s.gangs {
+		h.nodes = slices.DeleteFunc(h.nodes, func(n string) bool { return slices.Contains(nodes, n) })
+	}
+}
+
+// Review applies the evidence. It returns all suspects, ordered by node.
+func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
+	maps.DeleteFunc(s.gangs, func(_ gang.ID, h *history) bool { return now.Sub(h.last) >= StrikeWindow })
+	maps.DeleteFunc(s.succeeded, func(_ Workload, at time.Time) bool { return now.Sub(at) >= StrikeWindow })
+	for node, until := range s.aside {
+		if !now.Before(until) {
+			s.clear([]string{node}) // it returns with a clean record
+		}
+	}
+	s.suspects = s.tally()
+	maps.DeleteFunc(s.aside, func(node string, _ time.Time) bool {
+		return !slices.ContainsFunc(s.suspects, func(o Suspect) bool { return o.Node == node && o.Workloads >= minWorkloads })
+	})
+	for i, o := range s.suspects {
+		_, aside := s.aside[o.Node]
+		if !aside && o.Workloads >= minWorkloads && len(s.aside) < max(1, clusterSize/setAsideShare) && clusterSize > 1 {
+			s.aside[o.Node], aside = now.Add(SetAsideFor), true
+		}
+		s.suspects[i].SetAside = aside
+	}
+	return s.suspects
+}
+
+// Suspects returns the result of the last Review.
+func (s *Strikes) Suspects() []Suspect { return s.suspects }
+
+func (s *Strikes) tally() (suspects []Suspect) {
+	byNode := make(map[string]map[Workload]int)
+	for _, h := range s.gangs {
+		// A gang that got no other node has only its workload to show that it could work.
+		if _, works := s.succeeded[h.workload]; !h.recovered && !(works && h.failures > 1) {
+			continue
+		}
+		for _, node := range h.nodes {
+			if byNode[node] == nil {
+				byNode[node] = make(map[Workload]int)
+			}
+			byNode[node][h.workload]++
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(byNode)) {
+		o := Suspect{Node: node, Workloads: len(byNode[node])}
+		for _, gangs := range byNode[node] {
+			o.Gangs += gangs
+		}
+		if o.Gangs >= minStrikes {
+			suspects = append(suspects, o)
+		}
+	}
+	return suspects
+}

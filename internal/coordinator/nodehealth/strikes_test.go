@@ -1,0 +1,67 @@
+package nodehealth
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// play runs three gangs, which belong to so many tenants in turn.
+func (s *Strikes) play(node string, tenants int, each func(fail, succeed func(nodes ...string))) {
+	for i := range minStrikes {
+		id, w := gang.ID(fmt.Sprint(node, i)), Workload{fmt.Sprint("tenant", i%tenants), "train"}
+		each(func(nodes ...string) { s.Failed(start, id, w, nodes) }, func(nodes ...string) { s.Succeeded(start, id, w, nodes) })
+	}
+}
+
+func summary(suspects []Suspect) (out string) {
+	for _, s := range suspects {
+		out += fmt.Sprintf("%s:%t ", s.Node, s.SetAside)
+	}
+	return out
+}
+
+func TestStrikes_Evidence(t *testing.T) {
+	type outcome = func(...string)
+	for name, c := range map[string]struct {
+		tenants int
+		each    func(fail, succeed outcome)
+		want    string
+	}{
+		"unrelated gangs recover elsewhere": {2, func(fail, succeed outcome) { fail("a"); succeed("b") }, "a:true "},
+		"one workload is only reported":     {1, func(fail, succeed outcome) { fail("a"); succeed("b") }, "a:false "},
+		"the peer is cleared":               {2, func(fail, succeed outcome) { fail("a", "b"); succeed("b", "c") }, "a:true "},
+		"they fail on several nodes":        {3, func(fail, succeed outcome) { fail("a"); fail("b"); succeed("c") }, ""},
+		"they never succeed":                {3, func(fail, _ outcome) { fail("a"); fail("a") }, ""},
+		"they recover on the same node":     {3, func(fail, succeed outcome) { fail("a"); succeed("a") }, ""},
+	} {
+		var s Strikes
+		s.play("a", c.tenants, c.each)
+		if got := summary(s.Review(start, 3)); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestStrikes_OnlyFreeNodeFailsEverything(t *testing.T) {
+	var s Strikes
+	s.play("a", 2, func(fail, _ func(...string)) { fail("a"); fail("a") })
+	s.play("others", 2, func(_, succeed func(...string)) { succeed("b") })
+	if got := summary(s.Review(start, 3)); got != "a:true " {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestStrikes_CapAndExpiry(t *testing.T) {
+	var s Strikes
+	for _, node := range []string{"a", "b"} {
+		s.play(node, 2, func(fail, succeed func(...string)) { fail(node); succeed("c") })
+	}
+	for after, want := range []string{"a:true b:false ", "b:true ", ""} {
+		if got := summary(s.Review(start.Add(time.Duration(after)*SetAsideFor), 19)); got != want {
+			t.Errorf("after %d periods: got %q, want %q", after, got, want)
+		}
+	}
+}

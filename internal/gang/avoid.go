@@ -1,0 +1,123 @@
+package gang
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+const (
+	// AvoidFor is how long after its last failure on a node a gang prefers other nodes.
+	AvoidFor = 30 * time.Minute
+	// After repeated failures on one node, a gang waits for another. The time doubles with
+	// each failure, from refuseFirst up to refuseLimit.
+	refuseFirst = 2 * time.Minute
+	refuseLimit = 16 * time.Minute
+)
+
+// Suspicion is what a failure says about a node.
+type Suspicion int
+
+const (
+	// Involved means that the node took part, or that its own state will show any lasting fault.
+	Involved Suspicion = iota
+	// Blamed means that the gang's member on that node failed.
+	Blamed
+	// Unfit means that the node could not start the gang at all.
+	Unfit
+)
+
+// Avoidance is a gang's recent history on one of the nodes in Record.Avoid.
+type Avoidance struct {
+	Node string `json:"node"`
+	// Failures counts all failed attempts there, and Blames those of a Blamed or Unfit node.
+	Failures int `json:"failures,omitempty"`
+	Blames   int `json:"blames,omitempty"`
+	// Last is the time of the latest failure, in Unix milliseconds.
+	Last int64 `json:"last_ms"`
+	// Refused means that the gang waits for another node, if there is any that could run it.
+	Refused bool `json:"refused,omitempty"`
+	// Unfit means that it may also preempt for one, because it does not fit here.
+	Unfit bool `json:"unfit,omitempty"`
+}
+
+// FailedOn records a failed attempt on a node.
+func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
+	a := r.avoidanceOf(node)
+	a.Failures++
+	if s != Involved {
+		a.Blames++
+	}
+	a.Last, a.Refused, a.Unfit = Millis(now), s != Involved && a.Blames > 1, s == Unfit
+	others := slices.DeleteFunc(r.avoidances(), func(o Avoidance) bool { return o.Node == node })
+	all := append(others, a)
+	r.setAvoidances(all[max(0, len(all)-MaxAvoided):])
+}
+
+// Exonerate removes the nodes that were added to Avoid without FailedOn.
+func (r *Record) Exonerate() { r.setAvoidances(r.Avoidance) }
+
+// ExpireAvoidance reports whether any entry expired, and whether a refusal ended.
+func (r *Record) ExpireAvoidance(now time.Time) (changed, relaxed bool) {
+	var kept []Avoidance
+	for _, a := range r.avoidances() {
+		age := now.Sub(time.UnixMilli(a.Last)).Abs() // the clock may have been set back
+		if a.Refused && age >= min(refuseFirst<<min(max(a.Blames-2, 0), 8), refuseLimit) {
+			a.Refused, relaxed = false, true
+		}
+		if age < AvoidFor {
+			kept = append(kept, a)
+		}
+	}
+	if changed = relaxed || len(kept) != len(r.Avoid); changed {
+		r.setAvoidances(kept)
+	}
+	return changed, relaxed
+}
+
+// NodePreferences returns the nodes that the gang refuses, and those that it disfavors, worst
+// first. See scheduler.Gang.
+func (r *Record) NodePreferences() (refused, disfavored []string) {
+	all := r.avoidances()
+	slices.Reverse(all)
+	slices.SortStableFunc(all, func(a, b Avoidance) int {
+		return cmp.Or(cmp.Compare(b.Blames, a.Blames), cmp.Compare(b.Failures, a.Failures))
+	})
+	for _, a := range all {
+		if a.Refused {
+			refused = append(refused, a.Node)
+		}
+		if !a.Refused || !a.Unfit {
+			disfavored = append(disfavored, a.Node)
+		}
+	}
+	return refused, disfavored
+}
+
+// avoidances returns a new slice with an entry for each node in Avoid, oldest first.
+func (r *Record) avoidances() []Avoidance {
+	var all []Avoidance
+	for _, node := range r.Avoid {
+		all = append(all, r.avoidanceOf(node))
+	}
+	return all
+}
+
+// avoidanceOf dates a node without an entry, as earlier releases stored them, to the last attempt.
+func (r *Record) avoidanceOf(node string) Avoidance {
+	if i := slices.IndexFunc(r.Avoidance, func(a Avoidance) bool { return a.Node == node }); i >= 0 {
+		return r.Avoidance[i]
+	}
+	a := Avoidance{Node: node}
+	if n := len(r.Attempts); n > 0 {
+		a.Last = r.Attempts[n-1].Ended
+	}
+	return a
+}
+
+func (r *Record) setAvoidances(all []Avoidance) {
+	r.Avoid, r.Avoidance = nil, all
+	for _, a := range all {
+		r.Avoid = append(r.Avoid, a.Node)
+	}
+}

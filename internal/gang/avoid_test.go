@@ -1,0 +1,72 @@
+package gang
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func preferences(r *Record) string { return fmt.Sprint(r.NodePreferences()) }
+
+func TestFailedOn_Preferences(t *testing.T) {
+	for name, c := range map[string]struct {
+		failures []Suspicion
+		want     string
+	}{
+		"once":           {[]Suspicion{Unfit}, "[] [n]"},
+		"involved twice": {[]Suspicion{Involved, Involved}, "[] [n]"},
+		"blamed once":    {[]Suspicion{Involved, Blamed}, "[] [n]"},
+		"blamed twice":   {[]Suspicion{Blamed, Blamed}, "[n] [n]"},
+		"unfit twice":    {[]Suspicion{Unfit, Unfit}, "[n] []"},
+	} {
+		r := new(Record)
+		for _, s := range c.failures {
+			r.FailedOn("n", s, time.Unix(1000, 0))
+		}
+		if got := preferences(r); got != c.want {
+			t.Errorf("%s: refused and disfavored are %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestNodePreferences_WorstFirst(t *testing.T) {
+	r := new(Record)
+	for _, node := range []string{"a", "b", "a", "c"} {
+		r.FailedOn(node, Involved, time.Unix(1000, 0))
+	}
+	if got := preferences(r); got != "[] [a c b]" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestExpireAvoidance_RefusalThenPreference(t *testing.T) {
+	r, now := new(Record), time.Unix(1000, 0)
+	for range 3 {
+		r.FailedOn("n", Blamed, now)
+	}
+	for _, step := range []struct {
+		after            time.Duration
+		changed, relaxed bool
+		want             string
+	}{
+		{refuseFirst, false, false, "[n] [n]"},
+		{2 * refuseFirst, true, true, "[] [n]"},
+		{AvoidFor, true, false, "[] []"},
+	} {
+		changed, relaxed := r.ExpireAvoidance(now.Add(step.after))
+		if changed != step.changed || relaxed != step.relaxed || preferences(r) != step.want {
+			t.Errorf("after %s: changed %t, relaxed %t, %s", step.after, changed, relaxed, preferences(r))
+		}
+	}
+}
+
+func TestExpireAvoidance_ReleasedRecord(t *testing.T) {
+	ended := time.Unix(100_000, 0)
+	r := &Record{Avoid: []string{"n"}, Attempts: []Attempt{{Ended: Millis(ended)}}}
+	if r.ExpireAvoidance(ended.Add(time.Minute)); preferences(r) != "[] [n]" {
+		t.Errorf("after a minute: %s", preferences(r))
+	}
+	if r.ExpireAvoidance(ended.Add(AvoidFor)); len(r.Avoid) != 0 {
+		t.Errorf("still avoids %v", r.Avoid)
+	}
+}

@@ -1,0 +1,133 @@
+package task
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	// probePort is in Linux's default ephemeral range, like the ports of ranks, so that the same
+	// firewall rules apply. It is even, because listeners on port 0 get odd ones first.
+	probePort = "60998"
+	// probeTimeout allows for one lost SYN.
+	probeTimeout = 2 * time.Second
+
+	storeCheckPrefix  = "node-checks/"
+	storeCheckTimeout = 20 * time.Second
+)
+
+// checker carries out the checks that the leader orders.
+type checker struct {
+	// find returns the address at which ranks reach this node.
+	find    func(context.Context) (string, error)
+	dial    func(ctx context.Context, network, address string) (net.Conn, error)
+	changed chan<- struct{}
+
+	address atomic.Value // string
+	writing atomic.Bool
+}
+
+func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
+	k := &checker{
+		find: func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
+		dial: new(net.Dialer).DialContext, changed: d.changed,
+	}
+	k.address.Store(c.AdvertiseAddr)
+	go func() {
+		delays := retry.Exponential(time.Second, time.Minute)
+		for !k.refreshAddress(ctx) && retry.Sleep(ctx, delays.NextBackOff()) == nil {
+		}
+	}()
+	return k
+}
+
+// rankAddress is empty until the address is known.
+func (k *checker) rankAddress() string {
+	address, _ := k.address.Load().(string)
+	return address
+}
+
+func (k *checker) refreshAddress(ctx context.Context) bool {
+	address, err := k.find(ctx)
+	if address = strings.ToValidUTF8(address, "?"); err == nil && k.address.Swap(address) != address {
+		select {
+		case k.changed <- struct{}{}:
+		default:
+		}
+	}
+	return err == nil
+}
+
+func (k *checker) run(ctx context.Context, check *linkpb.Check) *linkpb.CheckResult {
+	result := &linkpb.CheckResult{Reached: make([]bool, len(check.Peers))}
+	go k.refreshAddress(ctx) // a stale address would fail every probe
+	if check.BlobUrl != "" {
+		if err := k.checkStore(ctx, check.BlobUrl); err != nil {
+			result.BlobError = err.Error()
+		}
+	}
+	var dials sync.WaitGroup
+	for i, host := range check.Peers {
+		dials.Go(func() { result.Reached[i] = k.reaches(ctx, host) })
+	}
+	dials.Wait()
+	return result
+}
+
+// reaches needs no listener: a refusal also shows that packets travel both ways.
+func (k *checker) reaches(ctx context.Context, host string) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	conn, err := k.dial(ctx, "tcp", net.JoinHostPort(host, probePort))
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil || errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// checkStore returns in time even if a hung mount blocks the write, and then starts no other.
+func (k *checker) checkStore(ctx context.Context, url string) error {
+	if !k.writing.CompareAndSwap(false, true) {
+		return errors.New("the previous write has not returned")
+	}
+	done := make(chan error, 1)
+	go func() {
+		// It outlives the stream, so that it deletes what it wrote.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeCheckTimeout-time.Second)
+		defer cancel()
+		err := writeAndDelete(ctx, url)
+		k.writing.Store(false)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(storeCheckTimeout):
+		return fmt.Errorf("no response within %s", storeCheckTimeout)
+	}
+}
+
+func writeAndDelete(ctx context.Context, url string) error {
+	store, err := blob.Open(ctx, url)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	key := storeCheckPrefix + rand.Text()
+	if err := store.Replace(ctx, key, []byte("ok\n"), "text/plain"); err != nil {
+		return err
+	}
+	return store.Remove(ctx, key)
+}
