@@ -7,14 +7,21 @@ import (
 	"strings"
 
 	nomadapi "github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/gang"
 )
+
+// installation is the stamp of the cluster's lanes.
+func (c *testCluster) installation() gang.Installation {
+	return gang.SealKey(strings.TrimSpace(c.run("consul", "kv", "get", "gangd/"+gang.SealKeyName))).Installation()
+}
 
 // seesDoctor leaves the job of a lane that never was, and a checkpoint of no gang.
 func (c *testCluster) seesDoctor() {
 	if out, err := c.tryRun("gangd", "doctor"); err != nil {
 		c.t.Errorf("on a cluster that is well it says, with %v:\n%s", err, out)
 	}
-	const stray = "gangd.ddim.00000000.stray"
+	stray := gang.LaneJobID("ddim", "00000000", c.installation().LaneID("stray", gang.Fence{}, 1, 0))
 	job := nomadapi.NewBatchJob(stray, stray, "global", 50)
 	job.AddDatacenter("none").AddTaskGroup(nomadapi.NewTaskGroup("g", 1).AddTask(nomadapi.NewTask("t", "gang")))
 	job.ParameterizedJob = &nomadapi.ParameterizedJobConfig{}

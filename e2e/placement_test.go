@@ -355,11 +355,11 @@ func (c *testCluster) oneAfterTheOther() {
 
 // running lists those gangs of which a rank of the first attempt lives.
 func (c *testCluster) running(ids []gang.ID) []gang.ID {
-	owner := map[string]gang.ID{}
+	owner, installation := map[string]gang.ID{}, c.installation()
 	for _, id := range ids {
 		fence := c.status(id).Fence
 		for member := range 4 {
-			owner[string(gang.NewLaneID(id, fence, 1, member))] = id
+			owner[string(installation.LaneID(id, fence, 1, member))] = id
 		}
 	}
 	var out []gang.ID

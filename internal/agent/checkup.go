@@ -54,6 +54,8 @@ type checkup struct {
 	nomad  *nomad.Client
 	blobs  *blob.Store // nil where it cannot be opened
 	facts  doctor.Facts
+	// liveLanes run on the nodes of the configured pool.
+	liveLanes []gang.LaneID
 }
 
 // checkUp looks at everything, and with fix mends what can be mended safely.
@@ -102,6 +104,7 @@ func (c *checkup) look(ctx context.Context) {
 	c.lookAround(ctx, before)
 	after := c.census(ctx)
 	if before == nil || after == nil {
+		c.noteMissingRecords()
 		return
 	}
 	c.facts.Leads, c.facts.Gangs, c.facts.Known = true, after.Gangs, make(map[gang.LaneID]bool)
@@ -117,6 +120,7 @@ func (c *checkup) look(ctx context.Context) {
 		}
 	}
 	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
+	c.noteOwnership(after)
 }
 
 // lookAround looks at all three at one time: one that does not answer is not to take
@@ -258,6 +262,7 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 		}
 	}
 	c.facts.Conditions = c.lookAtHealthChecks(ctx)
+	c.liveLanes = ours.liveLanes(all)
 	out.Jobs = make(map[gang.LaneID]string)
 	for _, l := range all.Lanes {
 		out.Jobs[l.Lane] = l.Job

@@ -200,7 +200,7 @@ func laneJob(l nomad.LaneJob) coordinator.LaneJob {
 
 func allocation(a nomad.Allocation) coordinator.LaneJob {
 	return coordinator.LaneJob{
-		Job: a.Job, Lane: a.Lane, Allocation: a.ID,
+		Job: a.Job, Lane: a.Lane, Allocation: a.ID, Node: a.Node,
 		Ended: a.Ended(), Failed: a.Failed, Ending: a.DesiredStatus == nomad.DesiredStop, Lost: a.ClientStatus == nomad.ClientLost,
 		Stopped:   a.DesiredStatus == nomad.DesiredStop && a.ClientStatus == nomad.ClientComplete,
 		Preempted: a.PreemptedBy != "",

@@ -165,6 +165,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	a.guards.link.Owns = func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
 		return a.loop.Owns(ctx, node, lane, uuids)
 	}
+	a.guards.link.Foreign = func(ctx context.Context, lane gang.LaneID) bool { return a.loop.ForeignLane(ctx, lane) }
 	a.link = link.NewServer(log.Named("link"), a.observe, a.guards.link)
 	loop := a.loopConfig(lanes, log.Named("coordinator"))
 	registry := prometheus.NewRegistry()
@@ -329,9 +330,11 @@ func (s apiScheduler) Leader() (string, bool) {
 // Ready implements api.Scheduler.
 func (s apiScheduler) Ready() error {
 	address, self := s.Leader()
-	switch {
+	switch waiting := s.Waiting(); {
 	case self:
 		return nil
+	case waiting != nil:
+		return fmt.Errorf("%w: %w", gang.ErrNotLeading, waiting)
 	case address == "":
 		return fmt.Errorf("no leader: check that Consul at %s is reachable: %w", s.agent.cfg.Consul.Address, gang.ErrNotLeading)
 	case !s.Prepared():

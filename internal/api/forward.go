@@ -39,7 +39,9 @@ func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve handlerF
 		return
 	}
 	target, err := s.leaderURL(address)
-	switch {
+	switch waiting := s.scheduler.Waiting(); {
+	case address == "" && waiting != nil:
+		s.fail(w, r, fmt.Errorf("%w: %w", gang.ErrNotLeading, waiting))
 	case address == "":
 		s.fail(w, r, fmt.Errorf("%w and no leader is known; retry shortly", gang.ErrNotLeading))
 	case r.Header.Get(forwardedHeader) != "":

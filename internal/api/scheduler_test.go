@@ -176,6 +176,8 @@ func (s *scheduler) Watch(_ context.Context, id gang.ID) (<-chan gang.Status, er
 
 func (s *scheduler) Ready() error { return s.fail }
 
+func (s *scheduler) Waiting() error { return nil }
+
 func (s *scheduler) Leader() (string, bool) { return s.leader, !s.follow }
 
 // blobs is a store in memory.

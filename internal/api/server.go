@@ -103,6 +103,8 @@ type Scheduler interface {
 	StartQuarantine(ctx context.Context, uuid, why string) error
 	// Ready returns nil when this agent leads, or follows a known leader.
 	Ready() error
+	// Waiting returns why this agent declines to lead, or nil.
+	Waiting() error
 	// Leader returns where the leader is reached, which may be this agent itself; an
 	// empty address when unknown.
 	Leader() (httpAddr string, self bool)

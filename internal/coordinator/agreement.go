@@ -11,25 +11,27 @@ type Disagreement struct{ When, Then string }
 // plays each row.
 //
 // Three rules decide all of them. Consul is believed of what should be: a job or a
-// keeper that no record knows is ended. The nodes are believed of what is: a lane
+// keeper that no record knows is ended, if it is ours and holds no work. The nodes are believed of what is: a lane
 // whose keeper is not heard is lost, and its GPUs wait for its lease. And a gang runs
 // whole: what befalls one member stops all, and the gang is queued again.
 var Disagreements = []Disagreement{
 	{LaneWithoutJob, "the next leader opens it: the same attempt goes on"},
 	{JobVanished, "the gang is queued again, and that is no failure of it"},
-	{JobWithoutLane, "the job is purged, and its keeper refused"},
+	{JobWithoutLane, "the job is purged, and its keeper refused, unless that runs a gang"},
+	{ForeignLane, "it is left alone, and its node takes no gangs"},
 	{AllocationWithoutKeeper, "the gang is queued again once its members are late, and avoids the node"},
 	{KeeperVanished, "after 3 s the lane is lost: the gang is queued again, and the GPUs wait for the lease"},
 	{KeeperWithoutJob, "its gang is queued again, and the keeper ends; an idle one ends at once"},
 	{KeeperWithoutLane, "the keeper is refused, and ends; the gang starts anew, whole"},
 	{TwoAllocations, "the first one that asked is let in, the other one refused"},
-	{LaneOfAnother, "the lane ends, and the gang that should have it is queued again"},
+	{LaneOfAnother, "the lane finishes that run without a record, and the gang that should have it is queued again"},
 	{LaneRanAnother, "the lane ends, and the gang that it has by its record is queued again"},
 	{EndedInPart, "it is queued again, whole"},
 	{TemplateRemoved, "gangs that run go on; queued ones wait for it, and say what is missing"},
 	{NodeRebooted, "its lanes are lost, their gangs run elsewhere, and its GPUs are free once the lease is over"},
 	{NodeRenamed, "what runs there goes on, and its GPUs are nobody else's until it ends"},
-	{ConsulForgotGang, "its lanes are ended: whoever submitted it submits it again"},
+	{ConsulForgotGang, "its lanes run on, and their nodes take no gangs, until it ends or `gangd doctor -fix` stops it"},
+	{ConsulForgotAttempt, "the gang waits for the end of that attempt, and then runs again"},
 	{ConsulForgotEnd, "it runs again, and its first result stands"},
 	{ConsulForgotStop, "it is queued again, and that is no failure of it"},
 	{ConsulInNewServers, "the leader raises the epoch, and the next term is obeyed"},
@@ -45,6 +47,7 @@ const (
 	LaneWithoutJob          = "a lane is opening, and Nomad has no job of it"
 	JobVanished             = "the job of a lane that is opening is gone from Nomad"
 	JobWithoutLane          = "Nomad has the job of a lane that has no record"
+	ForeignLane             = "Nomad runs a lane that has no record, and not this installation's stamp"
 	AllocationWithoutKeeper = "Nomad says that a lane's allocation runs, and no keeper was ever heard"
 	KeeperVanished          = "a lane's allocation runs, and its keeper is no longer heard"
 	KeeperWithoutJob        = "a keeper runs, and its job is gone from Nomad"
@@ -57,6 +60,7 @@ const (
 	NodeRebooted            = "a node comes back from a reboot, without the keepers that it had"
 	NodeRenamed             = "a node comes back under another ID, with the keepers that it had"
 	ConsulForgotGang        = "Consul was set back, and a gang that runs has no record"
+	ConsulForgotAttempt     = "Consul was set back, and has a gang queued that runs"
 	ConsulForgotEnd         = "Consul was set back, and has a gang running that has ended"
 	ConsulForgotStop        = "Consul was set back, and has a gang running whose lanes were told to leave it"
 	ConsulInNewServers      = "Consul was set back in new servers, and keepers obeyed a later term"

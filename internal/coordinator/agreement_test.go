@@ -93,14 +93,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		w.tell(LaneJobChanged{LaneJob{Job: keepers[0].job, Lane: second.Lane, Allocation: second.Allocation, Ended: true, Failed: true}})
 		w.succeedsIn(id, 1)
 	},
-	LaneOfAnother: func(t *testing.T, w *world) {
-		id, keepers := w.running(2, simSpec(16, 8))
-		keepers[1].run = Run{"other-00000000", 3}
-		w.restart(2)
-		w.until(2, "the lane's end", func() bool { return w.keepers[keepers[1].lane] != keepers[1] })
-		w.succeedsIn(id, 2)
-		w.wantFailures(id, 0)
-	},
+	LaneOfAnother: playLaneOfAnother,
 	LaneRanAnother: func(t *testing.T, w *world) {
 		w.laneIdle = time.Hour
 		w.restart(2)
@@ -170,16 +163,9 @@ var plays = map[string]func(t *testing.T, w *world){
 		}
 		w.succeedsIn(id, 1)
 	},
-	ConsulForgotGang: func(t *testing.T, w *world) {
-		snapshot := maps.Clone(w.kv)
-		id, _ := w.running(2, simSpec(16, 8))
-		w.setBack(snapshot)
-		w.until(2, "nothing is left of it", func() bool { return len(w.keepers) == 0 && len(w.jobs) == 0 })
-		if w.core.gangs.get(id) != nil {
-			t.Errorf("it is %s", w.state(id))
-		}
-		w.succeedsIn(w.submit(simSpec(16, 8)), 1)
-	},
+	ConsulForgotGang:    playForgottenGang,
+	ConsulForgotAttempt: playForgottenAttempt,
+	ForeignLane:         playForeignLane,
 	ConsulForgotEnd: func(t *testing.T, w *world) {
 		id, _ := w.running(2, simSpec(16, 8))
 		snapshot := maps.Clone(w.kv)
@@ -224,6 +210,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		stray := w.strayJob("stray")
 		w.pass(2 * blockedAfter)
 		w.mail = make(map[string][]Input)
+		w.reconnect(w.keepers[w.jobs[stray].order.Lane])
 		w.post("nomad", NodesListed{[]NodeView{w.view(0, 2), w.view(1, 2)}})
 		w.post("nomad", LaneJobsListed{Jobs: []LaneJob{w.jobs[stray].shown(stray)}})
 		w.succeedsIn(id, 2)
@@ -294,7 +281,8 @@ func (w *world) purgedBy(job string, lane gang.LaneID) {
 }
 
 // strayJob makes a job in Nomad, with its keeper, of a lane that gangd does not know.
-func (w *world) strayJob(lane gang.LaneID) (job string) {
+func (w *world) strayJob(name string) (job string) {
+	lane := w.core.strays.installation.LaneID(gang.ID(name), gang.Fence{}, 1, 0)
 	job = gang.LaneJobID("ddim", w.nodes[1].id, lane)
 	w.jobs[job] = &simJob{order: OpenLane{Lane: lane, Job: job, Node: w.nodes[1].id, UUIDs: w.nodes[1].uuids}, alloc: "alloc-" + string(lane)}
 	w.startJob(job)

@@ -29,6 +29,8 @@ type autoscaler struct {
 	// listed is when Nomad first sent its full state in this term. A follower's copy may be stale.
 	listed   time.Time
 	nextPlan time.Time
+	// hasStrays reports whether a node runs lanes that have no record.
+	hasStrays func(node string) bool
 }
 
 func newAutoscaler(e *env, registry *nodes.Registry, gangs *gangTable, lanes *lanePool) *autoscaler {
@@ -137,7 +139,7 @@ func (a *autoscaler) members() (out []capacity.Node) {
 			continue
 		}
 		o := a.nodes.Observe(id)
-		n := capacity.Node{ID: id, Pool: pool.Name, Phase: a.phase(o, pool), Foreign: o.OtherJobs || len(o.HeldBy) > 0, CachedBytes: a.cachedBytes(id)}
+		n := capacity.Node{ID: id, Pool: pool.Name, Phase: a.phase(o, pool), Foreign: o.OtherJobs || len(o.HeldBy) > 0 || a.hasStrays(id), CachedBytes: a.cachedBytes(id)}
 		n.Occupied = n.Foreign || hasLane[id]
 		if n.Phase == capacity.Ready && o.Properties != nil {
 			ready[pool.Name] = append(ready[pool.Name], o.Properties)

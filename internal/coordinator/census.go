@@ -12,6 +12,11 @@ type Census struct {
 	Results map[gang.ID]gang.Artifact
 
 	Conditions []gang.Condition
+
+	Installation gang.Installation
+	// Orphans are its live lanes that have no record. Withheld nodes run those, or foreign ones.
+	Orphans  map[gang.LaneID]Run
+	Withheld []string
 }
 
 const censusResults = 5
@@ -28,5 +33,6 @@ func (v View) Census() Census {
 		}
 	}
 	out.Conditions = v.Conditions()
+	out.Installation, out.Orphans, out.Withheld = v.core.strays.installation, v.core.strays.orphanRuns(), sortedIDs(v.core.strays.onNode)
 	return out
 }

@@ -25,7 +25,7 @@ type Core struct {
 	gangs       *gangTable
 	queue       *gangQueue
 	lanes       *lanePool
-	strays      *strayJobs
+	strays      *strays
 	nodes       *nodes.Registry
 	checkpoints *checkpointer
 	results     *publisher
@@ -100,7 +100,6 @@ func NewCore(cfg Config) *Core {
 	c := &Core{
 		env:        e,
 		gangs:      newGangTable(),
-		strays:     &strayJobs{env: e, jobs: make(map[gang.LaneID]stray)},
 		results:    &publisher{env: e, unpublished: make(map[gang.ID]*entry)},
 		ledger:     ledger.New(&e.writes, cfg.Rules.HalfLife),
 		quarantine: quarantine.New(&e.writes),
@@ -111,7 +110,9 @@ func NewCore(cfg Config) *Core {
 	e.caches = newNodeCaches(e, c.gangs)
 	c.queue = newGangQueue(e, c.gangs)
 	c.lanes = newLanePool(e, c.gangs, c.ledger)
+	c.strays = newStrays(c)
 	e.pools = newAutoscaler(e, c.nodes, c.gangs, c.lanes)
+	e.pools.hasStrays = c.strays.occupies
 	c.reclaims = &reclaims{env: e, nodes: c.nodes, recent: make(map[gang.ID]recentFailure)}
 	c.blockedJobs, c.templateFaults = &blockedJobs{env: e, lanes: c.lanes}, make(templateFaults)
 	c.stats = newStats(e, c.gangs, c.lanes)
@@ -220,6 +221,7 @@ func (c *Core) dispatch(in Input) {
 // more, on which it decides in the next round.
 func (c *Core) conclude() {
 	for c.caches.flush(); c.engine.undecided(); c.caches.flush() {
+		c.strays.holdGangs(c.queue)
 		for _, d := range c.engine.decide() {
 			c.leaveRoom(usual)
 			c.carryOut(d)

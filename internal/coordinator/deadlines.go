@@ -25,7 +25,7 @@ func (c *Core) tick() {
 	c.retention.archiveOld()
 	c.retention.expire()
 	c.nodes.ExpireBackoffs()
-	c.strays.retry()
+	c.strays.tick()
 	c.nodes.ExpireFaults()
 	c.deadlines()
 	c.blockedJobs.yield(c.closeIdle)

@@ -281,6 +281,7 @@ type LaneJob struct {
 	Job        string
 	Lane       gang.LaneID
 	Allocation string
+	Node       string // of the allocation
 	// Ended: the allocation is terminal; Failed: and not well. Ending: Nomad wants it to end.
 	Ended, Failed, Ending bool
 	// Stopped: somebody asked Nomad to end it. Lost: Nomad only supposes that it

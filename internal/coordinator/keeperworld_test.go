@@ -93,6 +93,9 @@ func (w *world) close(k *simKeeper, why string) {
 func (w *world) checkAdmission(k *simKeeper) {
 	value := w.kv[gang.LaneKey(k.node.id, k.lane)]
 	l, err := gang.DecodeLane(gang.LaneKey(k.node.id, k.lane), value)
+	if value == nil && w.wasSetBack && k.state == KeeperBusy {
+		return // an orphan may finish its run
+	}
 	if err != nil || l.Allocation != k.alloc || l.State == gang.LaneClosing || l.State == gang.LaneClosed {
 		w.t.Fatalf("lane %s admits the allocation %s, and its record is %s\n%s", k.lane, k.alloc, value, w.tail())
 	}

@@ -21,6 +21,7 @@ func (c *Core) observeNomad(in Input) {
 		if l := c.lanes.get(in.Lane); l != nil && l.purge == purgeNone {
 			c.laneJobGone(l)
 		}
+		c.strays.removed(in.Lane)
 	case LaneBlocked:
 		if l := c.lanes.get(in.Lane); l != nil && l.rec.State == gang.LaneOpening && l.blockedSince.IsZero() {
 			l.blockedSince, l.blockedWhy, l.mismatch = c.now, in.Reason, in.Mismatch
@@ -38,14 +39,14 @@ func (c *Core) observeNomad(in Input) {
 }
 
 // listLaneJobs compares all pinned parents in Nomad with the lanes there
-// should be. A stray one is purged: nobody would admit its keeper.
+// should be.
 func (c *Core) listLaneJobs(jobs []LaneJob, listedAt time.Time) {
 	listed := make(map[gang.LaneID]bool, len(jobs))
 	for _, j := range jobs {
 		listed[j.Lane] = true
 		l := c.lanes.get(j.Lane)
 		if l == nil {
-			c.strays.purge(j)
+			c.strays.observe(j)
 			continue
 		}
 		if l.purge == purgeDone {
@@ -53,6 +54,7 @@ func (c *Core) listLaneJobs(jobs []LaneJob, listedAt time.Time) {
 		}
 		c.laneJob(j)
 	}
+	c.strays.prune(listed)
 	for _, l := range c.lanes.all() {
 		if !listed[l.rec.ID] && l.reached >= partDispatched && listedAt.Sub(l.openedAt) > blockedAfter {
 			c.laneJobGone(l)
@@ -70,8 +72,8 @@ func (c *Core) laneJob(j LaneJob) {
 		if late && j.Allocation != "" {
 			c.nodes.EndBackoff(node)
 		}
-		if !j.Ended && !j.Ending && (!late || j.Allocation != "") {
-			c.strays.purge(j)
+		if c.strays.tracks(j.Lane) || !j.Ended && !j.Ending && (!late || j.Allocation != "") {
+			c.strays.observe(j)
 		}
 		return
 	}

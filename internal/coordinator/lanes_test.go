@@ -138,10 +138,12 @@ func TestALostLaneThatIsOpenedAnewIsPurged(t *testing.T) {
 	}
 }
 
+var strayLane = gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1, 0)
+
 // Of what was purged Nomad tells several times until it has ended.
 func TestWhatEndsAlreadyIsNoStray(t *testing.T) {
 	for ending, want := range map[bool]int{true: 0, false: 1} {
-		job := LaneJob{Job: "gangd.ddim.n.past", Lane: "past", Allocation: "late", Ending: ending}
+		job := LaneJob{Job: "gangd.ddim.n.past", Lane: strayLane, Ending: ending}
 		if out := NewCore(Config{Rules: worldRules}).Step(time.Unix(1_800_000_000, 0), LaneJobChanged{job}); countOf[PurgeLane](out.Actions) != want {
 			t.Errorf("ending: %t, and the actions are %v", ending, out.Actions)
 		}
@@ -163,21 +165,21 @@ func TestAStrayIsPurgedInTheEnd(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	purges := func(in Input) (n int) {
 		for _, a := range c.Step(now, in).Actions {
-			if a == (PurgeLane{Lane: "stray", Job: "gangd.ddim.n.stray"}) {
+			if a == (PurgeLane{Lane: strayLane, Job: "gangd.ddim.n.stray"}) {
 				n++
 			}
 		}
 		return n
 	}
-	if purges(Restored{}) != 0 || purges(LaneJobsListed{Jobs: []LaneJob{{Job: "gangd.ddim.n.stray", Lane: "stray"}}}) != 1 {
+	if purges(Restored{}) != 0 || purges(LaneJobsListed{Jobs: []LaneJob{{Job: "gangd.ddim.n.stray", Lane: strayLane}}}) != 1 {
 		t.Fatal("it is not purged")
 	}
 	for i, c := range []struct {
 		in   Input
 		wait time.Duration
 		want int
-	}{{Tick{}, purgeAgain, 0}, {LanePurged{Lane: "stray", Err: errors.New("no answer")}, 0, 0}, {Tick{}, purgeAgain / 2, 0},
-		{Tick{}, purgeAgain / 2, 1}, {LanePurged{Lane: "stray"}, 0, 0}, {Tick{}, 2 * purgeAgain, 0}} {
+	}{{Tick{}, purgeAgain, 0}, {LanePurged{Lane: strayLane, Err: errors.New("no answer")}, 0, 0}, {Tick{}, purgeAgain / 2, 0},
+		{Tick{}, purgeAgain / 2, 1}, {LanePurged{Lane: strayLane}, 0, 0}, {Tick{}, 2 * purgeAgain, 0}} {
 		now = now.Add(c.wait)
 		if n := purges(c.in); n != c.want {
 			t.Errorf("step %d purges it %d times, want %d", i, n, c.want)

@@ -39,7 +39,7 @@ func (c *Core) launch(d scheduler.Start) {
 			m.Lane, g.lanes[i] = l.rec.ID, l
 			continue
 		}
-		m.Lane = gang.NewLaneID(d.ID, g.rec.Fence, d.Attempt, i)
+		m.Lane = c.strays.installation.LaneID(d.ID, g.rec.Fence, d.Attempt, i)
 		g.lanes[i] = c.openLane(g, i, *m)
 	}
 	c.stats.launched(g)
@@ -75,6 +75,10 @@ func (c *Core) admit(in KeeperAdmit) {
 		return
 	}
 	c.outrank(in)
+	if c.lanes.get(in.Lane) == nil {
+		c.strays.admit(in)
+		return
+	}
 	l := c.lanes.letIn(in)
 	if l == nil {
 		return
@@ -85,7 +89,7 @@ func (c *Core) admit(in KeeperAdmit) {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
 		c.obeysNobody(l, in)
 	case in.Run.Gang != "" && in.Run != l.laneRun() && (in.State == KeeperBusy || in.State == KeeperIdle && l.rec.State == gang.LaneBusy):
-		c.runsAnother(l, in.Run)
+		c.runsAnother(l, in)
 	case l.rec.Gang == "" && l.rec.State == gang.LaneIdle && in.State == KeeperIdle:
 		c.act(AdmitLane{To: l.keeper()})
 	case l.yielding():
@@ -99,13 +103,9 @@ func (c *Core) admit(in KeeperAdmit) {
 // letIn returns the lane of a keeper that may be let in, and refuses any other.
 func (p *lanePool) letIn(in KeeperAdmit) *lane {
 	l := p.get(in.Lane)
-	if l != nil && l.rec.Allocation == lostRecord && l.rec.State == gang.LaneLost {
+	if l.rec.Allocation == lostRecord && l.rec.State == gang.LaneLost {
 		l.rec.Allocation = in.Allocation // what its damaged record said: it is to end
 		p.touch(l)
-	}
-	if l == nil {
-		p.act(RefuseLane{in.Keeper, "unknown lane: it was closed or belongs to another gangd cluster"})
-		return nil
 	}
 	switch {
 	case l.rec.State == gang.LaneClosed:

@@ -34,6 +34,7 @@ func (c *Core) observeNode(in Input) {
 		in.Problem = clip(in.Problem)
 		c.nodes.DriverUp(nodes.Driver(in))
 		c.health.driverUp(in)
+		c.strays.expect(in.LiveLanes)
 		if in.Problem != "" {
 			c.leaveExcludedNode(in.UUIDs, in.Problem)
 		}
@@ -122,7 +123,7 @@ func (c *Core) unreported() string {
 			return fmt.Sprintf("idle lane %s on %s", l.rec.ID, c.nodes.Name(l.rec.Node))
 		}
 	}
-	return ""
+	return c.strays.unheard()
 }
 
 // beginDeciding hands the queue to the engine once the nodes have reported,
@@ -188,7 +189,10 @@ func (c *Core) nodeHooks() nodes.Hooks {
 		Now:         func() time.Time { return c.now },
 		Quarantined: c.quarantine.Reason,
 		Down:        c.nodeDown,
-		Amend:       func(class string, spec *cluster.Spec) { c.pools.Amend(class, spec) },
+		Amend: func(class string, spec *cluster.Spec) {
+			c.strays.withhold(spec)
+			c.pools.Amend(class, spec)
+		},
 		Holder: func(uuid string) *gang.Lane {
 			if l := c.lanes.holder(uuid); l != nil {
 				return &l.rec

@@ -15,6 +15,7 @@ import (
 // observeKeeper takes in what a lane's keeper says. What is said by one that was
 // not admitted, or of an attempt that is not the present one, is ignored.
 func (c *Core) observeKeeper(in keeperWord) {
+	c.strays.heard(in)
 	l := c.lanes.get(in.keeper().Lane)
 	if l == nil || l.rec.Allocation == "" || l.keeper() != in.keeper() {
 		return

@@ -52,17 +52,34 @@ func (c *Core) endedInPart(g *entry) bool {
 	return true
 }
 
-// runsAnother: a lane runs another gang than it has by its record, or has run one since.
-// Neither can be trusted with its GPUs: the lane ends, and the gang that should have it starts
-// anew.
-func (c *Core) runsAnother(l *lane, runs Run) {
+// runsAnother handles a lane that runs, or has run, another attempt than its record says. The
+// recorded gang is requeued. The lane ends, unless it is busy with work newer than the records.
+func (c *Core) runsAnother(l *lane, in KeeperAdmit) {
 	why := fmt.Sprintf("lane %s on %s is running an attempt that does not match its record in Consul", l.rec.ID, c.nodes.Name(l.rec.Node))
-	c.note("closing a lane that is running an unexpected gang", "lane", l.rec.ID, "gang", l.rec.Gang, "runs", runs.Gang, "attempt", runs.Attempt)
+	newer := in.State == KeeperBusy && l.purge == purgeNone && !c.strays.superseded(in.Run)
 	l.doom()
-	c.act(RefuseLane{l.keeper(), why})
+	if newer {
+		l.conn = keeperConn{} // so that it gets no order to stop
+	} else {
+		c.note("closing a lane that is running an unexpected gang", "lane", l.rec.ID, "gang", l.rec.Gang, "runs", in.Run.Gang, "attempt", in.Run.Attempt)
+		c.act(RefuseLane{l.keeper(), why})
+	}
 	if g := c.gangs.active(l.laneRun()); g != nil {
 		c.stop(g, gang.Preempting, "", why, l)
-		return
+	} else {
+		c.endLane(l, why)
 	}
-	c.endLane(l, why)
+	if newer {
+		c.disown(l, in)
+	}
+}
+
+// disown makes an orphan of a lane: its outdated record is deleted, and its job stays.
+func (c *Core) disown(l *lane, in KeeperAdmit) {
+	c.strays.orphan(l.rec.ID).job = l.rec.Job
+	c.strays.place(l.rec.ID, l.rec.Node)
+	l.purge, l.terminal = purgeDone, true
+	c.closed(l)
+	delete(c.lanes.forgotten, l.rec.ID)
+	c.strays.admit(in)
 }

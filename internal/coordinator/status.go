@@ -60,6 +60,8 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		v.core.gangs.describeBlocked(g, &s)
 	case g.rec.State == gang.Queued && !g.inEngine && v.core.gangs.templateProblem(g.rec.Template) != "":
 		s.SetWait(&gang.WaitReason{Code: gang.CodeTemplateUnavailable, Detail: v.core.gangs.templateProblem(g.rec.Template)})
+	case g.rec.State == gang.Queued && !g.inEngine && v.core.strays.runs(g.rec.ID):
+		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "an attempt that Consul has no record of is still running; `gangd doctor -fix` stops it"})
 	case g.rec.State == gang.Queued && !g.inEngine:
 		detail := fmt.Sprintf("backing off until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
 		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: detail})

@@ -20,7 +20,7 @@ func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte
 		Tier: "production", Template: "ddim", GPUs: 8, PerNode: 8, Attempt: 1,
 	}
 	l := gang.Lane{
-		Version: gang.SchemaVersion, ID: gang.NewLaneID(r.ID, gang.Fence{}, 1, 0), State: lane, Node: "node-" + name, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7},
+		Version: gang.SchemaVersion, ID: gang.SealKey("").Installation().LaneID(r.ID, gang.Fence{}, 1, 0), State: lane, Node: "node-" + name, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7},
 		Template: "ddim", Gang: r.ID, Attempt: 1, Job: "gangd.ddim." + name, Allocation: "alloc-" + name,
 	}
 	out := map[string][]byte{gang.SpecKey(r.ID): gang.Encode(&spec)}
@@ -50,7 +50,7 @@ func records(from ...map[string][]byte) []KV {
 }
 
 func aLane(name string) string {
-	return gang.LaneKey("node-"+name, gang.NewLaneID(gang.NewID(name, [5]byte{}), gang.Fence{}, 1, 0))
+	return gang.LaneKey("node-"+name, gang.SealKey("").Installation().LaneID(gang.NewID(name, [5]byte{}), gang.Fence{}, 1, 0))
 }
 
 func (h Inheritance) String() string {
@@ -115,7 +115,7 @@ func TestADamagedLaneIsThatOfWhoHadItLast(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Members[0].Node, r.Members[0].Lane = "node-a", gang.NewLaneID(gang.NewID("a", [5]byte{}), gang.Fence{}, 1, 0)
+	r.Members[0].Node, r.Members[0].Lane = "node-a", gang.SealKey("").Installation().LaneID(gang.NewID("a", [5]byte{}), gang.Fence{}, 1, 0)
 	r.Times.Decided = 1
 	delete(next, aLane("bb"))
 	got, err := Reconcile(records(first, next, map[string][]byte{key: gang.Encode(r), lane: []byte("{")}))

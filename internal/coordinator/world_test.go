@@ -201,7 +201,7 @@ func (w *world) term() gang.Fence {
 func (j *simJob) shown(id string) LaneJob {
 	out := LaneJob{Job: id, Lane: j.order.Lane}
 	if j.started {
-		out.Allocation, out.Ended = j.alloc, j.ended
+		out.Allocation, out.Node, out.Ended = j.alloc, j.order.Node, j.ended
 	}
 	return out
 }

@@ -27,7 +27,7 @@ func TestWhatIsKeptOfAttemptsIsBounded(t *testing.T) {
 		r.State = Running
 		for i := range members {
 			r.Members = append(r.Members, Member{
-				Node: fmt.Sprintf("%08d-aaaa-bbbb-cccc-0123456789ab", i), GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}, Lane: NewLaneID(r.ID, r.Fence, 1, i),
+				Node: fmt.Sprintf("%08d-aaaa-bbbb-cccc-0123456789ab", i), GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}, Lane: SealKey("").Installation().LaneID(r.ID, r.Fence, 1, i),
 			})
 		}
 		bare := len(Encode(r))

@@ -2,7 +2,6 @@ package gang
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/base32"
 	"encoding/binary"
 	"encoding/json"
@@ -239,14 +238,6 @@ type Lane struct {
 	Model string `json:"model,omitempty"`
 	Reuse Reuse  `json:"reuse,omitempty"`
 	Why   string `json:"why,omitempty"`
-}
-
-// NewLaneID derives the ID of the lane that is opened for one member of one attempt, which
-// the term of that fence has decided on. Without the fence a lane that Consul has forgotten
-// would come back under the same name, while its job and its keeper may still be there.
-func NewLaneID(id ID, fence Fence, attempt, member int) LaneID {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%s/%d/%d", id, fence, attempt, member))
-	return LaneID(encodeID(sum[:10]))
 }
 
 // NewID makes a gang's ID from its name and five bytes, as Unique gives them.

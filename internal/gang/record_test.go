@@ -29,14 +29,14 @@ func TestQueuedRecordIsSmall(t *testing.T) {
 // A placed gang of 8-GPU members costs about 64 bytes a member beside the IDs
 // of its node and lane.
 func TestPlacedRecordGrowsByTheMember(t *testing.T) {
-	const budget, nodeID, laneID = 64, 36, 16
+	const budget, nodeID, laneID = 64, 36, 19
 	r := queued()
 	r.Attempt, r.State, r.Fence = 1, Launching, Fence{1, 123456}
 	size := func(members int) int {
 		r.Members = nil
 		for i := range members {
 			r.Members = append(r.Members, Member{
-				Node: fmt.Sprintf("%08d-aaaa-bbbb-cccc-0123456789ab", i), GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}, Lane: NewLaneID(r.ID, r.Fence, 1, i),
+				Node: fmt.Sprintf("%08d-aaaa-bbbb-cccc-0123456789ab", i), GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}, Lane: SealKey("").Installation().LaneID(r.ID, r.Fence, 1, i),
 			})
 		}
 		return len(Encode(r))
@@ -151,7 +151,7 @@ func TestLaneIDsDiffer(t *testing.T) {
 			for attempt := range 20 {
 				for member := range 20 {
 					who := fmt.Sprint(id, fence, attempt, member)
-					lane := NewLaneID(id, fence, attempt, member)
+					lane := SealKey("").Installation().LaneID(id, fence, attempt, member)
 					if other, taken := seen[lane]; taken {
 						t.Fatalf("%s and %s have the lane %s", who, other, lane)
 					}

@@ -10,6 +10,9 @@ import (
 // node reads it, and is in each snapshot of it.
 type SealKey string
 
+// SealKeyName is where the SealKey lies, below gangd's prefix.
+const SealKeyName = "seal"
+
 // Sealed is a fence with the proof that a leader had it: whoever shows it was told of that
 // term by gangd. The zero value proves nothing.
 type Sealed struct {

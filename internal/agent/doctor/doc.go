@@ -49,10 +49,11 @@ type Facts struct {
 	Leads bool
 	// Lanes were there before and after Nomad's jobs were listed; Known are all that
 	// there were after that, and Gangs all gangs.
-	Lanes []gang.Lane
-	Known map[gang.LaneID]bool
-	Gangs map[gang.ID]bool
-	Nodes []cluster.NodeStatus
+	Lanes     []gang.Lane
+	Known     map[gang.LaneID]bool
+	Gangs     map[gang.ID]bool
+	Nodes     []cluster.NodeStatus
+	Ownership Ownership
 	// Conditions are the ongoing problems that the leader reports.
 	Conditions []gang.Condition
 }

@@ -168,11 +168,7 @@ func (f Facts) agreement() (out []Finding) {
 	if !f.Leads {
 		return nil
 	}
-	for _, lane := range slices.Sorted(maps.Keys(f.Nomad.Jobs)) {
-		if job := f.Nomad.Jobs[lane]; !f.Known[lane] {
-			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Do: "`gangd doctor -fix` purges it", Job: job})
-		}
-	}
+	out = f.strays()
 	for _, l := range f.Lanes {
 		held := l.State == gang.LaneIdle || l.State == gang.LaneBusy
 		if held && f.Nomad.Err == nil && f.Nomad.Jobs[l.ID] == "" {

@@ -22,7 +22,7 @@ func aGang(name string, state gang.State, lane gang.LaneState) map[string][]byte
 		Tier: "production", Template: "ddim", GPUs: 8, PerNode: 8, Attempt: 1,
 	}
 	l := gang.Lane{
-		Version: gang.SchemaVersion, ID: gang.NewLaneID(r.ID, gang.Fence{}, 1, 0), State: lane, Node: "node-" + name, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7},
+		Version: gang.SchemaVersion, ID: gang.SealKey("").Installation().LaneID(r.ID, gang.Fence{}, 1, 0), State: lane, Node: "node-" + name, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7},
 		Template: "ddim", Gang: r.ID, Attempt: 1, Job: "gangd.ddim." + name, Allocation: "alloc-" + name,
 	}
 	out := map[string][]byte{gang.SpecKey(r.ID): gang.Encode(&spec)}
@@ -52,5 +52,5 @@ func records(from ...map[string][]byte) []coordinator.KV {
 }
 
 func aLane(name string) string {
-	return gang.LaneKey("node-"+name, gang.NewLaneID(gang.NewID(name, [5]byte{}), gang.Fence{}, 1, 0))
+	return gang.LaneKey("node-"+name, gang.SealKey("").Installation().LaneID(gang.NewID(name, [5]byte{}), gang.Fence{}, 1, 0))
 }

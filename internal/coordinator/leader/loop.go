@@ -76,6 +76,7 @@ type Loop struct {
 
 	// prepared: this agent has the records, and could take over at once.
 	prepared atomic.Bool
+	waiting  atomic.Pointer[error] // why it declines to lead
 
 	mu   sync.Mutex
 	term *term // nil while this agent does not lead
@@ -101,6 +102,8 @@ func NewLoop(cfg LoopConfig) *Loop {
 
 // term is one time of leading.
 type term struct {
+	installation gang.Installation
+
 	ctx     context.Context
 	end     context.CancelCauseFunc
 	inputs  chan coordinator.Input
@@ -138,6 +141,9 @@ func (l *Loop) Run(ctx context.Context) error {
 		rest := delays.NextBackOff()
 		l.cfg.Log.Warn("no longer leading", "reason", reason, "backoff", rest)
 		l.resign(ctx, held)
+		if errors.Is(reason, errDisplaced) {
+			l.awaitRecords(ctx, held.SealKey())
+		}
 		if retry.Sleep(ctx, rest) != nil {
 			break
 		}
@@ -224,7 +230,7 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	termCtx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	t := &term{
-		ctx: termCtx, end: end, full: l.cfg.Metrics.full,
+		ctx: termCtx, end: end, installation: held.SealKey().Installation(), full: l.cfg.Metrics.full,
 		inputs: make(chan coordinator.Input, maxInputs), queries: make(chan query, maxInputs), replies: mailbox.NewReplies(l.cfg.MaxRequests),
 		requests: make(chan coordinator.Input), deciding: make(chan struct{}),
 	}
@@ -310,6 +316,9 @@ func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects c
 		case <-tick.C:
 			s.step(coordinator.Tick{})
 			l.cfg.Metrics.observe(s.core.View())
+			if s.core.View().Displaced() != nil {
+				t.end(errDisplaced)
+			}
 		case <-held.Lost():
 			t.end(errors.New("lost the leader lock in Consul"))
 			return

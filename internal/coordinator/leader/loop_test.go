@@ -194,6 +194,7 @@ func showNode(observe func(coordinator.Input)) {
 	}
 	observe(coordinator.NodesListed{Nodes: []coordinator.NodeView{v}})
 	observe(coordinator.Inventory{GPUs: gpus})
+	observe(coordinator.LaneJobsListed{})
 	observe(coordinator.DriverUp{UUIDs: uuids})
 }
 
@@ -434,7 +435,7 @@ func TestCallsForOneLaneKeepTheirOrder(t *testing.T) {
 		b.set(func() { b.opening = nil })
 		close(opening)
 		synctest.Wait()
-		job := gang.LaneJobID("ddim", "node-0", gang.NewLaneID(statuses[0].ID, gang.Fence{Epoch: 1, Index: 1}, 1, 0))
+		job := gang.LaneJobID("ddim", "node-0", gang.SealKey("").Installation().LaneID(statuses[0].ID, gang.Fence{Epoch: 1, Index: 1}, 1, 0))
 		if want := []string{"open " + job, "purge " + job}; !slices.Equal(b.calls, want) {
 			t.Errorf("calls %v, want %v", b.calls, want)
 		}

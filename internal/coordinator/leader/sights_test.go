@@ -88,7 +88,7 @@ func TestAStrayLaneIsPurgedByTheLeaderAlone(t *testing.T) {
 			defer b.mu.Unlock()
 			return slices.ContainsFunc(b.calls, func(c string) bool { return strings.HasPrefix(c, "purge ") })
 		}
-		stray := coordinator.LaneJobChanged{Job: coordinator.LaneJob{Job: "gangd.ddim.n.stray", Lane: "stray", Allocation: "alloc"}}
+		stray := coordinator.LaneJobChanged{Job: coordinator.LaneJob{Job: "gangd.ddim.n.stray", Lane: gang.SealKey("").Installation().LaneID("stray", gang.Fence{}, 1, 0)}}
 		b.set(func() { b.fail = errors.New("deposed") })
 		b.loop.Observe(stray)
 		time.Sleep(linger) // for what nobody waits for

@@ -29,6 +29,9 @@ func (l *Loop) load(ctx context.Context, held Term) (coordinator.Inheritance, er
 	done := make(chan result, 1)
 	go func() {
 		found, err := l.read(ctx)
+		if err == nil {
+			err = l.checkOwnership(ctx, held.SealKey(), found)
+		}
 		done <- result{found, err}
 	}()
 	select {

@@ -216,7 +216,7 @@ func (o *orchestrator) nodeLost(n *node) {
 
 func (al *allocation) shown() coordinator.LaneJob {
 	return coordinator.LaneJob{
-		Job: al.job.id, Lane: al.job.order.Lane, Allocation: al.id, Ended: al.phase >= ended, Ending: al.stop, Lost: al.phase == lost,
+		Job: al.job.id, Lane: al.job.order.Lane, Allocation: al.id, Node: al.node.id, Ended: al.phase >= ended, Ending: al.stop, Lost: al.phase == lost,
 		Failed: al.failed, Stopped: al.stopped, Preempted: al.preempted, Message: al.message,
 	}
 }

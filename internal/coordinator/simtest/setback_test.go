@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -84,6 +85,23 @@ func (w *world) restore(saved snapshot, fresh bool) {
 	for _, a := range w.agents { // queries that wait end with a restore
 		if a.term != nil {
 			a.term.looked = time.Time{}
+		}
+	}
+	w.after(w.between(time.Second, time.Minute), w.fixOrphans)
+}
+
+// fixOrphans has an operator run `gangd doctor -fix` once there is a leader.
+func (w *world) fixOrphans() {
+	t := w.leader()
+	if t == nil || w.nomad.down || !t.core.View().Deciding() {
+		w.after(10*time.Second, w.fixOrphans)
+		return
+	}
+	for _, id := range slices.Sorted(maps.Keys(w.nomad.jobs)) {
+		if lane := w.nomad.jobs[id].order.Lane; w.lane(lane).record == noRecord && !w.planted.noStrays {
+			w.counts["orphans stopped by doctor -fix"]++
+			w.must(w.nomad.purge(id))
+			w.nomad.emit(coordinator.LaneJobRemoved{Lane: lane})
 		}
 	}
 }

@@ -29,6 +29,8 @@ type Guard struct {
 	// Owns says whether GPUs and a lane are a node's, as far as this agent knows; its error
 	// says which are not. It is asked for nodes whose tokens or certificates name them.
 	Owns func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error
+	// Foreign reports whether a lane belongs to another installation; it may be nil.
+	Foreign func(ctx context.Context, lane gang.LaneID) bool
 	// Refused is told of who was sent away; it may be nil.
 	Refused func(who auth.Token, from string, err error)
 }

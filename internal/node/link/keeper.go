@@ -60,6 +60,9 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	if err := s.claim(stream.Context(), admit.Lane, admit.GpuUuids); err != nil {
 		return err
 	}
+	if s.guard.Foreign != nil && s.guard.Foreign(stream.Context(), gang.LaneID(admit.Lane)) {
+		return turnAway(stream, admit)
+	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
 	k.ctx, k.end = context.WithCancelCause(stream.Context())
 	defer k.end(nil)

@@ -22,7 +22,7 @@ const (
 	leaderKey    = "leader"
 	heartbeatKey = "heartbeat"
 	epochKey     = gang.EpochKey
-	sealKey      = "seal"
+	sealKey      = gang.SealKeyName
 	logPrefix    = "log/"
 	headKey      = logPrefix + "head"
 )

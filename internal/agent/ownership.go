@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// liveLanes lists the lanes that run on the nodes of the configured pool, sorted.
+func (p *nomadPort) liveLanes(all nomad.Resync) (out []gang.LaneID) {
+	ours := make(map[string]bool)
+	for _, n := range all.Nodes {
+		ours[n.ID] = p.ours(n)
+	}
+	for _, l := range all.Lanes {
+		if j := laneJob(l); j.Live() && !l.Gone && ours[j.Node] {
+			out = append(out, l.Lane)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// noteMissingRecords explains why no agent leads, if the store is empty beside live lanes.
+func (c *checkup) noteMissingRecords() {
+	if store := c.facts.Consul; store.Err == nil && store.Leader == "" && len(store.Gangs) == 0 && len(c.liveLanes) > 0 {
+		c.facts.Conditions = append(c.facts.Conditions, coordinator.MissingRecords(c.liveLanes))
+	}
+}
+
+// noteOwnership adds the leader's view of lanes that have no record.
+func (c *checkup) noteOwnership(census *coordinator.Census) {
+	c.facts.Ownership = doctor.Ownership{Installation: census.Installation, Orphans: make(map[gang.LaneID]gang.ID)}
+	for id, run := range census.Orphans {
+		c.facts.Ownership.Orphans[id] = run.Gang
+	}
+	// The findings about those lanes cover their nodes, and can be fixed.
+	c.facts.Nodes = slices.DeleteFunc(c.facts.Nodes, func(n cluster.NodeStatus) bool {
+		return n.State == cluster.NodeFull && slices.Contains(census.Withheld, n.ID)
+	})
+}

@@ -1,0 +1,128 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// recheckRecords is how often a displaced agent looks for restored records.
+const recheckRecords = time.Second
+
+// errDisplaced ends the term of an agent that has no records while its nodes run foreign lanes.
+var errDisplaced = errors.New("the nodes run lanes that have no record here")
+
+var errNomadUnheard = errors.New("there are no records under consul.prefix, so this agent leads only after Nomad has listed its lanes: check nomad.address and nomad.token")
+
+// Waiting returns why this agent declines to lead, or nil.
+func (l *Loop) Waiting() error {
+	if why := l.waiting.Load(); why != nil {
+		return *why
+	}
+	return nil
+}
+
+// ForeignLane reports whether this agent leads, and the lane belongs to another installation.
+func (l *Loop) ForeignLane(ctx context.Context, lane gang.LaneID) bool {
+	if t := l.leading(); t == nil || lane.Installation() == t.installation {
+		return false
+	}
+	foreign, _ := askAs(ctx, l, (*term).expectNode, func(v coordinator.View) bool { return v.ForeignLane(lane) })
+	return foreign // after an error the core decides, and ignores a foreign keeper
+}
+
+func hasRecords(found coordinator.Inheritance) bool {
+	return len(found.Gangs)+len(found.Spoilt)+len(found.Lanes) > 0
+}
+
+// checkOwnership returns errDisplaced if a term without records must not begin. It runs before
+// the nodes are told of the term, because released keepers adopt any term that they hear of.
+func (l *Loop) checkOwnership(ctx context.Context, key gang.SealKey, found coordinator.Inheritance) error {
+	if hasRecords(found) {
+		return nil
+	}
+	l.waiting.Store(&errNomadUnheard)
+	defer l.waiting.Store(nil)
+	var verdict error
+	err := l.watchLanes(ctx, key, func(displaced *gang.Condition) bool {
+		if displaced != nil {
+			verdict = errDisplaced
+		}
+		return true
+	})
+	return errors.Join(err, verdict)
+}
+
+// awaitRecords waits without the lock until records appear or the foreign lanes end.
+func (l *Loop) awaitRecords(ctx context.Context, key gang.SealKey) {
+	l.waiting.Store(&errDisplaced)
+	defer l.waiting.Store(nil)
+	var checked time.Time
+	err := l.watchLanes(ctx, key, func(displaced *gang.Condition) bool {
+		if displaced == nil {
+			return true
+		}
+		l.waiting.Store(new(fmt.Errorf("%s: %s", displaced.Problem, displaced.Remedy)))
+		if checked.IsZero() {
+			l.cfg.Log.Error(displaced.Problem, "remedy", displaced.Remedy)
+		}
+		if time.Since(checked) < recheckRecords {
+			return false
+		}
+		checked = time.Now()
+		return l.restored(ctx, key)
+	})
+	if err == nil {
+		l.cfg.Log.Info("the records are back, or the lanes have ended; standing for election")
+	}
+}
+
+// restored reports whether the store has another identity, or records.
+func (l *Loop) restored(ctx context.Context, key gang.SealKey) bool {
+	// A failure is retried with the next check.
+	if seal, _ := l.cfg.Store.Load(ctx, gang.SealKeyName); len(seal) > 0 && gang.SealKey(seal[0].Value) != key {
+		return true
+	}
+	found, err := l.readAll(ctx)
+	return err == nil && hasRecords(*found)
+}
+
+// watchLanes shows Nomad to a core without records, whose effects are discarded. It calls done
+// with that core's verdict once the lanes are listed, and then periodically until done returns true.
+func (l *Loop) watchLanes(ctx context.Context, key gang.SealKey, done func(displaced *gang.Condition) bool) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	inputs := make(chan coordinator.Input)
+	go func() {
+		cancel(l.cfg.Nomad.Watch(ctx, func(in coordinator.Input) {
+			select {
+			case inputs <- in:
+			case <-ctx.Done():
+			}
+		}))
+	}()
+	core := coordinator.NewCore(coordinator.Config{Rules: l.coreConfig().Rules, SealKey: key})
+	core.Step(time.Now(), coordinator.Restored{})
+	tick := time.NewTicker(recheckRecords)
+	defer tick.Stop()
+	for listed := false; ; {
+		select {
+		case in := <-inputs:
+			core.Step(time.Now(), in)
+			if _, is := in.(coordinator.LaneJobsListed); !is {
+				continue
+			}
+			listed = true
+		case <-tick.C:
+		case <-ctx.Done():
+			return fmt.Errorf("watch Nomad: %w", context.Cause(ctx))
+		}
+		if listed && done(core.View().Displaced()) {
+			return nil
+		}
+	}
+}

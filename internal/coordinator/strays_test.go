@@ -1,0 +1,143 @@
+package coordinator
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// stillRun fails unless the keepers are all there are, and busy, after some time.
+func (w *world) stillRun(keepers []*simKeeper) {
+	w.t.Helper()
+	w.runSteps = 1 << 30
+	w.pass(time.Minute)
+	w.until(2, "no news", func() bool { return len(w.mail["nomad"]) == 0 })
+	for _, k := range keepers {
+		if w.keepers[k.lane] != k || k.state != KeeperBusy || w.jobs[k.job] == nil {
+			w.t.Fatalf("lane %s was stopped\n%s", k.lane, w.tail())
+		}
+		if w.core.engine.Cluster().Node(k.node.id).Schedulable {
+			w.t.Errorf("the node of lane %s takes gangs", k.lane)
+		}
+	}
+	w.runSteps = 50
+}
+
+func playForgottenGang(t *testing.T, w *world) {
+	snapshot := maps.Clone(w.kv)
+	w.runSteps = 1 << 30
+	id, keepers := w.running(2, simSpec(16, 8))
+	w.setBack(snapshot)
+	w.until(2, "Nomad's list", func() bool { return w.core.strays.listed })
+	next := w.submit(simSpec(16, 8))
+	w.stillRun(keepers)
+	if census := w.core.View().Census(); census.Orphans[keepers[0].lane].Gang != id || w.state(next) != gang.Queued {
+		t.Errorf("orphans %v, and the next gang is %s", census.Orphans, w.state(next))
+	}
+	w.succeedsIn(next, 1)
+}
+
+// forgetAttempt restores a snapshot in which a running gang of one node is still queued.
+func (w *world) forgetAttempt() (gang.ID, []*simKeeper) {
+	first, _ := w.running(2, simSpec(16, 8))
+	id := w.submit(simSpec(8, 8))
+	queued := w.kv[gang.RecordKey(id)]
+	w.succeedsIn(first, 1)
+	w.runSteps = 1 << 30
+	w.until(2, "running", func() bool { return w.state(id) == gang.Running && len(w.keepers) == 1 })
+	snapshot := maps.Clone(w.kv)
+	maps.DeleteFunc(snapshot, func(key string, _ []byte) bool { return strings.HasPrefix(key, "lanes/") })
+	snapshot[gang.RecordKey(id)] = queued
+	keepers := w.keepersInOrder()
+	w.setBack(snapshot)
+	return id, keepers
+}
+
+func playForgottenAttempt(t *testing.T, w *world) {
+	id, keepers := w.forgetAttempt()
+	w.stillRun(keepers)
+	if s := w.core.View().Gang(id); s.Attempt != 0 || !mentions(s.Reason, "doctor -fix") {
+		t.Errorf("beside a free node it is %s in attempt %d: %s", s.State, s.Attempt, s.Reason)
+	}
+	w.succeedsIn(id, 1)
+}
+
+func TestStrays_CancelStopsOrphan(t *testing.T) {
+	w := ready(t, 700, 2, 2)
+	id, _ := w.forgetAttempt()
+	w.tell(CancelRequest{ID: id})
+	w.until(2, "nothing is left", func() bool { return len(w.jobs)+len(w.keepers) == 0 })
+}
+
+func TestStrays_StoppedJobFreesNode(t *testing.T) {
+	w := ready(t, 700, 2, 2)
+	_, keepers := w.forgetAttempt()
+	w.purgedBy(keepers[0].job, keepers[0].lane)
+	w.until(2, "the orphan's end", func() bool { return w.keepers[keepers[0].lane] == nil })
+	if !w.core.engine.Cluster().Node(keepers[0].node.id).Schedulable {
+		t.Error("its node takes no gangs")
+	}
+}
+
+func playLaneOfAnother(_ *testing.T, w *world) {
+	w.laneIdle = time.Hour
+	w.restart(2)
+	w.until(2, "deciding", func() bool { return w.core.deciding() })
+	id, _ := w.running(2, simSpec(16, 8))
+	snapshot := maps.Clone(w.kv)
+	w.succeedsIn(id, 1)
+	w.runSteps = 1 << 30
+	_, keepers := w.running(2, simSpec(16, 8)) // in the same lanes
+	w.laneIdle = 0
+	w.setBack(snapshot)
+	w.stillRun(keepers)
+	w.succeedsIn(id, 2)
+	w.wantFailures(id, 0)
+}
+
+func playForeignLane(t *testing.T, w *world) {
+	node := w.nodes[0].id
+	var jobs []LaneJob
+	for _, id := range []gang.LaneID{gang.SealKey("other").Installation().LaneID("a", gang.Fence{}, 1, 0), "0123456789abcdef"} {
+		jobs = append(jobs, LaneJob{Job: gang.LaneJobID("ddim", node, id), Lane: id, Allocation: "a", Node: node})
+	}
+	harms := func(in Input) bool {
+		return slices.ContainsFunc(w.core.Step(w.now, in).Actions, func(a Action) bool {
+			_, purges := a.(PurgeLane)
+			_, refuses := a.(RefuseLane)
+			return purges || refuses
+		})
+	}
+	if harms(LaneJobsListed{Jobs: jobs}) || w.core.engine.Cluster().Node(node).Schedulable || w.core.View().Displaced() == nil {
+		t.Error("foreign lanes were purged, or their node takes gangs, or an agent without records may lead")
+	}
+	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+	if v := w.core.View(); v.Displaced() != nil || len(v.foreignConditions()) != 1 {
+		t.Errorf("with records: displaced by %v, conditions %v", v.Displaced(), v.foreignConditions())
+	}
+	for _, j := range jobs {
+		j.Ended = true
+		if !w.core.View().ForeignLane(j.Lane) || harms(KeeperAdmit{Keeper: Keeper{j.Lane, "a"}, State: KeeperIdle}) || harms(LaneJobChanged{j}) {
+			t.Errorf("lane %s was taken for ours", j.Lane)
+		}
+	}
+	w.succeedsIn(w.submit(simSpec(16, 8)), 1)
+}
+
+func TestDisplaced_OtherNodePool(t *testing.T) {
+	w := ready(t, 700, 2, 2)
+	w.tell(LaneJobChanged{LaneJob{Job: "gangd.ddim.n.abcdef-0", Lane: "abcdef-0", Allocation: "a", Node: "of another pool"}})
+	if v := w.core.View(); v.Displaced() != nil || len(v.foreignConditions()) > 0 {
+		t.Errorf("displaced by %v, conditions %v", v.Displaced(), v.foreignConditions())
+	}
+}
+
+func TestStopCommand_QuotesNoJobID(t *testing.T) {
+	if got := stopCommand([]gang.LaneID{"abc123-0", "';reboot;'-0"}); strings.Contains(got, "reboot") || !strings.Contains(got, "abc123-") {
+		t.Error(got)
+	}
+}

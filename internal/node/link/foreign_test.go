@@ -1,0 +1,34 @@
+package link
+
+import (
+	"context"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+func TestKeeper_ForeignGetsLeaseButNoTerm(t *testing.T) {
+	a := startAgent(t, "", func(s *Server) {
+		leads(gang.Fence{Epoch: 1, Index: 5})(s)
+		s.guard.Foreign = func(context.Context, gang.LaneID) bool { return true }
+	})
+	stream, err := dial(t, a.address).Keeper(testContext(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	k := &keeper{t, stream}
+	k.say(admitOf("theirs", linkpb.LaneState_LANE_STATE_BUSY))
+	if order, err := k.Recv(); order.GetLease() == nil || order.GetFence() != nil {
+		t.Errorf("first order: %v, %v", order, err)
+	}
+	if _, err := k.Recv(); status.Code(err) != codes.FailedPrecondition {
+		t.Errorf("the stream ends with %v", err)
+	}
+	if events, _ := a.all(); len(events) > 0 {
+		t.Errorf("observed %v", events)
+	}
+}
