@@ -85,13 +85,16 @@ func check(t *testing.T, name string, source []byte) (found []violation) {
 		imports[local] = imported
 	}
 	if l.pure {
-		found = append(found, impurities(file, imports)...)
+		found = append(found, l.impurities(file, imports)...)
 	}
 	return found
 }
 
 // allows returns the rule that governs an import, and whether it is met.
 func (l *layer) allows(imported string) (rule, bool) {
+	if _, listed := l.values[imported]; listed {
+		return ruleImpure, true
+	}
 	if dir, ours := strings.CutPrefix(imported, module); ours {
 		other := layerOf(dir)
 		return ruleLayer, other == l || other != nil && slices.Contains(l.uses, other.name)
@@ -102,7 +105,7 @@ func (l *layer) allows(imported string) (rule, bool) {
 	return ruleImpure, !l.pure || slices.Contains(pureStandard, imported)
 }
 
-func impurities(file *ast.File, imports map[string]string) (found []violation) {
+func (l *layer) impurities(file *ast.File, imports map[string]string) (found []violation) {
 	for node := range ast.Preorder(file) {
 		switch n := node.(type) {
 		case *ast.GoStmt:
@@ -110,10 +113,15 @@ func impurities(file *ast.File, imports map[string]string) (found []violation) {
 		case *ast.ChanType:
 			found = append(found, violation{ruleImpure, "channel"})
 		case *ast.SelectorExpr:
-			if from, ok := n.X.(*ast.Ident); ok && slices.Contains(impureNames[imports[from.Name]], n.Sel.Name) {
+			if from, ok := n.X.(*ast.Ident); ok && l.forbids(imports[from.Name], n.Sel.Name) {
 				found = append(found, violation{ruleImpure, from.Name + "." + n.Sel.Name})
 			}
 		}
 	}
 	return found
+}
+
+func (l *layer) forbids(imported, name string) bool {
+	allowed := l.values[imported]
+	return slices.Contains(impureNames[imported], name) || allowed != nil && !slices.Contains(allowed, name)
 }

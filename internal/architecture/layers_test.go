@@ -9,6 +9,9 @@ type layer struct {
 	uses []string
 	// pure forbids clocks, I/O, randomness, logging and concurrency.
 	pure bool
+	// values lists the types, constants and pure functions that a pure layer may use from other
+	// packages, by import path. A nil list allows a whole package of messages.
+	values map[string][]string
 	// libraries lists the third-party packages that it may import. If empty, a
 	// pure layer may import none and any other layer may import all.
 	libraries []string
@@ -78,7 +81,25 @@ var layers = []layer{
 		"nomad/plugin", "nomad/plugin/schema", "nomad/plugin/proto/basepb", "nomad/plugin/proto/devicepb",
 		"nomad/plugin/proto/driverpb", "nomad/plugin/proto/hclspecpb", "nomad/plugin/proto/structspb",
 	}},
-	{name: "plugins", uses: []string{"model", "base", "link", "blob", "plugin protocol"}, packages: []string{
+	{name: "keeper machine", pure: true, uses: []string{"model"}, packages: []string{"plugins/driver/keeper/machine"}, values: map[string][]string{
+		"io/fs":                              {"ErrNotExist", "ErrPermission"},
+		"syscall":                            {"Signal", "SIGKILL", "SIGTERM"},
+		"google.golang.org/protobuf/proto":   {"CloneOf"},
+		module + "internal/node/link":        {"FenceOf", "Lease", "OwnShardsUntold", "TermOf"},
+		module + "internal/node/link/linkpb": nil,
+		module + "internal/node/runner": {
+			"AllShards", "Attempt", "Checkpoint", "CheckpointOrder", "ClassBadCheckpoint", "ClassBadModel", "ClassPeerLost", "ErrProtocol", "Error",
+			"ExitNotExecutable", "ExitNotFound", "Failure", "Message", "Ready", "Result", "ShardSelection", "Stage", "Step",
+		},
+		module + "internal/nomad/taskconfig": {"Checkpoint", "DefaultCheckpoint", "ProtocolNone"},
+		module + "internal/store/blob":       {"ErrDamaged", "ErrNotFound"},
+		module + "internal/store/checkpoint": {"Decode", "ErrUnusable", "Manifest", "Point", "Shard"},
+		module + "internal/store/dirtar":     {"ErrInvalid"},
+		module + "plugins/driver/lane":       {"Config", "Exit", "Mount"},
+		module + "plugins/driver/process":    {"ErrUnhandled", "Exit"},
+		module + "plugins/driver/savedir":    {"Status"},
+	}},
+	{name: "plugins", uses: []string{"model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/cgroup", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task",
 	}},

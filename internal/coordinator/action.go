@@ -56,6 +56,8 @@ type (
 		Overrides     *gang.Overrides
 		Pins          gang.Pins
 		Pipeline      *gang.PipelineRun
+		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
+		LostAfter, MaxRun time.Duration
 		// Accepted is the gang's time of acceptance, which locates its logs.
 		Accepted int64
 		// Resume is the checkpoint to go on from; nil for the beginning.

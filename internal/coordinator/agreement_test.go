@@ -49,7 +49,7 @@ var plays = map[string]func(t *testing.T, w *world){
 		k := keepers[0]
 		delete(w.keepers, k.lane)
 		w.tell(KeeperGone{k.id()})
-		w.pass(keeperAway + time.Second)
+		w.pass(simLease + time.Second)
 		if node := w.core.engine.Cluster().Node(k.node.id); node.Free().Count() != 0 {
 			t.Errorf("GPUs %v of it are free before its lease is over", node.Free().Indexes())
 		}

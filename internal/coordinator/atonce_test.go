@@ -39,7 +39,11 @@ func TestNewsOfManyIsDecidedOnAtOnce(t *testing.T) {
 			}
 			return NodesListed{views}
 		},
-		"a host that went silent": func(w *world) Input { return HostSilent{w.nodes[0].uuids} },
+		"a host that stayed silent": func(w *world) Input {
+			w.tell(HostSilent{w.nodes[0].uuids})
+			w.now = w.now.Add(reconnectGrace)
+			return Tick{}
+		},
 		"deadlines": func(w *world) Input {
 			w.now = w.now.Add(time.Hour)
 			return Tick{}

@@ -83,7 +83,7 @@ func (a *autoscaler) due() bool {
 	if !a.Enabled() || !a.env.deciding() || a.listed.IsZero() || a.env.now.Before(a.nextPlan) {
 		return false
 	}
-	return len(a.Current().Pools) > 0 || a.env.now.Sub(a.listed) >= keeperReturn ||
+	return len(a.Current().Pools) > 0 || a.env.now.Sub(a.listed) >= failoverGrace ||
 		len(a.nodes.IDs()) == 0 || a.nodes.Unreported() == ""
 }
 

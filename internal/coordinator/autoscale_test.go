@@ -349,6 +349,7 @@ func TestPoolScaleInSpendsNoRetry(t *testing.T) {
 	view.Eligible = false
 	w.tell(NodeChanged{view})
 	w.powerOff(w.nodes[0])
+	w.elapse(simLease)
 	w.wantVerdict(id, failure.NodeReclaimed, gang.PartyNode, 0)
 }
 

@@ -20,7 +20,7 @@ func widestGang(c *Core, name string) *entry {
 	for i := range gang.MaxGPUs {
 		m := gang.Member{Node: fmt.Sprintf("%036d", i), GPUs: []int{0}, Lane: gang.SealKey("").Installation().LaneID(g.rec.ID, g.rec.Fence, 1, i)}
 		l := &lane{rec: gang.Lane{ID: m.Lane, Node: m.Node, GPUs: m.GPUs, Why: strings.Repeat("x", maxWhy)}}
-		l.seat(g, i, c.now.Add(-time.Second))
+		l.seat(g, i, c.now.Add(-time.Second), time.Minute)
 		g.rec.Members, g.lanes = append(g.rec.Members, m), append(g.lanes, l)
 	}
 	return g

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -15,14 +16,17 @@ func (c *Core) endLane(l *lane, why string) {
 	case gang.LaneClosed:
 		return
 	case gang.LaneLost:
-	default:
-		if l.rec.State != gang.LaneClosing {
-			l.rec.Why = clip(why)
-			c.touch(l)
+		if l.connected() {
+			c.act(RefuseLane{l.keeper(), "the lane was lost: " + l.rec.Why})
 		}
-		c.lanes.moveTo(l, gang.LaneClosing)
-		l.awaitClose(c.now)
+		return
+	case gang.LaneClosing:
+	default:
+		l.rec.Why = clip(why)
+		c.touch(l)
 	}
+	c.lanes.moveTo(l, gang.LaneClosing)
+	l.awaitClose(c.now)
 	switch {
 	case l.connected() && (l.rec.Gang == "" || c.finishing(l)):
 		c.act(CloseLane{l.keeper(), why})
@@ -38,27 +42,45 @@ func (c *Core) finishing(l *lane) bool {
 	return g != nil && (g.rec.State == gang.Finishing || g.rec.State == gang.Succeeded)
 }
 
-// loseLane gives up a lane whose keeper cannot be reached. Its jobs are purged,
-// so that nothing of it starts anew when the node comes back, and its GPUs are
-// held until the keeper's lease has run out.
+// loseLane gives up on a lane whose keeper cannot be reached. Its gang restarts elsewhere, and its
+// GPUs are withheld until its processes are known to be gone.
 func (c *Core) loseLane(l *lane, why string) {
 	if l.rec.State == gang.LaneLost || l.rec.State == gang.LaneClosed || !c.lanes.moveTo(l, gang.LaneLost) {
 		return
 	}
-	if l.connected() {
-		// The stream may be whole and its host only slow: it must not run on
-		// beside the next attempt, with a lease that is renewed.
-		c.act(CancelRun{l.keeper(), l.laneRun(), why})
-	}
 	l.rec.Why = clip(why)
-	l.heldUntil = c.now.Add(c.cfg.Lease + leaseMargin)
 	l.closeBy = zeroTime // what was ordered before may not have reached it
 	c.touch(l)
 	c.lanes.purge(l)
 	c.nodes.AddFaults(l.rec.UUIDs)
+	if l.connected() {
+		c.lanes.startLease(l, 0)
+	}
+	if g := c.gangs.ofRun(l.laneRun()); g != nil && g.cause == causeGuessed && g.unfinished(l) {
+		c.correct(g, l, failure.NodeLost, c.describeLoss(l, why))
+		g.avoid(l.rec.Node)
+	}
 	c.lost(l, why)
-	if g := c.gangs.ofRun(l.laneRun()); g != nil {
-		c.settle(g)
+	c.endLane(l, why)
+	c.lostDeadlines(l)
+}
+
+// lostDeadlines lets the gang of a lost lane go on once the keeper's lease, if any, has expired.
+// So a gang with a writable volume never runs twice at once.
+func (c *Core) lostDeadlines(l *lane) {
+	reachable := l.connected() && !c.nodes.Silent(l.rec.UUIDs)
+	if reachable {
+		if l.awaitClose(c.now); l.closeOverdue(c.now) {
+			c.abandon(l)
+		}
+	}
+	switch {
+	case c.now.Before(l.leaseEnd):
+	case !reachable && (!l.rec.Autonomous || c.nodes.Decommissioned(l.rec.Node, l.rec.UUIDs)):
+		l.terminal = true
+		c.closed(l)
+	case l.rec.Gang != "":
+		c.detach(l)
 	}
 }
 
@@ -66,14 +88,10 @@ func (c *Core) loseLane(l *lane, why string) {
 // GPUs are free, so that a gang that is queued again stands in its old place
 // when they are given away.
 func (c *Core) closed(l *lane) {
-	lost := l.rec.State == gang.LaneLost
 	if l.rec.State == gang.LaneClosed || !c.lanes.moveTo(l, gang.LaneClosed) {
 		return
 	}
-	if lost {
-		c.checkpoints.dropLate(l.rec.Gang)
-	}
-	l.conn.close()
+	l.conn = keeperConn{}
 	c.touch(l)
 	c.lanes.purge(l)
 	if g := c.gangs.ofRun(l.laneRun()); g != nil {

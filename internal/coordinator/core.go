@@ -37,6 +37,7 @@ type Core struct {
 	stats       *stats
 	reclaims    *reclaims
 	health      *healthChecks
+	outage      outageWatch
 
 	blockedJobs    *blockedJobs
 	templateFaults templateFaults
@@ -66,8 +67,10 @@ type Config struct {
 	ReadyTimeout time.Duration
 	// BlobOutageTimeout is how long a result waits on its node for the blob store.
 	BlobOutageTimeout time.Duration
-	// Lease is how long a keeper runs without a word from gangd.
+	// Lease is how long a keeper that is not autonomous runs without any agent.
 	Lease time.Duration
+	// NodeTimeout is the lost_after of tiers that do not set it; 0 keeps their defaults.
+	NodeTimeout time.Duration
 	// LaneIdle is how long a lane stays without a gang; with 0 none does.
 	LaneIdle time.Duration
 	// MaxQueue bounds the gangs that wait; MaxFinished those that are kept after their

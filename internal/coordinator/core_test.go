@@ -245,21 +245,6 @@ func TestALaneThatWasBlockedAndPlacedGoesOn(t *testing.T) {
 	}
 }
 
-// A host that was slow for a moment is heard again on the same stream: what
-// runs there is cancelled, not forgotten.
-func TestALostLaneWhoseStreamIsWholeIsCancelled(t *testing.T) {
-	w := ready(t, 21, 4, 2)
-	id := w.submit(simSpec(16, 8))
-	w.until(2, "running", func() bool { return w.state(id) == gang.Running })
-	k := w.keepers[w.core.gangs.get(id).rec.Members[1].Lane]
-	w.tell(HostSilent{k.node.uuids})
-	if w.keepers[k.lane] == k {
-		t.Error("the silent host's keeper was told nothing")
-	}
-	w.tell(HostHeard{k.node.uuids})
-	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-}
-
 // gangd and a Nomad agent are away at one time: the keepers get their time to
 // come back.
 func TestGangdComesBackWhileANomadAgentIsDown(t *testing.T) {

@@ -54,19 +54,11 @@ func (c *Core) deadlines() {
 
 func (c *Core) laneDeadlines(l *lane) {
 	switch {
-	case l.rec.State == gang.LaneLost && l.connected() && !c.nodes.Silent(l.rec.UUIDs):
-		// It was cancelled when it was heard again, and says when that is done.
-		l.awaitClose(c.now)
-		if l.closeOverdue(c.now) {
-			c.abandon(l)
-		}
-	case l.rec.State == gang.LaneLost && !c.now.Before(l.heldUntil):
-		// Its lease has run out, whatever Nomad says of it: unless its keeper still reaches a follower, which renews
-		// that. Then Nomad ends it, or reaches the node no more either, and starts nothing else there.
-		l.terminal = true
-		c.closed(l)
+	case l.rec.State == gang.LaneLost:
+		c.lostDeadlines(l)
 	case l.rec.State == gang.LaneClosed:
 		c.release(l)
+	case c.silenceDeadline(l):
 	case l.rec.State == gang.LaneOpening && l.waitsForNomad() && c.now.Sub(l.blockedSince) > blockedAfter:
 		c.notPlaced(l)
 	case l.lacksVariable(c.now):
@@ -75,8 +67,6 @@ func (c *Core) laneDeadlines(l *lane) {
 		c.abandon(l)
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
 		c.idleDeadline(l)
-	case l.rec.Allocation != "" && l.conn.overdue(c.now):
-		c.loseLane(l, "keeper disconnected")
 	}
 	c.lanes.retryPurge(l)
 }
@@ -92,11 +82,11 @@ func (c *Core) gangDeadlines(g *entry) {
 		return
 	}
 	switch {
-	case g.paced():
+	case g.paced() || g.rec.State == gang.Launching && c.suspectMember(g) != nil:
 		g.readyBy = c.now.Add(c.readyTimeout(g))
 	case g.rec.State == gang.Launching && c.now.After(g.readyBy):
 		c.notReady(g)
-	case g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun && !c.checkpoints.saveAtMaxRun(g):
+	case c.pastMaxRun(g) && c.observed(g) && !c.checkpoints.saveAtMaxRun(g):
 		c.failAtMaxRun(g)
 	case g.rec.State == gang.Running:
 		c.checkpoints.deadlines(g)
@@ -110,9 +100,33 @@ func (c *Core) ranFor(g *entry) time.Duration {
 	return time.Duration(g.rec.RunMillis)*time.Millisecond + c.now.Sub(g.runBegan)
 }
 
-// notReady ends the start barrier: the nodes of all members that are late are
-// noted.
+func (c *Core) pastMaxRun(g *entry) bool {
+	return g.rec.State == gang.Running && g.spec.MaxRun > 0 && c.ranFor(g) >= g.spec.MaxRun
+}
+
+// runTimeLeft is what the next attempt has of max_run, or 0 for no limit.
+func (g *entry) runTimeLeft() time.Duration {
+	if g.spec.MaxRun == 0 {
+		return 0
+	}
+	return max(time.Millisecond, g.spec.MaxRun-time.Duration(g.rec.RunMillis)*time.Millisecond)
+}
+
+// notReady ends the start barrier. The time that Nomad took to start a lane is not the gang's fault.
 func (c *Core) notReady(g *entry) {
+	for _, l := range g.lanes {
+		if l.startedAt.IsZero() {
+			g.avoid(l.rec.Node)
+			c.notOpened(g, l, fmt.Errorf("its allocation did not start within %s", c.readyTimeout(g)))
+			return
+		}
+		if l.reached < partReady {
+			postpone(&g.readyBy, l.startedAt.Add(c.readyTimeout(g)))
+		}
+	}
+	if !c.now.After(g.readyBy) {
+		return
+	}
 	if slices.ContainsFunc(g.lanes, (*lane).prefetching) {
 		c.prefetchStalled(g)
 		return

@@ -13,20 +13,15 @@ import (
 
 // Times and limits of the life of a gang.
 const (
-	// keeperAway is how long the stream of a keeper whose host is alive may be
-	// away before the keeper counts as dead: a restart of gangd, or a change of
-	// leaders, is over by then.
-	keeperAway = 3 * time.Second
-	// keeperReturn is the same after gangd itself came up.
-	keeperReturn = 10 * time.Second
+	// deposedWithin is how long a leader that has lost Consul may go on renewing leases.
+	deposedWithin = 5 * time.Second
 	// blockedAfter is how long Nomad may fail to place a lane before its node
 	// is held unfit: the allocation that was there before may still be ending.
 	blockedAfter = 5 * time.Second
 	// nomadFrees bounds the wait, after a lane has closed, for Nomad to count its
 	// GPUs as free.
 	nomadFrees = 10 * time.Second
-	// leaseMargin is added to the lease before a silent lane's GPUs count as
-	// free.
+	// leaseMargin is added to the lease before a silent lane's run counts as stopped.
 	leaseMargin = 3 * time.Second
 	// closeWithin is how long a gang waits for a lane to close whose keeper is
 	// heard: a process that hangs in a system call can outlive any kill. After

@@ -21,7 +21,7 @@ func (c *Core) fail(g *entry, kind failure.Kind, why string, of *lane) {
 	next, target, pause := gang.Preempting, gang.State(""), verdict.Pause
 	switch verdict.Response {
 	case failure.Retry:
-		g.rec.Failures++
+		c.spendRetry(g, verdict.Party)
 		next, pause = gang.Recovering, gang.Pause(g.rec.Failures)
 	case failure.BackOff:
 		pause = max(pause, gang.Pause(kind.Streak(g.rec.Attempts)+1))
@@ -39,6 +39,10 @@ func (c *Core) fail(g *entry, kind failure.Kind, why string, of *lane) {
 
 // rootCause replaces a symptom by a cause that is known independently of the gang.
 func (c *Core) rootCause(g *entry, kind failure.Kind, why string, of *lane) (failure.Kind, string, *lane) {
+	if c.pastMaxRun(g) && (kind.Verdict().Response == failure.Retry && kind != failure.ResultLost || kind == failure.LeaderUnavailable) {
+		return failure.Fatal, fmt.Sprintf("exceeded max_run of %s; %s", g.spec.MaxRun, why), of
+	}
+	kind, why, of = c.blameSilence(g, kind, why, of)
 	if verdict := kind.Verdict(); g.rec.State != gang.Launching || verdict.Party != gang.PartyGang || verdict.Response != failure.Retry {
 		return kind, why, of
 	}

@@ -138,6 +138,7 @@ type (
 		Term gang.Sealed
 
 		Capabilities gang.Capabilities
+		WritesVolume bool
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }

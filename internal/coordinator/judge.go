@@ -44,13 +44,14 @@ func (c *Core) judge(g *entry, f rankhealth.Finding) {
 }
 
 // judgeSilence has a gang judged by what is not heard of it.
-func (c *Core) judgeSilence(g *entry) { c.judge(g, c.watched(g).Silence(c.now, g.busy())) }
+func (c *Core) judgeSilence(g *entry) { c.judge(g, c.watched(g).Silence(c.now, c.busy(g))) }
 
 // busy is what keeps a gang's ranks from going on.
-func (g *entry) busy() rankhealth.Busy {
-	unheard := func(l *lane) bool { return !l.connected() && l.reached < partDone }
+func (c *Core) busy(g *entry) rankhealth.Busy {
 	switch {
-	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold || slices.ContainsFunc(g.lanes, unheard) || g.waitingForStore() != nil:
+	case !c.observed(g) || c.suspectMember(g) != nil && c.inOutage():
+		return rankhealth.Held
+	case g.grace != nil && !g.grace.is(gracePatient) || g.saving != nil && g.saving.hold || g.waitingForStore() != nil:
 		return rankhealth.Held
 	case g.saving != nil && g.fastest >= g.saving.step:
 		return rankhealth.Saving

@@ -164,7 +164,7 @@ func (k *simKeeper) id() Keeper { return Keeper{k.lane, k.alloc} }
 
 func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // it was another term's
-	in := KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: gang.KeeperCapabilities()}
+	in := KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume}
 	if k.state == KeeperBusy || k.state == KeeperIdle {
 		in.Run = k.run
 	}
@@ -172,6 +172,10 @@ func (w *world) reconnect(k *simKeeper) {
 	for _, r := range k.replay {
 		w.post(string(k.lane), r)
 	}
+}
+
+func (w *world) capabilities() gang.Capabilities {
+	return slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool { return c == gang.CapabilityAutonomy && !w.autonomous })
 }
 
 // stopTask is what the driver does when Nomad stops an allocation.
@@ -230,7 +234,7 @@ func (w *world) work(k *simKeeper) {
 func (w *world) lapse() {
 	for _, k := range w.keepersInOrder() {
 		switch {
-		case !k.cut:
+		case !k.cut || w.autonomous:
 			k.leaseTo = w.now.Add(simLease)
 		case w.now.After(k.leaseTo) && !k.hung:
 			w.endKeeper(k, nil)

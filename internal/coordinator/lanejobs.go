@@ -86,11 +86,14 @@ func (c *Core) laneJob(j LaneJob) {
 			c.nodes.EndBackoff(l.rec.Node)
 		}
 		l.placed = j.Allocation
+		if j.Message != "" && l.startedAt.IsZero() { // the client has reported a task event
+			l.startedAt = c.now
+		}
 		l.variable.observe(j.MissingVariable, c.now)
 		c.lanes.reach(l, partAllocated)
 	}
-	if j.Lost && c.lanes.mayReturn(l) {
-		return // Nomad lost its agent there; the keeper speaks for itself
+	if j.Lost && l.rec.Allocation != "" {
+		return // Nomad has only missed heartbeats, which says nothing about the processes
 	}
 	if j.Preempted && (l.rec.Allocation == "" || j.Allocation == l.rec.Allocation) {
 		c.preempted(l, j.Message)
@@ -115,6 +118,8 @@ func (c *Core) laneJob(j LaneJob) {
 		c.fail(c.gangs.active(l.laneRun()), failure.NodeFull, why, l)
 	case j.Stopped:
 		c.endedByNomad(l, why)
+	case j.Lost && c.gangs.active(l.laneRun()) != nil:
+		c.fail(c.gangs.active(l.laneRun()), failure.NodeExcluded, why, l)
 	case l.inherited && l.rec.Allocation == "" && c.gangs.active(l.laneRun()) != nil:
 		// Its keeper gives up when no leader admits it, as during a Consul outage.
 		c.fail(c.gangs.active(l.laneRun()), failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
@@ -128,15 +133,10 @@ func (c *Core) laneJob(j LaneJob) {
 
 // laneJobGone: a job of a lane was stopped in Nomad, or is gone from it. Its
 // gang leaves the lane even where the keeper runs on, as it does when only the
-// pinned parent is stopped. A keeper that cannot be reached may run until its
-// lease ends.
+// pinned parent is stopped.
 func (c *Core) laneJobGone(l *lane) {
 	const why = "Nomad job was stopped or purged"
 	l.doom()
-	if l.rec.Allocation != "" && !l.connected() {
-		c.loseLane(l, why)
-		return
-	}
 	if l.rec.Gang == "" {
 		c.closeIdle(l, why) // Nomad may give its GPUs to others
 		return

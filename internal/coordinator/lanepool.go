@@ -167,20 +167,7 @@ func (p *lanePool) reach(l *lane, to part) {
 			times.Allocated = gang.Millis(p.now)
 		case partAdmitted:
 			times.Admitted = gang.Millis(p.now)
+			l.startedAt = cmp.Or(l.startedAt, p.now)
 		}
-	}
-}
-
-// mayReturn reports whether a lane's keeper is there, or is expected back: what
-// Nomad supposes of it does not count before that time is over.
-func (p *lanePool) mayReturn(l *lane) bool {
-	return l.connected() || l.rec.Allocation != "" && l.conn.expected(p.now)
-}
-
-// keeperGone: a keeper's stream broke; it is expected back soon.
-func (p *lanePool) keeperGone(l *lane) {
-	if l.connected() {
-		l.conn.lose(p.now.Add(keeperAway))
-		l.heldUntil = p.now.Add(p.cfg.Lease + leaseMargin)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // lane is a lane with what was observed of it.
@@ -35,10 +36,12 @@ type lane struct {
 	// openedAt is when its jobs came into being, as far as is known: an older
 	// list need not have them.
 	openedAt time.Time
-	// heldUntil is when the lease of a lost lane expires; freeBy bounds the wait
+	// startedAt is when its node began to start it; zero while it waits for Nomad.
+	startedAt time.Time
+	// leaseEnd is when its keeper has stopped the run by itself, or zero if it does not; freeBy bounds the wait
 	// for Nomad to count a closed lane's GPUs as free; purgeAt is when to call
 	// for a purge again.
-	heldUntil, freeBy, purgeAt time.Time
+	leaseEnd, freeBy, purgeAt time.Time
 	// closeBy ends the wait for the lane to close, once it was told to and is heard.
 	closeBy   time.Time
 	preempted bool // by Nomad, which was told of
@@ -159,7 +162,7 @@ func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
 
 // take gives an idle lane to a member of a gang.
 func (p *lanePool) take(l *lane, g *entry, member int) {
-	l.seat(g, member, p.now)
+	l.seat(g, member, p.now, p.lostAfter(g))
 	p.price(l)
 	l.rec.Fence, l.rec.Why = p.cfg.Fence, ""
 	l.reached, l.port, l.order = partReady, 0, orderNone
@@ -167,11 +170,11 @@ func (p *lanePool) take(l *lane, g *entry, member int) {
 }
 
 // seat notes whose lane it is from now on, and who pays for it.
-func (l *lane) seat(g *entry, member int, now time.Time) {
+func (l *lane) seat(g *entry, member int, now time.Time, lostAfter time.Duration) {
 	r := &l.rec
 	r.Gang, r.Attempt, r.Member = g.rec.ID, g.rec.Attempt, member
 	r.Tenant, r.Model, r.Reuse = g.rec.Tenant, g.spec.Model, g.spec.Reuse
-	r.Pins = g.spec.Pins.Key()
+	r.Pins, r.LostAfterMillis = g.spec.Pins.Key(), lostAfter.Milliseconds()
 	r.Held, r.Charged = gang.Millis(now), false
 	l.since = now.Add(-time.Duration(now.Nanosecond()) % time.Millisecond) // as is written
 	l.deaf, l.prefetch = false, prefetchNone
@@ -234,7 +237,10 @@ func (p *lanePool) outdated(l *lane) string {
 		return "template changed"
 	}
 	n := p.engine.Cluster().Node(l.rec.Node)
-	if n == nil || !n.Schedulable {
+	switch {
+	case n != nil && (n.State == cluster.NodeSilent || n.State == cluster.NodeUnknown || n.State == cluster.NodeDown):
+		return "" // it may only be a blip, or a restart of the Nomad client
+	case n == nil || !n.Schedulable:
 		return "node is unschedulable"
 	}
 	for _, index := range l.rec.GPUs {
@@ -275,10 +281,16 @@ func (c *Core) vacated(l *lane) {
 		c.endLane(l, "gang released the lane")
 		return
 	}
+	c.lanes.moveTo(l, gang.LaneIdle)
+	l.rec.Why = ""
+	c.detach(l)
+}
+
+// detach charges a lane's gang, and separates the two.
+func (c *Core) detach(l *lane) {
 	c.lanes.charge(l)
 	g, seat := c.gangs.ofRun(l.laneRun()), l.place()
 	l.unseat(c.now.Add(c.cfg.LaneIdle))
-	c.lanes.moveTo(l, gang.LaneIdle)
 	c.touch(l)
 	if g != nil {
 		c.settle(g)
@@ -312,7 +324,7 @@ func (c *Core) idleDeadline(l *lane) {
 // withinMinWarm reports whether closing a usable lane would leave its model below min_warm.
 func (p *lanePool) withinMinWarm(l *lane) bool {
 	least := p.model(l.rec.Model).MinWarm
-	reconnecting := !l.connected() && p.mayReturn(l)
+	reconnecting := !l.connected() && p.now.Sub(l.conn.since) < l.grace()
 	return least > 0 && (p.keeps(l) || reconnecting) && p.engine.Cluster().ModelLanes(gang.ModelName(l.rec.Model)) <= least
 }
 

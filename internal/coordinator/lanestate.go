@@ -1,44 +1,75 @@
 package coordinator
 
-import "time"
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // connState is the state of the stream from a lane's keeper.
 type connState int
 
 const (
-	connNone connState = iota // not opened yet, or the lane has closed
+	connNone    connState = iota // not opened yet, or the lane has closed
+	connAwaited                  // opened in an earlier term only
 	connUp
-	connDown // broken; the keeper is expected to reconnect
+	connDown
 )
 
 // keeperConn tracks the stream from a lane's keeper.
 type keeperConn struct {
-	state       connState
-	reconnectBy time.Time // in connDown
-}
-
-func (k *keeperConn) open()             { *k = keeperConn{state: connUp} }
-func (k *keeperConn) close()            { *k = keeperConn{state: connNone} }
-func (k *keeperConn) lose(by time.Time) { *k = keeperConn{state: connDown, reconnectBy: by} }
-
-// expected reports whether the keeper still has time to reconnect.
-func (k *keeperConn) expected(now time.Time) bool {
-	return k.state == connDown && now.Before(k.reconnectBy)
-}
-
-// overdue reports whether the keeper has failed to reconnect in time.
-func (k *keeperConn) overdue(now time.Time) bool {
-	return k.state == connDown && now.After(k.reconnectBy)
+	state connState
+	since time.Time
+	// resumed is true if the keeper was already running its gang when it opened the stream.
+	resumed bool
 }
 
 func (l *lane) connected() bool { return l.conn.state == connUp }
 
 // connect records what a keeper reports when it opens a stream.
-func (l *lane) connect(in KeeperAdmit) {
-	l.conn.open()
+func (p *lanePool) connect(l *lane, in KeeperAdmit) {
+	l.conn = keeperConn{state: connUp, since: p.now, resumed: in.Run.Gang != "" && in.Run == l.laneRun()}
 	l.address, l.capabilities, l.ended = in.Address, in.Capabilities, Run{}
 	if in.State == KeeperIdle {
 		l.ended = in.Run
+	}
+	if autonomous := in.Capabilities.Has(gang.CapabilityAutonomy); autonomous != l.rec.Autonomous {
+		l.rec.Autonomous, l.rec.WritesVolume = autonomous, in.WritesVolume
+		p.touch(l)
+	}
+}
+
+// disconnect records that a keeper's stream has ended.
+func (p *lanePool) disconnect(l *lane) {
+	if !l.connected() {
+		return
+	}
+	l.conn = keeperConn{state: connDown, since: p.now}
+	if l.rec.State != gang.LaneLost { // a refused keeper gets no renewal
+		p.startLease(l, 0)
+	}
+}
+
+func (l *lane) lostAfter() time.Duration {
+	return time.Duration(l.rec.LostAfterMillis) * time.Millisecond
+}
+
+// lease is how long a keeper runs its gang without gangd; 0 is unlimited.
+func (p *lanePool) lease(l *lane) time.Duration {
+	switch {
+	case !l.rec.Autonomous:
+		return p.cfg.Lease
+	case l.rec.WritesVolume && l.rec.Gang != "" && l.reached < partDone:
+		return max(l.lostAfter(), p.cfg.Lease) // the lease applies if a released leader ordered the run
+	}
+	return 0
+}
+
+// startLease records that the keeper gets its last renewal within the given time.
+func (p *lanePool) startLease(l *lane, within time.Duration) {
+	l.leaseEnd = zeroTime
+	if lease := p.lease(l); lease > 0 {
+		l.leaseEnd = p.now.Add(within + lease + leaseMargin)
 	}
 }
 
@@ -75,7 +106,7 @@ func (l *lane) beginYield(now time.Time, why string) {
 
 // unseat is the reverse of seat.
 func (l *lane) unseat(idleUntil time.Time) {
-	l.rec.Gang, l.rec.Attempt, l.rec.Member, l.rec.Why = "", 0, 0, ""
+	l.rec.Gang, l.rec.Attempt, l.rec.Member, l.rec.LostAfterMillis = "", 0, 0, 0
 	l.order, l.closeBy = orderNone, zeroTime
 	l.reached, l.idleUntil = partReady, idleUntil
 }

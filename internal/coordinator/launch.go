@@ -53,7 +53,7 @@ func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
 		Template: g.rec.Template, TemplateVersion: c.gangs.templateVersion(g.rec.Template), Fence: c.cfg.Fence,
 		Job: gang.LaneJobID(g.rec.Template, m.Node, m.Lane),
 	}}
-	l.seat(g, member, c.now)
+	l.seat(g, member, c.now, c.lostAfter(g))
 	c.lanes.price(l)
 	c.lanes.add(l)
 	c.lanes.holds(l)
@@ -84,7 +84,7 @@ func (c *Core) admit(in KeeperAdmit) {
 		return
 	}
 	delete(c.templateFaults, l.rec.Template)
-	l.connect(in)
+	c.lanes.connect(l, in)
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
 		c.obeysNobody(l, in)
@@ -212,6 +212,7 @@ func (c *Core) startMember(g *entry, member int) {
 	order := g.memberRun(l, member)
 	order.Params, order.Inputs, order.Resume, order.Prefetch = g.spec.Params, g.spec.Inputs, g.resumed, l.prefetching()
 	order.Pipeline = c.gangs.pipelineRun(g)
+	order.LostAfter, order.MaxRun = l.lostAfter(), g.runTimeLeft()
 	if member > 0 {
 		order.MasterAddress, order.MasterPort = g.lanes[0].address, g.lanes[0].port
 	}

@@ -344,6 +344,7 @@ func TestALostLaneThatIsHeardAgainHoldsItsGPUs(t *testing.T) {
 	k.hung = true
 	w.tell(CancelRequest{ID: id, Reply: 900})
 	w.tell(HostSilent{k.node.uuids})
+	w.elapse(reconnectGrace)
 	w.tell(HostHeard{k.node.uuids})
 	w.tell(KeeperAdmit{Keeper: k.id(), Address: k.address, State: KeeperBusy})
 	w.pass(2 * (simLease + leaseMargin))

@@ -38,6 +38,9 @@ func (c *Core) observeNode(in Input) {
 		if in.Problem != "" {
 			c.leaveExcludedNode(in.UUIDs, in.Problem)
 		}
+		if in.LiveLanes != nil {
+			c.closeVanished(in.UUIDs, in.LiveLanes)
+		}
 	case DriverDown:
 		c.caches.disconnect(in.UUIDs)
 		c.nodes.DriverDown(in.UUIDs)
@@ -45,7 +48,7 @@ func (c *Core) observeNode(in Input) {
 	case NodeChecked:
 		c.nodeChecked(in)
 	case HostSilent:
-		c.silence(in.UUIDs)
+		c.nodes.MarkSilent(in.UUIDs)
 	case HostHeard:
 		c.nodes.MarkHeard(in.UUIDs)
 	}
@@ -100,17 +103,6 @@ func (c *Core) notOpened(g *entry, l *lane, err error) {
 	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", c.nodes.Name(l.rec.Node), err)
 	c.nodes.BackOff(l.rec.Node, nomadRests, clip(why))
 	c.fail(g, failure.NomadUnavailable, why, l)
-}
-
-// nodeDown: Nomad has given the node up, so nothing of gangd runs there but
-// what its own lease will end, or has ended.
-func (c *Core) nodeDown(id string) {
-	for _, l := range c.lanes.all() {
-		if l.rec.Node != id || c.lanes.mayReturn(l) {
-			continue
-		}
-		c.loseLane(l, "node is down")
-	}
 }
 
 // unreported names somebody who has not reported yet since this agent leads.
@@ -169,26 +161,11 @@ func (v View) Nodes() []cluster.NodeStatus {
 	return out
 }
 
-// silence suspects a host at once: its gangs stop and start elsewhere, and its
-// own GPUs wait until it answers, its lease has run out, or Nomad gives it up.
-func (c *Core) silence(uuids []string) {
-	for _, l := range c.lanes.holding(c.nodes.MarkSilent(uuids)) {
-		const why = "node missed its heartbeats"
-		if g := c.gangs.active(l.laneRun()); g != nil && l.rec.State == gang.LaneOpening && l.rec.Allocation == "" {
-			// Nobody was let in, so that nothing is lost: Nomad's agent may only start anew.
-			c.fail(g, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why), l)
-			continue
-		}
-		c.loseLane(l, why)
-	}
-}
-
 // nodeHooks connects the node registry to the lanes, the quarantine and the engine.
 func (c *Core) nodeHooks() nodes.Hooks {
 	return nodes.Hooks{
 		Now:         func() time.Time { return c.now },
 		Quarantined: c.quarantine.Reason,
-		Down:        c.nodeDown,
 		Amend: func(class string, spec *cluster.Spec) {
 			c.strays.withhold(spec)
 			c.pools.Amend(class, spec)

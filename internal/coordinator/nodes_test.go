@@ -45,24 +45,6 @@ func TestTheStateOfANode(t *testing.T) {
 	}
 }
 
-// A node whose agent starts anew is silent for a moment, but for the keepers there.
-func TestASilentNodeCostsNothingBeforeAKeeperIsLetIn(t *testing.T) {
-	for _, admitted := range []bool{false, true} {
-		w := ready(t, 52, 2, 2)
-		id := w.submit(simSpec(8, 8))
-		g := w.core.gangs.get(id)
-		l := g.lanes[0]
-		if admitted {
-			w.until(2, "a keeper is let in", func() bool { return l.rec.Allocation != "" })
-		}
-		w.tell(HostSilent{l.rec.UUIDs})
-		w.until(2, "the gang's success", func() bool { return g.rec.State == gang.Succeeded })
-		if g.rec.Attempt != 2 || (g.rec.Failures > 0) != admitted || (len(g.rec.Avoid) > 0) != admitted {
-			t.Errorf("keeper let in: %t; the gang took %d attempts, %d of them failed, and avoids %v", admitted, g.rec.Attempt, g.rec.Failures, g.rec.Avoid)
-		}
-	}
-}
-
 func TestANodeOfWhichOnlyALaneTells(t *testing.T) {
 	c := NewCore(Config{Rules: scheduler.Config{Levels: []string{"leaf"}}})
 	lane := &gang.Lane{Version: 1, ID: "l", State: gang.LaneLost, Node: "n", GPUs: []int{0}, Gang: "sim-00000000", Job: "gangd.x"}

@@ -96,8 +96,15 @@ func (c *Core) restoreIdle() {
 
 func (p *lanePool) restore(rec gang.Lane) {
 	// Whether it had the order to run went with the last term.
-	l := &lane{rec: rec, inherited: true}
-	l.conn.lose(p.now.Add(keeperReturn))
+	l := &lane{rec: rec, inherited: true, conn: keeperConn{state: connAwaited, since: p.now}}
+	if g := p.gangs.get(rec.Gang); g != nil && rec.LostAfterMillis == 0 { // written by a release
+		l.rec.LostAfterMillis = p.lostAfter(g).Milliseconds()
+	}
+	if rec.WritesVolume {
+		p.startLease(l, deposedWithin)
+	} else {
+		p.startLease(l, 0)
+	}
 	if rec.Gang != "" && rec.Allocation != "" {
 		l.order = orderRun
 	}
@@ -112,7 +119,6 @@ func (p *lanePool) restore(rec gang.Lane) {
 		p.purge(l)
 		return
 	case gang.LaneLost:
-		l.heldUntil = p.now.Add(p.cfg.Lease + leaseMargin)
 		p.purge(l)
 	}
 	if p.engine.Cluster().Node(rec.Node) == nil {

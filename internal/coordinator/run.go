@@ -26,7 +26,7 @@ func (c *Core) observeKeeper(in keeperWord) {
 	}
 	switch in := in.(type) {
 	case KeeperGone:
-		c.lanes.keeperGone(l)
+		c.lanes.disconnect(l)
 	case KeeperReady:
 		l.load.stop(c.now)
 		c.ready(l)
@@ -284,7 +284,7 @@ func (c *Core) endedRun(l *lane, in KeeperEnded) {
 		c.finish(g)
 		c.doneEarly(g, l)
 	case in.Outcome == OutcomeLeaseExpired:
-		c.fail(g, failure.NodeLost, fmt.Sprintf("%s ended: %s", where, in.Message), l)
+		c.fail(g, failure.LeaderUnavailable, fmt.Sprintf("%s ended: %s", where, in.Message), l)
 	case in.Outcome == OutcomeStoreFailed:
 		c.fail(g, failure.ResultLost, fmt.Sprintf("%s could not store its result: %s", where, in.Message), l)
 	default:
@@ -299,8 +299,7 @@ func (c *Core) refused(l *lane, in KeeperRefused) {
 		c.vacated(l)
 		return
 	}
-	ending := l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneLost
-	if ending && l.laneRun() == in.Run {
+	if l.rec.State == gang.LaneClosing && l.laneRun() == in.Run {
 		c.act(CloseLane{l.keeper(), l.rec.Why})
 		return
 	}

@@ -367,8 +367,7 @@ func (k *checkpointer) dropSaved(g *entry) {
 	}
 }
 
-// dropLate removes what a keeper that was cut off may have saved after its gang ended
-// elsewhere.
+// dropLate removes what a slow store has completed after its gang ended.
 func (k *checkpointer) dropLate(id gang.ID) {
 	if g := k.gangs.get(id); g != nil && g.rec.State.Terminal() && g.spec.Checkpoint != nil && g.rec.RetainedUntil == 0 {
 		k.act(DropSaved{id})

@@ -179,18 +179,6 @@ func TestAGangAtItsEndIsNotThrownBack(t *testing.T) {
 	}
 }
 
-// A keeper that was cut off saves on, while its gang goes on elsewhere and ends.
-func TestWhatACutOffKeeperSavesGoesToo(t *testing.T) {
-	w := ready(t, 47, 2, 2)
-	id, keepers := w.running(1, saver("production", 8, 8))
-	w.cut(keepers[0].node)
-	w.tell(HostSilent{keepers[0].node.uuids})
-	w.until(2, "success elsewhere", func() bool { return w.state(id) == gang.Succeeded && !w.core.gangs.get(id).rec.Saves })
-	w.saved[id] = []gang.Saved{{Attempt: 1, Step: 9}}
-	w.until(2, "the lost lane's end", func() bool { return w.core.lanes.count() == 0 })
-	w.until(2, "nothing is left", func() bool { return len(w.saved) == 0 })
-}
-
 // Of ranks that speak no protocol no step is heard. They save their state all the
 // same, now and then and before they make room; one that cannot is stopped at once.
 func TestAMuteGangSavesItsState(t *testing.T) {

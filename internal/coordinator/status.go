@@ -81,6 +81,9 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		if detail := v.storeWaitDetail(g); detail != "" {
 			s.SetWait(&gang.WaitReason{Code: gang.CodeBlobStore, Detail: detail})
 		}
+		if detail := v.core.suspectDetail(g); detail != "" {
+			s.SetWait(&gang.WaitReason{Code: gang.CodeNodeSuspect, Detail: detail})
+		}
 	}
 	for i, m := range g.rec.Members {
 		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}

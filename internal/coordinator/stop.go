@@ -91,9 +91,9 @@ func (c *Core) lost(l *lane, why string) {
 	if g == nil || l.reached >= partDone {
 		return
 	}
-	why = fmt.Sprintf("member %d on %s was lost: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why)
+	why = c.describeLoss(l, why)
 	if !c.nodes.Leaving(l.rec.UUIDs) {
-		c.fail(g, failure.NodeLost, why, l)
+		c.fail(g, c.lossKind(l), why, l)
 		return
 	}
 	// Its node was to be taken away, and the gang could not save its state in time:
@@ -103,6 +103,10 @@ func (c *Core) lost(l *lane, why string) {
 	kept.Cause, kept.Mode = string(scheduler.Spot), string(scheduler.Hard)
 	c.stats.preempted(g, kept.Cause)
 	c.stop(g, gang.Preempting, "", why, l)
+}
+
+func (c *Core) describeLoss(l *lane, why string) string {
+	return fmt.Sprintf("member %d on %s was lost: %s", l.rec.Member, c.nodes.Name(l.rec.Node), why)
 }
 
 // endedByNomad: an operator, or Nomad itself, ended a lane. That is no failure
@@ -149,11 +153,10 @@ func (g *entry) rest(until time.Time) {
 	}
 }
 
-// settle moves a gang on once all its lanes are closed, lost, or given up on:
-// such a one cannot commit or publish anything.
+// settle moves a gang on once all its lanes are closed, detached or abandoned.
 func (c *Core) settle(g *entry) {
 	for _, l := range g.lanes {
-		if l.laneRun() == g.run() && l.rec.State != gang.LaneClosed && l.rec.State != gang.LaneLost && !l.abandoned() {
+		if l.laneRun() == g.run() && l.rec.State != gang.LaneClosed && !l.abandoned() {
 			return
 		}
 	}

@@ -217,6 +217,8 @@ func TestATemplatesReadyTimeoutGoesBeforeTheAgents(t *testing.T) {
 				if when == "after a restart" {
 					w.restart(2)
 				}
+				l := w.core.gangs.get(id).lanes[0]
+				w.core.Step(w.now, LaneJobChanged{LaneJob{Job: l.rec.Job, Lane: l.rec.ID, Allocation: "a", Message: "Task started"}})
 				w.now = began.Add(c.want - time.Second)
 				w.core.Step(w.now, Tick{})
 				if w.state(id) != gang.Launching {

@@ -68,6 +68,8 @@ type world struct {
 	editRules func(*scheduler.Config)
 	// templateErr is the result of template probes.
 	templateErr error
+	// autonomous keepers have no lease; the others are those of a release. writesVolume is true for all or none.
+	autonomous, writesVolume bool
 	// mute: runners tell of no steps.
 	mute bool
 	// onSave, if set, answers SaveRun in place of the keeper model.

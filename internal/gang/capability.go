@@ -36,6 +36,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityFileCheckpoints,
 		CapabilityPins,
 		CapabilityPipelines,
+		CapabilityAutonomy,
 	}
 }
 

@@ -55,7 +55,7 @@ const (
 	LaneBusy LaneState = "busy"
 	// LaneClosing: its keeper was told to end. Exits: LaneClosed, LaneLost.
 	LaneClosing LaneState = "closing"
-	// LaneLost: its node is silent or its keeper died; its GPUs are held until
+	// LaneLost: its keeper has been silent for too long; its GPUs are held until
 	// they are known to be free. Exits: LaneClosed.
 	LaneLost LaneState = "lost"
 	// LaneClosed is terminal: its processes are gone, and its GPUs free.

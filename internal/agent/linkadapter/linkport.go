@@ -106,7 +106,7 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 	case *linkpb.KeeperReport_Admit:
 		m := r.Admit
 		return coordinator.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
-			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities)}
+			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume}
 	case *linkpb.KeeperReport_Ready:
 		return coordinator.KeeperReady{Keeper: from}
 	case *linkpb.KeeperReport_Accepted:
@@ -333,7 +333,7 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 	switch a := a.(type) {
 	case coordinator.AdmitLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{
-			Admitted: &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), OpenedFor: runOrder(a.OpenedFor, blobURL)}}}
+			Admitted: &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), Autonomous: true, OpenedFor: runOrder(a.OpenedFor, blobURL)}}}
 	case coordinator.RefuseLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: a.Reason}}}
 	case coordinator.StartRun:
@@ -368,6 +368,7 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 		Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
 		MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
 		Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
+		LostAfterMillis: uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
 	}
 	for _, pin := range a.Pins {
 		run.Pins = append(run.Pins, &linkpb.Pin{Kind: string(pin.Kind), Digest: pin.Digest})

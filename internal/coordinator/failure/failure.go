@@ -47,7 +47,7 @@ const (
 // Failures of a shared service.
 const (
 	NomadUnavailable  Kind = "nomad_unavailable"
-	LeaderUnavailable Kind = "leader_unavailable" // a lane ended unadmitted across a failover
+	LeaderUnavailable Kind = "leader_unavailable" // a keeper gave up while it had no leader
 	BlobUnavailable   Kind = "blob_unavailable"   // a download failed before the run
 	ResultLost        Kind = "result_lost"        // the upload of the result was given up
 )

@@ -183,14 +183,12 @@ func (r *Registry) DriverDown(uuids []string) {
 }
 
 // MarkSilent records that the host with these GPUs has missed its heartbeats.
-// It returns the UUIDs of all GPUs of that host.
-func (r *Registry) MarkSilent(uuids []string) []string {
+func (r *Registry) MarkSilent(uuids []string) {
 	h := r.host(uuids)
 	if !h.silent {
 		h.silent, h.silentSince = true, r.hooks.Now()
 	}
 	r.Refresh(uuids)
-	return slices.DeleteFunc(slices.Clone(h.uuids), func(u string) bool { return r.hosts[u] != h })
 }
 
 // MarkHeard reverses MarkSilent.

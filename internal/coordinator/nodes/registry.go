@@ -20,8 +20,6 @@ type Hooks struct {
 	Holder func(uuid string) *gang.Lane
 	// Quarantined returns why a GPU is quarantined, and whether it is.
 	Quarantined func(uuid string) (string, bool)
-	// Down is called when Nomad gives up on a node, before Changed.
-	Down func(id string)
 	// Amend may modify the scheduler's description of a node of a Nomad node class.
 	Amend func(class string, spec *cluster.Spec)
 	// Changed is called whenever the scheduler's description of a node changes.
@@ -91,9 +89,6 @@ func (r *Registry) Set(v View) {
 		delete(r.noRoom, v.ID)
 	}
 	r.show(n, v)
-	if v.Down {
-		r.hooks.Down(v.ID)
-	}
 	r.tell(n)
 }
 
@@ -150,7 +145,6 @@ func (r *Registry) Remove(id string) bool {
 		return false
 	}
 	n.gone = true
-	r.hooks.Down(id)
 	r.tell(n)
 	return true
 }

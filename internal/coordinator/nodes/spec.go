@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -100,7 +101,7 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 	case h == nil:
 		return cluster.NodeUnknown, "no gangd plugin has connected; check the Nomad client's logs"
 	case h.silent:
-		return cluster.NodeSilent, "no heartbeat from its plugins or keepers"
+		return cluster.NodeSilent, "suspect: no heartbeat from its plugins or keepers"
 	case !h.goneAt.IsZero():
 		return cluster.NodeLeaving, fmt.Sprintf("spot termination at %s: %s", h.goneAt.UTC().Format("15:04:05 UTC"), h.notice)
 	case !h.driver:
@@ -120,7 +121,9 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 // elsewhere says who has a GPU that a node shows: a lane that was opened while
 // its node had another ID, or the node that shows it by now; empty for nobody.
 func (r *Registry) elsewhere(n *node, uuid string) string {
-	if l := r.hooks.Holder(uuid); l != nil && l.Node != n.view.ID {
+	if l := r.hooks.Holder(uuid); l != nil && l.State == gang.LaneLost {
+		return fmt.Sprintf("held by lost lane %s until its processes are known to be gone", l.ID)
+	} else if l != nil && l.Node != n.view.ID {
 		return fmt.Sprintf("held by lane %s under the previous node ID %s", l.ID, l.Node)
 	}
 	for _, o := range r.shown[uuid] {

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/checkpoint"
-	real "github.com/gangd/gangd/plugins/driver/keeper"
+	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -63,7 +63,7 @@ func startKeeper(n *node, al *allocation) {
 	}
 	k.cfg.Lane, k.cfg.AllocID, k.cfg.NodeID, k.cfg.JobID = string(k.lane), al.id, n.id, al.job.id
 	k.cfg.Processes, k.cfg.Protocol, k.cfg.KillGrace, k.cfg.ReadyTimeout = taskconfig.PerGPU, protocols[order.Template], killGrace, time.Minute
-	k.machine = real.NewMachine(k.cfg, n.w.now)
+	k.machine = real.New(k.cfg, n.w.now)
 	k.alive = func() bool { return !k.dead }
 	k.opened, k.take = k.greet, k.obey
 	al.keeper = k

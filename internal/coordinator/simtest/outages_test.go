@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	real "github.com/gangd/gangd/plugins/driver/keeper"
+	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 // template returns the version of the templates.

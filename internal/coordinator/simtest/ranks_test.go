@@ -7,7 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
-	real "github.com/gangd/gangd/plugins/driver/keeper"
+	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 

@@ -70,7 +70,7 @@ func (s *Store) Remove(ctx context.Context, keys ...string) error {
 		if err := checkKey(key); err != nil {
 			return err
 		}
-		err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error { return s.bucket.Delete(ctx, key) })
+		err := s.retry.mutate(ctx, s.retry.patience, func(ctx context.Context) error { return s.bucket.Delete(ctx, key) })
 		if err != nil && gcerrors.Code(err) != gcerrors.NotFound {
 			return s.failed("remove", key, err)
 		}

@@ -20,7 +20,7 @@ func (s *Store) Replace(ctx context.Context, key string, content []byte, content
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+	err := s.retry.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
 		if d, ok := s.creator.(directory); ok {
 			return d.replace(ctx, key, content)
 		}

@@ -57,7 +57,15 @@ func (s *Store) upload(ctx context.Context, key string, content io.Reader, size 
 	defer cancel(nil)
 	watchdog := time.AfterFunc(timeout, func() { cancel(stalled) })
 	defer watchdog.Stop()
-	err := s.creator.create(ctx, key, uploadBody{metered(ctx, content), size, func() { watchdog.Reset(timeout) }}, contentType)
+	afterRead := func(end bool) error {
+		defer watchdog.Reset(timeout)
+		if !end {
+			return nil
+		}
+		watchdog.Stop()
+		return awaitGate(ctx)
+	}
+	err := s.creator.create(ctx, key, uploadBody{metered(ctx, content), size, afterRead}, contentType)
 	if err != nil && errors.Is(context.Cause(ctx), stalled) {
 		return stalled
 	}
@@ -66,14 +74,17 @@ func (s *Store) upload(ctx context.Context, key string, content io.Reader, size 
 
 // uploadBody is content of a known size.
 type uploadBody struct {
-	source io.Reader
-	size   int64
-	onRead func()
+	source    io.Reader
+	size      int64
+	afterRead func(end bool) error
 }
 
 func (b uploadBody) Read(p []byte) (int, error) {
-	defer b.onRead()
-	return b.source.Read(p)
+	n, err := b.source.Read(p)
+	if refused := b.afterRead(err == io.EOF); refused != nil {
+		return n, refused
+	}
+	return n, err
 }
 
 // bucketCreator relies on the conditional writes of an object store.

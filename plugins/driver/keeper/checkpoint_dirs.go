@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
@@ -16,7 +17,7 @@ func rankDir(run *linkpb.Run, rank int) string {
 }
 
 func (r *ranks) member(run *linkpb.Run) savedir.Member {
-	return savedir.Member{First: int(run.GetFirstRank()), Ranks: r.cfg.Ranks(), World: int(run.GetWorld()), Settings: checkpointSettings(r.cfg)}
+	return savedir.Member{First: int(run.GetFirstRank()), Ranks: r.cfg.Ranks(), World: int(run.GetWorld()), Settings: machine.CheckpointSettings(r.cfg)}
 }
 
 // openCheckpointDirs prepares the directories of a run with protocol "none", once

@@ -18,6 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
@@ -35,7 +36,7 @@ type collector struct {
 
 // collection performs one Collect. Its slices are indexed by local rank.
 type collection struct {
-	Collect
+	machine.Collect
 	ranks    *ranks
 	settings taskconfig.Checkpoint
 	release  <-chan struct{}
@@ -44,13 +45,13 @@ type collection struct {
 	children []*process.Child
 	workers  [][]process.Ref
 	exited   []bool
-	reported SaveObserved
+	reported machine.SaveObserved
 }
 
 // beginCollect starts a collection in the background.
-func (r *ranks) beginCollect(ctx context.Context, a Collect) {
+func (r *ranks) beginCollect(ctx context.Context, a machine.Collect) {
 	r.collector.release = make(chan struct{})
-	c := &collection{Collect: a, ranks: r, settings: checkpointSettings(r.cfg), release: r.collector.release, exited: make([]bool, r.cfg.Ranks())}
+	c := &collection{Collect: a, ranks: r, settings: machine.CheckpointSettings(r.cfg), release: r.collector.release, exited: make([]bool, r.cfg.Ranks())}
 	r.mu.Lock()
 	for local := range r.cfg.Ranks() {
 		c.children = append(c.children, r.children[local])
@@ -63,7 +64,7 @@ func (r *ranks) beginCollect(ctx context.Context, a Collect) {
 		shards := make([]*linkpb.Shard, len(c.children))
 		err := c.run(ctx, shards)
 		for local, shard := range shards {
-			r.post(Uploaded{Attempt: attemptOf(a.Run), Step: a.Step, Round: a.Round, Local: local, Shard: shard, Err: err})
+			r.post(machine.Uploaded{Attempt: machine.AttemptOf(a.Run), Step: a.Step, Round: a.Round, Local: local, Shard: shard, Err: err})
 		}
 	})
 }
@@ -125,8 +126,8 @@ func (c *collection) scan() (busy string, err error) {
 }
 
 // pause reports the status if it has changed, and waits until the next scan is due.
-func (c *collection) pause(ctx context.Context, status SaveObserved) (released bool, err error) {
-	status.Attempt, status.Step, status.Round = attemptOf(c.Run), c.Step, c.Round
+func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (released bool, err error) {
+	status.Attempt, status.Step, status.Round = machine.AttemptOf(c.Run), c.Step, c.Round
 	if status != c.reported {
 		c.reported = status
 		c.ranks.post(status)
@@ -156,7 +157,7 @@ func (c *collection) awaitIdle(ctx context.Context, signal syscall.Signal) error
 		if busy == "" || err != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		if _, err := c.pause(ctx, SaveObserved{Status: savedir.Status{Waiting: busy}}); err != nil {
+		if _, err := c.pause(ctx, machine.SaveObserved{Status: savedir.Status{Waiting: busy}}); err != nil {
 			return err
 		}
 	}
@@ -214,7 +215,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		status := SaveObserved{Status: savedir.Status{Waiting: busy}}
+		status := machine.SaveObserved{Status: savedir.Status{Waiting: busy}}
 		switch {
 		case released && busy != "":
 			return fmt.Errorf("the program kept writing after its save had settled: %s", busy)
@@ -236,10 +237,10 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 }
 
 // status combines the status of directories that are not busy.
-func (c *collection) status() SaveObserved {
+func (c *collection) status() machine.SaveObserved {
 	// Without a barrier, a rank that never writes cannot be told from a slow one.
 	everyRankWrites := !c.Barrier || c.settings.Layout == taskconfig.LayoutAuto && slices.ContainsFunc(c.dirs[1:], (*savedir.Dir).Written)
-	all := SaveObserved{Exited: true}
+	all := machine.SaveObserved{Exited: true}
 	for local, dir := range c.dirs {
 		if c.exited[local] && !dir.Written() {
 			dir.WithdrawRequest() // it may have answered a peer's signal before it got ours

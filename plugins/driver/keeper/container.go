@@ -12,6 +12,7 @@ import (
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -29,7 +30,7 @@ func (r *ranks) inContainer(c process.Command) (process.Command, error) {
 	}
 	image := r.pinDir(gang.PinImage)
 	if image == "" {
-		return c, fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", errInput)
+		return c, fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", machine.ErrInput)
 	}
 	argv := []string{
 		c.Path, "--silent", "exec", "--nv", "--no-privs", "--cleanenv",

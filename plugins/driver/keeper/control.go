@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -146,7 +147,7 @@ func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) 
 }
 
 func (k *keeper) stop(r lane.Request) error {
-	e := Stopped{ByNomad: true, Reason: "Nomad stopped the task", Grace: min(k.cfg.KillGrace, r.Timeout), Signal: syscall.SIGTERM}
+	e := machine.Stopped{ByNomad: true, Reason: "Nomad stopped the task", Grace: min(k.cfg.KillGrace, r.Timeout), Signal: syscall.SIGTERM}
 	if r.Signal != "" {
 		s, err := signalOf(r.Signal)
 		if err != nil {

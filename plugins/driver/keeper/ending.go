@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -105,7 +106,7 @@ func (r *ranks) terminate(ctx context.Context, t *terminator) {
 	}
 	r.uploads.end()
 	r.commits.end()
-	r.post(Gone{})
+	r.post(machine.Gone{})
 }
 
 // sweep kills what is left of a run, one by one, since others are to start in the

@@ -46,3 +46,6 @@ func (e *errorLine) next(now time.Time, l periodLine) periodLine {
 	}
 	return l
 }
+
+// maxLastLineBytes bounds the line that explains a rank's exit.
+const maxLastLineBytes = 300

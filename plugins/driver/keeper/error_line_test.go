@@ -1,8 +1,13 @@
 package keeper
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
 func TestErrorLine(t *testing.T) {
@@ -43,6 +48,33 @@ func TestErrorLine(t *testing.T) {
 		}
 		if got != (periodLine{period, c.want}) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
+		}
+	}
+}
+
+// The last words of a rank are cut between two letters.
+func TestLastLineIsText(t *testing.T) {
+	o := newOutput(lane.Dir(t.TempDir()), lane.Config{}, hclog.NewNullLogger())
+	for written, want := range map[string]string{
+		strings.Repeat("\u00e4", 400):       strings.Repeat("\u00e4", 147) + " [cut]",
+		"x" + strings.Repeat("\u00e4", 400): "x" + strings.Repeat("\u00e4", 146) + " [cut]",
+		"cannot open \xff\xfe.pt":           "cannot open \ufffd.pt",
+	} {
+		r, write, err := o.attach(0, "stderr")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := write.WriteString(written + "\n\n"); err != nil {
+			t.Fatal(err)
+		}
+		write.Close()
+		select {
+		case <-r.done:
+		case <-time.After(10 * time.Second):
+			t.Fatal("the output does not end")
+		}
+		if got := r.lastLine(); got != want {
+			t.Errorf("of %q the last line is %q, want %q", written, got, want)
 		}
 	}
 }

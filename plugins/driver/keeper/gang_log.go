@@ -16,6 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/ranklog"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 const (
@@ -78,15 +79,15 @@ func (g *gangLog) destination(from logSource) io.WriteCloser {
 }
 
 // observe follows the machine's actions. It must see each one before it is performed.
-func (g *gangLog) observe(ctx context.Context, a Action) {
+func (g *gangLog) observe(ctx context.Context, a machine.Action) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch a := a.(type) {
-	case Prepare:
+	case machine.Prepare:
 		g.switchTo(ctx, a.For)
-	case Dispatch:
+	case machine.Dispatch:
 		g.switchTo(ctx, a.Run)
-	case Report:
+	case machine.Report:
 		if g.writer != nil {
 			g.recordFailure(a.KeeperReport)
 		}
@@ -97,26 +98,26 @@ func (g *gangLog) observe(ctx context.Context, a Action) {
 }
 
 // observeStartup records which rank fails while the runner loads. The machine reports only the lane.
-func (g *gangLog) observeStartup(e Event) {
+func (g *gangLog) observeStartup(e machine.Event) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.writer == nil {
 		return
 	}
 	switch e := e.(type) {
-	case Exited:
-		kind, text := describeExit(killedBy(e))
+	case machine.Exited:
+		kind, text := describeExit(machine.KilledBy(e))
 		g.writer.Event(int(g.run.GetFirstRank())+e.Local, kind, text)
-	case Said:
+	case machine.Said:
 		if f, ok := e.Message.(runner.Failure); ok {
-			g.writer.Event(int(g.run.GetFirstRank())+e.Local, gang.LogFailed, clip(f.Class+": "+f.Message, maxMessageBytes))
+			g.writer.Event(int(g.run.GetFirstRank())+e.Local, gang.LogFailed, machine.Clip(f.Class+": "+f.Message, machine.MaxMessageBytes))
 		}
 	}
 }
 
 // switchTo completes the current log and starts that of run, which may be nil.
 func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
-	if attemptOf(run) == attemptOf(g.run) {
+	if machine.AttemptOf(run) == machine.AttemptOf(g.run) {
 		return
 	}
 	if g.writer != nil {

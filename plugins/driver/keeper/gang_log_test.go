@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -54,9 +55,9 @@ func TestLastLineIsNeverAnEarlierGangs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.gangLog.observe(t.Context(), Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1}})
+		o.gangLog.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1}})
 		write.WriteString("secret\nunterminated")
-		o.gangLog.observe(t.Context(), Dispatch{Run: &linkpb.Run{Gang: "b", Attempt: 1}})
+		o.gangLog.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "b", Attempt: 1}})
 		write.WriteString(want)
 		write.Close()
 		if <-r.done; r.lastLine() != want {

@@ -10,15 +10,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 // inputDir has the files that runs were given, below the task's directory. Runners only
 // read there.
 const inputDir = "local/inputs"
-
-// errInput is wrapped where another try would meet the same: an input is gone, or is not
-// what the gang was given.
-var errInput = errors.New("invalid input")
 
 // fetchInputs gets the files of a run, for all ranks of the lane.
 func (r *ranks) fetchInputs(ctx context.Context, run *linkpb.Run) error {
@@ -30,7 +27,7 @@ func (r *ranks) fetchInputs(ctx context.Context, run *linkpb.Run) error {
 		inputs[name] = gang.Artifact{Key: a.GetKey(), SHA256: a.GetSha256(), Bytes: a.GetBytes()}
 	}
 	if err := gang.CheckInputs(inputs); err != nil {
-		return fmt.Errorf("%w: %w", errInput, err)
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
 	}
 	from, err := blob.Open(ctx, run.GetBlobUrl())
 	if err != nil {
@@ -48,7 +45,7 @@ func (r *ranks) fetchInputs(ctx context.Context, run *linkpb.Run) error {
 	for name, a := range inputs {
 		err := fetchInput(ctx, from, a, into, name)
 		if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged) {
-			err = fmt.Errorf("%w: %w", errInput, err)
+			err = fmt.Errorf("%w: %w", machine.ErrInput, err)
 		}
 		if err == nil {
 			err = own(into, name, r.user)

@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -91,7 +92,7 @@ func TestInputsThatCannotBeHad(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := (&ranks{cfg: lane.Config{TaskDir: t.TempDir()}}).fetchInputs(t.Context(), run)
-			if err == nil || errors.Is(err, errInput) != c.never {
+			if err == nil || errors.Is(err, machine.ErrInput) != c.never {
 				t.Errorf("%v; no attempt can succeed: want %v", err, c.never)
 			}
 		})

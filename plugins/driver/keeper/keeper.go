@@ -19,7 +19,10 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -52,15 +55,17 @@ type keeper struct {
 	journal *journal
 	queue   *link.Queue
 	relay   *relay
+	gate    writeGate
 	orders  chan *linkpb.KeeperOrder
-	events  chan Event
+	events  chan machine.Event
+	signals chan os.Signal
 	// unlinked is closed when there is no stream to gangd any more, nor will be.
 	unlinked chan struct{}
 	ended    chan struct{} // closed when exit is set
 	exit     lane.Exit
 	answers  sync.WaitGroup // requests being answered
 
-	machine *Machine // of the loop alone
+	machine *machine.Machine // of the loop alone
 
 	mu    sync.Mutex // what other goroutines see of the machine
 	hello *linkpb.Admit
@@ -118,14 +123,15 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	log = log.With("lane", cfg.Lane)
 	k := &keeper{
 		dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), journal: newJournal(log),
-		self:   lane.Keeper{Ref: ref, StartedAt: time.Now(), Group: group},
-		queue:  link.NewQueue(maxQueuedReports),
-		orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders),
-		events: make(chan Event, maxQueuedEvents),
-		ended:  make(chan struct{}), unlinked: make(chan struct{}),
+		self:    lane.Keeper{Ref: ref, StartedAt: time.Now(), Group: group},
+		queue:   link.NewQueue(maxQueuedReports),
+		orders:  make(chan *linkpb.KeeperOrder, maxQueuedOrders),
+		events:  make(chan machine.Event, maxQueuedEvents),
+		signals: make(chan os.Signal, 1),
+		ended:   make(chan struct{}), unlinked: make(chan struct{}),
 	}
 	k.relay = newRelay(k.queue.Put)
-	k.machine = NewMachine(cfg, time.Now())
+	k.machine = machine.New(cfg, time.Now())
 	k.ranks = &ranks{
 		dir: dir, cfg: cfg, user: user, group: group, output: k.output,
 		gpus: openGPUs(cfg.Node, log), post: k.post, log: log,
@@ -135,7 +141,7 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	return k, err
 }
 
-func (k *keeper) post(e Event) { k.events <- e }
+func (k *keeper) post(e machine.Event) { k.events <- e }
 
 // run returns when the lane has ended and its end is recorded.
 func (k *keeper) run() error {
@@ -146,7 +152,7 @@ func (k *keeper) run() error {
 	if err := k.dir.SetKeeper(k.self); err != nil {
 		return errors.Join(err, control.Close())
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(blob.WithWriteGate(context.Background(), k.gate.wait))
 	defer cancel()
 	k.publish()
 	k.queue.Replay(k.replay)
@@ -177,31 +183,30 @@ func resolver(n lane.Node) link.Resolver {
 
 // loop feeds the machine until it finishes.
 func (k *keeper) loop(ctx context.Context) lane.Exit {
-	asked := make(chan os.Signal, 1)
-	signal.Notify(asked, syscall.SIGTERM, syscall.SIGINT)
+	signal.Notify(k.signals, syscall.SIGTERM, syscall.SIGINT)
 	timer := time.NewTimer(0)
 	for {
-		var e Event
+		var e machine.Event
 		select {
 		case e = <-k.events:
 		case order := <-k.orders:
 			if l := order.GetLeader(); l != nil {
 				k.relay.heard(l)
 			}
-			e = Ordered{order}
-		case s := <-asked:
-			e = Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
+			e = machine.Ordered{order}
+		case s := <-k.signals:
+			e = machine.Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
 		case <-timer.C:
-			e = Tick{}
+			e = machine.Tick{}
 		}
 		now := time.Now()
-		if k.machine.state == linkpb.LaneState_LANE_STATE_LOADING {
+		if k.machine.State() == linkpb.LaneState_LANE_STATE_LOADING {
 			k.output.gangLog.observeStartup(e)
 		}
 		actions := k.machine.Apply(now, e)
 		k.publish() // before gangd can hear of it
 		for _, a := range actions {
-			if f, ok := a.(Finish); ok {
+			if f, ok := a.(machine.Finish); ok {
 				k.relay.flush(now, true)
 				return f.Exit
 			}
@@ -225,29 +230,29 @@ func (k *keeper) nextTick(now time.Time) time.Duration {
 
 // perform does what the machine decided. What takes time is done beside the
 // loop, and answered by an event.
-func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
+func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	switch a := a.(type) {
-	case Report:
+	case machine.Report:
 		k.relay.send(now, a.KeeperReport)
-	case Tell:
+	case machine.Tell:
 		k.log.Info(a.Message)
 		k.journal.add(now, a.Message)
 		k.output.note(now, a.Message)
-	case Prepare:
-		go func() { k.post(Prepared{k.ranks.prepare(ctx, a.For)}) }()
-	case Prefetch:
+	case machine.Prepare:
+		go func() { k.post(machine.Prepared{k.ranks.prepare(ctx, a.For)}) }()
+	case machine.Prefetch:
 		k.ranks.prefetch(ctx, a)
-	case DiscardPrefetch:
-		k.ranks.download(ctx, Dispatch{})
-	case Dispatch:
+	case machine.DiscardPrefetch:
+		k.ranks.download(ctx, machine.Dispatch{})
+	case machine.Dispatch:
 		go func() {
 			port, err := k.ranks.dispatch(ctx, a)
-			k.post(Dispatched{Attempt: attemptOf(a.Run), MasterPort: port, Err: err})
+			k.post(machine.Dispatched{Attempt: machine.AttemptOf(a.Run), MasterPort: port, Err: err})
 		}()
-	case Store:
+	case machine.Store:
 		go func() {
-			e := Stored{Attempt: attemptOf(a.Run)}
-			if !k.machine.resident {
+			e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
+			if k.cfg.Protocol == taskconfig.ProtocolNone {
 				e.Err = k.ranks.sweep(ctx) // children that the ranks left
 				a.Results = programResults(a.Run, k.cfg.TaskDir)
 			}
@@ -257,39 +262,40 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a Action) {
 			e.HeldBytes = k.ranks.heldBytes()
 			k.post(e)
 		}()
-	case Ask:
+	case machine.Ask:
 		k.ranks.tell(a.Order)
-	case Upload:
+	case machine.Upload:
 		k.ranks.uploads.begin(ctx, func(ctx context.Context) { k.post(k.ranks.upload(ctx, a)) })
-	case GiveUp:
+	case machine.GiveUp:
 		k.ranks.uploads.giveUp()
 		if a.Commits {
 			k.ranks.commits.giveUp()
 		}
-	case Collect:
+	case machine.Collect:
 		k.ranks.beginCollect(ctx, a)
-	case Release:
+	case machine.Release:
 		close(k.ranks.collector.release)
-	case Commit:
+	case machine.Commit:
 		k.ranks.commits.begin(ctx, func(ctx context.Context) {
 			err := k.ranks.commit(ctx, a)
-			k.post(Committed{Attempt: attemptOf(a.Run), Step: a.Order.GetStep(), Err: err})
+			k.post(machine.Committed{Attempt: machine.AttemptOf(a.Run), Step: a.Order.GetStep(), Err: err})
 		})
-	case Dismiss:
+	case machine.Dismiss:
 		k.ranks.tell(runner.Cancel{Attempt: a.Attempt})
-	case Sweep:
+	case machine.Sweep:
 		go func() {
-			k.post(Swept{Attempt: attemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
+			k.post(machine.Swept{Attempt: machine.AttemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
 		}()
-	case Clear:
+	case machine.Clear:
 		go k.ranks.clear(a.Run)
-	case End:
+	case machine.End:
 		k.ranks.end(ctx, a.Signal, a.Grace)
 	}
 }
 
 // publish shows others what the machine is at.
 func (k *keeper) publish() {
+	k.gate.openUntil(k.machine.WritableUntil())
 	hello := k.machine.Hello()
 	hello.Protocol, hello.Capabilities = link.Protocol, gang.KeeperCapabilities().Names()
 	hello.Lane, hello.Allocation = k.cfg.Lane, k.cfg.AllocID
@@ -362,17 +368,26 @@ func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Ex
 	return err
 }
 
-// awaitHeard waits until gangd has the last reports, but not for long where it is away.
+// awaitHeard waits until gangd has the last reports, but not for long where it is away. A keeper
+// with a finished run waits until it is stopped, because the work would otherwise be repeated.
 func (k *keeper) awaitHeard() {
 	k.queue.Close()
 	limit := time.NewTimer(lastWordsTimeout)
 	defer limit.Stop()
+	if k.machine.HoldsResult() {
+		limit.Stop()
+	}
 	for {
 		select {
 		case <-k.unlinked:
 			return
 		case <-k.orders: // which come too late
-		case <-k.events:
+		case e := <-k.events:
+			if _, stopped := e.(machine.Stopped); stopped {
+				limit.Reset(lastWordsTimeout)
+			}
+		case <-k.signals:
+			limit.Reset(lastWordsTimeout)
 		case <-limit.C:
 			return
 		}

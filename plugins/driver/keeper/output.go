@@ -15,6 +15,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/logfile"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -110,7 +111,7 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 				s.forward.put(line)
 			}
 			if text = bytes.TrimSpace(text); len(text) > 0 {
-				last := selector.next(time.Now(), periodLine{period, clip(string(text), maxLastLineBytes)})
+				last := selector.next(time.Now(), periodLine{period, machine.Clip(string(text), maxLastLineBytes)})
 				r.last.Store(&last)
 			}
 		}

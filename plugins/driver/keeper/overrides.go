@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -20,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -49,22 +49,6 @@ func (r *ranks) program() rankProgram {
 	return templateProgram(r.cfg)
 }
 
-// overridesFit reports whether a lane that was opened for one run may take another. Overrides
-// apply to a whole lane, which then serves no other gang.
-func overridesFit(openedFor, run *linkpb.Run) bool {
-	return bytes.Equal(openedFor.GetOverrides(), run.GetOverrides()) && (len(run.GetOverrides()) == 0 || openedFor.GetGang() == run.GetGang())
-}
-
-// reportBadOverrides fails the gang for good if its own overrides kept the lane from starting.
-func (m *Machine) reportBadOverrides(err error) {
-	if run := m.openedFor; errors.Is(err, errInput) {
-		m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: &linkpb.RunnerError{
-			Gang: run.GetGang(), Attempt: run.GetAttempt(), Rank: run.GetFirstRank(),
-			Class: classInput, Message: clip(err.Error(), maxMessageBytes),
-		}}})
-	}
-}
-
 // blameOverrides marks an error of execve as bad input if the gang chose the program.
 func (r *ranks) blameOverrides(err error) error {
 	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
@@ -72,7 +56,7 @@ func (r *ranks) blameOverrides(err error) error {
 		if errors.Is(err, syscall.ENOEXEC) {
 			err = fmt.Errorf("a script needs a #! line: %w", err)
 		}
-		return fmt.Errorf("%w: %w", errInput, err)
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
 	}
 	return err
 }
@@ -84,14 +68,14 @@ func (r *ranks) applyOverrides(ctx context.Context, run *linkpb.Run) error {
 	}
 	o, err := r.checkOverrides(run)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errInput, err)
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
 	}
 	if err := r.fetchFiles(ctx, run.GetBlobUrl(), o.Files); err != nil {
 		return err
 	}
 	p, err := overrideProgram(r.cfg, o)
 	if err != nil {
-		return fmt.Errorf("%w: command: %w", errInput, err)
+		return fmt.Errorf("%w: command: %w", machine.ErrInput, err)
 	}
 	r.overridden.Store(&p)
 	return nil
@@ -191,7 +175,7 @@ func (r *ranks) fetchFile(ctx context.Context, store *blob.Store, a gang.Artifac
 	}
 	err := fetchInput(ctx, store, a, dir, name)
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrDamaged) {
-		err = fmt.Errorf("%w: %w", errInput, err)
+		err = fmt.Errorf("%w: %w", machine.ErrInput, err)
 	}
 	if err != nil {
 		return fmt.Errorf("download file %s: %w", name, err)

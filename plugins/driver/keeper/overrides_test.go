@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -42,7 +43,7 @@ func TestKeeperRejectsForbiddenOverrides(t *testing.T) {
 		"root group":       {cfg: lane.Config{Overrides: open}, user: &process.Credential{UID: 1, GID: 1, Groups: []int{0}}},
 		"opt-in withdrawn": {user: user},
 	} {
-		if err := r.applyOverrides(t.Context(), run); !errors.Is(err, errInput) {
+		if err := r.applyOverrides(t.Context(), run); !errors.Is(err, machine.ErrInput) {
 			t.Errorf("%s: got %v, want bad input", name, err)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 // pipelineOf decodes a run's array index and inputs. fetchOutputs reports the error
@@ -106,7 +107,7 @@ func fetchParts(ctx context.Context, blobURL string, inputs map[string][]gang.In
 func blameInput(err error) error {
 	for _, permanent := range []error{blob.ErrNotFound, blob.ErrDamaged, dirtar.ErrInvalid, tar.ErrHeader, fs.ErrExist} {
 		if errors.Is(err, permanent) {
-			return fmt.Errorf("%w: %w", errInput, err)
+			return fmt.Errorf("%w: %w", machine.ErrInput, err)
 		}
 	}
 	return err

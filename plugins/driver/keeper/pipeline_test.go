@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -56,7 +57,7 @@ func TestADependantFindsItsInputs(t *testing.T) {
 	if os.Getuid() == 0 {
 		r.user = &process.Credential{UID: 65534, GID: 65534}
 	}
-	if _, err := r.download(t.Context(), Dispatch{Run: run}).wait(); err != nil {
+	if _, err := r.download(t.Context(), machine.Dispatch{Run: run}).wait(); err != nil {
 		t.Fatal(err)
 	}
 	env := make(map[string]string)
@@ -74,7 +75,7 @@ func TestADependantFindsItsInputs(t *testing.T) {
 		t.Errorf("the order has the input %q and the environment %v", got, env)
 	}
 
-	_, _ = r.download(t.Context(), Dispatch{}).wait()
+	_, _ = r.download(t.Context(), machine.Dispatch{}).wait()
 	r.addPipelineEnv(env, &linkpb.Run{})
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) || env["GANGD_ARRAY_INDEX"] != "" {
 		t.Errorf("the lane's next gang finds %v, %v", env, err)
@@ -91,7 +92,7 @@ func TestALostOutputIsBadInput(t *testing.T) {
 		if err := spoil(archive); err != nil {
 			t.Fatal(err)
 		}
-		if err := (&ranks{cfg: lane.Config{TaskDir: t.TempDir()}}).fetchOutputs(t.Context(), run); !errors.Is(err, errInput) {
+		if err := (&ranks{cfg: lane.Config{TaskDir: t.TempDir()}}).fetchOutputs(t.Context(), run); !errors.Is(err, machine.ErrInput) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -6,60 +6,8 @@ import (
 	"os"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/store/blob"
-	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
-
-// Before a gang runs, all of its lanes download its checkpoint and inputs at the same time. A lane
-// stays idle meanwhile, and the Run order that follows finds the files in place.
-
-type (
-	// Prefetch is the action that downloads the checkpoint of a coming run. Answered by Prefetched.
-	Prefetch Dispatch
-	// DiscardPrefetch is the action that cancels that download and deletes its files.
-	DiscardPrefetch struct{}
-	// Prefetched is the event that the download has ended.
-	Prefetched struct {
-		Run *linkpb.Run
-		Err error
-	}
-)
-
-func (m *Machine) prefetch(run *linkpb.Run) {
-	if m.state != linkpb.LaneState_LANE_STATE_IDLE {
-		return
-	}
-	if why := checkWorld(run, m.ranks, m.gpusPerRank); why != "" {
-		m.reportPrefetch(run, errors.New(why))
-		return
-	}
-	m.prefetching = ofProcesses(run, m.gpusPerRank)
-	m.do(Prefetch{m.prefetching, m.digest, m.resumeShards})
-}
-
-func (m *Machine) prefetched(e Prefetched) {
-	if e.Run == m.prefetching && m.ending == nil {
-		m.reportPrefetch(e.Run, e.Err)
-	}
-}
-
-// reportPrefetch needs no replay: the leader repeats its order after a reconnect.
-func (m *Machine) reportPrefetch(run *linkpb.Run, err error) {
-	report := &linkpb.Prefetched{Gang: run.GetGang(), Attempt: run.GetAttempt()}
-	if err != nil {
-		report.Error, report.Unusable = clip(err.Error(), maxMessageBytes), errors.Is(err, checkpoint.ErrUnusable)
-		report.Damaged = errors.Is(err, blob.ErrDamaged) || errors.Is(err, blob.ErrNotFound)
-		report.BadInput = errors.Is(err, errInput)
-	}
-	m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Prefetched{Prefetched: report}}})
-}
-
-func (m *Machine) discardPrefetch(y *linkpb.Yield) {
-	if m.prefetching != nil && attemptOf(m.prefetching) == attemptOf(y) {
-		m.prefetching = nil
-		m.do(DiscardPrefetch{})
-	}
-}
 
 // download is a restore that runs in the background.
 type download struct {
@@ -77,11 +25,11 @@ func (d *download) wait() (fetched, error) {
 
 // download returns the download of a run's checkpoint, and starts it if necessary. That
 // cancels the lane's previous download and deletes its files. It does not block.
-func (r *ranks) download(ctx context.Context, a Dispatch) *download {
+func (r *ranks) download(ctx context.Context, a machine.Dispatch) *download {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	previous := r.downloading
-	if previous != nil && attemptOf(previous.run) == attemptOf(a.Run) && previous.run.GetResume() == a.Run.GetResume() {
+	if previous != nil && machine.AttemptOf(previous.run) == machine.AttemptOf(a.Run) && previous.run.GetResume() == a.Run.GetResume() {
 		return previous
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -122,10 +70,10 @@ func (r *ranks) removeDownload(dir string) {
 	}
 }
 
-func (r *ranks) prefetch(ctx context.Context, a Prefetch) {
-	d := r.download(ctx, Dispatch(a))
+func (r *ranks) prefetch(ctx context.Context, a machine.Prefetch) {
+	d := r.download(ctx, machine.Dispatch(a))
 	go func() {
 		_, err := d.wait()
-		r.post(Prefetched{a.Run, err})
+		r.post(machine.Prefetched{a.Run, err})
 	}()
 }

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 const (
@@ -14,9 +14,6 @@ const (
 	// maxMeasuredEntries bounds the cost of measuring the checkpoint directory.
 	maxMeasuredEntries = 20_000
 )
-
-// CheckpointProgressed is the event that checkpoint data was written, uploaded or downloaded.
-type CheckpointProgressed struct{}
 
 // watchCheckpointProgress lets the leader tell a slow save or restore from a stalled one.
 func (r *ranks) watchCheckpointProgress(ctx context.Context) {
@@ -31,7 +28,7 @@ func (r *ranks) watchCheckpointProgress(ctx context.Context) {
 		}
 		moved, written := r.uploads.moved.Load()+r.downloadedBytes.Load(), directoryBytes(filepath.Join(r.cfg.TaskDir, checkpointDir))
 		if moved != lastMoved || written != lastWritten {
-			r.post(CheckpointProgressed{})
+			r.post(machine.CheckpointProgressed{})
 		}
 		lastMoved, lastWritten = moved, written
 	}
@@ -53,15 +50,4 @@ func directoryBytes(dir string) (total int64) {
 		return nil
 	})
 	return total
-}
-
-func (m *Machine) checkpointProgressed() {
-	run := m.prefetching
-	if m.run != nil {
-		run = m.run.order
-	}
-	if run != nil && m.ending == nil {
-		report := &linkpb.CheckpointProgress{Gang: run.GetGang(), Attempt: run.GetAttempt()}
-		m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_CheckpointProgress{CheckpointProgress: report}}})
-	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -43,8 +44,6 @@ const (
 
 var (
 	errEnding = errors.New("the lane is closing")
-	// errNotStarted is wrapped where a rank's program could not be run.
-	errNotStarted = errors.New("its program is not running")
 )
 
 // ranks are the runner's processes and their sockets.
@@ -56,7 +55,7 @@ type ranks struct {
 	spawner *process.Spawner
 	output  *output
 	gpus    func() (gpuUsage, error) // opens NVML
-	post    func(Event)
+	post    func(machine.Event)
 	log     hclog.Logger
 
 	pins       atomic.Pointer[pinLeases]
@@ -138,7 +137,7 @@ func (r *ranks) start(local int, of runner.Attempt, env map[string]string) (*pro
 	}
 	reached, err := r.spawner.Reach(command)
 	if err != nil {
-		return nil, fmt.Errorf("start rank %d: %w: %w", local, errNotStarted, err)
+		return nil, fmt.Errorf("start rank %d: %w: %w", local, machine.ErrNotStarted, err)
 	}
 	stdout, out, err := r.output.attach(local, "stdout")
 	if err != nil {
@@ -158,7 +157,7 @@ func (r *ranks) start(local int, of runner.Attempt, env map[string]string) (*pro
 	kills := r.group.OOMKills()
 	child, err := reached.Start(out, errOut)
 	if err != nil {
-		return nil, fmt.Errorf("start rank %d: %w: %w", local, errNotStarted, r.blameOverrides(err))
+		return nil, fmt.Errorf("start rank %d: %w: %w", local, machine.ErrNotStarted, r.blameOverrides(err))
 	}
 	r.children[local] = child
 	go r.watch(local, of, child, kills, stdout, stderr)
@@ -183,7 +182,7 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	if unasked {
 		r.postDiscard()
 	}
-	r.post(Exited{
+	r.post(machine.Exited{
 		Local: local, Exit: exit, LastLine: outputs[len(outputs)-1].lastLine(),
 		OutOfMemory: exit.Code != 0 && r.group.OOMKills() > oomKills, Unasked: unasked, Of: of,
 		HasState: directoryBytes(filepath.Join(r.cfg.TaskDir, checkpointDir)) > 0,
@@ -237,7 +236,7 @@ func (r *ranks) converse(ctx context.Context, local int, listener *runner.Listen
 	select {
 	case <-child.Done(): // its exit says it all
 	case <-time.After(partingTimeout):
-		r.post(Broke{Local: local, Err: err})
+		r.post(machine.Broke{Local: local, Err: err})
 	}
 }
 
@@ -263,13 +262,13 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 		case runner.Result, runner.Failure:
 			r.postDiscard()
 		}
-		r.post(Said{Local: local, Message: message})
+		r.post(machine.Said{Local: local, Message: message})
 	}
 }
 
 // dispatch answers the action dispatch: it hands a run to all ranks, and
 // returns the port that member 0 reserved.
-func (r *ranks) dispatch(ctx context.Context, a Dispatch) (masterPort uint32, err error) {
+func (r *ranks) dispatch(ctx context.Context, a machine.Dispatch) (masterPort uint32, err error) {
 	from, err := r.download(ctx, a).wait()
 	if err != nil {
 		return 0, err
@@ -320,7 +319,7 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 	for local := range r.cfg.Ranks() {
 		env := r.runEnv(run, local, address, port)
 		maps.Copy(env, r.programEnv(run, local))
-		if _, err := r.start(local, attemptOf(run), env); err != nil {
+		if _, err := r.start(local, machine.AttemptOf(run), env); err != nil {
 			return err
 		}
 	}
@@ -329,7 +328,7 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 
 func (r *ranks) order(run *linkpb.Run, local int, env map[string]string, resume *runner.Resume) runner.Order {
 	return runner.Order{
-		Attempt: attemptOf(run),
+		Attempt: machine.AttemptOf(run),
 		Rank:    int(run.GetFirstRank()) + local, World: int(run.GetWorld()), Peers: run.GetPeers(),
 		Env: env, Params: run.GetParams(), Inputs: inputPaths(run, r.cfg.TaskDir), Resume: resume,
 		OutputDir:     filepath.Join(r.cfg.TaskDir, runOutputDir(run)),

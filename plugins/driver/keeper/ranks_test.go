@@ -21,6 +21,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -47,25 +48,25 @@ func eventually(t *testing.T, what string, condition func() bool) {
 }
 
 // newTestRanks are ranks of one GPU without control groups, and what they post.
-func newTestRanks(t *testing.T, cfg lane.Config) (*ranks, <-chan Event) {
+func newTestRanks(t *testing.T, cfg lane.Config) (*ranks, <-chan machine.Event) {
 	t.Helper()
 	cfg.GPUs, cfg.Processes, cfg.TaskDir = []lane.GPU{{UUID: "a"}}, taskconfig.PerGPU, t.TempDir()
 	cfg.Env = map[string]string{"PATH": os.Getenv("PATH")}
 	dir, log := lane.Dir(cfg.TaskDir), hclog.NewNullLogger()
-	events := make(chan Event, 10)
+	events := make(chan machine.Event, 10)
 	return &ranks{
 		dir: dir, cfg: cfg, spawner: theSpawner(t), output: newOutput(dir, cfg, log),
-		post: func(e Event) { events <- e }, log: log,
+		post: func(e machine.Event) { events <- e }, log: log,
 		children: make(map[int]*process.Child), conns: make(map[int]*runner.Conn),
 	}, events
 }
 
-func awaitGone(t *testing.T, events <-chan Event) {
+func awaitGone(t *testing.T, events <-chan machine.Event) {
 	t.Helper()
 	eventually(t, "all are gone", func() bool {
 		select {
 		case e := <-events:
-			_, is := e.(Gone)
+			_, is := e.(machine.Gone)
 			return is
 		default:
 			return false
@@ -112,12 +113,12 @@ func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
 	for _, kind := range []*transfers{&r.uploads, &r.commits} {
 		kind.begin(t.Context(), func(ctx context.Context) {
 			<-ctx.Done()
-			r.post(Uploaded{Err: ctx.Err()})
+			r.post(machine.Uploaded{Err: ctx.Err()})
 		})
 	}
 	r.end(t.Context(), 0, 0)
 	for i := range 3 {
-		if _, is := (<-events).(Gone); is != (i == 2) {
+		if _, is := (<-events).(machine.Gone); is != (i == 2) {
 			t.Errorf("event %d: the lane is gone: %t", i, is)
 		}
 	}
@@ -139,9 +140,9 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 			eventually(t, "the rank is dead", func() bool { return deadOf(r.children)[0] })
 		}
 		r.end(t.Context(), 0, 0)
-		var e Exited
+		var e machine.Exited
 		for range 2 { // in any order; until all are gone, those of the next lane would be killed too
-			if told, is := (<-events).(Exited); is {
+			if told, is := (<-events).(machine.Exited); is {
 				e = told
 			}
 		}

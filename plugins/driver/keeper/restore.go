@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
@@ -33,7 +34,7 @@ func (r *ranks) restoreDir(run *linkpb.Run) string {
 }
 
 // restore downloads the part of a run's checkpoint that this lane needs.
-func (r *ranks) restore(ctx context.Context, a Dispatch) (f fetched, err error) {
+func (r *ranks) restore(ctx context.Context, a machine.Dispatch) (f fetched, err error) {
 	if a.Run.GetResume() == "" {
 		return f, nil
 	}
@@ -70,7 +71,7 @@ func (r *ranks) restore(ctx context.Context, a Dispatch) (f fetched, err error) 
 	return f, r.chownFiles(into, f.files)
 }
 
-func (r *ranks) neededFiles(ctx context.Context, from *blob.Store, a Dispatch, m checkpoint.Manifest) ([]checkpoint.File, error) {
+func (r *ranks) neededFiles(ctx context.Context, from *blob.Store, a machine.Dispatch, m checkpoint.Manifest) ([]checkpoint.File, error) {
 	if m.Model != a.Model {
 		return nil, fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
 	}

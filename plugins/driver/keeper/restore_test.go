@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -56,7 +56,7 @@ func TestLaneDownloadsOnlyNeededShards(t *testing.T) {
 		{runner.AnyShard, 1, "0"},
 	} {
 		r, run := resumingLane(t, c.savedRanks)
-		f, err := r.restore(t.Context(), Dispatch{Run: run, Shards: c.declared})
+		f, err := r.restore(t.Context(), machine.Dispatch{Run: run, Shards: c.declared})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,12 +76,12 @@ func TestLaneDownloadsOnlyNeededShards(t *testing.T) {
 
 func TestPrefetchIsReusedAndDiscarded(t *testing.T) {
 	r, run := resumingLane(t, 4)
-	r.download(t.Context(), Dispatch{Run: run})
-	f, err := r.download(t.Context(), Dispatch{Run: run}).wait()
+	r.download(t.Context(), machine.Dispatch{Run: run})
+	f, err := r.download(t.Context(), machine.Dispatch{Run: run}).wait()
 	if err != nil || r.downloadedBytes.Load() != 4 {
 		t.Fatalf("downloaded %d bytes: %v", r.downloadedBytes.Load(), err)
 	}
-	<-r.download(t.Context(), Dispatch{Run: runOf("other", 1)}).done
+	<-r.download(t.Context(), machine.Dispatch{Run: runOf("other", 1)}).done
 	if _, err := os.Stat(filepath.Join(r.cfg.TaskDir, f.dir)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the next gang can see the checkpoint: %v", err)
 	}
@@ -89,18 +89,7 @@ func TestPrefetchIsReusedAndDiscarded(t *testing.T) {
 
 func TestCheckpointOfAnotherModelIsNotDownloaded(t *testing.T) {
 	r, run := resumingLane(t, 4)
-	if _, err := r.restore(t.Context(), Dispatch{Run: run, Model: "other"}); !errors.Is(err, checkpoint.ErrUnusable) || r.downloadedBytes.Load() != 0 {
+	if _, err := r.restore(t.Context(), machine.Dispatch{Run: run, Model: "other"}); !errors.Is(err, checkpoint.ErrUnusable) || r.downloadedBytes.Load() != 0 {
 		t.Errorf("downloaded %d bytes: %v", r.downloadedBytes.Load(), err)
-	}
-}
-
-func TestNewerSaveCancelsOlderUploads(t *testing.T) {
-	m := NewMachine(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
-	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, Said{0, runner.Checkpoint{Attempt: sea1, I: 1, Path: "a"}}} {
-		m.Apply(t0, e)
-	}
-	actions := m.Apply(t0, Said{0, runner.Checkpoint{Attempt: sea1, I: 2, Path: "b"}})
-	if len(actions) != 2 || slices.Index(actions, Action(GiveUp{})) != 0 {
-		t.Errorf("actions = %+v, want GiveUp and Upload", actions)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -103,7 +104,7 @@ func expandCommand(c process.Command) (process.Command, error) {
 		}
 		var err error
 		if texts[i], err = taskconfig.ExpandRunVariables(text, values); err != nil {
-			return c, fmt.Errorf("%w: %w", errInput, err)
+			return c, fmt.Errorf("%w: %w", machine.ErrInput, err)
 		}
 	}
 	c.Argv, c.Env = slices.Clip(texts[:len(c.Argv)]), texts[len(c.Argv):]

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -82,7 +83,7 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 	if contentType == "" {
 		contentType = mime.TypeByExtension(extension)
 	}
-	a, err := to.PutContent(ctx, gang.ResultPrefix(of), f, extension, clip(contentType, maxNameBytes))
+	a, err := to.PutContent(ctx, gang.ResultPrefix(of), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
 	if err != nil {
 		return nil, err
 	}

@@ -16,9 +16,6 @@ import (
 	"github.com/gangd/gangd/internal/store/dirtar"
 )
 
-// classOutput is the error class of a result that cannot be stored as it is.
-const classOutput = "bad_output"
-
 // programResults returns the result of a run with protocol "none": its output
 // directory, unless that is empty or gone.
 func programResults(run *linkpb.Run, taskDir string) []runner.Result {

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -62,8 +63,8 @@ func (t *transfers) end() {
 
 // upload answers the action upload. The rank's file is removed once it is durable
 // elsewhere, or of no use.
-func (r *ranks) upload(ctx context.Context, a Upload) Uploaded {
-	e := Uploaded{Attempt: a.Shard.Attempt, Step: a.Shard.I, Local: a.Local}
+func (r *ranks) upload(ctx context.Context, a machine.Upload) machine.Uploaded {
+	e := machine.Uploaded{Attempt: a.Shard.Attempt, Step: a.Shard.I, Local: a.Local}
 	rank := int(a.Run.GetFirstRank()) + a.Local
 	shard, err := storeShard(ctx, a, rank, r.cfg.TaskDir)
 	if err != nil {
@@ -79,7 +80,7 @@ func shardOf(s checkpoint.Shard) *linkpb.Shard {
 	return &linkpb.Shard{Rank: uint32(s.Rank), Key: s.Key, Sha256: s.SHA256, Bytes: s.Bytes, Name: s.Name}
 }
 
-func storeShard(ctx context.Context, a Upload, rank int, taskDir string) (s checkpoint.Shard, err error) {
+func storeShard(ctx context.Context, a machine.Upload, rank int, taskDir string) (s checkpoint.Shard, err error) {
 	to, err := blob.Open(ctx, a.Run.GetBlobUrl())
 	if err != nil {
 		return s, err
@@ -104,7 +105,7 @@ func storeShard(ctx context.Context, a Upload, rank int, taskDir string) (s chec
 }
 
 // commit answers the action commit.
-func (r *ranks) commit(ctx context.Context, a Commit) error {
+func (r *ranks) commit(ctx context.Context, a machine.Commit) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	to, err := blob.Open(ctx, a.Run.GetBlobUrl())

@@ -2,18 +2,16 @@ package keeper
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
 const (
@@ -22,8 +20,6 @@ const (
 
 	discardPoll = time.Second
 )
-
-var errPinUnusable = errors.New("the cached copy is unusable")
 
 // pinLeases hold a lane's versions in the node's cache until the keeper exits.
 type pinLeases map[gang.PinKind]*cache.Lease
@@ -46,7 +42,7 @@ func (r *ranks) acquirePins(run *linkpb.Run) error {
 }
 
 func unusablePin(kind gang.PinKind, digest string, err error) error {
-	return fmt.Errorf("%s %.12s: %w: %v", kind, digest, errPinUnusable, err)
+	return fmt.Errorf("%s %.12s: %w: %v", kind, digest, machine.ErrPinUnusable, err)
 }
 
 // checkPins applies a check to each of the lane's leases.
@@ -77,7 +73,7 @@ func (r *ranks) watchPins(ctx context.Context) {
 func (r *ranks) postDiscard() bool {
 	err := r.checkPins((*cache.Lease).CheckDiscards)
 	if err != nil {
-		r.post(PinDiscarded{err})
+		r.post(machine.PinDiscarded{err})
 	}
 	return err != nil
 }
@@ -103,30 +99,4 @@ func (r *ranks) modelEnv() map[string]string {
 		return nil
 	}
 	return map[string]string{envModelDir: r.pinDir(gang.PinModel), envModelVersion: lease.Digest}
-}
-
-func samePins(a, b *linkpb.Run) bool {
-	return slices.EqualFunc(a.GetPins(), b.GetPins(), func(a, b *linkpb.Pin) bool { return a.GetDigest() == b.GetDigest() })
-}
-
-// reportUnusablePin has the leader repair the cache instead of blaming the gang.
-func (m *Machine) reportUnusablePin(err error) {
-	if run := m.openedFor; errors.Is(err, errPinUnusable) {
-		m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: &linkpb.RunnerError{
-			Gang: run.GetGang(), Attempt: run.GetAttempt(), Rank: run.GetFirstRank(),
-			Class: weights.ErrorClass, Retryable: true, Message: clip(err.Error(), maxMessageBytes),
-		}}})
-	}
-}
-
-// pinDiscarded closes the lane, whatever its state.
-func (m *Machine) pinDiscarded(err error) {
-	switch {
-	case m.ending != nil:
-	case m.run != nil:
-		m.failRun(0, runner.Error{Class: weights.ErrorClass, Retryable: true, Message: err.Error()})
-	default:
-		m.reportUnusablePin(err)
-		m.fail(ending{runnerFailed: true, reason: err.Error()})
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
@@ -22,7 +23,7 @@ import (
 type pinnedLane struct {
 	*ranks
 	t        *testing.T
-	events   <-chan Event
+	events   <-chan machine.Event
 	cache    *cache.Cache
 	manifest []byte
 	lease    *cache.Lease
@@ -78,10 +79,16 @@ func (p *pinnedLane) damage() {
 // expectUnusable dispatches a run, and checks what the keeper reports.
 func (p *pinnedLane) expectUnusable() {
 	p.t.Helper()
-	_, err := p.dispatch(p.t.Context(), Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}})
-	got := play(p.t, newTestMachine(p.cfg.Protocol), []Event{admit, Prepared{}, readyA, readyB, runIt, Dispatched{Attempt: sea1, Err: err}})
-	if want := "prepare Ready dispatch Error/weights_unusable end/0s"; got != want {
-		p.t.Errorf("after the error %v:\ngot  %s\nwant %s", err, got, want)
+	_, err := p.dispatch(p.t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}})
+	if !errors.Is(err, machine.ErrPinUnusable) {
+		p.t.Errorf("got %v, want ErrPinUnusable", err)
+	}
+}
+
+func expectDiscard(t *testing.T, e machine.Event) {
+	t.Helper()
+	if discard, _ := e.(machine.PinDiscarded); !errors.Is(discard.Err, machine.ErrPinUnusable) {
+		t.Errorf("got %+v, want a discarded pin", e)
 	}
 }
 
@@ -104,19 +111,10 @@ func TestAFileDiscardedWhileLoadingIsNotBlamedOnTheGang(t *testing.T) {
 	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
 	_, err := p.start(0, runner.Attempt{}, nil)
 	p.must(err)
-	if got, want := play(t, newTestMachine(""), []Event{admit, Prepared{}, <-p.events}), "prepare Error/weights_unusable end/0s"; got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	expectDiscard(t, <-p.events)
 }
 
-func TestARunnerCannotClaimUnusableWeights(t *testing.T) {
-	claim := Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: weights.ErrorClass}}}
-	if got := play(t, newTestMachine(""), []Event{admit, readyA, readyB, runIt, onAll, claim}); strings.Contains(got, "Error/weights_unusable") {
-		t.Errorf("got %s", got)
-	}
-}
-
-func TestADiscardClosesIdleAndBusyLanes(t *testing.T) {
+func TestPins_DiscardIsNoticed(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{})
 	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
 	if p.postDiscard() {
@@ -125,13 +123,5 @@ func TestADiscardClosesIdleAndBusyLanes(t *testing.T) {
 	p.damage()
 	p.fill()
 	p.watchPins(t.Context())
-	discard := <-p.events
-	for before, events := range map[string][]Event{
-		"prepare Ready":                   {admit, readyA, readyB, discard, discard},
-		"prepare Ready dispatch Accepted": {admit, readyA, readyB, runIt, onAll, resultA, discard, resultB},
-	} {
-		if got, want := play(t, newTestMachine(""), events), before+" Error/weights_unusable end/0s"; got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
-	}
+	expectDiscard(t, <-p.events)
 }

@@ -2,7 +2,6 @@ package keeper
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,8 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
+
+var t0 = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // memberOf is the order to one member of a gang of 2 members with 4 GPUs each,
 // as gangd gives it.
@@ -29,24 +31,6 @@ func laneOf4(processes string) lane.Config {
 		Lane: "l1", Processes: processes, ReadyTimeout: time.Minute,
 		GPUs: []lane.GPU{{Index: 0, UUID: "g0"}, {Index: 1, UUID: "g1"}, {Index: 2, UUID: "g2"}, {Index: 3, UUID: "g3"}},
 	}
-}
-
-// handed gives a lane the order to run, and returns what its ranks are handed.
-func handed(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *linkpb.Run) {
-	t.Helper()
-	m := NewMachine(c, t0)
-	m.Apply(t0, admit)
-	m.Apply(t0, Prepared{})
-	for local := range c.Ranks() {
-		m.Apply(t0, Said{local, runner.Ready{ModelDigest: "d"}})
-	}
-	for _, a := range m.Apply(t0, orderOf(5, order)) {
-		if d, ok := a.(Dispatch); ok {
-			return m, d.Run
-		}
-	}
-	t.Fatal("the order was not handed on")
-	return nil, nil
 }
 
 // TestWhatEachProcessIsTold: with what each is told, in its environment and in
@@ -71,7 +55,7 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 		r := &ranks{cfg: c}
 		var got strings.Builder
 		for member := range uint32(2) {
-			_, run := handed(t, c, memberOf(member))
+			run := handed(t, c, memberOf(member))
 			for local := range c.Ranks() {
 				more := r.runEnv(run, local, "a", 29500)
 				env := make(map[string]string)
@@ -95,69 +79,13 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 	}
 }
 
-// TestWhatGangdIsToldOfRanks: every report calls a process by the number that
-// it has itself, whatever a process stands for.
-func TestWhatGangdIsToldOfRanks(t *testing.T) {
-	oom := Said{Message: runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom", Message: "no room"}}}
-	for processes, want := range map[string]string{
-		taskconfig.PerGPU: "Gang sea-1 attempt 1 started (member 1, ranks 4-7); stage 7; step 7; error 7; rank 7 failed (oom): no room; " +
-			"exit 7; rank 7 was killed by SIGKILL",
-		taskconfig.PerNode: "Gang sea-1 attempt 1 started (member 1, rank 1); stage 1; step 1; error 1; rank 1 failed (oom): no room; " +
-			"exit 1; rank 1 was killed by SIGKILL",
-	} {
-		c := laneOf4(processes)
-		last := c.Ranks() - 1
-		oom.Local = last
-		var words []string
-		for _, end := range []Event{oom, Exited{Local: last, Exit: killed9}} {
-			m, _ := handed(t, c, memberOf(1))
-			for _, e := range []Event{onAll, Said{last, runner.Stage{Attempt: sea1, Stage: "denoise"}}, Said{last, runner.Step{Attempt: sea1, I: 1, N: 2}}, end} {
-				for _, a := range m.Apply(t0, e) {
-					if word := rankIn(a); word != "" && !slices.Contains(words, word) {
-						words = append(words, word)
-					}
-				}
-			}
-			words = append(words, m.ending.reason)
-		}
-		if got := strings.Join(words, "; "); got != want {
-			t.Errorf("processes = %q:\ngot  %s\nwant %s", processes, got, want)
-		}
+// handed returns the order that a ready lane hands to its ranks.
+func handed(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
+	t.Helper()
+	m := machine.New(c, t0)
+	m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{}}})
+	for local := range c.Ranks() {
+		m.Apply(t0, machine.Said{Local: local, Message: runner.Ready{}})
 	}
-}
-
-// rankIn is what an action says of a rank.
-func rankIn(a Action) string {
-	switch a := a.(type) {
-	case Tell:
-		return a.Message
-	case Report:
-		switch r := a.Report.(type) {
-		case *linkpb.KeeperReport_Stage:
-			return fmt.Sprintf("stage %d", r.Stage.Rank)
-		case *linkpb.KeeperReport_Step:
-			return fmt.Sprintf("step %d", r.Step.Rank)
-		case *linkpb.KeeperReport_Error:
-			return fmt.Sprintf("error %d", r.Error.Rank)
-		case *linkpb.KeeperReport_RankExit:
-			return fmt.Sprintf("exit %d", r.RankExit.Rank)
-		}
-	}
-	return ""
-}
-
-// TestAnOrderThatIsNoWorldOfProcesses: members of other sizes than this lane's
-// would count otherwise, and wait for each other for ever.
-func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
-	for name, spoil := range map[string]func(*linkpb.Run){
-		"begins within a member": func(r *linkpb.Run) { r.FirstRank = 2 },
-		"ends within a member":   func(r *linkpb.Run) { r.World, r.Peers = 10, append(slices.Clone(r.Peers), "c", "c") },
-		"one host a member":      func(r *linkpb.Run) { r.Peers = []string{"a", "b"} },
-	} {
-		r := memberOf(1)
-		spoil(r)
-		if checkWorld(memberOf(1), 1, 4) != "" || checkWorld(r, 1, 4) == "" {
-			t.Errorf("%s: the order %v was not refused, or a good one was", name, r)
-		}
-	}
+	return m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: order}}})[0].(machine.Dispatch).Run
 }

@@ -1,4 +1,4 @@
-package keeper
+package machine
 
 import (
 	"errors"
@@ -33,6 +33,7 @@ type Machine struct {
 	killGrace    time.Duration
 	readyTimeout time.Duration
 	checkpoints  taskconfig.Checkpoint
+	writesVolume bool
 
 	state      linkpb.LaneState
 	term       gang.Sealed // the newest that was seen
@@ -40,8 +41,7 @@ type Machine struct {
 	admitBy    time.Time
 	openedFor  *linkpb.Run
 	admittedAt time.Time
-	leaseUntil time.Time
-	lease      time.Duration
+	contact    contact
 	ready      []bool
 	digest     string
 	run        *run // the present one
@@ -49,6 +49,8 @@ type Machine struct {
 	last       runner.Attempt // the newest that was begun
 	critical   []*linkpb.KeeperReport
 	ending     *ending
+	// stopRequested is true once Nomad or a signal has stopped the task.
+	stopRequested bool
 
 	stepMillis   float64 // the lane's latest step, which may be of an earlier run
 	resumeShards runner.ShardSelection
@@ -62,6 +64,7 @@ type Machine struct {
 // run is one run of a member in this lane.
 type run struct {
 	order    *linkpb.Run // its ranks are processes
+	began    time.Time
 	accepted bool
 	early    []Event // of ranks, from before it was accepted
 	results  []*runner.Result
@@ -93,10 +96,10 @@ type peerLost struct {
 	err   runner.Error
 }
 
-func (r *run) attempt() runner.Attempt { return attemptOf(r.order) }
+func (r *run) attempt() runner.Attempt { return AttemptOf(r.order) }
 
-// attemptOf names the attempt that a message of the link is about.
-func attemptOf(m interface {
+// AttemptOf names the attempt that a message of the link is about.
+func AttemptOf(m interface {
 	GetGang() string
 	GetAttempt() uint32
 }) runner.Attempt {
@@ -109,11 +112,12 @@ type ending struct {
 	reason       string
 	byNomad      bool
 	runnerFailed bool
-	leased       bool // the grace period ends early if the lease expires
+	graceful     bool // SIGKILL is pending, and comes early if the lease expires
 	exit         lane.Exit
 }
 
-func NewMachine(c lane.Config, now time.Time) *Machine {
+// New returns the machine of a lane that is not admitted yet.
+func New(c lane.Config, now time.Time) *Machine {
 	return &Machine{
 		name:         c.Lane,
 		ranks:        c.Ranks(),
@@ -121,7 +125,8 @@ func NewMachine(c lane.Config, now time.Time) *Machine {
 		resident:     c.Protocol != taskconfig.ProtocolNone,
 		killGrace:    c.KillGrace,
 		readyTimeout: c.ReadyTimeout,
-		checkpoints:  checkpointSettings(c),
+		checkpoints:  CheckpointSettings(c),
+		writesVolume: slices.ContainsFunc(c.Mounts, func(m lane.Mount) bool { return !m.ReadOnly }),
 		state:        linkpb.LaneState_LANE_STATE_NEW,
 		admitBy:      now.Add(admitTimeout),
 		ready:        make([]bool, c.Ranks()),
@@ -159,6 +164,7 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 	case Swept:
 		m.swept(e)
 	case Stopped:
+		m.stopRequested = true
 		m.close(ending{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, byNomad: e.ByNomad, reason: e.Reason}, e.Signal, e.Grace)
 	case Gone:
 		m.gone()
@@ -171,7 +177,7 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 func (m *Machine) do(a Action) { m.actions = append(m.actions, a) }
 
 func (m *Machine) tell(format string, args ...any) {
-	m.do(Tell{clip(fmt.Sprintf(format, args...), maxMessageBytes)})
+	m.do(Tell{Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
 }
 
 // report tells gangd what it must hear, and remembers it for the time after a reconnect.
@@ -195,61 +201,16 @@ func (m *Machine) Replay() []*linkpb.KeeperReport {
 	if m.storeWait != nil {
 		out = append(out, m.storeWait)
 	}
+	if r := m.run; r != nil && m.ending == nil && !m.working() && !m.storeWait.GetStoreWait().GetResult() {
+		// The upload may have waited for the leader, which must not apply max_run to that time.
+		wait := &linkpb.StoreWait{Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), Result: true}
+		out = append(out, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_StoreWait{StoreWait: wait}})
+	}
 	return out
 }
 
-// Deadline is when a tick is due; zero for never.
-func (m *Machine) Deadline() time.Time {
-	switch {
-	case m.ending != nil && m.ending.leased:
-		return m.leaseUntil
-	case m.ending != nil:
-		return time.Time{}
-	case m.state == linkpb.LaneState_LANE_STATE_NEW:
-		return m.admitBy
-	case m.state == linkpb.LaneState_LANE_STATE_LOADING && m.readyBy().Before(m.leaseUntil):
-		return m.readyBy()
-	case m.run != nil && m.run.leaving != nil:
-		return earlier(m.run.leaving.by, m.leaseUntil)
-	case m.run != nil && m.run.peerLost != nil:
-		return earlier(m.run.blameBy, m.leaseUntil)
-	}
-	return m.leaseUntil
-}
-
-func earlier(a, b time.Time) time.Time {
-	if a.Before(b) {
-		return a
-	}
-	return b
-}
-
-func (m *Machine) readyBy() time.Time { return m.admittedAt.Add(m.readyTimeout) }
-
-func (m *Machine) tick() {
-	if by := m.Deadline(); by.IsZero() || m.now.Before(by) {
-		return
-	}
-	switch {
-	case m.ending != nil:
-		m.ending.leased = false
-		m.do(End{Signal: syscall.SIGKILL})
-	case m.state == linkpb.LaneState_LANE_STATE_NEW:
-		m.fail(ending{reason: fmt.Sprintf("gangd did not admit lane %s within %v; no runner was started", m.name, admitTimeout)})
-	case !m.now.Before(m.leaseUntil):
-		m.fail(ending{
-			outcome: linkpb.Outcome_OUTCOME_LEASE_EXPIRED,
-			reason:  fmt.Sprintf("the lease expired: no contact with gangd for %v", m.lease),
-		})
-	case m.run != nil && m.run.leaving != nil:
-		m.overdue()
-	case m.run != nil && m.run.peerLost != nil:
-		m.leaveWithoutPeer()
-	default:
-		m.fail(ending{runnerFailed: true, reason: fmt.Sprintf("the runner was not ready after %v: ranks %s are missing; increase ready_timeout in the template's config if the weights take longer to load",
-			m.readyTimeout, missing(m.ready))})
-	}
-}
+// State is the state of the lane.
+func (m *Machine) State() linkpb.LaneState { return m.state }
 
 func missing(ready []bool) string {
 	var ranks []int
@@ -278,7 +239,7 @@ func (m *Machine) prepared(err error) {
 // run; 0 for other errors.
 func notStarted(err error) int {
 	switch {
-	case !errors.Is(err, errNotStarted):
+	case !errors.Is(err, ErrNotStarted):
 		return 0
 	case errors.Is(err, fs.ErrPermission):
 		return runner.ExitNotExecutable
@@ -295,7 +256,7 @@ func (m *Machine) idle(digest string) {
 
 // fail closes the lane as one that failed; its processes may end by themselves.
 func (m *Machine) fail(e ending) {
-	e.exit.Message = clip(e.reason, maxMessageBytes)
+	e.exit.Message = Clip(e.reason, MaxMessageBytes)
 	if e.exit.Code == 0 {
 		e.exit.Code = 1
 	}
@@ -306,7 +267,7 @@ func (m *Machine) fail(e ending) {
 // only hasten the end.
 func (m *Machine) close(e ending, signal syscall.Signal, grace time.Duration) {
 	if m.ending == nil {
-		e.reason = clip(e.reason, maxMessageBytes)
+		e.reason = Clip(e.reason, MaxMessageBytes)
 		m.ending = &e
 		m.state = linkpb.LaneState_LANE_STATE_CLOSING
 	}
@@ -346,11 +307,11 @@ func verb(e *ending) string {
 func (m *Machine) ended(outcome linkpb.Outcome, processesGone bool, message string, closing bool) {
 	m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{
 		Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(),
-		Outcome: outcome, ProcessesGone: processesGone, Message: clip(message, maxMessageBytes), Closing: closing,
+		Outcome: outcome, ProcessesGone: processesGone, Message: Clip(message, MaxMessageBytes), Closing: closing,
 	}}})
 	m.run = nil
 }
 
 func readyReport(digest string) *linkpb.KeeperReport {
-	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{ModelDigest: clip(digest, maxNameBytes)}}}
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{ModelDigest: Clip(digest, MaxNameBytes)}}}
 }

@@ -1,9 +1,8 @@
-package keeper
+package machine
 
 import (
 	"fmt"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
@@ -18,7 +17,7 @@ type saving struct {
 
 // save passes on gangd's order to save the state after one step.
 func (m *Machine) save(order *linkpb.KeeperOrder, s *linkpb.Save) {
-	attempt := attemptOf(s)
+	attempt := AttemptOf(s)
 	if !m.runs(attempt) || m.ending != nil || !m.run.accepted || m.run.leaving != nil || m.run.whole() {
 		m.refuse(order, fmt.Sprintf("the lane has no run of %v to checkpoint", attempt))
 		return
@@ -34,14 +33,12 @@ func (m *Machine) save(order *linkpb.KeeperOrder, s *linkpb.Save) {
 	m.do(Ask{runner.CheckpointOrder{Attempt: attempt, AtStep: int(s.GetAtStep()), Hold: s.GetHold()}})
 }
 
-// letGoOn ends a hold that a leader of an earlier term ordered: the next one may
-// not know of it.
-func (m *Machine) letGoOn(now gang.Fence) {
-	if m.run == nil || m.run.held == 0 || !m.term.Before(now) {
-		return
+// releaseHold lets the ranks go on if the leader that ordered them to wait is gone.
+func (m *Machine) releaseHold() {
+	if m.run != nil && m.run.held != 0 {
+		m.do(Ask{runner.CheckpointOrder{Attempt: m.run.attempt(), AtStep: m.run.held}})
+		m.run.held = 0
 	}
-	m.do(Ask{runner.CheckpointOrder{Attempt: m.run.attempt(), AtStep: m.run.held}})
-	m.run.held = 0
 }
 
 // checkpoint takes a rank's word that its shard is written, or that the order came
@@ -118,7 +115,7 @@ func (m *Machine) uploaded(e Uploaded) {
 	}
 	said := &linkpb.ShardsSaved{
 		Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), Step: uint32(e.Step),
-		ModelDigest: clip(m.digest, maxNameBytes), Shards: r.saving.shards,
+		ModelDigest: Clip(m.digest, MaxNameBytes), Shards: r.saving.shards,
 	}
 	if m.protocol >= link.OwnShardsUntold && r.order.GetMember() == 0 {
 		r.own, said.Shards = r.saving, nil
@@ -129,7 +126,7 @@ func (m *Machine) uploaded(e Uploaded) {
 // commit has the manifest written that makes the shards of all members a
 // checkpoint.
 func (m *Machine) commit(order *linkpb.KeeperOrder, c *linkpb.Commit) {
-	attempt := attemptOf(c)
+	attempt := AttemptOf(c)
 	if !m.runs(attempt) || m.ending != nil || m.run.leaving != nil || m.run.whole() {
 		m.refuse(order, fmt.Sprintf("the lane is not running %v, or is stopping it", attempt))
 		return
@@ -177,7 +174,7 @@ func (m *Machine) missedReport(done int) *linkpb.KeeperReport {
 func (m *Machine) savedReport(step uint32, err error) *linkpb.KeeperReport {
 	said := &linkpb.CheckpointCommitted{Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Step: step}
 	if err != nil {
-		said.Error = clip(err.Error(), maxMessageBytes)
+		said.Error = Clip(err.Error(), MaxMessageBytes)
 	}
 	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Committed{Committed: said}}
 }

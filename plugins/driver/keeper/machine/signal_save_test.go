@@ -1,4 +1,4 @@
-package keeper
+package machine
 
 import (
 	"context"
@@ -55,7 +55,7 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 	} {
 		m := newTestMachine(taskconfig.ProtocolNone)
 		play(t, m, append([]Event{admit, Prepared{}, runIt, onAll}, c.before...))
-		if got := strings.ReplaceAll(play(t, m, c.events), "keeper.", ""); got != c.want {
+		if got := strings.ReplaceAll(play(t, m, c.events), "machine.", ""); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

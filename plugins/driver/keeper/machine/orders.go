@@ -1,4 +1,4 @@
-package keeper
+package machine
 
 import (
 	"fmt"
@@ -16,25 +16,31 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	stale := term.Before(m.term.Fence)
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Leader:
+		// A new stream or a change of leader. Its term is not adopted, because it may be another installation's.
+		m.contact.confirmed = false
 		if o.Leader.GetSelf() && !stale {
 			m.protocol = o.Leader.GetProtocol()
-			m.letGoOn(term.Fence)
-			m.term = term
 		}
 		return
 	case *linkpb.KeeperOrder_Lease: // any agent may renew, and orders nothing
-		m.renew(o.Lease.GetLeaseMillis())
+		m.renew(o.Lease.GetLeaseMillis(), term.Fence == m.term.Fence)
 		return
 	}
 	if stale {
 		m.refuse(order, fmt.Sprintf("stale command from term %v; the latest term is %v", term, m.term))
 		return
 	}
-	m.term = term
+	if m.term.Before(term.Fence) {
+		m.releaseHold()
+	}
+	if m.term = term; m.contact.confirmed {
+		m.contact.leaderAt = m.now
+	}
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Admitted:
-		m.admitted(o.Admitted.GetLeaseMillis(), o.Admitted.GetOpenedFor())
+		m.admitted(o.Admitted)
 	case *linkpb.KeeperOrder_NotAdmitted:
+		m.contact.confirmed, m.contact.leaderAt = false, time.Time{}
 		m.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED,
 			reason: fmt.Sprintf("gangd refused lane %s: %s", m.name, o.NotAdmitted.GetReason())})
 	case *linkpb.KeeperOrder_Run:
@@ -63,7 +69,7 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 // for the word that the lane does not run the gang, and its ranks may only be ending.
 // It hears how they ended, and gives up a checkpoint that does not come.
 func (m *Machine) refuse(order *linkpb.KeeperOrder, reason string) {
-	refused := &linkpb.OrderRefused{Reason: clip(reason, maxMessageBytes)}
+	refused := &linkpb.OrderRefused{Reason: Clip(reason, MaxMessageBytes)}
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Run:
 		refused.Gang, refused.Attempt = o.Run.GetGang(), o.Run.GetAttempt()
@@ -77,33 +83,23 @@ func (m *Machine) refuse(order *linkpb.KeeperOrder, reason string) {
 	m.do(Report{&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Refused{Refused: refused}}})
 }
 
-func (m *Machine) renew(millis uint32) {
-	if m.admittedAt.IsZero() {
-		return
-	}
-	m.lease = time.Duration(millis) * time.Millisecond
-	if millis == 0 {
-		m.lease = link.Lease
-	}
-	m.leaseUntil = m.now.Add(m.lease)
-}
-
-func (m *Machine) admitted(leaseMillis uint32, openedFor *linkpb.Run) {
+func (m *Machine) admitted(a *linkpb.Admitted) {
 	if m.state == linkpb.LaneState_LANE_STATE_NEW && m.ending == nil {
 		m.state = linkpb.LaneState_LANE_STATE_LOADING
 		m.admittedAt = m.now
 		m.tell("Admitted by gangd (lane %s)", m.name)
-		if openedFor != nil {
+		if openedFor := a.GetOpenedFor(); openedFor != nil {
 			m.openedFor = ofProcesses(openedFor, m.gpusPerRank)
 		}
 		m.do(Prepare{m.openedFor})
 	}
-	m.renew(leaseMillis)
+	m.contact.autonomous, m.contact.confirmed = a.GetAutonomous(), true
+	m.renew(a.GetLeaseMillis(), true)
 }
 
 // begin takes the order to run.
 func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
-	attempt := attemptOf(r)
+	attempt := AttemptOf(r)
 	if attempt == m.last && m.ending == nil {
 		for _, known := range m.critical { // a new leader asks again
 			m.do(Report{known})
@@ -115,8 +111,8 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 		return
 	}
 	m.state, m.last, m.critical = linkpb.LaneState_LANE_STATE_BUSY, attempt, nil
-	m.run = &run{order: ofProcesses(r, m.gpusPerRank), results: make([]*runner.Result, m.ranks), steps: make([]int, m.ranks)}
-	m.prefetching = nil
+	m.run = &run{order: ofProcesses(r, m.gpusPerRank), began: m.now, results: make([]*runner.Result, m.ranks), steps: make([]int, m.ranks)}
+	m.prefetching, m.storeWait = nil, nil
 	m.do(Dispatch{m.run.order, m.digest, m.resumeShards})
 }
 
@@ -141,7 +137,7 @@ func (m *Machine) cannotBegin(r *linkpb.Run) string {
 // cancel ends a run at once. A lane that never ran anything was opened for the
 // gang whose start is cancelled.
 func (m *Machine) cancel(order *linkpb.KeeperOrder, c *linkpb.Cancel) {
-	attempt := attemptOf(c)
+	attempt := AttemptOf(c)
 	switch {
 	case m.run != nil && m.run.attempt() == attempt:
 	case m.run == nil && m.last == runner.Attempt{} && m.ending == nil:

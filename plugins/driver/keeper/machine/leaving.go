@@ -1,4 +1,4 @@
-package keeper
+package machine
 
 import (
 	"fmt"
@@ -32,7 +32,7 @@ type leaving struct {
 
 // yield has a run end, and keeps the lane.
 func (m *Machine) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
-	attempt := attemptOf(y)
+	attempt := AttemptOf(y)
 	if !m.runs(attempt) {
 		m.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
 		return

@@ -1,7 +1,8 @@
-package keeper
+package machine
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/gangd/gangd/internal/node/runner"
@@ -9,7 +10,7 @@ import (
 )
 
 func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
-	m := NewMachine(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
+	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
 	done := runner.Result{Attempt: sea1}
 	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), Said{0, done}, Said{1, done}} {
 		m.Apply(t0, e)
@@ -20,5 +21,16 @@ func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
 	}
 	if report, ok := actions[0].(Report); !ok || report.GetMissed().GetDone() != 7 {
 		t.Errorf("got %+v, want a missed save", actions[0])
+	}
+}
+
+func TestNewerSaveCancelsOlderUploads(t *testing.T) {
+	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
+	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, Said{0, runner.Checkpoint{Attempt: sea1, I: 1, Path: "a"}}} {
+		m.Apply(t0, e)
+	}
+	actions := m.Apply(t0, Said{0, runner.Checkpoint{Attempt: sea1, I: 2, Path: "b"}})
+	if len(actions) != 2 || slices.Index(actions, Action(GiveUp{})) != 0 {
+		t.Errorf("actions = %+v, want GiveUp and Upload", actions)
 	}
 }

@@ -1,4 +1,4 @@
-package keeper
+package machine
 
 import (
 	"cmp"
@@ -51,7 +51,7 @@ type signalSaves struct {
 	interrupted  bool
 }
 
-func checkpointSettings(c lane.Config) taskconfig.Checkpoint {
+func CheckpointSettings(c lane.Config) taskconfig.Checkpoint {
 	return cmp.Or(c.Checkpoint, taskconfig.DefaultCheckpoint())
 }
 
@@ -126,7 +126,7 @@ func (m *Machine) saveObserved(e SaveObserved) {
 		return
 	}
 	m.answerSave(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: &linkpb.SaveStatus{
-		Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Step: uint32(e.Step), Waiting: clip(e.Waiting, maxMessageBytes),
+		Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Step: uint32(e.Step), Waiting: Clip(e.Waiting, MaxMessageBytes),
 		Written: e.Written, LingerMillis: uint32(e.Linger.Milliseconds()), Exited: e.Exited,
 	}}})
 }
@@ -181,7 +181,7 @@ func (m *Machine) interrupt(e Exited, how string) {
 	if !s.interrupted {
 		s.interrupted = true
 		m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Interrupted{Interrupted: &linkpb.Interrupted{
-			Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Message: clip(message, maxMessageBytes),
+			Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Message: Clip(message, MaxMessageBytes),
 		}}})
 	}
 	if m.run.saving != nil && !s.released && m.crashed(e.Exit) {

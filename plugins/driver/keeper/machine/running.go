@@ -1,4 +1,4 @@
-package keeper
+package machine
 
 import (
 	"cmp"
@@ -20,6 +20,7 @@ const (
 	classExit     = "exit"     // a program without protocol exited with another code than 0
 	classDispatch = "dispatch" // the order did not reach all ranks
 	classInput    = "bad_input"
+	classOutput   = "bad_output"
 )
 
 const (
@@ -38,7 +39,7 @@ func (m *Machine) rank(e Event) {
 	}
 	if m.ending != nil {
 		if x, is := e.(Exited); is && m.toBlame(x) {
-			m.report(m.rankExit(x.Local, killedBy(x)))
+			m.report(m.rankExit(x.Local, KilledBy(x)))
 		}
 		return
 	}
@@ -67,7 +68,7 @@ func (m *Machine) said(e Said) {
 	case runner.Stage:
 		if m.runs(msg.Attempt) {
 			stage := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Stage{Stage: &linkpb.Stage{
-				Gang: msg.Gang, Attempt: uint32(msg.Number), Rank: m.global(e.Local), Stage: clip(msg.Stage, maxNameBytes),
+				Gang: msg.Gang, Attempt: uint32(msg.Number), Rank: m.global(e.Local), Stage: Clip(msg.Stage, MaxNameBytes),
 			}}}
 			if e.Local == 0 {
 				m.run.stage = stage
@@ -223,7 +224,7 @@ func (m *Machine) failRun(local int, e runner.Error) {
 
 // reportError passes a runner's error on, with its words cut.
 func (m *Machine) reportError(local int, e runner.Error) runner.Error {
-	e.Class, e.Message = clip(e.Class, maxNameBytes), clip(e.Message, maxMessageBytes)
+	e.Class, e.Message = Clip(e.Class, MaxNameBytes), Clip(e.Message, MaxMessageBytes)
 	said := &linkpb.RunnerError{
 		Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Rank: m.global(local),
 		Class: e.Class, Retryable: e.Retryable, Message: e.Message, GoodStep: uint32(e.GoodStep),
@@ -264,7 +265,7 @@ func (m *Machine) exited(e Exited) {
 		return
 	}
 	exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
-	m.lose(e.Local, exit, how, killedBy(e))
+	m.lose(e.Local, exit, how, KilledBy(e))
 }
 
 // toBlame reports whether a rank was killed before its run was cancelled: its peers on
@@ -274,7 +275,7 @@ func (m *Machine) toBlame(e Exited) bool {
 		m.run != nil && m.run.accepted && m.run.results[e.Local] == nil
 }
 
-func killedBy(e Exited) *linkpb.RankExit {
+func KilledBy(e Exited) *linkpb.RankExit {
 	return &linkpb.RankExit{ExitCode: int32(e.Exit.Code), Signal: int32(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
 }
 
@@ -319,9 +320,9 @@ func (m *Machine) dispatched(e Dispatched) {
 		switch {
 		case errors.Is(e.Err, checkpoint.ErrUnusable):
 			failure.Class = runner.ClassBadCheckpoint
-		case errors.Is(e.Err, errPinUnusable):
+		case errors.Is(e.Err, ErrPinUnusable):
 			failure.Class = weights.ErrorClass
-		case errors.Is(e.Err, errInput):
+		case errors.Is(e.Err, ErrInput):
 			failure.Class, failure.Retryable = classInput, false
 		}
 		m.failRun(0, failure)
@@ -372,7 +373,7 @@ func (m *Machine) stored(e Stored) {
 
 // Hello is what a keeper says of itself at the start of each stream.
 func (m *Machine) Hello() *linkpb.Admit {
-	admit := &linkpb.Admit{State: m.state, Fence: link.FenceOf(m.term)}
+	admit := &linkpb.Admit{State: m.state, Fence: link.FenceOf(m.term), WritesVolume: m.writesVolume}
 	if m.run != nil || m.state == linkpb.LaneState_LANE_STATE_IDLE {
 		admit.Gang, admit.Attempt = m.last.Gang, uint32(m.last.Number)
 	}

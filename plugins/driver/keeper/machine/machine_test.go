@@ -1,4 +1,4 @@
-package keeper
+package machine
 
 import (
 	"errors"
@@ -148,7 +148,7 @@ func describe(a Action) string {
 			return fmt.Sprintf("Committed/%d/%v", r.Committed.Step, r.Committed.Error == "")
 		}
 	}
-	return fmt.Sprintf("%T", a)
+	return strings.TrimPrefix(fmt.Sprintf("%T", a), "machine.")
 }
 
 func lostPeer(local int) Event {
@@ -173,7 +173,7 @@ func play(t *testing.T, m *Machine, events []Event) string {
 }
 
 func newTestMachine(protocol string) *Machine {
-	return NewMachine(lane.Config{
+	return New(lane.Config{
 		Lane: "l1", GPUs: []lane.GPU{{Index: 0, UUID: "a"}, {Index: 1, UUID: "b"}}, Processes: taskconfig.PerGPU,
 		Protocol: protocol, KillGrace: 5 * time.Second, ReadyTimeout: time.Minute,
 	}, t0)
@@ -193,8 +193,8 @@ func TestLifeOfALane(t *testing.T) {
 		"a lease admits nobody":     {events: []Event{orderOf(5, &linkpb.Lease{LeaseMillis: 15000})}, want: ""},
 		"admitted twice":            {events: []Event{admit, admit}, want: "prepare"},
 		"GPUs in use":               {events: []Event{admit, Prepared{errors.New("process 7 uses GPU 0")}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
-		"no program":                {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", errNotStarted, fs.ErrNotExist)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/127"},
-		"a program of no rights":    {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", errNotStarted, fs.ErrPermission)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/126"},
+		"no program":                {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrNotExist)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/127"},
+		"a program of no rights":    {events: []Event{admit, Prepared{fmt.Errorf("start rank 0: %w: %w", ErrNotStarted, fs.ErrPermission)}, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/126"},
 		"order before ready":        {events: []Event{admit, Prepared{}, readyA, runIt}, want: "prepare Refused"},
 		"weights differ":            {events: []Event{admit, readyA, Said{1, runner.Ready{ModelDigest: "e"}}}, want: "prepare end/0s"},
 		"never ready":               {events: []Event{admit, readyA, 14 * time.Second, orderOf(5, &linkpb.Lease{LeaseMillis: 60000}), 50 * time.Second, Gone{}}, want: "prepare end/0s Closed/nomad=false/failed=true finish/1"},
@@ -233,7 +233,7 @@ func TestLifeOfALane(t *testing.T) {
 		"a save as it ends":         {events: after(running, Exited{Local: 1, Exit: killed9}, saveAt(7, false)), want: started + " RankExit end/0s"},
 		"a commit takes too long":   {events: after(running, orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7}), yield, stoppedA, stoppedB, 3*time.Second, Committed{Attempt: sea1, Step: 7, Err: errors.New("given up")}), want: started + " commit dismiss give-up give-up-all Committed/7/false Ended/YIELDED/false"},
 		"a yield awaits a commit":   {events: after(running, orderOf(5, &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7}), yield, stoppedA, stoppedB, Committed{Attempt: sea1, Step: 7}), want: started + " commit dismiss give-up Committed/7/true Ended/YIELDED/false"},
-		"a hold ends with its term": {events: after(running, saveAt(7, true), orderOf(5, &linkpb.Leader{Self: true}), orderOf(6, &linkpb.Leader{Self: true})), want: started + " ask/7/true ask/7/false"},
+		"a hold ends with its term": {events: after(running, saveAt(7, true), admit, orderOf(6, &linkpb.Admitted{})), want: started + " ask/7/true ask/7/false"},
 		"rank lost":                 {events: after(running, Exited{Local: 1, Exit: killed9}, Exited{Local: 0, Exit: killed9}, Gone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/137"},
 		"rank does not speak":       {events: after(running, Broke{Local: 1, Err: errors.New("gibberish")}, Gone{}), want: started + " RankExit end/0s Ended/RANK_LOST/true Closed/nomad=false/failed=false finish/1"},
 		"order does not arrive":     {events: []Event{admit, readyA, readyB, runIt, Dispatched{Attempt: sea1, Err: errors.New("closed")}, Gone{}}, want: "prepare Ready dispatch Error/dispatch end/0s Ended/ERROR/true Closed/nomad=false/failed=false finish/1"},
@@ -314,7 +314,7 @@ func TestOrdersThatNoLaneCanRun(t *testing.T) {
 func TestAKeeperProvesTheTermThatItObeyed(t *testing.T) {
 	m := newTestMachine("")
 	newest := gang.SealKey("secret").Seal(gang.Fence{Epoch: 1, Index: 7})
-	lead := orderOf(7, &linkpb.Leader{Self: true})
+	lead := orderOf(7, &linkpb.Admitted{})
 	lead.Order.Fence = link.FenceOf(newest)
 	play(t, m, []Event{admit, lead, orderOf(6, &linkpb.Close{})})
 	if got := link.TermOf(m.Hello().Fence); got != newest {
@@ -386,96 +386,5 @@ func TestMemberZeroKnowsItsShards(t *testing.T) {
 		if err != nil || len(written.Shards) != 2 || written.Shards[1].Rank != 1 {
 			t.Errorf("it writes %+v, %v", written, err)
 		}
-	}
-}
-
-func TestStepsAreSentTogetherAndNoneIsLost(t *testing.T) {
-	var sent, all []uint32
-	r := newRelay(func(k *linkpb.KeeperReport) {
-		sent = append(sent, k.GetStep().GetI())
-		for _, p := range k.GetStep().GetPast() {
-			all = append(all, p.GetI())
-		}
-		all = append(all, k.GetStep().GetI())
-	})
-	now := t0
-	for i := uint32(1); i <= 25; i++ {
-		r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{I: i, N: 25}}})
-		now = now.Add(10 * time.Millisecond)
-	}
-	if got := fmt.Sprint(sent); got != "[1 11 21]" {
-		t.Errorf("steps sent: %v, want 1, 11, 21", got)
-	}
-	if due := r.due(); due != t0.Add(300*time.Millisecond) {
-		t.Errorf("due at %v", due)
-	}
-	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{}})
-	if got := fmt.Sprint(sent); got != "[1 11 21 25 0]" {
-		t.Errorf("sent: %v, want the last step before the result", got)
-	}
-	for i, step := range all[:25] {
-		if step != uint32(i+1) {
-			t.Fatalf("gangd hears of the steps %v", all)
-		}
-	}
-}
-
-// The ranks of a gang end a step together: they wait for each other, but not for long.
-func TestStepsOfAllRanksAreOneReport(t *testing.T) {
-	var sent []string
-	r := newRelay(func(k *linkpb.KeeperReport) {
-		if k.GetStep() == nil {
-			return
-		}
-		words := fmt.Sprint(k.GetStep().GetRank())
-		for _, o := range k.GetStep().GetOthers() {
-			words += fmt.Sprint(" ", o.GetRank())
-		}
-		sent = append(sent, words)
-	})
-	r.heard(&linkpb.Leader{Protocol: 2})
-	now := t0
-	completes := func(ranks ...uint32) {
-		for _, rank := range ranks {
-			r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Rank: rank, I: uint32(now.Sub(t0)/time.Second) + 1}}})
-		}
-	}
-	completes(0, 1, 2) // the first is the only one that is known
-	if due := r.due(); due != now.Add(abreast) {
-		t.Errorf("the others are due at %s", due.Sub(now))
-	}
-	r.flush(now.Add(abreast), false)
-	now = now.Add(time.Second)
-	completes(2, 1, 0)
-	now = now.Add(time.Second)
-	completes(0, 1)
-	r.flush(now.Add(abreast), false)
-	// Steps are faster than reports: those of all ranks go together all the same.
-	for range 4 {
-		now = now.Add(50 * time.Millisecond)
-		completes(0, 1, 2)
-		r.flush(now.Add(abreast), false)
-	}
-	// The next gang has other ranks here: nobody waits for those of the last one.
-	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{}}})
-	completes(8)
-	// An older agent understands one rank a report.
-	r.heard(&linkpb.Leader{})
-	now = now.Add(time.Second)
-	completes(9, 8)
-	if got := strings.Join(sent, ", "); got != "0, 1 2, 0 1 2, 0 1, 0 1 2, 0 1 2, 0 1 2, 8, 9, 8" {
-		t.Errorf("sent: %s", got)
-	}
-}
-
-func TestAReportHasSoManySteps(t *testing.T) {
-	var last *linkpb.Step
-	r := newRelay(func(k *linkpb.KeeperReport) { last = k.GetStep() })
-	for i := uint32(1); i <= 1000; i++ {
-		r.send(t0, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{I: i, Crc: i}}})
-	}
-	r.flush(t0, true)
-	if n := len(last.GetPast()); last.GetI() != 1000 || n != maxPast || last.GetPast()[n-1].GetCrc() != 999 {
-		t.Errorf("the last report is of step %d, with %d others, the last of them %v", last.GetI(), n, last.GetPast()[n-1])
 	}
 }

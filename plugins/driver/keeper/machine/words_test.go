@@ -1,20 +1,17 @@
-package keeper
+package machine
 
 import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 	"unicode/utf8"
 
-	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
-	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -30,8 +27,8 @@ func TestClip(t *testing.T) {
 		{"half \xf0\x9f\x8c", "half \ufffd"},
 		{"\xff\xfe", "\ufffd"},
 	} {
-		if got := clip(c.text, 16); got != c.want {
-			t.Errorf("clip(%q, 16) = %q, want %q", c.text, got, c.want)
+		if got := Clip(c.text, 16); got != c.want {
+			t.Errorf("Clip(%q, 16) = %q, want %q", c.text, got, c.want)
 		}
 	}
 }
@@ -110,40 +107,13 @@ func TestEveryReportMarshals(t *testing.T) {
 }
 
 func marshals(t *rapid.T, e Event, r *linkpb.KeeperReport) {
-	if wire, err := proto.Marshal(r); err != nil || len(wire) > 3*maxMessageBytes {
+	if wire, err := proto.Marshal(r); err != nil || len(wire) > 3*MaxMessageBytes {
 		t.Fatalf("after %T: a report of %d bytes, %v", e, len(wire), err)
 	}
 }
 
 func readable(t *rapid.T, e Event, text string) {
-	if !utf8.ValidString(text) || len(text) > maxMessageBytes {
+	if !utf8.ValidString(text) || len(text) > MaxMessageBytes {
 		t.Fatalf("after %T: %d bytes, UTF-8: %v", e, len(text), utf8.ValidString(text))
-	}
-}
-
-// The last words of a rank are cut between two letters.
-func TestLastLineIsText(t *testing.T) {
-	o := newOutput(lane.Dir(t.TempDir()), lane.Config{}, hclog.NewNullLogger())
-	for written, want := range map[string]string{
-		strings.Repeat("\u00e4", 400):       strings.Repeat("\u00e4", 147) + cutMark,
-		"x" + strings.Repeat("\u00e4", 400): "x" + strings.Repeat("\u00e4", 146) + cutMark,
-		"cannot open \xff\xfe.pt":           "cannot open \ufffd.pt",
-	} {
-		r, write, err := o.attach(0, "stderr")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := write.WriteString(written + "\n\n"); err != nil {
-			t.Fatal(err)
-		}
-		write.Close()
-		select {
-		case <-r.done:
-		case <-time.After(10 * time.Second):
-			t.Fatal("the output does not end")
-		}
-		if got := r.lastLine(); got != want {
-			t.Errorf("of %q the last line is %q, want %q", written, got, want)
-		}
 	}
 }

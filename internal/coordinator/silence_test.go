@@ -1,0 +1,242 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator/failure"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// autonomousWorld has current keepers, and runs that never end by themselves.
+func autonomousWorld(t *testing.T, nodes int) *world {
+	w := ready(t, 35, nodes, 2)
+	w.autonomous, w.runSteps = true, 1_000_000
+	return w
+}
+
+func (w *world) disconnect(keepers ...*simKeeper) {
+	for _, k := range keepers {
+		k.cut, k.node.silent = true, true
+		w.tell(HostSilent{k.node.uuids})
+		w.tell(KeeperGone{k.id()})
+	}
+}
+
+func (w *world) heal(k *simKeeper) {
+	k.cut, k.node.silent = false, false
+	w.tell(HostHeard{k.node.uuids})
+	w.tell(KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities(), WritesVolume: w.writesVolume})
+}
+
+// wait lets only time pass.
+func (w *world) wait(d time.Duration) {
+	for range d / time.Second {
+		w.now = w.now.Add(time.Second)
+		w.tell(Tick{})
+	}
+}
+
+func (w *world) wantRunning(id gang.ID) {
+	w.t.Helper()
+	if rec := w.core.gangs.get(id).rec; rec.State != gang.Running || rec.Attempt != 1 {
+		w.t.Fatalf("the gang is %s in attempt %d: %s", rec.State, rec.Attempt, rec.Why)
+	}
+}
+
+func TestSilence_LostAfter(t *testing.T) {
+	for name, c := range map[string]struct {
+		tier                     string
+		nodeTimeout, ofTier, own time.Duration
+		want                     time.Duration
+	}{
+		"interactive":  {tier: "interactive", want: 15 * time.Second},
+		"production":   {tier: "production", want: 2 * time.Minute},
+		"background":   {tier: "background", want: 10 * time.Minute},
+		"node_timeout": {tier: "background", nodeTimeout: 5 * time.Second, want: 5 * time.Second},
+		"the floor":    {tier: "background", nodeTimeout: time.Second, want: reconnectGrace},
+		"the tier":     {tier: "production", nodeTimeout: 5 * time.Second, ofTier: time.Minute, want: time.Minute},
+		"the gang":     {tier: "production", ofTier: time.Minute, own: time.Hour, want: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := autonomousWorld(t, 2)
+			w.core.cfg.NodeTimeout, w.core.cfg.Rules.Tiers = c.nodeTimeout, []scheduler.Tier{{Name: c.tier, LostAfter: c.ofTier}}
+			spec := simSpec(8, 8)
+			spec.Tier, spec.LostAfter = c.tier, c.own
+			id, keepers := w.running(2, spec)
+			w.disconnect(keepers[0])
+			w.wait(c.want - time.Second)
+			w.wantRunning(id)
+			w.wantWaitReason(id, gang.CodeNodeSuspect, "restarts in 1s")
+			w.wait(time.Second)
+			w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+		})
+	}
+}
+
+func TestSilence_BlipsCostNothing(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	id, keepers := w.running(2, simSpec(8, 8))
+	for range 10 {
+		w.disconnect(keepers[0])
+		w.wait(time.Minute)
+		w.heal(keepers[0])
+	}
+	w.wantRunning(id)
+}
+
+func TestSilence_ProgressOutweighsIt(t *testing.T) {
+	w := autonomousWorld(t, 4)
+	id, keepers := w.running(2, simSpec(16, 8))
+	w.disconnect(keepers[1])
+	for step := range 600 {
+		w.tell(KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: RankStep{Rank: keepers[0].first, I: step + 100}})
+		w.wait(time.Second)
+	}
+	w.wantRunning(id)
+	w.wait(time.Minute) // a stall is evidence, before lost_after
+	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+}
+
+func TestSilence_APeerFails(t *testing.T) {
+	for _, silentFirst := range []bool{true, false} {
+		w := autonomousWorld(t, 4)
+		id, keepers := w.running(2, simSpec(16, 8))
+		keepers[1].cut = true
+		if silentFirst {
+			w.disconnect(keepers[1])
+		}
+		w.tell(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: ClassPeerLost, Retryable: true})
+		w.disconnect(keepers[1])
+		w.wait(reconnectGrace)
+		w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+		if blamed := w.core.gangs.get(id).rec.Attempts[0].Members[0].Node; blamed != keepers[1].node.id {
+			t.Errorf("%s is blamed", blamed)
+		}
+	}
+}
+
+func TestSilence_WidespreadDelaysTheLoss(t *testing.T) {
+	start := func() (*world, []gang.ID, []*simKeeper) {
+		w := autonomousWorld(t, 10)
+		var ids []gang.ID
+		for range 4 {
+			id, _ := w.running(2, simSpec(8, 8))
+			ids = append(ids, id)
+		}
+		keepers := w.keepersInOrder()
+		w.disconnect(keepers...)
+		w.wait(maxOutageDelay - time.Second)
+		return w, ids, keepers
+	}
+	w, ids, keepers := start()
+	for _, k := range keepers {
+		w.heal(k)
+		w.wait(20 * time.Second)
+	}
+	for _, id := range ids {
+		w.wantRunning(id)
+	}
+	w, ids, _ = start()
+	w.wait(2*time.Minute + time.Second)
+	w.wantVerdict(ids[0], failure.NodeLost, gang.PartyNode, 1)
+}
+
+func TestSilence_GPUsWaitForEvidence(t *testing.T) {
+	for name, evidence := range map[string]func(*world, *simKeeper){
+		"the keeper returns": (*world).heal,
+		"the node reboots": func(w *world, k *simKeeper) {
+			delete(w.keepers, k.lane)
+			w.tell(DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+		},
+		"Nomad sees the exit": func(w *world, k *simKeeper) { w.endKeeper(k, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := autonomousWorld(t, 1)
+			id, keepers := w.running(2, simSpec(8, 8))
+			k := keepers[0]
+			w.disconnect(k)
+			w.wait(2 * time.Minute)
+			charged := w.core.gangs.get(id).rec.GPUMillis
+			w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Lost: true}})
+			w.tell(HostHeard{k.node.uuids})
+			w.tell(DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{k.lane}})
+			w.wait(time.Hour)
+			if rec := w.core.gangs.get(id).rec; rec.State != gang.Queued || charged == 0 || rec.GPUMillis != charged {
+				t.Fatalf("the gang is %s, and was charged %d and then %d", rec.State, charged, rec.GPUMillis)
+			}
+			k.node.silent = false
+			evidence(w, k)
+			w.await(id, gang.Running)
+		})
+	}
+}
+
+func TestSilence_ARebootNeedsNoTimeout(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	id, keepers := w.running(2, simSpec(8, 8))
+	w.disconnect(keepers[0])
+	delete(w.keepers, keepers[0].lane)
+	w.tell(DriverUp{UUIDs: keepers[0].node.uuids, LiveLanes: []gang.LaneID{}})
+	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+}
+
+func TestSilence_AWritableVolumeIsNeverShared(t *testing.T) {
+	w := autonomousWorld(t, 4)
+	w.writesVolume = true
+	id, keepers := w.running(2, simSpec(16, 8))
+	w.disconnect(keepers[1])
+	w.tell(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: ClassPeerLost, Retryable: true})
+	stopped := w.now.Add(2 * time.Minute)
+	w.until(2, "the next attempt", func() bool { return w.core.gangs.get(id).rec.Attempt == 2 })
+	if !w.now.After(stopped) {
+		t.Errorf("it began %s before the cut-off member stopped", stopped.Sub(w.now))
+	}
+}
+
+func TestSilence_MaxRunSparesWorkThatFinishedDuringAnOutage(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	spec := simSpec(8, 8)
+	spec.MaxRun = time.Minute
+	id, keepers := w.running(2, spec)
+	w.runSteps, keepers[0].steps = 0, 0
+	w.work(keepers[0])
+	w.now = w.now.Add(time.Hour)
+	w.restart(2)
+	w.succeedsIn(id, 1)
+}
+
+func TestSilence_AReleasedKeeperStopsWithoutSpendingARetry(t *testing.T) {
+	w := ready(t, 35, 2, 2)
+	id, keepers := w.running(2, simSpec(8, 8))
+	w.now = w.now.Add(time.Minute)
+	w.endKeeper(keepers[0], nil)
+	w.restart(2)
+	w.succeedsIn(id, 2)
+	w.wantFailures(id, 0)
+}
+
+func TestSilence_BeforeAdmissionRequeuesWithoutARetry(t *testing.T) {
+	w := ready(t, 35, 2, 2)
+	id := w.submit(simSpec(8, 8))
+	w.tell(HostSilent{w.core.gangs.get(id).lanes[0].rec.UUIDs})
+	w.wait(reconnectGrace)
+	w.wantVerdict(id, failure.NodeExcluded, gang.PartyNode, 0)
+}
+
+func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
+	w := autonomousWorld(t, 1)
+	w.laneIdle, w.runSteps = time.Hour, 1
+	w.restart(2)
+	w.until(2, "deciding", w.core.deciding)
+	w.succeedsIn(w.submit(simSpec(8, 8)), 1)
+	k := w.keepersInOrder()[0]
+	w.tell(DriverDown{k.node.uuids})
+	w.wait(time.Minute)
+	w.disconnect(k)
+	w.wait(time.Minute)
+	if l := w.core.lanes.get(k.lane); l.rec.State != gang.LaneIdle {
+		t.Errorf("the lane is %s: %s", l.rec.State, l.rec.Why)
+	}
+}

@@ -1,0 +1,33 @@
+package blob
+
+import (
+	"context"
+	"time"
+)
+
+type gateKey struct{}
+
+// WithWriteGate returns a context whose requests call wait before they write or delete, and again
+// before an upload becomes visible. The time spent in wait does not count against their timeouts.
+func WithWriteGate(ctx context.Context, wait func(context.Context) error) context.Context {
+	return context.WithValue(ctx, gateKey{}, wait)
+}
+
+func awaitGate(ctx context.Context) error {
+	if wait, ok := ctx.Value(gateKey{}).(func(context.Context) error); ok {
+		if err := wait(ctx); err != nil {
+			return permanent(err)
+		}
+	}
+	return nil
+}
+
+// mutate is do for a request that changes the store.
+func (b backoff) mutate(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
+	return b.do(ctx, 0, func(ctx context.Context) error {
+		if err := awaitGate(ctx); err != nil {
+			return err
+		}
+		return attempt(ctx, timeout, try)
+	})
+}

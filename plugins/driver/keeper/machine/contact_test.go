@@ -1,0 +1,92 @@
+package machine
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+var (
+	admitAutonomous = orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Autonomous: true})
+	leaderRenews    = orderOf(5, &linkpb.Lease{LeaseMillis: 15000})
+	followerRenews  = orderOf(0, &linkpb.Lease{LeaseMillis: 15000})
+	newStream       = orderOf(5, &linkpb.Leader{Self: true})
+)
+
+// autonomous returns a machine whose run began at t0, with a lost_after of two minutes.
+func autonomous(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine {
+	m, run := newTestMachine(""), runOf("sea-1", 1)
+	m.writesVolume, run.LostAfterMillis, run.MaxRunMillis = writesVolume, 120_000, uint64(maxRun.Milliseconds())
+	play(t, m, []Event{admitAutonomous, Prepared{}, readyA, readyB, orderOf(5, run), onAll})
+	return m
+}
+
+func TestMachine_WithoutGangd(t *testing.T) {
+	const expired = "end/0s Ended/LEASE_EXPIRED/true Closed/nomad=false/failed=false finish/1"
+	for name, c := range map[string]struct {
+		volume bool
+		maxRun time.Duration
+		events []Event
+		want   string
+	}{
+		"ranks run on":                      {events: []Event{24 * time.Hour, resultA, resultB}, want: "store"},
+		"a released leader imposes a lease": {events: []Event{admit, 15 * time.Second, Gone{}}, want: expired},
+		"a hold ends":                       {events: []Event{saveAt(7, true), 15 * time.Second}, want: "ask/7/true ask/7/false"},
+		"before max_run":                    {maxRun: time.Hour, events: []Event{59 * time.Minute}},
+		"at max_run":                        {maxRun: time.Hour, events: []Event{time.Hour}, want: "end/0s"},
+		"max_run is left to a leader":       {maxRun: time.Hour, events: []Event{59 * time.Minute, 55 * time.Second, leaderRenews, 10 * time.Second}},
+		"max_run spares a result":           {maxRun: time.Hour, events: []Event{resultA, resultB, 2 * time.Hour}, want: "store"},
+		"a volume before lost_after":        {volume: true, events: []Event{119 * time.Second, leaderRenews, 119 * time.Second}},
+		"a volume at lost_after":            {volume: true, events: []Event{2 * time.Minute, Gone{}}, want: expired},
+		"a volume and only a follower":      {volume: true, events: []Event{time.Minute, followerRenews, time.Minute, Gone{}}, want: expired},
+		"a volume and a deposed leader":     {volume: true, events: []Event{time.Minute, newStream, leaderRenews, time.Minute, Gone{}}, want: expired},
+		"a volume and a finished run":       {volume: true, events: []Event{resultA, resultB, time.Hour}, want: "store"},
+	} {
+		if got := play(t, autonomous(t, c.volume, c.maxRun), c.events); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestMachine_WritesOnlyInContactWithTheLeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		events   []Event
+		writable bool
+	}{
+		"no contact":       {nil, false},
+		"the leader":       {[]Event{leaderRenews}, true},
+		"a follower":       {[]Event{followerRenews}, false},
+		"before admission": {[]Event{newStream, leaderRenews}, false},
+		"after admission":  {[]Event{newStream, admitAutonomous}, true},
+		"after a refusal":  {[]Event{leaderRenews, orderOf(5, &linkpb.Refused{})}, false},
+	} {
+		m := autonomous(t, false, 0)
+		play(t, m, append([]Event{writeWindow}, c.events...))
+		if got := t0.Add(writeWindow).Before(m.WritableUntil()); got != c.writable {
+			t.Errorf("%s: writable is %v", name, got)
+		}
+	}
+}
+
+func TestMachine_IgnoresTheTermOfAnAgentThatDidNotAdmitIt(t *testing.T) {
+	m := autonomous(t, false, 0)
+	if got := play(t, m, []Event{orderOf(900, &linkpb.Leader{Self: true}), saveAt(7, false)}); got != "ask/7/false" {
+		t.Errorf("got %q, want the real leader's order obeyed", got)
+	}
+}
+
+func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
+	m := autonomous(t, false, 0)
+	play(t, m, []Event{resultA, resultB, Exited{Local: 0}})
+	if !slices.ContainsFunc(m.Replay(), func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetResult() }) {
+		t.Errorf("the replay does not say that the ranks have finished: %v", m.Replay())
+	}
+	if play(t, m, []Event{durable, Gone{}}); !m.HoldsResult() {
+		t.Error("the keeper would exit with an unreported result")
+	}
+	if play(t, m, []Event{Stopped{ByNomad: true}}); m.HoldsResult() {
+		t.Error("the keeper would outlive its task")
+	}
+}

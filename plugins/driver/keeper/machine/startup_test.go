@@ -1,0 +1,30 @@
+package machine
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+func TestARunnerCannotClaimUnusableWeights(t *testing.T) {
+	claim := Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: weights.ErrorClass}}}
+	if got := play(t, newTestMachine(""), []Event{admit, readyA, readyB, runIt, onAll, claim}); strings.Contains(got, "Error/weights_unusable") {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestMachine_UnusablePinClosesTheLane(t *testing.T) {
+	discard := PinDiscarded{ErrPinUnusable}
+	for before, events := range map[string][]Event{
+		"prepare":                         {admit, Prepared{}, discard},
+		"prepare Ready":                   {admit, readyA, readyB, discard, discard},
+		"prepare Ready dispatch":          {admit, readyA, readyB, runIt, Dispatched{Attempt: sea1, Err: ErrPinUnusable}},
+		"prepare Ready dispatch Accepted": {admit, readyA, readyB, runIt, onAll, resultA, discard, resultB},
+	} {
+		if got, want := play(t, newTestMachine(""), events), before+" Error/weights_unusable end/0s"; got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}

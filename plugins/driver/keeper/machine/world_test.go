@@ -1,0 +1,117 @@
+package machine
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+// TestWhatGangdIsToldOfRanks: every report calls a process by the number that
+// it has itself, whatever a process stands for.
+func TestWhatGangdIsToldOfRanks(t *testing.T) {
+	oom := Said{Message: runner.Failure{Attempt: sea1, Error: runner.Error{Class: "oom", Message: "no room"}}}
+	for processes, want := range map[string]string{
+		taskconfig.PerGPU: "Gang sea-1 attempt 1 started (member 1, ranks 4-7); stage 7; step 7; error 7; rank 7 failed (oom): no room; " +
+			"exit 7; rank 7 was killed by SIGKILL",
+		taskconfig.PerNode: "Gang sea-1 attempt 1 started (member 1, rank 1); stage 1; step 1; error 1; rank 1 failed (oom): no room; " +
+			"exit 1; rank 1 was killed by SIGKILL",
+	} {
+		c := laneOf4(processes)
+		last := c.Ranks() - 1
+		oom.Local = last
+		var words []string
+		for _, end := range []Event{oom, Exited{Local: last, Exit: killed9}} {
+			m, _ := handed(t, c, memberOf(1))
+			for _, e := range []Event{onAll, Said{last, runner.Stage{Attempt: sea1, Stage: "denoise"}}, Said{last, runner.Step{Attempt: sea1, I: 1, N: 2}}, end} {
+				for _, a := range m.Apply(t0, e) {
+					if word := rankIn(a); word != "" && !slices.Contains(words, word) {
+						words = append(words, word)
+					}
+				}
+			}
+			words = append(words, m.ending.reason)
+		}
+		if got := strings.Join(words, "; "); got != want {
+			t.Errorf("processes = %q:\ngot  %s\nwant %s", processes, got, want)
+		}
+	}
+}
+
+// rankIn is what an action says of a rank.
+func rankIn(a Action) string {
+	switch a := a.(type) {
+	case Tell:
+		return a.Message
+	case Report:
+		switch r := a.Report.(type) {
+		case *linkpb.KeeperReport_Stage:
+			return fmt.Sprintf("stage %d", r.Stage.Rank)
+		case *linkpb.KeeperReport_Step:
+			return fmt.Sprintf("step %d", r.Step.Rank)
+		case *linkpb.KeeperReport_Error:
+			return fmt.Sprintf("error %d", r.Error.Rank)
+		case *linkpb.KeeperReport_RankExit:
+			return fmt.Sprintf("exit %d", r.RankExit.Rank)
+		}
+	}
+	return ""
+}
+
+// TestAnOrderThatIsNoWorldOfProcesses: members of other sizes than this lane's
+// would count otherwise, and wait for each other for ever.
+func TestAnOrderThatIsNoWorldOfProcesses(t *testing.T) {
+	for name, spoil := range map[string]func(*linkpb.Run){
+		"begins within a member": func(r *linkpb.Run) { r.FirstRank = 2 },
+		"ends within a member":   func(r *linkpb.Run) { r.World, r.Peers = 10, append(slices.Clone(r.Peers), "c", "c") },
+		"one host a member":      func(r *linkpb.Run) { r.Peers = []string{"a", "b"} },
+	} {
+		r := memberOf(1)
+		spoil(r)
+		if checkWorld(memberOf(1), 1, 4) != "" || checkWorld(r, 1, 4) == "" {
+			t.Errorf("%s: the order %v was not refused, or a good one was", name, r)
+		}
+	}
+}
+
+// handed gives a lane the order to run, and returns what its ranks are handed.
+func handed(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *linkpb.Run) {
+	t.Helper()
+	m := New(c, t0)
+	m.Apply(t0, admit)
+	m.Apply(t0, Prepared{})
+	for local := range c.Ranks() {
+		m.Apply(t0, Said{local, runner.Ready{ModelDigest: "d"}})
+	}
+	for _, a := range m.Apply(t0, orderOf(5, order)) {
+		if d, ok := a.(Dispatch); ok {
+			return m, d.Run
+		}
+	}
+	t.Fatal("the order was not handed on")
+	return nil, nil
+}
+
+// memberOf is the order to one member of a gang of 2 members with 4 GPUs each,
+// as gangd gives it.
+func memberOf(member uint32) *linkpb.Run {
+	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: member, FirstRank: 4 * member, World: 8,
+		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}
+	if member > 0 {
+		r.MasterAddress, r.MasterPort = "a", 29500
+	}
+	return r
+}
+
+func laneOf4(processes string) lane.Config {
+	return lane.Config{
+		Lane: "l1", Processes: processes, ReadyTimeout: time.Minute,
+		GPUs: []lane.GPU{{Index: 0, UUID: "g0"}, {Index: 1, UUID: "g1"}, {Index: 2, UUID: "g2"}, {Index: 3, UUID: "g3"}},
+	}
+}

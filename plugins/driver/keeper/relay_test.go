@@ -1,0 +1,101 @@
+package keeper
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+func TestStepsAreSentTogetherAndNoneIsLost(t *testing.T) {
+	var sent, all []uint32
+	r := newRelay(func(k *linkpb.KeeperReport) {
+		sent = append(sent, k.GetStep().GetI())
+		for _, p := range k.GetStep().GetPast() {
+			all = append(all, p.GetI())
+		}
+		all = append(all, k.GetStep().GetI())
+	})
+	now := t0
+	for i := uint32(1); i <= 25; i++ {
+		r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{I: i, N: 25}}})
+		now = now.Add(10 * time.Millisecond)
+	}
+	if got := fmt.Sprint(sent); got != "[1 11 21]" {
+		t.Errorf("steps sent: %v, want 1, 11, 21", got)
+	}
+	if due := r.due(); due != t0.Add(300*time.Millisecond) {
+		t.Errorf("due at %v", due)
+	}
+	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{}})
+	if got := fmt.Sprint(sent); got != "[1 11 21 25 0]" {
+		t.Errorf("sent: %v, want the last step before the result", got)
+	}
+	for i, step := range all[:25] {
+		if step != uint32(i+1) {
+			t.Fatalf("gangd hears of the steps %v", all)
+		}
+	}
+}
+
+// The ranks of a gang end a step together: they wait for each other, but not for long.
+func TestStepsOfAllRanksAreOneReport(t *testing.T) {
+	var sent []string
+	r := newRelay(func(k *linkpb.KeeperReport) {
+		if k.GetStep() == nil {
+			return
+		}
+		words := fmt.Sprint(k.GetStep().GetRank())
+		for _, o := range k.GetStep().GetOthers() {
+			words += fmt.Sprint(" ", o.GetRank())
+		}
+		sent = append(sent, words)
+	})
+	r.heard(&linkpb.Leader{Protocol: 2})
+	now := t0
+	completes := func(ranks ...uint32) {
+		for _, rank := range ranks {
+			r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Rank: rank, I: uint32(now.Sub(t0)/time.Second) + 1}}})
+		}
+	}
+	completes(0, 1, 2) // the first is the only one that is known
+	if due := r.due(); due != now.Add(abreast) {
+		t.Errorf("the others are due at %s", due.Sub(now))
+	}
+	r.flush(now.Add(abreast), false)
+	now = now.Add(time.Second)
+	completes(2, 1, 0)
+	now = now.Add(time.Second)
+	completes(0, 1)
+	r.flush(now.Add(abreast), false)
+	// Steps are faster than reports: those of all ranks go together all the same.
+	for range 4 {
+		now = now.Add(50 * time.Millisecond)
+		completes(0, 1, 2)
+		r.flush(now.Add(abreast), false)
+	}
+	// The next gang has other ranks here: nobody waits for those of the last one.
+	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{}}})
+	completes(8)
+	// An older agent understands one rank a report.
+	r.heard(&linkpb.Leader{})
+	now = now.Add(time.Second)
+	completes(9, 8)
+	if got := strings.Join(sent, ", "); got != "0, 1 2, 0 1 2, 0 1, 0 1 2, 0 1 2, 0 1 2, 8, 9, 8" {
+		t.Errorf("sent: %s", got)
+	}
+}
+
+func TestAReportHasSoManySteps(t *testing.T) {
+	var last *linkpb.Step
+	r := newRelay(func(k *linkpb.KeeperReport) { last = k.GetStep() })
+	for i := uint32(1); i <= 1000; i++ {
+		r.send(t0, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{I: i, Crc: i}}})
+	}
+	r.flush(t0, true)
+	if n := len(last.GetPast()); last.GetI() != 1000 || n != maxPast || last.GetPast()[n-1].GetCrc() != 999 {
+		t.Errorf("the last report is of step %d, with %d others, the last of them %v", last.GetI(), n, last.GetPast()[n-1])
+	}
+}
