@@ -88,7 +88,9 @@ func TestSilence_BlipsCostNothing(t *testing.T) {
 
 func TestSilence_ProgressOutweighsIt(t *testing.T) {
 	w := autonomousWorld(t, 4)
-	id, keepers := w.running(2, simSpec(16, 8))
+	spec := simSpec(16, 8)
+	spec.Timeouts.Step = 30 * time.Second
+	id, keepers := w.running(2, spec)
 	w.disconnect(keepers[1])
 	for step := range 600 {
 		w.tell(KeeperStep{Keeper: keepers[0].id(), Run: keepers[0].run, N: w.runSteps, RankStep: RankStep{Rank: keepers[0].first, I: step + 100}})

@@ -46,6 +46,7 @@ type keeper struct {
 	// run is the one that the ranks are at.
 	run       *share
 	transfers []*transfer
+	gated     []func() // writes that wait for contact with the leader
 	// transferring is the run of the latest download or result; waited is set while that waits for the store.
 	transferring *linkpb.Run
 	waited       bool
@@ -63,6 +64,9 @@ func startKeeper(n *node, al *allocation) {
 	}
 	k.cfg.Lane, k.cfg.AllocID, k.cfg.NodeID, k.cfg.JobID = string(k.lane), al.id, n.id, al.job.id
 	k.cfg.Processes, k.cfg.Protocol, k.cfg.KillGrace, k.cfg.ReadyTimeout = taskconfig.PerGPU, protocols[order.Template], killGrace, time.Minute
+	if n.w.seed%4 == 1 && order.Template == "script" {
+		k.cfg.Mounts = []lane.Mount{{Source: "/shared", Target: "/shared"}}
+	}
 	k.machine = real.New(k.cfg, n.w.now)
 	k.alive = func() bool { return !k.dead }
 	k.opened, k.take = k.greet, k.obey
@@ -89,7 +93,7 @@ func (k *keeper) after(d time.Duration, do func()) { k.w.after(d, k.mine(do)) }
 // greet asks to be admitted, and says again what the agent may not have heard.
 func (k *keeper) greet(st *stream) {
 	hello := k.machine.Hello()
-	hello.Capabilities = gang.KeeperCapabilities().Names()
+	hello.Capabilities = slices.DeleteFunc(gang.KeeperCapabilities(), func(c gang.Capability) bool { return c == gang.CapabilityAutonomy && k.released }).Names()
 	hello.Protocol, hello.Lane, hello.Allocation, hello.Address = link.Protocol, k.cfg.Lane, k.cfg.AllocID, k.node.id
 	name := link.Keeper{Lane: k.lane, Allocation: k.al.id}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: hello}}
@@ -123,6 +127,9 @@ func (k *keeper) obey(o *linkpb.KeeperOrder) {
 	if k.dead || k.redirected(o.GetLeader()) {
 		return
 	}
+	if a := o.GetAdmitted(); a != nil && k.released {
+		a.Autonomous = false
+	}
 	k.handle(real.Ordered{Order: o})
 }
 
@@ -140,6 +147,12 @@ func (k *keeper) handle(e real.Event) {
 	}
 	k.w.seeKeeper(k)
 	k.arm()
+	if gated := k.gated; len(gated) > 0 && k.writable() {
+		k.gated = nil
+		for _, write := range gated {
+			write()
+		}
+	}
 }
 
 // arm has time pass for the machine when it is due.
@@ -284,6 +297,7 @@ func (k *keeper) dispatch(a real.Dispatch) {
 		}
 		if err == nil && !k.ending {
 			k.w.checkStart(k, run)
+			k.w.checkVolume(k, run)
 			k.w.checkInputs(a.Run)
 			k.w.checkResume(run, from.Step, at)
 			k.run = k.w.join(k, a.Run, port, from.Step, at)
@@ -326,6 +340,7 @@ func (k *keeper) store(a real.Store) {
 		if k.w.blobs.down {
 			return nil, errStoreDown
 		}
+		k.w.checkWrite(k)
 		return &linkpb.Artifact{Key: gang.ResultPrefix(gang.ID(run.Gang)) + sum, Sha256: sum, Bytes: 8}, nil
 	}, func(made *linkpb.Artifact, err error) {
 		k.handle(real.Stored{Attempt: run, Artifact: made, Err: err})
@@ -354,12 +369,15 @@ func (k *keeper) begin(commit bool, do func() (any, error), answer func(any, err
 	}
 	t.answer = func(err error) { finish(nil, err) }
 	k.transfers = append(k.transfers, t)
-	call(k.w, k, atBlobs, func() (any, error) {
-		if t.answered || k.dead {
-			return nil, errGivenUp
-		}
-		return do()
-	}, finish)
+	k.whenWritable(func() {
+		call(k.w, k, atBlobs, func() (any, error) {
+			if t.answered || k.dead {
+				return nil, errGivenUp
+			}
+			k.w.checkWrite(k)
+			return do()
+		}, finish)
+	})
 }
 
 func (k *keeper) giveUp(commits bool) {

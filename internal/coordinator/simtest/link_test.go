@@ -19,11 +19,8 @@ const (
 	backoffMax    = 2 * time.Second
 	retellFirst   = 2 * time.Second
 	retellMost    = 4 * time.Minute
-	aloneEvery    = time.Minute
-	// Where more than manyLate nodes are late, they may say nothing for manyPatience as long.
-	lateAfter    = link.SilentAfter*2/3 + link.SilentAfter/9
-	manyLate     = 3
-	manyPatience = 8
+	aloneAfter    = 5 * time.Second
+	helloInterval = 20 * time.Second
 )
 
 // server is an agent's side of the link.
@@ -35,8 +32,7 @@ type server struct {
 	hosts   []host
 	// No host is suspected before grace; watched is when they were looked at last.
 	grace, watched, renewed time.Time
-	alone                   time.Time // when it last took itself for the one that is cut off
-	patientUntil            time.Time // with nodes that say nothing, since many of them were late
+	heardInTerm             time.Time // zero once it has stepped down for hearing no node
 }
 
 // host is what a server knows of a node.
@@ -110,7 +106,7 @@ func (s *server) lead(self bool, term gang.Sealed) {
 		s.follow()
 		return
 	}
-	s.grace = s.w.now.Add(link.SilentAfter + backoffMax)
+	s.grace, s.heardInTerm = s.w.now.Add(link.SilentAfter+backoffMax), time.Time{}
 	for _, st := range s.streams {
 		st.client.wait = backoffMin
 		s.drop(st)
@@ -212,7 +208,7 @@ func (s *server) woke() { s.grace = s.w.now.Add(link.SilentAfter) }
 // heardFrom notes a sign of life of a node.
 func (s *server) heardFrom(n *node) {
 	h := &s.hosts[n.number]
-	h.known, h.heard = true, s.w.now
+	h.known, h.heard, s.heardInTerm = true, s.w.now, s.w.now
 	if h.silent {
 		h.silent = false
 		s.hear(link.HostHeard{UUIDs: n.uuids})
@@ -227,58 +223,21 @@ func (s *server) watchHosts() {
 			s.heardFrom(st.client.node)
 		}
 	}
-	if s.w.now.After(s.grace) && s.w.now.Sub(s.alone) > aloneEvery && s.isAlone() {
-		s.alone, s.grace = s.w.now, s.w.now.Add(link.SilentAfter+backoffMax)
+	if s.w.now.After(s.grace) && !s.heardInTerm.IsZero() && s.w.now.Sub(s.heardInTerm) > aloneAfter {
+		s.heardInTerm = time.Time{}
 		s.w.counts["leaders that heard no node"]++
-		s.term.end(errors.New("none of the nodes is heard any more"))
+		s.term.end(errors.New("no heartbeats from any node"))
 		return
 	}
-	patience := s.patience()
 	for i := range s.hosts {
 		h := &s.hosts[i]
-		if s.w.now.Before(s.grace) || !h.known || h.silent || s.w.now.Sub(h.heard) <= patience {
+		if s.w.now.Before(s.grace) || !h.known || h.silent || s.w.now.Sub(h.heard) <= link.SilentAfter {
 			continue
 		}
 		h.silent = true
 		s.w.events++
 		s.hear(link.HostSilent{UUIDs: s.w.nodes[i].uuids})
 	}
-}
-
-// patience is for how long a node may say nothing.
-func (s *server) patience() time.Duration {
-	late := 0
-	for _, h := range s.hosts {
-		if h.known && !h.silent && s.w.now.Sub(h.heard) > lateAfter {
-			late++
-		}
-	}
-	if late > manyLate {
-		if s.w.now.After(s.patientUntil) {
-			s.w.counts["leaders that heard few nodes"]++
-		}
-		s.patientUntil = s.w.now.Add(manyPatience * link.SilentAfter)
-	}
-	if s.w.now.Before(s.patientUntil) {
-		return manyPatience * link.SilentAfter
-	}
-	return link.SilentAfter
-}
-
-// isAlone reports whether one of several nodes is silent, and the others are not heard either.
-func (s *server) isAlone() bool {
-	silent, all := false, 0
-	for _, h := range s.hosts {
-		if !h.known || h.silent {
-			continue
-		}
-		unheard := s.w.now.Sub(h.heard)
-		if unheard < link.SilentAfter/2 {
-			return false
-		}
-		all, silent = all+1, silent || unheard > link.SilentAfter
-	}
-	return silent && all > 2
 }
 
 // client is the side of a process on a node: it keeps one stream open, to the leader

@@ -35,6 +35,8 @@ type node struct {
 	uuids  []string
 	up     bool
 	boot   int
+	// released is true if its keepers have a lease, and Nomad ends its lanes for missed heartbeats.
+	released bool
 	// users are the keepers whose ranks live on each GPU.
 	users   [gpusPerNode]*keeper
 	keepers []*keeper
@@ -60,7 +62,7 @@ type node struct {
 }
 
 func newNode(w *world, number int, at place) *node {
-	n := &node{w: w, number: number, place: at, id: fmt.Sprintf("node-%d", number), heard: w.now}
+	n := &node{w: w, number: number, place: at, id: fmt.Sprintf("node-%d", number), heard: w.now, released: w.seed%5 == 0 && number%2 == 0}
 	for g := range gpusPerNode {
 		n.uuids = append(n.uuids, fmt.Sprintf("GPU-%d-%d", number, g))
 	}
@@ -112,7 +114,7 @@ func (n *node) start() {
 
 // hello says what the driver plugin says of its node.
 func (n *node) hello(st *stream) {
-	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Problem: n.problem}
+	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
 	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
 }
 

@@ -204,7 +204,7 @@ func (o *orchestrator) nodeLost(n *node) {
 	n.nomadSays = down
 	n.changed()
 	for _, al := range n.allocations {
-		if al.phase == running {
+		if al.phase == running && n.released {
 			al.phase, al.stop = lost, true
 			o.w.seeLane(al.job.order.Lane, jobLost)
 			o.changed(al)

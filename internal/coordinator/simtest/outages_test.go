@@ -82,7 +82,7 @@ func (n *node) failStart(al *allocation) {
 func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() (T, error), done func(T, error)) {
 	k.transferring = run
 	var try func()
-	try = func() {
+	send := func() {
 		call(k.w, k, atBlobs, transfer, func(out T, err error) {
 			if k.transferring != run {
 				return
@@ -100,6 +100,9 @@ func awaitStore[T any](k *keeper, run *linkpb.Run, result bool, transfer func() 
 			}
 			done(out, err)
 		})
+	}
+	if try = send; result {
+		try = func() { k.whenWritable(send) }
 	}
 	try()
 }

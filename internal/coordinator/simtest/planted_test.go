@@ -29,6 +29,8 @@ type planted struct {
 	noStrays bool
 	// noUndo: what the engine tried for a gang that does not fit stays taken.
 	noUndo bool
+	// noGate: keepers write to the blob store without contact with the leader.
+	noGate bool
 }
 
 // ops are those of a transaction of a term.
@@ -87,6 +89,7 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 	const enough = 2_000_000 // events
 	for name, p := range map[string]planted{
 		"no fence in transactions":             {noFence: true},
+		"no write gate":                        {noGate: true},
 		"no admission":                         {noAdmission: true},
 		"no start barrier":                     {noBarrier: true},
 		"no manifests of checkpoints":          {noManifest: true},

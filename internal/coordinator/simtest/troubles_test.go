@@ -43,7 +43,7 @@ func (w *world) crashes(a *agent) bool {
 func (w *world) disturb() {
 	w.events++
 	a, n := w.agents[w.rng.IntN(len(w.agents))], w.nodes[w.rng.IntN(len(w.nodes))]
-	switch w.rng.IntN(29) {
+	switch w.rng.IntN(31) {
 	case 0:
 		a.crash()
 	case 1, 2:
@@ -110,6 +110,10 @@ func (w *world) disturb() {
 		}
 	case 24:
 		w.partMany(a)
+	case 29:
+		w.isolate(n, w.between(10*time.Second, 4*time.Minute))
+	case 30:
+		w.stopAgents(w.between(time.Second, 3*time.Minute))
 	case 27, 28:
 		w.reload()
 	default:

@@ -63,7 +63,7 @@ var rules = scheduler.Config{
 func newWorld(seed uint64, p planted) *world {
 	const agents = 3
 	nodes := 4
-	if seed%3 == 0 { // so that many can be late, and others not
+	if seed%3 == 0 { // so that many can be silent, and others not
 		nodes = 6
 	}
 	w := &world{
@@ -97,6 +97,7 @@ func newWorld(seed uint64, p planted) *world {
 	for _, n := range w.nodes {
 		n.start()
 		n.beat()
+		n.repeatHello()
 	}
 	return w
 }

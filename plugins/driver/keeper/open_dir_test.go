@@ -7,11 +7,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/dirtar"
 )
 
 func TestReplacedOutputDirectoryIsNotStored(t *testing.T) {
-	run := runOf("sea-1", 1)
+	run := &linkpb.Run{Gang: "sea-1", Attempt: 1}
 	run.BlobUrl = "file://" + t.TempDir()
 	for name, replace := range map[string]func(path string) error{
 		"link":          func(path string) error { return os.Symlink("../../other", path) },

@@ -51,18 +51,3 @@ func TestKeeperRejectsForbiddenOverrides(t *testing.T) {
 		t.Errorf("an allowed override is rejected: %v", err)
 	}
 }
-
-func TestOverridesNeedALaneOfTheirOwn(t *testing.T) {
-	custom, plain := &linkpb.Run{Gang: "a", Overrides: []byte("{}")}, &linkpb.Run{Gang: "b"}
-	for _, c := range []struct {
-		openedFor, run *linkpb.Run
-		fit            bool
-	}{
-		{custom, custom, true}, {nil, plain, true}, {custom, plain, false}, {plain, custom, false},
-		{custom, &linkpb.Run{Gang: "b", Overrides: custom.Overrides}, false},
-	} {
-		if overridesFit(c.openedFor, c.run) != c.fit {
-			t.Errorf("opened for %v, run %v: want %v", c.openedFor, c.run, c.fit)
-		}
-	}
-}

@@ -22,7 +22,7 @@ import (
 func resumingLane(t *testing.T, savedRanks int) (*ranks, *linkpb.Run) {
 	t.Helper()
 	m := checkpoint.Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 7}}
-	run := runOf("sea-1", 2)
+	run := &linkpb.Run{Gang: "sea-1", Attempt: 2, FirstRank: 2, World: 4, Member: 1}
 	run.BlobUrl, run.Resume = "file://"+t.TempDir(), m.Point().Key()
 	store, err := blob.Open(t.Context(), run.BlobUrl)
 	if err != nil {

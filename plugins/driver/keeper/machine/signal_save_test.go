@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -55,7 +54,7 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 	} {
 		m := newTestMachine(taskconfig.ProtocolNone)
 		play(t, m, append([]Event{admit, Prepared{}, runIt, onAll}, c.before...))
-		if got := strings.ReplaceAll(play(t, m, c.events), "machine.", ""); got != c.want {
+		if got := play(t, m, c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
@@ -25,6 +26,21 @@ func TestMachine_UnusablePinClosesTheLane(t *testing.T) {
 	} {
 		if got, want := play(t, newTestMachine(""), events), before+" Error/weights_unusable end/0s"; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestOverridesNeedALaneOfTheirOwn(t *testing.T) {
+	custom, plain := &linkpb.Run{Gang: "a", Overrides: []byte("{}")}, &linkpb.Run{Gang: "b"}
+	for _, c := range []struct {
+		openedFor, run *linkpb.Run
+		fit            bool
+	}{
+		{custom, custom, true}, {nil, plain, true}, {custom, plain, false}, {plain, custom, false},
+		{custom, &linkpb.Run{Gang: "b", Overrides: custom.Overrides}, false},
+	} {
+		if overridesFit(c.openedFor, c.run) != c.fit {
+			t.Errorf("opened for %v, run %v: want %v", c.openedFor, c.run, c.fit)
 		}
 	}
 }

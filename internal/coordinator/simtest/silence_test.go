@@ -1,0 +1,128 @@
+package simtest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+// isolate cuts a node off from the agents and Nomad, but not from its peers or the blob store.
+func (w *world) isolate(n *node, span time.Duration) {
+	w.counts["nodes isolated"]++
+	w.partFor(n.place, atNomad, false, span)
+	for _, a := range w.agents {
+		w.partFor(n.place, a.place, false, span)
+	}
+}
+
+// stopAgents freezes all agents.
+func (w *world) stopAgents(span time.Duration) {
+	w.counts["all agents stopped"]++
+	for _, a := range w.agents {
+		a.pause(span)
+	}
+}
+
+func (n *node) liveLanes() *linkpb.LiveLanes {
+	if n.released {
+		return nil
+	}
+	live := new(linkpb.LiveLanes)
+	for _, k := range n.keepers {
+		live.Lanes = append(live.Lanes, string(k.lane))
+	}
+	return live
+}
+
+func (n *node) repeatHello() {
+	n.w.after(helloInterval, n.repeatHello)
+	n.helloAgain()
+}
+
+func (k *keeper) writable() bool {
+	return k.released || k.w.planted.noGate || k.w.now.Before(k.machine.WritableUntil())
+}
+
+// whenWritable models the keeper's write gate.
+func (k *keeper) whenWritable(write func()) {
+	if k.writable() {
+		write()
+		return
+	}
+	k.w.counts["writes that wait for the leader"]++
+	k.gated = append(k.gated, write)
+}
+
+// checkWrite: a keeper changes nothing in the blob store once its lane is lost.
+func (w *world) checkWrite(k *keeper) {
+	l := w.lane(k.lane)
+	if l.record == string(gang.LaneLost) && !l.damaged && !k.released && !k.dead && !w.troubles.setBack && !w.undone.admitted[k.al.id] && k.stream == nil {
+		w.broken("%s writes to the blob store, although its lane is lost", k)
+	}
+}
+
+// checkVolume: two attempts of a gang with a writable volume never run at once.
+func (w *world) checkVolume(k *keeper, run runner.Attempt) {
+	if len(k.cfg.Mounts) == 0 || w.undone.gangs[gang.ID(run.Gang)] {
+		return
+	}
+	for _, n := range w.nodes {
+		for _, other := range n.keepers {
+			s := other.run
+			if s == nil || s.over || other.ending || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
+				continue
+			}
+			w.broken("%s starts %v while %s runs %v on the same volume", k, run, other, s.run)
+		}
+	}
+}
+
+// Neither silence shorter than lost_after nor an outage of the agents restarts a running gang.
+func TestSilence_RestartsNothing(t *testing.T) {
+	counts := make(map[string]int)
+	for _, seed := range []uint64{2, 3, 4, 6, 7, 8, 11, 12} { // no released keepers, and no volumes
+		w := newWorld(seed, planted{})
+		w.calm()
+		if broken := w.breaks(w.runWithSilence); broken != "" {
+			t.Fatalf("seed %d: %s\n%s", seed, broken, w.story.tail())
+		}
+		for what, n := range w.counts {
+			counts[what] += n
+		}
+	}
+	for _, what := range []string{"nodes isolated", "all agents stopped", "writes that wait for the leader"} {
+		if counts[what] == 0 {
+			t.Errorf("never simulated: %s", what)
+		}
+	}
+}
+
+func (w *world) runWithSilence() {
+	w.users.longer = 100
+	w.pass(10 * time.Second)
+	for range 5 {
+		w.users.submit()
+		w.pass(w.between(2*time.Second, 5*time.Second))
+		span := w.between(time.Second, 8*time.Second)
+		if w.oneIn(2) {
+			w.isolate(w.nodes[w.rng.IntN(len(w.nodes))], span)
+		} else {
+			span = w.between(time.Second, 20*time.Minute)
+			w.stopAgents(span)
+		}
+		w.pass(span + 20*time.Second)
+	}
+	w.rest(time.Hour)
+	w.checkEnds()
+	for id := range w.users.gangs {
+		rec := w.blobs.latestOf(id)
+		for _, a := range rec.Attempts {
+			if rec.Failures > 0 || a.Started != 0 && a.Failure != "" {
+				w.broken("gang %s was restarted: %+v", id, rec.Attempts)
+			}
+		}
+	}
+}
