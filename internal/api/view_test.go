@@ -19,8 +19,9 @@ var omitted = map[string]string{
 	"gang.Spec.Training":   "only selects nodes during an upgrade",
 	"gang.Spec.Warmup":     "shown in the name of the gang",
 
-	"gang.Spec.Submission": "only detects retries",
-	"gang.Window.Names":    "resolved to nodes",
+	"gang.Spec.Submission":     "only detects retries",
+	"gang.Record.FailedAtStep": "only resets failures",
+	"gang.Window.Names":        "resolved to nodes",
 
 	"gang.Spec.DeadlineMillis": "a property of the video",
 }
@@ -140,7 +141,7 @@ func fullRequest() client.GangRequest {
 	return client.GangRequest{
 		Name: "sea", Template: "ddim", Tenant: "acme", Tier: "background", Model: "wan", Reuse: "tenant",
 		GPUs: 16, GPUsPerNode: 8, GPU: "H100-80GB", GPUMemory: "60GiB",
-		Estimate: minute, MaxRun: 90 * minute, InfraRetries: new(5), Preemptible: new(false),
+		Estimate: minute, MaxRun: 90 * minute, LostAfter: minute, InfraRetries: new(5), Preemptible: new(false),
 		StartTimeout: minute, StepTimeout: minute, FinishTimeout: minute,
 		Elastic:    map[string]client.Duration{"8": 2 * minute, "16": minute},
 		Topology:   client.Topology{Require: "spine", Prefer: "leaf", Segment: 2},

@@ -81,7 +81,7 @@ func TestPrefetchIsReusedAndDiscarded(t *testing.T) {
 	if err != nil || r.downloadedBytes.Load() != 4 {
 		t.Fatalf("downloaded %d bytes: %v", r.downloadedBytes.Load(), err)
 	}
-	<-r.download(t.Context(), machine.Dispatch{Run: runOf("other", 1)}).done
+	<-r.download(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "other", Attempt: 1}}).done
 	if _, err := os.Stat(filepath.Join(r.cfg.TaskDir, f.dir)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the next gang can see the checkpoint: %v", err)
 	}
