@@ -61,7 +61,7 @@ type checkup struct {
 // checkUp looks at everything, and with fix mends what can be mended safely.
 func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version string, fix bool) (doctor.Report, error) {
 	log := hclog.NewNullLogger()
-	c := &checkup{cfg: cfg, loop: loop, facts: doctor.Facts{Version: version, Autoscaled: len(cfg.Capacity.Pools) > 0}}
+	c := &checkup{cfg: cfg, loop: loop, facts: doctor.Facts{Version: version, Now: time.Now(), Agent: cfg.Name, Autoscaled: len(cfg.Capacity.Pools) > 0}}
 	for _, level := range cfg.Topology.Levels {
 		c.facts.Keys = append(c.facts.Keys, cfg.Topology.MetaPrefix+level)
 	}
@@ -119,6 +119,8 @@ func (c *checkup) look(ctx context.Context) {
 			c.facts.Lanes = append(c.facts.Lanes, l)
 		}
 	}
+	shared, _ := c.loop.Credentials(ctx)
+	c.facts.Credentials = append(c.facts.Credentials, shared...)
 	c.facts.Nodes, _ = c.loop.Nodes(ctx) // an error is that of one who no longer leads
 	c.noteOwnership(after)
 }
@@ -131,6 +133,7 @@ func (c *checkup) lookAround(ctx context.Context, census *coordinator.Census) {
 	var looks sync.WaitGroup
 	looks.Go(func() { c.lookAtConsul(ctx) })
 	looks.Go(func() { c.lookAtNomad(ctx, census) })
+	looks.Go(func() { c.facts.Credentials = newCredentialWatch(c.cfg, c.consul, c.nomad).own(ctx) })
 	if c.facts.Blob.Err == nil {
 		looks.Go(func() { c.lookAtBlobs(ctx, census) })
 	}

@@ -16,7 +16,7 @@ func (a *agent) collectors() []prometheus.Collector {
 	}
 	cfg := a.reloader.config
 	return []prometheus.Collector{
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), a.credentials,
 		gauge("gangd_leader", "1 if this agent is the leader.",
 			func() float64 { return oneIf(a.loop.Leading()) }),
 		gauge("gangd_config_last_reload_successful", "0 if the last reload failed.",

@@ -128,7 +128,8 @@ type agent struct {
 	http    *api.Server
 	videos  *videoService // nil without a videos block
 	// reloader has the settings in force; cfg keeps those of the start.
-	reloader *reloader
+	reloader    *reloader
+	credentials *credentialWatch
 
 	mu     sync.Mutex
 	leader consul.Leadership // as Consul tells it
@@ -157,6 +158,9 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		return nil, err
 	}
 	if a.store, err = openConsul(cfg, log.Named("consul")); err != nil {
+		return nil, err
+	}
+	if a.credentials, err = watchCredentials(cfg, a.store, log); err != nil {
 		return nil, err
 	}
 	if a.blobs, err = blob.Open(ctx, cfg.Blob.URL); err != nil {

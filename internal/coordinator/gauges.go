@@ -14,6 +14,10 @@ type Gauges struct {
 	Shares    gang.Shares
 	Nodes     map[cluster.NodeState]int
 	GPUs      map[string]*GPUStates // by model
+	// Unhealthy counts nodes by the check that they fail.
+	Unhealthy map[cluster.HealthCheck]int
+	// BlobUnwritable counts the nodes whose last write to the blob store failed, unhealthy or not.
+	BlobUnwritable int
 	// Copies counts model versions on nodes. RemainingBytes is what their downloads lack.
 	Copies         map[weights.State]int
 	RemainingBytes int64
@@ -45,10 +49,14 @@ func (v View) Gauges() Gauges {
 	out := Gauges{
 		Workloads: v.workloadGauges(), Shares: v.core.engine.Shares(v.core.now),
 		Nodes: make(map[cluster.NodeState]int), GPUs: make(map[string]*GPUStates), Copies: make(map[weights.State]int),
+		Unhealthy: make(map[cluster.HealthCheck]int), BlobUnwritable: len(v.core.health.store.Failures()),
 	}
 	for _, n := range v.Cluster().Nodes() {
 		if out.Nodes[n.State]++; len(n.GPUs) > 0 {
 			v.countGPUs(n, tallyOf(out.GPUs, n.Model))
+		}
+		if check := v.failedCheck(n); check != "" {
+			out.Unhealthy[check]++
 		}
 	}
 	for _, host := range v.core.caches.byNode {

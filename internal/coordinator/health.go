@@ -171,7 +171,6 @@ func (h *healthChecks) reviewStrikes() {
 	before := h.strikes.Suspects()
 	var changed []string
 	for _, s := range h.strikes.Review(h.now, len(h.engine.Cluster().Nodes())) {
-		// One workload alone must not get a node excluded for lacking a network that it does not use.
 		if s.SetAside && !slices.Contains(before, s) {
 			changed = append(changed, s.Node)
 		}
@@ -224,6 +223,13 @@ func (c *Core) concludeProbes() {
 		}
 		c.settle(g)
 	}
+}
+
+func (v View) failedCheck(n *cluster.Node) cluster.HealthCheck {
+	if n.State != cluster.NodeUnhealthy || len(n.GPUs) == 0 {
+		return ""
+	}
+	return v.core.nodes.FailedCheck(n.GPUs[0].UUID)
 }
 
 // conditions reports the problems that make no node unhealthy.

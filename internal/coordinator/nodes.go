@@ -143,9 +143,7 @@ func (v View) Nodes() []cluster.NodeStatus {
 		if n.Capacity != (cluster.Room{}) {
 			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
 		}
-		if n.State == cluster.NodeUnhealthy && len(n.GPUs) > 0 {
-			s.FailedCheck = v.core.nodes.FailedCheck(n.GPUs[0].UUID)
-		}
+		s.FailedCheck = v.failedCheck(n)
 		plugin, ahead := v.core.nodes.Plugin(n.ID)
 		s.Plugin, s.ClockAheadMillis = plugin, ahead.Milliseconds()
 		s.GPUs = make([]cluster.GPUStatus, 0, len(n.GPUs))

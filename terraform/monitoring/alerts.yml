@@ -136,6 +136,33 @@ groups:
           summary: More than 5% of nodes are silent, unhealthy, unknown or down.
           runbook: docs/troubleshooting.md#a-node-accepts-no-gangs
 
+      - alert: GangdNodeUnhealthy
+        expr: sum by (job, check) (gangd_unhealthy_nodes{check!="blob_store"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Some nodes fail the {{ $labels.check }} check and take no gangs.
+          runbook: docs/troubleshooting.md#a-node-is-unhealthy
+
+      - alert: GangdNodeCannotWriteBlobs
+        expr: sum by (job) (gangd_blob_unwritable_nodes) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Some nodes cannot write to the blob store.
+          runbook: docs/troubleshooting.md#a-node-is-unhealthy
+
+      - alert: GangdCredentialExpiring
+        expr: gangd_credentials_expiring > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Agent {{ $labels.instance }} reports an expiring {{ $labels.kind }}.
+          runbook: docs/troubleshooting.md#a-certificate-or-token-expires
+
       - alert: GangdGPUsOutOfService
         expr: sum by (job, state) (gangd_gpu_states{state=~"unhealthy|quarantined"}) > 0
         for: 30m

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/gangd/gangd/internal/auth"
 )
 
 // ConfigStatus is what an agent reports about its configuration.
@@ -16,6 +18,8 @@ type ConfigStatus struct {
 	ReloadError string `json:"reload_error,omitempty"`
 	// NeedRestart names the changed settings that are not in force.
 	NeedRestart []string `json:"need_restart,omitempty"`
+	// Credentials are the agent's own certificates and ACL tokens that expire.
+	Credentials []auth.Credential `json:"credentials,omitempty"`
 }
 
 func (f Facts) configuration() (out []Finding) {

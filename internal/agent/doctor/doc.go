@@ -6,6 +6,7 @@ package doctor
 import (
 	"time"
 
+	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -38,6 +39,11 @@ type Report struct {
 type Facts struct {
 	// Version is gangd's own.
 	Version string
+	// Now is the time of the checkup. Agent is the name in the configuration that it uses.
+	Now   time.Time
+	Agent string
+	// Credentials are those of that configuration and, on the leader, of users and nodes.
+	Credentials []auth.Credential
 	// Autoscaled clusters may have no nodes.
 	Autoscaled bool
 	// Keys are those of the metadata in which a node says where it stands.

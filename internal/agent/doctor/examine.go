@@ -32,7 +32,7 @@ func clock(ahead time.Duration) string {
 // Examine tells all that is wrong: first what keeps gangd from working at all.
 func Examine(f Facts) []Finding {
 	found := []Finding{} // in JSON none is a list, too
-	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.configuration(), f.conditions(), f.agreement())...)
+	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.configuration(), f.credentials(), f.conditions(), f.agreement())...)
 }
 
 func (f Facts) conditions() (out []Finding) {

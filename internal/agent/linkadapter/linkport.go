@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/gang"
@@ -69,6 +70,10 @@ func Check(c coordinator.CheckNode, blobURL string) *linkpb.Check {
 	return &linkpb.Check{Id: c.ID, BlobUrl: blobURL}
 }
 
+func validity(m *linkpb.Validity) auth.Validity {
+	return auth.Validity{From: m.GetFromMillis(), Until: m.GetUntilMillis()}
+}
+
 func driverUp(e link.DriverHello) coordinator.DriverUp {
 	hello := e.Hello
 	up := coordinator.DriverUp{UUIDs: hello.GpuUuids, Spot: hello.Spot, Plugin: hello.PluginVersion, Problem: hello.Problem}
@@ -78,6 +83,7 @@ func driverUp(e link.DriverHello) coordinator.DriverUp {
 			up.LiveLanes[i] = gang.LaneID(id)
 		}
 	}
+	up.Certificate, up.CA = validity(hello.Certificate), validity(hello.Ca)
 	if up.Checks = hello.Checks; up.Checks && len(hello.Address) <= maxHostName {
 		up.Address = hello.Address
 	}

@@ -19,6 +19,8 @@ var (
 	entitledDesc    = gaugeDesc("gangd_entitled_gpus", "Fair share of the GPUs at the current demand.", "tenant")
 	targetWaitDesc  = gaugeDesc("gangd_tier_target_wait_seconds", "The tier's target_wait, or 0.", "tier")
 	nodesDesc       = gaugeDesc("gangd_nodes", "Nodes by state.", "state")
+	unhealthyDesc   = gaugeDesc("gangd_unhealthy_nodes", "Unhealthy nodes by the check that they fail.", "check")
+	unwritableDesc  = gaugeDesc("gangd_blob_unwritable_nodes", "Nodes whose last test write to the blob store failed.")
 	gpuStatesDesc   = gaugeDesc("gangd_gpu_states", "GPUs by model and state.", "model", "state")
 	copiesDesc      = gaugeDesc("gangd_weights_copies", "Model versions and images on nodes, by state.", "state")
 	remainingDesc   = gaugeDesc("gangd_weights_remaining_bytes", "Bytes left in the downloads under way.")
@@ -39,6 +41,7 @@ type stateMetrics struct {
 func (m *stateMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		queuedGangsDesc, queuedGPUsDesc, oldestDesc, allocatedDesc, entitledDesc, targetWaitDesc, nodesDesc, gpuStatesDesc, copiesDesc, remainingDesc,
+		unhealthyDesc, unwritableDesc,
 	} {
 		out <- d
 	}
@@ -87,6 +90,10 @@ func collectFleet(out chan<- prometheus.Metric, g *coordinator.Gauges) {
 			sendGauge(out, nodesDesc, 0, string(state))
 		}
 	}
+	for _, check := range cluster.HealthChecks() {
+		sendGauge(out, unhealthyDesc, g.Unhealthy[check], string(check))
+	}
+	sendGauge(out, unwritableDesc, g.BlobUnwritable)
 	for model, s := range g.GPUs {
 		for state, n := range map[string]int{
 			"free": s.Free, "allocated": s.Allocated, "foreign": s.Foreign,

@@ -13,6 +13,11 @@ func (l *Loop) Tokens(ctx context.Context) ([]auth.Token, error) {
 	return ask(ctx, l, coordinator.View.Tokens)
 }
 
+// Credentials lists the tokens and node certificates that expire.
+func (l *Loop) Credentials(ctx context.Context) ([]auth.Credential, error) {
+	return ask(ctx, l, coordinator.View.Credentials)
+}
+
 // MakeToken makes a token, durably, and returns it with its secret, which is kept
 // nowhere.
 func (l *Loop) MakeToken(ctx context.Context, t auth.Token) (made auth.Token, secret string, err error) {

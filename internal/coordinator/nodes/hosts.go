@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/auth"
 )
 
 // host is what the processes of a machine say, found by the GPUs it has.
@@ -16,7 +18,8 @@ type host struct {
 	problem    string
 	exclusions []exclusion
 	// address is empty unless it answers probes.
-	address string
+	address         string
+	certificate, ca auth.Validity
 	// inventoryDueSince is when inventory became inventoryAwaited.
 	inventory         inventoryState
 	inventoryDueSince time.Time
@@ -71,7 +74,7 @@ const noticeSlack = time.Second
 func (r *Registry) DriverUp(in Driver) {
 	h := r.host(in.UUIDs)
 	h.driver, h.spot, h.problem = true, in.Spot, in.Problem
-	h.address = in.Address
+	h.address, h.certificate, h.ca = in.Address, in.Certificate, in.CA
 	if len(h.gpus) == 0 && h.inventory == inventoryNotDue {
 		h.inventory, h.inventoryDueSince = inventoryAwaited, r.hooks.Now()
 	}

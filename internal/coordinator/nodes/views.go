@@ -3,6 +3,7 @@ package nodes
 import (
 	"time"
 
+	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -63,6 +64,8 @@ type Driver struct {
 	// Checks is true if the plugin answers the leader's checks. Address is where ranks reach the host.
 	Checks  bool
 	Address string
+	// Certificate and CA are those with which it connects.
+	Certificate, CA auth.Validity
 	// Spot hosts may be taken away. Notice is there once it is known when.
 	Spot   bool
 	Notice *SpotNotice

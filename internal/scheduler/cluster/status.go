@@ -31,6 +31,11 @@ const (
 	CheckGangFailures HealthCheck = "gang_failures"
 )
 
+// HealthChecks lists all checks.
+func HealthChecks() []HealthCheck {
+	return []HealthCheck{CheckStateDir, CheckNetwork, CheckBlobStore, CheckGangFailures}
+}
+
 // NodeStatus is a node as an operator sees it.
 type NodeStatus struct {
 	ID   string `json:"id"`

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/auth/tlsconfig"
 	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -44,6 +46,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
 			Problem: d.check.result(), Live: liveLanes(c.StateDir), Checks: true, Address: checks.rankAddress(),
+			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)),
 		}
 	}
 	go d.repeatHello(ctx)
@@ -51,6 +54,10 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	err = link.RunNode(ctx, link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: d.log}, interval,
 		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed, Check: checks.run})
 	d.log.Info("node heartbeat stopped", "error", err)
+}
+
+func validity(v auth.Validity) *linkpb.Validity {
+	return &linkpb.Validity{FromMillis: v.From, UntilMillis: v.Until}
 }
 
 // inventory returns the UUIDs of the node's GPUs as soon as they can be read.

@@ -284,3 +284,47 @@ tests:
             exp_annotations:
               summary: Nodes of pool h100 have not joined within boot_timeout.
               runbook: docs/troubleshooting.md#a-pool-does-not-grow
+
+  - interval: 1m
+    input_series:
+      - series: gangd_unhealthy_nodes{job="gangd",instance="a",check="network"}
+        values: 0+0x10 1+0x20
+      - series: gangd_unhealthy_nodes{job="gangd",instance="a",check="blob_store"}
+        values: 1+0x30
+    alert_rule_test:
+      - {alertname: GangdNodeUnhealthy, eval_time: 13m, exp_alerts: []}
+      - alertname: GangdNodeUnhealthy
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: gangd, check: network, severity: warning}
+            exp_annotations:
+              summary: Some nodes fail the network check and take no gangs.
+              runbook: docs/troubleshooting.md#a-node-is-unhealthy
+
+  - interval: 1m
+    input_series:
+      - series: gangd_blob_unwritable_nodes{job="gangd",instance="a"}
+        values: 0+0x10 1+0x20
+    alert_rule_test:
+      - {alertname: GangdNodeCannotWriteBlobs, eval_time: 13m, exp_alerts: []}
+      - alertname: GangdNodeCannotWriteBlobs
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: gangd, severity: warning}
+            exp_annotations:
+              summary: Some nodes cannot write to the blob store.
+              runbook: docs/troubleshooting.md#a-node-is-unhealthy
+
+  - interval: 1m
+    input_series:
+      - series: gangd_credentials_expiring{job="gangd",instance="a",kind="node_token"}
+        values: 0+0x10 1+0x20
+    alert_rule_test:
+      - {alertname: GangdCredentialExpiring, eval_time: 13m, exp_alerts: []}
+      - alertname: GangdCredentialExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: gangd, instance: a, kind: node_token, severity: warning}
+            exp_annotations:
+              summary: Agent a reports an expiring node_token.
+              runbook: docs/troubleshooting.md#a-certificate-or-token-expires

@@ -1,0 +1,72 @@
+package auth
+
+import "time"
+
+const (
+	// warnBefore is how long before its expiry a credential is reported.
+	warnBefore = 14 * 24 * time.Hour
+	// shortLived credentials are renewed by automation, and would otherwise always be reported.
+	shortLived = 25 * time.Hour
+)
+
+// Validity is a credential's lifetime in Unix milliseconds. Until is 0 if it does not expire.
+type Validity struct {
+	From  int64 `json:"from_ms,omitempty"`
+	Until int64 `json:"until_ms,omitempty"`
+}
+
+// Expiring reports whether the credential should have been replaced by now: it has less than 14
+// days left or, if it was issued for a day or less, a quarter of its lifetime.
+func (v Validity) Expiring(now time.Time) bool {
+	margin := warnBefore.Milliseconds()
+	if life := v.Until - v.From; life <= shortLived.Milliseconds() {
+		margin = life / 4
+	}
+	return v.Until != 0 && v.Until-now.UnixMilli() < margin
+}
+
+// CredentialKind says what a credential is for. It is a metric label.
+type CredentialKind string
+
+// The credentials of an agent.
+const (
+	AgentCertificate CredentialKind = "agent_certificate"
+	AgentCA          CredentialKind = "agent_ca"
+	NodeCA           CredentialKind = "node_ca"
+	ConsulToken      CredentialKind = "consul_token"
+	NomadToken       CredentialKind = "nomad_token"
+)
+
+// The credentials that the leader knows of.
+const (
+	APIToken        CredentialKind = "api_token"
+	NodeToken       CredentialKind = "node_token"
+	NodeCertificate CredentialKind = "node_certificate"
+	// AgentCAOnNode is a node's gangd_ca_file.
+	AgentCAOnNode CredentialKind = "agent_ca_on_node"
+)
+
+// CredentialKinds lists all kinds.
+func CredentialKinds() []CredentialKind {
+	return []CredentialKind{AgentCertificate, AgentCA, NodeCA, ConsulToken, NomadToken, APIToken, NodeToken, NodeCertificate, AgentCAOnNode}
+}
+
+// Credential describes a certificate or token that expires. It holds no secret.
+type Credential struct {
+	Kind CredentialKind `json:"kind"`
+	// Name is a file, a node or a token's ID.
+	Name string `json:"name"`
+	Validity
+}
+
+// Credential describes the token's expiry.
+func (t Token) Credential() Credential {
+	c := Credential{Kind: APIToken, Name: t.ID, Validity: Validity{t.Made, t.Expires}}
+	if t.Name != "" {
+		c.Name += " (" + t.Name + ")"
+	}
+	if t.Role == Node { // its expiry takes nodes out of service, however short its life
+		c.Kind, c.From = NodeToken, 0
+	}
+	return c
+}

@@ -1,0 +1,23 @@
+package nomad
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/gangd/gangd/internal/auth"
+)
+
+// Token describes the ACL token in use. Reading it needs no permission.
+func (c *Client) Token(ctx context.Context) (auth.Credential, error) {
+	opts, cancel := query(ctx, requestTimeout)
+	defer cancel()
+	token, _, err := c.api.ACLTokens().Self(opts)
+	if err != nil {
+		return auth.Credential{}, fmt.Errorf("read the agent's Nomad token: %w", err)
+	}
+	out := auth.Credential{Kind: auth.NomadToken, Name: token.AccessorID}
+	if token.ExpirationTime != nil && !token.ExpirationTime.IsZero() {
+		out.From, out.Until = token.CreateTime.UnixMilli(), token.ExpirationTime.UnixMilli()
+	}
+	return out, nil
+}
