@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/node/link"
 )
 
 // wire carries connections to an address. Cut, it keeps them, takes new ones, and
@@ -100,58 +99,35 @@ func (h heldUp) Write(b []byte) (int, error) {
 	return h.to.Write(b)
 }
 
-// partitions cuts a node off from gangd and from Nomad while a gang runs there. Each
-// time the gang goes on elsewhere at once, though its old ranks live.
+// partitions cuts a node off from gangd and from Nomad while a gang runs there. After lost_after
+// the gang resumes elsewhere. Its old ranks live until the node returns.
 func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
+	t.Cleanup(c.cancelAll)
 	want := c.reaches(c.submit(cutFilm("undisturbed", 0)), patience, gang.Succeeded).Artifact.SHA256
-	for _, s := range []struct {
-		name string
-		step time.Duration
-		// The old ranks end within these times of the cut.
-		least, most time.Duration
-		waits       bool // to mend the wire until they have
-	}{
-		{"for a moment: gangd ends the old ranks", 200 * time.Millisecond, 0, link.Lease - 3*time.Second, false},
-		{"for long: the old ranks end by themselves, with their lease", 600 * time.Millisecond, link.Lease - 2*time.Second, link.Lease + 10*time.Second, true},
-	} {
-		t.Run(s.name, func(t *testing.T) {
-			c := c.with(t)
-			t.Cleanup(c.cancelAll)
-			c.idle(patience)
-			id := c.submit(cutFilm("cut-off", s.step))
-			first := c.savesOnce(id)
-			node, old := first.Lanes[0].NodeName, c.ranks(first)
-			mend := c.cutOff(node, wires[node])
-			defer mend()
-			cut := time.Now()
-			since := func() time.Duration { return time.Since(cut).Round(10 * time.Millisecond) }
-			c.goesOnElsewhere(first, old)
-			t.Logf("%s after %s was cut off the gang went on elsewhere, from step %d", since(), node, first.Saved[0].Step)
-			if !s.waits {
-				mend()
-			}
-			c.eventually(s.most, "the old ranks end", func() string {
-				c.noGPUTwice()
-				return alive(old)
-			})
-			if t.Logf("all old ranks were gone %s after the cut; the lease is %s", since(), link.Lease); since() < s.least || since() > s.most {
-				t.Errorf("that is not between %s and %s", s.least, s.most)
-			}
-			mend()
-			done := c.reaches(id, patience, gang.Succeeded)
-			if by := c.publishedBy(id); done.Attempt != 2 || by != 2 || done.Artifact.SHA256 != want {
-				t.Errorf("attempt %d made the video %s, undisturbed it is %s; attempt %d published it", done.Attempt, done.Artifact.SHA256, want, by)
-			}
-			c.eventually(patience, "the node is back", func() string { return c.absent(node) })
-			c.idle(patience)
-			c.noCheckpoints()
-		})
+	c.idle(patience)
+	id := c.submit(cutFilm("cut-off", 300*time.Millisecond))
+	first := c.savesOnce(id)
+	node, old := first.Lanes[0].NodeName, c.ranks(first)
+	mend := c.cutOff(node, wires[node])
+	defer mend()
+	c.goesOnElsewhere(first, old)
+	mend()
+	c.eventually(patience, "the old ranks end", func() string {
+		c.noGPUTwice()
+		return alive(old)
+	})
+	done := c.reaches(id, patience, gang.Succeeded)
+	if by := c.publishedBy(id); done.Attempt != 2 || by != 2 || done.Artifact.SHA256 != want {
+		t.Errorf("attempt %d made the video %s, undisturbed it is %s; attempt %d published it", done.Attempt, done.Artifact.SHA256, want, by)
 	}
+	c.eventually(patience, "the node is back", func() string { return c.absent(node) })
+	c.idle(patience)
+	c.noCheckpoints()
 }
 
 // cutFilm makes the same film at any pace.
 func cutFilm(name string, step time.Duration) string {
-	return gangFile(name, shape(8, 8, "checkpoint {}"), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", small, step.Milliseconds()))
+	return gangFile(name, shape(8, 8, "checkpoint {}", `lost_after = "5s"`), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", small, step.Milliseconds()))
 }
 
 // cutOff lets nothing pass between a node and gangd, and stops its Nomad agent, which

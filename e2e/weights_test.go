@@ -125,8 +125,7 @@ func (m pushedModel) use(nodes int) gang.ID {
 func (m pushedModel) succeeds(id gang.ID) gang.Status {
 	m.t.Helper()
 	s := m.reaches(id, weightsPatience, gang.Succeeded)
-	// A starved machine may lose a node, which is the only acceptable reason for a retry.
-	if lost := slices.DeleteFunc(slices.Clone(s.Attempts), func(a gang.Attempt) bool { return a.Failure != "node_lost" }); s.Failures > len(lost) {
+	if s.Failures > 0 {
 		m.t.Errorf("gang %s spent %d retries: %+v", id, s.Failures, s.Attempts)
 	}
 	return s

@@ -12,7 +12,7 @@ type Disagreement struct{ When, Then string }
 //
 // Three rules decide all of them. Consul is believed of what should be: a job or a
 // keeper that no record knows is ended, if it is ours and holds no work. The nodes are believed of what is: a lane
-// whose keeper is not heard is lost, and its GPUs wait for its lease. And a gang runs
+// that stays silent is lost, and its GPUs wait until its processes are gone. And a gang runs
 // whole: what befalls one member stops all, and the gang is queued again.
 var Disagreements = []Disagreement{
 	{LaneWithoutJob, "the next leader opens it: the same attempt goes on"},
@@ -20,7 +20,7 @@ var Disagreements = []Disagreement{
 	{JobWithoutLane, "the job is purged, and its keeper refused, unless that runs a gang"},
 	{ForeignLane, "it is left alone, and its node takes no gangs"},
 	{AllocationWithoutKeeper, "the gang is queued again once its members are late, and avoids the node"},
-	{KeeperVanished, "after 3 s the lane is lost: the gang is queued again, and the GPUs wait for the lease"},
+	{KeeperVanished, "the lane is lost after lost_after, or when its node reports it gone: the gang is queued again"},
 	{KeeperWithoutJob, "its gang is queued again, and the keeper ends; an idle one ends at once"},
 	{KeeperWithoutLane, "the keeper is refused, and ends; the gang starts anew, whole"},
 	{TwoAllocations, "the first one that asked is let in, the other one refused"},
@@ -28,7 +28,7 @@ var Disagreements = []Disagreement{
 	{LaneRanAnother, "the lane ends, and the gang that it has by its record is queued again"},
 	{EndedInPart, "it is queued again, whole"},
 	{TemplateRemoved, "gangs that run go on; queued ones wait for it, and say what is missing"},
-	{NodeRebooted, "its lanes are lost, their gangs run elsewhere, and its GPUs are free once the lease is over"},
+	{NodeRebooted, "its driver plugin lists no live lanes, so their gangs are queued again and the GPUs are free"},
 	{NodeRenamed, "what runs there goes on, and its GPUs are nobody else's until it ends"},
 	{ConsulForgotGang, "its lanes run on, and their nodes take no gangs, until it ends or `gangd doctor -fix` stops it"},
 	{ConsulForgotAttempt, "the gang waits for the end of that attempt, and then runs again"},
@@ -37,7 +37,7 @@ var Disagreements = []Disagreement{
 	{ConsulInNewServers, "the leader raises the epoch, and the next term is obeyed"},
 	{EventsMissed, "all nodes and jobs are listed anew, and what is missing in the list is gone"},
 	{NomadSetBack, "the jobs of lanes that are no more are purged; gangs whose jobs are gone are queued again"},
-	{NomadCollected, "the lane's keeper is waited for as after any take-over, and then it is lost"},
+	{NomadCollected, "the lane is closed, and its gang is queued again"},
 	{ClockSetForth, "gangs run on; the hour counts as if it had passed, for max_run and for what tenants are charged"},
 	{ClockSetBack, "gangs run on; nobody rests for longer than was meant, and the time since is not charged"},
 }
