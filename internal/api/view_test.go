@@ -23,8 +23,7 @@ var omitted = map[string]string{
 	"gang.Record.FailedAtStep": "only resets failures",
 	"gang.Window.Names":        "resolved to nodes",
 
-	"gang.Record.Avoidance":    "its nodes are served as avoid",
-	"gang.Record.FailedAtStep": "only decides when failures is reset",
+	"gang.Record.Avoidance": "its nodes are served as avoid",
 
 	"gang.Spec.DeadlineMillis": "a property of the video",
 }
