@@ -7,10 +7,12 @@ import (
 
 // A cluster needs a tenth of a core while idle, and misses heartbeats when it is starved. So
 // only three run at once: one that mostly computes, beside two that mostly wait. -parallel
-// cannot say that, because it also counts parallel subtests.
+// cannot say that, because it also counts parallel subtests. TestHosts sleeps through its faults,
+// and runs beside the first three.
 var (
 	computeSlots = make(slots, 1)
 	waitSlots    = make(slots, 2)
+	hostSlots    = make(slots, 1)
 )
 
 type slots chan struct{}

@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// brokenNode cuts a node from its peers only. It still reaches gangd, Nomad and Consul, and its
+// idle lane makes it the scheduler's first choice.
+func (c hostCluster) brokenNode() {
+	nodes := c.workers[:3]
+	template := c.templateOn("impatient", nodes, []string{"-join-timeout", "4s"})
+	// Each gang fills two nodes, so one of the three is always free.
+	file := hostGang("two", template, fmt.Sprintf("gpus = %d\ngpus_per_node = %d", 2*hostGPUs, hostGPUs), 2, 0)
+	before := c.await(c.submit(file), "success", hasSucceeded)
+	broken := nodes[slices.IndexFunc(nodes, func(h *host) bool { return h.name == before.Attempts[0].Members[1].NodeName })]
+	broken.cut(c.t, c.workers, fmt.Sprintf("th sport != %[1]d th dport != %[1]d", consulGossipPort))
+
+	hit := c.await(c.submit(file), "success", hasSucceeded)
+	if hit.Attempt != 2 || !ranOn(hit.Attempts[0], broken) {
+		c.t.Errorf("want one failed attempt, on %s: %s", broken.name, describe(hit))
+	}
+	c.awaitNodeState(broken, cluster.NodeUnhealthy)
+	report, err := c.tryRun("gangd", "doctor")
+	if findings := containing(strings.Split(report, "\n"), "unhealthy"); err == nil || len(findings) != 1 || !strings.Contains(findings[0], broken.name) {
+		c.t.Errorf("doctor should fail, and name only %s as unhealthy:\n%s", broken.name, report)
+	}
+	if next := c.await(c.submit(file), "success", hasSucceeded); next.Attempt != 1 {
+		c.t.Errorf("a gang failed after the node was set aside: %s", describe(next))
+	}
+
+	c.restore()
+	all := hostGang("three", template, "gpus = 3\ngpus_per_node = 1", 2, 0)
+	if s := c.await(c.submit(all), "success", hasSucceeded); s.Attempt != 1 || !ranOn(s.Attempts[0], broken) {
+		c.t.Errorf("the repaired node %s did not run a gang: %s", broken.name, describe(s))
+	}
+}
+
+func ranOn(a gang.Attempt, h *host) bool {
+	return slices.ContainsFunc(a.Members, func(m gang.AttemptMember) bool { return m.NodeName == h.name })
+}

@@ -1,0 +1,154 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// templateOn registers a variant of the reference template for some nodes only, and returns its
+// name. The arguments are those of testCluster.template.
+func (c hostCluster) templateOn(name string, nodes []*host, args []string, replace ...string) string {
+	c.t.Helper()
+	var names []string
+	for _, h := range nodes {
+		names = append(names, h.name)
+		name += fmt.Sprint("-", h.number)
+	}
+	constraint := fmt.Sprintf("constraint {\nattribute = \"${node.unique.name}\"\nregexp = %q\n}\nparameterized {", strings.Join(names, "|"))
+	c.template(name, args, append(replace, "parameterized {", constraint)...)
+	return name
+}
+
+func (c hostCluster) ddimOn(nodes ...*host) string { return c.templateOn("ddim", nodes, []string{}) }
+
+// scriptOn registers a template that runs a shell script with protocol "none".
+func (c hostCluster) scriptOn(name string, nodes []*host, script string, replace ...string) string {
+	return c.templateOn(name, nodes, []string{c.write(name+".sh", script)},
+		append(replace, "= var.command", `= "/bin/sh"`, "= var.args", "= var.args\nprotocol = \"none\"")...)
+}
+
+// hostGang is a cheap gang of the reference runner. Its result depends only on the steps.
+func hostGang(name, template, attributes string, steps int, step time.Duration) string {
+	params := fmt.Sprintf("steps = %d\nstep_ms = %d\nframes = 8\nclips = 2\nwidth = 64\nheight = 64", steps, step.Milliseconds())
+	return strings.Replace(gangFile(name, attributes, params), `template = "ddim"`, fmt.Sprintf("template = %q", template), 1)
+}
+
+func scriptGang(name, template, attributes string) string {
+	return fmt.Sprintf("gang %q {\ntemplate = %q\n%s\n}\n", name, template, attributes)
+}
+
+// await waits until the gang's status meets a condition. The gang must not end before.
+func (c hostCluster) await(id gang.ID, what string, holds func(gang.Status) bool) (s gang.Status) {
+	c.t.Helper()
+	c.poll(2*patience, fmt.Sprintf("%s: %s", id, what), func() string {
+		if s = c.status(id); holds(s) {
+			return ""
+		}
+		if s.State.Terminal() {
+			c.t.Fatalf("waiting for %s: %s", what, describe(s))
+		}
+		return describe(s)
+	})
+	return s
+}
+
+func describe(s gang.Status) string {
+	return fmt.Sprintf("%s is %s in attempt %d with %d failures and checkpoints %v: %s%s; earlier attempts: %+v",
+		s.ID, s.State, s.Attempt, s.Failures, s.Saved, s.Why, s.Reason, s.Attempts)
+}
+
+func isRunning(s gang.Status) bool    { return s.State == gang.Running }
+func hasSucceeded(s gang.Status) bool { return s.State == gang.Succeeded }
+
+// rankPIDs returns the sorted process IDs of a placement's ranks, whatever their protocol.
+func rankPIDs(s gang.Status) []int {
+	all := slices.DeleteFunc(processes(), func(p process) bool {
+		return p.getenv("LOCAL_RANK") == "" || !slices.ContainsFunc(s.Members, func(m gang.Member) bool { return string(m.Lane) == p.getenv("GANGD_LANE") })
+	})
+	var ranks []int
+	for _, p := range all {
+		if !slices.Contains(pids(all), p.parent) {
+			ranks = append(ranks, p.pid)
+		}
+	}
+	slices.Sort(ranks)
+	return ranks
+}
+
+// rankLog reads what the ranks of a gang's first member wrote, from the node's disk.
+func (c hostCluster) rankLog(s gang.Status) string {
+	files, _ := filepath.Glob(filepath.Join(c.dir, s.Lanes[0].NodeName, "data/alloc", s.Lanes[0].Allocation, "alloc/logs/*.std???.[0-9]*"))
+	var log strings.Builder
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // Nomad removes the files after the lane ends
+		log.Write(text)
+	}
+	return log.String()
+}
+
+// survivor is a running gang that no fault may affect.
+type survivor struct {
+	gang.Status
+	ranks []int
+}
+
+func (c hostCluster) watch(s gang.Status) survivor {
+	c.t.Helper()
+	var ranks []int
+	c.poll(patience, fmt.Sprintf("the ranks of %s run", s.ID), func() string {
+		ranks = rankPIDs(s)
+		return missingUnless(len(ranks) == s.GPUs, "found the processes %v", ranks)
+	})
+	return survivor{s, ranks}
+}
+
+// startSurvivors runs production gangs: on each pair of nodes one with checkpoints, and on each
+// node a script that knows nothing of gangd.
+func (c hostCluster) startSurvivors() (all []survivor) {
+	c.t.Helper()
+	var file strings.Builder
+	for pair := range slices.Chunk(c.workers, 2) {
+		file.WriteString(hostGang("pair-"+pair[0].name, c.ddimOn(pair...), "gpus = 2\ngpus_per_node = 1\ncheckpoint { every = \"2s\" }", 1000, time.Second))
+	}
+	for _, h := range c.workers {
+		script := fmt.Sprintf("while sleep 1; do printf . >>%s/$GANGD_GANG_ID; done", c.dir)
+		file.WriteString(scriptGang("script-"+h.name, c.scriptOn("tick", []*host{h}, script), "gpus = 1"))
+	}
+	for id := range strings.FieldsSeq(string(c.submit(file.String()))) {
+		s := c.await(gang.ID(id), "it runs", func(s gang.Status) bool { return isRunning(s) && c.progress(s) > 0 })
+		all = append(all, c.watch(s))
+	}
+	return all
+}
+
+// progress is the step of a pair's newest checkpoint, or the number of a script's ticks.
+func (c hostCluster) progress(s gang.Status) int {
+	if len(s.Saved) > 0 {
+		return s.Saved[0].Step
+	}
+	ticks, _ := os.ReadFile(filepath.Join(c.dir, string(s.ID))) // absent before the first
+	return len(ticks)
+}
+
+// requireUnharmed requires that the gangs make progress, in their first attempt and processes.
+func (c hostCluster) requireUnharmed(survivors []survivor) {
+	c.t.Helper()
+	before := make(map[gang.ID]int)
+	for _, was := range survivors {
+		before[was.ID] = c.progress(c.status(was.ID))
+	}
+	for _, was := range survivors {
+		harmed := func(s gang.Status) bool { return !isRunning(s) || s.Attempt != 1 || s.Failures != 0 }
+		// A few steps more outlast the orders that Nomad and the leader give a returning node.
+		s := c.await(was.ID, "progress", func(s gang.Status) bool { return harmed(s) || c.progress(s) > before[was.ID]+2 })
+		if ranks := rankPIDs(s); harmed(s) || !slices.Equal(ranks, was.ranks) {
+			c.t.Errorf("%s; its ranks were %v and are %v", describe(s), was.ranks, ranks)
+		}
+	}
+}

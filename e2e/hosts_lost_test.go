@@ -1,0 +1,196 @@
+package e2e
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// interactiveLostAfter is the default lost_after of the interactive tier.
+	interactiveLostAfter = 15 * time.Second
+	// lostSteps, of a second each, let a cut-off attempt end after its successor's first saves, and well before its last.
+	lostSteps = 30
+)
+
+// lostNodes loses three nodes at once, each under an interactive one-node gang, which only the
+// timeout can move. All three resume on the fourth node.
+func (c hostCluster) lostNodes() {
+	off, cutOff, writer, spare := c.workers[0], c.workers[1], c.workers[2], c.workers[3]
+	want := c.await(c.submit(hostGang("undisturbed", c.ddimOn(off), "gpus = 1", lostSteps, 0)), "success", hasSucceeded).Artifact.SHA256
+
+	const attributes = "gpus = 1\ntier = \"interactive\"\ncheckpoint { every = \"1s\" }"
+	files := []string{
+		hostGang("powered-off", c.ddimOn(off, spare), attributes, lostSteps, time.Second),
+		hostGang("cut-off", c.ddimOn(cutOff, spare), attributes, lostSteps, time.Second),
+		scriptGang("writer", c.volumeWriterOn(writer, spare), "gpus = 1\ntier = \"interactive\""),
+	}
+	eligible := c.makeIneligible(spare)
+	ids := strings.Fields(string(c.submit(strings.Join(files, ""))))
+	var first []gang.Status
+	for _, id := range ids {
+		first = append(first, c.await(gang.ID(id), "it runs", isRunning))
+	}
+	eligible()
+
+	var cases sync.WaitGroup
+	run := func(name string, test func(hostCluster)) {
+		cases.Go(func() { c.t.(*testing.T).Run(name, func(t *testing.T) { test(c.with(t)) }) })
+	}
+	run("powered off", func(c hostCluster) { c.resumesAfterPowerOff(off, first[0].ID, want) })
+	run("cut-off attempt", func(c hostCluster) { c.outlivesCutOffAttempt(cutOff, first[1].ID, want) })
+	run("writable volume", func(c hostCluster) { c.neverWritesTwice(writer, first[2].ID) })
+	cases.Wait()
+
+	published := c.blobFiles("gangs", "artifacts")
+	c.restore()
+	c.cancelGangs()
+	c.requireFreeGPUs(first, off, cutOff, writer)
+	now := c.blobFiles("gangs", "artifacts")
+	for _, id := range ids {
+		if was, is := containing(published, id), containing(now, id); !slices.Equal(was, is) {
+			c.t.Errorf("the nodes' return changed the results of %s from %v to %v", id, was, is)
+		}
+	}
+}
+
+func (c hostCluster) makeIneligible(h *host) (undo func()) {
+	id := c.nomadNode(h.name).ID
+	c.run("nomad", "node", "eligibility", "-disable", id)
+	undo = sync.OnceFunc(func() { c.run("nomad", "node", "eligibility", "-enable", id) })
+	c.t.Cleanup(undo)
+	c.awaitNodeState(h, "ineligible")
+	return undo
+}
+
+// isolate cuts a node from everything but the blob store and its volumes.
+func (c hostCluster) isolate(h *host) { h.cut(c.t, append([]*host{c.server}, c.agents...)) }
+
+func inAttempt(n int) func(gang.Status) bool {
+	return func(s gang.Status) bool { return s.Attempt >= n && isRunning(s) }
+}
+
+func (c hostCluster) resumesAfterPowerOff(h *host, id gang.ID, want string) {
+	c.await(id, "a checkpoint", hasCheckpoint)
+	began := time.Now()
+	c.powerOff(h)
+	s := c.await(id, "a second attempt", inAttempt(2))
+	givenUp, resumed := time.UnixMilli(s.Attempts[0].Ended).Sub(began), time.UnixMilli(s.Times.Started).Sub(began)
+	c.t.Logf("given up after %s, resumed after %s", givenUp.Round(time.Millisecond), resumed.Round(time.Millisecond))
+	// The timeout counts from the last heartbeat, which a busy machine may have delayed.
+	if givenUp < interactiveLostAfter/2 || resumed > interactiveLostAfter+10*time.Second || s.Attempts[0].SavedStep == 0 {
+		c.t.Errorf("want a resumption from a checkpoint within 10 s of lost_after (%s): %s", interactiveLostAfter, describe(s))
+	}
+	c.requireResult(id, 2, want)
+}
+
+func (c hostCluster) requireResult(id gang.ID, attempt int, want string) {
+	c.t.Helper()
+	s := c.await(id, "success", hasSucceeded)
+	if by := c.publishedBy(id); s.Attempt != attempt || by != attempt || s.Artifact.SHA256 != want {
+		c.t.Errorf("attempt %d published %s, want %s from attempt %d: %s", by, s.Artifact.SHA256, want, attempt, describe(s))
+	}
+}
+
+// outlivesCutOffAttempt lets the first attempt run to its end with access to the blob store.
+func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
+	first := c.await(id, "a checkpoint", hasCheckpoint)
+	reaches := func(step int) {
+		c.t.Helper()
+		line := fmt.Sprintf("attempt 1: step %d of", step)
+		c.poll(patience, "the cut-off attempt runs on", func() string {
+			log := c.rankLog(first)
+			return missingUnless(strings.Contains(log, line), "its log lacks %q:\n%s", line, log)
+		})
+	}
+	c.isolate(h)
+
+	// The runner logs every third step. After six, the keeper must have noticed that it is alone.
+	// Until the leader gives the attempt up, nothing else touches its checkpoints.
+	noticed := (first.Progress.Step + 8) / 3 * 3
+	reaches(noticed)
+	before := c.blobFiles("checkpoints/" + string(id))
+	reaches(noticed + 3)
+	if after := c.blobFiles("checkpoints/" + string(id)); len(c.status(id).Attempts) == 0 && !slices.Equal(before, after) {
+		c.t.Errorf("the cut-off attempt changed its checkpoints from %v to %v", before, after)
+	}
+
+	c.await(id, "a checkpoint of the successor", func(s gang.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 2 })
+	reaches(lostSteps)
+	// A third attempt can only resume from the successor's checkpoint if that is intact.
+	second := c.status(id)
+	if files := containing(c.blobFiles("gangs"), string(id)); !isRunning(second) || len(files) > 0 {
+		c.t.Fatalf("after the cut-off attempt's end, %v are published: %s", files, describe(second))
+	}
+	c.ranks(second)[0].kill(c.t)
+	third := c.await(id, "a third attempt", inAttempt(3))
+	if third.Attempts[1].SavedStep < second.Saved[0].Step {
+		c.t.Errorf("the checkpoint of step %d was lost: %s", second.Saved[0].Step, describe(third))
+	}
+	c.requireResult(id, 3, want)
+	if s := c.status(id); s.CheckpointError != "" || strings.Contains(c.rankLog(third), "attempt 3: step 3 of") {
+		c.t.Errorf("the third attempt did not resume (%s):\n%s", s.CheckpointError, c.rankLog(third))
+	}
+}
+
+// volumeWriterOn registers a template whose attempts keep appending their number to a file on a host volume.
+func (c hostCluster) volumeWriterOn(nodes ...*host) string {
+	return c.scriptOn("writer", nodes, "while sleep 0.5; do printf $GANGD_ATTEMPT >>shared/$GANGD_GANG_ID; done",
+		`task "runner" {`, "volume \"shared\" {\ntype = \"host\"\nsource = \"shared\"\n}\n"+
+			"task \"runner\" {\nvolume_mount {\nvolume = \"shared\"\ndestination = \"shared\"\n}")
+}
+
+func (c hostCluster) neverWritesTwice(h *host, id gang.ID) {
+	var written string
+	wrote := func(want string) func(gang.Status) bool {
+		return func(gang.Status) bool {
+			text, _ := os.ReadFile(filepath.Join(c.dir, "volume", string(id))) // absent before the first write
+			written = string(text)
+			return strings.Contains(written, want)
+		}
+	}
+	first := c.await(id, "a write", wrote("1"))
+	c.isolate(h)
+	c.await(id, "a write of the second attempt", wrote("2"))
+	if ranks := rankPIDs(first); len(ranks) > 0 || strings.Contains(written, "21") {
+		c.t.Errorf("two attempts ran at once: they wrote %s, and the first has the processes %v", written, ranks)
+	}
+}
+
+// requireFreeGPUs requires that the lost attempts' ranks are gone, and runs a gang on all GPUs of their nodes.
+func (c hostCluster) requireFreeGPUs(lost []gang.Status, nodes ...*host) {
+	size := fmt.Sprintf("gpus = %d\ngpus_per_node = %d", len(nodes)*hostGPUs, hostGPUs)
+	c.await(c.submit(scriptGang("whole-nodes", c.scriptOn("true", nodes, "true"), size)), "success", hasSucceeded)
+	for _, s := range lost {
+		if ranks := rankPIDs(s); len(ranks) > 0 {
+			c.t.Errorf("the GPUs of %s were reused while its ranks %v ran", s.ID, ranks)
+		}
+	}
+}
+
+// blobFiles lists the files below folders of the blob store, each with its modification time.
+func (c hostCluster) blobFiles(folders ...string) (files []string) {
+	store := os.DirFS(strings.TrimPrefix(c.blobURL, "file://"))
+	for _, folder := range folders {
+		// Folders are created on demand, and files vanish meanwhile.
+		_ = fs.WalkDir(store, folder, func(path string, _ fs.DirEntry, _ error) error {
+			if info, err := fs.Stat(store, path); err == nil && !info.IsDir() {
+				files = append(files, path+"@"+info.ModTime().Format(time.StampMilli))
+			}
+			return nil
+		})
+	}
+	return files
+}
+
+func containing(all []string, part string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return !strings.Contains(s, part) })
+}

@@ -1,0 +1,75 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// mistakeLasts is how long the operator takes to act on an agent's advice.
+const mistakeLasts = 5 * time.Second
+
+// mistypedPrefix restarts the follower with another consul.prefix. It finds the lock free there,
+// sees the real leader's lanes in Nomad, and is in the catalog from which nodes choose an agent.
+func (c hostCluster) mistypedPrefix() {
+	survivors := c.startSurvivors()
+	leader, follower := c.roles()
+	c.asked.Store(leader)
+	config := filepath.Join(follower.dir, "gangd.hcl")
+	correct := c.readText(config)
+	reconfigure := func(text string) {
+		follower.stop(c.t, "gangd", syscall.SIGTERM)
+		must(c.t, os.WriteFile(config, []byte(text), 0o644))
+		follower.start(c.t, "gangd")
+	}
+	advised := c.expectAdvice("consul.prefix", follower)
+	reconfigure(correct + `consul { prefix = "gangd-prod" }`)
+	defer reconfigure(correct)
+	advised()
+
+	// Without its leader, a node tries every agent in the catalog.
+	c.workers[0].cut(c.t, []*host{leader})
+	time.Sleep(2 * mistakeLasts)
+	c.restore()
+	c.requireUnharmed(survivors)
+}
+
+// emptyConsul replaces the Consul server, and restores its snapshot only after an agent has found it empty.
+func (c hostCluster) emptyConsul() {
+	survivors := c.startSurvivors()
+	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
+	c.run("consul", "snapshot", "save", snapshot)
+	advised := c.expectAdvice("consul snapshot restore", c.agents...)
+	c.server.stop(c.t, "consul", syscall.SIGKILL)
+	must(c.t, os.RemoveAll(filepath.Join(c.server.dir, "consul")))
+	c.server.start(c.t, "consul")
+	advised()
+	time.Sleep(mistakeLasts)
+	c.run("consul", "snapshot", "restore", snapshot)
+	c.restore()
+	c.requireUnharmed(survivors)
+}
+
+// expectAdvice returns a function that waits until one of the agents has logged a new warning or error with the text.
+func (c hostCluster) expectAdvice(text string, agents ...*host) (wait func()) {
+	read := make(map[*host]int)
+	for _, h := range agents {
+		read[h] = len(c.readText(h.logFile("gangd")))
+	}
+	return func() {
+		c.t.Helper()
+		c.poll(patience, "the waiting agent says what to do", func() string {
+			for _, h := range agents {
+				for line := range strings.Lines(c.readText(h.logFile("gangd"))[read[h]:]) {
+					if strings.Contains(line, text) && (strings.Contains(line, "[WARN]") || strings.Contains(line, "[ERROR]")) {
+						c.t.Log(line)
+						return ""
+					}
+				}
+			}
+			return "no warning mentions " + text
+		})
+	}
+}

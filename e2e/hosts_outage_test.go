@@ -1,0 +1,105 @@
+package e2e
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// outageVideoConfig offers a model whose videos take 20 s.
+const outageVideoConfig = `
+videos {
+  default = "slow"
+  model "slow" {
+    template = "video"
+    sizes    = ["160x90"]
+    seconds  = [2]
+    fps      = 10
+    steps    = 20
+    params   = { clips = 2, step_ms = 1000 }
+    checkpoint {}
+    measured "160x90" {
+      seconds = 2
+      took    = { "1" = "20s" }
+    }
+    tier "production" {
+      within = "30s"
+      price  = "0.001"
+    }
+  }
+}
+`
+
+// longOutage stops all agents while a two-node PyTorch gang trains and a video renders.
+func (c hostCluster) longOutage() {
+	training := c.watch(c.await(c.submitOutageTraining(), "a checkpoint", hasCheckpoint))
+	c.template("video", []string{})
+	viewer := user{testCluster: c.testCluster}
+	video := viewer.ask("", "a red ball bounces over a blue sea")
+	var rendering gang.Status
+	c.poll(patience, "the video renders", func() string {
+		var all struct{ Gangs []gang.Status }
+		c.getFromLeader("/v1/gangs", &all)
+		for _, s := range all.Gangs {
+			if s.Template == "video" && isRunning(s) {
+				rendering = c.status(s.ID)
+			}
+		}
+		return missingUnless(isRunning(rendering), "it is %s", viewer.video(video.ID).Stage)
+	})
+
+	c.stopAgents()
+	const lastStep = "step 20 of 20"
+	if strings.Contains(c.rankLog(rendering), lastStep) {
+		c.t.Fatal("the video was rendered before the outage")
+	}
+	time.Sleep(*hostOutage)
+	c.poll(patience, "the video is rendered without an agent", func() string {
+		log := c.rankLog(rendering)
+		return missingUnless(strings.Contains(log, lastStep), "its log is:\n%s", log)
+	})
+	c.restore()
+
+	c.requireDelivered(viewer, video.ID)
+	if s := c.status(rendering.ID); s.Attempt != 1 {
+		c.t.Errorf("the video was rendered again: %s", describe(s))
+	}
+	c.requireUnharmed([]survivor{training})
+	// Had the training paused for the outage, it would need about as long again.
+	s := c.await(training.ID, "success", hasSucceeded)
+	c.t.Logf("the training ran for %s", time.Duration(s.RunMillis)*time.Millisecond)
+	if s.Attempt != 1 || s.Failures != 0 {
+		c.t.Error(describe(s))
+	}
+}
+
+// submitOutageTraining submits a gang that trains for 90 s longer than the outage.
+func (c hostCluster) submitOutageTraining() gang.ID {
+	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+filepath.Join(c.root, "jobspecs/finetune/train.py"),
+		"jobspecs/finetune/finetune.nomad.hcl")
+	return c.submit(fmt.Sprintf(`gang "training" {
+  template      = "finetune"
+  gpus          = 2
+  gpus_per_node = 1
+  params        = { steps = %d, step_seconds = 2 }
+  checkpoint { every = "5s" }
+}`, (*hostOutage+90*time.Second)/(2*time.Second)))
+}
+
+func (c hostCluster) requireDelivered(viewer user, id string) {
+	if v := viewer.ended(id, patience); v.Status != "completed" {
+		c.t.Fatalf("the video is %s: %+v", v.Status, v.Outcome)
+	}
+	response, err := c.client.Get(c.gangd + "/v1/videos/" + id + "/content")
+	must(c.t, err)
+	defer response.Body.Close()
+	content, err := io.ReadAll(response.Body)
+	if kind := http.DetectContentType(content); err != nil || kind != "video/mp4" {
+		c.t.Errorf("the download is %s with %d bytes of %s: %v", response.Status, len(content), kind, err)
+	}
+}

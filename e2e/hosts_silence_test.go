@@ -1,0 +1,93 @@
+package e2e
+
+import (
+	"fmt"
+	"syscall"
+	"time"
+
+	nomadapi "github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// faultLasts starts the clock of a fault, and returns a function that sleeps until it has lasted for -hosts.fault.
+func faultLasts() (wait func()) {
+	end := time.Now().Add(*hostFault)
+	return func() { time.Sleep(time.Until(end)) }
+}
+
+// nodesCutOff gives three nodes a different fault each.
+func (c hostCluster) nodesCutOff() {
+	withoutAgents, withoutNomad, stopped := c.workers[0], c.workers[2], c.workers[3]
+	survivors := c.startSurvivors()
+	idleGang := hostGang("short", c.templateOn("idle", []*host{stopped}, []string{}), "gpus = 1", 2, 0)
+	cold := c.await(c.submit(idleGang), "success", hasSucceeded)
+	newGang := hostGang("new", c.ddimOn(withoutAgents), "gpus = 1", 2, 0)
+
+	withoutAgents.cut(c.t, c.agents)
+	withoutNomad.cut(c.t, []*host{c.server}, tcpPort(nomadRPCPort)...)
+	stopped.stop(c.t, "nomad", syscall.SIGTERM)
+	wait := faultLasts()
+	c.awaitNodeState(withoutAgents, cluster.NodeSilent)
+	waiting := c.submit(newGang)
+	wait()
+	if s, n := c.status(waiting), c.node(withoutAgents.name); s.Attempt != 0 || n.State != cluster.NodeSilent {
+		c.t.Errorf("%s is %s, and should be silent and get no work: %s", n.Name, n.State, describe(s))
+	}
+	withoutAgents.heal(c.t)
+	// Nomad takes up to 30 s to give up on a client, and only then would end its allocations.
+	for _, h := range []*host{withoutNomad, stopped} {
+		c.poll(patience, "Nomad marks "+h.name+" disconnected", func() string {
+			status := c.nomadNode(h.name).Status
+			if status == nomadapi.NodeStatusDown {
+				c.t.Errorf("%s is down, so Nomad has given up its lanes", h.name)
+			}
+			return missingUnless(status != nomadapi.NodeStatusReady, "it is ready")
+		})
+	}
+
+	c.restore()
+	c.await(waiting, "success", hasSucceeded)
+	if warm := c.await(c.submit(idleGang), "success", hasSucceeded); warm.Members[0].Lane != cold.Members[0].Lane {
+		c.t.Errorf("the idle lane %s did not survive its Nomad client's restart: the next gang ran in %s", cold.Members[0].Lane, warm.Members[0].Lane)
+	}
+	c.requireUnharmed(survivors)
+}
+
+func (c hostCluster) awaitNodeState(h *host, want cluster.NodeState) {
+	c.t.Helper()
+	c.poll(patience, fmt.Sprintf("%s is %s", h.name, want), func() string {
+		n := c.node(h.name)
+		return missingUnless(n.State == want, "it is %s: %s", n.State, n.Why)
+	})
+}
+
+func (c hostCluster) stopAgents() {
+	for _, h := range c.agents {
+		h.stop(c.t, "gangd", syscall.SIGTERM)
+	}
+}
+
+func (c hostCluster) agentsStopped() {
+	survivors := c.startSurvivors()
+	c.stopAgents()
+	faultLasts()()
+	c.restore()
+	c.requireUnharmed(survivors)
+}
+
+// leaderCutFromConsul leaves the leader its Consul client agent, its gossip and its nodes.
+func (c hostCluster) leaderCutFromConsul() {
+	survivors := c.startSurvivors()
+	leader, follower := c.roles()
+	leader.cut(c.t, []*host{c.server}, tcpPort(consulRPCPort)...)
+	wait := faultLasts()
+	c.poll(patience, follower.name+" leads", func() string {
+		name := c.leaderName()
+		return missingUnless(name == follower.name, "the lock's holder is %q", name)
+	})
+	c.requireUnharmed(survivors)
+	wait()
+	c.restore()
+	c.requireUnharmed(survivors)
+}

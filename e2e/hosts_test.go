@@ -1,0 +1,39 @@
+package e2e
+
+import (
+	"flag"
+	"testing"
+	"time"
+)
+
+var (
+	hostFault  = flag.Duration("hosts.fault", 20*time.Second, "how long each network fault and agent outage of TestHosts lasts")
+	hostOutage = flag.Duration("hosts.outage", 0, "add TestHosts/long_outage, which stops all agents for this long")
+)
+
+// TestHosts breaks the network and the control plane of a cluster whose hosts have their own
+// namespaces, at default settings. Each part begins and ends with a healthy cluster without gangs.
+func TestHosts(t *testing.T) {
+	hostSlots.run(t)
+	c := startHosts(t)
+	run := func(name string, test func(hostCluster)) {
+		t.Run(name, func(t *testing.T) {
+			c := c.with(t)
+			t.Cleanup(func() {
+				c.restore()
+				c.cancelGangs()
+			})
+			test(c)
+		})
+	}
+	run("nodes cut off", hostCluster.nodesCutOff)
+	run("agents stopped", hostCluster.agentsStopped)
+	run("leader cut from Consul", hostCluster.leaderCutFromConsul)
+	run("mistyped prefix", hostCluster.mistypedPrefix)
+	run("empty Consul", hostCluster.emptyConsul)
+	run("lost nodes", hostCluster.lostNodes)
+	run("broken node", hostCluster.brokenNode)
+	if *hostOutage > 0 {
+		run("long outage", hostCluster.longOutage)
+	}
+}
