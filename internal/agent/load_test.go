@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"runtime/pprof"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,6 +79,7 @@ func TestAgentOfALoadRun(t *testing.T) {
 	log := hclog.New(&hclog.LoggerOptions{Name: "gangd", Level: hclog.Info, Output: os.Stderr})
 	ctx, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
 	defer stop()
+	go writeProfileOnSignal(log)
 	if nomad == "" {
 		err = Serve(ctx, cfg, Options{}, log)
 	} else {
@@ -86,6 +88,17 @@ func TestAgentOfALoadRun(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
+}
+
+const profileWritten = "CPU profile written"
+
+// writeProfileOnSignal completes the CPU profile of an agent that is about to be killed.
+func writeProfileOnSignal(log hclog.Logger) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGUSR1)
+	<-signals
+	pprof.StopCPUProfile()
+	log.Info(profileWritten)
 }
 
 // TestClusterOfALoadRun is the simulated machines and what stands in for Nomad, and nothing else.

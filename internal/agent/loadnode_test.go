@@ -101,7 +101,8 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 	defer cancel()
 	k := &idler{
 		admit: &linkpb.Admit{Protocol: link.Protocol, Lane: string(j.Lane), Allocation: j.Allocation, NomadNode: n.id, NomadJob: j.Job,
-			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW},
+			GpuUuids: uuids, BootId: "boot", Address: "127.0.0.1", State: linkpb.LaneState_LANE_STATE_NEW,
+			Capabilities: gang.KeeperCapabilities().Names()},
 		orders: make(chan *linkpb.KeeperOrder), tick: time.NewTicker(time.Hour), out: link.NewQueue(1024),
 	}
 	defer k.tick.Stop()
@@ -140,8 +141,8 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 			states <- was
 			continue
 		}
-		now := &linkpb.Admit{Protocol: k.admit.Protocol, Lane: k.admit.Lane, Allocation: k.admit.Allocation, NomadNode: k.admit.NomadNode, NomadJob: k.admit.NomadJob,
-			GpuUuids: uuids, BootId: k.admit.BootId, Address: k.admit.Address, State: k.admit.State, Gang: k.run.GetGang(), Attempt: k.run.GetAttempt()}
+		now := proto.CloneOf(k.admit)
+		now.Gang, now.Attempt = k.run.GetGang(), k.run.GetAttempt()
 		states <- now
 	}
 	select {

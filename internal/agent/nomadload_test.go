@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -88,7 +89,7 @@ func TestLoadWithNomad(t *testing.T) {
 	var (
 		mu       sync.Mutex
 		accepted []gang.Status
-		latency  times
+		requests []interval
 		sent     atomic.Int64
 		load     sync.WaitGroup
 	)
@@ -106,15 +107,36 @@ func TestLoadWithNomad(t *testing.T) {
 			gangs := b.submitWithRetries(timedGang(tier))
 			mu.Lock()
 			defer mu.Unlock()
-			accepted, latency = append(accepted, gangs...), append(latency, time.Since(at))
+			accepted, requests = append(accepted, gangs...), append(requests, interval{at, time.Now()})
 		})
 	})
 	time.Sleep(*loadFor / 2)
-	b.failOver()
+	failover, first := b.failOver()
 	load.Wait()
-	t.Logf("%d gangs accepted; submission %s; raw Consul write %s\n%s%s", len(accepted), latency, <-raw, b.resources(), b.warnings())
+	accepted = append(accepted, first...)
+	during, outside := failover.split(requests)
+	t.Logf("failover: the next submission was accepted after %s; %d submissions during it: %s", failover.duration().Round(time.Millisecond), len(during), during)
+	t.Logf("%d submissions outside the failover: %s; raw Consul write %s", len(outside), outside, <-raw)
+	t.Logf("%d gangs accepted; %s%s", len(accepted), b.resources(), b.warnings())
 	b.checkResults(accepted)
+	b.checkTerms()
 	b.reportFill(began)
+}
+
+type interval struct{ from, to time.Time }
+
+func (i interval) duration() time.Duration { return i.to.Sub(i.from) }
+
+// split returns the durations of the intervals that overlap i, and of the others.
+func (i interval) split(all []interval) (during, outside times) {
+	for _, other := range all {
+		if other.to.After(i.from) && other.from.Before(i.to) {
+			during = append(during, other.duration())
+		} else {
+			outside = append(outside, other.duration())
+		}
+	}
+	return during, outside
 }
 
 func timedGang(tier string) string {
@@ -237,21 +259,44 @@ func (b *nomadBench) submitWithRetries(file string) []gang.Status {
 	return nil
 }
 
-func (b *nomadBench) allocations(filter string) []*nomadapi.AllocationListStub {
-	all, _, err := b.api.Allocations().List(&nomadapi.QueryOptions{Filter: filter})
+func (b *nomadBench) allocations() []*nomadapi.AllocationListStub {
+	all, _, err := b.api.Allocations().List(nil)
 	if err != nil {
 		b.t.Error(err)
 	}
 	return all
 }
 
-func (b *nomadBench) failOver() {
-	b.t.Logf("killing the leader with %d allocations running: %s", len(b.allocations(`ClientStatus == "running"`)), b.resources())
+// failOver kills the leader, and waits until its successor accepts a submission.
+func (b *nomadBench) failOver() (interval, []gang.Status) {
+	b.t.Logf("killing the leader: %s", b.resources())
+	if *loadProfile != "" {
+		b.must(b.first.Process.Signal(syscall.SIGUSR1))
+		b.await("the leader has written its profile", func() bool { return len(b.logLines(profileWritten)) > 0 })
+	}
 	began := time.Now()
 	_ = b.first.Process.Kill()
 	_ = b.first.Wait()
-	b.submitWithRetries(timedGang("interactive"))
-	b.t.Logf("the next submission was accepted after %s", time.Since(began).Round(time.Millisecond))
+	accepted := b.submitWithRetries(timedGang("interactive"))
+	return interval{began, time.Now()}, accepted
+}
+
+// logLines returns the lines of all processes' logs that contain one of the texts.
+func (b *nomadBench) logLines(texts ...string) []string {
+	log, err := os.ReadFile(b.log)
+	b.must(err)
+	return slices.DeleteFunc(strings.Split(string(log), "\n"), func(line string) bool {
+		return !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(line, text) })
+	})
+}
+
+// checkTerms requires that the only change of leader was the planned one.
+func (b *nomadBench) checkTerms() {
+	const began, ended = "coordinator: leading:", "coordinator: no longer leading:"
+	b.t.Logf("elections:\n%s", strings.Join(b.logLines(began, ended, "released the leader lock", "loaded records", "warm-up timed out", "coordinator: deciding:"), "\n"))
+	if terms, lost := len(b.logLines(began)), len(b.logLines(ended)); terms != 2 || lost > 0 {
+		b.t.Errorf("%d terms began and %d ended early, want one term for each agent", terms, lost)
+	}
 }
 
 // checkResults requires that every gang succeeds without spending a retry.
@@ -275,7 +320,7 @@ func (b *nomadBench) checkResults(accepted []gang.Status) {
 
 // reportFill logs when nodes got their first allocation.
 func (b *nomadBench) reportFill(began time.Time) {
-	all := b.allocations("")
+	all := b.allocations()
 	first := make(map[string]int64)
 	for _, a := range all {
 		if first[a.NodeID] == 0 || a.CreateTime < first[a.NodeID] {
