@@ -118,8 +118,8 @@ func TestLoadWithNomad(t *testing.T) {
 	t.Logf("failover: the next submission was accepted after %s; %d submissions during it: %s", failover.duration().Round(time.Millisecond), len(during), during)
 	t.Logf("%d submissions outside the failover: %s; raw Consul write %s", len(outside), outside, <-raw)
 	t.Logf("%d gangs accepted; %s%s", len(accepted), b.resources(), b.warnings())
+	defer b.checkTerms() // also explains a failure of the next check
 	b.checkResults(accepted)
-	b.checkTerms()
 	b.reportFill(began)
 }
 

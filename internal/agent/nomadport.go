@@ -23,7 +23,7 @@ type nomadPort struct {
 
 // CheckTemplate implements leader.Nomad.
 func (p *nomadPort) CheckTemplate(ctx context.Context, name string) (coordinator.Template, error) {
-	t, err := p.client.Template(ctx, name)
+	t, err := p.client.RecentTemplate(ctx, name)
 	return coordinator.Template(t), templateError(err)
 }
 

@@ -47,6 +47,8 @@ type Client struct {
 	pool string
 	// sharedNodes has the IDs of the nodes with a shared device group, as Watch saw them.
 	sharedNodes sync.Map
+	knownNodes  nodeCache
+	recent      templateCache
 	// reconcileEvery is reconcileInterval, except in tests.
 	reconcileEvery time.Duration
 }

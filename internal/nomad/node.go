@@ -154,20 +154,23 @@ func (w *nodeWire) duplicateGroups(ours []Device) (names []string) {
 	return names
 }
 
-// nodes reads all nodes with their metadata and devices, one request each, and
+// nodes reads all nodes with their metadata and devices, one request for each that is not cached, and
 // returns the index before which no change is missing. Nodes that go while it
 // reads are left out.
 func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
-	ids, index, err := c.nodeIDs(ctx)
+	stubs, index, err := c.nodeStubs(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
-	found := make([]*nodeWire, len(ids))
+	found := make([]*nodeWire, len(stubs))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(nodeRequests)
-	for i, id := range ids {
+	for i, stub := range stubs {
+		if found[i] = c.knownNodes.get(stub.ID, stub.ModifyIndex); found[i] != nil {
+			continue
+		}
 		group.Go(func() (err error) {
-			found[i], err = c.node(ctx, id)
+			found[i], err = c.node(ctx, stub.ID)
 			return err
 		})
 	}
@@ -180,22 +183,37 @@ func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
 			present = append(present, wire)
 		}
 	}
+	c.knownNodes.replace(present)
 	return present, index, nil
 }
 
-func (c *Client) nodeIDs(ctx context.Context) ([]string, uint64, error) {
-	var ids []string
+// nodeStub is what gangd needs of an entry in the list of nodes.
+type nodeStub struct {
+	ID          string
+	ModifyIndex uint64
+}
+
+func (c *Client) nodeStubs(ctx context.Context) ([]nodeStub, uint64, error) {
+	var stubs []nodeStub
 	index, err := pages(ctx, api.QueryOptions{}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
-		stubs, meta, err := c.api.Nodes().List(opts)
-		for _, stub := range stubs {
-			ids = append(ids, stub.ID)
-		}
+		var page []nodeStub
+		meta, err := c.api.Raw().Query("/v1/nodes", &page, opts)
+		stubs = append(stubs, page...)
 		return meta, err
 	})
 	if err != nil {
 		return nil, 0, fmt.Errorf("list nodes: %w", err)
 	}
-	return ids, index, nil
+	return stubs, index, nil
+}
+
+func (c *Client) nodeIDs(ctx context.Context) ([]string, uint64, error) {
+	stubs, index, err := c.nodeStubs(ctx)
+	ids := make([]string, len(stubs))
+	for i, stub := range stubs {
+		ids[i] = stub.ID
+	}
+	return ids, index, err
 }
 
 // node returns nil if there is no such node.

@@ -63,6 +63,8 @@ type stream struct {
 	err     error
 	opened  chan struct{}
 	once    sync.Once
+	// observe, if set, sees each batch as it arrives.
+	observe func(batch)
 }
 
 var errTooSlow = errors.New("event buffer overflowed")
@@ -70,8 +72,13 @@ var errTooSlow = errors.New("event buffer overflowed")
 // subscribe opens a stream of a namespace in the background; it ends with ctx.
 func (c *Client) subscribe(ctx context.Context, path, namespace string) *stream {
 	s := &stream{batches: make(chan batch, maxBatches), opened: make(chan struct{})}
+	stop := func() {}
+	if path == streamPath {
+		s.observe, stop = c.recent.observe, c.recent.follow()
+	}
 	go func() {
 		defer close(s.batches)
+		defer stop()
 		defer s.markOpen() // nobody is to wait for one that failed
 		if s.err = s.read(ctx, c.api, path, namespace); s.err != nil {
 			s.err = fmt.Errorf("read Nomad's events: %w", s.err)
@@ -131,6 +138,9 @@ func (s *stream) take(line []byte) error {
 	}
 	if len(b.Events) == 0 {
 		return nil // a heartbeat
+	}
+	if s.observe != nil {
+		s.observe(b)
 	}
 	select {
 	case s.batches <- b:

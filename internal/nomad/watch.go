@@ -191,7 +191,7 @@ func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others}
+	t := &translator{told: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes}
 	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: began}
 	for i, wire := range nodes {
 		t.nodes[wire.ID] = wire.ModifyIndex
@@ -234,6 +234,7 @@ type translator struct {
 	// what other jobs hold of all nodes.
 	withGPUs map[string]Node
 	others   *census
+	cache    *nodeCache
 }
 
 // translate returns nil for what is of no interest.
@@ -298,11 +299,13 @@ func (t *translator) nodeEvent(raw rawEvent, wire *nodeWire) Event {
 		return nil
 	}
 	t.nodes[wire.ID] = wire.ModifyIndex
+	t.cache.set(wire.ID, wire)
 	return NodeChanged{t.node(wire)}
 }
 
 func (t *translator) removeNode(id string) NodeGone {
 	delete(t.nodes, id)
+	t.cache.set(id, nil)
 	delete(t.withGPUs, id)
 	return NodeGone{ID: id}
 }

@@ -187,12 +187,16 @@ func (r *Registry) Unreported() string {
 	if len(r.nodes) == 0 {
 		return "all nodes"
 	}
-	for _, id := range sortedIDs(r.nodes) {
-		if n := r.nodes[id]; n.view.Ready && n.view.Eligible && !n.told.Schedulable && n.told.State != cluster.NodeUnhealthy && n.told.State != cluster.NodeDraining {
-			return "node " + r.Name(id)
+	first := "" // found without sorting: every step of the warm-up asks
+	for id, n := range r.nodes {
+		if (first == "" || id < first) && n.view.Ready && n.view.Eligible && !n.told.Schedulable && n.told.State != cluster.NodeUnhealthy && n.told.State != cluster.NodeDraining {
+			first = id
 		}
 	}
-	return ""
+	if first == "" {
+		return ""
+	}
+	return "node " + r.Name(first)
 }
 
 func sortedIDs[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

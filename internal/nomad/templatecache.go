@@ -1,0 +1,147 @@
+package nomad
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// templatePatience is how long a caller waits for a fresh read when a cached one would do.
+	templatePatience = 50 * time.Millisecond
+	// templateMaxAge bounds the use of a cached read: a stream can stall unnoticed, and
+	// Nomad 1.6 sends no event for a purge.
+	templateMaxAge = 10 * time.Second
+)
+
+// templateCache keeps a busy Nomad server from delaying submissions. It is only a fallback for
+// slow reads, and holds a template only while an event stream would report a change to it.
+type templateCache struct {
+	mu      sync.Mutex
+	streams int
+	entries map[string]*templateEntry
+}
+
+// templateEntry is replaced when its job changes, so a read that began earlier cannot restore it.
+type templateEntry struct {
+	template Template
+	readAt   time.Time // when the read began; zero before the first
+	overdue  int       // reads that their callers no longer wait for
+}
+
+func (e *templateEntry) usable() bool { return time.Since(e.readAt) < templateMaxAge }
+
+// RecentTemplate is Template, except that it answers from a read of the last ten seconds if
+// Nomad is slow and Watch has seen no change to the job since.
+func (c *Client) RecentTemplate(ctx context.Context, name string) (Template, error) {
+	return c.recent.get(ctx, name, c.Template)
+}
+
+func (c *templateCache) get(ctx context.Context, name string, read func(context.Context, string) (Template, error)) (Template, error) {
+	c.mu.Lock()
+	e := c.entry(name)
+	if e.overdue > 0 && e.usable() { // another request would only add to Nomad's backlog
+		defer c.mu.Unlock()
+		return e.template, nil
+	}
+	c.mu.Unlock()
+
+	var template Template
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		began := time.Now()
+		template, err = read(context.WithoutCancel(ctx), name) // it has its own timeout
+		c.store(name, e, template, began, err)
+	}()
+	for late := time.After(templatePatience); ; {
+		select {
+		case <-done:
+			return template, err
+		case <-ctx.Done():
+			return Template{}, ctx.Err()
+		case <-late:
+			if cached, ok := c.fallBack(e, done); ok {
+				return cached, nil
+			}
+		}
+	}
+}
+
+// entry returns the entry of a job. The caller holds mu.
+func (c *templateCache) entry(name string) *templateEntry {
+	e := c.entries[name]
+	if e == nil {
+		if e = new(templateEntry); c.streams > 0 {
+			c.entries[name] = e
+		}
+	}
+	return e
+}
+
+func (c *templateCache) store(name string, e *templateEntry, template Template, began time.Time, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.entries[name] != e:
+	case err != nil:
+		c.forget(name)
+	case began.After(e.readAt):
+		e.template, e.readAt = template, began
+	}
+}
+
+// fallBack returns the cached template, if usable, and counts a read as overdue until it is done.
+func (c *templateCache) fallBack(e *templateEntry, done <-chan struct{}) (Template, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !e.usable() {
+		return Template{}, false
+	}
+	e.overdue++
+	go func() {
+		<-done
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		e.overdue--
+	}()
+	return e.template, true
+}
+
+// forget drops a job's entry. The caller holds mu.
+func (c *templateCache) forget(name string) {
+	if e := c.entries[name]; e != nil {
+		e.readAt = time.Time{}
+		delete(c.entries, name)
+	}
+}
+
+// observe drops the jobs that a batch changes. It runs as the batch arrives, before any
+// event waits for its receiver.
+func (c *templateCache) observe(b batch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, event := range b.Events {
+		if event.Topic == topicJob {
+			c.forget(event.Key)
+		}
+	}
+}
+
+// follow enables the cache for as long as a stream is open. The returned function ends that.
+func (c *templateCache) follow() (stop func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.streams++; c.entries == nil {
+		c.entries = make(map[string]*templateEntry)
+	}
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.streams--
+		for name := range c.entries {
+			c.forget(name)
+		}
+	}
+}
