@@ -323,6 +323,7 @@ func (c *testCluster) wholeOrNot() {
 
 func (c *testCluster) oneAfterTheOther() {
 	c.shell("sleeping", "sleep 0.5")
+	installation := c.installation()
 	for round := range scaled(1, 3) {
 		answers := make(chan answer, 2)
 		for i := range 2 {
@@ -332,7 +333,7 @@ func (c *testCluster) oneAfterTheOther() {
 		}
 		ids := []gang.ID{c.accepted(<-answers), c.accepted(<-answers)}
 		c.eventually(patience, "both succeed", func() string {
-			if running := c.running(ids); len(running) > 1 {
+			if running := c.running(installation, ids); len(running) > 1 {
 				c.t.Fatalf("ranks of both live at once")
 			}
 			for _, id := range ids {
@@ -354,8 +355,8 @@ func (c *testCluster) oneAfterTheOther() {
 }
 
 // running lists those gangs of which a rank of the first attempt lives.
-func (c *testCluster) running(ids []gang.ID) []gang.ID {
-	owner, installation := map[string]gang.ID{}, c.installation()
+func (c *testCluster) running(installation gang.Installation, ids []gang.ID) []gang.ID {
+	owner := map[string]gang.ID{}
 	for _, id := range ids {
 		fence := c.status(id).Fence
 		for member := range 4 {

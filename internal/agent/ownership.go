@@ -27,7 +27,7 @@ func (p *nomadPort) liveLanes(all nomad.Resync) (out []gang.LaneID) {
 
 // noteMissingRecords explains why no agent leads, if the store is empty beside live lanes.
 func (c *checkup) noteMissingRecords() {
-	if store := c.facts.Consul; store.Err == nil && store.Leader == "" && len(store.Gangs) == 0 && len(c.liveLanes) > 0 {
+	if store := c.facts.Consul; store.Err == nil && (store.Leader == "" || store.Idle) && len(store.Gangs) == 0 && len(c.liveLanes) > 0 {
 		c.facts.Conditions = append(c.facts.Conditions, coordinator.MissingRecords(c.liveLanes))
 	}
 }

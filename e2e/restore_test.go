@@ -1,0 +1,62 @@
+package e2e
+
+import (
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// TestRestore loses the records of running gangs, in part and then entirely. Their ranks run
+// until the operator does what gangd doctor advises.
+func TestRestore(t *testing.T) {
+	waitSlots.run(t)
+	c := start(t, options{base: 9600, clients: 2, agents: 2})
+	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
+	old := c.reaches(c.submit(gangFile("old", shape(8, 8), long)), patience, gang.Running)
+	c.run("consul", "snapshot", "save", snapshot)
+	newer := c.reaches(c.submit(gangFile("newer", shape(8, 8), long)), patience, gang.Running)
+	requireRanks := func(s gang.Status, want int) {
+		c.t.Helper()
+		c.eventually(patience, "the ranks of "+string(s.ID), func() string {
+			return missingUnless(len(c.ranks(s)) == want, "%d run, want %d", len(c.ranks(s)), want)
+		})
+	}
+	const waiting = "no records under consul.prefix, but"
+
+	c.run("consul", "kv", "delete", "-recurse", "gangd/")
+	c.awaitFindings(true, waiting)
+	c.run("consul", "snapshot", "restore", snapshot)
+	c.awaitFindings(true, "runs gang "+string(newer.ID))
+	requireRanks(newer, 8)
+	c.run("gangd", "doctor", "-fix")
+	requireRanks(newer, 0)
+	requireRanks(old, 8)
+	c.reaches(c.submit(gangFile("next", shape(8, 8), brief)), patience, gang.Succeeded)
+	if s := c.status(old.ID); s.State != gang.Running || s.Attempt != 1 {
+		c.t.Errorf("the recorded gang is %s in attempt %d: %s", s.State, s.Attempt, s.Why)
+	}
+
+	c.run("consul", "kv", "delete", "-recurse", "gangd/")
+	c.awaitFindings(true, waiting)
+	advice, _ := c.tryRun("gangd", "doctor")
+	command := regexp.MustCompile("`(nomad job status[^`]*)`").FindStringSubmatch(advice)
+	if command == nil {
+		c.t.Fatalf("no command in: %s", advice)
+	}
+	requireRanks(old, 8)
+	stop := exec.Command("sh", "-c", `PATH="$0:$PATH"; `+command[1], c.bin)
+	stop.Env = c.env
+	if out, err := stop.CombinedOutput(); err != nil {
+		c.t.Fatalf("%s: %v\n%s", command[1], err, out)
+	}
+	requireRanks(old, 0)
+	c.eventually(patience, "the agent leads", func() string {
+		out, err := c.tryRun("gangd", "nodes")
+		return missingUnless(err == nil && strings.Count(out, "ready") == 2, "%s", out)
+	})
+	c.reaches(c.submit(gangFile("fresh", shape(16, 8), brief)), patience, gang.Succeeded)
+}
