@@ -107,7 +107,7 @@ func (c *Core) release(l *lane) {
 	if l.rec.State != gang.LaneClosed {
 		return
 	}
-	nomadKnows := l.terminal || l.purge == purgeDone && l.reached < partAllocated || !c.now.Before(l.freeBy)
+	nomadKnows := l.terminal || l.unlisted || l.purge == purgeDone && l.reached < partAllocated || !c.now.Before(l.freeBy)
 	if !l.freed() && nomadKnows {
 		c.lanes.cool(l)
 		c.lanes.free(l)

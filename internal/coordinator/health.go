@@ -143,6 +143,12 @@ func (h *healthChecks) probing(g *entry) bool {
 
 func (h *healthChecks) holds(g *entry) bool { return h.waiting[g.rec.ID] != nil }
 
+func (h *healthChecks) started(g *entry) {
+	if !g.spec.Warmup {
+		h.strikes.Started(g.rec.Tenant)
+	}
+}
+
 // attemptOver records the outcome of an attempt whose cause is final.
 func (h *healthChecks) attemptOver(g *entry) {
 	workload := nodehealth.Workload{Tenant: g.rec.Tenant, Template: g.rec.Template}

@@ -56,7 +56,13 @@ func (c *Core) listLaneJobs(jobs []LaneJob, listedAt time.Time) {
 	}
 	c.strays.prune(listed)
 	for _, l := range c.lanes.all() {
-		if !listed[l.rec.ID] && l.reached >= partDispatched && listedAt.Sub(l.openedAt) > blockedAfter {
+		switch {
+		case listed[l.rec.ID] || l.reached < partDispatched || listedAt.Sub(l.openedAt) <= blockedAfter:
+		case l.inherited && l.placed == "" && l.rec.Allocation != "" && c.gangs.active(l.laneRun()) != nil:
+			// This agent may have the wrong namespace. If the job is really gone, Nomad stops the keeper.
+			l.unlisted = true
+			l.doom()
+		default:
 			c.laneJobGone(l)
 		}
 	}

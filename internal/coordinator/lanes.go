@@ -23,6 +23,8 @@ type lane struct {
 	since time.Time
 	// inherited is true if an earlier term opened it.
 	inherited bool
+	// unlisted is true if Nomad has not shown its job in this term.
+	unlisted bool
 
 	reached  part
 	purge    purge

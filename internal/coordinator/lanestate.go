@@ -60,7 +60,7 @@ func (p *lanePool) lease(l *lane) time.Duration {
 	case !l.rec.Autonomous:
 		return p.cfg.Lease
 	case l.rec.WritesVolume && l.rec.Gang != "" && l.reached < partDone:
-		return max(l.lostAfter(), p.cfg.Lease) // the lease applies if a released leader ordered the run
+		return max(l.lostAfter(), p.cfg.Lease) // as in the keeper
 	}
 	return 0
 }

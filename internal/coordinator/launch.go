@@ -43,6 +43,7 @@ func (c *Core) launch(d scheduler.Start) {
 		g.lanes[i] = c.openLane(g, i, *m)
 	}
 	c.stats.launched(g)
+	c.health.started(g)
 	c.startMembers(g)
 }
 

@@ -132,6 +132,7 @@ func (p *lanePool) restore(rec gang.Lane) {
 func (c *Core) restorePlaced(g *entry) {
 	written := c.lanes.join(g)
 	c.reclaims.restore(g)
+	c.health.started(g)
 	if g.rec.Saves {
 		c.checkpoints.lookForSaved(g)
 	}

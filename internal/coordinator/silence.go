@@ -105,7 +105,7 @@ func (c *Core) observed(g *entry) bool {
 func (c *Core) lostAt(l *lane, since time.Time) time.Time {
 	g := c.gangs.active(l.laneRun())
 	switch {
-	case c.nodes.Leaving(l.rec.UUIDs) || c.nodes.Decommissioned(l.rec.Node, l.rec.UUIDs):
+	case c.nodes.Leaving(l.rec.UUIDs):
 		return since.Add(l.grace())
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
 		return zeroTime // it stays warm until lane_idle
@@ -184,6 +184,9 @@ func (c *Core) blameSilence(g *entry, kind failure.Kind, why string, of *lane) (
 // as after a reboot.
 func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 	for _, l := range c.lanes.holding(uuids) {
+		if l.conn.state == connAwaited && !c.strays.listed {
+			continue // Nomad may know a better reason, such as a drain; the list is repeated
+		}
 		if l.rec.Allocation != "" && !l.connected() && !slices.Contains(live, l.rec.ID) {
 			l.doom()
 			c.lost(l, "its processes are gone from the node")

@@ -242,3 +242,60 @@ func TestIdleLane_SurvivesARestartOfTheNomadClient(t *testing.T) {
 		t.Errorf("the lane is %s: %s", l.rec.State, l.rec.Why)
 	}
 }
+
+func TestSilence_LongDeadNodesAreNoOutage(t *testing.T) {
+	w := autonomousWorld(t, 10)
+	for range 4 {
+		w.running(2, simSpec(8, 8))
+	}
+	for _, k := range w.keepersInOrder() {
+		w.disconnect(k)
+		k.node.dead = true
+	}
+	w.wait(time.Hour)
+	w.restart(2)
+	w.until(2, "deciding", w.core.deciding)
+	if w.wait(outageCheckInterval); w.core.inOutage() {
+		t.Error("nodes that died before the failover delay lost_after")
+	}
+}
+
+func TestSilence_LeavingTheNodePoolIsNoEvidence(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	id, keepers := w.running(2, simSpec(8, 8))
+	w.tell(NodeRemoved{ID: keepers[0].node.id})
+	w.disconnect(keepers[0])
+	w.wait(time.Minute)
+	w.wantRunning(id)
+}
+
+func TestFailover_AWrongNamespaceStopsNothing(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	id, _ := w.running(2, simSpec(16, 8))
+	clear(w.jobs)
+	w.restart(2)
+	w.pass(time.Minute)
+	w.wantRunning(id)
+}
+
+func TestFailover_ADrainDuringTheOutageSpendsNoRetry(t *testing.T) {
+	w := autonomousWorld(t, 2)
+	id, keepers := w.running(2, simSpec(8, 8))
+	k := keepers[0]
+	delete(w.keepers, k.lane)
+	w.restart(2)
+	w.tell(DriverUp{UUIDs: k.node.uuids, LiveLanes: []gang.LaneID{}})
+	w.tell(LaneJobsListed{Jobs: []LaneJob{{Job: k.job, Lane: k.lane, Allocation: k.alloc, Ended: true, Stopped: true}}})
+	w.await(id, gang.Running)
+	w.wantFailures(id, 0)
+}
+
+func TestSilence_ALostOrphanReleasesItsGang(t *testing.T) {
+	w := ready(t, 700, 2, 2)
+	w.autonomous = true
+	id, keepers := w.forgetAttempt()
+	w.stillRun(keepers)
+	w.disconnect(keepers[0])
+	w.wait(3 * time.Minute)
+	w.await(id, gang.Running)
+}

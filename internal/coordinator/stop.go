@@ -92,6 +92,10 @@ func (c *Core) lost(l *lane, why string) {
 		return
 	}
 	why = c.describeLoss(l, why)
+	if l.unlisted {
+		c.endedByNomad(l, why+"; its Nomad job is gone")
+		return
+	}
 	if !c.nodes.Leaving(l.rec.UUIDs) {
 		c.fail(g, c.lossKind(l), why, l)
 		return

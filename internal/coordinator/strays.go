@@ -33,6 +33,8 @@ type orphan struct {
 	// keeper and run are set once a keeper has said that it is busy.
 	keeper Keeper
 	run    Run
+	// silentSince is zero while that keeper is connected.
+	silentSince time.Time
 }
 
 type strayPurge struct {
@@ -122,7 +124,7 @@ func (s *strays) admit(in KeeperAdmit) {
 	_, purging := s.purging[in.Lane]
 	if in.State == KeeperBusy && !deleted && !purging {
 		o := s.orphan(in.Lane)
-		o.keeper, o.run = in.Keeper, in.Run
+		o.keeper, o.run, o.silentSince = in.Keeper, in.Run, zeroTime
 		s.review(in.Lane)
 		return
 	}
@@ -168,6 +170,8 @@ func (s *strays) heard(in keeperWord) {
 		if in.Run == o.run {
 			s.stop(id, "its run has ended, and it has no record in Consul")
 		}
+	case KeeperGone:
+		o.silentSince = s.now
 	case KeeperClosed:
 		s.stop(id, in.Reason)
 	}
@@ -223,7 +227,7 @@ func (s *strays) purged(in LanePurged) {
 	s.purging[in.Lane] = strayPurge{p.job, s.now.Add(purgeAgain)}
 }
 
-// tick retries failed purges, and stops the orphans of gangs that were cancelled meanwhile.
+// tick retries failed purges, and stops the orphans that hold back a gang if it was cancelled or they are lost.
 func (s *strays) tick() {
 	for _, id := range sortedIDs(s.purging) {
 		if p := s.purging[id]; !p.again.IsZero() && !s.now.Before(p.again) {
@@ -231,8 +235,12 @@ func (s *strays) tick() {
 		}
 	}
 	for _, id := range sortedIDs(s.orphans) {
-		if s.superseded(s.orphans[id].run) {
+		o := s.orphans[id]
+		switch g := s.gangs.get(o.run.Gang); {
+		case s.superseded(o.run):
 			s.review(id)
+		case g != nil && !o.silentSince.IsZero() && s.now.Sub(o.silentSince) > max(s.lostAfter(g), s.cfg.Lease)+leaseMargin:
+			s.stop(id, "it was silent for longer than lost_after")
 		}
 	}
 }

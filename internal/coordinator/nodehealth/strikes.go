@@ -1,6 +1,7 @@
 package nodehealth
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,9 +15,8 @@ const (
 	StrikeWindow = time.Hour
 	// SetAsideFor is how long a node takes no gangs because of their failures.
 	SetAsideFor = 10 * time.Minute
-	// minStrikes gangs make a node suspect. It is set aside if they are of minWorkloads workloads.
-	minStrikes   = 3
-	minWorkloads = 2
+	// minStrikes gangs make a node suspect. It is set aside if they are unrelated.
+	minStrikes = 3
 	// At most one node in setAsideShare is set aside, or one in a smaller cluster.
 	setAsideShare = 10
 	// maxTracked bounds the gangs, and the workloads, that are remembered.
@@ -31,6 +31,10 @@ type Workload struct{ Tenant, Template string }
 // A gang counts against the nodes that all its failed attempts have in common, so a gang that
 // fails everywhere counts against none. A success on a node clears it.
 type Strikes struct {
+	// tenant is the first that was seen. Once there is another, one alone cannot set a node aside.
+	tenant string
+	shared bool
+
 	gangs     map[gang.ID]*history
 	succeeded map[Workload]time.Time
 	aside     map[string]time.Time // until when
@@ -51,11 +55,19 @@ type Suspect struct {
 	Node             string
 	Gangs, Workloads int
 	SetAside         bool
+	// unrelated is true if the gangs are of several tenants, or of several templates of the only tenant.
+	unrelated bool
 }
 
 // String describes the evidence. It names no gang or tenant, because all tenants can read it.
 func (s Suspect) String() string {
 	return fmt.Sprintf("%d gangs failed on this node in the last hour, while they or their templates succeeded on other nodes", s.Gangs)
+}
+
+// Started records that a tenant uses the cluster.
+func (s *Strikes) Started(tenant string) {
+	s.tenant = cmp.Or(s.tenant, tenant)
+	s.shared = s.shared || tenant != s.tenant
 }
 
 // Failed records a failed attempt, and the nodes that may have caused it.
@@ -107,11 +119,11 @@ func (s *Strikes) Review(now time.Time, clusterSize int) []Suspect {
 	}
 	s.suspects = s.tally()
 	maps.DeleteFunc(s.aside, func(node string, _ time.Time) bool {
-		return !slices.ContainsFunc(s.suspects, func(o Suspect) bool { return o.Node == node && o.Workloads >= minWorkloads })
+		return !slices.ContainsFunc(s.suspects, func(o Suspect) bool { return o.Node == node && o.unrelated })
 	})
 	for i, o := range s.suspects {
 		_, aside := s.aside[o.Node]
-		if !aside && o.Workloads >= minWorkloads && len(s.aside) < max(1, clusterSize/setAsideShare) && clusterSize > 1 {
+		if !aside && o.unrelated && len(s.aside) < max(1, clusterSize/setAsideShare) && clusterSize > 1 {
 			s.aside[o.Node], aside = now.Add(SetAsideFor), true
 		}
 		s.suspects[i].SetAside = aside
@@ -138,9 +150,12 @@ func (s *Strikes) tally() (suspects []Suspect) {
 	}
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
 		o := Suspect{Node: node, Workloads: len(byNode[node])}
-		for _, gangs := range byNode[node] {
+		tenants := make(map[string]bool)
+		for w, gangs := range byNode[node] {
 			o.Gangs += gangs
+			tenants[w.Tenant] = true
 		}
+		o.unrelated = len(tenants) > 1 || o.Workloads > 1 && !s.shared
 		if o.Gangs >= minStrikes {
 			suspects = append(suspects, o)
 		}

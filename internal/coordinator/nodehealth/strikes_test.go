@@ -65,3 +65,19 @@ func TestStrikes_CapAndExpiry(t *testing.T) {
 		}
 	}
 }
+
+func TestStrikes_OneOfSeveralTenantsCannotSetANodeAside(t *testing.T) {
+	for other, want := range map[string]string{"alone": "a:true ", "neighbour": "a:false "} {
+		var s Strikes
+		s.Started("alone")
+		s.Started(other)
+		for i := range minStrikes {
+			id, w := gang.ID(fmt.Sprint(i)), Workload{"alone", fmt.Sprint("template", i)}
+			s.Failed(start, id, w, []string{"a"})
+			s.Succeeded(start, id, w, []string{"b"})
+		}
+		if got := summary(s.Review(start, 3)); got != want {
+			t.Errorf("%s: got %q, want %q", other, got, want)
+		}
+	}
+}

@@ -3,6 +3,8 @@ package nodes
 import (
 	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // Silence is widespread if it affects more than this many nodes, and more than this share of all.
@@ -49,14 +51,14 @@ func (r *Registry) WidespreadSilence(since time.Time) bool {
 
 func (r *Registry) hasLanes(n *node) bool {
 	for uuid := range n.view.Devices {
-		if r.hooks.Holder(uuid) != nil {
+		if l := r.hooks.Holder(uuid); l != nil && l.State != gang.LaneLost {
 			return true
 		}
 	}
 	return false
 }
 
-// Decommissioned reports whether Nomad has removed a node, and no other node has taken over its GPUs.
+// Decommissioned reports whether a node has left Nomad or gangd's node pool, and no other node has taken over its GPUs.
 func (r *Registry) Decommissioned(id string, uuids []string) bool {
 	present := func(n *node) bool { return n != nil && !n.gone }
 	return r.listed && !present(r.nodes[id]) &&

@@ -173,7 +173,7 @@ func session[R, O any](ctx context.Context, address string, s *search, cfg Clien
 	}()
 	redirect, err := receive(ctx, stream, e, watch)
 	cancel(err)
-	if said := <-pumped; errors.Is(said, errClosed) && errors.Is(err, io.EOF) {
+	if said := <-pumped; errors.Is(said, errClosed) && errors.Is(err, io.EOF) && watch.led {
 		return visit{err: said}
 	}
 	if !watch.spoke {

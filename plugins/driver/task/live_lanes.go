@@ -32,7 +32,7 @@ func liveLanes(stateDir string) *linkpb.LiveLanes {
 			return nil
 		}
 		if k, err := dir.Keeper(); err == nil && !k.Alive() {
-			if pids, _ := k.Group.PIDs(); len(pids) == 0 {
+			if pids, err := k.Group.PIDs(); err == nil && len(pids) == 0 {
 				continue
 			}
 		}

@@ -64,8 +64,9 @@ func (m *Machine) leaseEnd() time.Time {
 	return time.Time{}
 }
 
+// lostAfter is at least the lease, which outlasts a failover.
 func (m *Machine) lostAfter() time.Duration {
-	return cmp.Or(time.Duration(m.run.order.GetLostAfterMillis())*time.Millisecond, m.contact.lease)
+	return max(time.Duration(m.run.order.GetLostAfterMillis())*time.Millisecond, m.contact.lease)
 }
 
 func (m *Machine) leaseExpired() {

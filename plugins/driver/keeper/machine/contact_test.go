@@ -90,3 +90,11 @@ func TestMachine_KeepsAResultForTheLeader(t *testing.T) {
 		t.Error("the keeper would outlive its task")
 	}
 }
+
+func TestMachine_AShortLostAfterOutlastsAFailover(t *testing.T) {
+	m := autonomous(t, true, 0)
+	m.run.order.LostAfterMillis = 3000
+	if got := m.Deadline().Sub(t0); got != 15*time.Second {
+		t.Errorf("the run ends after %s without the leader", got)
+	}
+}
