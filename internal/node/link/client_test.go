@@ -29,7 +29,7 @@ func runNode(t *testing.T, cfg ClientConfig, uuids ...string) {
 
 // What a keeper says last is heard before it leaves.
 func TestAKeeperLeavesOnceItsLastWordsWereRead(t *testing.T) {
-	a := startAgent(t, "", nil)
+	a := startAgent(t, "", func(s *Server) { s.SetLeader(true, "", gang.Sealed{}) })
 	queue := NewQueue(1000)
 	last := make(chan error, 1)
 	ctx := testContext(t)
