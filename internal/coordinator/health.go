@@ -196,8 +196,7 @@ func (c *Core) checkNodes() {
 func (c *Core) nodeChecked(in NodeChecked) {
 	switch h := c.health; {
 	case len(in.Reached) > 0:
-		h.network.Answer(in.ID, in.UUIDs, in.Reached)
-		c.concludeProbes()
+		h.network.Answer(in.ID, in.UUIDs, in.Reached) // judged at the next tick: a wide gang causes thousands
 	case len(in.UUIDs) > 0:
 		problem := h.store.Answer(c.now, in.UUIDs[0], in.ID, in.BlobError)
 		if problem != "" {
