@@ -322,13 +322,13 @@ func (c *testCluster) processesOf(node string) []process {
 }
 
 // nodeDies kills all that runs on a node of a running gang, and brings the node
-// back after Nomad has noticed, or with -everything also before.
+// back after Nomad has given it up, or with -everything also before.
 func (c *testCluster) nodeDies(t *testing.T, want film) {
 	for _, d := range sample(1, []struct {
 		name  string
 		until string // the node's status in Nomad
 	}{
-		{"and is back after Nomad marked it disconnected", nomadapi.NodeStatusDisconnected},
+		{"and is back after Nomad called it down", nomadapi.NodeStatusDown},
 		{"and is back before Nomad has noticed", nomadapi.NodeStatusReady},
 	}) {
 		t.Run(d.name, func(t *testing.T) {

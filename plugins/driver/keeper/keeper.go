@@ -193,7 +193,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			if l := order.GetLeader(); l != nil {
 				k.relay.heard(l)
 			}
-			e = machine.Ordered{order}
+			e = machine.Ordered{Order: order}
 		case s := <-k.signals:
 			e = machine.Stopped{Reason: fmt.Sprintf("the keeper received %s", unix.SignalName(s.(syscall.Signal))), Grace: k.cfg.KillGrace, Signal: syscall.SIGTERM}
 		case <-timer.C:
@@ -239,7 +239,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.journal.add(now, a.Message)
 		k.output.note(now, a.Message)
 	case machine.Prepare:
-		go func() { k.post(machine.Prepared{k.ranks.prepare(ctx, a.For)}) }()
+		go func() { k.post(machine.Prepared{Err: k.ranks.prepare(ctx, a.For)}) }()
 	case machine.Prefetch:
 		k.ranks.prefetch(ctx, a)
 	case machine.DiscardPrefetch:

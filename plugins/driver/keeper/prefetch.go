@@ -74,6 +74,6 @@ func (r *ranks) prefetch(ctx context.Context, a machine.Prefetch) {
 	d := r.download(ctx, machine.Dispatch(a))
 	go func() {
 		_, err := d.wait()
-		r.post(machine.Prefetched{a.Run, err})
+		r.post(machine.Prefetched{Run: a.Run, Err: err})
 	}()
 }

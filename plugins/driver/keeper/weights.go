@@ -73,7 +73,7 @@ func (r *ranks) watchPins(ctx context.Context) {
 func (r *ranks) postDiscard() bool {
 	err := r.checkPins((*cache.Lease).CheckDiscards)
 	if err != nil {
-		r.post(machine.PinDiscarded{err})
+		r.post(machine.PinDiscarded{Err: err})
 	}
 	return err != nil
 }
