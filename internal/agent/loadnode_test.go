@@ -118,10 +118,15 @@ func (n *simulated) keep(ctx context.Context, j coordinator.LaneJob, uuids []str
 	k.out.Replay(func() []*linkpb.KeeperReport { return *k.outcome.Load() })
 	k.outcome.Store(new([]*linkpb.KeeperReport))
 	go link.RunKeeper(ctx, n.link, hello, k.out, k.orders)
-	for !k.ended {
+	for autonomous := false; !k.ended; {
 		select {
 		case o := <-k.orders:
-			if o.GetLease() != nil || o.GetAdmitted() != nil {
+			if a := o.GetAdmitted(); a != nil {
+				autonomous = a.Autonomous
+			}
+			if autonomous {
+				lease.Stop()
+			} else if o.GetLease() != nil || o.GetAdmitted() != nil {
 				lease.Reset(link.Lease)
 			}
 			if o.GetLeader() == nil && o.GetLease() == nil {
