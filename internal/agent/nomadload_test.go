@@ -203,7 +203,10 @@ func newNomadBench(t *testing.T) *nomadBench {
 		b.sims = append(b.sims, sim)
 	}
 	b.address = leader // only its metrics count the nodes
-	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
+	b.await("all nodes are ready", func() bool {
+		time.Sleep(500 * time.Millisecond) // faster scrapes would dominate the leader's CPU time
+		return b.ready() == *loadNodes-1
+	}, b.unready)
 	b.address = "http://" + address
 	return b
 }
