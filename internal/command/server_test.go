@@ -221,8 +221,8 @@ func (w *world) Gangs(_ context.Context, want gang.Selection) (list []gang.Statu
 func (w *world) Nodes(context.Context) ([]cluster.NodeStatus, error) { return w.nodes, nil }
 func (w *world) Ready() error                                        { return nil }
 
-func (*world) Waiting() error { return nil }
-func (w *world) Leader() (string, bool)                              { return "", true }
+func (*world) Waiting() error           { return nil }
+func (w *world) Leader() (string, bool) { return "", true }
 
 func (w *world) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status, error) {
 	if w.broken.Load() == 0 && w.leaderless.Add(-1) >= 0 {
