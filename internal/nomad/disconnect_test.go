@@ -93,6 +93,15 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	if err != nil || len(all) != 1 || all[0].DesiredStatus != api.AllocDesiredStatusRun || syscall.Kill(pids["kept"], 0) != nil {
 		t.Errorf("the kept lane has %d allocations (%v), want only the original, still running", len(all), err)
 	}
+
+	// A client that exits before its allocations have ended leaves their executors behind.
+	if err := c.PurgeLane(t.Context(), lanes["kept"].Job); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the kept lane has ended", func() bool {
+		all, _, err := c.api.Jobs().Allocations(lanes["kept"].Child, true, nil)
+		return err == nil && len(all) == 1 && all[0].ClientStatus == ClientComplete
+	})
 }
 
 func TestRegisterLane_BothSettingsRejected(t *testing.T) {
