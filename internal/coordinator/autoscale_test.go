@@ -465,3 +465,15 @@ func TestPoolReplacementOnTheSameGPUsIsNotAnExtraNode(t *testing.T) {
 		t.Errorf("want two nodes, got %+v", p)
 	}
 }
+
+func TestPool_ASuccessorOnTheSameGPUsWithdrawsNoNotice(t *testing.T) {
+	w, _, _ := runningOn(t, "spot")
+	n := w.nodes[0]
+	w.tell(DriverUp{UUIDs: n.uuids, Spot: true, Notice: &SpotNotice{Left: time.Second, Reason: "reclaimed"}})
+	w.tell(HostSilent{n.uuids})
+	w.tell(HostHeard{n.uuids})
+	w.tell(DriverUp{UUIDs: n.uuids, Spot: true})
+	if phase := w.core.pools.phase(w.core.nodes.Observe(n.id), w.core.pools.poolOf(n.id)); phase != capacity.Reclaimed {
+		t.Errorf("the terminated node has phase %v", phase)
+	}
+}

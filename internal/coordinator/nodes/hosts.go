@@ -185,11 +185,19 @@ func (r *Registry) DriverDown(uuids []string) {
 	r.Refresh(uuids)
 }
 
+// nomadNoticesWithin bounds how long Nomad shows a terminated node as ready.
+const nomadNoticesWithin = 5 * time.Minute
+
 // MarkSilent records that the host with these GPUs has missed its heartbeats.
 func (r *Registry) MarkSilent(uuids []string) {
 	h := r.host(uuids)
 	if !h.silent {
 		h.silent, h.silentSince = true, r.hooks.Now()
+	}
+	if !h.goneAt.IsZero() && len(uuids) > 0 {
+		for _, n := range r.shown[uuids[0]] {
+			n.terminatedUntil = r.hooks.Now().Add(nomadNoticesWithin)
+		}
 	}
 	r.Refresh(uuids)
 }

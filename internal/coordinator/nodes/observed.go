@@ -37,7 +37,7 @@ func (r *Registry) Observe(id string) Observed {
 	o.State, _ = n.state(h)
 	if h != nil {
 		o.Heard = true
-		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero()
+		o.Connected, o.Silent, o.Noticed = h.driver, h.silent, !h.goneAt.IsZero() || r.hooks.Now().Before(n.terminatedUntil)
 	}
 	return o
 }

@@ -63,6 +63,9 @@ type node struct {
 	// found no room, or opened no lane, as noRoomWhy says.
 	noRoomUntil time.Time
 	noRoomWhy   string
+	// terminatedUntil is set when it falls silent after a spot notice. A new machine on the same
+	// GPUs would otherwise make it look as if the notice had been withdrawn.
+	terminatedUntil time.Time
 }
 
 // SetAll applies a full listing from Nomad. It does not remove unlisted nodes.
