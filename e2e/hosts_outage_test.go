@@ -5,11 +5,15 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 )
+
+const trainingStep = 2 * time.Second
 
 // outageVideoConfig offers a model whose videos take 20 s.
 const outageVideoConfig = `
@@ -53,6 +57,7 @@ func (c hostCluster) longOutage() {
 		return missingUnless(isRunning(rendering), "it is %s", viewer.video(video.ID).Stage)
 	})
 
+	stepBefore := c.lastSavedStep(training.Status)
 	c.stopAgents()
 	const lastStep = "step 20 of 20"
 	if strings.Contains(c.rankLog(rendering), lastStep) {
@@ -70,12 +75,26 @@ func (c hostCluster) longOutage() {
 		c.t.Errorf("the video was rendered again: %s", describe(s))
 	}
 	c.requireUnharmed([]survivor{training})
-	// Had the training paused for the outage, it would need about as long again.
-	s := c.await(training.ID, "success", hasSucceeded)
-	c.t.Logf("the training ran for %s", time.Duration(s.RunMillis)*time.Millisecond)
-	if s.Attempt != 1 || s.Failures != 0 {
+	trained := time.Duration(c.lastSavedStep(training.Status)-stepBefore) * trainingStep
+	c.t.Logf("across an outage of %s, the training did the work of %s", *hostOutage, trained)
+	if trained < *hostOutage*3/4 {
+		c.t.Error("the training paused")
+	}
+	if s := c.reaches(training.ID, trainingPatience, gang.Succeeded); s.Attempt != 1 || s.Failures != 0 {
 		c.t.Error(describe(s))
 	}
+}
+
+var savedStepLine = regexp.MustCompile(`saved step (\d+),`)
+
+// lastSavedStep reads the training's log, because gangd knows no steps of a program with protocol "none".
+func (c hostCluster) lastSavedStep(s gang.Status) (step int) {
+	for _, line := range savedStepLine.FindAllStringSubmatch(c.rankLog(s), -1) {
+		n, err := strconv.Atoi(line[1])
+		must(c.t, err)
+		step = max(step, n)
+	}
+	return step
 }
 
 // submitOutageTraining submits a gang that trains for 90 s longer than the outage.
@@ -86,9 +105,9 @@ func (c hostCluster) submitOutageTraining() gang.ID {
   template      = "finetune"
   gpus          = 2
   gpus_per_node = 1
-  params        = { steps = %d, step_seconds = 2 }
+  params        = { steps = %d, step_seconds = %v }
   checkpoint { every = "5s" }
-}`, (*hostOutage+90*time.Second)/(2*time.Second)))
+}`, (*hostOutage+90*time.Second)/trainingStep, trainingStep.Seconds()))
 }
 
 func (c hostCluster) requireDelivered(viewer user, id string) {
