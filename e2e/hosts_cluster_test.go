@@ -51,6 +51,10 @@ performance { raft_multiplier = 1 }
 data_dir             = "$DIR/data"
 bind_addr            = "$ADDRESS"
 disable_update_check = true
+# Even if denied, this built-in driver would connect to the machine's Docker.
+plugin "docker" {
+  config { endpoint = "unix://$DIR/no-docker.sock" }
+}
 `
 	hostNomadServerConfig = `
 server {

@@ -127,18 +127,18 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	reaches(lostSteps)
 	// A third attempt can only resume from the successor's checkpoint if that is intact.
 	second := c.status(id)
-	if files := containing(c.blobFiles("gangs"), string(id)); !isRunning(second) || len(files) > 0 {
-		c.t.Fatalf("after the cut-off attempt's end, %v are published: %s", files, describe(second))
+	if !isRunning(second) {
+		c.t.Fatalf("the successor did not outlast the cut-off attempt: %s", describe(second))
 	}
 	c.ranks(second)[0].kill(c.t)
-	third := c.await(id, "a third attempt", inAttempt(3))
-	if third.Attempts[1].SavedStep < second.Saved[0].Step {
-		c.t.Errorf("the checkpoint of step %d was lost: %s", second.Saved[0].Step, describe(third))
+	third := c.await(id, "a checkpoint of a third attempt", func(s gang.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 3 })
+	if files := containing(c.blobFiles("gangs", "artifacts"), string(id)); len(files) > 0 && isRunning(c.status(id)) {
+		c.t.Errorf("the cut-off attempt stored its result: %v", files)
+	}
+	if third.Saved[0].Step <= second.Saved[0].Step {
+		c.t.Errorf("the third attempt did not resume from step %d: %s", second.Saved[0].Step, describe(third))
 	}
 	c.requireResult(id, 3, want)
-	if s := c.status(id); s.CheckpointError != "" || strings.Contains(c.rankLog(third), "attempt 3: step 3 of") {
-		c.t.Errorf("the third attempt did not resume (%s):\n%s", s.CheckpointError, c.rankLog(third))
-	}
 }
 
 // volumeWriterOn registers a template whose attempts keep appending their number to a file on a host volume.

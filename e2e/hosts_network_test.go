@@ -30,6 +30,7 @@ mount --make-rprivate /
 mount -t proc proc /proc
 if mountpoint -q /sys/fs/cgroup; then umount --lazy /sys/fs/cgroup; fi
 echo "$1" >/proc/sys/kernel/hostname
+echo "$2" >/proc/sys/kernel/ns_last_pid
 cat /proc/sys/kernel/random/uuid >boot_id
 mount --bind boot_id /proc/sys/kernel/random/boot_id
 ip link set lo up
@@ -47,6 +48,7 @@ type host struct {
 	// hub is the host whose bridge connects all of them, or nil for that host. None has a default route.
 	hub *host
 
+	boots    int
 	init     *exec.Cmd // nil while the power is off
 	power    io.Closer
 	services map[string]*service
@@ -65,7 +67,10 @@ func (h *host) address() string { return fmt.Sprint("10.77.0.", h.number) }
 func (h *host) powerOn(t testing.TB) {
 	t.Helper()
 	must(t, os.MkdirAll(h.dir, 0o755))
-	cmd := exec.Command("bash", "-c", hostInit, "init", h.name)
+	// Nomad kills the PIDs that it stored before a reboot. In a new PID namespace, its new plugins would have them.
+	lastPID := 1 + h.boots%2*16000
+	h.boots++
+	cmd := exec.Command("bash", "-c", hostInit, "init", h.name, fmt.Sprint(lastPID))
 	cmd.Dir, cmd.Env = h.dir, h.env
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid: true, Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWUTS,
