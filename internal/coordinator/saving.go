@@ -233,7 +233,7 @@ func (k *checkpointer) retrySave(g *entry) {
 // of them.
 func (k *checkpointer) shardsSaved(l *lane, in KeeperSaved) {
 	g, s := k.savingOf(in.Run, in.Step)
-	if g == nil || l.rec.Member >= len(s.shards) {
+	if g == nil || l.rec.Member >= len(s.shards) || s.phase == saveCommitting {
 		return
 	}
 	s.shards[l.rec.Member], s.model = in.Shards, in.Model

@@ -31,6 +31,10 @@ func (m *Machine) save(order *linkpb.KeeperOrder, s *linkpb.Save) {
 		m.run.held = int(s.GetAtStep())
 	}
 	m.do(Ask{runner.CheckpointOrder{Attempt: attempt, AtStep: int(s.GetAtStep()), Hold: s.GetHold()}})
+	// Ranks do not save a step twice, and the first answer may have been lost with a stream.
+	if answer := m.run.signals.answer; answer.GetSaved() != nil && answer.GetSaved().GetStep() == s.GetAtStep() {
+		m.do(Report{answer})
+	}
 }
 
 // releaseHold lets the ranks go on if the leader that ordered them to wait is gone.

@@ -34,3 +34,20 @@ func TestNewerSaveCancelsOlderUploads(t *testing.T) {
 		t.Errorf("actions = %+v, want GiveUp and Upload", actions)
 	}
 }
+
+func TestSave_RepeatedOrderRepeatsTheAnswer(t *testing.T) {
+	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
+	for _, e := range []Event{admit, readyA, readyB, runIt, onAll, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), saved(1, 7)} {
+		m.Apply(t0, e)
+	}
+	reportsShards := func(a Action) bool {
+		report, is := a.(Report)
+		return is && report.GetSaved().GetStep() == 7
+	}
+	if actions := m.Apply(t0, saveAt(7, false)); !slices.ContainsFunc(actions, reportsShards) {
+		t.Errorf("repeated order: actions = %+v, want the shards reported again", actions)
+	}
+	if actions := m.Apply(t0, saveAt(8, false)); slices.ContainsFunc(actions, reportsShards) {
+		t.Errorf("new order: actions = %+v, want no report", actions)
+	}
+}
