@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -260,7 +261,12 @@ func TestWatchOutlivesTheServer(t *testing.T) {
 	}
 	until(w, "resync", func(Resync) bool { return true })
 	register(t, c, template("two", "true"))
-	until(w, "template", func(e TemplateChanged) bool { return e.Name == "two" })
+	// If the stream was refused just before the lists were read, a second list has the template.
+	until(w, "template", func(e Event) bool {
+		changed, _ := e.(TemplateChanged)
+		all, _ := e.(Resync)
+		return slices.ContainsFunc(append(all.Templates, changed), func(t TemplateChanged) bool { return t.Name == "two" })
+	})
 	// Lanes are told by the list if they came while nobody looked.
 	order := LaneOrder{Lane: "lane0one", Template: "one", Node: "n", UUIDs: gpus[:1]}
 	openLane(t, c, order)
