@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/gangd/gangd/internal/node/link"
@@ -32,7 +33,7 @@ func (m *Machine) save(order *linkpb.KeeperOrder, s *linkpb.Save) {
 	}
 	m.do(Ask{runner.CheckpointOrder{Attempt: attempt, AtStep: int(s.GetAtStep()), Hold: s.GetHold()}})
 	// Ranks do not save a step twice, and the first answer may have been lost with a stream.
-	if answer := m.run.signals.answer; answer.GetSaved() != nil && answer.GetSaved().GetStep() == s.GetAtStep() {
+	if answer := m.run.signals.answer; answer != nil && cmp.Or(answer.GetSaved().GetStep(), answer.GetCommitted().GetStep()) == s.GetAtStep() {
 		m.do(Report{answer})
 	}
 }

@@ -51,3 +51,11 @@ func TestSave_RepeatedOrderRepeatsTheAnswer(t *testing.T) {
 		t.Errorf("new order: actions = %+v, want no report", actions)
 	}
 }
+
+func TestSave_RepeatedOrderRepeatsAFailure(t *testing.T) {
+	m := newTestMachine("")
+	play(t, m, []Event{admit, readyA, readyB, runIt, onAll, saveAt(7, false), shard(0, 7), Uploaded{Attempt: sea1, Step: 7, Err: context.DeadlineExceeded}})
+	if got, want := play(t, m, []Event{saveAt(7, false)}), "ask/7/false Committed/7/false"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
