@@ -25,8 +25,11 @@ func stepText(p *client.Progress) string {
 
 // waitHeading titles the section with a gang's wait reason.
 func waitHeading(code client.WaitCode) string {
-	if code == client.WaitBlobStore {
+	switch code {
+	case client.WaitBlobStore:
 		return "Waiting"
+	case client.WaitNodeSuspect:
+		return "Suspect node"
 	}
 	return "Queue"
 }

@@ -99,7 +99,7 @@ func (n *node) state(h *host) (state cluster.NodeState, why string) {
 	case !n.view.Eligible:
 		return cluster.NodeIneligible, "marked ineligible in Nomad"
 	case h == nil:
-		return cluster.NodeUnknown, "no gangd plugin has connected; check the Nomad client's logs"
+		return cluster.NodeUnknown, "no gangd plugin has connected to the current leader; check the node's network and the Nomad client's logs"
 	case h.silent:
 		return cluster.NodeSilent, "suspect: no heartbeat from its plugins or keepers"
 	case !h.goneAt.IsZero():
