@@ -81,7 +81,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 // verdict is the one sentence that says most.
 func (t *terminal) verdict(o client.Explanation) string {
 	switch {
-	case o.Code == client.WaitBlobStore:
+	case o.Code == client.WaitBlobStore || o.Code == client.WaitNodeSuspect:
 		return fmt.Sprintf("%s is %s: %s", o.ID, o.State, o.Reason)
 	case o.Reason != "":
 		return fmt.Sprintf("%s is pending: %s", o.ID, o.Reason)
