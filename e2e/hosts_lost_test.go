@@ -83,11 +83,13 @@ func (c hostCluster) resumesAfterPowerOff(h *host, id gang.ID, want string) {
 	began := time.Now()
 	c.powerOff(h)
 	s := c.await(id, "a second attempt", inAttempt(2))
-	givenUp, resumed := time.UnixMilli(s.Attempts[0].Ended).Sub(began), time.UnixMilli(s.Times.Started).Sub(began)
-	c.t.Logf("given up after %s, resumed after %s", givenUp.Round(time.Millisecond), resumed.Round(time.Millisecond))
-	// The timeout counts from the last heartbeat, which a busy machine may have delayed.
-	if givenUp < interactiveLostAfter/2 || resumed > interactiveLostAfter+10*time.Second || s.Attempts[0].SavedStep == 0 {
-		c.t.Errorf("want a resumption from a checkpoint within 10 s of lost_after (%s): %s", interactiveLostAfter, describe(s))
+	after := func(millis int64) time.Duration { return time.UnixMilli(millis).Sub(began).Round(time.Millisecond) }
+	givenUp, placed := after(s.Attempts[0].Ended), after(s.Times.Decided)
+	c.t.Logf("given up after %s, placed again after %s, running after %s", givenUp, placed, after(s.Times.Started))
+	// The timeout counts from the last heartbeat, which a busy machine may have delayed. How long
+	// processes then take to start depends on the other tests, and is left to the start benchmark.
+	if givenUp < interactiveLostAfter/2 || placed > interactiveLostAfter+10*time.Second || s.Attempts[0].SavedStep == 0 {
+		c.t.Errorf("want a placement with a checkpoint within 10 s of lost_after (%s): %s", interactiveLostAfter, describe(s))
 	}
 	c.requireResult(id, 2, want)
 }
