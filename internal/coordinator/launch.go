@@ -89,6 +89,9 @@ func (c *Core) admit(in KeeperAdmit) {
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.outranked:
 		c.obeysNobody(l, in)
+	case l.rec.State == gang.LaneLost:
+		c.note("a lost lane has reconnected; stopping it", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node))
+		c.endLane(l, l.rec.Why)
 	case in.Run.Gang != "" && in.Run != l.laneRun() && (in.State == KeeperBusy || in.State == KeeperIdle && l.rec.State == gang.LaneBusy):
 		c.runsAnother(l, in)
 	case l.rec.Gang == "" && l.rec.State == gang.LaneIdle && in.State == KeeperIdle:
@@ -125,7 +128,7 @@ func (p *lanePool) letIn(in KeeperAdmit) *lane {
 
 // admitForGang lets the keeper of a lane in that has a gang, and has it go on with that.
 func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
-	if c.gangs.active(l.laneRun()) == nil || l.rec.State == gang.LaneClosing || l.rec.State == gang.LaneLost {
+	if c.gangs.active(l.laneRun()) == nil || l.rec.State == gang.LaneClosing {
 		c.endLane(l, "gang was stopped")
 		return
 	}

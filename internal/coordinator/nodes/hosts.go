@@ -150,6 +150,9 @@ func (r *Registry) SweepHosts() {
 	maps.DeleteFunc(r.hosts, func(u string, h *host) bool {
 		return h.silent && !h.driver && r.hooks.Now().Sub(h.silentSince) >= HostForgotten && len(r.shown[u]) == 0 && r.hooks.Holder(u) == nil
 	})
+	maps.DeleteFunc(r.silent, func(h *host, _ bool) bool {
+		return !slices.ContainsFunc(h.uuids, func(u string) bool { return r.hosts[u] == h })
+	})
 }
 
 func (r *Registry) hostOf(n *node) *host {
@@ -193,6 +196,7 @@ func (r *Registry) MarkSilent(uuids []string) {
 	h := r.host(uuids)
 	if !h.silent {
 		h.silent, h.silentSince = true, r.hooks.Now()
+		r.silent[h] = true
 	}
 	if !h.goneAt.IsZero() && len(uuids) > 0 {
 		for _, n := range r.shown[uuids[0]] {
@@ -204,7 +208,9 @@ func (r *Registry) MarkSilent(uuids []string) {
 
 // MarkHeard reverses MarkSilent.
 func (r *Registry) MarkHeard(uuids []string) {
-	r.host(uuids).silent = false
+	h := r.host(uuids)
+	h.silent = false
+	delete(r.silent, h)
 	r.Refresh(uuids)
 }
 

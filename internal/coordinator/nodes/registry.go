@@ -37,7 +37,9 @@ type Registry struct {
 	changes uint64             // counts updates from Nomad
 	listed  bool
 
-	hosts      map[string]*host // by the UUID of each of their GPUs
+	hosts map[string]*host // by the UUID of each of their GPUs
+	// silent are the silent ones among them. Every lane asks on every tick, and there are usually none.
+	silent     map[*host]bool
 	hostsSwept time.Time
 	faults     faultLog
 }
@@ -47,7 +49,7 @@ func New(levels int, hooks Hooks) *Registry {
 	return &Registry{
 		hooks: hooks, levels: levels,
 		nodes: make(map[string]*node), shown: make(map[string][]*node),
-		noRoom: make(map[string]*node), hosts: make(map[string]*host),
+		noRoom: make(map[string]*node), hosts: make(map[string]*host), silent: make(map[*host]bool),
 	}
 }
 

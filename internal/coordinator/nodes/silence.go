@@ -15,7 +15,7 @@ const (
 
 // SilentSince returns when the host of a lane's GPUs became silent, or the zero time.
 func (r *Registry) SilentSince(uuids []string) time.Time {
-	if len(uuids) > 0 {
+	if len(r.silent) > 0 && len(uuids) > 0 {
 		if h := r.hosts[uuids[0]]; h != nil && h.silent {
 			return h.silentSince
 		}

@@ -122,6 +122,7 @@ func (c *Cluster) Set(spec Spec) error {
 	n.GPUs = slices.Clone(spec.GPUs)
 	n.derive()
 	n.kind = c.root.kinds.number(n.Model)
+	n.Model = c.root.kinds.names[n.kind] // one copy, so that comparing it costs no cache miss per node
 	if fresh {
 		n.declareWarm(spec.Warm)
 		for _, s := range c.subsets {
