@@ -28,24 +28,15 @@ func (s *Server) OrderCheck(uuid string, c *linkpb.Check) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.hosts.byUUID[uuid]
-	if h == nil || !s.leader.Self {
+	if h == nil || h.driver == nil || !s.leader.Self {
 		return false
 	}
 	select {
-	case h.checks <- &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Check{Check: c}}:
+	case h.driver.checks <- &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Check{Check: c}}:
 		return true
 	default:
 		return false
 	}
-}
-
-// checkOrders redirects a host's checks to a new stream. It must precede the DriverHello
-// event, which the leader may answer with a check.
-func (s *Server) checkOrders(h *host) <-chan *linkpb.NodeOrder {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	h.checks = make(chan *linkpb.NodeOrder, maxChecks)
-	return h.checks
 }
 
 func (s *Server) checked(uuids []string, m *linkpb.CheckResult) {

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -20,11 +19,8 @@ type host struct {
 	heard  time.Time
 	asked  time.Time // when its keepers were asked for a sign of life last
 	silent bool
-	// driver counts the streams of its driver plugin; the last one counts.
-	driver int
-	// downloads holds the next order for that stream.
-	downloads chan *linkpb.NodeOrder
-	checks    chan *linkpb.NodeOrder
+	// driver is the latest stream of its driver plugin, or nil once that has ended.
+	driver *driverStream
 }
 
 // hosts finds a host by any of its GPUs.
@@ -292,45 +288,5 @@ func (all *hosts) forgetSilent(n int) {
 	for _, u := range silent[:min(n, len(silent))] {
 		all.forgot = true
 		all.forget(u)
-	}
-}
-
-// driverUp notes a new stream of the host's driver plugin, tells of it, and
-// returns its number.
-func (s *Server) driverUp(h *host, hello *linkpb.NodeHello) int {
-	s.tell.Lock()
-	defer s.tell.Unlock()
-	s.mu.Lock()
-	h.driver++
-	stream := h.driver
-	s.mu.Unlock()
-	s.observe(DriverHello{hello, time.Now()})
-	return stream
-}
-
-// driverAgain tells of a hello that was said again, while its stream is the last.
-func (s *Server) driverAgain(h *host, stream int, hello *linkpb.NodeHello) {
-	s.tell.Lock()
-	defer s.tell.Unlock()
-	s.mu.Lock()
-	newest := h.driver == stream
-	s.mu.Unlock()
-	if newest {
-		s.observe(DriverHello{hello, time.Now()})
-	}
-}
-
-func (s *Server) driverGone(h *host, stream int) {
-	s.tell.Lock()
-	defer s.tell.Unlock()
-	s.mu.Lock()
-	newest := h.driver == stream
-	if newest {
-		h.driver++ // what is read of the stream from now on comes too late
-	}
-	uuids := slices.Clone(h.uuids)
-	s.mu.Unlock()
-	if newest {
-		s.observe(DriverGone{uuids})
 	}
 }

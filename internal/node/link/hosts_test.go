@@ -294,8 +294,8 @@ func TestKeepersAreAskedWhileNobodyIsJudged(t *testing.T) {
 func TestTheNewestDriverOfAHostCounts(t *testing.T) {
 	s, r := idle()
 	h := s.join([]string{"u0"})
-	first := s.driverUp(h, helloOf("u0").GetHello())
-	second := s.driverUp(h, helloOf("u0").GetHello())
+	first := s.driverUp(t.Context(), h, helloOf("u0").GetHello())
+	second := s.driverUp(t.Context(), h, helloOf("u0").GetHello())
 	s.driverGone(h, first)
 	if events, _ := r.all(); len(events) != 2 {
 		t.Errorf("events %v, want two hellos", events)

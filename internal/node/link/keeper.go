@@ -1,7 +1,6 @@
 package link
 
 import (
-	"context"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -23,8 +22,7 @@ type keeperStream struct {
 	uuids    []string
 	// ask has room for one: the keeper is to give a sign of life.
 	ask chan struct{}
-	ctx context.Context
-	end context.CancelCauseFunc
+	lifetime
 }
 
 var errKeeperStuck = status.Error(codes.ResourceExhausted, "the keeper is not reading commands and its queue is full")
@@ -64,11 +62,14 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		return turnAway(stream, admit)
 	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
-	k.ctx, k.end = context.WithCancelCause(stream.Context())
+	k.lifetime = newLifetime(stream.Context())
 	defer k.end(nil)
 	k.admitted.Store(admit.State > linkpb.LaneState_LANE_STATE_NEW)
 	host := s.join(admit.GpuUuids)
 	s.mu.Lock()
+	if earlier := s.keepers[keeperOf(admit)]; earlier != nil {
+		k.replace(earlier.lifetime)
+	}
 	s.keepers[keeperOf(admit)] = k
 	s.mu.Unlock()
 	go s.keeperReports(k, host, first, stream) // it may have to wait, and the keeper does not for who leads

@@ -235,13 +235,11 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 		return err
 	}
 	host := s.join(hello.GpuUuids)
-	checks := s.checkOrders(host)
-	mine := s.driverUp(host, hello)
-	defer s.driverGone(host, mine)
-	orders := s.downloadOrders(host, mine)
-	s.cacheReported(host, mine, hello.GpuUuids, first.GetCache())
-	ctx, end := context.WithCancelCause(stream.Context())
+	mine := s.driverUp(stream.Context(), host, hello)
+	ctx, end := mine.ctx, mine.end
 	defer end(nil)
+	defer s.driverGone(host, mine)
+	s.cacheReported(host, mine, hello.GpuUuids, first.GetCache())
 	heard := new(atomic.Bool)
 	go func() {
 		for h := host; ; {
@@ -266,8 +264,8 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 	return sendLoop(s, writer[linkpb.NodeOrder]{
 		ctx:     ctx,
 		heard:   heard,
-		orders:  orders,
-		checks:  checks,
+		orders:  mine.downloads,
+		checks:  mine.checks,
 		send:    stream.Send,
 		restart: restart,
 		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {
@@ -334,6 +332,26 @@ type writer[O any] struct {
 	// heard is set when something comes; nil for a device plugin, which has said all.
 	heard *atomic.Bool
 }
+
+// lifetime is the context of a stream's handler, which the server can end.
+type lifetime struct {
+	ctx context.Context
+	end context.CancelCauseFunc
+}
+
+func newLifetime(stream context.Context) lifetime {
+	ctx, end := context.WithCancelCause(stream)
+	return lifetime{ctx, end}
+}
+
+// replace makes the client of an earlier stream reconnect when this one ends. A busy server can
+// read an abandoned stream last, and would otherwise ignore the live one forever. Ending the
+// earlier stream at once would make two processes with one identity evict each other in a loop.
+func (l lifetime) replace(earlier lifetime) {
+	context.AfterFunc(l.ctx, func() { earlier.end(errReplaced) })
+}
+
+var errReplaced = status.Error(helloAgain, "another stream replaced this one and has ended: reconnect")
 
 var errFrozen = status.Error(codes.DeadlineExceeded, "stream timed out: the process is presumed frozen")
 

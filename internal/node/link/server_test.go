@@ -361,3 +361,43 @@ func TestAFrozenProcessIsDisconnected(t *testing.T) {
 		t.Error("the keeper, which answers, was disconnected too")
 	}
 }
+
+// A busy agent can read an abandoned stream after the one that replaced it.
+func TestKeeper_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
+	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	live := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY)
+	finish(t, openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY))
+	wantRestart(t, live.Recv)
+}
+
+func TestNode_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
+	a := startAgent(t, "", leads(gang.Fence{Epoch: 1, Index: 1}))
+	var streams []linkpb.Link_NodeClient
+	for i := range 2 {
+		stream, err := dial(t, a.address).Node(testContext(t))
+		if err == nil {
+			err = stream.Send(helloOf("u0"))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		await[DriverHello](t, a.recorder, i+1)
+		streams = append(streams, stream)
+	}
+	if err := streams[1].CloseSend(); err != nil {
+		t.Fatal(err)
+	}
+	wantRestart(t, streams[0].Recv)
+}
+
+// wantRestart requires that a stream ends with the request to reconnect at once.
+func wantRestart[O any](t *testing.T, receive func() (*O, error)) {
+	t.Helper()
+	var err error
+	for err == nil {
+		_, err = receive()
+	}
+	if status.Code(err) != helloAgain {
+		t.Errorf("the stream ended with %v, want a request to reconnect", err)
+	}
+}

@@ -39,35 +39,24 @@ type CacheReported struct {
 func (CacheReported) event() {}
 
 // OrderDownloads sends an order to the driver plugin of the host with this GPU, replacing one
-// that has not been sent yet. It reports false if the plugin has never connected.
+// that has not been sent yet. It reports false if the plugin is not connected.
 func (s *Server) OrderDownloads(uuid string, o weights.Order) bool {
 	message := encodeOrder(o)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.hosts.byUUID[uuid]
-	if h == nil || h.downloads == nil || !s.leader.Self {
+	if h == nil || h.driver == nil || !s.leader.Self {
 		return false
 	}
 	select {
-	case <-h.downloads:
+	case <-h.driver.downloads:
 	default:
 	}
-	h.downloads <- &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Downloads{Downloads: message}}
+	h.driver.downloads <- &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Downloads{Downloads: message}}
 	return true
 }
 
-// downloadOrders returns the orders for a stream of a driver plugin, if it is the host's latest.
-func (s *Server) downloadOrders(h *host, stream int) <-chan *linkpb.NodeOrder {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if h.driver != stream {
-		return nil
-	}
-	h.downloads = make(chan *linkpb.NodeOrder, 1)
-	return h.downloads
-}
-
-func (s *Server) cacheReported(h *host, stream int, uuids []string, m *linkpb.CacheReport) {
+func (s *Server) cacheReported(h *host, stream *driverStream, uuids []string, m *linkpb.CacheReport) {
 	if m == nil {
 		return
 	}

@@ -1,0 +1,59 @@
+package link
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// driverStream is the stream of a host's driver plugin.
+type driverStream struct {
+	lifetime
+	// downloads holds only the next order.
+	downloads, checks chan *linkpb.NodeOrder
+}
+
+// driverUp makes a new stream the host's latest, and observes its hello.
+func (s *Server) driverUp(ctx context.Context, h *host, hello *linkpb.NodeHello) *driverStream {
+	stream := &driverStream{newLifetime(ctx), make(chan *linkpb.NodeOrder, 1), make(chan *linkpb.NodeOrder, maxChecks)}
+	s.tell.Lock()
+	defer s.tell.Unlock()
+	s.mu.Lock()
+	if h.driver != nil {
+		stream.replace(h.driver.lifetime)
+	}
+	h.driver = stream
+	s.mu.Unlock()
+	s.observe(DriverHello{hello, time.Now()})
+	return stream
+}
+
+// driverAgain observes a repeated hello, if its stream is the latest.
+func (s *Server) driverAgain(h *host, stream *driverStream, hello *linkpb.NodeHello) {
+	s.tell.Lock()
+	defer s.tell.Unlock()
+	s.mu.Lock()
+	latest := h.driver == stream
+	s.mu.Unlock()
+	if latest {
+		s.observe(DriverHello{hello, time.Now()})
+	}
+}
+
+// driverGone observes the end of a stream, if it is the latest.
+func (s *Server) driverGone(h *host, stream *driverStream) {
+	s.tell.Lock()
+	defer s.tell.Unlock()
+	s.mu.Lock()
+	latest := h.driver == stream
+	if latest {
+		h.driver = nil
+	}
+	uuids := slices.Clone(h.uuids)
+	s.mu.Unlock()
+	if latest {
+		s.observe(DriverGone{uuids})
+	}
+}
