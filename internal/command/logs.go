@@ -124,6 +124,9 @@ func (t *terminal) showTraceback(ctx context.Context, c *client.Client, g client
 	if g.State != client.Failed && !retrying {
 		return
 	}
+	if n := len(g.Attempts); retrying && n > 0 && g.Attempts[n-1].Failure == "node_lost" {
+		return // no rank is at fault, and the request would wait for the lost node's logs
+	}
 	if f, err := c.Failure(ctx, g.ID, 0); err == nil && len(f.Traceback) > 0 {
 		t.section("First failure", formatFailure(g.ID, f))
 	}

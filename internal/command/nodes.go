@@ -241,7 +241,7 @@ func gangOn(g client.GPUStatus) string {
 func warm(n client.NodeStatus) int {
 	count := 0
 	for _, g := range n.GPUs {
-		if g.Gang == "" && g.Lane != "" {
+		if g.Gang == "" && g.Lane != "" && g.Healthy {
 			count++
 		}
 	}

@@ -54,3 +54,10 @@ func TestWhereToLookForWhatWentWrong(t *testing.T) {
 		t.Errorf("it says %q, want %q", got, want)
 	}
 }
+
+func TestWarm_ExcludesTheGPUsOfALostLane(t *testing.T) {
+	n := client.NodeStatus{GPUs: []client.GPUStatus{{Lane: "idle", Healthy: true}, {Lane: "lost"}}}
+	if got := warm(n); got != 1 {
+		t.Errorf("%d warm GPUs, want 1", got)
+	}
+}

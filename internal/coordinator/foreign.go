@@ -61,7 +61,7 @@ func MissingRecords(lanes []gang.LaneID) gang.Condition {
 	return gang.Condition{
 		Where:   "consul",
 		Problem: fmt.Sprintf("Consul has no records under consul.prefix, but Nomad runs lanes on gangd's nodes (%s), so this agent waits and does not lead", sample(lanes)),
-		Remedy:  "restore the snapshot with `consul snapshot restore`, or correct consul.prefix, consul.address or nomad.node_pool; " + stopCommand(lanes),
+		Remedy:  "check this agent's consul.prefix, consul.address and nomad.node_pool; if they are right, restore the snapshot with `consul snapshot restore`; " + stopCommand(lanes),
 	}
 }
 

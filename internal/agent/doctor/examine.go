@@ -61,7 +61,7 @@ func (f Facts) consul() (out []Finding) {
 	}
 	for _, name := range f.Consul.Silent {
 		out = append(out, Finding{Where: name, Problem: "the agent's Consul health check is failing", Do: fmt.Sprintf(
-			"restart the agent; if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", name)})
+			"read the agent's log for the cause, or start it if it is not running; if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", name)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.ClocksAhead)) {
 		if problem := clock(f.Consul.ClocksAhead[name]); problem != "" {
