@@ -2,6 +2,11 @@ package consul
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"sync"
 	"testing"
 
 	"github.com/hashicorp/consul/api"
@@ -66,7 +71,8 @@ func TestARestoreEndsTheTerm(t *testing.T) {
 	}
 }
 
-// Who has nothing to write has to notice as well: what Consul forgot is to be done again.
+// A leader with nothing to write must notice a restore too, even one that happens between two of
+// its blocking queries and so interrupts neither.
 func TestAQuietLeaderNoticesARestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
@@ -77,8 +83,23 @@ func TestAQuietLeaderNoticesARestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(server.Remove)
-	s := openStore(t, server.Addr, "a")
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Addr})
+	held, restored := make(chan struct{}), make(chan struct{})
+	hold := sync.OnceFunc(func() { close(held) })
+	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/kv/"+prefixOf(t)+leaderKey && r.URL.Query().Has("index") {
+			hold()
+			select {
+			case <-restored:
+			case <-r.Context().Done():
+			}
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(agent.Close)
+	s := openStore(t, agent.Listener.Addr().String(), "a")
 	term := campaign(t, s)
+	await(t, "blocking query", held)
 	snapshot, _, err := s.client.Snapshot().Save(&api.QueryOptions{RequireConsistent: true})
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +111,8 @@ func TestAQuietLeaderNoticesARestore(t *testing.T) {
 	if err := s.client.Snapshot().Restore(nil, snapshot); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "word of the loss", term.Lost())
+	close(restored)
+	await(t, "end of the term", term.Lost())
 }
 
 // What the doctor tries leaves nothing, and disturbs nobody.

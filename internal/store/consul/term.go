@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/consul/api"
 
@@ -69,13 +70,16 @@ func (t *Term) start() {
 	go t.sendHeartbeats(ctx)
 }
 
-// watch ends the term when another session holds the lock, or none, and when Consul was set
-// back, which a leader that has nothing to write would not notice. Its session may well be in
-// the snapshot. A restore ends all queries that wait, so that it is seen at once.
+// restorePoll bounds how long a restore goes unnoticed. Consul interrupts blocking queries when
+// it restores a snapshot, but the restore may fall between two of them.
+const restorePoll = time.Second
+
+// watch ends the term when its session no longer holds the lock, or Consul was restored from a
+// snapshot. The snapshot may contain the session, so an idle leader would not notice otherwise.
 func (t *Term) watch(ctx context.Context) {
 	var index uint64
 	for ctx.Err() == nil {
-		opts := &api.QueryOptions{RequireConsistent: true, WaitIndex: index, WaitTime: watchTime}
+		opts := &api.QueryOptions{RequireConsistent: true, WaitIndex: index, WaitTime: restorePoll}
 		pair, meta, err := t.store.get(ctx, leaderKey, opts)
 		if err != nil {
 			index = 0
@@ -93,15 +97,22 @@ func (t *Term) watch(ctx context.Context) {
 	}
 }
 
-// outlived reports whether Consul is not as this term left it.
+// outlived reports whether Consul's state differs from what this term last wrote. It does not
+// block commits, and reports false if one succeeded meanwhile: commits make the same check.
 func (t *Term) outlived(ctx context.Context) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	before := t.settledChain()
 	opts := &api.QueryOptions{RequireConsistent: true}
 	epoch, _, err := t.store.get(ctx, epochKey, opts)
 	if err != nil {
 		return false
 	}
 	head, _, err := t.store.get(ctx, headKey, opts)
-	return err == nil && t.chain.Outlived(epoch, head)
+	return err == nil && before.Outlived(epoch, head) && t.settledChain().headIndex == before.headIndex
+}
+
+// settledChain copies the chain at a moment when no commit is in flight.
+func (t *Term) settledChain() Chain {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return *t.chain
 }
