@@ -231,21 +231,24 @@ func alike(gpus []client.GPUStatus) string {
 // gangOn is whose a GPU is. The lane of an idle one has its weights loaded, and waits
 // for the next gang.
 func gangOn(g client.GPUStatus) string {
-	if g.Gang == "" && g.Lane != "" {
+	if inIdleLane(g) {
 		return "(warm)"
 	}
 	return g.Gang
 }
 
+// inIdleLane excludes the GPUs of a lost lane, which are reported as unhealthy.
+func inIdleLane(g client.GPUStatus) bool { return g.Gang == "" && g.Lane != "" && g.Healthy }
+
 // warm counts the free GPUs of lanes that are idle.
 func warm(n client.NodeStatus) int {
 	count := 0
 	for _, g := range n.GPUs {
-		if g.Gang == "" && g.Lane != "" && g.Healthy {
+		if inIdleLane(g) {
 			count++
 		}
 	}
-	return count
+	return min(count, n.Free) // a node that takes no work has no free GPUs
 }
 
 // ofWarm says how many of the free GPUs are warm.

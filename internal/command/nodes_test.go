@@ -56,8 +56,18 @@ func TestWhereToLookForWhatWentWrong(t *testing.T) {
 }
 
 func TestWarm_ExcludesTheGPUsOfALostLane(t *testing.T) {
-	n := client.NodeStatus{GPUs: []client.GPUStatus{{Lane: "idle", Healthy: true}, {Lane: "lost"}}}
+	n := client.NodeStatus{Free: 2, GPUs: []client.GPUStatus{{Lane: "idle", Healthy: true}, {Lane: "lost"}, {Healthy: true}}}
 	if got := warm(n); got != 1 {
 		t.Errorf("%d warm GPUs, want 1", got)
+	}
+	if got := gangOn(n.GPUs[1]); got != "" {
+		t.Errorf("the lost lane's GPU is labelled %q", got)
+	}
+}
+
+func TestWarm_IsZeroOnASilentNode(t *testing.T) {
+	n := client.NodeStatus{State: "silent", GPUs: []client.GPUStatus{{Lane: "idle", Healthy: true}}}
+	if got := warm(n); got != 0 {
+		t.Errorf("%d warm GPUs of no free ones", got)
 	}
 }
