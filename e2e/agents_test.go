@@ -326,10 +326,11 @@ func (c *testCluster) processesOf(node string) []process {
 func (c *testCluster) nodeDies(t *testing.T, want film) {
 	for _, d := range sample(1, []struct {
 		name  string
-		until string // the node's status in Nomad
+		until []string // the node's status in Nomad
 	}{
-		{"and is back after Nomad called it down", nomadapi.NodeStatusDown},
-		{"and is back before Nomad has noticed", nomadapi.NodeStatusReady},
+		// Nomad says disconnected while any lane on the node has the desired status run, even a finished one.
+		{"and is back after Nomad has noticed", []string{nomadapi.NodeStatusDown, nomadapi.NodeStatusDisconnected}},
+		{"and is back before Nomad has noticed", []string{nomadapi.NodeStatusReady}},
 	}) {
 		t.Run(d.name, func(t *testing.T) {
 			c := c.with(t)
@@ -341,12 +342,12 @@ func (c *testCluster) nodeDies(t *testing.T, want film) {
 			again := c.startsElsewhere(id, dead)
 			t.Logf("%s died; attempt 2 was decided %s and had started %s later", dead.NodeName,
 				time.UnixMilli(again.Times.Decided).Sub(began).Round(10*time.Millisecond), time.UnixMilli(again.Times.Started).Sub(began).Round(10*time.Millisecond))
-			c.eventually(patience, dead.NodeName+" is "+d.until, func() string {
+			c.eventually(patience, dead.NodeName+" is "+strings.Join(d.until, " or "), func() string {
 				c.noStray(dead)
-				if status := c.nomadNode(dead.NodeName).Status; status != d.until {
+				if status := c.nomadNode(dead.NodeName).Status; !slices.Contains(d.until, status) {
 					return "Nomad calls it " + status
 				}
-				return ""
+				return c.stillDesired(dead)
 			})
 			c.agent("start", dead.NodeName)
 			c.eventually(patience, dead.NodeName+" is back", func() string {
@@ -358,6 +359,19 @@ func (c *testCluster) nodeDies(t *testing.T, want film) {
 			c.noAllocation(dead)
 		})
 	}
+}
+
+// stillDesired describes an allocation of the lane that Nomad would keep running when its node returns.
+func (c *testCluster) stillDesired(lane gang.MemberStatus) string {
+	c.t.Helper()
+	allocations, _, err := c.nomad.Nodes().Allocations(lane.Node, nil)
+	must(c.t, err)
+	for _, a := range allocations {
+		if strings.HasPrefix(a.JobID, lane.Job) && !a.ServerTerminalStatus() && !a.ClientTerminalStatus() {
+			return fmt.Sprintf("allocation %s of the lost lane is %s, desired %s", a.ID, a.ClientStatus, a.DesiredStatus)
+		}
+	}
+	return ""
 }
 
 // killNode kills all that runs on a node, the agent first.
