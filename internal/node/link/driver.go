@@ -30,15 +30,15 @@ func (s *Server) driverUp(ctx context.Context, h *host, hello *linkpb.NodeHello)
 	return stream
 }
 
-// driverAgain observes a repeated hello, if its stream is the latest.
-func (s *Server) driverAgain(h *host, stream *driverStream, hello *linkpb.NodeHello) {
+// observeDriver observes an event of a driver plugin, if its stream is the host's latest.
+func (s *Server) observeDriver(h *host, stream *driverStream, event Event) {
 	s.tell.Lock()
 	defer s.tell.Unlock()
 	s.mu.Lock()
 	latest := h.driver == stream
 	s.mu.Unlock()
 	if latest {
-		s.observe(DriverHello{hello, time.Now()})
+		s.observe(event)
 	}
 }
 

@@ -257,7 +257,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 					end(err)
 					return
 				}
-				s.driverAgain(host, mine, again)
+				s.observeDriver(host, mine, DriverHello{again, time.Now()})
 			}
 		}
 	}()

@@ -57,17 +57,8 @@ func (s *Server) OrderDownloads(uuid string, o weights.Order) bool {
 }
 
 func (s *Server) cacheReported(h *host, stream *driverStream, uuids []string, m *linkpb.CacheReport) {
-	if m == nil {
-		return
-	}
-	report := decodeReport(m)
-	s.tell.Lock()
-	defer s.tell.Unlock()
-	s.mu.Lock()
-	newest := h.driver == stream
-	s.mu.Unlock()
-	if newest {
-		s.observe(CacheReported{uuids, report})
+	if m != nil {
+		s.observeDriver(h, stream, CacheReported{uuids, decodeReport(m)})
 	}
 }
 
