@@ -32,7 +32,10 @@ func TestRestore(t *testing.T) {
 	c.run("consul", "snapshot", "restore", snapshot)
 	c.awaitFindings(true, "runs gang "+string(newer.ID))
 	requireRanks(newer, 8)
-	c.run("gangd", "doctor", "-fix")
+	// Its exit code is 1 for any other finding, such as a late heartbeat on a busy machine.
+	if out, _ := c.tryRun("gangd", "doctor", "-fix"); !strings.Contains(out, "Repaired: purged") || strings.Contains(out, "node is unknown") {
+		c.t.Errorf("doctor -fix must purge the lane, and not report nodes that were reconnecting:\n%s", out)
+	}
 	requireRanks(newer, 0)
 	requireRanks(old, 8)
 	c.reaches(c.submit(gangFile("next", shape(8, 8), brief)), patience, gang.Succeeded)

@@ -100,8 +100,10 @@ func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
 // look asks the leader before and after all others, so that what opens or closes
 // meanwhile is not taken for stray.
 func (c *checkup) look(ctx context.Context) {
-	before := c.census(ctx)
-	c.lookAround(ctx, before)
+	limited, end := context.WithTimeout(ctx, lookLimit)
+	defer end()
+	before := c.census(limited)
+	c.lookAround(limited, before)
 	after := c.census(ctx)
 	if before == nil || after == nil {
 		c.noteMissingRecords()
@@ -128,8 +130,6 @@ func (c *checkup) look(ctx context.Context) {
 // lookAround looks at all three at one time: one that does not answer is not to take
 // the others' time.
 func (c *checkup) lookAround(ctx context.Context, census *coordinator.Census) {
-	ctx, end := context.WithTimeout(ctx, lookLimit)
-	defer end()
 	var looks sync.WaitGroup
 	looks.Go(func() { c.lookAtConsul(ctx) })
 	looks.Go(func() { c.lookAtNomad(ctx, census) })

@@ -1,6 +1,12 @@
 package coordinator
 
-import "github.com/gangd/gangd/internal/gang"
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
 
 // Census is what the leader has, for who compares it with what there is.
 type Census struct {
@@ -35,4 +41,17 @@ func (v View) Census() Census {
 	out.Conditions = v.Conditions()
 	out.Installation, out.Orphans, out.Withheld = v.core.strays.installation, v.core.strays.orphanRuns(), sortedIDs(v.core.strays.onNode)
 	return out
+}
+
+// reconnectWithin bounds how long a healthy node takes to find a new leader. The link may
+// spend 4 s on another agent, and then back off for 2 s.
+const reconnectWithin = 10 * time.Second
+
+// Reconnecting reports whether nodes or keepers may still be on their way to this leader.
+// Until then, their absence is no sign of a fault.
+func (v View) Reconnecting() bool {
+	c := v.core
+	unknown := func(n *cluster.Node) bool { return n.State == cluster.NodeUnknown }
+	return c.now.Sub(c.restoredAt) < reconnectWithin &&
+		(!c.nodes.Listed() || !c.strays.listed || c.strays.unheard() != "" || slices.ContainsFunc(c.engine.Cluster().Nodes(), unknown))
 }

@@ -42,8 +42,8 @@ type Core struct {
 	blockedJobs    *blockedJobs
 	templateFaults templateFaults
 
-	// warmUntil is the deadline of phaseWarmingUp.
-	warmUntil time.Time
+	// restoredAt is when this term read its records.
+	restoredAt time.Time
 	// outranked: the epoch is raised, which ends this term.
 	outranked bool
 	sweep     uint64 // numbers the passes over all deadlines

@@ -126,7 +126,7 @@ func (c *Core) beginDeciding() {
 		return
 	}
 	if missing := c.unreported(); missing != "" {
-		if c.now.Before(c.warmUntil) {
+		if c.now.Sub(c.restoredAt) < warmUp {
 			return
 		}
 		c.note("warm-up timed out; scheduling without reports from all nodes", "after", warmUp, "missing", missing)

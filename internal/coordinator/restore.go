@@ -14,7 +14,7 @@ import (
 func (c *Core) restore(in Restored) {
 	c.gangs.setDamaged(in.Spoilt)
 	c.phase = phaseWarmingUp
-	c.warmUntil = c.now.Add(warmUp)
+	c.restoredAt = c.now
 	c.pools.Restore(c.cfg.Capacity, in.Pools)
 	for _, rec := range in.Gangs {
 		c.restoreGang(rec, in.Specs[rec.ID])

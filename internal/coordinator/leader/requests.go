@@ -352,11 +352,6 @@ func (l *Loop) Nodes(ctx context.Context) ([]cluster.NodeStatus, error) {
 // Leading reports whether this agent leads.
 func (l *Loop) Leading() bool { return l.leading() != nil }
 
-// Census takes one, of an agent that has the lock still.
-func (l *Loop) Census(ctx context.Context) (coordinator.Census, error) {
-	return ask(ctx, l, coordinator.View.Census)
-}
-
 // Owns returns an error if a lane, or one of some GPUs, is known to belong to another node than
 // this one, which is given by its name or its ID in Nomad. An agent that does not lead knows no
 // owners, and acts on nothing that it hears.

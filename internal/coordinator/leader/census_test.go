@@ -1,0 +1,44 @@
+package leader
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
+	const never = time.Hour
+	for _, c := range []struct {
+		name                       string
+		leading, reconnects, waits time.Duration
+		want                       cluster.NodeState
+	}{
+		{"the driver plugin reconnects late", 0, 4 * time.Second, 4 * time.Second, cluster.NodeReady},
+		{"it never reconnects", 0, never, 10 * time.Second, cluster.NodeUnknown},
+		{"it disconnects from an established leader", time.Minute, never, 0, cluster.NodeUnknown},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+				time.Sleep(c.leading) // virtual
+				uuids := []string{"GPU-0"}
+				b.loop.Observe(coordinator.DriverDown{UUIDs: uuids})
+				defer time.AfterFunc(c.reconnects, func() { b.loop.Observe(coordinator.DriverUp{UUIDs: uuids}) }).Stop()
+				time.Sleep(time.Millisecond) // the loop applies the event
+
+				began := time.Now()
+				if _, err := b.loop.Census(ctx); err != nil {
+					t.Fatal(err)
+				}
+				if waited := time.Since(began); (waited - c.waits).Abs() > time.Second {
+					t.Errorf("Census waited %s, want about %s", waited, c.waits)
+				}
+				if nodes, err := b.loop.Nodes(ctx); err != nil || nodes[0].State != c.want {
+					t.Errorf("Nodes = %+v, %v; want the state %s", nodes, err, c.want)
+				}
+			})
+		})
+	}
+}
