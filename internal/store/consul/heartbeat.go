@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net"
+	"os"
 	"syscall"
 	"time"
 
@@ -92,10 +93,10 @@ func (s *Store) monitorLeader(ctx context.Context) {
 		if unchanged++; pair.ModifyIndex != index {
 			index, unchanged = pair.ModifyIndex, 0
 		}
-		if beat.Session != port.session {
+		if beat.Session != port.session && unchanged == 0 {
 			port = s.findLeaderPort(ctx, beat.Session)
 		}
-		if unchanged >= maxUnchangedReads || unchanged >= overdueReads && port.closed(ctx) {
+		if unchanged >= maxUnchangedReads || unchanged >= overdueReads && s.portClosed(ctx, port) {
 			unchanged = 0
 			if err := s.releaseStaleLock(ctx, beat.Session, index); err != nil && ctx.Err() == nil {
 				s.log.Warn("failed to release the lock of a leader without heartbeats", "error", err)
@@ -111,25 +112,35 @@ type leaderPort struct {
 	address string
 }
 
+// findLeaderPort returns the zero value if it is to be called again at the next heartbeat.
 func (s *Store) findLeaderPort(ctx context.Context, session string) leaderPort {
 	pair, _, err := s.get(ctx, leaderKey, &api.QueryOptions{RequireConsistent: true})
 	if err != nil {
 		return leaderPort{}
 	}
 	holder, err := leadership(pair)
-	if err != nil || !holder.Held || pair.Session != session || connect(ctx, holder.LinkAddr) != nil {
+	if err != nil || !holder.Held || pair.Session != session {
+		return leaderPort{session: session}
+	}
+	switch err := s.connect(ctx, holder.LinkAddr); {
+	case os.IsTimeout(err): // all nodes connect to a new leader at once
+		return leaderPort{}
+	case err != nil:
 		return leaderPort{session: session}
 	}
 	return leaderPort{session, holder.LinkAddr}
 }
 
-func (p leaderPort) closed(ctx context.Context) bool {
-	return p.address != "" && errors.Is(connect(ctx, p.address), syscall.ECONNREFUSED)
+func (s *Store) portClosed(ctx context.Context, p leaderPort) bool {
+	return p.address != "" && errors.Is(s.connect(ctx, p.address), syscall.ECONNREFUSED)
 }
 
-// connect opens and closes a TCP connection, without delaying the next read.
-func connect(ctx context.Context, address string) error {
-	conn, err := (&net.Dialer{Timeout: heartbeatPoll * 4 / 5}).DialContext(ctx, "tcp", address)
+// dialLeader has a timeout that does not delay the next read of the heartbeat.
+var dialLeader = (&net.Dialer{Timeout: heartbeatPoll * 4 / 5}).DialContext
+
+// connect opens and closes a TCP connection.
+func (s *Store) connect(ctx context.Context, address string) error {
+	conn, err := s.dial(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}

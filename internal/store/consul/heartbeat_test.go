@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -68,17 +69,19 @@ func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		closeAtRead int64 // 0: before the first, -1: never
+		busyReads   int64 // connections time out until a last heartbeat follows this many reads
 		want        int64
 	}{
-		"stalled":         {-1, 1 + maxUnchangedReads},
-		"exited":          {2, 1 + overdueReads},
-		"always refusing": {0, 1 + maxUnchangedReads},
+		"stalled":           {-1, 0, 1 + maxUnchangedReads},
+		"exited":            {2, 0, 1 + overdueReads},
+		"always refusing":   {0, 0, 1 + maxUnchangedReads},
+		"busy, then exited": {3, 1, 2 + overdueReads},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, port := openStore(t, consulAddr(t), "leader"), listen(t)
 			s.identity.LinkAddr = port.Addr().String()
-			put(t, s, heartbeatKey, fmt.Sprintf(`{"session": %q}`, lockWithoutTTL(t, s)))
+			session := lockWithoutTTL(t, s)
 			if c.closeAtRead == 0 {
 				port.Close()
 			}
@@ -87,8 +90,17 @@ func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
 			proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: consulAddr(t)})
 			proxy.ErrorLog = hclog.NewNullLogger().StandardLogger(nil)
 			agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if strings.HasSuffix(r.URL.Path, heartbeatKey) && reads.Add(1) == c.closeAtRead {
-					port.Close()
+				if strings.HasSuffix(r.URL.Path, heartbeatKey) {
+					n := reads.Add(1)
+					if n <= c.busyReads+1 {
+						beat := fmt.Appendf(nil, `{"session": %q, "n": %d}`, session, n)
+						if _, err := s.client.KV().Put(&api.KVPair{Key: s.prefix + heartbeatKey, Value: beat}, nil); err != nil {
+							t.Error(err)
+						}
+					}
+					if n == c.closeAtRead {
+						port.Close()
+					}
 				}
 				if r.URL.Path == "/v1/txn" && len(released) == 0 {
 					released <- reads.Load()
@@ -96,7 +108,14 @@ func TestMonitorLeader_ReadsBeforeRelease(t *testing.T) {
 				proxy.ServeHTTP(w, r)
 			}))
 			t.Cleanup(agent.Close)
-			go openStore(t, agent.Listener.Addr().String(), "candidate").monitorLeader(t.Context())
+			candidate := openStore(t, agent.Listener.Addr().String(), "candidate")
+			candidate.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				if reads.Load() <= c.busyReads {
+					return (&net.Dialer{Deadline: time.Unix(1, 0)}).DialContext(ctx, network, address)
+				}
+				return new(net.Dialer).DialContext(ctx, network, address)
+			}
+			go candidate.monitorLeader(t.Context())
 			if got := await(t, "release", released); got != c.want {
 				t.Errorf("the lock was released after %d reads, want %d", got, c.want)
 			}

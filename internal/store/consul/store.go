@@ -70,6 +70,7 @@ type Store struct {
 	prefix   string
 	identity Identity
 	log      hclog.Logger
+	dial     func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Open prepares a Store; it sends nothing yet.
@@ -87,7 +88,7 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open Consul at %s: %w", conf.Address, err)
 	}
-	s := &Store{client: client, prefix: cfg.Prefix, identity: cfg.Identity, log: cfg.Log}
+	s := &Store{client: client, prefix: cfg.Prefix, identity: cfg.Identity, log: cfg.Log, dial: dialLeader}
 	if s.prefix == "" {
 		s.prefix = defaultPrefix
 	}
