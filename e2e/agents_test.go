@@ -392,17 +392,22 @@ func (c *testCluster) killNode(node string) {
 	})
 }
 
-// startsElsewhere waits for attempt 2, which has nothing on the dead node.
+// startsElsewhere waits for attempt 2, which has nothing on the dead node. It must be placed on the
+// evidence of the failed peers, long before lost_after. Its start time is left to the benchmarks.
 func (c *testCluster) startsElsewhere(id gang.ID, dead gang.MemberStatus) gang.Status {
 	c.t.Helper()
 	var s gang.Status
-	c.eventually(15*time.Second, fmt.Sprintf("gang %s starts elsewhere", id), func() string {
+	died := time.Now()
+	c.eventually(patience, fmt.Sprintf("gang %s starts elsewhere", id), func() string {
 		c.noStray(dead)
 		if s = c.status(id); s.State != gang.Running || s.Attempt == 1 {
 			return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 		}
 		return ""
 	})
+	if placed := time.UnixMilli(s.Times.Decided).Sub(died); placed > 15*time.Second {
+		c.t.Errorf("attempt %d was placed %s after the node died", s.Attempt, placed)
+	}
 	for _, m := range s.Members {
 		if m.Node == dead.Node {
 			c.t.Errorf("attempt %d has a member on the dead node %s", s.Attempt, dead.NodeName)

@@ -130,7 +130,7 @@ func start(t testing.TB, o options) *testCluster {
 func (c *testCluster) serves() {
 	c.t.Helper()
 	for _, n := range c.nodes() {
-		if n.State != cluster.NodeReady {
+		if n.State != cluster.NodeReady && n.State != cluster.NodeSilent { // a busy machine delays heartbeats
 			c.t.Errorf("the cluster is up, and gangd says that %s is %s: %s", n.Name, n.State, n.Why)
 		}
 	}

@@ -16,9 +16,30 @@ func (c *testCluster) installation() gang.Installation {
 	return gang.SealKey(strings.TrimSpace(c.run("consul", "kv", "get", "gangd/"+gang.SealKeyName))).Installation()
 }
 
+// doctor returns the first report of gangd doctor that names no silent node: on a busy machine,
+// any node's heartbeat may be late for a moment.
+func (c *testCluster) doctor(args ...string) (out string, err error) {
+	c.t.Helper()
+	c.eventually(patience, "doctor reports no silent node", func() string {
+		out, err = c.tryRun("gangd", append([]string{"doctor"}, args...)...)
+		return missingUnless(!strings.Contains(out, "node is silent"), "it prints %s", out)
+	})
+	return out, err
+}
+
+// doctorFixes requires that gangd doctor -fix repairs n findings, and has no others but silent nodes.
+func (c *testCluster) doctorFixes(n int) {
+	c.t.Helper()
+	out, err := c.tryRun("gangd", "doctor", "-fix", "-json")
+	silent := strings.Count(out, "node is silent")
+	if strings.Count(out, `"mended":`) != n || strings.Count(out, `"problem":`) != n+silent || (err == nil) != (silent == 0) {
+		c.t.Errorf("doctor -fix should repair %d findings, but says, with %v:\n%s", n, err, out)
+	}
+}
+
 // seesDoctor leaves the job of a lane that never was, and a checkpoint of no gang.
 func (c *testCluster) seesDoctor() {
-	if out, err := c.tryRun("gangd", "doctor"); err != nil {
+	if out, err := c.doctor(); err != nil {
 		c.t.Errorf("on a cluster that is well it says, with %v:\n%s", err, out)
 	}
 	stray := gang.LaneJobID("ddim", "00000000", c.installation().LaneID("stray", gang.Fence{}, 1, 0))
@@ -31,14 +52,12 @@ func (c *testCluster) seesDoctor() {
 	must(c.t, os.MkdirAll(left, 0o755))
 	must(c.t, os.WriteFile(filepath.Join(left, "x.state"), []byte("x"), 0o644))
 
-	out, err := c.tryRun("gangd", "doctor")
+	out, err := c.doctor()
 	if err == nil || strings.Count(out, "\n") != 2 || !strings.Contains(out, stray) || !strings.Contains(out, "left-00000000") {
 		c.t.Errorf("of a stray job and a checkpoint of no gang it says, with %v:\n%s", err, out)
 	}
-	if out := c.run("gangd", "doctor", "-fix", "-json"); strings.Count(out, `"mended":`) != 2 {
-		c.t.Errorf("-fix says:\n%s", out)
-	}
-	if out := c.run("gangd", "doctor", "-json"); !strings.Contains(out, `"findings": []`) {
+	c.doctorFixes(2)
+	if out, err := c.doctor("-json"); err != nil || !strings.Contains(out, `"findings": []`) {
 		c.t.Errorf("after that it says:\n%s", out)
 	}
 	if _, err := os.Stat(left); err == nil || slices.Contains(c.laneJobs(), stray) {

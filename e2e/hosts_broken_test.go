@@ -15,9 +15,10 @@ func (c hostCluster) brokenNode() {
 	nodes := c.workers[:3]
 	template := c.templateOn("impatient", nodes, []string{"-join-timeout", "4s"})
 	// Each gang fills two nodes, so one of the three is always free.
-	file := hostGang("two", template, fmt.Sprintf("gpus = %d\ngpus_per_node = %d", 2*hostGPUs, hostGPUs), 2, 0)
+	size := fmt.Sprintf("gpus = %d\ngpus_per_node = %d", 2*hostGPUs, hostGPUs)
+	file := hostGang("two", template, size, 2, 0)
 	before := c.await(c.submit(file), "success", hasSucceeded)
-	broken := nodes[slices.IndexFunc(nodes, func(h *host) bool { return h.name == before.Attempts[0].Members[1].NodeName })]
+	broken := nodes[slices.IndexFunc(nodes, func(h *host) bool { return h.name == before.Attempts[len(before.Attempts)-1].Members[1].NodeName })]
 	broken.cut(c.t, c.workers, fmt.Sprintf("th sport != %[1]d th dport != %[1]d", consulGossipPort))
 
 	hit := c.await(c.submit(file), "success", hasSucceeded)
@@ -25,11 +26,13 @@ func (c hostCluster) brokenNode() {
 		c.t.Errorf("want one failed attempt, on %s: %s", broken.name, describe(hit))
 	}
 	c.awaitNodeState(broken, cluster.NodeUnhealthy)
-	report, err := c.tryRun("gangd", "doctor")
+	report, err := c.doctor()
 	if findings := containing(strings.Split(report, "\n"), "unhealthy"); err == nil || len(findings) != 1 || !strings.Contains(findings[0], broken.name) {
 		c.t.Errorf("doctor should fail, and name only %s as unhealthy:\n%s", broken.name, report)
 	}
-	if next := c.await(c.submit(file), "success", hasSucceeded); next.Attempt != 1 {
+	// Gangs that must succeed at once have the default join timeout.
+	template = c.ddimOn(nodes...)
+	if next := c.await(c.submit(hostGang("next", template, size, 2, 0)), "success", hasSucceeded); next.Attempt != 1 {
 		c.t.Errorf("a gang failed after the node was set aside: %s", describe(next))
 	}
 

@@ -37,7 +37,7 @@ func (c hostCluster) lostNodes() {
 	ids := strings.Fields(string(c.submit(strings.Join(files, ""))))
 	var first []gang.Status
 	for _, id := range ids {
-		first = append(first, c.await(gang.ID(id), "it runs", isRunning))
+		first = append(first, c.await(gang.ID(id), "a placement", func(s gang.Status) bool { return s.State.Placed() }))
 	}
 	eligible()
 
@@ -82,13 +82,14 @@ func (c hostCluster) resumesAfterPowerOff(h *host, id gang.ID, want string) {
 	c.await(id, "a checkpoint", hasCheckpoint)
 	began := time.Now()
 	c.powerOff(h)
+	offAfter := time.Since(began)
 	s := c.await(id, "a second attempt", inAttempt(2))
 	after := func(millis int64) time.Duration { return time.UnixMilli(millis).Sub(began).Round(time.Millisecond) }
 	givenUp, placed := after(s.Attempts[0].Ended), after(s.Times.Decided)
 	c.t.Logf("given up after %s, placed again after %s, running after %s", givenUp, placed, after(s.Times.Started))
 	// The timeout counts from the last heartbeat, which a busy machine may have delayed. How long
 	// processes then take to start depends on the other tests, and is left to the start benchmark.
-	if givenUp < interactiveLostAfter/2 || placed > interactiveLostAfter+10*time.Second || s.Attempts[0].SavedStep == 0 {
+	if givenUp < interactiveLostAfter/2 || placed > offAfter+interactiveLostAfter+10*time.Second || s.Attempts[0].SavedStep == 0 {
 		c.t.Errorf("want a placement with a checkpoint within 10 s of lost_after (%s): %s", interactiveLostAfter, describe(s))
 	}
 	c.requireResult(id, 2, want)
@@ -115,9 +116,9 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	}
 	c.isolate(h)
 
-	// The runner logs every third step. After six, the keeper must have noticed that it is alone.
+	// The runner logs every third step. Seven steps after the cut, the keeper must have noticed that it is alone.
 	// Until the leader gives the attempt up, nothing else touches its checkpoints.
-	noticed := (first.Progress.Step + 8) / 3 * 3
+	noticed := 3*strings.Count(c.rankLog(first), "attempt 1: step ") + 9
 	reaches(noticed)
 	before := c.blobFiles("checkpoints/" + string(id))
 	reaches(noticed + 3)
@@ -160,6 +161,8 @@ func (c hostCluster) neverWritesTwice(h *host, id gang.ID) {
 		}
 	}
 	first := c.await(id, "a write", wrote("1"))
+	// Otherwise one late heartbeat of the spare node would make four silent nodes, which delays every loss.
+	c.makeIneligible(h)
 	c.isolate(h)
 	c.await(id, "a write of the second attempt", wrote("2"))
 	if ranks := rankPIDs(first); len(ranks) > 0 || strings.Contains(written, "21") {

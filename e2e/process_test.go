@@ -35,7 +35,11 @@ func processes() []process {
 			continue // a kernel thread, or a zombie
 		}
 		env, _ := os.ReadFile(d + "/environ")
-		out = append(out, process{pid, parentOf(d), strings.ReplaceAll(strings.TrimRight(string(cmdline), "\x00"), "\x00", " "), strings.Split(string(env), "\x00")})
+		parent := parentOf(d)
+		if parent == 0 {
+			continue // it has ended meanwhile, or is init
+		}
+		out = append(out, process{pid, parent, strings.ReplaceAll(strings.TrimRight(string(cmdline), "\x00"), "\x00", " "), strings.Split(string(env), "\x00")})
 	}
 	return out
 }

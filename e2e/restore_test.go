@@ -32,10 +32,7 @@ func TestRestore(t *testing.T) {
 	c.run("consul", "snapshot", "restore", snapshot)
 	c.awaitFindings(true, "runs gang "+string(newer.ID))
 	requireRanks(newer, 8)
-	// Its exit code is 1 for any other finding, such as a late heartbeat on a busy machine.
-	if out, _ := c.tryRun("gangd", "doctor", "-fix"); !strings.Contains(out, "Repaired: purged") || strings.Contains(out, "node is unknown") {
-		c.t.Errorf("doctor -fix must purge the lane, and not report nodes that were reconnecting:\n%s", out)
-	}
+	c.doctorFixes(1)
 	requireRanks(newer, 0)
 	requireRanks(old, 8)
 	c.reaches(c.submit(gangFile("next", shape(8, 8), brief)), patience, gang.Succeeded)
@@ -44,12 +41,12 @@ func TestRestore(t *testing.T) {
 	}
 
 	c.run("consul", "kv", "delete", "-recurse", "gangd/")
-	c.awaitFindings(true, waiting)
-	advice, _ := c.tryRun("gangd", "doctor")
-	command := regexp.MustCompile("`(nomad job status[^`]*)`").FindStringSubmatch(advice)
-	if command == nil {
-		c.t.Fatalf("no command in: %s", advice)
-	}
+	var command []string
+	c.eventually(patience, "doctor advises a command", func() string {
+		advice, _ := c.tryRun("gangd", "doctor")
+		command = regexp.MustCompile(waiting + ".*`(nomad job status[^`]*)`").FindStringSubmatch(advice)
+		return missingUnless(command != nil, "it prints %s", advice)
+	})
 	requireRanks(old, 8)
 	stop := exec.Command("sh", "-c", `PATH="$0:$PATH"; `+command[1], c.bin)
 	stop.Env = c.env

@@ -145,6 +145,17 @@ func TestSilence_WidespreadDelaysTheLoss(t *testing.T) {
 	w.wantVerdict(ids[0], failure.NodeLost, gang.PartyNode, 1)
 }
 
+func TestSilence_ThreeNodesAreNotWidespread(t *testing.T) {
+	w := autonomousWorld(t, 4)
+	var id gang.ID
+	for range 3 {
+		id, _ = w.running(2, simSpec(8, 8))
+	}
+	w.disconnect(w.keepersInOrder()...)
+	w.wait(2*time.Minute + time.Second)
+	w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
+}
+
 func TestSilence_GPUsWaitForEvidence(t *testing.T) {
 	for name, evidence := range map[string]func(*world, *simKeeper){
 		"the keeper returns": (*world).heal,
