@@ -42,7 +42,7 @@ func TestRestore(t *testing.T) {
 
 	c.run("consul", "kv", "delete", "-recurse", "gangd/")
 	var command []string
-	c.eventually(patience, "doctor advises a command", func() string {
+	c.eventually(2*patience, "doctor advises a command", func() string {
 		advice, _ := c.tryRun("gangd", "doctor")
 		command = regexp.MustCompile(waiting + ".*`(nomad job status[^`]*)`").FindStringSubmatch(advice)
 		return missingUnless(command != nil, "it prints %s", advice)

@@ -100,12 +100,17 @@ func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
 // look asks the leader before and after all others, so that what opens or closes
 // meanwhile is not taken for stray.
 func (c *checkup) look(ctx context.Context) {
-	limited, end := context.WithTimeout(ctx, lookLimit)
+	began := time.Now()
+	before := c.census(ctx)
+	// A new leader's wait for its nodes counts towards the limit, but leaves the other checks half of it.
+	limited, end := context.WithTimeout(ctx, max(lookLimit-time.Since(began), lookLimit/2))
 	defer end()
-	before := c.census(limited)
 	c.lookAround(limited, before)
-	after := c.census(ctx)
-	if before == nil || after == nil {
+	var after *coordinator.Census
+	if before != nil {
+		after = c.census(ctx)
+	}
+	if after == nil {
 		c.noteMissingRecords()
 		return
 	}

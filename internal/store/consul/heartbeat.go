@@ -25,6 +25,8 @@ const (
 	maxUnchangedReads = 10
 	// From this many on, it is released as soon as the leader's process is known to have exited.
 	overdueReads = 2
+	// maxPortProbes limits the attempts to reach a leader's port, which a firewall may drop.
+	maxPortProbes = 100
 	// unheardLimit is how long an agent trusts its idea of who leads without an answer from
 	// Consul's servers. A leader keeps its nodes from a successor for this long.
 	unheardLimit = 3500 * time.Millisecond
@@ -93,8 +95,11 @@ func (s *Store) monitorLeader(ctx context.Context) {
 		if unchanged++; pair.ModifyIndex != index {
 			index, unchanged = pair.ModifyIndex, 0
 		}
-		if beat.Session != port.session && unchanged == 0 {
-			port = s.findLeaderPort(ctx, beat.Session)
+		if beat.Session != port.session {
+			port = leaderPort{session: beat.Session, probesLeft: maxPortProbes}
+		}
+		if port.probesLeft > 0 && unchanged == 0 {
+			port = s.probeLeaderPort(ctx, port)
 		}
 		if unchanged >= maxUnchangedReads || unchanged >= overdueReads && s.portClosed(ctx, port) {
 			unchanged = 0
@@ -109,26 +114,28 @@ func (s *Store) monitorLeader(ctx context.Context) {
 type leaderPort struct {
 	session string
 	// address is empty unless it accepted a connection in this session: a firewall refuses them too.
-	address string
+	address    string
+	probesLeft int
 }
 
-// findLeaderPort returns the zero value if it is to be called again at the next heartbeat.
-func (s *Store) findLeaderPort(ctx context.Context, session string) leaderPort {
+// probeLeaderPort learns the leader's address. After a transient error, the next heartbeat retries it.
+func (s *Store) probeLeaderPort(ctx context.Context, p leaderPort) leaderPort {
+	p.probesLeft--
 	pair, _, err := s.get(ctx, leaderKey, &api.QueryOptions{RequireConsistent: true})
 	if err != nil {
-		return leaderPort{}
+		return p
 	}
 	holder, err := leadership(pair)
-	if err != nil || !holder.Held || pair.Session != session {
-		return leaderPort{session: session}
+	if err != nil || !holder.Held || pair.Session != p.session {
+		return leaderPort{session: p.session}
 	}
 	switch err := s.connect(ctx, holder.LinkAddr); {
 	case os.IsTimeout(err): // all nodes connect to a new leader at once
-		return leaderPort{}
+		return p
 	case err != nil:
-		return leaderPort{session: session}
+		return leaderPort{session: p.session}
 	}
-	return leaderPort{session, holder.LinkAddr}
+	return leaderPort{session: p.session, address: holder.LinkAddr}
 }
 
 func (s *Store) portClosed(ctx context.Context, p leaderPort) bool {
