@@ -57,7 +57,7 @@ func (c *Core) loseLane(l *lane, why string) {
 		c.lanes.startLease(l, 0)
 	}
 	if g := c.gangs.ofRun(l.laneRun()); g != nil && g.cause == causeGuessed && g.unfinished(l) {
-		c.correct(g, l, failure.NodeLost, c.describeLoss(l, why))
+		c.correct(g, l, failure.NodeLost, c.describeLoss(l, why)+"; its peers reported "+ClassPeerLost)
 		g.avoid(l.rec.Node)
 	}
 	c.lost(l, why)

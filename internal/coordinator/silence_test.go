@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -115,6 +116,9 @@ func TestSilence_APeerFails(t *testing.T) {
 		w.wantVerdict(id, failure.NodeLost, gang.PartyNode, 1)
 		if blamed := w.core.gangs.get(id).rec.Attempts[0].Members[0].Node; blamed != keepers[1].node.id {
 			t.Errorf("%s is blamed", blamed)
+		}
+		if why := w.core.gangs.get(id).rec.Attempts[0].Why; !strings.Contains(why, ClassPeerLost) {
+			t.Errorf("the reason omits the evidence for a restart before lost_after: %s", why)
 		}
 	}
 }
