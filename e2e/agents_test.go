@@ -52,9 +52,9 @@ type film struct {
 }
 
 // filmGang is a gang of 16 in one leaf that makes the film.
-func filmGang(name string, step time.Duration) string {
+func filmGang(name string, step time.Duration, params ...string) string {
 	return gangFile(name, "  gpus = 16\n  gpus_per_node = 8\n  topology {\n    require = \"leaf\"\n  }",
-		fmt.Sprintf("    seed = 11\n    steps = 60\n    step_ms = %d\n    frames = 16\n    width = 64\n    height = 64\n    clips = 2", step.Milliseconds()))
+		fmt.Sprintf("    seed = 11\n    steps = 60\n    step_ms = %d\n    frames = 16\n    width = 64\n    height = 64\n    clips = 2", step.Milliseconds())+strings.Join(params, ""))
 }
 
 // undisturbed makes the film for the first time.
@@ -69,8 +69,8 @@ func (c *testCluster) undisturbed() film {
 }
 
 // gang is one that makes the film at leisure: it lasts 60 steps.
-func (f film) gang(name string, step time.Duration) string {
-	return filmGang(name, time.Duration(f.slow*float64(step)))
+func (f film) gang(name string, step time.Duration, params ...string) string {
+	return filmGang(name, time.Duration(f.slow*float64(step)), params...)
 }
 
 func (c *testCluster) listed(t *testing.T, _ film) {
@@ -334,7 +334,7 @@ func (c *testCluster) nodeDies(t *testing.T, want film) {
 	}) {
 		t.Run(d.name, func(t *testing.T) {
 			c := c.with(t)
-			id := c.submit(want.gang("bereft", 100*time.Millisecond))
+			id := c.submit(want.gang("bereft", 100*time.Millisecond, awaitsInterruption(30)))
 			before := c.onTheWay(id)
 			dead := before.Lanes[1]
 			began := time.Now()

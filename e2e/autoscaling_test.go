@@ -32,7 +32,7 @@ func TestAutoscaling(t *testing.T) {
 	c.awaitEmptyFleet()
 
 	c.stage("a gang runs from zero nodes")
-	id := c.submit(savingGang("film", time.Second))
+	id := c.submit(savingGang("film", time.Second, awaitsInterruption(8)))
 	c.runsIn(c.awaitState(id, gang.Running), spotPool)
 	c.savesOnce(id)
 

@@ -34,7 +34,7 @@ func checkpoints(t *testing.T, c *testCluster) {
 		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
 			t.Cleanup(c.cancelAll)
-			id := c.submit(savingGang("film", 250*time.Millisecond))
+			id := c.submit(savingGang("film", 250*time.Millisecond, awaitsInterruption(8)))
 			first := c.savesOnce(id)
 			s.disturb(c, first)
 			c.eventually(patience, "it runs again", func() string {
@@ -59,9 +59,9 @@ func checkpoints(t *testing.T, c *testCluster) {
 }
 
 // savingGang makes the same film at any pace, on any GPUs.
-func savingGang(name string, step time.Duration) string {
+func savingGang(name string, step time.Duration, params ...string) string {
 	return gangFile(name, shape(16, 8, `tier = "background"`, "checkpoint {}"),
-		fmt.Sprintf("    seed = 5\n    steps = 20\n    sampler = \"dpmpp_2m_sde\"\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64", step.Milliseconds()))
+		fmt.Sprintf("    seed = 5\n    steps = 20\n    sampler = \"dpmpp_2m_sde\"\n    step_ms = %d\n    frames = 16\n    clips = 2\n    width = 64\n    height = 64", step.Milliseconds())+strings.Join(params, ""))
 }
 
 // savesOnce waits until the state of a gang was saved.

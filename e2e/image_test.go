@@ -147,7 +147,7 @@ func containerImages(t *testing.T, c *testCluster) {
 	script := c.startImageScript(image)
 	c.registerImageTemplate("boxed", image, `command = "/bin/gangd-ddim"`)
 	const params = small + "steps = 75\n"
-	runner := c.submitForTest(ofTemplate("boxed", gangFile("boxed", preemptible(2), params+"step_ms = 200")))
+	runner := c.submitForTest(ofTemplate("boxed", gangFile("boxed", preemptible(2), params+"step_ms = 200"+awaitsInterruption(55))))
 	c.steps(runner)
 	containers := c.confinedContainers(3)
 	if out, _ := c.tryRun("gangd", "model", "remove", "-all", "image:"+image); !strings.Contains(out, "in use") {

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
@@ -185,15 +184,19 @@ func (c *testCluster) changedTemplate() {
 	before := c.steps(old)
 	ranks := c.ranks(before)
 	c.template("changing", []string{"-peer-timeout", "32s"})
-	changed := c.submit(file("new", paced(200*time.Millisecond)))
+	changed := c.submit(file("new", long))
 	for id, flag := range map[gang.ID]string{old: "-peer-timeout 31s", changed: "-peer-timeout 32s"} {
 		for _, p := range c.ranks(c.reaches(id, patience, gang.Running)) {
 			c.contains(p.cmdline, flag)
 		}
 	}
-	c.reaches(changed, patience, gang.Succeeded)
-	after := c.status(old)
-	if still := c.ranks(after); fmt.Sprint(pidsOf(still)) != fmt.Sprint(pidsOf(ranks)) || after.Attempt != 1 || after.Progress.Step <= before.Progress.Step {
+	c.run("gangd", "cancel", string(changed))
+	var after gang.Status
+	c.eventually(patience, "the old gang makes another step", func() string {
+		after = c.steps(old)
+		return missingUnless(after.Progress.Step > before.Progress.Step, "it is at step %d", after.Progress.Step)
+	})
+	if still := c.ranks(after); fmt.Sprint(pidsOf(still)) != fmt.Sprint(pidsOf(ranks)) || after.Attempt != 1 {
 		c.t.Errorf("when the template changed, ranks %v had done step %d; now, in attempt %d, ranks %v have done step %d",
 			pidsOf(ranks), before.Progress.Step, after.Attempt, pidsOf(still), after.Progress.Step)
 	}

@@ -105,7 +105,7 @@ func (c *testCluster) losesKeepers() {
 	film := func(name, more string) gang.ID {
 		return c.submit(gangFile(name, shape(4, 2, "checkpoint {}"), small+"seed = 8\nsteps = 40\n"+more))
 	}
-	ids := []gang.ID{film("undisturbed", ""), film("bereft", "step_ms = 100\n")}
+	ids := []gang.ID{film("undisturbed", ""), film("bereft", "step_ms = 100"+awaitsInterruption(20))}
 	for attempt := 1; attempt <= 2; attempt++ {
 		var s gang.Status
 		c.eventually(patience, "it saves its state", func() string {

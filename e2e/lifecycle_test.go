@@ -85,7 +85,7 @@ func (c *testCluster) again(first gang.Status) gang.Status {
 }
 
 func (c *testCluster) killedRank() {
-	id := c.submit(gangFile("killed", shape(16, 8), paced(300*time.Millisecond)))
+	id := c.submit(gangFile("killed", shape(16, 8), paced(300*time.Millisecond)+awaitsInterruption(2)))
 	first := c.steps(id)
 	ranks := c.ranks(first)
 	ranks[9].kill(c.t)
@@ -242,7 +242,7 @@ func (c *testCluster) stopParent() {
 
 // stopLane has an operator stop a job of member 1's lane.
 func (c *testCluster) stopLane(job func(gang.MemberStatus) string) {
-	id := c.submit(gangFile("stopped", shape(16, 8), paced(300*time.Millisecond)))
+	id := c.submit(gangFile("stopped", shape(16, 8), paced(300*time.Millisecond)+awaitsInterruption(2)))
 	first := c.steps(id)
 	ranks := c.ranks(first)
 	c.run("nomad", "job", "stop", "-detach", job(first.Lanes[1]))

@@ -105,7 +105,7 @@ func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
 	t.Cleanup(c.cancelAll)
 	want := c.reaches(c.submit(cutFilm("undisturbed", 0)), patience, gang.Succeeded).Artifact.SHA256
 	c.idle(patience)
-	id := c.submit(cutFilm("cut-off", 300*time.Millisecond))
+	id := c.submit(cutFilm("cut-off", 300*time.Millisecond, awaitsInterruption(20)))
 	first := c.savesOnce(id)
 	node, old := first.Lanes[0].NodeName, c.ranks(first)
 	mend := c.cutOff(node, wires[node])
@@ -126,8 +126,8 @@ func partitions(t *testing.T, c *testCluster, wires map[string]*wire) {
 }
 
 // cutFilm makes the same film at any pace.
-func cutFilm(name string, step time.Duration) string {
-	return gangFile(name, shape(8, 8, "checkpoint {}", `lost_after = "5s"`), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", small, step.Milliseconds()))
+func cutFilm(name string, step time.Duration, params ...string) string {
+	return gangFile(name, shape(8, 8, "checkpoint {}", `lost_after = "5s"`), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", small, step.Milliseconds())+strings.Join(params, ""))
 }
 
 // cutOff lets nothing pass between a node and gangd, and stops its Nomad agent, which

@@ -79,6 +79,12 @@ const (
 	long  = small + "steps = 1000\nstep_ms = 300\n"
 )
 
+// awaitsInterruption is a param that makes each step of attempt 1 after the given one take 3 s
+// longer. A test on a busy machine can then interrupt that attempt before it ends.
+func awaitsInterruption(step int) string {
+	return fmt.Sprintf("\nslow = { all = true, step = %d, attempt = 1, ms = 3000 }\n", step)
+}
+
 // paced is a run of ten steps that lasts at least as long as they do.
 func paced(step time.Duration) string {
 	return fmt.Sprintf("%ssteps = 10\nstep_ms = %d\n", small, step.Milliseconds())
@@ -120,13 +126,13 @@ func (c *testCluster) template(name string, args []string, replace ...string) {
 }
 
 func (c *testCluster) oneLeaf() {
-	id := c.submit(gangFile("leaf", shape(16, 8), paced(200*time.Millisecond)))
+	id := c.submit(gangFile("leaf", shape(16, 8), long))
 	s := c.reaches(id, patience, gang.Running)
 	if len(s.Members) != 2 || len(c.leaves(s)) != 1 {
 		c.t.Errorf("%d members in the leaves %v", len(s.Members), c.leaves(s))
 	}
 	c.onItsGPUs(s)
-	s = c.reaches(id, patience, gang.Succeeded)
+	c.run("gangd", "cancel", string(id))
 	c.t.Logf("from accepted to started: %d ms; parts %+v", s.Times.Started-s.Accepted, s.Times)
 }
 
@@ -194,7 +200,7 @@ func (c *testCluster) rails() {
 	for _, id := range singles {
 		c.reaches(id, patience, gang.Running)
 	}
-	id := c.submit(gangFile("rails", shape(8, 4), paced(200*time.Millisecond)))
+	id := c.submit(gangFile("rails", shape(8, 4), long))
 	s := c.reaches(id, patience, gang.Running)
 	if len(s.Members) != 2 || len(c.leaves(s)) != 1 || !slices.Equal(s.Members[0].GPUs, s.Members[1].GPUs) {
 		c.t.Errorf("members %v in the leaves %v", s.Members, c.leaves(s))
@@ -216,8 +222,7 @@ func (c *testCluster) rails() {
 		c.t.Error("the single GPUs lie on other nodes: the story shows nothing")
 	}
 	c.onItsGPUs(s)
-	c.reaches(id, patience, gang.Succeeded)
-	for _, id := range singles {
+	for _, id := range append(singles, id) {
 		c.run("gangd", "cancel", string(id))
 	}
 }

@@ -38,6 +38,7 @@ type faults struct {
 type fault struct {
 	Rank    int    `json:"rank"`
 	GPU     string `json:"gpu"`     // a UUID: the rank that uses it is struck, whichever that is
+	All     bool   `json:"all"`     // every rank is struck
 	Step    int    `json:"step"`    // complete when it strikes; 0: before the first
 	Attempt int    `json:"attempt"` // 0: in every attempt
 
@@ -88,7 +89,7 @@ func (r *run) hits(f *fault) bool {
 	if f.GPU != "" {
 		return f.GPU == r.gpu
 	}
-	return f.Rank == r.order.Rank
+	return f.All || f.Rank == r.order.Rank
 }
 
 func (r *run) fail(_ context.Context, f fault) error {

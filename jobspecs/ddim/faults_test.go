@@ -33,6 +33,16 @@ func TestASlowGPU(t *testing.T) {
 	}
 }
 
+func TestFault_AllRanks(t *testing.T) {
+	o := gang(t, t.Context(), 3, short(`,"slow":{"all":true,"step":5,"ms":400}`), nil, 0)
+	o.video(t)
+	for rank, p := range o.progress {
+		if millis := p.steps[5].Millis; millis < 400 {
+			t.Errorf("rank %d worked for %v ms in the last step, want at least 400", rank, millis)
+		}
+	}
+}
+
 // Whose numbers are not finite first is seen in the steps, and nobody makes a video of them.
 func TestNumbersThatAreNotFinite(t *testing.T) {
 	o := gang(t, t.Context(), 3, short(`,"nan":{"rank":1,"step":2}`), nil, 0)
