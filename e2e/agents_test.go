@@ -400,7 +400,7 @@ func (c *testCluster) startsElsewhere(id gang.ID, dead gang.MemberStatus) gang.S
 	died := time.Now()
 	c.eventually(patience, fmt.Sprintf("gang %s starts elsewhere", id), func() string {
 		c.noStray(dead)
-		if s = c.status(id); s.State != gang.Running || s.Attempt == 1 {
+		if s = c.status(id); !hasRun(s) || s.Attempt == 1 {
 			return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 		}
 		return ""

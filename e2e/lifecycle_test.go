@@ -71,7 +71,7 @@ func (c *testCluster) again(first gang.Status) gang.Status {
 	c.t.Helper()
 	var s gang.Status
 	c.eventually(patience, "it runs again", func() string {
-		if s = c.status(first.ID); s.State == gang.Running && s.Attempt == 2 {
+		if s = c.status(first.ID); hasRun(s) && s.Attempt == 2 {
 			return ""
 		}
 		return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)

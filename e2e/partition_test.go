@@ -149,7 +149,7 @@ func (c *testCluster) goesOnElsewhere(first gang.Status, old []process) {
 	var s gang.Status
 	c.eventually(patience, "it goes on elsewhere", func() string {
 		c.noGPUTwice()
-		if s = c.status(first.ID); s.Attempt != 2 || s.State != gang.Running {
+		if s = c.status(first.ID); s.Attempt != 2 || !hasRun(s) {
 			return fmt.Sprintf("it is %s at attempt %d: %s%s", s.State, s.Attempt, s.Why, s.Reason)
 		}
 		return ""

@@ -79,6 +79,11 @@ const (
 	long  = small + "steps = 1000\nstep_ms = 300\n"
 )
 
+// hasRun reports whether the current attempt has started. A short one may end between two polls.
+func hasRun(s gang.Status) bool {
+	return s.State == gang.Running || s.State == gang.Finishing || s.State == gang.Succeeded
+}
+
 // awaitsInterruption is a param that makes each step of attempt 1 after the given one take 3 s
 // longer. A test on a busy machine can then interrupt that attempt before it ends.
 func awaitsInterruption(step int) string {
@@ -133,7 +138,7 @@ func (c *testCluster) oneLeaf() {
 	}
 	c.onItsGPUs(s)
 	c.run("gangd", "cancel", string(id))
-	c.t.Logf("from accepted to started: %d ms; parts %+v", s.Times.Started-s.Accepted, s.Times)
+	c.t.Logf("from accepted to started: %d ms", s.Times.Started-s.Accepted)
 }
 
 // leaves are those that a gang lies in.

@@ -34,7 +34,8 @@ func (c *testCluster) mayBeStopped(ids ...gang.ID) {
 	c.t.Helper()
 	c.eventually(patience, "nobody is protected", func() string {
 		for _, id := range ids {
-			if o := c.explained(id); o.Protected != 0 {
+			var o gang.Outlook
+			if must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &o)); o.Protected != 0 {
 				return fmt.Sprintf("%s is, until %s", id, time.UnixMilli(o.Protected))
 			}
 		}
@@ -65,7 +66,8 @@ func (c *testCluster) held() int {
 func (c *testCluster) makesRoom() {
 	background := make([]gang.ID, 4)
 	for i := range background {
-		background[i] = c.submit(gangFile(fmt.Sprint("bulk", i), shape(4, 4, `tier = "background"`, `tenant = "bulk"`), paced(1500*time.Millisecond)))
+		file := gangFile(fmt.Sprint("bulk", i), shape(4, 4, `tier = "background"`, `tenant = "bulk"`), paced(1500*time.Millisecond)+awaitsInterruption(8))
+		background[i] = c.accepted(c.post("/v1/gangs", file))
 	}
 	for _, id := range background {
 		c.reaches(id, patience, gang.Running)
@@ -76,14 +78,14 @@ func (c *testCluster) makesRoom() {
 	s := c.reaches(id, patience, gang.Running, gang.Finishing, gang.Succeeded)
 	c.t.Logf("the interactive gang runs %s after it was asked for; decided after %d ms", time.Since(asked).Round(time.Millisecond), s.Times.Decided-s.Accepted)
 
-	sum := c.shares()
-	running := 0
-	for _, r := range sum.Tenants {
-		running += r.Running
-	}
-	if held := c.held(); running != sum.Running || sum.Running+sum.Free != sum.Capacity || sum.Capacity != 16 || held > sum.Running {
-		c.t.Errorf("tenants run on %d GPUs, %d are said to be running and %d free of %d; nodes show %d held", running, sum.Running, sum.Free, sum.Capacity, held)
-	}
+	c.eventually(patience, "shares and nodes agree", func() string { // a gang may start between the two requests
+		sum, held, running := c.shares(), c.held(), 0
+		for _, r := range sum.Tenants {
+			running += r.Running
+		}
+		return missingUnless(running > 0 && running == sum.Running && sum.Running+sum.Free == sum.Capacity && sum.Capacity == 16 && held <= sum.Running,
+			"tenants run on %d GPUs, %d are said to be running and %d free of %d; nodes show %d held", running, sum.Running, sum.Free, sum.Capacity, held)
+	})
 	stopped := 0
 	for _, low := range background {
 		o := c.explained(low)
@@ -169,7 +171,7 @@ func (c *testCluster) chargedRightly() {
 }
 
 func (c *testCluster) shrinks() {
-	low := c.submit(gangFile("wide", shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`), paced(1500*time.Millisecond)))
+	low := c.submit(gangFile("wide", shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`), paced(1500*time.Millisecond)+awaitsInterruption(4)))
 	c.reaches(low, patience, gang.Running)
 	c.mayBeStopped(low)
 	high := c.submit(gangFile("quick", shape(8, 8, `tier = "interactive"`), paced(1500*time.Millisecond)))

@@ -52,7 +52,12 @@ func (c *testCluster) gangdComesBack(t *testing.T, want film) {
 			ended := time.Since(began)
 			c.agent("start", "gangd-0")
 			t.Logf("gangd ended within %s and led again after %s; what waited was %v", ended.Round(10*time.Millisecond), time.Since(began).Round(10*time.Millisecond), states)
-			c.sameRanks(before, ranks)
+			// The gang may have finished by now, but no rank was replaced.
+			for _, pid := range pids(c.ranks(before)) {
+				if !slices.Contains(pids(ranks), pid) {
+					t.Errorf("the ranks were processes %v, and now include %d", pids(ranks), pid)
+				}
+			}
 			c.succeedOnce(waiting)
 			c.succeedsAs(running, 1, want)
 			c.idle(time.Minute)

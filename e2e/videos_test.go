@@ -311,11 +311,8 @@ func (c *testCluster) bursts(moderation *classifier) {
 // killSomeRank kills the first rank that there is.
 func (c *testCluster) killSomeRank() {
 	c.eventually(patience, "a rank runs", func() string {
-		if ranks := c.allRanks(); len(ranks) > 0 {
-			ranks[0].kill(c.t)
-			return ""
-		}
-		return "none does"
+		ranks := c.allRanks() // an idle lane may close after the scan
+		return missingUnless(len(ranks) > 0 && syscall.Kill(ranks[0].pid, syscall.SIGKILL) == nil, "none does")
 	})
 }
 
