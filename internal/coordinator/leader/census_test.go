@@ -26,7 +26,7 @@ func TestLoop_CensusWaitsForNodesAfterAFailover(t *testing.T) {
 				uuids := []string{"GPU-0"}
 				b.loop.Observe(coordinator.DriverDown{UUIDs: uuids})
 				defer time.AfterFunc(c.reconnects, func() { b.loop.Observe(coordinator.DriverUp{UUIDs: uuids}) }).Stop()
-				time.Sleep(time.Millisecond) // the loop applies the event
+				time.Sleep(tickEvery) // the loop batches inputs, so a query could overtake the event
 
 				began := time.Now()
 				if _, err := b.loop.Census(ctx); err != nil {
