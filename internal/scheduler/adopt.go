@@ -1,10 +1,8 @@
 package scheduler
 
 import (
-	"container/heap"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -13,167 +11,94 @@ import (
 )
 
 func (ev Occupy) apply(e *Engine) error {
-	n, gpus, err := e.untaken(ev.Seat, ev.Place)
-	if err != nil {
-		return err
+	h, err := e.runs.vacant(ev.Seat, ev.Place, ev.Need)
+	if err == nil {
+		e.runs.occupy(ev.Seat, nil, h, e.now.Add(tuning.defaultEstimate))
 	}
-	e.cluster.Expect(ev.Need, max(1, gpus.Count()))
-	e.cluster.Take(n, gpus, ev.Need)
-	e.seats[ev.Seat] = &seat{Holding: preemption.Holding{Node: n, GPUs: gpus, Need: ev.Need}}
-	e.calendar.SetUntil(n, gpus, e.now.Add(defaultEstimate))
-	return nil
+	return err
 }
 
-// untaken finds what a seat holds, which nobody may hold already.
-func (e *Engine) untaken(at Seat, m gang.Member) (*cluster.Node, cluster.Mask, error) {
-	n, gpus := e.cluster.Node(m.Node), cluster.MaskOf(m.GPUs)
-	refuse := func(text string, args ...any) (*cluster.Node, cluster.Mask, error) {
-		return nil, 0, fmt.Errorf("adopt member %d of gang %s, attempt %d: "+text, append([]any{at.Member, at.ID, at.Attempt}, args...)...)
-	}
+// vacant resolves a member's GPUs, which nobody may hold yet.
+func (t *runTable) vacant(at Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
+	h = preemption.Holding{Node: t.cluster.Node(m.Node), GPUs: cluster.MaskOf(m.GPUs), Need: need}
 	switch {
-	case e.seats[at] != nil:
-		return refuse("%w", ErrPresent)
-	case n == nil:
-		return refuse("node %s: %w", m.Node, ErrUnknown)
-	case n.Used()&gpus != 0:
-		return refuse("GPUs %v of node %s are held by others", (n.Used() & gpus).Indexes(), n.ID)
+	case t.seats[at] != nil:
+		err = ErrPresent
+	case h.Node == nil:
+		err = fmt.Errorf("node %s: %w", m.Node, ErrUnknown)
+	case h.Node.Used()&h.GPUs != 0:
+		err = fmt.Errorf("GPUs %v of node %s are held by others", (h.Node.Used() & h.GPUs).Indexes(), m.Node)
+	default:
+		return h, nil
 	}
-	return n, gpus, nil
+	return h, fmt.Errorf("adopt member %d of gang %s, attempt %d: %w", at.Member, at.ID, at.Attempt, err)
 }
 
 func (ev Adopt) apply(e *Engine) error {
 	g := ev.Gang
 	g.Accepted = true
-	held := slices.Clone(ev.Held)
-	slices.Sort(held)
-	if ev.Placement.GPUs() == 0 || len(held) > 0 && (held[0] < 0 || held[len(held)-1] >= len(ev.Placement)) || len(slices.Compact(held)) < len(ev.Held) {
-		return fmt.Errorf("adopt gang %s, attempt %d: of %d members %v hold GPUs, and %d GPUs are known: %w",
-			g.ID, g.Attempt, len(ev.Placement), ev.Held, ev.Placement.GPUs(), ErrUnknown)
+	holdings, err := ev.holdings(e.runs)
+	if err != nil {
+		return err
 	}
-	newer := e.runs[g.ID]
-	if newer != nil && newer.attempt == g.Attempt {
-		return fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, ErrPresent)
-	}
-	w, err := e.newWaiter(g, e.tierFor(g))
+	w, err := e.queue.admit(g, e.tierFor(g), e.ledger.Account(g.Spec.Tenant))
 	if err != nil {
 		return fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, err)
 	}
-	defer e.forgetShape(w.shape) // nobody waits with it
-	r := e.adopted(ev, w)
-	seats := make([]*seat, len(ev.Held))
-	taken := make(map[string]cluster.Mask)
-	for i, member := range ev.Held {
-		n, gpus, err := e.untaken(Seat{g.ID, g.Attempt, member}, ev.Placement[member])
-		if err == nil && taken[n.ID]&gpus != 0 {
-			err = fmt.Errorf("adopt gang %s, attempt %d: two members of it hold the same GPUs of node %s", g.ID, g.Attempt, n.ID)
-		}
-		if err != nil {
-			return err
-		}
-		taken[n.ID] |= gpus
-		seats[i] = &seat{r, preemption.Holding{Node: n, GPUs: gpus, Need: g.Spec.MemberNeed}}
+	if len(holdings) == 0 {
+		return nil
 	}
-	for i, member := range ev.Held {
-		e.sit(Seat{g.ID, g.Attempt, member}, seats[i])
-	}
-	if r.left > 0 {
-		if newer == nil || newer.attempt < r.attempt {
-			e.runs[g.ID] = r
-		}
-		heap.Push(&e.ends, r)
-		e.mayResize(r)
-		e.protect(r)
-		r.tier.index(r, +1)
-		e.use(r.shape)
-	}
-	return nil
-}
-
-// adopted is the run that an attempt is whose start this engine did not see.
-func (e *Engine) adopted(ev Adopt, w *waiter) *run {
-	z := w.shape.sized(ev.Placement)
-	r := &run{
-		id: w.ID, seq: w.Seq, attempt: w.Attempt, spec: w.Spec, tier: w.tier, tenant: w.tenant, shape: w.shape,
-		place: ev.Placement, size: z, seats: make([]*seat, len(ev.Placement)), began: ev.Began, ready: ev.Ready, done: w.Done, saved: w.Done,
-		estimate: w.estimate, owed: ev.Owed,
-	}
+	gpu := ""
 	if n := e.cluster.Node(ev.Placement[0].Node); n != nil {
-		r.gpu = n.Model
+		gpu = n.Model
 	}
-	r.rate = w.shape.speedOn(r.gpu) / z.Slower
+	r := newRun(w, ev.Placement, sizeOf(w.sizes, ev.Placement), gpu)
+	r.began, r.ready, r.owed = ev.Began, ev.Ready, ev.Owed
 	if r.ready.IsZero() {
-		r.cold = w.shape.pooled
-		r.ready = ev.Began.Add(w.timing(e.now).Startup(false))
+		r.ready, r.unconfirmed, r.cold = ev.Began.Add(w.timing(e.now).Startup(false)), true, w.shape.loadMatters
 	}
-	r.reckon(e.now)
-	if ev.Ending {
-		r.ending(e.now)
+	if r.end = r.nextEnd(e.now); ev.Ending {
+		r.stop = &Stop{ID: r.id, Attempt: r.attempt, Mode: Hard}
+		r.end = r.nextEnd(e.now)
 	}
-	return r
-}
-
-// ending: somebody else than the engine ends it.
-func (r *run) ending(now time.Time) {
-	r.stop = &Stop{ID: r.id, Attempt: r.attempt, Mode: Hard}
-	r.end = now.Add(overdue)
-}
-
-func (ev Ending) apply(e *Engine) error {
-	r := e.runs[ev.ID]
-	if r == nil || r.attempt != ev.Attempt {
-		return fmt.Errorf("note that gang %s ends, attempt %d: %w", ev.ID, ev.Attempt, ErrUnknown)
+	for i, member := range ev.Held {
+		e.runs.occupy(Seat{g.ID, g.Attempt, member}, r, holdings[i], r.end)
 	}
-	if r.stop == nil {
-		r.ending(e.now)
-		e.reend(r)
-	}
+	e.runs.add(r)
 	return nil
 }
 
-// sized is the size of a shape that a placement has; one that it would no longer
-// be offered, where the shape has none such.
-func (s *shape) sized(p gang.Placement) placement.Size {
-	members := slices.DeleteFunc(slices.Clone(p), func(m gang.Member) bool { return len(m.GPUs) == 0 })
-	at := slices.IndexFunc(s.sizes, func(z placement.Size) bool { return z.Members == len(p) && z.GPUs() == p.GPUs() })
-	if at >= 0 {
-		return s.sizes[at]
+// holdings validates the event, and resolves the GPUs of the members in Held.
+func (ev Adopt) holdings(runs *runTable) ([]preemption.Holding, error) {
+	g, held := ev.Gang, slices.Sorted(slices.Values(ev.Held))
+	if ev.Placement.GPUs() == 0 || len(held) > 0 && (held[0] < 0 || held[len(held)-1] >= len(ev.Placement)) || len(slices.Compact(held)) < len(ev.Held) {
+		return nil, fmt.Errorf("adopt gang %s, attempt %d: of %d members %v hold GPUs, and %d GPUs are known: %w",
+			g.ID, g.Attempt, len(ev.Placement), ev.Held, ev.Placement.GPUs(), ErrUnknown)
 	}
-	z := s.sizes[0]
+	if r := runs.byID[g.ID]; r != nil && r.attempt == g.Attempt {
+		return nil, fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, ErrPresent)
+	}
+	out, taken := make([]preemption.Holding, len(ev.Held)), make(map[*cluster.Node]cluster.Mask)
+	for i, member := range ev.Held {
+		h, err := runs.vacant(Seat{g.ID, g.Attempt, member}, ev.Placement[member], g.Spec.MemberNeed)
+		if err != nil {
+			return nil, err
+		}
+		if taken[h.Node]&h.GPUs != 0 {
+			return nil, fmt.Errorf("adopt gang %s, attempt %d: two members of it hold the same GPUs of node %s", g.ID, g.Attempt, h.Node.ID)
+		}
+		out[i], taken[h.Node] = h, taken[h.Node]|h.GPUs
+	}
+	return out, nil
+}
+
+// sizeOf returns the size that a placement has, even if that is no longer offered.
+func sizeOf(sizes []placement.Size, p gang.Placement) placement.Size {
+	if at := slices.IndexFunc(sizes, func(z placement.Size) bool { return z.Members == len(p) && z.GPUs() == p.GPUs() }); at >= 0 {
+		return sizes[at]
+	}
+	members := slices.DeleteFunc(slices.Clone(p), func(m gang.Member) bool { return len(m.GPUs) == 0 })
+	z := sizes[0]
 	z.Members, z.PerNode = len(members), len(members[0].GPUs)
 	return z
-}
-
-// sit has a seat of a run hold its GPUs.
-func (e *Engine) sit(at Seat, s *seat) {
-	e.cluster.Expect(s.Need, max(1, s.GPUs.Count()))
-	e.cluster.Take(s.Node, s.GPUs, s.Need)
-	e.seats[at] = s
-	e.calendar.SetUntil(s.Node, s.GPUs, s.run.end)
-	s.run.seats[at.Member] = s
-	s.run.left++
-	s.run.tenant.Running += s.GPUs.Count()
-	s.run.tier.running += s.GPUs.Count()
-}
-
-func (ev Began) apply(e *Engine) error {
-	r := e.runs[ev.ID]
-	if r == nil || r.attempt != ev.Attempt {
-		return fmt.Errorf("note that gang %s runs, attempt %d: %w", ev.ID, ev.Attempt, ErrUnknown)
-	}
-	r.ready = e.now
-	if before := r.end; r.stop == nil {
-		r.reckon(e.now)
-		e.reend(r)
-		if r.end.After(before) {
-			e.overruns(r) // it took longer to start than was supposed
-		}
-	}
-	return nil
-}
-
-func (ev Past) apply(e *Engine) error {
-	if e.cfg.HalfLife > 0 { // else it would never fade
-		e.ledger.Account(ev.Tenant).Past = ev.GPUs
-	}
-	return nil
 }

@@ -20,11 +20,12 @@ type Tier struct {
 	// MinShare of the cluster's GPUs is what the tier gets under contention,
 	// whatever the priorities above it want.
 	MinShare float64 `json:"min_share,omitempty"`
-	// TargetWait is the service level, which only capacity planning acts on; 0
-	// where there is none.
+	// TargetWait is the target time from submission to the first step; 0 if there is none.
 	TargetWait time.Duration `json:"target_wait_ns,omitempty"`
-	// Protected is the time after a start in which nobody preempts a gang.
-	Protected time.Duration `json:"protected_ns,omitempty"`
+	// Protected is the time after its first step in which a gang is not preempted. If
+	// ScaledProtection is set, that time scales with the gang's restart cost instead.
+	Protected        time.Duration `json:"protected_ns,omitempty"`
+	ScaledProtection bool          `json:"scaled_protection,omitempty"`
 	// LostAfter is how long its gangs keep running on a silent node; 0 selects the default.
 	// Only the coordinator acts on it.
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
@@ -56,6 +57,12 @@ type Config struct {
 	// Opening is what a member takes, beside the load of its model, where it finds no
 	// runner that is up with that.
 	Opening time.Duration `json:"opening_ns,omitempty"`
+	// ConfirmsStarts is set if Began events report first steps. A run is then protected
+	// until its event arrives.
+	ConfirmsStarts bool `json:"confirms_starts,omitempty"`
+	// FloodLimit is how long one tenant's backlog may shut other tenants out of a lower
+	// tier; 0 means no limit.
+	FloodLimit time.Duration `json:"flood_limit_ns,omitempty"`
 	// HalfLife of past use; 0 counts only what runs.
 	HalfLife time.Duration `json:"half_life_ns,omitempty"`
 	// PlansPerMinute bounds preemption plans; 0 means no bound.
@@ -84,6 +91,20 @@ type Policy struct {
 	NoWarmPools bool `json:"no_warm_pools,omitempty"`
 }
 
+// checkpoints reports whether a gang can be stopped and resumed.
+func (p Policy) checkpoints(s *gang.Spec) bool { return s.Checkpoint != nil && !p.NoCheckpoints }
+
+// reservations is the number of blocked gangs per tier that may reserve GPUs.
+func (p Policy) reservations() int {
+	switch {
+	case p.NoReservations:
+		return 0
+	case p.Head:
+		return 1
+	}
+	return tuning.reservations
+}
+
 // Gang is what the engine knows of a gang that waits.
 type Gang struct {
 	ID gang.ID `json:"id"`
@@ -92,6 +113,8 @@ type Gang struct {
 	// Attempt is the number that its next start will have.
 	Attempt int        `json:"attempt"`
 	Spec    *gang.Spec `json:"spec,omitempty"`
+	// Submitted is when it was accepted. If zero, it is the time of the Submit event.
+	Submitted time.Time `json:"submitted,omitzero"`
 	// Done is the run time that need not be done again, at the preferred size
 	// and at speed 1.
 	Done time.Duration `json:"done_ns,omitempty"`

@@ -48,12 +48,10 @@ type GangDemand struct {
 
 // Demand describes the running and pending gangs at a time since the last event.
 func (e *Engine) Demand(now time.Time) Demand {
-	d := Demand{Cluster: e.cluster, Running: make([]GangDemand, 0, len(e.ends))}
-	for _, r := range e.running() {
-		estimate, done := r.estimate, r.progress(now)
-		for estimate <= done && estimate < outgrown {
-			estimate = grown(estimate)
-		}
+	d := Demand{Cluster: e.cluster, Running: make([]GangDemand, 0, len(e.runs.byEnd))}
+	for _, r := range e.runs.byArrival() {
+		done := r.progress(now)
+		estimate := outlasting(r.estimate, done)
 		g := demandOf(r.id, r.spec, r.tier, r.shape)
 		g.GPUs, g.Work = r.size.GPUs(), time.Duration(float64(estimate-done)*r.size.Slower)
 		g.Placement, g.End = r.place, r.ready.Add(time.Duration(float64(estimate-r.done)/r.rate))
@@ -70,7 +68,7 @@ func (e *Engine) Demand(now time.Time) Demand {
 			g := demandOf(w.ID, w.Spec, t, w.shape)
 			g.GPUs, g.Work = gpus, time.Duration(float64(w.estimate-w.Done)/w.Spec.SpeedAt(gpus))
 			g.Resizable = w.Only == 0
-			g.Start, _, _ = e.Expect(w.ID, now)
+			g.Start = w.reservedStart()
 			d.Pending = append(d.Pending, g)
 		}
 	}
@@ -85,11 +83,11 @@ func demandOf(id gang.ID, spec *gang.Spec, t *tier, s *shape) GangDemand {
 }
 
 // oldest lists about limit startable gangs by arrival. A deep queue is cut evenly among tenants.
-func (t *tier) oldest(limit int) []*waiter {
-	if t.gangs > limit {
+func (t *tier) oldest(limit int) []*pending {
+	if t.queued > limit {
 		limit = limit/len(t.lines) + 1
 	}
-	var all []*waiter
+	var all []*pending
 	for _, l := range t.lines {
 		full := len(all) + limit
 		for _, w := range l.All() {
@@ -106,7 +104,7 @@ func (t *tier) oldest(limit int) []*waiter {
 }
 
 // sizeWithinQuota returns the best size that the quota allows beside granted GPUs, or 0.
-func (w *waiter) sizeWithinQuota(granted int) int {
+func (w *pending) sizeWithinQuota(granted int) int {
 	fits := func(gpus int) bool {
 		return w.tenant.MaxGPUs == 0 || w.tenant.Running+granted+gpus <= w.tenant.MaxGPUs
 	}

@@ -1,162 +1,117 @@
 package scheduler
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
-	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
-// maxGrowths bounds the gangs that are tried for a larger size in a decision.
-const maxGrowths = 16
-
-// mayResize notes a run whose gang could have another size in its place: the
-// oldest run grows first.
-func (e *Engine) mayResize(r *run) {
-	if len(r.spec.Elastic) == 0 {
+// grow resizes elastic runs of some tiers, oldest first, onto GPUs that no pending gang can
+// use. While its tier has a backlog, a run grows only to meet a deadline.
+func (p *pass) grow(tiers []*tier) {
+	e, tried := p.e, 0
+	if len(e.runs.elastic) == 0 || e.cluster.GPUs(cluster.Free) == 0 {
 		return
 	}
-	at, _ := slices.BinarySearchFunc(e.elastic, r, func(o, r *run) int {
-		return cmp.Or(o.began.Compare(r.began), cmp.Compare(o.seq, r.seq), cmp.Compare(o.attempt, r.attempt))
-	})
-	e.elastic = slices.Insert(e.elastic, at, r)
-}
-
-// grow gives GPUs that no gang that waits can use, and none has a reservation on, to
-// elastic gangs that run at less than they prefer, where that has them end
-// sooner.
-func (e *Engine) grow() {
-	tried := 0
-	for _, r := range e.elastic {
-		if r.stop != nil || !e.saves(r) || r.size.GPUs() >= r.spec.GPUs || r.loading(e.now) || !e.mayGrow(r) {
+	backlog := e.cache.contention().backlog
+	for _, r := range e.runs.elastic {
+		if backlog[r.tier.rank] > 0 && !after(r.end, deadlineOf(r.spec)) || r.tier.rank >= len(tiers) ||
+			r.stop != nil || r.size.GPUs() >= r.spec.GPUs || !e.cfg.Policy.checkpoints(r.spec) || r.loading(e.now) {
 			continue
 		}
-		if tried++; tried > maxGrowths {
+		if tried++; tried > tuning.maxGrowths {
 			e.Counts.CutSearches++
 			return
 		}
-		if f := e.larger(r); f != nil {
-			if e.outranked(e.afterStop(r)) {
-				return
-			}
-			p := &plan{owner: r.id, resizes: true, found: f, at: e.calendar.HoldsOf(f.Members), tenant: r.tenant, more: f.Size.GPUs() - r.size.GPUs()}
-			e.keep(p)
-			e.calendar.Add(p.claim(nil, r))
-			e.orderStop(r, Stop{Cause: Resized, Mode: Graceful, To: f.Size.GPUs(), By: e.now.Add(r.spec.Checkpoint.Cost)})
+		if f := p.larger(r); f != nil {
+			p.commit(&plan{owner: r.id, resizes: true, target: f, holds: e.calendar.HoldsOf(f.Members), tenant: r.tenant, more: f.Size.GPUs() - r.size.GPUs()}, nil)
+			e.stop(r, Stop{Cause: Resized, Mode: Graceful, To: f.Size.GPUs(), By: e.now.Add(r.spec.Checkpoint.Cost)})
 		}
 	}
 }
 
-// mayGrow is false for a pooled run if too few warm or spare GPUs are free for any larger size.
-func (e *Engine) mayGrow(r *run) bool {
-	if !r.shape.pooled {
-		return true
+// larger returns the placement, up to the preferred size, on which a run ends first, restart
+// included. It is nil if the run ends first where it is.
+func (p *pass) larger(r *run) (best *placement.Result) {
+	e, w, save := p.e, r.requeued(p.e.now), r.spec.Checkpoint.Cost
+	timing, lanes := w.timing(e.now), laneClaim{e, r.tier, r.shape, allLanes}
+	if r.shape.loadMatters {
+		lanes.access = spareLanes
 	}
-	for i := range r.shape.sizes {
-		z := &r.shape.sizes[i]
-		if more := z.GPUs() - r.size.GPUs(); more > 0 && e.supplyFor(r.tier).Horizon(r.shape.pool(z), more, warmpool.SpareLanes, e.idleCutoff(r.tier, r.shape)).Cold == reservation.Never {
-			return true
-		}
-	}
-	return false
-}
-
-// saves reports whether a run can be stopped so that it goes on from there.
-func (e *Engine) saves(r *run) bool { return r.spec.Checkpoint != nil && !e.cfg.Policy.NoCheckpoints }
-
-// larger finds a larger size at which a run ends sooner, all counted.
-func (e *Engine) larger(r *run) *placement.Result {
-	c := r.spec.Checkpoint
-	next := e.afterStop(r)
-	sizes := slices.Clone(r.shape.sizes)
-	slices.SortFunc(sizes, func(a, b placement.Size) int { return cmp.Compare(b.GPUs(), a.GPUs()) })
-	var best *placement.Result
-	for _, z := range sizes {
-		if z.GPUs() <= r.size.GPUs() || z.GPUs() > r.spec.GPUs || r.tenant.MaxGPUs > 0 && r.tenant.Running+r.tenant.Planned-r.size.GPUs()+z.GPUs() > r.tenant.MaxGPUs {
+	for _, z := range w.sizes {
+		more := z.GPUs() - r.size.GPUs()
+		if more <= 0 || more > e.cluster.GPUs(cluster.Free) || z.GPUs() > r.spec.GPUs || !withinQuota(r.tenant, more) {
 			continue
 		}
 		mark := e.cluster.Mark()
-		if r.shape.pooled {
-			e.pools.Fence(e.claimant(next, []placement.Size{z}, warmpool.SpareLanes))
-		}
+		lanes.hideForbidden(&z)
 		e.selector.Vacate(r)
 		e.calendar.Fence(reservation.Never)
-		e.calendar.FenceWindows(e.latest(next, z, c.Cost))
-		f := e.placeGrown(next, z)
-		e.cluster.Rollback(mark)
+		e.calendar.FenceWindows(e.shapes.latestEnd(timing, &z, save))
+		var f *placement.Result
+		if warm := z; r.shape.loadMatters {
+			warm.Warm = r.shape.lane
+			f = e.placer.Place(timing, warm)
+		}
 		if f == nil {
+			f = e.placer.Place(timing, z)
+		}
+		if e.cluster.Rollback(mark); f == nil {
 			continue
 		}
-		f.End = reservation.After(f.End, c.Cost)
-		if time.Unix(0, f.End).Before(r.end) && (best == nil || f.End < best.End) {
+		if f.End = reservation.After(f.End, save); f.End < r.end.UnixNano() && (best == nil || f.End < best.End) {
 			best = f
 		}
 	}
 	return best
 }
 
-// placeGrown places a gang at a larger size, on warm lanes if its load matters and there are enough.
-func (e *Engine) placeGrown(w *waiter, z placement.Size) *placement.Result {
-	if warm := z; w.shape.pooled {
-		warm.Warm = w.shape.lane
-		if f := e.placer.Place(w.timing(e.now), warm); f != nil {
-			return f
-		}
-	}
-	return e.placer.Place(w.timing(e.now), z)
-}
-
-// afterStop is a run as it would wait after a graceful stop now.
-func (e *Engine) afterStop(r *run) *waiter {
-	return &waiter{
-		Gang: Gang{ID: r.id, Seq: r.seq, Attempt: r.attempt + 1, Spec: r.spec, Done: r.progress(e.now)},
-		tier: r.tier, tenant: r.tenant, shape: r.shape, estimate: r.estimate,
-	}
-}
-
-// leaveNodes has gangs leave nodes that are drained, in maintenance, or will be taken away:
-// those that can save their state in time. Others run on while the node is
-// there.
-func (e *Engine) leaveNodes() {
-	if !e.leaves {
-		return
-	}
-	e.leaves = false
-	for _, r := range e.running() {
-		if r.stop != nil || !e.saves(r) {
+// shrink returns the largest smaller size at which a victim can continue beside a preemptor
+// with a need on some GPUs, or nil.
+func (p *pass) shrink(v *run, need gang.Need, taken []reservation.Hold) (best *placement.Result) {
+	e := p.e
+	for _, z := range v.shape.sizesFor(v.spec) {
+		if z.GPUs() >= v.size.GPUs() || best != nil && z.GPUs() <= best.Size.GPUs() {
 			continue
 		}
-		for _, s := range r.seats {
-			if s == nil || !e.leaving[s.Node.ID] {
-				continue
-			}
-			if stop, leaves := e.leave(r, s.Node); leaves {
-				e.orderStop(r, stop)
-				break
-			}
+		members := p.remainder(v, z, need, taken)
+		if members == nil {
+			continue
+		}
+		end := e.now.Add(time.Duration(float64(v.estimate-v.progress(e.now)) * z.Slower)).UnixNano()
+		if holds := e.calendar.HoldsOf(members); !reservation.HitsWindow(holds, end) && reservation.Satisfies(z.Request, holds, v.gpu) {
+			best = &placement.Result{Members: members, Size: z, GPU: v.gpu, End: end}
 		}
 	}
+	return best
 }
 
-func (e *Engine) leave(r *run, n *cluster.Node) (Stop, bool) {
-	cost := r.spec.Checkpoint.Cost
-	switch {
-	case !n.GoneAt.IsZero():
-		return Stop{Cause: Spot, Mode: Graceful, By: n.GoneAt}, !e.now.Add(cost).After(n.GoneAt)
-	case e.shut[n.ID] != nil && !e.shut[n.ID].Draining:
-		return Stop{Cause: Maintained, Mode: Graceful, By: e.now.Add(cost)}, true
-	default:
-		return Stop{Cause: Drained, Mode: Graceful, By: e.now.Add(cost)}, n.Draining
+// remainder chooses the members of a size among a victim's healthy GPUs that no plan takes.
+func (p *pass) remainder(v *run, z placement.Size, need gang.Need, taken []reservation.Hold) (members gang.Placement) {
+	for _, m := range v.place {
+		n := p.e.cluster.Node(m.Node)
+		if n == nil {
+			continue // the member was unknown when the run was adopted
+		}
+		gpus := cluster.MaskOf(m.GPUs) & n.Usable()
+		if at := slices.IndexFunc(taken, func(h reservation.Hold) bool { return h.Timeline.Node == n }); at >= 0 {
+			if gpus &^= taken[at].GPUs; n.Tight() && !n.Fits(cluster.Free, need) {
+				continue // both might not fit
+			}
+		}
+		if gpus.Count() >= z.PerNode {
+			members = append(members, gang.Member{Node: m.Node, GPUs: gpus.Lowest(z.PerNode).Indexes()})
+		}
 	}
-}
-
-// running lists the runs by their arrival.
-func (e *Engine) running() []*run {
-	out := slices.Clone(e.ends)
-	slices.SortFunc(out, func(a, b *run) int { return cmp.Compare(a.seq, b.seq) })
-	return out
+	if z.Segment > 0 {
+		members = p.e.placer.InSegments(members, z.Segment)
+	}
+	if len(members) < z.Members {
+		return nil
+	}
+	return members[:z.Members]
 }

@@ -3,7 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"fmt"
-	"slices"
+	"maps"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -25,111 +25,109 @@ type ModelLoad struct {
 const MaxLearnedLoads = 4096
 
 func (ev ModelLoad) apply(e *Engine) error {
-	switch {
+	switch learned := e.models.learned; {
 	case ev.Model == "" || ev.Load < 0:
 		return fmt.Errorf("invalid load time %s for model %q", ev.Load, ev.Model)
 	case ev.Load == 0:
-		delete(e.learned, ev.Model)
-	case e.learned[ev.Model] == 0 && len(e.learned) >= MaxLearnedLoads:
+		delete(learned, ev.Model)
+	case learned[ev.Model] == 0 && len(learned) >= MaxLearnedLoads:
 		return fmt.Errorf("set load time of model %q: limit of %d models reached", ev.Model, MaxLearnedLoads)
 	default:
-		e.learned[ev.Model] = ev.Load
+		learned[ev.Model] = ev.Load
 	}
-	for _, r := range e.ends {
-		e.measure(r.shape)
-	}
-	var moved []*waiter
-	for _, w := range e.waiting {
-		if w.shape.model != ev.Model {
-			continue
-		}
-		if e.measure(w.shape); w.shape.pooled != e.loadMatters(w.Gang) {
-			moved = append(moved, w)
-		}
-	}
-	slices.SortFunc(moved, bySeq)
-	for _, w := range moved {
-		w.Accepted = true
-		e.reshape(w)
-	}
-	e.called++
+	e.remeasure()
 	return nil
 }
 
 // Load returns a model's load time: the measured one, or else the configured one.
-func (e *Engine) Load(model string) time.Duration {
-	return cmp.Or(e.learned[model], e.models[gang.ModelName(model)].Load)
+func (e *Engine) Load(model string) time.Duration { return e.models.load(model) }
+
+// modelTable holds the models' load times and speeds.
+type modelTable struct {
+	policy     Policy
+	opening    time.Duration
+	configured map[string]Model
+	learned    map[string]time.Duration
+	// anyLoad is set if a configured model has a load time or a min_warm.
+	anyLoad bool
 }
 
-// keepsWarm reports whether the warm-pool rules are in force. They need
-// reservations and backfill.
-func (e *Engine) keepsWarm() bool {
-	p := e.cfg.Policy
-	return !p.NoWarmPools && !p.NoReservations && !p.NoBackfill && (e.loadsConfigured || len(e.learned) > 0)
+func newModelTable(c Config) *modelTable {
+	return &modelTable{policy: c.Policy, opening: c.Opening, learned: make(map[string]time.Duration)}
 }
 
-// loadMatters reports whether a gang follows the warm-pool rules. A load below 1 % of
-// its run time, or one hidden behind a restore, is not worth bending other rules for.
-func (e *Engine) loadMatters(g Gang) bool {
-	load := e.Load(g.Spec.Model)
+// configure replaces the configured models, and returns their min_warm. A configured load
+// time replaces a measured one.
+func (t *modelTable) configure(models []Model) (minWarm map[string]int) {
+	t.configured, t.anyLoad, minWarm = make(map[string]Model), false, make(map[string]int)
+	for _, m := range models {
+		t.configured[m.Name], minWarm[m.Name] = m, m.MinWarm
+		t.anyLoad = t.anyLoad || m.Load > 0 || m.MinWarm > 0
+	}
+	maps.DeleteFunc(t.learned, func(model string, _ time.Duration) bool { return t.configured[gang.ModelName(model)].Load > 0 })
+	return minWarm
+}
+
+func (t *modelTable) load(model string) time.Duration {
+	return cmp.Or(t.learned[model], t.configured[gang.ModelName(model)].Load)
+}
+
+// measure sets a shape's speed, and its startup time on cold GPUs.
+func (t *modelTable) measure(s *shape) {
+	s.load, s.speed = t.load(s.model), t.configured[gang.ModelName(s.model)].Speed
+	if s.model != "" {
+		s.load += t.opening
+	}
+}
+
+// keepsWarm reports whether loads and evictions are priced. That needs reservations and backfill.
+func (t *modelTable) keepsWarm() bool {
+	return !t.policy.NoWarmPools && !t.policy.NoReservations && !t.policy.NoBackfill && (t.anyLoad || len(t.learned) > 0)
+}
+
+// loadMatters is false if a gang's load is negligible, or hidden behind a restore.
+func (t *modelTable) loadMatters(g Gang) bool {
+	load := t.load(g.Spec.Model)
 	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore >= load {
 		return false
 	}
-	return e.keepsWarm() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever && load > e.cfg.Opening && load >= estimateOf(g.Spec)/100
+	return t.keepsWarm() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever &&
+		load > t.opening && load.Seconds() >= tuning.negligibleLoad*estimateOf(g.Spec).Seconds()
 }
 
-// laneKey reduces a gang.Spec.LaneKey to its model under the rules without warm pools.
-func (e *Engine) laneKey(key string) string {
-	if e.cfg.Policy.NoWarmPools {
+// laneKey reduces a gang.Spec.LaneKey to its model under the policy without warm pools.
+func (t *modelTable) laneKey(key string) string {
+	if t.policy.NoWarmPools {
 		return gang.ModelOfLaneKey(key)
 	}
 	return key
 }
 
-// pool returns the pool from which a size takes its lanes.
-func (s *shape) pool(z *placement.Size) cluster.Pool {
-	return cluster.Pool{Model: s.lane, Width: z.PerNode}
-}
-
-// sampleDemand tells the planner what gangs have requested since the last event.
+// sampleDemand tells the planner which lanes the running and pending gangs request.
 func (e *Engine) sampleDemand() {
-	if !e.keepsWarm() || e.now.Before(e.pools.NextSample()) {
+	if !e.models.keepsWarm() || e.now.Before(e.pools.NextSample()) {
 		return
 	}
 	sample := warmpool.NewSample(len(e.tiers), e.capacity())
-	add := func(t *tier, tenant *fairshare.Account, s *shape, z *placement.Size, gangs int) {
+	add := func(rank int, tenant *fairshare.Account, s *shape, z *placement.Size, gpus int) {
 		var pool cluster.Pool
 		if s.load > e.cfg.Opening {
 			pool = s.pool(z)
 		}
-		sample.Add(t.rank, tenant, pool, gangs*z.GPUs())
+		sample.Add(rank, tenant, pool, gpus)
 	}
-	for _, r := range e.ends {
-		t := r.tier
-		if r.owed {
-			t = e.tiers[0]
-		} // no tier can use its lanes
-		add(t, r.tenant, r.shape, &r.size, 1)
+	for _, r := range e.runs.byEnd {
+		add(r.tier.rank*btoi(!r.owed), r.tenant, r.shape, &r.size, r.size.GPUs()) // no tier can take an owed run's lanes
 	}
 	for _, t := range e.tiers {
 		for _, c := range t.classes {
-			if e.stuckNow(c.shape) {
+			if e.cache.stuck(c.shape) {
 				continue
 			}
 			for _, q := range c.subqueues {
-				add(t, q.tenant, c.shape, &c.shape.sizes[0], q.unheld())
+				add(t.rank, q.tenant, c.shape, &c.shape.sizes[0], q.gpus)
 			}
 		}
 	}
-	e.pools.Observe(e.now, sample, e.Load)
-}
-
-func (q *subqueue) unheld() int {
-	n := len(q.All())
-	if q.own > 0 { // a held gang has its own wait code
-		for _, w := range q.All() {
-			n -= btoi(w.Held)
-		}
-	}
-	return n
+	e.pools.Observe(e.now, sample, e.models.load)
 }

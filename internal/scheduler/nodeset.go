@@ -3,7 +3,6 @@ package scheduler
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -34,7 +33,7 @@ type Restrict struct {
 
 func (ev DefineSet) apply(e *Engine) error {
 	e.cluster.DefineSubset(cluster.SubsetSpec(ev))
-	e.setsChanged()
+	e.nodesChanged(true)
 	return nil
 }
 
@@ -42,7 +41,7 @@ func (ev UpdateSet) apply(e *Engine) error {
 	if !e.cluster.UpdateSubset(ev.Name, ev.Add, ev.Remove) {
 		return fmt.Errorf("update node set %q: %w", ev.Name, ErrUnknown)
 	}
-	e.setsChanged()
+	e.nodesChanged(true)
 	return nil
 }
 
@@ -53,85 +52,42 @@ func (ev DeleteSet) apply(e *Engine) error {
 			inUse[s] = true
 		}
 	}
-	for _, s := range e.shapes {
+	for _, s := range e.shapes.byKey {
 		keep(&s.sizes[0])
 	}
-	for _, r := range e.ends {
+	for _, r := range e.runs.byEnd {
 		keep(&r.shape.sizes[0])
 	}
-	for _, p := range e.plans {
-		keep(&p.found.Size)
+	for _, p := range e.plans.all {
+		keep(&p.target.Size)
 	}
 	e.cluster.DeleteSubset(ev.Name, inUse)
-	e.setsChanged()
+	e.nodesChanged(true)
 	return nil
 }
 
 func (ev Restrict) apply(e *Engine) error {
-	w, r := e.waiting[ev.ID], e.runs[ev.ID]
-	if w == nil && r == nil {
-		return fmt.Errorf("restrict gang %s: %w", ev.ID, ErrUnknown)
-	}
 	within := e.cluster.Subsets(ev.Within)
-	if w != nil {
-		w.Within, w.Accepted = ev.Within, true
-		e.reshape(w)
-	} else {
+	if w := e.queue.byID[ev.ID]; w != nil {
+		w.Within = ev.Within
+		e.queue.reshape(w)
+	} else if r := e.runs.byID[ev.ID]; r != nil {
 		private := *r.shape
-		private.sizes, private.gangs, private.users, private.classes, private.futile = slices.Clone(private.sizes), 0, 0, nil, nil
+		private.sizes, private.queued, private.users = slices.Clone(private.sizes), 0, 0
 		for i := range private.sizes {
 			private.sizes[i].Within = within
 		}
-		e.use(&private)
-		e.disuse(r.shape)
+		e.shapes.use(&private)
+		e.shapes.release(r.shape)
 		r.shape = &private
+	} else {
+		return fmt.Errorf("restrict gang %s: %w", ev.ID, ErrUnknown)
 	}
-	for _, p := range e.plans {
+	for _, p := range e.plans.all {
 		if p.owner == ev.ID {
-			p.found.Size.Within = within // honourPlans calls it off if that excludes its nodes
+			p.target.Size.Within = within // completePlans calls it off if that excludes its nodes
 		}
 	}
-	e.called++
-	e.lessRoom = true
+	e.step.lostCapacity = true
 	return nil
-}
-
-// setsChanged invalidates what is cached about where shapes fit.
-func (e *Engine) setsChanged() {
-	e.room++
-	e.fleet++
-	e.lessRoom = true
-}
-
-// excluded reports whether a restricted shape could not run even on an idle cluster.
-// Such gangs must neither reserve, preempt nor evict weights.
-func (e *Engine) excluded(s *shape) bool {
-	if !s.sizes[0].Within.Restricts() {
-		return false
-	}
-	if s.tried != e.fleet {
-		s.tried, s.stuck = e.fleet, e.stuckNow(s)
-	}
-	return s.stuck
-}
-
-// restriction describes the sets that exclude nodes, as the end of a phrase.
-func (e *Engine) restriction(within cluster.Subsets) string {
-	var parts []string
-	for _, s := range within {
-		if s.Excludes() == 0 {
-			continue
-		}
-		members, total := 0, 0
-		for _, n := range e.cluster.Nodes() {
-			if len(n.GPUs) > 0 {
-				members, total = members+btoi(s.Has(n)), total+1
-			}
-		}
-		parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, members, nodes(total)))
-	}
-	if len(parts) == 0 {
-		return ""
-	}
-	return ", restricted to " + strings.Join(parts, " and to ")
 }

@@ -2,331 +2,219 @@ package scheduler
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
-	"github.com/gangd/gangd/internal/scheduler/preemption"
-	"github.com/gangd/gangd/internal/scheduler/queue"
 )
 
-const (
-	// maxReserved is how many blocked gangs of a tier hold a reservation.
-	maxReserved = 4
-	// keepsPlace is how long a gang must have been the first blocked one of its
-	// tier to keep that place.
-	keepsPlace = 5 * time.Minute
-)
-
-// tier is a service class with its queue: a line for each tenant, by name.
-type tier struct {
-	Tier
-	rank    int // by priority, from 0
-	lines   []*line
-	classes []*class
-	gangs   int
-	running int // GPUs
-	// protected are its runs that nobody may stop for another gang yet, by start.
-	protected []*run
-	// reserved counts the reservations in a decision.
-	reserved int
-	// below are the runs that may be stopped for its gangs, as they were listed last,
-	// and candidates what the end of each costs, as of the listing weighed.
-	below      []*run
-	listing    listing
-	candidates []preemption.Candidate
-	weighed    listing
-	potential  preemption.Bound
-	bounded    uint64      // the decision for which potential was computed
-	groups     []*runGroup // by pool
-	supply     tierSupply
-	// credit is the shortfall of its min_share, in GPU-seconds, over the time in
-	// which it had gangs waiting, less what was spent.
-	credit float64
-	// first is the gang that is the first blocked one since the last decision, and
-	// kept one that has been that for so long that it stays so.
-	first, kept *waiter
-}
-
-// line is the gangs of one tenant and tier that wait, by arrival. In a decision,
-// those before the cursor have had their turn, or would not start in it.
-type line struct {
-	tenant *fairshare.Account
-	queue.Queue[*waiter]
-	round uint64
-}
-
-func newTier(t Tier) *tier { return &tier{Tier: t} }
-
-func (t *tier) insert(w *waiter) {
-	at, found := slices.BinarySearchFunc(t.lines, w.tenant.Name, func(l *line, name string) int { return cmp.Compare(l.tenant.Name, name) })
-	if !found {
-		t.lines = slices.Insert(t.lines, at, &line{tenant: w.tenant})
-	}
-	l := t.lines[at]
-	l.Insert(w.Seq, w, w.shortest)
-	t.joinClass(w)
-	t.gangs++
-}
-
-func (t *tier) remove(w *waiter) {
-	at, _ := slices.BinarySearchFunc(t.lines, w.tenant.Name, func(l *line, name string) int { return cmp.Compare(l.tenant.Name, name) })
-	l := t.lines[at]
-	l.Remove(w.Seq)
-	t.leaveClass(w)
-	t.gangs--
-	if len(l.All()) == 0 {
-		t.lines = slices.Delete(t.lines, at, at+1)
-	}
-}
-
-// verdict is what came of a gang's turn.
-type verdict int
-
-const (
-	started verdict = iota
-	// idle gangs wait for what is no matter of room: they block nobody.
-	idle
-	// blocked gangs did not fit, or would have moved another's start.
-	blocked
-	// stuck gangs could not run even if nothing else did: they block nobody.
-	stuck
-)
-
-// phase is why a gang may be ahead of others.
+// phase is the reason for a gang's position in the order.
 type phase int
 
 const (
 	byShare phase = iota
 	byGuarantee
 	byMinShare
+	byFlood
 )
 
-// order hands out the gangs that wait, one after another, in the order in which
-// they may start; what starts changes what comes next.
-type order struct {
-	e *Engine
-	// owed are tiers below their min_share whose first gang has not been blocked.
-	owed []*tier
-	// asked are the tiers whose guaranteed gangs are not through; then rest.
-	asked, rest []*tier
-	blocked     map[*tier]int
-	phase       phase
-	done        bool
-	// all hands out even those that wait for another thing than room.
-	all bool
-	// heads are those of a tier that holds all its reservations.
-	hopeful *tier
-	heads   heads
+// ordering yields each pending gang at most once, in the order in which gangs may start.
+// It computes the next gang on demand, because every start changes a tenant's share.
+type ordering struct {
+	entitlements
+	id      uint64
+	include func(*pending) bool
+	urgent  map[*tier]*urgentGangs
 }
 
-func (e *Engine) newOrder() *order {
-	o := &order{e: e, blocked: make(map[*tier]int), heads: e.heads}
-	for _, t := range e.tiers {
-		if t.gangs == 0 {
-			continue
-		}
-		o.rest = append(o.rest, t)
-		if e.cfg.Policy.Arrival {
-			continue
-		}
-		o.asked = append(o.asked, t)
-		if t.MinShare > 0 {
-			o.owed = append(o.owed, t)
-		}
-	}
-	return o
+// newOrdering orders the gangs that include accepts.
+func newOrdering(e *Engine, include func(*pending) bool) *ordering {
+	e.queue.orderings++
+	return &ordering{entitlements: e.entitlements(), id: e.queue.orderings, include: include}
 }
 
-// next returns the gang whose turn it is, or nil.
-func (o *order) next() *waiter {
-	for !o.done {
-		switch {
-		case len(o.owed) > 0:
-			o.phase = byMinShare
-			if w := o.owedTo(o.owed[0]); w != nil {
-				return o.turn(w)
-			}
-			o.owed = o.owed[1:]
-		case len(o.asked) > 0:
-			o.phase = byGuarantee
-			if w := o.first(o.asked[0], func(t *fairshare.Account) bool { return t.Guaranteed > 0 }, o.guaranteed); w != nil {
-				return o.turn(w)
-			}
-			o.asked = o.asked[1:]
-		case len(o.rest) > 0:
-			o.phase = byShare
-			if w := o.keptPlace(o.rest[0]); w != nil {
-				return o.turn(w)
-			}
-			if w := o.byShare(o.rest[0]); w != nil {
-				return o.turn(w)
-			}
-			o.rest = o.rest[1:]
-		default:
-			o.done = true
-		}
-	}
-	return nil
-}
+// runnable reports whether a gang waits only for GPUs, which the idle cluster would have.
+func (e *Engine) runnable(w *pending) bool { return w.deferred(e.now) == "" && !e.cache.stuck(w.shape) }
 
-func (o *order) turn(w *waiter) *waiter {
-	w.round = o.e.round
-	if !o.all { // who only looks changes nothing
-		w.phase = o.phase
-		o.e.look(w)
+func (o *ordering) remains(w *pending) bool { return w.turn != o.id && o.include(w) }
+
+// take marks a gang, which may be nil, as yielded.
+func (o *ordering) take(w *pending) *pending {
+	if w != nil {
+		w.turn = o.id
 	}
 	return w
 }
 
-// owedTo is the first gang of a tier that holds less than its min_share, if it
-// fits in what is missing, or if the tier has saved up for it.
-func (o *order) owedTo(t *tier) *waiter {
-	missing := o.e.missing(t)
-	if missing <= 0 {
-		return nil
+// share is a tenant's usage per unit of weight, without some of its running GPUs.
+func (o *ordering) share(t *fairshare.Account, excluded int) float64 {
+	if o.e.cfg.Policy.Arrival {
+		return 0
 	}
-	w := o.first(t, nil, nil)
-	if w == nil {
-		return nil
-	}
-	if gpus := smallest(w.Spec); float64(gpus) <= missing || t.credit >= w.price() {
-		return w
-	}
-	return nil
+	return t.Usage(excluded)
 }
 
-// price is what a gang costs its tier's credit, in GPU-seconds.
-func (w *waiter) price() float64 {
-	return float64(w.Spec.GPUs) * (w.estimate - w.Done).Seconds()
+// rank is a gang's sort key within its tier.
+type rank struct {
+	share float64
+	seq   uint64
 }
 
-func (o *order) guaranteed(w *waiter) bool {
-	return o.e.withinGuarantee(w, smallest(w.Spec))
+func (a rank) compare(b rank) int {
+	return cmp.Or(cmp.Compare(a.share, b.share), cmp.Compare(a.seq, b.seq))
 }
 
-// keptPlace is the gang that comes first because one has waited there for long:
-// that one, after the older ones of its tenant.
-func (o *order) keptPlace(t *tier) *waiter {
-	kept := t.kept
-	if o.e.cfg.Policy.Arrival || !o.e.isWaiting(kept) || kept.round == o.e.round {
-		return nil
-	}
-	return o.first(t, func(t *fairshare.Account) bool { return t == kept.tenant }, func(w *waiter) bool { return w.Seq <= kept.Seq })
-}
+// rankOf does not count what a tenant backfilled past the gang, so that it keeps its position.
+func (o *ordering) rankOf(w *pending) rank { return rank{o.share(w.tenant, w.passed), w.Seq} }
 
-// byShare is the gang of a tier whose turn is next by the shares of tenants.
-func (o *order) byShare(t *tier) *waiter {
-	if !o.all && o.blocked[t] >= o.e.maxReserved() {
-		return o.firstHopeful(t)
-	}
-	return o.first(t, nil, nil)
-}
-
-// first is the gang of a tier whose turn is next: of the tenants, the one with
-// the least share for its weight, then the one that came first. Gangs that
-// cannot fit, whatever their place, are passed over once all reservations of
-// the tier are made. Of and want say whose gangs, and which, are looked for.
-func (o *order) first(t *tier, of func(*fairshare.Account) bool, want func(*waiter) bool) *waiter {
-	var best *waiter
-	var bestShare float64
-	for _, l := range t.lines {
-		if of != nil && !of(l.tenant) {
-			continue
-		}
-		mine := o.firstOf(t, l, want)
-		if mine == nil {
-			continue
-		}
-		share := o.e.shareOf(mine)
-		if best == nil || share < bestShare || share == bestShare && mine.Seq < best.Seq {
-			best, bestShare = mine, share
-		}
-	}
-	return best
-}
-
-// maxLook bounds how far a line is looked through for a gang of the wanted
-// kind.
-const maxLook = 256
-
-// firstOf is the first gang of a line whose turn has not come, and that is of
-// the wanted kind.
-func (o *order) firstOf(t *tier, l *line, want func(*waiter) bool) *waiter {
-	e := o.e
-	if l.round != e.round {
-		l.round = e.round
+// firstIn returns the first remaining gang of a line. If want is not nil, it returns the
+// first such gang, within a limited distance, that want accepts.
+func (o *ordering) firstIn(l *line, want func(*pending) bool) *pending {
+	if l.ordering != o.id {
+		l.ordering = o.id
 		l.Rewind()
 	}
-	first, _ := l.Seek(func(w *waiter) bool { return o.passed(t, w) })
-	if want == nil {
+	if first := l.Seek(math.MaxInt64, o.remains); want == nil {
 		return first
 	}
-	for _, w := range l.Rest()[:min(len(l.Rest()), maxLook)] {
-		if want(w) && !o.passed(t, w) {
+	for _, w := range l.Rest()[:min(len(l.Rest()), tuning.maxLookahead)] {
+		if want(w) && o.remains(w) {
 			return w
 		}
 	}
 	return nil
 }
 
-// passed gangs have had their turn, or nothing would come of it.
-func (o *order) passed(t *tier, w *waiter) bool {
-	return w.round == o.e.round || !o.all && o.e.aside(w) || o.hopeless(t, w)
-}
-
-// hopeless gangs would not start in their turn, and hold no reservation.
-func (o *order) hopeless(t *tier, w *waiter) bool {
-	if o.blocked[t] < o.e.maxReserved() {
-		return false
-	}
-	return w.shape.failed == o.e.room && (!o.e.mayPreempt(w) || o.e.futile(w)) || o.e.tooLong(w)
-}
-
-func (e *Engine) maxReserved() int {
-	switch {
-	case e.cfg.Policy.NoReservations:
-		return 0
-	case e.cfg.Policy.Head:
-		return 1
-	}
-	return maxReserved
-}
-
-// seen notes what came of a turn.
-func (o *order) seen(w *waiter, v verdict) {
-	switch v {
-	case blocked:
-		if o.blocked[w.tier] == 0 {
-			w.tier.first = w
+// firstAmong returns the best-ranked of the gangs that pick chooses from a tier's lines.
+func (o *ordering) firstAmong(t *tier, pick func(*line) *pending) (first *pending) {
+	for _, l := range t.lines {
+		if w := pick(l); w != nil && (first == nil || o.rankOf(w).compare(o.rankOf(first)) < 0) {
+			first = w
 		}
-		o.blocked[w.tier]++
-		if o.phase == byMinShare {
-			o.owed = o.owed[1:] // its first gang alone is ahead
-		}
-		if o.e.cfg.Policy.NoBackfill {
-			o.e.head, o.done = w, true
-		}
-	case started, idle, stuck:
 	}
+	return first
 }
 
-// keepPlaces adds the time that passed to what the first blocked gangs have been
-// that for. Others may have been it in between: a gang that comes from time to
-// time, and is ahead for a moment, does not have those wait for ever who need more
-// than what it leaves.
-func (e *Engine) keepPlaces(passed time.Duration) {
+// first returns a tier's first remaining gang by fair share.
+func (o *ordering) first(t *tier) *pending {
+	return o.firstAmong(t, func(l *line) *pending { return o.firstIn(l, nil) })
+}
+
+// entitled returns a tier's first gang if it may pass the tiers above.
+func (o *ordering) entitled(t *tier) (*pending, phase) {
+	if !o.behind(t) {
+		return nil, byShare
+	}
+	if w := o.first(t); w != nil && o.passes(w) != byShare {
+		return w, o.passes(w)
+	}
+	return nil, byShare
+}
+
+// guaranteed returns a tier's first gang that is within its tenant's guarantee.
+func (o *ordering) guaranteed(t *tier) *pending {
+	return o.firstAmong(t, func(l *line) *pending {
+		if l.tenant.Running >= l.tenant.Guaranteed {
+			return nil
+		}
+		return o.firstIn(l, func(w *pending) bool { return o.withinGuarantee(w, smallest(w.Spec)) })
+	})
+}
+
+// kept returns the gang that keeps its position, after the older gangs of its tenant.
+func (o *ordering) kept(t *tier) *pending {
+	k := t.kept
+	if !k.queued() || k.turn == o.id || o.e.cfg.Policy.Arrival {
+		return nil
+	}
+	at, _ := t.findLine(k.tenant.Name)
+	return o.firstIn(t.lines[at], func(w *pending) bool { return w.Seq <= k.Seq })
+}
+
+// ahead returns a gang that precedes the fair-share order of its tier.
+func (o *ordering) ahead(t *tier) *pending {
+	if w := o.kept(t); w != nil {
+		return w
+	}
+	return o.urgentIn(t).withinShare(o)
+}
+
+// next returns a tier's next gang by fair share. A tenant's urgent gangs take its turn.
+func (o *ordering) next(t *tier) *pending {
+	if w := o.first(t); w != nil {
+		return cmp.Or(o.urgentIn(t).of(w.tenant, o), w)
+	}
+	return nil
+}
+
+// all lists every remaining gang in the order that holds while no gang starts.
+func (o *ordering) all() (out []*pending) {
+	for _, t := range o.e.tiers {
+		if w, _ := o.entitled(t); w != nil {
+			out = append(out, o.take(w))
+		}
+	}
+	for _, t := range o.e.tiers {
+		for w := o.guaranteed(t); w != nil; w = o.guaranteed(t) {
+			out = append(out, o.take(w))
+		}
+	}
+	for _, t := range o.e.tiers {
+		for w := o.ahead(t); w != nil; w = o.ahead(t) {
+			out = append(out, o.take(w))
+		}
+		for range tuning.reservations {
+			if w := o.next(t); w != nil {
+				out = append(out, o.take(w))
+			}
+		}
+		out = o.appendRest(out, t)
+	}
+	return out
+}
+
+// appendRest appends a tier's remaining gangs by their tenants' shares, then by arrival.
+func (o *ordering) appendRest(out []*pending, t *tier) []*pending {
+	lines := slices.SortedFunc(slices.Values(t.lines), func(a, b *line) int { return cmp.Compare(o.share(a.tenant, 0), o.share(b.tenant, 0)) })
+	tied := len(out) // where the gangs of the tenants with the current share begin
+	for i, l := range lines {
+		for _, w := range l.All() {
+			if o.remains(w) {
+				out = append(out, w)
+			}
+		}
+		if i+1 == len(lines) || o.share(lines[i+1].tenant, 0) != o.share(l.tenant, 0) {
+			slices.SortFunc(out[tied:], bySeq)
+			tied = len(out)
+		}
+	}
+	return out
+}
+
+// noteLeaders finds each tier's first blocked gang after a decision. Deadlines do not count,
+// so that urgent gangs cannot starve the others.
+func (e *Engine) noteLeaders() {
+	o := newOrdering(e, func(w *pending) bool { return !w.Spec.Warmup && e.runnable(w) })
 	for _, t := range e.tiers {
-		w := t.first
-		if !e.isWaiting(w) {
+		if t.leader = o.kept(t); t.leader == nil {
+			t.leader = o.first(t)
+		}
+	}
+}
+
+// accrue credits the time since the last decision to the tiers and their leaders.
+func (e *Engine) accrue(elapsed time.Duration) {
+	for _, t := range e.tiers {
+		w := t.leader
+		if !w.queued() {
+			t.blockedFor = 0
 			continue
 		}
-		w.leading += passed
-		if w.leading >= keepsPlace && !e.isWaiting(t.kept) {
+		t.blockedFor += max(0, elapsed)
+		if w.leading += max(0, elapsed); w.leading >= tuning.keepPosition && !t.kept.queued() {
 			t.kept = w
 		}
+		e.entitlements().accrueCredit(t, max(0, elapsed))
 	}
 }
-
-// isWaiting reports whether this is a gang that waits still.
-func (e *Engine) isWaiting(w *waiter) bool { return w != nil && e.waiting[w.ID] == w }

@@ -15,12 +15,12 @@ import (
 // over, and until when it is protected; the zero time where that is not known, or
 // not so.
 func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time.Time) {
-	if w := e.waiting[id]; w != nil && w.claims == e.decided {
-		starts = w.start
+	if w := e.queue.byID[id]; w != nil {
+		starts = w.reservedStart()
 	}
-	if r := e.runs[id]; r != nil && r.stop == nil {
+	if r := e.runs.byID[id]; r != nil && r.stop == nil {
 		ends = r.end
-		if until := r.began.Add(r.tier.Protected); r.tier.Protected > 0 && until.After(now) {
+		if until := r.protectedUntil(false); until.After(now) {
 			protected = until
 		}
 	}
@@ -30,25 +30,10 @@ func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time
 // Done is the run time that a gang has done at a time since the engine's last
 // event, at the preferred size and at speed 1; 0 for one that does not run.
 func (e *Engine) Done(id gang.ID, now time.Time) time.Duration {
-	if r := e.runs[id]; r != nil {
+	if r := e.runs.byID[id]; r != nil {
 		return r.progress(now)
 	}
 	return 0
-}
-
-// Ahead lists the first gangs that are before one in the order, at most so many,
-// and counts all that wait.
-func (x *Explainer) Ahead(id gang.ID, most int) (ahead []gang.Ahead, waiting int) {
-	e := x.engine
-	of := e.waiting[id]
-	if of == nil {
-		return nil, 0
-	}
-	all := e.inOrder()
-	for _, w := range all[:min(most, of.place-1)] {
-		ahead = append(ahead, gang.Ahead{ID: w.ID, Tier: w.tier.Name, Tenant: w.tenant.Name, GPUs: w.Spec.GPUs, Code: w.told()})
-	}
-	return ahead, len(all)
 }
 
 // Shares says who has, wants, and is entitled to how much, at a time since the
@@ -75,9 +60,7 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 		out.Running += t.running
 		out.Tiers = append(out.Tiers, row)
 	}
-	for _, m := range e.cluster.Models() {
-		out.Free += e.cluster.Root().GPUs(cluster.Free, m)
-	}
+	out.Free = e.cluster.GPUs(cluster.Free)
 	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
 		t := e.ledger.Accounts()[name]
 		out.Tenants = append(out.Tenants, gang.TenantShare{

@@ -9,135 +9,61 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// plan is GPUs that are held for a gang until all of them are free: what its
-// victims leave, or what it will have after it is resized.
+// plan holds GPUs for a gang until its victims, or its own old size, have released them.
 type plan struct {
 	owner gang.ID
-	// resizes: the owner runs, and is to run on with another size.
+	// resizes is set if the owner is running, and will continue at another size.
 	resizes bool
-	found   *placement.Result
-	at      []reservation.Hold
+	phase   phase // of the turn in which it was made
+	target  *placement.Result
+	holds   []reservation.Hold
 	victims []*run
-	by      time.Time // the end of the grace
-	// more is how many GPUs its tenant will have more than it has.
+	by      time.Time // the end of the grace period
+	// more is the number of GPUs that the tenant will gain.
 	tenant *fairshare.Account
 	more   int
 }
 
-// keep holds a plan until it is honoured or dropped. Its GPUs count against the
-// cap of its tenant from now on.
-func (e *Engine) keep(p *plan) {
-	p.tenant.Planned += p.more
-	e.plans = append(e.plans, p)
+// hasResources reports whether the nodes have the CPU and memory for the owner.
+func (p *plan) hasResources() bool {
+	return !slices.ContainsFunc(p.holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Fits(cluster.Free, p.target.Size.Need) })
 }
 
-// honourPlans starts those whose GPUs are free, and drops those whose GPUs are
-// lost, and what was held for victims that carry on then.
-func (e *Engine) honourPlans() {
-	for _, p := range slices.Clone(e.plans) {
-		w := e.waiting[p.owner]
-		switch {
-		case !slices.Contains(e.plans, p):
-			continue // another's end ended it
-		case w == nil && (!p.resizes || e.runs[p.owner] == nil):
-			e.forget(p) // it was cancelled
-			continue
-		case !e.sound(p), w != nil && w.plan == nil && e.avoids(w, p):
-			e.Counts.BrokenPlans++
-			e.callOff(p)
-			continue
-		case w != nil && w.plan == nil && p.resizes:
-			w.plan = p
-			e.look(w)
-		}
-		if w != nil && p.free() {
-			e.forget(p)
-			e.startPlanned(w, p)
-		}
-	}
-}
-
-func (p *plan) claim(w *waiter, r *run) *reservation.Reservation {
-	c := &reservation.Reservation{Owner: p.owner, Resizing: w == nil, From: math.MinInt64, Until: p.found.End, Holds: p.at}
-	if w != nil {
-		c.Need = w.Spec.MemberNeed
-	} else {
-		c.Need = r.spec.MemberNeed
-	}
-	return c
-}
-
-// startPlanned starts a gang on what was held for it, where weights may be that a
-// victim left.
-func (e *Engine) startPlanned(w *waiter, p *plan) {
-	f := *p.found
-	f.Warm = w.shape.load == 0 || !slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return !h.Timeline.Node.Warm(w.shape.lane, h.GPUs) })
-	e.start(w, &f)
-}
-
-// sound reports whether all that is held can still be had.
-func (e *Engine) sound(p *plan) bool {
-	for _, h := range p.at {
-		if e.calendar.Timeline(h.Timeline.Node) != h.Timeline || !h.Timeline.Node.Usable().Has(h.GPUs) {
-			return false
-		}
-	}
-	if !reservation.Satisfies(p.found.Size.Request, p.at, p.found.GPU) || reservation.HitsWindow(p.at, e.wouldEnd(p)) {
-		return false
-	}
-	return p.roomy() || !p.vacated() || e.leavesFor(p)
-}
-
-// avoids reports whether a gang cannot go on at the size that it was to have, or has
-// failed on what it was to go on with, and could run elsewhere.
-func (e *Engine) avoids(w *waiter, p *plan) bool {
-	if w.Only > 0 && w.Only != p.found.Size.GPUs() {
-		return true
-	}
-	r := p.found.Size.Request
-	r.Avoid = w.Avoid
-	r = e.placer.Relax(r)
-	return slices.ContainsFunc(p.at, func(h reservation.Hold) bool {
-		return slices.Contains(r.Avoid, h.Timeline.Node.ID) || !w.shape.sizes[0].Within.Has(h.Timeline.Node)
-	})
-}
-
-// leavesFor reports whether one who is to make room for a plan is there still: a
-// victim, or the gang itself at its old size.
-func (e *Engine) leavesFor(p *plan) bool {
-	return p.resizes && e.waiting[p.owner] == nil || slices.ContainsFunc(p.victims, func(v *run) bool { return v.left > 0 })
-}
-
-// roomy reports whether the nodes have the CPU and memory too. Once those have
-// left who were to, only others' tasks can have taken it.
-func (p *plan) roomy() bool {
-	return !slices.ContainsFunc(p.at, func(h reservation.Hold) bool { return !h.Timeline.Node.Fits(cluster.Free, p.found.Size.Need) })
-}
-
-func (p *plan) free() bool { return p.vacated() && p.roomy() }
-
-// vacated reports whether nobody holds the GPUs.
+// vacated reports whether all its GPUs are free.
 func (p *plan) vacated() bool {
-	for _, h := range p.at {
-		if !h.Timeline.Node.Free().Has(h.GPUs) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p.holds, func(h reservation.Hold) bool { return !h.Timeline.Node.Free().Has(h.GPUs) })
 }
 
-// forget drops a plan.
-func (e *Engine) forget(p *plan) {
-	if slices.Contains(e.plans, p) {
+// reservation keeps all other gangs off the plan's GPUs. w is nil while the owner is running.
+func (p *plan) reservation(w *pending) *reservation.Reservation {
+	return &reservation.Reservation{Owner: p.owner, Resizing: w == nil, Need: p.target.Size.Need, From: math.MinInt64, Until: p.target.End, Holds: p.holds}
+}
+
+// planTable holds the plans in progress.
+type planTable struct {
+	all []*plan
+	// preemptions are the times at which preemptions were planned in the last minute.
+	preemptions []time.Time
+}
+
+// add counts a plan's GPUs against its tenant's quota until it is removed.
+func (t *planTable) add(p *plan) {
+	p.tenant.Planned += p.more
+	t.all = append(t.all, p)
+}
+
+// remove drops a plan. w is its pending owner, or nil.
+func (t *planTable) remove(p *plan, w *pending) {
+	if at := slices.Index(t.all, p); at >= 0 {
 		p.tenant.Planned -= p.more
+		t.all = slices.Delete(t.all, at, at+1)
 	}
-	e.plans = slices.DeleteFunc(e.plans, func(q *plan) bool { return q == p })
-	if w := e.waiting[p.owner]; w != nil && w.plan == p {
-		w.plan = nil
-		e.look(w)
+	if w != nil && w.plan == p {
+		w.setPlan(nil)
 	}
 	for _, v := range p.victims {
 		if v.plan == p {
@@ -146,134 +72,124 @@ func (e *Engine) forget(p *plan) {
 	}
 }
 
-// callOff drops a plan, and has the victims that have not stopped carry on.
-func (e *Engine) callOff(p *plan) {
-	for _, v := range p.victims {
-		if v.plan == p && e.runs[v.id] == v && v.stop != nil && v.stop.Mode == Graceful {
-			v.stop = nil
-			e.called++
-			v.ready = v.ready.Add(e.stoodFor(p))
-			v.tier.index(v, -1) // it may count as loading again
-			v.tier.index(v, +1)
-			v.reckon(e.now)
-			e.reend(v)
-			e.decide(CallOff{ID: v.id, Attempt: v.attempt})
-			e.forgetResize(v)
-		}
-	}
-	e.forget(p)
+func (t *planTable) notePreemption(now time.Time) {
+	t.preemptions = append(slices.DeleteFunc(t.preemptions, func(at time.Time) bool { return now.Sub(at) >= time.Minute }), now)
 }
 
-// stoodFor is how long the victims of a plan have stood still for it.
-func (e *Engine) stoodFor(p *plan) time.Duration {
-	w := e.waiting[p.owner]
+// nextPreemption returns when a rate limit allows another preemption.
+func (t *planTable) nextPreemption(perMinute int) time.Time {
+	if perMinute == 0 || len(t.preemptions) < perMinute {
+		return time.Time{}
+	}
+	return t.preemptions[len(t.preemptions)-perMinute].Add(time.Minute)
+}
+
+func (w *pending) setPlan(p *plan) {
+	w.plan = p
+	w.flag()
+}
+
+// completePlans starts the gangs whose GPUs are free, and calls off the plans that cannot succeed.
+func (e *Engine) completePlans() {
+	for _, p := range slices.Clone(e.plans.all) {
+		w, r := e.queue.byID[p.owner], e.runs.byID[p.owner]
+		switch {
+		case !slices.Contains(e.plans.all, p): // it was called off with another
+		case w == nil && (!p.resizes || r == nil): // its owner was cancelled
+			e.plans.remove(p, nil)
+		case !e.viable(p, w, r):
+			e.Counts.BrokenPlans++
+			e.callOff(p)
+		case w == nil:
+		case p.vacated() && p.hasResources():
+			e.plans.remove(p, w)
+			e.start(w, p.target, p.phase)
+		case w.plan == nil:
+			w.setPlan(p)
+		}
+	}
+}
+
+// viable reports whether a plan's owner can still start on its GPUs. The owner is the
+// pending gang w if there is one, and otherwise the run r.
+func (e *Engine) viable(p *plan, w *pending, r *run) bool {
+	z, leaving := p.target.Size, w == nil || slices.ContainsFunc(p.victims, func(v *run) bool { return v.held > 0 })
 	if w == nil {
-		return 0
-	}
-	return e.now.Sub(p.by.Add(-w.tier.Grace))
-}
-
-// forgetResize drops what is held for a gang that will not be resized.
-func (e *Engine) forgetResize(r *run) {
-	for _, p := range slices.Clone(e.plans) {
-		if p.resizes && p.owner == r.id {
-			e.forget(p)
+		w = r.requeued(e.now)
+	} else if w.plan == nil { // it was requeued, perhaps after a failure or with fewer sizes
+		z.Avoid, z.Within = w.Avoid, w.sizes[0].Within
+		z.Request = e.placer.Relax(z.Request)
+		if w.Only > 0 && w.Only != z.GPUs() || slices.ContainsFunc(p.holds, func(h reservation.Hold) bool {
+			return slices.Contains(z.Avoid, h.Timeline.Node.ID) || !z.Within.Has(h.Timeline.Node)
+		}) {
+			return false
 		}
 	}
-}
-
-// orderStop tells a run to end.
-func (e *Engine) orderStop(r *run, s Stop) {
-	s.ID, s.Attempt = r.id, r.attempt
-	r.stop = &s
-	e.ordered = true
-	e.stopped++
-	over := e.now
-	if s.Mode == Graceful && r.spec.Checkpoint != nil {
-		over = e.now.Add(r.spec.Checkpoint.Cost)
-	}
-	r.end = over.Add(time.Nanosecond)
-	e.reend(r)
-	e.decide(s)
-}
-
-// loss is what stopping a run costs, in GPU-seconds, and the mode that costs
-// least.
-func (e *Engine) loss(r *run, grace, reload time.Duration) (float64, Mode) {
-	lost, mode := r.unsaved(e.now), Hard
-	c := r.spec.Checkpoint
-	if e.cfg.Policy.NoCheckpoints {
-		c = nil
-	}
-	again := reload
-	if c != nil {
-		if c.Cost <= grace && c.Cost <= lost {
-			lost, mode = c.Cost, Graceful
+	for _, h := range p.holds {
+		if e.calendar.Timeline(h.Timeline.Node) != h.Timeline || !h.Timeline.Node.Usable().Has(h.GPUs) {
+			return false
 		}
-		again = max(again, c.Restore)
 	}
-	return float64(r.size.GPUs()) * (lost + again).Seconds(), mode
+	t := w.timing(e.now)
+	end := e.now.Add(t.Startup(false) + t.RunTime(z, p.target.GPU)).UnixNano()
+	return reservation.Satisfies(p.target.Size.Request, p.holds, p.target.GPU) && !reservation.HitsWindow(p.holds, end) &&
+		(leaving || p.hasResources() || !p.vacated())
 }
 
-// stopFor orders a victim to stop, or to shrink to what the preemptor leaves
-// it.
-func (e *Engine) stopFor(p *plan, v *run, grace time.Duration) {
-	_, mode := e.loss(v, grace, 0)
-	v.plan = p
-	if keep := e.shrunk(v, p); keep != nil {
-		e.orderStop(v, Stop{Cause: Resized, Mode: mode, For: p.owner, To: keep.Size.GPUs(), By: p.by})
-		e.keep(&plan{owner: v.id, resizes: true, found: keep, at: e.calendar.HoldsOf(keep.Members), by: p.by, tenant: v.tenant})
-		return
-	}
-	e.orderStop(v, Stop{Cause: Preempted, Mode: mode, For: p.owner, By: p.by})
-}
-
-// shrunk is the largest smaller size at which a victim can go on with what a
-// plan leaves it; nil where there is none.
-func (e *Engine) shrunk(v *run, p *plan) *placement.Result {
-	var best *placement.Result
-	for _, z := range v.shape.sizes {
-		if z.GPUs() >= v.size.GPUs() || best != nil && z.GPUs() <= best.Size.GPUs() {
+// callOff drops a plan, and lets the victims that are still saving continue.
+func (e *Engine) callOff(p *plan) {
+	w := e.queue.byID[p.owner]
+	for _, v := range p.victims {
+		if v.plan != p || e.runs.byID[v.id] != v || v.stop == nil || v.stop.Mode != Graceful {
 			continue
 		}
-		if place := e.remains(v.place, p, z); place != nil {
-			end := e.now.Add(time.Duration(float64(v.estimate-v.progress(e.now)) * z.Slower)).UnixNano()
-			if at := e.calendar.HoldsOf(place); reservation.HitsWindow(at, end) || !reservation.Satisfies(z.Request, at, v.gpu) {
-				continue
-			}
-			best = &placement.Result{Members: place, Size: z, GPU: v.gpu, End: end}
+		if v.stop = nil; w != nil {
+			v.ready = v.ready.Add(e.now.Sub(p.by.Add(-w.tier.Grace))) // it has been paused since the plan was made
+		}
+		e.runs.reestimate(v, e.now)
+		e.emit(CallOff{ID: v.id, Attempt: v.attempt})
+		if at := slices.IndexFunc(e.plans.all, func(o *plan) bool { return o.resizes && o.owner == v.id }); at >= 0 {
+			e.plans.remove(e.plans.all[at], e.queue.byID[v.id])
 		}
 	}
-	return best
+	e.plans.remove(p, w)
 }
 
-// remains chooses members of a size from what a placement keeps besides what a plan
-// takes from it, and what is out of order by now.
-func (e *Engine) remains(place gang.Placement, p *plan, z placement.Size) gang.Placement {
-	var out gang.Placement
-	for _, m := range place {
-		n := e.cluster.Node(m.Node)
-		if n == nil {
-			continue // of a member that was not known when the run was adopted
-		}
-		gpus := cluster.MaskOf(m.GPUs) & n.Usable()
-		for _, h := range p.at {
-			if h.Timeline.Node.ID != m.Node {
-				continue
-			}
-			if gpus &^= h.GPUs; h.Timeline.Node.Tight() && !h.Timeline.Node.Fits(cluster.Free, p.found.Size.Need) {
-				gpus = 0 // both together may be too much
-			}
-		}
-		if gpus.Count() >= z.PerNode {
-			out = append(out, gang.Member{Node: m.Node, GPUs: gpus.Lowest(z.PerNode).Indexes()})
-		}
+// start gives a pending gang its GPUs.
+func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
+	holds := e.calendar.HoldsOf(f.Members)
+	r := newRun(w, f.Members, f.Size, f.GPU)
+	r.began, r.ready, r.unconfirmed = e.now, e.now.Add(w.startup(holds)), true
+	r.owed, r.slice = e.entitlements().grant(w, f.Size.GPUs(), ph)
+	r.end = r.expectedEnd()
+	lane, warm := w.shape.lane, 0
+	if w.Spec.Reuse == gang.ReuseNever && e.models.keepsWarm() {
+		lane = "" // its lanes close when it ends
 	}
-	if z.Segment > 0 {
-		out = e.placer.InSegments(out, z.Segment)
+	for i, h := range holds {
+		n := h.Timeline.Node
+		warm += btoi(w.Spec.Model != "" && n.Warm(w.shape.lane, h.GPUs))
+		n.Heat(lane, h.GPUs, e.now.UnixNano())
+		e.runs.occupy(Seat{w.ID, w.Attempt, i}, r, preemption.Holding{Node: n, GPUs: h.GPUs, Need: w.Spec.MemberNeed}, r.end)
 	}
-	if len(out) < z.Members {
-		return nil
+	r.cold = warm < len(holds) && e.models.keepsWarm() && w.shape.load > e.cfg.Opening
+	e.runs.add(r)
+	e.queue.remove(w)
+	e.step.started = append(e.step.started, r)
+	e.cache.allocationChanged()
+	e.emit(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.owed})
+	return r
+}
+
+// stop orders a run to stop.
+func (e *Engine) stop(r *run, s Stop) {
+	s.ID, s.Attempt = r.id, r.attempt
+	r.stop = &s
+	end := e.now.Add(time.Nanosecond)
+	if s.Mode == Graceful && r.spec.Checkpoint != nil {
+		end = end.Add(r.spec.Checkpoint.Cost)
 	}
-	return out[:z.Members]
+	e.runs.setEnd(r, end)
+	e.cache.allocationChanged()
+	e.emit(s)
 }

@@ -10,35 +10,81 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// noTier is the refusal of a gang of a tier that there is not.
-func (e *Engine) noTier(name string) error {
-	return gang.UnknownTier.Refuse("tier", "%q is not configured; valid tiers are %s", name, e.tierNames())
+func unknownTier(name string, tiers []Tier) error {
+	names := make([]string, len(tiers))
+	for i, t := range slices.SortedStableFunc(slices.Values(tiers), byPriority) {
+		names[i] = t.Name
+	}
+	return gang.UnknownTier.Refuse("tier", "%q is not configured; valid tiers are %s", name, strings.Join(names, ", "))
+}
+
+// request turns one size of a gang into what placement needs. A size below
+// gpus_per_node is one member. The error is a *gang.RefusedError: the cluster,
+// with everything in order and idle, could never run it.
+func (f feasibility) request(g Gang, gpus int) (placement.Request, error) {
+	s := g.Spec
+	r := placement.Request{PerNode: s.GPUsPerNode, GPU: s.GPU, MemoryMiB: s.GPUMemoryMiB, Need: s.MemberNeed, Segment: s.Topology.Segment,
+		Require: -1, Narrowest: len(f.cluster.Levels()) - 1, Avoid: g.Avoid, Within: f.cluster.Subsets(g.Within), NoSpot: s.Checkpoint == nil}
+	for _, l := range []struct {
+		field, name string
+		into        *int
+	}{{"require", s.Topology.Require, &r.Require}, {"prefer", s.Topology.Prefer, &r.Narrowest}} {
+		if l.name == "" {
+			continue
+		}
+		at, known := f.cluster.Level(l.name)
+		if !known && g.Accepted {
+			if l.into == &r.Require {
+				r.Missing = l.name
+			}
+			continue
+		}
+		if !known {
+			return r, gang.UnknownLevel.Refuse("topology."+l.field, "the cluster has no level %q: it has %s, widest first", l.name, strings.Join(f.cluster.Levels(), ", "))
+		}
+		*l.into = at
+	}
+	r.Narrowest = max(r.Narrowest, r.Require)
+	if r.PerNode == 0 {
+		r.PerNode = s.PerNode(f.placer.LargestNode(s))
+	}
+	if gpus < r.PerNode {
+		r.PerNode = gpus
+	}
+	r.Members = gpus / max(r.PerNode, 1)
+	if r.Segment > 0 && r.Members%r.Segment != 0 {
+		r.Segment = 0 // a smaller size has none
+	}
+	if !g.Accepted && (r.PerNode == 0 || !f.placer.EverFits(r)) {
+		return r, f.neverFits(s, r)
+	}
+	return r, nil
 }
 
 // neverFits is the refusal of what could not run on the idle cluster with
 // everything in order: of the reasons the first, from the GPUs themselves to the
 // places of all.
-func (e *Engine) neverFits(s *gang.Spec, r placement.Request) error {
-	models := e.cluster.Models()
+func (f feasibility) neverFits(s *gang.Spec, r placement.Request) error {
+	models := f.cluster.Models()
 	if len(models) == 0 {
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but no node has reported a GPU yet", s.GPUs)
 	}
 	if r.GPU != "" && !slices.Contains(models, r.GPU) {
 		return gang.Unschedulable.Refuse("gpu", "unknown GPU model %q; the cluster has %s", r.GPU, strings.Join(models, ", "))
 	}
-	if r.NoSpot && e.cluster.Spots() > 0 {
+	if r.NoSpot && f.cluster.Spots() > 0 {
 		saving := *s
-		if saving.Checkpoint = new(gang.Checkpoint); e.wouldRun(saving) {
+		if saving.Checkpoint = new(gang.Checkpoint); f.wouldRun(saving) {
 			return gang.Unschedulable.Refuse("checkpoint", "the gang fits only with spot nodes, which require a checkpoint block")
 		}
 	}
-	have := e.survey(r)
+	have := f.survey(r)
 	switch {
 	case have.memoryMiB < r.MemoryMiB && r.GPU != "":
 		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but no %s has more than %s", memory(r.MemoryMiB), r.GPU, memory(have.memoryMiB))
 	case have.memoryMiB < r.MemoryMiB:
 		return gang.Unschedulable.Refuse("gpu_memory", "%s requested, but the largest GPU has %s (%s)", memory(r.MemoryMiB), memory(have.memoryMiB), have.memoryModel)
-	case !e.roomFor(r):
+	case !f.roomFor(r):
 		return gang.Unschedulable.Refuse("template", "each member needs %s, but no node with enough GPUs has that much allocatable", needText(r.Need))
 	case have.gpus < s.GPUs:
 		return gang.Unschedulable.Refuse("gpus", "%d requested, but the cluster has %d%s%s on %s",
@@ -50,14 +96,14 @@ func (e *Engine) neverFits(s *gang.Spec, r placement.Request) error {
 		return gang.Unschedulable.Refuse("gpus_per_node", "%d requested, but the largest node has %d GPUs%s%s",
 			r.PerNode, have.widest, ofModel(r.GPU), withMemory(r.MemoryMiB))
 	}
-	return e.noPlaces(s, r, have.widest)
+	return f.noPlaces(s, r, have.widest)
 }
 
 // roomFor reports whether a node that has GPUs for a member has the CPU and
 // memory too, or none has the GPUs.
-func (e *Engine) roomFor(r placement.Request) bool {
+func (f feasibility) roomFor(r placement.Request) bool {
 	some := false
-	for _, n := range e.cluster.Nodes() {
+	for _, n := range f.cluster.Nodes() {
 		if (r.GPU != "" && n.Model != r.GPU) || n.All().Count() < max(1, r.PerNode) {
 			continue
 		}
@@ -95,11 +141,11 @@ type survey struct {
 	widest      int // of one node
 }
 
-func (e *Engine) survey(r placement.Request) survey {
+func (f feasibility) survey(r placement.Request) survey {
 	var out survey
-	for _, model := range e.placer.ModelsFor(r) {
+	for _, model := range f.placer.ModelsFor(r) {
 		gpus := 0
-		for _, n := range e.cluster.Nodes() {
+		for _, n := range f.cluster.Nodes() {
 			if n.Model != model {
 				continue
 			}
@@ -122,11 +168,11 @@ func (e *Engine) survey(r placement.Request) survey {
 
 // noPlaces is the refusal of a request that has GPUs enough, and not in its
 // shape.
-func (e *Engine) noPlaces(s *gang.Spec, r placement.Request, widest int) error {
+func (f feasibility) noPlaces(s *gang.Spec, r placement.Request, widest int) error {
 	most := 0
-	for _, m := range e.placer.ModelsFor(r) {
-		e.placer.Descend(e.cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
-			most = max(most, len(e.placer.Eligible(d, r, m, cluster.Total)))
+	for _, m := range f.placer.ModelsFor(r) {
+		f.placer.Descend(f.cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
+			most = max(most, len(f.placer.Eligible(d, r, m, cluster.Total)))
 		})
 	}
 	needs := fmt.Sprintf("%d as %d x %d need", s.GPUs, r.Members, r.PerNode)
@@ -139,18 +185,18 @@ func (e *Engine) noPlaces(s *gang.Spec, r placement.Request, widest int) error {
 		there = "there is 1"
 	}
 	if r.Require >= 0 {
-		there = fmt.Sprintf("no %s has more than %d", e.cluster.Levels()[r.Require], most)
+		there = fmt.Sprintf("no %s has more than %d", f.cluster.Levels()[r.Require], most)
 	}
 	return gang.Unschedulable.Refuse("gpus", "%s %s with %d GPUs each%s%s%s, and %s%s",
-		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), e.bounds(r), there, e.wouldFit(s, r, most))
+		needs, nodes(r.Members), r.PerNode, ofModel(r.GPU), withMemory(r.MemoryMiB), f.bounds(r), there, f.wouldFit(s, r, most))
 }
 
 // wouldFit names the changes of one attribute with which the gang could run.
-func (e *Engine) wouldFit(s *gang.Spec, r placement.Request, most int) string {
+func (f feasibility) wouldFit(s *gang.Spec, r placement.Request, most int) string {
 	var ways []string
 	for _, k := range slices.Backward(divisors(s.GPUs, cluster.MaxGPUsPerNode)) {
 		other := *s
-		if other.GPUsPerNode = k; k != r.PerNode && e.wouldRun(other) {
+		if other.GPUsPerNode = k; k != r.PerNode && f.wouldRun(other) {
 			ways = append(ways, fmt.Sprintf("gpus_per_node = %d", k))
 			break
 		}
@@ -159,15 +205,15 @@ func (e *Engine) wouldFit(s *gang.Spec, r placement.Request, most int) string {
 		other := *s
 		way := "no topology.require"
 		if other.Topology.Require = ""; level >= 0 {
-			other.Topology.Require = e.cluster.Levels()[level]
+			other.Topology.Require = f.cluster.Levels()[level]
 			way = fmt.Sprintf("topology.require = %q", other.Topology.Require)
 		}
-		if e.wouldRun(other) {
+		if f.wouldRun(other) {
 			ways = append(ways, way)
 			break
 		}
 	}
-	if counts := e.countsNear(s, r, most); len(counts) > 0 {
+	if counts := f.countsNear(s, r, most); len(counts) > 0 {
 		ways = append(ways, "gpus = "+alternatives(counts))
 	}
 	if len(ways) == 0 {
@@ -182,11 +228,11 @@ const maxCountsTried = 8
 
 // countsNear finds the next smaller and the next larger number of GPUs that
 // would fit.
-func (e *Engine) countsNear(s *gang.Spec, r placement.Request, most int) []int {
+func (f feasibility) countsNear(s *gang.Spec, r placement.Request, most int) []int {
 	try := func(n int) bool {
 		other := *s
 		other.GPUs = n
-		return n > 0 && n <= gang.MaxGPUs && e.wouldRun(other)
+		return n > 0 && n <= gang.MaxGPUs && f.wouldRun(other)
 	}
 	var out []int
 	for by := 1; by <= maxCountsTried && len(out) == 0; by++ {
@@ -207,9 +253,9 @@ func (e *Engine) countsNear(s *gang.Spec, r placement.Request, most int) []int {
 
 // wouldRun reports whether the idle cluster could run a gang with everything in
 // order.
-func (e *Engine) wouldRun(s gang.Spec) bool {
-	r, err := e.request(Gang{Spec: &s, Accepted: true}, s.GPUs)
-	return err == nil && r.PerNode > 0 && r.Members*r.PerNode == s.GPUs && e.placer.EverFits(r)
+func (f feasibility) wouldRun(s gang.Spec) bool {
+	r, err := f.request(Gang{Spec: &s, Accepted: true}, s.GPUs)
+	return err == nil && r.PerNode > 0 && r.Members*r.PerNode == s.GPUs && f.placer.EverFits(r)
 }
 
 // divisors lists those of n up to most, in ascending order.

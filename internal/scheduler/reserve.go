@@ -1,81 +1,120 @@
 package scheduler
 
 import (
+	"math"
+	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// block is what becomes of a gang that does not start in its turn. The first
-// few of a tier hold a reservation.
-func (e *Engine) block(w *waiter, sizes []placement.Size, why obstacle) verdict {
-	if w.shape.failed == e.room && w.shape.stuck {
-		e.waits(w, forRoom)
-		return stuck
-	}
-	if w.tier.reserved < e.maxReserved() && !e.cfg.Policy.NoBackfill {
-		if c := e.claimFor(w, sizes); c != nil {
-			e.reserve(w, c)
-		}
-	}
+// promise is the start that a gang was last told, with what is needed to bound the delay
+// that wrong estimates can cause.
+//
+// Backfill relies on estimates, and a run that outlasts its estimate is not stopped. A gang
+// is therefore due at its reserved start, and becomes due later whenever that start moves,
+// unless the cause is an overrun by a gang that backfilled past it. Once it has been due for
+// its own run time it is late: it keeps the GPUs that it has reserved, and nothing backfills
+// on them. It then starts within the longest run on those GPUs.
+type promise struct {
+	// since is when it first held a reservation.
+	start, since, due time.Time
+}
+
+// dueAt returns when a gang is due if its start moves to at.
+func (p promise) dueAt(at time.Time, s *step) time.Time {
 	switch {
-	case why.code != "":
-		w.ahead = why.ahead
-		e.waits(w, why.code)
-	case e.tooLong(w):
-		e.waits(w, w.shape.longWhy)
-	default:
-		e.waits(w, forRoom)
+	case p.start.IsZero(), at.Before(p.due):
+		return at
+	case at.After(p.start) && (!s.overran || s.backfilledAt.Before(p.since)):
+		return p.due.Add(at.Sub(p.start))
 	}
-	return blocked
+	return p.due
 }
 
-func (e *Engine) reserve(w *waiter, r *reservation.Reservation) {
-	w.tier.reserved++
-	w.claims = e.round
+func (s *step) noteOverrun(r *run) {
+	var at time.Time
+	if r.backfilled {
+		at = r.began
+	}
+	if !s.overran || at.Before(s.backfilledAt) {
+		s.backfilledAt = at
+	}
+	s.overran = true
+}
+
+// extendOverruns moves the expected ends that have passed.
+func (e *Engine) extendOverruns() {
+	for len(e.runs.byEnd) > 0 && !e.runs.byEnd[0].end.After(e.now) {
+		e.step.noteOverrun(e.runs.byEnd[0])
+		e.runs.reestimate(e.runs.byEnd[0], e.now)
+	}
+}
+
+// startOf is when the owner of a reservation should start.
+func startOf(r *reservation.Reservation, now time.Time) time.Time {
+	return time.Unix(0, max(r.Start, now.UnixNano())).In(now.Location())
+}
+
+// reservedStart is the zero time unless the gang holds a reservation.
+func (w *pending) reservedStart() time.Time {
+	if w.reservation == nil {
+		return time.Time{}
+	}
+	return w.promise.start
+}
+
+// reserve enters a blocked gang's reservation in the calendar.
+func (p *pass) reserve(w *pending, r *reservation.Reservation) {
+	e := p.e
+	if !w.promise.start.IsZero() && e.now.Sub(w.promise.dueAt(startOf(r, e.now), &e.step)) >= w.estimate-w.Done {
+		r.From = math.MinInt64 // it is late
+	}
+	r.Owner, r.Need, r.Idle = w.ID, w.Spec.MemberNeed, r.Free()
+	if w.reservation == nil {
+		e.queue.reserved = append(e.queue.reserved, w)
+	}
+	w.reservation = r
 	e.calendar.Add(r)
+	e.cache.reservationsChanged()
 }
 
-// tellStarts tells of the reservations that this decision left.
-func (e *Engine) tellStarts() {
-	for _, c := range e.calendar.All() {
-		if w := e.ownerOf(c); w != nil && w.plan == nil {
-			e.tellStart(w, e.startOf(c))
+// holder returns the pending gang that has a reservation, or nil if it belongs to a plan.
+func (q *pendingQueue) holder(r *reservation.Reservation) *pending {
+	if w := q.byID[r.Owner]; w != nil && w.reservation == r {
+		return w
+	}
+	return nil
+}
+
+// publishReservations drops the reservations that the last pass did not renew, and reports
+// those that are new or have moved.
+func (e *Engine) publishReservations() {
+	q := e.queue
+	q.reserved = slices.DeleteFunc(q.reserved, func(w *pending) bool {
+		if !slices.Contains(e.calendar.All(), w.reservation) {
+			w.reservation = nil
 		}
-	}
-}
-
-// startOf is when the owner of a claim should start.
-func (e *Engine) startOf(c *reservation.Reservation) time.Time {
-	return time.Unix(0, max(c.Start, e.now.UnixNano())).In(e.now.Location())
-}
-
-// tellStart tells of a reservation that is new, or another than before.
-func (e *Engine) tellStart(w *waiter, at time.Time) {
-	if w.start.Equal(at) {
-		return
-	}
-	r := Reserve{ID: w.ID, Start: at}
-	if !w.start.IsZero() && at.After(w.start) {
+		return w.reservation == nil
+	})
+	for _, r := range e.calendar.All() {
+		w, at := q.holder(r), startOf(r, e.now)
+		if w == nil || w.promise.start.Equal(at) {
+			continue
+		}
+		d := Reserve{ID: w.ID, Start: at}
 		switch {
-		case e.overran:
-			r.MovedBy = "overrun"
-		case e.lessRoom:
-			r.MovedBy = "capacity"
+		case w.promise.start.IsZero():
+			w.promise.since = e.now
+		case at.Before(w.promise.start):
+		case e.step.overran:
+			d.MovedBy = "overrun"
+		case e.step.lostCapacity:
+			d.MovedBy = "capacity"
 		default:
-			r.MovedBy = "order"
+			d.MovedBy = "order"
 		}
+		w.promise.start, w.promise.due = at, w.promise.dueAt(at, &e.step)
+		e.emit(d)
 	}
-	e.promise(w, at)
-	w.start = at
-	e.decide(r)
-}
-
-// ownerOf returns the pending gang that holds a reservation, or nil.
-func (e *Engine) ownerOf(c *reservation.Reservation) *waiter {
-	if c.Resizing {
-		return nil
-	}
-	return e.waiting[c.Owner]
 }

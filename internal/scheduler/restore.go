@@ -10,7 +10,6 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
-	"github.com/gangd/gangd/internal/scheduler/preemption"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
@@ -18,22 +17,23 @@ import (
 // one that it was taken of. An error says what of the snapshot contradicts
 // itself.
 func Restore(c Config, s Snapshot) (*Engine, error) {
-	x := &restoration{e: New(c), snapshot: s}
-	x.e.now, x.e.windows = s.Now, slices.Clone(s.Windows)
-	for _, step := range []func() error{x.nodes, x.tenants, x.shapes, x.runs, x.seats, x.queue, x.plans, x.claims} {
+	nodes, err := cluster.Restore(c.Levels, s.Cluster)
+	if err != nil {
+		return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
+	}
+	e := newEngine(c, nodes)
+	e.now, e.Counts, e.plans.preemptions = s.Now, s.Counts, slices.Clone(s.PlansAt)
+	e.pools.Restore(s.Demand)
+	maps.Copy(e.models.learned, s.Loads)
+	x := &restoration{e: e, snapshot: s}
+	x.windows()
+	for _, step := range []func() error{x.tenants, x.shapes, x.runs, x.seats, x.queue, x.plans, x.claims} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 		}
 	}
-	e := x.e
-	e.plansAt, e.Counts = slices.Clone(s.PlansAt), s.Counts
-	e.decision, e.room, e.starts, e.stopped, e.called = s.Decisions, s.Room, s.Starts, s.Stops, s.CalledOff
-	e.ledger.Prune(e.now) // of whom only a class has the name
 	return e, nil
 }
-
-// theRound is that of the last decision, in an engine that has restored it.
-const theRound = 1
 
 // restoration turns places in lists into pointers again.
 type restoration struct {
@@ -43,41 +43,30 @@ type restoration struct {
 	running  []*run
 }
 
-func (x *restoration) nodes() error {
-	c, err := cluster.Restore(x.e.cfg.Levels, x.snapshot.Cluster)
-	if err != nil {
-		return err
-	}
-	x.e.attach(c)
-	x.e.pools.Restore(x.snapshot.Demand)
-	maps.Copy(x.e.learned, x.snapshot.Loads)
-	x.e.round, x.e.decided = theRound, theRound
-	x.e.findTurn()
+func (x *restoration) windows() {
+	e, m := x.e, x.e.windows
+	m.planned = slices.Clone(x.snapshot.Windows)
+	m.findNextChange(e.now)
 	for _, spec := range x.snapshot.Shut {
-		x.e.shut[spec.ID] = &spec
+		m.closed[spec.ID] = &spec
 	}
-	for _, n := range c.Nodes() {
-		x.e.calendar.SetNode(n)
-		x.e.foresee(x.e.calendar.Timeline(n))
-		if isLeft(n) {
-			x.e.leaving[n.ID] = true
-		}
+	for _, n := range e.cluster.Nodes() {
+		e.calendar.SetNode(n)
+		m.schedule(n, e.now)
 	}
-	return nil
 }
 
 func (x *restoration) tenants() error {
 	x.e.ledger.Advance(x.snapshot.Accounted)
 	for _, t := range x.snapshot.Tenants {
-		of := x.e.ledger.Account(t.Name)
-		of.Past, of.Reported = t.Past, t.Told
+		x.e.ledger.Account(t.Name).Past = t.Past
 	}
 	for i, t := range x.snapshot.Tiers {
 		of := x.e.tierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
 		if of.rank != i {
 			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, of.rank)
 		}
-		of.credit = t.Credit
+		of.credit, of.blockedFor = t.Credit, t.BlockedFor
 	}
 	return nil
 }
@@ -87,23 +76,13 @@ func (x *restoration) shapes() error {
 		if len(s.Sizes) == 0 {
 			return fmt.Errorf("shape %q has no size", s.Key)
 		}
-		sh := &shape{key: s.Key, pooled: s.Pooled, model: gang.ModelOfLaneKey(s.Model), lane: s.Model, failed: s.Failed, stuck: s.Stuck, futile: make(map[*tier]uint64)}
-		x.e.measure(sh)
+		sh := &shape{key: s.Key, loadMatters: s.LoadMatters, model: gang.ModelOfLaneKey(s.Model), lane: s.Model}
+		x.e.models.measure(sh)
 		for _, z := range s.Sizes {
 			if err := x.sound(z); err != nil {
 				return fmt.Errorf("shape %q: %w", s.Key, err)
 			}
 			sh.sizes = append(sh.sizes, z.size(x.e.cluster))
-		}
-		for name, stand := range s.Futile {
-			t := x.e.tier(name)
-			if t == nil {
-				return fmt.Errorf("shape %q knows tier %q, which there is not", s.Key, name)
-			}
-			sh.futile[t] = stand
-		}
-		if s.Listed {
-			x.e.shapes[s.Key] = sh
 		}
 		x.byPlace = append(x.byPlace, sh)
 	}
@@ -155,7 +134,8 @@ func (x *restoration) runs() error {
 		of := &run{
 			id: r.ID, seq: r.Seq, attempt: r.Attempt, spec: r.Spec, tier: e.tier(r.Spec.Tier), tenant: e.ledger.Account(r.Spec.Tenant), shape: sh,
 			place: r.Place, size: r.Size.size(x.e.cluster), seats: make([]*seat, len(r.Place)), gpu: r.GPU, began: r.Began, ready: r.Ready, done: r.Done, rate: r.Rate,
-			saved: r.Saved, tellsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, owed: r.Owed, cold: r.Cold, passing: r.Passing, at: len(e.ends),
+			saved: r.Saved, reportsSaves: r.TellsSaves, estimate: r.Estimate, end: r.End, owed: r.Owed, cold: r.Cold, backfilled: r.Passing,
+			unconfirmed: r.Unconfirmed, slice: r.Slice, setbacks: r.Setbacks,
 		}
 		if of.tier == nil {
 			return fmt.Errorf("attempt %d of gang %s: tier %q is not among the tiers", r.Attempt, r.ID, r.Spec.Tier)
@@ -164,15 +144,10 @@ func (x *restoration) runs() error {
 			stop := *r.Stop
 			of.stop = &stop
 		}
-		if r.Newest {
-			e.runs[r.ID] = of
-		}
 		x.running = append(x.running, of)
-		e.ends = append(e.ends, of)
-		e.mayResize(of)
-		e.protect(of)
-		of.tier.index(of, +1)
-		e.use(sh)
+		if e.runs.add(of); !r.Newest && e.runs.byID[r.ID] == of {
+			delete(e.runs.byID, r.ID)
+		}
 	}
 	return nil
 }
@@ -189,67 +164,43 @@ func (x *restoration) soundRun(r RunState) error {
 
 func (x *restoration) seats() error {
 	for _, s := range x.snapshot.Seats {
-		n, _, err := x.e.untaken(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()})
+		h, err := x.e.runs.vacant(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
 		if err == nil && s.Run != nil && (*s.Run < 0 || *s.Run >= len(x.running)) {
 			err = fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
 		}
 		if err != nil {
 			return err
 		}
-		taken := &seat{Holding: preemption.Holding{Node: n, GPUs: s.GPUs, Need: s.Need}}
-		if s.Run != nil {
-			taken.run = x.running[*s.Run]
-			if s.Seat.Member < 0 || s.Seat.Member >= len(taken.run.seats) {
-				return fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
-			}
-			x.e.sit(s.Seat, taken)
+		if s.Run == nil {
+			x.e.runs.occupy(s.Seat, nil, h, time.Unix(0, s.Until))
 			continue
 		}
-		x.e.cluster.Expect(s.Need, max(1, s.GPUs.Count()))
-		x.e.cluster.Take(n, s.GPUs, s.Need)
-		x.e.seats[s.Seat] = taken
-		x.e.calendar.SetUntil(n, s.GPUs, time.Unix(0, s.Until))
+		r := x.running[*s.Run]
+		if s.Seat.Member < 0 || s.Seat.Member >= len(r.seats) {
+			return fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errPlace)
+		}
+		x.e.runs.occupy(s.Seat, r, h, r.end)
 	}
 	return nil
 }
 
 // queue restores who waits, and what they were told.
 func (x *restoration) queue() error {
-	if err := x.classes(); err != nil {
-		return err
-	}
 	for _, w := range x.snapshot.Waiting {
 		if err := x.waiter(w); err != nil {
 			return fmt.Errorf("gang %s, which waits: %w", w.Gang.ID, err)
 		}
 	}
 	for i, t := range x.snapshot.Tiers {
-		x.e.tiers[i].first, x.e.tiers[i].kept = x.e.waiting[t.First], x.e.waiting[t.Kept]
+		x.e.tiers[i].leader, x.e.tiers[i].kept = x.e.queue.byID[t.First], x.e.queue.byID[t.Kept]
 	}
 	for i, r := range x.snapshot.Runs {
 		for _, id := range r.Behind {
-			w := x.e.waiting[id]
+			w := x.e.queue.byID[id]
 			if w == nil {
 				return fmt.Errorf("attempt %d of gang %s passed gang %s, which does not wait", r.Attempt, r.ID, id)
 			}
-			x.running[i].behind = append(x.running[i].behind, w)
-		}
-	}
-	return nil
-}
-
-func (x *restoration) classes() error {
-	for i, t := range x.snapshot.Tiers {
-		for _, p := range t.Classes {
-			sh, err := x.shape(p.Shape)
-			if err != nil {
-				return fmt.Errorf("those of one shape in tier %q: %w", t.Name, err)
-			}
-			of := &class{shape: sh, tier: x.e.tiers[i], least: p.Least, code: p.Code, next: p.Code, lostIn: p.LostIn, lostAt: p.LostAt}
-			if p.Spared != "" {
-				of.spared = x.e.ledger.Account(p.Spared)
-			}
-			sh.classes, of.tier.classes = append(sh.classes, of), append(of.tier.classes, of)
+			x.running[i].overtook = append(x.running[i].overtook, w)
 		}
 	}
 	return nil
@@ -265,27 +216,18 @@ func (x *restoration) waiter(s WaiterState) error {
 		return errors.New("it has no specification")
 	case s.Gang.Spec.Sound() != nil:
 		return s.Gang.Spec.Sound()
-	case e.waiting[s.Gang.ID] != nil:
+	case e.queue.byID[s.Gang.ID] != nil:
 		return errors.New("it is there twice")
 	case e.tier(s.Gang.Spec.Tier) == nil:
 		return fmt.Errorf("tier %q is not among the tiers", s.Gang.Spec.Tier)
 	}
-	w := &waiter{
-		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), shape: sh, estimate: s.Estimate,
-		code: s.Code, own: s.Own, ahead: s.For, entered: s.Entered, phase: phase(s.Phase), start: s.Start,
-		since: s.Since, due: s.Due, deadline: s.Deadline, passed: s.Passed, leading: s.Leading,
+	w := &pending{
+		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), estimate: s.Estimate, setbacks: s.Setbacks,
+		promise: promise{s.Start, s.Since, s.Due}, passed: s.Passed, leading: s.Leading, wait: waitState{obstacle: obstacle{s.Code, s.For}},
 	}
-	w.shortest = w.atLeast()
-	if s.Holds {
-		w.claims = theRound
-	}
-	sh.gangs++
-	e.use(sh)
-	e.await(w)
-	w.tier.insert(w)
-	e.unknown = e.unknown || sh.unknown()
-	if s.Look {
-		e.look(w)
+	w.setShape(sh)
+	if e.queue.add(w); s.Code == gang.CodeFairShare {
+		w.subqueue.wait.lost = true
 	}
 	return nil
 }
@@ -307,8 +249,8 @@ func (x *restoration) plans() error {
 			return fmt.Errorf("what is held for gang %s: %w", p.Owner, err)
 		}
 		of := &plan{
-			owner: p.Owner, resizes: p.Resizes, found: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
-			at: at, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
+			owner: p.Owner, resizes: p.Resizes, phase: phase(p.Phase), target: &placement.Result{Members: p.Place, Size: p.Size.size(x.e.cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
+			holds: at, by: p.By, tenant: x.e.ledger.Account(p.Tenant), more: p.More,
 		}
 		for _, v := range p.Victims {
 			if v < 0 || v >= len(x.running) {
@@ -316,7 +258,7 @@ func (x *restoration) plans() error {
 			}
 			of.victims = append(of.victims, x.running[v])
 		}
-		if w := x.e.waiting[p.Owner]; w != nil && p.Begun {
+		if w := x.e.queue.byID[p.Owner]; w != nil && p.Begun {
 			w.plan = of
 		}
 		for at, r := range x.snapshot.Runs {
@@ -324,7 +266,7 @@ func (x *restoration) plans() error {
 				x.running[at].plan = of
 			}
 		}
-		x.e.keep(of)
+		x.e.plans.add(of)
 	}
 	return nil
 }
@@ -341,7 +283,10 @@ func (x *restoration) holds(p gang.Placement) ([]reservation.Hold, error) {
 func (x *restoration) claims() error {
 	for _, s := range x.snapshot.Claims {
 		c := &reservation.Reservation{Owner: s.Owner, Resizing: s.Run, From: s.From, Until: s.Until, Start: s.Start}
-		w, r := x.e.ownerOf(c), x.e.runs[s.Owner]
+		w, r := x.e.queue.byID[s.Owner], x.e.runs.byID[s.Owner]
+		if s.Run {
+			w = nil
+		}
 		switch {
 		case w != nil:
 			c.Need = w.Spec.MemberNeed
@@ -359,7 +304,8 @@ func (x *restoration) claims() error {
 		}
 		x.e.calendar.Add(c)
 		if w != nil && w.plan == nil {
-			c.Idle, w.claim = c.Free(), c
+			c.Idle, w.reservation = c.Free(), c
+			x.e.queue.reserved = append(x.e.queue.reserved, w)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 )
 
 // Snapshot is all of an engine between two events that its next decisions depend
-// on, as a value: what can be derived from the rest is not in it. An engine that
+// on, as a value: caches, and what can be derived from the rest, are not in it. An engine that
 // is restored from it decides as the one would that it was taken of. Snapshots of
 // engines that had the same events are equal.
 //
@@ -36,62 +36,35 @@ type Snapshot struct {
 	PlansAt   []time.Time      `json:"plans_at,omitempty"`
 	Windows   []Window         `json:"windows,omitempty"` // by their beginning
 	// Shut are the nodes that are within one, as they are observed, by ID.
-	Shut []cluster.Spec `json:"shut,omitempty"`
-	// Decisions, Starts and Stops count these, CalledOff the stops that were called off
-	// and the claims that were given up. Room counts what could let a gang start that
-	// did not fit before.
-	Decisions uint64 `json:"decisions"`
-	Room      uint64 `json:"room"`
-	Starts    uint64 `json:"starts"`
-	Stops     uint64 `json:"stops"`
-	CalledOff uint64 `json:"called_off"`
-	Counts    Counts `json:"counts"`
+	Shut   []cluster.Spec `json:"shut,omitempty"`
+	Counts Counts         `json:"counts"`
 	// Demand sizes the warm pools. Loads are the measured load times, by model.
 	Demand warmpool.State           `json:"demand,omitzero"`
 	Loads  map[string]time.Duration `json:"loads_ns,omitempty"`
 }
 
-// TierState is a tier's credit in GPU-seconds, its first blocked gang and the one
-// that keeps its place, and the gangs of a shape that wait in it, together.
+// TierState is a tier's credit in GPU-seconds, its first blocked gang, and the gang that keeps
+// its position.
 type TierState struct {
-	Name    string       `json:"name"`
-	Credit  float64      `json:"credit,omitempty"`
-	First   gang.ID      `json:"first,omitempty"`
-	Kept    gang.ID      `json:"kept,omitempty"`
-	Classes []ClassState `json:"piles,omitempty"`
-}
-
-// ClassState is what those of one shape and tier were told, and to whom they lost
-// their room.
-type ClassState struct {
-	Shape  int           `json:"shape"`
-	Least  time.Duration `json:"least_ns"`
-	Code   gang.Code     `json:"code,omitempty"`
-	LostIn uint64        `json:"lost_in,omitempty"`
-	LostAt uint64        `json:"lost_at,omitempty"`
-	Spared string        `json:"spared,omitempty"`
+	Name       string        `json:"name"`
+	Credit     float64       `json:"credit,omitempty"`
+	BlockedFor time.Duration `json:"blocked_for_ns,omitempty"`
+	First      gang.ID       `json:"first,omitempty"`
+	Kept       gang.ID       `json:"kept,omitempty"`
 }
 
 // TenantState is a tenant's decayed use in GPUs.
 type TenantState struct {
 	Name string  `json:"name"`
 	Past float64 `json:"past,omitempty"`
-	Told int     `json:"told,omitempty"`
 }
 
-// ShapeState is where gangs of one shape may run, and what is known of that.
+// ShapeState is where the gangs of one shape may run.
 type ShapeState struct {
-	Key    string      `json:"key"`
-	Model  string      `json:"model,omitempty"`
-	Sizes  []SizeState `json:"sizes"`
-	Pooled bool        `json:"pooled,omitempty"`
-	// Listed: gangs that come get this one.
-	Listed bool `json:"listed,omitempty"`
-	// Failed is the room in which none of its sizes fitted, Futile the state, by
-	// tier, in which no victims helped.
-	Failed uint64            `json:"failed,omitempty"`
-	Stuck  bool              `json:"stuck,omitempty"`
-	Futile map[string]uint64 `json:"futile,omitempty"`
+	Key         string      `json:"key"`
+	Model       string      `json:"model,omitempty"`
+	Sizes       []SizeState `json:"sizes"`
+	LoadMatters bool        `json:"pooled,omitempty"`
 }
 
 // SizeState is what placement needs to know of a size. Levels are counted from
@@ -113,53 +86,51 @@ type SizeState struct {
 	Slower    float64   `json:"slower"`
 }
 
-// WaiterState is a gang that waits.
+// WaiterState is a pending gang.
 type WaiterState struct {
 	Gang     Gang          `json:"gang"`
 	Estimate time.Duration `json:"estimate_ns"`
 	Shape    int           `json:"shape"`
-	// Code is its own, Own that it has one. Look has it found anew.
+	Setbacks int           `json:"setbacks,omitempty"`
+	// Code is why it waits, and For the gang ahead of it, if the code is about one.
 	Code gang.Code `json:"code,omitempty"`
-	Own  bool      `json:"own,omitempty"`
-	Look bool      `json:"look,omitempty"`
-	// For names who is ahead, where the code is about that.
-	For      gang.ID       `json:"for,omitempty"`
-	Entered  uint64        `json:"entered"`
-	Phase    int           `json:"phase,omitempty"`
-	Start    time.Time     `json:"start,omitzero"`
-	Holds    bool          `json:"holds,omitempty"` // a reservation
-	Since    time.Time     `json:"since,omitzero"`  // when it came to hold one
-	Due      time.Time     `json:"due,omitzero"`
-	Deadline time.Time     `json:"deadline,omitzero"`
-	Passed   int           `json:"passed,omitempty"`
-	Leading  time.Duration `json:"leading_ns,omitempty"`
+	For  gang.ID   `json:"for,omitempty"`
+	// Start, Since and Due describe its last reservation.
+	Start   time.Time     `json:"start,omitzero"`
+	Since   time.Time     `json:"since,omitzero"`
+	Due     time.Time     `json:"due,omitzero"`
+	Passed  int           `json:"passed,omitempty"`
+	Leading time.Duration `json:"leading_ns,omitempty"`
 }
 
 // RunState is an attempt that holds GPUs.
 type RunState struct {
-	ID         gang.ID        `json:"id"`
-	Seq        uint64         `json:"seq"`
-	Attempt    int            `json:"attempt"`
-	Newest     bool           `json:"newest"`
-	Spec       *gang.Spec     `json:"spec"`
-	Shape      int            `json:"shape"`
-	Place      gang.Placement `json:"place"`
-	Size       SizeState      `json:"size"`
-	GPU        string         `json:"gpu,omitempty"`
-	Began      time.Time      `json:"began"`
-	Ready      time.Time      `json:"ready"`
-	Done       time.Duration  `json:"done_ns,omitempty"`
-	Rate       float64        `json:"rate"`
-	Saved      time.Duration  `json:"saved_ns,omitempty"`
-	TellsSaves bool           `json:"tells_saves,omitempty"`
-	Estimate   time.Duration  `json:"estimate_ns"`
-	End        time.Time      `json:"end"`
-	Owed       bool           `json:"owed,omitempty"`
-	Cold       bool           `json:"cold,omitempty"`
-	Passing    bool           `json:"passing,omitempty"` // it was let go before others
-	Behind     []gang.ID      `json:"behind,omitempty"`
-	Stop       *Stop          `json:"stop,omitempty"`
-	Plan       *int           `json:"plan,omitempty"`
+	ID          gang.ID        `json:"id"`
+	Seq         uint64         `json:"seq"`
+	Attempt     int            `json:"attempt"`
+	Newest      bool           `json:"newest"`
+	Spec        *gang.Spec     `json:"spec"`
+	Shape       int            `json:"shape"`
+	Place       gang.Placement `json:"place"`
+	Size        SizeState      `json:"size"`
+	GPU         string         `json:"gpu,omitempty"`
+	Began       time.Time      `json:"began"`
+	Ready       time.Time      `json:"ready"`
+	Done        time.Duration  `json:"done_ns,omitempty"`
+	Rate        float64        `json:"rate"`
+	Saved       time.Duration  `json:"saved_ns,omitempty"`
+	TellsSaves  bool           `json:"tells_saves,omitempty"`
+	Estimate    time.Duration  `json:"estimate_ns"`
+	End         time.Time      `json:"end"`
+	Owed        bool           `json:"owed,omitempty"`
+	Cold        bool           `json:"cold,omitempty"`
+	Unconfirmed bool           `json:"unconfirmed,omitempty"`
+	Slice       time.Duration  `json:"slice_ns,omitempty"`
+	Setbacks    int            `json:"setbacks,omitempty"`
+	Passing     bool           `json:"passing,omitempty"` // it was let go before others
+	Behind      []gang.ID      `json:"behind,omitempty"`
+	Stop        *Stop          `json:"stop,omitempty"`
+	Plan        *int           `json:"plan,omitempty"`
 }
 
 // SeatState is the GPUs of a member; its run is nil where nothing is known of it,
@@ -177,6 +148,7 @@ type SeatState struct {
 type PlanState struct {
 	Owner   gang.ID        `json:"owner"`
 	Resizes bool           `json:"resizes,omitempty"`
+	Phase   int            `json:"phase,omitempty"`
 	Begun   bool           `json:"begun,omitempty"` // its owner waits for it
 	Place   gang.Placement `json:"place"`
 	Size    SizeState      `json:"size"`
@@ -209,7 +181,7 @@ type HoldState struct {
 // Snapshot copies the state. What it shares with the engine does not change. It
 // may not be taken while an event is applied.
 func (e *Engine) Snapshot() Snapshot {
-	s := e.copyState(slices.Values(slices.SortedFunc(maps.Values(e.waiting), bySeq)))
+	s := copyState(e, slices.Values(slices.SortedFunc(maps.Values(e.queue.byID), bySeq)))
 	s.normalize()
 	return s
 }
@@ -218,7 +190,7 @@ func (e *Engine) Snapshot() Snapshot {
 type Capture struct{ state Snapshot }
 
 // Capture copies the state without sorting it.
-func (e *Engine) Capture() Capture { return Capture{e.copyState(maps.Values(e.waiting))} }
+func (e *Engine) Capture() Capture { return Capture{copyState(e, maps.Values(e.queue.byID))} }
 
 // Snapshot completes the capture, on any goroutine. Only the numbering of its shapes can
 // differ from Engine.Snapshot.
@@ -241,52 +213,51 @@ func (s *Snapshot) normalize() {
 	}
 }
 
-func (e *Engine) copyState(waiting iter.Seq[*waiter]) Snapshot {
-	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int, len(e.ends)), plans: make(map[*plan]int)}
+func copyState(e *Engine, waiting iter.Seq[*pending]) Snapshot {
+	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int, len(e.runs.byEnd))}
 	s := Snapshot{
-		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plansAt),
-		Decisions: e.decision, Room: e.room, Starts: e.starts, Stops: e.stopped, CalledOff: e.called, Counts: e.Counts,
-		Demand: e.pools.Snapshot(),
+		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plans.preemptions),
+		Windows: slices.Clone(e.windows.planned), Counts: e.Counts, Demand: e.pools.Snapshot(),
 	}
-	if len(e.learned) > 0 {
-		s.Loads = maps.Clone(e.learned)
+	if len(e.models.learned) > 0 {
+		s.Loads = maps.Clone(e.models.learned)
 	}
-	for i, p := range e.plans {
-		x.plans[p] = i
-	}
-	s.Waiting, s.Runs, s.Seats = slices.Grow(s.Waiting, len(e.waiting)), slices.Grow(s.Runs, len(e.ends)), slices.Grow(s.Seats, len(e.seats))
+	s.Waiting, s.Runs, s.Seats = slices.Grow(s.Waiting, len(e.queue.byID)), slices.Grow(s.Runs, len(e.runs.byEnd)), slices.Grow(s.Seats, len(e.runs.seats))
 	for w := range waiting {
 		s.Waiting = append(s.Waiting, x.waiter(w))
 	}
-	for i, r := range e.ends {
+	for i, r := range e.runs.byEnd {
 		x.runs[r] = i
 		s.Runs = append(s.Runs, x.run(r))
 	}
 	for _, t := range e.tiers {
-		s.Tiers = append(s.Tiers, x.tier(t))
+		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.credit, BlockedFor: t.blockedFor, First: queuedID(t.leader), Kept: queuedID(t.kept)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
-		t := e.ledger.Accounts()[name]
-		s.Tenants = append(s.Tenants, TenantState{name, t.Past, t.Reported})
+		s.Tenants = append(s.Tenants, TenantState{name, e.ledger.Accounts()[name].Past})
 	}
-	for at, held := range e.seats {
+	for at, held := range e.runs.seats {
 		s.Seats = append(s.Seats, x.seat(at, held))
 	}
-	s.Windows = slices.Clone(e.windows)
-	for _, id := range slices.Sorted(maps.Keys(e.shut)) {
-		s.Shut = append(s.Shut, *e.shut[id])
+	for _, id := range slices.Sorted(maps.Keys(e.windows.closed)) {
+		s.Shut = append(s.Shut, *e.windows.closed[id])
 	}
-	for _, p := range e.plans {
+	for _, p := range e.plans.all {
 		s.Plans = append(s.Plans, x.plan(p))
 	}
-	for _, c := range e.calendar.All() {
-		s.Claims = append(s.Claims, x.claim(c))
+	for _, r := range e.calendar.All() {
+		s.Claims = append(s.Claims, x.claim(r))
 	}
 	s.Shapes = x.list
 	return s
 }
 
-func bySeq(a, b *waiter) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) }
+func queuedID(w *pending) gang.ID {
+	if w.queued() {
+		return w.ID
+	}
+	return ""
+}
 
 func (s Seat) compare(o Seat) int {
 	return cmp.Or(cmp.Compare(s.ID, o.ID), cmp.Compare(s.Attempt, o.Attempt), cmp.Compare(s.Member, o.Member))
@@ -298,7 +269,6 @@ type capture struct {
 	shapes map[*shape]int
 	list   []ShapeState
 	runs   map[*run]int
-	plans  map[*plan]int
 }
 
 // shape is the place of a shape, which is listed when it is met first.
@@ -307,53 +277,30 @@ func (x *capture) shape(s *shape) int {
 	if known {
 		return at
 	}
-	out := ShapeState{Key: s.key, Pooled: s.pooled, Model: s.lane, Listed: x.e.shapes[s.key] == s, Failed: s.failed, Stuck: s.stuck}
+	out := ShapeState{Key: s.key, LoadMatters: s.loadMatters, Model: s.lane}
 	for _, z := range s.sizes {
 		out.Sizes = append(out.Sizes, sizeState(z))
-	}
-	for t, stand := range s.futile {
-		if out.Futile == nil {
-			out.Futile = make(map[string]uint64)
-		}
-		out.Futile[t.Name] = stand
 	}
 	x.shapes[s], x.list = len(x.list), append(x.list, out)
 	return x.shapes[s]
 }
 
-func (x *capture) waiter(w *waiter) WaiterState {
+func (x *capture) waiter(w *pending) WaiterState {
 	return WaiterState{
-		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Code: w.code, Own: w.own, Look: w.seen, For: w.ahead, Entered: w.entered,
-		Phase: int(w.phase), Start: w.start, Holds: w.claims == x.e.decided, Since: w.since, Due: w.due, Deadline: w.deadline, Passed: w.passed, Leading: w.leading,
+		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Setbacks: w.setbacks, Code: w.wait.code, For: w.wait.by,
+		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, Passed: w.passed, Leading: w.leading,
 	}
-}
-
-func (x *capture) tier(t *tier) TierState {
-	out := TierState{Name: t.Name, Credit: t.credit}
-	if x.e.isWaiting(t.first) {
-		out.First = t.first.ID
-	}
-	if x.e.isWaiting(t.kept) {
-		out.Kept = t.kept.ID
-	}
-	for _, p := range t.classes {
-		state := ClassState{Shape: x.shape(p.shape), Least: p.least, Code: p.code, LostIn: p.lostIn, LostAt: p.lostAt}
-		if p.spared != nil {
-			state.Spared = p.spared.Name
-		}
-		out.Classes = append(out.Classes, state)
-	}
-	return out
 }
 
 func (x *capture) run(r *run) RunState {
 	out := RunState{
-		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs[r.id] == r, Spec: r.spec, Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
-		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.tellsSaves,
-		Estimate: r.estimate, End: r.end, Owed: r.owed, Cold: r.cold, Passing: r.passing,
+		ID: r.id, Seq: r.seq, Attempt: r.attempt, Newest: x.e.runs.byID[r.id] == r, Spec: r.spec, Shape: x.shape(r.shape), Place: r.place, Size: sizeState(r.size),
+		GPU: r.gpu, Began: r.began, Ready: r.ready, Done: r.done, Rate: r.rate, Saved: r.saved, TellsSaves: r.reportsSaves,
+		Estimate: r.estimate, End: r.end, Owed: r.owed, Cold: r.cold, Passing: r.backfilled,
+		Unconfirmed: r.unconfirmed, Slice: r.slice, Setbacks: r.setbacks,
 	}
-	for _, w := range r.behind {
-		if x.e.isWaiting(w) {
+	for _, w := range r.overtook {
+		if w.queued() {
 			out.Behind = append(out.Behind, w.ID)
 		}
 	}
@@ -361,7 +308,7 @@ func (x *capture) run(r *run) RunState {
 		stop := *r.stop
 		out.Stop = &stop
 	}
-	if at, has := x.plans[r.plan]; has {
+	if at := slices.Index(x.e.plans.all, r.plan); at >= 0 {
 		out.Plan = &at
 	}
 	return out
@@ -379,10 +326,10 @@ func (x *capture) seat(at Seat, s *seat) SeatState {
 
 func (x *capture) plan(p *plan) PlanState {
 	out := PlanState{
-		Owner: p.owner, Resizes: p.resizes, Place: p.found.Members, Size: sizeState(p.found.Size), GPU: p.found.GPU, Warm: p.found.Warm, End: p.found.End,
-		By: p.by, Tenant: p.tenant.Name, More: p.more,
+		Owner: p.owner, Resizes: p.resizes, Place: p.target.Members, Size: sizeState(p.target.Size), GPU: p.target.GPU, Warm: p.target.Warm, End: p.target.End,
+		Phase: int(p.phase), By: p.by, Tenant: p.tenant.Name, More: p.more,
 	}
-	if w := x.e.waiting[p.owner]; w != nil {
+	if w := x.e.queue.byID[p.owner]; w != nil {
 		out.Begun = w.plan == p
 	}
 	for _, v := range p.victims {

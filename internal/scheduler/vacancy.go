@@ -37,23 +37,23 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	var out []*Backlog
 	groups, requested := make(map[*class]*Backlog), make(map[string]int)
 	for _, id := range ids {
-		w := e.waiting[id]
-		if w == nil || w.Held || w.plan != nil || w.shape.unknown() || w.told() == gang.CodeWarmLane {
+		w := e.queue.byID[id]
+		if w == nil || w.Held || w.plan != nil || w.shape.unresolved() || w.wait.code == gang.CodeWarmLane {
 			continue
 		}
-		b, tenant, gpus := groups[w.class], w.Spec.Tenant, smallest(w.Spec)
+		b, tenant, gpus := groups[w.subqueue.class], w.Spec.Tenant, smallest(w.Spec)
 		if quota := w.tenant.MaxGPUs; quota > 0 && w.tenant.Running+requested[tenant]+gpus > quota && b != nil {
 			continue
 		}
 		requested[tenant] += gpus
 		if b == nil {
-			b = &Backlog{Sizes: slices.Clone(w.shape.sizes), Load: w.shape.load, shape: w.shape, tier: w.tier}
-			b.OverQuota, b.Constrained = true, w.told() == gang.CodeConstraint
-			out, groups[w.class] = append(out, b), b
+			b = &Backlog{Sizes: slices.Clone(w.sizes), Load: w.shape.load, shape: w.shape, tier: w.tier}
+			b.OverQuota, b.Constrained = true, w.wait.code == gang.CodeConstraint
+			out, groups[w.subqueue.class] = append(out, b), b
 		}
-		b.Gangs, b.OverQuota = append(b.Gangs, id), b.OverQuota && e.capped(w)
-		if w.claims == e.decided && (b.Reserved.IsZero() || w.start.Before(b.Reserved)) {
-			b.Reserved = w.start
+		b.Gangs, b.OverQuota = append(b.Gangs, id), b.OverQuota && w.overQuota()
+		if start := w.reservedStart(); !start.IsZero() && (b.Reserved.IsZero() || start.Before(b.Reserved)) {
+			b.Reserved = start
 		}
 	}
 	slices.SortStableFunc(out, func(a, b *Backlog) int { return cmp.Compare(a.tier.rank, b.tier.rank) })
@@ -62,7 +62,7 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 
 // Preempting reports whether a pending gang has been given GPUs and waits for their release.
 func (e *Engine) Preempting(id gang.ID) bool {
-	w := e.waiting[id]
+	w := e.queue.byID[id]
 	return w != nil && w.plan != nil
 }
 
@@ -82,7 +82,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 		return nil
 	}
 	r = e.placer.Relax(r)
-	releases := e.releasesFor(b, now)
+	releases := b.releases(e, now)
 	for _, model := range e.placer.ModelsFor(r) {
 		for _, n := range e.placer.Eligible(e.cluster.Root(), r, model, cluster.Usable) {
 			free, warm, before := n.Free().Count(), len(n.WarmSets(b.shape.lane, r.PerNode)), len(out)
@@ -96,7 +96,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 				}
 			}
 			if len(out) == before { // held by something whose end is unknown
-				out = append(out, Vacancy{Node: n, FreeIn: defaultEstimate})
+				out = append(out, Vacancy{Node: n, FreeIn: tuning.defaultEstimate})
 			}
 		}
 	}
@@ -110,13 +110,13 @@ type gpuRelease struct {
 	sameModel bool
 }
 
-func (e *Engine) releasesFor(b *Backlog, now time.Time) map[*cluster.Node][]gpuRelease {
+func (b *Backlog) releases(e *Engine, now time.Time) map[*cluster.Node][]gpuRelease {
 	out := make(map[*cluster.Node][]gpuRelease)
-	for _, r := range e.ends {
+	for _, r := range e.runs.byEnd {
 		in := max(0, r.end.Sub(now))
-		if !e.cfg.Policy.NoPreemption && b.tier.stops(r) && !r.spec.Pinned {
+		if !e.cfg.Policy.NoPreemption && b.tier.outranks(r) && !r.spec.Pinned {
 			// The extra second makes a free node the better choice.
-			in = min(in, max(0, r.began.Add(r.tier.Protected).Sub(now))+b.tier.Grace+time.Second)
+			in = min(in, max(0, r.protectedUntil(r.shape.lane == b.shape.lane).Sub(now))+b.tier.Grace+time.Second)
 		}
 		for _, s := range r.seats {
 			if s != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
-	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
@@ -40,11 +39,11 @@ type WindowGone struct {
 const MaxWindows = 100
 
 func (ev WindowSet) apply(e *Engine) error {
-	w := ev.Window
+	w, m := ev.Window, e.windows
 	refuse := func(text string, args ...any) error {
 		return fmt.Errorf("plan maintenance window %q: "+text, append([]any{w.Name}, args...)...)
 	}
-	at := slices.IndexFunc(e.windows, func(o Window) bool { return o.Name == w.Name })
+	others := slices.DeleteFunc(slices.Clone(m.planned), func(o Window) bool { return o.Name == w.Name })
 	switch _, known := e.cluster.Level(w.Level); {
 	case !w.Until.After(w.From):
 		return refuse("it ends at %s, and begins at %s", w.Until.Format(time.RFC3339), w.From.Format(time.RFC3339))
@@ -52,81 +51,90 @@ func (ev WindowSet) apply(e *Engine) error {
 		return refuse("it was over at %s", w.Until.Format(time.RFC3339))
 	case w.Level != "" && !known:
 		return refuse("the cluster has no level %q", w.Level)
-	case at < 0 && len(e.windows) >= MaxWindows:
+	case len(others) >= MaxWindows:
 		return refuse("there are %d already, and may be no more", MaxWindows)
 	}
-	if at >= 0 {
-		e.windows = slices.Delete(e.windows, at, at+1)
-	}
-	e.windows = append(e.windows, w)
-	slices.SortFunc(e.windows, func(a, b Window) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Name, b.Name)) })
-	return e.heedWindows()
+	m.planned = append(others, w)
+	slices.SortFunc(m.planned, func(a, b Window) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Name, b.Name)) })
+	return e.applyWindows()
 }
 
 func (ev WindowGone) apply(e *Engine) error {
-	at := slices.IndexFunc(e.windows, func(o Window) bool { return o.Name == ev.Name })
+	m := e.windows
+	at := slices.IndexFunc(m.planned, func(o Window) bool { return o.Name == ev.Name })
 	if at < 0 {
 		return fmt.Errorf("call maintenance window %q off: %w", ev.Name, ErrUnknown)
 	}
-	e.windows = slices.Delete(e.windows, at, at+1)
-	return e.heedWindows()
+	m.planned = slices.Delete(m.planned, at, at+1)
+	return e.applyWindows()
 }
 
-// turnWindows has those begin that are due, and forgets those that are over.
-func (e *Engine) turnWindows() error {
-	if len(e.windows) == 0 || e.now.Before(e.windowsTurn) {
-		return nil
-	}
-	e.windows = slices.DeleteFunc(e.windows, func(w Window) bool { return !w.Until.After(e.now) })
-	return e.heedWindows()
-}
-
-// heedWindows has each node be what the windows make of it, and notes when that
-// changes next.
-func (e *Engine) heedWindows() error {
-	e.findTurn()
+// applyWindows updates every node after a window was added or removed, began or ended.
+func (e *Engine) applyWindows() error {
+	m := e.windows
+	m.findNextChange(e.now)
 	var refused []error
 	for _, n := range slices.Clone(e.cluster.Nodes()) {
-		if spec := e.seen(n); e.during(&spec) != nil || e.shut[n.ID] != nil {
-			refused = append(refused, e.setNode(spec))
+		if spec := m.observed(n); m.active(&spec, e.now) != nil || m.closed[n.ID] != nil {
+			refused = append(refused, NodeSet{spec}.apply(e))
 		} else {
-			e.foresee(e.calendar.Timeline(n))
+			m.schedule(n, e.now)
 		}
 	}
-	e.called++ // what ends may start who could not
 	return errors.Join(refused...)
 }
 
-// findTurn notes when a window begins or ends next.
-func (e *Engine) findTurn() {
-	e.windowsTurn = time.Time{}
-	for _, w := range e.windows {
-		for _, at := range []time.Time{w.From, w.Until} {
-			if at.After(e.now) && (e.windowsTurn.IsZero() || at.Before(e.windowsTurn)) {
-				e.windowsTurn = at
-			}
-		}
-	}
+// maintenance holds the maintenance windows.
+type maintenance struct {
+	cluster  *cluster.Cluster
+	calendar *reservation.Calendar
+	planned  []Window // by start
+	// nextChange is when a window next begins or ends.
+	nextChange time.Time
+	// closed holds the observed state of the nodes that are in a window.
+	closed map[string]*cluster.Spec
 }
 
-// seen is a node as it was observed, whatever windows make of it.
-func (e *Engine) seen(n *cluster.Node) cluster.Spec {
-	if s := e.shut[n.ID]; s != nil {
+func newMaintenance(c *cluster.Cluster, cal *reservation.Calendar) *maintenance {
+	return &maintenance{cluster: c, calendar: cal, closed: make(map[string]*cluster.Spec)}
+}
+
+// expire drops the windows that have ended, and reports whether any has begun or ended.
+func (m *maintenance) expire(now time.Time) bool {
+	if len(m.planned) == 0 || now.Before(m.nextChange) {
+		return false
+	}
+	m.planned = slices.DeleteFunc(m.planned, func(w Window) bool { return !w.Until.After(now) })
+	return true
+}
+
+func (m *maintenance) findNextChange(now time.Time) {
+	next := wakeup{now: now}
+	for _, w := range m.planned {
+		next.add(w.From)
+		next.add(w.Until)
+	}
+	m.nextChange = next.at
+}
+
+func (m *maintenance) forgetNode(id string) { delete(m.closed, id) }
+
+// observed returns a node as it was reported, without the effect of windows.
+func (m *maintenance) observed(n *cluster.Node) cluster.Spec {
+	if s := m.closed[n.ID]; s != nil {
 		return *s
 	}
 	return n.Spec
 }
 
-// heeding is a node as it is by the windows: within one it is like one that is
-// drained.
-func (e *Engine) heeding(s cluster.Spec) cluster.Spec {
-	w := e.during(&s)
+// overlay marks an observed node as draining if it is in a window.
+func (m *maintenance) overlay(s cluster.Spec, now time.Time) cluster.Spec {
+	w := m.active(&s, now)
 	if w == nil {
-		delete(e.shut, s.ID)
+		delete(m.closed, s.ID)
 		return s
 	}
-	observed := s
-	e.shut[s.ID] = &observed
+	m.closed[s.ID] = new(s)
 	s.Schedulable, s.Draining = false, true
 	if s.Why == "" {
 		s.State, s.Why = cluster.NodeMaintenance, fmt.Sprintf("maintenance window %s, until %s", w.Name, w.Until.UTC().Format("2006-01-02 15:04 UTC"))
@@ -134,68 +142,69 @@ func (e *Engine) heeding(s cluster.Spec) cluster.Spec {
 	return s
 }
 
-// covers reports whether a window is of a node.
-func (w *Window) covers(s *cluster.Spec, c *cluster.Cluster) bool {
+func (m *maintenance) covers(w *Window, s *cluster.Spec) bool {
 	if slices.Contains(w.Nodes, s.ID) {
 		return true
 	}
 	if w.Level == "" {
 		return len(w.Nodes) == 0
 	}
-	at, known := c.Level(w.Level)
+	at, known := m.cluster.Level(w.Level)
 	return known && at < len(s.Domains) && s.Domains[at] == w.Domain
 }
 
-// during is the window in which a node is now; nil for none.
-func (e *Engine) during(s *cluster.Spec) *Window {
-	for i := range e.windows {
-		if w := &e.windows[i]; !w.From.After(e.now) && w.covers(s, e.cluster) {
+// active returns the window that a node is in, or nil.
+func (m *maintenance) active(s *cluster.Spec, now time.Time) *Window {
+	for i := range m.planned {
+		if w := &m.planned[i]; !w.From.After(now) && m.covers(w, s) {
 			return w
 		}
 	}
 	return nil
 }
 
-// nextWindow is the first window that lies ahead of a node; nil for none.
-func (e *Engine) nextWindow(n *cluster.Node) *Window {
-	if !e.calendar.Timeline(n).HitsWindow(reservation.Never) {
-		return nil // as of most nodes
-	}
-	for i := range e.windows {
-		if w := &e.windows[i]; w.From.After(e.now) && w.covers(&n.Spec, e.cluster) {
-			return w
+// upcoming lists a node's future windows, by start.
+func (m *maintenance) upcoming(n *cluster.Node, now time.Time) (out []*Window) {
+	for i := range m.planned {
+		if w := &m.planned[i]; w.From.After(now) && m.covers(w, &n.Spec) {
+			out = append(out, w)
 		}
 	}
-	return nil
+	return out
 }
 
-// foresee notes the windows that lie ahead of a node.
-func (e *Engine) foresee(b *reservation.Timeline) {
-	var closed []reservation.Span
-	for i := range e.windows {
-		w := &e.windows[i]
-		if w.From.After(e.now) && w.covers(&b.Node.Spec, e.cluster) {
-			closed = append(closed, reservation.Span{From: w.From.UnixNano(), Until: w.Until.UnixNano()})
+// schedule enters a node's future windows in the calendar.
+func (m *maintenance) schedule(n *cluster.Node, now time.Time) {
+	var spans []reservation.Span
+	for _, w := range m.upcoming(n, now) {
+		spans = append(spans, reservation.Span{From: w.From.UnixNano(), Until: w.Until.UnixNano()})
+	}
+	m.calendar.SetWindows(m.calendar.Timeline(n), spans)
+}
+
+// mustLeave reports whether a node's gangs must move elsewhere.
+func mustLeave(n *cluster.Node) bool { return n.Draining || !n.GoneAt.IsZero() }
+
+// evacuate stops the gangs that can checkpoint in time on nodes that are draining, in
+// maintenance or about to be reclaimed. Other gangs run for as long as the node lasts.
+func (e *Engine) evacuate() {
+	if !e.step.evacuate {
+		return
+	}
+	for _, r := range e.runs.byArrival() {
+		for _, s := range r.seats {
+			if s == nil || r.stop != nil || !e.cfg.Policy.checkpoints(r.spec) || !mustLeave(s.Node) {
+				continue
+			}
+			saved := e.now.Add(r.spec.Checkpoint.Cost)
+			switch n := s.Node; {
+			case n.GoneAt.IsZero() && e.windows.observed(n).Draining:
+				e.stop(r, Stop{Cause: Drained, Mode: Graceful, By: saved})
+			case n.GoneAt.IsZero():
+				e.stop(r, Stop{Cause: Maintained, Mode: Graceful, By: saved})
+			case !saved.After(n.GoneAt):
+				e.stop(r, Stop{Cause: Spot, Mode: Graceful, By: n.GoneAt})
+			}
 		}
 	}
-	e.calendar.SetWindows(b, closed)
-}
-
-// latest is when a gang would be over at a size, on whatever GPUs, if it began
-// after a delay.
-func (e *Engine) latest(w *waiter, z placement.Size, delay time.Duration) int64 {
-	var takes time.Duration
-	for _, model := range e.placer.ModelsFor(z.Request) {
-		takes = max(takes, w.timing(e.now).RunTime(z, model))
-	}
-	return e.now.Add(delay + w.timing(e.now).Startup(false) + takes).UnixNano()
-}
-
-// wouldEnd is when the gang of a plan would be over if it started now.
-func (e *Engine) wouldEnd(p *plan) int64 {
-	w := e.waiting[p.owner]
-	if w == nil {
-		w = e.afterStop(e.runs[p.owner])
-	}
-	return e.now.Add(w.timing(e.now).Startup(false) + w.timing(e.now).RunTime(p.found.Size, p.found.GPU)).UnixNano()
 }

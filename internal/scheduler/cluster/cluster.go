@@ -70,6 +70,14 @@ func (c *Cluster) Node(id string) *Node { return c.byID[id] }
 // Models lists the GPU models that there are, by their first node.
 func (c *Cluster) Models() []string { return c.models }
 
+// GPUs counts the GPUs of all models in a view.
+func (c *Cluster) GPUs(v View) (n int) {
+	for _, model := range c.models {
+		n += c.root.GPUs(v, model)
+	}
+	return n
+}
+
 // LeastMemory is the memory that each node of a model has on its GPUs, or more,
 // in MiB.
 func (c *Cluster) LeastMemory(model string) int {

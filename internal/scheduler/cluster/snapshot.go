@@ -34,7 +34,9 @@ type WarmSet struct {
 	// Model is a gang.Spec.LaneKey, as are all models of warm lanes in this package.
 	Model string `json:"model"`
 	GPUs  Mask   `json:"gpus"`
-	// Released is when a gang last left the lane, in Unix nanoseconds; 0 if unknown.
+	// Loaded is when the lane got its model, and Released when a gang last left it. Both are
+	// in Unix nanoseconds, and 0 if unknown.
+	Loaded   int64 `json:"loaded_unix_ns,omitempty"`
 	Released int64 `json:"released_unix_ns,omitempty"`
 }
 

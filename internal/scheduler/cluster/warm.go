@@ -40,8 +40,12 @@ func (n *Node) HasWarm(model string, k int) bool {
 		slices.ContainsFunc(n.warm.declared, func(s WarmSet) bool { return s.Model == model && k > 0 && (s.GPUs&n.Free()).Count() >= k })
 }
 
-// Heat notes that a member of a model runs on GPUs; the empty model is none.
-func (n *Node) Heat(model string, gpus Mask) {
+// Heat records that some GPUs hold a model at a time, in Unix nanoseconds. The empty model
+// is none.
+func (n *Node) Heat(model string, gpus Mask, now int64) {
+	if slices.ContainsFunc(n.warm.ran, func(s WarmSet) bool { return s.Model == model && s.GPUs == gpus }) {
+		return
+	}
 	n.lanes.count(n, -1)
 	defer n.lanes.count(n, +1)
 	n.warm.ran = slices.DeleteFunc(n.warm.ran, func(s WarmSet) bool { return s.GPUs&gpus != 0 })
@@ -51,7 +55,7 @@ func (n *Node) Heat(model string, gpus Mask) {
 		}
 	}
 	if model != "" {
-		n.warm.ran = append(n.warm.ran, WarmSet{Model: model, GPUs: gpus})
+		n.warm.ran = append(n.warm.ran, WarmSet{Model: model, GPUs: gpus, Loaded: now})
 	}
 }
 

@@ -60,13 +60,9 @@ type Tenant struct {
 // Account is who pays, with what it has used.
 type Account struct {
 	Tenant
-	Waiting  int // gangs
-	Running  int // GPUs
-	Planned  int // GPUs more that plans hold for it
-	Reported int // how many both were when its gangs were told why they wait
-	// Overtaken counts its gangs that wait and were passed by younger ones that run:
-	// for each of the others its share is the same.
-	Overtaken int
+	Waiting int // gangs
+	Running int // GPUs
+	Planned int // GPUs more that plans hold for it
 	// Past is its decayed use in GPUs: ln 2 / half_life times the integral of its
 	// GPUs x 2^(-age / half_life). While it runs r GPUs it approaches r.
 	Past float64

@@ -10,23 +10,22 @@ import (
 type Queue[T any] struct {
 	items []T
 	seqs  []uint64
-	// runTimes is separate from items so that SkipLong reads contiguous memory.
+	// runTimes is separate from items so that Seek reads contiguous memory.
 	runTimes []time.Duration
 	cursor   int
 }
 
-// Insert adds an item with a lower bound on its run time, and returns its index.
-func (q *Queue[T]) Insert(seq uint64, item T, runTime time.Duration) int {
+// Insert adds an item with a lower bound on its run time.
+func (q *Queue[T]) Insert(seq uint64, item T, runTime time.Duration) {
 	i, _ := slices.BinarySearch(q.seqs, seq)
 	q.items = slices.Insert(q.items, i, item)
 	q.seqs = slices.Insert(q.seqs, i, seq)
 	q.runTimes = slices.Insert(q.runTimes, i, runTime)
-	return i
 }
 
-// Remove deletes an item, which must be present, and returns the index that it had.
-// The cursor neither skips nor repeats any other item.
-func (q *Queue[T]) Remove(seq uint64) int {
+// Remove deletes an item, which must be present. The cursor neither skips nor repeats
+// any other item.
+func (q *Queue[T]) Remove(seq uint64) {
 	i, _ := slices.BinarySearch(q.seqs, seq)
 	q.items = slices.Delete(q.items, i, i+1)
 	q.seqs = slices.Delete(q.seqs, i, i+1)
@@ -34,7 +33,6 @@ func (q *Queue[T]) Remove(seq uint64) int {
 	if i < q.cursor {
 		q.cursor--
 	}
-	return i
 }
 
 // All returns every item. The slice is valid until the queue changes.
@@ -49,23 +47,13 @@ func (q *Queue[T]) Rewind() { q.cursor = 0 }
 // Advance moves the cursor past one item.
 func (q *Queue[T]) Advance() { q.cursor++ }
 
-// Seek advances to the first item that skip rejects, and reports whether there is one.
-func (q *Queue[T]) Seek(skip func(T) bool) (item T, found bool) {
+// Seek advances to the first acceptable item whose run time is at most limit. If there is
+// none, it returns the zero value.
+func (q *Queue[T]) Seek(limit time.Duration, accept func(T) bool) (item T) {
 	for ; q.cursor < len(q.items); q.cursor++ {
-		if !skip(q.items[q.cursor]) {
-			return q.items[q.cursor], true
+		if q.runTimes[q.cursor] <= limit && accept(q.items[q.cursor]) {
+			return q.items[q.cursor]
 		}
 	}
-	return item, false
-}
-
-// SkipLong advances to the first item whose run time is below limit, or to the end.
-// It stays where it is if accept rejects that item.
-func (q *Queue[T]) SkipLong(limit time.Duration, accept func(T) bool) {
-	i := slices.IndexFunc(q.runTimes[q.cursor:], func(d time.Duration) bool { return d < limit })
-	if i < 0 {
-		q.cursor = len(q.items)
-	} else if accept(q.items[q.cursor+i]) {
-		q.cursor += i
-	}
+	return item
 }

@@ -1,5 +1,5 @@
 // Package warmpool decides how many lanes each model keeps warm, from recent demand,
-// and which weights are evicted first. A pool is the lanes of one model and width.
+// and how much a model needs each one. A pool is the lanes of one model and width.
 package warmpool
 
 import (
@@ -48,9 +48,9 @@ type Planner struct {
 	demand  map[cluster.Pool]Demand
 }
 
-// NewPlanner returns a planner that keeps a minimum number of lanes for each model.
-func NewPlanner(c *cluster.Cluster, minimum map[string]int) *Planner {
-	return &Planner{cluster: c, minimum: minimum, demand: make(map[cluster.Pool]Demand)}
+// NewPlanner returns a planner without any demand.
+func NewPlanner(c *cluster.Cluster) *Planner {
+	return &Planner{cluster: c, demand: make(map[cluster.Pool]Demand)}
 }
 
 // SetMinimum replaces the minimum number of lanes of each model.
@@ -120,29 +120,26 @@ func atRank(lanes []float64, rank int) float64 {
 	return max(0, lanes[min(rank, len(lanes)-1)])
 }
 
-// Short reports whether a pool is smaller than the demand of a tier and those above it.
-func (p *Planner) Short(pool cluster.Pool, rank int) bool {
-	return float64(p.cluster.PoolSize(pool)) < atRank(p.demand[pool].Lanes, rank)
-}
-
-// Spare returns how many lanes a pool can give to another model's gang of a tier. The
-// pool keeps the demand of that tier and those above, plus headroom, so that noise alone
-// moves few lanes. The standard deviation of Poisson load is its square root.
-func (p *Planner) Spare(pool cluster.Pool, rank int) int {
+// Spare reports whether a pool can give a lane to another model's gang of a tier. The pool
+// keeps the demand of that tier and those above, plus headroom, so that noise alone moves
+// few lanes. The standard deviation of Poisson load is its square root.
+func (p *Planner) Spare(pool cluster.Pool, rank int) bool {
 	demand := atRank(p.demand[pool].Lanes, rank)
-	return min(max(0, p.cluster.PoolSize(pool)-int(demand+headroom*math.Sqrt(demand))), p.aboveMinimum(pool.Model))
+	return p.cluster.PoolSize(pool) > int(demand+headroom*math.Sqrt(demand))
 }
 
-func (p *Planner) aboveMinimum(key string) int {
-	model := gang.ModelName(gang.ModelOfLaneKey(key))
+// Need estimates the probability that a pool's gangs, of any tier, need its last lane.
+func (p *Planner) Need(pool cluster.Pool) float64 {
+	demand := atRank(p.demand[pool].Lanes, math.MaxInt)
+	surplus := float64(p.cluster.PoolSize(pool)) - 0.5 - demand
+	return math.Erfc(surplus/math.Sqrt(2*(demand+negligible))) / 2
+}
+
+// AboveMinimum returns how many lanes the model of a pool has beyond its configured minimum.
+func (p *Planner) AboveMinimum(pool cluster.Pool) int {
+	model := gang.ModelName(gang.ModelOfLaneKey(pool.Model))
 	if p.minimum[model] == 0 {
 		return math.MaxInt
 	}
 	return max(0, p.cluster.ModelLanes(model)-p.minimum[model])
-}
-
-// surplus is a pool's size beyond all its demand, in standard deviations.
-func (p *Planner) surplus(pool cluster.Pool) float64 {
-	demand := atRank(p.demand[pool].Lanes, math.MaxInt)
-	return (float64(p.cluster.PoolSize(pool)) - demand) / math.Sqrt(demand+negligible)
 }

@@ -1,0 +1,297 @@
+package scheduler
+
+import (
+	"math"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// cache holds everything that the engine keeps only to save time: memoized values, and bounds
+// that rule out searches. When it is off, values are recomputed and the bounds rule out
+// nothing. The decisions are the same, and no snapshot includes it.
+//
+// Each group of fields is dropped by the method that it names. A method also drops the groups
+// below its own.
+type cache struct {
+	e   *Engine
+	off bool
+
+	// nodesChanged
+	stuckShapes map[*shape]bool
+
+	// eventApplied
+	victimBounds map[*tier]*victimBound
+	order        []*pending
+
+	// allocationChanged
+	demand *contention
+	pools  map[cluster.Pool]*poolValue
+	idle   map[idleKey][]lane
+
+	// reservationsChanged
+	barriers []int64
+	horizons map[*class]*horizon
+}
+
+// victimBound bounds the GPUs that a tier could get by preemption. Starts and stops only
+// lower it, so it holds for a whole decision. The memory is kept between decisions.
+type victimBound struct {
+	preemption.Bound
+	valid bool
+}
+
+type idleKey struct {
+	tier *tier
+	load time.Duration
+}
+
+// horizon bounds what the backfilling gangs of a class can do.
+type horizon struct {
+	// runTimes holds, by size, the longest run time with which a gang might start. longest is
+	// their maximum. A negative time means that nothing starts.
+	runTimes []time.Duration
+	longest  time.Duration
+	preempts bool
+}
+
+// maxStuckShapes limits the cache on a cluster whose nodes never change.
+const maxStuckShapes = 4096
+
+func newCache(e *Engine) *cache {
+	return &cache{
+		e: e, stuckShapes: make(map[*shape]bool), victimBounds: make(map[*tier]*victimBound),
+		pools: make(map[cluster.Pool]*poolValue), idle: make(map[idleKey][]lane), horizons: make(map[*class]*horizon),
+	}
+}
+
+// DisableCache makes the engine slower, and must not change its decisions. Tests use it.
+func (e *Engine) DisableCache() { e.cache.off = true }
+
+// nodesChanged follows a change of nodes, node sets or rules.
+func (c *cache) nodesChanged() {
+	clear(c.stuckShapes)
+	clear(c.victimBounds)
+	c.eventApplied()
+}
+
+// eventApplied follows any event, and the passing of time.
+func (c *cache) eventApplied() {
+	for _, b := range c.victimBounds {
+		b.valid = false
+	}
+	c.order = nil
+	c.allocationChanged()
+}
+
+// allocationChanged follows a start or a stop.
+func (c *cache) allocationChanged() {
+	c.demand = nil
+	clear(c.pools)
+	clear(c.idle)
+	c.reservationsChanged()
+}
+
+// reservationsChanged follows a change of the calendar's reservations.
+func (c *cache) reservationsChanged() {
+	c.barriers = c.barriers[:0]
+	clear(c.horizons)
+}
+
+func memoize[K comparable, V any](c *cache, values map[K]V, key K, compute func() V) V {
+	v, known := values[key]
+	if !known || c.off {
+		v = compute()
+		values[key] = v
+	}
+	return v
+}
+
+// stuck reports whether even the idle cluster, as it is now, could not run a shape.
+func (c *cache) stuck(s *shape) bool {
+	if len(c.stuckShapes) > maxStuckShapes+len(c.e.shapes.byKey) {
+		clear(c.stuckShapes)
+	}
+	return memoize(c, c.stuckShapes, s, func() bool {
+		return !slices.ContainsFunc(s.sizes, func(z placement.Size) bool { return c.e.placer.CouldRun(z.Request) })
+	})
+}
+
+// contention, poolValue and idleLanes must not be called after a change within a cluster trial.
+
+func (c *cache) contention() *contention {
+	if c.demand == nil || c.off {
+		c.demand = measureContention(c.e)
+	}
+	return c.demand
+}
+
+func (c *cache) poolValue(pool cluster.Pool) *poolValue {
+	return memoize(c, c.pools, pool, func() *poolValue { return valuePool(c.e, pool) })
+}
+
+func (c *cache) idleLanes(claim *laneClaim) []lane {
+	return memoize(c, c.idle, idleKey{claim.tier, claim.shape.load}, claim.idleLanes)
+}
+
+// queueOrder lists the pending gangs in order, and sets their positions.
+func (c *cache) queueOrder() []*pending {
+	if c.order == nil || c.off {
+		c.order = newOrdering(c.e, func(*pending) bool { return true }).all()
+		for i, w := range c.order {
+			w.wait.position = i + 1
+		}
+	}
+	return c.order
+}
+
+// victimBound covers the runs that a tier may preempt now.
+func (c *cache) victimBound(t *tier) *preemption.Bound {
+	b := memoize(c, c.victimBounds, t, func() *victimBound { return &victimBound{} })
+	if !b.valid {
+		b.valid = true
+		c.e.selector.ComputeBound(&b.Bound, func(yield func(*preemption.Holding) bool) {
+			for g := range lowerGroups(t, c.e.tiers) {
+				for _, r := range g.runs {
+					for i := 0; c.preemptible(r) && i < len(r.seats); i++ {
+						if s := r.seats[i]; s != nil && !yield(&s.Holding) {
+							return
+						}
+					}
+				}
+			}
+		})
+	}
+	return &b.Bound
+}
+
+func (c *cache) preemptible(r *run) bool {
+	return r.stop == nil && !c.e.now.Before(r.protectedUntil(true))
+}
+
+// clearable returns a function that lists the domains in which a tier's victims might make
+// room for a size. It returns nil if there are none.
+func (c *cache) clearable(t *tier, z *placement.Size) func(model string) []*cluster.Domain {
+	if c.off {
+		return func(model string) []*cluster.Domain { return c.e.shapes.usableDomains(z, model) }
+	}
+	b := c.victimBound(t)
+	if !b.MayFree(*z) {
+		return nil
+	}
+	return func(model string) []*cluster.Domain { return c.e.selector.Clearable(b, *z, model) }
+}
+
+// longestStart bounds the run time of a class's gangs that can backfill.
+func (c *cache) longestStart(class *class) time.Duration {
+	if c.off {
+		return math.MaxInt64
+	}
+	return c.horizon(class).longest
+}
+
+// mayStart is false if a gang cannot backfill.
+func (c *cache) mayStart(w *pending) bool {
+	if c.off {
+		return true
+	}
+	for i, limit := range c.horizon(w.subqueue.class).runTimes {
+		if w.shortestAt(&w.sizes[i]) <= limit {
+			return true
+		}
+	}
+	return false
+}
+
+// mayPreempt is false if no backfilling gang of a class can preempt.
+func (c *cache) mayPreempt(class *class) bool { return c.off || c.horizon(class).preempts }
+
+// nothing is the horizon of a class whose gangs can neither start nor preempt.
+var nothing = &horizon{longest: -1}
+
+func (c *cache) horizon(class *class) *horizon {
+	s, e := class.shape, c.e
+	claim := laneClaim{e, class.tier, s, allLanes}
+	if s.loadMatters {
+		claim.access = spareLanes
+	}
+	return memoize(c, c.horizons, class, func() *horizon {
+		if s.unresolved() {
+			return nothing
+		}
+		h := &horizon{longest: -1, runTimes: make([]time.Duration, len(s.sizes))}
+		for i := range s.sizes {
+			h.runTimes[i] = c.longestRun(&claim, s.sizes[i])
+			h.longest = max(h.longest, h.runTimes[i])
+			h.preempts = h.preempts || c.hasVictims(&claim, &s.sizes[i])
+		}
+		return h
+	})
+}
+
+// longestRun bounds the run time with which a gang starts at a size, warm or cold.
+func (c *cache) longestRun(claim *laneClaim, z placement.Size) time.Duration {
+	e := c.e
+	if !e.shapes.fits(&z) {
+		return -1
+	}
+	if !claim.shape.loadMatters {
+		return c.fitsFor(&z)
+	}
+	warm := z
+	warm.Warm = claim.shape.lane
+	longest := c.fitsFor(&warm)
+	defer e.cluster.Rollback(e.cluster.Mark())
+	claim.hideForbidden(&z)
+	return max(longest, c.fitsFor(&z)-claim.shape.load)
+}
+
+// fitsFor returns for how long a size fits on the free GPUs before reservations and windows
+// take too many of them. It is negative if it does not fit now.
+func (c *cache) fitsFor(z *placement.Size) time.Duration {
+	e := c.e
+	if !e.shapes.fits(z) {
+		return -1
+	}
+	if len(c.barriers) == 0 {
+		c.findBarriers()
+	}
+	at := sort.Search(len(c.barriers)-1, func(i int) bool {
+		defer e.cluster.Rollback(e.cluster.Mark())
+		e.fence(c.barriers[i] + 1)
+		return !e.shapes.fits(z)
+	})
+	return time.Duration(c.barriers[at] - e.now.UnixNano())
+}
+
+// findBarriers lists the times at which reservations and windows begin, ending with Never.
+func (c *cache) findBarriers() {
+	now := c.e.now.UnixNano()
+	for _, r := range c.e.calendar.All() {
+		c.barriers = append(c.barriers, max(r.From, now))
+	}
+	for _, w := range c.e.windows.planned {
+		c.barriers = append(c.barriers, max(w.From.UnixNano(), now))
+	}
+	c.barriers = append(c.barriers, reservation.Never)
+	slices.Sort(c.barriers)
+	c.barriers = slices.Compact(c.barriers)
+}
+
+// hasVictims is false if no preemptible runs within a claim's reach could make room for a size.
+func (c *cache) hasVictims(claim *laneClaim, z *placement.Size) bool {
+	if c.e.cfg.Policy.NoPreemption {
+		return false
+	}
+	for g := range lowerGroups(claim.tier, c.e.tiers) {
+		if claim.reaches(g.pool, z) && slices.ContainsFunc(g.runs, c.preemptible) {
+			return c.victimBound(claim.tier).MayFree(*z)
+		}
+	}
+	return false
+}

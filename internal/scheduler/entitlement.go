@@ -1,0 +1,133 @@
+package scheduler
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// entitlements holds the rules under which a gang passes higher tiers: its tenant's
+// guarantee, its tier's min_share, and the limit on floods.
+type entitlements struct{ e *Engine }
+
+func (e *Engine) entitlements() entitlements { return entitlements{e} }
+
+// CheckTenants reports whether gangs of these tenants may be submitted together: the number
+// of unconfigured tenants is limited. Its error is a *gang.RefusedError.
+func (e *Engine) CheckTenants(now time.Time, names ...string) error {
+	return e.ledger.Admit(now, names)
+}
+
+// withinGuarantee reports whether a gang's tenant stays within its guarantee with so many GPUs more.
+func (en entitlements) withinGuarantee(w *pending, gpus int) bool {
+	t := w.tenant
+	return t.Guaranteed > 0 && !en.e.cfg.Policy.Arrival && t.Running+t.Planned+gpus <= t.Guaranteed
+}
+
+// shortfall is how many GPUs a tier holds below its min_share. It is negative above it.
+func (en entitlements) shortfall(t *tier) float64 {
+	return t.MinShare*float64(en.e.capacity()) - float64(t.running)
+}
+
+// behind reports whether a tier's first gang might pass higher tiers.
+func (en entitlements) behind(t *tier) bool {
+	switch limit := en.e.cfg.FloodLimit; {
+	case t.queued == 0 || en.e.cfg.Policy.Arrival:
+		return false
+	case t.MinShare > 0:
+		return en.shortfall(t) > 0
+	default:
+		return t.rank > 0 && limit > 0 && t.blockedFor >= limit && float64(t.running) < tuning.floodShare*float64(en.e.capacity())
+	}
+}
+
+// passes returns the rule under which the first gang of a tier that is behind passes higher
+// tiers, or byShare if there is none.
+func (en entitlements) passes(w *pending) phase {
+	t := w.tier
+	switch {
+	case t.MinShare == 0 && en.flooded(w):
+		return byFlood
+	case t.MinShare > 0 && (float64(smallest(w.Spec)) <= en.shortfall(t) || t.credit >= en.creditCost(w)):
+		return byMinShare
+	}
+	return byShare
+}
+
+// flooded reports whether a heavier tenant than the gang's has queued more than the whole
+// cluster in a higher tier.
+func (en entitlements) flooded(w *pending) bool {
+	return slices.ContainsFunc(en.e.tiers[:w.tier.rank], func(higher *tier) bool {
+		return slices.ContainsFunc(higher.lines, func(l *line) bool {
+			return l.demand() > en.e.capacity() && l.tenant.Usage(0) > w.tenant.Usage(0)
+		})
+	})
+}
+
+// slice is how long a gang that passes higher tiers is protected from them.
+func (w *pending) slice() time.Duration {
+	restart := w.shape.load
+	if c := w.Spec.Checkpoint; c != nil {
+		restart = max(restart, c.Restore) + c.Cost
+	}
+	return max(tuning.minSlice, tuning.sliceRestarts*restart)
+}
+
+// creditCost is what a start on credit costs, in GPU-seconds. A gang that can checkpoint
+// pays for one slice at a time.
+func (en entitlements) creditCost(w *pending) float64 {
+	work := w.estimate - w.Done
+	if en.e.cfg.Policy.checkpoints(w.Spec) {
+		work = min(work, w.slice())
+	}
+	return float64(w.Spec.GPUs) * work.Seconds()
+}
+
+// grant returns how a gang that starts with so many GPUs is protected from higher tiers:
+// until it ends, or for a slice. It charges any credit that the start uses.
+func (en entitlements) grant(w *pending, gpus int, ph phase) (owed bool, slice time.Duration) {
+	switch {
+	case en.e.cfg.Policy.Arrival:
+	case float64(gpus) <= en.shortfall(w.tier), en.withinGuarantee(w, gpus):
+		return true, 0
+	case ph == byFlood:
+		return false, w.slice()
+	case ph == byMinShare && w.tier.credit >= en.creditCost(w):
+		if w.tier.credit -= en.creditCost(w); en.e.cfg.Policy.checkpoints(w.Spec) {
+			return false, w.slice()
+		}
+		return true, 0
+	}
+	return false, 0
+}
+
+// saver returns the gang for which a tier accumulates credit.
+func (en entitlements) saver(t *tier) *pending { return newOrdering(en.e, en.e.runnable).first(t) }
+
+// accrueCredit adds a tier's shortfall over some time to its credit.
+func (en entitlements) accrueCredit(t *tier, elapsed time.Duration) {
+	shortfall := en.shortfall(t)
+	if shortfall <= 0 {
+		return
+	}
+	limit := t.MinShare * float64(en.e.capacity()) * tuning.creditCap.Seconds()
+	if w := en.saver(t); w != nil {
+		limit = max(limit, en.creditCost(w))
+	}
+	t.credit = min(t.credit+shortfall*elapsed.Seconds(), max(limit, t.credit))
+}
+
+// entitledAt returns when time alone may let a tier's first gang pass, or the zero time.
+func (en entitlements) entitledAt(t *tier) time.Time {
+	e := en.e
+	switch {
+	case !t.leader.queued() || e.cfg.Policy.Arrival:
+	case t.MinShare == 0 && t.rank > 0:
+		return e.now.Add(e.cfg.FloodLimit - t.blockedFor)
+	case en.shortfall(t) > 0:
+		if w := en.saver(t); w != nil && en.passes(w) == byShare {
+			return e.now.Add(time.Duration(math.Ceil((en.creditCost(w) - t.credit) / en.shortfall(t) * float64(time.Second))))
+		}
+	}
+	return time.Time{}
+}

@@ -1,0 +1,69 @@
+package scheduler
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// feasibility answers questions about requests that need only the cluster: whether they
+// could ever run, and what they lack.
+type feasibility struct {
+	cluster *cluster.Cluster
+	placer  *placement.Placer
+}
+
+// fits reports whether a size fits on the free GPUs.
+func (f feasibility) fits(z *placement.Size) bool {
+	return z.PerNode > 0 && f.placer.HasNodes(&z.Request) &&
+		(z.Warm == "" || f.hasFreeLanes(cluster.Pool{Model: z.Warm, Width: z.PerNode}, z.Members)) &&
+		f.placer.Fits(f.placer.Relax(z.Request), cluster.Free)
+}
+
+// fitsFree reports whether any size fits on the free GPUs.
+func (f feasibility) fitsFree(sizes []placement.Size) bool {
+	for i := range sizes {
+		if f.fits(&sizes[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasFreeLanes is false if a pool certainly lacks free lanes on so many nodes.
+func (f feasibility) hasFreeLanes(pool cluster.Pool, nodes int) bool {
+	for range f.cluster.PoolNodes(pool, cluster.Free) {
+		if nodes--; nodes <= 0 {
+			break
+		}
+	}
+	return nodes <= 0
+}
+
+// fitsWarm reports whether any size of a shape fits on its free warm lanes.
+func (f feasibility) fitsWarm(s *shape) bool {
+	for _, z := range s.sizes {
+		if z.Warm = s.lane; f.fits(&z) {
+			return true
+		}
+	}
+	return false
+}
+
+// usableDomains lists the domains of the required level with enough usable nodes of a GPU model.
+func (f feasibility) usableDomains(z *placement.Size, model string) (domains []*cluster.Domain) {
+	f.placer.Descend(f.cluster.Root(), -1, z.Require,
+		func(d *cluster.Domain) bool { return d.NodesWith(cluster.Usable, model, z.PerNode) >= z.Members },
+		func(d *cluster.Domain) { domains = append(domains, d) })
+	return domains
+}
+
+// latestEnd is when a gang would end at a size, on any GPUs, if it started after a delay.
+func (f feasibility) latestEnd(t placement.Timing, z *placement.Size, delay time.Duration) int64 {
+	var longest time.Duration
+	for _, model := range f.placer.ModelsFor(z.Request) {
+		longest = max(longest, t.RunTime(*z, model))
+	}
+	return t.Now.Add(delay + t.Startup(false) + longest).UnixNano()
+}

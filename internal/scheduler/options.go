@@ -1,0 +1,281 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// action is how a gang gets its GPUs. If two options cost the same, the earlier action wins.
+type action int
+
+const (
+	startNow action = iota
+	preempt
+	wait
+)
+
+// option is one way for a gang to start.
+type option struct {
+	action action
+	target *placement.Result
+	holds  []reservation.Hold
+	// delay is the time until the gang holds the GPUs.
+	delay time.Duration
+	// victims is set for a preemption, with what stopping them wastes in GPU-seconds.
+	victims []*run
+	loss    float64
+	// reservation is set for a wait.
+	reservation *reservation.Reservation
+	price       price
+}
+
+// chooser lists and prices the options of one gang in its turn.
+type chooser struct {
+	*pass
+	pricing
+	phase phase
+	front bool
+	sizes []placement.Size
+	lanes laneClaim
+
+	best *option
+	// obstacle is the first reservation or window that ruled out a start. declined is set
+	// if the gang could have started or preempted.
+	obstacle obstacle
+	declined bool
+}
+
+func newChooser(p *pass, w *pending, ph phase) *chooser {
+	c := &chooser{pass: p, phase: ph, front: p.atFront(w.tier), sizes: w.allowedSizes()}
+	c.lanes = laneClaim{p.e, w.tier, w.shape, c.access(w)}
+	c.pricing = newPricing(p.e, w, &c.lanes)
+	return c
+}
+
+// access returns the lanes that a gang may evict.
+func (c *chooser) access(w *pending) access {
+	switch {
+	case w.Spec.Warmup:
+		return warmupLanes
+	case !w.shape.loadMatters, c.phase == byGuarantee, c.phase == byFlood:
+		return allLanes
+	case !c.front:
+		return spareLanes
+	case w.leading >= tuning.patience*w.shape.load, len(c.e.runs.byID) == 0: // no lane will be freed
+		return allLanes
+	}
+	return unheldLanes
+}
+
+// choose returns the cheapest option, or nil. It tries warm lanes and then any GPUs, and
+// skips the searches that cannot improve on the best option so far.
+func (c *chooser) choose() *option {
+	w, e := c.gang, c.e
+	if w.Spec.Warmup {
+		c.offerWarmup()
+		return c.best
+	}
+	mayStart, mayPreempt := c.front || c.phase == byGuarantee || e.cache.mayStart(w), c.mayPreempt()
+	mayWait := c.front && !e.cfg.Policy.NoBackfill
+	warm := w.shape.loadMatters
+
+	if mayStart {
+		c.eachSize(warm, true, c.offerStart)
+	}
+	warmNow := c.satisfied()
+	if mayStart {
+		c.eachSize(true, false, c.offerStart)
+	}
+	if mayPreempt {
+		c.eachSize(warm && !warmNow && !c.roomToLoad(), true, c.offerPreemption)
+		c.eachSize(!c.satisfied(), false, c.offerPreemption)
+	}
+	if mayWait && !warmNow {
+		c.offerWaits()
+	}
+	return c.best
+}
+
+// satisfied reports whether an option that meets the gang's service levels has been found.
+func (c *chooser) satisfied() bool { return c.best != nil && c.best.price.misses == 0 }
+
+// eachSize calls offer for the sizes that might beat the best option, on warm lanes or anywhere.
+func (c *chooser) eachSize(enabled, warm bool, offer func(placement.Size)) {
+	for i := 0; enabled && i < len(c.sizes); i++ {
+		z := c.sizes[i]
+		if z.PerNode == 0 || z.Missing != "" || c.best != nil && !c.floor(&z, !warm && c.gang.shape.loadMatters).below(c.best.price) {
+			continue
+		}
+		if warm {
+			z.Warm = c.gang.shape.lane
+		}
+		offer(z)
+	}
+}
+
+// offer keeps an option if it is the cheapest so far. Only a service level justifies
+// a preemption by a gang that can start without one, and without a load.
+func (c *chooser) offer(o *option) {
+	o.price = c.priceOf(o)
+	c.declined = c.declined || o.action != wait
+	if b := c.best; b == nil || o.price.misses < b.price.misses ||
+		o.price.below(b.price) && (o.action == startNow || b.action != startNow || c.gang.shape.loadMatters && c.gang.laneSetup(b.holds) > 0) {
+		c.best = o
+	}
+}
+
+// offerStart offers starts on free GPUs. Where the best placement evicts weights, it also
+// looks for one that evicts less valuable ones.
+func (c *chooser) offerStart(z placement.Size) {
+	e := c.e
+	if z.Warm != "" && !e.shapes.fits(&z) {
+		return
+	}
+	best := c.fit(z)
+	if best == nil {
+		return
+	}
+	offer := func(f *placement.Result) {
+		c.offer(&option{action: startNow, target: f, holds: e.calendar.HoldsOf(f.Members)})
+	}
+	if !c.lanes.evicts(e.calendar.HoldsOf(best.Members)) {
+		offer(best)
+		return
+	}
+	c.declined = true
+	var found []*placement.Result
+	c.lanes.reveal(&z, func() (done bool) {
+		f := c.fit(z)
+		if done = f != nil && c.asGood(f, best); done || f != nil && c.gang.shape.loadMatters {
+			found = append(found, f)
+		}
+		return done
+	})
+	for _, f := range found {
+		offer(f)
+	}
+}
+
+// asGood reports whether a placement is no wider than another, and ends no later.
+func (c *chooser) asGood(f, than *placement.Result) bool {
+	placer := c.e.placer
+	return f.End <= than.End && placer.LevelOf(f.Members) >= placer.LevelOf(than.Members)
+}
+
+// fit places the gang on free GPUs where it delays no reservation and meets no window.
+func (c *chooser) fit(z placement.Size) *placement.Result {
+	e := c.e
+	f := e.placer.Place(c.timing, z)
+	if f == nil {
+		return nil
+	}
+	in := e.obstacleTo(f)
+	if in.code == "" {
+		return f
+	}
+	c.obstacle = cmp.Or(c.obstacle, in)
+	mark := e.cluster.Mark()
+	e.fence(f.End)
+	f = e.placer.Place(c.timing, z)
+	if e.cluster.Rollback(mark); f == nil || e.obstacleTo(f).code != "" {
+		return nil
+	}
+	return f
+}
+
+// fence hides, within a cluster trial, the GPUs that are reserved or in maintenance before a time.
+func (e *Engine) fence(until int64) {
+	e.calendar.Fence(until)
+	e.calendar.FenceWindows(until)
+}
+
+func (e *Engine) obstacleTo(f *placement.Result) obstacle {
+	holds := e.calendar.HoldsOf(f.Members)
+	if r := e.calendar.Conflict(f.Size.Need, holds, f.End); r != nil {
+		return obstacle{gang.CodeReservedOther, r.Owner}
+	}
+	if reservation.HitsWindow(holds, f.End) {
+		return obstacle{code: gang.CodeMaintenance}
+	}
+	return obstacle{}
+}
+
+// offerWaits offers the earliest reservations on warm lanes and on any GPUs. A late gang
+// keeps the GPUs that it has.
+func (c *chooser) offerWaits() {
+	w, e := c.gang, c.e
+	if r := e.calendar.Renew(w.reservation, c.sizes); r != nil && c.best == nil {
+		r.From = w.reservation.From
+		c.offerWait(r)
+		return
+	}
+	z := &c.sizes[0]
+	if w.shape.loadMatters && e.pools.ShortFor(w.shape.pool(z), w.tier.rank, z.Members) < tuning.underserved*w.shape.load {
+		if r := e.calendar.EarliestWarm(c.timing, c.sizes); r != nil && r.Start > e.now.UnixNano() {
+			c.offerWait(r)
+		}
+	}
+	if c.best != nil && (c.best.action != wait || c.best.delay <= w.shape.load) {
+		return
+	}
+	r := e.calendar.Earliest(c.timing, c.sizes, w.reservation)
+	if r != nil && (!w.shape.loadMatters || r.Start > e.now.UnixNano() && c.lanes.allows(r.Holds)) {
+		c.offerWait(r)
+	}
+}
+
+func (c *chooser) offerWait(r *reservation.Reservation) {
+	first, now := r.Holds[0], c.e.now
+	at := slices.IndexFunc(c.sizes, func(z placement.Size) bool { return z.GPUs() == len(r.Holds)*first.GPUs.Count() })
+	c.offer(&option{
+		action: wait, target: &placement.Result{Size: c.sizes[at], GPU: first.Timeline.Node.Model}, holds: r.Holds,
+		delay: startOf(r, now).Sub(now), reservation: r,
+	})
+}
+
+// offerWarmup offers a start on free GPUs outside the gang's own lanes. A warm-up only opens
+// a lane: it neither preempts nor reserves.
+func (c *chooser) offerWarmup() {
+	e, key := c.e, searchKey{class: c.gang.subqueue.class}
+	if c.searched[key] || len(c.sizes) == 0 || !e.shapes.fitsFree(c.sizes) {
+		return
+	}
+	c.searched[key] = true
+	var f *placement.Result
+	c.lanes.reveal(&c.sizes[0], func() bool {
+		f = c.fit(c.sizes[0])
+		return f != nil
+	})
+	if f != nil {
+		c.best = &option{action: startNow, target: f}
+	}
+}
+
+// reason returns why a front gang waits, if its class's reason does not apply.
+func (c *chooser) reason() obstacle {
+	e := c.e
+	switch {
+	case c.obstacle.code != "" && (!c.declined || c.obstacle.code == gang.CodeReservedOther && c.gang.shape.loadMatters && c.blockedOnWarm()):
+		return c.obstacle
+	case c.gang.shape.loadMatters && (c.declined || e.shapes.fitsFree(c.sizes)):
+		return obstacle{code: gang.CodeWarmLane}
+	}
+	return obstacle{}
+}
+
+// blockedOnWarm reports whether enough warm lanes are free, so that only reservations keep
+// the gang from them.
+func (c *chooser) blockedOnWarm() bool { return c.e.shapes.fitsWarm(c.gang.shape) }
+
+// roomToLoad reports whether the gang can load on a lightly loaded cluster. Preempting for a
+// warm lane would then only pass the load on to the victim.
+func (c *chooser) roomToLoad() bool {
+	e := c.e
+	return c.satisfied() && c.wastePrice == 0 && float64(e.cluster.GPUs(cluster.Free)) >= tuning.lightLoad*float64(e.capacity())
+}

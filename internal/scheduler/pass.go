@@ -1,0 +1,213 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// pass is one run of the pipeline over the queue. Reservations last for one pass.
+type pass struct {
+	e     *Engine
+	order *ordering
+	// blocked counts the blocked gangs of each tier, by rank. The first few are the tier's
+	// front: they may reserve, and pay to evict weights. The others only backfill.
+	blocked []int
+	// actions counts the starts, preemptions and resizes.
+	actions int
+	// passedOver is set once a gang has been left waiting, and repeat if an action may
+	// have changed the options of such a gang.
+	passedOver, repeat bool
+	// searched limits backfill to one victim search, or one warm-up, per class between actions.
+	searched map[searchKey]bool
+	// obstacles holds the reasons of the front gangs that have their own.
+	obstacles map[*pending]obstacle
+	// head is the gang that blocks all others under a policy without backfill.
+	head *pending
+}
+
+// searchKey identifies gangs with the same possible victims. tenant is set for a guarantee.
+type searchKey struct {
+	class  *class
+	tenant *fairshare.Account
+}
+
+// obstacle is why a gang does not start on free GPUs. The zero value is none.
+type obstacle struct {
+	code gang.Code
+	by   gang.ID
+}
+
+func newPass(e *Engine) *pass {
+	e.calendar.Reset(e.now)
+	for _, p := range e.plans.all {
+		e.calendar.Add(p.reservation(e.queue.byID[p.owner]))
+	}
+	e.cache.reservationsChanged()
+	return &pass{
+		e: e, order: newOrdering(e, e.runnable), blocked: make([]int, len(e.tiers)),
+		searched: make(map[searchKey]bool), obstacles: make(map[*pending]obstacle),
+	}
+}
+
+// run gives the gangs their turns, and reports whether another pass is needed.
+func (p *pass) run() (repeat bool) {
+	o := p.order
+	for _, t := range p.e.tiers {
+		for w, ph := o.entitled(t); w != nil && p.head == nil; w, ph = o.entitled(t) {
+			if blocked := p.turn(o.take(w), ph); blocked {
+				break
+			}
+		}
+	}
+	for _, t := range p.e.tiers {
+		for w := o.guaranteed(t); w != nil && p.head == nil; w = o.guaranteed(t) {
+			p.turn(o.take(w), byGuarantee)
+		}
+	}
+	served := p.e.tiers
+	for i, t := range p.e.tiers {
+		if p.serve(t); p.declinesFreeGPUs(t) {
+			served = served[:i+1]
+			break
+		}
+	}
+	p.grow(served)
+	return p.repeat
+}
+
+// serve gives a tier's gangs their turns by fair share.
+func (p *pass) serve(t *tier) {
+	rest := newBackfill(p, t)
+	for p.head == nil && t.queued > 0 {
+		w := p.order.take(p.order.ahead(t))
+		switch {
+		case w != nil:
+		case p.atFront(t):
+			w = p.order.take(p.order.next(t))
+		default:
+			p.passedOver, w = true, rest.next()
+		}
+		if w == nil {
+			return
+		}
+		p.turn(w, byShare)
+	}
+}
+
+func (p *pass) atFront(t *tier) bool { return p.blocked[t.rank] < p.e.cfg.Policy.reservations() }
+
+// turn takes a gang's cheapest option, and reports whether the gang is blocked.
+func (p *pass) turn(w *pending, ph phase) (blocked bool) {
+	c := newChooser(p, w, ph)
+	best := c.choose()
+	switch {
+	case best != nil && best.action == startNow:
+		p.launch(w, c.adjust(best.target), ph)
+		return false
+	case best != nil && best.action == preempt:
+		p.preempt(w, best, ph)
+		return false
+	}
+	if p.passedOver = true; w.Spec.Warmup {
+		return false
+	}
+	if c.front {
+		p.obstacles[w] = c.reason()
+		w.flag()
+	}
+	if best != nil {
+		p.reserve(w, best.reservation)
+	}
+	if p.blocked[w.tier.rank]++; p.e.cfg.Policy.NoBackfill {
+		p.head = w
+	}
+	return true
+}
+
+// acted notes a start, a preemption or a resize.
+func (p *pass) acted() {
+	p.actions++
+	p.repeat = p.repeat || p.passedOver || slices.ContainsFunc(p.e.tiers, p.order.behind)
+	clear(p.searched)
+}
+
+func (p *pass) launch(w *pending, f *placement.Result, ph phase) {
+	r := p.e.start(w, f, ph)
+	for _, res := range p.e.calendar.All() {
+		o := p.e.queue.holder(res)
+		if r.backfilled = r.backfilled || o != nil; o != nil && o.tier == w.tier && o.tenant == w.tenant && o.Seq < w.Seq {
+			o.passed += f.Size.GPUs()
+			r.overtook = append(r.overtook, o)
+		}
+	}
+	p.acted()
+}
+
+// preempt plans a gang's start, and stops or shrinks its victims.
+func (p *pass) preempt(w *pending, o *option, ph phase) {
+	e, grace := p.e, w.tier.Grace
+	o.target.End = reservation.After(o.target.End, grace)
+	made := &plan{owner: w.ID, phase: ph, target: o.target, holds: o.holds, victims: o.victims, by: e.now.Add(grace), tenant: w.tenant, more: o.target.Size.GPUs()}
+	w.setPlan(made)
+	p.commit(made, w)
+	e.plans.notePreemption(e.now)
+	for _, v := range o.victims {
+		s := Stop{Cause: Preempted, For: w.ID, By: made.by}
+		_, s.Mode = v.stopCost(e.now, grace, e.cfg.Policy)
+		if smaller := p.shrink(v, o.target.Size.Need, o.holds); smaller != nil {
+			s.Cause, s.To = Resized, smaller.Size.GPUs()
+			p.commit(&plan{owner: v.id, resizes: true, target: smaller, holds: e.calendar.HoldsOf(smaller.Members), by: made.by, tenant: v.tenant}, nil)
+		}
+		v.plan = made
+		e.stop(v, s)
+	}
+}
+
+// commit adds a plan. w is its owner, unless that is running.
+func (p *pass) commit(made *plan, w *pending) {
+	p.e.plans.add(made)
+	p.e.calendar.Add(made.reservation(w))
+	p.e.cache.reservationsChanged()
+	p.acted()
+}
+
+// declinesFreeGPUs reports whether one of a tier's gangs could start on unreserved GPUs, and
+// waits to avoid a load although its warm lanes are not due before that load would end.
+// Lower tiers must then wait as well, or they would start before it.
+func (p *pass) declinesFreeGPUs(t *tier) bool {
+	e := p.e
+	if e.cluster.GPUs(cluster.Free) == 0 || !e.models.keepsWarm() {
+		return false
+	}
+	defer e.cluster.Rollback(e.cluster.Mark())
+	e.calendar.Fence(reservation.Never)
+	for _, c := range t.classes {
+		if !c.shape.loadMatters || c.gpus == 0 || !e.shapes.fitsFree(c.shape.sizes) {
+			continue
+		}
+		for _, q := range c.subqueues {
+			if slices.ContainsFunc(q.All()[:min(len(q.All()), tuning.maxLookahead)], p.declines) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (p *pass) declines(w *pending) bool {
+	e := p.e
+	if r := w.reservation; r != nil && slices.Contains(e.calendar.All(), r) && r.Start < e.now.Add(w.shape.load).UnixNano() {
+		return false
+	}
+	if !e.runnable(w) {
+		return false
+	}
+	defer e.cluster.Rollback(e.cluster.Mark())
+	e.calendar.FenceWindows(e.now.Add(w.shape.load + w.shortest).UnixNano())
+	return e.shapes.fitsFree(w.allowedSizes())
+}

@@ -1,0 +1,220 @@
+package scheduler
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// pending is a gang in the queue.
+type pending struct {
+	Gang
+	tier   *tier
+	tenant *fairshare.Account
+	shape  *shape
+	sizes  []placement.Size // those of the shape, with this gang's run times
+	// subqueue is nil once the gang has left the queue.
+	subqueue *subqueue
+
+	// estimate covers the whole run, at the preferred size and speed 1. shortest is a lower
+	// bound on the remaining run time, at any size and on any GPU model.
+	estimate, shortest time.Duration
+	// setbacks counts its consecutive attempts that were preempted without progress.
+	setbacks int
+
+	// leading is how long it has been the first blocked gang of its tier.
+	leading time.Duration
+	// passed counts the GPUs held by later gangs of its tenant that backfilled past it.
+	passed int
+	// turn identifies the last ordering of the queue that yielded it.
+	turn uint64
+
+	// reservation is nil unless it held one in the last decision, or holds one in this.
+	reservation *reservation.Reservation
+	promise     promise
+	plan        *plan
+	wait        waitState
+}
+
+func bySeq(a, b *pending) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) }
+
+func (w *pending) queued() bool { return w != nil && w.subqueue != nil }
+
+// setShape sets the shape and everything that is derived from it.
+func (w *pending) setShape(s *shape) {
+	w.shape, w.sizes = s, s.sizesFor(w.Spec)
+	w.shortest = w.shortestRun()
+}
+
+// shortestAt is a lower bound on the remaining run time at a size.
+func (w *pending) shortestAt(z *placement.Size) time.Duration {
+	speed := 1.0
+	for _, v := range w.shape.speed {
+		speed = max(speed, v)
+	}
+	return time.Duration(float64(w.estimate-w.Done) * z.Slower / speed)
+}
+
+func (w *pending) shortestRun() time.Duration {
+	shortest := time.Duration(math.MaxInt64)
+	for i := range w.sizes {
+		shortest = min(shortest, w.shortestAt(&w.sizes[i]))
+	}
+	return shortest
+}
+
+// timing describes the remaining work for a start at now.
+func (w *pending) timing(now time.Time) placement.Timing {
+	t := placement.Timing{Now: now, Model: w.shape.lane, Load: w.shape.load, Work: w.estimate - w.Done, Speed: w.shape.speed}
+	if c := w.Spec.Checkpoint; c != nil && w.Done > 0 {
+		t.Restore = c.Restore
+	}
+	return t
+}
+
+// withinQuota reports whether a tenant may take so many GPUs more.
+func withinQuota(t *fairshare.Account, gpus int) bool {
+	return t.MaxGPUs == 0 || t.Running+t.Planned+gpus <= t.MaxGPUs
+}
+
+// overQuota reports whether the gang would exceed its tenant's quota at every size.
+func (w *pending) overQuota() bool {
+	return w.tenant.MaxGPUs > 0 && !withinQuota(w.tenant, w.fewestGPUs())
+}
+
+func (w *pending) fewestGPUs() int {
+	return min(w.sizes[0].GPUs(), w.sizes[len(w.sizes)-1].GPUs())
+}
+
+// allowedSizes lists the sizes that the tenant's quota allows.
+func (w *pending) allowedSizes() []placement.Size {
+	if w.tenant.MaxGPUs == 0 {
+		return w.sizes
+	}
+	return slices.DeleteFunc(slices.Clone(w.sizes), func(z placement.Size) bool { return !withinQuota(w.tenant, z.GPUs()) })
+}
+
+// deferred returns the code of a gang that waits for something other than free GPUs, and
+// therefore blocks nobody. It is empty for other gangs.
+func (w *pending) deferred(now time.Time) gang.Code {
+	switch {
+	case w.Held:
+		return gang.CodeHeld
+	case w.plan != nil: // which already counts against the quota
+		return gang.CodeVictims
+	case w.overQuota():
+		return gang.CodeQuota
+	case now.Before(w.NotBefore):
+		return gang.CodeBackoff
+	}
+	return ""
+}
+
+// resetPosition drops the position that a gang earned by leading its tier.
+func (w *pending) resetPosition() {
+	if w.leading = 0; w.tier.kept == w {
+		w.tier.kept = nil
+	}
+}
+
+// smallest is the fewest GPUs on which a gang can run.
+func smallest(s *gang.Spec) int {
+	if len(s.Elastic) > 0 {
+		return s.Elastic[0].GPUs
+	}
+	return s.GPUs
+}
+
+// pendingQueue indexes the pending gangs. Their tiers hold them in order.
+type pendingQueue struct {
+	shapes *shapeTable
+	byID   map[gang.ID]*pending
+	// backoff lists the gangs with a NotBefore, and reserved those with a reservation.
+	backoff, reserved []*pending
+	// unresolved is set if a gang may have an unresolved shape.
+	unresolved bool
+	// orderings counts the orderings of the queue.
+	orderings uint64
+}
+
+func newPendingQueue(shapes *shapeTable) *pendingQueue {
+	return &pendingQueue{shapes: shapes, byID: make(map[gang.ID]*pending)}
+}
+
+// admit checks a gang against the idle, healthy cluster, without queueing it. Its error is
+// a *gang.RefusedError.
+func (q *pendingQueue) admit(g Gang, t *tier, tenant *fairshare.Account) (*pending, error) {
+	s, err := q.shapes.of(g)
+	if err != nil {
+		return nil, err
+	}
+	w := &pending{Gang: g, tier: t, tenant: tenant, estimate: outlasting(estimateOf(g.Spec), g.Done)}
+	w.setShape(s)
+	if quota := tenant.MaxGPUs; quota > 0 && !g.Accepted && w.fewestGPUs() > quota {
+		return nil, gang.OverQuota.Refuse("gpus", "%d requested, but tenant %q has a quota of %d (max_gpus)", w.fewestGPUs(), g.Spec.Tenant, quota)
+	}
+	return w, nil
+}
+
+func (q *pendingQueue) add(w *pending) {
+	q.byID[w.ID] = w
+	q.shapes.enqueue(w.shape)
+	q.unresolved = q.unresolved || w.shape.unresolved()
+	w.tenant.Waiting++
+	w.tier.insert(w)
+	if !w.NotBefore.IsZero() {
+		q.backoff = append(q.backoff, w)
+	}
+}
+
+func (q *pendingQueue) remove(w *pending) {
+	delete(q.byID, w.ID)
+	q.shapes.dequeue(w.shape)
+	w.tenant.Waiting--
+	w.tier.remove(w)
+	if !w.NotBefore.IsZero() {
+		q.backoff = slices.DeleteFunc(q.backoff, func(o *pending) bool { return o == w })
+	}
+}
+
+// where lists the gangs that match, by arrival.
+func (q *pendingQueue) where(match func(*pending) bool) []*pending {
+	var out []*pending
+	for w := range maps.Values(q.byID) {
+		if match(w) {
+			out = append(out, w)
+		}
+	}
+	slices.SortFunc(out, bySeq)
+	return out
+}
+
+// reshape derives the shapes of some gangs again. It removes them from the back, because
+// removing many from the front takes quadratic time.
+func (q *pendingQueue) reshape(gangs ...*pending) {
+	for _, w := range slices.Backward(gangs) {
+		q.remove(w)
+	}
+	for _, w := range gangs {
+		w.Accepted = true
+		if s, err := q.shapes.of(w.Gang); err == nil {
+			w.setShape(s)
+		}
+		q.add(w)
+	}
+}
+
+// resolveShapes gives a shape to the gangs that arrived before any suitable node.
+func (e *Engine) resolveShapes() {
+	if q := e.queue; q.unresolved && len(e.cluster.Nodes()) > 0 {
+		q.unresolved = false
+		q.reshape(q.where(func(w *pending) bool { return w.shape.unresolved() })...)
+	}
+}

@@ -1,0 +1,162 @@
+package scheduler
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// price is what an option costs: first the service levels that it misses, then the time
+// until the gang ends plus the GPU time that it uses or wastes, in seconds.
+type price struct {
+	misses  int
+	seconds float64
+}
+
+func (p price) below(o price) bool {
+	return p.misses < o.misses || p.misses == o.misses && p.seconds < o.seconds
+}
+
+// pricing prices the options of one gang.
+type pricing struct {
+	gang   *pending
+	timing placement.Timing
+	claim  *laneClaim
+	// wastePrice is the price of occupying the gang's preferred number of GPUs for a second.
+	wastePrice float64
+}
+
+func newPricing(e *Engine, w *pending, claim *laneClaim) pricing {
+	p := pricing{gang: w, timing: w.timing(e.now), claim: claim}
+	if w.shape.loadMatters || len(w.sizes) > 1 {
+		p.wastePrice = e.cache.contention().wastePrice(w.tier)
+	}
+	return p
+}
+
+// laneSetup is the time to make lanes on these GPUs ready for the gang's model. Members
+// prepare in parallel.
+func (w *pending) laneSetup(holds []reservation.Hold) time.Duration {
+	for _, h := range holds {
+		if !h.Timeline.Node.Warm(w.shape.lane, h.GPUs) {
+			return w.shape.load
+		}
+	}
+	return 0
+}
+
+// startup is the time from a start on these GPUs to the first step.
+func (w *pending) startup(holds []reservation.Hold) time.Duration {
+	return max(w.laneSetup(holds), w.timing(time.Time{}).Restore)
+}
+
+func (p *pricing) priceOf(o *option) price {
+	z, startup := &o.target.Size, p.gang.startup(o.holds)
+	run, waste := p.timing.RunTime(*z, o.target.GPU), o.loss
+	if p.gang.shape.loadMatters {
+		run += time.Duration(float64(run) * tuning.spanSlowdown * float64(extraLevels(z, o.holds)))
+		switch {
+		case o.action == preempt:
+			waste += float64(z.GPUs()) * startup.Seconds()
+		case p.claim.access != allLanes: // a gang whose patience has run out only minimizes its delay
+			waste += p.claim.evictionCost(o.holds) + tuning.idleCost*idleBefore(o, p.timing.Now)
+		}
+	}
+	return p.total(z, o.delay+startup, run, waste)
+}
+
+// floor is a lower bound on the price of any option at a size.
+func (p *pricing) floor(z *placement.Size, loads bool) price {
+	return p.total(z, p.timing.Startup(!loads), p.gang.shortestAt(z), 0)
+}
+
+func (p *pricing) total(z *placement.Size, toFirstStep, run time.Duration, waste float64) price {
+	firstStep, gpuTime := p.timing.Now.Add(toFirstStep), float64(z.GPUs())*run.Seconds()+waste
+	return price{
+		misses:  p.gang.misses(firstStep, firstStep.Add(run)),
+		seconds: (toFirstStep + run).Seconds() + p.wastePrice*gpuTime/float64(p.gang.Spec.GPUs),
+	}
+}
+
+// extraLevels counts the topology levels that a placement spans beyond the preferred one.
+func extraLevels(z *placement.Size, holds []reservation.Hold) int {
+	level, first := z.Narrowest, holds[0].Timeline.Node
+	for _, h := range holds[1:] {
+		for level >= 0 && h.Timeline.Node.Domain(level) != first.Domain(level) {
+			level--
+		}
+	}
+	return z.Narrowest - level
+}
+
+// idleBefore is the GPU time for which a wait leaves its GPUs idle, unless they are backfilled.
+func idleBefore(o *option, now time.Time) (gpuSeconds float64) {
+	if o.action != wait || len(o.holds) == 1 {
+		return 0
+	}
+	for _, h := range o.holds {
+		free := max(now.UnixNano(), h.Timeline.BusyUntil(h.GPUs.First()))
+		gpuSeconds += float64(h.GPUs.Count()) * max(0, time.Duration(o.reservation.Start-free).Seconds())
+	}
+	return gpuSeconds
+}
+
+// contention describes the demand for GPUs that cannot be met now.
+type contention struct {
+	capacity int
+	// backlog[rank] is the GPUs that a tier and those above it request beyond the free ones.
+	backlog []int
+	// queued holds, for each pool, the rank of the highest tier with gangs queued for it.
+	queued map[cluster.Pool]int
+}
+
+// demand is the GPUs that a line requests, as far as its tenant's quota allows.
+func (l *line) demand() int {
+	if t := l.tenant; t.MaxGPUs > 0 {
+		return max(0, min(l.gpus, t.MaxGPUs-t.Running))
+	}
+	return l.gpus
+}
+
+func measureContention(e *Engine) *contention {
+	c := &contention{capacity: e.capacity(), backlog: make([]int, len(e.tiers)), queued: make(map[cluster.Pool]int)}
+	excess := -e.cluster.GPUs(cluster.Free)
+	for _, t := range e.tiers {
+		demand := 0
+		for _, l := range t.lines {
+			demand += l.demand()
+		}
+		for _, class := range t.classes {
+			if e.cache.stuck(class.shape) {
+				demand -= class.gpus
+			} else if class.gpus > 0 && class.shape.loadMatters {
+				c.noteQueued(class)
+			}
+		}
+		excess += max(0, demand)
+		c.backlog[t.rank] = max(0, excess)
+	}
+	return c
+}
+
+func (c *contention) noteQueued(class *class) {
+	for i := range class.shape.sizes {
+		pool := class.shape.pool(&class.shape.sizes[i])
+		if _, known := c.queued[pool]; !known {
+			c.queued[pool] = class.tier.rank
+		}
+	}
+}
+
+func (c *contention) contended() bool { return c.backlog[len(c.backlog)-1] > 0 }
+
+// wastePrice is zero while every gang fits. It rises with the backlog of a tier and those
+// above it, because wasted GPU time delays every gang in that backlog.
+func (c *contention) wastePrice(t *tier) float64 {
+	if !c.contended() {
+		return 0
+	}
+	return min(tuning.wasteBase+tuning.wastePerBacklog*float64(c.backlog[t.rank])/float64(max(1, c.capacity)), tuning.wasteMax)
+}

@@ -1,0 +1,78 @@
+package scheduler
+
+import "time"
+
+// tuning holds the constants of the scheduling rules. docs/scheduling.md explains them.
+var tuning = struct {
+	// reservations is the number of blocked gangs per tier that may reserve GPUs.
+	reservations int
+	// keepPosition is how long a gang must lead its tier to keep that position.
+	keepPosition time.Duration
+	// urgentWithin is the slack below which a deadline or target_wait affects the order.
+	urgentWithin time.Duration
+	// urgentShare is the usage, relative to the mean, up to which urgency passes other tenants.
+	urgentShare float64
+	// missedDeadline is the run time that a victim is taken to lose if it would miss its deadline.
+	missedDeadline time.Duration
+	// creditCap limits a tier's credit to this much time at its min_share.
+	creditCap time.Duration
+	// floodShare is the share of the cluster up to which a tier may pass a flood above it.
+	floodShare float64
+
+	// A second of wasted GPU time is priced at wasteBase seconds of delay, plus
+	// wastePerBacklog for each cluster's worth of queued GPUs, up to wasteMax.
+	wasteBase, wastePerBacklog, wasteMax float64
+	// idleCost is the share of reserved, idle GPU time that backfill is not expected to use.
+	idleCost float64
+	// spanSlowdown is the assumed slowdown for each topology level beyond the preferred one.
+	spanSlowdown float64
+	// lightLoad is the share of free GPUs above which a gang loads rather than preempts.
+	lightLoad float64
+
+	// negligibleLoad is the share of a gang's estimate below which its load is ignored.
+	negligibleLoad float64
+	// The next three are in load times. A lane keeps its model for minTenure while gangs
+	// are queued for it. A gang leads its tier for at most patience before it may evict
+	// any lane. A model that is below its demand for underserved stops waiting for warm lanes.
+	minTenure, patience, underserved time.Duration
+
+	// protection is the default protection, as a multiple of the restart cost.
+	protection time.Duration
+	// stalledProtection is the least protection that doubles after a fruitless attempt.
+	stalledProtection time.Duration
+	// A gang that passes higher tiers is protected for minSlice, or sliceRestarts restart
+	// costs if that is longer.
+	minSlice, sliceRestarts time.Duration
+
+	// defaultEstimate is assumed for a gang without an estimate.
+	defaultEstimate time.Duration
+
+	// These limit the work of one decision: passes over the queue, gangs examined in one
+	// tenant's queue, urgent gangs per tier, runs tried at a larger size, and the victims
+	// beyond one per member that a first search considers.
+	maxPasses, maxLookahead, maxUrgent, maxGrowths, spareVictims int
+}{
+	reservations:   4,
+	keepPosition:   5 * time.Minute,
+	urgentWithin:   10 * time.Minute,
+	urgentShare:    1.05,
+	missedDeadline: time.Hour,
+	creditCap:      10 * time.Minute,
+	floodShare:     0.25,
+
+	wasteBase: 0.5, wastePerBacklog: 8, wasteMax: 32,
+	idleCost:     0.5,
+	spanSlowdown: 0.02,
+	lightLoad:    0.25,
+
+	negligibleLoad: 0.01,
+	minTenure:      20, patience: 5, underserved: 10,
+
+	protection:        2,
+	stalledProtection: 15 * time.Second,
+	minSlice:          3 * time.Minute, sliceRestarts: 4,
+
+	defaultEstimate: 10 * time.Minute,
+
+	maxPasses: 16, maxLookahead: 256, maxUrgent: 64, maxGrowths: 16, spareVictims: 3,
+}

@@ -1,0 +1,284 @@
+package scheduler
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/preemption"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+)
+
+// mayPreempt reports whether the gang may search for victims in this turn.
+func (c *chooser) mayPreempt() bool {
+	w, e, key := c.gang, c.e, searchKey{class: c.gang.subqueue.class}
+	reclaims := c.reclaims(smallest(w.Spec))
+	if e.cfg.Policy.NoPreemption || len(w.tier.Preempts) == 0 && !reclaims ||
+		e.now.Before(e.plans.nextPreemption(e.cfg.PlansPerMinute)) || c.declinesDisfavored() {
+		return false
+	}
+	if c.front {
+		return true
+	}
+	if reclaims {
+		key.tenant = w.tenant
+	}
+	first := !c.searched[key]
+	c.searched[key] = true
+	return first && (c.phase != byShare || e.cache.mayPreempt(key.class))
+}
+
+// reclaims reports whether the gang may take so many GPUs from the tenants that borrow them.
+func (c *chooser) reclaims(gpus int) bool {
+	return c.phase != byShare && c.order.withinGuarantee(c.gang, gpus)
+}
+
+// declinesDisfavored reports whether the gang would fit on nodes that it both avoids and disfavors.
+func (c *chooser) declinesDisfavored() bool {
+	w := c.gang
+	disfavored := func(id string) bool { return slices.Contains(w.Disfavor, id) }
+	return slices.ContainsFunc(w.Avoid, disfavored) && slices.ContainsFunc(w.sizes, func(z placement.Size) bool {
+		z.Avoid = slices.DeleteFunc(slices.Clone(w.Avoid), disfavored)
+		return c.e.shapes.fits(&z)
+	})
+}
+
+// victimSearch finds the victims that let one gang start at one size with the least loss.
+type victimSearch struct {
+	*chooser
+	size placement.Size
+	// patient is how long the gang would wait for a victim's protection to end.
+	patient time.Duration
+}
+
+// offerPreemption offers a preemption, or a wait if a victim is still protected.
+func (c *chooser) offerPreemption(z placement.Size) {
+	z.Request = c.e.placer.Relax(z.Request)
+	s := victimSearch{chooser: c, size: z}
+	if z.Warm != "" && c.front {
+		s.patient = c.gang.shape.load
+	}
+	chosen, f := s.choose(s.candidates())
+	if len(chosen) == 0 {
+		return
+	}
+	o := &option{action: preempt, target: f, holds: c.e.calendar.HoldsOf(f.Members)}
+	for _, candidate := range chosen {
+		v := candidate.Run.(*run)
+		lost, mode := v.stopCost(c.e.now, c.gang.tier.Grace, c.e.cfg.Policy)
+		protected := s.protectedFor(v)
+		o.victims, o.loss = append(o.victims, v), o.loss+s.loss(v, lost)
+		if o.delay = max(o.delay, protected+lost*time.Duration(btoi(mode == Graceful))); protected > 0 {
+			o.action = wait
+		}
+	}
+	if o.action == wait {
+		start := c.e.now.Add(o.delay).UnixNano()
+		o.reservation = &reservation.Reservation{From: start, Start: start, Until: reservation.After(f.End, o.delay), Holds: o.holds}
+	}
+	c.offer(o)
+}
+
+func (s *victimSearch) sameLanes(r *run) bool {
+	return s.gang.shape.loadMatters && r.shape.lane == s.gang.shape.lane && r.size.PerNode == s.size.PerNode
+}
+
+func (s *victimSearch) protectedFor(r *run) time.Duration {
+	return max(0, r.protectedUntil(s.sameLanes(r)).Sub(s.e.now))
+}
+
+// loss is what stopping a run wastes, in GPU-seconds: lost run time, and its next startup.
+func (s *victimSearch) loss(r *run, lost time.Duration) float64 {
+	restart := r.shape.load
+	switch {
+	case s.sameLanes(r):
+		restart = 0
+	case s.gang.shape.loadMatters && r.shape.lane != "":
+		restart = time.Duration(float64(restart) * (0.5 + s.e.cache.poolValue(r.shape.pool(&r.size)).need))
+	}
+	if s.e.cfg.Policy.checkpoints(r.spec) {
+		restart = max(restart, r.spec.Checkpoint.Restore)
+	}
+	return float64(r.size.GPUs()) * (lost + restart).Seconds()
+}
+
+// lowerGroups yields the run groups of the tiers that t preempts.
+func lowerGroups(t *tier, tiers []*tier) iter.Seq[*runGroup] {
+	return func(yield func(*runGroup) bool) {
+		for _, lower := range tiers {
+			if !slices.Contains(t.Preempts, lower.Name) {
+				continue
+			}
+			for _, g := range lower.groups {
+				if !yield(g) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// reaches reports whether the claim's gang may preempt in a pool, on warm lanes or anywhere.
+func (c *laneClaim) reaches(pool cluster.Pool, z *placement.Size) bool {
+	switch {
+	case pool == c.shape.pool(z):
+		return true
+	case z.Warm != "":
+		return false
+	case c.access == allLanes || pool.Model == "":
+		return true
+	}
+	v := c.e.cache.poolValue(pool)
+	return v.aboveMinimum > 0 && (c.access > spareLanes || v.spare[c.tier.rank])
+}
+
+// candidates lists the runs that the gang may stop, in no order.
+func (s *victimSearch) candidates() (out []preemption.Candidate) {
+	w, e := s.gang, s.e
+	add := func(r *run) {
+		protected := s.protectedFor(r)
+		if r.stop != nil || protected > s.patient || r.starting(&e.cfg, e.now) {
+			return
+		}
+		lost, _ := r.stopCost(e.now, w.tier.Grace, e.cfg.Policy)
+		c := preemption.Candidate{Run: r, Loss: s.loss(r, lost) + float64(s.size.GPUs())*protected.Seconds()/tuning.wasteBase}
+		if by := deadlineOf(r.spec); !by.IsZero() && !r.end.After(by) && r.end.Add(lost+w.shape.load+w.shortest).After(by) {
+			c.Loss += float64(r.size.GPUs()) * tuning.missedDeadline.Seconds()
+		}
+		if !w.tier.outranks(r) {
+			c.Gives = r.leastGiven()
+		}
+		out = append(out, c)
+	}
+	if s.reclaims(s.size.GPUs()) {
+		for _, r := range e.runs.byEnd {
+			if !r.spec.Pinned && s.lanes.reaches(r.shape.pool(&r.size), &s.size) && (w.tier.outranks(r) || r.borrowsFrom(w)) {
+				add(r)
+			}
+		}
+		return out
+	}
+	for g := range lowerGroups(w.tier, e.tiers) {
+		if s.lanes.reaches(g.pool, &s.size) {
+			for _, r := range g.runs {
+				add(r)
+			}
+		}
+	}
+	return out
+}
+
+// borrowsFrom reports whether a run may be stopped to return a gang's guarantee.
+func (r *run) borrowsFrom(w *pending) bool {
+	lower := r.tier.Priority < w.tier.Priority && !r.owed
+	return r.tenant != w.tenant && (lower || r.tier.Priority == w.tier.Priority) && r.tenant.Running-r.leastGiven() >= r.tenant.Guaranteed
+}
+
+// leastGiven is the fewest GPUs that a victim gives up, by shrinking or stopping.
+func (r *run) leastGiven() int {
+	least := r.size.GPUs()
+	for i := range r.shape.sizes {
+		if fewer := r.size.GPUs() - r.shape.sizes[i].GPUs(); fewer > 0 {
+			least = min(least, fewer)
+		}
+	}
+	return least
+}
+
+// choose returns the victims and the placement that they free. If the gang's load matters,
+// it first tries the few cheapest candidates.
+func (s *victimSearch) choose(all []preemption.Candidate) (chosen []preemption.Candidate, f *placement.Result) {
+	e, z := s.e, &s.size
+	if !s.mayFree(all) {
+		return nil, nil
+	}
+	q := &preemption.Query{Timing: s.timing, Size: *z, End: e.shapes.latestEnd(s.timing, z, s.gang.tier.Grace), Borrowed: s.borrowed, Veto: s.veto}
+	try := func(candidates []preemption.Candidate, domains func(model string) []*cluster.Domain) {
+		defer e.cluster.Rollback(e.cluster.Mark())
+		if z.Warm == "" {
+			s.lanes.hideForbidden(z)
+		}
+		var truncated uint64
+		q.Candidates, q.Domains = func() []preemption.Candidate { return candidates }, domains
+		chosen, f, truncated = e.selector.ChooseVictims(q)
+		e.Counts.CutSearches += truncated
+	}
+	domains := func(model string) []*cluster.Domain { return e.shapes.usableDomains(z, model) }
+	if few := z.Members + tuning.spareVictims; s.gang.shape.loadMatters && len(all) > few {
+		if try(preemption.Cheapest(all, few), domains); f != nil {
+			return chosen, f
+		}
+	}
+	if len(all) > z.Members+tuning.spareVictims && s.patient == 0 && !s.reclaims(z.GPUs()) {
+		if domains = e.cache.clearable(s.gang.tier, z); domains == nil {
+			return nil, nil
+		}
+	}
+	slices.SortFunc(all, preemption.Candidate.Compare)
+	try(all, domains)
+	return chosen, f
+}
+
+// mayFree is false if the candidates and the free GPUs are certainly too few.
+func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
+	z, gpus, members := &s.size, 0, 0
+	for _, c := range candidates {
+		for _, seat := range c.Run.(*run).seats {
+			if seat != nil {
+				free := (seat.GPUs &^ s.e.calendar.Timeline(seat.Node).Reserved()).Count()
+				gpus, members = gpus+free, members+btoi(free > 0)
+			}
+		}
+		if gpus >= z.GPUs() {
+			return true
+		}
+	}
+	if z.Warm != "" {
+		return members > 0 && s.e.shapes.hasFreeLanes(s.gang.shape.pool(z), z.Members-members)
+	}
+	return members > 0 && gpus+s.e.cluster.GPUs(cluster.Free) >= z.GPUs()
+}
+
+// borrowed is how many GPUs a tenant holds beyond its guarantee once the ordered stops are done.
+func (s *victimSearch) borrowed(t *fairshare.Account) int {
+	return t.Running - t.Guaranteed - s.releasing(func(r *run) bool { return r.tenant == t })
+}
+
+// releasing counts the GPUs that the matching runs have been ordered to release.
+func (s *victimSearch) releasing(match func(*run) bool) (gpus int) {
+	for _, r := range s.e.runs.byEnd {
+		if r.stop != nil && match(r) {
+			gpus += max(0, r.size.GPUs()-r.stop.To)
+		}
+	}
+	return gpus
+}
+
+// veto returns a victim that must not be stopped, or nil: one whose tenant would fall below
+// its own guarantee, or an elastic gang that would lose what its tenant or tier is owed.
+func (s *victimSearch) veto(victims []preemption.Candidate, f *placement.Result) preemption.Run {
+	holds := s.e.calendar.HoldsOf(f.Members)
+	byTenant, byTier := make(map[*fairshare.Account]int), make(map[*tier]int)
+	for _, c := range victims {
+		r := c.Run.(*run)
+		given, least, smaller := r.size.GPUs(), smallest(r.spec), s.shrink(r, f.Size.Need, holds)
+		if smaller != nil {
+			given -= smaller.Size.GPUs()
+		}
+		byTenant[r.tenant] += given
+		byTier[r.tier] += given
+		lends := !s.gang.tier.outranks(r)
+		switch {
+		case lends && r.tenant.Guaranteed > 0 && byTenant[r.tenant] > s.borrowed(r.tenant):
+			return r
+		case lends || smaller != nil || least == r.size.GPUs() || s.e.cfg.Policy.Arrival || r.slice > 0:
+		case least <= byTenant[r.tenant]-s.borrowed(r.tenant),
+			float64(least-byTier[r.tier]-s.releasing(func(o *run) bool { return o.tier == r.tier })) <= s.order.shortfall(r.tier):
+			return r
+		}
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+package scheduler
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// wakeup finds the earliest of some future times.
+type wakeup struct{ now, at time.Time }
+
+func (w *wakeup) add(t time.Time) {
+	if t.After(w.now) && (w.at.IsZero() || t.Before(w.at)) {
+		w.at = t
+	}
+}
+
+// Next returns when time alone may change a decision.
+func (e *Engine) Next() (at time.Time, any bool) {
+	next := wakeup{now: e.now}
+	next.add(e.windows.nextChange)
+	if len(e.runs.byEnd) > 0 && len(e.queue.byID) > 0 {
+		next.add(e.runs.byEnd[0].end)
+	}
+	for _, w := range e.queue.backoff {
+		next.add(w.NotBefore)
+	}
+	for _, t := range e.tiers {
+		if t.leader.queued() {
+			next.add(e.entitlements().entitledAt(t))
+			next.add(t.deadlines.nextUrgent(e.now))
+			next.addProtections(e, t)
+			next.addLanes(e, t)
+		}
+	}
+	return next.at, !next.at.IsZero()
+}
+
+// addProtections adds the times at which a tier's blocked gangs get more possible victims.
+func (w *wakeup) addProtections(e *Engine, t *tier) {
+	if e.cfg.Policy.NoPreemption {
+		return
+	}
+	w.add(e.plans.nextPreemption(e.cfg.PlansPerMinute))
+	add := func(runs []*run) {
+		for _, r := range runs {
+			if r.stop == nil && w.now.Before(r.protectedUntil(false)) {
+				w.add(r.protectedUntil(false))
+				w.add(r.protectedUntil(true))
+			}
+		}
+	}
+	if slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Running < l.tenant.Guaranteed }) {
+		add(e.runs.byEnd)
+		return
+	}
+	for g := range lowerGroups(t, e.tiers) {
+		add(g.runs)
+	}
+}
+
+// addLanes adds the times at which a tier's blocked gangs may evict more lanes.
+func (w *wakeup) addLanes(e *Engine, t *tier) {
+	if s := t.leader.shape; s.loadMatters {
+		w.add(e.now.Add(tuning.patience*s.load - t.leader.leading))
+	}
+	if e.cluster.GPUs(cluster.Free) == 0 {
+		return
+	}
+	var loads []time.Duration
+	for _, c := range t.classes {
+		if s := c.shape; s.loadMatters && c.gpus > 0 && !slices.Contains(loads, s.load) {
+			loads = append(loads, s.load)
+		}
+	}
+	if len(loads) == 0 {
+		return
+	}
+	w.add(e.pools.NextSample())
+	for n := range e.cluster.FreeNodes() {
+		for _, lane := range n.Loaded() {
+			for _, load := range loads {
+				if at := lane.Released + int64(load); at > e.now.UnixNano() && n.Free().Has(lane.GPUs) {
+					w.add(time.Unix(0, at).In(e.now.Location()))
+				}
+			}
+		}
+	}
+}
