@@ -140,8 +140,7 @@ func (p *plays) draw(of *chart.Recorder, reports []report.Report) error {
 
 // play plays with one policy, and has it drawn if that is asked for.
 func (p *plays) play(ctx context.Context, policy report.Policy, drawn *chart.Recorder) (report.Report, error) {
-	rules := p.scenario.EngineRules()
-	rules.Policy = policy.Rules
+	rules := p.scenario.EngineRulesUnder(policy.Rules)
 	var hear []func(sim.Record) error
 	if p.check {
 		hear = append(hear, sim.NewChecker(p.scenario).Take)

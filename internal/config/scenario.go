@@ -33,6 +33,8 @@ type Scenario struct {
 	Weights *ScenarioWeights
 	// Capacity has no pools if the cluster is fixed.
 	Capacity ScenarioCapacity
+	// LaneIdle is how long an idle lane stays open. If nil, lanes never time out.
+	LaneIdle *time.Duration
 }
 
 // EngineRules are the rules with a block for the tenant of each gang. Tenants need
@@ -142,6 +144,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 		r.ruleBlocks(),
 		r.poolBlocks(),
 		[]nested{
+			{kind: "start", read: r.start},
 			{kind: "weights", read: r.weights},
 			{kind: "gang", label: "name", read: r.arrival},
 			{kind: "event", many: true, read: r.event},

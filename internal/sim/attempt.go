@@ -63,12 +63,21 @@ func (w *world) start(j *job, d scheduler.Start) {
 func (w *world) preparation(j *job, d scheduler.Start) time.Duration {
 	var load, restore time.Duration
 	if d.Warm < len(d.Placement) {
-		load = w.models[j.Spec.Model].Load
+		load = w.coldStart(j.Spec.Model)
 	}
 	if j.done > 0 && j.Spec.Checkpoint != nil {
 		restore = j.Spec.Checkpoint.Restore
 	}
 	return max(load, restore)
+}
+
+// coldStart is the time to open a lane and load a model. Lanes without a model are not
+// simulated, and the scheduler assumes that they open at once.
+func (w *world) coldStart(model string) time.Duration {
+	if model == "" {
+		return 0
+	}
+	return w.scenario.Rules.Opening + w.models[model].Load
 }
 
 // rate is that of the slowest member.

@@ -219,15 +219,15 @@ func (c *Checker) completed(g *watched, run Started) error {
 	if slow || g.calledOff {
 		return nil
 	}
-	var prepared time.Duration
+	var load, prepared time.Duration
 	speeds := map[string]float64{}
 	for _, m := range c.scenario.Rules.Models {
 		if m.Name == g.Spec.Model {
-			speeds = m.Speed
-			if run.Warm < len(run.Members) {
-				prepared = m.Load
-			}
+			speeds, load = m.Speed, m.Load
 		}
+	}
+	if g.Spec.Model != "" && run.Warm < len(run.Members) {
+		prepared = c.scenario.Rules.Opening + load
 	}
 	if run.ResumedFrom > 0 {
 		prepared = max(prepared, g.Spec.Checkpoint.Restore)

@@ -22,6 +22,9 @@ type ground struct {
 	// changes are what happens to it, by time; those before next have happened.
 	changes []change
 	next    int
+	// laneIdle is nil if lanes never time out. Models with a min_warm are exempt.
+	laneIdle *time.Duration
+	exempt   map[string]bool
 }
 
 // plot is a node.
@@ -39,6 +42,7 @@ type plot struct {
 type use struct {
 	model string
 	gpus  cluster.Mask
+	ended time.Duration
 }
 
 type change struct {
@@ -54,7 +58,10 @@ const (
 )
 
 func newGround(s *config.Scenario) *ground {
-	g := &ground{levels: s.Rules.Levels, plots: make(map[string]*plot)}
+	g := &ground{levels: s.Rules.Levels, plots: make(map[string]*plot), laneIdle: s.LaneIdle, exempt: make(map[string]bool)}
+	for _, m := range s.Rules.Models {
+		g.exempt[m.Name] = m.MinWarm > 0
+	}
 	for _, spec := range s.Nodes {
 		p := &plot{spec: spec}
 		g.plots[spec.ID] = p
@@ -150,11 +157,11 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 		case p.spec.GPUs[0].MemoryMiB < s.GPUMemoryMiB:
 			return fmt.Errorf("the GPUs of node %s have too little memory", m.Node)
 		}
-		if p.warm(s.Model, gpus) {
+		if p.warm(s.Model, gpus) && !g.timedOut(p, s.Model, gpus) {
 			warm++
 		}
 		p.held |= gpus
-		p.uses = append(p.uses, use{s.Model, gpus})
+		p.uses = append(p.uses, use{model: s.Model, gpus: gpus})
 	}
 	if f.Warm > warm {
 		return fmt.Errorf("%d members are reported as warm, but %d can be", f.Warm, warm)
@@ -164,8 +171,29 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 
 func (g *ground) release(f Started) {
 	for _, m := range f.Members {
-		g.plots[m.Node].held &^= cluster.MaskOf(m.GPUs)
+		p, gpus := g.plots[m.Node], cluster.MaskOf(m.GPUs)
+		p.held &^= gpus
+		p.lastUse(gpus).ended = g.at
 	}
+}
+
+// lastUse returns the latest use of any of the GPUs, or nil.
+func (p *plot) lastUse(gpus cluster.Mask) *use {
+	for i := len(p.uses) - 1; i >= 0; i-- {
+		if p.uses[i].gpus&gpus != 0 {
+			return &p.uses[i]
+		}
+	}
+	return nil
+}
+
+// timedOut reports whether a model's lane on the GPUs must have closed after lane_idle.
+func (g *ground) timedOut(p *plot, model string, gpus cluster.Mask) bool {
+	if g.laneIdle == nil || g.exempt[model] || slices.Contains(p.spec.Warm, model) {
+		return false
+	}
+	last := p.lastUse(gpus)
+	return last == nil || g.at-last.ended >= *g.laneIdle
 }
 
 func all(s cluster.Spec) []int {

@@ -76,6 +76,7 @@ func (n *node) indexes() []int {
 func (w *world) changed(n *node) {
 	w.downloads.nodeChanged(n)
 	w.inform(scheduler.NodeSet{Node: n.observed()})
+	w.lanes.nodeChanged(n)
 	w.recount(n)
 }
 
@@ -97,6 +98,7 @@ func (w *world) occupy(a *attempt) {
 		n := w.nodes[m.Node]
 		n.held |= cluster.MaskOf(m.GPUs)
 		n.attempts, n.hasLanes = append(n.attempts, a), true
+		w.lanes.take(n, cluster.MaskOf(m.GPUs), a)
 		w.recount(n)
 	}
 }
@@ -109,5 +111,6 @@ func (w *world) vacate(a *attempt) {
 		w.recount(n)
 		w.downloads.released(a.job, m.Node)
 		w.inform(scheduler.Release{Seat: scheduler.Seat{ID: a.job.ID, Attempt: a.number, Member: i}})
+		w.lanes.release(n, cluster.MaskOf(m.GPUs))
 	}
 }

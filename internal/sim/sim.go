@@ -115,6 +115,9 @@ func (w *world) next() (time.Duration, bool) {
 		return w.now, true
 	}
 	at, due := w.agenda.next()
+	if t, expires := w.lanes.next(); expires && (!due || t < at) {
+		at, due = t, true
+	}
 	if asked, wants := w.engine.Next(); wants {
 		if t := asked.Sub(epoch); !due || t < at {
 			return t, true
@@ -125,6 +128,7 @@ func (w *world) next() (time.Duration, bool) {
 
 // happen lets everything happen that is due now.
 func (w *world) happen() {
+	w.lanes.expire()
 	for {
 		do, due := w.agenda.pop(w.now)
 		if !due {

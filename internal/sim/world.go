@@ -31,6 +31,7 @@ type world struct {
 
 	downloads *downloads
 	fleet     *fleet
+	lanes     *lanes
 
 	// events are what the engine has not been told yet of this moment, and
 	// submitted the jobs that came with them.
@@ -55,11 +56,12 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 	for _, m := range s.Rules.Models {
 		w.models[m.Name] = m
 	}
-	w.downloads = newDownloads(w)
+	w.downloads, w.lanes = newDownloads(w), newLanes(w)
 	for _, spec := range s.Nodes {
 		n := &node{spec: spec, factor: 1}
 		w.nodes[spec.ID] = n
 		w.changed(n)
+		w.lanes.preload(n)
 	}
 	w.fleet = newFleet(w)
 	for i := range s.Gangs {

@@ -121,8 +121,8 @@ func (c *Comparison) excluded(at time.Duration) bool {
 
 // simulate fills in a result. Its service is judged against that of planned, unless that is nil.
 func (c *Comparison) simulate(ctx context.Context, r *Result, fleet sim.FleetOptions, planned *Result) (*Result, error) {
-	rules, m := c.Scenario.EngineRules(), newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())
-	rules.Policy, fleet.Seed, fleet.Observe = c.Policy, c.Seed, m.observe
+	rules, m := c.Scenario.EngineRulesUnder(c.Policy), newMeter(c.Scenario.Capacity.Pools, c.fixedGPUs())
+	fleet.Seed, fleet.Observe = c.Seed, m.observe
 	o := sim.Options{Until: c.Until, Brief: true, Fleet: fleet}
 	if c.Estimator != nil {
 		o.Estimator = c.Estimator()

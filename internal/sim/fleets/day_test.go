@@ -122,7 +122,6 @@ func syntheticDay(tb testing.TB, videos int, cluster string) *Comparison {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	s.Rules.Opening = time.Second
 	c := &Comparison{Scenario: s, Until: sim.Forever, Seed: *daySeed}
 	first := dayArrivals(rand.New(rand.NewPCG(*daySeed, 1)), videos)[0] // a trace starts at its first job
 	for _, at := range bursts {

@@ -23,7 +23,8 @@ type Workload struct {
 }
 
 // Scenario puts the workload on a cluster, of which it takes nodes, rules, and
-// what happens to nodes: its gangs are left out. Widened is how many jobs got
+// what happens to nodes: its gangs are left out. Lanes open and close as in the
+// agent. Widened is how many jobs got
 // more GPUs than they asked for, so that they divide among their nodes. A job
 // that cannot be read as a gang makes an *Error.
 func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened int, err error) {
@@ -32,7 +33,8 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 			return nil, 0, err
 		}
 	}
-	s = &config.Scenario{Rules: on.Rules, Nodes: on.Nodes, Capacity: on.Capacity, Gangs: make([]config.ScenarioGang, 0, len(w.Jobs))}
+	s = &config.Scenario{Rules: on.Rules, Nodes: on.Nodes, Capacity: on.Capacity, LaneIdle: on.LaneIdle, Gangs: make([]config.ScenarioGang, 0, len(w.Jobs))}
+	s.UseAgentDefaults()
 	s.Events = slices.DeleteFunc(slices.Clone(on.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
 	largest := 0
 	for _, n := range s.Nodes {

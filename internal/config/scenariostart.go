@@ -1,0 +1,39 @@
+package config
+
+import (
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// start reads the agent's start block. Simulated launches never time out, so ready_timeout
+// is validated and has no effect.
+func (r *scenarioReader) start(b *hcl.Block) {
+	start := defaultAgent().Start
+	r.read(b.Body, []attribute{
+		{name: "ready_timeout", set: timeout(&start.ReadyTimeout)},
+		{name: "lane_idle", set: duration(&start.LaneIdle)},
+	})
+	r.scenario.LaneIdle = new(start.LaneIdle)
+}
+
+// UseAgentDefaults makes lanes take time to open and, unless the scenario sets lane_idle,
+// close after the agent's default idle timeout.
+func (s *Scenario) UseAgentDefaults() {
+	s.Rules.Opening = gang.LaneOpenTime
+	if s.LaneIdle == nil {
+		s.LaneIdle = new(defaultAgent().Start.LaneIdle)
+	}
+}
+
+// EngineRulesUnder returns EngineRules with a policy. As in the agent, a lane_idle of zero
+// disables the warm-pool rules.
+func (s *Scenario) EngineRulesUnder(policy scheduler.Policy) scheduler.Config {
+	rules := s.EngineRules()
+	rules.Policy = policy
+	if s.LaneIdle != nil && *s.LaneIdle == 0 {
+		rules.Opening, rules.Policy.NoWarmPools = 0, true
+	}
+	return rules
+}

@@ -1,0 +1,175 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// lanes closes idle lanes as the coordinator does. It is nil for a scenario without an idle
+// timeout, and the methods that the world calls accept that.
+type lanes struct {
+	world   *world
+	timeout time.Duration
+	onNode  map[*node][]*lane
+	// count is the number of open lanes, by model.
+	count map[string]int
+	// timers are in order of expiry, because all lanes have the same timeout.
+	timers []idleTimer
+	// retained are expired timers whose lanes stay open for min_warm, by model.
+	retained map[string][]idleTimer
+}
+
+// lane is a set of GPUs on one node that holds a model's weights.
+type lane struct {
+	node  *node
+	gpus  cluster.Mask
+	model string
+	// loaded is when its weights are in memory.
+	loaded time.Duration
+	// version changes when the lane is taken or closed, which cancels its timer.
+	version int
+}
+
+type idleTimer struct {
+	at      time.Duration
+	lane    *lane
+	version int
+}
+
+func (t idleTimer) cancelled() bool { return t.version != t.lane.version }
+
+func newLanes(w *world) *lanes {
+	if w.scenario.LaneIdle == nil {
+		return nil
+	}
+	return &lanes{
+		world: w, timeout: *w.scenario.LaneIdle,
+		onNode: make(map[*node][]*lane), count: make(map[string]int), retained: make(map[string][]idleTimer),
+	}
+}
+
+// preload schedules the expiry of the weights that a node is declared to start with.
+func (p *lanes) preload(n *node) {
+	hasMinimum := func(model string) bool { return p.world.models[model].MinWarm > 0 }
+	if p == nil || len(n.spec.Warm) == 0 || p.timeout > 0 && slices.ContainsFunc(n.spec.Warm, hasMinimum) {
+		return
+	}
+	p.world.agenda.note(p.timeout, 0, func() {
+		unused := cluster.MaskOf(n.indexes())
+		for _, l := range p.onNode[n] {
+			unused &^= l.gpus
+		}
+		p.unload(n, unused)
+	})
+}
+
+// take reuses or opens the lane of a member that starts, and evicts the lanes in its way.
+func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt) {
+	if p == nil {
+		return
+	}
+	model := a.job.Spec.Model
+	if l := p.find(n, gpus); l != nil && l.model == model {
+		l.version++
+		return
+	}
+	for _, l := range slices.Clone(p.onNode[n]) {
+		if l.gpus&gpus != 0 {
+			p.remove(l) // the scheduler knows, because it placed the member
+		}
+	}
+	if model == "" {
+		return
+	}
+	loaded := min(a.ready, a.began+p.world.coldStart(model))
+	p.onNode[n] = append(p.onNode[n], &lane{node: n, gpus: gpus, model: model, loaded: loaded})
+	p.count[model]++
+	if surplus := p.retained[model]; len(surplus) > 0 {
+		p.timers = slices.Concat(surplus, p.timers)
+		delete(p.retained, model)
+	}
+}
+
+// release starts the idle timer of a member's lane, or closes a lane that cannot be reused.
+func (p *lanes) release(n *node, gpus cluster.Mask) {
+	if p == nil {
+		return
+	}
+	switch l, now := p.find(n, gpus), p.world.now; {
+	case l == nil:
+	case p.timeout == 0 || now < l.loaded || !n.usable().Has(gpus):
+		p.close(l)
+	default:
+		p.timers = append(p.timers, idleTimer{now + p.timeout, l, l.version})
+	}
+}
+
+// nodeChanged closes the idle lanes on GPUs that are no longer usable.
+func (p *lanes) nodeChanged(n *node) {
+	if p == nil {
+		return
+	}
+	for _, l := range slices.Clone(p.onNode[n]) {
+		if n.held&l.gpus == 0 && !n.usable().Has(l.gpus) {
+			p.close(l)
+		}
+	}
+}
+
+// next returns when the next idle timer expires.
+func (p *lanes) next() (time.Duration, bool) {
+	if p == nil {
+		return 0, false
+	}
+	for len(p.timers) > 0 && p.timers[0].cancelled() {
+		p.timers = p.timers[1:]
+	}
+	if len(p.timers) == 0 {
+		return 0, false
+	}
+	return max(p.timers[0].at, p.world.now), true
+}
+
+// expire closes the lanes whose timers have expired, except those that min_warm needs.
+func (p *lanes) expire() {
+	for at, due := p.next(); due && at == p.world.now; at, due = p.next() {
+		t := p.timers[0]
+		p.timers = p.timers[1:]
+		if model := t.lane.model; p.count[model] <= p.world.models[model].MinWarm {
+			p.retained[model] = append(slices.DeleteFunc(p.retained[model], idleTimer.cancelled), t)
+		} else {
+			p.close(t.lane)
+		}
+	}
+}
+
+func (p *lanes) find(n *node, gpus cluster.Mask) *lane {
+	for _, l := range p.onNode[n] {
+		if l.gpus == gpus {
+			return l
+		}
+	}
+	return nil
+}
+
+func (p *lanes) close(l *lane) {
+	p.remove(l)
+	p.unload(l.node, l.gpus)
+}
+
+func (p *lanes) remove(l *lane) {
+	l.version++
+	p.count[l.model]--
+	p.onNode[l.node] = slices.DeleteFunc(p.onNode[l.node], func(o *lane) bool { return o == l })
+}
+
+// unload tells the scheduler that GPUs hold no weights.
+func (p *lanes) unload(n *node, gpus cluster.Mask) {
+	if gpus != 0 {
+		p.world.inform(scheduler.Warm{Place: gang.Member{Node: n.spec.ID, GPUs: gpus.Indexes()}})
+	}
+}
