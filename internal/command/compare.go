@@ -11,14 +11,14 @@ import (
 
 // showReports tables how gangs fared under each policy.
 func (t *terminal) showReports(reports []report.Report) {
-	rows := [][]string{{"Policy", "Utilization", "Goodput", "Preempted", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p99",
-		"Unfinished", "Failed", "Rejected", "Lost", "Loading", "Max wait (largest)", "Elapsed"}}
+	rows := [][]string{{"Policy", "Utilization", "Goodput", "Work/GPU-h", "Preempted", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p99",
+		"Deadlines missed", "Unfinished", "Failed", "Rejected", "Lost", "Loading", "Max wait (largest)", "Elapsed"}}
 	for _, r := range reports {
 		a := r.All
 		rows = append(rows, []string{
-			r.Policy, percent(r.Utilization), percent(r.Goodput), some(r.Preemptions),
+			r.Policy, percent(r.Utilization), percent(r.Goodput), ratio(r.WorkPerGPUHour), some(r.Preemptions),
 			seconds(a.Delay.Mean), seconds(a.Delay.P50), seconds(a.Delay.P99), ratio(a.Slowdown.Mean), seconds(a.Wait.Mean), seconds(a.Wait.P99),
-			some(a.Unfinished), some(a.Failed), some(a.Rejected), gpuSeconds(a.Lost), gpuSeconds(a.Loading),
+			deadlinesMissed(a), some(a.Unfinished), some(a.Failed), some(a.Rejected), gpuSeconds(a.Lost), gpuSeconds(a.Loading),
 			fmt.Sprintf("%s (%s)", seconds(r.Widest.Wait), gpuCount(r.Widest.GPUs)), fmt.Sprintf("%.2fs", r.TookSeconds),
 		})
 	}
@@ -34,6 +34,7 @@ func legend(reports []report.Report) string {
 	var b strings.Builder
 	b.WriteString("Utilization: share of healthy GPU time allocated to gangs.\n" +
 		"Goodput: utilization minus the time spent loading, restoring and repeating work.\n" +
+		"Work/GPU-h: GPU-hours of work done per GPU-hour allocated, with each gang's progress valued at its most efficient size.\n" +
 		"Warm: share of starts in which no member had to load a model.\n" +
 		"First step: time from submission until the run begins, including loading.\n" +
 		"Delay: time from submission to completion, minus the run time on an idle cluster.\n" +
@@ -42,6 +43,12 @@ func legend(reports []report.Report) string {
 		"p50, p99: percentiles of the preceding column.\n" +
 		"Max wait (largest): longest wait among the gangs with the most GPUs.\n" +
 		"Lost: GPU time that had to be repeated. Loading: GPU time spent loading weights and checkpoints.\n")
+	if slices.ContainsFunc(reports[0].ByTier, func(r report.Row) bool { return r.TargetMet != nil }) {
+		b.WriteString("Target met: share of gangs whose first step came within the tier's target_wait.\n")
+	}
+	if reports[0].All.Deadlines > 0 {
+		b.WriteString("Deadlines missed: gangs that failed or did not finish in time, of those with a deadline.\n")
+	}
 	if slices.ContainsFunc(reports, func(r report.Report) bool { return r.All.Rejected > 0 }) {
 		b.WriteString("Rejected: gangs that can never fit the cluster.\n")
 	}
@@ -58,7 +65,8 @@ func legend(reports []report.Report) string {
 
 // classRows put the policies below each other, class by class.
 func classRows(reports []report.Report, of func(report.Report) []report.Row) [][]string {
-	rows := [][]string{{"Class", "Gangs", "Policy", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p50", "p99", "Unfinished", "Failed", "Rejected", "Lost", "Loading"}}
+	rows := [][]string{{"Class", "Gangs", "Policy", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p50", "p99",
+		"Deadlines missed", "Unfinished", "Failed", "Rejected", "Lost", "Loading"}}
 	for i := range of(reports[0]) {
 		for n, r := range reports {
 			c := of(r)[i]
@@ -69,7 +77,7 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 			row := []string{
 				name, gangs, r.Policy, seconds(c.Delay.Mean), seconds(c.Delay.P50), seconds(c.Delay.P99), ratio(c.Slowdown.Mean),
 				seconds(c.Wait.Mean), seconds(c.Wait.P50), seconds(c.Wait.P99),
-				some(c.Unfinished), some(c.Failed), some(c.Rejected), gpuSeconds(c.Lost), gpuSeconds(c.Loading),
+				deadlinesMissed(c), some(c.Unfinished), some(c.Failed), some(c.Rejected), gpuSeconds(c.Lost), gpuSeconds(c.Loading),
 			}
 			if c.Gangs == 0 {
 				clear(row[3:10]) // of nobody
@@ -82,7 +90,7 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 
 // startRows lists warm starts and time to first step by tier and policy.
 func startRows(reports []report.Report) [][]string {
-	rows := [][]string{{"Tier", "Policy", "Starts", "Warm", "First step mean", "p50", "p99"}}
+	rows := [][]string{{"Tier", "Policy", "Starts", "Warm", "First step mean", "p50", "p99", "Target met"}}
 	for i := range reports[0].ByTier {
 		for n, r := range reports {
 			c := r.ByTier[i]
@@ -94,10 +102,25 @@ func startRows(reports []report.Report) [][]string {
 			}
 			rows = append(rows, []string{
 				c.Class, r.Policy, fmt.Sprint(c.Starts), percent(c.WarmShare), seconds(c.FirstStep.Mean), seconds(c.FirstStep.P50), seconds(c.FirstStep.P99),
+				targetMet(c),
 			})
 		}
 	}
 	return rows
+}
+
+func deadlinesMissed(r report.Row) string {
+	if r.Deadlines == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d", r.DeadlinesMissed, r.Deadlines)
+}
+
+func targetMet(r report.Row) string {
+	if r.TargetMet == nil {
+		return ""
+	}
+	return percent(*r.TargetMet)
 }
 
 func percent(share float64) string { return fmt.Sprintf("%.1f %%", 100*share) }

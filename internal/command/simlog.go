@@ -147,7 +147,7 @@ func startedText(f sim.Started) string {
 
 func (l *simLog) summary(s *sim.Summary) error {
 	g := s.GPUSeconds
-	_, err := fmt.Fprintf(l.out, "\n%s\n", keyValues([][2]string{
+	totals := [][2]string{
 		{"Makespan", clockText(time.Duration(s.Makespan))},
 		{"Capacity", gpuAmount(g.Capacity)},
 		{"Utilization", fmt.Sprintf("%.1f%%", 100*float64(s.Utilization))},
@@ -155,7 +155,11 @@ func (l *simLog) summary(s *sim.Summary) error {
 		{"Loading", gpuAmount(g.Loading)}, {"Saving", gpuAmount(g.Saving)},
 		{"Idle with gangs pending", gpuAmount(g.IdleWhilePending)},
 		{"Preemptions", fmt.Sprint(s.Preemptions)},
-	}))
+	}
+	if d := s.Deadlines; d != nil {
+		totals = append(totals, [2]string{"Deadlines missed", fmt.Sprintf("%d of %d", d.Missed, d.Gangs)})
+	}
+	_, err := fmt.Fprintf(l.out, "\n%s\n", keyValues(totals))
 	if err != nil || len(s.PerTier) == 0 {
 		return err
 	}

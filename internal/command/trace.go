@@ -109,9 +109,12 @@ func traceCommand(t *terminal) *command {
 			"the results by tier and size. Time starts at the first job. Does not require an agent.\n\n" +
 			"Reads CSV, the output of sacct -P, and Standard Workload Format. CSV needs the columns\n" +
 			"submit_s, gpus, and duration_s or start and end. Optional columns are tenant, tier,\n" +
-			"model, estimate (seconds) and elastic (GPUS:SECONDS pairs, such as 4:120;8:70). The\n" +
-			"headers of the Alibaba, Acme and Helios traces are recognized. Skipped rows, unused\n" +
-			"columns and progress are reported on standard error.\n\n" +
+			"model, estimate (seconds), deadline (seconds after submission) and elastic\n" +
+			"(GPUS:SECONDS pairs, such as 4:120;8:70). The headers of the Alibaba, Acme and Helios\n" +
+			"traces are recognized. Skipped rows, unused columns and progress are reported on\n" +
+			"standard error.\n\n" +
+			"Lanes open and close as in an agent with default settings. To change the idle timeout,\n" +
+			"set lane_idle in a start block of the cluster file.\n\n" +
 			"If the cluster file has pool blocks, compares the cost and waits of a fixed, a\n" +
 			"threshold-based and a planned fleet instead.\n\n" +
 			"A multi-node job uses as few nodes as possible, and its GPU count is rounded up to\n" +

@@ -59,15 +59,28 @@ func (s *Scenario) EngineRules() scheduler.Config {
 // ScenarioGang is a gang that arrives.
 type ScenarioGang struct {
 	ID gang.ID
-	// Spec is shared by the gangs of one block.
+	// Spec is shared by the gangs of one block, unless they have a deadline.
 	Spec *gang.Spec
 	At   time.Duration
 	// Duration is its true run time at its preferred size and at speed 1, of
 	// which the engine knows the estimate alone.
 	Duration time.Duration
+	// Deadline is the time after At by which it should have finished, or 0. See SetDeadline.
+	Deadline time.Duration
 	// Exit is nil where no member fails.
 	Exit *Exit
 	Line int
+}
+
+// SetDeadline sets a deadline relative to At, and gives the gang its own Spec with that
+// deadline on the simulation's clock, which starts at the Unix epoch. Zero changes nothing.
+func (g *ScenarioGang) SetDeadline(after time.Duration) {
+	if after == 0 {
+		return
+	}
+	spec := *g.Spec
+	spec.DeadlineMillis = max((g.At + after).Milliseconds(), 1) // 0 would mean no deadline
+	g.Spec, g.Deadline = &spec, after
 }
 
 // Exit is the failure of a member, once, when the run has come to After.

@@ -21,6 +21,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		{name: "every", set: duration(&every)},
 		{name: "at", set: duration(&g.At)},
 		{name: "duration", required: true, set: duration(&g.Duration)},
+		{name: "deadline", set: durationBetween(&g.Deadline, time.Millisecond, maxDuration)},
 		{name: "template", set: ignored}, {name: "params", set: ignored}, {name: "reuse", set: ignored},
 	}, nested{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }})
 	r.check(spec.ValidateDemand(), found, b.DefRange)
@@ -47,6 +48,7 @@ func ignored(cty.Value) error { return nil }
 func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, name hcl.Range) {
 	if count == 1 {
 		if r.claim("gang", g.Spec.Name, name) {
+			g.SetDeadline(g.Deadline)
 			r.scenario.Gangs = append(r.scenario.Gangs, g)
 		}
 		return
@@ -56,6 +58,7 @@ func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, nam
 	}
 	for i := range count {
 		g.ID = gang.ID(numbered(g.Spec.Name, i))
+		g.SetDeadline(g.Deadline)
 		r.scenario.Gangs = append(r.scenario.Gangs, g)
 		g.At += every
 	}

@@ -32,6 +32,11 @@ type Life struct {
 	// Held is GPU time in all, in GPU-seconds; of that Lost had to be run again,
 	// and Loading went into weights and checkpoints.
 	Held, Lost, Loading float64
+	// Work is the progress that it kept, in the GPU-seconds that its most efficient size
+	// needs for that progress at speed 1. It is zero if the gang failed or was cancelled.
+	Work float64
+	// MissedDeadline is set if it did not succeed by its deadline, or no longer can.
+	MissedDeadline bool
 }
 
 // lives closes the books on all gangs.
@@ -41,6 +46,7 @@ func (w *world) lives() []Life {
 		l := Life{
 			Gang: &j.ScenarioGang, Arrived: j.stage != coming, Rejected: j.rejected, Outcome: j.outcome, Attempts: j.attempts,
 			Began: j.began, Ended: j.ended, Waited: j.waited, Held: j.held, Lost: j.lost, Loading: j.loading,
+			Work: j.work(), MissedDeadline: w.missedDeadline(j),
 		}
 		if l.Arrived && j.stage != over {
 			l.Ended = w.now
@@ -55,4 +61,37 @@ func (w *world) lives() []Life {
 		out[i] = l
 	}
 	return out
+}
+
+// work is Life.Work. A running attempt must be settled.
+func (j *job) work() float64 {
+	progress := j.done
+	switch {
+	case j.outcome == Succeeded:
+		progress = j.Duration
+	case j.stage == over:
+		return 0
+	case j.attempt != nil:
+		progress = j.attempt.done
+	}
+	gpus := float64(j.Spec.GPUs)
+	for _, size := range j.Spec.Elastic {
+		gpus = min(gpus, float64(size.GPUs)/j.Spec.SpeedAt(size.GPUs))
+	}
+	return gpus * progress.Seconds()
+}
+
+// hasDeadline reports whether a job counts towards the deadline statistics.
+func (j *job) hasDeadline() bool { return j.Deadline > 0 && j.stage != coming && !j.rejected }
+
+// missedDeadline is Life.MissedDeadline. A cancellation before the deadline is not a miss.
+func (w *world) missedDeadline(j *job) bool {
+	switch due := j.At + j.Deadline; {
+	case !j.hasDeadline():
+		return false
+	case j.stage != over:
+		return w.stalled || w.now >= due
+	default:
+		return j.outcome == Failed || j.ended > due
+	}
 }

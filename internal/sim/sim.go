@@ -91,7 +91,8 @@ func (w *world) play(until time.Duration) error {
 			continue
 		}
 		if !due || w.quiet > maxQuiet {
-			break // nothing can change any more
+			w.stalled = true
+			break
 		}
 		if at > until {
 			w.advance(until)

@@ -19,8 +19,16 @@ type Summary struct {
 	// Makespan is the moment at which the last gang ended, or the play, where
 	// some had not ended by then.
 	Makespan Seconds `json:"makespan"`
+	// Deadlines is nil if no gang has a deadline.
+	Deadlines *DeadlineSummary `json:"deadlines,omitempty"`
 	// Downloads is empty without a weights block.
 	Downloads []DownloadSummary `json:"downloads,omitempty"`
+}
+
+// DeadlineSummary counts the accepted gangs that have a deadline, and those that missed it.
+type DeadlineSummary struct {
+	Gangs  int `json:"gangs"`
+	Missed int `json:"missed"`
 }
 
 // GPUSeconds are GPUs times the time that they were in some state. What gangs
@@ -62,8 +70,8 @@ type TierSummary struct {
 	MeanWait *Seconds `json:"mean_wait"`
 	P50Wait  *Seconds `json:"p50_wait"`
 	P99Wait  *Seconds `json:"p99_wait"`
-	// TargetMet is the share of the gangs with a first start within the tier's
-	// target_wait; nil where there is no target or no gang.
+	// TargetMet is the share of the gangs that reached their first step, after any
+	// loading, within the tier's target_wait. It is nil without a target or gangs.
 	TargetMet *Amount `json:"target_met"`
 }
 
@@ -119,7 +127,7 @@ func (w *world) summary() *Summary {
 	}
 	c := &w.account
 	s := &Summary{
-		Downloads: w.downloads.summary(),
+		Deadlines: w.deadlines(), Downloads: w.downloads.summary(),
 		GPUSeconds: GPUSeconds{
 			Capacity: Amount(c.offered), Useful: Amount(c.useful), Lost: Amount(c.lost), Wasted: Amount(c.wasted),
 			Loading: Amount(c.loading), Saving: Amount(c.saving), IdleWhilePending: Amount(c.idled),
@@ -149,6 +157,22 @@ func (w *world) summary() *Summary {
 	return s
 }
 
+func (w *world) deadlines() *DeadlineSummary {
+	var d DeadlineSummary
+	for _, j := range w.order {
+		if j.hasDeadline() {
+			d.Gangs++
+		}
+		if w.missedDeadline(j) {
+			d.Missed++
+		}
+	}
+	if d.Gangs == 0 {
+		return nil
+	}
+	return &d
+}
+
 func ofTenant(jobs []*job) TenantSummary {
 	var t TenantSummary
 	for _, j := range jobs {
@@ -169,9 +193,9 @@ func ofTier(tier scheduler.Tier, jobs []*job) TierSummary {
 		t.Gangs++
 		if j.attempts > 0 {
 			t.Started++
-			if j.began-j.At <= tier.TargetWait {
-				met++
-			}
+		}
+		if j.firstStep != nil && *j.firstStep-j.At <= tier.TargetWait {
+			met++
 		}
 	}
 	if tier.TargetWait > 0 && t.Gangs > 0 {

@@ -15,7 +15,7 @@ func waited(waits ...float64) []*job {
 	var out []*job
 	for i, w := range waits {
 		at := seconds(float64(i))
-		out = append(out, &job{ScenarioGang: config.ScenarioGang{Spec: &gang.Spec{}, At: at}, attempts: 1, began: at + seconds(w)})
+		out = append(out, &job{ScenarioGang: config.ScenarioGang{Spec: &gang.Spec{}, At: at}, attempts: 1, began: at + seconds(w), firstStep: new(at + seconds(w))})
 	}
 	return out
 }
@@ -23,6 +23,7 @@ func waited(waits ...float64) []*job {
 func TestWaitsOfATier(t *testing.T) {
 	never, rejected := waited(0)[0], waited(0)[0]
 	never.attempts, rejected.attempts, rejected.rejected = 0, 0, true
+	never.firstStep, rejected.firstStep = nil, nil
 	jobs := append(waited(9, 1, 5, 5.5), never, rejected)
 	got := ofTier(scheduler.Tier{TargetWait: seconds(5)}, jobs)
 	for name, c := range map[string][2]float64{

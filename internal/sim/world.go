@@ -45,6 +45,8 @@ type world struct {
 	// rounds are the engine's decisions, atOnce those of this moment, and quiet
 	// those in a row in which nothing came of it.
 	rounds, atOnce, quiet int
+	// stalled is set if the simulation ended with gangs that can never finish.
+	stalled bool
 }
 
 func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) *world {

@@ -387,6 +387,7 @@ type measure struct {
 func measures(reports []report.Report) []measure {
 	out := []measure{
 		{"Goodput (longer is better)", func(r report.Report) float64 { return r.Goodput }, percent},
+		{"Work per GPU-hour (longer is better)", func(r report.Report) float64 { return r.WorkPerGPUHour }, percent},
 		{"Warm starts (longer is better)", func(r report.Report) float64 { return r.All.WarmShare }, percent},
 		{"Delay, mean", func(r report.Report) float64 { return r.All.Delay.Mean }, seconds},
 		{"Delay, p99", func(r report.Report) float64 { return r.All.Delay.P99 }, seconds},

@@ -17,8 +17,11 @@ type Report struct {
 	// the play.
 	Utilization float64 `json:"utilization"`
 	// Goodput is Utilization less the time spent loading, restoring and repeating work.
-	Goodput     float64 `json:"goodput"`
-	Preemptions int     `json:"preemptions"`
+	Goodput float64 `json:"goodput"`
+	// WorkPerGPUHour is the work done (see sim.Life.Work) divided by the GPU time held. Unlike
+	// Goodput, it falls when an elastic gang runs at an inefficient size, and ignores idle GPUs.
+	WorkPerGPUHour float64 `json:"work_per_gpu_hour"`
+	Preemptions    int     `json:"preemptions"`
 	// MakespanSeconds is when the last gang ended.
 	MakespanSeconds float64 `json:"makespan_s"`
 	All             Row     `json:"all"`
@@ -52,6 +55,12 @@ type Row struct {
 	WaitCounts []int `json:"wait_counts"`
 	// FirstStep is the time from submission until the run begins: queueing and loading.
 	FirstStep Spread `json:"first_step_s"`
+	// TargetMet is the share of the gangs whose FirstStep is within target_wait. Only the rows
+	// of tiers with a target have it.
+	TargetMet *float64 `json:"target_met,omitempty"`
+	// Deadlines counts the gangs that have a deadline, and DeadlinesMissed those that missed it.
+	Deadlines       int `json:"deadlines"`
+	DeadlinesMissed int `json:"deadlines_missed"`
 	// WarmStarts are the Starts in which no member had to load a model.
 	Starts     int     `json:"starts"`
 	WarmStarts int     `json:"warm_starts"`
@@ -63,6 +72,9 @@ type Row struct {
 	// into weights and checkpoints.
 	Lost    float64 `json:"lost_gpu_s"`
 	Loading float64 `json:"loading_gpu_s"`
+	// Held is all of their GPU time, and Work what they got done in it, in GPU-seconds.
+	Held float64 `json:"held_gpu_s"`
+	Work float64 `json:"work_gpu_s"`
 }
 
 // WaitBounds divide waits by length; below the first, a gang started at once.
@@ -100,8 +112,14 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 	}
 	fates := fatesOf(s, lives)
 	r.All = rowOf("all", fates)
+	if held := float64(sum.Utilization * sum.GPUSeconds.Capacity); held > 0 {
+		r.WorkPerGPUHour = r.All.Work / held
+	}
 	for _, t := range s.Rules.Tiers {
 		r.ByTier = addRow(r.ByTier, t.Name, fates, func(f fate) bool { return f.Gang.Spec.Tier == t.Name })
+	}
+	for i, row := range r.ByTier {
+		r.ByTier[i].TargetMet = (*float64)(sum.PerTier[row.Class].TargetMet)
 	}
 	for _, c := range sizes {
 		r.BySize = addRow(r.BySize, c.String(), fates, func(f fate) bool { g := f.Gang.Spec.GPUs; return c.from <= g && g <= c.to })
@@ -173,6 +191,14 @@ func rowOf(class string, fates []fate) Row {
 		}
 		r.Lost += f.Lost
 		r.Loading += f.Loading
+		r.Held += f.Held
+		r.Work += f.Work
+		if f.Gang.Deadline > 0 {
+			r.Deadlines++
+		}
+		if f.MissedDeadline {
+			r.DeadlinesMissed++
+		}
 	}
 	r.Delay, r.Wait, r.Slowdown = spreadOf(delays), spreadOf(waits), spreadOf(slowdowns)
 	r.FirstStep, r.WarmShare = spreadOf(firstSteps), float64(r.WarmStarts)/float64(max(r.Starts, 1))

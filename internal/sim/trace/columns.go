@@ -17,6 +17,7 @@ const (
 	ColumnModel    = "model"
 	ColumnElastic  = "elastic"
 	ColumnEstimate = "estimate"
+	ColumnDeadline = "deadline"
 	ColumnStart    = "start"
 	ColumnEnd      = "end"
 	ColumnWorkers  = "workers" // multiplies gpus
@@ -27,7 +28,7 @@ const (
 
 var (
 	required = []string{ColumnSubmit, ColumnGPUs, ColumnDuration}
-	optional = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnElastic, ColumnEstimate}
+	optional = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnElastic, ColumnEstimate, ColumnDeadline}
 	// auxiliary columns serve to compute the required ones.
 	auxiliary = []string{ColumnStart, ColumnEnd, ColumnWorkers}
 )

@@ -48,6 +48,9 @@ func (r *reader) job() (j Job, err error) {
 	if j.Estimate, err = r.estimate(); err != nil {
 		return j, err
 	}
+	if j.Deadline, err = r.deadline(); err != nil {
+		return j, err
+	}
 	if j.GPUs = int(math.Ceil(gpus)); float64(j.GPUs) != gpus {
 		r.adjusted.add("fraction of a GPU rounded up", r.line)
 	}
@@ -191,6 +194,23 @@ func (r *reader) estimate() (time.Duration, error) {
 		d = min(d, longest/60) * 60
 	}
 	return d, err
+}
+
+// deadline ignores dates and Unix times, which other schedulers export under the same title.
+func (r *reader) deadline() (time.Duration, error) {
+	text := r.text(ColumnDeadline)
+	if missing(text) {
+		return 0, nil
+	}
+	d, err := r.duration(ColumnDeadline)
+	if err == nil {
+		return d, nil
+	}
+	if at, _, invalid := r.locale.instant(text); invalid == nil && at > longest {
+		r.adjusted.add("deadline ignored because it is a date, not a duration", r.line)
+		return 0, nil
+	}
+	return 0, err
 }
 
 func (r *reader) duration(column string) (time.Duration, error) {

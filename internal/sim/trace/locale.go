@@ -43,7 +43,7 @@ func inferLocale(l Locale, f format, head string) Locale {
 		sample = sample[:strings.LastIndexByte(sample, '\n')+1]
 	}
 	for r := newRows("", strings.NewReader(sample), f, MaxBytes); r.next() == nil; {
-		for _, column := range slices.Concat(required, auxiliary, []string{ColumnEstimate}) {
+		for _, column := range slices.Concat(required, auxiliary, []string{ColumnEstimate, ColumnDeadline}) {
 			text := r.text(column)
 			l.Decimal = cmp.Or(l.Decimal, decimalOf(text))
 			l.DateOrder = cmp.Or(l.DateOrder, dateOrderOf(text))

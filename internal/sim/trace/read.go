@@ -35,6 +35,8 @@ type Job struct {
 	Elastic []gang.Size
 	// Estimate is its user's.
 	Estimate time.Duration
+	// Deadline is the time after submission by which it should have finished.
+	Deadline time.Duration
 }
 
 // Options control Read. The zero value detects the format and reads every job.

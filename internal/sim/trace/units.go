@@ -55,7 +55,7 @@ func (r *reader) inSeconds(column string) (float64, bool) {
 // timeUnits returns the unit that the title of each time column names.
 func (h *header) timeUnits() map[string]time.Duration {
 	units := make(map[string]time.Duration)
-	for _, column := range []string{ColumnSubmit, ColumnDuration, ColumnEstimate, ColumnStart, ColumnEnd, ColumnElastic} {
+	for _, column := range []string{ColumnSubmit, ColumnDuration, ColumnEstimate, ColumnDeadline, ColumnStart, ColumnEnd, ColumnElastic} {
 		if i, ok := h.index[column]; ok {
 			units[column] = titleUnit(h.titles[i])
 		}

@@ -24,9 +24,8 @@ type Workload struct {
 
 // Scenario puts the workload on a cluster, of which it takes nodes, rules, and
 // what happens to nodes: its gangs are left out. Lanes open and close as in the
-// agent. Widened is how many jobs got
-// more GPUs than they asked for, so that they divide among their nodes. A job
-// that cannot be read as a gang makes an *Error.
+// agent. Widened counts the jobs whose GPUs were rounded up to divide evenly among
+// their nodes. A job that is not a valid gang returns an *Error.
 func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened int, err error) {
 	for _, r := range w.Tiers {
 		if err := known(r.Tier, &on.Rules); err != nil {
@@ -71,7 +70,9 @@ func (w *Workload) gang(j *Job, largest int, rules *scheduler.Config) (config.Sc
 	if err := spec.ValidateDemand(); err != nil {
 		return config.ScenarioGang{}, &Error{File: w.File, Line: j.Line, Problem: err.Error()}
 	}
-	return config.ScenarioGang{ID: gang.ID(spec.Name), Spec: spec, At: j.At, Duration: j.Duration, Line: j.Line}, nil
+	g := config.ScenarioGang{ID: gang.ID(spec.Name), Spec: spec, At: j.At, Duration: j.Duration, Line: j.Line}
+	g.SetDeadline(j.Deadline)
+	return g, nil
 }
 
 func (w *Workload) tier(j *Job) string {
