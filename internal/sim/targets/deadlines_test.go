@@ -1,0 +1,112 @@
+package targets
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// shareTolerance is the relative change in a tenant's GPU time that deadlines may cause.
+const shareTolerance = 0.03
+
+// steadyLoad is production gangs of one model with Poisson arrivals. Each tenant demands
+// an equal part of load, which is a share of the capacity.
+type steadyLoad struct {
+	nodes, tenants, seeds int
+	load                  float64
+	length                time.Duration
+	// deadline returns a gang's deadline in seconds, or 0.
+	deadline func(rng random, tenant, run int) int
+}
+
+func tightDeadline(run int) int { return run + 90 }
+
+// mixedDeadline is tight, loose or absent, with equal probability.
+func mixedDeadline(rng random, _, run int) int {
+	return []int{tightDeadline(run), 2*run + 900, 0}[rng.IntN(3)]
+}
+
+func (l steadyLoad) workload(seed int) workload {
+	rng, w := newRandom(seed), workload{nodes: l.nodes, loads: map[string]int{"m": 40}, until: l.length}
+	for tenant := range l.tenants {
+		for demand := l.load * float64(gpusPerNode*l.nodes) * l.length.Seconds() / float64(l.tenants); demand > 0; {
+			j := job{
+				at: rng.uniform(0, l.length.Seconds()), gpus: 8 << rng.weighted(70, 20, 10), run: rng.between(60, 600),
+				tenant: numbered("t", tenant), tier: production, model: "m",
+			}
+			j.estimate, j.deadline = scale(j.run, rng.uniform(0.9, 1.2)), l.deadline(rng, tenant, j.run)
+			w.jobs = append(w.jobs, j)
+			demand -= float64(j.gpus * j.run)
+		}
+	}
+	return w
+}
+
+// totals are sums over all seeds. GPU time is in GPU-seconds.
+type totals struct {
+	deadlines, missed int
+	held              float64
+	heldByTenant      []float64
+}
+
+func (l steadyLoad) simulate(t *testing.T, edit func(*gang.Spec)) totals {
+	t.Helper()
+	sum := totals{heldByTenant: make([]float64, l.tenants)}
+	for seed := 1; seed <= l.seeds; seed++ {
+		w := l.workload(seed)
+		w.edit = edit
+		r := w.simulate(t)
+		sum.deadlines += r.All.Deadlines
+		sum.missed += r.All.DeadlinesMissed
+		sum.held += r.All.Held
+		for i := range sum.heldByTenant {
+			sum.heldByTenant[i] += float64(r.summary.PerTenant[numbered("t", i)].GPUSeconds)
+		}
+	}
+	return sum
+}
+
+// compare simulates with the deadlines visible to the scheduler and hidden from it. Both count
+// misses against the same deadlines. No tenant's GPU time may differ by more than shareTolerance.
+func (l steadyLoad) compare(t *testing.T) (visible, hidden totals) {
+	t.Helper()
+	visible, hidden = l.simulate(t, nil), l.simulate(t, func(s *gang.Spec) { s.DeadlineMillis = 0 })
+	t.Logf("missed %d of %d deadlines, and %d with deadlines hidden", visible.missed, visible.deadlines, hidden.missed)
+	for i, held := range visible.heldByTenant {
+		ratio := held / hidden.heldByTenant[i]
+		judge(t, 1-shareTolerance <= ratio && ratio <= 1+shareTolerance,
+			"GPU time of tenant t%d, visible / hidden: %.3f, want within %g of 1", i, ratio, shareTolerance)
+	}
+	return visible, hidden
+}
+
+func TestDeadlines_CutMissesAndKeepShares(t *testing.T) {
+	for _, nodes := range []int{50} {
+		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
+			visible, hidden := steadyLoad{nodes: nodes, tenants: 5, seeds: 5, load: 0.95, length: 4 * time.Hour, deadline: mixedDeadline}.compare(t)
+			if hidden.missed < hidden.deadlines/50 {
+				t.Fatal("too few misses with hidden deadlines for a meaningful comparison")
+			}
+			atMost(t, "misses, visible / hidden", float64(visible.missed)/float64(hidden.missed), 0.8)
+		})
+	}
+}
+
+// In overload, tenant t0 puts a tight deadline on every gang, and the others set none.
+func TestDeadlines_DoNotRaiseATenantsShare(t *testing.T) {
+	const tenants = 4
+	deadline := func(_ random, tenant, run int) int {
+		if tenant > 0 {
+			return 0
+		}
+		return tightDeadline(run)
+	}
+	for _, nodes := range []int{50} {
+		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
+			visible, _ := steadyLoad{nodes: nodes, tenants: tenants, seeds: 5, load: 1.6, length: 2 * time.Hour, deadline: deadline}.compare(t)
+			atMost(t, "GPU time of tenant t0 / its fair share", visible.heldByTenant[0]/(visible.held/tenants), 1+shareTolerance)
+		})
+	}
+}

@@ -1,0 +1,82 @@
+package targets
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// peakHour has 25 submissions per node, about 120 % of capacity, from 50 tenants and for six models.
+func peakHour(nodes, seed int) workload {
+	w := workload{nodes: nodes, loads: map[string]int{"m0": 40, "m1": 60, "m2": 20, "m3": 40, "m4": 90, "m5": 30}, until: time.Hour}
+	tenants := make([]float64, 50)
+	for i := range tenants {
+		tenants[i] = 1 / float64(i+1)
+	}
+	rng, gap := newRandom(seed), 3600/float64(25*nodes)
+	for at := gap * rng.ExpFloat64(); at < 3600; at += gap * rng.ExpFloat64() {
+		j := peakJob(rng)
+		j.at, j.tenant, j.model = at, numbered("t", rng.weighted(tenants...)), numbered("m", rng.weighted(40, 25, 15, 10, 6, 4))
+		w.jobs = append(w.jobs, j)
+	}
+	return w
+}
+
+func peakJob(rng random) job {
+	var j job
+	switch rng.weighted(77, 22, 1) {
+	case 0:
+		j = job{tier: interactive, gpus: 8, run: scale(1, rng.uniform(30, 50))}
+	case 1:
+		mean := []size{{8, 180}, {16, 240}, {32, 400}, {64, 600}}[rng.weighted(70, 20, 7, 3)]
+		j = job{tier: production, gpus: mean.gpus, run: scale(mean.run, rng.uniform(0.5, 1.5))}
+	default:
+		j = job{tier: background, gpus: 16 << rng.IntN(3), run: scale(1, rng.uniform(400, 1200))}
+	}
+	if j.tier == production && j.gpus <= 16 && rng.Float64() < 0.3 {
+		for _, gpus := range []int{4, 8, 16} {
+			j.elastic = append(j.elastic, size{gpus, scale(j.run, math.Pow(float64(j.gpus)/float64(gpus), 0.85))})
+		}
+	}
+	j.estimate = scale(j.run, rng.uniform(0.9, 1.2))
+	return j
+}
+
+func scale(seconds int, by float64) int { return int(math.Round(float64(seconds) * by)) }
+
+func TestPeakHour_GoodputAndFirstStep(t *testing.T) {
+	// gangd trace replaces a missing estimate by the true run time, so estimates are changed in the Spec.
+	estimates := map[string]func(*gang.Spec){
+		"given":   nil,
+		"tripled": func(s *gang.Spec) { s.Estimate *= 3 },
+		"absent":  func(s *gang.Spec) { s.Estimate = 0 },
+	}
+	for _, c := range []struct {
+		nodes, seeds int
+		estimates    string
+		// firstStep is the mean for drafts, in seconds.
+		goodput, firstStep float64
+	}{
+		{nodes: 10, seeds: 5, estimates: "given", goodput: 0.60, firstStep: 18},
+		{nodes: 50, seeds: 5, estimates: "given", goodput: 0.81, firstStep: 5},
+		{nodes: 50, seeds: 5, estimates: "tripled", goodput: 0.78, firstStep: 7},
+		{nodes: 50, seeds: 5, estimates: "absent", goodput: 0.78, firstStep: math.Inf(1)},
+		{nodes: 200, seeds: 2, estimates: "given", goodput: 0.90, firstStep: 2},
+	} {
+		t.Run(fmt.Sprintf("nodes=%d,estimates=%s", c.nodes, c.estimates), func(t *testing.T) {
+			var goodput, firstStep float64
+			for seed := 1; seed <= c.seeds; seed++ {
+				w := peakHour(c.nodes, seed)
+				w.edit = estimates[c.estimates]
+				r := w.simulate(t)
+				goodput += r.Goodput / float64(c.seeds)
+				firstStep += r.tier(interactive).FirstStep.Mean / float64(c.seeds)
+			}
+			atLeast(t, "goodput", goodput, c.goodput)
+			atMost(t, "mean first step of drafts, s", firstStep, c.firstStep)
+		})
+	}
+}

@@ -1,0 +1,178 @@
+package targets
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim"
+	"github.com/gangd/gangd/internal/sim/report"
+	"github.com/gangd/gangd/internal/sim/trace"
+)
+
+const (
+	interactive = "interactive"
+	production  = "production"
+	background  = "background"
+
+	gpusPerNode = 8
+)
+
+// job is a row of a trace. Times are in seconds. An estimate of 0 is the true run time.
+type job struct {
+	at                  float64
+	gpus, run           int
+	tenant, tier, model string
+	estimate, deadline  int
+	elastic             []size
+}
+
+type size struct{ gpus, run int }
+
+// workload is a trace and its cluster.
+type workload struct {
+	nodes int
+	// loads are the models' load times in seconds.
+	loads map[string]int
+	jobs  []job
+	// until ends the simulation early, unless it is 0.
+	until time.Duration
+	// edit, if not nil, changes each gang before the scheduler sees it.
+	edit func(*gang.Spec)
+}
+
+type result struct {
+	report.Report
+	summary *sim.Summary
+}
+
+func (w workload) clusterFile() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, `cluster {
+  levels = ["spine", "leaf"]
+  node "n" {
+    count  = %d
+    fanout = { leaf = 16, spine = 8 }
+  }
+}
+`, w.nodes)
+	for _, name := range slices.Sorted(maps.Keys(w.loads)) {
+		fmt.Fprintf(&b, "model %q { load = \"%ds\" }\n", name, w.loads[name])
+	}
+	return b.String()
+}
+
+func (w workload) traceFile() string {
+	var b strings.Builder
+	b.WriteString("submit_s,gpus,duration_s,tenant,tier,model,estimate,deadline,elastic\n")
+	for _, j := range slices.SortedStableFunc(slices.Values(w.jobs), func(a, b job) int { return cmp.Compare(a.at, b.at) }) {
+		var sizes []string
+		for _, s := range j.elastic {
+			sizes = append(sizes, fmt.Sprintf("%d:%d", s.gpus, s.run))
+		}
+		fmt.Fprintf(&b, "%.3f,%d,%d,%s,%s,%s,%d,%d,%s\n",
+			j.at, j.gpus, j.run, j.tenant, j.tier, j.model, j.estimate, j.deadline, strings.Join(sizes, ";"))
+	}
+	return b.String()
+}
+
+func (w workload) scenario(t *testing.T) *config.Scenario {
+	t.Helper()
+	cluster, err := config.ParseScenario("cluster.hcl", []byte(w.clusterFile()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	parsed, err := trace.Read("trace.csv", strings.NewReader(w.traceFile()), trace.Options{})
+	if err != nil || len(parsed.Jobs) != len(w.jobs) {
+		t.Fatalf("read %d of %d jobs: %v", len(parsed.Jobs), len(w.jobs), err)
+	}
+	checkpoint := &gang.Checkpoint{Every: 10 * time.Second, Cost: time.Second, Restore: 2 * time.Second}
+	s, _, err := (&trace.Workload{Jobs: parsed.Jobs, Checkpoint: checkpoint}).Scenario(cluster)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if w.edit != nil {
+		for _, g := range s.Gangs {
+			w.edit(g.Spec)
+		}
+	}
+	return s
+}
+
+// simulate is gangd trace -checkpoint-every 10s -checkpoint-cost 1s -checkpoint-restore 2s.
+func (w workload) simulate(t *testing.T) result {
+	t.Helper()
+	s := w.scenario(t)
+	var summary *sim.Summary
+	engine := scheduler.New(s.EngineRulesUnder(scheduler.Policy{}))
+	lives, err := sim.Run(s, engine, sim.Options{Until: cmp.Or(w.until, sim.Forever), Brief: true}, func(r sim.Record) error {
+		summary, _ = r.Fact.(*sim.Summary) // the last record
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := report.New(report.Ours, s, lives, summary, 0)
+	if r.All.Rejected > 0 || r.All.Failed > 0 || w.until == 0 && r.All.Unfinished > 0 {
+		t.Fatalf("%d gangs were rejected, %d failed and %d did not finish", r.All.Rejected, r.All.Failed, r.All.Unfinished)
+	}
+	return result{r, summary}
+}
+
+func (r result) tier(name string) report.Row {
+	return r.ByTier[slices.IndexFunc(r.ByTier, func(row report.Row) bool { return row.Class == name })]
+}
+
+func atLeast(t *testing.T, name string, got, want float64) {
+	t.Helper()
+	judge(t, got >= want, "%s: %.3f, want at least %g", name, got, want)
+}
+
+func atMost(t *testing.T, name string, got, want float64) {
+	t.Helper()
+	judge(t, got <= want, "%s: %.3f, want at most %g", name, got, want)
+}
+
+// judge logs a figure whether or not it meets its target.
+func judge(t *testing.T, met bool, format string, args ...any) {
+	t.Helper()
+	if met {
+		t.Logf(format, args...)
+	} else {
+		t.Errorf("target missed: "+format, args...)
+	}
+}
+
+type random struct{ *rand.Rand }
+
+func newRandom(seed int) random { return random{rand.New(rand.NewPCG(uint64(seed), 0))} }
+
+func (r random) uniform(low, high float64) float64 { return low + (high-low)*r.Float64() }
+
+// between includes both bounds.
+func (r random) between(low, high int) int { return low + r.IntN(high-low+1) }
+
+// weighted draws an index in proportion to its weight.
+func (r random) weighted(weights ...float64) int {
+	total := 0.0
+	for _, w := range weights {
+		total += w
+	}
+	left := r.Float64() * total
+	for i, w := range weights {
+		if left -= w; left < 0 {
+			return i
+		}
+	}
+	return len(weights) - 1
+}
+
+func numbered(prefix string, i int) string { return fmt.Sprint(prefix, i) }
