@@ -91,6 +91,8 @@ func factText(f sim.Fact) string {
 	switch f := f.(type) {
 	case sim.Submitted:
 		return fmt.Sprintf("%s, %s, tenant %s", f.Tier, gpuCount(f.GPUs), f.Tenant)
+	case sim.WarmupSubmitted:
+		return fmt.Sprintf("%s, %s, for min_warm of model %s", f.Tier, gpuCount(f.GPUs), f.Model)
 	case sim.Rejected:
 		return f.Reason
 	case sim.Pending:

@@ -19,6 +19,7 @@ func TestTrace(t *testing.T) {
 		"trace-compare":    {args: with("-compare", "-estimates", "class-median", "-checkpoint-every", "30s", "testdata/trace.csv")},
 		"trace-json":       {args: with("-json", "-policy", "easy", "-"), stdin: string(text)},
 		"trace-failures":   {args: with("-check", "-node-mtbf", "10m", "-gpu-mtbf", "2h", "-slow-mtbf", "1h", "-repair", "5m", "-seed", "3", "testdata/trace.csv")},
+		"trace-service":    {args: []string{"trace", "-check", "-cluster", "testdata/trace-service.hcl", "testdata/trace-service.csv"}},
 		"trace-unreadable": {args: []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "testdata/wrong-trace.csv"}},
 		"trace-no-file":    {args: with("testdata/none.csv")},
 		"trace-no-cluster": {args: []string{"trace", "-cluster", "testdata/wrong-scenario.hcl", "testdata/trace.csv"}},

@@ -16,7 +16,9 @@ func traceProgress(w io.Writer, now func() time.Time, policy string, jobs int) f
 	return func(r sim.Record) error {
 		switch r.Fact.(type) {
 		case sim.Finished, sim.Rejected:
-			ended++
+			if !sim.IsWarmup(r.Gang) {
+				ended++
+			}
 		}
 		if t := now(); t.Sub(last) >= traceProgressInterval {
 			last = t

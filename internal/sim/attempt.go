@@ -153,6 +153,7 @@ func (a *attempt) reaches(done time.Duration) time.Duration {
 }
 
 func (w *world) succeed(a *attempt) {
+	w.learnWarmup(a)
 	w.end(a, CauseFinished)
 	w.finish(a.job, Succeeded)
 }
@@ -168,6 +169,9 @@ func (w *world) exit(a *attempt) {
 func (w *world) end(a *attempt, cause scheduler.Cause) {
 	a.settle(w.now)
 	w.close(a, cause, a.ran, 0)
+	if cause != CauseFinished {
+		w.lanes.discard(a)
+	}
 }
 
 // endToRepeat ends an attempt after which the gang goes on from its newest

@@ -78,6 +78,9 @@ func (c *Checker) take(r Record) error {
 		c.over = true
 		return c.summary(s)
 	}
+	if f, is := r.Fact.(WarmupSubmitted); is {
+		return c.warmup(r.Gang, f)
+	}
 	g := c.gangs[r.Gang]
 	switch {
 	case g == nil:
@@ -89,6 +92,16 @@ func (c *Checker) take(r Record) error {
 		return errors.New("submission must be a gang's first event and occur once")
 	}
 	return c.fact(g, r.Fact)
+}
+
+// warmup starts to watch a gang that is not in the scenario.
+func (c *Checker) warmup(id gang.ID, f WarmupSubmitted) error {
+	if c.gangs[id] != nil || !c.ground.exempt[f.Model] {
+		return errors.New("a warm-up gang requires a new ID and a model with min_warm")
+	}
+	spec := &gang.Spec{Warmup: true, Tenant: gang.WarmupTenant, Tier: f.Tier, Model: f.Model, GPUs: f.GPUs, GPUsPerNode: f.GPUs}
+	c.gangs[id] = &watched{ScenarioGang: config.ScenarioGang{ID: id, Spec: spec, At: c.at}, submitted: true}
+	return nil
 }
 
 func (c *Checker) fact(g *watched, f Fact) error {
@@ -264,9 +277,9 @@ func (c *Checker) finished(g *watched, f Finished) error {
 // all of it is accounted for.
 func (c *Checker) summary(s *Summary) error {
 	total := 0.0
-	for _, g := range c.scenario.Gangs {
-		if w := c.gangs[g.ID]; w.run != nil {
-			c.charged[g.Spec.Tenant] += float64(w.run.GPUs) * (c.at - w.began).Seconds()
+	for _, w := range c.gangs {
+		if w.run != nil {
+			c.charged[w.Spec.Tenant] += float64(w.run.GPUs) * (c.at - w.began).Seconds()
 		}
 	}
 	for tenant, t := range s.PerTenant {

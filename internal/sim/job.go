@@ -55,6 +55,10 @@ const (
 
 // move takes a job from one stage to another.
 func (w *world) move(j *job, to stage) {
+	if j.Spec.Warmup {
+		w.warmups.move(j, to)
+		return
+	}
 	count := func(s stage, by int) {
 		switch s {
 		case waiting:
@@ -101,7 +105,7 @@ func (w *world) submit(j *job, notBefore time.Time) {
 	w.move(j, waiting)
 	w.inform(scheduler.Submit{Gang: scheduler.Gang{
 		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.done,
-		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil, Disfavor: j.avoid, Within: w.downloads.track(j),
+		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil || j.Spec.Warmup, Disfavor: j.avoid, Within: w.downloads.track(j),
 	}})
 }
 
@@ -120,7 +124,7 @@ func (w *world) finish(j *job, how Outcome) {
 	}
 	w.move(j, over)
 	j.outcome = how
-	if e := w.options.Estimator; e != nil && how == Succeeded {
+	if e := w.options.Estimator; e != nil && how == Succeeded && !j.Spec.Warmup {
 		e.Finished(&j.ScenarioGang)
 	}
 	w.tell(j.ID, Finished{how})

@@ -108,6 +108,18 @@ func (p *lanes) release(n *node, gpus cluster.Mask) {
 	}
 }
 
+// discard closes the lanes of a gang that failed or was cancelled: the agent kills its runners.
+func (p *lanes) discard(a *attempt) {
+	if p == nil {
+		return
+	}
+	for _, m := range a.members {
+		if l := p.find(p.world.nodes[m.Node], cluster.MaskOf(m.GPUs)); l != nil {
+			p.close(l)
+		}
+	}
+}
+
 // nodeChanged closes the idle lanes on GPUs that are no longer usable.
 func (p *lanes) nodeChanged(n *node) {
 	if p == nil {

@@ -104,6 +104,7 @@ func (w *world) play(until time.Duration) error {
 			return err
 		}
 		w.fleet.scale()
+		w.scheduleTopUp()
 	}
 	w.tell("", w.summary())
 	return w.err

@@ -115,7 +115,7 @@ func (c *account) charge(a *attempt, now, kept time.Duration) {
 // summary closes the account.
 func (w *world) summary() *Summary {
 	makespan := time.Duration(0)
-	for _, j := range w.order {
+	for _, j := range slices.Concat(w.order, w.warmups.jobs) {
 		if j.attempt != nil {
 			j.attempt.settle(w.now)
 			w.account.charge(j.attempt, w.now, j.attempt.ran)
@@ -145,6 +145,9 @@ func (w *world) summary() *Summary {
 			tenants[j.Spec.Tenant] = append(tenants[j.Spec.Tenant], j)
 			tiers[j.Spec.Tier] = append(tiers[j.Spec.Tier], j)
 		}
+	}
+	for _, j := range w.warmups.jobs {
+		tenants[j.Spec.Tenant] = append(tenants[j.Spec.Tenant], j)
 	}
 	for name, jobs := range tenants {
 		s.PerTenant[name] = ofTenant(jobs)

@@ -32,6 +32,7 @@ type world struct {
 	downloads *downloads
 	fleet     *fleet
 	lanes     *lanes
+	warmups   warmups
 
 	// events are what the engine has not been told yet of this moment, and
 	// submitted the jobs that came with them.

@@ -22,6 +22,7 @@ type Recorder struct {
 	capacity *level
 	tiers    []*group // by priority, those that gangs are of
 	tenants  []*group // those that want most, by what they want, then all others
+	warmups  *group
 	places   *places
 	lost     map[scheduler.Cause]*total // GPU-seconds
 	summary  *sim.Summary
@@ -53,7 +54,7 @@ func NewRecorder(s *config.Scenario) *Recorder {
 	r := &Recorder{
 		scenario: s, on: newTimeline(), gangs: make(map[gang.ID]*watched, len(s.Gangs)), lost: make(map[scheduler.Cause]*total),
 	}
-	r.capacity = newLevel(r.on)
+	r.capacity, r.warmups = newLevel(r.on), r.group(gang.WarmupTenant)
 	r.places = newPlaces(s, r.on)
 	tiers, tenants := make(map[string]*group), r.groupTenants()
 	for _, g := range s.Gangs {
@@ -128,6 +129,9 @@ func (r *Recorder) Take(rec sim.Record) error {
 	switch f := rec.Fact.(type) {
 	case sim.Submitted:
 		r.wait(g, true)
+	case sim.WarmupSubmitted: // drawn in its tier, and under no tenant
+		tier := r.tiers[slices.IndexFunc(r.tiers, func(t *group) bool { return t.name == f.Tier })]
+		r.gangs[rec.Gang] = &watched{tier: tier, tenant: r.warmups}
 	case sim.Rejected:
 		r.wait(g, false)
 	case sim.Started:
