@@ -118,7 +118,7 @@ func (f *fleet) scale() {
 	}
 	w := f.world
 	f.due = false
-	in := capacity.Input{Now: w.clock(), Demand: f.engine.Demand(w.clock()), Nodes: f.members()}
+	in := capacity.Input{Now: w.clock(), Demand: f.engine.Demand(w.clock()), Nodes: f.members(), Deadline: f.deadline}
 	plan := f.Scaler.Plan(in)
 	f.drain(in, plan.Drains)
 	f.prefetch(plan)
@@ -128,6 +128,13 @@ func (f *fleet) scale() {
 	if f.Observe != nil {
 		f.Observe(w.now, plan, f.groups)
 	}
+}
+
+func (f *fleet) deadline(id gang.ID) time.Time {
+	if j := f.world.jobs[id]; j != nil && j.Spec.DeadlineMillis > 0 {
+		return time.UnixMilli(j.Spec.DeadlineMillis)
+	}
+	return time.Time{}
 }
 
 func (f *fleet) members() []capacity.Node {
