@@ -91,6 +91,8 @@ func factText(f sim.Fact) string {
 	switch f := f.(type) {
 	case sim.Submitted:
 		return fmt.Sprintf("%s, %s, tenant %s", f.Tier, gpuCount(f.GPUs), f.Tenant)
+	case sim.WarmupSubmitted:
+		return fmt.Sprintf("%s, %s, for min_warm of model %s", f.Tier, gpuCount(f.GPUs), f.Model)
 	case sim.Rejected:
 		return f.Reason
 	case sim.Pending:
@@ -147,7 +149,7 @@ func startedText(f sim.Started) string {
 
 func (l *simLog) summary(s *sim.Summary) error {
 	g := s.GPUSeconds
-	_, err := fmt.Fprintf(l.out, "\n%s\n", keyValues([][2]string{
+	totals := [][2]string{
 		{"Makespan", clockText(time.Duration(s.Makespan))},
 		{"Capacity", gpuAmount(g.Capacity)},
 		{"Utilization", fmt.Sprintf("%.1f%%", 100*float64(s.Utilization))},
@@ -155,7 +157,11 @@ func (l *simLog) summary(s *sim.Summary) error {
 		{"Loading", gpuAmount(g.Loading)}, {"Saving", gpuAmount(g.Saving)},
 		{"Idle with gangs pending", gpuAmount(g.IdleWhilePending)},
 		{"Preemptions", fmt.Sprint(s.Preemptions)},
-	}))
+	}
+	if d := s.Deadlines; d != nil {
+		totals = append(totals, [2]string{"Deadlines missed", fmt.Sprintf("%d of %d", d.Missed, d.Gangs)})
+	}
+	_, err := fmt.Fprintf(l.out, "\n%s\n", keyValues(totals))
 	if err != nil || len(s.PerTier) == 0 {
 		return err
 	}

@@ -91,7 +91,8 @@ func (w *world) play(until time.Duration) error {
 			continue
 		}
 		if !due || w.quiet > maxQuiet {
-			break // nothing can change any more
+			w.stalled = true
+			break
 		}
 		if at > until {
 			w.advance(until)
@@ -103,6 +104,7 @@ func (w *world) play(until time.Duration) error {
 			return err
 		}
 		w.fleet.scale()
+		w.scheduleTopUp()
 	}
 	w.tell("", w.summary())
 	return w.err
@@ -115,6 +117,9 @@ func (w *world) next() (time.Duration, bool) {
 		return w.now, true
 	}
 	at, due := w.agenda.next()
+	if t, expires := w.lanes.next(); expires && (!due || t < at) {
+		at, due = t, true
+	}
 	if asked, wants := w.engine.Next(); wants {
 		if t := asked.Sub(epoch); !due || t < at {
 			return t, true
@@ -125,6 +130,7 @@ func (w *world) next() (time.Duration, bool) {
 
 // happen lets everything happen that is due now.
 func (w *world) happen() {
+	w.lanes.expire()
 	for {
 		do, due := w.agenda.pop(w.now)
 		if !due {

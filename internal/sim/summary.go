@@ -19,8 +19,16 @@ type Summary struct {
 	// Makespan is the moment at which the last gang ended, or the play, where
 	// some had not ended by then.
 	Makespan Seconds `json:"makespan"`
+	// Deadlines is nil if no gang has a deadline.
+	Deadlines *DeadlineSummary `json:"deadlines,omitempty"`
 	// Downloads is empty without a weights block.
 	Downloads []DownloadSummary `json:"downloads,omitempty"`
+}
+
+// DeadlineSummary counts the accepted gangs that have a deadline, and those that missed it.
+type DeadlineSummary struct {
+	Gangs  int `json:"gangs"`
+	Missed int `json:"missed"`
 }
 
 // GPUSeconds are GPUs times the time that they were in some state. What gangs
@@ -62,8 +70,8 @@ type TierSummary struct {
 	MeanWait *Seconds `json:"mean_wait"`
 	P50Wait  *Seconds `json:"p50_wait"`
 	P99Wait  *Seconds `json:"p99_wait"`
-	// TargetMet is the share of the gangs with a first start within the tier's
-	// target_wait; nil where there is no target or no gang.
+	// TargetMet is the share of the gangs that reached their first step, after any
+	// loading, within the tier's target_wait. It is nil without a target or gangs.
 	TargetMet *Amount `json:"target_met"`
 }
 
@@ -107,7 +115,7 @@ func (c *account) charge(a *attempt, now, kept time.Duration) {
 // summary closes the account.
 func (w *world) summary() *Summary {
 	makespan := time.Duration(0)
-	for _, j := range w.order {
+	for _, j := range slices.Concat(w.order, w.warmups.jobs) {
 		if j.attempt != nil {
 			j.attempt.settle(w.now)
 			w.account.charge(j.attempt, w.now, j.attempt.ran)
@@ -119,7 +127,7 @@ func (w *world) summary() *Summary {
 	}
 	c := &w.account
 	s := &Summary{
-		Downloads: w.downloads.summary(),
+		Deadlines: w.deadlines(), Downloads: w.downloads.summary(),
 		GPUSeconds: GPUSeconds{
 			Capacity: Amount(c.offered), Useful: Amount(c.useful), Lost: Amount(c.lost), Wasted: Amount(c.wasted),
 			Loading: Amount(c.loading), Saving: Amount(c.saving), IdleWhilePending: Amount(c.idled),
@@ -138,6 +146,9 @@ func (w *world) summary() *Summary {
 			tiers[j.Spec.Tier] = append(tiers[j.Spec.Tier], j)
 		}
 	}
+	for _, j := range w.warmups.jobs {
+		tenants[j.Spec.Tenant] = append(tenants[j.Spec.Tenant], j)
+	}
 	for name, jobs := range tenants {
 		s.PerTenant[name] = ofTenant(jobs)
 	}
@@ -147,6 +158,22 @@ func (w *world) summary() *Summary {
 		}
 	}
 	return s
+}
+
+func (w *world) deadlines() *DeadlineSummary {
+	var d DeadlineSummary
+	for _, j := range w.order {
+		if j.hasDeadline() {
+			d.Gangs++
+		}
+		if w.missedDeadline(j) {
+			d.Missed++
+		}
+	}
+	if d.Gangs == 0 {
+		return nil
+	}
+	return &d
 }
 
 func ofTenant(jobs []*job) TenantSummary {
@@ -169,9 +196,9 @@ func ofTier(tier scheduler.Tier, jobs []*job) TierSummary {
 		t.Gangs++
 		if j.attempts > 0 {
 			t.Started++
-			if j.began-j.At <= tier.TargetWait {
-				met++
-			}
+		}
+		if j.firstStep != nil && *j.firstStep-j.At <= tier.TargetWait {
+			met++
 		}
 	}
 	if tier.TargetWait > 0 && t.Gangs > 0 {
