@@ -23,7 +23,7 @@ var layers = []layer{
 	{name: "model", pure: true, libraries: []string{"github.com/hashicorp/go-version", "github.com/ryanuber/go-glob"},
 		packages: []string{"nomad/feasibility", "gang", "auth", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
-		"scheduler", "scheduler/fairshare", "scheduler/placement", "scheduler/preemption",
+		"scheduler", "scheduler/fairshare", "scheduler/forecast", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},

@@ -29,6 +29,8 @@ type attempt struct {
 	steppedAt time.Time
 	// pace is how long a step takes, as it was heard.
 	pace time.Duration
+	// meter measures the mean over the attempt instead, for its expected end.
+	meter paceMeter
 	// mute: its ranks tell of no steps. What is ordered to be saved counts as one.
 	mute bool
 

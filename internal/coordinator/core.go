@@ -209,6 +209,8 @@ func (c *Core) dispatch(in Input) {
 		c.retention.gangsExpired(in)
 	case Reconfigure:
 		c.reconfigure(in)
+	case Forecasted:
+		c.forecasted(in)
 	case Tick:
 		c.tick()
 	case KeeperAdmit:

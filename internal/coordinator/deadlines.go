@@ -33,7 +33,7 @@ func (c *Core) tick() {
 	c.maintenance.expire()
 	c.stageWeights()
 	c.tokens.Expire(c.now)
-	c.engine.tellSaved()
+	c.engine.tellDeferred()
 	c.engine.passTime()
 	c.reviewReclaims()
 	c.autoscale()

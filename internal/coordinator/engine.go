@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -18,8 +19,15 @@ type engineFeed struct {
 	// each call to tell, including nil.
 	taken    scheduler.Together
 	refusals []error
-	// saved are the checkpoints that the engine has not been told of.
-	saved []scheduler.Saved
+	// deferred are the events of tellLater that the engine has not taken in.
+	deferred []scheduler.Event
+	version  engineVersion
+}
+
+// engineVersion identifies a state of the engine within a term.
+type engineVersion struct {
+	// joins counts the times that a gang became eligible and did not start at once.
+	decisions, joins uint64
 }
 
 // undecided reports whether there are events since the last decision.
@@ -31,12 +39,27 @@ func (f *engineFeed) decide() []scheduler.Decision {
 	if record := f.env.cfg.Applied; record != nil {
 		record(oneEvent(f.taken), f.env.now, decisions, errors.Join(f.refusals...))
 	}
+	f.version.decisions++
+	if slices.ContainsFunc(f.taken, f.joinedQueue) {
+		f.version.joins++
+	}
 	f.taken, f.refusals = nil, nil
 	return decisions
 }
 
-// queueSaved defers a checkpoint event until tellSaved.
-func (f *engineFeed) queueSaved(s scheduler.Saved) { f.saved = append(f.saved, s) }
+func (f *engineFeed) joinedQueue(ev scheduler.Event) bool {
+	switch ev := ev.(type) {
+	case scheduler.Submit:
+		return !ev.Gang.Held && f.Waits(ev.Gang.ID)
+	case scheduler.Hold:
+		return !ev.Held && f.Waits(ev.ID)
+	}
+	return false
+}
+
+// tellLater defers an event until the next other event or tick. It suits checkpoints and progress,
+// which are frequent and not urgent: they cause at most one decision per tick.
+func (f *engineFeed) tellLater(ev scheduler.Event) { f.deferred = append(f.deferred, ev) }
 
 func oneEvent(all scheduler.Together) scheduler.Event {
 	if len(all) == 1 {
@@ -48,7 +71,7 @@ func oneEvent(all scheduler.Together) scheduler.Event {
 // tell has the engine take in an event. An error says what it refused. It decides at the
 // end of the step, on all that the step brought; what is read of its cluster is up to date.
 func (f *engineFeed) tell(ev scheduler.Event) error {
-	f.tellSaved()
+	f.tellDeferred()
 	refused := f.Take(ev, f.env.now)
 	if all, together := ev.(scheduler.Together); together {
 		f.taken = append(f.taken, all...)
@@ -59,15 +82,13 @@ func (f *engineFeed) tell(ev scheduler.Event) error {
 	return refused
 }
 
-// tellSaved has the engine take in the checkpoints that were made since it took in anything. They only
-// make it cheaper to stop a gang, so they wait for the next event, or the next tick: at most one decision
-// in tickEvery is for them alone, though there are more of them than of all else.
-func (f *engineFeed) tellSaved() {
-	saved := f.saved
-	f.saved = nil
-	for _, s := range saved {
-		if err := f.tell(s); err != nil {
-			f.env.fault("report checkpoint to scheduler: %w", err)
+// tellDeferred has the engine take in the events of tellLater.
+func (f *engineFeed) tellDeferred() {
+	deferred := f.deferred
+	f.deferred = nil
+	for _, ev := range deferred {
+		if err := f.tell(ev); err != nil {
+			f.env.fault("report to scheduler: %w", err)
 		}
 	}
 }

@@ -23,6 +23,7 @@ type env struct {
 	estimator *estimator
 	// templateNodes restricts gangs to the nodes that their templates allow.
 	templateNodes *templateNodes
+	forecasts     forecasts
 
 	now    time.Time
 	writes writeset.Set

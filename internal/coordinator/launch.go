@@ -17,7 +17,7 @@ func (c *Core) launch(d scheduler.Start) {
 		c.fault("launch gang %s, attempt %d: unexpected start decision", d.ID, d.Attempt)
 		return
 	}
-	g.inEngine = false
+	c.queue.setInEngine(g, false)
 	if g.rec.Attempt == 0 {
 		c.queue.waitOver(g)
 	}

@@ -40,9 +40,7 @@ func (v View) summarize(g *entry, reasons *scheduler.Explainer, scratch *gang.Wa
 		s.Since, s.Position = cmp.Or(r.Times.Queued, r.Accepted), status.Position
 		if wait := status.Wait; wait != nil {
 			s.Code, s.Detail = wait.Code, wait.Detail
-			if wait.StartsInMillis > 0 {
-				s.Starts = gang.Millis(v.core.now) + wait.StartsInMillis
-			}
+			s.Starts, _ = v.expectedTimes(g, wait)
 		}
 	}
 	return s

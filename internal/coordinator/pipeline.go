@@ -74,6 +74,7 @@ func (q *gangQueue) unblock(g *entry) {
 	g.rec.Blocked, g.rec.Times.Queued = false, max(g.rec.Times.Queued, gang.Millis(q.now))
 	if g.rec.Attempt == 0 {
 		g.rec.Unblocked = gang.Millis(q.now)
+		q.arrived(g)
 	}
 	q.touch(g)
 	if !q.now.Before(g.notBefore) {

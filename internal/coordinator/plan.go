@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/forecast"
 )
 
 // DryRun is a checked submission with a copy of the scheduler's state. It shares nothing
@@ -19,8 +20,8 @@ type DryRun struct {
 	capture scheduler.Capture
 	// sets are the node sets of the candidates.
 	sets       map[string]scheduler.DefineSet
-	candidates []scheduler.Candidate
-	arrays     map[gang.ID]gang.ID // see scheduler.NewForecast
+	candidates []forecast.Candidate
+	arrays     map[gang.ID]gang.ID // see forecast.Submission
 	results    []gang.PlannedGang
 	names      map[gang.ID]string
 	autoscaled bool
@@ -63,16 +64,11 @@ func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
 
 // Plan runs the scheduler on the copy until expired says to stop. Call it once.
 func (d *DryRun) Plan(expired func() bool) (gang.Plan, error) {
-	engine, err := scheduler.Restore(d.rules, d.capture.Snapshot())
-	if err != nil {
-		return gang.Plan{}, err
-	}
+	in := forecast.Submission{Candidates: d.candidates, Arrays: d.arrays}
 	for _, name := range sortedIDs(d.sets) {
-		if err := engine.Take(d.sets[name], d.now); err != nil {
-			return gang.Plan{}, err
-		}
+		in.Sets = append(in.Sets, d.sets[name])
 	}
-	cutOff, err := scheduler.NewForecast(engine, d.candidates, d.arrays).Run(d.now, expired)
+	cutOff, err := forecast.Plan(forecast.State{Rules: d.rules, Snapshot: d.capture.Snapshot(), Now: d.now}, in, expired)
 	for n, g := range d.results {
 		if shortage, found := strings.CutSuffix(g.Reason, scheduler.AwaitsRecovery); found && d.autoscaled {
 			d.results[n].Reason = shortage + "; it cannot start until more nodes are in service"
@@ -109,7 +105,7 @@ func (b *dryRunBuilder) add(g *entry, result *gang.PlannedGang) {
 	}
 	b.names[g.rec.ID] = result.Name
 	b.expect(g)
-	c := scheduler.Candidate{Gang: g.forEngine(), MaxParallel: g.maxParallel(), Result: result}
+	c := forecast.Candidate{Gang: g.forEngine(), MaxParallel: g.maxParallel(), Result: result}
 	for _, d := range g.spec.After {
 		if broken := b.track(d); broken != "" {
 			result.Code, result.Reason = gang.CodeDependency, broken

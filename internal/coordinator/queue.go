@@ -13,6 +13,8 @@ import (
 type gangQueue struct {
 	*env
 	gangs *gangTable
+	// inEngine counts the gangs in the engine's queue.
+	inEngine int
 
 	resting map[gang.ID]*entry // backing off
 	waited  map[string]*waits  // recent queue times, by tier
@@ -27,6 +29,25 @@ func newGangQueue(e *env, gangs *gangTable) *gangQueue {
 
 // backOff keeps a queued gang from the engine until its notBefore.
 func (q *gangQueue) backOff(g *entry) { q.resting[g.rec.ID] = g }
+
+// backingOff reports whether only its notBefore keeps a gang from the engine.
+func (q *gangQueue) backingOff(g *entry) bool {
+	return g.rec.State == gang.Queued && !g.inEngine && !g.rec.Held && !g.rec.Blocked && q.gangs.templateProblem(g.rec.Template) == ""
+}
+
+// empty reports whether no gang is in the engine's queue or backing off.
+func (q *gangQueue) empty() bool { return q.inEngine == 0 && len(q.resting) == 0 }
+
+// setInEngine records whether a gang is in the engine's queue.
+func (q *gangQueue) setInEngine(g *entry, in bool) {
+	switch {
+	case in && !g.inEngine:
+		q.inEngine++
+	case !in && g.inEngine:
+		q.inEngine--
+	}
+	g.inEngine = in
+}
 
 // recentWaits returns the recent queue times of a tier in milliseconds, sorted.
 func (q *gangQueue) recentWaits(tier string) []int64 {
@@ -43,7 +64,7 @@ func (q *gangQueue) enqueueAll() {
 		q.trackAvoidance(g)
 		if !g.rec.Blocked && !g.rec.State.Placed() && !g.rec.State.Terminal() && !q.now.Before(g.notBefore) && q.gangs.templateProblem(g.rec.Template) == "" {
 			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
-			g.inEngine = true
+			q.setInEngine(g, true)
 		}
 	}
 	if err := q.engine.tell(together); err != nil {
@@ -68,7 +89,7 @@ func (q *gangQueue) enqueue(g *entry) {
 	if g.rec.Blocked || q.gangs.templateProblem(g.rec.Template) != "" {
 		return
 	}
-	g.inEngine = true
+	q.setInEngine(g, true)
 	if err := q.engine.tell(scheduler.Submit{Gang: q.estimator.forEngine(g)}); err != nil {
 		q.fault("requeue gang %s: %w", g.rec.ID, err)
 	}
@@ -79,7 +100,7 @@ func (q *gangQueue) dequeue(g *entry) {
 	if !g.inEngine {
 		return
 	}
-	g.inEngine = false
+	q.setInEngine(g, false)
 	if err := q.engine.tell(scheduler.Withdraw{ID: g.rec.ID}); err != nil {
 		q.fault("dequeue: %w", err)
 	}

@@ -133,6 +133,7 @@ func (c *Core) progress(g *entry, n int, in RankStep) {
 	if slowest > g.progress.Step {
 		g.progress.Step, g.progress.Steps, g.progress.StepMillis = slowest, n, in.Millis
 		c.act(Changed{g.rec.ID})
+		c.estimator.correct(g)
 		c.checkpoints.stepDone(g, slowest)
 		c.checkpoints.saveInTurn(g)
 	}

@@ -280,7 +280,7 @@ func (k *checkpointer) committed(in KeeperCommitted) {
 	if next := s.began.Add(g.saveEvery()); next.After(g.saveAt) {
 		g.saveAt = next
 	}
-	k.engine.queueSaved(scheduler.Saved{ID: g.rec.ID, Attempt: g.rec.Attempt, Done: time.Duration(s.of.RunMillis) * time.Millisecond})
+	k.engine.tellLater(scheduler.Saved{ID: g.rec.ID, Attempt: g.rec.Attempt, Done: time.Duration(s.of.RunMillis) * time.Millisecond})
 	k.act(Changed{g.rec.ID})
 	if g.grace != nil && (s.hold || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
 		k.endGrace(g, scheduler.Graceful)

@@ -37,11 +37,6 @@ func (v View) Shares() gang.Shares {
 			continue
 		}
 		row.Starts, row.MedianMillis = len(sorted), sorted[len(sorted)/2]
-		for _, wait := range sorted {
-			if row.TargetMillis > 0 && wait <= row.TargetMillis {
-				row.Met++
-			}
-		}
 	}
 	return s
 }
@@ -54,14 +49,9 @@ func (v View) outlook(g *entry) gang.Outlook {
 		out.Ahead, out.Waiting = reasons.Ahead(g.rec.ID, gang.MaxAhead)
 		v.explainAhead(&out, reasons)
 	}
-	starts, ends, protected := v.core.engine.Expect(g.rec.ID, v.core.now)
-	if out.Code == gang.CodeProvisioning {
-		starts = v.core.pools.expectedStart(g.rec.ID)
-	}
-	if g.inEngine && !starts.IsZero() {
-		out.Starts = gang.Millis(starts)
-	}
+	out.Starts, out.Ends = v.expectedTimes(g, out.Wait)
 	if g.rec.State.Placed() {
+		_, ends, protected := v.core.engine.Expect(g.rec.ID, v.core.now)
 		if !ends.IsZero() {
 			out.Ends = gang.Millis(ends)
 		}

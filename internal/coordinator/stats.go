@@ -101,7 +101,12 @@ func (s *stats) addTo(shares *gang.Shares) {
 			}
 		}
 		if sorted := slices.Sorted(slices.Values(s.firstSteps[row.Name])); len(sorted) > 0 {
-			row.FirstStepMillis = sorted[len(sorted)/2].Milliseconds()
+			row.FirstSteps, row.FirstStepMillis = len(sorted), sorted[len(sorted)/2].Milliseconds()
+		}
+		for _, took := range s.firstSteps[row.Name] {
+			if row.TargetMillis > 0 && took.Milliseconds() <= row.TargetMillis {
+				row.Met++
+			}
 		}
 	}
 }

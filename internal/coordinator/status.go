@@ -64,13 +64,16 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: "an attempt that Consul has no record of is still running; `gangd doctor -fix` stops it"})
 	case g.rec.State == gang.Queued && !g.inEngine:
 		detail := fmt.Sprintf("backing off until %s: %s", g.notBefore.UTC().Format(time.TimeOnly), g.rec.Why)
-		s.SetWait(&gang.WaitReason{Code: gang.CodeBackoff, Detail: detail})
+		*wait = gang.WaitReason{Code: gang.CodeBackoff, Detail: detail}
+		v.expectStart(g, 0, wait)
+		s.SetWait(wait)
 	case g.rec.State == gang.Queued:
 		if reason, position, waits := reasons.Reason(g.rec.ID); waits {
 			*wait = reason
 			v.core.caches.Explain(g.rec.ID, wait)
 			v.core.pools.explain(g, wait)
 			v.core.explainRules(g, wait)
+			v.expectStart(g, position, wait)
 			s.SetWait(wait)
 			s.Position = position
 		}

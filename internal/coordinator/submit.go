@@ -82,8 +82,9 @@ func (c *Core) checkEntry(g *entry, spec gang.Spec) error {
 func (q *gangQueue) add(accepted []*entry, templates map[string]Template) {
 	var together scheduler.Together
 	for _, g := range accepted {
-		if g.inEngine = !g.rec.Blocked; g.inEngine {
+		if q.setInEngine(g, !g.rec.Blocked); g.inEngine {
 			together = append(together, scheduler.Submit{Gang: q.estimator.forEngine(g)})
+			q.arrived(g)
 		}
 		q.gangs.insert(g)
 		q.gangs.seeTemplate(g.rec.Template, templates[g.rec.Template].Version)

@@ -13,9 +13,8 @@ type Outlook struct {
 	// are before this one in the order, at most MaxAhead.
 	Waiting int     `json:"waiting,omitempty"`
 	Ahead   []Ahead `json:"ahead,omitempty"`
-	// Starts is when a gang that waits should start, where it holds a future
-	// start, and Ends when one that runs should be over, by its estimate; in Unix
-	// milliseconds, 0 where that is not known.
+	// Starts is the expected start of a queued gang, and Ends the expected end of a queued or
+	// running one. Both are Unix milliseconds, or 0 if unknown.
 	Starts int64 `json:"starts,omitempty"`
 	Ends   int64 `json:"ends,omitempty"`
 	// Protected is until when one that runs is not stopped for others, in Unix
@@ -84,12 +83,13 @@ type TierShare struct {
 	Wanted           int     `json:"wanted"`
 	// OldestMillis is how long the one that came first has waited.
 	OldestMillis int64 `json:"oldest_ms,omitempty"`
-	// Of the last Starts, the waits from acceptance: their median, and how many
-	// were within TargetMillis.
+	// MedianMillis is the median time from acceptance to placement of the last Starts.
 	Starts       int   `json:"starts,omitempty"`
 	MedianMillis int64 `json:"median_wait_ms,omitempty"`
 	TargetMillis int64 `json:"target_wait_ms,omitempty"`
-	Met          int   `json:"met,omitempty"`
+	// Met of the last FirstSteps gangs reached their first step within TargetMillis.
+	Met        int `json:"met,omitempty"`
+	FirstSteps int `json:"first_steps,omitempty"`
 	// WarmAttempts of the last Attempts opened no lane.
 	Attempts     int `json:"attempts,omitempty"`
 	WarmAttempts int `json:"warm_attempts,omitempty"`

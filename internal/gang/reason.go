@@ -23,10 +23,11 @@ type WaitReason struct {
 	// Model and SavesMillis accompany CodeWarmLane: the load time that waiting avoids.
 	Model       string `json:"model,omitempty"`
 	SavesMillis int64  `json:"saves_ms,omitempty"`
-	// StartsInMillis is the time to the reserved start; 0 without a reservation.
+	// StartsInMillis is the time to the expected start; 0 if unknown. The scheduler sets the
+	// reserved start, which the coordinator replaces with its forecast.
 	StartsInMillis int64 `json:"starts_in_ms,omitempty"`
 	// PreemptsInMillis is the time until a protected gang becomes preemptible, if
-	// that is before the reserved start.
+	// that is not after the start.
 	PreemptsInMillis int64 `json:"preempts_in_ms,omitempty"`
 }
 
@@ -46,7 +47,7 @@ func (r WaitReason) String() string {
 	if r.StartsInMillis > 0 {
 		text += fmt.Sprintf("; expected to start in %s", wholeSeconds(r.StartsInMillis))
 	}
-	if r.PreemptsInMillis > 0 {
+	if r.PreemptsInMillis > 0 && r.PreemptsInMillis < r.StartsInMillis {
 		text += fmt.Sprintf(", or earlier: preemption is possible in %s", wholeSeconds(r.PreemptsInMillis))
 	}
 	return text

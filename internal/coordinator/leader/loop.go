@@ -115,6 +115,8 @@ type term struct {
 	deciding chan struct{}      // closed once the core decides
 	full     func(queue string) // counts
 	watchdog *time.Timer        // reset by each turn of the loop
+
+	forecasts *forecaster
 }
 
 // query reads the core within the loop; what it returns is delivered once all
@@ -270,6 +272,8 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 	effects := make(chan coordinator.Effects, maxEffects)
 	workers.Go(func() { newWriter(l, t, held).run(effects) })
 	workers.Go(func() { l.keepMinWarm(termCtx) })
+	t.forecasts = newForecaster(&l.cfg, t)
+	workers.Go(t.forecasts.run)
 	if l.cfg.Beside != nil {
 		workers.Go(func() { l.cfg.Beside(termCtx, held) })
 	}
@@ -316,6 +320,7 @@ func (l *Loop) turn(t *term, held Term, found coordinator.Inheritance, effects c
 		case <-tick.C:
 			s.step(coordinator.Tick{})
 			l.cfg.Metrics.observe(s.core.View())
+			t.forecasts.offer(s.core.View())
 			if s.core.View().Displaced() != nil {
 				t.end(errDisplaced)
 			}

@@ -30,6 +30,7 @@ type Metrics struct {
 	goodput *goodputMetrics
 	pools   poolMetrics
 
+	forecasts prometheus.Histogram
 	workloads *workloadMetrics
 	downloads downloadMetrics
 	state     *stateMetrics
@@ -54,6 +55,8 @@ func NewMetrics() *Metrics {
 		gpuModels: make(map[string]bool),
 		steps: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "gangd_step_seconds", Help: "Time to process a batch of inputs and make scheduling decisions.", Buckets: latency}),
+		forecasts: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "gangd_forecast_seconds", Help: "Time to compute the expected starts of the queue.", Buckets: latency}),
 		inputs: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "gangd_inputs_total", Help: "Inputs processed by the leader, by type."}, []string{"input"}),
 		commits: prometheus.NewHistogram(prometheus.HistogramOpts{
@@ -76,7 +79,7 @@ func NewMetrics() *Metrics {
 func (m *Metrics) Register(r prometheus.Registerer) error {
 	parts := append(m.goodput.collectors(), m.workloads.collectors()...)
 	parts = append(parts, &m.pools, m.state, m.downloads.bytes, m.downloads.failures)
-	for _, c := range append(parts, m.steps, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
+	for _, c := range append(parts, m.steps, m.forecasts, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
 		if err := r.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}

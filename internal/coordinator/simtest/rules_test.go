@@ -320,8 +320,18 @@ func (w *world) stepped(t *term, out coordinator.Effects, happened ...coordinato
 	}
 	if w.steps%engineEvery == 0 {
 		w.checkEngine(t.core)
+		w.checkForecast(t)
 	}
 	return out
+}
+
+// checkForecast: every state can be forecast.
+func (w *world) checkForecast(t *term) {
+	if t.core.View().ForecastNeed() == coordinator.ForecastCurrent {
+		return
+	}
+	_, err := t.core.View().ForecastJob().Run(func() bool { return false })
+	w.must(err)
 }
 
 // checkEngine: an engine holds the GPUs that one holds which is made of the same state.

@@ -1,0 +1,166 @@
+package coordinator
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// forecast does what the leader does, and checks that the scheduler is not affected.
+func (w *world) forecast() {
+	w.t.Helper()
+	before := gang.Encode(w.core.engine.Snapshot())
+	result, err := w.core.View().ForecastJob().Run(noTimeLimit)
+	w.must(err)
+	if w.tell(result); !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) {
+		w.t.Error("the forecast changed the scheduler")
+	}
+}
+
+// wantStart checks the expected start in every view, to within 5 s. A wait of 0 means none.
+func (w *world) wantStart(id gang.ID, want time.Duration) {
+	w.t.Helper()
+	v := w.core.View()
+	o := v.Outlook(id)
+	got := time.Duration(o.Wait.StartsInMillis) * time.Millisecond
+	if (got-want).Abs() > 5*time.Second || (got == 0) != (want == 0) {
+		w.t.Errorf("expected start in %s, want %s: %s", got, want, o.Reason)
+	}
+	rows := v.Overview().Gangs
+	row := rows[slices.IndexFunc(rows, func(s gang.Summary) bool { return s.ID == id })]
+	if row.Starts != o.Starts || got > 0 && o.Starts != gang.Millis(w.now.Add(got)) || v.Statuses([]gang.ID{id})[0].Reason != o.Reason {
+		w.t.Errorf("views disagree: %+v and %+v", row, o)
+	}
+}
+
+// reportSteps has a gang of one member report its next steps, one per interval.
+func (w *world) reportSteps(k *simKeeper, steps, of int, each time.Duration) {
+	for range steps {
+		w.pass(each)
+		k.steps++
+		w.tell(KeeperStep{Keeper: k.id(), Run: k.run, N: of, RankStep: RankStep{Rank: k.first, I: k.steps}})
+	}
+	w.tell(Tick{})
+}
+
+func (w *world) setTiers(change func(*scheduler.Tier)) {
+	rules := w.core.engine.Rules()
+	rules.Tiers = slices.Clone(rules.Tiers)
+	for i := range rules.Tiers {
+		change(&rules.Tiers[i])
+	}
+	w.core.cfg.Rules = rules
+	w.must(w.core.engine.tell(scheduler.Reconfigure{Rules: rules}))
+	w.tell(Tick{})
+}
+
+// The reservation alone says 580 s: the rest of the default estimate of the running gang.
+func TestForecast_PreemptsWhenProtectionEnds(t *testing.T) {
+	w := ready(t, 50, 1, 1)
+	w.setTiers(func(tier *scheduler.Tier) { tier.Protected, tier.MinShare = 65*time.Second, 0 })
+	w.running(1, tiered("background", 8, 8))
+	w.pass(20 * time.Second)
+	video := w.submit(tiered("interactive", 8, 8))
+	w.wantStart(video, 45*time.Second)
+	w.forecast()
+	w.wantStart(video, 45*time.Second)
+}
+
+func TestForecast_UsesReportedProgress(t *testing.T) {
+	for name, c := range map[string]struct {
+		estimate, want time.Duration
+		steps          int
+	}{
+		"no estimate":    {0, 47 * time.Second, 65}, // the default estimate says 580 s
+		"short estimate": {30 * time.Second, 190 * time.Second, 200},
+		"close estimate": {110 * time.Second, 90 * time.Second, 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := ready(t, 51, 1, 1)
+			corrections := 0
+			w.core.cfg.Applied = func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
+				if _, ok := ev.(scheduler.Progress); ok {
+					corrections++
+				}
+			}
+			spec := simSpec(8, 8)
+			spec.Estimate = c.estimate
+			_, keepers := w.running(1, spec)
+			w.reportSteps(keepers[0], 20, c.steps, time.Second)
+			next := w.submit(simSpec(8, 8))
+			w.forecast()
+			if w.wantStart(next, c.want); corrections > 1 {
+				t.Errorf("%d corrections at a constant pace", corrections)
+			}
+		})
+	}
+}
+
+func TestForecast_CoversTheWholeQueue(t *testing.T) {
+	w := ready(t, 52, 1, 1)
+	w.running(1, hourLong("running", 8))
+	var queued []gang.ID
+	for range 40 {
+		queued = append(queued, w.submit(hourLong("queued", 8)))
+	}
+	held, blocked := w.submit(hourLong("held", 8)), w.submit(hourLong("blocked", 8, string(queued[0])))
+	w.forecast()
+	w.tell(HoldRequest{ID: held, Held: true, Reply: 900})
+	w.wantStart(held, 0)
+	w.wantStart(blocked, 0)
+	w.wantStart(queued[0], time.Hour)
+	if o := w.core.View().Outlook(queued[39]); (o.Starts-gang.Millis(w.now))/time.Minute.Milliseconds() != 40*60 || (o.Ends-o.Starts)/time.Minute.Milliseconds() != 60 {
+		t.Errorf("the last gang: %+v", o)
+	}
+	if late := w.core.View().Outlook(w.submit(hourLong("late", 8))); late.Starts < gang.Millis(w.now.Add(40*time.Hour)) {
+		t.Errorf("before the next forecast, a new gang has %+v", late.Wait)
+	}
+}
+
+func TestForecast_CoversBackoff(t *testing.T) {
+	w := ready(t, 53, 2, 2)
+	id, keepers := w.running(2, simSpec(8, 8))
+	k := keepers[0]
+	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
+	w.await(id, gang.Queued)
+	w.forecast()
+	if o, g := w.core.View().Outlook(id), w.core.gangs.get(id); o.Code != gang.CodeBackoff || o.Starts < gang.Millis(g.notBefore) {
+		t.Errorf("backing off until %s: %+v", g.notBefore, o.Wait)
+	}
+}
+
+func TestForecastNeed_FollowsTheQueue(t *testing.T) {
+	w := ready(t, 54, 1, 1)
+	want := func(need ForecastNeed, when string) {
+		t.Helper()
+		if got := w.core.View().ForecastNeed(); got != need {
+			t.Errorf("%s: need %d, want %d", when, got, need)
+		}
+	}
+	w.running(1, hourLong("running", 8))
+	want(ForecastCurrent, "empty queue")
+	first, second := w.submit(hourLong("first", 8)), w.submit(hourLong("second", 8))
+	want(ForecastMissing, "new gangs")
+	w.forecast()
+	w.pass(2 * time.Second)
+	want(ForecastCurrent, "no change")
+	w.tell(CancelRequest{ID: first, Reply: 900})
+	want(ForecastStale, "one cancelled")
+	w.tell(CancelRequest{ID: second, Reply: 901})
+	want(ForecastCurrent, "both cancelled")
+}
+
+func TestShares_TargetIsMetAtTheFirstStep(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.setTiers(func(tier *scheduler.Tier) { tier.TargetWait = testLoad / 2 })
+	w.await(w.startCold(simSpec(8, 8)), gang.Succeeded)
+	w.await(w.submit(simSpec(8, 8)), gang.Succeeded)
+	tiers := w.core.View().Shares().Tiers
+	if got := tiers[slices.IndexFunc(tiers, func(t gang.TierShare) bool { return t.Name == "production" })]; got.FirstSteps != 2 || got.Met != 1 {
+		t.Errorf("after a cold and a warm start: %+v", got)
+	}
+}

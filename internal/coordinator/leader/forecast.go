@@ -1,0 +1,115 @@
+package leader
+
+import (
+	"fmt"
+	"runtime/debug"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+)
+
+const (
+	// forecastTime limits the simulation of one forecast. Copying and extrapolating add to it.
+	forecastTime = 100 * time.Millisecond
+	// forecastSpacing keeps forecasts to 1/forecastSpacing of one core.
+	forecastSpacing = 50
+	// forecastEvery is the least interval between two refreshes.
+	forecastEvery = 2 * time.Second
+	// forecastAdvance is how far forecasts for new gangs may run ahead of that spacing.
+	forecastAdvance = 15 * time.Second
+)
+
+// forecaster computes forecasts outside the loop, one at a time. Only the loop calls offer.
+type forecaster struct {
+	cfg  *LoopConfig
+	term *term
+	jobs chan forecastRun
+	// costs returns the time that a job took. It is empty while one runs.
+	costs chan time.Duration
+	pace  forecastPace
+}
+
+type forecastRun struct {
+	job   *coordinator.ForecastJob
+	began time.Time
+}
+
+// forecastPace spaces forecasts by what they cost.
+type forecastPace struct {
+	// last is when the last forecast began, paid when the pause for all of them ends.
+	last, paid time.Time
+}
+
+func (p *forecastPace) charge(cost time.Duration) {
+	if p.paid.Before(p.last) {
+		p.paid = p.last
+	}
+	p.paid = p.paid.Add(forecastSpacing * cost)
+}
+
+// threshold returns the least need that justifies a forecast now, and false if none does.
+func (p *forecastPace) threshold(now time.Time) (coordinator.ForecastNeed, bool) {
+	if now.Before(p.paid) || now.Sub(p.last) < forecastEvery {
+		return coordinator.ForecastMissing, p.paid.Sub(now) <= forecastAdvance
+	}
+	return coordinator.ForecastStale, true
+}
+
+func newForecaster(cfg *LoopConfig, t *term) *forecaster {
+	f := &forecaster{cfg: cfg, term: t, jobs: make(chan forecastRun, 1), costs: make(chan time.Duration, 1)}
+	f.costs <- 0
+	return f
+}
+
+// offer starts a forecast if one is needed and affordable.
+func (f *forecaster) offer(v coordinator.View) {
+	select {
+	case cost := <-f.costs:
+		f.pace.charge(cost)
+	default:
+		return
+	}
+	now := time.Now()
+	if least, affordable := f.pace.threshold(now); !affordable || v.ForecastNeed() < least {
+		f.costs <- 0
+		return
+	}
+	f.pace.last = now
+	f.jobs <- forecastRun{v.ForecastJob(), now}
+}
+
+// run works until the term ends.
+func (f *forecaster) run() {
+	for {
+		select {
+		case <-f.term.ctx.Done():
+			return
+		case r := <-f.jobs:
+			result, err := f.compute(r.job)
+			cost := time.Since(r.began)
+			if err != nil {
+				f.cfg.Log.Error("failed to forecast the queue; expected starts fall back on reservations", "error", err)
+				cost = max(cost, time.Second) // limits the log to about one line a minute
+			}
+			f.cfg.Metrics.forecasts.Observe(cost.Seconds())
+			f.term.tell(result)
+			f.costs <- cost
+		}
+	}
+}
+
+// compute contains a panic, because a state that is only simulated must not stop the agent.
+func (f *forecaster) compute(job *coordinator.ForecastJob) (_ coordinator.Forecasted, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	var began time.Time // of the simulation, after the copy is restored
+	return job.Run(func() bool {
+		if began.IsZero() {
+			began = time.Now()
+		}
+		return time.Since(began) > forecastTime || f.term.ctx.Err() != nil
+	})
+}

@@ -1,0 +1,43 @@
+package leader
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestForecaster_ReachesTheEndOfTheQueue(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		accepted, err := b.loop.Submit(ctx, slices.Repeat([]gang.Spec{simSpec(8, 8)}, 40))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * tickEvery) // virtual time
+		if o, err := b.loop.Outlook(ctx, accepted[39].ID); err != nil || o.Starts == 0 || o.Ends <= o.Starts {
+			t.Errorf("%+v, %v", o, err)
+		}
+	})
+}
+
+func TestForecastPace_BoundsTheDutyCycle(t *testing.T) {
+	for _, need := range []coordinator.ForecastNeed{coordinator.ForecastStale, coordinator.ForecastMissing} {
+		for _, cost := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 2 * time.Second} {
+			var pace forecastPace
+			var spent time.Duration
+			begin := time.Unix(0, 0)
+			for now := begin; now.Sub(begin) < time.Hour; now = now.Add(tickEvery) {
+				if least, ok := pace.threshold(now); ok && need >= least {
+					pace.last, spent = now, spent+cost
+					pace.charge(cost)
+				}
+			}
+			if spent == 0 || spent > (time.Hour+forecastAdvance)/forecastSpacing+cost {
+				t.Errorf("need %d, cost %s: spent %s in an hour", need, cost, spent)
+			}
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package forecast
+
+import (
+	"container/heap"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// minThroughput is the share of the cluster that a tier is assumed to get, whatever arrives above it.
+const minThroughput = 0.1
+
+// extrapolate predicts the gangs that the simulation did not reach. They start in queue order as
+// GPUs become free, regardless of topology, model loads and preemption.
+func (q *queueForecast) extrapolate(rules scheduler.Config) {
+	shares := q.engine.Shares(q.now)
+	throughput := q.throughput(rules.Tiers, shares.Capacity)
+	cluster := newPool(q.now, shares.Capacity)
+	quotas := make(map[string]*pool)
+	for _, t := range rules.Tenants {
+		if t.MaxGPUs > 0 {
+			quotas[t.Name] = newPool(q.now, t.MaxGPUs)
+		}
+	}
+	for _, r := range q.ends {
+		cluster.hold(r.place.GPUs(), r.end)
+		if quota := quotas[r.gang.Spec.Tenant]; quota != nil {
+			quota.hold(r.place.GPUs(), r.end)
+		}
+	}
+	for _, p := range q.pending {
+		quota := quotas[p.Spec.Tenant]
+		gpus := sizeWithin(p.Spec, cluster, quota)
+		if !q.unstarted[p.ID] || !p.predictable || gpus == 0 {
+			continue
+		}
+		run := scale(max(p.remaining, time.Second), 1/p.Spec.SpeedAt(gpus))
+		start := latest(cluster.now, p.NotBefore)
+		if quota != nil {
+			start = latest(start, quota.await(gpus))
+		}
+		if !start.After(cluster.now) { // otherwise it waits aside, and delays no other tenant
+			start = cluster.await(gpus)
+			cluster.hold(gpus, start.Add(scale(run, 1/max(throughput[p.Spec.Tier], minThroughput))))
+		}
+		if quota != nil {
+			quota.hold(gpus, start.Add(run))
+		}
+		if start.Sub(q.result.at) <= horizon {
+			q.result.gangs[p.ID] = Times{p.Attempt, start, start.Add(run)}
+			q.result.Extrapolated++
+		}
+	}
+}
+
+// throughput is the share of the cluster that arrivals of higher tiers leave to each tier.
+func (q *queueForecast) throughput(tiers []scheduler.Tier, capacity int) map[string]float64 {
+	gpus := make(map[string]float64) // mean use, by tier
+	for _, a := range q.recent {
+		gpus[a.gang.Spec.Tier] += float64(a.gang.Spec.GPUs) * a.gang.Spec.Estimate.Seconds() / period.Seconds()
+	}
+	out := make(map[string]float64)
+	for _, t := range tiers {
+		left := 1.0
+		for _, other := range tiers {
+			if other.Priority > t.Priority {
+				left -= gpus[other.Name] / float64(max(capacity, 1))
+			}
+		}
+		out[t.Name] = max(left, t.MinShare)
+	}
+	return out
+}
+
+// sizeWithin is the preferred size, or else the largest that fits the pools, or else 0. quota may be nil.
+func sizeWithin(s *gang.Spec, cluster, quota *pool) (gpus int) {
+	limit := cluster.size
+	if quota != nil {
+		limit = min(limit, quota.size)
+	}
+	if s.GPUs <= limit {
+		return s.GPUs
+	}
+	for _, size := range s.Elastic {
+		if size.GPUs <= limit {
+			gpus = max(gpus, size.GPUs)
+		}
+	}
+	return gpus
+}
+
+func scale(d time.Duration, by float64) time.Duration {
+	return time.Duration(min(float64(d)*by, float64(gang.MaxDuration)))
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// pool is a number of interchangeable GPUs. Its clock only advances.
+type pool struct {
+	now        time.Time
+	size, free int
+	held       holdHeap
+}
+
+func newPool(now time.Time, size int) *pool { return &pool{now: now, size: size, free: size} }
+
+func (p *pool) hold(gpus int, until time.Time) {
+	p.free -= gpus
+	heap.Push(&p.held, hold{gpus, until})
+}
+
+// await advances the clock until that many GPUs, at most the pool's size, are free.
+func (p *pool) await(gpus int) time.Time {
+	for p.free < gpus {
+		h := heap.Pop(&p.held).(hold)
+		p.now, p.free = latest(p.now, h.until), p.free+h.gpus
+	}
+	return p.now
+}
+
+type hold struct {
+	gpus  int
+	until time.Time
+}
+
+type holdHeap []hold
+
+func (h holdHeap) Len() int           { return len(h) }
+func (h holdHeap) Less(i, j int) bool { return h[i].until.Before(h[j].until) }
+func (h holdHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *holdHeap) Push(x any)        { *h = append(*h, x.(hold)) }
+
+func (h *holdHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}

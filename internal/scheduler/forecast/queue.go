@@ -1,0 +1,230 @@
+package forecast
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// maxDecisions bounds a simulation whatever its time limit.
+	maxDecisions = 20_000
+	// arrivalHorizon is how long recent traffic is assumed to continue.
+	arrivalHorizon = time.Hour
+	// ignoredArrivals are the next arrivals, which are not simulated. A few gangs are chance rather
+	// than traffic, and guessing them makes short waits less accurate (sim.BenchmarkForecastAccuracy).
+	ignoredArrivals = 16
+)
+
+// Times is the prediction for one attempt. Both times are zero if it cannot start.
+type Times struct {
+	Attempt int
+	// Start is when it is placed. End assumes that it is not preempted.
+	Start, End time.Time
+}
+
+// Result is the forecast for a queue. It is immutable. A nil Result knows no gang.
+type Result struct {
+	at    time.Time
+	gangs map[gang.ID]Times
+	// waits are by tier, in queue order.
+	waits map[string][]wait
+	// Simulated and Extrapolated count the gangs that have a start, by method.
+	Simulated, Extrapolated int
+	// Projected counts the future arrivals that were simulated.
+	Projected int
+}
+
+type wait struct {
+	id       gang.ID
+	position int
+	length   time.Duration
+}
+
+// Of returns the prediction for a gang, and false if the forecast does not cover this attempt.
+func (r *Result) Of(id gang.ID, attempt int) (Times, bool) {
+	if r == nil || r.gangs[id].Attempt != attempt {
+		return Times{}, false
+	}
+	return r.gangs[id], true
+}
+
+// Moved lists at most limit gangs whose start is new, or differs from an earlier forecast by more
+// than 10 s and a quarter of the wait.
+func (r *Result) Moved(earlier *Result, limit int) (ids []gang.ID) {
+	if r == nil {
+		return nil
+	}
+	for _, tier := range slices.Sorted(maps.Keys(r.waits)) {
+		for _, w := range r.waits[tier] {
+			now := r.gangs[w.id]
+			before, _ := earlier.Of(w.id, now.Attempt)
+			if len(ids) < limit && now.Start.Sub(before.Start).Abs() > max(10*time.Second, w.length/4) {
+				ids = append(ids, w.id)
+			}
+		}
+	}
+	return ids
+}
+
+// Provisional guesses the wait of a gang that the forecast does not cover, or returns 0. It uses
+// the gang's reservation or earliest preemption, or else the forecast for its queue position.
+func (r *Result) Provisional(tier string, position int, reason gang.WaitReason) time.Duration {
+	if millis := cmp.Or(reason.PreemptsInMillis, reason.StartsInMillis); millis > 0 {
+		return time.Duration(millis) * time.Millisecond
+	}
+	if r == nil || len(r.waits[tier]) == 0 || !predictable(reason) {
+		return 0
+	}
+	waits := r.waits[tier]
+	i, _ := slices.BinarySearchFunc(waits, position, func(w wait, position int) int { return cmp.Compare(w.position, position) })
+	return waits[min(i, len(waits)-1)].length
+}
+
+// startable reports whether the scheduler alone can end a wait.
+func startable(r gang.WaitReason) bool {
+	return r.Code != gang.CodeHeld && r.Code != gang.CodeConstraint && !strings.Contains(r.Detail, scheduler.AwaitsRecovery)
+}
+
+// predictable reports whether the length of a wait follows from the queue position.
+func predictable(r gang.WaitReason) bool {
+	return startable(r) && (r.StartsInMillis > 0 || r.Code != gang.CodeGPUModel && r.Code != gang.CodeMaintenance)
+}
+
+// Traffic is what joins the queue after the snapshot.
+type Traffic struct {
+	// Retries are backing off until their NotBefore. They get a prediction too.
+	Retries []scheduler.Gang
+	// Recent arrivals are assumed to repeat.
+	Recent Arrivals
+}
+
+// Queue predicts the start of every queued gang. It simulates until all have started or expired
+// returns true, and extrapolates the rest.
+func Queue(from State, traffic Traffic, expired func() bool) (*Result, error) {
+	s, err := newSimulation(from)
+	if err != nil {
+		return nil, err
+	}
+	q := &queueForecast{
+		simulation: s, recent: traffic.Recent.recurrent(from.Now), unstarted: make(map[gang.ID]bool, len(s.queued)),
+		result: &Result{at: from.Now, gangs: make(map[gang.ID]Times, len(s.queued)), waits: make(map[string][]wait)},
+	}
+	q.list(from.Snapshot, traffic.Retries)
+	s.engine.OmitWaits()
+	complete, err := q.simulate(expired)
+	if err != nil {
+		return nil, err
+	}
+	if !complete {
+		q.extrapolate(from.Rules)
+	}
+	for _, p := range q.pending {
+		if start := q.result.gangs[p.ID].Start; !start.IsZero() {
+			q.result.waits[p.Spec.Tier] = append(q.result.waits[p.Spec.Tier], wait{p.ID, p.position, start.Sub(from.Now)})
+		}
+	}
+	return q.result, nil
+}
+
+type queueForecast struct {
+	*simulation
+	result *Result
+	// pending are the gangs to predict, in queue order.
+	pending   []pending
+	unstarted map[gang.ID]bool
+	recent    []arrival
+	lastSeq   uint64
+}
+
+type pending struct {
+	*scheduler.Gang
+	position int
+	// remaining is its run time at the preferred size.
+	remaining   time.Duration
+	predictable bool
+}
+
+// list finds the gangs to predict. Held gangs are left out of the result, so that they get a
+// provisional start as soon as they are released.
+func (q *queueForecast) list(snapshot scheduler.Snapshot, retries []scheduler.Gang) {
+	reasons := q.engine.Explainer(q.now)
+	for i := range snapshot.Waiting {
+		w := &snapshot.Waiting[i]
+		q.lastSeq = max(q.lastSeq, w.Gang.Seq)
+		if reason, position, _ := reasons.Reason(w.Gang.ID); startable(reason) {
+			q.pending = append(q.pending, pending{&w.Gang, position, w.Estimate - w.Gang.Done, predictable(reason)})
+		}
+	}
+	slices.SortFunc(q.pending, func(a, b pending) int { return cmp.Compare(a.position, b.position) })
+	for i, g := range retries {
+		if q.submit(g) == nil && !g.Held {
+			q.pending = append(q.pending, pending{&retries[i], len(snapshot.Waiting) + 1, g.Spec.Estimate - g.Done, true})
+		}
+	}
+	for _, r := range snapshot.Runs {
+		q.lastSeq = max(q.lastSeq, r.Seq)
+	}
+	for _, p := range q.pending {
+		q.unstarted[p.ID] = true
+		q.result.gangs[p.ID] = Times{Attempt: p.Attempt}
+	}
+}
+
+// simulate reports whether it got to the end: any gang that has not started by then never will.
+func (q *queueForecast) simulate(expired func() bool) (complete bool, err error) {
+	decisions, err := q.begin()
+	for n := 0; err == nil; n++ {
+		q.record(decisions)
+		at, ok := q.next()
+		if a, arrives := q.nextArrival(); arrives && (!ok || a.at.Before(at)) {
+			at, ok = a.at, true
+		}
+		if len(q.unstarted) == 0 || !ok || at.Sub(q.result.at) > horizon {
+			return true, nil
+		}
+		if n == maxDecisions || expired() {
+			break
+		}
+		if _, err = q.advance(at); err == nil {
+			q.arrive()
+			decisions, err = q.decide()
+		}
+	}
+	return false, err
+}
+
+func (q *queueForecast) record(decisions []scheduler.Decision) {
+	for _, d := range decisions {
+		if start, ok := d.(scheduler.Start); ok && q.unstarted[start.ID] {
+			delete(q.unstarted, start.ID)
+			q.result.gangs[start.ID] = Times{start.Attempt, q.now, q.runs[start.ID].end}
+			q.result.Simulated++
+		}
+	}
+}
+
+// nextArrival repeats the recent arrivals, period after period.
+func (q *queueForecast) nextArrival() (arrival, bool) {
+	if len(q.recent) == 0 {
+		return arrival{}, false
+	}
+	n := ignoredArrivals + q.result.Projected
+	a := q.recent[n%len(q.recent)]
+	a.at = a.at.Add(period * time.Duration(1+n/len(q.recent)))
+	return a, a.at.Sub(q.result.at) <= arrivalHorizon
+}
+
+func (q *queueForecast) arrive() {
+	for a, ok := q.nextArrival(); ok && !a.at.After(q.now); a, ok = q.nextArrival() {
+		q.result.Projected++
+		a.gang.ID, a.gang.Seq = gang.ID("forecast/"+strconv.Itoa(q.result.Projected)), q.lastSeq+uint64(q.result.Projected)
+		_ = q.submit(a.gang) // a real submission would be refused too
+	}
+}

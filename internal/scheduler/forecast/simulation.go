@@ -1,0 +1,210 @@
+// Package forecast predicts when gangs start, by running a copy of the scheduler into the future.
+//
+// Every simulated gang succeeds after its estimate. Preemptions, protection and model loads are
+// whatever the engine decides, so the package repeats none of its rules. Plan predicts a
+// submission that has not been made, and Queue every queued gang. Neither has a clock: the caller
+// limits their CPU time with a function that reports when it is used up.
+package forecast
+
+import (
+	"container/heap"
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// horizon ends a simulation in which only timers fire.
+const horizon = 365 * 24 * time.Hour
+
+// State is where a forecast starts.
+type State struct {
+	Rules    scheduler.Config
+	Snapshot scheduler.Snapshot
+	// Now is not before the snapshot's last event.
+	Now time.Time
+}
+
+// simulation stands in for the coordinator: it ends the engine's runs and obeys its stops.
+type simulation struct {
+	engine *scheduler.Engine
+	now    time.Time
+	// queued has every gang in the engine's queue, runs the newest attempt of each placed gang.
+	queued map[gang.ID]*scheduler.Gang
+	runs   map[gang.ID]*run
+	ends   runHeap
+}
+
+// run is an attempt that holds GPUs.
+type run struct {
+	gang  scheduler.Gang
+	place gang.Placement
+	end   time.Time
+	// stop is nil unless the attempt is stopping. saved is the run time that survives the stop.
+	stop  *scheduler.Stop
+	saved time.Duration
+	index int // in the heap
+}
+
+func newSimulation(from State) (*simulation, error) {
+	engine, err := scheduler.Restore(from.Rules, from.Snapshot)
+	if err != nil {
+		return nil, err
+	}
+	s := &simulation{
+		engine: engine, now: from.Now,
+		queued: make(map[gang.ID]*scheduler.Gang, len(from.Snapshot.Waiting)), runs: make(map[gang.ID]*run, len(from.Snapshot.Runs)),
+	}
+	for i := range from.Snapshot.Waiting {
+		g := &from.Snapshot.Waiting[i].Gang
+		s.queued[g.ID] = g
+	}
+	for _, state := range from.Snapshot.Runs {
+		g := scheduler.Gang{ID: state.ID, Seq: state.Seq, Attempt: state.Attempt, Spec: state.Spec, Within: state.Size.Within, Done: state.Saved}
+		r := &run{gang: g, place: state.Place, end: state.End, stop: state.Stop}
+		if r.stop != nil {
+			r.saved = s.savedBy(r)
+		}
+		s.add(r)
+	}
+	return s, nil
+}
+
+func (s *simulation) add(r *run) {
+	heap.Push(&s.ends, r)
+	if other := s.runs[r.gang.ID]; other == nil || other.gang.Attempt < r.gang.Attempt {
+		s.runs[r.gang.ID] = r
+	}
+}
+
+// next returns when a run ends or a timer of the engine fires.
+func (s *simulation) next() (time.Time, bool) {
+	at, ok := s.engine.Next()
+	if len(s.ends) > 0 && (!ok || s.ends[0].end.Before(at)) {
+		return s.ends[0].end, true
+	}
+	return at, ok
+}
+
+// submit queues a gang for the next decision.
+func (s *simulation) submit(g scheduler.Gang) error {
+	err := s.engine.Take(scheduler.Submit{Gang: g}, s.now)
+	if err == nil {
+		s.queued[g.ID] = &g
+	}
+	return err
+}
+
+// advance ends the runs that are due by then, and requeues those that the engine has stopped.
+// It returns the gangs that have finished.
+func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
+	if to.After(s.now) {
+		s.now = to
+	}
+	for len(s.ends) > 0 && !s.ends[0].end.After(s.now) {
+		r := heap.Pop(&s.ends).(*run)
+		g := r.gang
+		for member := range r.place {
+			release := scheduler.Release{Seat: scheduler.Seat{ID: g.ID, Attempt: g.Attempt, Member: member}}
+			if refused := s.engine.Take(release, s.now); !errors.Is(refused, scheduler.ErrUnknown) { // members may finish early
+				err = errors.Join(err, refused)
+			}
+		}
+		if s.runs[g.ID] != r {
+			continue
+		}
+		delete(s.runs, g.ID)
+		switch {
+		case s.queued[g.ID] != nil: // it was requeued before its GPUs were free
+		case r.stop != nil && r.stop.Cause != "":
+			g.Attempt, g.Done, g.Accepted = g.Attempt+1, r.saved, true
+			err = errors.Join(err, s.submit(g))
+		default:
+			finished = append(finished, g.ID)
+		}
+	}
+	return finished, err
+}
+
+// decide runs the engine on everything since its last decision.
+func (s *simulation) decide() ([]scheduler.Decision, error) {
+	decisions, err := s.engine.Apply(scheduler.Tick{}, s.now)
+	for _, d := range decisions {
+		switch d := d.(type) {
+		case scheduler.Start:
+			r := &run{gang: *s.queued[d.ID], place: d.Placement}
+			delete(s.queued, d.ID)
+			s.add(r)
+			s.expect(r)
+		case scheduler.Stop:
+			s.stop(s.runs[d.ID], d)
+		case scheduler.CallOff:
+			s.runs[d.ID].stop = nil
+			s.expect(s.runs[d.ID])
+		}
+	}
+	return decisions, err
+}
+
+// begin makes the first decision. A run that is past its estimate has not ended, so it gets the
+// engine's new estimate.
+func (s *simulation) begin() ([]scheduler.Decision, error) {
+	decisions, err := s.decide()
+	for _, r := range s.ends {
+		if _, end, _ := s.engine.Expect(r.gang.ID, s.now); r.stop == nil && !end.IsZero() {
+			r.end = end
+		}
+	}
+	heap.Init(&s.ends)
+	return decisions, err
+}
+
+// expect gives a run the end that the engine expects, unless the same decision stops it.
+func (s *simulation) expect(r *run) {
+	_, r.end, _ = s.engine.Expect(r.gang.ID, s.now)
+	heap.Fix(&s.ends, r.index)
+}
+
+func (s *simulation) stop(r *run, order scheduler.Stop) {
+	r.stop, r.end = &order, s.now
+	r.saved = s.savedBy(r)
+	if c := r.gang.Spec.Checkpoint; c != nil && order.Mode == scheduler.Graceful {
+		r.end = s.now.Add(c.Cost)
+	}
+	heap.Fix(&s.ends, r.index)
+}
+
+// savedBy is the run time in the last checkpoint of an attempt that stops now.
+func (s *simulation) savedBy(r *run) time.Duration {
+	c, done := r.gang.Spec.Checkpoint, s.engine.Done(r.gang.ID, s.now)
+	switch {
+	case c != nil && r.stop.Mode == scheduler.Graceful:
+		return done
+	case c != nil && c.Every > 0:
+		return max(r.gang.Done, done-done%c.Every)
+	}
+	return r.gang.Done
+}
+
+// runHeap orders runs by their end.
+type runHeap []*run
+
+func (h runHeap) Len() int           { return len(h) }
+func (h runHeap) Less(i, j int) bool { return h[i].end.Before(h[j].end) }
+
+func (h runHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+
+func (h *runHeap) Push(x any) {
+	r := x.(*run)
+	r.index, *h = len(*h), append(*h, r)
+}
+
+func (h *runHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}

@@ -1,0 +1,158 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/forecast"
+)
+
+// peakMixAt returns gangs of the peak hour's mix whose work is exactly the given share of the cluster.
+func peakMixAt(tb testing.TB, nodes int, load float64, length time.Duration, seed uint64) *config.Scenario {
+	s := peakHour(tb, nodes)
+	s.Gangs = nil
+	tenants := make([]float64, 50)
+	for i := range tenants {
+		tenants[i] = 1 / float64(i+1)
+	}
+	rng := rand.New(rand.NewPCG(seed, 1))
+	var arrivals []time.Duration
+	for work := 0.0; work < load*float64(8*nodes)*length.Seconds(); {
+		spec, run := peakGang(rng)
+		spec.Name, spec.Tenant = fmt.Sprint("g", len(s.Gangs)), fmt.Sprint("t", weighted(rng, tenants...))
+		s.Gangs = append(s.Gangs, config.ScenarioGang{ID: gang.ID(spec.Name), Spec: spec, Duration: run, Line: len(s.Gangs) + 1})
+		arrivals = append(arrivals, time.Duration(rng.Int64N(int64(length))))
+		work += float64(spec.GPUs) * run.Seconds()
+	}
+	slices.Sort(arrivals)
+	for i := range s.Gangs {
+		s.Gangs[i].At = arrivals[i]
+	}
+	return s
+}
+
+// promise is the wait that a gang was told at submission, and the wait that it had.
+type promise struct {
+	tier             string
+	at               time.Time
+	expected, actual time.Duration
+}
+
+// forecastingEngine forecasts the queue whenever a sampled gang does not start at submission.
+type forecastingEngine struct {
+	*scheduler.Engine
+	tb          testing.TB
+	from, until time.Time
+	// every is the sampling interval in gangs, steps the simulation's budget in decisions.
+	every, steps, queued int
+	traffic              forecast.Traffic
+	open                 map[gang.ID]*promise
+	promises             []*promise
+}
+
+func (e *forecastingEngine) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	decisions, err := e.Engine.Apply(event, now)
+	for _, d := range decisions {
+		if start, ok := d.(scheduler.Start); ok && e.open[start.ID] != nil {
+			e.open[start.ID].actual = now.Sub(e.open[start.ID].at)
+			delete(e.open, start.ID)
+		}
+	}
+	events, _ := event.(scheduler.Together)
+	for _, ev := range events {
+		if submit, ok := ev.(scheduler.Submit); ok && submit.Gang.Attempt == 1 {
+			e.traffic.Recent.Add(submit.Gang, now)
+			if e.Waits(submit.Gang.ID) && now.After(e.from) && now.Before(e.until) {
+				e.sample(submit.Gang, now)
+			}
+		}
+	}
+	return decisions, err
+}
+
+func (e *forecastingEngine) sample(g scheduler.Gang, now time.Time) {
+	if e.queued++; e.queued%e.every != 0 {
+		return
+	}
+	steps := 0
+	state := forecast.State{Rules: e.Rules(), Snapshot: e.Capture().Snapshot(), Now: now}
+	result, err := forecast.Queue(state, e.traffic, func() bool { steps++; return steps > e.steps })
+	if err != nil {
+		e.tb.Fatal(err)
+	}
+	times, _ := result.Of(g.ID, 1)
+	if times.Start.IsZero() {
+		e.tb.Fatalf("gang %s has no expected start", g.ID)
+	}
+	e.open[g.ID] = &promise{tier: g.Spec.Tier, at: now, expected: times.Start.Sub(now)}
+	e.promises = append(e.promises, e.open[g.ID])
+}
+
+// medianError returns the median error in seconds, and as a multiple of the tolerance: 25 % of the
+// actual wait or 10 s, whichever is more.
+func medianError(promises []*promise) (seconds, tolerances float64) {
+	var absolute, relative []float64
+	for _, p := range promises {
+		off := (p.expected - p.actual).Abs().Seconds()
+		absolute, relative = append(absolute, off), append(relative, off/max(10, p.actual.Seconds()/4))
+	}
+	slices.Sort(absolute)
+	slices.Sort(relative)
+	return absolute[len(absolute)/2], relative[len(relative)/2]
+}
+
+func forecastPeakMix(tb testing.TB, seed uint64, every, steps int) []*promise {
+	s := peakMixAt(tb, 50, 0.95, 90*time.Minute, seed)
+	e := &forecastingEngine{
+		Engine: scheduler.New(peakRules(s)), tb: tb, from: epoch.Add(10 * time.Minute), until: epoch.Add(time.Hour),
+		every: every, steps: steps, open: make(map[gang.ID]*promise),
+	}
+	if _, err := Run(s, e, Options{Until: Forever, Brief: true}, func(Record) error { return nil }); err != nil {
+		tb.Fatal(err)
+	}
+	return e.promises
+}
+
+// byTier groups promises, and has all of them under "all".
+func byTier(promises []*promise) map[string][]*promise {
+	out := map[string][]*promise{"all": promises}
+	for _, p := range promises {
+		out[p.tier] = append(out[p.tier], p)
+	}
+	return out
+}
+
+func TestForecast_MedianErrorAt95PercentLoad(t *testing.T) {
+	groups := byTier(forecastPeakMix(t, 1, 3, 200))
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		seconds, tolerances := medianError(groups[name])
+		t.Logf("%s: %d gangs, median error %.1f s, %.2f of the tolerance", name, len(groups[name]), seconds, tolerances)
+	}
+	if _, tolerances := medianError(groups["all"]); tolerances > 1 {
+		t.Error("the median error exceeds both 25 % and 10 s")
+	}
+}
+
+// BenchmarkForecastAccuracy reports the median error by tier over eight seeds. The leader's time
+// limit allows about 1,000 decisions at this size.
+func BenchmarkForecastAccuracy(b *testing.B) {
+	for b.Loop() {
+		var all []*promise
+		for seed := range uint64(8) {
+			all = append(all, forecastPeakMix(b, seed+1, 3, 1000)...)
+		}
+		for name, promises := range byTier(all) {
+			seconds, tolerances := medianError(promises)
+			b.ReportMetric(float64(len(promises)), name+"-gangs")
+			b.ReportMetric(seconds, name+"-error-s")
+			b.ReportMetric(tolerances, name+"-tolerances")
+		}
+	}
+}
