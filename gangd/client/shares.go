@@ -43,8 +43,9 @@ type TierShare struct {
 	OldestMillis     int64   `json:"oldest_ms,omitempty" jsonschema:"Queue time of the oldest pending gang"`
 	Starts           int     `json:"starts,omitempty" jsonschema:"Number of recent starts sampled"`
 	MedianMillis     int64   `json:"median_wait_ms,omitempty" jsonschema:"Median queue time of the sample"`
-	TargetMillis     int64   `json:"target_wait_ms,omitempty" jsonschema:"Target queue time"`
-	Met              int     `json:"met,omitempty" jsonschema:"Sampled starts that met the target"`
+	TargetMillis     int64   `json:"target_wait_ms,omitempty" jsonschema:"Target time from acceptance to the first step"`
+	FirstSteps       int     `json:"first_steps,omitempty" jsonschema:"Number of recent first steps sampled"`
+	Met              int     `json:"met,omitempty" jsonschema:"Sampled first steps that met the target"`
 	Attempts         int     `json:"attempts,omitempty" jsonschema:"Number of recent attempts sampled, including restarts"`
 	WarmAttempts     int     `json:"warm_attempts,omitempty" jsonschema:"Sampled attempts that started on warm lanes only"`
 	FirstStepMillis  int64   `json:"median_first_step_ms,omitempty" jsonschema:"Recent median time from acceptance to the first step"`

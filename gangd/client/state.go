@@ -65,6 +65,6 @@ type WaitReason struct {
 	Victims          []string `json:"victims,omitempty" jsonschema:"Gangs being preempted for this one; hidden from other tenants"`
 	Model            string   `json:"model,omitempty" jsonschema:"With warm_lane: the model that is already loaded"`
 	SavesMillis      int64    `json:"saves_ms,omitempty" jsonschema:"With warm_lane: the load time that waiting avoids"`
-	StartsInMillis   int64    `json:"starts_in_ms,omitempty" jsonschema:"Time until the reserved start"`
+	StartsInMillis   int64    `json:"starts_in_ms,omitempty" jsonschema:"Time until the expected start"`
 	PreemptsInMillis int64    `json:"preempts_in_ms,omitempty" jsonschema:"Time until preemption may allow an earlier start"`
 }

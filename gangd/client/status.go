@@ -171,8 +171,8 @@ type Explanation struct {
 	Gang
 	Waiting   int     `json:"waiting,omitempty" jsonschema:"Number of pending gangs"`
 	Ahead     []Ahead `json:"ahead,omitempty" jsonschema:"The first five gangs ahead of this one"`
-	Starts    int64   `json:"starts,omitempty" jsonschema:"Reserved start in Unix milliseconds"`
-	Ends      int64   `json:"ends,omitempty" jsonschema:"Estimated end in Unix milliseconds"`
+	Starts    int64   `json:"starts,omitempty" jsonschema:"Expected start in Unix milliseconds"`
+	Ends      int64   `json:"ends,omitempty" jsonschema:"Expected end in Unix milliseconds"`
 	Protected int64   `json:"protected,omitempty" jsonschema:"End of preemption protection in Unix milliseconds"`
 }
 

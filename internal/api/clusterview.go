@@ -48,7 +48,7 @@ func tierShareView(t gang.TierShare) client.TierShare {
 	return client.TierShare{
 		Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.CreditGPUSeconds,
 		Running: t.Running, Waiting: t.Waiting, Wanted: t.Wanted, OldestMillis: t.OldestMillis,
-		Starts: t.Starts, MedianMillis: t.MedianMillis, TargetMillis: t.TargetMillis, Met: t.Met,
+		Starts: t.Starts, MedianMillis: t.MedianMillis, TargetMillis: t.TargetMillis, FirstSteps: t.FirstSteps, Met: t.Met,
 		Attempts: t.Attempts, WarmAttempts: t.WarmAttempts, FirstStepMillis: t.FirstStepMillis,
 	}
 }

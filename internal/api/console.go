@@ -52,7 +52,7 @@ type ConsoleGang struct {
 	Position int    `json:"position,omitempty"`
 	Code     string `json:"code,omitempty"`
 	Reason   string `json:"reason,omitempty" jsonschema:"Why the gang is pending, or why it was stopped"`
-	Starts   int64  `json:"starts_ms,omitempty" jsonschema:"Reserved start in Unix milliseconds"`
+	Starts   int64  `json:"starts_ms,omitempty" jsonschema:"Expected start in Unix milliseconds"`
 	Step     int    `json:"step,omitempty"`
 	Steps    int    `json:"steps,omitempty"`
 }

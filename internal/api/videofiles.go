@@ -105,15 +105,19 @@ func (s *Server) videoEvents(w http.ResponseWriter, r *http.Request) error {
 	}
 	ping := time.NewTicker(s.ping)
 	defer ping.Stop()
-	var last video.View
-	for {
+	var last sentVideo
+	for opened := time.Now(); ; {
 		if v, err = s.video(r); err != nil { // it was deleted, or another agent leads
 			return nil
 		}
 		if err := s.videoEvent(out, r, &v, &last); err != nil || v.State.Terminal() {
 			return nil
 		}
-		if !s.nextEvent(r, out, changed, ping.C) {
+		var recheck <-chan time.Time // a new forecast does not change the video
+		if v.State == video.Scheduled {
+			recheck = time.After(min(s.ping, max(pollAfter, time.Since(opened))))
+		}
+		if !s.nextEvent(r, out, changed, ping.C, recheck) {
 			return nil
 		}
 	}
@@ -122,28 +126,50 @@ func (s *Server) videoEvents(w http.ResponseWriter, r *http.Request) error {
 // changedAt grows with each change of a video. One in the archive tells of its end alone.
 func changedAt(v *video.View) uint64 { return uint64(max(v.Updated, v.Ended)) }
 
+// sentVideo is what a stream's last event said.
+type sentVideo struct {
+	video.View
+	expectedStart int64 // Unix seconds
+}
+
+// startMoved reports whether an expected start is new, gone, or off by more than 5 s and a tenth of the wait.
+func (last *sentVideo) startMoved(start int64) bool {
+	return max(start-last.expectedStart, last.expectedStart-start) > max(5, (start-time.Now().Unix())/10)
+}
+
 // videoEvent tells of a video what the client has not heard.
-func (s *Server) videoEvent(out *eventWriter, r *http.Request, v, last *video.View) error {
-	if changedAt(v) <= out.id && !v.State.Terminal() {
+func (s *Server) videoEvent(out *eventWriter, r *http.Request, v *video.View, last *sentVideo) error {
+	heard := changedAt(v) <= out.id && !v.State.Terminal()
+	if heard && v.State != video.Scheduled {
+		return nil
+	}
+	shown := s.show(v, s.outlook(r, v))
+	if heard && !last.startMoved(shown.ExpectedStart) {
 		return nil
 	}
 	kind := client.EventStatus
 	switch {
 	case v.State.Terminal():
 		kind = client.EventDone
-	case last.State == v.State && last.Target == v.Target:
+	case !heard && last.State == v.State && last.Target == v.Target:
 		kind = client.EventProgress
 	}
-	*last = *v
-	out.id = max(out.id+1, changedAt(v)) - 1 // the event has the next one
-	return out.event(kind, s.show(v, s.outlook(r, v)))
+	*last = sentVideo{*v, shown.ExpectedStart}
+	if heard {
+		out.id-- // the video has not changed, so the event repeats its ID
+	} else {
+		out.id = max(out.id+1, changedAt(v)) - 1 // the event has the next one
+	}
+	return out.event(kind, shown)
 }
 
 // nextEvent waits for a change; it reports false where the stream is to end.
-func (s *Server) nextEvent(r *http.Request, out *eventWriter, changed <-chan struct{}, ping <-chan time.Time) bool {
+func (s *Server) nextEvent(r *http.Request, out *eventWriter, changed <-chan struct{}, ping, recheck <-chan time.Time) bool {
 	for {
 		select {
 		case <-changed:
+			return true
+		case <-recheck:
 			return true
 		case <-ping:
 			if out.comment("ping") != nil {

@@ -28,10 +28,10 @@ type studio struct {
 	mine, others video.ID
 }
 
-func newStudio(t testing.TB) *studio {
+func newStudio(t testing.TB, adjust ...func(*Server)) *studio {
 	t.Helper()
 	s := &studio{videos: newVideos()}
-	s.guardedAgent = newGuardedWith(t, Options{Videos: s.videos})
+	s.guardedAgent = newGuardedWith(t, Options{Videos: s.videos}, adjust...)
 	for tenant, id := range map[string]*video.ID{"acme": &s.mine, "other": &s.others} {
 		v, _, err := s.Create(t.Context(), video.Ask{Tenant: tenant, Key: "k", Request: video.Request{Prompt: "a boat"}})
 		if err != nil {
@@ -459,6 +459,21 @@ func TestFollowingAVideo(t *testing.T) {
 	_, next = s.follow(t, s.mine, "3")
 	if e := next(); e.kind != client.EventDone || e.id != "1796085460000" {
 		t.Errorf("from the archive comes %+v", e)
+	}
+}
+
+func TestVideoEvents_FollowTheExpectedStart(t *testing.T) {
+	s := newStudio(t, func(s *Server) { s.ping = time.Millisecond })
+	s.scheduler.gangs = append(s.scheduler.gangs, gang.Status{Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", State: gang.Queued}})
+	s.becomes(t, s.mine, video.Scheduled, nil)
+	_, next := s.follow(t, s.mine, "")
+	first := next()
+	for _, wait := range []time.Duration{580 * time.Second, 45 * time.Second} {
+		start := time.Now().Add(wait)
+		s.scheduler.starts.Store(start.UnixMilli())
+		if e := next(); e.kind != client.EventStatus || e.id != first.id || !strings.Contains(e.data, fmt.Sprint(`"expected_start_at":`, start.Unix())) {
+			t.Errorf("after %+v came %+v", first, e)
+		}
 	}
 }
 

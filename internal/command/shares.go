@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -78,8 +79,8 @@ func tierRows(s client.Shares) [][]string {
 		if r.MinShare > 0 {
 			share = strconv.FormatFloat(r.MinShare*100, 'g', 3, 64) + " %"
 		}
-		if r.TargetMillis > 0 && r.Starts > 0 {
-			met = fmt.Sprintf("%d of %d", r.Met, r.Starts)
+		if sampled := cmp.Or(r.FirstSteps, r.Starts); r.TargetMillis > 0 && sampled > 0 { // older agents count starts
+			met = fmt.Sprintf("%d of %d", r.Met, sampled)
 		}
 		median, warm := "", ""
 		if r.Attempts > 0 {

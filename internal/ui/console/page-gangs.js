@@ -45,7 +45,7 @@ function gangTable(gangs, phase, summary) {
     !queue && ["Model", (g) => g.model],
     ["GPUs", (g) => number(g.gpus), "number"],
     ["Since", (g) => g.since_ms > 0 && relative(g.since_ms, summary.now_ms), "time"],
-    queue && ["Expected start", (g) => (g.starts_ms ? relative(g.starts_ms, summary.now_ms) : isPending(g) && h("span", { class: "muted", title: "No reservation yet" }, "–")), "time"],
+    queue && ["Expected start", (g) => (g.starts_ms ? relative(g.starts_ms, summary.now_ms) : isPending(g) && h("span", { class: "muted", title: "No forecast" }, "–")), "time"],
     ["Progress or reason", (g) => (g.steps ? progress(g.step ?? 0, g.steps) : g.reason), "wide"],
     ["", (g) => gangActions(g, summary), "actions"],
   ]);

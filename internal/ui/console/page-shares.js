@@ -41,7 +41,7 @@ const tierTable = (tiers) => table(tiers, (t) => t.name, [
   ["Oldest", (t) => (t.oldest_ms ? duration(t.oldest_ms) : "–"), "number"],
   ["Median wait", (t) => (t.starts ? duration(t.median_wait_ms ?? 0) : "–"), "number"],
   ["Target", (t) => (t.target_wait_ms ? duration(t.target_wait_ms) : "–"), "number"],
-  ["Target met", (t) => (t.target_wait_ms ? percent(t.met ?? 0, t.starts ?? 0) : "–"), "number"],
+  ["Target met", (t) => (t.target_wait_ms ? percent(t.met ?? 0, t.first_steps ?? 0) : "–"), "number"],
   ["Warm starts", (t) => percent(t.warm_attempts ?? 0, t.attempts ?? 0), "number"],
   ["Median to first step", (t) => (t.median_first_step_ms ? duration(t.median_first_step_ms) : "–"), "number"],
 ]);

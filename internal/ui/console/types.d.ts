@@ -13,7 +13,7 @@ declare namespace API {
   }
   interface TierShare {
     name: string; priority: number; running: number; waiting: number; oldest_ms?: number; starts?: number; median_wait_ms?: number;
-    target_wait_ms?: number; met?: number; attempts?: number; warm_attempts?: number; median_first_step_ms?: number;
+    target_wait_ms?: number; met?: number; first_steps?: number; attempts?: number; warm_attempts?: number; median_first_step_ms?: number;
   }
   interface Window { name: string; from_ms: number; until_ms: number; node_names?: string[]; level?: string; domain?: string }
   interface Quarantine { uuid: string; since_ms: number; why: string; gang?: string; node?: string; index: number }
