@@ -103,7 +103,6 @@ func (c *testCluster) submitArrival(a arrival) {
 
 func (c *testCluster) simulateArrivals(trace []arrival) report.Row {
 	hcl := fmt.Sprintf("cluster {\n node \"n\" {\n count = %d\n gpus = %d\n }\n}\n", overloadNodes, overloadGPUs)
-	hcl += "tier \"production\" { protected = \"60s\" }\n" // the agent's default
 	for i, load := range overloadLoads {
 		hcl += fmt.Sprintf("model \"m%d\" { load = %q }\n", i, load)
 	}

@@ -180,7 +180,7 @@ func LoadAgent(paths ...string) (*Agent, error) {
 		return nil, unreadable(diags, sources)
 	}
 	r := &agentReader{agent: defaultAgent()}
-	r.rulesReader = newRulesReader(&r.bodyReader, &r.agent.Rules, protected)
+	r.rulesReader = newRulesReader(&r.bodyReader, &r.agent.Rules)
 	r.ofTenant = r.videosOf
 	r.file(hcl.MergeFiles(parsed))
 	if err := unreadable(r.diags, sources); err != nil {
@@ -237,10 +237,6 @@ type agentReader struct {
 	rulesReader
 	agent *Agent
 }
-
-// protected is the time after a start in which an agent has nobody stopped for
-// others: a gang that has hardly loaded its weights would begin again and again.
-const protected = time.Minute
 
 func (r *agentReader) file(body hcl.Body) {
 	a := r.agent

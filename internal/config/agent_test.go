@@ -22,7 +22,7 @@ func TestExampleShowsTheDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := defaultAgent()
-	newRulesReader(nil, &want.Rules, protected)
+	newRulesReader(nil, &want.Rules)
 	want.Rules.Levels = want.Topology.Levels
 	want.Name = "agent-1"
 	want.HTTP.Advertise, want.Link.Advertise = "127.0.0.1:4750", "127.0.0.1:4751"

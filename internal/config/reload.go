@@ -49,6 +49,7 @@ var agentSettings = []agentSetting{
 	{"tenant", "Rules.Tenants", reloadable, clusterWide},
 	{"model", "Rules.Models", reloadable, clusterWide},
 	{"fairness.half_life", "Rules.HalfLife", reloadable, clusterWide},
+	{"fairness.flood_limit", "Rules.FloodLimit", reloadable, clusterWide},
 	{"fairness.preemption_plans_per_minute", "Rules.PlansPerMinute", reloadable, clusterWide},
 	{"pool", "Capacity.Pools", reloadable, clusterWide},
 	{"autoscaling.max_hourly_cost", "Capacity.MaxHourlyCost", reloadable, clusterWide},

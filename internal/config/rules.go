@@ -20,9 +20,9 @@ const defaultGrace = 10 * time.Second
 // BuiltInTiers are there without being declared, highest priority first.
 func BuiltInTiers() []scheduler.Tier {
 	return []scheduler.Tier{
-		{Name: "interactive", Priority: 300, Preempts: []string{"production", "background"}, Grace: defaultGrace},
-		{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: defaultGrace},
-		{Name: "background", Priority: 100, Grace: defaultGrace, MinShare: 0.05},
+		{Name: "interactive", Priority: 300, Preempts: []string{"production", "background"}, Grace: defaultGrace, ScaledProtection: true},
+		{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: defaultGrace, ScaledProtection: true},
+		{Name: "background", Priority: 100, Grace: defaultGrace, ScaledProtection: true, MinShare: 0.05},
 	}
 }
 
@@ -31,9 +31,6 @@ func BuiltInTiers() []scheduler.Tier {
 type rulesReader struct {
 	in    *bodyReader
 	rules *scheduler.Config
-	// protected is the time after its start in which a gang is not stopped for
-	// others, of tiers that do not say.
-	protected time.Duration
 	// ofTenant is a block that a tenant may have beside; nil where there is none.
 	ofTenant func(tenant string) nested
 	// named has, for each kind of thing, the names that were given and where.
@@ -42,12 +39,9 @@ type rulesReader struct {
 	later []func()
 }
 
-func newRulesReader(in *bodyReader, rules *scheduler.Config, protected time.Duration) rulesReader {
-	rules.Tiers, rules.HalfLife = BuiltInTiers(), time.Hour
-	for i := range rules.Tiers {
-		rules.Tiers[i].Protected = protected
-	}
-	return rulesReader{in: in, rules: rules, protected: protected, named: map[string]map[string]hcl.Range{}}
+func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
+	rules.Tiers, rules.HalfLife, rules.FloodLimit = BuiltInTiers(), time.Hour, 5*time.Minute
+	return rulesReader{in: in, rules: rules, named: map[string]map[string]hcl.Range{}}
 }
 
 // ruleBlocks are those in which rules are told.
@@ -79,7 +73,7 @@ func (r *rulesReader) tierNamed(name string) scheduler.Tier {
 			return t
 		}
 	}
-	return scheduler.Tier{Name: name, Grace: defaultGrace, Protected: r.protected}
+	return scheduler.Tier{Name: name, Grace: defaultGrace, ScaledProtection: true}
 }
 
 // tier replaces a built-in tier, or adds one. What a block leaves out of a
@@ -100,6 +94,9 @@ func (r *rulesReader) tier(b *hcl.Block) {
 		{name: "protected", set: duration(&t.Protected)},
 		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter)},
 	})
+	if _, given := found.at["protected"]; given {
+		t.ScaledProtection = false
+	}
 	if i := slices.IndexFunc(r.rules.Tiers, func(o scheduler.Tier) bool { return o.Name == name }); known {
 		r.rules.Tiers[i] = t
 	} else {
@@ -132,6 +129,7 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 func (r *rulesReader) fairness(b *hcl.Block) {
 	r.in.read(b.Body, []attribute{
 		{name: "half_life", set: duration(&r.rules.HalfLife)},
+		{name: "flood_limit", set: duration(&r.rules.FloodLimit)},
 		{name: "preemption_plans_per_minute", set: numberBetween(&r.rules.PlansPerMinute, 0, maxCount)},
 	})
 }

@@ -129,7 +129,7 @@ func ParseScenario(filename string, src []byte) (*Scenario, error) {
 		return nil, unreadable(diags, sources)
 	}
 	r := &scenarioReader{scenario: &Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}}}}
-	r.rulesReader = newRulesReader(&r.bodyReader, &r.scenario.Rules, 0)
+	r.rulesReader = newRulesReader(&r.bodyReader, &r.scenario.Rules)
 	r.file(file.Body)
 	if err := unreadable(append(r.diags, r.refusals...), sources); err != nil {
 		return nil, err

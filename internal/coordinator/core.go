@@ -85,14 +85,11 @@ type Config struct {
 	Applied func(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error)
 }
 
-// opening is about what it takes to open a lane through Nomad, beside the load of
-// the weights.
-const opening = time.Second
-
 // NewCore makes the core of a term; its first input is Restored.
 func NewCore(cfg Config) *Core {
+	cfg.Rules.ConfirmsStarts = true
 	if cfg.LaneIdle > 0 {
-		cfg.Rules.Opening = opening
+		cfg.Rules.Opening = gang.LaneOpenTime
 	} else {
 		cfg.Rules.Policy.NoWarmPools = true // no lane outlives its gang
 	}

@@ -136,7 +136,7 @@ func (e *estimator) observe(g *entry, kind timings.Kind, took time.Duration) {
 // reportLoad updates the engine only on a noticeable change, because that visits every gang.
 func (e *estimator) reportLoad(model string) {
 	load := e.history.Load(model)
-	if load <= opening {
+	if load <= gang.LaneOpenTime {
 		load = 0 // covered by the assumed cost of opening a lane
 	}
 	if e.env.model(model).Load > 0 || !timings.Differs(e.env.engine.Load(model), load) {

@@ -174,7 +174,7 @@ func CheckSize(specs []gang.Spec) error {
 func (g *entry) forEngine() scheduler.Gang {
 	out := scheduler.Gang{
 		ID: g.rec.ID, Seq: g.place(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
-		Held: g.rec.Held, Accepted: true,
+		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true,
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
 	if g.resumed != nil {

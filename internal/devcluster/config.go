@@ -73,7 +73,7 @@ func gangdTemplate(dir string, p Ports) template {
 		"name": gangdName, "log_level": "info", "blob_url": "file://" + filepath.Join(dir, "blob"),
 		"http_address": p.address(gangdHTTP), "link_address": p.address(gangdLink), "link_advertise": "",
 		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
-		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": "", "protected": "60s",
+		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": "", "protected": "",
 		"operator_token": "", "production": false,
 	}}
 }

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -17,19 +16,14 @@ type Progress struct {
 }
 
 func (ev Progress) apply(e *Engine) error {
-	r := e.runs[ev.ID]
-	if r == nil || r.attempt != ev.Attempt {
-		return fmt.Errorf("update progress of gang %s, attempt %d: %w", ev.ID, ev.Attempt, ErrUnknown)
-	}
-	if r.stop != nil {
-		return nil
+	r, err := e.runs.attempt(ev.ID, ev.Attempt, "the progress")
+	if err != nil || r.stop != nil {
+		return err
 	}
 	before := r.end
 	r.estimate = r.progress(e.now) + time.Duration(min(float64(ev.Remaining)*r.rate, float64(gang.MaxDuration)))
-	r.reckon(e.now)
-	e.reend(r)
-	if r.end.After(before) {
-		e.overruns(r)
+	if e.runs.reestimate(r, e.now); r.end.After(before) {
+		e.step.noteOverrun(r)
 	}
 	return nil
 }

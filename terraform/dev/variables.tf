@@ -137,9 +137,9 @@ variable "lane_idle" {
 }
 
 variable "protected" {
-  description = "Minimum run time before a gang can be preempted, in all tiers."
+  description = "Minimum run time before a gang can be preempted, in all tiers; empty to scale it with the cost of a restart."
   type        = string
-  default     = "60s"
+  default     = ""
 }
 
 variable "node_pool" {

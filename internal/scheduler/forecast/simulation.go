@@ -48,6 +48,7 @@ type run struct {
 }
 
 func newSimulation(from State) (*simulation, error) {
+	from.Rules.ConfirmsStarts = false // every start takes as long as expected
 	engine, err := scheduler.Restore(from.Rules, from.Snapshot)
 	if err != nil {
 		return nil, err
