@@ -24,7 +24,7 @@ type Calendar struct {
 	// Buffers that searches reuse.
 	scratch   []availability
 	firsts    []int64
-	lanes     []lane
+	lanes     []availability
 	nodeTimes []nodeTime
 
 	timelines    []*Timeline // by the index of their node

@@ -27,12 +27,6 @@ type slot struct {
 	inGap           bool // others have a reservation on its GPUs later
 }
 
-// availability is a node with the time from which it could take a member.
-type availability struct {
-	timeline *Timeline
-	at       int64
-}
-
 // Renew is a reservation on the GPUs that were held for a gang, since it was late, in
 // the last decision; nil if there are none, or it has to choose again.
 func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation {
@@ -77,18 +71,18 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 	cal.refresh()
 	best := slot{from: Never, until: Never}
 	for z := range cal.options(t, sizes) {
-		cal.placer.Descend(cal.cluster.Root(), -1, z.Require, func(d *cluster.Domain) bool {
-			return d.NodesWith(cluster.Usable, z.on, z.PerNode) >= z.Members
-		}, func(d *cluster.Domain) {
-			best = best.or(slot{option: z, domain: d, at: cal.whenFree(d, z, best.from)}, cal.now)
+		cal.eachDomain(&z, func(d *cluster.Domain) {
+			if by := deadline(best.from, best.until, z.lasts); by >= cal.now.UnixNano() {
+				cal.improve(&best, &z, d, cal.whenFree(d, &z, by), false)
+			}
 		})
 	}
-	if best = cal.intoGap(t, sizes, best); best.domain == nil {
+	if cal.intoGap(t, sizes, &best); best.domain == nil {
 		return nil
 	}
-	at := cal.again(last, best)
+	at := cal.again(last, &best)
 	if at == nil {
-		at = cal.chooseAt(best)
+		at = cal.chooseAt(&best)
 	}
 	return &Reservation{From: best.from, Start: best.from, Until: best.until, Holds: at}
 }
@@ -96,7 +90,7 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 // again is what a gang had a reservation on last, if it can have that as soon as anything
 // else; nil if it cannot. Were it to choose anew among GPUs that are as good, it could
 // take those that one behind it was to have, and had no need to lose.
-func (cal *Calendar) again(last *Reservation, b slot) []Hold {
+func (cal *Calendar) again(last *Reservation, b *slot) []Hold {
 	if last == nil || !Satisfies(b.Request, last.Holds, b.on) {
 		return nil
 	}
@@ -106,7 +100,7 @@ func (cal *Calendar) again(last *Reservation, b slot) []Hold {
 			return nil
 		}
 		for m := h.GPUs; m != 0; m &= m - 1 {
-			if !n.Usable().Has(m&-m) || !h.Timeline.leaves(m.First(), b.from, b.lasts) {
+			if _, free := h.Timeline.freeSince(m.First(), b.from, b.lasts); !free || !n.Usable().Has(m&-m) {
 				return nil
 			}
 		}
@@ -142,7 +136,7 @@ func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Se
 	return func(yield func(option) bool) {
 		for _, z := range sizes {
 			r := cal.placer.Relax(z.Request)
-			if r.PerNode == 0 || r.Missing != "" {
+			if r.PerNode == 0 || r.PerNode > len(cal.times) || r.Missing != "" {
 				continue
 			}
 			for _, model := range cal.placer.ModelsFor(r) {
@@ -154,199 +148,114 @@ func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Se
 	}
 }
 
-// or is the better one of two slots, of which the other's beginning and end are yet
-// to be found: the one that is free first, then the one where the gang ends first.
-func (b slot) or(o slot, now time.Time) slot {
-	if o.at == Never {
-		return b
-	}
-	o.from = max(o.at, now.UnixNano())
-	o.until = After(o.from, o.lasts)
-	if o.from < b.from || o.from == b.from && o.until < b.until {
-		return o
-	}
-	return b
+// eachDomain visits the domains of the required level that have enough usable nodes.
+func (cal *Calendar) eachDomain(z *option, visit func(*cluster.Domain)) {
+	cal.placer.Descend(cal.cluster.Root(), -1, z.Require, func(d *cluster.Domain) bool {
+		return d.NodesWith(cluster.Usable, z.on, z.PerNode) >= z.Members
+	}, visit)
 }
 
-// available lists the nodes of a domain that could take a member by some time.
-func (cal *Calendar) available(d *cluster.Domain, z option, by int64) []availability {
-	cal.scratch = cal.scratch[:0]
-	if z.PerNode > len(cal.times) {
-		return nil
+// deadline is the latest start at which a run of some length beats the best one so far:
+// it must start earlier, or start at the same time and end earlier. It is never Never.
+func deadline(bestFrom, bestUntil int64, lasts time.Duration) int64 {
+	if After(bestFrom, lasts) < bestUntil {
+		return bestFrom
 	}
-	times := cal.times[z.PerNode-1]
-	eachLeaf(d, func(leaf *cluster.Domain) {
-		if leaf.NodesWith(cluster.Usable, z.on, z.PerNode) == 0 {
-			return
-		}
-		for i, index := range leaf.Indexes() {
-			if at := times[index]; at <= by && at != Never {
-				n := leaf.Nodes()[i]
-				if n.Model != z.on || n.MemoryMiB < z.MemoryMiB || !z.Accepts(n, cluster.Usable) {
-					continue
-				}
-				if at = max(at, cal.resourcesAt(cal.timelines[index], z.Need)); at <= by && at != Never {
-					cal.scratch = append(cal.scratch, availability{cal.timelines[index], at})
-				}
-			}
-		}
-	})
-	return cal.scratch
+	return bestFrom - 1
 }
 
-// eachLeaf visits the domains of the narrowest level within one.
-func eachLeaf(d *cluster.Domain, visit func(*cluster.Domain)) {
-	if len(d.Children()) == 0 {
-		visit(d)
-		return
-	}
-	for _, k := range d.Children() {
-		eachLeaf(k, visit)
+// improve replaces the best slot with one that met its deadline, unless at is Never.
+func (cal *Calendar) improve(best *slot, z *option, d *cluster.Domain, at int64, inGap bool) {
+	if at != Never {
+		from := max(at, cal.now.UnixNano())
+		*best = slot{*z, d, at, from, After(from, z.lasts), inGap}
 	}
 }
 
-// whenFree is the first time at which a domain has room for all members at
-// once, for as long as they take, if that is no later than by.
-func (cal *Calendar) whenFree(d *cluster.Domain, z option, by int64) int64 {
+// accepts reports whether a member could ever run on a node.
+func (z *option) accepts(n *cluster.Node) bool {
+	return n.Model == z.on && n.MemoryMiB >= z.MemoryMiB && n.GoneAt.IsZero() && z.Accepts(n, cluster.Usable)
+}
+
+// availability returns when a node can take a member on any GPUs.
+func (cal *Calendar) availability(index int, z *option) availability {
+	b := cal.timelines[index]
+	if !z.accepts(b.Node) {
+		return availability{at: Never}
+	}
+	return availability{Hold{Timeline: b}, max(cal.times[z.PerNode-1][index], cal.resourcesAt(b, z.Need))}
+}
+
+// anyGPUs is the source for gangs that need no warm lanes.
+func (cal *Calendar) anyGPUs(z *option) source {
+	return source{cal.times[z.PerNode-1], func(index int) availability { return cal.availability(index, z) }}
+}
+
+// whenFree is the first time at which a domain has room for all members for their whole
+// run, or Never if that is later than by.
+func (cal *Calendar) whenFree(d *cluster.Domain, z *option, by int64) int64 {
 	if len(cal.closing) > 0 {
-		return cal.whenOpen(cal.available(d, z, by), z, by)
+		return cal.whenOpen(d, z, by)
 	}
-	if z.Segment == 0 && cal.placer.Exact(&z.Request, z.on) && len(cal.cluster.Models()) == 1 {
-		return cal.soon(d, z.Request, by)
-	}
-	open := cal.available(d, z, by)
-	if len(open) < z.Members {
-		return Never
-	}
-	times := cal.firsts[:0]
-	if z.Segment == 0 {
-		for _, o := range open {
-			times = append(times, o.at)
-		}
-		cal.firsts = times
-		slices.Sort(times)
-		return times[z.Members-1]
-	}
-	for _, s := range segmentsOf(open, z.Segment) {
-		times = append(times, s[len(s)-1].at)
-	}
-	cal.firsts = times
-	if len(times) < z.Members/z.Segment {
-		return Never
-	}
-	slices.Sort(times)
-	return times[z.Members/z.Segment-1]
+	return cal.whenComplete(cal.anyGPUs(z), d, z, by)
 }
 
-// soon is whenFree where any node will do that has the GPUs: it keeps the
-// earliest times that it has seen as a heap, the latest of them at its top.
-func (cal *Calendar) soon(d *cluster.Domain, r placement.Request, by int64) int64 {
-	if r.PerNode > len(cal.times) {
-		return Never
-	}
-	times, heap := cal.times[r.PerNode-1], cal.firsts[:0]
-	eachLeaf(d, func(leaf *cluster.Domain) {
-		for _, index := range leaf.Indexes() {
-			at := times[index]
-			if at > by || at == Never {
-				continue
-			}
-			if len(heap) < r.Members {
-				heap = append(heap, at)
-				siftUp(heap)
-			} else if at < heap[0] {
-				heap[0] = at
-				siftDown(heap)
-			} else {
-				continue
-			}
-			if len(heap) == r.Members {
-				by = heap[0]
-			}
-		}
-	})
-	cal.firsts = heap
-	if len(heap) < r.Members {
-		return Never
-	}
-	return heap[0]
-}
-
-func siftUp(h []int64) {
-	for i := len(h) - 1; i > 0 && h[i] > h[(i-1)/2]; i = (i - 1) / 2 {
-		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
-	}
-}
-
-func siftDown(h []int64) {
-	for i := 0; 2*i+1 < len(h); {
-		k := 2*i + 1
-		if k+1 < len(h) && h[k+1] > h[k] {
-			k++
-		}
-		if h[k] <= h[i] {
-			return
-		}
-		h[i], h[k] = h[k], h[i]
-		i = k
-	}
-}
-
-// segmentsOf parts openings into segments, each within one domain of the
-// narrowest level, the earliest ones together.
-func segmentsOf(open []availability, segment int) [][]availability {
-	var out [][]availability
-	for len(open) > 0 {
-		n := 1
-		for n < len(open) && placement.SameLeaf(open[n].timeline.Node, open[0].timeline.Node) {
-			n++
-		}
-		leaf := open[:n]
-		slices.SortStableFunc(leaf, func(a, b availability) int { return cmp.Compare(a.at, b.at) })
-		for at := 0; at+segment <= n; at += segment {
-			out = append(out, leaf[at:at+segment])
-		}
-		open = open[n:]
-	}
-	return out
-}
-
-// chooseAt chooses the GPUs that a gang has a reservation on from a time on: those
-// that come free last, so that others may use the rest meanwhile.
-func (cal *Calendar) chooseAt(b slot) []Hold {
+// chooseAt chooses the GPUs to reserve in a slot: those that become free last, so that
+// other gangs can backfill the rest.
+func (cal *Calendar) chooseAt(b *slot) []Hold {
 	if b.inGap {
-		cal.openGaps(b.option)
+		cal.openGaps(&b.option)
 		defer cal.closeGaps()
 	}
-	open := slices.Clone(cal.available(b.domain, b.option, b.at))
-	if b.inGap || len(cal.closing) > 0 {
-		open = slices.DeleteFunc(open, func(o availability) bool { return o.timeline.last(b.PerNode, b.from, b.lasts) == 0 })
-	}
-	if b.Segment > 0 {
-		segments := segmentsOf(open, b.Segment)
-		slices.SortStableFunc(segments, func(a, b []availability) int { return cmp.Compare(b[len(b)-1].at, a[len(a)-1].at) })
-		open = nil
-		for _, s := range segments[:b.Members/b.Segment] {
-			open = append(open, s...)
+	open, ties := cal.scratch[:0], 0
+	cal.anyGPUs(&b.option).scan(b.domain, b.at, func(index int) int64 {
+		a := cal.availability(index, &b.option)
+		if a.at > b.at || (b.inGap || len(cal.closing) > 0) && a.Timeline.last(b.PerNode, b.from, b.lasts) == 0 {
+			return b.at
 		}
+		if open = append(open, a); a.at == b.at && b.Segment == 0 {
+			if ties++; ties == b.Members {
+				return stop // no other node can be preferred to these
+			}
+		}
+		return b.at
+	})
+	cal.scratch = open
+	if b.Segment > 0 {
+		segments := slices.Collect(segmentsOf(open, b.Segment))
+		slices.SortStableFunc(segments, func(x, y []availability) int { return cmp.Compare(latest(y).at, latest(x).at) })
+		open = slices.Concat(segments[:b.Members/b.Segment]...)
 	} else {
-		slices.SortStableFunc(open, func(a, b availability) int { return cmp.Compare(b.at, a.at) })
+		slices.SortStableFunc(open, func(x, y availability) int { return cmp.Compare(y.at, x.at) })
 	}
 	out := make([]Hold, b.Members)
-	for i, o := range open[:b.Members] {
-		out[i] = Hold{o.timeline, o.timeline.last(b.PerNode, b.from, b.lasts)}
+	for i, a := range open[:b.Members] {
+		out[i] = Hold{a.Timeline, a.Timeline.last(b.PerNode, b.from, b.lasts)}
 	}
 	return out
 }
 
-// last chooses k GPUs of a node that nobody needs from a time on for so long, those
-// that become free last; none where there are not so many.
+// last chooses k GPUs of a node that are free for a duration from a time on: those that
+// become free last. It returns 0 if there are too few.
 func (b *Timeline) last(k int, at int64, takes time.Duration) cluster.Mask {
-	gpus := b.Node.Usable().Indexes()
-	gpus = slices.DeleteFunc(gpus, func(i int) bool { return !b.leaves(i, at, takes) })
-	if len(gpus) < k {
+	var free cluster.Mask
+	var since [cluster.MaxGPUsPerNode]int64
+	for m := b.Node.Usable(); m != 0; m &= m - 1 {
+		if from, ok := b.freeSince(m.First(), at, takes); ok {
+			free, since[m.First()] = free|m&-m, from
+		}
+	}
+	if free.Count() < k {
 		return 0
 	}
-	slices.SortStableFunc(gpus, func(x, y int) int { return cmp.Compare(b.since(y, at), b.since(x, at)) })
-	return cluster.MaskOf(gpus[:k])
+	for free.Count() > k { // drop the GPU that is free first; of equals, the highest
+		drop := free.First()
+		for m := free; m != 0; m &= m - 1 {
+			if since[m.First()] <= since[drop] {
+				drop = m.First()
+			}
+		}
+		free &^= 1 << drop
+	}
+	return free
 }

@@ -14,9 +14,12 @@ import (
 
 // intoGap finds whether a gang can start sooner than at a slot, which is behind all
 // claims, if it is through before others start.
-func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best slot) slot {
+func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best *slot) {
 	for z := range cal.options(t, sizes) {
-		cal.openGaps(z)
+		if deadline(best.from, best.until, z.lasts) < cal.now.UnixNano() {
+			continue
+		}
+		cal.openGaps(&z)
 		var seen *cluster.Domain
 		for _, b := range cal.gaps {
 			d := cal.cluster.Root()
@@ -24,28 +27,24 @@ func (cal *Calendar) intoGap(t placement.Timing, sizes []placement.Size, best sl
 				d = b.Node.Domain(z.Require)
 			}
 			if d != seen {
-				best = best.or(slot{option: z, domain: d, at: cal.whenOpen(cal.available(d, z, best.from), z, best.from), inGap: true}, cal.now)
+				cal.improve(best, &z, d, cal.whenOpen(d, &z, deadline(best.from, best.until, z.lasts)), true)
 			}
 			seen = d
 		}
 		cal.closeGaps()
 	}
-	return best
 }
 
 // openGaps has those timelines count as free from their first gap on that have one in
 // which a member finds its GPUs for so long. They are few of those that are claimed.
-func (cal *Calendar) openGaps(z option) {
-	if z.PerNode > len(cal.times) {
-		return
-	}
+func (cal *Calendar) openGaps(z *option) {
 	times := cal.times[z.PerNode-1]
 	for _, b := range cal.claimed {
-		i, before := b.Node.Index(), b.lastStart-int64(z.lasts)
-		if b.Node.Model != z.on || before < cal.now.UnixNano() || b.freeBy(before) < z.PerNode {
+		before := b.lastStart - int64(z.lasts)
+		if before < cal.now.UnixNano() || b.Node.Model != z.on || b.freeBy(before) < z.PerNode {
 			continue
 		}
-		if first := b.slots(z.PerNode, z.lasts)[0].From; first < times[i] {
+		if i, first := b.Node.Index(), b.slots(z.PerNode, z.lasts)[0].From; first < times[i] {
 			times[i] = first
 			cal.gaps = append(cal.gaps, b)
 		}
@@ -75,7 +74,7 @@ func (b *Timeline) freeBy(at int64) int {
 // slots are the times at which k GPUs of a timeline could be had for so long, beside
 // those who run there, claims, and windows: each span has the first and the last.
 func (b *Timeline) slots(k int, takes time.Duration) []Span {
-	var changes []change // from when one GPU more, or less, could be had
+	changes := make([]change, 0, 32) // when the number of available GPUs changes
 	for m := b.Node.Usable(); m != 0; m &= m - 1 {
 		at := b.until[m.First()]
 		for _, s := range b.busy(m.First()) {
@@ -109,7 +108,7 @@ func (b *Timeline) slots(k int, takes time.Duration) []Span {
 func (b *Timeline) busy(gpu int) []Span {
 	out := append(b.scratch[:0], b.closed...)
 	for _, s := range b.bookings {
-		if s.gpus.Has(cluster.MaskOf([]int{gpu})) {
+		if s.gpus.Has(1 << gpu) {
 			out = append(out, Span{s.by.From, s.by.Until})
 		}
 	}
@@ -118,15 +117,17 @@ func (b *Timeline) busy(gpu int) []Span {
 	return out
 }
 
-// since is from when on a GPU is free that is so at a time.
-func (b *Timeline) since(gpu int, at int64) int64 {
-	from := b.until[gpu]
+// freeSince reports whether a GPU is free for a duration from a time on, and since when.
+func (b *Timeline) freeSince(gpu int, at int64, takes time.Duration) (since int64, free bool) {
+	since = b.until[gpu]
 	for _, s := range b.busy(gpu) {
 		if s.Until <= at {
-			from = max(from, s.Until)
+			since = max(since, s.Until)
+		} else if s.From < After(at, takes) {
+			return 0, false
 		}
 	}
-	return from
+	return since, since <= at
 }
 
 // next is a time from one on before which nobody can have GPUs for so long: that one
@@ -141,9 +142,4 @@ func (b *Timeline) next(gpus cluster.Mask, at int64, takes time.Duration) int64 
 		}
 	}
 	return at
-}
-
-// leaves reports whether nobody else needs a GPU from a time on for so long.
-func (b *Timeline) leaves(gpu int, at int64, takes time.Duration) bool {
-	return b.until[gpu] <= at && !slices.ContainsFunc(b.busy(gpu), func(s Span) bool { return s.From < After(at, takes) && at < s.Until })
 }

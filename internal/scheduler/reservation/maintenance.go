@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
 // Span is a time in which a node will be out of use, in nanoseconds of Unix time.
@@ -50,28 +51,22 @@ type change struct {
 	by    int
 }
 
-// whenOpen is the first time at which so many nodes are free, and stay in use for
-// so long, as a request has members; each segment is within one leaf.
-func (cal *Calendar) whenOpen(open []availability, z option, by int64) int64 {
-	segment := max(1, z.Segment)
-	groups := make(map[*cluster.Domain]int)
-	var changes []change
-	for _, o := range open {
-		group := 0
-		if last := len(cal.cluster.Levels()) - 1; z.Segment > 0 && last >= 0 {
-			leaf := o.timeline.Node.Domain(last)
-			if _, known := groups[leaf]; !known {
-				groups[leaf] = len(groups)
-			}
-			group = groups[leaf]
-		}
-		changes = o.timeline.changes(changes, group, z.PerNode, max(o.at, cal.now.UnixNano()), z.lasts)
+// whenOpen is whenFree for nodes whose availability may be interrupted by maintenance
+// windows or later reservations.
+func (cal *Calendar) whenOpen(d *cluster.Domain, z *option, by int64) int64 {
+	open := cal.available(cal.anyGPUs(z), d, by)
+	if len(open) < z.Members {
+		return Never
 	}
-	slices.SortFunc(changes, func(a, b change) int {
-		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.group, b.group), cmp.Compare(b.by, a.by))
-	})
-	counts := make([]int, max(1, len(groups)))
-	members := 0
+	changes, group := make([]change, 0, len(open)), 0
+	for i, o := range open {
+		if z.Segment > 0 && i > 0 && !placement.SameLeaf(o.Timeline.Node, open[i-1].Timeline.Node) {
+			group++
+		}
+		changes = o.Timeline.changes(changes, group, z.PerNode, max(o.at, cal.now.UnixNano()), z.lasts)
+	}
+	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.at, b.at) })
+	counts, segment, members := make([]int, group+1), max(1, z.Segment), 0
 	for i, c := range changes {
 		members -= counts[c.group] / segment * segment
 		counts[c.group] += c.by

@@ -1,18 +1,11 @@
 package reservation
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
-
-// lane is a warm lane and the time at which it becomes available.
-type lane struct {
-	Hold
-	at int64
-}
 
 // EarliestWarm returns the earliest reservation on lanes that have the gang's model
 // loaded, or nil if there are too few of them.
@@ -21,88 +14,112 @@ func (cal *Calendar) EarliestWarm(t placement.Timing, sizes []placement.Size) *R
 	t.Load = 0
 	var best *Reservation
 	for o := range cal.options(t, sizes) {
-		lanes := cal.firstComplete(cal.warmLanes(t.Model, o), o.Request)
-		if lanes == nil {
+		by := Never - 1
+		if best != nil {
+			by = deadline(best.Start, best.Until, o.lasts)
+		}
+		if by < cal.now.UnixNano() {
 			continue
 		}
-		start := lanes[len(lanes)-1].at
+		lanes := cal.warmLanes(cluster.Pool{Model: t.Model, Width: o.PerNode}, &o, by)
+		if len(lanes) == 0 {
+			continue
+		}
+		start := latest(lanes).at
 		r := &Reservation{From: start, Start: start, Until: After(start, o.lasts), Holds: make([]Hold, len(lanes))}
 		for i, l := range lanes {
 			r.Holds[i] = l.Hold
 		}
-		if !HitsWindow(r.Holds, r.Until) && (best == nil || r.Start < best.Start || r.Start == best.Start && r.Until < best.Until) {
+		if !HitsWindow(r.Holds, r.Until) {
 			best = r
 		}
 	}
 	return best
 }
 
-// warmLanes lists the first available lane of each node, earliest first. It lists only
-// as many as the gang has members if those are certain to be the answer.
-func (cal *Calendar) warmLanes(model string, o option) []lane {
-	if o.PerNode > len(cal.times) {
-		return nil
-	}
-	pool := cluster.Pool{Model: model, Width: o.PerNode}
+// warmLanes returns a lane for each member, the latest one last, or none if there are too
+// few by some time. Of equal lanes, it prefers those on nodes with lower indexes.
+func (cal *Calendar) warmLanes(pool cluster.Pool, o *option, by int64) []availability {
 	cal.lanes = cal.lanes[:0]
-	if o.Require < 0 && o.Segment == 0 {
-		first := cal.firstNodes(pool, o.Members)
+	if o.Require < 0 && o.Segment == 0 || o.Members == 1 {
+		// Usually the nodes that first have enough GPUs have their lanes at that time.
+		first := cal.firstNodes(pool, o.Members, by)
+		if len(first) < o.Members {
+			return nil
+		}
 		for _, n := range first {
-			if l := cal.firstLane(cal.timelines[n.index], pool, &o); l.at == n.at {
+			if l := cal.firstLane(n.index, pool, o); l.at == n.at {
 				cal.lanes = append(cal.lanes, l)
 			}
 		}
-		if len(cal.lanes) == len(first) {
+		if len(cal.lanes) == o.Members {
 			return cal.lanes
 		}
 		cal.lanes = cal.lanes[:0]
 	}
-	for index := range cal.cluster.PoolNodes(pool, cluster.Usable) {
-		if l := cal.firstLane(cal.timelines[index], pool, &o); l.at != Never {
-			cal.lanes = append(cal.lanes, l)
+	s := source{cal.poolTimes(pool), func(index int) availability { return cal.firstLane(index, pool, o) }}
+	cal.eachDomain(o, func(d *cluster.Domain) {
+		limit := by
+		if len(cal.lanes) > 0 && d.First() > latest(cal.lanes).Timeline.Node.Index() {
+			limit-- // the domain would lose a tie
 		}
-	}
-	slices.SortFunc(cal.lanes, func(a, b lane) int {
-		if a.at != b.at {
-			return cmp.Compare(a.at, b.at)
+		if at := cal.whenComplete(s, d, o, limit); at != Never {
+			lanes := firstLanes(cal.available(s, d, at), o)
+			if len(cal.lanes) == 0 || latest(lanes).compare(latest(cal.lanes)) < 0 {
+				cal.lanes, by = append(cal.lanes[:0], lanes...), at
+			}
 		}
-		return cmp.Compare(a.Timeline.Node.Index(), b.Timeline.Node.Index())
 	})
 	return cal.lanes
 }
 
-// nodeTime is a lower bound on when a node has a lane available.
-type nodeTime struct {
-	index int
-	at    int64
-}
-
 // firstNodes returns, in order, the count nodes of a pool that first have enough free GPUs.
-func (cal *Calendar) firstNodes(pool cluster.Pool, count int) []nodeTime {
-	cal.nodeTimes = slices.Grow(cal.nodeTimes[:0], count)
-	first, times := cal.nodeTimes, cal.times[pool.Width-1]
-	limit, now := Never, cal.now.UnixNano()
+func (cal *Calendar) firstNodes(pool cluster.Pool, count int, by int64) []nodeTime {
+	first, times, now := cal.nodeTimes[:0], cal.times[pool.Width-1], cal.now.UnixNano()
 	for index := range cal.cluster.PoolNodes(pool, cluster.Usable) {
-		at := max(times[index], now)
-		if at >= limit {
+		if times[index] > by {
 			continue
 		}
-		first = first[:min(len(first)+1, count)]
-		i := len(first) - 1
-		for ; i > 0 && first[i-1].at > at; i-- {
-			first[i] = first[i-1]
-		}
-		if first[i] = (nodeTime{index, at}); len(first) == count {
-			limit = first[count-1].at
+		if first = keepEarliest(first, count, nodeTime{index, max(times[index], now)}); len(first) == count {
+			if by = first[count-1].at - 1; by < now {
+				break
+			}
 		}
 	}
+	cal.nodeTimes = first
 	return first
 }
 
-// firstLane returns the node's earliest lane of a pool; its time is Never if there is none.
-func (cal *Calendar) firstLane(b *Timeline, pool cluster.Pool, o *option) lane {
-	best := lane{at: Never}
-	if n := b.Node; n.Model != o.on || !n.GoneAt.IsZero() || n.MemoryMiB < o.MemoryMiB || !o.Accepts(n, cluster.Usable) {
+// poolTimes returns, by node index, when a node has enough free GPUs for a lane of a pool.
+// The time is Never for nodes outside the pool.
+func (cal *Calendar) poolTimes(pool cluster.Pool) []int64 {
+	times, now := cal.times[pool.Width-1], cal.now.UnixNano()
+	bounds := slices.Grow(cal.firsts[:0], len(times))[:len(times)]
+	for i := range bounds {
+		bounds[i] = Never
+	}
+	for index := range cal.cluster.PoolNodes(pool, cluster.Usable) {
+		bounds[index] = max(times[index], now)
+	}
+	cal.firsts = bounds
+	return bounds
+}
+
+// firstLanes takes the earliest whole segments for all members from enough lanes.
+func firstLanes(lanes []availability, o *option) []availability {
+	if o.Segment == 0 {
+		slices.SortFunc(lanes, availability.compare)
+		return lanes[:o.Members]
+	}
+	segments := slices.Collect(segmentsOf(lanes, o.Segment))
+	slices.SortFunc(segments, func(a, b []availability) int { return latest(a).compare(latest(b)) })
+	return slices.Concat(segments[:o.Members/o.Segment]...)
+}
+
+// firstLane returns a node's earliest lane of a pool; its time is Never if there is none.
+func (cal *Calendar) firstLane(index int, pool cluster.Pool, o *option) availability {
+	b, best := cal.timelines[index], availability{at: Never}
+	if !o.accepts(b.Node) {
 		return best
 	}
 	var buffer [8]cluster.Mask
@@ -112,34 +129,8 @@ func (cal *Calendar) firstLane(b *Timeline, pool cluster.Pool, o *option) lane {
 			at = max(at, b.expected(m.First()))
 		}
 		if at < best.at && !b.HitsWindow(After(at, o.lasts)) {
-			best = lane{Hold{b, gpus}, at}
+			best = availability{Hold{b, gpus}, at}
 		}
 	}
 	return best
-}
-
-// firstComplete takes lanes in order until one required domain has whole segments
-// for all members. The last lane of the result is the latest.
-func (cal *Calendar) firstComplete(lanes []lane, r placement.Request) []lane {
-	if len(lanes) < r.Members {
-		return nil
-	}
-	if r.Require < 0 && r.Segment == 0 {
-		return lanes[:r.Members]
-	}
-	partial, whole := make(map[*cluster.Domain][]lane), make(map[*cluster.Domain][]lane)
-	for _, l := range lanes {
-		leaf, domain := cal.placer.Leaf(l.Timeline.Node), cal.cluster.Root()
-		if r.Require >= 0 {
-			domain = l.Timeline.Node.Domain(r.Require)
-		}
-		if partial[leaf] = append(partial[leaf], l); len(partial[leaf]) < r.Segment {
-			continue
-		}
-		whole[domain], partial[leaf] = append(whole[domain], partial[leaf]...), partial[leaf][:0]
-		if len(whole[domain]) == r.Members {
-			return whole[domain]
-		}
-	}
-	return nil
 }

@@ -1,0 +1,153 @@
+package reservation
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// availability is a node and the time from which it can take a member. GPUs is set
+// only for warm lanes.
+type availability struct {
+	Hold
+	at int64
+}
+
+// source tells when nodes can take a member. Searches compare the cheap bounds first,
+// and so evaluate few nodes.
+type source struct {
+	// bounds has a lower bound on each node's time, by node index.
+	bounds []int64
+	// evaluate returns the exact time, which is Never if the node does not qualify.
+	evaluate func(index int) availability
+}
+
+// stop is the limit that ends a scan: no time is negative.
+const stop = -1
+
+// scan visits, in topology order, the nodes of a domain whose bound is at most by. Each
+// visit returns the new limit.
+func (s source) scan(d *cluster.Domain, by int64, visit func(index int) int64) int64 {
+	for _, index := range d.Indexes() {
+		if s.bounds[index] <= by {
+			by = visit(index)
+		}
+	}
+	for _, child := range d.Children() {
+		if by = s.scan(child, by, visit); by == stop {
+			break
+		}
+	}
+	return by
+}
+
+// mayHave reports whether the bounds allow count nodes of a domain by some time.
+func (s source) mayHave(d *cluster.Domain, count int, by int64) bool {
+	s.scan(d, by, func(int) int64 {
+		if count--; count == 0 {
+			return stop
+		}
+		return by
+	})
+	return count <= 0
+}
+
+// available lists the nodes of a domain that can take a member by some time. The result
+// is valid until the next search.
+func (cal *Calendar) available(s source, d *cluster.Domain, by int64) []availability {
+	cal.scratch = cal.scratch[:0]
+	s.scan(d, by, func(index int) int64 {
+		if a := s.evaluate(index); a.at <= by {
+			cal.scratch = append(cal.scratch, a)
+		}
+		return by
+	})
+	return cal.scratch
+}
+
+// whenComplete is the first time at which a domain has nodes for all members, in whole
+// segments, or Never if that is later than by.
+func (cal *Calendar) whenComplete(s source, d *cluster.Domain, z *option, by int64) int64 {
+	if !s.mayHave(d, z.Members, by) {
+		return Never
+	}
+	// Keep the times of the earliest segments. Without segments, each node counts as one.
+	want := z.Members / max(1, z.Segment)
+	cal.nodeTimes = cal.nodeTimes[:0]
+	add := func(at int64) int64 {
+		if at <= by {
+			if cal.nodeTimes = keepEarliest(cal.nodeTimes, want, nodeTime{at: at}); len(cal.nodeTimes) == want {
+				by = cal.nodeTimes[want-1].at - 1
+			}
+		}
+		return by
+	}
+	if z.Segment == 0 {
+		s.scan(d, by, func(index int) int64 { return add(s.evaluate(index).at) })
+	} else {
+		mayHave := func(d *cluster.Domain) bool { return s.mayHave(d, z.Segment, by) }
+		cal.placer.Descend(d, z.Require, len(cal.cluster.Levels())-1, mayHave, func(leaf *cluster.Domain) {
+			for segment := range segmentsOf(cal.available(s, leaf, by), z.Segment) {
+				add(latest(segment).at)
+			}
+		})
+	}
+	if len(cal.nodeTimes) < want {
+		return Never
+	}
+	return cal.nodeTimes[want-1].at
+}
+
+// nodeTime is a node's index and a time.
+type nodeTime struct {
+	index int
+	at    int64
+}
+
+// keepEarliest inserts an element after its equals into a sorted list, and keeps the first
+// count. The element must be earlier than the last one of a full list.
+func keepEarliest(list []nodeTime, count int, n nodeTime) []nodeTime {
+	if len(list) < count {
+		list = append(list, n)
+	}
+	i := len(list) - 1
+	for ; i > 0 && list[i-1].at > n.at; i-- {
+		list[i] = list[i-1]
+	}
+	list[i] = n
+	return list
+}
+
+// segmentsOf splits nodes, which are in topology order, into segments within one leaf
+// each, the earliest nodes together. It reorders the nodes of each leaf.
+func segmentsOf(open []availability, size int) iter.Seq[[]availability] {
+	return func(yield func([]availability) bool) {
+		for rest := open; len(rest) >= size; {
+			n := 1
+			for n < len(rest) && placement.SameLeaf(rest[n].Timeline.Node, rest[0].Timeline.Node) {
+				n++
+			}
+			slices.SortFunc(rest[:n], availability.compare)
+			for at := 0; at+size <= n; at += size {
+				if !yield(rest[at : at+size]) {
+					return
+				}
+			}
+			rest = rest[n:]
+		}
+	}
+}
+
+// latest returns the last node of a sorted list.
+func latest(nodes []availability) availability { return nodes[len(nodes)-1] }
+
+// compare orders by time, then by node index.
+func (a availability) compare(b availability) int {
+	if a.at != b.at {
+		return cmp.Compare(a.at, b.at)
+	}
+	return cmp.Compare(a.Timeline.Node.Index(), b.Timeline.Node.Index())
+}
