@@ -46,10 +46,7 @@ func (pl *Placer) Fits(r Request, v cluster.View) bool {
 		return false
 	}
 	for _, model := range pl.ModelsFor(r) {
-		if pl.cluster.Root().NodesWith(v, model, r.PerNode) < r.Members {
-			continue
-		}
-		if r.Require < 0 && pl.Exact(&r, model) || len(pl.sufficient(r, model, r.Require, v)) > 0 {
+		if pl.sufficient(pl.filter(&r, model, v), r.Require, always) {
 			return true
 		}
 	}
@@ -72,26 +69,10 @@ func (pl *Placer) Leaf(n *cluster.Node) *cluster.Domain {
 	return pl.cluster.Root()
 }
 
-// sufficient lists the domains of a level that have enough nodes for the whole
-// request; -1 is the cluster.
-func (pl *Placer) sufficient(r Request, model string, level int, v cluster.View) []*cluster.Domain {
-	var out []*cluster.Domain
-	willing := r // to run anywhere: of the nodes that it avoids, all may be in one domain
-	willing.Avoid = nil
-	exact := pl.Exact(&willing, model)
-	pl.Descend(pl.cluster.Root(), -1, level, func(d *cluster.Domain) bool {
-		return d.NodesWith(v, model, r.PerNode) >= r.Members
-	}, func(d *cluster.Domain) {
-		if exact && d.NodesWith(v, model, r.PerNode)-len(r.Avoid) >= r.Members || r.holds(pl.Eligible(d, r, model, v)) {
-			out = append(out, d)
-		}
-	})
-	return out
-}
-
 // Exact requests are answered by the counts of the domains alone.
 func (pl *Placer) Exact(r *Request, model string) bool {
-	return (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model) && len(r.Avoid) == 0 && !r.Within.Restricts() && r.Segment == 0 && r.Warm == "" && (!r.NoSpot || pl.cluster.Spots() == 0)
+	return r.Warm == "" && r.Segment == 0 && len(r.Avoid) == 0 && !r.Within.Restricts() && (!r.NoSpot || pl.cluster.Spots() == 0) &&
+		(r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.Scarce(r, model)
 }
 
 // Scarce reports whether nodes may run out of CPU or memory for the request
@@ -142,25 +123,16 @@ func (pl *Placer) Descend(d *cluster.Domain, at, level int, pass func(*cluster.D
 
 // Eligible lists the nodes of a domain that could each take a member.
 func (pl *Placer) Eligible(d *cluster.Domain, r Request, model string, v cluster.View) []*cluster.Node {
-	return appendEligible(make([]*cluster.Node, 0, d.NodesWith(v, model, r.PerNode)), d, r, model, v)
-}
-
-func appendEligible(out []*cluster.Node, d *cluster.Domain, r Request, model string, v cluster.View) []*cluster.Node {
-	var walk func(*cluster.Domain)
-	walk = func(d *cluster.Domain) {
-		if d.NodesWith(v, model, r.PerNode) == 0 {
-			return
-		}
-		for _, k := range d.Children() {
-			walk(k)
-		}
-		for _, n := range d.Nodes() {
-			if n.Model == model && n.MemoryMiB >= r.MemoryMiB && n.In(v).Count() >= r.PerNode && r.Accepts(n, v) {
-				out = append(out, n)
-			}
-		}
+	f := pl.filter(&r, model, v)
+	most := d.NodesWith(v, model, r.PerNode)
+	if d.Parent == nil { // for a smaller domain, narrowing costs more than it saves
+		most = pl.narrow(&f)
 	}
-	walk(d)
+	out := make([]*cluster.Node, 0, most)
+	f.nodes(d, func(n *cluster.Node) bool {
+		out = append(out, n)
+		return true
+	})
 	return out
 }
 

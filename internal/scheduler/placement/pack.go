@@ -23,22 +23,22 @@ var aims = []aim{{true, true}, {false, true}, {true, false}, {false, false}}
 
 // within places the request inside one of the domains that suffice: the first
 // of those where the best aim can be met.
-func (pl *Placer) within(r Request, found []*choice) (gang.Placement, *choice) {
-	order := (*choice).compare
-	if pl.options.FirstFit {
-		order = func(a, b *choice) int { return cmp.Compare(a.first(), b.first()) }
-	}
-	// Mostly the first will do: then the others need no order.
-	if c := slices.MinFunc(found, order); len(found) > 1 {
-		if p := pl.placeIn(c, r, aims[0]); p != nil {
-			return p, c
+func (pl *Placer) within(r *Request, found []choice) (gang.Placement, *choice) {
+	best := &found[0]
+	for i := range found {
+		if pl.compare(&found[i], best) < 0 {
+			best = &found[i]
 		}
 	}
-	slices.SortStableFunc(found, order)
+	// The best domain usually meets the best aim, which saves sorting the others.
+	if p := pl.placeIn(best, r, aims[0]); p != nil {
+		return p, best
+	}
+	slices.SortStableFunc(found, func(a, b choice) int { return pl.compare(&a, &b) })
 	for _, aim := range aims {
-		for _, c := range found {
-			if p := pl.placeIn(c, r, aim); p != nil {
-				return p, c
+		for i := range found {
+			if p := pl.placeIn(&found[i], r, aim); p != nil {
+				return p, &found[i]
 			}
 		}
 	}
@@ -46,9 +46,9 @@ func (pl *Placer) within(r Request, found []*choice) (gang.Placement, *choice) {
 }
 
 // placeIn places the request inside one domain that suffices, if the aim can be met there.
-func (pl *Placer) placeIn(c *choice, r Request, aim aim) gang.Placement {
+func (pl *Placer) placeIn(c *choice, r *Request, aim aim) gang.Placement {
 	if c.nodes == nil {
-		own := r
+		own := *r
 		own.Warm = c.warm
 		c.nodes = pl.Eligible(c.domain, own, c.model, cluster.Free)
 		if r.Segment > 0 {
@@ -58,31 +58,27 @@ func (pl *Placer) placeIn(c *choice, r Request, aim aim) gang.Placement {
 	return c.place(r, aim)
 }
 
-func (c *choice) first() int {
-	if c.node != nil {
-		return c.node.Index()
-	}
-	return c.domain.First()
-}
-
-func (c *choice) place(r Request, aim aim) gang.Placement {
+func (c *choice) place(r *Request, aim aim) gang.Placement {
 	if !aim.rail {
 		return c.anyIndexes(r, aim.island)
 	}
-	offers := []offer{masksOf, subsetsOf}
-	if c.warm != "" {
-		offers = []offer{c.warmOf}
+	p := c.onOneRail(r, c.masks(r.PerNode, aim.island, c.offer()), aim.island)
+	if p == nil && c.warm == "" {
+		p = c.onOneRail(r, c.masks(r.PerNode, aim.island, subsetsOf), aim.island)
 	}
-	for _, offer := range offers {
-		if p := c.onOneRail(r, masks(c.nodes, r.PerNode, aim.island, offer), aim.island); p != nil {
-			return p
-		}
-	}
-	return nil
+	return p
 }
 
 // offer lists the sets of k free GPUs of a node that may be taken, best first.
 type offer func(n *cluster.Node, k int, island bool) []cluster.Mask
+
+// offer returns the preferred sets of GPUs for a choice.
+func (c *choice) offer() offer {
+	if c.warm != "" {
+		return c.warmOf
+	}
+	return masksOf
+}
 
 // warmOf offers what is warm.
 func (c *choice) warmOf(n *cluster.Node, k int, island bool) []cluster.Mask {
@@ -95,11 +91,11 @@ func (c *choice) warmOf(n *cluster.Node, k int, island bool) []cluster.Mask {
 
 // onOneRail looks for the set of GPU indexes among masks that enough nodes have
 // free, so that rank i of each member sits on the same rail.
-func (c *choice) onOneRail(r Request, masks []cluster.Mask, island bool) gang.Placement {
+func (c *choice) onOneRail(r *Request, masks []cluster.Mask, island bool) gang.Placement {
 	var best []*cluster.Node
 	var bestMask cluster.Mask
 	for _, mask := range masks {
-		fit := filter(c.nodes, func(n *cluster.Node) bool {
+		fit := keepIf(c.nodes, func(n *cluster.Node) bool {
 			return n.Free().Has(mask) && (!island || inOneIsland(n, mask)) && (c.warm == "" || n.Warm(c.warm, mask))
 		})
 		if r.Segment > 0 {
@@ -120,18 +116,15 @@ func (c *choice) onOneRail(r Request, masks []cluster.Mask, island bool) gang.Pl
 }
 
 // anyIndexes lets each member have indexes of its own.
-func (c *choice) anyIndexes(r Request, island bool) gang.Placement {
-	from := masksOf
-	if c.warm != "" {
-		from = c.warmOf
-	}
+func (c *choice) anyIndexes(r *Request, island bool) gang.Placement {
+	from := c.offer()
 	best := func(n *cluster.Node) cluster.Mask {
 		for _, m := range from(n, r.PerNode, island) {
 			return m
 		}
 		return 0
 	}
-	fit := filter(c.nodes, func(n *cluster.Node) bool { return best(n) != 0 })
+	fit := keepIf(c.nodes, func(n *cluster.Node) bool { return best(n) != 0 })
 	if r.Segment > 0 {
 		fit = wholeSegments(fit, r.Segment)
 	}
@@ -159,18 +152,24 @@ func membersOn(nodes []*cluster.Node, gpus func(*cluster.Node) cluster.Mask) gan
 }
 
 // masks collects the sets of k GPUs that nodes offer, without repetition.
-func masks(nodes []*cluster.Node, k int, island bool, offer offer) []cluster.Mask {
+func (c *choice) masks(k int, island bool, offer offer) []cluster.Mask {
 	var out []cluster.Mask
-	seen := make(map[cluster.Mask]bool)
-	for _, n := range nodes {
+	for i, n := range c.nodes {
+		if i > 0 && sameOffer(c.nodes[i-1], n) && (c.warm == "" || n.Free().Count() == k) {
+			continue
+		}
 		for _, m := range offer(n, k, island) {
-			if !seen[m] && len(out) < maxMasks {
-				seen[m] = true
+			if len(out) < maxMasks && !slices.Contains(out, m) {
 				out = append(out, m)
 			}
 		}
 	}
 	return out
+}
+
+// sameOffer reports whether two nodes have the same sets of free GPUs.
+func sameOffer(a, b *cluster.Node) bool {
+	return a.Free() == b.Free() && a.Faults() == 0 && b.Faults() == 0 && slices.Equal(a.Islands(), b.Islands())
 }
 
 // masksOf lists sets of k free GPUs of a node, best first: from the island
@@ -179,7 +178,7 @@ func masks(nodes []*cluster.Node, k int, island bool, offer offer) []cluster.Mas
 func masksOf(n *cluster.Node, k int, island bool) []cluster.Mask {
 	var out []cluster.Mask
 	for _, piece := range pieces(n, k, island) {
-		for at := 0; at+k <= cluster.MaxGPUsPerNode; at += k {
+		for at := 0; piece>>at != 0; at += k {
 			if block := piece >> at & (1<<k - 1); block.Count() == k {
 				out = append(out, block<<at)
 			}
@@ -232,8 +231,8 @@ func inOneIsland(n *cluster.Node, mask cluster.Mask) bool {
 	return slices.ContainsFunc(n.Islands(), func(i cluster.Mask) bool { return i.Has(mask) })
 }
 
-func filter(nodes []*cluster.Node, keep func(*cluster.Node) bool) []*cluster.Node {
-	var out []*cluster.Node
+func keepIf(nodes []*cluster.Node, keep func(*cluster.Node) bool) []*cluster.Node {
+	out := make([]*cluster.Node, 0, len(nodes))
 	for _, n := range nodes {
 		if keep(n) {
 			out = append(out, n)
@@ -343,11 +342,10 @@ func bySize(parts []part) [][]part {
 	sorted := slices.Clone(parts)
 	slices.SortStableFunc(sorted, func(a, b part) int { return cmp.Compare(len(b.nodes), len(a.nodes)) })
 	var out [][]part
-	for i, p := range sorted {
-		if i == 0 || len(p.nodes) != len(sorted[i-1].nodes) {
-			out = append(out, nil)
+	for start, i := 0, 1; start < len(sorted); i++ {
+		if i == len(sorted) || len(sorted[i].nodes) != len(sorted[start].nodes) {
+			out, start = append(out, sorted[start:i]), i
 		}
-		out[len(out)-1] = append(out[len(out)-1], p)
 	}
 	return out
 }
@@ -375,22 +373,19 @@ func exactly(groups [][]part, n, want, most int) []part {
 
 // sums tells what can be had: bit s of sums[i][c] is set if c parts of the
 // groups from i on have s nodes together.
-func sums(groups [][]part, n int) [][]*big.Int {
-	can := make([][]*big.Int, len(groups)+1)
+func sums(groups [][]part, n int) [][]big.Int {
+	can := make([][]big.Int, len(groups)+1)
+	var shifted big.Int
 	for i := len(groups); i >= 0; i-- {
-		can[i] = make([]*big.Int, n+1)
-		for c := range can[i] {
-			can[i][c] = new(big.Int)
-			if i == len(groups) {
-				continue
-			}
-			for k := range min(len(groups[i]), c) + 1 {
-				shifted := new(big.Int).Lsh(can[i+1][c-k], uint(k*len(groups[i][0].nodes)))
-				can[i][c].Or(can[i][c], shifted)
-			}
-		}
+		can[i] = make([]big.Int, n+1)
 		if i == len(groups) {
-			can[i][0].SetBit(can[i][0], 0, 1)
+			can[i][0].SetInt64(1)
+			continue
+		}
+		for c := range can[i] {
+			for k := range min(len(groups[i]), c) + 1 {
+				can[i][c].Or(&can[i][c], shifted.Lsh(&can[i+1][c-k], uint(k*len(groups[i][0].nodes))))
+			}
 		}
 	}
 	return can

@@ -20,16 +20,14 @@ type Options struct {
 type Placer struct {
 	cluster *cluster.Cluster
 	options Options
-	codes   map[outline]codeOf
 	// Buffers that searches reuse.
-	alone   []*cluster.Node
-	singles []choice
-	choices []*choice
+	pool    []bool
+	choices []choice
 }
 
 // New returns a placer for a cluster.
 func New(c *cluster.Cluster, o Options) *Placer {
-	return &Placer{cluster: c, options: o, codes: make(map[outline]codeOf)}
+	return &Placer{cluster: c, options: o}
 }
 
 func btoi(b bool) int {

@@ -68,17 +68,12 @@ func (r Request) unrestricted() Request {
 	return r
 }
 
-// holds reports whether nodes, each of which could take a member, are enough.
-func (r Request) holds(fit []*cluster.Node) bool {
-	if r.Segment == 0 {
-		return len(fit) >= r.Members
-	}
-	return len(wholeSegments(fit, r.Segment)) >= r.Members
-}
-
 // Accepts reports whether the request may have members on a node, however many
 // GPUs the view shows there.
-func (r Request) Accepts(n *cluster.Node, v cluster.View) bool {
+func (r Request) Accepts(n *cluster.Node, v cluster.View) bool { return r.accepts(n, v) }
+
+// accepts saves loops a copy of the request for each node.
+func (r *Request) accepts(n *cluster.Node, v cluster.View) bool {
 	return r.Within.Has(n) && n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasWarm(r.Warm, r.PerNode))
 }
 

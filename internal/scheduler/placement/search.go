@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -12,146 +13,176 @@ import (
 // the least room, in it the fewest sub-domains and the fullest nodes. A better
 // aim goes before less room, and never before an earlier end.
 func (pl *Placer) Place(t Timing, z Size) *Result {
-	if z.PerNode == 0 || z.Missing != "" {
-		return nil
-	}
-	if !pl.HasNodes(&z.Request) {
+	if z.PerNode == 0 || z.Missing != "" || !pl.HasNodes(&z.Request) {
 		return nil
 	}
 	z.Request = pl.Relax(z.Request)
 	if z.Members == 1 {
-		return pl.soonest(t, z, pl.singleNodes(z.Request, t.warmModel()))
+		return pl.placeSingle(&t, &z)
 	}
 	for level := z.Narrowest; level >= z.Require; level-- {
 		if pl.options.FirstFit {
 			level = z.Require
 		}
-		var found []*choice
+		pl.choices = pl.choices[:0]
 		for _, model := range pl.ModelsFor(z.Request) {
-			for _, d := range pl.sufficient(z.Request, model, level, cluster.Free) {
-				found = append(found, &choice{domain: d, model: model, warm: z.Warm})
-			}
+			pl.addDomains(z.Request, pl.newChoice(&t, &z, model, z.Warm), level)
 			if warm := t.warmModel(); warm != z.Warm {
-				r := z.Request
-				r.Warm = warm
-				for _, d := range pl.sufficient(r, model, level, cluster.Free) {
-					found = append(found, &choice{domain: d, model: model, warm: warm})
-				}
+				pl.addDomains(z.Request, pl.newChoice(&t, &z, model, warm), level)
 			}
 		}
-		if len(found) > 0 {
-			return pl.soonest(t, z, found)
+		if len(pl.choices) > 0 {
+			p, c := pl.within(&z.Request, pl.choices)
+			return c.result(&t, &z, p)
 		}
 	}
 	return nil
 }
 
-// soonest places a gang inside one of the domains in which it ends first. To open a
-// lane takes too little to break up a domain for it: of what is equal else, a gang has
-// what is warm.
-func (pl *Placer) soonest(t Timing, z Size, choices []*choice) *Result {
-	for _, c := range choices {
-		start, left := t.Startup(c.warm != ""), t.RunTime(z, c.model)
-		c.end = t.Now.Add(start + left).UnixNano()
-		c.opened = c.end
-		if pl.options.LaneOpening > 0 {
-			c.runner = t.Model
-			c.opened = t.Now.Add(max(t.Startup(true), start-pl.options.LaneOpening) + left).UnixNano()
-		}
+// addDomains adds a copy of a choice for each sufficient domain of a level. Only the
+// choices that end first are kept.
+func (pl *Placer) addDomains(r Request, c choice, level int) {
+	if len(pl.choices) > 0 && c.opened > pl.choices[0].opened {
+		return
 	}
-	for len(choices) > 0 {
-		same := soonestFirst(choices)
-		if p, c := pl.within(z.Request, choices[:same]); p != nil {
-			return &Result{Members: p, Size: z, GPU: c.model, Warm: c.warm != "" || t.Load == 0, End: c.end}
+	r.Warm = c.warm
+	pl.sufficient(pl.filter(&r, c.model, cluster.Free), level, func(d *cluster.Domain) bool {
+		if len(pl.choices) > 0 && c.opened < pl.choices[0].opened {
+			pl.choices = pl.choices[:0]
 		}
-		choices = choices[same:]
-	}
-	return nil
+		c.domain, c.first = d, d.First()
+		pl.choices = append(pl.choices, c)
+		return false
+	})
 }
 
-// soonestFirst puts those in front that would be over first, and counts them. There are
-// thousands of choices, and mostly one of these will do.
-func soonestFirst(choices []*choice) int {
-	least := slices.MinFunc(choices, func(a, b *choice) int { return cmp.Compare(a.opened, b.opened) }).opened
-	same := 0
-	for i, c := range choices {
-		if c.opened == least {
-			choices[same], choices[i] = c, choices[same]
-			same++
+// placeSingle places a gang of one member, for which a node is the narrowest domain.
+func (pl *Placer) placeSingle(t *Timing, z *Size) *Result {
+	var best choice
+	for _, model := range pl.ModelsFor(z.Request) {
+		if warm := t.warmModel(); warm != "" { // usually ends first, which prunes the cold search
+			pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, warm))
 		}
+		pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, ""))
 	}
-	return same
+	if best.node == nil {
+		return nil
+	}
+	n := best.node
+	gpus := slices.MinFunc(best.offer()(n, z.PerNode, !best.split), func(a, b cluster.Mask) int {
+		return cmp.Compare(n.FaultsOf(a), n.FaultsOf(b))
+	})
+	return best.result(t, z, gang.Placement{{Node: n.ID, GPUs: gpus.Indexes()}})
 }
 
-// singleNodes lists the nodes that would do for a gang of one member: a node is
-// the narrowest domain. The list is good until the next call.
-func (pl *Placer) singleNodes(r Request, warm string) []*choice {
-	pl.singles, pl.choices, pl.alone = pl.singles[:0], pl.choices[:0], pl.alone[:0]
-	for _, model := range pl.ModelsFor(r) {
-		before := len(pl.alone)
-		pl.alone = appendEligible(pl.alone, pl.cluster.Root(), r, model, cluster.Free)
-		all := pl.alone[before:]
-		var cold, hot *cluster.Node // the last ones listed; an equal node after them cannot win
-		for i, n := range all {
-			one := choice{domain: pl.Leaf(n), model: model, node: n, nodes: all[i : i+1 : i+1]}
-			if cold == nil || !interchangeable(cold, n) {
-				pl.singles, cold = append(pl.singles, one), n
-			}
-			if hot != nil && n.Free().Count() == r.PerNode && interchangeable(hot, n) {
-				continue
-			}
-			if warm != "" && n.HasWarm(warm, r.PerNode) {
-				one.warm, hot = warm, n
-				pl.singles = append(pl.singles, one)
-			}
+// bestNode replaces best with the best node for a choice, if that is better.
+func (pl *Placer) bestNode(best *choice, r Request, c choice) {
+	if best.node != nil && c.opened > best.opened {
+		return
+	}
+	r.Warm = cmp.Or(r.Warm, c.warm)
+	f := pl.filter(&r, c.model, cluster.Free)
+	if pl.narrow(&f) == 0 {
+		return
+	}
+	improves := func() bool { return best.node == nil || pl.compare(&c, best) < 0 }
+	f.leaves(pl.cluster.Root(), 1, func(leaf *cluster.Domain) bool {
+		// Skip the leaf unless the best node that its counts allow would be better.
+		c.domain, c.free, c.split, c.faults, c.first = leaf, r.PerNode, false, 0, leaf.Indexes()[0]
+		for all := leaf.NodesWith(cluster.Free, c.model, c.free); leaf.NodesWith(cluster.Free, c.model, c.free+1) == all; {
+			c.free++
 		}
-	}
-	for i := range pl.singles {
-		pl.choices = append(pl.choices, &pl.singles[i])
-	}
-	return pl.choices
+		return !improves() || f.inLeaf(leaf, func(n *cluster.Node) bool {
+			c.node, c.free, c.split, c.faults, c.first = n, n.Free().Count(), false, n.Faults(), n.Index()
+			if !improves() || c.warm != "" && !n.HasWarm(c.warm, r.PerNode) {
+				return true
+			}
+			if c.split = !c.fitsIsland(n, r.PerNode); !c.split || improves() {
+				*best = c
+			}
+			return true
+		})
+	})
 }
 
-// choice is a domain that suffices, or a node in it that does.
+// fitsIsland reports whether a member can have k GPUs within one NVLink island of a node.
+func (c *choice) fitsIsland(n *cluster.Node, k int) bool {
+	if c.warm != "" && len(n.Islands()) > 1 {
+		return len(c.warmOf(n, k, true)) > 0
+	}
+	return slices.ContainsFunc(n.Islands(), func(island cluster.Mask) bool { return (island & n.Free()).Count() >= k })
+}
+
+// choice is a sufficient domain, or a node for a gang of one member.
 type choice struct {
 	domain *cluster.Domain
+	first  int // the index of the node, or of the domain's first one
 	model  string
-	node   *cluster.Node
 	warm   string // the model that all its members find in memory
 	runner string // the model of which some may find a runner that is up; "" where that saves nothing
 	end    int64
 	opened int64 // the end, if all lanes were open
-	// nodes are those that could each take a member, once they were asked for.
+	// nodes caches the domain's nodes that can each take a member.
 	nodes []*cluster.Node
+
+	// These are set only for a node.
+	node         *cluster.Node
+	free, faults int
+	split        bool // the member would span NVLink islands
 }
 
-// compare prefers less free room, then less in the enclosing domain, level by
-// level upward, then the fewest faults, runners that are up, and the order of the nodes.
-func (c *choice) compare(b *choice) int {
-	if c.node != nil && b.node != nil {
-		if by := cmp.Compare(c.node.Free().Count(), b.node.Free().Count()); by != 0 {
+// newChoice returns a choice without a domain. Opening a lane is too quick to be worth
+// fragmenting a domain, so it is left out of the end that choices are compared by.
+func (pl *Placer) newChoice(t *Timing, z *Size, model, warm string) choice {
+	start, left := t.Startup(warm != ""), t.RunTime(*z, model)
+	c := choice{model: model, warm: warm, end: t.Now.Add(start + left).UnixNano()}
+	c.opened = c.end
+	if pl.options.LaneOpening > 0 {
+		c.runner = t.Model
+		c.opened = t.Now.Add(max(t.Startup(true), start-pl.options.LaneOpening) + left).UnixNano()
+	}
+	return c
+}
+
+// result returns nil for a nil choice.
+func (c *choice) result(t *Timing, z *Size, p gang.Placement) *Result {
+	if c == nil {
+		return nil
+	}
+	return &Result{Members: p, Size: *z, GPU: c.model, Warm: c.warm != "" || t.Load == 0, End: c.end}
+}
+
+// compare prefers the earlier end, then one NVLink island, then the tighter fit.
+func (pl *Placer) compare(a, b *choice) int {
+	switch {
+	case a.opened != b.opened:
+		return cmp.Compare(a.opened, b.opened)
+	case a.split != b.split:
+		return btoi(a.split) - btoi(b.split)
+	case !pl.options.FirstFit:
+		if by := a.compareFit(b); by != 0 {
 			return by
 		}
 	}
-	for d, o := c.domain, b.domain; d != nil && o != nil; d, o = d.Parent, o.Parent {
-		if d == o && c.model == b.model {
-			break
-		}
-		if by := cmp.Compare(d.GPUs(cluster.Free, c.model), o.GPUs(cluster.Free, b.model)); by != 0 {
+	if a.first != b.first || b.node == nil {
+		return a.first - b.first
+	}
+	return cmp.Compare(a.warm, b.warm) // on one node, a warm lane that saves nothing comes second
+}
+
+// compareFit prefers fewer free GPUs on the node, then in the enclosing domains from the
+// narrowest up, then fewer faults, then runners that are up.
+func (c *choice) compareFit(b *choice) int {
+	if c.free != b.free {
+		return c.free - b.free
+	}
+	for d, o := c.domain, b.domain; d != nil && (d != o || c.model != b.model); d, o = d.Parent, o.Parent {
+		if by := d.GPUs(cluster.Free, c.model) - o.GPUs(cluster.Free, b.model); by != 0 {
 			return by
 		}
 	}
-	ready := 0
-	if c.runner != "" {
-		ready = cmp.Compare(btoi(b.warm != ""), btoi(c.warm != ""))
+	if c.faults != b.faults || c.runner == "" {
+		return c.faults - b.faults
 	}
-	if c.node != nil && b.node != nil {
-		return cmp.Or(cmp.Compare(c.node.Faults(), b.node.Faults()), ready, cmp.Compare(c.node.Index(), b.node.Index()))
-	}
-	return cmp.Or(ready, cmp.Compare(c.domain.First(), b.domain.First()))
-}
-
-// interchangeable reports whether a member has the same options on two nodes.
-func interchangeable(a, b *cluster.Node) bool {
-	return SameLeaf(a, b) && a.Free() == b.Free() && a.Faults() == 0 && b.Faults() == 0 && slices.Equal(a.Islands(), b.Islands())
+	return btoi(b.warm != "") - btoi(c.warm != "")
 }

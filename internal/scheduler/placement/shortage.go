@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"math"
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -20,38 +21,10 @@ type Match struct {
 	Nodes  int // with enough free GPUs there
 }
 
-// WaitCode finds in one word why a request that does not fit does not: for plain ones
-// of an outline it is the same word.
-func (pl *Placer) WaitCode(r Request) gang.Code {
-	r = pl.Relax(r)
-	if !pl.counted(&r) {
-		return pl.lacks(r)
-	}
-	key := outline{members: r.Members, perNode: r.PerNode, require: r.Require, model: r.GPU}
-	c, known := pl.codes[key]
-	if !known || c.version != pl.cluster.Version() {
-		c = codeOf{pl.cluster.Version(), pl.lacks(r)}
-		if len(pl.codes) >= maxCachedCodes {
-			clear(pl.codes)
-		}
-		pl.codes[key] = c
-	}
-	return c.code
-}
+// WaitCode returns why a request does not fit.
+func (pl *Placer) WaitCode(r Request) gang.Code { return pl.lacks(pl.Relax(r)) }
 
-// counted requests are answered by the counts of the domains, whichever model
-// they get.
-func (pl *Placer) counted(r *Request) bool {
-	return r.PerNode > 0 && r.Missing == "" &&
-		!slices.ContainsFunc(pl.ModelsFor(*r), func(model string) bool { return !pl.Exact(r, model) })
-}
-
-// codeOf is why the requests of an outline have no room in a state of the cluster.
-type codeOf struct {
-	version uint64
-	code    gang.Code
-}
-
+// Diagnose is WaitCode with the domain that comes nearest to having room.
 func (pl *Placer) Diagnose(r Request) Shortage {
 	r = pl.Relax(r)
 	return Shortage{pl.lacks(r), pl.nearest(r)}
@@ -68,50 +41,67 @@ func (pl *Placer) lacks(r Request) gang.Code {
 		return gang.CodeGPUModel
 	case r.Within.Restricts() && !pl.CouldRun(r) && pl.CouldRun(r.unrestricted()):
 		return gang.CodeConstraint
-	}
-	var free room
-	models := pl.ModelsFor(r)
-	for _, model := range models {
-		free.all = max(free.all, pl.suitable(pl.cluster.Root(), r, model))
-	}
-	anyMemory := r
-	anyMemory.MemoryMiB = 0
-	pl.Descend(pl.cluster.Root(), -1, r.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
-		mixed := 0
-		for _, model := range models {
-			free.near = max(free.near, pl.suitable(d, r, model))
-			n := pl.enough(d, r, model)
-			free.fits = free.fits || n >= r.Members
-			if r.MemoryMiB > 0 {
-				n = pl.enough(d, anyMemory, model)
-			}
-			mixed += n
-		}
-		free.mixed = free.mixed || mixed >= r.Members
-	})
-	return free.code(r.Members * r.PerNode)
-}
-
-// room is how many GPUs are free of the one model that has most with memory
-// enough: in all, and in one domain of the level that is required. Such a domain
-// has nodes enough that could take a member: of one model with that memory (fits),
-// or if neither model nor memory mattered (mixed).
-type room struct {
-	all, near   int
-	fits, mixed bool
-}
-
-func (f room) code(need int) gang.Code {
-	switch {
-	case f.mixed && !f.fits:
+	case pl.needsOtherGPUs(&r):
 		return gang.CodeGPUModel
-	case f.all < need:
+	case !pl.hasGPUs(&r, -1):
 		return gang.CodeCapacity
-	case f.near < need:
+	case r.Require >= 0 && !pl.hasGPUs(&r, r.Require):
 		return gang.CodeTopology
-	default:
-		return gang.CodeFragmented
 	}
+	return gang.CodeFragmented
+}
+
+// needsOtherGPUs reports whether a request has enough nodes in a required domain only if
+// it mixes GPU models or accepts less GPU memory.
+func (pl *Placer) needsOtherGPUs(r *Request) bool {
+	models := pl.ModelsFor(*r)
+	if len(models) == 1 && r.MemoryMiB <= pl.cluster.LeastMemory(models[0]) {
+		return false
+	}
+	hasNodes := func(r *Request, models ...string) bool {
+		filters := make([]filter, 0, 4)
+		for _, model := range models {
+			filters = append(filters, pl.filter(r, model, cluster.Free))
+		}
+		return anyDomain(pl.cluster.Root(), r.Require, func(d *cluster.Domain) bool {
+			nodes := 0
+			for i := range filters {
+				nodes += filters[i].count(d, 1, r.Members)
+			}
+			return nodes >= r.Members
+		}, always)
+	}
+	anyMemory := *r
+	anyMemory.MemoryMiB = 0
+	return hasNodes(&anyMemory, models...) && !slices.ContainsFunc(models, func(model string) bool { return hasNodes(r, model) })
+}
+
+// hasGPUs reports whether a domain of a level has enough free GPUs of one model that a
+// request could use if their number on each node did not matter.
+func (pl *Placer) hasGPUs(r *Request, level int) bool {
+	need := r.Members * r.PerNode
+	anywhere := *r
+	anywhere.PerNode, anywhere.Need = 1, gang.Need{}
+	for _, model := range pl.ModelsFor(*r) {
+		f, exact := pl.filter(&anywhere, model, cluster.Free), pl.Exact(r, model)
+		mayHave := func(d *cluster.Domain) bool { return d.GPUs(cluster.Free, model) >= need }
+		if anyDomain(pl.cluster.Root(), level, mayHave, func(d *cluster.Domain) bool {
+			if exact {
+				return true
+			}
+			gpus := 0
+			f.nodes(d, func(n *cluster.Node) bool {
+				if !LacksRoom(n, *r) {
+					gpus += n.Free().Count()
+				}
+				return gpus < need
+			})
+			return gpus >= need
+		}) {
+			return true
+		}
+	}
+	return false
 }
 
 // nearest finds the domain that comes nearest to having room, of the models that
@@ -123,8 +113,9 @@ func (pl *Placer) nearest(r Request) Match {
 		return best
 	}
 	for _, model := range pl.holders(r) {
-		pl.Descend(root, -1, r.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) {
-			if n := pl.enough(d, r, model); n > best.Nodes {
+		f := pl.filter(&r, model, cluster.Free)
+		pl.Descend(root, -1, r.Require, always, func(d *cluster.Domain) {
+			if n := f.count(d, 1, math.MaxInt); n > best.Nodes {
 				best = Match{Domain: d, Model: model, Nodes: n}
 			}
 		})
@@ -135,10 +126,11 @@ func (pl *Placer) nearest(r Request) Match {
 // holders lists the models that could hold a request: with what is in order now,
 // or else with all that there is.
 func (pl *Placer) holders(r Request) []string {
+	r = r.anywhere()
 	models := pl.ModelsFor(r)
 	for _, v := range []cluster.View{cluster.Usable, cluster.Total} {
 		could := slices.DeleteFunc(slices.Clone(models), func(model string) bool {
-			return len(pl.sufficient(r.anywhere(), model, r.Require, v)) == 0
+			return !pl.sufficient(pl.filter(&r, model, v), r.Require, always)
 		})
 		if len(could) > 0 {
 			return could
@@ -147,42 +139,8 @@ func (pl *Placer) holders(r Request) []string {
 	return models // of nodes that are gone
 }
 
-// suitable counts the free GPUs of a domain that the request could use if their
-// number on each node did not matter; enough counts the nodes that could take a
-// member.
-func (pl *Placer) suitable(d *cluster.Domain, r Request, model string) int {
-	if pl.Exact(&r, model) {
-		return d.GPUs(cluster.Free, model)
-	}
-	gpus := 0
-	anywhere := r
-	anywhere.PerNode, anywhere.Need = 1, gang.Need{}
-	for _, n := range pl.Eligible(d, anywhere, model, cluster.Free) {
-		if !LacksRoom(n, r) {
-			gpus += n.Free().Count()
-		}
-	}
-	return gpus
-}
-
 // LacksRoom reports whether a node has GPUs for a member of a request, and not
 // the CPU and memory.
 func LacksRoom(n *cluster.Node, r Request) bool {
 	return n.Free().Count() >= r.PerNode && !n.Fits(cluster.Free, r.Need)
 }
-
-func (pl *Placer) enough(d *cluster.Domain, r Request, model string) int {
-	if pl.Exact(&r, model) {
-		return d.NodesWith(cluster.Free, model, r.PerNode)
-	}
-	return len(pl.Eligible(d, r, model, cluster.Free))
-}
-
-// outline is the part of a plain request that determines its wait code.
-type outline struct {
-	members, perNode, require int
-	model                     string
-}
-
-// maxCachedCodes bounds the cache of wait codes.
-const maxCachedCodes = 1024

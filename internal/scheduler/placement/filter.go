@@ -1,0 +1,138 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// filter finds the nodes of one GPU model that can each take a member of a request.
+type filter struct {
+	*Request
+	model string
+	view  cluster.View
+	// exact is set if the domains' counts answer the request.
+	exact bool
+	// pool marks, by index, the only nodes that may qualify. If nil, any node may.
+	pool []bool
+}
+
+func (pl *Placer) filter(r *Request, model string, v cluster.View) filter {
+	return filter{Request: r, model: model, view: v, exact: pl.Exact(r, model)}
+}
+
+// narrow restricts a filter for warm lanes to the nodes in the pool's index, and returns
+// an upper bound on the nodes that pass. The filter is valid until the next call.
+func (pl *Placer) narrow(f *filter) int {
+	most := pl.cluster.Root().NodesWith(f.view, f.model, f.PerNode)
+	if most == 0 || f.Warm == "" || f.view != cluster.Free {
+		return most
+	}
+	nodes := pl.cluster.Nodes()
+	size, count := nodes[len(nodes)-1].Index()+1, 0
+	pl.pool = slices.Grow(pl.pool[:0], size)[:size]
+	clear(pl.pool)
+	for index := range pl.cluster.PoolNodes(cluster.Pool{Model: f.Warm, Width: f.PerNode}, cluster.Free) {
+		pl.pool[index] = true
+		count++
+	}
+	f.pool = pl.pool
+	return min(most, count)
+}
+
+func (f *filter) passes(n *cluster.Node) bool {
+	return n.In(f.view).Count() >= f.PerNode && n.Model == f.model && n.MemoryMiB >= f.MemoryMiB && f.accepts(n, f.view)
+}
+
+// leaves visits, in order, the leaves of a domain that may have at least count nodes that
+// pass, until visit returns false.
+func (f *filter) leaves(d *cluster.Domain, count int, visit func(*cluster.Domain) bool) bool {
+	if !f.mayHave(d, count) {
+		return true
+	}
+	if len(d.Children()) == 0 {
+		return visit(d)
+	}
+	for _, child := range d.Children() {
+		if !f.leaves(child, count, visit) {
+			return false
+		}
+	}
+	return true
+}
+
+// mayHave is a cheap necessary condition for a domain to have count nodes that pass.
+func (f *filter) mayHave(d *cluster.Domain, count int) bool {
+	if d.NodesWith(f.view, f.model, f.PerNode) < count {
+		return false
+	}
+	if f.pool == nil || len(d.Children()) > 0 {
+		return true
+	}
+	for _, index := range d.Indexes() {
+		count -= btoi(f.pool[index])
+	}
+	return count <= 0
+}
+
+// inLeaf visits, in order, the nodes of a leaf that pass, until visit returns false.
+func (f *filter) inLeaf(leaf *cluster.Domain, visit func(*cluster.Node) bool) bool {
+	indexes := leaf.Indexes()
+	for i, n := range leaf.Nodes() {
+		if (f.pool == nil || f.pool[indexes[i]]) && f.passes(n) && !visit(n) {
+			return false
+		}
+	}
+	return true
+}
+
+// nodes visits, in topology order, the nodes of a domain that pass, until visit returns false.
+func (f *filter) nodes(d *cluster.Domain, visit func(*cluster.Node) bool) {
+	f.leaves(d, 1, func(leaf *cluster.Domain) bool { return f.inLeaf(leaf, visit) })
+}
+
+// count counts the nodes of a domain that pass, in whole segments of a size. It may stop
+// at a limit.
+func (f *filter) count(d *cluster.Domain, segment, limit int) int {
+	if f.exact {
+		return d.NodesWith(f.view, f.model, f.PerNode)
+	}
+	total := 0
+	f.leaves(d, segment, func(leaf *cluster.Domain) bool {
+		partial := 0
+		return f.inLeaf(leaf, func(*cluster.Node) bool {
+			if partial++; partial == segment {
+				total, partial = total+segment, 0
+			}
+			return total < limit
+		})
+	})
+	return total
+}
+
+// sufficient visits the domains of a level that have nodes for all members, until visit
+// returns true. It reports whether that happened.
+func (pl *Placer) sufficient(f filter, level int, visit func(*cluster.Domain) bool) bool {
+	return pl.narrow(&f) >= f.Members && anyDomain(pl.cluster.Root(), level,
+		func(d *cluster.Domain) bool { return f.mayHave(d, f.Members) },
+		func(d *cluster.Domain) bool { return f.count(d, max(1, f.Segment), f.Members) >= f.Members && visit(d) })
+}
+
+// anyDomain reports whether a domain matches that is level+1 levels below d. It skips the
+// domains, at any level, that do not pass.
+func anyDomain(d *cluster.Domain, level int, pass, match func(*cluster.Domain) bool) bool {
+	if !pass(d) {
+		return false
+	}
+	if level < 0 {
+		return match(d)
+	}
+	for _, child := range d.Children() {
+		if anyDomain(child, level-1, pass, match) {
+			return true
+		}
+	}
+	return false
+}
+
+func always(*cluster.Domain) bool { return true }
