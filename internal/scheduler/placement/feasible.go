@@ -46,7 +46,10 @@ func (pl *Placer) Fits(r Request, v cluster.View) bool {
 		return false
 	}
 	for _, model := range pl.ModelsFor(r) {
-		if pl.sufficient(pl.filter(&r, model, v), r.Require, always) {
+		if pl.cluster.Root().NodesWith(v, model, r.PerNode) < r.Members {
+			continue
+		}
+		if f := pl.filter(&r, model, v); f.exact && r.Require < 0 || pl.sufficient(f, r.Require, always) {
 			return true
 		}
 	}

@@ -22,16 +22,19 @@ type Match struct {
 }
 
 // WaitCode returns why a request does not fit.
-func (pl *Placer) WaitCode(r Request) gang.Code { return pl.lacks(pl.Relax(r)) }
+func (pl *Placer) WaitCode(r Request) gang.Code {
+	r = pl.Relax(r)
+	return pl.lacks(&r)
+}
 
 // Diagnose is WaitCode with the domain that comes nearest to having room.
 func (pl *Placer) Diagnose(r Request) Shortage {
 	r = pl.Relax(r)
-	return Shortage{pl.lacks(r), pl.nearest(r)}
+	return Shortage{pl.lacks(&r), pl.nearest(r)}
 }
 
 // lacks finds what a request has too little of.
-func (pl *Placer) lacks(r Request) gang.Code {
+func (pl *Placer) lacks(r *Request) gang.Code {
 	switch {
 	case r.PerNode == 0: // no node was ever seen that could tell
 		return gang.CodeCapacity
@@ -39,13 +42,13 @@ func (pl *Placer) lacks(r Request) gang.Code {
 		return gang.CodeTopology
 	case r.GPU != "" && pl.cluster.Root().GPUs(cluster.Usable, r.GPU) == 0:
 		return gang.CodeGPUModel
-	case r.Within.Restricts() && !pl.CouldRun(r) && pl.CouldRun(r.unrestricted()):
+	case r.Within.Restricts() && !pl.CouldRun(*r) && pl.CouldRun(r.unrestricted()):
 		return gang.CodeConstraint
-	case pl.needsOtherGPUs(&r):
+	case pl.needsOtherGPUs(r):
 		return gang.CodeGPUModel
-	case !pl.hasGPUs(&r, -1):
+	case !pl.hasGPUs(r, -1):
 		return gang.CodeCapacity
-	case r.Require >= 0 && !pl.hasGPUs(&r, r.Require):
+	case r.Require >= 0 && !pl.hasGPUs(r, r.Require):
 		return gang.CodeTopology
 	}
 	return gang.CodeFragmented
@@ -58,50 +61,60 @@ func (pl *Placer) needsOtherGPUs(r *Request) bool {
 	if len(models) == 1 && r.MemoryMiB <= pl.cluster.LeastMemory(models[0]) {
 		return false
 	}
-	hasNodes := func(r *Request, models ...string) bool {
-		filters := make([]filter, 0, 4)
-		for _, model := range models {
-			filters = append(filters, pl.filter(r, model, cluster.Free))
-		}
-		return anyDomain(pl.cluster.Root(), r.Require, func(d *cluster.Domain) bool {
-			nodes := 0
-			for i := range filters {
-				nodes += filters[i].count(d, 1, r.Members)
-			}
-			return nodes >= r.Members
-		}, always)
-	}
 	anyMemory := *r
 	anyMemory.MemoryMiB = 0
-	return hasNodes(&anyMemory, models...) && !slices.ContainsFunc(models, func(model string) bool { return hasNodes(r, model) })
+	if !pl.hasMembers(&anyMemory, models) {
+		return false
+	}
+	for i := range models {
+		if pl.hasMembers(r, models[i:i+1]) {
+			return false
+		}
+	}
+	return true
+}
+
+// hasMembers reports whether a required domain has a free node of any of the models for
+// each member, ignoring segments.
+func (pl *Placer) hasMembers(r *Request, models []string) bool {
+	return anyDomain(pl.cluster.Root(), r.Require, func(d *cluster.Domain) bool {
+		nodes := 0
+		for _, model := range models {
+			if d.NodesWith(cluster.Free, model, r.PerNode) > 0 {
+				f := pl.filter(r, model, cluster.Free)
+				nodes += f.count(d, 1, r.Members)
+			}
+		}
+		return nodes >= r.Members
+	}, always)
 }
 
 // hasGPUs reports whether a domain of a level has enough free GPUs of one model that a
 // request could use if their number on each node did not matter.
 func (pl *Placer) hasGPUs(r *Request, level int) bool {
 	need := r.Members * r.PerNode
-	anywhere := *r
-	anywhere.PerNode, anywhere.Need = 1, gang.Need{}
 	for _, model := range pl.ModelsFor(*r) {
-		f, exact := pl.filter(&anywhere, model, cluster.Free), pl.Exact(r, model)
-		mayHave := func(d *cluster.Domain) bool { return d.GPUs(cluster.Free, model) >= need }
-		if anyDomain(pl.cluster.Root(), level, mayHave, func(d *cluster.Domain) bool {
-			if exact {
-				return true
-			}
-			gpus := 0
-			f.nodes(d, func(n *cluster.Node) bool {
-				if !LacksRoom(n, *r) {
-					gpus += n.Free().Count()
-				}
-				return gpus < need
-			})
-			return gpus >= need
-		}) {
+		if anyDomain(pl.cluster.Root(), level,
+			func(d *cluster.Domain) bool { return d.GPUs(cluster.Free, model) >= need },
+			func(d *cluster.Domain) bool { return pl.Exact(r, model) || pl.suitable(d, r, model, need) >= need }) {
 			return true
 		}
 	}
 	return false
+}
+
+// suitable counts a domain's free GPUs on nodes that a request accepts. It may stop at a limit.
+func (pl *Placer) suitable(d *cluster.Domain, r *Request, model string, limit int) int {
+	anywhere := *r
+	anywhere.PerNode, anywhere.Need = 1, gang.Need{}
+	f, gpus := pl.filter(&anywhere, model, cluster.Free), 0
+	f.nodes(d, func(n *cluster.Node) bool {
+		if !LacksRoom(n, *r) {
+			gpus += n.Free().Count()
+		}
+		return gpus < limit
+	})
+	return gpus
 }
 
 // nearest finds the domain that comes nearest to having room, of the models that
