@@ -71,7 +71,9 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 	cal.refresh()
 	best := slot{from: Never, until: Never}
 	for z := range cal.options(t, sizes) {
-		cal.eachDomain(&z, func(d *cluster.Domain) {
+		cal.placer.Descend(cal.cluster.Root(), -1, z.Require, func(d *cluster.Domain) bool {
+			return d.NodesWith(cluster.Usable, z.on, z.PerNode) >= z.Members
+		}, func(d *cluster.Domain) {
 			if by := deadline(best.from, best.until, z.lasts); by >= cal.now.UnixNano() {
 				cal.improve(&best, &z, d, cal.whenFree(d, &z, by), false)
 			}
@@ -148,15 +150,8 @@ func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Se
 	}
 }
 
-// eachDomain visits the domains of the required level that have enough usable nodes.
-func (cal *Calendar) eachDomain(z *option, visit func(*cluster.Domain)) {
-	cal.placer.Descend(cal.cluster.Root(), -1, z.Require, func(d *cluster.Domain) bool {
-		return d.NodesWith(cluster.Usable, z.on, z.PerNode) >= z.Members
-	}, visit)
-}
-
 // deadline is the latest start at which a run of some length beats the best one so far:
-// it must start earlier, or start at the same time and end earlier. It is never Never.
+// it must start earlier, or start at the same time and end earlier. It is always before Never.
 func deadline(bestFrom, bestUntil int64, lasts time.Duration) int64 {
 	if After(bestFrom, lasts) < bestUntil {
 		return bestFrom

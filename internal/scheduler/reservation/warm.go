@@ -58,7 +58,8 @@ func (cal *Calendar) warmLanes(pool cluster.Pool, o *option, by int64) []availab
 		cal.lanes = cal.lanes[:0]
 	}
 	s := source{cal.poolTimes(pool), func(index int) availability { return cal.firstLane(index, pool, o) }}
-	cal.eachDomain(o, func(d *cluster.Domain) {
+	always := func(*cluster.Domain) bool { return true } // the bounds prune better than the domains' counts
+	cal.placer.Descend(cal.cluster.Root(), -1, o.Require, always, func(d *cluster.Domain) {
 		limit := by
 		if len(cal.lanes) > 0 && d.First() > latest(cal.lanes).Timeline.Node.Index() {
 			limit-- // the domain would lose a tie
