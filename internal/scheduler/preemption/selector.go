@@ -14,8 +14,11 @@ type Selector struct {
 	cluster   *cluster.Cluster
 	placer    *placement.Placer
 	calendar  *reservation.Calendar
-	search    search // reused between searches
 	truncated uint64
+	// Buffers that searches reuse.
+	search  search
+	leaving [][]leaving
+	places  []int32
 }
 
 // NewSelector returns a selector that avoids the calendar's reservations.

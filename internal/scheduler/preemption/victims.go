@@ -151,32 +151,36 @@ func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, from 
 	return nil, nil
 }
 
-// byDomain parts what runs would leave, on nodes that would do, by those of the
-// domains of the level that is required that are looked at: cheapest first. Nodes
-// that will be out of use before an end would not do.
+// byDomain groups what the candidates would free by domain, cheapest first. It skips
+// nodes that the request cannot use, or that have maintenance before end. The result is
+// valid until the next call.
 func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, end int64) [][]leaving {
-	places := make(map[*cluster.Domain]int)
-	if r.Require >= 0 {
-		for i, d := range domains {
-			places[d] = i
+	nodes, _ := sel.calendar.Extent()
+	// places has each domain's position plus one, by the index of its first node.
+	places := slices.Grow(sel.places[:0], nodes)[:nodes]
+	clear(places)
+	out := slices.Grow(sel.leaving[:0], len(domains))[:len(domains)]
+	sel.places, sel.leaving = places, out
+	for i, d := range domains {
+		if out[i] = out[i][:0]; r.Require >= 0 {
+			places[d.First()] = int32(i + 1)
 		}
 	}
-	in := func(s *Holding) (place int, is bool) {
-		if s == nil || r.Require < 0 {
-			return 0, s != nil
-		}
-		place, is = places[s.Node.Domain(r.Require)]
-		return place, is
-	}
-	out := make([][]leaving, len(domains))
 	for i := range all {
 		for member := range all[i].Run.Placement() {
 			s := all[i].Run.Holding(member)
-			d, is := in(s)
-			if !is || s.Node.Model != model || s.Node.MemoryMiB < r.MemoryMiB || s.Node.Usable().Count() < r.PerNode || !r.Accepts(s.Node, cluster.Usable) {
+			if s == nil {
 				continue
 			}
-			if gpus := s.GPUs & s.Node.Usable() &^ sel.calendar.Timeline(s.Node).Reserved(); gpus != 0 && !sel.calendar.Timeline(s.Node).HitsWindow(end) {
+			n, d := s.Node, int32(0)
+			if r.Require >= 0 {
+				d = places[n.Domain(r.Require).First()] - 1
+			}
+			if d < 0 || n.Model != model || n.MemoryMiB < r.MemoryMiB || n.Usable().Count() < r.PerNode || !r.Accepts(n, cluster.Usable) {
+				continue
+			}
+			timeline := sel.calendar.Timeline(n)
+			if gpus := s.GPUs & n.Usable() &^ timeline.Reserved(); gpus != 0 && !timeline.HitsWindow(end) {
 				out[d] = append(out[d], leaving{&all[i], s, gpus})
 			}
 		}
