@@ -18,9 +18,9 @@ import (
 func (p *player) TakeOver(t *rapid.T) {
 	var all Together
 	for _, n := range p.e.Cluster().Nodes() {
-		all = append(all, NodeSet{p.e.seen(n)})
+		all = append(all, NodeSet{p.e.windows.observed(n)})
 	}
-	for _, w := range p.e.windows {
+	for _, w := range p.e.windows.planned {
 		if w.Until.After(p.now) {
 			all = append(all, WindowSet{w})
 		}
@@ -88,7 +88,7 @@ func (p *player) Ending(t *rapid.T) {
 }
 
 func (p *player) HoldOrRelease(t *rapid.T) {
-	queue := p.e.queue()
+	queue := p.e.queuedIDs()
 	if len(queue) == 0 {
 		t.Skip("nothing waits")
 	}
@@ -101,15 +101,15 @@ func (p *player) HoldOrRelease(t *rapid.T) {
 
 // Reorder: the gangs of one line turn round.
 func (p *player) Reorder(t *rapid.T) {
-	queue := p.e.queue()
+	queue := p.e.queuedIDs()
 	if len(queue) < 2 {
 		t.Skip("nothing to move")
 	}
-	of := p.e.waiting[rapid.SampledFrom(queue).Draw(t, "gang")]
+	of := p.e.queue.byID[rapid.SampledFrom(queue).Draw(t, "gang")]
 	var ev Reorder
 	var seqs []uint64
 	for _, id := range queue {
-		if w := p.e.waiting[id]; w.tier == of.tier && w.tenant == of.tenant {
+		if w := p.e.queue.byID[id]; w.tier == of.tier && w.tenant == of.tenant {
 			ev, seqs = append(ev, Place{ID: id}), append(seqs, w.Seq)
 		}
 	}
@@ -191,7 +191,7 @@ func TestAStopThatIsOverdue(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if at, any := e.Next(); !any || !at.After(now) || at.After(now.Add(overdue)) {
+	if at, any := e.Next(); !any || !at.After(now) || at.After(now.Add(stopOverdue)) {
 		t.Errorf("next is at %s, %t, and it is %s", at, any, now)
 	}
 }
@@ -260,7 +260,7 @@ func TestARunThatEnds(t *testing.T) {
 	old.Spec.Tier = "background"
 	e := anEngine(t, now, Submit{old}, Ending{"old", 1})
 	out, err := e.Apply(Submit{aGang("new", 2, 8)}, now)
-	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "new", Start: now.Add(overdue)}) {
+	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "new", Start: now.Add(stopOverdue)}) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	if _, err := e.Apply(Ending{"old", 2}, now); err == nil {

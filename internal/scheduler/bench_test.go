@@ -42,10 +42,10 @@ func benchConfig(guaranteed int) Config {
 			{Name: "production", Priority: 200, Preempts: []string{"background"}, Grace: 10 * time.Second},
 			{Name: "background", Priority: 100, Grace: 10 * time.Second, MinShare: 0.05},
 		},
-		HalfLife: time.Hour, Opening: time.Second,
+		HalfLife: time.Hour, FloodLimit: 5 * time.Minute, Opening: time.Second,
 	}
 	for i := range c.Tiers {
-		c.Tiers[i].Protected = time.Minute
+		c.Tiers[i].ScaledProtection = true
 	}
 	for i := range benchModels {
 		c.Models = append(c.Models, Model{Name: fmt.Sprint("m", i), Load: time.Duration(20+10*i) * time.Second})
@@ -114,7 +114,7 @@ func (s *site) obey() (Event, bool) {
 	for len(s.stops) > 0 {
 		d := s.stops[0]
 		s.stops = s.stops[1:]
-		r := s.e.runs[d.ID]
+		r := s.e.runs.byID[d.ID]
 		if r == nil || r.attempt != d.Attempt || r.stop == nil {
 			continue
 		}
@@ -166,7 +166,7 @@ func (s *site) used() float64 {
 
 // queue has so many gangs wait.
 func (s *site) queue(n int) {
-	for len(s.e.waiting) < n {
+	for len(s.e.queue.byID) < n {
 		var all Together
 		for range 500 {
 			all = append(all, s.any())
@@ -185,7 +185,7 @@ func (s *site) finish() Together {
 		s.running = slices.Delete(s.running, i, i+1)
 		var out Together
 		for m := range d.Placement {
-			if seat := s.e.seats[Seat{d.ID, d.Attempt, m}]; seat != nil && seat.run.stop == nil {
+			if seat := s.e.runs.seats[Seat{d.ID, d.Attempt, m}]; seat != nil && seat.run.stop == nil {
 				out = append(out, Release{Seat{d.ID, d.Attempt, m}})
 			}
 		}

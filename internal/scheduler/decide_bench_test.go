@@ -174,8 +174,8 @@ func benchSteady(b *testing.B, nodes int) {
 		var c clock
 		for len(c.took) < benchSamples {
 			s.now = s.now.Add(time.Second / 14)
-			for len(s.e.ends) > 0 && !s.e.ends[0].end.After(s.now) && s.e.ends[0].stop == nil {
-				ev := s.ends(s.e.ends[0])
+			for len(s.e.runs.byEnd) > 0 && !s.e.runs.byEnd[0].end.After(s.now) && s.e.runs.byEnd[0].stop == nil {
+				ev := s.ends(s.e.runs.byEnd[0])
 				c.time(func() { s.apply(ev) })
 			}
 			more := s.any()
@@ -230,7 +230,7 @@ func benchRoomy(b *testing.B, nodes int) {
 func (s *site) ends(r *run) Together {
 	var out Together
 	for m := range r.place {
-		if s.e.seats[Seat{r.id, r.attempt, m}] != nil {
+		if s.e.runs.seats[Seat{r.id, r.attempt, m}] != nil {
 			out = append(out, Release{Seat{r.id, r.attempt, m}})
 		}
 	}
@@ -269,9 +269,9 @@ func benchPlans(b *testing.B, s *site, next func(*site) Submit) {
 				c.took, c.worked = append(c.took, one.took...), append(c.worked, one.worked...)
 			}
 			s.calm()
-			if r := s.e.runs[ev.Gang.ID]; r != nil && r.stop == nil {
+			if r := s.e.runs.byID[ev.Gang.ID]; r != nil && r.stop == nil {
 				s.apply(s.ends(r))
-			} else if s.e.waiting[ev.Gang.ID] != nil {
+			} else if s.e.queue.byID[ev.Gang.ID] != nil {
 				s.apply(Withdraw{ev.Gang.ID})
 			}
 			s.calm()
@@ -313,12 +313,12 @@ func benchNodeLoss(b *testing.B, nodes int) {
 // on lists the runs that hold GPUs of a node.
 func (s *site) on(n *cluster.Node) []*run {
 	var out []*run
-	for _, r := range s.e.running() {
-		if s.e.runs[r.id] != r {
+	for _, r := range s.e.runs.byArrival() {
+		if s.e.runs.byID[r.id] != r {
 			continue
 		}
 		for m := range r.place {
-			if seat := s.e.seats[Seat{r.id, r.attempt, m}]; seat != nil && seat.Node == n {
+			if seat := s.e.runs.seats[Seat{r.id, r.attempt, m}]; seat != nil && seat.Node == n {
 				out = append(out, r)
 				break
 			}
@@ -332,9 +332,10 @@ func (s *site) on(n *cluster.Node) []*run {
 func BenchmarkPlacements(b *testing.B) {
 	s := newSite(b, 2000, 0, 1)
 	s.fill(0.9)
-	var ws []*waiter
+	var ws []*pending
 	for range 1000 {
-		w, err := s.e.newWaiter(s.any().Gang, s.e.tiers[0])
+		g := s.any().Gang
+		w, err := s.e.queue.admit(g, s.e.tiers[0], s.e.ledger.Account(g.Spec.Tenant))
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -346,8 +347,7 @@ func BenchmarkPlacements(b *testing.B) {
 	b.ResetTimer()
 	for i := range b.N {
 		w := ws[i%len(ws)]
-		w.shape.failed = 0
-		f, _ := s.e.find(w, w.shape.sizes)
+		f := s.e.placer.Place(w.timing(s.now), w.sizes[0])
 		if f == nil {
 			continue
 		}

@@ -32,11 +32,11 @@ func TestADrainedGangLeavesSooner(t *testing.T) {
 		}
 	}
 	drained := other // the one on which nothing is held for the preemptor
-	if e.waiting["preemptor"].plan.at[0].Timeline.Node.ID == other.ID {
+	if e.queue.byID["preemptor"].plan.holds[0].Timeline.Node.ID == other.ID {
 		drained = aNode()
 	}
 	drained.Draining, drained.Schedulable = true, false
-	before := e.waiting["later"].start
+	before := e.queue.byID["later"].promise.start
 	out, err := e.Apply(NodeSet{drained}, now)
 	if err != nil || !slices.ContainsFunc(out, func(d Decision) bool { s, stops := d.(Stop); return stops && s.ID == "wide" }) {
 		t.Fatalf("decided %+v, %v", out, err)

@@ -135,7 +135,7 @@ func TestNodeSetsHoldUnderRandomEvents(t *testing.T) {
 			ev = DefineSet{Name: name, Nodes: sets[name]}
 		case roll == 8:
 			ev, sets[name] = DeleteSet{name}, nil
-		case roll < 15 && (f.e.Waits(recent) || f.e.runs[recent] != nil):
+		case roll < 15 && (f.e.Waits(recent) || f.e.runs.byID[recent] != nil):
 			within[recent] = some("a", "b")
 			ev = Restrict{recent, within[recent]}
 		case roll >= 15 && len(running) > 0:

@@ -13,7 +13,7 @@ func twoTenants(t *testing.T, now time.Time) *Engine {
 	runs := aGang("runs", 1, 4)
 	runs.Spec.Tenant = "b"
 	e := anEngine(t, now, Submit{runs}, Submit{aGang("wide", 2, 8)})
-	if start := e.waiting["wide"].start; !start.Equal(now.Add(time.Hour)) {
+	if start := e.queue.byID["wide"].promise.start; !start.Equal(now.Add(time.Hour)) {
 		t.Fatalf("the wide gang has a start at %s", start)
 	}
 	return e
@@ -55,7 +55,7 @@ func TestAGangKeepsThePlaceThatItHadOffAndOn(t *testing.T) {
 		newcomer.Spec.Tenant = "c"
 		e.ledger.Account("a").Past, e.ledger.Account("c").Past = 1, 0
 		out, err := e.Apply(Submit{newcomer}, now)
-		if moved := movesWide(out); err != nil || moved != (led < keepsPlace) {
+		if moved := movesWide(out); err != nil || moved != (led < tuning.keepPosition) {
 			t.Errorf("after %s as the first blocked one: decided %+v, %v", led, out, err)
 		}
 		if _, err := e.Apply(Withdraw{"newcomer"}, now.Add(time.Minute)); err != nil {

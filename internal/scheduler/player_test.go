@@ -37,6 +37,8 @@ type player struct {
 	events []timed
 	// twin was restored from a snapshot, and gets the same events.
 	twin *Engine
+	// uncached gets the same events with its cache off.
+	uncached *Engine
 	// happened counts the events but for those that ask whether more is decided.
 	happened int
 }
@@ -54,14 +56,15 @@ func newPlayer(t *rapid.T) *player {
 		cfg: Config{
 			Levels: levels,
 			Tiers: []Tier{
-				{Name: "low", Priority: 1, MinShare: share("min share of low"), Grace: 10 * time.Second},
-				{Name: "high", Priority: 3, Preempts: []string{"low", "mid"}, Grace: 10 * time.Second},
+				{Name: "low", Priority: 1, MinShare: share("min share of low"), Grace: 10 * time.Second, ScaledProtection: rapid.Bool().Draw(t, "scaled protection")},
+				{Name: "high", Priority: 3, Preempts: []string{"low", "mid"}, Grace: 10 * time.Second, TargetWait: rapid.SampledFrom([]time.Duration{0, time.Minute}).Draw(t, "target wait")},
 				{Name: "mid", Priority: 2, Preempts: []string{"low"}, Grace: 5 * time.Second, MinShare: share("min share of mid"), Protected: time.Minute},
 			},
-			Tenants:  []Tenant{{Name: "a", Weight: 3}, {Name: "b", Guaranteed: 8}, {Name: "c", MaxGPUs: 16}},
-			Models:   []Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"B200": 2}}, {Name: "ltx", Load: 20 * time.Second, MinWarm: 1}},
-			HalfLife: rapid.SampledFrom([]time.Duration{0, time.Minute, time.Hour}).Draw(t, "half life"),
-			Opening:  rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "opening"),
+			Tenants:    []Tenant{{Name: "a", Weight: 3}, {Name: "b", Guaranteed: 8}, {Name: "c", MaxGPUs: 16}},
+			Models:     []Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"B200": 2}}, {Name: "ltx", Load: 20 * time.Second, MinWarm: 1}},
+			HalfLife:   rapid.SampledFrom([]time.Duration{0, time.Minute, time.Hour}).Draw(t, "half life"),
+			FloodLimit: time.Minute,
+			Opening:    rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "opening"),
 		},
 		now:   time.Unix(1_800_000_000, 0),
 		nodes: make(map[string]cluster.Spec), gangs: make(map[gang.ID]*Gang), held: make(map[Seat]gang.Member), was: make(map[Seat]gang.Member),
@@ -123,6 +126,9 @@ func (p *player) drawGang(t *rapid.T) Gang {
 		}).Draw(t, "need"),
 		Pinned: rapid.IntRange(0, 5).Draw(t, "pinned") == 0,
 	}
+	if rapid.IntRange(0, 4).Draw(t, "has deadline") == 0 {
+		s.DeadlineMillis = p.now.Add(time.Duration(rapid.IntRange(1, 1200).Draw(t, "deadline")) * time.Second).UnixMilli()
+	}
 	if p.lean {
 		s.MemberNeed = gang.Need{CPUMHz: 300 * perNode, MemoryMiB: 90 * perNode}
 	}
@@ -162,6 +168,7 @@ func (p *player) take(t *rapid.T, x timed) error {
 	decisions, err := p.e.Apply(ev, p.now)
 	p.noteWindows(ev)
 	p.sameDecisions(t, ev, decisions, err)
+	p.sameUncached(t, x, decisions, err)
 	fmt.Fprintf(&p.log, "%+v %v\n", decisions, err)
 	p.note(ev)
 	for _, d := range decisions {
@@ -195,7 +202,7 @@ func (p *player) note(ev Event) {
 	switch ev := ev.(type) {
 	case Submit:
 		g := ev.Gang
-		if p.e.waiting[g.ID] != nil || p.e.seats[Seat{g.ID, g.Attempt, 0}] != nil {
+		if p.e.queue.byID[g.ID] != nil || p.e.runs.seats[Seat{g.ID, g.Attempt, 0}] != nil {
 			p.gangs[g.ID], p.waiting[g.ID] = &g, true
 		}
 	case Withdraw:
@@ -337,7 +344,7 @@ func (p *player) anyNode(id gang.ID) string {
 }
 
 func (p *player) Withdraw(t *rapid.T) {
-	queue := p.e.queue()
+	queue := p.e.queuedIDs()
 	if len(queue) == 0 {
 		t.Skip("nothing waits")
 	}

@@ -149,7 +149,7 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 	}
 	rank := map[string]int{"low": 1, "mid": 2, "high": 3}
 	lower := rank[g.Spec.Tier] < rank[by.Spec.Tier]
-	if r := p.e.runs[d.ID]; lower && r != nil && r.owed {
+	if r := p.e.runs.byID[d.ID]; lower && r != nil && r.owed {
 		t.Fatalf("%s was started under a min_share or a guarantee, and is stopped for %s of a tier above", d.ID, d.For)
 	}
 	returned := by.Spec.Tenant == "b" && g.Spec.Tenant != "b" && rank[g.Spec.Tier] <= rank[by.Spec.Tier]
@@ -163,41 +163,22 @@ func (p *player) checkStop(t *rapid.T, d Stop) {
 
 // Check runs after every event.
 func (p *player) Check(t *rapid.T) {
-	p.checkCodes(t) // the others look at the order, which is another round
 	if err := p.e.Cluster().Check(); err != nil {
 		t.Fatal(err)
 	}
 	seats := make(map[Seat]gang.Member)
-	for at, s := range p.e.seats {
+	for at, s := range p.e.runs.seats {
 		seats[at] = gang.Member{Node: s.Node.ID, GPUs: s.GPUs.Indexes()}
 	}
 	if !reflect.DeepEqual(seats, p.held) {
 		t.Fatalf("the engine has the seats %v, want %v", seats, p.held)
 	}
-	p.checkPotential(t)
 	p.checkUse(t)
 	p.checkPlans(t)
 	p.checkWindows(t)
 	p.checkNext(t)
-	p.checkLineup(t)
+	p.checkUncached(t)
 	p.checkFixed(t)
-}
-
-// checkLineup: gangs are lined up as the order hands them out, one by one.
-func (p *player) checkLineup(t *rapid.T) {
-	lineup := p.e.queue()
-	p.e.round++
-	o := p.e.newOrder()
-	o.all = true
-	for i, id := range lineup {
-		w := o.next()
-		if w == nil || w.ID != id {
-			t.Fatalf("lined up as %v, and number %d is %+v\n%s", lineup, i+1, w, p.story())
-		}
-		if o.phase == byMinShare {
-			o.owed = o.owed[1:] // its first gang alone is ahead
-		}
-	}
 }
 
 // checkNext: the engine wants to be asked by the time at which a gang may start
@@ -209,14 +190,12 @@ func (p *player) checkNext(t *rapid.T) {
 			t.Fatalf("%s at %s, and the engine wants to be asked at %s (%t)", why, at, next, any)
 		}
 	}
-	wants := false
-	for id, w := range p.e.waiting {
+	for id, w := range p.e.queue.byID {
 		by(w.NotBefore, string(id)+" may start")
-		wants = wants || w.plan == nil && p.e.mayPreempt(w)
-	}
-	for _, r := range p.e.ends {
-		if wants && r.tier.Protected > 0 {
-			by(r.began.Add(r.tier.Protected), string(r.id)+" may be stopped")
+		for _, r := range p.e.runs.byEnd {
+			if p.e.runnable(w) && !p.cfg.Policy.NoPreemption && r.stop == nil && !r.spec.Pinned && w.tier.outranks(r) {
+				by(r.protectedUntil(false), string(r.id)+" may be stopped")
+			}
 		}
 	}
 }
@@ -228,7 +207,7 @@ func (p *player) checkUse(t *rapid.T) {
 			t.Fatalf("tenant %s is said to run on %d GPUs, and does on %d", name, tenant.Running, got)
 		}
 		waiting := 0
-		for _, w := range p.e.waiting {
+		for _, w := range p.e.queue.byID {
 			waiting += btoi(w.tenant == tenant)
 		}
 		named := slices.ContainsFunc(p.cfg.Tenants, func(t Tenant) bool { return t.Name == name })
@@ -236,12 +215,12 @@ func (p *player) checkUse(t *rapid.T) {
 			t.Fatalf("tenant %s is kept, with %+v; %d gangs of it wait", name, tenant, waiting)
 		}
 	}
-	for id, w := range p.e.waiting {
+	for id, w := range p.e.queue.byID {
 		if p.e.ledger.Accounts()[w.Spec.Tenant] != w.tenant {
 			t.Fatalf("%s waits, and its tenant is forgotten", id)
 		}
 	}
-	for _, r := range p.e.ends {
+	for _, r := range p.e.runs.byEnd {
 		if p.e.ledger.Accounts()[r.spec.Tenant] != r.tenant {
 			t.Fatalf("%s runs, and its tenant is forgotten", r.id)
 		}
@@ -257,91 +236,41 @@ func (p *player) checkUse(t *rapid.T) {
 			t.Fatalf("tier %s is said to run on %d GPUs, and does on %d; its credit is %f", tier.Name, tier.running, n, tier.credit)
 		}
 	}
-	passed := make(map[*waiter]int)
-	for _, s := range p.e.seats {
+	passed := make(map[*pending]int)
+	for _, s := range p.e.runs.seats {
 		if s.run != nil {
-			for _, w := range s.run.behind {
+			for _, w := range s.run.overtook {
 				passed[w] += s.GPUs.Count()
 			}
 		}
 	}
-	overtaken := make(map[*fairshare.Account]int)
-	for id, w := range p.e.waiting {
-		overtaken[w.tenant] += btoi(w.passed != 0)
+	for id, w := range p.e.queue.byID {
 		if w.passed != passed[w] {
 			t.Fatalf("%s is said to be passed by those who run on %d GPUs, and is on %d", id, w.passed, passed[w])
 		}
 	}
-	for name, tenant := range p.e.ledger.Accounts() {
-		if tenant.Overtaken != overtaken[tenant] {
-			t.Fatalf("of tenant %s %d gangs are said to be passed, and %d are", name, tenant.Overtaken, overtaken[tenant])
-		}
-	}
-	for _, r := range p.e.ends {
+	for _, r := range p.e.runs.byEnd {
 		left := 0
 		for i, s := range r.seats {
-			if s != p.e.seats[Seat{r.id, r.attempt, i}] {
+			if s != p.e.runs.seats[Seat{r.id, r.attempt, i}] {
 				t.Fatalf("member %d of %s is said to hold %+v", i, r.id, s)
 			}
 			left += btoi(s != nil)
 		}
-		if left != r.left || left == 0 {
-			t.Fatalf("%d members of %s are said to be left, and %d are", r.left, r.id, left)
+		if left != r.held || left == 0 {
+			t.Fatalf("%d members of %s are said to be left, and %d are", r.held, r.id, left)
 		}
 	}
-	if len(p.e.waiting) != len(p.waiting) || len(p.e.queue()) != len(p.waiting) {
-		t.Fatalf("%d gangs wait, %d in the order, want %d", len(p.e.waiting), len(p.e.queue()), len(p.waiting))
-	}
-}
-
-// checkCodes: a code that is found anew is the one that was told, and who has one
-// of its own is looked at again.
-func (p *player) checkCodes(t *rapid.T) {
-	for id, w := range p.e.waiting {
-		if w.own && !w.seen {
-			t.Fatalf("%s has a code of its own, and is not looked at again", id)
-		}
-		if code, long := p.e.placer.WaitCode(w.shape.sizes[0].Request), p.e.placer.Diagnose(w.shape.sizes[0].Request).Code; code != long {
-			t.Fatalf("%s has no room for %q, and looking at all domains for %q\n%s", id, code, long, p.story())
-		}
-		if code, _ := p.e.findCode(w); code != w.told() {
-			t.Fatalf("%s was told that it waits for %q, and waits for %q\n%s", id, w.told(), code, p.story())
-		}
-	}
-}
-
-// checkPotential: where the end of all who may be stopped frees enough is looked
-// at for victims.
-func (p *player) checkPotential(t *rapid.T) {
-	e := p.e
-	for id, w := range e.waiting {
-		from := e.stoppable(w)
-		for _, z := range w.shape.sizes {
-			if z.PerNode == 0 || z.Missing != "" {
-				continue
-			}
-			for _, model := range e.placer.ModelsFor(z.Request) {
-				var all []*cluster.Domain
-				e.placer.Descend(e.cluster.Root(), -1, z.Require, func(*cluster.Domain) bool { return true }, func(d *cluster.Domain) { all = append(all, d) })
-				looked := e.selector.Clearable(from.potential(), z, model)
-				q := e.victimQuery(w, z)
-				q.Size.GPU, q.Candidates = model, from.candidates
-				q.Domains = func(string) []*cluster.Domain {
-					return slices.DeleteFunc(all, func(d *cluster.Domain) bool { return slices.Contains(looked, d) })
-				}
-				if chosen, f, _ := e.selector.ChooseVictims(q); len(chosen) > 0 {
-					t.Fatalf("%s could preempt on %v, which the bound rules out\n%s", id, f.Members, p.story())
-				}
-			}
-		}
+	if len(p.e.queue.byID) != len(p.waiting) || len(p.e.queuedIDs()) != len(p.waiting) {
+		t.Fatalf("%d gangs wait, %d in the order, want %d", len(p.e.queue.byID), len(p.e.queuedIDs()), len(p.waiting))
 	}
 }
 
 // checkPlans: no GPU is held for two.
 func (p *player) checkPlans(t *rapid.T) {
 	held := make(map[string]gang.ID)
-	for _, plan := range p.e.plans {
-		for _, h := range plan.at {
+	for _, plan := range p.e.plans.all {
+		for _, h := range plan.holds {
 			for _, i := range h.GPUs.Indexes() {
 				key := fmt.Sprint(h.Timeline.Node.ID, "/", i)
 				if other, has := held[key]; has {
@@ -359,6 +288,7 @@ func (p *player) checkFixed(t *rapid.T) {
 	p.events = append(p.events, timed{at: p.now, ev: Together{}})
 	again, _ := p.e.Apply(Together{}, p.now)
 	p.sameDecisions(t, Together{}, again, nil)
+	p.sameUncached(t, timed{at: p.now, ev: Together{}}, again, nil)
 	fmt.Fprintf(&p.log, "%+v %v\n", again, nil)
 	if len(again) > 0 {
 		t.Fatalf("with nothing new, it decides %+v\n%s", again, p.story())

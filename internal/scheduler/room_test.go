@@ -236,8 +236,8 @@ func TestAPlanWhoseMemoryIsTakenIsDropped(t *testing.T) {
 	b.submit(needing("urgent", "high", 2, gang.Need{MemoryMiB: 60 * gib}, time.Minute))
 	n.Foreign.MemoryMiB = 30 * gib
 	b.apply(Together{NodeSet{n}, Release{Seat{"big", 1, 0}}})
-	if len(b.e.plans) > 0 && b.e.plans[0].vacated() {
-		t.Errorf("GPUs that are free are held for a plan that lacks memory: %+v", b.e.plans[0])
+	if len(b.e.plans.all) > 0 && b.e.plans.all[0].vacated() {
+		t.Errorf("GPUs that are free are held for a plan that lacks memory: %+v", b.e.plans.all[0])
 	}
 	if b.e.Counts.BrokenPlans != 1 {
 		t.Errorf("%d plans are counted as broken, want 1", b.e.Counts.BrokenPlans)
@@ -278,8 +278,8 @@ func TestADrainBringsStartsForwardBesideAPlan(t *testing.T) {
 	for _, g := range []Gang{both, pinned, needing("victim", "low", 4, gang.Need{}, 2*time.Hour), needing("urgent", "high", 4, gang.Need{}, 3*time.Hour)} {
 		b.submit(g)
 	}
-	if len(b.e.plans) != 1 || b.e.plans[0].at[0].Timeline.Node.ID != "b" {
-		t.Fatalf("plans %+v, want one on b", b.e.plans)
+	if len(b.e.plans.all) != 1 || b.e.plans.all[0].holds[0].Timeline.Node.ID != "b" {
+		t.Fatalf("plans %+v, want one on b", b.e.plans.all)
 	}
 	a.Schedulable, a.Draining = false, true
 	waits := needing("waits", "low", 4, gang.Need{}, time.Minute)

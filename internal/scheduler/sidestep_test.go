@@ -24,7 +24,7 @@ func TestWhoIsAheadLeavesRoomForOneThatKeepsItsPlace(t *testing.T) {
 		why   string
 	}{
 		{"first", 1, 0, "n-0", "the wide gang has not waited for long"},
-		{"second", 1, keepsPlace, "n-2", "it keeps its place"},
+		{"second", 1, tuning.keepPosition, "n-2", "it keeps its place"},
 		{"third", 3, 0, "n-2", "there is room for it yet"},
 		{"fourth", 1, 0, "n-0", "there is no other room"},
 	} {
@@ -45,7 +45,7 @@ func TestWhoIsAheadLeavesRoomWhenANodeIsGone(t *testing.T) {
 	b.submit(needing("long", "low", 4, gang.Need{}, 3*time.Hour))
 	b.submitOf("", "longer", 1, 3*time.Hour)
 	b.submitOf("", "wide", 2, time.Hour) // it should have n-0 and n-1 in an hour
-	b.pass(keepsPlace)
+	b.pass(tuning.keepPosition)
 	first := needing("first", "high", 1, gang.Need{}, 2*time.Hour)
 	b.apply(Together{Release{Seat{ID: "full", Attempt: 1}}, NodeGone{"n-1"}, Submit{first}})
 	if _, at := b.start("first"); len(at) != 1 || at[0].Node != "n-2" {

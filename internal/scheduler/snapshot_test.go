@@ -76,37 +76,32 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	const kept, derived, passing = "kept", "derived", "passing"
 	fields := map[reflect.Type]map[string]string{
 		reflect.TypeFor[Engine](): {
-			kept:    "cluster tiers pools learned ledger waiting runs seats ends plans calendar now decision room starts stopped called plansAt looked Counts windows shut",
-			derived: "cfg loadsConfigured omitWaits placer selector models resting shapes leaving elastic unknown limited decided round fleet windowsTurn",
-			passing: "priority uncontended gained took lessRoom overran ordered leaves head passed begun out heads reclaim borrowers lenders spare changed lineup linedUp",
+			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "cfg placer selector shapes waits cache", passing: "step",
 		},
-		reflect.TypeFor[reservation.Calendar]():    {kept: "reservations", derived: "cluster placer timelines claimed resets times stale closing gaps", passing: "now scratch firsts lanes nodeTimes"},
-		reflect.TypeFor[reservation.Timeline]():    {kept: "until", derived: "Node after overlaid claimed bookings lastStart dirty closed", passing: "scratch"},
+		reflect.TypeFor[modelTable]():              {kept: "learned", derived: "policy opening configured anyLoad"},
+		reflect.TypeFor[pendingQueue]():            {kept: "byID", derived: "shapes backoff reserved unresolved", passing: "orderings"},
+		reflect.TypeFor[runTable]():                {kept: "byID seats byEnd", derived: "cluster calendar shapes elastic", passing: "preempted"},
+		reflect.TypeFor[planTable]():               {kept: "all preemptions"},
+		reflect.TypeFor[maintenance]():             {kept: "planned closed", derived: "cluster calendar nextChange"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
-		reflect.TypeFor[tier](): {
-			kept: "Tier classes credit first kept", derived: "rank groups lines gangs running protected",
-			passing: "reserved below listing candidates weighed potential bounded supply",
-		},
-		reflect.TypeFor[line]():              {derived: "tenant Queue", passing: "round"},
-		reflect.TypeFor[fairshare.Account](): {kept: "Tenant Reported Past", derived: "Waiting Running Planned Overtaken"},
-		reflect.TypeFor[fairshare.Ledger]():  {kept: "tenants accounted", derived: "unconfigured halfLife"},
-		reflect.TypeFor[class]():             {kept: "shape tier least code lostIn lostAt spared", derived: "subqueues tenants guaranteed next", passing: "triedIn behind"},
-		reflect.TypeFor[subqueue]():          {derived: "tenant Queue ids own", passing: "judged"},
-		reflect.TypeFor[shape](): {
-			kept: "key pooled sizes model lane failed stuck futile", derived: "load speed gangs users classes coded code tried", passing: "failedIn longRound long longWhy",
-		},
-		reflect.TypeFor[placement.Size]():    {kept: "Request Slower"},
-		reflect.TypeFor[placement.Request](): {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Within Avoid Segment NoSpot Missing"},
-		reflect.TypeFor[waiter](): {
-			kept: "Gang shape estimate code own ahead seen entered phase start claims since due deadline passed leading plan", derived: "tier tenant shortest class subqueue claim",
-			passing: "warmDue judged why round place",
+		reflect.TypeFor[tier]():                    {kept: "Tier credit blockedFor leader kept", derived: "rank lines classes deadlines queued running groups"},
+		reflect.TypeFor[line]():                    {derived: "tenant Queue gpus", passing: "ordering"},
+		reflect.TypeFor[fairshare.Account]():       {kept: "Tenant Past", derived: "Waiting Running Planned"},
+		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured halfLife"},
+		reflect.TypeFor[class]():                   {derived: "shape tier subqueues gpus wait"},
+		reflect.TypeFor[subqueue]():                {derived: "class tenant Queue gpus wait flagged"},
+		reflect.TypeFor[shape]():                   {kept: "key loadMatters sizes model lane", derived: "load speed queued users"},
+		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
+		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Within Avoid Segment NoSpot Missing"},
+		reflect.TypeFor[pending](): {
+			kept: "Gang shape estimate setbacks leading passed reservation promise plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[run](): {
-			kept:    "id seq attempt spec shape place size gpu began ready done rate saved tellsSaves estimate end cold owed passing behind stop plan",
-			derived: "tier tenant seats left at",
+			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end owed slice setbacks backfilled overtook stop plan",
+			derived: "tier tenant seats held heapIndex",
 		},
 		reflect.TypeFor[seat]():             {kept: "run Holding"},
-		reflect.TypeFor[plan]():             {kept: "owner resizes found victims by tenant more", derived: "at"},
+		reflect.TypeFor[plan]():             {kept: "owner resizes phase target victims by tenant more", derived: "holds"},
 		reflect.TypeFor[placement.Result](): {kept: "Members Size GPU Warm End"},
 	}
 	for of, said := range fields {

@@ -220,7 +220,7 @@ func (s *story) command(c command) {
 		}
 		s.printf("%s: %s, position %d: %s", c.name, code, position, reason)
 	case "queue":
-		s.printf("queue: %v", s.e.queue())
+		s.printf("queue: %v", s.e.queuedIDs())
 	case "free":
 		for _, n := range s.e.Cluster().Nodes() {
 			s.printf("free on %s: %v", n.ID, n.Free().Indexes())
@@ -386,9 +386,9 @@ func describe(d Decision) string {
 }
 
 // queue lists the gangs that wait, in the order in which they would start.
-func (e *Engine) queue() []gang.ID {
+func (e *Engine) queuedIDs() []gang.ID {
 	var out []gang.ID
-	for _, w := range e.inOrder() {
+	for _, w := range e.cache.queueOrder() {
 		out = append(out, w.ID)
 	}
 	return out

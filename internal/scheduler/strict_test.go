@@ -42,7 +42,7 @@ func (p strictPlayer) Check(t *rapid.T) {
 // checkOrder: the queue is ordered by tier and arrival; of those that could
 // run, the first does not fit, and all before it are stuck.
 func (p strictPlayer) checkOrder(t *rapid.T) {
-	queue := p.e.queue()
+	queue := p.e.queuedIDs()
 	rank := map[string]int{"high": 0, "mid": 1, "low": 2}
 	for i, id := range queue[min(1, len(queue)):] {
 		g, before := p.gangs[id], p.gangs[queue[i]]
@@ -55,11 +55,11 @@ func (p strictPlayer) checkOrder(t *rapid.T) {
 		if g.Held || p.now.Before(g.NotBefore) {
 			continue
 		}
-		if p.e.waiting[id].told() == gang.CodeMaintenance {
+		if p.e.queue.byID[id].wait.code == gang.CodeMaintenance {
 			return // it holds back the others
 		}
 		if fits(p.e, g) {
-			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.waiting[id].told(), p.story())
+			t.Fatalf("%s (%+v) fits, is first in the order, and waits for %s\n%s", id, *g.Spec, p.e.queue.byID[id].wait.code, p.story())
 		} else if oracle(p.e, g, cluster.Usable) {
 			return // it holds back the others
 		}
@@ -74,11 +74,11 @@ func (p strictPlayer) checkRebuilt(t *rapid.T) {
 	if err != nil || slices.ContainsFunc(out, func(d Decision) bool { _, starts := d.(Start); return starts }) {
 		t.Fatalf("rebuilt, it decides %v, %v", out, err)
 	}
-	if got, want := f.queue(), p.e.queue(); !slices.Equal(got, want) {
+	if got, want := f.queuedIDs(), p.e.queuedIDs(); !slices.Equal(got, want) {
 		t.Fatalf("rebuilt, the queue is %v, want %v", got, want)
 	}
 	all := p.e.Explainer(p.e.now)
-	for i, id := range p.e.queue() {
+	for i, id := range p.e.queuedIDs() {
 		code, reason, position, _ := p.e.Explainer(p.e.now).Explain(id)
 		if code1, reason1, position1, _ := all.Explain(id); code1 != code || reason1 != reason || position1 != i+1 || position != i+1 {
 			t.Fatalf("%s at %d is explained alone as %d. %s (%s), with all as %d. %s (%s)", id, i+1, position, code, reason, position1, code1, reason1)
@@ -146,19 +146,19 @@ func rebuilt(e *Engine) *Engine {
 	f.now = e.now
 	var all Together
 	for _, n := range e.Cluster().Nodes() {
-		all = append(all, NodeSet{e.seen(n)})
+		all = append(all, NodeSet{e.windows.observed(n)})
 	}
-	for model, load := range e.learned {
+	for model, load := range e.models.learned {
 		all = append(all, ModelLoad{model, load})
 	}
-	for _, w := range e.windows {
+	for _, w := range e.windows.planned {
 		all = append(all, WindowSet{w})
 	}
-	for at, s := range e.seats {
+	for at, s := range e.runs.seats {
 		all = append(all, Occupy{at, gang.Member{Node: s.Node.ID, GPUs: s.GPUs.Indexes()}, s.Need})
 	}
-	for _, id := range e.queue() {
-		g := e.waiting[id].Gang
+	for _, id := range e.queuedIDs() {
+		g := e.queue.byID[id].Gang
 		g.Accepted = true
 		all = append(all, Submit{g})
 	}

@@ -64,7 +64,7 @@ func (p *player) covers(w Window, node string) bool {
 
 // checkOpen: nobody starts where it would run into a window, by its estimate.
 func (p *player) checkOpen(t *rapid.T, d Start) {
-	end := p.e.runs[d.ID].end
+	end := p.e.runs.byID[d.ID].end
 	for _, m := range d.Placement {
 		for _, w := range p.windows {
 			if p.covers(w, m.Node) && w.From.Before(end) {
@@ -84,7 +84,7 @@ func (p *player) checkWindows(t *rapid.T) {
 		}
 	}
 	for _, c := range p.e.calendar.All() {
-		if w := p.e.ownerOf(c); w == nil || w.plan != nil {
+		if w := p.e.queue.holder(c); w == nil || w.plan != nil {
 			continue
 		}
 		for _, h := range c.Holds {
@@ -203,8 +203,8 @@ func TestWithinAWindow(t *testing.T) {
 	if _, placed := b.start("four"); placed == nil || !slices.Equal(placed[0].GPUs, []int{4, 5, 6, 7}) {
 		t.Errorf("after it, one is on %v", placed)
 	}
-	if len(b.e.windows) > 0 || len(b.e.shut) > 0 || b.e.cluster.Node("n-0").State != "" {
-		t.Errorf("left are %v, %v", b.e.windows, b.e.shut)
+	if len(b.e.windows.planned) > 0 || len(b.e.windows.closed) > 0 || b.e.cluster.Node("n-0").State != "" {
+		t.Errorf("left are %v, %v", b.e.windows.planned, b.e.windows.closed)
 	}
 }
 

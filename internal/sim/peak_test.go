@@ -109,9 +109,6 @@ func TestWarmPoolsRaiseGoodputInThePeakHour(t *testing.T) {
 func peakRules(s *config.Scenario) scheduler.Config {
 	rules := s.EngineRules()
 	rules.Opening = time.Second
-	for i := range rules.Tiers {
-		rules.Tiers[i].Protected = time.Minute
-	}
 	return rules
 }
 
