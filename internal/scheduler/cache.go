@@ -30,13 +30,15 @@ type cache struct {
 	order        []*pending
 
 	// allocationChanged
-	demand *contention
-	pools  map[cluster.Pool]*poolValue
-	idle   map[idleKey][]lane
+	demand    *contention
+	pools     map[cluster.Pool]*poolValue
+	idle      []lane
+	idleKnown bool
 
 	// reservationsChanged
-	barriers []int64
-	horizons map[*class]*horizon
+	barriers        []int64
+	horizons        map[*class]*horizon
+	preemptibleGPUs map[*runGroup]int
 }
 
 // victimBound bounds the GPUs that a tier could get by preemption. Starts and stops only
@@ -44,11 +46,6 @@ type cache struct {
 type victimBound struct {
 	preemption.Bound
 	valid bool
-}
-
-type idleKey struct {
-	tier *tier
-	load time.Duration
 }
 
 // horizon bounds what the backfilling gangs of a class can do.
@@ -66,7 +63,8 @@ const maxStuckShapes = 4096
 func newCache(e *Engine) *cache {
 	return &cache{
 		e: e, stuckShapes: make(map[*shape]bool), victimBounds: make(map[*tier]*victimBound),
-		pools: make(map[cluster.Pool]*poolValue), idle: make(map[idleKey][]lane), horizons: make(map[*class]*horizon),
+		pools: make(map[cluster.Pool]*poolValue), horizons: make(map[*class]*horizon),
+		preemptibleGPUs: make(map[*runGroup]int),
 	}
 }
 
@@ -93,7 +91,7 @@ func (c *cache) eventApplied() {
 func (c *cache) allocationChanged() {
 	c.demand = nil
 	clear(c.pools)
-	clear(c.idle)
+	c.idleKnown = false
 	c.reservationsChanged()
 }
 
@@ -101,6 +99,7 @@ func (c *cache) allocationChanged() {
 func (c *cache) reservationsChanged() {
 	c.barriers = c.barriers[:0]
 	clear(c.horizons)
+	clear(c.preemptibleGPUs)
 }
 
 func memoize[K comparable, V any](c *cache, values map[K]V, key K, compute func() V) V {
@@ -135,8 +134,14 @@ func (c *cache) poolValue(pool cluster.Pool) *poolValue {
 	return memoize(c, c.pools, pool, func() *poolValue { return valuePool(c.e, pool) })
 }
 
-func (c *cache) idleLanes(claim *laneClaim) []lane {
-	return memoize(c, c.idle, idleKey{claim.tier, claim.shape.load}, claim.idleLanes)
+func (c *cache) idleLanes() []lane {
+	if c.off {
+		return listIdleLanes(c.e, nil)
+	}
+	if !c.idleKnown {
+		c.idle, c.idleKnown = listIdleLanes(c.e, c.idle[:0]), true
+	}
+	return c.idle
 }
 
 // queueOrder lists the pending gangs in order, and sets their positions.
@@ -158,8 +163,11 @@ func (c *cache) victimBound(t *tier) *preemption.Bound {
 		c.e.selector.ComputeBound(&b.Bound, func(yield func(*preemption.Holding) bool) {
 			for g := range lowerGroups(t, c.e.tiers) {
 				for _, r := range g.runs {
-					for i := 0; c.preemptible(r) && i < len(r.seats); i++ {
-						if s := r.seats[i]; s != nil && !yield(&s.Holding) {
+					if !c.preemptible(r) {
+						continue
+					}
+					for _, s := range r.seats {
+						if s != nil && !yield(&s.Holding) {
 							return
 						}
 					}
@@ -171,19 +179,16 @@ func (c *cache) victimBound(t *tier) *preemption.Bound {
 }
 
 func (c *cache) preemptible(r *run) bool {
-	return r.stop == nil && !c.e.now.Before(r.protectedUntil(true))
+	return r.stop == nil && r.protection.sameLanesUntil <= c.e.now.UnixNano()
 }
 
 // clearable returns a function that lists the domains in which a tier's victims might make
-// room for a size. It returns nil if there are none.
+// room for a size.
 func (c *cache) clearable(t *tier, z *placement.Size) func(model string) []*cluster.Domain {
 	if c.off {
 		return func(model string) []*cluster.Domain { return c.e.shapes.usableDomains(z, model) }
 	}
 	b := c.victimBound(t)
-	if !b.MayFree(*z) {
-		return nil
-	}
 	return func(model string) []*cluster.Domain { return c.e.selector.Clearable(b, *z, model) }
 }
 
@@ -215,14 +220,14 @@ func (c *cache) mayPreempt(class *class) bool { return c.off || c.horizon(class)
 var nothing = &horizon{longest: -1}
 
 func (c *cache) horizon(class *class) *horizon {
-	s, e := class.shape, c.e
-	claim := laneClaim{e, class.tier, s, allLanes}
-	if s.loadMatters {
-		claim.access = spareLanes
-	}
 	return memoize(c, c.horizons, class, func() *horizon {
+		s := class.shape
 		if s.unresolved() {
 			return nothing
+		}
+		claim := newLaneClaim(c.e, class.tier, s, allLanes)
+		if s.loadMatters {
+			claim.access = spareLanes
 		}
 		h := &horizon{longest: -1, runTimes: make([]time.Duration, len(s.sizes))}
 		for i := range s.sizes {
@@ -246,9 +251,25 @@ func (c *cache) longestRun(claim *laneClaim, z placement.Size) time.Duration {
 	warm := z
 	warm.Warm = claim.shape.lane
 	longest := c.fitsFor(&warm)
+	if own, others := c.freeGPUs(claim, &z); others == 0 || own+others < z.GPUs() {
+		return longest
+	}
 	defer e.cluster.Rollback(e.cluster.Mark())
 	claim.hideForbidden(&z)
 	return max(longest, c.fitsFor(&z)-claim.shape.load)
+}
+
+// freeGPUs counts the free GPUs in a claim's own pool, and the others that it may take.
+func (c *cache) freeGPUs(claim *laneClaim, z *placement.Size) (own, others int) {
+	others = c.e.cluster.GPUs(cluster.Free)
+	for lanes := c.idleLanes(); len(lanes) > 0; lanes = lanes[1:] {
+		if l := &lanes[0]; l.value.pool == claim.shape.pool(z) {
+			own, others = own+z.PerNode, others-z.PerNode
+		} else if claim.needs(l, true) > claim.access {
+			others -= l.value.pool.Width
+		}
+	}
+	return own, others
 }
 
 // fitsFor returns for how long a size fits on the free GPUs before reservations and windows
@@ -285,13 +306,39 @@ func (c *cache) findBarriers() {
 
 // hasVictims is false if no preemptible runs within a claim's reach could make room for a size.
 func (c *cache) hasVictims(claim *laneClaim, z *placement.Size) bool {
-	if c.e.cfg.Policy.NoPreemption {
-		return false
+	if c.off || c.e.cfg.Policy.NoPreemption {
+		return c.off
 	}
+	gpus, fragments := 0, z.Require >= 0
 	for g := range lowerGroups(claim.tier, c.e.tiers) {
-		if claim.reaches(g.pool, z) && slices.ContainsFunc(g.runs, c.preemptible) {
-			return c.victimBound(claim.tier).MayFree(*z)
+		if n := c.unreservedGPUs(g); n > 0 && claim.reaches(g.pool, z) {
+			gpus, fragments = gpus+n, fragments || g.pool.Width < z.PerNode
 		}
 	}
-	return false
+	if gpus == 0 {
+		return false
+	}
+	if gpus < min(z.GPUs(), manyGPUs) {
+		if own, others := c.freeGPUs(claim, z); gpus+own+others < z.GPUs() {
+			return false
+		}
+	}
+	return !fragments || c.victimBound(claim.tier).MayFree(*z)
+}
+
+// manyGPUs ends a count of preemptible GPUs. It stands for any larger number.
+const manyGPUs = 64
+
+// unreservedGPUs counts a group's preemptible GPUs that nobody has reserved.
+func (c *cache) unreservedGPUs(g *runGroup) int {
+	return memoize(c, c.preemptibleGPUs, g, func() (gpus int) {
+		for _, r := range g.runs {
+			if c.preemptible(r) {
+				if gpus += r.unreservedGPUs(c.e.calendar); gpus >= manyGPUs {
+					break
+				}
+			}
+		}
+		return gpus
+	})
 }

@@ -17,7 +17,7 @@ func TestGangsOfOneTenantAreNotLookedAtOneByOne(t *testing.T) {
 	}
 	for i := range 3 {
 		b.apply(Release{Seat{ID: gang.ID(fmt.Sprint("g", i)), Attempt: 1}})
-		if n := len(b.e.queue.byID["g99"].subqueue.flagged); n > tuning.reservations {
+		if n := len(b.e.queue.byID["g99"].subqueue.class.wait.flagged); n > tuning.reservations {
 			t.Errorf("after the start of g%d %d gangs have codes of their own", i+1, n)
 		}
 	}

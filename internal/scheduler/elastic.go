@@ -30,6 +30,7 @@ func (p *pass) grow(tiers []*tier) {
 		if f := p.larger(r); f != nil {
 			p.commit(&plan{owner: r.id, resizes: true, target: f, holds: e.calendar.HoldsOf(f.Members), tenant: r.tenant, more: f.Size.GPUs() - r.size.GPUs()}, nil)
 			e.stop(r, Stop{Cause: Resized, Mode: Graceful, To: f.Size.GPUs(), By: e.now.Add(r.spec.Checkpoint.Cost)})
+			p.repeat = true
 		}
 	}
 }
@@ -38,7 +39,7 @@ func (p *pass) grow(tiers []*tier) {
 // included. It is nil if the run ends first where it is.
 func (p *pass) larger(r *run) (best *placement.Result) {
 	e, w, save := p.e, r.requeued(p.e.now), r.spec.Checkpoint.Cost
-	timing, lanes := w.timing(e.now), laneClaim{e, r.tier, r.shape, allLanes}
+	timing, lanes := w.timing(e.now), newLaneClaim(e, r.tier, r.shape, allLanes)
 	if r.shape.loadMatters {
 		lanes.access = spareLanes
 	}

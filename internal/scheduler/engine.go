@@ -47,6 +47,7 @@ type step struct {
 	started   []*run
 	// gainedCapacity and lostCapacity are set if the events added or removed usable GPUs.
 	gainedCapacity, lostCapacity bool
+	reconfigured                 bool
 	// evacuate is set if an event has marked a node that its gangs must leave.
 	evacuate bool
 	// overran is set if a run outlasted its estimate. If all such runs were backfilled,

@@ -167,6 +167,7 @@ func (ev Began) apply(e *Engine) error {
 		return err
 	}
 	r.ready, r.unconfirmed = e.now, false
+	r.reprotect()
 	if before := r.end; r.stop == nil {
 		if e.runs.reestimate(r, e.now); r.end.After(before) {
 			e.step.noteOverrun(r)

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -31,73 +32,113 @@ type laneClaim struct {
 	tier   *tier
 	shape  *shape
 	access access
+	// contended is set if the pending gangs request more GPUs than are free.
+	contended bool
 }
 
-// lane is a warm lane with what it takes to evict it.
+func newLaneClaim(e *Engine, t *tier, s *shape, a access) laneClaim {
+	return laneClaim{e, t, s, a, e.models.keepsWarm() && e.cache.contention().contended()}
+}
+
+// lane is an idle warm lane.
 type lane struct {
 	node *cluster.Node
 	cluster.WarmSet
-	needs access
-	// regret is the expected time to load its model again.
-	regret float64
+	value *poolValue
+	// minimum is set if its model's min_warm needs it.
+	minimum bool
 }
 
 // poolValue is what the lanes of a pool have in common.
 type poolValue struct {
+	pool cluster.Pool
 	load time.Duration
 	// need is the probability that the pool's gangs need its last lane.
 	need float64
-	// spare[rank] is set if it can give a lane to a gang of that tier.
-	spare        []bool
-	aboveMinimum int
+	// It can spare a lane for the tiers before spareFor, and has gangs queued from queuedIn on.
+	// Both are ranks.
+	spareFor, queuedIn int
+	aboveMinimum       int
 }
 
 func valuePool(e *Engine, pool cluster.Pool) *poolValue {
-	v := &poolValue{load: e.models.load(gang.ModelOfLaneKey(pool.Model)), need: e.pools.Need(pool), aboveMinimum: e.pools.AboveMinimum(pool)}
+	v := &poolValue{pool: pool, load: e.models.load(gang.ModelOfLaneKey(pool.Model)), need: e.pools.Need(pool), aboveMinimum: e.pools.AboveMinimum(pool)}
+	for v.spareFor < len(e.tiers) && e.pools.Spare(pool, v.spareFor) {
+		v.spareFor++
+	}
 	for _, t := range e.tiers {
-		v.spare = append(v.spare, e.pools.Spare(pool, t.rank))
+		if slices.ContainsFunc(t.classes, func(c *class) bool { return c.wants(pool) && !e.cache.stuck(c.shape) }) {
+			break
+		}
+		v.queuedIn++
 	}
 	return v
 }
 
-// needs returns the access that evicting a lane requires, min_warm aside.
-func (c *laneClaim) needs(s cluster.WarmSet, idle bool) access {
-	now, demand, v := c.e.now.UnixNano(), c.e.cache.contention(), c.e.cache.poolValue(s.Pool())
-	if idle && (!demand.contended() || now-s.Released >= int64(c.shape.load)) {
+// wants reports whether a class has gangs that could use the lanes of a pool.
+func (c *class) wants(pool cluster.Pool) bool {
+	s := c.shape
+	return s.lane == pool.Model && s.loadMatters && c.gpus > 0 && slices.ContainsFunc(s.sizes, func(z placement.Size) bool { return z.PerNode == pool.Width })
+}
+
+func listIdleLanes(e *Engine, lanes []lane) []lane {
+	count := make(map[string]int)
+	for n := range e.cluster.FreeNodes() {
+		for _, s := range n.Loaded() {
+			if !n.Free().Has(s.GPUs) {
+				continue
+			}
+			l := lane{node: n, WarmSet: s, value: e.cache.poolValue(s.Pool())}
+			if l.value.aboveMinimum != math.MaxInt {
+				count[s.Model]++
+				l.minimum = count[s.Model] > l.value.aboveMinimum
+			}
+			lanes = append(lanes, l)
+		}
+	}
+	return lanes
+}
+
+// needs returns the access that evicting a lane requires.
+func (c *laneClaim) needs(l *lane, idle bool) access {
+	switch now, v := c.e.now.UnixNano(), l.value; {
+	case l.minimum:
+		return allLanes
+	case idle && (now-l.Released >= int64(c.shape.load) || !c.contended):
 		return spareLanes
-	}
-	if rank, queued := demand.queued[s.Pool()]; queued && rank <= c.tier.rank && now-s.Loaded < int64(tuning.minTenure*v.load) {
+	case v.queuedIn <= c.tier.rank && now-l.Loaded < int64(tuning.minTenure*v.load):
 		return warmupLanes
-	}
-	if v.spare[c.tier.rank] {
+	case c.tier.rank < v.spareFor:
 		return spareLanes
 	}
 	return unheldLanes
 }
 
 // evicted calls visit for each lane that a start on these GPUs would close.
-func (c *laneClaim) evicted(holds []reservation.Hold, visit func(s cluster.WarmSet, idle bool)) {
+func (c *laneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool)) {
 	for _, h := range holds {
 		n := h.Timeline.Node
 		for _, s := range n.Loaded() {
 			if s.GPUs&h.GPUs != 0 && (s.GPUs != h.GPUs || s.Model != c.shape.lane) {
-				visit(s, n.Free().Has(s.GPUs))
+				visit(&lane{node: n, WarmSet: s, value: c.e.cache.poolValue(s.Pool())}, n.Free().Has(s.GPUs))
 			}
 		}
 	}
 }
 
 func (c *laneClaim) evicts(holds []reservation.Hold) (any bool) {
-	c.evicted(holds, func(cluster.WarmSet, bool) { any = true })
-	return any && c.e.models.keepsWarm()
+	if c.e.models.keepsWarm() {
+		c.evicted(holds, func(*lane, bool) { any = true })
+	}
+	return any
 }
 
 // allows reports whether the gang may evict the lanes on these GPUs.
 func (c *laneClaim) allows(holds []reservation.Hold) bool {
 	allowed, count := true, make(map[string]int)
-	c.evicted(holds, func(s cluster.WarmSet, idle bool) {
-		count[s.Model]++
-		allowed = allowed && (c.access == allLanes || c.needs(s, idle) <= c.access && count[s.Model] <= c.e.cache.poolValue(s.Pool()).aboveMinimum)
+	c.evicted(holds, func(l *lane, idle bool) {
+		count[l.Model]++
+		allowed = allowed && (c.access == allLanes || c.needs(l, idle) <= c.access && count[l.Model] <= l.value.aboveMinimum)
 	})
 	return allowed
 }
@@ -105,72 +146,59 @@ func (c *laneClaim) allows(holds []reservation.Hold) bool {
 // evictionCost is the expected waste, in GPU-seconds, of taking lanes that their own models
 // need: the gang's load, and the load that takes them back.
 func (c *laneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
-	c.evicted(holds, func(s cluster.WarmSet, idle bool) {
-		if v := c.e.cache.poolValue(s.Pool()); c.needs(s, idle) != spareLanes {
-			waste += float64(s.GPUs.Count()) * v.need * (c.shape.load + v.load).Seconds()
+	c.evicted(holds, func(l *lane, idle bool) {
+		if c.needs(l, idle) != spareLanes {
+			waste += float64(l.GPUs.Count()) * l.value.need * (c.shape.load + l.value.load).Seconds()
 		}
 	})
 	return waste
 }
 
-// idleLanes lists the idle lanes, least valuable first.
-func (c *laneClaim) idleLanes() (lanes []lane) {
-	count := make(map[string]int)
-	for n := range c.e.cluster.FreeNodes() {
-		for _, s := range n.Loaded() {
-			if !n.Free().Has(s.GPUs) {
-				continue
-			}
-			v := c.e.cache.poolValue(s.Pool())
-			l := lane{node: n, WarmSet: s, needs: c.needs(s, true), regret: v.need * v.load.Seconds()}
-			if v.aboveMinimum < c.e.cluster.PoolSize(s.Pool()) {
-				if count[s.Model]++; count[s.Model] > v.aboveMinimum {
-					l.needs = allLanes
-				}
-			}
-			lanes = append(lanes, l)
-		}
-	}
-	slices.SortStableFunc(lanes, lane.compare)
-	return lanes
+// forbids reports whether the gang may neither use nor evict an idle lane at a size.
+func (c *laneClaim) forbids(l *lane, z *placement.Size) bool {
+	return c.needs(l, true) > c.access && l.value.pool != c.shape.pool(z)
 }
 
-func (l lane) compare(o lane) int {
-	return cmp.Or(cmp.Compare(l.needs, o.needs), cmp.Compare(l.regret, o.regret))
-}
-
-// owns reports whether the gang could use a lane at a size without a load.
-func (c *laneClaim) owns(l *lane, z *placement.Size) bool { return l.Pool() == c.shape.pool(z) }
-
-// hideForbidden hides, within a cluster trial, the idle lanes that the gang may not evict.
+// hideForbidden hides, within a cluster trial, the idle lanes that the gang may not take.
 // It must come first in the trial.
 func (c *laneClaim) hideForbidden(z *placement.Size) {
 	if c.access == allLanes {
 		return
 	}
-	for _, l := range c.e.cache.idleLanes(c) {
-		if l.needs > c.access && !c.owns(&l, z) {
-			c.e.cluster.Take(l.node, l.GPUs&l.node.Free(), gang.Need{})
+	for lanes := c.e.cache.idleLanes(); len(lanes) > 0; lanes = lanes[1:] {
+		if l := &lanes[0]; c.forbids(l, z) {
+			c.e.cluster.Take(l.node, l.GPUs, gang.Need{})
 		}
 	}
+}
+
+// compare orders idle lanes from the least valuable.
+func (c *laneClaim) compare(a, b *lane) int {
+	return cmp.Or(cmp.Compare(c.needs(a, true), c.needs(b, true)), cmp.Compare(a.value.need*float64(a.value.load), b.value.need*float64(b.value.load)))
 }
 
 // reveal calls try with more and more free GPUs visible, until it returns true: first those
 // without weights and the gang's own lanes, then the lanes that it may evict, least valuable first.
 func (c *laneClaim) reveal(z *placement.Size, try func() (done bool)) {
-	nodes, warmup := c.e.cluster, c.access == warmupLanes
+	nodes, lanes := c.e.cluster, c.e.cache.idleLanes()
 	defer nodes.Rollback(nodes.Mark())
-	var hidden []lane
-	for _, l := range c.e.cache.idleLanes(c) {
-		if own := c.owns(&l, z); !own || warmup {
-			if nodes.Take(l.node, l.GPUs, gang.Need{}); !own && l.needs <= c.access {
+	var hidden []*lane
+	for i := range lanes {
+		l := &lanes[i]
+		if own := l.value.pool == c.shape.pool(z); !own || c.access == warmupLanes {
+			if nodes.Take(l.node, l.GPUs, gang.Need{}); !own && !c.forbids(l, z) {
 				hidden = append(hidden, l)
 			}
 		}
 	}
-	for !try() && len(hidden) > 0 {
-		for next := hidden[0]; len(hidden) > 0 && hidden[0].compare(next) == 0; hidden = hidden[1:] {
-			nodes.Release(hidden[0].node, hidden[0].GPUs, gang.Need{})
+	if try() {
+		return
+	}
+	slices.SortStableFunc(hidden, c.compare)
+	for i, l := range hidden {
+		nodes.Release(l.node, l.GPUs, gang.Need{})
+		if (i+1 == len(hidden) || c.compare(l, hidden[i+1]) != 0) && try() {
+			return
 		}
 	}
 }

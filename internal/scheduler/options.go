@@ -49,11 +49,13 @@ type chooser struct {
 	// if the gang could have started or preempted.
 	obstacle obstacle
 	declined bool
+	// satisfied is set once an option meets its service levels without a significant wait.
+	satisfied bool
 }
 
 func newChooser(p *pass, w *pending, ph phase) *chooser {
 	c := &chooser{pass: p, phase: ph, front: p.atFront(w.tier), sizes: w.allowedSizes()}
-	c.lanes = laneClaim{p.e, w.tier, w.shape, c.access(w)}
+	c.lanes = newLaneClaim(p.e, w.tier, w.shape, c.access(w))
 	c.pricing = newPricing(p.e, w, &c.lanes)
 	return c
 }
@@ -82,28 +84,27 @@ func (c *chooser) choose() *option {
 		return c.best
 	}
 	mayStart, mayPreempt := c.front || c.phase == byGuarantee || e.cache.mayStart(w), c.mayPreempt()
-	mayWait := c.front && !e.cfg.Policy.NoBackfill
-	warm := w.shape.loadMatters
+	mayWait, warm := c.front && !e.cfg.Policy.NoBackfill, w.shape.loadMatters
 
-	if mayStart {
-		c.eachSize(warm, true, c.offerStart)
+	c.eachSize(mayStart && warm, true, c.offerStart)
+	warm = warm && !c.satisfied
+	late := e.calendar.Renew(w.reservation, c.sizes)
+	if late != nil && warm && late.Start <= e.now.UnixNano() {
+		late = nil // its GPUs are free, so it has nothing to wait for
 	}
-	warmNow := c.satisfied()
-	if mayStart {
-		c.eachSize(true, false, c.offerStart)
+	if mayWait && warm {
+		c.offerWarmWait(late)
 	}
-	if mayPreempt {
-		c.eachSize(warm && !warmNow && !c.roomToLoad(), true, c.offerPreemption)
-		c.eachSize(!c.satisfied(), false, c.offerPreemption)
-	}
-	if mayWait && !warmNow {
-		c.offerWaits()
+	lightLoad := warm && mayPreempt && c.lightlyLoaded()
+	c.eachSize(mayStart && lightLoad, false, c.offerStart) // preempting would only pass the load on to the victim
+	c.eachSize(mayPreempt && warm && !c.satisfied, true, c.offerPreemption)
+	c.eachSize(mayStart && !lightLoad, false, c.offerStart)
+	c.eachSize(mayPreempt && !c.satisfied, false, c.offerPreemption)
+	if mayWait && (c.best == nil || c.best.action == wait && c.best.delay > w.shape.load && late == nil) {
+		c.offerColdWait(late)
 	}
 	return c.best
 }
-
-// satisfied reports whether an option that meets the gang's service levels has been found.
-func (c *chooser) satisfied() bool { return c.best != nil && c.best.price.misses == 0 }
 
 // eachSize calls offer for the sizes that might beat the best option, on warm lanes or anywhere.
 func (c *chooser) eachSize(enabled, warm bool, offer func(placement.Size)) {
@@ -124,7 +125,9 @@ func (c *chooser) eachSize(enabled, warm bool, offer func(placement.Size)) {
 func (c *chooser) offer(o *option) {
 	o.price = c.priceOf(o)
 	c.declined = c.declined || o.action != wait
+	c.satisfied = c.satisfied || o.price.misses == 0 && (o.action != wait || o.delay+c.gang.laneSetup(o.holds) <= tuning.briefWait)
 	if b := c.best; b == nil || o.price.misses < b.price.misses ||
+		!b.price.below(o.price) && b.action == wait && o.action != wait ||
 		o.price.below(b.price) && (o.action == startNow || b.action != startNow || c.gang.shape.loadMatters && c.gang.laneSetup(b.holds) > 0) {
 		c.best = o
 	}
@@ -206,26 +209,32 @@ func (e *Engine) obstacleTo(f *placement.Result) obstacle {
 	return obstacle{}
 }
 
-// offerWaits offers the earliest reservations on warm lanes and on any GPUs. A late gang
-// keeps the GPUs that it has.
-func (c *chooser) offerWaits() {
-	w, e := c.gang, c.e
-	if r := e.calendar.Renew(w.reservation, c.sizes); r != nil && c.best == nil {
-		r.From = w.reservation.From
-		c.offerWait(r)
+// offerWarmWait offers the earliest reservation on warm lanes, unless the model has had too
+// few lanes for its fair share for a long time. A late gang keeps the GPUs that it has.
+func (c *chooser) offerWarmWait(late *reservation.Reservation) {
+	w, e, z := c.gang, c.e, &c.sizes[0]
+	if late != nil {
+		c.offerWait(late)
 		return
 	}
-	z := &c.sizes[0]
-	if w.shape.loadMatters && e.pools.ShortFor(w.shape.pool(z), w.tier.rank, z.Members) < tuning.underserved*w.shape.load {
-		if r := e.calendar.EarliestWarm(c.timing, c.sizes); r != nil && r.Start > e.now.UnixNano() {
+	if e.pools.ShortFor(w.shape.pool(z), w.tier.rank, z.Members) >= tuning.underserved*w.shape.load {
+		return
+	}
+	if r := e.calendar.EarliestWarm(c.timing, c.sizes); r != nil && r.Start > e.now.UnixNano() {
+		c.offerWait(r)
+	}
+}
+
+// offerColdWait offers the earliest reservation on any GPUs that the gang may take.
+func (c *chooser) offerColdWait(late *reservation.Reservation) {
+	w, e := c.gang, c.e
+	if late != nil {
+		c.offerWait(late)
+	} else if !w.shape.loadMatters {
+		if r := e.calendar.Earliest(c.timing, c.sizes, w.reservation); r != nil {
 			c.offerWait(r)
 		}
-	}
-	if c.best != nil && (c.best.action != wait || c.best.delay <= w.shape.load) {
-		return
-	}
-	r := e.calendar.Earliest(c.timing, c.sizes, w.reservation)
-	if r != nil && (!w.shape.loadMatters || r.Start > e.now.UnixNano() && c.lanes.allows(r.Holds)) {
+	} else if r := e.calendar.Earliest(c.timing, c.sizes, nil); r != nil && r.Start > e.now.UnixNano() && c.lanes.allows(r.Holds) {
 		c.offerWait(r)
 	}
 }
@@ -273,9 +282,7 @@ func (c *chooser) reason() obstacle {
 // the gang from them.
 func (c *chooser) blockedOnWarm() bool { return c.e.shapes.fitsWarm(c.gang.shape) }
 
-// roomToLoad reports whether the gang can load on a lightly loaded cluster. Preempting for a
-// warm lane would then only pass the load on to the victim.
-func (c *chooser) roomToLoad() bool {
-	e := c.e
-	return c.satisfied() && c.wastePrice == 0 && float64(e.cluster.GPUs(cluster.Free)) >= tuning.lightLoad*float64(e.capacity())
+// lightlyLoaded reports whether no gang competes for GPUs, and many are free.
+func (c *chooser) lightlyLoaded() bool {
+	return c.wastePrice == 0 && float64(c.e.cluster.GPUs(cluster.Free)) >= tuning.lightLoad*float64(c.e.capacity())
 }

@@ -88,9 +88,13 @@ func (o *ordering) firstIn(l *line, want func(*pending) bool) *pending {
 
 // firstAmong returns the best-ranked of the gangs that pick chooses from a tier's lines.
 func (o *ordering) firstAmong(t *tier, pick func(*line) *pending) (first *pending) {
+	var best rank
 	for _, l := range t.lines {
-		if w := pick(l); w != nil && (first == nil || o.rankOf(w).compare(o.rankOf(first)) < 0) {
-			first = w
+		if first != nil && o.share(l.tenant, l.tenant.Backfilled) > best.share {
+			continue
+		}
+		if w := pick(l); w != nil && (first == nil || o.rankOf(w).compare(best) < 0) {
+			first, best = w, o.rankOf(w)
 		}
 	}
 	return first

@@ -42,12 +42,17 @@ type obstacle struct {
 	by   gang.ID
 }
 
-func newPass(e *Engine) *pass {
+// resetCalendar drops all reservations except those of plans.
+func (e *Engine) resetCalendar() {
 	e.calendar.Reset(e.now)
 	for _, p := range e.plans.all {
 		e.calendar.Add(p.reservation(e.queue.byID[p.owner]))
 	}
 	e.cache.reservationsChanged()
+}
+
+func newPass(e *Engine) *pass {
+	e.resetCalendar()
 	return &pass{
 		e: e, order: newOrdering(e, e.runnable), blocked: make([]int, len(e.tiers)),
 		searched: make(map[searchKey]bool), obstacles: make(map[*pending]obstacle),
@@ -145,6 +150,7 @@ func (p *pass) launch(w *pending, f *placement.Result, ph phase) {
 			r.overtook = append(r.overtook, o)
 		}
 	}
+	r.tenant.Backfilled += f.Size.GPUs() * btoi(len(r.overtook) > 0)
 	p.acted()
 }
 
@@ -165,6 +171,9 @@ func (p *pass) preempt(w *pending, o *option, ph phase) {
 		}
 		v.plan = made
 		e.stop(v, s)
+	}
+	if !p.repeat {
+		e.resetCalendar() // reservations hide that the victims now end sooner
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 // pending is a gang in the queue.
 type pending struct {
+	wait waitState
 	Gang
 	tier   *tier
 	tenant *fairshare.Account
@@ -40,7 +41,6 @@ type pending struct {
 	reservation *reservation.Reservation
 	promise     promise
 	plan        *plan
-	wait        waitState
 }
 
 func bySeq(a, b *pending) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) }

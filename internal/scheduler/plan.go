@@ -145,6 +145,7 @@ func (e *Engine) callOff(p *plan) {
 		}
 		if v.stop = nil; w != nil {
 			v.ready = v.ready.Add(e.now.Sub(p.by.Add(-w.tier.Grace))) // it has been paused since the plan was made
+			v.reprotect()
 		}
 		e.runs.reestimate(v, e.now)
 		e.emit(CallOff{ID: v.id, Attempt: v.attempt})

@@ -108,8 +108,6 @@ type contention struct {
 	capacity int
 	// backlog[rank] is the GPUs that a tier and those above it request beyond the free ones.
 	backlog []int
-	// queued holds, for each pool, the rank of the highest tier with gangs queued for it.
-	queued map[cluster.Pool]int
 }
 
 // demand is the GPUs that a line requests, as far as its tenant's quota allows.
@@ -121,7 +119,7 @@ func (l *line) demand() int {
 }
 
 func measureContention(e *Engine) *contention {
-	c := &contention{capacity: e.capacity(), backlog: make([]int, len(e.tiers)), queued: make(map[cluster.Pool]int)}
+	c := &contention{capacity: e.capacity(), backlog: make([]int, len(e.tiers))}
 	excess := -e.cluster.GPUs(cluster.Free)
 	for _, t := range e.tiers {
 		demand := 0
@@ -131,23 +129,12 @@ func measureContention(e *Engine) *contention {
 		for _, class := range t.classes {
 			if e.cache.stuck(class.shape) {
 				demand -= class.gpus
-			} else if class.gpus > 0 && class.shape.loadMatters {
-				c.noteQueued(class)
 			}
 		}
 		excess += max(0, demand)
 		c.backlog[t.rank] = max(0, excess)
 	}
 	return c
-}
-
-func (c *contention) noteQueued(class *class) {
-	for i := range class.shape.sizes {
-		pool := class.shape.pool(&class.shape.sizes[i])
-		if _, known := c.queued[pool]; !known {
-			c.queued[pool] = class.tier.rank
-		}
-	}
 }
 
 func (c *contention) contended() bool { return c.backlog[len(c.backlog)-1] > 0 }

@@ -16,7 +16,7 @@ func (ev Reconfigure) apply(e *Engine) error {
 	e.cfg = e.cfg.Reconfigured(ev.Rules)
 	e.configure()
 	e.remeasure()
-	e.waits.invalidate()
+	e.step.reconfigured = true
 	e.nodesChanged(false)
 	return nil
 }
@@ -61,6 +61,7 @@ func (e *Engine) configure() {
 func (e *Engine) remeasure() {
 	for _, r := range e.runs.byEnd {
 		e.models.measure(r.shape)
+		r.reprotect()
 	}
 	for _, t := range e.tiers {
 		for _, c := range t.classes {

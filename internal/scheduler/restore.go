@@ -76,7 +76,7 @@ func (x *restoration) shapes() error {
 		if len(s.Sizes) == 0 {
 			return fmt.Errorf("shape %q has no size", s.Key)
 		}
-		sh := &shape{key: s.Key, loadMatters: s.LoadMatters, model: gang.ModelOfLaneKey(s.Model), lane: s.Model}
+		sh := &shape{key: s.Key, loadMatters: s.LoadMatters, warmup: s.Warmup, model: gang.ModelOfLaneKey(s.Model), lane: s.Model}
 		x.e.models.measure(sh)
 		for _, z := range s.Sizes {
 			if err := x.sound(z); err != nil {
@@ -202,6 +202,11 @@ func (x *restoration) queue() error {
 			}
 			x.running[i].overtook = append(x.running[i].overtook, w)
 		}
+		for _, s := range x.running[i].seats {
+			if s != nil && len(r.Behind) > 0 {
+				s.run.tenant.Backfilled += s.GPUs.Count()
+			}
+		}
 	}
 	return nil
 }
@@ -227,7 +232,7 @@ func (x *restoration) waiter(s WaiterState) error {
 	}
 	w.setShape(sh)
 	if e.queue.add(w); s.Code == gang.CodeFairShare {
-		w.subqueue.wait.lost = true
+		w.subqueue.wait.lost, w.subqueue.class.wait.lost = true, true
 	}
 	return nil
 }

@@ -12,6 +12,9 @@ import (
 
 // run is an attempt that holds GPUs.
 type run struct {
+	stop       *Stop // the order to stop, if any
+	protection protection
+
 	id      gang.ID
 	seq     uint64
 	attempt int
@@ -48,7 +51,6 @@ type run struct {
 	backfilled bool
 	overtook   []*pending
 
-	stop *Stop // the order to stop, if any
 	plan *plan // the plan whose victim it is
 }
 

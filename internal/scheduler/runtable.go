@@ -109,6 +109,7 @@ func (t *runTable) release(at Seat, now time.Time) bool {
 	for _, w := range r.overtook {
 		w.passed -= gpus
 	}
+	r.tenant.Backfilled -= gpus * btoi(len(r.overtook) > 0)
 	r.tenant.Running -= gpus
 	r.tier.running -= gpus
 	r.seats[at.Member] = nil

@@ -23,6 +23,7 @@ type shape struct {
 	speed map[string]float64
 	// loadMatters is set if the price of an option includes loading and eviction.
 	loadMatters bool
+	warmup      bool
 	// queued counts the pending gangs, and users the running ones as well.
 	queued, users int
 }
@@ -83,7 +84,7 @@ func (t *shapeTable) of(g Gang) (*shape, error) {
 	if known != nil && !known.unresolved() {
 		return known, nil
 	}
-	sh := &shape{key: key, model: s.Model, lane: lane, loadMatters: loadMatters}
+	sh := &shape{key: key, model: s.Model, lane: lane, loadMatters: loadMatters, warmup: s.Warmup}
 	t.models.measure(sh)
 	var refused error
 	for _, n := range gpus {

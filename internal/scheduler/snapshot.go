@@ -65,6 +65,7 @@ type ShapeState struct {
 	Model       string      `json:"model,omitempty"`
 	Sizes       []SizeState `json:"sizes"`
 	LoadMatters bool        `json:"pooled,omitempty"`
+	Warmup      bool        `json:"warmup,omitempty"`
 }
 
 // SizeState is what placement needs to know of a size. Levels are counted from
@@ -277,7 +278,7 @@ func (x *capture) shape(s *shape) int {
 	if known {
 		return at
 	}
-	out := ShapeState{Key: s.key, LoadMatters: s.loadMatters, Model: s.lane}
+	out := ShapeState{Key: s.key, LoadMatters: s.loadMatters, Warmup: s.warmup, Model: s.lane}
 	for _, z := range s.sizes {
 		out.Sizes = append(out.Sizes, sizeState(z))
 	}

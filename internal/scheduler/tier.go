@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/queue"
 )
@@ -43,11 +42,12 @@ type line struct {
 
 // class is the pending gangs of one shape in a tier.
 type class struct {
-	shape     *shape
-	tier      *tier
+	shape *shape
+	tier  *tier
+	queue.Queue[*pending]
 	subqueues []*subqueue // by tenant name
 	gpus      int         // requested by the gangs that are not held
-	wait      groupWait
+	wait      classWait
 }
 
 // subqueue is one tenant's gangs in a class, by arrival.
@@ -56,15 +56,7 @@ type subqueue struct {
 	tenant *fairshare.Account
 	queue.Queue[*pending]
 	gpus int // requested by the gangs that are not held
-	wait groupWait
-	// flagged lists the gangs whose wait code may differ from the group's.
-	flagged []*pending
-}
-
-// runGroup is a tier's runs in one pool that higher tiers may preempt, now or later.
-type runGroup struct {
-	pool cluster.Pool
-	runs []*run
+	wait tenantWait
 }
 
 func (t *tier) findLine(tenant string) (int, bool) {
@@ -103,6 +95,7 @@ func (t *tier) insert(w *pending) {
 	}
 	w.subqueue = c.subqueues[at]
 	w.subqueue.Insert(w.Seq, w, w.shortest)
+	c.Insert(w.Seq, w, w.shortest)
 	c.gpus += w.requested()
 	w.subqueue.gpus += w.requested()
 
@@ -122,6 +115,7 @@ func (t *tier) remove(w *pending) {
 	w.wait.flagged = false
 	s, c := w.subqueue, w.subqueue.class
 	w.subqueue = nil
+	c.Remove(w.Seq)
 	c.gpus -= w.requested()
 	s.gpus -= w.requested()
 	if s.Remove(w.Seq); len(s.All()) == 0 {
@@ -134,33 +128,6 @@ func (t *tier) remove(w *pending) {
 
 	t.deadlines.remove(w)
 	t.queued--
-}
-
-// groupOf finds or adds the group of a run.
-func (t *tier) groupOf(r *run) *runGroup {
-	pool := r.shape.pool(&r.size)
-	at, found := slices.BinarySearchFunc(t.groups, pool, func(g *runGroup, p cluster.Pool) int { return g.pool.Compare(p) })
-	if !found {
-		t.groups = slices.Insert(t.groups, at, &runGroup{pool: pool})
-	}
-	return t.groups[at]
-}
-
-func (t *tier) addRun(r *run) {
-	if !r.owed && !r.spec.Pinned {
-		g := t.groupOf(r)
-		g.runs = append(g.runs, r)
-	}
-}
-
-func (t *tier) removeRun(r *run) {
-	g := t.groupOf(r)
-	if at := slices.Index(g.runs, r); at >= 0 {
-		g.runs = slices.Delete(g.runs, at, at+1)
-	}
-	if len(g.runs) == 0 {
-		t.groups = slices.DeleteFunc(t.groups, func(o *runGroup) bool { return o == g })
-	}
 }
 
 // outranks reports whether the tier may preempt a run by priority.

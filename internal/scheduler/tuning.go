@@ -26,6 +26,8 @@ var tuning = struct {
 	idleCost float64
 	// spanSlowdown is the assumed slowdown for each topology level beyond the preferred one.
 	spanSlowdown float64
+	// briefWait is a wait for warm lanes that is not worth a preemption.
+	briefWait time.Duration
 	// lightLoad is the share of free GPUs above which a gang loads rather than preempts.
 	lightLoad float64
 
@@ -48,9 +50,11 @@ var tuning = struct {
 	defaultEstimate time.Duration
 
 	// These limit the work of one decision: passes over the queue, gangs examined in one
-	// tenant's queue, urgent gangs per tier, runs tried at a larger size, and the victims
-	// beyond one per member that a first search considers.
-	maxPasses, maxLookahead, maxUrgent, maxGrowths, spareVictims int
+	// tenant's queue, urgent gangs per tier, and runs tried at a larger size.
+	maxPasses, maxLookahead, maxUrgent, maxGrowths int
+	// A shortlist of victims takes, beyond one per member, the spareVictims cheapest of
+	// sampledVictims runs in each pool.
+	sampledVictims, spareVictims int
 }{
 	reservations:   4,
 	keepPosition:   5 * time.Minute,
@@ -63,6 +67,7 @@ var tuning = struct {
 	wasteBase: 0.5, wastePerBacklog: 8, wasteMax: 32,
 	idleCost:     0.5,
 	spanSlowdown: 0.02,
+	briefWait:    time.Second,
 	lightLoad:    0.25,
 
 	negligibleLoad: 0.01,
@@ -74,5 +79,6 @@ var tuning = struct {
 
 	defaultEstimate: 10 * time.Minute,
 
-	maxPasses: 16, maxLookahead: 256, maxUrgent: 64, maxGrowths: 16, spareVictims: 3,
+	maxPasses: 16, maxLookahead: 256, maxUrgent: 64, maxGrowths: 16,
+	sampledVictims: 24, spareVictims: 3,
 }

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -61,7 +62,7 @@ func (c *chooser) offerPreemption(z placement.Size) {
 	if z.Warm != "" && c.front {
 		s.patient = c.gang.shape.load
 	}
-	chosen, f := s.choose(s.candidates())
+	chosen, f := s.choose()
 	if len(chosen) == 0 {
 		return
 	}
@@ -132,15 +133,19 @@ func (c *laneClaim) reaches(pool cluster.Pool, z *placement.Size) bool {
 		return true
 	}
 	v := c.e.cache.poolValue(pool)
-	return v.aboveMinimum > 0 && (c.access > spareLanes || v.spare[c.tier.rank])
+	return v.aboveMinimum > 0 && (c.access > spareLanes || c.tier.rank < v.spareFor)
 }
 
-// candidates lists the runs that the gang may stop, in no order.
-func (s *victimSearch) candidates() (out []preemption.Candidate) {
+// candidates lists the runs that the gang may stop, in no order. It takes at most limit from
+// each group, youngest first, and reports whether that left any out.
+func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more bool) {
 	w, e := s.gang, s.e
 	add := func(r *run) {
+		if r.stop != nil || r.protection.sameLanesUntil > e.now.UnixNano()+int64(s.patient) {
+			return
+		}
 		protected := s.protectedFor(r)
-		if r.stop != nil || protected > s.patient || r.starting(&e.cfg, e.now) {
+		if protected > s.patient || r.starting(&e.cfg, e.now) {
 			return
 		}
 		lost, _ := r.stopCost(e.now, w.tier.Grace, e.cfg.Policy)
@@ -159,16 +164,22 @@ func (s *victimSearch) candidates() (out []preemption.Candidate) {
 				add(r)
 			}
 		}
-		return out
+		return out, false
 	}
 	for g := range lowerGroups(w.tier, e.tiers) {
-		if s.lanes.reaches(g.pool, &s.size) {
-			for _, r := range g.runs {
-				add(r)
+		if !s.lanes.reaches(g.pool, &s.size) {
+			continue
+		}
+		protected := g.protected(e.now)
+		for _, runs := range [][]*run{g.runs[:len(g.runs)-len(protected)], protected} {
+			i, before := len(runs)-1, len(out)
+			for ; i >= 0 && len(out)-before < limit; i-- {
+				add(runs[i])
 			}
+			more = more || i >= 0
 		}
 	}
-	return out
+	return out, more
 }
 
 // borrowsFrom reports whether a run may be stopped to return a gang's guarantee.
@@ -189,36 +200,46 @@ func (r *run) leastGiven() int {
 }
 
 // choose returns the victims and the placement that they free. If the gang's load matters,
-// it first tries the few cheapest candidates.
-func (s *victimSearch) choose(all []preemption.Candidate) (chosen []preemption.Candidate, f *placement.Result) {
+// the victims need not be the very cheapest, and it first tries a shortlist.
+func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Result) {
 	e, z := s.e, &s.size
-	if !s.mayFree(all) {
-		return nil, nil
-	}
-	q := &preemption.Query{Timing: s.timing, Size: *z, End: e.shapes.latestEnd(s.timing, z, s.gang.tier.Grace), Borrowed: s.borrowed, Veto: s.veto}
-	try := func(candidates []preemption.Candidate, domains func(model string) []*cluster.Domain) {
-		defer e.cluster.Rollback(e.cluster.Mark())
-		if z.Warm == "" {
-			s.lanes.hideForbidden(z)
+	few, domains := z.Members+tuning.spareVictims, func(model string) []*cluster.Domain { return e.shapes.usableDomains(z, model) }
+	if s.gang.shape.loadMatters && z.Require < 0 {
+		some, more := s.candidates(tuning.sampledVictims + z.Members)
+		if !more && !s.mayFree(some) {
+			return nil, nil
 		}
-		var truncated uint64
-		q.Candidates, q.Domains = func() []preemption.Candidate { return candidates }, domains
-		chosen, f, truncated = e.selector.ChooseVictims(q)
-		e.Counts.CutSearches += truncated
-	}
-	domains := func(model string) []*cluster.Domain { return e.shapes.usableDomains(z, model) }
-	if few := z.Members + tuning.spareVictims; s.gang.shape.loadMatters && len(all) > few {
-		if try(preemption.Cheapest(all, few), domains); f != nil {
+		if chosen, f = s.search(preemption.Cheapest(some, few), domains); f != nil || !more && len(some) <= few {
 			return chosen, f
 		}
 	}
-	if len(all) > z.Members+tuning.spareVictims && s.patient == 0 && !s.reclaims(z.GPUs()) {
-		if domains = e.cache.clearable(s.gang.tier, z); domains == nil {
-			return nil, nil
-		}
+	bounded := s.patient == 0 && !s.reclaims(z.GPUs())
+	if bounded && !e.cache.hasVictims(&s.lanes, z) {
+		return nil, nil
+	}
+	all, _ := s.candidates(math.MaxInt)
+	if !s.mayFree(all) {
+		return nil, nil
+	}
+	if bounded && z.Require >= 0 {
+		domains = e.cache.clearable(s.gang.tier, z)
 	}
 	slices.SortFunc(all, preemption.Candidate.Compare)
-	try(all, domains)
+	return s.search(all, domains)
+}
+
+// search chooses among candidates, which are ordered by loss.
+func (s *victimSearch) search(candidates []preemption.Candidate, domains func(model string) []*cluster.Domain) ([]preemption.Candidate, *placement.Result) {
+	e, z := s.e, &s.size
+	defer e.cluster.Rollback(e.cluster.Mark())
+	if z.Warm == "" {
+		s.lanes.hideForbidden(z)
+	}
+	chosen, f, truncated := e.selector.ChooseVictims(&preemption.Query{
+		Timing: s.timing, Size: *z, End: e.shapes.latestEnd(s.timing, z, s.gang.tier.Grace),
+		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Borrowed: s.borrowed, Veto: s.veto,
+	})
+	e.Counts.CutSearches += truncated
 	return chosen, f
 }
 
@@ -226,20 +247,24 @@ func (s *victimSearch) choose(all []preemption.Candidate) (chosen []preemption.C
 func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 	z, gpus, members := &s.size, 0, 0
 	for _, c := range candidates {
-		for _, seat := range c.Run.(*run).seats {
-			if seat != nil {
-				free := (seat.GPUs &^ s.e.calendar.Timeline(seat.Node).Reserved()).Count()
-				gpus, members = gpus+free, members+btoi(free > 0)
-			}
-		}
-		if gpus >= z.GPUs() {
+		r := c.Run.(*run)
+		if gpus, members = gpus+r.unreservedGPUs(s.e.calendar), members+r.held; gpus >= z.GPUs() {
 			return true
 		}
 	}
 	if z.Warm != "" {
-		return members > 0 && s.e.shapes.hasFreeLanes(s.gang.shape.pool(z), z.Members-members)
+		return gpus > 0 && s.e.shapes.hasFreeLanes(s.gang.shape.pool(z), z.Members-members)
 	}
-	return members > 0 && gpus+s.e.cluster.GPUs(cluster.Free) >= z.GPUs()
+	return gpus > 0 && gpus+s.e.cluster.GPUs(cluster.Free) >= z.GPUs()
+}
+
+func (r *run) unreservedGPUs(cal *reservation.Calendar) (gpus int) {
+	for _, s := range r.seats {
+		if s != nil {
+			gpus += (s.GPUs &^ cal.Timeline(s.Node).Reserved()).Count()
+		}
+	}
+	return gpus
 }
 
 // borrowed is how many GPUs a tenant holds beyond its guarantee once the ordered stops are done.

@@ -1,15 +1,15 @@
 package scheduler
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
 // waitTracker finds out why gangs are pending after each decision, and reports the changes.
-// It never influences a decision. Most gangs share the reason of their subqueue, so it visits
+// It never influences a decision. Most gangs share the reason of their class, so it visits
 // them only when that changes.
 type waitTracker struct {
 	e       *Engine
@@ -19,20 +19,25 @@ type waitTracker struct {
 // waitState is what was last reported of a gang.
 type waitState struct {
 	obstacle
-	// flagged is set if its reason must be found again even if its subqueue's is unchanged.
-	flagged bool
+	// shared is set if that is its class's reason. flagged is set if its reason must be found again.
+	shared, flagged bool
 	// position is its place in the queue, from 1, as of the last cache.queueOrder.
 	position int
 }
 
-// groupWait is the reason that the gangs of a class or a subqueue had in common.
-type groupWait struct {
+// classWait is the reason that the gangs of a class share.
+type classWait struct {
 	obstacle
+	// lost is set if that is set for one of its tenants.
+	lost    bool
+	flagged []*pending
+}
+
+// tenantWait overrides a class's reason for one tenant's gangs.
+type tenantWait struct {
 	// lost is set if they would have fitted, but another tenant of their tier took the GPUs.
 	lost      bool
 	overQuota bool
-	// flagged is set in a class that has flagged gangs.
-	flagged bool
 }
 
 // OmitWaits stops the engine from tracking why gangs are pending. Wait decisions and reasons
@@ -41,20 +46,7 @@ func (e *Engine) OmitWaits() { e.waits.omitted = true }
 
 func (w *pending) flag() {
 	if q := w.subqueue; q != nil && !w.wait.flagged {
-		w.wait.flagged, q.class.wait.flagged = true, true
-		q.flagged = append(q.flagged, w)
-	}
-}
-
-// invalidate has every gang's reason found again.
-func (t *waitTracker) invalidate() {
-	for _, tier := range t.e.tiers {
-		for _, c := range tier.classes {
-			c.wait.code, c.wait.flagged = "", true
-			for _, q := range c.subqueues {
-				q.wait.code = ""
-			}
-		}
+		w.wait.flagged, q.class.wait.flagged = true, append(q.class.wait.flagged, w)
 	}
 }
 
@@ -62,49 +54,43 @@ func (t *waitTracker) invalidate() {
 func (t *waitTracker) update(p *pass) {
 	e := t.e
 	if t.omitted {
-		t.dropFlags()
+		for _, tier := range e.tiers {
+			for _, c := range tier.classes {
+				c.wait.flagged = nil
+			}
+		}
 		return
 	}
 	for _, w := range e.queue.backoff {
 		w.flag()
 	}
-	quotas := slices.ContainsFunc(e.cfg.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 })
+	quotas := e.step.reconfigured || slices.ContainsFunc(e.cfg.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 })
 	losers := t.findLosers()
 	for _, tier := range e.tiers {
 		for _, c := range tier.classes {
 			u := classUpdate{pass: p, class: c, reason: t.classReason(c, p.head)}
 			u.winner, u.lost = losers[c]
-			u.keepsLost = !e.step.gainedCapacity && u.reason.by == "" && u.reason.code != gang.CodeReservedOther
-			if e.cache.off || quotas || u.lost || c.wait.flagged || c.wait.obstacle != u.reason || c.wait.lost && !u.keepsLost {
-				u.apply()
+			u.keepsLost = !e.step.gainedCapacity && u.reason.code != gang.CodeReservedOther
+			if e.cache.off || quotas || u.lost || c.wait.lost && !u.keepsLost {
+				u.updateTenants()
 			}
-		}
-	}
-}
-
-func (t *waitTracker) dropFlags() {
-	for _, tier := range t.e.tiers {
-		for _, c := range tier.classes {
-			for i := 0; c.wait.flagged && i < len(c.subqueues); i++ {
-				c.subqueues[i].flagged = nil
-			}
-			c.wait.flagged = false
+			u.updateGangs()
 		}
 	}
 }
 
 // classReason is why the gangs of a class wait, unless they have a reason of their own.
 func (t *waitTracker) classReason(c *class, head *pending) obstacle {
-	e, s, w := t.e, c.shape, c.subqueues[0].All()[0]
+	e, s := t.e, c.shape
 	switch {
-	case w.Spec.Warmup:
+	case s.warmup:
 		return obstacle{code: gang.CodeCapacity}
 	case head != nil && !e.cache.stuck(s):
 		return obstacle{gang.CodeReservedOther, head.ID}
 	case !e.shapes.fitsFree(s.sizes):
 		return obstacle{code: e.placer.WaitCode(s.sizes[0].Request)}
 	}
-	end := e.now.Add(s.load + w.shortest).UnixNano()
+	end := e.now.Add(s.load + c.All()[0].shortest).UnixNano()
 	reserved := !s.loadMatters || e.shapes.fitsWarm(s)
 	defer e.cluster.Rollback(e.cluster.Mark())
 	if e.calendar.FenceWindows(end); len(e.windows.planned) > 0 && !e.shapes.fitsFree(s.sizes) {
@@ -150,7 +136,7 @@ func (t *waitTracker) findLosers() map[*class]*fairshare.Account {
 		e.selector.Vacate(r)
 	}
 	for c := range losers {
-		if e.cluster.GPUs(cluster.Free) == 0 || !e.shapes.fitsFree(c.shape.sizes) {
+		if !e.shapes.fitsFree(c.shape.sizes) {
 			delete(losers, c)
 		}
 	}
@@ -169,21 +155,35 @@ type classUpdate struct {
 	changes         []Wait
 }
 
-func (u *classUpdate) apply() {
+// updateTenants flags the gangs of the tenants whose override has changed.
+func (u *classUpdate) updateTenants() {
 	c := u.class
-	c.wait = groupWait{obstacle: u.reason}
+	c.wait.lost = false
 	for _, q := range c.subqueues {
-		lost := u.lost && q.tenant != u.winner
-		group := groupWait{obstacle: u.reason, lost: lost || q.wait.lost && u.keepsLost, overQuota: q.tenant.MaxGPUs > 0 && q.All()[0].overQuota()}
-		gangs := q.All()
-		if group == q.wait && !u.e.cache.off {
-			gangs = slices.DeleteFunc(q.flagged, func(w *pending) bool { return w.subqueue != q })
-			slices.SortFunc(gangs, bySeq)
-			gangs = slices.Compact(gangs)
+		now := tenantWait{lost: u.lostBy(q) || q.wait.lost && u.keepsLost, overQuota: q.tenant.MaxGPUs > 0 && q.All()[0].overQuota()}
+		for i := 0; (now != q.wait || u.e.cache.off) && i < len(q.All()); i++ {
+			q.All()[i].flag()
 		}
-		q.wait, q.flagged, c.wait.lost = group, nil, c.wait.lost || group.lost
-		for _, w := range gangs {
-			u.set(w, lost)
+		q.wait, c.wait.lost = now, c.wait.lost || now.lost
+	}
+}
+
+func (u *classUpdate) lostBy(q *subqueue) bool { return u.lost && q.tenant != u.winner }
+
+func (u *classUpdate) updateGangs() {
+	c := u.class
+	gangs := c.All()
+	if c.wait.obstacle == u.reason {
+		gangs = slices.DeleteFunc(c.wait.flagged, func(w *pending) bool { return !w.queued() || w.subqueue.class != c })
+		slices.SortFunc(gangs, bySeq)
+		gangs = slices.Compact(gangs)
+	}
+	c.wait.obstacle, c.wait.flagged = u.reason, nil
+	for _, w := range gangs {
+		if w.wait.flagged {
+			u.find(w)
+		} else if w.wait.shared {
+			u.set(w, u.reason, len(gangs))
 		}
 	}
 	for _, d := range u.changes {
@@ -191,36 +191,34 @@ func (u *classUpdate) apply() {
 	}
 }
 
-// set finds a gang's reason. lost is set if its subqueue lost its GPUs in this decision.
-func (u *classUpdate) set(w *pending, lost bool) {
-	common, reason := u.reason, u.reason
-	if group := w.subqueue.wait; group.overQuota {
-		common = obstacle{code: gang.CodeQuota}
-	} else if group.lost {
-		common = obstacle{code: gang.CodeFairShare}
-	}
-	var own obstacle
-	if w.turn == u.order.id {
-		own = u.obstacles[w]
-	}
-	switch deferred := w.deferred(u.e.now); {
-	case deferred != "":
-		reason = obstacle{code: deferred}
+// find finds a gang's reason. The gang stays flagged if that can change without notice.
+func (u *classUpdate) find(w *pending) {
+	q, own := w.subqueue, obstacle{code: w.deferred(u.e.now)}
+	switch {
 	case own.code != "":
-		reason = own
-	case lost || u.keepsLost && w.wait.code == gang.CodeFairShare:
-		reason = obstacle{code: gang.CodeFairShare}
+	case w.turn == u.order.id && u.obstacles[w].code != "":
+		own = u.obstacles[w]
+	case u.lostBy(q) || u.keepsLost && w.wait.code == gang.CodeFairShare:
+		own.code = gang.CodeFairShare
 	case w == u.head:
-		reason = obstacle{code: u.e.placer.WaitCode(w.sizes[0].Request)}
+		own.code = u.e.placer.WaitCode(w.sizes[0].Request)
 	}
+	u.set(w, cmp.Or(own, u.reason), 1)
+	w.wait.shared, w.wait.flagged = own.code == "", false
+	stable := w.Held || q.wait.overQuota && own.code == gang.CodeQuota || q.wait.lost && own.code == gang.CodeFairShare || !q.wait.lost && w.wait.shared
+	if !stable {
+		w.flag()
+	}
+}
+
+// set records a gang's reason. expected is the number of gangs that may get the same one.
+func (u *classUpdate) set(w *pending, reason obstacle, expected int) {
 	if reason.code != w.wait.code {
 		at := slices.IndexFunc(u.changes, func(d Wait) bool { return d.Code == reason.code && d.For == reason.by })
 		if at < 0 {
-			at, u.changes = len(u.changes), append(u.changes, Wait{Code: reason.code, For: reason.by})
+			at, u.changes = len(u.changes), append(u.changes, Wait{Code: reason.code, For: reason.by, IDs: make([]gang.ID, 0, expected)})
 		}
 		u.changes[at].IDs = append(u.changes[at].IDs, w.ID)
 	}
-	if w.wait.obstacle, w.wait.flagged = reason, false; reason != common && !w.Held {
-		w.flag()
-	}
+	w.wait.obstacle = reason
 }

@@ -45,7 +45,7 @@ func (w *wakeup) addProtections(e *Engine, t *tier) {
 	w.add(e.plans.nextPreemption(e.cfg.PlansPerMinute))
 	add := func(runs []*run) {
 		for _, r := range runs {
-			if r.stop == nil && w.now.Before(r.protectedUntil(false)) {
+			if r.stop == nil && r.protection.until > w.now.UnixNano() {
 				w.add(r.protectedUntil(false))
 				w.add(r.protectedUntil(true))
 			}
@@ -56,7 +56,7 @@ func (w *wakeup) addProtections(e *Engine, t *tier) {
 		return
 	}
 	for g := range lowerGroups(t, e.tiers) {
-		add(g.runs)
+		add(g.protected(w.now))
 	}
 }
 

@@ -63,6 +63,8 @@ type Account struct {
 	Waiting int // gangs
 	Running int // GPUs
 	Planned int // GPUs more that plans hold for it
+	// Backfilled counts the running GPUs that started ahead of one of its older gangs.
+	Backfilled int
 	// Past is its decayed use in GPUs: ln 2 / half_life times the integral of its
 	// GPUs x 2^(-age / half_life). While it runs r GPUs it approaches r.
 	Past float64

@@ -60,7 +60,7 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 	if HitsWindow(c.Holds, until) {
 		return nil // there is time after the window, and perhaps elsewhere before it
 	}
-	return &Reservation{Start: at, Until: until, Holds: c.Holds}
+	return &Reservation{From: math.MinInt64, Start: at, Until: until, Holds: c.Holds}
 }
 
 // Earliest finds when and where a gang should be able to start, as running
