@@ -27,7 +27,8 @@ func (r *replayFlags) declare(f *flag.FlagSet) {
 	r.all = f
 	f.StringVar(&r.record, "record", "", "Record scheduler events and decisions to `FILE`.")
 	f.StringVar(&r.replay, "replay", "", "Replay the recording in `FILE`, written by gangd agent -record, and compare each\n"+
-		"decision with the recorded one. Use - for standard input.")
+		"decision with the recorded one. A recording made under earlier scheduling rules is\n"+
+		"shown as recorded, with the first difference. Use - for standard input.")
 	f.StringVar(&r.at, "at", "", "With -replay, stop at `MOMENT` and list the running and pending gangs. Accepts an\n"+
 		"event number from the replay log, a timestamp such as 2026-12-01T14:20:27Z, or an\n"+
 		"offset from the start such as 95s.")
@@ -158,9 +159,14 @@ func (t *terminal) replay(ctx context.Context, o *replayFlags, asJSON bool) int 
 // hinted is an error of a replay with what to do.
 func hinted(err error, r *replay.Reader, log *replayLog) error {
 	var other *replay.DifferenceError
+	var contradiction *replay.ContradictionError
+	intact := log.last.N
+	if errors.As(err, &contradiction) {
+		intact = contradiction.N - 1
+	}
 	switch {
-	case errors.Is(err, replay.ErrUnreadable) && log.last.N > 0:
-		return fmt.Errorf("%w; use -at %d to replay the intact part", err, log.last.N)
+	case errors.Is(err, replay.ErrUnreadable) && intact > 0:
+		return fmt.Errorf("%w; use -at %d to replay the intact part", err, intact)
 	case errors.As(err, &other) && r.Head.Version != version:
 		return fmt.Errorf("%w\nThe recording is from gangd %s and this is gangd %s; replay it with the version that recorded it", err, r.Head.Version, version)
 	}
@@ -182,16 +188,46 @@ func (t *terminal) replayed(e *scheduler.Engine, r *replay.Reader, log *replayLo
 	case log.quiet:
 		then.showReplayed(e)
 	}
-	if log.last.N == 0 {
+	switch {
+	case log.last.N == 0:
 		fmt.Fprintf(t.out, "\nThis is the initial snapshot recorded by gangd %s; no events were replayed.\n", r.Head.Version)
-	} else {
+	case r.Head.Earlier():
+		fmt.Fprintf(t.out, "\nReplayed %d events up to %s, following the %d decisions that gangd %s recorded under earlier scheduling rules (revision %d, now %d).\n",
+			log.last.N, log.last.At.UTC().Format(replayTime), log.decisions, r.Head.Version, r.Head.Revision, replay.Revision)
+		t.showDivergence(r.Divergence, log)
+	default:
 		fmt.Fprintf(t.out, "\nReplayed %d events up to %s. All %d decisions match the recording from gangd %s.\n",
-			log.last.N, log.last.At.UTC().Format("2006-01-02 15:04:05.000 UTC"), log.decisions, r.Head.Version)
+			log.last.N, log.last.At.UTC().Format(replayTime), log.decisions, r.Head.Version)
 	}
 	if r.CutOff {
 		fmt.Fprintln(t.out, "The last line of the recording is truncated and was ignored.")
 	}
 	return exitOK
+}
+
+const replayTime = "2006-01-02 15:04:05.000 UTC"
+
+// showDivergence prints where the current rules first differ from those of a recording.
+func (t *terminal) showDivergence(d *replay.Divergence, log *replayLog) {
+	if d == nil {
+		fmt.Fprintln(t.out, "The current rules agree with every start and stop in these events.")
+		return
+	}
+	fmt.Fprintf(t.out, "The current rules first decide differently at event %d, at %s:\n", d.N, d.At.UTC().Format(replayTime))
+	show := func(side string, decisions []scheduler.Decision) {
+		if len(decisions) == 0 {
+			fmt.Fprintf(t.out, "  %-9s no such decision\n", side)
+		}
+		for _, one := range decisions[:min(len(decisions), maxGangsShown)] {
+			id, text := log.decisionText(one)
+			fmt.Fprintf(t.out, "  %-9s %s\n", side, clean(fmt.Sprintf("%s %s: %s", replay.Kind(one), id, text)))
+		}
+		if more := len(decisions) - maxGangsShown; more > 0 {
+			fmt.Fprintf(t.out, "  %-9s %d more\n", side, more)
+		}
+	}
+	show("recorded:", d.Recorded)
+	show("current:", d.Current)
 }
 
 // maxShown bounds the rows of who runs and who waits.

@@ -239,6 +239,8 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		return "", "configuration reloaded"
 	case scheduler.ModelLoad:
 		return "", fmt.Sprintf("%s loads in %s", ev.Model, clockText(ev.Load))
+	case scheduler.Progress:
+		return ev.ID, fmt.Sprintf("attempt %d, %s remaining", ev.Attempt, clockText(ev.Remaining))
 	case scheduler.WindowGone:
 		return "", ev.Name
 	case scheduler.Saved:
@@ -323,11 +325,20 @@ const maxGangsShown = 4
 // decided prints a decision.
 func (l *replayLog) decided(at time.Time, d scheduler.Decision) error {
 	kind := "  " + replay.Kind(d)
+	if wait, is := d.(scheduler.Wait); is {
+		return l.waits(at, kind, wait)
+	}
+	id, text := l.decisionText(d)
+	return l.line(at, id, kind, text)
+}
+
+// decisionText describes a decision about a single gang.
+func (l *replayLog) decisionText(d scheduler.Decision) (gang.ID, string) {
 	switch d := d.(type) {
 	case scheduler.Start:
-		return l.line(at, d.ID, kind, startedText(sim.Started{
+		return d.ID, startedText(sim.Started{
 			Attempt: d.Attempt, GPUs: d.GPUs, Members: l.members(d.Placement), Warm: d.Warm, ResumedFrom: sim.Seconds(d.Done),
-		}))
+		})
 	case scheduler.Stop:
 		text := fmt.Sprintf("%s, %s", d.Cause, d.Mode)
 		if d.For != "" {
@@ -336,19 +347,17 @@ func (l *replayLog) decided(at time.Time, d scheduler.Decision) error {
 		if d.To > 0 {
 			text += fmt.Sprintf(", to %s", gpuCount(d.To))
 		}
-		return l.line(at, d.ID, kind, text)
+		return d.ID, text
 	case scheduler.CallOff:
-		return l.line(at, d.ID, kind, "keeps running")
+		return d.ID, "keeps running"
 	case scheduler.Reserve:
 		text := "to start at " + d.Start.UTC().Format("15:04:05.000")
 		if d.MovedBy != "" {
 			text += ", moved by " + d.MovedBy
 		}
-		return l.line(at, d.ID, kind, text)
-	case scheduler.Wait:
-		return l.waits(at, kind, d)
+		return d.ID, text
 	}
-	return nil
+	return "", ""
 }
 
 func (l *replayLog) waits(at time.Time, kind string, d scheduler.Wait) error {

@@ -16,8 +16,9 @@ import (
 // Format is the number of the format that is written, and read.
 const Format = 1
 
-// Revision numbers the scheduling rules. Revision 0 has no warm pools.
-const Revision = 1
+// Revision numbers the scheduling rules. Raise it when they decide differently from those of
+// the last release. Release 6e0c557 has revision 0, and 2957c51d has revision 1.
+const Revision = 2
 
 // Head begins a file.
 type Head struct {
@@ -29,6 +30,9 @@ type Head struct {
 	Rules    scheduler.Config   `json:"rules"`
 	Snapshot scheduler.Snapshot `json:"snapshot"`
 }
+
+// Earlier reports whether the file was recorded under earlier rules than the current ones.
+func (h *Head) Earlier() bool { return h.Revision < Revision }
 
 // Encode writes a head as its line.
 func (h *Head) Encode() ([]byte, error) { return line(h) }

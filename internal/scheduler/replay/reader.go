@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // ErrUnreadable is wrapped where a file is no recording, or a damaged one.
@@ -23,6 +21,9 @@ type Reader struct {
 	// CutOff says that the last line is not whole, as after a crash: it is left
 	// out.
 	CutOff bool
+	// Divergence is set by Replay if the file was recorded under earlier rules, and the
+	// current ones decide differently.
+	Divergence *Divergence
 }
 
 // maxLine bounds a line: a snapshot of 100,000 gangs that wait has some 100 MB.
@@ -37,7 +38,7 @@ func NewReader(in io.Reader) (*Reader, error) {
 		err = errors.New("the file is empty, or truncated in its first line")
 	}
 	if err == nil {
-		err = strict(text, &r.Head)
+		r.Head, err = decodeHead(text)
 	}
 	if err == nil && r.Head.Format != Format {
 		err = fmt.Errorf("unsupported format %d: this version reads %d", r.Head.Format, Format)
@@ -46,22 +47,13 @@ func NewReader(in io.Reader) (*Reader, error) {
 		err = bounded(r.Head)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: line 1: %w", ErrUnreadable, err)
+		return nil, unreadable(1, err)
 	}
 	return r, nil
 }
 
-// Engine makes the engine that the file begins with.
-func (r *Reader) Engine() (*scheduler.Engine, error) {
-	rules := r.Head.Rules
-	if r.Head.Revision == 0 {
-		rules.Policy.NoWarmPools = true // replay under the rules that made the decisions
-	}
-	e, err := scheduler.Restore(rules, r.Head.Snapshot)
-	if err != nil {
-		return nil, fmt.Errorf("%w: line 1: %w", ErrUnreadable, err)
-	}
-	return e, nil
+func unreadable(line int, err error) error {
+	return fmt.Errorf("%w: line %d: %w", ErrUnreadable, line, err)
 }
 
 // Next reads a step; io.EOF after the last one, or after Last.
@@ -81,7 +73,7 @@ func (r *Reader) Next() (Step, error) {
 		err = fmt.Errorf("event %d follows event %d", s.N, r.n)
 	}
 	if err != nil {
-		return Step{}, fmt.Errorf("%w: line %d: %w", ErrUnreadable, r.line, err)
+		return Step{}, unreadable(r.line, err)
 	}
 	r.n = s.N
 	return s, nil

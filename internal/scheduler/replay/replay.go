@@ -21,30 +21,46 @@ func (e *DifferenceError) Error() string {
 		e.Recorded.N, e.Recorded.At.Format("2006-01-02T15:04:05.000Z07:00"), e.Recorded.verdicts(), e.Decided.verdicts())
 }
 
-// Replay has an engine take in all that is recorded, and holds each decision
-// against what it was, byte for byte: the first that differs is the error, a
-// *DifferenceError. It ends before the first step of which visit, which may be
-// nil, does not want to go on; the engine is as that step would meet it.
-func (r *Reader) Replay(visit func(Step) (more bool, err error)) (*scheduler.Engine, error) {
-	e, err := r.Engine()
+// Visitor sees each step before it is replayed, and ends the replay there by returning false.
+type Visitor func(Step) (more bool, err error)
+
+// Replay returns the engine after the last step, or before the one at which visit, which may
+// be nil, ends the replay.
+//
+// Under the current rules it decides again, and the first step whose decisions differ in any
+// byte is a *DifferenceError. Under earlier rules it follows the recorded decisions and sets
+// r.Divergence; the engine is then for queries only.
+func (r *Reader) Replay(visit Visitor) (*scheduler.Engine, error) {
+	if r.Head.Earlier() {
+		return r.follow(visit)
+	}
+	e, err := scheduler.Restore(r.Head.Rules, r.Head.Snapshot)
 	if err != nil {
+		return nil, unreadable(1, err)
+	}
+	if err := r.each(visit, func(s Step) error { return s.repeat(e) }); err != nil {
 		return nil, err
 	}
+	return e, nil
+}
+
+// each applies the steps that visit accepts.
+func (r *Reader) each(visit Visitor, apply func(Step) error) error {
 	for {
 		s, err := r.Next()
 		if errors.Is(err, io.EOF) {
-			return e, nil
+			return nil
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if visit != nil {
 			if more, err := visit(s); err != nil || !more {
-				return e, err
+				return err
 			}
 		}
-		if err := s.repeat(e); err != nil {
-			return nil, err
+		if err := apply(s); err != nil {
+			return err
 		}
 	}
 }

@@ -1,0 +1,115 @@
+package replay
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Divergence is the first event at which the current rules start or stop other gangs than
+// a recording of earlier rules did, or do so differently.
+type Divergence struct {
+	N  uint64
+	At time.Time
+	// Recorded and Current are the starts and stops that only one side has.
+	Recorded, Current []scheduler.Decision
+}
+
+// follow replays a recording of earlier rules. A second engine decides under the current
+// rules until it diverges; the later events would not have happened to it.
+func (r *Reader) follow(visit Visitor) (*scheduler.Engine, error) {
+	f, err := scheduler.NewFollower(r.Head.Rules, r.Head.Snapshot)
+	if err != nil {
+		return nil, unreadable(1, err)
+	}
+	current, err := scheduler.RestoreEarlier(r.Head.Rules, r.Head.Snapshot)
+	if err != nil {
+		return nil, unreadable(1, err)
+	}
+	current.OmitWaits()
+	err = r.each(visit, func(s Step) error {
+		if err := s.impose(f); err != nil {
+			return &ContradictionError{N: s.N, err: unreadable(r.line, err)}
+		}
+		if r.Divergence == nil {
+			decisions, _ := current.Apply(s.Event, s.At) // impose has checked the refusal
+			r.Divergence = s.divergence(decisions)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return f.Finish(), nil
+}
+
+// ContradictionError is a step that can be decoded, but contradicts the steps before it.
+// It wraps ErrUnreadable.
+type ContradictionError struct {
+	N   uint64
+	err error
+}
+
+func (e *ContradictionError) Error() string { return e.err.Error() }
+func (e *ContradictionError) Unwrap() error { return e.err }
+
+// impose gives a follower a step's event and decisions.
+func (s Step) impose(f *scheduler.Follower) error {
+	for _, d := range s.Decisions {
+		if _, reserves := d.(scheduler.Reserve); reserves {
+			continue // a sum of estimates may lie beyond lastTime
+		}
+		if err := bounded(d); err != nil {
+			return fmt.Errorf("%s: %w", Kind(d), err)
+		}
+	}
+	switch refused := f.Take(s.Event, s.At); {
+	case refused != nil && s.Refused == "":
+		return refused
+	case refused == nil && s.Refused != "":
+		return errors.New("a valid event is recorded as refused")
+	}
+	return f.Impose(s.Decisions)
+}
+
+// divergence compares the starts and stops of a step with others, in any order. It returns
+// nil if they agree.
+func (s Step) divergence(current []scheduler.Decision) *Divergence {
+	d := &Divergence{N: s.N, At: s.At, Recorded: without(s.Decisions, current), Current: without(current, s.Decisions)}
+	if len(d.Recorded)+len(d.Current) == 0 {
+		return nil
+	}
+	return d
+}
+
+// without lists the starts and stops of all that others lacks.
+func without(all, others []scheduler.Decision) []scheduler.Decision {
+	known := make(map[action]bool)
+	for _, d := range others {
+		known[actionOf(d)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(d scheduler.Decision) bool {
+		a := actionOf(d)
+		return a == action{} || known[a]
+	})
+}
+
+// action is what a start or a stop does to a gang. It is zero for other decisions.
+type action struct {
+	id     gang.ID
+	effect string
+}
+
+func actionOf(d scheduler.Decision) action {
+	switch d := d.(type) {
+	case scheduler.Start:
+		return action{d.ID, fmt.Sprintf("start %v", d.Placement)}
+	case scheduler.Stop:
+		return action{d.ID, fmt.Sprintf("stop %s %s %s %d", d.Cause, d.Mode, d.For, d.To)}
+	}
+	return action{}
+}
