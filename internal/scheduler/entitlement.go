@@ -21,6 +21,9 @@ func (e *Engine) CheckTenants(now time.Time, names ...string) error {
 // withinGuarantee reports whether a gang's tenant stays within its guarantee with so many GPUs more.
 func (en entitlements) withinGuarantee(w *pending, gpus int) bool {
 	t := w.tenant
+	if w.plan != nil { // t.Planned already counts it
+		gpus -= w.plan.more
+	}
 	return t.Guaranteed > 0 && !en.e.cfg.Policy.Arrival && t.Running+t.Planned+gpus <= t.Guaranteed
 }
 

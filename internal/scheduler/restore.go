@@ -193,6 +193,9 @@ func (x *restoration) queue() error {
 	}
 	for i, t := range x.snapshot.Tiers {
 		x.e.tiers[i].leader, x.e.tiers[i].kept = x.e.queue.byID[t.First], x.e.queue.byID[t.Kept]
+		if k := x.e.tiers[i].kept; k != nil && k.tier != x.e.tiers[i] {
+			return fmt.Errorf("gang %q keeps its position in tier %q, but is pending in another", t.Kept, t.Name)
+		}
 	}
 	for i, r := range x.snapshot.Runs {
 		for _, id := range r.Behind {
