@@ -102,3 +102,22 @@ func TestRecording_PrintsEveryValue(t *testing.T) {
 		requireNames(t, "step", decided, `^ *NAME `, gangd(t, "sim", "-replay", path))
 	})
 }
+
+func TestRecording_ShowsEveryStart(t *testing.T) {
+	eachRelease(t, "recording.jsonl", func(t *testing.T, dir string) {
+		type step struct {
+			N         int
+			Decisions []struct{ Start struct{ ID string } }
+		}
+		path := filepath.Join(dir, "recording.jsonl")
+		for _, line := range lines(read(t, path))[1:] {
+			s := decode[step](t, line)
+			for _, d := range s.Decisions {
+				if id, at := d.Start.ID, strconv.Itoa(s.N); id != "" {
+					requireNames(t, "gang", []string{id}, `^NAME `, gangd(t, "sim", "-replay", path, "-at", at))
+					requireNames(t, "gang", []string{id}, `^NAME is running`, gangd(t, "sim", "-replay", path, "-at", at, "-explain", id))
+				}
+			}
+		}
+	})
+}

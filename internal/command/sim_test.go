@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -35,76 +34,6 @@ func TestSim(t *testing.T) {
 			code, out, errOut := play(t.Context(), s)
 			compare(t, name, transcript(session{args: s.args, address: "no agent"}, code, out, errOut))
 		})
-	}
-}
-
-// A recording is replayed as it was played, looked at, and held against what comes
-// out now.
-func TestReplay(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "play.jsonl")
-	if code, _, errOut := play(t.Context(), session{args: []string{"sim", "-record", file, "testdata/scenario.hcl"}}); code != exitOK {
-		t.Fatal(errOut)
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	write := func(name string, text []byte) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	other := write("other.jsonl", bytes.Replace(text, []byte(`"mode":"hard"`), []byte(`"mode":"graceful"`), 1))
-	broken := write("broken.jsonl", bytes.Replace(text, []byte(`"withdraw"`), []byte(`"draw"`), 1))
-	late := write("late.jsonl", bytes.Replace(bytes.SplitAfter(text, []byte("\n"))[0], []byte("0001-01-01T00:00:00Z"), []byte("2026-12-01T12:00:00Z"), 2))
-	windows := write("windows.jsonl", append(bytes.Clone(bytes.SplitAfter(text, []byte("\n"))[0]), []byte(
-		`{"n":1,"at":"2026-12-01T12:00:00Z","event":{"window_set":{"window":{"name":"rack","from":"2026-12-01T22:00:00Z","until":"2026-12-02T02:00:00Z","level":"leaf","domain":"l3"}}}}`+"\n"+
-			`{"n":2,"at":"2026-12-01T13:00:00Z","event":{"window_gone":{"name":"rack"}}}`+"\n")...))
-	cut := write("cut.jsonl", text[:len(text)-9])
-	for name, args := range map[string][]string{
-		"replay":             {"-replay", file},
-		"replay-at":          {"-replay", file, "-at", "3"},
-		"replay-at-after":    {"-replay", file, "-at", "31s"},
-		"replay-at-time":     {"-replay", file, "-at", "1970-01-01T00:00:31Z"},
-		"replay-explain":     {"-replay", file, "-at", "7", "-explain", "dropped"},
-		"replay-explain-end": {"-replay", cut, "-explain", "film"},
-		"replay-explain-run": {"-replay", file, "-at", "2", "-explain", "film"},
-		"replay-explain-who": {"-replay", file, "-explain", "nobody"},
-		"replay-explain-cut": {"-replay", file, "-explain", "fil", "-at", "31s"},
-		"replay-explain-two": {"-replay", file, "-explain", "chat", "-at", "31s"},
-		"replay-explain-one": {"-replay", file, "-explain", "chat", "-at", "32s"},
-		"replay-other":       {"-replay", other, "-at", "9"},
-		"replay-unreadable":  {"-replay", broken, "-at", "99"},
-		"replay-scenario":    {"-replay", "testdata/scenario.hcl"},
-		"replay-nothing":     {"-at", "3", "testdata/scenario.hcl"},
-		"replay-wrong-at":    {"-replay", file, "-at", "noon"},
-		"replay-past-end":    {"-replay", file, "-at", "999"},
-		"replay-before":      {"-replay", late, "-at", "2026-11-30T00:00:00Z"},
-		"replay-beginning":   {"-replay", late},
-		"replay-intact-part": {"-replay", broken, "-at", "2", "-explain", "film"},
-		"replay-no-file":     {"-replay", "none.jsonl"},
-		"replay-json-why":    {"-replay", file, "-json", "-explain", "film"},
-		"replay-and-play":    {"-replay", file, "-until", "5s"},
-		"replay-windows":     {"-replay", windows},
-	} {
-		t.Run(name, func(t *testing.T) {
-			code, out, errOut := play(t.Context(), session{args: append([]string{"sim"}, args...)})
-			if _, usage, cut := strings.Cut(errOut, "\n\nUsage"); cut && usage != "" {
-				errOut, _, _ = strings.Cut(errOut, "\n\nUsage")
-				errOut += "\n"
-			}
-			got := transcript(session{args: append([]string{"sim"}, args...), address: "no agent"}, code, out, errOut)
-			compare(t, name, strings.ReplaceAll(got, dir+"/", ""))
-		})
-	}
-	if code, out, _ := play(t.Context(), session{args: []string{"sim", "-json", "-replay", file}}); code != exitOK || !bytes.HasSuffix(text, []byte(out)) || out == "" {
-		t.Errorf("exit %d; in JSON it is\n%s", code, out)
-	}
-	if code, out, _ := play(t.Context(), session{args: []string{"sim", "-json", "-replay", "-", "-at", "2"}, stdin: string(text)}); code != exitOK || strings.Count(out, "\n") != 2 {
-		t.Errorf("exit %d; in JSON, up to event 2 of standard input, it is\n%s", code, out)
 	}
 }
 

@@ -292,8 +292,12 @@ func (f *Follower) Finish() *Engine {
 	for _, t := range e.tiers { // deadlines did not affect the order
 		t.deadlines = nil
 	}
+	resizing := make(map[gang.ID]bool)
+	for _, p := range e.plans.all {
+		resizing[p.owner] = p.resizes
+	}
 	for _, w := range e.queue.byID { // a blocker is recorded only when the code changes
-		if !e.Waits(w.wait.by) && e.runs.byID[w.wait.by] == nil {
+		if !e.Waits(w.wait.by) && !resizing[w.wait.by] {
 			w.wait.by = ""
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -44,6 +45,14 @@ func within(v reflect.Value) error {
 		return nil
 	case reflect.TypeFor[gang.Member]():
 		return indexes(v.Interface().(gang.Member).GPUs)
+	case reflect.TypeFor[scheduler.Config]():
+		if limit := v.Interface().(scheduler.Config).PlansPerMinute; limit < 0 {
+			return fmt.Errorf("plans_per_minute: %d is negative", limit)
+		}
+	case reflect.TypeFor[scheduler.Tenant]():
+		if quota := v.Interface().(scheduler.Tenant).MaxGPUs; quota < 0 {
+			return fmt.Errorf("max_gpus: %d is negative", quota)
+		}
 	}
 	switch v.Kind() {
 	case reflect.Int:

@@ -80,8 +80,14 @@ func eventful(t testing.TB) []byte {
 
 // Whatever a value of a recording is turned into, it is refused, decided on as it
 // stands, or found to come out otherwise: nothing panics, and all of it ends.
-func TestNoDamagePanics(t *testing.T) {
-	lines := bytes.SplitAfter(bytes.TrimSpace(eventful(t)), []byte("\n"))
+func TestReplay_DamageNeverPanics(t *testing.T) {
+	t.Run("current rules", func(t *testing.T) { damageEachValue(t, eventful(t)) })
+	t.Run("earlier rules", func(t *testing.T) { damageEachValue(t, []byte(relabeled(eventful(t), 1))) })
+}
+
+func damageEachValue(t *testing.T, recording []byte) {
+	t.Parallel()
+	lines := bytes.SplitAfter(bytes.TrimSpace(recording), []byte("\n"))
 	replayed(t, "nothing", bytes.Join(lines, nil))
 	for i, line := range lines {
 		var root any

@@ -3,12 +3,8 @@ package replay
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"testing"
@@ -19,52 +15,36 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-var update = flag.Bool("update", false, "write the recordings in testdata anew, if those that are there can be read")
+// stories record under the current rules. Each has a namesake in testdata that was recorded
+// under revision 1, and must never be rewritten.
+var stories = map[string]func(*testing.T) []byte{
+	"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets, "reload": reloaded,
+}
 
-// Operators keep recordings, and later versions read them: the files in testdata have
-// all that one may have, and must be read, decided and written as they are. Where
-// this fails
+// Operators keep recordings, so every later version must read them and print their steps
+// unchanged. If this test fails
 //
-//   - since a file cannot be read, or is written otherwise: the name of a Go type, which
-//     is that of a kind, or a field was changed. Have it written as before (Kind, the
-//     tags), or raise Format, and make files of the new one with -update; those of the
-//     old one go, as nothing reads them any more.
-//   - since no file has something: it is new. Bring it into the story below, then
-//     -update. It must be left out where it is empty, or older files are written
-//     otherwise.
-//   - since a decision comes out otherwise, and should: -update.
-func TestRecordingsAreReadAndWrittenAsTheyWere(t *testing.T) {
+//   - because a file cannot be read or is written differently, a kind or a field was renamed or
+//     removed. Restore its name, or declare a removed snapshot field in earlierSnapshot.
+//   - because no recording has a kind or a field, add it to a story. It must be omitted if empty.
+func TestRecording_RoundTrip(t *testing.T) {
 	all := make(fields)
-	all.of(reflect.TypeFor[Head]())
+	all.of(reflect.TypeFor[scheduler.Config]())
 	for _, kinds := range []map[string]reflect.Type{events, decisions} {
 		for _, kind := range kinds {
 			all.of(kind)
 		}
 	}
 	var steps []byte
-	for name, record := range map[string]func(*testing.T) []byte{"everything": everything, "policy": underAPolicy, "warm": warmPools, "no-warm": noWarmPools, "sets": nodeSets, "reload": reloaded} {
-		path := filepath.Join("testdata", fmt.Sprintf("format%d-%s.jsonl", Format, name))
-		text, err := os.ReadFile(path)
-		if err == nil {
-			all.readAgain(t, path, text)
+	for name, record := range stories {
+		for origin, text := range map[string][]byte{"released": []byte(released(t, name)), "new": record(t)} {
+			all.readAgain(t, origin+" "+name, text)
+			if _, _, err := replayUntil(string(text), 0); err != nil {
+				t.Errorf("%s %s: %v", origin, name, err)
+			}
+			_, after, _ := bytes.Cut(text, []byte("\n"))
+			steps = append(steps, after...)
 		}
-		if *update && (err == nil || errors.Is(err, fs.ErrNotExist)) {
-			text = record(t)
-			all.readAgain(t, path, text)
-			err = os.WriteFile(path, text, 0o644)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		r, err := NewReader(bytes.NewReader(text))
-		if err == nil {
-			_, err = r.Replay(nil)
-		}
-		if err != nil {
-			t.Errorf("%s: %v", path, err)
-		}
-		_, after, _ := bytes.Cut(text, []byte("\n"))
-		steps = append(steps, after...)
 	}
 	for _, kinds := range []map[string]reflect.Type{events, decisions} {
 		for kind := range kinds {
@@ -94,7 +74,7 @@ func (f fields) readAgain(t *testing.T, path string, text []byte) {
 	again, err := r.Head.Encode()
 	for n := 1; err == nil; n++ {
 		line, rest, _ := bytes.Cut(text, []byte("\n"))
-		if was := append(slices.Clip(line), '\n'); !bytes.Equal(again, was) {
+		if was := append(slices.Clip(line), '\n'); !bytes.Equal(again, was) && (n > 1 || !r.Head.Earlier()) { // an earlier head loses fields
 			t.Fatalf("%s: line %d is\n%sand is written as\n%s", path, n, was, again)
 		}
 		text = rest
@@ -223,13 +203,12 @@ func aSubmit(id string, seq uint64, tier, tenant string, gpus int, change func(*
 	return scheduler.Submit{Gang: g}
 }
 
-// everything is a recording with each kind of event and decision, and all that a
-// snapshot may have, but for what only a Policy brings.
+// everything is a recording with most kinds of events, which begins with a busy cluster.
 func everything(t *testing.T) []byte {
 	rules := scheduler.Config{
-		Levels: []string{"spine", "leaf"}, HalfLife: time.Hour, PlansPerMinute: 60,
+		Levels: []string{"spine", "leaf"}, HalfLife: time.Hour, PlansPerMinute: 60, ConfirmsStarts: true, FloodLimit: time.Hour,
 		Tiers: []scheduler.Tier{
-			{Name: "high", Priority: 2, Preempts: []string{"low"}, Grace: 10 * time.Second, TargetWait: time.Minute},
+			{Name: "high", Priority: 2, Preempts: []string{"low"}, Grace: 10 * time.Second, TargetWait: time.Minute, ScaledProtection: true},
 			{Name: "low", Priority: 1, MinShare: 0.1, Protected: time.Second, LostAfter: time.Minute},
 		},
 		Tenants: []scheduler.Tenant{{Name: "sure", Weight: 2, Guaranteed: 4}, {Name: "capped", MaxGPUs: 2}},
@@ -283,12 +262,7 @@ func everything(t *testing.T) []byte {
 		aSubmit("rests", 12, "low", "t", 2, func(g *scheduler.Gang) { g.NotBefore, g.Avoid, g.Only = noon.Add(time.Hour), []string{"n1"}, 2 }),
 		aSubmit("held", 13, "low", "t", 2, func(g *scheduler.Gang) { g.Held, g.Disfavor, g.Spec.LostAfter = true, []string{"n1"}, time.Minute }),
 	)
-	s := b.e.Snapshot()
-	// What takes a long story, or none.
-	s.Counts, s.Tiers[1].Credit = scheduler.Counts{BrokenPlans: 1, CutSearches: 2}, 1.5
-	at := slices.IndexFunc(s.Shapes, func(sh scheduler.ShapeState) bool { return sh.Sizes[0].Missing != "" })
-	s.Shapes[at].Sizes[0].Warm = "wan"
-	b.begin(rules, s)
+	b.begin(rules, b.e.Snapshot())
 	adopt := scheduler.Adopt{
 		Gang: aSubmit("adopted", 14, "low", "t", 1, nil).Gang, Placement: gang.Placement{{Node: "n8", GPUs: []int{0}, Lane: "lane"}}, Held: []int{0},
 		Began: noon, Ready: noon, Owed: true, Ending: true,

@@ -392,6 +392,8 @@ func TestADiskThatIsSlow(t *testing.T) {
 // What is no recording is refused, and nothing panics, whatever a file has.
 func FuzzReader(f *testing.F) {
 	f.Add(recorded(f))
+	f.Add([]byte(relabeled(recorded(f), 1)))
+	f.Add([]byte(released(f, "warm")))
 	f.Add([]byte(`{"gangd_record":1,"version":"","rules":{},"snapshot":{}}` + "\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		r, err := NewReader(bytes.NewReader(text))
