@@ -274,9 +274,8 @@ func (f *Follower) inferReservations(decisions []Decision) {
 func (f *Follower) noteOvertaking() {
 	for _, r := range f.e.step.started {
 		for _, w := range f.promised {
-			if r.backfilled && w.reservation != nil && w.tier == r.tier && w.tenant == r.tenant && w.Seq < r.seq {
-				w.passed += r.size.GPUs()
-				r.overtook = append(r.overtook, w)
+			if r.backfilled && w.reservation != nil {
+				r.overtake(w)
 			}
 		}
 	}
@@ -288,6 +287,7 @@ func (f *Follower) Finish() *Engine {
 	e := f.e
 	for _, r := range e.runs.byEnd { // protection had a fixed length, and counted from the start
 		r.ready, r.setbacks, r.slice = r.began, 0, 0
+		r.reprotect()
 	}
 	for _, t := range e.tiers { // deadlines did not affect the order
 		t.deadlines = nil

@@ -77,8 +77,7 @@ func valuePool(e *Engine, pool cluster.Pool) *poolValue {
 
 // wants reports whether a class has gangs that could use the lanes of a pool.
 func (c *class) wants(pool cluster.Pool) bool {
-	s := c.shape
-	return s.lane == pool.Model && s.loadMatters && c.gpus > 0 && slices.ContainsFunc(s.sizes, func(z placement.Size) bool { return z.PerNode == pool.Width })
+	return c.gpus > 0 && c.shape.loadMatters && c.shape.uses(pool)
 }
 
 func listIdleLanes(e *Engine, lanes []lane) []lane {
@@ -106,7 +105,7 @@ func (c *laneClaim) needs(l *lane, idle bool) access {
 		return allLanes
 	case idle && (now-l.Released >= int64(c.shape.load) || !c.contended):
 		return spareLanes
-	case v.queuedIn <= c.tier.rank && now-l.Loaded < int64(tuning.minTenure*v.load):
+	case v.queuedIn <= c.tier.rank && !c.shape.uses(v.pool) && now-l.Loaded < int64(tuning.minTenure*v.load):
 		return warmupLanes
 	case c.tier.rank < v.spareFor:
 		return spareLanes
@@ -147,7 +146,9 @@ func (c *laneClaim) allows(holds []reservation.Hold) bool {
 // need: the gang's load, and the load that takes them back.
 func (c *laneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
 	c.evicted(holds, func(l *lane, idle bool) {
-		if c.needs(l, idle) != spareLanes {
+		if c.shape.uses(l.value.pool) { // an elastic gang changes the width of its own lanes
+			waste += float64(holds[0].GPUs.Count()) * c.shape.load.Seconds()
+		} else if c.needs(l, idle) != spareLanes {
 			waste += float64(l.GPUs.Count()) * l.value.need * (c.shape.load + l.value.load).Seconds()
 		}
 	})

@@ -144,13 +144,10 @@ func (p *pass) acted() {
 func (p *pass) launch(w *pending, f *placement.Result, ph phase) {
 	r := p.e.start(w, f, ph)
 	for _, res := range p.e.calendar.All() {
-		o := p.e.queue.holder(res)
-		if r.backfilled = r.backfilled || o != nil; o != nil && o.tier == w.tier && o.tenant == w.tenant && o.Seq < w.Seq {
-			o.passed += f.Size.GPUs()
-			r.overtook = append(r.overtook, o)
+		if holder := p.e.queue.holder(res); holder != nil {
+			r.overtake(holder)
 		}
 	}
-	r.tenant.Backfilled += f.Size.GPUs() * btoi(len(r.overtook) > 0)
 	p.acted()
 }
 

@@ -91,6 +91,16 @@ func (r *run) requeued(now time.Time) *pending {
 	return w
 }
 
+// overtake notes that the run has started ahead of a gang with a reservation. An older gang of
+// the same tenant and tier does not lose its position for that.
+func (r *run) overtake(w *pending) {
+	if r.backfilled = true; w.tier != r.tier || w.tenant != r.tenant || w.Seq > r.seq {
+		return
+	}
+	r.tenant.Backfilled += r.size.GPUs() * btoi(len(r.overtook) == 0)
+	w.passed, r.overtook = w.passed+r.size.GPUs(), append(r.overtook, w)
+}
+
 func (r *run) loading(now time.Time) bool { return r.cold && now.Before(r.ready) }
 
 // ran is the time since its first step.

@@ -36,6 +36,16 @@ func (s *shape) pool(z *placement.Size) cluster.Pool {
 	return cluster.Pool{Model: s.lane, Width: z.PerNode}
 }
 
+// uses reports whether any size takes its lanes from a pool.
+func (s *shape) uses(pool cluster.Pool) bool {
+	for i := 0; s.lane == pool.Model && i < len(s.sizes); i++ {
+		if s.sizes[i].PerNode == pool.Width {
+			return true
+		}
+	}
+	return false
+}
+
 func (s *shape) speedOn(gpu string) float64 {
 	if v, has := s.speed[gpu]; has {
 		return v

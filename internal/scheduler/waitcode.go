@@ -54,11 +54,7 @@ func (w *pending) flag() {
 func (t *waitTracker) update(p *pass) {
 	e := t.e
 	if t.omitted {
-		for _, tier := range e.tiers {
-			for _, c := range tier.classes {
-				c.wait.flagged = nil
-			}
-		}
+		t.dropFlags()
 		return
 	}
 	for _, w := range e.queue.backoff {
@@ -75,6 +71,14 @@ func (t *waitTracker) update(p *pass) {
 				u.updateTenants()
 			}
 			u.updateGangs()
+		}
+	}
+}
+
+func (t *waitTracker) dropFlags() {
+	for _, tier := range t.e.tiers {
+		for _, c := range tier.classes {
+			c.wait.flagged = nil
 		}
 	}
 }
