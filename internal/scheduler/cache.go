@@ -225,10 +225,7 @@ func (c *cache) horizon(class *class) *horizon {
 		if s.unresolved() {
 			return nothing
 		}
-		claim := newLaneClaim(c.e, class.tier, s, allLanes)
-		if s.loadMatters {
-			claim.access = spareLanes
-		}
+		claim := backfillClaim(c.e, class.tier, s)
 		h := &horizon{longest: -1, runTimes: make([]time.Duration, len(s.sizes))}
 		for i := range s.sizes {
 			h.runTimes[i] = c.longestRun(&claim, s.sizes[i])

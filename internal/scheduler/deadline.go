@@ -152,5 +152,5 @@ func (u *urgentGangs) withinShare(o *ordering) *pending {
 	for _, l := range u.tier.lines {
 		usage, weight = usage+l.tenant.Usage(0)*l.tenant.Weight, weight+l.tenant.Weight
 	}
-	return u.first(o, func(w *pending) bool { return w.tenant.Usage(0)*weight <= usage*tuning.urgentShare })
+	return u.first(o, func(w *pending) bool { return w.tenant.Usage(0)*weight <= usage })
 }

@@ -39,10 +39,7 @@ func (p *pass) grow(tiers []*tier) {
 // included. It is nil if the run ends first where it is.
 func (p *pass) larger(r *run) (best *placement.Result) {
 	e, w, save := p.e, r.requeued(p.e.now), r.spec.Checkpoint.Cost
-	timing, lanes := w.timing(e.now), newLaneClaim(e, r.tier, r.shape, allLanes)
-	if r.shape.loadMatters {
-		lanes.access = spareLanes
-	}
+	timing, lanes := w.timing(e.now), backfillClaim(e, r.tier, r.shape)
 	for _, z := range w.sizes {
 		more := z.GPUs() - r.size.GPUs()
 		if more <= 0 || more > e.cluster.GPUs(cluster.Free) || z.GPUs() > r.spec.GPUs || !withinQuota(r.tenant, more) {

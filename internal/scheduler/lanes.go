@@ -34,10 +34,24 @@ type laneClaim struct {
 	access access
 	// contended is set if the pending gangs request more GPUs than are free.
 	contended bool
+	// underserved is set for a front gang whose model has long had too few lanes for its fair share.
+	underserved bool
 }
 
 func newLaneClaim(e *Engine, t *tier, s *shape, a access) laneClaim {
-	return laneClaim{e, t, s, a, e.models.keepsWarm() && e.cache.contention().contended()}
+	c := laneClaim{e: e, tier: t, shape: s, access: a, contended: e.models.keepsWarm() && e.cache.contention().contended()}
+	if z := &s.sizes[0]; a != spareLanes && s.loadMatters {
+		c.underserved = e.pools.ShortFor(s.pool(z), t.rank, z.Members) >= tuning.underserved*s.load
+	}
+	return c
+}
+
+// backfillClaim is the claim of a gang that is not at the front of its tier.
+func backfillClaim(e *Engine, t *tier, s *shape) laneClaim {
+	if s.loadMatters {
+		return newLaneClaim(e, t, s, spareLanes)
+	}
+	return newLaneClaim(e, t, s, allLanes)
 }
 
 // lane is an idle warm lane.
@@ -105,7 +119,7 @@ func (c *laneClaim) needs(l *lane, idle bool) access {
 		return allLanes
 	case idle && (now-l.Released >= int64(c.shape.load) || !c.contended):
 		return spareLanes
-	case v.queuedIn <= c.tier.rank && !c.shape.uses(v.pool) && now-l.Loaded < int64(tuning.minTenure*v.load):
+	case v.queuedIn <= c.tier.rank && !c.shape.uses(v.pool) && !(c.underserved && v.need < 0.5) && now-l.Loaded < int64(tuning.minTenure*v.load):
 		return warmupLanes
 	case c.tier.rank < v.spareFor:
 		return spareLanes

@@ -212,12 +212,12 @@ func (e *Engine) obstacleTo(f *placement.Result) obstacle {
 // offerWarmWait offers the earliest reservation on warm lanes, unless the model has had too
 // few lanes for its fair share for a long time. A late gang keeps the GPUs that it has.
 func (c *chooser) offerWarmWait(late *reservation.Reservation) {
-	w, e, z := c.gang, c.e, &c.sizes[0]
+	e := c.e
 	if late != nil {
 		c.offerWait(late)
 		return
 	}
-	if e.pools.ShortFor(w.shape.pool(z), w.tier.rank, z.Members) >= tuning.underserved*w.shape.load {
+	if c.lanes.underserved {
 		return
 	}
 	if r := e.calendar.EarliestWarm(c.timing, c.sizes); r != nil && r.Start > e.now.UnixNano() {

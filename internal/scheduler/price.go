@@ -31,7 +31,7 @@ type pricing struct {
 func newPricing(e *Engine, w *pending, claim *laneClaim) pricing {
 	p := pricing{gang: w, timing: w.timing(e.now), claim: claim}
 	if w.shape.loadMatters || len(w.sizes) > 1 {
-		p.wastePrice = e.cache.contention().wastePrice(w.tier)
+		p.wastePrice = e.cache.contention().wastePrice(w)
 	}
 	return p
 }
@@ -61,7 +61,7 @@ func (p *pricing) priceOf(o *option) price {
 		case o.action == preempt:
 			waste += float64(z.GPUs()) * startup.Seconds()
 		case p.claim.access != allLanes: // a gang whose patience has run out only minimizes its delay
-			waste += p.claim.evictionCost(o.holds) + tuning.idleCost*idleBefore(o, p.timing.Now)
+			waste += p.claim.evictionCost(o.holds)
 		}
 	}
 	return p.total(z, o.delay+startup, run, waste)
@@ -89,18 +89,6 @@ func extraLevels(z *placement.Size, holds []reservation.Hold) int {
 		}
 	}
 	return z.Narrowest - level
-}
-
-// idleBefore is the GPU time for which a wait leaves its GPUs idle, unless they are backfilled.
-func idleBefore(o *option, now time.Time) (gpuSeconds float64) {
-	if o.action != wait || len(o.holds) == 1 {
-		return 0
-	}
-	for _, h := range o.holds {
-		free := max(now.UnixNano(), h.Timeline.BusyUntil(h.GPUs.First()))
-		gpuSeconds += float64(h.GPUs.Count()) * max(0, time.Duration(o.reservation.Start-free).Seconds())
-	}
-	return gpuSeconds
 }
 
 // contention describes the demand for GPUs that cannot be met now.
@@ -139,11 +127,12 @@ func measureContention(e *Engine) *contention {
 
 func (c *contention) contended() bool { return c.backlog[len(c.backlog)-1] > 0 }
 
-// wastePrice is zero while every gang fits. It rises with the backlog of a tier and those
-// above it, because wasted GPU time delays every gang in that backlog.
-func (c *contention) wastePrice(t *tier) float64 {
+// wastePrice is zero while every gang fits. It rises with the backlog of other gangs in a
+// gang's tier and those above, because wasted GPU time delays all of them.
+func (c *contention) wastePrice(w *pending) float64 {
 	if !c.contended() {
 		return 0
 	}
-	return min(tuning.wasteBase+tuning.wastePerBacklog*float64(c.backlog[t.rank])/float64(max(1, c.capacity)), tuning.wasteMax)
+	backlog := float64(max(0, c.backlog[w.tier.rank]-w.Spec.GPUs)) / float64(max(1, c.capacity))
+	return min(tuning.wasteBase+tuning.wastePerBacklog*backlog, tuning.wasteMax)
 }

@@ -10,8 +10,6 @@ var tuning = struct {
 	keepPosition time.Duration
 	// urgentWithin is the slack below which a deadline or target_wait affects the order.
 	urgentWithin time.Duration
-	// urgentShare is the usage, relative to the mean, up to which urgency passes other tenants.
-	urgentShare float64
 	// missedDeadline is the run time that a victim is taken to lose if it would miss its deadline.
 	missedDeadline time.Duration
 	// creditCap limits a tier's credit to this much time at its min_share.
@@ -22,8 +20,6 @@ var tuning = struct {
 	// A second of wasted GPU time is priced at wasteBase seconds of delay, plus
 	// wastePerBacklog for each cluster's worth of queued GPUs, up to wasteMax.
 	wasteBase, wastePerBacklog, wasteMax float64
-	// idleCost is the share of reserved, idle GPU time that backfill is not expected to use.
-	idleCost float64
 	// spanSlowdown is the assumed slowdown for each topology level beyond the preferred one.
 	spanSlowdown float64
 	// briefWait is a wait for warm lanes that is not worth a preemption.
@@ -59,19 +55,17 @@ var tuning = struct {
 	reservations:   4,
 	keepPosition:   5 * time.Minute,
 	urgentWithin:   10 * time.Minute,
-	urgentShare:    1.05,
 	missedDeadline: time.Hour,
 	creditCap:      10 * time.Minute,
 	floodShare:     0.25,
 
-	wasteBase: 0.5, wastePerBacklog: 8, wasteMax: 32,
-	idleCost:     0.5,
+	wasteBase: 0.3, wastePerBacklog: 8, wasteMax: 32,
 	spanSlowdown: 0.02,
 	briefWait:    time.Second,
 	lightLoad:    0.25,
 
 	negligibleLoad: 0.01,
-	minTenure:      20, patience: 5, underserved: 10,
+	minTenure:      20, patience: 5, underserved: 5,
 
 	protection:        2,
 	stalledProtection: 15 * time.Second,
