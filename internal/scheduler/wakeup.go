@@ -30,7 +30,7 @@ func (e *Engine) Next() (at time.Time, any bool) {
 		if t.leader.queued() {
 			next.add(e.entitlements().entitledAt(t))
 			next.add(t.deadlines.nextUrgent(e.now))
-			next.addProtections(e, t)
+			next.addProtections(e, t, slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Running < l.tenant.Guaranteed }))
 			next.addLanes(e, t)
 		}
 	}
@@ -38,8 +38,9 @@ func (e *Engine) Next() (at time.Time, any bool) {
 }
 
 // addProtections adds the times at which a tier's blocked gangs get more possible victims.
-func (w *wakeup) addProtections(e *Engine, t *tier) {
-	if e.cfg.Policy.NoPreemption {
+// reclaims is set if they may also reclaim a guarantee.
+func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool) {
+	if e.cfg.Policy.NoPreemption || len(t.Preempts) == 0 && !reclaims {
 		return
 	}
 	w.add(e.plans.nextPreemption(e.cfg.PlansPerMinute))
@@ -51,7 +52,7 @@ func (w *wakeup) addProtections(e *Engine, t *tier) {
 			}
 		}
 	}
-	if slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Running < l.tenant.Guaranteed }) {
+	if reclaims {
 		add(e.runs.byEnd)
 		return
 	}
