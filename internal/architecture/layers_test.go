@@ -120,6 +120,7 @@ var layers = []layer{
 		"nomad/plugin/plugintest",
 		"scheduler/cluster/clustertest",
 		"sim/soak",
+		"sim/targets",
 		"store/blob/blobtest",
 		"store/consul/consultest",
 		"ui/uitest",

@@ -12,7 +12,7 @@ import (
 
 func TestReloadClassifiesEveryField(t *testing.T) {
 	// No agent file sets these directly.
-	unseen := map[string]bool{"Rules.Levels": true, "Rules.Opening": true, "Rules.Policy": true}
+	unseen := map[string]bool{"Rules.Levels": true, "Rules.Opening": true, "Rules.ConfirmsStarts": true, "Rules.Policy": true}
 	for _, s := range agentSettings {
 		unseen[s.field] = true
 	}

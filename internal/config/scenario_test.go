@@ -47,6 +47,7 @@ tenant "acme" {
 }
 fairness {
   half_life                   = "0s"
+  flood_limit                 = "90s"
   preemption_plans_per_minute = 3
 }
 model "wan" {
@@ -123,7 +124,7 @@ func TestScenario(t *testing.T) {
 		Name: "night", Priority: 50, Preempts: []string{"background"}, Grace: time.Minute, TargetWait: 5 * time.Second, Protected: 30 * time.Second,
 	})
 	rules := scheduler.Config{
-		Levels: []string{"spine", "leaf"}, Tiers: tiers, PlansPerMinute: 3,
+		Levels: []string{"spine", "leaf"}, Tiers: tiers, FloodLimit: 90 * time.Second, PlansPerMinute: 3,
 		Tenants: []scheduler.Tenant{{Name: "acme", Weight: 2.5, Guaranteed: 8, MaxGPUs: 64}},
 		Models:  []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"L40S-48GB": 0.5}}},
 	}
@@ -184,7 +185,7 @@ func TestNodesOfAScenario(t *testing.T) {
 // The defaults that the format promises.
 func TestDefaultsOfAScenario(t *testing.T) {
 	s := readScenario(t, "cluster {\n node \"n\" {}\n}\ngang \"a\" {\n gpus = 8\n duration = \"60s\"\n}\n")
-	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour}) {
+	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour, FloodLimit: 5 * time.Minute}) {
 		t.Errorf("rules %+v", got)
 	}
 	if n := s.Nodes[0]; n.ID != "n" || len(n.GPUs) != 8 || n.GPUs[7].Model != "H100-80GB" || n.GPUs[7].MemoryMiB != 80<<10 || n.GPUs[0].Island != n.GPUs[7].Island {

@@ -47,32 +47,34 @@ topology {
 # not say stays as it is, and a block of another name adds one.
 tier "interactive" {
   priority = 300
-  # Whose gangs may be stopped for gangs of this tier, how long those may take to
-  # save their state, and how long a gang of this tier runs before it may be
-  # stopped itself.
-  preempts  = ["production", "background"]
-  grace     = "10s"
-  protected = "60s"
+  # The tiers that this one may preempt, and the time its victims get to checkpoint.
+  preempts = ["production", "background"]
+  grace    = "10s"
+  # Run time after the first step before a gang of this tier can be preempted.
+  # If omitted, it is twice the gang's restart cost.
+  # protected = "60s"
+
   # The part of the cluster that is this tier's under contention, whatever the
   # tiers above it want. Without one a tier may wait for ever.
   min_share = 0
 }
 tier "production" {
-  priority  = 200
-  preempts  = ["background"]
-  grace     = "10s"
-  protected = "60s"
+  priority = 200
+  preempts = ["background"]
+  grace    = "10s"
 }
 tier "background" {
   priority  = 100
   grace     = "10s"
-  protected = "60s"
   min_share = 0.05
 }
 
 # Shares follow weights; what was used fades by half in this time.
 fairness {
   half_life = "1h"
+  # How long one tenant's backlog may block other tenants in a lower tier that
+  # has no min_share; "0s" disables the limit.
+  flood_limit = "5m"
   # Preemptions a minute; 0 is no bound.
   preemption_plans_per_minute = 0
 }
