@@ -141,16 +141,16 @@ func TestScenario(t *testing.T) {
 	exit := &Exit{Member: 2, After: 30 * time.Second, Retryable: true}
 	plain := &gang.Spec{Name: "b", Tenant: "default", Tier: "production", GPUs: 8, Estimate: 9 * time.Second, InfraRetries: 3}
 	gangs := []ScenarioGang{
-		{ID: "A-0", Spec: spec, At: time.Minute, Duration: time.Minute, Exit: exit, Line: 41},
-		{ID: "A-1", Spec: spec, At: 65 * time.Second, Duration: time.Minute, Exit: exit, Line: 41},
-		{ID: "b", Spec: plain, Duration: 7 * time.Second, Line: 82},
+		{ID: "A-0", Spec: spec, At: time.Minute, Duration: time.Minute, Exit: exit, Line: 42},
+		{ID: "A-1", Spec: spec, At: 65 * time.Second, Duration: time.Minute, Exit: exit, Line: 42},
+		{ID: "b", Spec: plain, Duration: 7 * time.Second, Line: 83},
 	}
 	if !reflect.DeepEqual(s.Gangs, gangs) {
 		t.Errorf("gangs:\n got %+v\nwant %+v", s.Gangs, gangs)
 	}
 	events := []ScenarioEvent{
-		{At: 30 * time.Second, Kind: SpotNotice, Node: "s", Notice: 2 * time.Minute, Line: 76},
-		{At: 30 * time.Second, Kind: Cancel, Gang: "A-1", Line: 87},
+		{At: 30 * time.Second, Kind: SpotNotice, Node: "s", Notice: 2 * time.Minute, Line: 77},
+		{At: 30 * time.Second, Kind: Cancel, Gang: "A-1", Line: 88},
 	}
 	if !reflect.DeepEqual(s.Events, events) {
 		t.Errorf("events:\n got %+v\nwant %+v", s.Events, events)
