@@ -50,3 +50,7 @@ event {
   kind = "node_down"
   node = "n-2"
 }
+# The second chat preempts film once film has loaded.
+tier "production" {
+  protected = "0s"
+}
