@@ -17,8 +17,8 @@ type Outlook struct {
 	// running one. Both are Unix milliseconds, or 0 if unknown.
 	Starts int64 `json:"starts,omitempty"`
 	Ends   int64 `json:"ends,omitempty"`
-	// Protected is until when one that runs is not stopped for others, in Unix
-	// milliseconds; 0 where it may be.
+	// Protected is the end of a placed gang's protection from gangs of other models, in Unix
+	// milliseconds. It is 0 once that has passed, or while the first step is overdue.
 	Protected int64 `json:"protected,omitempty"`
 }
 

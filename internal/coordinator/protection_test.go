@@ -1,0 +1,42 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// The engine recognizes the victim only if the coordinator requeues it in the step that ends its attempt.
+func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
+	w := ready(t, 30, 2, 2)
+	low := w.submit(tiered("background", 16, 8))
+	protectedFor := func() time.Duration {
+		w.await(low, gang.Running)
+		g := w.core.gangs.get(low)
+		_, _, until := w.core.engine.Expect(low, g.runBegan)
+		return until.Sub(g.runBegan)
+	}
+	first := protectedFor()
+	w.now = w.now.Add(time.Second)
+	w.awaitSuccess(w.submit(tiered("interactive", 16, 8)))
+	if second := protectedFor(); first != 100*time.Millisecond || second < 2*first {
+		t.Errorf("protected for %s and then for %s, want 100ms and then at least twice that", first, second)
+	}
+}
+
+func TestProtection_CoversASlowLaunch(t *testing.T) {
+	w := ready(t, 30, 2, 2)
+	low := w.submit(tiered("background", 16, 8))
+	w.now = w.now.Add(5 * time.Second) // past the expected first step and its protection
+	high := w.submit(tiered("interactive", 16, 8))
+	if got := w.state(low); got != gang.Launching {
+		t.Fatalf("the gang is %s, want launching", got)
+	}
+	w.await(low, gang.Running)
+	w.pass(time.Second)
+	w.awaitSuccess(high)
+	if got := w.core.gangs.get(low).rec.Attempts; len(got) == 0 || got[0].For != high {
+		t.Errorf("the attempts are %+v, want a preemption once the protection has ended", got)
+	}
+}
