@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/tools/go/packages"
 
@@ -102,10 +103,17 @@ func ifSet[T comparable](value T) any {
 	return value
 }
 
+// releasedDefaultProtection is what an omitted `protected` meant in the releases. docs/upgrades.md
+// announces the new default; explicit values must still be kept.
+const releasedDefaultProtection = time.Minute
+
 // addPolicy uses the JSON of recordings for tiers, tenants and models.
 func (s settings) addPolicy(a *config.Agent) {
 	s["fairness.half_life"], s["fairness.preemption_plans_per_minute"] = a.Rules.HalfLife, a.Rules.PlansPerMinute
 	for _, tier := range a.Rules.Tiers {
+		if tier.ScaledProtection {
+			tier.Protected = releasedDefaultProtection
+		}
 		s["tier."+tier.Name] = tier
 	}
 	for _, tenant := range a.Rules.Tenants {

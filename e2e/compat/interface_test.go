@@ -118,6 +118,9 @@ func TestTerraform_KeepsVariablesAndDefaults(t *testing.T) {
 	eachInterface(t, func(t *testing.T, names releasedNames) {
 		requireNames(t, "variable", names.Variables, `^variable "NAME"`, variables)
 		for name, value := range names.Defaults {
+			if name == "protected" {
+				value = `""` // it follows the agent's default, whose change docs/upgrades.md announces
+			}
 			requireNames(t, "default of "+name+",", []string{value}, `^variable "`+name+`" \{\n(  .*\n)*  default += NAME$`, variables)
 		}
 	})
