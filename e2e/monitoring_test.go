@@ -133,7 +133,7 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 		p, file := c.startPrometheus(address), c.configOf("gangd-0")
 		file.reload("model \"unused\" {}\npool \"spare\" {\n gpu = \"B200-180GB\"\n max = 3\n hourly_price = 50\n}")
 		submit := func(tier, params string) gang.ID {
-			return c.submit(gangFile("watched", shape(8, 8, `tenant = "watched"`, `tier = "`+tier+`"`), params))
+			return c.submit(gangFile("watched", shape(8, 8, `tenant = "watched"`, `tier = "`+tier+`"`, worthPreempting), params))
 		}
 		const of = `{tenant="watched", tier="background"}`
 		victim := c.onTheWay(submit("background", long)).ID

@@ -14,6 +14,10 @@ import (
 // protected is how long gangs of TestGangs run before they may be stopped.
 const protected = 2 * time.Second
 
+// worthPreempting replaces a learned estimate, which may be so short that a gang of a higher tier
+// waits for the victim's warm lanes instead.
+const worthPreempting = `estimate = "1h"`
+
 var preemptionStories = []story{
 	{"an interactive gang starts on a cluster full of background work", (*testCluster).makesRoom},
 	{"an elastic gang shrinks to make room, and both run", (*testCluster).shrinks},

@@ -17,7 +17,7 @@ func preemptionAcrossTenants(t *testing.T, c *testCluster) {
 	submit := func(tenant, tier, params string) (*client.Client, client.Gang) {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
 		as := c.clientAs(tenant)
-		accepted, err := as.SubmitFile(ctx, []byte(gangFile(tenant, shape(8, 8, `tier = "`+tier+`"`), params)))
+		accepted, err := as.SubmitFile(ctx, []byte(gangFile(tenant, shape(8, 8, `tier = "`+tier+`"`, worthPreempting), params)))
 		must(t, err)
 		return as, accepted.Gangs[0]
 	}
