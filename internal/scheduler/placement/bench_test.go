@@ -23,7 +23,7 @@ func BenchmarkPlacer(b *testing.B) {
 		c := clustertest.New(b, leaves...)
 		for i, n := range c.Nodes() {
 			if i%7 == 0 {
-				n.Heat("wan", clustertest.Whole)
+				n.Heat("wan", clustertest.Whole, 0)
 			}
 			if i*37%100 >= freePercent {
 				c.Take(n, clustertest.Whole, gang.Need{})

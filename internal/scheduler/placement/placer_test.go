@@ -11,8 +11,8 @@ import (
 
 func TestPlacePrefersWarmNodesThenTheTightestLeaf(t *testing.T) {
 	c := clustertest.New(t, "a", "a", "a", "b", "b")
-	c.Node("n1").Heat("wan", clustertest.Whole)
-	c.Node("n2").Heat("wan", clustertest.Whole)
+	c.Node("n1").Heat("wan", clustertest.Whole, 0)
+	c.Node("n2").Heat("wan", clustertest.Whole, 0)
 	for _, tc := range []struct {
 		model   string
 		members int
@@ -31,7 +31,7 @@ func TestPlacePrefersWarmNodesThenTheTightestLeaf(t *testing.T) {
 func TestFits_WarmLanes(t *testing.T) {
 	c := clustertest.New(t, "a", "b", "a", "b", "a")
 	for _, id := range []string{"n0", "n1", "n2", "n3"} {
-		c.Node(id).Heat("wan", clustertest.Whole)
+		c.Node(id).Heat("wan", clustertest.Whole, 0)
 	}
 	c.Take(c.Node("n3"), 1, gang.Need{})
 	pl := New(c, Options{})

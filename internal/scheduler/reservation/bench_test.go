@@ -32,7 +32,7 @@ func loadTestCalendar(b *testing.B, idleEvery int) (*Calendar, placement.Request
 	for i, n := range c.Nodes()[1:] {
 		if i%idleEvery != 0 {
 			c.Take(n, clustertest.Whole, r.Need)
-			n.Heat(fmt.Sprint("model", i%3), clustertest.Whole)
+			n.Heat(fmt.Sprint("model", i%3), clustertest.Whole, 0)
 			cal.SetUntil(n, clustertest.Whole, time.Unix(int64(1+i*37%100), 0))
 		}
 	}

@@ -13,7 +13,7 @@ import (
 func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 	c := clustertest.New(t, slices.Repeat([]string{"leaf"}, 18)...)
 	for _, n := range c.Nodes() {
-		n.Heat("old", clustertest.Whole)
+		n.Heat("old", clustertest.Whole, 0)
 	}
 	old, launched := cluster.Pool{Model: "old", Width: 8}, cluster.Pool{Model: "new", Width: 8}
 	tenants, s := fairshare.NewLedger(nil, 0), NewSample(2, 18*8)
@@ -41,7 +41,7 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 func TestMinimumCoversAllVersions(t *testing.T) {
 	c := clustertest.New(t, "leaf", "leaf", "leaf")
 	for i, key := range []string{"wan@aaaa|wan", "wan@bbbb|wan", "wan@bbbb|wan"} {
-		c.Nodes()[i].Heat(key, clustertest.Whole)
+		c.Nodes()[i].Heat(key, clustertest.Whole, 0)
 	}
 	if got := NewPlanner(c, map[string]int{"wan": 2}).Spare(cluster.Pool{Model: "wan@bbbb|wan", Width: 8}, 0); got != 1 {
 		t.Errorf("%d of 3 lanes are spare above a minimum of 2", got)
