@@ -36,9 +36,9 @@ type cache struct {
 	idleKnown bool
 
 	// reservationsChanged
-	barriers        []int64
-	horizons        map[*class]*horizon
-	preemptibleGPUs map[*runGroup]int
+	barriers []int64
+	horizons map[*class]*horizon
+	victims  map[*tier][]poolGPUs
 }
 
 // victimBound bounds the GPUs that a tier could get by preemption. Starts and stops only
@@ -64,7 +64,7 @@ func newCache(e *Engine) *cache {
 	return &cache{
 		e: e, stuckShapes: make(map[*shape]bool), victimBounds: make(map[*tier]*victimBound),
 		pools: make(map[cluster.Pool]*poolValue), horizons: make(map[*class]*horizon),
-		preemptibleGPUs: make(map[*runGroup]int),
+		victims: make(map[*tier][]poolGPUs),
 	}
 }
 
@@ -99,7 +99,7 @@ func (c *cache) allocationChanged() {
 func (c *cache) reservationsChanged() {
 	c.barriers = c.barriers[:0]
 	clear(c.horizons)
-	clear(c.preemptibleGPUs)
+	clear(c.victims)
 }
 
 func memoize[K comparable, V any](c *cache, values map[K]V, key K, compute func() V) V {
@@ -220,11 +220,11 @@ func (c *cache) mayPreempt(class *class) bool { return c.off || c.horizon(class)
 var nothing = &horizon{longest: -1}
 
 func (c *cache) horizon(class *class) *horizon {
+	s := class.shape
+	if s.unresolved() || !c.e.shapes.hasNodes(s.sizes) && len(c.preemptibleGPUs(class.tier)) == 0 {
+		return nothing
+	}
 	return memoize(c, c.horizons, class, func() *horizon {
-		s := class.shape
-		if s.unresolved() {
-			return nothing
-		}
 		claim := backfillClaim(c.e, class.tier, s)
 		h := &horizon{longest: -1, runTimes: make([]time.Duration, len(s.sizes))}
 		for i := range s.sizes {
@@ -307,9 +307,9 @@ func (c *cache) hasVictims(claim *laneClaim, z *placement.Size) bool {
 		return c.off
 	}
 	gpus, fragments := 0, z.Require >= 0
-	for g := range lowerGroups(claim.tier, c.e.tiers) {
-		if n := c.unreservedGPUs(g); n > 0 && claim.reaches(g.pool, z) {
-			gpus, fragments = gpus+n, fragments || g.pool.Width < z.PerNode
+	for _, p := range c.preemptibleGPUs(claim.tier) {
+		if claim.reaches(p.pool, z) {
+			gpus, fragments = gpus+p.gpus, fragments || p.pool.Width < z.PerNode
 		}
 	}
 	if gpus == 0 {
@@ -326,16 +326,25 @@ func (c *cache) hasVictims(claim *laneClaim, z *placement.Size) bool {
 // manyGPUs ends a count of preemptible GPUs. It stands for any larger number.
 const manyGPUs = 64
 
-// unreservedGPUs counts a group's preemptible GPUs that nobody has reserved.
-func (c *cache) unreservedGPUs(g *runGroup) int {
-	return memoize(c, c.preemptibleGPUs, g, func() (gpus int) {
-		for _, r := range g.runs {
-			if c.preemptible(r) {
-				if gpus += r.unreservedGPUs(c.e.calendar); gpus >= manyGPUs {
-					break
+type poolGPUs struct {
+	pool cluster.Pool
+	gpus int
+}
+
+// preemptibleGPUs counts, by pool, the unreserved GPUs that a tier may preempt now.
+func (c *cache) preemptibleGPUs(t *tier) []poolGPUs {
+	return memoize(c, c.victims, t, func() (out []poolGPUs) {
+		for g := range lowerGroups(t, c.e.tiers) {
+			gpus := 0
+			for i := 0; i < len(g.runs) && gpus < manyGPUs; i++ {
+				if r := g.runs[i]; c.preemptible(r) {
+					gpus += r.unreservedGPUs(c.e.calendar)
 				}
 			}
+			if gpus > 0 {
+				out = append(out, poolGPUs{g.pool, gpus})
+			}
 		}
-		return gpus
+		return out
 	})
 }

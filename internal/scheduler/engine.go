@@ -138,13 +138,13 @@ func (e *Engine) Decide() []Decision {
 	e.evacuate()
 	e.cache.eventApplied()
 
-	p := newPass(e)
-	for n := 0; p.run(); n++ {
-		if n == tuning.maxPasses {
+	p := newPass(e, 1)
+	for n := 2; p.run(); n++ {
+		if p.last {
 			e.Counts.CutSearches++
 			break
 		}
-		p = newPass(e)
+		p = newPass(e, n)
 	}
 	e.publishReservations()
 	e.noteLeaders()

@@ -31,6 +31,16 @@ func (f feasibility) fitsFree(sizes []placement.Size) bool {
 	return false
 }
 
+// hasNodes is false if too few nodes have enough free GPUs for every size.
+func (f feasibility) hasNodes(sizes []placement.Size) bool {
+	for i := range sizes {
+		if f.placer.HasNodes(&sizes[i].Request) {
+			return true
+		}
+	}
+	return false
+}
+
 // hasFreeLanes is false if a pool certainly lacks free lanes on so many nodes.
 func (f feasibility) hasFreeLanes(pool cluster.Pool, nodes int) bool {
 	for range f.cluster.PoolNodes(pool, cluster.Free) {

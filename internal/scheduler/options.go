@@ -137,7 +137,7 @@ func (c *chooser) offer(o *option) {
 // looks for one that evicts less valuable ones.
 func (c *chooser) offerStart(z placement.Size) {
 	e := c.e
-	if z.Warm != "" && !e.shapes.fits(&z) {
+	if !e.shapes.fits(&z) {
 		return
 	}
 	best := c.fit(z)

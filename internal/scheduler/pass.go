@@ -22,6 +22,8 @@ type pass struct {
 	// passedOver is set once a gang has been left waiting, and repeat if an action may
 	// have changed the options of such a gang.
 	passedOver, repeat bool
+	// last is set if no pass may follow.
+	last bool
 	// searched limits backfill to one victim search, or one warm-up, per class between actions.
 	searched map[searchKey]bool
 	// obstacles holds the reasons of the front gangs that have their own.
@@ -51,10 +53,10 @@ func (e *Engine) resetCalendar() {
 	e.cache.reservationsChanged()
 }
 
-func newPass(e *Engine) *pass {
+func newPass(e *Engine, number int) *pass {
 	e.resetCalendar()
 	return &pass{
-		e: e, order: newOrdering(e, e.runnable), blocked: make([]int, len(e.tiers)),
+		e: e, last: number == tuning.maxPasses, order: newOrdering(e, e.runnable), blocked: make([]int, len(e.tiers)),
 		searched: make(map[searchKey]bool), obstacles: make(map[*pending]obstacle),
 	}
 }
@@ -76,7 +78,10 @@ func (p *pass) run() (repeat bool) {
 	}
 	served := p.e.tiers
 	for i, t := range p.e.tiers {
-		if p.serve(t); p.declinesFreeGPUs(t) {
+		if p.serve(t); p.repeat && !p.last {
+			return true // the lower tiers get their turns in the next pass
+		}
+		if p.declinesFreeGPUs(t) {
 			served = served[:i+1]
 			break
 		}
