@@ -239,7 +239,7 @@ func (c *cache) horizon(class *class) *horizon {
 // longestRun bounds the run time with which a gang starts at a size, warm or cold.
 func (c *cache) longestRun(claim *laneClaim, z placement.Size) time.Duration {
 	e := c.e
-	if !e.shapes.fits(&z) {
+	if !e.placer.HasNodes(&z.Request) {
 		return -1
 	}
 	if !claim.shape.loadMatters {

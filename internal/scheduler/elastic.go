@@ -19,8 +19,8 @@ func (p *pass) grow(tiers []*tier) {
 	}
 	backlog := e.cache.contention().backlog
 	for _, r := range e.runs.elastic {
-		if backlog[r.tier.rank] > 0 && !after(r.end, deadlineOf(r.spec)) || r.tier.rank >= len(tiers) ||
-			r.stop != nil || r.size.GPUs() >= r.spec.GPUs || !e.cfg.Policy.checkpoints(r.spec) || r.loading(e.now) {
+		if len(r.spec.Elastic) == 0 || backlog[r.tier.rank] > 0 && !after(r.end, deadlineOf(r.spec)) || r.tier.rank >= len(tiers) ||
+			r.stop != nil || !e.cfg.Policy.checkpoints(r.spec) || r.loading(e.now) {
 			continue
 		}
 		if tried++; tried > tuning.maxGrowths {

@@ -95,7 +95,7 @@ func (x *Explainer) reason(w *pending) gang.WaitReason {
 	if start := w.reservedStart(); !start.IsZero() {
 		r.StartsInMillis = max(1, start.Sub(x.now).Milliseconds())
 		next := wakeup{now: x.now}
-		if next.addProtections(x.e, w.tier, x.e.entitlements().withinGuarantee(w, smallest(w.Spec))); !next.at.IsZero() && next.at.Before(start) {
+		if next.addProtections(x.e, w.tier, x.e.entitlements().withinGuarantee(w, smallest(w.Spec)), w.shape); !next.at.IsZero() && next.at.Before(start) {
 			r.PreemptsInMillis = next.at.Sub(x.now).Milliseconds()
 		}
 	}

@@ -156,17 +156,41 @@ func (c *laneClaim) allows(holds []reservation.Hold) bool {
 	return allowed
 }
 
-// evictionCost is the expected waste, in GPU-seconds, of taking lanes that their own models
-// need: the gang's load, and the load that takes them back.
+// costPerGPU is the expected waste, in seconds, of evicting a lane that its model may need:
+// the gang's load, and the load that takes the lane back.
+func (c *laneClaim) costPerGPU(l *lane, idle bool, width int) float64 {
+	switch v := l.value; {
+	case c.shape.uses(v.pool): // an elastic gang changes the width of its own lanes
+		return c.shape.load.Seconds() * float64(width) / float64(v.pool.Width)
+	case c.needs(l, idle) == spareLanes:
+		return 0
+	default:
+		return v.need * (c.shape.load + v.load).Seconds()
+	}
+}
+
+// evictionCost is the waste of a start on these GPUs, in GPU-seconds.
 func (c *laneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
 	c.evicted(holds, func(l *lane, idle bool) {
-		if c.shape.uses(l.value.pool) { // an elastic gang changes the width of its own lanes
-			waste += float64(holds[0].GPUs.Count()) * c.shape.load.Seconds()
-		} else if c.needs(l, idle) != spareLanes {
-			waste += float64(l.GPUs.Count()) * l.value.need * (c.shape.load + l.value.load).Seconds()
-		}
+		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count())
 	})
 	return waste
+}
+
+// leastEvictionCost is a lower bound on the evictionCost of a start on free GPUs.
+func (c *laneClaim) leastEvictionCost(z *placement.Size) float64 {
+	missing, cheapest := z.GPUs()-c.e.cluster.GPUs(cluster.Free), math.MaxFloat64
+	for lanes := c.e.cache.idleLanes(); len(lanes) > 0; lanes = lanes[1:] {
+		if l := &lanes[0]; l.value.pool != c.shape.pool(z) {
+			if cost := c.costPerGPU(l, true, z.PerNode); cost > 0 {
+				missing, cheapest = missing+l.value.pool.Width, min(cheapest, cost)
+			}
+		}
+	}
+	if missing <= 0 {
+		return 0
+	}
+	return float64(missing) * cheapest
 }
 
 // forbids reports whether the gang may neither use nor evict an idle lane at a size.

@@ -51,10 +51,14 @@ type chooser struct {
 	declined bool
 	// satisfied is set once an option meets its service levels without a significant wait.
 	satisfied bool
+	// unchanged is set if the gang keeps its last choice.
+	unchanged bool
 }
 
-func newChooser(p *pass, w *pending, ph phase) *chooser {
-	c := &chooser{pass: p, phase: ph, front: p.atFront(w.tier), sizes: w.allowedSizes()}
+// choices returns the chooser for a turn. It is valid until the next turn.
+func (p *pass) choices(w *pending, ph phase) *chooser {
+	c := &p.chooser
+	*c = chooser{pass: p, phase: ph, front: p.atFront(w.tier), sizes: w.allowedSizes()}
 	c.lanes = newLaneClaim(p.e, w.tier, w.shape, c.access(w))
 	c.pricing = newPricing(p.e, w, &c.lanes)
 	return c
@@ -88,6 +92,12 @@ func (c *chooser) choose() *option {
 
 	c.eachSize(mayStart && warm, true, c.offerStart)
 	warm = warm && !c.satisfied
+	if mayWait && warm && c.best == nil && c.keepWaiting() {
+		return c.best
+	}
+	if c.front {
+		w.pricedAt = e.now
+	}
 	late := e.calendar.Renew(w.reservation, c.sizes)
 	if late != nil && warm && late.Start <= e.now.UnixNano() {
 		late = nil // its GPUs are free, so it has nothing to wait for
@@ -106,11 +116,28 @@ func (c *chooser) choose() *option {
 	return c.best
 }
 
+// keepWaiting keeps the gang's reservation if that was chosen within the current repricing
+// period and still holds. A large cluster makes dozens of decisions in each period.
+func (c *chooser) keepWaiting() bool {
+	w, now := c.gang, c.e.now
+	if w.reservation == nil || !now.After(w.pricedAt) || !now.Before(w.repriceAt()) {
+		return false
+	}
+	if r := c.e.calendar.Keep(w.reservation, c.sizes); r != nil {
+		c.best, c.unchanged = &option{action: wait, reservation: r}, true
+	}
+	return c.unchanged
+}
+
+func (w *pending) repriceAt() time.Time {
+	return w.pricedAt.Truncate(tuning.reprice).Add(tuning.reprice)
+}
+
 // eachSize calls offer for the sizes that might beat the best option, on warm lanes or anywhere.
 func (c *chooser) eachSize(enabled, warm bool, offer func(placement.Size)) {
 	for i := 0; enabled && i < len(c.sizes); i++ {
 		z := c.sizes[i]
-		if z.PerNode == 0 || z.Missing != "" || c.best != nil && !c.floor(&z, !warm && c.gang.shape.loadMatters).below(c.best.price) {
+		if z.PerNode == 0 || z.Missing != "" || c.best != nil && !c.floor(&z, !warm && c.gang.shape.loadMatters, 0).below(c.best.price) {
 			continue
 		}
 		if warm {
@@ -138,6 +165,9 @@ func (c *chooser) offer(o *option) {
 func (c *chooser) offerStart(z placement.Size) {
 	e := c.e
 	if !e.shapes.fits(&z) {
+		return
+	}
+	if z.Warm == "" && c.best != nil && c.paysForEvictions() && !c.floor(&z, true, c.lanes.leastEvictionCost(&z)).below(c.best.price) {
 		return
 	}
 	best := c.fit(z)
@@ -270,6 +300,8 @@ func (c *chooser) offerWarmup() {
 func (c *chooser) reason() obstacle {
 	e := c.e
 	switch {
+	case c.unchanged:
+		return c.gang.wait.obstacle
 	case c.obstacle.code != "" && (!c.declined || c.obstacle.code == gang.CodeReservedOther && c.gang.shape.loadMatters && c.blockedOnWarm()):
 		return c.obstacle
 	case c.gang.shape.loadMatters && (c.declined || e.shapes.fitsFree(c.sizes)):

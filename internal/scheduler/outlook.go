@@ -20,7 +20,11 @@ func (e *Engine) Expect(id gang.ID, now time.Time) (starts, ends, protected time
 	}
 	if r := e.runs.byID[id]; r != nil && r.stop == nil {
 		ends = r.end
-		if until := r.protectedUntil(false); until.After(now) {
+		until := r.protectedUntil(false)
+		if r.starting(&e.cfg, now) {
+			until = until.Add(now.Sub(r.ready)) // as if it took its first step now
+		}
+		if until.After(now) {
 			protected = until
 		}
 	}

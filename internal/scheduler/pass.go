@@ -29,7 +29,8 @@ type pass struct {
 	// obstacles holds the reasons of the front gangs that have their own.
 	obstacles map[*pending]obstacle
 	// head is the gang that blocks all others under a policy without backfill.
-	head *pending
+	head    *pending
+	chooser chooser
 }
 
 // searchKey identifies gangs with the same possible victims. tenant is set for a guarantee.
@@ -113,7 +114,7 @@ func (p *pass) atFront(t *tier) bool { return p.blocked[t.rank] < p.e.cfg.Policy
 
 // turn takes a gang's cheapest option, and reports whether the gang is blocked.
 func (p *pass) turn(w *pending, ph phase) (blocked bool) {
-	c := newChooser(p, w, ph)
+	c := p.choices(w, ph)
 	best := c.choose()
 	switch {
 	case best != nil && best.action == startNow:

@@ -40,7 +40,9 @@ type pending struct {
 	// reservation is nil unless it held one in the last decision, or holds one in this.
 	reservation *reservation.Reservation
 	promise     promise
-	plan        *plan
+	// pricedAt is when all its options were last priced at the front of its tier.
+	pricedAt time.Time
+	plan     *plan
 }
 
 func bySeq(a, b *pending) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) }

@@ -60,16 +60,21 @@ func (p *pricing) priceOf(o *option) price {
 		switch {
 		case o.action == preempt:
 			waste += float64(z.GPUs()) * startup.Seconds()
-		case p.claim.access != allLanes: // a gang whose patience has run out only minimizes its delay
+		case p.paysForEvictions():
 			waste += p.claim.evictionCost(o.holds)
 		}
 	}
 	return p.total(z, o.delay+startup, run, waste)
 }
 
+// paysForEvictions is false once a gang's patience has run out: it then only minimizes its delay.
+func (p *pricing) paysForEvictions() bool {
+	return p.gang.shape.loadMatters && p.claim.access != allLanes
+}
+
 // floor is a lower bound on the price of any option at a size.
-func (p *pricing) floor(z *placement.Size, loads bool) price {
-	return p.total(z, p.timing.Startup(!loads), p.gang.shortestAt(z), 0)
+func (p *pricing) floor(z *placement.Size, loads bool, waste float64) price {
+	return p.total(z, p.timing.Startup(!loads), p.gang.shortestAt(z), waste)
 }
 
 func (p *pricing) total(z *placement.Size, toFirstStep, run time.Duration, waste float64) price {

@@ -231,7 +231,7 @@ func (x *restoration) waiter(s WaiterState) error {
 	}
 	w := &pending{
 		Gang: s.Gang, tier: e.tier(s.Gang.Spec.Tier), tenant: e.ledger.Account(s.Gang.Spec.Tenant), estimate: s.Estimate, setbacks: s.Setbacks,
-		promise: promise{s.Start, s.Since, s.Due}, passed: s.Passed, leading: s.Leading, wait: waitState{obstacle: obstacle{s.Code, s.For}},
+		promise: promise{s.Start, s.Since, s.Due}, pricedAt: s.PricedAt, passed: s.Passed, leading: s.Leading, wait: waitState{obstacle: obstacle{s.Code, s.For}},
 	}
 	w.setShape(sh)
 	if e.queue.add(w); s.Code == gang.CodeFairShare {

@@ -22,7 +22,7 @@ type runTable struct {
 	byID    map[gang.ID]*run // the newest attempt that holds GPUs
 	seats   map[Seat]*seat
 	byEnd   endHeap
-	elastic []*run // by start
+	elastic []*run // those below their preferred size, by start
 	// preempted holds the victims that have ended in the current decision.
 	preempted map[gang.ID]*run
 }
@@ -48,7 +48,7 @@ func (t *runTable) add(r *run) {
 		t.byID[r.id] = r
 	}
 	heap.Push(&t.byEnd, r)
-	if len(r.spec.Elastic) > 0 {
+	if r.size.GPUs() < r.spec.GPUs {
 		at, _ := slices.BinarySearchFunc(t.elastic, r, func(a, b *run) int {
 			return cmp.Or(a.began.Compare(b.began), cmp.Compare(a.seq, b.seq), cmp.Compare(a.attempt, b.attempt))
 		})
@@ -63,7 +63,7 @@ func (t *runTable) remove(r *run) {
 		delete(t.byID, r.id)
 	}
 	heap.Remove(&t.byEnd, r.heapIndex)
-	if len(r.spec.Elastic) > 0 {
+	if r.size.GPUs() < r.spec.GPUs {
 		t.elastic = slices.DeleteFunc(t.elastic, func(o *run) bool { return o == r })
 	}
 	r.tier.removeRun(r)

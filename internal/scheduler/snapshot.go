@@ -97,11 +97,12 @@ type WaiterState struct {
 	Code gang.Code `json:"code,omitempty"`
 	For  gang.ID   `json:"for,omitempty"`
 	// Start, Since and Due describe its last reservation.
-	Start   time.Time     `json:"start,omitzero"`
-	Since   time.Time     `json:"since,omitzero"`
-	Due     time.Time     `json:"due,omitzero"`
-	Passed  int           `json:"passed,omitempty"`
-	Leading time.Duration `json:"leading_ns,omitempty"`
+	Start    time.Time     `json:"start,omitzero"`
+	Since    time.Time     `json:"since,omitzero"`
+	Due      time.Time     `json:"due,omitzero"`
+	PricedAt time.Time     `json:"priced_at,omitzero"`
+	Passed   int           `json:"passed,omitempty"`
+	Leading  time.Duration `json:"leading_ns,omitempty"`
 }
 
 // RunState is an attempt that holds GPUs.
@@ -289,7 +290,7 @@ func (x *capture) shape(s *shape) int {
 func (x *capture) waiter(w *pending) WaiterState {
 	return WaiterState{
 		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Setbacks: w.setbacks, Code: w.wait.code, For: w.wait.by,
-		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, Passed: w.passed, Leading: w.leading,
+		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, PricedAt: w.pricedAt, Passed: w.passed, Leading: w.leading,
 	}
 }
 

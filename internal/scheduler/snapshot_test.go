@@ -94,7 +94,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Within Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[pending](): {
-			kept: "Gang shape estimate setbacks leading passed reservation promise plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
+			kept: "Gang shape estimate setbacks leading passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
 		reflect.TypeFor[run](): {
 			kept:    "id seq attempt spec shape place size gpu began ready unconfirmed cold done saved estimate rate reportsSaves end owed slice setbacks backfilled overtook stop plan",

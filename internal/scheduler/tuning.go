@@ -24,6 +24,8 @@ var tuning = struct {
 	spanSlowdown float64
 	// briefWait is a wait for warm lanes that is not worth a preemption.
 	briefWait time.Duration
+	// reprice is how often a gang that waits for warm lanes reconsiders its other options.
+	reprice time.Duration
 	// lightLoad is the share of free GPUs above which a gang loads rather than preempts.
 	lightLoad float64
 
@@ -62,6 +64,7 @@ var tuning = struct {
 	wasteBase: 0.3, wastePerBacklog: 8, wasteMax: 32,
 	spanSlowdown: 0.02,
 	briefWait:    time.Second,
+	reprice:      time.Second,
 	lightLoad:    0.25,
 
 	negligibleLoad: 0.01,

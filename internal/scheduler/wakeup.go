@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 // wakeup finds the earliest of some future times.
@@ -26,11 +27,17 @@ func (e *Engine) Next() (at time.Time, any bool) {
 	for _, w := range e.queue.backoff {
 		next.add(w.NotBefore)
 	}
+	for _, w := range e.queue.reserved {
+		if w.pricedAt.Before(e.now) {
+			next.add(w.repriceAt())
+		}
+	}
 	for _, t := range e.tiers {
 		if t.leader.queued() {
 			next.add(e.entitlements().entitledAt(t))
 			next.add(t.deadlines.nextUrgent(e.now))
-			next.addProtections(e, t, slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Running < l.tenant.Guaranteed }))
+			reclaims := slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Running < l.tenant.Guaranteed })
+			next.addProtections(e, t, reclaims, nil)
 			next.addLanes(e, t)
 		}
 	}
@@ -38,8 +45,8 @@ func (e *Engine) Next() (at time.Time, any bool) {
 }
 
 // addProtections adds the times at which a tier's blocked gangs get more possible victims.
-// reclaims is set if they may also reclaim a guarantee.
-func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool) {
+// reclaims is set if they may also reclaim a guarantee. If only is not nil, other shapes are ignored.
+func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool, only *shape) {
 	if e.cfg.Policy.NoPreemption || len(t.Preempts) == 0 && !reclaims {
 		return
 	}
@@ -48,7 +55,7 @@ func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool) {
 		for _, r := range runs {
 			if r.stop == nil && r.protection.until > w.now.UnixNano() {
 				w.add(r.protectedUntil(false))
-				w.add(r.protectedUntil(true))
+				w.add(r.protectedUntil(only == nil || only.loadMatters && only.uses(r.shape.pool(&r.size))))
 			}
 		}
 	}
@@ -79,13 +86,18 @@ func (w *wakeup) addLanes(e *Engine, t *tier) {
 		return
 	}
 	w.add(e.pools.NextSample())
+	now, first := e.now.UnixNano(), reservation.Never
 	for n := range e.cluster.FreeNodes() {
-		for _, lane := range n.Loaded() {
+		unreserved := n.Free() &^ e.calendar.Timeline(n).Reserved()
+		for i := 0; unreserved != 0 && i < len(n.Loaded()); i++ {
 			for _, load := range loads {
-				if at := lane.Released + int64(load); at > e.now.UnixNano() && n.Free().Has(lane.GPUs) {
-					w.add(time.Unix(0, at).In(e.now.Location()))
+				if lane := &n.Loaded()[i]; lane.Released+int64(load) > now && unreserved.Has(lane.GPUs) {
+					first = min(first, lane.Released+int64(load))
 				}
 			}
 		}
+	}
+	if first != reservation.Never {
+		w.add(time.Unix(0, first).In(e.now.Location()))
 	}
 }

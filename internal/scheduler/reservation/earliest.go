@@ -63,6 +63,19 @@ func (cal *Calendar) Renew(c *Reservation, sizes []placement.Size) *Reservation 
 	return &Reservation{From: math.MinInt64, Start: at, Until: until, Holds: c.Holds}
 }
 
+// Keep returns a copy of an earlier reservation if it still holds, or nil. It must lie in the future.
+func (cal *Calendar) Keep(c *Reservation, sizes []placement.Size) *Reservation {
+	at := slices.IndexFunc(sizes, func(z placement.Size) bool { return z.GPUs() == c.gpus() })
+	if at < 0 || c.From <= cal.now.UnixNano() {
+		return nil
+	}
+	same := slot{option: option{cal.placer.Relax(sizes[at].Request), c.Holds[0].Timeline.Node.Model, time.Duration(c.Until - c.Start)}, from: c.Start}
+	if cal.again(c, &same) == nil {
+		return nil
+	}
+	return &Reservation{From: c.From, Start: c.Start, Until: c.Until, Holds: c.Holds}
+}
+
 // Earliest finds when and where a gang should be able to start, as running
 // gangs end by their estimates and those before it in the order run first. Of
 // its sizes it is the one that can start first, and of those the one that ends

@@ -19,17 +19,20 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 	tenants, s := fairshare.NewLedger(nil, 0), NewSample(2, 18*8)
 	s.Add(1, tenants.Account("a"), old, 8000)
 	s.Add(1, tenants.Account("b"), launched, 80)
-	p, now := NewPlanner(c, map[string]int{"old": 2}), time.Unix(0, 0)
+	p, now := NewPlanner(c), time.Unix(0, 0)
 	load := func(string) time.Duration { return time.Minute }
 	p.Observe(now, s, load)
-	if got := p.Spare(old, 1); got != 18-9-2*3 {
-		t.Errorf("%d lanes are spare beyond a share of 9 and its headroom", got)
+	if !p.Spare(old, 1) || p.Need(old) > 0.01 || p.Need(launched) < 0.99 {
+		t.Errorf("18 lanes for a share of 9: spare %t, need %.3f; no lanes: need %.3f", p.Spare(old, 1), p.Need(old), p.Need(launched))
 	}
-	if got := p.Spare(old, 0); got != 18-2 {
-		t.Errorf("%d lanes are spare for a higher tier, want all but the minimum", got)
+	for _, n := range c.Nodes()[:3] {
+		n.Heat("", clustertest.Whole, 0)
+	}
+	if p.Spare(old, 1) || !p.Spare(old, 0) {
+		t.Error("15 lanes are a share of 9 with its headroom, and are spare only for a higher tier")
 	}
 	p.Observe(now.Add(time.Minute), s, load)
-	if p.Short(old, 1) || p.ShortFor(launched, 1, 9) != time.Minute || p.ShortFor(launched, 1, 10) != 0 {
+	if p.ShortFor(old, 1, 1) != 0 || p.ShortFor(launched, 1, 9) != time.Minute || p.ShortFor(launched, 1, 10) != 0 {
 		t.Errorf("demand %+v", p.Snapshot())
 	}
 	p.Observe(now.Add(time.Hour), NewSample(2, 18*8), load)
@@ -43,7 +46,9 @@ func TestMinimumCoversAllVersions(t *testing.T) {
 	for i, key := range []string{"wan@aaaa|wan", "wan@bbbb|wan", "wan@bbbb|wan"} {
 		c.Nodes()[i].Heat(key, clustertest.Whole, 0)
 	}
-	if got := NewPlanner(c, map[string]int{"wan": 2}).Spare(cluster.Pool{Model: "wan@bbbb|wan", Width: 8}, 0); got != 1 {
+	p := NewPlanner(c)
+	p.SetMinimum(map[string]int{"wan": 2})
+	if got := p.AboveMinimum(cluster.Pool{Model: "wan@bbbb|wan", Width: 8}); got != 1 {
 		t.Errorf("%d of 3 lanes are spare above a minimum of 2", got)
 	}
 }

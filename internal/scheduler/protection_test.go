@@ -1,0 +1,81 @@
+package scheduler
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// scaledBout is warmBout with the default protection.
+func scaledBout(t *testing.T, nodes int, confirms bool) *bout {
+	cfg := warmBout(t, 0, 0).e.cfg
+	for i := range cfg.Tiers {
+		cfg.Tiers[i].ScaledProtection = true
+	}
+	cfg.ConfirmsStarts = confirms
+	b := newBout(t)
+	b.e = New(cfg)
+	for i := range nodes {
+		b.apply(NodeSet{benchNode(fmt.Sprint("n-", i), "l0")})
+	}
+	return b
+}
+
+// preemptedAfter lets time pass, and returns how long it takes until a gang has victims.
+func (b *bout) preemptedAfter(id gang.ID) time.Duration {
+	b.t.Helper()
+	began := b.now
+	for !b.e.Preempting(id) {
+		at, any := b.e.Next()
+		if !any || at.Sub(began) > 24*time.Hour {
+			b.t.Fatalf("%s never preempts", id)
+		}
+		b.now = at
+		b.apply(Tick{})
+	}
+	return b.now.Sub(began)
+}
+
+func TestProtection_ScalesWithTheRestartCost(t *testing.T) {
+	for model, want := range map[string]time.Duration{
+		"a": 40 * time.Second,                  // the victim keeps its lane, and saves in no time
+		"b": 40*time.Second + 2*40*time.Second, // it would have to load again
+	} {
+		b := scaledBout(t, 1, false)
+		b.submitModel("victim", "low", "a", time.Hour)
+		b.submitModel("draft", "high", model, time.Minute)
+		if got := b.preemptedAfter("draft"); got != want {
+			t.Errorf("a gang of model %s preempts after %s, want %s", model, got, want)
+		}
+	}
+}
+
+func TestProtection_CountsFromTheConfirmedFirstStep(t *testing.T) {
+	b := scaledBout(t, 1, true)
+	b.submitModel("victim", "low", "", time.Hour)
+	b.submitModel("draft", "high", "", time.Minute)
+	if b.pass(5 * time.Minute); b.e.Preempting("draft") {
+		t.Fatal("a gang is preempted before its first step")
+	}
+	b.apply(Began{ID: "victim", Attempt: 1})
+	if got := b.preemptedAfter("draft"); got != 10*time.Minute {
+		t.Errorf("a gang that took 5m to start is preempted after %s, want 10m", got)
+	}
+}
+
+func TestProtection_DoublesWithoutProgress(t *testing.T) {
+	b := scaledBout(t, 1, false)
+	b.submit(needing("victim", "low", 8, gang.Need{}, time.Hour))
+	spec := b.e.runs.byID["victim"].spec
+	for i, want := range []time.Duration{0, 30 * time.Second, time.Minute, 2 * time.Minute} {
+		draft := gang.ID(fmt.Sprint("draft-", i))
+		b.submit(needing(string(draft), "high", 8, gang.Need{}, time.Minute))
+		if got := b.preemptedAfter(draft); got != want {
+			t.Fatalf("attempt %d is preempted after %s, want %s", i+1, got, want)
+		}
+		b.apply(Together{Release{Seat{"victim", i + 1, 0}}, Submit{Gang{ID: "victim", Seq: 1, Attempt: i + 2, Spec: spec, Accepted: true}}})
+		b.apply(Release{Seat{draft, 1, 0}})
+	}
+}
