@@ -34,16 +34,10 @@ type laneClaim struct {
 	access access
 	// contended is set if the pending gangs request more GPUs than are free.
 	contended bool
-	// underserved is set for a front gang whose model has long had too few lanes for its fair share.
-	underserved bool
 }
 
 func newLaneClaim(e *Engine, t *tier, s *shape, a access) laneClaim {
-	c := laneClaim{e: e, tier: t, shape: s, access: a, contended: e.models.keepsWarm() && e.cache.contention().contended()}
-	if z := &s.sizes[0]; a != spareLanes && s.loadMatters {
-		c.underserved = e.pools.ShortFor(s.pool(z), t.rank, z.Members) >= tuning.underserved*s.load
-	}
-	return c
+	return laneClaim{e, t, s, a, e.models.keepsWarm() && e.cache.contention().contended()}
 }
 
 // backfillClaim is the claim of a gang that is not at the front of its tier.
@@ -69,6 +63,8 @@ type poolValue struct {
 	load time.Duration
 	// need is the probability that the pool's gangs need its last lane.
 	need float64
+	// surplus is set if its model has long had more lanes than its fair share.
+	surplus bool
 	// It can spare a lane for the tiers before spareFor, and has gangs queued from queuedIn on.
 	// Both are ranks.
 	spareFor, queuedIn int
@@ -77,6 +73,7 @@ type poolValue struct {
 
 func valuePool(e *Engine, pool cluster.Pool) *poolValue {
 	v := &poolValue{pool: pool, load: e.models.load(gang.ModelOfLaneKey(pool.Model)), need: e.pools.Need(pool), aboveMinimum: e.pools.AboveMinimum(pool)}
+	v.surplus = e.pools.SurplusFor(pool) > tuning.lastingSurplus*v.load
 	for v.spareFor < len(e.tiers) && e.pools.Spare(pool, v.spareFor) {
 		v.spareFor++
 	}
@@ -117,9 +114,9 @@ func (c *laneClaim) needs(l *lane, idle bool) access {
 	switch now, v := c.e.now.UnixNano(), l.value; {
 	case l.minimum:
 		return allLanes
-	case idle && (now-l.Released >= int64(c.shape.load) || !c.contended):
+	case v.surplus, idle && (now-l.Released >= int64(c.shape.load) || !c.contended):
 		return spareLanes
-	case v.queuedIn <= c.tier.rank && !c.shape.uses(v.pool) && !(c.underserved && v.need < 0.5) && now-l.Loaded < int64(tuning.minTenure*v.load):
+	case v.queuedIn <= c.tier.rank && !c.shape.uses(v.pool) && now-l.Loaded < int64(tuning.minTenure*v.load):
 		return warmupLanes
 	case c.tier.rank < v.spareFor:
 		return spareLanes
@@ -161,7 +158,7 @@ func (c *laneClaim) allows(holds []reservation.Hold) bool {
 func (c *laneClaim) costPerGPU(l *lane, idle bool, width int) float64 {
 	switch v := l.value; {
 	case c.shape.uses(v.pool): // an elastic gang changes the width of its own lanes
-		return c.shape.load.Seconds() * float64(width) / float64(v.pool.Width)
+		return v.need * c.shape.load.Seconds() * float64(width) / float64(v.pool.Width)
 	case c.needs(l, idle) == spareLanes:
 		return 0
 	default:

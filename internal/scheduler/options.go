@@ -239,15 +239,11 @@ func (e *Engine) obstacleTo(f *placement.Result) obstacle {
 	return obstacle{}
 }
 
-// offerWarmWait offers the earliest reservation on warm lanes, unless the model has had too
-// few lanes for its fair share for a long time. A late gang keeps the GPUs that it has.
+// offerWarmWait offers the earliest reservation on warm lanes. A late gang keeps the GPUs that it has.
 func (c *chooser) offerWarmWait(late *reservation.Reservation) {
 	e := c.e
 	if late != nil {
 		c.offerWait(late)
-		return
-	}
-	if c.lanes.underserved {
 		return
 	}
 	if r := e.calendar.EarliestWarm(c.timing, c.sizes); r != nil && r.Start > e.now.UnixNano() {

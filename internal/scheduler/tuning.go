@@ -33,8 +33,8 @@ var tuning = struct {
 	negligibleLoad float64
 	// The next three are in load times. A lane keeps its model for minTenure while gangs
 	// are queued for it. A gang leads its tier for at most patience before it may evict
-	// any lane. A model that is below its demand for underserved stops waiting for warm lanes.
-	minTenure, patience, underserved time.Duration
+	// any lane. Lanes that exceed their model's demand for lastingSurplus are spare.
+	minTenure, patience, lastingSurplus time.Duration
 
 	// protection is the default protection, as a multiple of the restart cost.
 	protection time.Duration
@@ -68,7 +68,7 @@ var tuning = struct {
 	lightLoad:    0.25,
 
 	negligibleLoad: 0.01,
-	minTenure:      20, patience: 5, underserved: 5,
+	minTenure:      20, patience: 5, lastingSurplus: 10,
 
 	protection:        2,
 	stalledProtection: 15 * time.Second,

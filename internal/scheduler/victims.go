@@ -133,7 +133,7 @@ func (c *laneClaim) reaches(pool cluster.Pool, z *placement.Size) bool {
 		return true
 	}
 	v := c.e.cache.poolValue(pool)
-	return v.aboveMinimum > 0 && (c.access > spareLanes || c.tier.rank < v.spareFor)
+	return v.aboveMinimum > 0 && (c.access > spareLanes || v.surplus || c.tier.rank < v.spareFor)
 }
 
 // candidates lists the runs that the gang may stop, in no order. It takes at most limit from

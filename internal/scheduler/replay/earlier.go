@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
 // decodeHead reads the first line of a file.
@@ -73,6 +74,13 @@ type earlierSnapshot struct {
 		Holds    bool      `json:"holds"`
 		Deadline time.Time `json:"deadline"`
 	} `json:"waiting"`
+	Demand struct {
+		warmpool.State
+		Pools []struct {
+			warmpool.Demand
+			ShortFor []time.Duration `json:"short_for_ns"`
+		} `json:"pools"`
+	} `json:"demand"`
 }
 
 // upgrade drops the removed fields, and gives each pending gang its wait code.
@@ -82,6 +90,10 @@ func (old *earlierSnapshot) upgrade() scheduler.Snapshot {
 		shape int
 	}
 	s, codes := old.Snapshot, make(map[pile]gang.Code)
+	s.Demand = old.Demand.State
+	for _, p := range old.Demand.Pools {
+		s.Demand.Pools = append(s.Demand.Pools, p.Demand)
+	}
 	for _, t := range old.Tiers {
 		s.Tiers = append(s.Tiers, t.TierState)
 		for _, p := range t.Piles {

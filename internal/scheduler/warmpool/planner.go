@@ -30,8 +30,8 @@ type Demand struct {
 	Pool cluster.Pool `json:"pool"`
 	// Lanes[i] covers the tiers of rank i and higher priority.
 	Lanes []float64 `json:"lanes"`
-	// ShortFor[i] is how long the pool has been at least one lane below Lanes[i].
-	ShortFor []time.Duration `json:"short_for_ns,omitempty"`
+	// SurplusFor is how long its model has had at least one such lane more than all its demand.
+	SurplusFor time.Duration `json:"surplus_for_ns,omitempty"`
 }
 
 // State is what a Planner has learned.
@@ -46,6 +46,7 @@ type Planner struct {
 	minimum map[string]int
 	sampled time.Time
 	demand  map[cluster.Pool]Demand
+	widths  []int // of the pools in demand, ascending
 }
 
 // NewPlanner returns a planner without any demand.
@@ -71,6 +72,16 @@ func (p *Planner) Restore(s State) {
 	for _, d := range s.Pools {
 		p.demand[d.Pool] = d
 	}
+	p.findWidths()
+}
+
+func (p *Planner) findWidths() {
+	p.widths = p.widths[:0]
+	for pool := range p.demand {
+		p.widths = append(p.widths, pool.Width)
+	}
+	slices.Sort(p.widths)
+	p.widths = slices.Compact(p.widths)
 }
 
 // NextSample returns when Observe is due.
@@ -87,28 +98,37 @@ func (p *Planner) Observe(now time.Time, s *Sample, load func(model string) time
 	}
 	for pool, old := range p.demand {
 		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(gang.ModelOfLaneKey(pool.Model)).Seconds()))
-		d := Demand{pool, make([]float64, len(s.tiers)), make([]time.Duration, len(s.tiers))}
+		d := Demand{pool, make([]float64, len(s.tiers)), old.SurplusFor + elapsed*time.Duration(min(1, len(old.Lanes)))}
 		for rank := range d.Lanes {
 			d.Lanes[rank] = kept*atRank(old.Lanes, rank) + (1-kept)*atRank(entitled[pool], rank)
-			if rank < len(old.ShortFor) && p.lacks(d, rank, 1) {
-				d.ShortFor[rank] = old.ShortFor[rank] + elapsed
-			}
 		}
 		if p.demand[pool] = d; atRank(d.Lanes, math.MaxInt) < negligible {
 			delete(p.demand, pool)
 		}
 	}
+	p.findWidths()
+	for pool, d := range p.demand {
+		if !p.hasSurplus(pool) {
+			d.SurplusFor = 0
+			p.demand[pool] = d
+		}
+	}
 }
 
-func (p *Planner) lacks(d Demand, rank, lanes int) bool {
-	return float64(p.cluster.PoolSize(d.Pool)+lanes) <= atRank(d.Lanes, rank)+negligible
+// hasSurplus reports whether a model would meet its demand, over all widths, without a lane of a pool.
+func (p *Planner) hasSurplus(pool cluster.Pool) bool {
+	gpus := 0.0
+	for _, width := range p.widths {
+		other := cluster.Pool{Model: pool.Model, Width: width}
+		gpus += float64(width) * (float64(p.cluster.PoolSize(other)) - atRank(p.demand[other].Lanes, math.MaxInt))
+	}
+	return gpus+negligible >= float64(pool.Width)
 }
 
-// ShortFor returns how long a pool has been below the demand of a tier and those
-// above it, or 0 unless it now lacks so many lanes.
-func (p *Planner) ShortFor(pool cluster.Pool, rank, lanes int) time.Duration {
-	if d := p.demand[pool]; rank < len(d.ShortFor) && p.lacks(d, rank, lanes) {
-		return d.ShortFor[rank]
+// SurplusFor returns how long a pool's model has been able to meet its demand without one of its lanes.
+func (p *Planner) SurplusFor(pool cluster.Pool) time.Duration {
+	if d := p.demand[pool]; d.SurplusFor > 0 && p.hasSurplus(pool) {
+		return d.SurplusFor
 	}
 	return 0
 }

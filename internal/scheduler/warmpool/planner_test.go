@@ -32,7 +32,7 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 		t.Error("15 lanes are a share of 9 with its headroom, and are spare only for a higher tier")
 	}
 	p.Observe(now.Add(time.Minute), s, load)
-	if p.ShortFor(old, 1, 1) != 0 || p.ShortFor(launched, 1, 9) != time.Minute || p.ShortFor(launched, 1, 10) != 0 {
+	if p.SurplusFor(old) != time.Minute || p.SurplusFor(launched) != 0 {
 		t.Errorf("demand %+v", p.Snapshot())
 	}
 	p.Observe(now.Add(time.Hour), NewSample(2, 18*8), load)
