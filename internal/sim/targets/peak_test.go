@@ -60,11 +60,11 @@ func TestPeakHour_GoodputAndFirstStep(t *testing.T) {
 		// firstStep is the mean for drafts, in seconds.
 		goodput, firstStep float64
 	}{
-		{nodes: 10, seeds: 5, estimates: "given", goodput: 0.60, firstStep: 18},
+		{nodes: 10, seeds: 20, estimates: "given", goodput: 0.60, firstStep: 18},
 		{nodes: 50, seeds: 5, estimates: "given", goodput: 0.81, firstStep: 5},
 		{nodes: 50, seeds: 5, estimates: "tripled", goodput: 0.78, firstStep: 7},
 		{nodes: 50, seeds: 5, estimates: "absent", goodput: 0.78, firstStep: math.Inf(1)},
-		{nodes: 200, seeds: 2, estimates: "given", goodput: 0.90, firstStep: 2},
+		{nodes: 200, seeds: 8, estimates: "given", goodput: 0.90, firstStep: 2},
 	} {
 		t.Run(fmt.Sprintf("nodes=%d,estimates=%s", c.nodes, c.estimates), func(t *testing.T) {
 			var goodput, firstStep float64
