@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
 // firstStepBy is when a gang must take its first step to meet target_wait, or the zero time.
@@ -56,7 +55,7 @@ func (w *pending) latestStarts() (out []latestStart) {
 	return out
 }
 
-// deadlineIndex holds the latest starts of a tier's gangs, in order.
+// deadlineIndex holds the latest starts of a line's gangs, in order.
 type deadlineIndex []latestStart
 
 func (x *deadlineIndex) insert(w *pending) {
@@ -74,12 +73,10 @@ func (x *deadlineIndex) remove(w *pending) {
 }
 
 // rebuild must follow a change of the tier's target_wait.
-func (x *deadlineIndex) rebuild(t *tier) {
+func (x *deadlineIndex) rebuild(gangs []*pending) {
 	*x = nil
-	for _, l := range t.lines {
-		for _, w := range l.All() {
-			*x = append(*x, w.latestStarts()...)
-		}
+	for _, w := range gangs {
+		*x = append(*x, w.latestStarts()...)
 	}
 	slices.SortFunc(*x, latestStart.compare)
 }
@@ -90,67 +87,63 @@ func (x deadlineIndex) from(t time.Time) deadlineIndex {
 	return x[at:]
 }
 
-// nextUrgent returns when the next gang becomes urgent, or the zero time.
-func (x deadlineIndex) nextUrgent(now time.Time) time.Time {
+// urgentAt returns when the next gang becomes urgent, or the zero time.
+func (x deadlineIndex) urgentAt(now time.Time) time.Time {
+	if len(x) == 0 {
+		return time.Time{}
+	}
 	if later := x.from(now.Add(tuning.urgentWithin + 1)); len(later) > 0 {
 		return time.Unix(0, later[0].at).Add(-tuning.urgentWithin).In(now.Location())
 	}
 	return time.Time{}
 }
 
-// urgentGangs are a tier's gangs that can still meet a service level, but only if they start
-// soon. The least slack comes first. The methods accept a nil receiver.
-type urgentGangs struct {
-	gangs []*pending
-	tier  *tier
-}
-
-func (o *ordering) urgentIn(t *tier) *urgentGangs {
-	if len(t.deadlines) == 0 || o.e.cfg.Policy.Arrival {
-		return nil
+// urgentIn lists a tier's gangs that can still meet a service level, but only if they start
+// soon. The least slack comes first.
+func (o *ordering) urgentIn(t *tier) []*pending {
+	if gangs, known := o.urgent[t]; known || o.e.cfg.Policy.Arrival {
+		return gangs
 	}
-	if o.urgent == nil {
-		o.urgent = make(map[*tier]*urgentGangs)
-	}
-	if o.urgent[t] == nil {
-		u, limit := &urgentGangs{tier: t}, o.e.now.Add(tuning.urgentWithin).UnixNano()
-		for _, s := range t.deadlines.from(o.e.now) {
-			if s.at > limit || len(u.gangs) == tuning.maxUrgent {
-				break
-			}
-			if o.include(s.gang) {
-				u.gangs = append(u.gangs, s.gang)
+	var starts []latestStart
+	for _, l := range t.lines {
+		if len(l.deadlines) == 0 {
+			continue
+		}
+		feasible := l.deadlines.from(o.e.now)
+		for _, s := range feasible[:min(len(feasible), tuning.maxUrgentPerTenant)] {
+			if s.at <= o.e.now.Add(tuning.urgentWithin).UnixNano() && o.include(s.gang) {
+				starts = append(starts, s)
 			}
 		}
-		o.urgent[t] = u
 	}
-	return o.urgent[t]
+	slices.SortFunc(starts, latestStart.compare)
+	gangs := make([]*pending, min(len(starts), tuning.maxUrgent))
+	for i := range gangs {
+		gangs[i] = starts[i].gang
+	}
+	if o.urgent == nil {
+		o.urgent = make(map[*tier][]*pending)
+	}
+	o.urgent[t] = gangs
+	return gangs
 }
 
-func (u *urgentGangs) first(o *ordering, want func(*pending) bool) *pending {
-	if at := slices.IndexFunc(u.gangs, func(w *pending) bool { return w.queued() && o.remains(w) && want(w) }); at >= 0 {
-		return u.gangs[at]
+// nextUrgent returns the most urgent gang that may pass the tier's next gang by fair share.
+// Any may pass a gang that has waited only briefly. After that only the gang's own tenant
+// passes it, and only for a deadline. Urgency therefore changes no long-run share.
+func (o *ordering) nextUrgent(t *tier) *pending {
+	urgent := o.urgentIn(t)
+	if len(urgent) == 0 {
+		return nil
+	}
+	next, brief := o.first(t), tuning.keepPosition
+	if t.TargetWait > 0 {
+		brief = min(brief, tuning.overtakenTargets*t.TargetWait)
+	}
+	for _, w := range urgent {
+		if o.remains(w) && (o.e.now.Sub(next.Submitted) < brief || w.Spec.DeadlineMillis != 0 && w.tenant == next.tenant) {
+			return w
+		}
 	}
 	return nil
-}
-
-// of returns a tenant's most urgent gang.
-func (u *urgentGangs) of(t *fairshare.Account, o *ordering) *pending {
-	if u == nil {
-		return nil
-	}
-	return u.first(o, func(w *pending) bool { return w.tenant == t })
-}
-
-// withinShare returns the most urgent gang whose tenant may pass other tenants: one whose
-// usage is at most the weighted mean of the tenants that wait in the tier.
-func (u *urgentGangs) withinShare(o *ordering) *pending {
-	if u == nil || len(u.gangs) == 0 {
-		return nil
-	}
-	usage, weight := 0.0, 0.0
-	for _, l := range u.tier.lines {
-		usage, weight = usage+l.tenant.Usage(0)*l.tenant.Weight, weight+l.tenant.Weight
-	}
-	return u.first(o, func(w *pending) bool { return w.tenant.Usage(0)*weight <= usage })
 }

@@ -2,8 +2,9 @@ package scheduler
 
 import (
 	"math"
-	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
 // entitlements holds the rules under which a gang passes higher tiers: its tenant's
@@ -57,23 +58,31 @@ func (en entitlements) passes(w *pending) phase {
 	return byShare
 }
 
-// flooded reports whether a heavier tenant than the gang's has queued more than the whole
-// cluster in a higher tier.
+// flooded reports whether the tenants that queue in higher tiers, and are heavier than the
+// gang's own, would leave less than floodShare of the cluster.
 func (en entitlements) flooded(w *pending) bool {
-	return slices.ContainsFunc(en.e.tiers[:w.tier.rank], func(higher *tier) bool {
-		return slices.ContainsFunc(higher.lines, func(l *line) bool {
-			return l.demand() > en.e.capacity() && l.tenant.Usage(0) > w.tenant.Usage(0)
-		})
-	})
+	wanted := make(map[*fairshare.Account]int)
+	for _, higher := range en.e.tiers[:w.tier.rank] {
+		for _, l := range higher.lines {
+			if l.gpus > 0 && l.tenant.Usage(0) > w.tenant.Usage(0) {
+				wanted[l.tenant] += l.demand()
+			}
+		}
+	}
+	left := en.e.capacity()
+	for t, gpus := range wanted {
+		left -= t.Running + gpus
+	}
+	return float64(left) < tuning.floodShare*float64(en.e.capacity())
 }
 
 // slice is how long a gang that passes higher tiers is protected from them.
 func (w *pending) slice() time.Duration {
 	restart := w.shape.load
 	if c := w.Spec.Checkpoint; c != nil {
-		restart = max(restart, c.Restore) + c.Cost
+		restart = max(restart, c.Restore) + min(c.Cost, w.tier.Grace)
 	}
-	return max(tuning.minSlice, tuning.sliceRestarts*restart)
+	return min(max(tuning.minSlice, tuning.sliceRestarts*restart), tuning.maxProtection)
 }
 
 // creditCost is what a start on credit costs, in GPU-seconds. A gang that can checkpoint
@@ -94,6 +103,9 @@ func (en entitlements) grant(w *pending, gpus int, ph phase) (owed bool, slice t
 	case float64(gpus) <= en.shortfall(w.tier), en.withinGuarantee(w, gpus):
 		return true, 0
 	case ph == byFlood:
+		if float64(w.tier.running+gpus) > tuning.floodShare*float64(en.e.capacity()) {
+			w.tier.blockedFor = -w.slice() // the higher tiers get a turn after this slice
+		}
 		return false, w.slice()
 	case ph == byMinShare && w.tier.credit >= en.creditCost(w):
 		if w.tier.credit -= en.creditCost(w); en.e.cfg.Policy.checkpoints(w.Spec) {

@@ -290,7 +290,9 @@ func (f *Follower) Finish() *Engine {
 		r.reprotect()
 	}
 	for _, t := range e.tiers { // deadlines did not affect the order
-		t.deadlines = nil
+		for _, l := range t.lines {
+			l.deadlines = nil
+		}
 	}
 	resizing := make(map[gang.ID]bool)
 	for _, p := range e.plans.all {

@@ -112,6 +112,8 @@ func listIdleLanes(e *Engine, lanes []lane) []lane {
 // needs returns the access that evicting a lane requires.
 func (c *laneClaim) needs(l *lane, idle bool) access {
 	switch now, v := c.e.now.UnixNano(), l.value; {
+	case l.minimum && len(c.e.runs.byID) == 0: // no other lane will be freed
+		return unheldLanes
 	case l.minimum:
 		return allLanes
 	case v.surplus, idle && (now-l.Released >= int64(c.shape.load) || !c.contended):

@@ -73,7 +73,7 @@ func (c *chooser) access(w *pending) access {
 		return allLanes
 	case !c.front:
 		return spareLanes
-	case w.leading >= tuning.patience*w.shape.load, len(c.e.runs.byID) == 0: // no lane will be freed
+	case w.leading >= tuning.patience*w.shape.load:
 		return allLanes
 	}
 	return unheldLanes

@@ -25,7 +25,8 @@ type ordering struct {
 	entitlements
 	id      uint64
 	include func(*pending) bool
-	urgent  map[*tier]*urgentGangs
+	// urgent holds the results of urgentIn until the queue changes.
+	urgent map[*tier][]*pending
 }
 
 // newOrdering orders the gangs that include accepts.
@@ -141,15 +142,7 @@ func (o *ordering) ahead(t *tier) *pending {
 	if w := o.kept(t); w != nil {
 		return w
 	}
-	return o.urgentIn(t).withinShare(o)
-}
-
-// next returns a tier's next gang by fair share. A tenant's urgent gangs take its turn.
-func (o *ordering) next(t *tier) *pending {
-	if w := o.first(t); w != nil {
-		return cmp.Or(o.urgentIn(t).of(w.tenant, o), w)
-	}
-	return nil
+	return o.nextUrgent(t)
 }
 
 // all lists every remaining gang in the order that holds while no gang starts.
@@ -169,7 +162,7 @@ func (o *ordering) all() (out []*pending) {
 			out = append(out, o.take(w))
 		}
 		for range tuning.reservations {
-			if w := o.next(t); w != nil {
+			if w := cmp.Or(o.ahead(t), o.first(t)); w != nil {
 				out = append(out, o.take(w))
 			}
 		}
@@ -216,7 +209,7 @@ func (e *Engine) accrue(elapsed time.Duration) {
 			continue
 		}
 		t.blockedFor += max(0, elapsed)
-		if w.leading += max(0, elapsed); w.leading >= tuning.keepPosition && !t.kept.queued() {
+		if w.leading += max(0, elapsed); w.leading >= tuning.keepPosition && !(t.kept.queued() && e.runnable(t.kept)) {
 			t.kept = w
 		}
 		e.entitlements().accrueCredit(t, max(0, elapsed))

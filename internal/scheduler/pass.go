@@ -99,7 +99,7 @@ func (p *pass) serve(t *tier) {
 		switch {
 		case w != nil:
 		case p.atFront(t):
-			w = p.order.take(p.order.next(t))
+			w = p.order.take(p.order.first(t))
 		default:
 			p.passedOver, w = true, rest.next()
 		}
@@ -145,6 +145,7 @@ func (p *pass) acted() {
 	p.actions++
 	p.repeat = p.repeat || p.passedOver || slices.ContainsFunc(p.e.tiers, p.order.behind)
 	clear(p.searched)
+	clear(p.order.urgent)
 }
 
 func (p *pass) launch(w *pending, f *placement.Result, ph phase) {

@@ -15,15 +15,15 @@ import (
 type protection struct{ until, sameLanesUntil int64 }
 
 // protect sets a run's protection, which counts from the first step, so that a load is never
-// interrupted. It doubles with each attempt that was preempted without saving any progress,
+// interrupted. By default it doubles with each attempt that was preempted without saving any progress,
 // so every gang eventually advances, even one that cannot checkpoint.
 func (r *run) protect() {
 	until := func(keepsLanes bool) int64 {
 		d := r.tier.Protected
 		if r.tier.ScaledProtection {
-			d = tuning.protection * r.restartCost(keepsLanes)
+			d = min(tuning.protection*r.restartCost(keepsLanes), tuning.maxProtection)
 		}
-		if d = max(d, r.slice); r.setbacks > 0 {
+		if d = max(d, r.slice); r.setbacks > 0 && r.tier.ScaledProtection {
 			d = max(d, tuning.stalledProtection)
 			for i := 0; i < r.setbacks && d < maxEstimate/2; i++ {
 				d *= 2
@@ -99,7 +99,7 @@ func (r *run) restartCost(keepsLanes bool) time.Duration {
 		startup = max(0, startup-r.shape.load)
 	}
 	if c := r.spec.Checkpoint; c != nil {
-		return startup + c.Cost
+		return startup + min(c.Cost, r.tier.Grace) // a longer save is never waited for
 	}
 	return startup
 }

@@ -52,7 +52,9 @@ func (e *Engine) configure() {
 		if t.rank = i; t.MinShare == 0 {
 			t.credit = 0
 		}
-		t.deadlines.rebuild(t)
+		for _, l := range t.lines {
+			l.deadlines.rebuild(l.All())
+		}
 	}
 	e.tiers = tiers
 }

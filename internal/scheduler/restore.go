@@ -66,7 +66,7 @@ func (x *restoration) tenants() error {
 		if of.rank != i {
 			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, of.rank)
 		}
-		of.credit, of.blockedFor = t.Credit, t.BlockedFor
+		of.credit, of.blockedFor = t.Credit, time.Duration(t.BlockedFor)
 	}
 	return nil
 }

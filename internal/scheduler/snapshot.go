@@ -46,11 +46,11 @@ type Snapshot struct {
 // TierState is a tier's credit in GPU-seconds, its first blocked gang, and the gang that keeps
 // its position.
 type TierState struct {
-	Name       string        `json:"name"`
-	Credit     float64       `json:"credit,omitempty"`
-	BlockedFor time.Duration `json:"blocked_for_ns,omitempty"`
-	First      gang.ID       `json:"first,omitempty"`
-	Kept       gang.ID       `json:"kept,omitempty"`
+	Name       string  `json:"name"`
+	Credit     float64 `json:"credit,omitempty"`
+	BlockedFor int64   `json:"blocked_for_ns,omitempty"` // may be negative
+	First      gang.ID `json:"first,omitempty"`
+	Kept       gang.ID `json:"kept,omitempty"`
 }
 
 // TenantState is a tenant's decayed use in GPUs.
@@ -233,7 +233,7 @@ func copyState(e *Engine, waiting iter.Seq[*pending]) Snapshot {
 		s.Runs = append(s.Runs, x.run(r))
 	}
 	for _, t := range e.tiers {
-		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.credit, BlockedFor: t.blockedFor, First: queuedID(t.leader), Kept: queuedID(t.kept)})
+		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.credit, BlockedFor: int64(t.blockedFor), First: queuedID(t.leader), Kept: queuedID(t.kept)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
 		s.Tenants = append(s.Tenants, TenantState{name, e.ledger.Accounts()[name].Past})

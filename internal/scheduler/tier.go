@@ -15,17 +15,17 @@ type tier struct {
 	rank int // by priority, from 0
 
 	// Every pending gang is in one line and in one class.
-	lines     []*line  // by tenant name
-	classes   []*class // by shape key
-	deadlines deadlineIndex
-	queued    int
+	lines   []*line  // by tenant name
+	classes []*class // by shape key
+	queued  int
 
 	running int         // GPUs
 	groups  []*runGroup // by pool
 
 	// credit is its unspent shortfall below min_share, in GPU-seconds.
 	credit float64
-	// blockedFor is how long it has continuously had a blocked gang.
+	// blockedFor is how long it has continuously had a blocked gang. It is negative during
+	// a slice that took more than the tier's share of a flood.
 	blockedFor time.Duration
 	// leader is its first blocked gang. kept has led for so long that it stays first.
 	leader, kept *pending
@@ -35,7 +35,8 @@ type tier struct {
 type line struct {
 	tenant *fairshare.Account
 	queue.Queue[*pending]
-	gpus int // requested by the gangs that are not held
+	deadlines deadlineIndex
+	gpus      int // requested by the gangs that are not held
 	// ordering identifies the ordering to which the cursor belongs.
 	ordering uint64
 }
@@ -87,6 +88,7 @@ func (t *tier) insert(w *pending) {
 		t.lines = slices.Insert(t.lines, at, &line{tenant: w.tenant})
 	}
 	t.lines[at].Insert(w.Seq, w, w.shortest)
+	t.lines[at].deadlines.insert(w)
 	t.lines[at].gpus += w.requested()
 
 	c := t.classOf(w.shape)
@@ -99,7 +101,6 @@ func (t *tier) insert(w *pending) {
 	c.gpus += w.requested()
 	w.subqueue.gpus += w.requested()
 
-	t.deadlines.insert(w)
 	t.queued++
 	w.flag()
 }
@@ -107,6 +108,7 @@ func (t *tier) insert(w *pending) {
 func (t *tier) remove(w *pending) {
 	at, _ := t.findLine(w.tenant.Name)
 	l := t.lines[at]
+	l.deadlines.remove(w)
 	l.gpus -= w.requested()
 	if l.Remove(w.Seq); len(l.All()) == 0 {
 		t.lines = slices.Delete(t.lines, at, at+1)
@@ -126,7 +128,6 @@ func (t *tier) remove(w *pending) {
 		t.classes = slices.DeleteFunc(t.classes, func(o *class) bool { return o == c })
 	}
 
-	t.deadlines.remove(w)
 	t.queued--
 }
 

@@ -10,6 +10,9 @@ var tuning = struct {
 	keepPosition time.Duration
 	// urgentWithin is the slack below which a deadline or target_wait affects the order.
 	urgentWithin time.Duration
+	// An urgent gang passes gangs that have waited less than keepPosition, and less than
+	// overtakenTargets times target_wait.
+	overtakenTargets time.Duration
 	// missedDeadline is the run time that a victim is taken to lose if it would miss its deadline.
 	missedDeadline time.Duration
 	// creditCap limits a tier's credit to this much time at its min_share.
@@ -38,6 +41,8 @@ var tuning = struct {
 
 	// protection is the default protection, as a multiple of the restart cost.
 	protection time.Duration
+	// maxProtection limits the default protection and slices.
+	maxProtection time.Duration
 	// stalledProtection is the least protection that doubles after a fruitless attempt.
 	stalledProtection time.Duration
 	// A gang that passes higher tiers is protected for minSlice, or sliceRestarts restart
@@ -48,18 +53,19 @@ var tuning = struct {
 	defaultEstimate time.Duration
 
 	// These limit the work of one decision: passes over the queue, gangs examined in one
-	// tenant's queue, urgent gangs per tier, and runs tried at a larger size.
-	maxPasses, maxLookahead, maxUrgent, maxGrowths int
+	// tenant's queue, urgent gangs per tier and per tenant, and runs tried at a larger size.
+	maxPasses, maxLookahead, maxUrgent, maxUrgentPerTenant, maxGrowths int
 	// A shortlist of victims takes, beyond one per member, the spareVictims cheapest of
 	// sampledVictims runs in each pool.
 	sampledVictims, spareVictims int
 }{
-	reservations:   4,
-	keepPosition:   5 * time.Minute,
-	urgentWithin:   10 * time.Minute,
-	missedDeadline: time.Hour,
-	creditCap:      10 * time.Minute,
-	floodShare:     0.25,
+	reservations:     4,
+	keepPosition:     5 * time.Minute,
+	urgentWithin:     10 * time.Minute,
+	overtakenTargets: 4,
+	missedDeadline:   time.Hour,
+	creditCap:        10 * time.Minute,
+	floodShare:       0.25,
 
 	wasteBase: 0.3, wastePerBacklog: 8, wasteMax: 32,
 	spanSlowdown: 0.02,
@@ -68,14 +74,15 @@ var tuning = struct {
 	lightLoad:    0.25,
 
 	negligibleLoad: 0.01,
-	minTenure:      20, patience: 5, lastingSurplus: 10,
+	minTenure:      20, patience: 10, lastingSurplus: 10,
 
 	protection:        2,
+	maxProtection:     15 * time.Minute,
 	stalledProtection: 15 * time.Second,
 	minSlice:          3 * time.Minute, sliceRestarts: 4,
 
 	defaultEstimate: 10 * time.Minute,
 
-	maxPasses: 16, maxLookahead: 256, maxUrgent: 64, maxGrowths: 16,
+	maxPasses: 16, maxLookahead: 256, maxUrgent: 64, maxUrgentPerTenant: 8, maxGrowths: 16,
 	sampledVictims: 24, spareVictims: 3,
 }

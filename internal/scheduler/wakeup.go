@@ -35,7 +35,9 @@ func (e *Engine) Next() (at time.Time, any bool) {
 	for _, t := range e.tiers {
 		if t.leader.queued() {
 			next.add(e.entitlements().entitledAt(t))
-			next.add(t.deadlines.nextUrgent(e.now))
+			for _, l := range t.lines {
+				next.add(l.deadlines.urgentAt(e.now))
+			}
 			reclaims := slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Running < l.tenant.Guaranteed })
 			next.addProtections(e, t, reclaims, nil)
 			next.addLanes(e, t)

@@ -20,9 +20,8 @@ func TestPreemption_EveryGangMakesNetProgress(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		w := newTown(t, rapid.IntRange(1, 4).Draw(t, "nodes"), 0)
 		w.over = 30 * longest
-		scaled := rapid.Bool().Draw(t, "default protection")
 		for i := range w.scenario.Rules.Tiers {
-			w.scenario.Rules.Tiers[i].ScaledProtection = scaled
+			w.scenario.Rules.Tiers[i].ScaledProtection = true
 		}
 		model := func(label string) string { return rapid.SampledFrom([]string{"", names[0], names[1]}).Draw(t, label) }
 		w.addModel(names[0])

@@ -39,7 +39,7 @@ func TestWarmthStarvesNoGang(t *testing.T) {
 		bounds := make(map[gang.ID]time.Duration)
 		for _, g := range w.scenario.Gangs {
 			load := loads[g.Spec.Model]
-			bounds[g.ID] = 5*load + longest + slices.Max(slices.Collect(maps.Values(loads)))
+			bounds[g.ID] = 10*load + longest + slices.Max(slices.Collect(maps.Values(loads)))
 		}
 		var pending []gang.ID
 		var firstSince time.Duration

@@ -16,6 +16,7 @@ func TestBacklog_Goodput(t *testing.T) {
 		{nodes: 4, models: 4, goodput: 0.90},
 		{nodes: 16, models: 4, goodput: 0.85},
 		{nodes: 4, models: 8, goodput: 0.85},
+		{nodes: 1, models: 2, goodput: 0.85},
 	} {
 		t.Run(fmt.Sprintf("nodes=%d,models=%d", c.nodes, c.models), func(t *testing.T) {
 			rng, w := newRandom(1), workload{nodes: c.nodes, loads: make(map[string]int)}
