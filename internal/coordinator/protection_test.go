@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // The engine recognizes the victim only if the coordinator requeues it in the step that ends its attempt.
 func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 	w := ready(t, 30, 2, 2)
+	w.setTiers(func(tier *scheduler.Tier) { tier.ScaledProtection = true })
 	low := w.submit(tiered("background", 16, 8))
 	protectedFor := func() time.Duration {
 		w.await(low, gang.Running)
@@ -18,10 +20,10 @@ func TestProtection_GrowsAfterPreemptionWithoutProgress(t *testing.T) {
 		return until.Sub(g.runBegan)
 	}
 	first := protectedFor()
-	w.now = w.now.Add(time.Second)
+	w.now = w.now.Add(max(first, time.Second))
 	w.awaitSuccess(w.submit(tiered("interactive", 16, 8)))
-	if second := protectedFor(); first != 100*time.Millisecond || second < 2*first {
-		t.Errorf("protected for %s and then for %s, want 100ms and then at least twice that", first, second)
+	if second := protectedFor(); first >= 30*time.Second || second < 30*time.Second {
+		t.Errorf("protected for %s and then for %s, want less than 30s and then at least 30s", first, second)
 	}
 }
 

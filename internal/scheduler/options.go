@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
-// action is how a gang gets its GPUs. If two options cost the same, the earlier action wins.
+// action is how a gang gets its GPUs.
 type action int
 
 const (
@@ -137,7 +137,7 @@ func (w *pending) repriceAt() time.Time {
 func (c *chooser) eachSize(enabled, warm bool, offer func(placement.Size)) {
 	for i := 0; enabled && i < len(c.sizes); i++ {
 		z := c.sizes[i]
-		if z.PerNode == 0 || z.Missing != "" || c.best != nil && !c.floor(&z, !warm && c.gang.shape.loadMatters, 0).below(c.best.price) {
+		if z.PerNode == 0 || z.Missing != "" || c.best != nil && !c.improves(c.floor(&z, !warm && c.gang.shape.loadMatters, 0)) {
 			continue
 		}
 		if warm {
@@ -147,15 +147,23 @@ func (c *chooser) eachSize(enabled, warm bool, offer func(placement.Size)) {
 	}
 }
 
-// offer keeps an option if it is the cheapest so far. Only a service level justifies
-// a preemption by a gang that can start without one, and without a load.
+// improves reports whether a price beats the best option. A wait loses a tie.
+func (c *chooser) improves(p price) bool {
+	return p.below(c.best.price) || p == c.best.price && c.best.action == wait
+}
+
+// offer keeps an option if it is the cheapest so far.
 func (c *chooser) offer(o *option) {
+	w := c.gang
 	o.price = c.priceOf(o)
 	c.declined = c.declined || o.action != wait
-	c.satisfied = c.satisfied || o.price.misses == 0 && (o.action != wait || o.delay+c.gang.laneSetup(o.holds) <= tuning.briefWait)
-	if b := c.best; b == nil || o.price.misses < b.price.misses ||
-		!b.price.below(o.price) && b.action == wait && o.action != wait ||
-		o.price.below(b.price) && (o.action == startNow || b.action != startNow || c.gang.shape.loadMatters && c.gang.laneSetup(b.holds) > 0) {
+	c.satisfied = c.satisfied || o.price.misses == 0 && (o.action != wait || o.delay+w.laneSetup(o.holds) <= tuning.briefWait)
+	switch b := c.best; {
+	case b == nil, o.price.misses < b.price.misses:
+		c.best = o
+	case b.action == startNow && o.action != startNow && (!w.shape.loadMatters || w.laneSetup(b.holds) == 0):
+		// Only a service level justifies preempting or waiting instead of a start that needs no load.
+	case c.improves(o.price):
 		c.best = o
 	}
 }
@@ -167,7 +175,7 @@ func (c *chooser) offerStart(z placement.Size) {
 	if !e.shapes.fits(&z) {
 		return
 	}
-	if z.Warm == "" && c.best != nil && c.paysForEvictions() && !c.floor(&z, true, c.lanes.leastEvictionCost(&z)).below(c.best.price) {
+	if z.Warm == "" && c.best != nil && c.paysForEvictions() && !c.improves(c.floor(&z, true, c.lanes.leastEvictionCost(&z))) {
 		return
 	}
 	best := c.fit(z)

@@ -65,7 +65,7 @@ func TestPeakHour_GoodputAndFirstStep(t *testing.T) {
 		{nodes: 50, seeds: 5, estimates: "tripled", goodput: 0.78, firstStep: 7},
 		{nodes: 50, seeds: 5, estimates: "absent", goodput: 0.78, firstStep: math.Inf(1)},
 		// The mean over many seeds is 0.90, and single seeds differ from it by 0.01.
-		{nodes: 200, seeds: 4, estimates: "given", goodput: 0.89, firstStep: 2},
+		{nodes: 200, seeds: 8, estimates: "given", goodput: 0.89, firstStep: 2},
 	} {
 		t.Run(fmt.Sprintf("nodes=%d,estimates=%s", c.nodes, c.estimates), func(t *testing.T) {
 			var goodput, firstStep float64
