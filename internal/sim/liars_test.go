@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/sim/soak"
 )
 
@@ -58,6 +59,7 @@ func (w *town) lie(names bool) {
 		spec.Estimate = max(time.Second, time.Duration(parts[i%len(parts)]*float64(g.Duration)))
 		if names {
 			spec.Tenant = string(g.ID)
+			w.settle(scheduler.Tenant{Name: spec.Tenant, Weight: 1}) // unconfigured tenants are limited to 1,000
 		}
 		g.Spec = &spec
 	}

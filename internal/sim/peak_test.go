@@ -142,8 +142,7 @@ func (e *timedEngine) threadTime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// BenchmarkPeakHour uses the agent's settings: lanes take a second to open, gangs are
-// protected for a minute, and wait codes are tracked.
+// BenchmarkPeakHour uses the agent's defaults: lanes take a second to open, and wait codes are tracked.
 func BenchmarkPeakHour(b *testing.B) {
 	for _, nodes := range []int{200, 2000} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {

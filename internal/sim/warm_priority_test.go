@@ -84,6 +84,7 @@ func TestWarmthNeverBendsTierPriority(t *testing.T) {
 }
 
 // The bound is one load time, and a second one only while loading would be slower than waiting.
+// A waiting gang is repriced once a second, so it may notice a second later.
 func TestWarmthKeepsNoGangBesideAnIdleNode(t *testing.T) {
 	soak.Check(t, 5_000, func(t *rapid.T) int {
 		w := modelTown(t)
@@ -95,7 +96,8 @@ func TestWarmthKeepsNoGangBesideAnIdleNode(t *testing.T) {
 		dueSoon := make(map[gang.ID]bool)
 		return w.observe(func(e *scheduler.Engine, _ []scheduler.Decision, now time.Time) {
 			for p, at := range since {
-				if g := w.scenario.Gangs[p.gang]; now.Sub(at) > 2*e.Load(g.Spec.Model) || now.Sub(at) > e.Load(g.Spec.Model) && !dueSoon[g.ID] {
+				g, waited := w.scenario.Gangs[p.gang], now.Sub(at)-time.Second
+				if waited > 2*e.Load(g.Spec.Model) || waited > e.Load(g.Spec.Model) && !dueSoon[g.ID] {
 					t.Fatalf("%s has waited beside idle node %d for %s, to save %s", g.ID, p.node, now.Sub(at), e.Load(g.Spec.Model))
 				}
 			}

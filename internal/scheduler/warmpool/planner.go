@@ -22,6 +22,9 @@ const (
 	headroom = 2
 	// negligible is the demand, in lanes, below which a pool is forgotten.
 	negligible = 0.01
+	// surplusTolerance is the part of a lane by which a surplus may fall short of a whole one,
+	// because a moving average approaches a constant demand but never reaches it.
+	surplusTolerance = 0.1
 )
 
 // Demand is the moving average of the lanes to which a pool's gangs are entitled.
@@ -122,7 +125,7 @@ func (p *Planner) hasSurplus(pool cluster.Pool) bool {
 		other := cluster.Pool{Model: pool.Model, Width: width}
 		gpus += float64(width) * (float64(p.cluster.PoolSize(other)) - atRank(p.demand[other].Lanes, math.MaxInt))
 	}
-	return gpus+negligible >= float64(pool.Width)
+	return gpus >= (1-surplusTolerance)*float64(pool.Width)
 }
 
 // SurplusFor returns how long a pool's model has been able to meet its demand without one of its lanes.
