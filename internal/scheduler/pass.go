@@ -17,6 +17,8 @@ type pass struct {
 	// blocked counts the blocked gangs of each tier, by rank. The first few are the tier's
 	// front: they may reserve, and pay to evict weights. The others only backfill.
 	blocked []int
+	// extra counts the front gangs that blocked omits, because their reservations gain no share.
+	extra []int
 	// actions counts the starts, preemptions and resizes.
 	actions int
 	// passedOver is set once a gang has been left waiting, and repeat if an action may
@@ -57,7 +59,8 @@ func (e *Engine) resetCalendar() {
 func newPass(e *Engine, number int) *pass {
 	e.resetCalendar()
 	return &pass{
-		e: e, last: number == tuning.maxPasses, order: newOrdering(e, e.runnable), blocked: make([]int, len(e.tiers)),
+		e: e, last: number == tuning.maxPasses, order: newOrdering(e, e.runnable),
+		blocked: make([]int, len(e.tiers)), extra: make([]int, len(e.tiers)),
 		searched: make(map[searchKey]bool), obstacles: make(map[*pending]obstacle),
 	}
 }
@@ -132,7 +135,10 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 		w.flag()
 	}
 	if best != nil {
-		p.reserve(w, best.reservation)
+		if p.reserve(w, best.reservation); p.extra[w.tier.rank] < tuning.extraReservations && p.e.gainsNoShare(w) {
+			p.extra[w.tier.rank]++
+			return true
+		}
 	}
 	if p.blocked[w.tier.rank]++; p.e.cfg.Policy.NoBackfill {
 		p.head = w

@@ -79,6 +79,23 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation) {
 	e.cache.reservationsChanged()
 }
 
+// gainsNoShare reports whether a gang has only reserved its own tenant's GPUs, while a heavier
+// tenant queues in its tier. If such gangs used up the reservations, the heavier tenant would
+// backfill everywhere else and keep its excess. Distant reservations are excluded, because
+// more of them would only hinder backfill.
+func (e *Engine) gainsNoShare(w *pending) bool {
+	if startOf(w.reservation, e.now).Sub(e.now) > tuning.keepPosition {
+		return false
+	}
+	for _, h := range w.reservation.Holds {
+		own := func(s *seat) bool { return s.run != nil && s.run.tenant == w.tenant && s.GPUs&h.GPUs != 0 }
+		if !slices.ContainsFunc(e.runs.byNode[h.Timeline.Node], own) {
+			return false
+		}
+	}
+	return !e.cfg.Policy.Arrival && slices.ContainsFunc(w.tier.lines, func(l *line) bool { return l.gpus > 0 && l.tenant.Usage(0) > w.tenant.Usage(0) })
+}
+
 // holder returns the pending gang that has a reservation, or nil if it belongs to a plan.
 func (q *pendingQueue) holder(r *reservation.Reservation) *pending {
 	if w := q.byID[r.Owner]; w != nil && w.reservation == r {

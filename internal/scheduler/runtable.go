@@ -21,6 +21,7 @@ type runTable struct {
 
 	byID    map[gang.ID]*run // the newest attempt that holds GPUs
 	seats   map[Seat]*seat
+	byNode  map[*cluster.Node][]*seat
 	byEnd   endHeap
 	elastic []*run // those below their preferred size, by start
 	// preempted holds the victims that have ended in the current decision.
@@ -30,7 +31,8 @@ type runTable struct {
 func newRunTable(c *cluster.Cluster, cal *reservation.Calendar, shapes *shapeTable) *runTable {
 	return &runTable{
 		cluster: c, calendar: cal, shapes: shapes,
-		byID: make(map[gang.ID]*run), seats: make(map[Seat]*seat), preempted: make(map[gang.ID]*run),
+		byID: make(map[gang.ID]*run), seats: make(map[Seat]*seat), byNode: make(map[*cluster.Node][]*seat),
+		preempted: make(map[gang.ID]*run),
 	}
 }
 
@@ -76,7 +78,7 @@ func (t *runTable) remove(r *run) {
 // occupy gives GPUs to a seat until an expected time. r may be nil.
 func (t *runTable) occupy(at Seat, r *run, h preemption.Holding, until time.Time) {
 	s, gpus := &seat{r, h}, h.GPUs.Count()
-	t.seats[at] = s
+	t.seats[at], t.byNode[h.Node] = s, append(t.byNode[h.Node], s)
 	t.cluster.Expect(h.Need, max(1, gpus))
 	t.cluster.Take(h.Node, h.GPUs, h.Need)
 	t.calendar.SetUntil(h.Node, h.GPUs, until)
@@ -96,6 +98,9 @@ func (t *runTable) release(at Seat, now time.Time) bool {
 	}
 	r, gpus := s.run, s.GPUs.Count()
 	delete(t.seats, at)
+	if t.byNode[s.Node] = slices.DeleteFunc(t.byNode[s.Node], func(o *seat) bool { return o == s }); len(t.byNode[s.Node]) == 0 {
+		delete(t.byNode, s.Node)
+	}
 	t.cluster.Release(s.Node, s.GPUs, s.Need)
 	t.cluster.Dismiss(s.Need, max(1, gpus))
 	t.calendar.SetUntil(s.Node, s.GPUs, time.Time{})

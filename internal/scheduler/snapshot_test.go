@@ -80,7 +80,7 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		},
 		reflect.TypeFor[modelTable]():              {kept: "learned", derived: "policy opening configured anyLoad"},
 		reflect.TypeFor[pendingQueue]():            {kept: "byID", derived: "shapes backoff reserved unresolved", passing: "orderings"},
-		reflect.TypeFor[runTable]():                {kept: "byID seats byEnd", derived: "cluster calendar shapes elastic", passing: "preempted"},
+		reflect.TypeFor[runTable]():                {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode elastic", passing: "preempted"},
 		reflect.TypeFor[planTable]():               {kept: "all preemptions"},
 		reflect.TypeFor[maintenance]():             {kept: "planned closed", derived: "cluster calendar nextChange"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},

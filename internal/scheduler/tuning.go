@@ -4,8 +4,9 @@ import "time"
 
 // tuning holds the constants of the scheduling rules. docs/scheduling.md explains them.
 var tuning = struct {
-	// reservations is the number of blocked gangs per tier that may reserve GPUs.
-	reservations int
+	// reservations is the number of blocked gangs per tier that may reserve GPUs. Up to
+	// extraReservations more may reserve the GPUs of their own tenant.
+	reservations, extraReservations int
 	// keepPosition is how long a gang must lead its tier to keep that position.
 	keepPosition time.Duration
 	// urgentWithin is the slack below which a deadline or target_wait affects the order.
@@ -59,7 +60,7 @@ var tuning = struct {
 	// sampledVictims runs in each pool.
 	sampledVictims, spareVictims int
 }{
-	reservations:     4,
+	reservations: 4, extraReservations: 32,
 	keepPosition:     5 * time.Minute,
 	urgentWithin:     10 * time.Minute,
 	overtakenTargets: 4,

@@ -83,6 +83,23 @@ func TestTargetWait_KeepsFairSharesBesideAHeavyTenant(t *testing.T) {
 	}
 }
 
+// Tenant b's gangs are wider and shorter, so its own GPUs are always the first to be freed.
+func TestFairShare_HoldsAgainstAFloodOfNarrowGangs(t *testing.T) {
+	for _, nodes := range []int{4, 8} {
+		source := nodesBlock(nodes) + block(`tenant "b"`, "weight = 3") +
+			block(`gang "long"`, `tenant = "a"; gpus = 1; count = 1000; every = "2ms"; duration = "60s"`) +
+			block(`gang "short"`, `tenant = "a"; gpus = 1; count = 1000; at = "1ms"; every = "2ms"; duration = "30s"`) +
+			block(`gang "b"`, `tenant = "b"; gpus = 4; count = 2000; at = "58s"; duration = "15s"`)
+		held := make(map[string]float64)
+		for _, l := range simulateSource(t, source, 30*time.Minute) {
+			held[l.Gang.Spec.Tenant] += l.Held
+		}
+		if held["b"] < 2*held["a"] {
+			t.Errorf("GPU-seconds by tenant on %d nodes: %v; b has three times the weight", nodes, held)
+		}
+	}
+}
+
 func simulateSource(t *testing.T, source string, until time.Duration) []Life {
 	t.Helper()
 	s, err := config.ParseScenario("case.hcl", []byte(source))
