@@ -144,7 +144,7 @@ func (e *timedEngine) threadTime() time.Duration {
 
 // BenchmarkPeakHour uses the agent's defaults: lanes take a second to open, and wait codes are tracked.
 func BenchmarkPeakHour(b *testing.B) {
-	for _, nodes := range []int{200, 2000} {
+	for _, nodes := range []int{10, 50, 200, 2000} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
