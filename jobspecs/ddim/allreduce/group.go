@@ -167,6 +167,10 @@ func addBlocks(blocks [][]byte, n int) ([]float64, error) {
 
 // Gather brings one block of each rank to rank 0, which gets them in rank order; the others get nil as soon as theirs is sent.
 func (g *Group) Gather(ctx context.Context, block []byte) ([][]byte, error) {
+	if ctx.Err() != nil { // await's select may prefer a block that has already arrived
+		g.breakUp(context.Cause(ctx))
+		return nil, g.Err()
+	}
 	number := g.number
 	g.number++
 	if g.cfg.Rank != 0 {
