@@ -69,6 +69,12 @@ type Checkpoint struct {
 	StallTimeout time.Duration  `json:"stall_timeout_ns,omitempty"`
 	Retain       *time.Duration `json:"retain_ns,omitempty"`
 	ResumeFrom   string         `json:"resume_from,omitempty"`
+
+	Signal     string        `json:"signal,omitempty"`
+	StopSignal string        `json:"stop_signal,omitempty"`
+	Settle     time.Duration `json:"settle_ns,omitempty"`
+	Layout     string        `json:"layout,omitempty"`
+	Keep       string        `json:"keep,omitempty"`
 }
 
 // HangTimeouts bound how long a runner may report no progress. Zero means the default.

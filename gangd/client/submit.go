@@ -63,6 +63,13 @@ type CheckpointRequest struct {
 	StallTimeout Duration  `json:"stall_timeout,omitempty" jsonschema:"How long a save or download may make no progress; at least 15s. Default: 2m"`
 	Retain       *Duration `json:"retain,omitempty" jsonschema:"How long checkpoints outlive a failed or cancelled gang; at most 720h. Default: 24h after a failure only"`
 	ResumeFrom   string    `json:"resume_from,omitempty" jsonschema:"ID of an ended gang of the same tenant whose retained checkpoint to start from"`
+
+	// These override the settings of a template with protocol "none".
+	Signal     string   `json:"signal,omitempty" jsonschema:"Signal that requests a periodic save, or none"`
+	StopSignal string   `json:"stop_signal,omitempty" jsonschema:"Signal that requests the last save of an attempt, or none"`
+	Settle     Duration `json:"settle,omitempty" jsonschema:"How long files must be unchanged to count as complete; 10ms to 1m"`
+	Layout     string   `json:"layout,omitempty" jsonschema:"Which ranks share a directory: merged, auto, per_rank or shared"`
+	Keep       string   `json:"keep,omitempty" jsonschema:"Which saves a checkpoint contains: all or newest"`
 }
 
 // Duration is a time.Duration that is encoded as a string, such as "1h30m".

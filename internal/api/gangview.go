@@ -56,6 +56,7 @@ func GangView(g gang.Status) client.Gang {
 		HasCheckpointData: g.Saves,
 		RetainedUntil:     g.RetainedUntil,
 		CheckpointError:   g.CheckpointError,
+		CheckpointWarning: g.CheckpointWarning,
 		Attempts:          viewAll(g.Attempts, attemptView),
 		Artifact:          viewOptional(g.Artifact, artifactView),
 		Thumbnail:         viewOptional(g.Thumbnail, artifactView),
@@ -125,7 +126,10 @@ func filesView(files map[string]gang.Artifact) map[string]client.Artifact {
 func sizeView(s gang.Size) client.Size { return client.Size{GPUs: s.GPUs, Run: s.Run} }
 
 func checkpointView(c gang.Checkpoint) client.Checkpoint {
-	return client.Checkpoint{Every: c.Every, Cost: c.Cost, Restore: c.Restore, StallTimeout: c.StallTimeout, Retain: c.Retain, ResumeFrom: string(c.ResumeFrom)}
+	return client.Checkpoint{
+		Every: c.Every, Cost: c.Cost, Restore: c.Restore, StallTimeout: c.StallTimeout, Retain: c.Retain, ResumeFrom: string(c.ResumeFrom),
+		Signal: c.Signal, StopSignal: c.StopSignal, Settle: c.Settle, Layout: c.Layout, Keep: c.Keep,
+	}
 }
 
 func memberView(m gang.Member) client.Member {

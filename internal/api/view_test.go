@@ -16,6 +16,7 @@ import (
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
 	"gang.Saved.FileLists": "storage format",
+	"gang.Saved.Trees":     "storage format",
 	"gang.Spec.Training":   "only selects nodes during an upgrade",
 	"gang.Spec.Warmup":     "shown in the name of the gang",
 
@@ -147,7 +148,7 @@ func fullRequest() client.GangRequest {
 		StartTimeout: minute, StepTimeout: minute, FinishTimeout: minute,
 		Elastic:    map[string]client.Duration{"8": 2 * minute, "16": minute},
 		Topology:   client.Topology{Require: "spine", Prefer: "leaf", Segment: 2},
-		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc"},
+		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc", Signal: "SIGUSR2", StopSignal: "none", Settle: client.Duration(time.Second), Layout: "merged", Keep: "newest"},
 		Params:     map[string]any{"prompt": "a ${literal} boat"},
 
 		Array: "0-3%2", After: []string{"a-3o0im9bc"}, AfterAny: []string{"b-3o0im9bc"}, Inputs: map[string]string{"image": "c-3o0im9bc[i].thumbnail"},

@@ -8,7 +8,7 @@ import (
 
 // checkpointDetails shows why a checkpoint failed, where it came from and how long it is retained.
 func (t *terminal) checkpointDetails(g client.Gang) string {
-	rows := [][2]string{{"Error", g.CheckpointError}}
+	rows := [][2]string{{"Error", g.CheckpointError}, {"Warning", g.CheckpointWarning}}
 	if latest := g.LatestCheckpoint(); latest != nil {
 		rows = append(rows, [2]string{"Inherited from", latest.FromGang})
 		if block := t.resumeBlock(g); block != "" {
@@ -18,6 +18,17 @@ func (t *terminal) checkpointDetails(g client.Gang) string {
 		}
 	}
 	return keyValues(rows)
+}
+
+// checkpointWarning says why a gang that has not ended may lose work, or returns "".
+func checkpointWarning(g client.Gang) string {
+	switch {
+	case g.State.Terminal():
+		return ""
+	case g.CheckpointError != "" && g.CheckpointWarning != "":
+		return g.CheckpointError + "; " + g.CheckpointWarning
+	}
+	return g.CheckpointError + g.CheckpointWarning
 }
 
 // resumeBlock returns the HCL that continues g in a new gang, or "" if no checkpoint is retained.

@@ -35,6 +35,8 @@ type followed struct {
 	tenths int
 	stage  string
 	ended  bool
+	// warning is the last checkpoint warning that was printed.
+	warning string
 	// elements is set if it stands for a whole array.
 	elements []client.Gang
 }
@@ -167,8 +169,24 @@ func (f *follower) apply(u update) bool {
 		g.said = now
 		f.say(g, changeText(g.Gang))
 	}
+	f.warn(g)
 	f.plainProgress(g)
 	return false
+}
+
+// warn prints each new checkpoint warning, and its end.
+func (f *follower) warn(g *followed) {
+	warning := checkpointWarning(g.Gang)
+	switch {
+	case warning == g.warning:
+	case warning != "":
+		f.say(g, "warning: "+warning)
+	case g.LatestCheckpoint() != nil:
+		f.say(g, "checkpoint saved")
+	default:
+		f.say(g, "the program now handles the checkpoint signal")
+	}
+	g.warning = warning
 }
 
 // changeText says in a line where a gang stands, without what changes at

@@ -115,6 +115,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 	}
 	return append(pairs, [][2]string{
 		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Checkpoint", t.savedText(g)},
+		{"Warning", checkpointWarning(g)},
 		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)},
 	}...)
 }

@@ -20,8 +20,8 @@ func (r *bodyReader) checkpoint(body hcl.Body, into *gang.Checkpoint, more ...at
 	}, more...))
 }
 
-// retentionAttributes belong to the checkpoint block of a gang, but not of a video model.
-func retentionAttributes(into *gang.Checkpoint) []attribute {
+// gangCheckpointAttributes belong to the checkpoint block of a gang, but not of a video model.
+func gangCheckpointAttributes(into *gang.Checkpoint) []attribute {
 	return []attribute{
 		{name: "retain", set: func(v cty.Value) error {
 			into.Retain = new(time.Duration)
@@ -37,6 +37,11 @@ func retentionAttributes(into *gang.Checkpoint) []attribute {
 			}
 			return nil
 		}},
+		{name: "signal", set: oneOf(&into.Signal, gang.CheckpointSignals...)},
+		{name: "stop_signal", set: oneOf(&into.StopSignal, gang.CheckpointSignals...)},
+		{name: "settle", set: durationInRange(&into.Settle, gang.MinSettle, gang.MaxSettle)},
+		{name: "layout", set: oneOf(&into.Layout, gang.CheckpointLayouts...)},
+		{name: "keep", set: oneOf(&into.Keep, gang.CheckpointKeeps...)},
 	}
 }
 

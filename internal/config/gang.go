@@ -126,7 +126,7 @@ func (r *gangReader) demand(body hcl.Body, spec *gang.Spec, more []attribute, bl
 		nested{kind: "topology", read: func(b *hcl.Block) { inner.add("topology", r.topology(b.Body, &spec.Topology)) }},
 		nested{kind: "checkpoint", read: func(b *hcl.Block) {
 			spec.Checkpoint = new(gang.Checkpoint)
-			inner.add("checkpoint", r.checkpoint(b.Body, spec.Checkpoint, retentionAttributes(spec.Checkpoint)...))
+			inner.add("checkpoint", r.checkpoint(b.Body, spec.Checkpoint, gangCheckpointAttributes(spec.Checkpoint)...))
 		}},
 	)...)
 	spec.Pinned = !preemptible

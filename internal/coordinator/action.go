@@ -56,6 +56,7 @@ type (
 		Overrides     *gang.Overrides
 		Pins          gang.Pins
 		Pipeline      *gang.PipelineRun
+		Checkpoint    gang.CheckpointOptions
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
 		// Accepted is the gang's time of acceptance, which locates its logs.
@@ -75,6 +76,10 @@ type (
 		// For protocol "none": with Barrier, keepers upload only on Collect. Urgent
 		// means that the attempt ends even if the checkpoint fails.
 		Barrier, Collect, Urgent bool
+		// Passive collects the program's own saves, and sends no signal.
+		Passive bool
+		// CommittedStep is that of the attempt's newest checkpoint, or 0.
+		CommittedStep int
 	}
 	// CommitRun has member 0 make a checkpoint of the shards of all members, and
 	// remove what is older and not to be kept. Its own may not be among them: it knows them.

@@ -38,7 +38,9 @@ type attempt struct {
 	grace *grace
 
 	watch *rankhealth.Watch
-	cause causeState
+	// lastLines quote each member's latest output, if the gang is mute and has a step_timeout.
+	lastLines map[int]string
+	cause     causeState
 	// failure is empty unless the attempt has failed.
 	failure failure.Kind
 	// blamed are the nodes on which it failed.

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
@@ -13,7 +14,20 @@ func (l *lane) lacks(g *entry) gang.Capabilities {
 	if g.resumed != nil && g.resumed.FileLists {
 		required = append(required, gang.CapabilityFileCheckpoints)
 	}
+	if g.resumed != nil && g.resumed.Trees {
+		required = append(required, gang.CapabilityCheckpointTrees)
+	}
 	return l.capabilities.Missing(required)
+}
+
+// allKeepers reports whether all members' keepers have a capability.
+func (g *entry) allKeepers(c gang.Capability) bool {
+	return !slices.ContainsFunc(g.lanes, func(l *lane) bool { return !l.capabilities.Has(c) })
+}
+
+// anyKeeper reports whether some member's keeper has a capability.
+func (g *entry) anyKeeper(c gang.Capability) bool {
+	return slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.capabilities.Has(c) })
 }
 
 // outdatedKeeper requeues a gang away from a node whose keeper would run it incorrectly. This is not a

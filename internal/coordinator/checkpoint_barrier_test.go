@@ -16,7 +16,7 @@ type barrierWorld struct {
 	order   SaveRun // the latest
 }
 
-func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
+func startMuteGang(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w := &barrierWorld{world: ready(t, 45, 2, 1)}
 	w.mute, w.runSteps = true, 1_000_000
 	w.onSave = func(k *simKeeper, a SaveRun) {
@@ -25,9 +25,19 @@ func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
 		}
 	}
 	spec := saver("background", 16, 8)
-	spec.Checkpoint.Every, spec.MaxRun = every, maxRun
+	edit(&spec)
 	w.id = w.submit(spec)
+	return w
+}
+
+// newBarrierWorld runs a program with a signal handler until it is first signalled.
+func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
+	w := startMuteGang(t, func(s *gang.Spec) { s.Checkpoint.Every, s.MaxRun = every, maxRun })
 	w.until(2, "the order to save", func() bool { return w.members[0] != nil && w.members[1] != nil })
+	if w.order.Passive {
+		w.status(0, KeeperSaveStatus{HasHandler: true})
+		w.until(2, "the signal", func() bool { return !w.order.Passive })
+	}
 	return w
 }
 

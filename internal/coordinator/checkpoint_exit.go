@@ -41,14 +41,10 @@ func (k *checkpointer) restartInterrupted(g *entry) bool {
 	if g.interruption == "" || g.saving != nil {
 		return false
 	}
-	mode := scheduler.Hard
-	if s := g.rec.Newest(); s != nil && s.Attempt == g.rec.Attempt {
-		mode = scheduler.Graceful
-	}
 	if g.grace == nil {
 		g.grace = &grace{kind: graceDeadline, stop: scheduler.Stop{Cause: causeSignalExit}}
 	}
-	k.endGrace(g, mode)
+	k.endGrace(g, g.stopMode())
 	return true
 }
 

@@ -71,7 +71,7 @@ func (w *world) uploading(cause string) (gang.ID, *simKeeper) {
 	id, keepers := w.running(2, spec)
 	k := keepers[0]
 	w.tell(KeeperStage{Keeper: k.id(), Run: k.run, Stage: "write"})
-	w.tell(KeeperStoreWait{k.id(), k.run, true, cause})
+	w.tell(KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: cause})
 	return id, k
 }
 
@@ -83,7 +83,7 @@ func TestResultWaitsForTheBlobStore(t *testing.T) {
 	w.elapse(50 * time.Minute) // beyond max_run and finish_timeout
 	w.wantWaitReason(id, gang.CodeBlobStore, cause)
 	w.wantProblem(string(id), cause)
-	w.tell(KeeperStoreWait{k.id(), k.run, true, ""})
+	w.tell(KeeperStoreWait{Keeper: k.id(), Run: k.run, Result: true, Err: ""})
 	w.wantWaitReason(id, "")
 	w.succeedsIn(id, 1)
 	w.succeedsIn(preemptor, 1)
@@ -107,7 +107,7 @@ func TestDownloadOutageSpendsNoRetry(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 1, 2, 2)
 			g := w.downloading()
-			w.tell(KeeperStoreWait{g.lanes[1].keeper(), g.run(), false, "connection refused"})
+			w.tell(KeeperStoreWait{Keeper: g.lanes[1].keeper(), Run: g.run(), Result: false, Err: "connection refused"})
 			w.elapse(downloadOutageTimeout - 2*time.Minute)
 			w.wantWaitReason(g.rec.ID, gang.CodeBlobStore, "member 1")
 			end(w, g)

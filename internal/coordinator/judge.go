@@ -44,7 +44,14 @@ func (c *Core) judge(g *entry, f rankhealth.Finding) {
 }
 
 // judgeSilence has a gang judged by what is not heard of it.
-func (c *Core) judgeSilence(g *entry) { c.judge(g, c.watched(g).Silence(c.now, c.busy(g))) }
+func (c *Core) judgeSilence(g *entry) {
+	if !g.reportsActivity() {
+		c.judge(g, c.watched(g).Silence(c.now, c.busy(g)))
+	} else if f := c.watched(g).Inactivity(c.now, c.now.Sub(g.runBegan), c.busy(g)); f.Kind == rankhealth.Hang {
+		f.Why += "; " + g.lastOutput()
+		c.judge(g, f)
+	}
+}
 
 // busy is what keeps a gang's ranks from going on.
 func (c *Core) busy(g *entry) rankhealth.Busy {

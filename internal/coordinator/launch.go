@@ -215,7 +215,7 @@ func (c *Core) startMember(g *entry, member int) {
 	l.order = orderRun
 	order := g.memberRun(l, member)
 	order.Params, order.Inputs, order.Resume, order.Prefetch = g.spec.Params, g.spec.Inputs, g.resumed, l.prefetching()
-	order.Pipeline = c.gangs.pipelineRun(g)
+	order.Pipeline, order.Checkpoint = c.gangs.pipelineRun(g), g.spec.CheckpointOptions()
 	order.LostAfter, order.MaxRun = l.lostAfter(), g.runTimeLeft()
 	if member > 0 {
 		order.MasterAddress, order.MasterPort = g.lanes[0].address, g.lanes[0].port

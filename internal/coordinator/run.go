@@ -50,6 +50,8 @@ func (c *Core) observeKeeper(in keeperWord) {
 		c.prefetched(l, in)
 	case KeeperCheckpointProgress:
 		c.checkpoints.progressed(l, in)
+	case KeeperActivity:
+		c.activity(l, in)
 	case KeeperStoreWait:
 		c.storeWaitChanged(l, in)
 	case KeeperClocks:

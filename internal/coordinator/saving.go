@@ -50,6 +50,8 @@ type checkpointState struct {
 	writing []gang.Saved
 	// saveAt is when the next checkpoint may begin.
 	saveAt time.Time
+	// passiveAt is when one may begin that sends no signal; zero for never.
+	passiveAt time.Time
 	// listingCheckpoints: the blob store may hold checkpoints that the record lacks.
 	listingCheckpoints bool
 	// interruption is set once a rank has exited in response to a checkpoint signal.
@@ -89,7 +91,7 @@ func (g *entry) canSave() bool { return g.spec.Checkpoint != nil && g.rec.State 
 // saveInTurn begins a checkpoint where one is due: after each step where that costs
 // little, else as often as it may, or as its user wants it.
 func (k *checkpointer) saveInTurn(g *entry) {
-	if g.canSave() && g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && !k.now.Before(g.saveAt) {
+	if g.canSave() && g.saving == nil && (g.grace == nil || g.grace.is(gracePatient)) && (!k.now.Before(g.saveAt) || g.passiveDue(k.now)) {
 		k.save(g, false)
 	}
 }
@@ -109,9 +111,9 @@ func (k *checkpointer) save(g *entry, hold bool) bool {
 		by: k.now.Add(time.Duration(step-g.fastest)*g.pace + g.spec.StallTimeout()),
 	}
 	if g.mute {
-		g.fastest = step
-		g.saving.barrier = &saveBarrier{members: make([]*KeeperSaveStatus, len(g.lanes))}
-		k.noteSaved(g)
+		g.fastest, g.passiveAt = step, zeroTime
+		g.saving.barrier = &saveBarrier{members: make([]*KeeperSaveStatus, len(g.lanes)), passive: !hold && k.now.Before(g.saveAt)}
+		k.noteSaved(g, k.now)
 	}
 	for _, l := range g.lanes {
 		k.act(g.saveOrder(l))
@@ -126,7 +128,7 @@ func (g *entry) becomeMute(now time.Time) {
 		return
 	}
 	g.mute = true
-	g.saveAt = now.Add(g.saveEvery())
+	g.saveAt, g.passiveAt = now.Add(g.saveEvery()), now.Add(firstLook)
 	if s := g.rec.Newest(); s != nil {
 		g.fastest = s.Step
 	}
@@ -166,17 +168,18 @@ func (g *entry) stepAhead(now time.Time) int {
 // stepDone notes what is saved with a step, once all ranks have completed it.
 func (k *checkpointer) stepDone(g *entry, slowest int) {
 	if s := g.saving; s != nil && s.phase == saveOrdered && slowest >= s.step {
-		k.noteSaved(g)
+		k.noteSaved(g, k.now)
 	}
 }
 
-func (k *checkpointer) noteSaved(g *entry) {
+// noteSaved describes the checkpoint of the state at the given time.
+func (k *checkpointer) noteSaved(g *entry, at time.Time) {
 	s := g.saving
 	s.phase, s.doneAt = saveUploading, k.now
 	s.of = gang.Saved{
-		Attempt: g.rec.Attempt, Step: s.step, Steps: g.progress.Steps, At: gang.Millis(k.now), GPUs: g.rec.Members.GPUs(),
-		RunMillis: k.engine.Done(g.rec.ID, k.now).Milliseconds(),
-		FileLists: g.mute && slices.ContainsFunc(g.lanes, func(l *lane) bool { return l.capabilities.Has(gang.CapabilityFileCheckpoints) }),
+		Attempt: g.rec.Attempt, Step: s.step, Steps: g.progress.Steps, At: gang.Millis(at), GPUs: g.rec.Members.GPUs(),
+		RunMillis: k.engine.Done(g.rec.ID, at).Milliseconds(),
+		FileLists: g.mute && g.anyKeeper(gang.CapabilityFileCheckpoints), Trees: g.mute && g.anyKeeper(gang.CapabilityCheckpointTrees),
 	}
 }
 
@@ -217,6 +220,7 @@ func (k *checkpointer) retrySave(g *entry) {
 	old, patient := g.saving, g.grace.is(gracePatient)
 	if g.mute { // it would fail again, and at once
 		g.saving, g.saveAt = nil, k.now.Add(g.saveEvery())
+		g.schedulePassive(old, k.now.Add(saveAgain))
 		if g.grace != nil && !patient {
 			k.endGrace(g, scheduler.Hard)
 		}
@@ -245,7 +249,7 @@ func (k *checkpointer) shardsSaved(l *lane, in KeeperSaved) {
 		all = append(all, shards...)
 	}
 	if s.phase == saveOrdered { // its steps were not heard of yet
-		k.noteSaved(g)
+		k.noteSaved(g, k.now)
 	}
 	s.phase = saveCommitting
 	g.writing = append(g.writing[max(0, len(g.writing)-gang.MaxSaved+1):], s.of)
@@ -277,6 +281,7 @@ func (k *checkpointer) committed(in KeeperCommitted) {
 	took := k.now.Sub(s.doneAt)
 	k.estimator.saved(g, took)
 	g.saveAt = k.now.Add(savePause * took)
+	g.schedulePassive(s, k.now.Add(max(saveAgain, savePause*took)))
 	if next := s.began.Add(g.saveEvery()); next.After(g.saveAt) {
 		g.saveAt = next
 	}

@@ -26,6 +26,8 @@ type KeeperStoreWait struct {
 	Run Run
 	// Result is set for the upload of the result, and unset for downloads before the run.
 	Result bool
+	// Locked means that it waits for an earlier attempt's lock on the template's checkpoint_dir instead.
+	Locked bool
 	Err    string
 }
 
@@ -36,6 +38,7 @@ type storeWait struct {
 	cause  string // empty unless it waits now
 	since  time.Time
 	result bool // its ranks have finished; stays set after the wait
+	locked bool
 }
 
 func (l *lane) waitsForStore() bool { return l.storeWait.cause != "" && l.reached < partDone }
@@ -73,7 +76,9 @@ func (c *Core) storeWaitChanged(l *lane, in KeeperStoreWait) {
 	}
 	if in.Err != "" && l.storeWait.cause == "" {
 		l.storeWait.since = c.now
-		c.health.suspectStore(l.rec.Node)
+		if l.storeWait.locked = in.Locked; !in.Locked {
+			c.health.suspectStore(l.rec.Node)
+		}
 		c.note("gang is waiting for the blob store", "gang", g.rec.ID, "node", c.nodes.Name(l.rec.Node), "error", elide(in.Err, maxCause))
 	}
 	l.storeWait.cause, l.storeWait.result, g.storeOutage = elide(in.Err, maxCause), in.Result, true
@@ -104,11 +109,13 @@ func (c *Core) storeDeadline(g *entry) bool {
 }
 
 func (c *Core) describeStoreWait(l *lane) string {
-	transfer := "download its inputs or checkpoint from"
+	goal := "download its inputs or checkpoint from the blob store"
 	if l.storeWait.result {
-		transfer = "upload its result to"
+		goal = "upload its result to the blob store"
+	} else if l.storeWait.locked {
+		goal = "use its checkpoint_dir"
 	}
-	return fmt.Sprintf("member %d on %s is waiting to %s the blob store: %s", l.rec.Member, c.nodes.Name(l.rec.Node), transfer, l.storeWait.cause)
+	return fmt.Sprintf("member %d on %s is waiting to %s: %s", l.rec.Member, c.nodes.Name(l.rec.Node), goal, l.storeWait.cause)
 }
 
 // storeWaitDetail says why a placed gang waits for the blob store, or returns "".

@@ -26,6 +26,8 @@ type Template struct {
 	Requirements *feasibility.Requirements
 	// Training is true if it requires gang.CapabilityTraining.
 	Training bool
+	// RunnerProtocol is true if its ranks speak the runner protocol.
+	RunnerProtocol bool
 	// Image is the OCI reference of the container that its ranks run in, or empty.
 	Image string
 	// Overrides is nil if gangs may override nothing.
@@ -36,6 +38,14 @@ type Template struct {
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.Need, t.Training
+}
+
+// Admit refuses a gang that sets what the template does not allow or would ignore.
+func (t Template) Admit(s *gang.Spec) error {
+	if t.RunnerProtocol && s.CheckpointOptions() != (gang.CheckpointOptions{}) {
+		return gang.RefuseField("checkpoint", `signal, stop_signal, settle, layout and keep require a template with protocol = "none"; remove them`)
+	}
+	return t.Overrides.Admit(s)
 }
 
 // ErrTemplateVersion is wrapped by errors of Nomad where a template is no

@@ -22,6 +22,9 @@ const (
 	CapabilityPipelines Capability = "pipelines"
 	// CapabilityAutonomy means that the keeper can run without a lease.
 	CapabilityAutonomy Capability = "autonomy"
+	// CapabilityCheckpointTrees means that the keeper preserves whole checkpoint directories, applies
+	// a gang's CheckpointOptions, obeys passive saves and reports its program's activity.
+	CapabilityCheckpointTrees Capability = "checkpoint_trees"
 )
 
 // Capabilities is a set of capabilities.
@@ -37,6 +40,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityPins,
 		CapabilityPipelines,
 		CapabilityAutonomy,
+		CapabilityCheckpointTrees,
 	}
 }
 
@@ -54,6 +58,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if s.Training {
 		required = append(required, CapabilityTraining)
+	}
+	if s.CheckpointOptions() != (CheckpointOptions{}) {
+		required = append(required, CapabilityCheckpointTrees)
 	}
 	return required
 }

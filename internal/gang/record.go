@@ -165,6 +165,8 @@ type Record struct {
 	RetainedUntil int64 `json:"retained_until_ms,omitempty"`
 	// CheckpointError says why the latest save or restore failed. A successful save clears it.
 	CheckpointError string `json:"checkpoint_error,omitempty"`
+	// CheckpointWarning says why a resume may be incomplete although saves succeed.
+	CheckpointWarning string `json:"checkpoint_warning,omitempty"`
 	// Attempts are the last ones that have ended, the latest last.
 	Attempts []Attempt `json:"attempts,omitempty"`
 	// Artifact and Thumbnail are the result, once it is durable.

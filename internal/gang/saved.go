@@ -21,6 +21,8 @@ type Saved struct {
 	GPUs int `json:"gpus,omitempty"`
 	// FileLists means that only a keeper with CapabilityFileCheckpoints can restore it.
 	FileLists bool `json:"file_lists,omitempty"`
+	// Trees means that only a keeper with CapabilityCheckpointTrees can restore it.
+	Trees bool `json:"trees,omitempty"`
 	// FromGang and FromAttempt locate a checkpoint that another gang saved. Attempt is then 0.
 	FromGang    ID  `json:"from_gang,omitempty"`
 	FromAttempt int `json:"from_attempt,omitempty"`

@@ -68,6 +68,7 @@ type Checkpoint struct {
 	Retain *time.Duration `json:"retain_ns,omitempty"`
 	// ResumeFrom names an ended gang of the same tenant whose checkpoint this gang starts from.
 	ResumeFrom ID `json:"resume_from,omitempty"`
+	CheckpointOptions
 }
 
 // Need is what a member takes of its node beside GPUs; 0 is nothing. Who asks for

@@ -15,6 +15,10 @@ type HangTimeouts struct {
 	Finish time.Duration `json:"finish_ns,omitempty"`
 }
 
+// ActivityInterval is how often a keeper reports the progress of transfers, and the activity
+// of a program with protocol "none".
+const ActivityInterval = 2 * time.Second
+
 // Defaults and limits of the checkpoint block.
 const (
 	DefaultStallTimeout = 2 * time.Minute

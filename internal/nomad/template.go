@@ -50,6 +50,8 @@ type Template struct {
 	Requirements *feasibility.Requirements
 	// Training is true if it requires gang.CapabilityTraining.
 	Training bool
+	// RunnerProtocol is true if its ranks speak the runner protocol.
+	RunnerProtocol bool
 	// Image is the OCI reference of the container that its ranks run in, or empty.
 	Image string
 	// Overrides is nil if gangs may override nothing.
@@ -97,6 +99,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
 	task := job.TaskGroups[0].Tasks[0]
+	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil
 }

@@ -82,6 +82,7 @@ job "finetune" {
           "--step-seconds=${GANGD_PARAM_step_seconds}",
         ])
 
+        checkpoint_layout = "merged"
         checkpoint_signal = "SIGUSR1"
         stop_signal       = "SIGTERM"
 

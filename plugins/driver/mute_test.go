@@ -57,13 +57,14 @@ func (l *lab) commit(saved *linkpb.ShardsSaved, model string) (key string, of []
 		defer store.Close()
 		err = store.ReadManifest(l.t.Context(), m.Point().Key(), &m)
 	}
+	var trees []checkpoint.Tree
 	if err == nil {
-		of, err = m.Files(l.t.Context(), store)
+		trees, err = m.Trees(l.t.Context(), store)
 	}
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	return m.Point().Key(), of
+	return m.Point().Key(), checkpoint.Files(trees)
 }
 
 // resume has the lane go on from a checkpoint, in the second attempt.

@@ -141,6 +141,9 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 		return coordinator.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable, Damaged: m.Damaged, BadInput: m.BadInput}
 	case *linkpb.KeeperReport_CheckpointProgress:
 		return coordinator.KeeperCheckpointProgress{Keeper: from, Run: runOf(r.CheckpointProgress.Gang, r.CheckpointProgress.Attempt)}
+	case *linkpb.KeeperReport_Activity:
+		m := r.Activity
+		return coordinator.KeeperActivity{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), LastLine: m.LastLine}
 	case *linkpb.KeeperReport_Clocks:
 		return coordinator.KeeperClocks{Keeper: from, GPU: r.Clocks.GpuUuid, HeldBy: r.Clocks.Reasons}
 	case *linkpb.KeeperReport_Result:
@@ -156,7 +159,7 @@ func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
 	switch r := report.(type) {
 	case *linkpb.KeeperReport_StoreWait:
 		m := r.StoreWait
-		return coordinator.KeeperStoreWait{Keeper: from, Run: runOf(m.Gang, m.Attempt), Result: m.Result, Err: m.Error}
+		return coordinator.KeeperStoreWait{Keeper: from, Run: runOf(m.Gang, m.Attempt), Result: m.Result, Locked: m.Locked, Err: m.Error}
 	case *linkpb.KeeperReport_Error:
 		m := r.Error
 		return coordinator.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
@@ -351,7 +354,7 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 	case coordinator.SaveRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
-			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent}}}
+			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, CommittedStep: new(uint32(a.CommittedStep))}}}
 	case coordinator.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case coordinator.YieldRun:
@@ -382,6 +385,9 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	if a.Pipeline != nil {
 		run.Pipeline = gang.Encode(a.Pipeline)
 	}
+	if a.Checkpoint != (gang.CheckpointOptions{}) {
+		run.CheckpointOptions = gang.Encode(a.Checkpoint)
+	}
 	if a.Overrides != nil {
 		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides)
 	}
@@ -392,6 +398,8 @@ func saveStatus(from coordinator.Keeper, m *linkpb.SaveStatus) coordinator.Keepe
 	return coordinator.KeeperSaveStatus{
 		Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step),
 		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Linger: programWait(m.LingerMillis),
+		Signalled: m.Signalled, HasHandler: m.HasHandler, Unhandled: m.Unhandled, Idle: m.Idle, Unanswered: m.Unanswered,
+		Crash: m.Crash, Warning: m.Warning, SettledFor: time.Duration(min(m.SettledMillis, maxMillis)) * time.Millisecond,
 	}
 }
 

@@ -69,7 +69,7 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 	specs = slices.Clone(specs)
 	for i := range specs {
 		checked[specs[i].Template].Fill(&specs[i])
-		if err := checked[specs[i].Template].Overrides.Admit(&specs[i]); err != nil {
+		if err := checked[specs[i].Template].Admit(&specs[i]); err != nil {
 			return in, gang.NameRefused(specs[i].Name, err)
 		}
 		if err := pin(&specs[i], checked[specs[i].Template].Image); err != nil {

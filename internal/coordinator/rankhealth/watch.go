@@ -155,9 +155,12 @@ func (w *Watch) Step(now time.Time, number, n int, steps ...Step) Finding {
 // SaveProgressed notes that checkpoint data is moving, which the ranks may be waiting for.
 func (w *Watch) SaveProgressed(now time.Time) { w.saved = now }
 
-// Silence says whether nothing was heard for too long. It is to be asked from time to
-// time: a time in which it was not is nobody's fault but the asker's.
-func (w *Watch) Silence(now time.Time, busy Busy) Finding {
+// Active notes a sign of life from a program that reports no steps.
+func (w *Watch) Active(now time.Time) { w.last = now }
+
+// quiet returns the time since the last sign of life. It must be called regularly, and does not
+// count longer gaps between calls.
+func (w *Watch) quiet(now time.Time, busy Busy) time.Duration {
 	if unseen := now.Sub(w.looked); unseen > blink {
 		if w.last = w.last.Add(unseen); w.last.After(now) {
 			w.last = now
@@ -166,9 +169,22 @@ func (w *Watch) Silence(now time.Time, busy Busy) Finding {
 	w.looked = now
 	if busy == Held {
 		w.last = now
+	}
+	return min(now.Sub(w.last), now.Sub(w.saved))
+}
+
+// Inactivity is Silence for a program that reports no steps, and has run for so long.
+func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding {
+	quiet := w.quiet(now, busy)
+	if ran <= w.Timeouts.Start || quiet <= w.Timeouts.Step+gang.ActivityInterval {
 		return Finding{}
 	}
-	quiet := min(now.Sub(w.last), now.Sub(w.saved))
+	return Finding{Kind: Hang, Why: fmt.Sprintf("no output or checkpoint write from any rank for %s (step_timeout)", w.Timeouts.Step)}
+}
+
+// Silence says whether nothing was heard for too long.
+func (w *Watch) Silence(now time.Time, busy Busy) Finding {
+	quiet := w.quiet(now, busy)
 	if quiet <= min(cmp.Or(w.Timeouts.Start, startWithin), cmp.Or(w.Timeouts.Step, hangFloor), cmp.Or(w.Timeouts.Finish, finishWithin)) {
 		return Finding{} // no bound is shorter, and to find it takes longer
 	}

@@ -96,7 +96,7 @@ func (q *Queue) Dropped() int {
 // givesWay reports whether a report is of what a runner says as often as it likes. The end of
 // its run must not be lost for that: while the stream stands it is told once.
 func givesWay(r *linkpb.KeeperReport) bool {
-	return r.GetStep() != nil || r.GetStage() != nil || r.GetMissed() != nil || r.GetCheckpointProgress() != nil
+	return r.GetStep() != nil || r.GetStage() != nil || r.GetMissed() != nil || r.GetCheckpointProgress() != nil || r.GetActivity() != nil
 }
 
 func (q *Queue) dropOldest() bool {

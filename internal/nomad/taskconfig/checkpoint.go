@@ -3,28 +3,13 @@ package taskconfig
 import (
 	"cmp"
 	"fmt"
-	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
-)
 
-// Layout says which ranks write a checkpoint and which files each gets back.
-type Layout string
-
-const (
-	// LayoutAuto infers both from the files.
-	LayoutAuto Layout = "auto"
-	// LayoutPerRank requires files from every rank, and restores only its own.
-	LayoutPerRank Layout = "per_rank"
-	// LayoutShared lets any rank write, and restores all files to every rank.
-	LayoutShared Layout = "shared"
-)
-
-const (
-	minSettle = 10 * time.Millisecond
-	maxSettle = time.Minute
+	"github.com/gangd/gangd/internal/gang"
 )
 
 var signals = map[string]syscall.Signal{
@@ -42,33 +27,71 @@ type Checkpoint struct {
 	// StopFallback replaces a default StopSignal that the program does not handle.
 	StopFallback syscall.Signal `json:"stop_fallback"`
 	// Settle is how long the files must be unchanged to count as complete.
-	Settle time.Duration `json:"settle_ns"`
-	Layout Layout        `json:"layout"`
+	Settle time.Duration         `json:"settle_ns"`
+	Layout gang.CheckpointLayout `json:"layout"`
+	// KeepNewest omits the entries that a save has superseded.
+	KeepNewest bool `json:"keep_newest,omitempty"`
+	// SharedDir holds the gangs' directories on a shared file system. If empty, they are
+	// local, and copied to the blob store.
+	SharedDir string `json:"shared_dir,omitempty"`
 }
 
 // DefaultCheckpoint returns the settings of a template that sets none.
 func DefaultCheckpoint() Checkpoint { return Config{}.checkpoint(func(string, string) {}) }
 
-// checkpoint parses the checkpoint attributes, and passes each one's problem, or "", to check.
-func (c Config) checkpoint(check func(attribute, problem string)) Checkpoint {
-	signal := func(attribute, name string) syscall.Signal {
-		s, known := signals[name]
-		if !known {
-			check(attribute, fmt.Sprintf("%q must be one of %s", name, strings.Join(slices.Sorted(maps.Keys(signals)), ", ")))
+// With applies valid options to the settings.
+func (s Checkpoint) With(o gang.CheckpointOptions) Checkpoint {
+	if o.Signal != "" {
+		if s.Signal = signals[o.Signal]; s.StopFallback != 0 {
+			s.StopSignal = s.Signal
 		}
-		return s
 	}
-	s := Checkpoint{Layout: cmp.Or(Layout(c.CheckpointLayout), LayoutAuto)}
-	if !slices.Contains([]Layout{LayoutAuto, LayoutPerRank, LayoutShared}, s.Layout) {
-		check("checkpoint_layout", fmt.Sprintf("%q must be one of %s, %s, %s", s.Layout, LayoutAuto, LayoutPerRank, LayoutShared))
+	if o.StopSignal != "" {
+		s.StopSignal, s.StopFallback = signals[o.StopSignal], 0
 	}
-	settle, problem := duration(cmp.Or(c.CheckpointSettle, "1s"), minSettle, maxSettle)
-	check("checkpoint_settle", problem)
-	s.Settle = settle
-	s.Signal = signal("checkpoint_signal", cmp.Or(c.CheckpointSignal, "SIGUSR1"))
-	s.StopSignal, s.StopFallback = s.Signal, syscall.SIGTERM
-	if c.StopSignal != "" {
-		s.StopSignal, s.StopFallback = signal("stop_signal", c.StopSignal), 0
+	if o.Keep != "" {
+		s.KeepNewest = o.Keep == gang.KeepNewest
+	}
+	s.Settle, s.Layout = cmp.Or(o.Settle, s.Settle), cmp.Or(gang.CheckpointLayout(o.Layout), s.Layout)
+	if s.SharedDir != "" {
+		s.Layout, s.KeepNewest = gang.LayoutMerged, false
 	}
 	return s
+}
+
+// checkpoint parses the checkpoint attributes, and passes each one's problem, or "", to check.
+func (c Config) checkpoint(check func(attribute, problem string)) Checkpoint {
+	choice := func(attribute, value string, valid []string) string {
+		if value != "" && !slices.Contains(valid, value) {
+			check(attribute, fmt.Sprintf("%q must be one of %s", value, strings.Join(valid, ", ")))
+		}
+		return value
+	}
+	settle, problem := duration(cmp.Or(c.CheckpointSettle, "1s"), gang.MinSettle, gang.MaxSettle)
+	check("checkpoint_dir", c.sharedDirProblem())
+	check("checkpoint_settle", problem)
+	defaults := Checkpoint{
+		Signal: syscall.SIGUSR1, StopSignal: syscall.SIGUSR1, StopFallback: syscall.SIGTERM,
+		Layout: gang.LayoutAuto, SharedDir: c.CheckpointDir,
+	}
+	return defaults.With(gang.CheckpointOptions{
+		Keep:       choice("checkpoint_keep", c.CheckpointKeep, gang.CheckpointKeeps),
+		Layout:     choice("checkpoint_layout", c.CheckpointLayout, gang.CheckpointLayouts),
+		Signal:     choice("checkpoint_signal", c.CheckpointSignal, gang.CheckpointSignals),
+		StopSignal: choice("stop_signal", c.StopSignal, gang.CheckpointSignals),
+		Settle:     settle,
+	})
+}
+
+func (c Config) sharedDirProblem() string {
+	switch {
+	case c.CheckpointDir == "":
+	case c.Protocol != ProtocolNone:
+		return `requires protocol = "none"`
+	case !filepath.IsAbs(c.CheckpointDir):
+		return fmt.Sprintf("%q is not an absolute path", c.CheckpointDir)
+	case c.CheckpointLayout != "" && c.CheckpointLayout != string(gang.LayoutMerged), c.CheckpointKeep == gang.KeepNewest:
+		return "all ranks share this directory, and gangd deletes nothing from it: remove checkpoint_layout and checkpoint_keep"
+	}
+	return ""
 }

@@ -53,6 +53,8 @@ type Attribute struct {
 var Attributes = []Attribute{
 	{Name: "allow_overrides", Kind: List},
 	{Name: "args", Kind: List},
+	{Name: "checkpoint_dir", Kind: Text},
+	{Name: "checkpoint_keep", Kind: Text},
 	{Name: "checkpoint_layout", Kind: Text},
 	{Name: "checkpoint_settle", Kind: Text},
 	{Name: "checkpoint_signal", Kind: Text},
@@ -83,6 +85,8 @@ type Config struct {
 	AllowOverrides  []string `codec:"allow_overrides"`
 	OverrideTenants []string `codec:"override_tenants"`
 
+	CheckpointDir    string `codec:"checkpoint_dir"`
+	CheckpointKeep   string `codec:"checkpoint_keep"`
 	CheckpointLayout string `codec:"checkpoint_layout"`
 	CheckpointSettle string `codec:"checkpoint_settle"`
 	CheckpointSignal string `codec:"checkpoint_signal"`
@@ -107,6 +111,10 @@ func (c *Config) text(name string) *string {
 		return &c.Command
 	case "image":
 		return &c.Image
+	case "checkpoint_dir":
+		return &c.CheckpointDir
+	case "checkpoint_keep":
+		return &c.CheckpointKeep
 	case "checkpoint_layout":
 		return &c.CheckpointLayout
 	case "checkpoint_settle":

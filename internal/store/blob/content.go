@@ -95,7 +95,7 @@ func (s *Store) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error 
 		return err
 	}
 	defer r.Close()
-	if _, err := io.Copy(to, verify(metered(ctx, r), sum, a.Bytes)); err != nil {
+	if _, err := io.Copy(to, verify(Metered(ctx, r), sum, a.Bytes)); err != nil {
 		return s.failed("fetch", a.Key, err)
 	}
 	return nil
@@ -111,7 +111,7 @@ func digest(ctx context.Context, content io.ReadSeeker) (sum []byte, size int64,
 		return nil, 0, err
 	}
 	h := sha256.New()
-	size, err = io.Copy(h, metered(ctx, content))
+	size, err = io.Copy(h, Metered(ctx, content))
 	return h.Sum(nil), size, err
 }
 

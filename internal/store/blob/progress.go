@@ -14,8 +14,8 @@ func WithProgress(ctx context.Context, counter *atomic.Int64) context.Context {
 	return context.WithValue(ctx, progressKey{}, counter)
 }
 
-// metered returns a reader that stops when ctx ends and feeds its progress counter.
-func metered(ctx context.Context, r io.Reader) io.Reader {
+// Metered returns a reader that stops when ctx ends and feeds its progress counter.
+func Metered(ctx context.Context, r io.Reader) io.Reader {
 	r = contextReader{ctx, r}
 	if counter, ok := ctx.Value(progressKey{}).(*atomic.Int64); ok {
 		return countingReader{r, counter}

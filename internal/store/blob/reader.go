@@ -17,6 +17,8 @@ type reader struct {
 	key   string
 	// size is known once the object was opened.
 	size, offset int64
+	// end limits the requested range; 0 is the end of the object.
+	end int64
 
 	body *gocloud.Reader
 	// at is the offset from which body reads on; -1 where it broke. stop ends it.
@@ -32,7 +34,11 @@ func (r *reader) open() error {
 		ctx, stop := context.WithCancel(ctx) // the body needs it for as long as it is read
 		var body *gocloud.Reader
 		err := r.inTime(stop, func() (err error) {
-			body, err = r.store.bucket.NewRangeReader(ctx, r.key, r.offset, -1, nil)
+			length := int64(-1)
+			if r.end > 0 {
+				length = r.end - r.offset
+			}
+			body, err = r.store.bucket.NewRangeReader(ctx, r.key, r.offset, length, nil)
 			return err
 		})
 		if err != nil {

@@ -65,7 +65,7 @@ func (s *Store) upload(ctx context.Context, key string, content io.Reader, size 
 		watchdog.Stop()
 		return awaitGate(ctx)
 	}
-	err := s.creator.create(ctx, key, uploadBody{metered(ctx, content), size, afterRead}, contentType)
+	err := s.creator.create(ctx, key, uploadBody{Metered(ctx, content), size, afterRead}, contentType)
 	if err != nil && errors.Is(context.Cause(ctx), stalled) {
 		return stalled
 	}

@@ -132,7 +132,11 @@ func Put(ctx context.Context, to *blob.Store, p Point, rank int, content io.Read
 // Commit writes the manifest, once all shards are durable: from then on there is
 // such a checkpoint.
 func Commit(ctx context.Context, to *blob.Store, m Manifest) error {
-	if err := to.Publish(ctx, m.Point().Key(), m); err != nil {
+	err := m.checkPool(ctx, to)
+	if err == nil {
+		err = to.Publish(ctx, m.Point().Key(), m)
+	}
+	if err != nil {
 		return fmt.Errorf("commit the checkpoint of step %d: %w", m.Step, err)
 	}
 	return nil
@@ -149,55 +153,14 @@ func fetchError(key string, err error) error {
 	return err
 }
 
-// Prune removes all of a gang's checkpoints that are older than the newest one and
-// not among those to keep, also what was never committed.
-func Prune(ctx context.Context, in *blob.Store, newest Point, keep ...Point) error {
-	return remove(ctx, in, newest.Gang, func(p Point) bool {
-		return older(p, newest) < 0 && !slices.Contains(keep, p)
-	})
-}
-
-// Drop removes all checkpoints of a gang.
-func Drop(ctx context.Context, in *blob.Store, id gang.ID) error {
-	return remove(ctx, in, id, func(Point) bool { return true })
-}
-
-// remove takes manifests first, so that a half removed checkpoint is none.
-func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(Point) bool) error {
-	keys, err := in.Keys(ctx, home(id))
-	if err != nil {
-		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
-	}
-	var manifests, shards []string
-	for _, key := range keys {
-		p, ok := pointOf(id, key)
-		switch {
-		case !ok || !which(p):
-		case key == p.Key():
-			manifests = append(manifests, key)
-		default:
-			shards = append(shards, key)
-		}
-	}
-	if err := errors.Join(in.Remove(ctx, append(manifests, shards...)...), in.Tidy(home(id))); err != nil {
-		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
-	}
-	return nil
-}
-
 // Committed lists the newest checkpoints of one attempt of a gang, the newest first,
 // at most gang.MaxSaved.
 func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]gang.Saved, error) {
-	keys, err := in.Keys(ctx, home(id))
+	l, err := list(ctx, in, id)
 	if err != nil {
 		return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 	}
-	var found []Point
-	for _, key := range keys {
-		if p, ok := pointOf(id, key); ok && key == p.Key() && p.Attempt == attempt {
-			found = append(found, p)
-		}
-	}
+	found := slices.DeleteFunc(l.committed, func(p Point) bool { return p.Attempt != attempt })
 	slices.SortFunc(found, func(a, b Point) int { return older(b, a) })
 	saved := make([]gang.Saved, 0, gang.MaxSaved)
 	for _, p := range found[:min(len(found), gang.MaxSaved)] {
@@ -205,6 +168,7 @@ func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]
 		if err := in.ReadManifest(ctx, p.Key(), &m); err != nil {
 			return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 		}
+		m.Saved.Trees = slices.ContainsFunc(m.Shards, Shard.isTree) // a released keeper drops the field
 		saved = append(saved, m.Saved)
 	}
 	return saved, nil

@@ -1,14 +1,15 @@
-// Package checkpoint keeps gang checkpoints in the blob store.
+// Package checkpoint stores gang checkpoints in the blob store.
 //
-// A gang checkpoint is one step for which the shard of every rank is durable. It
-// exists from the moment at which its manifest does, which is written once, after
-// the shards; nothing else is ever resumed from. All of a gang lies below
-// checkpoints/GANG/, in a folder for each attempt and step:
+// A checkpoint has one shard per rank, and exists once its manifest does. The manifest is
+// written once, after the shards. Objects are named after their SHA-256:
 //
-//	checkpoints/sea-3o0im9bc/0002-000017/manifest.json
-//	checkpoints/sea-3o0im9bc/0002-000017/9f86d081…0f00a08.state    one a rank, named after its content
-//	checkpoints/sea-3o0im9bc/0002-000017/2c26b46b…66e7ae.files     or a list of such objects, with their paths
+//	checkpoints/GANG/ATTEMPT-STEP/manifest.json
+//	checkpoints/GANG/ATTEMPT-STEP/SHA256.state   a shard of the runner protocol
+//	checkpoints/GANG/ATTEMPT-STEP/SHA256.files   a shard that describes a directory: a Tree
+//	checkpoints/GANG/files/ATTEMPT/SHA256.state  the content of a file in any Tree of the gang
 //
-// Keepers write and read; gangd's leader says what is committed and what is kept,
-// and removes the rest once a gang has ended.
+// Released keepers prune only the ATTEMPT-STEP folders, so they leave shared content intact.
+//
+// Keepers write and read. The leader decides what is committed and kept, and deletes
+// everything once a gang has ended.
 package checkpoint

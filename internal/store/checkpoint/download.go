@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"syscall"
@@ -33,7 +34,7 @@ func Load(ctx context.Context, from *blob.Store, key string) (m Manifest, err er
 	return m, fmt.Errorf("%w: %s: %w", ErrUnusable, key, err)
 }
 
-// Download streams files of the checkpoint to their paths below into, and verifies them. The
+// Download writes regular files of the checkpoint to their paths below into, and verifies them. The
 // caller may have changed the paths. Content that several files share is downloaded once.
 // The error wraps ErrUnusable if a retry cannot help.
 func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, into *os.Root) error {
@@ -42,7 +43,7 @@ func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, 
 		if !validPath(f.Path) || !sha256Pattern.MatchString(f.SHA256) {
 			return fmt.Errorf("%w: malformed entry %q of rank %d", ErrUnusable, f.Path, f.Rank)
 		}
-		object := gang.Artifact{Key: m.Point().folder() + f.SHA256 + extension, SHA256: f.SHA256, Bytes: f.Bytes}
+		object := gang.Artifact{Key: f.key(m.Point()), SHA256: f.SHA256, Bytes: f.Bytes}
 		paths[object] = append(paths[object], f.Path)
 	}
 	group, ctx := errgroup.WithContext(ctx)
@@ -55,21 +56,35 @@ func (m Manifest) Download(ctx context.Context, from *blob.Store, files []File, 
 
 // downloadObject writes a separate copy for each name, because a rank may overwrite its file.
 func downloadObject(ctx context.Context, from *blob.Store, object gang.Artifact, into *os.Root, names []string) (err error) {
-	var copies []io.Writer
-	for _, name := range names {
-		f, createErr := createFile(into, name)
-		if createErr != nil {
-			return createErr
-		}
-		defer func() { err = errors.Join(err, f.Close()) }()
-		copies = append(copies, f)
+	first, err := createFile(into, names[0])
+	if err != nil {
+		return err
 	}
-	return fetchError(object.Key, from.Fetch(ctx, object, io.MultiWriter(copies...)))
+	defer func() { err = errors.Join(err, first.Close()) }()
+	if err := from.FetchFile(ctx, object, first); err != nil {
+		return fetchError(object.Key, err)
+	}
+	for _, name := range names[1:] {
+		if err := CopyFile(ctx, first, into, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CopyFile creates the file name with the content of source. It reports progress like a download.
+func CopyFile(ctx context.Context, source *os.File, into *os.Root, name string) error {
+	f, err := createFile(into, name)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, blob.Metered(ctx, io.NewSectionReader(source, 0, math.MaxInt64)))
+	return errors.Join(err, f.Close())
 }
 
 func createFile(into *os.Root, name string) (f *os.File, err error) {
 	if err = into.MkdirAll(path.Dir(name), 0o755); err == nil {
-		f, err = into.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		f, err = into.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	}
 	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, fmt.Errorf("%w: conflicting paths: %w", ErrUnusable, err)

@@ -14,10 +14,11 @@ func Fetch(ctx context.Context, from *blob.Store, key string, into *os.Root) (m 
 	if m, err = Load(ctx, from, key); err != nil {
 		return m, nil, err
 	}
-	files, err := m.Files(ctx, from)
+	trees, err := m.Trees(ctx, from)
 	if err != nil {
 		return m, nil, err
 	}
+	files := Files(trees)
 	for i, f := range files {
 		files[i].Path = path.Join(fmt.Sprint(f.Rank), f.Path)
 		names = append(names, files[i].Path)

@@ -43,6 +43,7 @@ const notices = (gang) => [
   gang.reason && h("p", { class: "notice" }, h("strong", {}, "Waiting: "), gang.reason),
   gang.why && ["failed", "cancelled", "stopping"].includes(gang.state) && h("p", { class: gang.state === "failed" ? "notice bad" : "notice" }, gang.why),
   gang.checkpoint_error && h("p", { class: "notice warn" }, h("strong", {}, "Checkpoint: "), gang.checkpoint_error),
+  gang.checkpoint_warning && h("p", { class: "notice warn" }, h("strong", {}, "Checkpoint: "), gang.checkpoint_warning),
 ];
 
 /** @param {API.Gang} gang @param {API.Summary} summary */

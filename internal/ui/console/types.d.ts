@@ -33,7 +33,7 @@ declare namespace API {
   interface GangRow extends GangBase { model?: string; since_ms: number; starts_ms?: number; step?: number; steps?: number }
   interface GangPage { gangs: GangRow[]; page: number; page_size: number; total: number }
   interface Gang extends GangBase {
-    tmpl: string; accepted: number; attempt?: number; gpu_ms?: number; why?: string; checkpoint_error?: string;
+    tmpl: string; accepted: number; attempt?: number; gpu_ms?: number; why?: string; checkpoint_error?: string; checkpoint_warning?: string;
     waiting?: number; starts?: number; ends?: number;
     times?: { decided?: number; started?: number; ended?: number };
     progress?: { stage?: string; step: number; steps: number };

@@ -23,8 +23,9 @@ var (
 )
 
 // inContainer completes the Apptainer command of a template with an image. The container shares
-// the lane's cgroup, and the host's network, PID and IPC namespaces.
-func (r *ranks) inContainer(c process.Command) (process.Command, error) {
+// the lane's cgroup, and the host's network, PID and IPC namespaces. checkpoints is the rank's
+// GANGD_CHECKPOINT_DIR, if it has one.
+func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Command, error) {
 	if r.cfg.Container == nil {
 		return c, nil
 	}
@@ -39,6 +40,9 @@ func (r *ranks) inContainer(c process.Command) (process.Command, error) {
 	}
 	argv = slices.Concat(argv, bindMount(string(r.dir), false), bindMount(r.cfg.TaskDir, false),
 		bindMount(r.cfg.Env["NOMAD_ALLOC_DIR"], false), bindMount(r.pinDir(gang.PinModel), true))
+	if checkpoints != "" {
+		argv = append(argv, bindMount(filepath.Dir(checkpoints), false)...)
+	}
 	for _, m := range r.cfg.Mounts {
 		argv = append(argv, bindMount(m.Target, m.ReadOnly)...)
 	}

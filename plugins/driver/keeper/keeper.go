@@ -159,7 +159,7 @@ func (k *keeper) run() error {
 	go k.serveControl(ctx, control)
 	go k.output.run(ctx)
 	go k.watchClocks(ctx)
-	go k.ranks.watchCheckpointProgress(ctx)
+	go k.ranks.watchProgress(ctx)
 	go func() {
 		defer close(k.unlinked)
 		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log}, k.admit, k.queue, k.orders)
@@ -251,6 +251,8 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		}()
 	case machine.Store:
 		go func() {
+			k.ranks.storing.Store(true)
+			defer k.ranks.storing.Store(false)
 			e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
 			if k.cfg.Protocol == taskconfig.ProtocolNone {
 				e.Err = k.ranks.sweep(ctx) // children that the ranks left
@@ -274,7 +276,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Collect:
 		k.ranks.beginCollect(ctx, a)
 	case machine.Release:
-		close(k.ranks.collector.release)
+		close(k.ranks.releaseBarrier)
 	case machine.Commit:
 		k.ranks.commits.begin(ctx, func(ctx context.Context) {
 			err := k.ranks.commit(ctx, a)

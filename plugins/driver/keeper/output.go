@@ -28,8 +28,9 @@ const (
 
 // output takes the lines of all ranks: into files of the lane, and on to Nomad.
 type output struct {
-	streams map[string]*stream // stdout and stderr
-	gangLog *gangLog
+	streams  map[string]*stream // stdout and stderr
+	gangLog  *gangLog
+	activity outputActivity
 	// first is the global number of the lane's first rank; before the first
 	// run, ranks are called by their local number.
 	first atomic.Int64
@@ -98,7 +99,7 @@ func (o *output) attach(local int, name string) (*rankOutput, *os.File, error) {
 }
 
 func (o *output) copyLines(s *stream, local int, r *rankOutput) {
-	reader := bufio.NewReaderSize(r.pipe, maxLineBytes)
+	reader := bufio.NewReaderSize(&activityReader{pipe: r.pipe, local: local, activity: &o.activity}, maxLineBytes)
 	var selector errorLine
 	for {
 		period := r.pipe.reading

@@ -6,31 +6,46 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-const (
-	progressInterval = 5 * time.Second
-	// maxMeasuredEntries bounds the cost of measuring the checkpoint directory.
-	maxMeasuredEntries = 20_000
-)
+// maxMeasuredEntries bounds the cost of measuring a runner's checkpoint directory.
+const maxMeasuredEntries = 20_000
 
-// watchCheckpointProgress lets the leader tell a slow save or restore from a stalled one.
-func (r *ranks) watchCheckpointProgress(ctx context.Context) {
-	ticker := time.NewTicker(progressInterval)
+// progress holds counters, of which only changes matter.
+type progress struct {
+	moved, files int64
+	logs, output int64
+}
+
+// watchProgress lets the leader tell a slow save or restore from a stalled one, and a working
+// program from one that hangs.
+func (r *ranks) watchProgress(ctx context.Context) {
+	ticker := time.NewTicker(gang.ActivityInterval)
 	defer ticker.Stop()
-	var lastMoved, lastWritten int64
-	for {
+	for last := (progress{}); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		moved, written := r.uploads.moved.Load()+r.downloadedBytes.Load(), directoryBytes(filepath.Join(r.cfg.TaskDir, checkpointDir))
-		if moved != lastMoved || written != lastWritten {
+		now := progress{moved: r.uploads.moved.Load() + r.downloadedBytes.Load(), output: r.output.activity.bytes.Load()}
+		dirs := r.checkpointDirs.Load()
+		if dirs == nil {
+			now.files = directoryBytes(filepath.Join(r.cfg.TaskDir, checkpointDir))
+		} else {
+			dirs.scanIfFree(time.Now())
+			now.files, now.logs = dirs.fileChanges.Load(), dirs.logChanges.Load()
+		}
+		if now.moved != last.moved || now.files != last.files {
 			r.post(machine.CheckpointProgressed{})
 		}
-		lastMoved, lastWritten = moved, written
+		if dirs != nil && (now != last || r.storing.Load()) {
+			line := r.output.activity.latest()
+			r.post(machine.Active{Attempt: dirs.attempt, Local: line.local, LastLine: line.text})
+		}
+		last = now
 	}
 }
 

@@ -62,9 +62,16 @@ type ranks struct {
 	overridden atomic.Pointer[rankProgram] // nil unless the gang has overrides
 
 	uploads, commits transfers
-	collector        collector
-	downloadedBytes  atomic.Int64
-	downloading      *download // the latest; guarded by mu
+	// committing keeps a commit from overlapping the pruning that follows the previous one.
+	committing sync.Mutex
+	// checkpointDirs is nil unless a program with protocol "none" runs.
+	checkpointDirs atomic.Pointer[checkpointDirs]
+	// storing is true while the result is being uploaded.
+	storing atomic.Bool
+	// releaseBarrier belongs to the keeper's loop, which closes it to let a collection upload.
+	releaseBarrier  chan struct{}
+	downloadedBytes atomic.Int64
+	downloading     *download // the latest; guarded by mu
 
 	mu       sync.Mutex
 	children map[int]*process.Child // by local rank
@@ -130,7 +137,7 @@ func (r *ranks) startResident(ctx context.Context, local int) error {
 func (r *ranks) start(local int, of runner.Attempt, env map[string]string) (*process.Child, error) {
 	command, err := expandCommand(r.command(local, env))
 	if err == nil {
-		command, err = r.inContainer(command)
+		command, err = r.inContainer(command, env[envCheckpointDir])
 	}
 	if err != nil {
 		return nil, err
@@ -284,14 +291,15 @@ func (r *ranks) dispatch(ctx context.Context, a machine.Dispatch) (masterPort ui
 		}
 		address, masterPort = r.cfg.Node.AdvertiseAddress, port
 	}
-	for _, name := range []string{runOutputDir(run), runCheckpointDir(run)} {
-		if err := makeDir(r.cfg.TaskDir, name, r.user); err != nil {
-			return 0, err
-		}
+	if err := makeDir(r.cfg.TaskDir, runOutputDir(run), r.user); err != nil {
+		return 0, err
 	}
 	r.output.first.Store(int64(run.GetFirstRank()))
 	if r.cfg.Protocol == taskconfig.ProtocolNone {
 		return masterPort, r.startMute(ctx, run, from, address, port)
+	}
+	if err := makeDir(r.cfg.TaskDir, runCheckpointDir(run), r.user); err != nil {
+		return 0, err
 	}
 	if err := r.fetchInputs(r.awaitStore(ctx, run, false), run); err != nil {
 		return 0, err
@@ -313,12 +321,15 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 	if err := r.checkPins((*cache.Lease).CheckFiles); err != nil { // new processes read the files again
 		return err
 	}
-	if err := r.openCheckpointDirs(run, from.plan); err != nil {
+	dirs, err := r.openCheckpointDirs(ctx, run, from)
+	if err != nil {
 		return err
 	}
+	r.output.activity.last.Store(nil)
 	for local := range r.cfg.Ranks() {
 		env := r.runEnv(run, local, address, port)
-		maps.Copy(env, r.programEnv(run, local))
+		maps.Copy(env, r.programEnv(run))
+		env[envCheckpointDir] = r.exposeCheckpointDir(dirs, run, int(run.GetFirstRank())+local)
 		if _, err := r.start(local, machine.AttemptOf(run), env); err != nil {
 			return err
 		}

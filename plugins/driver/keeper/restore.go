@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 
@@ -20,9 +19,9 @@ import (
 // fetched is the downloaded part of a checkpoint. The zero value means a fresh start.
 type fetched struct {
 	manifest checkpoint.Manifest
-	dir      string // relative to the task directory
-	files    []checkpoint.File
-	plan     savedir.Plan // for protocol "none"
+	dir      string            // relative to the task directory
+	files    []checkpoint.File // for a runner
+	plan     savedir.Plan      // for protocol "none"
 }
 
 // restoreDir is where a run's checkpoint is downloaded, relative to the task directory.
@@ -35,7 +34,8 @@ func (r *ranks) restoreDir(run *linkpb.Run) string {
 
 // restore downloads the part of a run's checkpoint that this lane needs.
 func (r *ranks) restore(ctx context.Context, a machine.Dispatch) (f fetched, err error) {
-	if a.Run.GetResume() == "" {
+	shared := r.member(a.Run).Settings.SharedDir
+	if a.Run.GetResume() == "" || shared != "" && (a.Run.GetMember() != 0 || hasSharedDir(shared, a.Run.GetGang())) {
 		return f, nil
 	}
 	ctx = blob.WithProgress(ctx, &r.downloadedBytes)
@@ -47,14 +47,12 @@ func (r *ranks) restore(ctx context.Context, a machine.Dispatch) (f fetched, err
 	if f.manifest, err = checkpoint.Load(ctx, from, a.Run.GetResume()); err != nil {
 		return f, err
 	}
-	if f.files, err = r.neededFiles(ctx, from, a, f.manifest); err != nil {
+	trees, err := r.usableTrees(ctx, from, a, f.manifest)
+	if err != nil {
 		return f, err
 	}
-	if r.cfg.Protocol == taskconfig.ProtocolNone {
-		if f.plan, err = r.member(a.Run).Plan(f.files, len(f.manifest.Shards)); err != nil {
-			return f, err
-		}
-		f.files = f.plan.Downloads
+	if shared != "" {
+		return f, r.restoreSharedDir(ctx, from, a.Run, f.manifest, trees)
 	}
 	f.dir = r.restoreDir(a.Run)
 	if err := makeDir(r.cfg.TaskDir, f.dir, nil); err != nil {
@@ -65,32 +63,34 @@ func (r *ranks) restore(ctx context.Context, a machine.Dispatch) (f fetched, err
 		return f, err
 	}
 	defer into.Close()
+	if r.cfg.Protocol == taskconfig.ProtocolNone {
+		f.plan, err = r.downloadDirs(ctx, from, a.Run, f.manifest, trees, into)
+		return f, err
+	}
+	f.files = selectShards(checkpoint.Files(trees), a.Shards, a.Run, r.cfg.Ranks())
+	for i, shard := range f.files {
+		f.files[i].Path = fmt.Sprintf("step-%06d-rank-%04d.state", f.manifest.Step, shard.Rank)
+	}
 	if err := f.manifest.Download(ctx, from, f.files, into); err != nil {
 		return f, err
 	}
 	return f, r.chownFiles(into, f.files)
 }
 
-func (r *ranks) neededFiles(ctx context.Context, from *blob.Store, a machine.Dispatch, m checkpoint.Manifest) ([]checkpoint.File, error) {
+// usableTrees returns the content of a checkpoint, provided that this lane's program can have saved it.
+func (r *ranks) usableTrees(ctx context.Context, from *blob.Store, a machine.Dispatch, m checkpoint.Manifest) ([]checkpoint.Tree, error) {
 	if m.Model != a.Model {
 		return nil, fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
 	}
-	files, err := m.Files(ctx, from)
+	trees, err := m.Trees(ctx, from)
 	if err != nil {
 		return nil, err
 	}
-	plain := r.cfg.Protocol == taskconfig.ProtocolNone
-	if len(files) == 0 || slices.ContainsFunc(files, func(f checkpoint.File) bool { return (f.Path != "") != plain }) {
+	files, plain := checkpoint.Files(trees), r.cfg.Protocol == taskconfig.ProtocolNone
+	if len(files) == 0 && !(plain && isExternal(trees)) || slices.ContainsFunc(files, func(f checkpoint.File) bool { return (f.Path != "") != plain }) {
 		return nil, fmt.Errorf("%w: it is empty, or was saved by a template with a different protocol", checkpoint.ErrUnusable)
 	}
-	if plain {
-		return files, nil
-	}
-	files = selectShards(files, a.Shards, a.Run, r.cfg.Ranks())
-	for i, f := range files {
-		files[i].Path = fmt.Sprintf("step-%06d-rank-%04d.state", m.Step, f.Rank)
-	}
-	return files, nil
+	return trees, nil
 }
 
 // selectShards returns the shards that a lane of so many ranks needs, as its runner declared.
@@ -109,13 +109,11 @@ func filesOfRanks(all []checkpoint.File, first, count int) []checkpoint.File {
 	return slices.DeleteFunc(slices.Clone(all), func(f checkpoint.File) bool { return f.Rank < first || f.Rank >= first+count })
 }
 
-// chownFiles gives the files, and the directories created for them, to the runner's user.
+// chownFiles gives the shards to the runner's user.
 func (r *ranks) chownFiles(in *os.Root, files []checkpoint.File) error {
 	for _, f := range files {
-		for name := f.Path; name != "."; name = path.Dir(name) {
-			if err := own(in, name, r.user); err != nil {
-				return fmt.Errorf("change the owner of the restored checkpoint: %w", err)
-			}
+		if err := own(in, f.Path, r.user); err != nil {
+			return fmt.Errorf("change the owner of the restored checkpoint: %w", err)
 		}
 	}
 	return nil

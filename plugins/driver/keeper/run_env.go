@@ -57,14 +57,13 @@ func (r *ranks) defaultEnv() map[string]string {
 }
 
 // programEnv returns, for protocol "none", what a runner finds in its run order.
-func (r *ranks) programEnv(run *linkpb.Run, local int) map[string]string {
+func (r *ranks) programEnv(run *linkpb.Run) map[string]string {
 	env := map[string]string{
 		"NODE_RANK":           strconv.Itoa(int(run.GetMember())),
 		"GANGD_GPUS":          strconv.Itoa(int(run.GetWorld()) * r.cfg.GPUsPerRank()),
 		"GANGD_GPUS_PER_NODE": strconv.Itoa(len(r.cfg.GPUs)),
 		"GANGD_OUTPUT_DIR":    filepath.Join(r.cfg.TaskDir, runOutputDir(run)),
 		"GANGD_PARAMS":        cmp.Or(string(run.GetParams()), "{}"),
-		envCheckpointDir:      filepath.Join(r.cfg.TaskDir, rankDir(run, int(run.GetFirstRank())+local)),
 	}
 	maps.Copy(env, paramEnv(run.GetParams()))
 	return env

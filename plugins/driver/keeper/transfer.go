@@ -106,6 +106,8 @@ func storeShard(ctx context.Context, a machine.Upload, rank int, taskDir string)
 
 // commit answers the action commit.
 func (r *ranks) commit(ctx context.Context, a machine.Commit) error {
+	r.committing.Lock()
+	defer r.committing.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	to, err := blob.Open(ctx, a.Run.GetBlobUrl())
@@ -135,6 +137,9 @@ func own(in *os.Root, name string, user *process.Credential) error {
 
 // clear removes what a run left in the task's directory.
 func (r *ranks) clear(run *linkpb.Run) {
+	if dirs := r.checkpointDirs.Load(); dirs != nil && dirs.attempt == machine.AttemptOf(run) && r.checkpointDirs.CompareAndSwap(dirs, nil) {
+		dirs.close()
+	}
 	task, err := os.OpenRoot(r.cfg.TaskDir)
 	if err == nil {
 		err = errors.Join(task.RemoveAll(runOutputDir(run)), task.RemoveAll(runCheckpointDir(run)),

@@ -16,8 +16,9 @@ const (
 // background tracks files that the program writes continuously, and that would keep
 // the directory from ever settling.
 type background struct {
+	// streaks is nil until DetectBackground is called.
 	streaks map[string]streak
-	// logs are left out of this save.
+	// logs are treated as logs in this save, whatever their names.
 	logs map[string]bool
 	// state names the rank's only file, if it is continuously replaced. Every version is complete.
 	state string
@@ -30,38 +31,28 @@ type streak struct {
 	replaced      bool
 }
 
-// ResetBackground begins the observation that precedes a signal.
-func (d *Dir) ResetBackground() {
-	d.background = background{streaks: map[string]streak{}, logs: map[string]bool{}}
-}
-
-func (d *Dir) extendStreaks(files listing, now time.Time) {
-	streaks := d.background.streaks
-	if streaks == nil {
+func (b *background) observe(name string, v version, now time.Time, settle time.Duration) {
+	if b.streaks == nil {
 		return
 	}
-	for name, s := range streaks {
-		if now.Sub(s.latest) > d.settings.Settle {
-			delete(streaks, name)
-		}
+	s, known := b.streaks[name]
+	if !known || now.Sub(s.latest) > settle {
+		s = streak{began: now, first: v}
 	}
-	for _, name := range files.changedSince(d.current) {
-		s, known := streaks[name]
-		if !known {
-			s = streak{began: now, first: files[name]}
-		}
-		s.latest, s.replaced = now, s.replaced || files[name].inode != s.first.inode
-		streaks[name] = s
-	}
+	s.latest, s.replaced = now, s.replaced || v.file != s.first.file
+	b.streaks[name] = s
 }
 
 // DetectBackground exempts continuously written files from settling. It must not be called
 // after the signal. A state file qualifies only in a gang of one rank, because those of
 // several ranks would be caught at different steps.
 func (d *Dir) DetectBackground(onlyRank bool) {
+	if d.background.streaks == nil {
+		d.background = background{streaks: map[string]streak{}, logs: map[string]bool{}}
+	}
 	for name, s := range d.background.streaks {
-		v, exists := d.current[name]
-		if !exists || s.latest.Sub(s.began) < backgroundAfter*d.settings.Settle {
+		v := d.entries[name]
+		if v == nil || s.latest.Sub(s.began) < backgroundAfter*d.settings.Settle {
 			continue
 		}
 		growth, nested := v.bytes-s.first.bytes, path.Dir(name) != "."
@@ -69,16 +60,15 @@ func (d *Dir) DetectBackground(onlyRank bool) {
 		switch {
 		case nested && appended, strings.HasPrefix(name, ".") && isTemporary(name) && (appended || v.bytes <= maxLogGrowth):
 			d.background.logs[name] = true
-			delete(d.current, name)
-		case onlyRank && s.replaced && !nested && d.current.holdsOnly(name):
+		case onlyRank && s.replaced && !nested && d.holdsOnly(name):
 			d.background.state = name
 		}
 	}
 }
 
-func (l listing) holdsOnly(name string) bool {
-	for other := range l {
-		if other != name && !isTemporary(other) {
+func (d *Dir) holdsOnly(name string) bool {
+	for other, e := range d.entries {
+		if other != name && !e.mode.IsDir() && !isTemporary(other) && !isLog(other) && !d.background.logs[other] {
 			return false
 		}
 	}

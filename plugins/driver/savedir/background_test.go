@@ -1,54 +1,59 @@
 package savedir
 
 import (
+	"os"
 	"slices"
 	"testing"
-	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-func TestContinuousWrites(t *testing.T) {
-	replace := func(n *node) {
-		n.write(Name(0), ".state")
-		must(n.T, n.root.Rename("rank-0/.state", "rank-0/state"))
+func TestDetectBackground_ContinuousWrites(t *testing.T) {
+	replace := func(g *testGang) {
+		g.write(0, ".state")
+		must(g, os.Rename(g.path(0, ".state"), g.path(0, "state")))
 	}
 	for name, c := range map[string]struct {
-		write           func(*node)
+		write           func(*testGang)
 		onlyRank, saved bool
 	}{
-		"metrics and a heartbeat":    {func(n *node) { n.write(Name(0), "logs/metrics.csv .heartbeat") }, false, true},
+		"metrics and a heartbeat":    {func(g *testGang) { g.write(0, "logs/loss.txt .heartbeat") }, false, true},
 		"state of the only rank":     {replace, true, true},
 		"state of one of many ranks": {replace, false, false},
-		"state overwritten in place": {func(n *node) { n.write(Name(0), "state") }, true, false},
-		"long save":                  {func(n *node) { n.writes += maxLogGrowth / 4; n.write(Name(0), "step-1/model") }, true, false},
+		"state overwritten in place": {func(g *testGang) { g.write(0, "state") }, true, false},
+		"long save":                  {func(g *testGang) { g.writes += maxLogGrowth / 4; g.write(0, "step-1/model") }, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, _ := newNode(t, member(0, 1, 1))
-			d, now := n.dirs[0], time.Now()
+			g := newGang(t, gang.CheckpointOptions{}, 1, 1)
+			d := g.dirs[0]
 			settles := func(beforeScan func()) bool {
 				for range 30 {
-					c.write(n)
+					c.write(g)
 					beforeScan()
-					now = now.Add(d.settings.Settle / 5)
-					must(t, d.Scan(n.root, now))
+					g.now = g.now.Add(d.settings.Settle / 5)
+					_, err := d.Scan(g.now)
+					must(t, err)
 				}
-				return d.Busy(now, func(string) bool { return false }) == ""
+				return d.Busy(g.now, noneOpen) == ""
 			}
 			for range 2 {
-				d.ResetBackground()
+				d.Begin(func(int) bool { return true })
 				if got := settles(func() { d.DetectBackground(c.onlyRank) }); got != c.saved {
 					t.Fatalf("settled before the signal: %t", got)
 				} else if !got {
 					return
 				}
 				d.Request(1)
-				if replace(n); !settles(func() {}) || !d.Written() {
+				if replace(g); !settles(func() {}) || !d.Written() {
 					t.Fatal("the save did not settle")
 				}
-				c.write(n)
-				s := n.snapshot(d)
-				c.write(n)
-				if err := s.Verify(n.root); err != nil || !slices.Equal(s.Files, []string{"state"}) {
-					t.Errorf("saved %q: %v", s.Files, err)
+				c.write(g)
+				s := g.snapshot(0)
+				c.write(g)
+				tree, err := g.upload(s)
+				if err != nil || !slices.ContainsFunc(tree.Files, func(f checkpoint.File) bool { return f.Path == "state" }) {
+					t.Errorf("saved %v: %v", tree.Files, err)
 				}
 			}
 		})

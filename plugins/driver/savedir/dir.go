@@ -5,179 +5,201 @@ import (
 	"maps"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Where a save may only have paused, the gang waits this many settle times for more.
-const (
-	lingerFirstSave    = 3
-	lingerMissingFiles = 10
-)
-
-// Name returns the name of a rank's directory within the run's checkpoint directory.
-func Name(rank int) string { return fmt.Sprintf("rank-%d", rank) }
-
-// Dir tracks the directory of one rank through an attempt. Its methods take the
-// run's checkpoint directory as root. It is not safe for concurrent use.
+// Dir tracks the checkpoint directory of one rank, or of one node, through an attempt.
+// It is not safe for concurrent use.
 type Dir struct {
-	rank     int
-	path     string // absolute
+	// Rank is the first rank that uses the directory.
+	Rank int
+	// Parent contains the directory, as Base.
+	Parent *os.Root
+	// Path is where the program sees the directory.
+	Path string
+
 	settings taskconfig.Checkpoint
+	entries  map[string]*entry
+	// removed is the Removed of the next tree.
+	removed map[string]int64
+	// clock is the Seen of the latest scan. It never falls behind that of restored files.
+	clock int64
 
-	// borrowed are restored files of other ranks. aliases are those of them whose
-	// changes another rank's Dir reports, because they are hard links to its files.
-	borrowed, aliases listing
-	// superseded are files that an earlier checkpoint has left out.
-	superseded listing
-	// previous describes the last save: nil if there was none, empty if this rank wrote nothing.
-	previous shape
-
-	// The directory at the last snapshot, at the start of this save, and at the last scan.
-	saved, baseline, current listing
-	changedAt                time.Time
-	lastChanged              string
+	// burst numbers the periods of writing, which pauses of a settle time separate. Restored
+	// files are of burst 0.
+	burst int
+	// settled is true once the current burst has ended.
+	settled bool
+	// committed is the last burst of the newest checkpoint. Only bursts after baseline belong to the current save.
+	committed, baseline int
+	changedAt           time.Time
+	lastChanged         string
 	// workers is how many processes were signalled for this save.
-	workers    int
+	workers int
+	// requested is the last burst before that signal.
+	requested int
+
+	history history
+	// pending is the latest snapshot, until the leader says whether it was committed.
+	pending    *pendingSave
 	background background
 }
 
-// Status is the progress of a save in one directory.
-type Status struct {
-	// Waiting says why the save is incomplete; it is empty once the save has settled.
-	Waiting string
-	Written bool
-	// Linger is how long more files may still be expected.
-	Linger time.Duration
+// entry is what is known of one path.
+type entry struct {
+	version
+	// born and burst are when the path appeared, and when it last changed.
+	born, burst int
+	seen        int64
+	// content is zero until this version has been uploaded.
+	content checkpoint.Content
+	origin  origin
+	// superseded is true if keep = "newest" has left this version out of a checkpoint.
+	superseded bool
 }
 
-func (d *Dir) list(root *os.Root) (listing, error) {
-	files, err := list(root, Name(d.rank))
-	maps.DeleteFunc(files, func(name string, v version) bool {
-		return d.borrowed[name] == v || d.aliases[name].inode == v.inode || d.background.logs[name]
-	})
-	return files, err
-}
+// origin says which directory saves an entry.
+type origin int
+
+const (
+	own origin = iota
+	// inherited is a restored entry that another world size wrote, and that this directory saves.
+	inherited
+	// borrowed is a restored entry that another directory saves, unless it changes here.
+	borrowed
+	// alias is a hard link to a file in another directory of this node, which also sees its changes.
+	alias
+)
+
+func (e *entry) savedHere() bool { return e.origin == own || e.origin == inherited }
+
+// Changes says what a scan found.
+type Changes struct{ Files, Logs bool }
 
 // Scan reads the directory again.
-func (d *Dir) Scan(root *os.Root, now time.Time) error {
-	files, err := d.list(root)
+func (d *Dir) Scan(now time.Time) (Changes, error) {
+	files, err := list(d.Parent)
 	if err != nil {
-		return err
+		return Changes{}, err
 	}
-	d.extendStreaks(files, now)
-	changed := append(files.changedSince(d.current), d.current.changedSince(files)...)
-	if changed = slices.DeleteFunc(changed, d.background.replacesState); len(changed) > 0 {
-		d.changedAt, d.lastChanged = now, changed[0]
+	if d.settled {
+		d.burst, d.settled = d.burst+1, false
 	}
-	d.current = files
-	return nil
+	var found Changes
+	note := func(name string) {
+		if isLog(name) || d.background.logs[name] {
+			found.Logs = true
+		} else if found.Files = true; !d.background.replacesState(name) {
+			d.changedAt, d.lastChanged = now, name
+		}
+	}
+	for name := range d.entries {
+		if _, exists := files[name]; !exists {
+			d.forget(name, files)
+			note(name)
+		}
+	}
+	d.clock = max(d.clock+1, now.UnixNano())
+	for name, v := range files {
+		if d.update(name, v) {
+			d.background.observe(name, v, now, d.settings.Settle)
+			note(name)
+		}
+	}
+	d.settled = now.Sub(d.changedAt) >= d.settings.Settle
+	return found, nil
 }
 
+// update records the version of a path, and reports whether the program has written it.
+func (d *Dir) update(name string, v version) bool {
+	e := d.entries[name]
+	switch {
+	case e == nil || e.mode.Type() != v.mode.Type():
+		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock}
+		delete(d.removed, name)
+		return true
+	case e.same(v) || e.origin == alias && e.file == v.file:
+		e.version = v
+	case v.mode.IsDir(): // the entries within it tell what has changed
+		e.version, e.seen = v, d.clock
+	default:
+		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock}
+		return true
+	}
+	return false
+}
+
+// forget drops a deleted path. Other nodes may still hold a restored file, or files below a directory.
+func (d *Dir) forget(name string, remaining listing) {
+	e := d.entries[name]
+	delete(d.entries, name)
+	_, parentRemains := remaining[path.Dir(name)]
+	if (e.mode.IsDir() || e.born == 0) && (parentRemains || path.Dir(name) == ".") {
+		d.removed[name] = d.clock
+	}
+	if len(d.removed) > maxEntries {
+		median := slices.Sorted(maps.Values(d.removed))[maxEntries/2]
+		maps.DeleteFunc(d.removed, func(_ string, at int64) bool { return at <= median })
+	}
+}
+
+// changedSince returns the sorted files and links, other than logs, that changed after a burst.
+func (d *Dir) changedSince(burst int) []string {
+	var names []string
+	for name, e := range d.entries {
+		if e.burst > burst && !e.mode.IsDir() && !isLog(name) && !d.background.logs[name] {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// written returns the files that the current save has completed.
+func (d *Dir) written() []string { return slices.DeleteFunc(d.changedSince(d.baseline), isTemporary) }
+
+// Written reports whether the current save has completed a file.
+func (d *Dir) Written() bool { return len(d.written()) > 0 }
+
+// SettledAt is when the directory settled, or will unless it changes again.
+func (d *Dir) SettledAt() time.Time { return d.changedAt.Add(d.settings.Settle) }
+
 // Busy names a file that is being written, or returns "". isOpen reports whether a
-// process has the file with that absolute path open for writing.
-func (d *Dir) Busy(now time.Time, isOpen func(string) bool) string {
-	if now.Sub(d.changedAt) < d.settings.Settle {
+// process has the file open for writing.
+func (d *Dir) Busy(now time.Time, isOpen func(process.FileID) bool) string {
+	if now.Before(d.SettledAt()) {
 		return fmt.Sprintf("%s changed within the last %v (checkpoint_settle)", d.lastChanged, d.settings.Settle)
 	}
-	for _, name := range d.current.changedSince(d.baseline) {
-		if !d.background.replacesState(name) && isOpen(filepath.Join(d.path, name)) {
+	for _, name := range d.changedSince(d.baseline) {
+		if !d.background.replacesState(name) && isOpen(d.entries[name].file) {
 			return name + " is still open for writing"
 		}
 	}
 	return ""
 }
 
-// Request notes that so many workers are about to be signalled: only later
-// changes answer it. Without a request, all changes since the last snapshot count.
-func (d *Dir) Request(workers int) { d.baseline, d.workers = d.current, workers }
-
-// WithdrawRequest makes all changes since the last snapshot count again.
-func (d *Dir) WithdrawRequest() { d.baseline = d.saved }
-
-// Written reports whether the rank has completed a file in this save.
-func (d *Dir) Written() bool { return len(d.written()) > 0 }
-
-func (d *Dir) written() []string {
-	return slices.DeleteFunc(d.current.changedSince(d.baseline), isTemporary)
+// Begin starts a save, to which all changes since the newest checkpoint belong. committed
+// reports whether the snapshot of a step became that checkpoint.
+func (d *Dir) Begin(committed func(step int) bool) {
+	if p := d.pending; p != nil && committed(p.step) {
+		d.committed, d.history, d.pending = p.burst, p.history, nil
+	}
+	d.baseline, d.requested, d.workers = d.committed, d.committed, 0
+	d.background = background{}
 }
 
-// Status judges a directory that is not Busy. required says that the rank must
-// write even if it has not done so before.
-func (d *Dir) Status(required bool) Status {
-	written := d.written()
-	return Status{Written: len(written) > 0, Waiting: d.missing(written, required), Linger: d.linger(written)}
+// Request notes that so many workers are about to be signalled: only later changes answer it.
+func (d *Dir) Request(workers int) {
+	d.baseline, d.requested, d.workers, d.settled = d.burst, d.burst, workers, true
 }
 
-// missing names what a save is certain to lack.
-func (d *Dir) missing(written []string, required bool) string {
-	layout := d.settings.Layout
-	required = required || layout == taskconfig.LayoutPerRank || layout == taskconfig.LayoutAuto && len(d.previous) > 0
-	if len(written) == 0 && required {
-		return "no new file in GANGD_CHECKPOINT_DIR"
-	}
-	counts, finalized := shapeOf(written), make(map[string]bool)
-	for _, name := range written {
-		if path.Ext(name) == dcpMetadata {
-			finalized[path.Dir(name)] = true
-		}
-	}
-	for _, name := range written {
-		if d.rank == 0 && path.Ext(name) == dcpData && !finalized[path.Dir(name)] {
-			return path.Join(path.Dir(name), dcpMetadata) + " has not been written"
-		}
-		if p := pattern(name); d.previous[p] == d.workers && counts[p] < d.workers {
-			return fmt.Sprintf("only %d of %d workers have written a file like %s", counts[p], d.workers, name)
-		}
-	}
-	return ""
-}
+// Answered reports whether a file has changed since Request, or since the newest checkpoint without one.
+func (d *Dir) Answered() bool { return len(d.changedSince(d.requested)) > 0 }
 
-func (d *Dir) linger(written []string) time.Duration {
-	short, long := lingerFirstSave*d.settings.Settle, lingerMissingFiles*d.settings.Settle
-	switch {
-	case slices.ContainsFunc(d.current.changedSince(d.baseline), isTemporary):
-		return long
-	case d.previous == nil && len(written) < max(d.workers, 1):
-		return long
-	case d.previous == nil:
-		return short
-	}
-	counts := shapeOf(written)
-	for p, count := range d.previous {
-		if counts[p] < count {
-			return long
-		}
-	}
-	return 0
-}
-
-// selected returns the files of the checkpoint: everything but temporary files and
-// the predecessors of what was just written, such as step-10 beside a new step-20.
-func (d *Dir) selected() listing {
-	written := d.written()
-	if len(written) == 1 && d.workers == 1 && len(d.previous) <= 1 && path.Dir(written[0]) == "." {
-		return listing{written[0]: d.current[written[0]]} // a single state file replaces all others
-	}
-	series := func(name string) string { return path.Join(path.Dir(name), pattern(path.Base(name))) }
-	touched, existed := withParents(written), withParents(slices.Collect(maps.Keys(d.baseline)))
-	continued := make(map[string]bool)
-	for name := range touched {
-		if !existed[name] {
-			continued[series(name)] = true
-		}
-	}
-	files := maps.Clone(d.current)
-	maps.DeleteFunc(files, func(name string, v version) bool {
-		for part := name; part != "." && !touched[part]; part = path.Dir(part) {
-			if continued[series(part)] {
-				return true
-			}
-		}
-		return isTemporary(name) || d.superseded[name] == v
-	})
-	return files
-}
+// WithdrawRequest makes all changes since the newest checkpoint count again.
+func (d *Dir) WithdrawRequest() { d.baseline = d.committed }

@@ -1,10 +1,3 @@
-// Package savedir turns the files that an unmodified program writes into
-// checkpoints: it decides when a save is complete, which files belong to it, and
-// which ranks get them back.
-//
-// Each rank has a directory of its own. A checkpoint is the content of all of them
-// at a moment when none is changing, which is what the program would find on a
-// shared file system. The leader picks that moment from the Status of every rank.
 package savedir
 
 import (
@@ -17,9 +10,16 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"unicode/utf8"
+
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 const (
+	// Base is the name of a checkpoint directory within its parent. The parent is what is
+	// mounted, so that a program can remove or replace the directory itself.
+	Base = "checkpoint"
+
 	maxEntries = 100_000
 	// torch.distributed.checkpoint writes a data file on every rank, and then the
 	// metadata on rank 0.
@@ -27,35 +27,51 @@ const (
 	dcpMetadata = ".metadata"
 )
 
-// version identifies the content of a file or symbolic link without reading it.
+// version identifies the state of a file, directory or symbolic link without reading it.
 type version struct {
-	inode    uint64
+	file     process.FileID
+	mode     fs.FileMode
 	bytes    int64
 	modified int64 // Unix nanoseconds
-	link     bool
+	// changed reveals a write that preserved the size and modification time.
+	changed int64
+	links   uint64
 }
 
 func versionOf(info fs.FileInfo) version {
-	return version{info.Sys().(*syscall.Stat_t).Ino, info.Size(), info.ModTime().UnixNano(), info.Mode().Type() == fs.ModeSymlink}
+	stat := info.Sys().(*syscall.Stat_t)
+	return version{process.FileID{Device: uint64(stat.Dev), Inode: stat.Ino}, info.Mode() & (fs.ModeType | fs.ModePerm), info.Size(), info.ModTime().UnixNano(), stat.Ctim.Nano(), uint64(stat.Nlink)}
 }
 
-// listing maps the paths in a rank's directory to their versions.
+// sameContent ignores the effects of renaming, linking and unlinking.
+func (v version) sameContent(o version) bool {
+	return v.file == o.file && v.bytes == o.bytes && v.modified == o.modified
+}
+
+func (v version) same(o version) bool {
+	return v.sameContent(o) && v.mode == o.mode && (v.changed == o.changed || v.links != o.links)
+}
+
+// listing maps the paths in a checkpoint directory to their versions.
 type listing map[string]version
 
-// list reads the directory dir of root, omitting logs and locks.
-func list(root *os.Root, dir string) (listing, error) {
-	files, entries := listing{}, 0
-	err := fs.WalkDir(root.FS(), dir, func(name string, entry fs.DirEntry, err error) error {
-		if entries++; entries > maxEntries {
-			return fmt.Errorf("more than %d files; delete old checkpoints", maxEntries)
-		}
-		if err == nil && entry.Type()&^fs.ModeSymlink == 0 && !isLogOrLock(entry.Name()) {
+// list reads the checkpoint directory in parent. It omits locks, pipes and sockets, which
+// mean nothing to another attempt.
+func list(parent *os.Root) (listing, error) {
+	files := listing{}
+	err := fs.WalkDir(parent.FS(), Base, func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case len(files) > maxEntries:
+			return fmt.Errorf("it has more than %d files; delete old checkpoints", maxEntries)
+		case !utf8.ValidString(name):
+			return fmt.Errorf("the name %q is not UTF-8; rename the file", name)
+		case err == nil && name != Base && entry.Type()&^(fs.ModeSymlink|fs.ModeDir) == 0 && (entry.IsDir() || path.Ext(name) != ".lock"):
 			var info fs.FileInfo
-			if info, err = root.Lstat(name); err == nil {
-				files[strings.TrimPrefix(name, dir+"/")] = versionOf(info)
+			if info, err = entry.Info(); err == nil {
+				files[strings.TrimPrefix(name, Base+"/")] = versionOf(info)
 			}
 		}
-		if errors.Is(err, fs.ErrNotExist) {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESTALE) {
 			return nil // the program has just renamed or removed it
 		}
 		return err
@@ -66,32 +82,39 @@ func list(root *os.Root, dir string) (listing, error) {
 	return files, nil
 }
 
-// changedSince returns the sorted paths that are new or differ from before.
-func (l listing) changedSince(before listing) []string {
-	var names []string
-	for name, v := range l {
-		if before[name] != v {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
+// isLog reports whether a file is saved as far as it has been written. A log neither delays
+// a checkpoint nor causes one.
+func isLog(name string) bool {
+	base := path.Base(name)
+	return path.Ext(base) == ".log" || base == "metrics.csv" || strings.Contains(base, ".tfevents.") ||
+		slices.Contains(strings.Split(path.Dir(name), "/"), "wandb")
 }
 
-func isLogOrLock(base string) bool {
-	return path.Ext(base) == ".log" || path.Ext(base) == ".lock" || strings.Contains(base, ".tfevents.")
+// isPartial reports whether a path is marked as incomplete. It is never saved.
+func isPartial(name string) bool {
+	return strings.Contains(name+"/", ".tmp/") || strings.Contains(name+"/", ".partial/")
 }
 
-// isTemporary reports whether a path is one that a program renames when it is complete.
+// isTemporary reports whether a program may be about to rename a path.
 func isTemporary(name string) bool {
-	hidden := strings.HasPrefix(name, ".") && name != dcpMetadata
-	return hidden || strings.Contains(name+"/", ".tmp/") || strings.Contains(name+"/", ".partial/")
+	return isPartial(name) || strings.HasPrefix(name, ".") && name != dcpMetadata
 }
 
 var number = regexp.MustCompile(`[0-9]+`)
 
 // pattern is the same for paths that differ only in step or rank numbers.
 func pattern(name string) string { return number.ReplaceAllString(name, "0") }
+
+// series is the same for siblings such as step-10 and step-20.
+func series(name string) string { return path.Join(path.Dir(name), pattern(path.Base(name))) }
+
+// naturalOrder sorts step-9 before step-10.
+func naturalOrder(a, b string) int {
+	if len(a) != len(b) {
+		return len(a) - len(b)
+	}
+	return strings.Compare(a, b)
+}
 
 // shape counts the files of a save by pattern.
 type shape map[string]int

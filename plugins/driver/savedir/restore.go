@@ -1,136 +1,113 @@
 package savedir
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
+	"syscall"
+	"time"
 
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"golang.org/x/sys/unix"
+
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-const maxLinksBytes = 1 << 20
+const (
+	// linksFile holds the symbolic links of a checkpoint of release 2957c51d, as a JSON
+	// object of path to target.
+	linksFile     = ".gangd-links.json"
+	maxLinksBytes = 1 << 20
+)
 
-// Member describes the ranks of one node: Ranks of World, starting at First.
-type Member struct {
-	First, Ranks, World int
-	Settings            taskconfig.Checkpoint
-}
-
-// Plan distributes a checkpoint among a member's ranks. The zero value is a fresh start.
-type Plan struct {
-	// Downloads has each needed file once, with its path relative to the root.
-	Downloads []checkpoint.File
-
-	placements map[int][]placement // by rank
-	sameWorld  bool
-}
-
-// placement is one file in a rank's directory.
-type placement struct {
-	name   string
-	owner  int // the rank that saved it
-	holder int // the rank into whose directory it is downloaded
-}
-
-// Plan gives each rank its own files and the shared files of other ranks. savedWorld
-// is the number of ranks that saved them. The error wraps checkpoint.ErrUnusable.
-func (m Member) Plan(files []checkpoint.File, savedWorld int) (Plan, error) {
-	p := Plan{placements: make(map[int][]placement), sameWorld: savedWorld == m.World}
-	isPrivate := privateFiles(files, savedWorld, m.Settings.Layout)
-	if i := slices.IndexFunc(files, isPrivate); i >= 0 && !p.sameWorld {
-		return Plan{}, fmt.Errorf(`%w: %d ranks each saved a file like %s, and this attempt has %d; set checkpoint_layout = "shared" if the program can load that`,
-			checkpoint.ErrUnusable, savedWorld, files[i].Path, m.World)
-	}
-	downloaded := make(map[checkpoint.File]int)
-	for rank := m.First; rank < m.First+m.Ranks; rank++ {
-		view := make(map[string]checkpoint.File)
-		for _, f := range files {
-			if _, taken := view[f.Path]; f.Rank == rank || !taken && !isPrivate(f) {
-				view[f.Path] = f
-			}
-		}
-		for _, name := range slices.Sorted(maps.Keys(view)) {
-			f := view[name]
-			holder, known := downloaded[f]
-			if !known {
-				if holder = f.Rank; holder < m.First || holder >= m.First+m.Ranks {
-					holder = rank
-				}
-				downloaded[f] = holder
-				f.Path = Name(holder) + "/" + name
-				p.Downloads = append(p.Downloads, f)
-			}
-			p.placements[rank] = append(p.placements[rank], placement{name, f.Rank, holder})
+// Restore completes the member's directories once the plan's downloads are in root. It passes
+// each path to chown, parents last, so that the new owner cannot interfere.
+func (m Member) Restore(root *os.Root, p Plan, chown func(name string) error) error {
+	for _, dir := range m.Dirs() {
+		if err := createEntries(root, dir, p.placements[dir]); err != nil {
+			return fmt.Errorf("restore the checkpoint of rank %d: %w", dir, err)
 		}
 	}
-	return p, nil
-}
-
-// privateFiles returns a test for files that only their owner needs: by default,
-// those of which every rank has a counterpart. torch.distributed.checkpoint is the
-// exception, since any rank may read any of its files.
-func privateFiles(files []checkpoint.File, world int, layout taskconfig.Layout) func(checkpoint.File) bool {
-	if layout != taskconfig.LayoutAuto {
-		return func(checkpoint.File) bool { return layout == taskconfig.LayoutPerRank }
-	}
-	writers, owners := make(map[int]bool), make(map[string]map[int]bool)
-	for _, f := range files {
-		p := pattern(f.Path)
-		if owners[p] == nil {
-			owners[p] = make(map[int]bool)
-		}
-		writers[f.Rank], owners[p][f.Rank] = true, true
-	}
-	oneEach := len(files) == world && len(writers) == world
-	return func(f checkpoint.File) bool {
-		extension := path.Ext(f.Path)
-		return extension != dcpData && extension != dcpMetadata && (oneEach || len(owners[pattern(f.Path)]) == world)
-	}
-}
-
-// Open completes the ranks' directories once the plan's downloads are in root, whose
-// absolute path is at, and starts to track them.
-func (m Member) Open(root *os.Root, at string, p Plan) ([]*Dir, error) {
-	dirs := make([]*Dir, m.Ranks)
-	for local := range dirs {
-		rank := m.First + local
-		dirs[local] = &Dir{rank: rank, path: filepath.Join(at, Name(rank)), settings: m.Settings, borrowed: listing{}, aliases: listing{}}
-		if err := dirs[local].linkShared(root, p.placements[rank]); err != nil {
-			return nil, fmt.Errorf("restore the checkpoint of rank %d: %w", rank, err)
+	for _, dir := range m.Dirs() {
+		if err := errors.Join(restoreLinksFile(root, dir), setAttributes(root, dir, p.placements[dir]), chownAll(root, ParentName(dir), chown)); err != nil {
+			return fmt.Errorf("restore the checkpoint of rank %d: %w", dir, err)
 		}
 	}
-	for _, d := range dirs {
-		if err := errors.Join(d.restoreLinks(root), d.track(root, p)); err != nil {
-			return nil, fmt.Errorf("restore the checkpoint of rank %d: %w", d.rank, err)
-		}
-	}
-	return dirs, nil
+	return nil
 }
 
-func (d *Dir) linkShared(root *os.Root, placements []placement) error {
+func createEntries(root *os.Root, dir int, placements []placement) error {
 	for _, p := range placements {
-		if p.holder == d.rank {
-			continue
+		name := pathOf(dir, p.Path)
+		err := root.MkdirAll(path.Dir(name), 0o755)
+		switch {
+		case err != nil || p.source == name:
+		case p.Mode.IsDir():
+			err = root.MkdirAll(name, 0o755)
+		case p.Mode.IsRegular():
+			err = root.Link(p.source, name)
+		default:
+			err = root.Symlink(p.Target, name)
 		}
-		to := path.Join(Name(d.rank), p.name)
-		if err := errors.Join(root.MkdirAll(path.Dir(to), 0o755), root.Link(path.Join(Name(p.holder), p.name), to)); err != nil {
+		if err != nil {
 			return err
 		}
 	}
-	return root.MkdirAll(Name(d.rank), 0o755)
+	return root.MkdirAll(pathOf(dir, "."), 0o755)
 }
 
-// restoreLinks replaces linksFile by the symbolic links that it lists.
-func (d *Dir) restoreLinks(root *os.Root) error {
-	file := path.Join(Name(d.rank), linksFile)
+// setAttributes goes from children to parents, which may be read-only.
+func setAttributes(root *os.Root, dir int, placements []placement) error {
+	for _, p := range slices.Backward(placements) {
+		name, modified := pathOf(dir, p.Path), time.Unix(0, p.Modified)
+		var err error
+		switch {
+		case p.Path == linksFile:
+		case p.Mode.IsDir() || p.Mode.IsRegular():
+			err = errors.Join(root.Chtimes(name, modified, modified), root.Chmod(name, p.Mode.Perm()))
+		default:
+			err = setLinkTime(root, name, modified)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setLinkTime sets the times of a symbolic link itself, which os.Root cannot.
+func setLinkTime(root *os.Root, name string, modified time.Time) error {
+	dir, err := root.Open(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	at := unix.NsecToTimespec(modified.UnixNano())
+	return unix.UtimesNanoAt(int(dir.Fd()), path.Base(name), []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
+}
+
+func chownAll(root *os.Root, dir string, chown func(name string) error) error {
+	var names []string
+	err := fs.WalkDir(root.FS(), dir, func(name string, _ fs.DirEntry, err error) error {
+		names = append(names, name)
+		return err
+	})
+	for _, name := range slices.Backward(names) {
+		if err == nil {
+			err = chown(name)
+		}
+	}
+	return err
+}
+
+// restoreLinksFile replaces linksFile by the symbolic links that it lists.
+func restoreLinksFile(root *os.Root, dir int) error {
+	file := pathOf(dir, linksFile)
 	f, err := root.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -143,7 +120,7 @@ func (d *Dir) restoreLinks(root *os.Root) error {
 		return fmt.Errorf("%w: %s: %w", checkpoint.ErrUnusable, linksFile, err)
 	}
 	for name, target := range targets {
-		link := path.Join(Name(d.rank), name)
+		link := pathOf(dir, name)
 		if err := errors.Join(root.MkdirAll(path.Dir(link), 0o755), root.Symlink(target, link)); err != nil {
 			return fmt.Errorf("%w: %w", checkpoint.ErrUnusable, err)
 		}
@@ -151,31 +128,71 @@ func (d *Dir) restoreLinks(root *os.Root) error {
 	return root.Remove(file)
 }
 
-// track sorts the restored files into the rank's own and borrowed ones.
-func (d *Dir) track(root *os.Root, plan Plan) error {
-	files, err := list(root, Name(d.rank))
+// Track starts to track the directory of a rank as Restore has left it. pooled says that the
+// plan's contents are in this gang's pool, rather than that of the gang it resumes from.
+func (m Member) Track(rank int, parent *os.Root, p Plan, pooled bool) (*Dir, error) {
+	files, err := list(parent)
+	if err != nil {
+		return nil, err
+	}
+	d := &Dir{
+		Rank: rank, Parent: parent, settings: m.Settings, history: p.histories[rank], settled: true,
+		entries: make(map[string]*entry, len(files)), removed: make(map[string]int64),
+	}
+	// What the plan does not name is implied by a release's checkpoint, or is on a shared file system.
+	links := inherited
+	if i := slices.IndexFunc(p.placements[rank], func(p placement) bool { return p.Path == linksFile }); i >= 0 {
+		links = min(p.placements[rank][i].origin, borrowed)
+	}
+	for name, v := range files {
+		d.entries[name] = &entry{version: v, seen: 1, origin: links}
+		if v.mode.IsDir() {
+			d.entries[name].origin = borrowed
+		}
+	}
+	for _, placed := range p.placements[rank] {
+		if e := d.entries[placed.Path]; e != nil {
+			e.origin, e.seen = placed.origin, max(placed.Seen, 1)
+			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
+				e.content = placed.Content
+			}
+		}
+	}
+	d.clock = max(d.clock, 1)
+	return d, nil
+}
+
+// Copy copies the checkpoint directory in from to root, and returns the plan with which
+// Restore completes it. The member must have one directory.
+func (m Member) Copy(ctx context.Context, from, root *os.Root) (Plan, error) {
+	files, err := list(from)
+	if err != nil {
+		return Plan{}, err
+	}
+	tree := checkpoint.Tree{Merged: true}
+	for name, v := range files {
+		f := checkpoint.File{Path: name, Mode: v.mode, Modified: v.modified, Inode: v.file.Inode, Seen: 1, Content: checkpoint.Content{Bytes: v.bytes}}
+		if v.mode.Type() == fs.ModeSymlink {
+			if f.Target, err = from.Readlink(path.Join(Base, name)); err != nil {
+				return Plan{}, err
+			}
+		}
+		tree.Files = append(tree.Files, f)
+	}
+	p, err := m.Plan([]checkpoint.Tree{tree}, time.Time{})
+	for _, placed := range p.placements[m.First] {
+		if err == nil && placed.source == pathOf(m.First, placed.Path) {
+			err = copyFile(ctx, from, path.Join(Base, placed.Path), root, placed.source)
+		}
+	}
+	return p, err
+}
+
+func copyFile(ctx context.Context, from *os.Root, source string, into *os.Root, name string) error {
+	f, err := from.OpenFile(source, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
 	if err != nil {
 		return err
 	}
-	for _, p := range plan.placements[d.rank] {
-		switch {
-		case p.owner == d.rank:
-		case p.name == linksFile:
-			for name, v := range files {
-				if v.link {
-					d.borrowed[name] = v
-				}
-			}
-		case p.holder == d.rank:
-			d.borrowed[p.name] = files[p.name]
-		default:
-			d.aliases[p.name] = files[p.name]
-		}
-	}
-	d.current, err = d.list(root)
-	d.saved, d.baseline = d.current, d.current
-	if plan.sameWorld {
-		d.previous = shapeOf(slices.Collect(maps.Keys(d.current)))
-	}
-	return err
+	defer f.Close()
+	return checkpoint.CopyFile(ctx, f, into, name)
 }

@@ -1546,6 +1546,7 @@ type KeeperReport struct {
 	//	*KeeperReport_Prefetched
 	//	*KeeperReport_CheckpointProgress
 	//	*KeeperReport_StoreWait
+	//	*KeeperReport_Activity
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1777,6 +1778,15 @@ func (x *KeeperReport) GetStoreWait() *StoreWait {
 	return nil
 }
 
+func (x *KeeperReport) GetActivity() *Activity {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_Activity); ok {
+			return x.Activity
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -1865,6 +1875,10 @@ type KeeperReport_StoreWait struct {
 	StoreWait *StoreWait `protobuf:"bytes,60,opt,name=store_wait,json=storeWait,proto3,oneof"`
 }
 
+type KeeperReport_Activity struct {
+	Activity *Activity `protobuf:"bytes,100,opt,name=activity,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -1906,6 +1920,8 @@ func (*KeeperReport_Prefetched) isKeeperReport_Report() {}
 func (*KeeperReport_CheckpointProgress) isKeeperReport_Report() {}
 
 func (*KeeperReport_StoreWait) isKeeperReport_Report() {}
+
+func (*KeeperReport_Activity) isKeeperReport_Report() {}
 
 // Admit asks to be let in, as the first message of every stream; on a
 // reconnect it tells what the lane is doing.
@@ -2884,7 +2900,24 @@ type SaveStatus struct {
 	// How long to wait for more files once all members have settled.
 	LingerMillis uint32 `protobuf:"varint,6,opt,name=linger_millis,json=lingerMillis,proto3" json:"linger_millis,omitempty"`
 	// Whether all its ranks have exited.
-	Exited        bool `protobuf:"varint,7,opt,name=exited,proto3" json:"exited,omitempty"`
+	Exited bool `protobuf:"varint,7,opt,name=exited,proto3" json:"exited,omitempty"`
+	// Keepers without the capability "checkpoint_trees" set none of the following.
+	// Whether its workers were signalled.
+	Signalled bool `protobuf:"varint,100,opt,name=signalled,proto3" json:"signalled,omitempty"`
+	// Whether they handle the periodic signal, but were not sent it.
+	HasHandler bool `protobuf:"varint,101,opt,name=has_handler,json=hasHandler,proto3" json:"has_handler,omitempty"`
+	// Why they cannot be signalled; empty if they can, or if no signal is configured.
+	Unhandled string `protobuf:"bytes,102,opt,name=unhandled,proto3" json:"unhandled,omitempty"`
+	// Whether nothing has changed since the last checkpoint, and no answer to a signal is due.
+	Idle bool `protobuf:"varint,103,opt,name=idle,proto3" json:"idle,omitempty"`
+	// Whether its new files predate the signal.
+	Unanswered bool `protobuf:"varint,104,opt,name=unanswered,proto3" json:"unanswered,omitempty"`
+	// How a rank crashed; empty if none did.
+	Crash string `protobuf:"bytes,105,opt,name=crash,proto3" json:"crash,omitempty"`
+	// How long ago its directories settled. A change of this alone is not reported.
+	SettledMillis uint64 `protobuf:"varint,106,opt,name=settled_millis,json=settledMillis,proto3" json:"settled_millis,omitempty"`
+	// Why a resume may be incomplete although the save succeeds.
+	Warning       string `protobuf:"bytes,107,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2968,6 +3001,133 @@ func (x *SaveStatus) GetExited() bool {
 	return false
 }
 
+func (x *SaveStatus) GetSignalled() bool {
+	if x != nil {
+		return x.Signalled
+	}
+	return false
+}
+
+func (x *SaveStatus) GetHasHandler() bool {
+	if x != nil {
+		return x.HasHandler
+	}
+	return false
+}
+
+func (x *SaveStatus) GetUnhandled() string {
+	if x != nil {
+		return x.Unhandled
+	}
+	return ""
+}
+
+func (x *SaveStatus) GetIdle() bool {
+	if x != nil {
+		return x.Idle
+	}
+	return false
+}
+
+func (x *SaveStatus) GetUnanswered() bool {
+	if x != nil {
+		return x.Unanswered
+	}
+	return false
+}
+
+func (x *SaveStatus) GetCrash() string {
+	if x != nil {
+		return x.Crash
+	}
+	return ""
+}
+
+func (x *SaveStatus) GetSettledMillis() uint64 {
+	if x != nil {
+		return x.SettledMillis
+	}
+	return 0
+}
+
+func (x *SaveStatus) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
+// Activity is sent every few seconds while a program with protocol "none" prints
+// or changes its checkpoint directory.
+type Activity struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The member's latest output, and the rank that printed it.
+	LastLine      string `protobuf:"bytes,3,opt,name=last_line,json=lastLine,proto3" json:"last_line,omitempty"`
+	Rank          uint32 `protobuf:"varint,4,opt,name=rank,proto3" json:"rank,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Activity) Reset() {
+	*x = Activity{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity) ProtoMessage() {}
+
+func (x *Activity) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity.ProtoReflect.Descriptor instead.
+func (*Activity) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Activity) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *Activity) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Activity) GetLastLine() string {
+	if x != nil {
+		return x.LastLine
+	}
+	return ""
+}
+
+func (x *Activity) GetRank() uint32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
 // Interrupted: a rank exited in response to a checkpoint signal, so its work is
 // not done. The keeper completes the checkpoint and waits for Yield or Cancel.
 type Interrupted struct {
@@ -2981,7 +3141,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3153,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3166,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -3043,7 +3203,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3055,7 +3215,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3068,7 +3228,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -3106,7 +3266,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3278,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3291,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -3181,7 +3341,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3353,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3366,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -3263,7 +3423,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3435,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3448,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -3312,15 +3472,17 @@ type StoreWait struct {
 	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
 	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Set for the upload of the result; unset for downloads before the run.
-	Result        bool   `protobuf:"varint,3,opt,name=result,proto3" json:"result,omitempty"`
-	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Result bool   `protobuf:"varint,3,opt,name=result,proto3" json:"result,omitempty"`
+	Error  string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// The run waits for an earlier attempt to release a shared checkpoint directory instead.
+	Locked        bool `protobuf:"varint,100,opt,name=locked,proto3" json:"locked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3494,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3507,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -3376,6 +3538,13 @@ func (x *StoreWait) GetError() string {
 	return ""
 }
 
+func (x *StoreWait) GetLocked() bool {
+	if x != nil {
+		return x.Locked
+	}
+	return false
+}
+
 // Clocks: what holds down the clocks of one of the lane's GPUs while it works;
 // said when that changes.
 type Clocks struct {
@@ -3389,7 +3558,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3570,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3583,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -3449,7 +3618,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3461,7 +3630,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3474,7 +3643,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -3548,7 +3717,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +3729,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +3742,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RankExit) GetGang() string {
@@ -3636,7 +3805,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3817,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3830,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Ended) GetGang() string {
@@ -3721,7 +3890,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3733,7 +3902,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3746,7 +3915,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -3790,7 +3959,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3802,7 +3971,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3815,7 +3984,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -3862,7 +4031,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3874,7 +4043,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3887,7 +4056,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -4090,7 +4259,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4271,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4284,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -4150,7 +4319,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4331,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4344,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Refused) GetReason() string {
@@ -4195,7 +4364,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4207,7 +4376,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4220,7 +4389,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -4268,14 +4437,16 @@ type Run struct {
 	// With a writable volume, an autonomous keeper kills the run after this long without the leader.
 	LostAfterMillis uint64 `protobuf:"varint,80,opt,name=lost_after_millis,json=lostAfterMillis,proto3" json:"lost_after_millis,omitempty"`
 	// What is left of max_run, or 0 for no limit. The keeper enforces it while it has no leader.
-	MaxRunMillis  uint64 `protobuf:"varint,81,opt,name=max_run_millis,json=maxRunMillis,proto3" json:"max_run_millis,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MaxRunMillis uint64 `protobuf:"varint,81,opt,name=max_run_millis,json=maxRunMillis,proto3" json:"max_run_millis,omitempty"`
+	// gang.CheckpointOptions as JSON, or empty. Requires the capability "checkpoint_trees".
+	CheckpointOptions []byte `protobuf:"bytes,100,opt,name=checkpoint_options,json=checkpointOptions,proto3" json:"checkpoint_options,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4287,7 +4458,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4300,7 +4471,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Run) GetGang() string {
@@ -4436,6 +4607,13 @@ func (x *Run) GetMaxRunMillis() uint64 {
 	return 0
 }
 
+func (x *Run) GetCheckpointOptions() []byte {
+	if x != nil {
+		return x.CheckpointOptions
+	}
+	return nil
+}
+
 type Pin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -4446,7 +4624,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4636,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4649,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Pin) GetKind() string {
@@ -4504,14 +4682,18 @@ type Save struct {
 	Barrier bool `protobuf:"varint,30,opt,name=barrier,proto3" json:"barrier,omitempty"`
 	Collect bool `protobuf:"varint,31,opt,name=collect,proto3" json:"collect,omitempty"`
 	// The attempt ends whether or not this checkpoint succeeds.
-	Urgent        bool `protobuf:"varint,32,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Urgent bool `protobuf:"varint,32,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// Collect the program's own saves, and send no signal. Requires the capability "checkpoint_trees".
+	Passive bool `protobuf:"varint,100,opt,name=passive,proto3" json:"passive,omitempty"`
+	// The step of this attempt's newest checkpoint, or 0. Older leaders omit it.
+	CommittedStep *uint32 `protobuf:"varint,101,opt,name=committed_step,json=committedStep,proto3,oneof" json:"committed_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4705,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4718,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Save) GetGang() string {
@@ -4588,6 +4770,20 @@ func (x *Save) GetUrgent() bool {
 	return false
 }
 
+func (x *Save) GetPassive() bool {
+	if x != nil {
+		return x.Passive
+	}
+	return false
+}
+
+func (x *Save) GetCommittedStep() uint32 {
+	if x != nil && x.CommittedStep != nil {
+		return *x.CommittedStep
+	}
+	return 0
+}
+
 // Commit has member 0 publish the manifest of a gang checkpoint whose shards are
 // all durable, and then remove what is older than those to keep.
 type Commit struct {
@@ -4607,7 +4803,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4619,7 +4815,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4632,7 +4828,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Commit) GetGang() string {
@@ -4690,7 +4886,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4702,7 +4898,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4715,7 +4911,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Cancel) GetGang() string {
@@ -4753,7 +4949,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +4961,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +4974,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Yield) GetGang() string {
@@ -4812,7 +5008,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4824,7 +5020,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4837,7 +5033,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Close) GetReason() string {
@@ -4967,7 +5163,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\bR\x06failed\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\x9f\t\n" +
+	"\x05order\"\xd6\t\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -4994,7 +5190,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"prefetched\x12T\n" +
 	"\x13checkpoint_progress\x18) \x01(\v2!.gangd.link.v1.CheckpointProgressH\x00R\x12checkpointProgress\x129\n" +
 	"\n" +
-	"store_wait\x18< \x01(\v2\x18.gangd.link.v1.StoreWaitH\x00R\tstoreWaitB\b\n" +
+	"store_wait\x18< \x01(\v2\x18.gangd.link.v1.StoreWaitH\x00R\tstoreWait\x125\n" +
+	"\bactivity\x18d \x01(\v2\x17.gangd.link.v1.ActivityH\x00R\bactivityB\b\n" +
 	"\x06report\"\xd5\x03\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
@@ -5078,7 +5275,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x03 \x01(\tR\x06sha256\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xbf\x01\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\xa7\x03\n" +
 	"\n" +
 	"SaveStatus\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
@@ -5087,7 +5284,23 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\awaiting\x18\x04 \x01(\tR\awaiting\x12\x18\n" +
 	"\awritten\x18\x05 \x01(\bR\awritten\x12#\n" +
 	"\rlinger_millis\x18\x06 \x01(\rR\flingerMillis\x12\x16\n" +
-	"\x06exited\x18\a \x01(\bR\x06exited\"U\n" +
+	"\x06exited\x18\a \x01(\bR\x06exited\x12\x1c\n" +
+	"\tsignalled\x18d \x01(\bR\tsignalled\x12\x1f\n" +
+	"\vhas_handler\x18e \x01(\bR\n" +
+	"hasHandler\x12\x1c\n" +
+	"\tunhandled\x18f \x01(\tR\tunhandled\x12\x12\n" +
+	"\x04idle\x18g \x01(\bR\x04idle\x12\x1e\n" +
+	"\n" +
+	"unanswered\x18h \x01(\bR\n" +
+	"unanswered\x12\x14\n" +
+	"\x05crash\x18i \x01(\tR\x05crash\x12%\n" +
+	"\x0esettled_millis\x18j \x01(\x04R\rsettledMillis\x12\x18\n" +
+	"\awarning\x18k \x01(\tR\awarning\"i\n" +
+	"\bActivity\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1b\n" +
+	"\tlast_line\x18\x03 \x01(\tR\blastLine\x12\x12\n" +
+	"\x04rank\x18\x04 \x01(\rR\x04rank\"U\n" +
 	"\vInterrupted\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
@@ -5112,12 +5325,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tbad_input\x18\x06 \x01(\bR\bbadInput\"B\n" +
 	"\x12CheckpointProgress\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"g\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\x7f\n" +
 	"\tStoreWait\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\bR\x06result\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"=\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x16\n" +
+	"\x06locked\x18d \x01(\bR\x06locked\"=\n" +
 	"\x06Clocks\x12\x19\n" +
 	"\bgpu_uuid\x18\x01 \x01(\tR\agpuUuid\x12\x18\n" +
 	"\areasons\x18\x02 \x03(\tR\areasons\"\xe5\x01\n" +
@@ -5181,7 +5395,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xa0\x05\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xcf\x05\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -5205,13 +5419,14 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04pins\x18F \x03(\v2\x12.gangd.link.v1.PinR\x04pins\x12\x1a\n" +
 	"\bpipeline\x18G \x01(\fR\bpipeline\x12*\n" +
 	"\x11lost_after_millis\x18P \x01(\x04R\x0flostAfterMillis\x12$\n" +
-	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x1aR\n" +
+	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x12-\n" +
+	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
 	"\x03Pin\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\tR\x06digest\"\xad\x01\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"\x86\x02\n" +
 	"\x04Save\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -5219,7 +5434,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\bR\x04hold\x12\x18\n" +
 	"\abarrier\x18\x1e \x01(\bR\abarrier\x12\x18\n" +
 	"\acollect\x18\x1f \x01(\bR\acollect\x12\x16\n" +
-	"\x06urgent\x18  \x01(\bR\x06urgent\"\x93\x01\n" +
+	"\x06urgent\x18  \x01(\bR\x06urgent\x12\x18\n" +
+	"\apassive\x18d \x01(\bR\apassive\x12*\n" +
+	"\x0ecommitted_step\x18e \x01(\rH\x00R\rcommittedStep\x88\x01\x01B\x11\n" +
+	"\x0f_committed_step\"\x93\x01\n" +
 	"\x06Commit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -5272,7 +5490,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -5307,30 +5525,31 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*ShardsSaved)(nil),         // 30: gangd.link.v1.ShardsSaved
 	(*Shard)(nil),               // 31: gangd.link.v1.Shard
 	(*SaveStatus)(nil),          // 32: gangd.link.v1.SaveStatus
-	(*Interrupted)(nil),         // 33: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 34: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 35: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 36: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 37: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 38: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 39: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 40: gangd.link.v1.RunnerError
-	(*RankExit)(nil),            // 41: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 42: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 43: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 44: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 45: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 46: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 47: gangd.link.v1.Refused
-	(*Lease)(nil),               // 48: gangd.link.v1.Lease
-	(*Run)(nil),                 // 49: gangd.link.v1.Run
-	(*Pin)(nil),                 // 50: gangd.link.v1.Pin
-	(*Save)(nil),                // 51: gangd.link.v1.Save
-	(*Commit)(nil),              // 52: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 53: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 54: gangd.link.v1.Yield
-	(*Close)(nil),               // 55: gangd.link.v1.Close
-	nil,                         // 56: gangd.link.v1.Run.InputsEntry
+	(*Activity)(nil),            // 33: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 34: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 35: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 36: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 37: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 38: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 39: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 40: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 41: gangd.link.v1.RunnerError
+	(*RankExit)(nil),            // 42: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 43: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 44: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 45: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 46: gangd.link.v1.KeeperOrder
+	(*Admitted)(nil),            // 47: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 48: gangd.link.v1.Refused
+	(*Lease)(nil),               // 49: gangd.link.v1.Lease
+	(*Run)(nil),                 // 50: gangd.link.v1.Run
+	(*Pin)(nil),                 // 51: gangd.link.v1.Pin
+	(*Save)(nil),                // 52: gangd.link.v1.Save
+	(*Commit)(nil),              // 53: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 54: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 55: gangd.link.v1.Yield
+	(*Close)(nil),               // 56: gangd.link.v1.Close
+	nil,                         // 57: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -5355,56 +5574,57 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	24, // 19: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
 	25, // 20: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
 	28, // 21: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	40, // 22: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	41, // 23: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	42, // 24: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	43, // 25: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	44, // 26: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	41, // 22: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	42, // 23: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	43, // 24: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	44, // 25: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	45, // 26: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
 	30, // 27: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	34, // 28: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	35, // 29: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	35, // 28: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	36, // 29: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
 	32, // 30: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	33, // 31: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	39, // 32: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	36, // 33: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	37, // 34: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	38, // 35: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	0,  // 36: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 37: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	27, // 38: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	26, // 39: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	27, // 40: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	29, // 41: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	29, // 42: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	31, // 43: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 44: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 45: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 46: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	46, // 47: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	47, // 48: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	48, // 49: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	49, // 50: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	53, // 51: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	55, // 52: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	51, // 53: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	52, // 54: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	54, // 55: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	49, // 56: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	49, // 57: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	56, // 58: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	50, // 59: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	29, // 60: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 61: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	16, // 62: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	19, // 63: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	9,  // 64: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	18, // 65: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	45, // 66: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	64, // [64:67] is the sub-list for method output_type
-	61, // [61:64] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	34, // 31: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	40, // 32: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	37, // 33: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	38, // 34: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	39, // 35: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	33, // 36: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	0,  // 37: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 38: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	27, // 39: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	26, // 40: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	27, // 41: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	29, // 42: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	29, // 43: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	31, // 44: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 45: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 46: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 47: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	47, // 48: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	48, // 49: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	49, // 50: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	50, // 51: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	54, // 52: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	56, // 53: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	52, // 54: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	53, // 55: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	55, // 56: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	50, // 57: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	50, // 58: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	57, // 59: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	51, // 60: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	29, // 61: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 62: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	16, // 63: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	19, // 64: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	9,  // 65: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	18, // 66: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	46, // 67: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	65, // [65:68] is the sub-list for method output_type
+	62, // [62:65] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -5442,9 +5662,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_Prefetched)(nil),
 		(*KeeperReport_CheckpointProgress)(nil),
 		(*KeeperReport_StoreWait)(nil),
+		(*KeeperReport_Activity)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[38].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[43].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[39].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[44].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -5457,13 +5678,14 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Yield)(nil),
 		(*KeeperOrder_Prefetch)(nil),
 	}
+	file_internal_node_link_linkpb_link_proto_msgTypes[50].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

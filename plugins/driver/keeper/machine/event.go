@@ -138,6 +138,10 @@ type (
 		Signal, Fallback syscall.Signal
 		// Barrier delays the upload until Release.
 		Barrier bool
+		// Passive only finds out whether the ranks handle Signal.
+		Passive bool
+		// CommittedStep is the step of the attempt's newest checkpoint: 0 for none, -1 if unknown.
+		CommittedStep int
 	}
 	// Commit publishes the manifest of a gang checkpoint, with the shards that are to be
 	// added to it, and removes old ones. Answered by Committed.

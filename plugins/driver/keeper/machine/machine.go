@@ -69,7 +69,7 @@ type run struct {
 	early    []Event // of ranks, from before it was accepted
 	results  []*runner.Result
 	steps    []int                // the newest that each rank has reported
-	stage    *linkpb.KeeperReport // the newest of its first rank
+	stage    *linkpb.KeeperReport // the newest of its first rank; with protocol "none", its newest activity
 	storing  bool
 	departed string // how a rank ended after its result, or after it lost a peer
 	saving   *saving
@@ -125,8 +125,8 @@ func New(c lane.Config, now time.Time) *Machine {
 		resident:     c.Protocol != taskconfig.ProtocolNone,
 		killGrace:    c.KillGrace,
 		readyTimeout: c.ReadyTimeout,
-		checkpoints:  CheckpointSettings(c),
-		writesVolume: slices.ContainsFunc(c.Mounts, func(m lane.Mount) bool { return !m.ReadOnly }),
+		checkpoints:  CheckpointSettings(c, nil),
+		writesVolume: c.Checkpoint.SharedDir != "" || slices.ContainsFunc(c.Mounts, func(m lane.Mount) bool { return !m.ReadOnly }),
 		state:        linkpb.LaneState_LANE_STATE_NEW,
 		admitBy:      now.Add(admitTimeout),
 		ready:        make([]bool, c.Ranks()),
@@ -149,6 +149,8 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 		m.prefetched(e)
 	case CheckpointProgressed:
 		m.checkpointProgressed()
+	case Active:
+		m.active(e)
 	case Dispatched:
 		m.dispatched(e)
 	case StoreWaiting:

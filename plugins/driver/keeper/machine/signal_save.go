@@ -2,6 +2,7 @@ package machine
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"syscall"
@@ -28,7 +29,26 @@ type SaveObserved struct {
 	savedir.Status
 	// Exited is true once all ranks have exited.
 	Exited bool
+	Request
+	// Unanswered is true if no file has changed since the signal.
+	Unanswered bool
+	// Crash describes a rank's crash, and Warning why a resume may be incomplete.
+	Crash, Warning string
+	// SettledAt is when the written files settled.
+	SettledAt time.Time
 }
+
+// Request says whether the program was asked to save. The zero value means that no signal is configured.
+type Request struct {
+	Signalled bool
+	// HasHandler is true if it handles a signal that was not sent.
+	HasHandler bool
+	// Unhandled says why it cannot be signalled.
+	Unhandled string
+}
+
+// ErrNotSignalled is wrapped if a collection failed without sending a signal.
+var ErrNotSignalled = errors.New(`set checkpoint_signal to a signal that the program handles, or to "none"`)
 
 // Release is the action that lifts the barrier of the current Collect.
 type Release struct{}
@@ -45,14 +65,23 @@ type signalSaves struct {
 	round int
 	// periodic and stop count the orders of each kind that led to a signal.
 	periodic, stop int
-	// completed counts the saves that settled; the first did so at firstSavedAt.
+	// counted is true while the latest order is among those.
+	counted bool
+	// completed counts the requested saves that settled; the first did so at firstSavedAt.
 	completed    int
 	firstSavedAt time.Time
 	interrupted  bool
 }
 
-func CheckpointSettings(c lane.Config) taskconfig.Checkpoint {
-	return cmp.Or(c.Checkpoint, taskconfig.DefaultCheckpoint())
+// CheckpointSettings returns the template's settings with the gang's options.
+func CheckpointSettings(c lane.Config, run *linkpb.Run) taskconfig.Checkpoint {
+	return withOptions(cmp.Or(c.Checkpoint, taskconfig.DefaultCheckpoint()), run)
+}
+
+func withOptions(template taskconfig.Checkpoint, run *linkpb.Run) taskconfig.Checkpoint {
+	var options gang.CheckpointOptions
+	_ = json.Unmarshal(run.GetCheckpointOptions(), &options) // empty if the gang sets none
+	return template.With(options)
 }
 
 // saveBySignal takes a Save order for a run with protocol "none".
@@ -76,39 +105,59 @@ func (m *Machine) saveBySignal(order *linkpb.Save) {
 		s.order, s.term, s.released, s.answer = order, m.term.Fence, false, nil
 		r.saving = &saving{step: int(order.GetAtStep()), shards: make([]*linkpb.Shard, m.ranks)}
 		r.moving += m.ranks
-		m.countSignal(1)
+		m.countSignal()
 		m.do(m.collectAction())
 	}
 }
 
 func (m *Machine) collectAction() Collect {
-	order := m.run.signals.order
-	a := Collect{Run: m.run.order, Step: int(order.GetAtStep()), Round: m.run.signals.round, Barrier: order.GetBarrier(), Signal: m.checkpoints.Signal}
+	order, settings := m.run.signals.order, withOptions(m.checkpoints, m.run.order)
+	a := Collect{
+		Run: m.run.order, Step: int(order.GetAtStep()), Round: m.run.signals.round, Barrier: order.GetBarrier(),
+		Signal: settings.Signal, Passive: order.GetPassive(), CommittedStep: -1,
+	}
+	if order.CommittedStep != nil {
+		a.CommittedStep = int(order.GetCommittedStep())
+	}
 	if order.GetHold() {
-		a.Signal = m.checkpoints.StopSignal
+		a.Signal = settings.StopSignal
 	}
 	if order.GetUrgent() {
-		a.Fallback = m.checkpoints.StopFallback
+		a.Fallback = settings.StopFallback
 	}
 	return a
 }
 
 // countSignal is called as the order arrives, because a peer's signal can make a
 // rank exit before it has had its own.
-func (m *Machine) countSignal(delta int) {
-	s := &m.run.signals
-	switch a := m.collectAction(); {
-	case a.Signal == 0 && a.Fallback == 0:
-	case s.order.GetHold():
-		s.stop += delta
-	default:
-		s.periodic += delta
+func (m *Machine) countSignal() {
+	a, s := m.collectAction(), &m.run.signals
+	if s.counted = !a.Passive && (a.Signal != 0 || a.Fallback != 0); s.counted {
+		*s.counter()++
 	}
+}
+
+// uncountSignal notes that the latest order has led to no signal.
+func (m *Machine) uncountSignal() {
+	if s := &m.run.signals; s.counted {
+		s.counted = false
+		*s.counter()--
+	}
+}
+
+func (s *signalSaves) counter() *int {
+	if s.order.GetHold() {
+		return &s.stop
+	}
+	return &s.periodic
 }
 
 func (m *Machine) saveSettled() {
 	s := &m.run.signals
 	s.released = true
+	if !s.counted {
+		return
+	}
 	if s.completed++; s.completed == 1 {
 		s.firstSavedAt = m.now
 	}
@@ -125,10 +174,19 @@ func (m *Machine) saveObserved(e SaveObserved) {
 	if !m.runs(e.Attempt) || !m.run.awaitsSave(e.Step, e.Round) || !m.run.signals.order.GetBarrier() {
 		return
 	}
-	m.answerSave(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: &linkpb.SaveStatus{
+	if !e.Signalled {
+		m.uncountSignal()
+	}
+	status := &linkpb.SaveStatus{
 		Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Step: uint32(e.Step), Waiting: Clip(e.Waiting, MaxMessageBytes),
-		Written: e.Written, LingerMillis: uint32(e.Linger.Milliseconds()), Exited: e.Exited,
-	}}})
+		Written: e.Written, LingerMillis: uint32(e.Linger.Milliseconds()), Exited: e.Exited, Idle: e.Idle,
+		Signalled: e.Signalled, HasHandler: e.HasHandler, Unhandled: Clip(e.Unhandled, MaxMessageBytes),
+		Unanswered: e.Unanswered, Crash: e.Crash, Warning: Clip(e.Warning, MaxMessageBytes),
+	}
+	if !e.SettledAt.IsZero() {
+		status.SettledMillis = uint64(max(0, m.now.Sub(e.SettledAt).Milliseconds()))
+	}
+	m.answerSave(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: status}})
 }
 
 func (m *Machine) answerSave(report *linkpb.KeeperReport) {
@@ -138,18 +196,13 @@ func (m *Machine) answerSave(report *linkpb.KeeperReport) {
 
 // saveEnded reports the outcome of the current save, of either protocol.
 func (m *Machine) saveEnded(report *linkpb.KeeperReport, err error) {
-	if errors.Is(err, process.ErrUnhandled) {
-		m.countSignal(-1)
+	if errors.Is(err, ErrNotSignalled) {
+		m.uncountSignal()
 	} else if err == nil && !m.resident && !m.run.signals.released {
 		m.saveSettled() // without a barrier
 	}
 	m.answerSave(report)
 	m.run.saving = nil
-}
-
-func (m *Machine) abortSave(err error) {
-	m.giveUp()
-	m.saveEnded(m.savedReport(uint32(m.run.saving.step), err), err)
 }
 
 // answersSignal reports whether an exit may be the response to a checkpoint signal.
@@ -170,7 +223,7 @@ func (m *Machine) answersSignal(e Exited) bool {
 	return s.completed == 1 && m.now.Sub(s.firstSavedAt) < max(minExitWindow, m.killGrace)
 }
 
-// interrupt handles an exit that answersSignal. The save goes on unless the rank crashed.
+// interrupt handles an exit that answersSignal. The save goes on.
 func (m *Machine) interrupt(e Exited, how string) {
 	s := &m.run.signals
 	message := fmt.Sprintf("rank %d %s after a checkpoint signal", m.global(e.Local), how)
@@ -184,13 +237,4 @@ func (m *Machine) interrupt(e Exited, how string) {
 			Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Message: Clip(message, MaxMessageBytes),
 		}}})
 	}
-	if m.run.saving != nil && !s.released && m.crashed(e.Exit) {
-		m.abortSave(fmt.Errorf("%s, so its files may be incomplete", message))
-	}
-}
-
-// crashed recognizes an uncaught exception (code 1), and a fatal signal other than ours.
-func (m *Machine) crashed(exit process.Exit) bool {
-	signal := syscall.Signal(exit.Code - 128) // as shells and process.Exit encode it
-	return exit.Code == 1 || signal > 0 && signal != m.checkpoints.StopSignal && signal != syscall.SIGTERM
 }

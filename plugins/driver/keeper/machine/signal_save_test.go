@@ -2,7 +2,6 @@ package machine
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -22,7 +21,8 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 	exits := func(code int) []Event {
 		return []Event{Exited{Local: 0, Exit: process.Exit{Code: code}}, Exited{Local: 1}}
 	}
-	unhandled := Uploaded{Attempt: sea1, Step: 1, Err: fmt.Errorf("rank 0: %w", process.ErrUnhandled)}
+	unhandled := SaveObserved{Attempt: sea1, Step: 1, Request: Request{Unhandled: "no handler"}}
+	passive := orderOf(5, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Passive: true})
 	abandoned := Uploaded{Attempt: sea1, Step: 1, Err: context.Canceled}
 	failover := []Event{
 		orderOf(6, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true}),
@@ -40,10 +40,11 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"exits soon after the upload": {once, exits(0), "Interrupted"},
 		"finishes later":              {once, append([]Event{minExitWindow}, exits(0)...), "store"},
 		"has outlived a signal":       {twice, exits(0), "store"},
-		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, exits(0), "store"},
+		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up store"},
+		"its own save is no answer":   {[]Event{passive, collect, saved(0, 1), saved(1, 1), minExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
 		"fails during a save":         {[]Event{periodic}, exits(1), "Error/exit end/0s"},
 		"exits on the stop signal":    {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},
-		"crashes on the stop signal":  {[]Event{stop}, append(exits(1), collect), "Interrupted give-up Committed/1/false Committed/1/false"},
+		"crashes on the stop signal":  {[]Event{stop}, exits(1), "Interrupted"},
 		"older leader":                {[]Event{saveAt(1, true)}, exits(0), "Error/exit end/0s"},
 		"repeated orders":             {nil, []Event{periodic, periodic, collect, collect, saved(0, 1), saved(1, 1), collect}, "Collect Release Saved/1 Saved/1"},
 		"failover before the upload":  {[]Event{periodic}, failover, "give-up Collect Release Saved/1"},

@@ -1,6 +1,9 @@
 package machine
 
-import "github.com/gangd/gangd/internal/node/link/linkpb"
+import (
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+)
 
 // CheckpointProgressed is the event that checkpoint data was written, uploaded or downloaded.
 type CheckpointProgressed struct{}
@@ -16,12 +19,31 @@ func (m *Machine) checkpointProgressed() {
 	}
 }
 
+// Active is the event that a program with protocol "none" has printed, or changed its checkpoint directory.
+type Active struct {
+	Attempt runner.Attempt
+	// LastLine is the lane's latest output, of the rank Local.
+	Local    int
+	LastLine string
+}
+
+func (m *Machine) active(e Active) {
+	if !m.runs(e.Attempt) || m.ending != nil {
+		return
+	}
+	report := &linkpb.Activity{Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Rank: m.global(e.Local), LastLine: e.LastLine}
+	m.run.stage = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Activity{Activity: report}}
+	m.do(Report{m.run.stage})
+}
+
 // StoreWaiting is the event that a run's transfer waits for the blob store or, with a nil
 // Err, no longer does.
 type StoreWaiting struct {
 	Run *linkpb.Run
 	// Result distinguishes the upload of the result from downloads before the run.
 	Result bool
+	// Locked means that it waits for the lock of a shared checkpoint directory instead.
+	Locked bool
 	Err    error
 }
 
@@ -29,11 +51,15 @@ func (m *Machine) storeWaiting(e StoreWaiting) {
 	if m.ending != nil {
 		return
 	}
-	report := &linkpb.StoreWait{Gang: e.Run.GetGang(), Attempt: e.Run.GetAttempt(), Result: e.Result}
+	report := &linkpb.StoreWait{Gang: e.Run.GetGang(), Attempt: e.Run.GetAttempt(), Result: e.Result, Locked: e.Locked}
 	if e.Err != nil {
 		report.Error = Clip(e.Err.Error(), MaxMessageBytes)
 		if m.storeWait.GetStoreWait().GetError() == "" {
-			m.tell("Gang %s attempt %d is waiting for the blob store: %v", report.Gang, report.Attempt, e.Err)
+			resource := "the blob store"
+			if e.Locked {
+				resource = "its checkpoint_dir"
+			}
+			m.tell("Gang %s attempt %d is waiting for %s: %v", report.Gang, report.Attempt, resource, e.Err)
 		}
 	}
 	if m.state == linkpb.LaneState_LANE_STATE_LOADING {

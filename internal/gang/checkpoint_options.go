@@ -1,0 +1,54 @@
+package gang
+
+import "time"
+
+// CheckpointLayout says which ranks share a checkpoint directory, and which files each gets back.
+type CheckpointLayout string
+
+const (
+	// LayoutAuto gives each rank its own directory, and infers from the file names which files are private.
+	LayoutAuto CheckpointLayout = "auto"
+	// LayoutPerRank requires files from every rank, and restores only its own.
+	LayoutPerRank CheckpointLayout = "per_rank"
+	// LayoutShared gives each rank its own directory, and restores all files to every rank.
+	LayoutShared CheckpointLayout = "shared"
+	// LayoutMerged gives the ranks of a node one directory, and restores the same tree to every node.
+	LayoutMerged CheckpointLayout = "merged"
+)
+
+// Values of a checkpoint's keep setting.
+const (
+	KeepAll    = "all"
+	KeepNewest = "newest"
+)
+
+// Bounds of the settle time.
+const (
+	MinSettle = 10 * time.Millisecond
+	MaxSettle = time.Minute
+)
+
+// The valid values of CheckpointOptions.
+var (
+	CheckpointLayouts = []string{string(LayoutAuto), string(LayoutPerRank), string(LayoutShared), string(LayoutMerged)}
+	CheckpointKeeps   = []string{KeepAll, KeepNewest}
+	CheckpointSignals = []string{"SIGHUP", "SIGINT", "SIGTERM", "SIGUSR1", "SIGUSR2", "none"}
+)
+
+// CheckpointOptions override the checkpoint settings of a template with protocol "none".
+// A zero field keeps the template's value.
+type CheckpointOptions struct {
+	Signal     string        `json:"signal,omitempty"`
+	StopSignal string        `json:"stop_signal,omitempty"`
+	Settle     time.Duration `json:"settle_ns,omitempty"`
+	Layout     string        `json:"layout,omitempty"`
+	Keep       string        `json:"keep,omitempty"`
+}
+
+// CheckpointOptions returns the options of the gang's checkpoint block, if it has one.
+func (s *Spec) CheckpointOptions() CheckpointOptions {
+	if s.Checkpoint == nil {
+		return CheckpointOptions{}
+	}
+	return s.Checkpoint.CheckpointOptions
+}

@@ -1,0 +1,121 @@
+package checkpoint
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// Pool holds the file contents of all directory checkpoints of a gang, so that an unchanged file
+// is uploaded once. Each attempt uploads to a folder of its own, and so relies on an earlier
+// attempt's object only after it has downloaded and verified it.
+type Pool struct {
+	store *blob.Store
+	point Point
+	// sizes maps the keys that existed when the pool was opened to their sizes.
+	sizes map[string]int64
+}
+
+func poolPrefix(id gang.ID) string { return home(id) + "files/" }
+
+func poolFolder(id gang.ID, attempt int) string {
+	return fmt.Sprintf("%s%06d/", poolPrefix(id), attempt)
+}
+
+// key returns where the checkpoint at p has the content.
+func (c Content) key(p Point) string {
+	if c.Attempt == 0 {
+		return p.folder() + c.SHA256 + extension
+	}
+	return poolFolder(p.Gang, c.Attempt) + c.SHA256 + extension
+}
+
+// OpenPool lists the pool for the checkpoint at p.
+func OpenPool(ctx context.Context, in *blob.Store, p Point) (*Pool, error) {
+	pool := &Pool{store: in, point: p, sizes: make(map[string]int64)}
+	err := in.Walk(ctx, poolPrefix(p.Gang), func(o blob.Object) error {
+		pool.sizes[o.Key] = o.Bytes
+		return nil
+	})
+	return pool, err
+}
+
+// Has reports whether the content was stored when the pool was opened.
+func (p *Pool) Has(c Content) bool {
+	size, exists := p.sizes[c.key(p.point)]
+	return exists && size == c.Bytes
+}
+
+// Put returns once the content is durable.
+func (p *Pool) Put(ctx context.Context, content io.ReadSeeker) (Content, error) {
+	a, err := p.store.PutContent(ctx, poolFolder(p.point.Gang, p.point.Attempt), content, extension, "application/octet-stream")
+	return Content{SHA256: a.SHA256, Bytes: a.Bytes, Attempt: p.point.Attempt}, err
+}
+
+// pooled returns the files of a checkpoint whose contents are in the pool.
+func (m Manifest) pooled(ctx context.Context, from *blob.Store) ([]File, error) {
+	m.Shards = slices.DeleteFunc(slices.Clone(m.Shards), func(s Shard) bool { return !s.isTree() })
+	trees, err := m.Trees(ctx, from)
+	return slices.DeleteFunc(Files(trees), func(f File) bool { return f.Attempt == 0 }), err
+}
+
+// checkPool fails if the checkpoint refers to a missing object. After a failover, the previous
+// commit may have pruned what another member was uploading for this one.
+func (m Manifest) checkPool(ctx context.Context, in *blob.Store) error {
+	files, err := m.pooled(ctx, in)
+	if err != nil || len(files) == 0 {
+		return err
+	}
+	pool, err := OpenPool(ctx, in, m.Point())
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(files, func(f File) bool { return !pool.Has(f.Content) }); i >= 0 {
+		return fmt.Errorf("%s of rank %d is missing from the blob store; the next save uploads it again", files[i].Path, files[i].Rank)
+	}
+	return nil
+}
+
+// prunePool deletes the objects, of attempts up to that of newest, that none of the points refers to.
+func prunePool(ctx context.Context, in *blob.Store, newest Point, points []Point) error {
+	if !slices.Contains(points, newest) {
+		return fmt.Errorf("the store does not list %s", newest.Key())
+	}
+	pool, err := OpenPool(ctx, in, newest)
+	if err != nil {
+		return err
+	}
+	for _, p := range points {
+		m, err := Load(ctx, in, p.Key())
+		if err != nil {
+			return err
+		}
+		files, err := m.pooled(ctx, in)
+		if err != nil {
+			return err
+		}
+		for _, f := range files {
+			delete(pool.sizes, f.key(p))
+		}
+	}
+	later := poolFolder(newest.Gang, newest.Attempt+1)
+	maps.DeleteFunc(pool.sizes, func(key string, _ int64) bool { return key >= later })
+	return pool.removeAll(ctx)
+}
+
+// removeAll deletes the listed objects.
+func (p *Pool) removeAll(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(transfers)
+	for key := range p.sizes {
+		group.Go(func() error { return p.store.Remove(ctx, key) })
+	}
+	return group.Wait()
+}

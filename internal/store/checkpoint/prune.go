@@ -1,0 +1,87 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// Prune deletes a gang's checkpoints that are older than newest and not among those to keep,
+// including uncommitted ones, and the content that only they refer to. It must not run during a Commit.
+func Prune(ctx context.Context, in *blob.Store, newest Point, keep ...Point) error {
+	obsolete := func(p Point) bool { return older(p, newest) < 0 && !slices.Contains(keep, p) }
+	return remove(ctx, in, newest.Gang, obsolete, func(remaining []Point) error {
+		return prunePool(ctx, in, newest, remaining)
+	})
+}
+
+// Drop deletes all checkpoints of a gang.
+func Drop(ctx context.Context, in *blob.Store, id gang.ID) error {
+	return remove(ctx, in, id, func(Point) bool { return true }, func([]Point) error {
+		pool, err := OpenPool(ctx, in, Point{Gang: id})
+		if err != nil {
+			return err
+		}
+		return pool.removeAll(ctx)
+	})
+}
+
+// listing is the objects of a gang's checkpoints, without its pool, which may be far larger.
+type listing struct {
+	committed []Point
+	shards    map[Point][]string
+	hasPool   bool
+}
+
+var errPoolReached = errors.New("reached the pool")
+
+func list(ctx context.Context, in *blob.Store, id gang.ID) (listing, error) {
+	l := listing{shards: make(map[Point][]string)}
+	err := in.Walk(ctx, home(id), func(o blob.Object) error {
+		switch p, ok := pointOf(id, o.Key); {
+		case strings.HasPrefix(o.Key, poolPrefix(id)): // which sorts last
+			return errPoolReached
+		case ok && o.Key == p.Key():
+			l.committed = append(l.committed, p)
+		case ok:
+			l.shards[p] = append(l.shards[p], o.Key)
+		}
+		return nil
+	})
+	if l.hasPool = errors.Is(err, errPoolReached); l.hasPool {
+		return l, nil
+	}
+	return l, err
+}
+
+// remove deletes manifests first, so that a partly deleted checkpoint does not exist. If the
+// gang has a pool, it then calls cleanPool with the remaining checkpoints.
+func remove(ctx context.Context, in *blob.Store, id gang.ID, which func(Point) bool, cleanPool func([]Point) error) error {
+	l, err := list(ctx, in, id)
+	var keys []string
+	for _, p := range l.committed {
+		if which(p) {
+			keys = append(keys, p.Key())
+		}
+	}
+	for p, shards := range l.shards {
+		if which(p) {
+			keys = append(keys, shards...)
+		}
+	}
+	if err == nil {
+		err = in.Remove(ctx, keys...)
+	}
+	if err == nil && l.hasPool {
+		err = cleanPool(slices.DeleteFunc(l.committed, which))
+	}
+	if err = errors.Join(err, in.Tidy(home(id))); err != nil {
+		return fmt.Errorf("remove checkpoints of gang %s: %w", id, err)
+	}
+	return nil
+}

@@ -1,0 +1,146 @@
+package checkpoint
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strings"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+const (
+	// indexExtension marks a shard that is a Tree in JSON. Release 2957c51d stored only an
+	// array of files, whose contents are in the checkpoint's own folder.
+	indexExtension = ".files"
+	// treeName is the Name of a shard that is not such an array. Unlike a new field, it survives
+	// a commit by a released keeper.
+	treeName = "tree"
+
+	maxTreeBytes = 64 << 20
+	// maxTreesBytes bounds the memory that the trees of all ranks take on each node.
+	maxTreesBytes = 512 << 20
+)
+
+var sha256Pattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+// File is a regular file, directory or symbolic link of a checkpoint.
+type File struct {
+	// Rank is the rank that saved it.
+	Rank int `json:"-"`
+	// Path is relative and slash-separated. It is empty for a shard of the runner protocol.
+	Path string `json:"path"`
+	Content
+	Mode fs.FileMode `json:"mode,omitempty"`
+	// Modified is the modification time in Unix nanoseconds.
+	Modified int64 `json:"modified,omitempty"`
+	// Target is that of a symbolic link.
+	Target string `json:"target,omitempty"`
+	// Inode is the same for the hard links to one file within a tree, and 0 for other files.
+	Inode uint64 `json:"inode,omitempty"`
+	// Seen is when the keeper found this version, in Unix nanoseconds. It orders the
+	// changes of different nodes, and is 0 in the formats of the releases.
+	Seen int64 `json:"seen,omitempty"`
+	// Old is true if the file was not written by the save that this checkpoint holds.
+	Old bool `json:"old,omitempty"`
+}
+
+// Content locates the bytes of a regular file.
+type Content struct {
+	SHA256 string `json:"sha256,omitempty"`
+	Bytes  int64  `json:"bytes,omitempty"`
+	// Attempt is the attempt that uploaded it to the gang's Pool, or 0 if it is in the checkpoint's folder.
+	Attempt int `json:"attempt,omitempty"`
+}
+
+// Tree is what one rank contributes to a directory checkpoint.
+type Tree struct {
+	Files []File `json:"files,omitempty"`
+	// Merged is true if the ranks' trees are parts of one directory.
+	Merged bool `json:"merged,omitempty"`
+	// Removed maps the paths that this rank deleted to when they last existed, like File.Seen.
+	Removed map[string]int64 `json:"removed,omitempty"`
+	// Writer is true if the rank is expected to take part in every save.
+	Writer bool `json:"writer,omitempty"`
+	// External is true if the files are on a shared file system instead.
+	External bool `json:"external,omitempty"`
+}
+
+func validPath(path string) bool {
+	return fs.ValidPath(path) && path != "." && !strings.ContainsRune(path, 0)
+}
+
+// PutTree stores the shard of one rank. The contents of its files must be in the Pool.
+func PutTree(ctx context.Context, to *blob.Store, p Point, rank int, t Tree) (Shard, error) {
+	index := gang.Encode(t)
+	if len(index) > maxTreeBytes {
+		return Shard{}, fmt.Errorf("the list of checkpoint files exceeds %d MiB; delete old checkpoints", maxTreeBytes>>20)
+	}
+	a, err := to.PutContent(ctx, p.folder(), bytes.NewReader(index), indexExtension, "application/json")
+	if err != nil {
+		return Shard{}, fmt.Errorf("save the list of checkpoint files: %w", err)
+	}
+	return Shard{Rank: rank, Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes, Name: treeName}, nil
+}
+
+func (s Shard) isIndex() bool { return strings.HasSuffix(s.Key, indexExtension) }
+func (s Shard) isTree() bool  { return s.isIndex() && s.Name == treeName }
+
+// Trees returns a tree for each shard, in their order. A shard that is a single file gives a
+// tree of that file. The error wraps ErrUnusable if a retry cannot help.
+func (m Manifest) Trees(ctx context.Context, from *blob.Store) ([]Tree, error) {
+	trees := make([]Tree, len(m.Shards))
+	var total atomic.Int64
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(transfers)
+	for i, s := range m.Shards {
+		if !s.isIndex() {
+			trees[i].Files = []File{{Rank: s.Rank, Path: s.Name, Content: Content{SHA256: s.SHA256, Bytes: s.Bytes}}}
+			continue
+		}
+		group.Go(func() (err error) {
+			if s.Bytes > maxTreeBytes || total.Add(s.Bytes) > maxTreesBytes {
+				return fmt.Errorf("%w: its lists of files exceed %d MiB; delete old checkpoints", ErrUnusable, maxTreesBytes>>20)
+			}
+			trees[i], err = readTree(ctx, from, s)
+			return err
+		})
+	}
+	return trees, group.Wait()
+}
+
+// Files returns the files of all trees.
+func Files(trees []Tree) (files []File) {
+	for _, t := range trees {
+		files = append(files, t.Files...)
+	}
+	return files
+}
+
+func readTree(ctx context.Context, from *blob.Store, s Shard) (t Tree, err error) {
+	var index bytes.Buffer
+	if err := from.Fetch(ctx, gang.Artifact{Key: s.Key, SHA256: s.SHA256, Bytes: s.Bytes}, &index); err != nil {
+		return t, fetchError(s.Key, err)
+	}
+	var into any = &t
+	if !s.isTree() {
+		into = &t.Files
+	}
+	if err := json.Unmarshal(index.Bytes(), into); err != nil {
+		return Tree{}, fmt.Errorf("%w: file list of rank %d: %w", ErrUnusable, s.Rank, err)
+	}
+	for i, f := range t.Files {
+		if !validPath(f.Path) {
+			return Tree{}, fmt.Errorf("%w: file list of rank %d has the invalid path %q", ErrUnusable, s.Rank, f.Path)
+		}
+		t.Files[i].Rank = s.Rank
+	}
+	return t, nil
+}

@@ -1,0 +1,148 @@
+package checkpoint
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// putTree stores a checkpoint of one rank, with a file for each content.
+func putTree(t *testing.T, store *blob.Store, attempt, step int, kept []File, contents ...string) (Manifest, []File) {
+	t.Helper()
+	m := Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: attempt, Step: step}}
+	pool, err := OpenPool(t.Context(), store, m.Point())
+	if err != nil {
+		t.Fatal(err)
+	}
+	tree := Tree{Files: slices.Clone(kept)}
+	for _, text := range contents {
+		content, err := pool.Put(t.Context(), strings.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		tree.Files = append(tree.Files, File{Path: "step 8/" + text, Content: content})
+	}
+	shard, err := PutTree(t.Context(), store, m.Point(), 0, tree)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Shards = []Shard{shard}
+	return m, tree.Files
+}
+
+func pooledObjects(t *testing.T, store *blob.Store) []string {
+	t.Helper()
+	keys, err := store.Keys(t.Context(), poolPrefix("sea-1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return keys
+}
+
+func TestPrune_DeletesOnlyUnreferencedContent(t *testing.T) {
+	store, _ := open(t)
+	first, files := putTree(t, store, 1, 1, nil, "best", "rotated")
+	second, files := putTree(t, store, 1, 2, files[:1], "previous")
+	third, _ := putTree(t, store, 2, 3, files[:1], "läst")
+	putTree(t, store, 3, 4, nil, "of a later attempt")
+	err := errors.Join(Commit(t.Context(), store, first), Commit(t.Context(), store, second), Commit(t.Context(), store, third),
+		Prune(t.Context(), store, third.Point(), second.Point()))
+	if keys := pooledObjects(t, store); err != nil || len(keys) != 4 {
+		t.Fatalf("objects after pruning: %v: %v", keys, err)
+	}
+	for m, want := range map[*Manifest]string{&second: "previous", &third: "läst"} {
+		into := folder(t)
+		_, _, err := Fetch(t.Context(), store, m.Point().Key(), into)
+		best, _ := into.ReadFile("0/step 8/best")
+		if got, _ := into.ReadFile("0/step 8/" + want); err != nil || string(got) != want || string(best) != "best" {
+			t.Errorf("step %d: got %q and %q: %v", m.Step, best, got, err)
+		}
+	}
+	if err := Drop(t.Context(), store, "sea-1"); err != nil || len(pooledObjects(t, store)) > 0 {
+		t.Errorf("objects after Drop: %v: %v", pooledObjects(t, store), err)
+	}
+}
+
+// Both releases delete every key whose folder parses as an older point, and rewrite the
+// manifest without the fields that they do not know.
+func TestTree_SurvivesAReleasedKeeper(t *testing.T) {
+	store, _ := open(t)
+	_, files := putTree(t, store, 1, 1, nil, "unchanged")
+	m, _ := putTree(t, store, 1, 2, files, "new")
+	if err := errors.Join(m.check(), store.Publish(t.Context(), m.Point().Key(), m)); err != nil {
+		t.Fatal(err)
+	}
+	keys, err := store.Keys(t.Context(), home(m.Gang))
+	keys = slices.DeleteFunc(keys, func(key string) bool {
+		p, ok := pointOf(m.Gang, key)
+		return !ok || older(p, m.Point()) >= 0
+	})
+	if err := errors.Join(err, store.Remove(t.Context(), keys...)); err != nil || len(keys) == 0 {
+		t.Fatalf("pruned %v: %v", keys, err)
+	}
+	if _, names, err := Fetch(t.Context(), store, m.Point().Key(), folder(t)); err != nil || len(names) != 2 {
+		t.Errorf("fetched %v: %v", names, err)
+	}
+	if saved, err := Committed(t.Context(), store, m.Gang, 1); err != nil || len(saved) != 1 || !saved[0].Trees {
+		t.Errorf("a new leader finds %+v: %v", saved, err)
+	}
+}
+
+func TestCommit_RefusesMissingContent(t *testing.T) {
+	store, _ := open(t)
+	m, _ := putTree(t, store, 1, 1, nil, "model")
+	if err := store.Remove(t.Context(), pooledObjects(t, store)...); err != nil {
+		t.Fatal(err)
+	}
+	err := Commit(t.Context(), store, m)
+	if saved, _ := Committed(t.Context(), store, m.Gang, 1); err == nil || len(saved) > 0 {
+		t.Errorf("committed %v: %v", saved, err)
+	}
+}
+
+func TestInvalidFileListIsUnusable(t *testing.T) {
+	store, _ := open(t)
+	sum := strings.Repeat("0", 64)
+	for step, index := range []string{
+		`{`,
+		`[{"path":"../x","sha256":"` + sum + `"}]`,
+		`[{"path":"x","sha256":"../other"}]`,
+		`[{"path":"missing","sha256":"` + sum + `"}]`,
+		`[{"path":"x","sha256":"` + sum + `"},{"path":"x/y","sha256":"` + sum + `"}]`,
+	} {
+		m := Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: step}}
+		a, err := store.PutContent(t.Context(), m.Point().folder(), strings.NewReader(index), indexExtension, "")
+		m.Shards = []Shard{{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes}}
+		if err := errors.Join(err, Commit(t.Context(), store, m)); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := Fetch(t.Context(), store, m.Point().Key(), folder(t)); !errors.Is(err, ErrUnusable) {
+			t.Errorf("%s: %v", index, err)
+		}
+	}
+}
+
+// A stored file list is unusable, or has only paths inside the checkpoint.
+func FuzzFileList(f *testing.F) {
+	for _, list := range []string{`[{"path":"a/b","sha256":"00","bytes":1}]`, `[{"path":"../a"}]`, `[null]`, `{`, `{"files":[{"path":"/a"}]}`} {
+		f.Add(list)
+	}
+	f.Fuzz(func(t *testing.T, list string) {
+		store, _ := open(t)
+		a, err := store.PutContent(t.Context(), "lists/", strings.NewReader(list), indexExtension, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"", treeName} {
+			trees, err := Manifest{Shards: []Shard{{Key: a.Key, SHA256: a.SHA256, Bytes: a.Bytes, Name: name}}}.Trees(t.Context(), store)
+			if err != nil && !errors.Is(err, ErrUnusable) || slices.ContainsFunc(Files(trees), func(f File) bool { return !filepath.IsLocal(f.Path) }) {
+				t.Errorf("got %v, %v", trees, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,69 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// MountReadOnly makes a directory read-only for all later children, even those that run as
+// root. It needs CAP_SYS_ADMIN. The mount is private to them, and ends with them.
+func (s *Spawner) MountReadOnly(dir string) error {
+	err := s.inNewNamespace(func() error {
+		if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
+			return err
+		}
+		return unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|unix.MS_NOSUID|unix.MS_NODEV, "")
+	})
+	if err != nil {
+		return fmt.Errorf("mount %s read-only: %w", dir, err)
+	}
+	return nil
+}
+
+// Mount shows later children a directory at target, in place of what an earlier call put there.
+// It needs CAP_SYS_ADMIN. The kernel mounts only what was opened in the same namespace, so Mount
+// calls open itself.
+func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
+	err := s.inNewNamespace(func() error {
+		if err := os.MkdirAll(target, 0o755); err != nil {
+			return err
+		}
+		if err := unix.Unmount(target, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
+			return err
+		}
+		root, err := open()
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		source, err := root.Open(".")
+		if err != nil {
+			return err
+		}
+		defer source.Close()
+		return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", source.Fd()), target, "", unix.MS_BIND, "")
+	})
+	if err != nil {
+		return fmt.Errorf("mount %s: %w", target, err)
+	}
+	return nil
+}
+
+// inNewNamespace moves the forking thread into a copy of its mount namespace, and calls f there.
+func (s *Spawner) inNewNamespace(f func() error) error {
+	result := make(chan error)
+	s.forks <- func() {
+		err := unix.Unshare(unix.CLONE_NEWNS)
+		if err == nil {
+			err = unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "")
+		}
+		if err == nil {
+			err = f()
+		}
+		result <- err
+	}
+	return <-result
+}

@@ -1,0 +1,58 @@
+package savedir
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"syscall"
+
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// fullBytes is the free space below which a write has probably failed.
+const fullBytes = 1 << 20
+
+// ErrDiskFull is wrapped if the file system of a checkpoint directory has no space left.
+var ErrDiskFull = errors.New("the disk of GANGD_CHECKPOINT_DIR is full")
+
+// freeBytes returns the space that the owner of dir can use.
+func freeBytes(dir *os.Root) (int64, error) {
+	f, err := dir.Open(".")
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	var fs syscall.Statfs_t
+	var stat syscall.Stat_t
+	switch err := errors.Join(syscall.Fstatfs(int(f.Fd()), &fs), syscall.Fstat(int(f.Fd()), &stat)); {
+	case err != nil || fs.Blocks == 0: // some FUSE file systems report no size
+		return math.MaxInt64, err
+	case fs.Files > 0 && fs.Ffree == 0:
+		return 0, nil
+	case stat.Uid == 0:
+		return int64(fs.Bfree) * int64(fs.Bsize), nil
+	}
+	return int64(fs.Bavail) * int64(fs.Bsize), nil
+}
+
+func checkNotFull(dir *os.Root) error {
+	free, err := freeBytes(dir)
+	if err == nil && free < fullBytes {
+		return fmt.Errorf("%w, so the new files may be truncated; keep fewer checkpoints", ErrDiskFull)
+	}
+	return err
+}
+
+// CheckSpace fails if the files do not fit into dir.
+func CheckSpace(dir *os.Root, files []checkpoint.File) error {
+	var needed int64
+	for _, f := range files {
+		needed += f.Bytes
+	}
+	free, err := freeBytes(dir)
+	if err == nil && free < needed {
+		return fmt.Errorf("%w: the checkpoint needs %d MiB, and %d MiB are free", ErrDiskFull, needed>>20, free>>20)
+	}
+	return err
+}

@@ -1,0 +1,6 @@
+// Package savedir makes the checkpoint directory of an unmodified program persist across attempts.
+//
+// A checkpoint is the content of a gang's directories at a moment when none is changing. The
+// leader picks that moment from the Status of each Dir. A Snapshot then uploads what has changed,
+// and a Plan merges the result into the directories of the next attempt.
+package savedir

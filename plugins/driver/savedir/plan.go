@@ -1,0 +1,162 @@
+package savedir
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// ParentName returns the name of a directory's parent within the run's directory.
+func ParentName(rank int) string { return fmt.Sprintf("rank-%d", rank) }
+
+func pathOf(rank int, name string) string { return path.Join(ParentName(rank), Base, name) }
+
+// Member describes the ranks of one node: Ranks of World, starting at First.
+type Member struct {
+	First, Ranks, World int
+	Settings            taskconfig.Checkpoint
+}
+
+// DirOf returns the first of the ranks that share a directory with the given one, or -1 if
+// that is on another node.
+func (m Member) DirOf(rank int) int {
+	switch {
+	case rank < m.First || rank >= m.First+m.Ranks:
+		return -1
+	case m.Settings.Layout == gang.LayoutMerged:
+		return m.First
+	}
+	return rank
+}
+
+// Dirs returns the first rank of each directory.
+func (m Member) Dirs() (ranks []int) {
+	for rank := m.First; rank < m.First+m.Ranks; rank++ {
+		if m.DirOf(rank) == rank {
+			ranks = append(ranks, rank)
+		}
+	}
+	return ranks
+}
+
+// Plan distributes a checkpoint among a member's directories. The zero value is a fresh start.
+type Plan struct {
+	// Downloads has each needed regular file once, with its path relative to the run's directory.
+	Downloads []checkpoint.File
+
+	placements map[int][]placement // by directory, parents first
+	// histories is nil if another number of ranks saved the checkpoint.
+	histories map[int]history
+}
+
+// placement is one entry of a directory.
+type placement struct {
+	checkpoint.File
+	// source is the download that a regular file is, or links to.
+	source string
+	origin origin
+}
+
+// Plan chooses the files of each directory. trees has one tree for each rank that saved
+// them. The error wraps checkpoint.ErrUnusable.
+func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
+	p := Plan{placements: make(map[int][]placement)}
+	files := withDefaults(checkpoint.Files(trees), savedAt)
+	view, err := m.views(trees, files)
+	if err != nil {
+		return p, err
+	}
+	if len(trees) == m.World {
+		p.histories = m.histories(trees)
+	}
+	views := make(map[int]map[string]checkpoint.File)
+	for _, dir := range m.Dirs() {
+		views[dir] = view(dir)
+	}
+	sources := make(map[checkpoint.File]placement)
+	// A file is downloaded into the directory that saves it, if this node has that.
+	for _, savedHere := range []bool{true, false} {
+		for _, dir := range m.Dirs() {
+			for _, name := range slices.Sorted(maps.Keys(views[dir])) {
+				if f := views[dir][name]; (m.DirOf(f.Rank%m.World) == dir) == savedHere {
+					p.place(dir, f, savedHere, sources)
+				}
+			}
+		}
+	}
+	for _, placements := range p.placements {
+		slices.SortFunc(placements, func(a, b placement) int { return naturalOrder(a.Path, b.Path) })
+	}
+	return p, nil
+}
+
+// place adds an entry to a directory. sources has the first placement of each regular file, with its directory as Rank.
+func (p *Plan) place(dir int, f checkpoint.File, savedHere bool, sources map[checkpoint.File]placement) {
+	placed := placement{File: f, origin: borrowed}
+	if savedHere && p.histories != nil {
+		placed.origin = own
+	} else if savedHere {
+		placed.origin = inherited
+	}
+	if f.Mode.IsRegular() {
+		identity := f
+		if f.Inode != 0 {
+			identity = checkpoint.File{Rank: f.Rank, Inode: f.Inode, Content: f.Content}
+		}
+		first, known := sources[identity]
+		if !known {
+			first.Rank, first.source = dir, pathOf(dir, f.Path)
+			sources[identity], f.Path = first, first.source
+			p.Downloads = append(p.Downloads, f)
+		}
+		if placed.source = first.source; first.Rank != dir {
+			placed.origin = alias
+		}
+	}
+	p.placements[dir] = append(p.placements[dir], placed)
+}
+
+func (m Member) histories(trees []checkpoint.Tree) map[int]history {
+	all := make(map[int]history)
+	for _, dir := range m.Dirs() {
+		h := history{previous: shape{}}
+		for rank, t := range trees {
+			if m.DirOf(rank) != dir {
+				continue
+			}
+			for _, f := range t.Files {
+				if !f.Old {
+					h.previous[pattern(f.Path)]++
+				}
+			}
+			h.writer = h.writer || t.Writer
+		}
+		all[dir] = h
+	}
+	return all
+}
+
+// withDefaults completes the files of a release's checkpoint, which has no attributes. Their
+// times are distinct, so that all ranks take the same one for the newest.
+func withDefaults(files []checkpoint.File, savedAt time.Time) []checkpoint.File {
+	var names []string
+	for _, f := range files {
+		if f.Seen == 0 {
+			names = append(names, f.Path)
+		}
+	}
+	slices.SortFunc(names, naturalOrder)
+	for i, f := range files {
+		if f.Seen == 0 {
+			position, _ := slices.BinarySearchFunc(names, f.Path, naturalOrder)
+			files[i].Mode, files[i].Modified = 0o600, savedAt.Add(time.Duration(position-len(names))*time.Millisecond).UnixNano()
+		}
+	}
+	return files
+}

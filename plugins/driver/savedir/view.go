@@ -1,0 +1,110 @@
+package savedir
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// views returns a function that gives the content of a directory, by path.
+func (m Member) views(trees []checkpoint.Tree, files []checkpoint.File) (func(dir int) map[string]checkpoint.File, error) {
+	if m.Settings.Layout == gang.LayoutMerged || slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return t.Merged }) {
+		merged := merge(trees, files)
+		return func(int) map[string]checkpoint.File { return merged }, nil
+	}
+	state := slices.DeleteFunc(slices.Clone(files), func(f checkpoint.File) bool { return f.Mode.IsDir() || isLog(f.Path) })
+	isPrivate := privateFiles(state, len(trees), m.Settings.Layout)
+	if i := slices.IndexFunc(state, isPrivate); i >= 0 && len(trees) != m.World {
+		return nil, fmt.Errorf(`%w: %d ranks each saved a file like %s, and this attempt has %d; set checkpoint_layout = "merged" if the program can load that`,
+			checkpoint.ErrUnusable, len(trees), state[i].Path, m.World)
+	}
+	shared := slices.DeleteFunc(state, isPrivate)
+	return func(rank int) map[string]checkpoint.File { return rankView(rank, files, shared) }, nil
+}
+
+// merge returns what a shared file system would hold: the latest version of each path,
+// unless a node has deleted it or one of its parents since.
+func merge(trees []checkpoint.Tree, files []checkpoint.File) map[string]checkpoint.File {
+	removed := make(map[string]int64)
+	for _, t := range trees {
+		for name, at := range t.Removed {
+			removed[name] = max(removed[name], at)
+		}
+	}
+	view := make(map[string]checkpoint.File)
+	for _, f := range files {
+		deleted := false
+		for name := f.Path; name != "." && !deleted; name = path.Dir(name) {
+			at, known := removed[name]
+			deleted = known && at >= f.Seen
+		}
+		if other, taken := view[f.Path]; !deleted && (!taken || f.Seen > other.Seen) {
+			view[f.Path] = f
+		}
+	}
+	return dropShadowed(view)
+}
+
+// rankView returns a rank's own files, and the shared files at paths that it lacks.
+func rankView(rank int, files, shared []checkpoint.File) map[string]checkpoint.File {
+	view := make(map[string]checkpoint.File)
+	for _, f := range slices.Backward(shared) {
+		view[f.Path] = f
+	}
+	parents := withParents(slices.Collect(maps.Keys(view)))
+	for _, f := range files {
+		if _, taken := view[f.Path]; f.Rank == rank || !taken && parents[f.Path] {
+			view[f.Path] = f
+		}
+	}
+	return dropShadowed(view)
+}
+
+// dropShadowed removes what lies below a path that another rank has made a file or a link.
+func dropShadowed(view map[string]checkpoint.File) map[string]checkpoint.File {
+	maps.DeleteFunc(view, func(name string, _ checkpoint.File) bool {
+		for name = path.Dir(name); name != "."; name = path.Dir(name) {
+			if parent, exists := view[name]; exists && !parent.Mode.IsDir() {
+				return true
+			}
+		}
+		return false
+	})
+	return view
+}
+
+// privateFiles returns a test for files that only their owner needs: by default,
+// those of which every rank has a counterpart. torch.distributed.checkpoint is the
+// exception, since any rank may read any of its files.
+func privateFiles(files []checkpoint.File, world int, layout gang.CheckpointLayout) func(checkpoint.File) bool {
+	if layout != gang.LayoutAuto {
+		return func(checkpoint.File) bool { return layout == gang.LayoutPerRank }
+	}
+	type tally struct{ all, new int }
+	tallies, owners := make(map[int]tally), make(map[string]map[int]bool)
+	for _, f := range files {
+		p, t := pattern(f.Path), tallies[f.Rank]
+		if owners[p] == nil {
+			owners[p] = make(map[int]bool)
+		}
+		if owners[p][f.Rank] = true; isTemporary(f.Path) {
+			continue
+		}
+		if t.all++; !f.Old {
+			t.new++
+		}
+		tallies[f.Rank] = t
+	}
+	oneEach := len(tallies) == world // every save is one file of each rank
+	for _, t := range tallies {
+		oneEach = oneEach && t == tally{tallies[0].all, 1}
+	}
+	return func(f checkpoint.File) bool {
+		extension := path.Ext(f.Path)
+		return extension != dcpData && extension != dcpMetadata && (oneEach || len(owners[pattern(f.Path)]) == world)
+	}
+}
