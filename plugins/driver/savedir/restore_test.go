@@ -193,3 +193,17 @@ func TestRestore_FormatOfRelease2957c51d(t *testing.T) {
 		g.save(0)
 	}
 }
+
+func TestRestore_FormatOfRelease6e0c557(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{}, 1, 2)
+	g.newest = checkpoint.Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 1}}
+	for rank, name := range []string{"tree", "other"} {
+		shard, err := checkpoint.Put(t.Context(), g.store, g.newest.Point(), rank, strings.NewReader(name))
+		must(t, err)
+		shard.Name = name
+		g.newest.Shards = append(g.newest.Shards, shard)
+	}
+	must(t, g.start(1, 2))
+	g.expectFiles(0, "tree")
+	g.expectFiles(1, "other")
+}

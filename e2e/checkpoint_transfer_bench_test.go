@@ -1,0 +1,105 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+)
+
+const (
+	// connectionRate is the limit of each download from the S3 server, in bytes per second.
+	connectionRate = 16 << 20
+	// growingDirectory adds a save of 256 MiB whenever the test asks for one, and keeps all.
+	growingDirectory = `cd "$GANGD_CHECKPOINT_DIR"
+for n in $(seq 11); do
+  until [ -e $SHARED/save-$n ]; do sleep 0.2; done
+  mkdir checkpoint-$n && head -c 256M /dev/urandom > checkpoint-$n/model
+done
+sleep 600`
+	oneLargeFile = `cd "$GANGD_CHECKPOINT_DIR"
+[ -e model ] && exit
+head -c 1G /dev/urandom > model
+sleep 600`
+)
+
+// BenchmarkCheckpointTransfer measures what an incremental save uploads, and compares the restore of
+// one large file with that of the newest release. It takes five minutes, and 8 GiB of memory.
+func BenchmarkCheckpointTransfer(b *testing.B) {
+	if !*everything {
+		b.Skip("run with -everything")
+	}
+	released, err := filepath.Abs("../.bin/release")
+	must(b, err)
+	restore := make(map[string]time.Duration)
+	for name, vars := range map[string]map[string]string{"release": {"bin_dir": released}, "current": {}} {
+		b.Run("restore/"+name, func(b *testing.B) {
+			c, _ := startThrottledCluster(b, vars)
+			restore[name] = c.timeRestore()
+			b.ReportMetric(restore[name].Seconds(), "restore-s")
+		})
+	}
+	if len(restore) == 2 && restore["release"] < 4*restore["current"] {
+		b.Errorf("restore times: %v, want a ratio of at least 4", restore)
+	}
+	b.Run("save", func(b *testing.B) {
+		c, uploaded := startThrottledCluster(b, map[string]string{})
+		shared := c.shellTemplate("growing", growingDirectory, "")
+		id := c.submit(ofTemplate("growing", gangFile("growing", shape(1, 1, "checkpoint {}"), "")))
+		for n, step := 1, 0; n <= 11; n++ {
+			uploaded.Store(0)
+			must(b, os.WriteFile(filepath.Join(shared, fmt.Sprint("save-", n)), nil, 0o644))
+			step = c.awaitCheckpointAfter(id, step)
+		}
+		mib := float64(uploaded.Load()) / (1 << 20)
+		if b.ReportMetric(mib, "uploaded-MiB"); mib < 256 || mib >= 300 {
+			b.Errorf("a save of 256 MiB beside ten others uploaded %.1f MiB", mib)
+		}
+	})
+}
+
+// startThrottledCluster also returns the number of bytes that were uploaded.
+func startThrottledCluster(b *testing.B, vars map[string]string) (*testCluster, *atomic.Int64) {
+	server, uploaded := blobtest.NewS3(b), new(atomic.Int64)
+	server.Plan(http.MethodPut, slices.Repeat([]blobtest.Fault{func(server http.Handler, w http.ResponseWriter, r *http.Request) {
+		uploaded.Add(max(0, r.ContentLength))
+		server.ServeHTTP(w, r)
+	}}, 100_000)...)
+	server.Plan(http.MethodGet, slices.Repeat([]blobtest.Fault{func(server http.Handler, w http.ResponseWriter, r *http.Request) {
+		next := time.Now()
+		server.ServeHTTP(throttledResponse{w, func(bytes int) {
+			next = next.Add(time.Duration(bytes) * time.Second / connectionRate)
+			time.Sleep(time.Until(next))
+		}}, r)
+	}}, 100_000)...)
+	vars["blob_url"] = server.URL + "&anonymous=true"
+	return start(b, options{base: *largeCheckpointPort, clients: 1, vars: vars}), uploaded
+}
+
+func (c *testCluster) awaitCheckpointAfter(id gang.ID, after int) (step int) {
+	c.eventually(5*time.Minute, "a checkpoint", func() string {
+		s := c.status(id)
+		if len(s.Saved) > 0 {
+			step = s.Saved[0].Step
+		}
+		return missingUnless(step > after, "the gang is %s: %s %s", s.State, s.Why, s.CheckpointError)
+	})
+	return step
+}
+
+// timeRestore returns the time from ready lanes to the start of a resumed program.
+func (c *testCluster) timeRestore() time.Duration {
+	c.template("large", []string{c.write("large.sh", oneLargeFile)}, "var.command", "\"/bin/sh\"\nprotocol = \"none\"\ncheckpoint_signal = \"none\"")
+	id := c.submit(ofTemplate("large", gangFile("large", shape(1, 1, `checkpoint { every = "5s" }`), "")))
+	c.awaitCheckpointAfter(id, 0)
+	c.run("nomad", "job", "stop", "-detach", c.dispatchedJob(id))
+	times := c.reaches(id, 5*time.Minute, gang.Succeeded).Times
+	return time.Duration(times.Started-times.Ready) * time.Millisecond
+}

@@ -1,0 +1,72 @@
+package blob
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+)
+
+// putLarge stores an object of three ranges, the last of them short.
+func putLarge(t *testing.T, s *Store) (gang.Artifact, []byte) {
+	content := make([]byte, 2*minRangeBytes+7)
+	rand.Read(content)
+	a, err := s.PutContent(t.Context(), "large/", bytes.NewReader(content), "", "text/plain")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a, content
+}
+
+func fetchFile(t *testing.T, s *Store, a gang.Artifact) ([]byte, error) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := s.FetchFile(t.Context(), a, f); err != nil {
+		return nil, err
+	}
+	return os.ReadFile(f.Name())
+}
+
+func TestFetchFile_Verifies(t *testing.T) {
+	stores(t, func(t *testing.T, s *Store) {
+		a, content := putLarge(t, s)
+		if got, err := fetchFile(t, s, a); err != nil || !bytes.Equal(got, content) {
+			t.Errorf("got %d bytes: %v", len(got), err)
+		}
+		corrupt, truncated, missing := a, a, a
+		corrupt.SHA256, truncated.Bytes, missing.Key = strings.Repeat("0", 64), 2*a.Bytes, "large/missing"
+		for a, want := range map[gang.Artifact]error{corrupt: ErrDamaged, truncated: ErrDamaged, missing: ErrNotFound} {
+			if _, err := fetchFile(t, s, a); !errors.Is(err, want) {
+				t.Errorf("%+v: got %v, want %v", a, err, want)
+			}
+		}
+	})
+}
+
+func TestFetchFile_RequestsRangesInParallelAndResumesThem(t *testing.T) {
+	server := blobtest.NewS3(t)
+	s := openBrisk(t, server)
+	a, content := putLarge(t, s)
+	var arrived sync.WaitGroup
+	arrived.Add(3)
+	together := func(server http.Handler, w http.ResponseWriter, r *http.Request) {
+		arrived.Done()
+		arrived.Wait()
+		blobtest.CutAnswer(server, w, r)
+	}
+	server.Plan(http.MethodGet, together, together, together)
+	if got, err := fetchFile(t, s, a); err != nil || !bytes.Equal(got, content) {
+		t.Errorf("got %d bytes: %v", len(got), err)
+	}
+}
