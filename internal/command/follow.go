@@ -184,7 +184,7 @@ func (f *follower) warn(g *followed) {
 	case g.LatestCheckpoint() != nil:
 		f.say(g, "checkpoint saved")
 	default:
-		f.say(g, "the program now handles the checkpoint signal")
+		f.say(g, "the warning no longer applies")
 	}
 	g.warning = warning
 }

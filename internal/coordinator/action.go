@@ -80,6 +80,8 @@ type (
 		Passive bool
 		// CommittedStep is that of the attempt's newest checkpoint, or 0.
 		CommittedStep int
+		// Version is that of the member's KeeperSaveStatus when the barrier was lifted.
+		Version int64
 	}
 	// CommitRun has member 0 make a checkpoint of the shards of all members, and
 	// remove what is older and not to be kept. Its own may not be among them: it knows them.

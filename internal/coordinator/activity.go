@@ -54,7 +54,7 @@ func (g *entry) lastOutput() string {
 		}
 	}
 	if len(lines) == 0 {
-		return "no rank has printed anything"
+		return "no rank has printed anything; if the program starts slowly, set start_timeout"
 	}
 	return "last output: " + strings.Join(lines, ", ")
 }

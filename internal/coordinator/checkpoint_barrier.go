@@ -39,6 +39,9 @@ type KeeperSaveStatus struct {
 	// SettledFor is how long ago its new files settled.
 	SettledFor time.Duration
 
+	// Version identifies the state of its directories.
+	Version int64
+
 	// settledAt is set on receipt.
 	settledAt time.Time
 }
@@ -79,6 +82,9 @@ func (g *entry) saveOrder(l *lane) SaveRun {
 		if own := g.ownCheckpoint(); own != nil {
 			order.CommittedStep = own.Step
 		}
+		if status := b.members[l.rec.Member]; b.released && status != nil {
+			order.Version = status.Version
+		}
 	}
 	return order
 }
@@ -107,7 +113,7 @@ func (g *entry) adoptSave() bool {
 
 func (k *checkpointer) saveStatus(l *lane, in KeeperSaveStatus) {
 	g, s := k.savingOf(in.Run, in.Step)
-	if g == nil || s.barrier == nil || l.laneRun() != in.Run || l.rec.Member >= len(s.shards) {
+	if g == nil || s.barrier == nil || s.barrier.released || l.laneRun() != in.Run || l.rec.Member >= len(s.shards) {
 		return
 	}
 	in.settledAt = k.now.Add(-min(in.SettledFor, k.now.Sub(g.runBegan)))
@@ -186,6 +192,9 @@ func (k *checkpointer) releaseWhenQuiet(g *entry) {
 	}
 	if b.unrequested() { // the work after the program's save is not in the checkpoint
 		k.noteSaved(g, b.lastSettled(k.now))
+		if b.passive && g.ownCheckpoint() == nil && b.lastSettled(k.now).Sub(g.runBegan) < muteEvery {
+			g.startupStep = s.step
+		}
 	}
 	b.released, s.doneAt = true, k.now
 	for member, l := range g.lanes {

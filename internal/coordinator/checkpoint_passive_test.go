@@ -99,6 +99,20 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 	}
 }
 
+// A program that rewrites its configuration at every start, and then crashes, must still run out of retries.
+func TestPassiveSave_AtStartupIsNoProgress(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	g := w.entry()
+	for _, want := range []int{2, 1} {
+		w.savesOnItsOwn(0)
+		w.status(1, noHandler)
+		g.rec.Failures = 1
+		if w.core.spendRetry(g, gang.PartyGang); g.rec.Failures != want {
+			t.Errorf("%d failures after the checkpoints %v, want %d", g.rec.Failures, g.rec.Saved, want)
+		}
+	}
+}
+
 func TestStepTimeout_WithoutProtocol(t *testing.T) {
 	w := startMuteGang(t, func(s *gang.Spec) { s.Timeouts = gang.HangTimeouts{Start: 2 * time.Minute, Step: 30 * time.Second} })
 	g := w.entry()

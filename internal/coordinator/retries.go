@@ -17,7 +17,7 @@ func (e *env) spendRetry(g *entry, party gang.Party) {
 		step = s.Step
 	}
 	unmanaged := g.mute && g.spec.Checkpoint == nil && g.rec.State == gang.Running
-	if step > g.rec.FailedAtStep || unmanaged && party == gang.PartyNode && e.now.Sub(g.runBegan) >= presumedProgress {
+	if step > g.rec.FailedAtStep && step != g.startupStep || unmanaged && party == gang.PartyNode && e.now.Sub(g.runBegan) >= presumedProgress {
 		g.rec.Failures = 0
 	}
 	g.rec.Failures++

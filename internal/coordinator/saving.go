@@ -52,6 +52,8 @@ type checkpointState struct {
 	saveAt time.Time
 	// passiveAt is when one may begin that sends no signal; zero for never.
 	passiveAt time.Time
+	// startupStep is a checkpoint that may hold only what the program writes at every start, or 0.
+	startupStep int
 	// listingCheckpoints: the blob store may hold checkpoints that the record lacks.
 	listingCheckpoints bool
 	// interruption is set once a rank has exited in response to a checkpoint signal.

@@ -35,8 +35,8 @@ func (l *lab) observeSave() *linkpb.SaveStatus {
 	}).GetSaveStatus()
 }
 
-func (l *lab) releaseSave() {
-	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Collect: true}}})
+func (l *lab) releaseSave(s *linkpb.SaveStatus) {
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Collect: true, Version: s.Version}}})
 }
 
 func TestCheckpointDir_SamePathForEveryRankAndAttempt(t *testing.T) {
@@ -45,10 +45,11 @@ func TestCheckpointDir_SamePathForEveryRankAndAttempt(t *testing.T) {
 		rm -r $d && mkdir $d && echo $RANK > $d/state && echo saved; sleep 600`, "")
 	l.running(c, "")
 	l.awaitOutput(c.ID, "saved", 2)
-	if s := l.observeSave(); !s.Written || s.Signalled || s.Unhandled == "" || s.Warning != "" {
+	s := l.observeSave()
+	if !s.Written || s.Signalled || s.Unhandled == "" || s.Warning != "" {
 		t.Errorf("status: %v", s)
 	}
-	l.releaseSave()
+	l.releaseSave(s)
 	key, _ := l.commit(l.await("that it is saved", isSaved).GetSaved(), "")
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1}}})
 	l.await("the end", isEnded)
@@ -79,9 +80,25 @@ func TestCheckpointDir_FullDiskFailsTheSave(t *testing.T) {
 	t.Cleanup(func() { syscall.Unmount(local, syscall.MNT_DETACH) })
 	l.running(c, "")
 	l.awaitOutput(c.ID, "saved", 2)
-	l.observeSave()
-	l.releaseSave()
+	l.releaseSave(l.observeSave())
 	if report := l.await("a failed save", isCommitted).GetCommitted(); !strings.Contains(report.Error, "is full") {
+		t.Errorf("got %v", report)
+	}
+}
+
+// Its peers have uploaded the save that the leader chose, while this node's order was delayed.
+func TestCheckpointDir_LateOrderDoesNotUploadANewerSave(t *testing.T) {
+	l, again := newLab(t), filepath.Join(t.TempDir(), "again")
+	c := l.shell("late-order", `cd $GANGD_CHECKPOINT_DIR; echo 1 > state; echo saved; until [ -e `+again+` ]; do sleep 0.05; done; echo 2 > state; sleep 600`, "")
+	l.running(c, "")
+	l.awaitOutput(c.ID, "saved", 2)
+	first := l.observeSave()
+	if err := os.WriteFile(again, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	l.await("the second save", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetVersion() > first.Version })
+	l.releaseSave(first)
+	if report := l.await("a failed save", isCommitted).GetCommitted(); report.Error == "" {
 		t.Errorf("got %v", report)
 	}
 }

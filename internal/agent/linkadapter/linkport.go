@@ -354,7 +354,7 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 	case coordinator.SaveRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
-			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, CommittedStep: new(uint32(a.CommittedStep))}}}
+			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version}}}
 	case coordinator.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case coordinator.YieldRun:
@@ -399,7 +399,7 @@ func saveStatus(from coordinator.Keeper, m *linkpb.SaveStatus) coordinator.Keepe
 		Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step),
 		Waiting: m.Waiting, Written: m.Written, Exited: m.Exited, Linger: programWait(m.LingerMillis),
 		Signalled: m.Signalled, HasHandler: m.HasHandler, Unhandled: m.Unhandled, Idle: m.Idle, Unanswered: m.Unanswered,
-		Crash: m.Crash, Warning: m.Warning, SettledFor: time.Duration(min(m.SettledMillis, maxMillis)) * time.Millisecond,
+		Version: m.Version, Crash: m.Crash, Warning: m.Warning, SettledFor: time.Duration(min(m.SettledMillis, maxMillis)) * time.Millisecond,
 	}
 }
 

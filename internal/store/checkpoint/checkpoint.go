@@ -132,7 +132,7 @@ func Put(ctx context.Context, to *blob.Store, p Point, rank int, content io.Read
 // Commit writes the manifest, once all shards are durable: from then on there is
 // such a checkpoint.
 func Commit(ctx context.Context, to *blob.Store, m Manifest) error {
-	err := m.checkPool(ctx, to)
+	err := m.checkRestorable(ctx, to)
 	if err == nil {
 		err = to.Publish(ctx, m.Point().Key(), m)
 	}

@@ -59,25 +59,28 @@ func (p *Pool) Put(ctx context.Context, content io.ReadSeeker) (Content, error) 
 	return Content{SHA256: a.SHA256, Bytes: a.Bytes, Attempt: p.point.Attempt}, err
 }
 
-// pooled returns the files of a checkpoint whose contents are in the pool.
-func (m Manifest) pooled(ctx context.Context, from *blob.Store) ([]File, error) {
+// currentTrees returns the trees of a checkpoint that are not in a release's format.
+func (m Manifest) currentTrees(ctx context.Context, from *blob.Store) ([]Tree, error) {
 	m.Shards = slices.DeleteFunc(slices.Clone(m.Shards), func(s Shard) bool { return !s.isTree() })
-	trees, err := m.Trees(ctx, from)
-	return slices.DeleteFunc(Files(trees), func(f File) bool { return f.Attempt == 0 }), err
+	return m.Trees(ctx, from)
 }
 
-// checkPool fails if the checkpoint refers to a missing object. After a failover, the previous
-// commit may have pruned what another member was uploading for this one.
-func (m Manifest) checkPool(ctx context.Context, in *blob.Store) error {
-	files, err := m.pooled(ctx, in)
-	if err != nil || len(files) == 0 {
+// checkRestorable fails if the checkpoint is too large for one directory, or refers to a missing
+// object. After a failover, the previous commit may have pruned what a member uploaded for this one.
+func (m Manifest) checkRestorable(ctx context.Context, in *blob.Store) error {
+	trees, err := m.currentTrees(ctx, in)
+	if err != nil || len(trees) == 0 {
 		return err
+	}
+	files := Files(trees)
+	if IsMerged(trees) && len(Merge(trees, files)) > MaxEntries {
+		return fmt.Errorf("the nodes have more than %d files together; delete old checkpoints", MaxEntries)
 	}
 	pool, err := OpenPool(ctx, in, m.Point())
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(files, func(f File) bool { return !pool.Has(f.Content) }); i >= 0 {
+	if i := slices.IndexFunc(files, func(f File) bool { return f.Attempt != 0 && !pool.Has(f.Content) }); i >= 0 {
 		return fmt.Errorf("%s of rank %d is missing from the blob store; the next save uploads it again", files[i].Path, files[i].Rank)
 	}
 	return nil
@@ -97,11 +100,11 @@ func prunePool(ctx context.Context, in *blob.Store, newest Point, points []Point
 		if err != nil {
 			return err
 		}
-		files, err := m.pooled(ctx, in)
+		trees, err := m.currentTrees(ctx, in)
 		if err != nil {
 			return err
 		}
-		for _, f := range files {
+		for _, f := range Files(trees) {
 			delete(pool.sizes, f.key(p))
 		}
 	}

@@ -48,6 +48,8 @@ type File struct {
 	// Seen is when the keeper found this version, in Unix nanoseconds. It orders the
 	// changes of different nodes, and is 0 in the formats of the releases.
 	Seen int64 `json:"seen,omitempty"`
+	// Log is true if the file is appended to continuously, whatever its name.
+	Log bool `json:"log,omitempty"`
 	// Old is true if the file was not written by the save that this checkpoint holds.
 	Old bool `json:"old,omitempty"`
 }
@@ -65,8 +67,8 @@ type Tree struct {
 	Files []File `json:"files,omitempty"`
 	// Merged is true if the ranks' trees are parts of one directory.
 	Merged bool `json:"merged,omitempty"`
-	// Removed maps the paths that this rank deleted to when they last existed, like File.Seen.
-	Removed map[string]int64 `json:"removed,omitempty"`
+	// Removed is what this rank has deleted from that directory.
+	Removed Removals `json:"removed,omitempty"`
 	// Writer is true if the rank is expected to take part in every save.
 	Writer bool `json:"writer,omitempty"`
 	// External is true if the files are on a shared file system instead.

@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -102,6 +103,25 @@ func TestCommit_RefusesMissingContent(t *testing.T) {
 	err := Commit(t.Context(), store, m)
 	if saved, _ := Committed(t.Context(), store, m.Gang, 1); err == nil || len(saved) > 0 {
 		t.Errorf("committed %v: %v", saved, err)
+	}
+}
+
+func TestCommit_RefusesWhatNoNodeCouldRestore(t *testing.T) {
+	store, _ := open(t)
+	m := Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 1}}
+	for rank := range 2 {
+		tree := Tree{Merged: true}
+		for i := range MaxEntries/2 + 1 {
+			tree.Files = append(tree.Files, File{Path: fmt.Sprint(rank, "-", i)})
+		}
+		shard, err := PutTree(t.Context(), store, m.Point(), rank, tree)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Shards = append(m.Shards, shard)
+	}
+	if err := Commit(t.Context(), store, m); err == nil || !strings.Contains(err.Error(), "delete old checkpoints") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
@@ -22,6 +24,7 @@ const (
 	// checkpointMount is where every rank sees the parent of its checkpoint directory. Programs
 	// store this path in their checkpoints, so it must never change.
 	checkpointMount = "/run/gangd-rank"
+	tempDir         = "tmp"
 	// scanShare limits scanning to this fraction of the time.
 	scanShare = 10
 )
@@ -40,6 +43,8 @@ type checkpointDirs struct {
 	dirs []*savedir.Dir
 	// lock is nil unless the directory is on a shared file system.
 	lock *os.File
+	// removalsStep is the last checkpoint whose removals were applied.
+	removalsStep int
 	// restUntil is when the next scan may begin.
 	restUntil time.Time
 }
@@ -100,8 +105,8 @@ func (r *ranks) restoreDirs(m savedir.Member, base, name string, plan savedir.Pl
 	return m.Restore(root, plan, func(name string) error { return own(root, name, r.user) })
 }
 
-// exposeCheckpointDir prepares the start of a rank, and returns its GANGD_CHECKPOINT_DIR.
-func (r *ranks) exposeCheckpointDir(c *checkpointDirs, run *linkpb.Run, rank int) string {
+// exposeCheckpointDir prepares the start of a rank, and returns its variables.
+func (r *ranks) exposeCheckpointDir(c *checkpointDirs, run *linkpb.Run, rank int) map[string]string {
 	base, name := r.checkpointParent(run, rank)
 	parent, unstable := checkpointMount, ""
 	if r.cfg.LauncherLen > 0 && r.cfg.Container == nil {
@@ -118,13 +123,16 @@ func (r *ranks) exposeCheckpointDir(c *checkpointDirs, run *linkpb.Run, rank int
 		c.unstable = fmt.Sprintf("%s has another path in each attempt, because %s; a program that stores the path, "+
 			"as Trainer does for its best model, will not find those files again", envCheckpointDir, unstable)
 	}
-	path := filepath.Join(parent, savedir.Base)
-	for _, dir := range c.dirs {
-		if dir.Rank == rank {
-			dir.Path = path
+	dir := c.dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
+	dir.Path = filepath.Join(parent, savedir.Base)
+	env := map[string]string{envCheckpointDir: dir.Path}
+	// Lightning moves each save here from TMPDIR. Across mounts, that would overwrite the last one during its upload.
+	if s := c.settings(); s.Layout == gang.LayoutMerged && s.SharedDir == "" && unstable == "" && r.program().env["TMPDIR"] == "" {
+		if dir.Parent.MkdirAll(tempDir, 0o700) == nil && own(dir.Parent, tempDir, r.user) == nil {
+			env["TMPDIR"] = filepath.Join(parent, tempDir)
 		}
 	}
-	return path
+	return env
 }
 
 func (c *checkpointDirs) settings() taskconfig.Checkpoint { return c.member.Settings }

@@ -8,12 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
-	"github.com/gangd/gangd/internal/store/blob"
-	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/savedir"
@@ -32,20 +28,25 @@ type collection struct {
 	machine.Collect
 	*checkpointDirs
 	ranks    *ranks
-	release  <-chan struct{}
+	release  <-chan machine.Release
 	request  saveRequest
 	reported machine.SaveObserved
+	// releasedVersion is the state of the directories that the leader has chosen; 0 for any.
+	releasedVersion int64
 }
 
 // beginCollect starts a collection in the background.
 func (r *ranks) beginCollect(ctx context.Context, a machine.Collect) {
-	r.releaseBarrier = make(chan struct{})
+	r.releaseBarrier = make(chan machine.Release, 1)
 	c := &collection{Collect: a, checkpointDirs: r.checkpointDirs.Load(), ranks: r, release: r.releaseBarrier, request: r.newSaveRequest(a)}
 	r.uploads.begin(ctx, func(ctx context.Context) {
 		shards := make([]*linkpb.Shard, r.cfg.Ranks())
 		err := c.run(ctx, shards)
 		for local, shard := range shards {
-			r.post(machine.Uploaded{Attempt: machine.AttemptOf(a.Run), Step: a.Step, Round: a.Round, Local: local, Shard: shard, Err: err})
+			r.post(machine.Uploaded{
+				Attempt: machine.AttemptOf(a.Run), Step: a.Step, Round: a.Round, Local: local, Shard: shard,
+				Err: err, Unsignalled: !c.request.state.Signalled,
+			})
 		}
 	})
 }
@@ -59,6 +60,7 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 	if err := c.signal(ctx); err != nil {
 		return err
 	}
+	c.applyRemovals(ctx)
 	if err := c.awaitComplete(ctx); err != nil {
 		return err
 	}
@@ -96,7 +98,8 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 	select {
 	case <-time.After(max(wait, time.Until(c.restUntil))):
 		return false, nil
-	case <-c.release:
+	case release := <-c.release:
+		c.releasedVersion = release.Version
 		return true, nil
 	case <-ctx.Done():
 		return false, ctx.Err()
@@ -108,7 +111,7 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 func (c *collection) signal(ctx context.Context) error {
 	if !c.request.prepare() {
 		if c.request.state.Unhandled != "" && !c.Barrier { // this leader cannot wait for the program's own saves
-			return fmt.Errorf("%s: %w", c.request.state.Unhandled, machine.ErrNotSignalled)
+			return fmt.Errorf(`%s; set checkpoint_signal to one that it handles, or to "none"`, c.request.state.Unhandled)
 		}
 		return nil
 	}
@@ -168,6 +171,8 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 		switch {
 		case released && busy != "":
 			return fmt.Errorf("the program kept writing after its save had settled: %s", busy)
+		case released && c.releasedVersion != 0 && c.releasedVersion != status.Version:
+			return errors.New("the program saved again before this node was told to upload")
 		case released, !c.Barrier && status.Waiting == "":
 			return nil
 		case status.Exited && status.Waiting != "" && !(status.Idle && c.Barrier):
@@ -203,6 +208,7 @@ func (c *collection) status() machine.SaveObserved {
 		if s.Waiting != "" && all.Waiting == "" {
 			all.Waiting = fmt.Sprintf("rank %d: %s", dir.Rank, s.Waiting)
 		}
+		all.Version = max(all.Version, dir.Version())
 		if s.Written && dir.SettledAt().After(all.SettledAt) {
 			all.SettledAt = dir.SettledAt()
 		}
@@ -211,43 +217,4 @@ func (c *collection) status() machine.SaveObserved {
 		}
 	}
 	return all
-}
-
-// upload fills shards. A rank that shares another's directory gets an empty one.
-func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) error {
-	snapshots := make(map[int]*savedir.Snapshot)
-	for _, dir := range c.dirs {
-		snapshot, err := dir.Snapshot(c.Step)
-		if err != nil {
-			return fmt.Errorf("rank %d: %w", dir.Rank, err)
-		}
-		defer snapshot.Close()
-		snapshots[dir.Rank] = snapshot
-	}
-	to, err := blob.Open(ctx, c.Run.GetBlobUrl())
-	if err != nil {
-		return err
-	}
-	defer to.Close()
-	point := checkpoint.Point{Gang: gang.ID(c.Run.GetGang()), Attempt: int(c.Run.GetAttempt()), Step: c.Step}
-	pool, err := checkpoint.OpenPool(ctx, to, point)
-	if err != nil {
-		return err
-	}
-	group, ctx := errgroup.WithContext(ctx)
-	for local := range shards {
-		rank := c.member.First + local
-		group.Go(func() (err error) {
-			var tree checkpoint.Tree
-			if snapshot := snapshots[rank]; snapshot != nil {
-				if tree, err = snapshot.Upload(ctx, pool); err != nil {
-					return fmt.Errorf("rank %d: %w", rank, err)
-				}
-			}
-			shard, err := checkpoint.PutTree(ctx, to, point, rank, tree)
-			shards[local] = shardOf(shard)
-			return err
-		})
-	}
-	return group.Wait()
 }

@@ -276,7 +276,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Collect:
 		k.ranks.beginCollect(ctx, a)
 	case machine.Release:
-		close(k.ranks.releaseBarrier)
+		k.ranks.releaseBarrier <- a
 	case machine.Commit:
 		k.ranks.commits.begin(ctx, func(ctx context.Context) {
 			err := k.ranks.commit(ctx, a)

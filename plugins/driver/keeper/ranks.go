@@ -68,8 +68,8 @@ type ranks struct {
 	checkpointDirs atomic.Pointer[checkpointDirs]
 	// storing is true while the result is being uploaded.
 	storing atomic.Bool
-	// releaseBarrier belongs to the keeper's loop, which closes it to let a collection upload.
-	releaseBarrier  chan struct{}
+	// releaseBarrier belongs to the keeper's loop, which sends on it once to let a collection upload.
+	releaseBarrier  chan machine.Release
 	downloadedBytes atomic.Int64
 	downloading     *download // the latest; guarded by mu
 
@@ -329,7 +329,7 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 	for local := range r.cfg.Ranks() {
 		env := r.runEnv(run, local, address, port)
 		maps.Copy(env, r.programEnv(run))
-		env[envCheckpointDir] = r.exposeCheckpointDir(dirs, run, int(run.GetFirstRank())+local)
+		maps.Copy(env, r.exposeCheckpointDir(dirs, run, int(run.GetFirstRank())+local))
 		if _, err := r.start(local, machine.AttemptOf(run), env); err != nil {
 			return err
 		}

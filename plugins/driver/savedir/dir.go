@@ -2,9 +2,7 @@ package savedir
 
 import (
 	"fmt"
-	"maps"
 	"os"
-	"path"
 	"slices"
 	"time"
 
@@ -26,12 +24,12 @@ type Dir struct {
 	settings taskconfig.Checkpoint
 	entries  map[string]*entry
 	// removed is the Removed of the next tree.
-	removed map[string]int64
+	removed checkpoint.Removals
 	// clock is the Seen of the latest scan. It never falls behind that of restored files.
 	clock int64
 
 	// burst numbers the periods of writing, which pauses of a settle time separate. Restored
-	// files are of burst 0.
+	// files are of burst 0, or -1 if they predate the last save.
 	burst int
 	// settled is true once the current burst has ended.
 	settled bool
@@ -55,7 +53,8 @@ type entry struct {
 	version
 	// born and burst are when the path appeared, and when it last changed.
 	born, burst int
-	seen        int64
+	// created and seen are the clock at those times.
+	created, seen int64
 	// content is zero until this version has been uploaded.
 	content checkpoint.Content
 	origin  origin
@@ -120,7 +119,7 @@ func (d *Dir) update(name string, v version) bool {
 	e := d.entries[name]
 	switch {
 	case e == nil || e.mode.Type() != v.mode.Type():
-		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock}
+		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, created: d.clock, seen: d.clock}
 		delete(d.removed, name)
 		return true
 	case e.same(v) || e.origin == alias && e.file == v.file:
@@ -128,24 +127,10 @@ func (d *Dir) update(name string, v version) bool {
 	case v.mode.IsDir(): // the entries within it tell what has changed
 		e.version, e.seen = v, d.clock
 	default:
-		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock}
+		*e = entry{version: v, born: e.born, burst: d.burst, created: e.created, seen: d.clock}
 		return true
 	}
 	return false
-}
-
-// forget drops a deleted path. Other nodes may still hold a restored file, or files below a directory.
-func (d *Dir) forget(name string, remaining listing) {
-	e := d.entries[name]
-	delete(d.entries, name)
-	_, parentRemains := remaining[path.Dir(name)]
-	if (e.mode.IsDir() || e.born == 0) && (parentRemains || path.Dir(name) == ".") {
-		d.removed[name] = d.clock
-	}
-	if len(d.removed) > maxEntries {
-		median := slices.Sorted(maps.Values(d.removed))[maxEntries/2]
-		maps.DeleteFunc(d.removed, func(_ string, at int64) bool { return at <= median })
-	}
 }
 
 // changedSince returns the sorted files and links, other than logs, that changed after a burst.
@@ -168,6 +153,9 @@ func (d *Dir) Written() bool { return len(d.written()) > 0 }
 
 // SettledAt is when the directory settled, or will unless it changes again.
 func (d *Dir) SettledAt() time.Time { return d.changedAt.Add(d.settings.Settle) }
+
+// Version changes whenever the program writes a file other than a log.
+func (d *Dir) Version() int64 { return max(1, d.changedAt.UnixMilli()) }
 
 // Busy names a file that is being written, or returns "". isOpen reports whether a
 // process has the file open for writing.

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"unicode/utf8"
 
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -20,7 +21,6 @@ const (
 	// mounted, so that a program can remove or replace the directory itself.
 	Base = "checkpoint"
 
-	maxEntries = 100_000
 	// torch.distributed.checkpoint writes a data file on every rank, and then the
 	// metadata on rank 0.
 	dcpData     = ".distcp"
@@ -61,8 +61,8 @@ func list(parent *os.Root) (listing, error) {
 	files := listing{}
 	err := fs.WalkDir(parent.FS(), Base, func(name string, entry fs.DirEntry, err error) error {
 		switch {
-		case len(files) > maxEntries:
-			return fmt.Errorf("it has more than %d files; delete old checkpoints", maxEntries)
+		case len(files) > checkpoint.MaxEntries:
+			return fmt.Errorf("it has more than %d files; delete old checkpoints", checkpoint.MaxEntries)
 		case !utf8.ValidString(name):
 			return fmt.Errorf("the name %q is not UTF-8; rename the file", name)
 		case err == nil && name != Base && entry.Type()&^(fs.ModeSymlink|fs.ModeDir) == 0 && (entry.IsDir() || path.Ext(name) != ".lock"):
@@ -82,12 +82,16 @@ func list(parent *os.Root) (listing, error) {
 	return files, nil
 }
 
+// logNames match the usual names of logs, and the run metadata of Lightning and TensorBoard.
+var logNames = []string{"*.log", "log.txt", "*_log.jsonl", "metrics.csv", "hparams.yaml", "*.tfevents.*"}
+
 // isLog reports whether a file is saved as far as it has been written. A log neither delays
 // a checkpoint nor causes one.
 func isLog(name string) bool {
-	base := path.Base(name)
-	return path.Ext(base) == ".log" || base == "metrics.csv" || strings.Contains(base, ".tfevents.") ||
-		slices.Contains(strings.Split(path.Dir(name), "/"), "wandb")
+	return strings.Contains("/"+name, "/wandb/") || slices.ContainsFunc(logNames, func(pattern string) bool {
+		matches, _ := path.Match(pattern, path.Base(name))
+		return matches
+	})
 }
 
 // isPartial reports whether a path is marked as incomplete. It is never saved.

@@ -137,7 +137,7 @@ func (m Member) Track(rank int, parent *os.Root, p Plan, pooled bool) (*Dir, err
 	}
 	d := &Dir{
 		Rank: rank, Parent: parent, settings: m.Settings, history: p.histories[rank], settled: true,
-		entries: make(map[string]*entry, len(files)), removed: make(map[string]int64),
+		entries: make(map[string]*entry, len(files)), removed: checkpoint.Removals{},
 	}
 	// What the plan does not name is implied by a release's checkpoint, or is on a shared file system.
 	links := inherited
@@ -153,6 +153,9 @@ func (m Member) Track(rank int, parent *os.Root, p Plan, pooled bool) (*Dir, err
 	for _, placed := range p.placements[rank] {
 		if e := d.entries[placed.Path]; e != nil {
 			e.origin, e.seen = placed.origin, max(placed.Seen, 1)
+			if placed.Old {
+				e.burst = -1
+			}
 			if d.clock = max(d.clock, e.seen); pooled && placed.Attempt != 0 {
 				e.content = placed.Content
 			}

@@ -88,6 +88,27 @@ func TestMerge_DeletionsApplyToAllNodes(t *testing.T) {
 	g.expectFiles(0, "c-1/rng0 c-1/rng1 c-4/model c-4/rng1")
 }
 
+func TestApplyRemovals_FreesTheOtherNodes(t *testing.T) {
+	g := newGang(t, layout(gang.LayoutMerged), 2, 1)
+	g.save(0, "c-1/shard0 work/", "c-1/shard1 work/old")
+	g.remove(0, "c-1")
+	g.remove(0, "work")
+	g.save(0, "c-2/shard0", "c-2/shard1")
+	trees, err := g.newest.Trees(t.Context(), g.store)
+	must(t, err)
+	g.write(1, "work/new")
+	g.settle()
+	g.dirs[1].ApplyRemovals(trees[0].Removed)
+	g.expectFiles(1, "c-2/shard1 work/new")
+}
+
+func TestPlan_HiddenFilesDoNotPreventAResize(t *testing.T) {
+	g := newGang(t, gang.CheckpointOptions{}, 2, 1)
+	g.save(1, "s/0.distcp s/.metadata .heartbeat", "s/1.distcp .heartbeat")
+	must(t, g.start(2, 2))
+	g.expectFiles(3, "s/.metadata s/0.distcp s/1.distcp")
+}
+
 func TestMerge_LaterWritesWin(t *testing.T) {
 	g := newGang(t, layout(gang.LayoutMerged), 2, 1)
 	g.save(0, "best work/a")

@@ -18,7 +18,11 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-const parallelUploads = 8
+const (
+	parallelUploads = 8
+	// maxOpenFiles bounds the files that a snapshot holds open. The others are opened for their upload.
+	maxOpenFiles = 1024
+)
 
 // ErrChanged is wrapped if the program wrote on after its save had seemed complete.
 var ErrChanged = errors.New("changed after the save had settled; save less often, or raise checkpoint_settle")
@@ -34,7 +38,8 @@ type pendingSave struct {
 type Snapshot struct {
 	dir     *Dir
 	tree    checkpoint.Tree
-	open    []*os.File // by index in tree.Files; nil for what needs no upload
+	open    []*os.File // by index in tree.Files; nil for what is not held open
+	held    int
 	written []string
 }
 
@@ -88,7 +93,8 @@ func (s *Snapshot) add(name string, e *entry) (err error) {
 	case e.mode.IsDir():
 	case !e.mode.IsRegular():
 		f.Target, _, err = s.dir.linkTarget(name)
-	case e.content.SHA256 == "":
+	case e.content.SHA256 == "" && s.held < maxOpenFiles:
+		s.held++
 		open, err = s.dir.openVersion(name, e)
 	}
 	if err != nil {
@@ -98,7 +104,7 @@ func (s *Snapshot) add(name string, e *entry) (err error) {
 		f.Inode = e.file.Inode
 	}
 	_, written := slices.BinarySearch(s.written, name)
-	f.Mode, f.Modified, f.Old = e.mode, e.modified, !written
+	f.Mode, f.Modified, f.Old, f.Log = e.mode, e.modified, !written, s.dir.background.logs[name]
 	s.tree.Files, s.open = append(s.tree.Files, f), append(s.open, open)
 	return nil
 }

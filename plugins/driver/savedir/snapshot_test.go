@@ -96,7 +96,7 @@ func TestScan_RejectsWhatCannotBeSaved(t *testing.T) {
 		t.Errorf("invalid name: %v", err)
 	}
 	g.remove(0, "\xff")
-	for i := range maxEntries + 2 {
+	for i := range checkpoint.MaxEntries + 2 {
 		first := g.path(0, fmt.Sprint(i-i%1000)) // links are cheaper than files
 		if i%1000 == 0 {
 			must(t, os.WriteFile(first, nil, 0o644))

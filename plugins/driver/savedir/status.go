@@ -16,6 +16,8 @@ import (
 const (
 	lingerFirstSave    = 3
 	lingerMissingFiles = 10
+	// lingerUnfinished is the age at which a directory that lacks files counts as complete.
+	lingerUnfinished = 600
 )
 
 // history is what earlier saves tell of the next one.
@@ -42,8 +44,11 @@ type Status struct {
 func (d *Dir) Status(required bool) Status {
 	written := d.written()
 	s := Status{Written: len(written) > 0, Waiting: cmp.Or(d.missingFile(written), d.unfinishedDirectory()), Linger: d.linger(written)}
-	s.Idle = !s.Written && s.Waiting == "" && !slices.ContainsFunc(d.changedSince(d.baseline), isPartial)
-	layout := d.settings.Layout
+	layout, partial := d.settings.Layout, slices.DeleteFunc(d.changedSince(d.baseline), func(name string) bool { return !isPartial(name) })
+	if !s.Written && len(partial) > 0 && isPartial(path.Dir(partial[0])) && d.Rank != 0 && layout == gang.LayoutMerged {
+		s.Waiting = path.Dir(partial[0]) + " has not been renamed on this node; if rank 0 renames it, the template needs a checkpoint_dir"
+	}
+	s.Idle = !s.Written && s.Waiting == "" && len(partial) == 0
 	if !s.Written && (required || layout == gang.LayoutPerRank || layout != gang.LayoutShared && d.history.writer) {
 		s.Waiting = cmp.Or(s.Waiting, "no new file in GANGD_CHECKPOINT_DIR")
 	}
@@ -61,7 +66,9 @@ func (d *Dir) missingFile(written []string) string {
 			newestData = name
 		}
 	}
-	finalizes := func(name string) bool { return path.Ext(name) == dcpMetadata && path.Dir(name) == path.Dir(newestData) }
+	finalizes := func(name string) bool {
+		return path.Ext(name) == dcpMetadata && path.Dir(name) == path.Dir(newestData) && d.entries[name].burst >= d.entries[newestData].burst
+	}
 	if d.Rank == 0 && newestData != "" && !slices.ContainsFunc(written, finalizes) {
 		return path.Join(path.Dir(newestData), dcpMetadata) + " has not been written"
 	}
@@ -81,28 +88,38 @@ func (d *Dir) unfinishedDirectory() string {
 	for _, key := range slices.Sorted(maps.Keys(siblings)) {
 		names := siblings[key]
 		slices.SortFunc(names, func(a, b string) int { return cmp.Or(d.entries[b].born-d.entries[a].born, naturalOrder(b, a)) })
-		if len(names) < 2 || d.entries[names[0]].born <= d.committed {
+		newest := d.entries[names[0]]
+		if len(names) < 2 || newest.born <= d.committed || time.Duration(d.clock-newest.created) > lingerUnfinished*d.settings.Settle {
 			continue
 		}
-		newest, predecessor := names[0], names[1]
-		have, _ := d.ownFiles(newest)
-		want, lastBurst := d.ownFiles(predecessor)
-		if lacking := firstLacking(have, want); lacking != "" && lastBurst < d.entries[newest].born {
-			return fmt.Sprintf("%s is incomplete: it has no file like %s", newest, path.Join(predecessor, lacking))
+		want := d.ownFiles(names[1])
+		if lacking := firstLacking(d.ownFiles(names[0]), want); lacking != "" && d.isEarlierSave(names[1], want, newest.born) {
+			return fmt.Sprintf("%s is incomplete: it has no file like %s", names[0], path.Join(names[1], lacking))
 		}
 	}
 	return ""
 }
 
-// ownFiles returns the relative paths of what this directory's ranks wrote below dir, and when they last did.
-func (d *Dir) ownFiles(dir string) (names []string, lastBurst int) {
+// ownFiles returns the sorted relative paths of what this directory's ranks wrote below dir.
+func (d *Dir) ownFiles(dir string) (names []string) {
 	for name, e := range d.entries {
 		if relative, below := strings.CutPrefix(name, dir+"/"); below && e.origin == own && !e.mode.IsDir() && !isLog(name) && !isPartial(name) {
-			names, lastBurst = append(names, relative), max(lastBurst, e.burst)
+			names = append(names, relative)
 		}
 	}
 	slices.Sort(names)
-	return names, lastBurst
+	return names
+}
+
+// isEarlierSave reports whether the files of dir were one save, which ended before a burst. The
+// directory of a whole earlier run, such as Lightning's version_0, spans several checkpoints.
+func (d *Dir) isEarlierSave(dir string, files []string, burst int) bool {
+	var bursts []int
+	for _, name := range files {
+		bursts = append(bursts, d.entries[path.Join(dir, name)].burst)
+	}
+	first, last := slices.Min(bursts), slices.Max(bursts)
+	return last < burst && (first == last || first > 0)
 }
 
 // firstLacking returns a file of want without a counterpart in have. It returns "" if have
@@ -115,7 +132,8 @@ func firstLacking(have, want []string) string {
 		}
 	}
 	for _, name := range want {
-		if p := pattern(name); got[p] < wanted[p] && !slices.Contains(have, name) {
+		_, present := slices.BinarySearch(have, name)
+		if p := pattern(name); got[p] < wanted[p] && !present {
 			return name
 		}
 	}

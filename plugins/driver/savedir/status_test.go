@@ -48,7 +48,7 @@ func TestStatus_OwnSaves(t *testing.T) {
 		idle    bool
 	}{
 		"nothing yet":                    {nil, "", true},
-		"only logs":                      {[]string{"train.log runs/events.out.tfevents.1 logs/version_0/metrics.csv wandb/run/x a.lock"}, "", true},
+		"only logs":                      {[]string{"train.log runs/events.out.tfevents.1 logs/version_0/metrics.csv logs/version_0/hparams.yaml wandb/run/x a.lock"}, "", true},
 		"nothing since the checkpoint":   {[]string{"c-1/a", "|"}, "", true},
 		"nothing since the resume":       {[]string{"c-1/a c-1/b", "c-2/a", ">"}, "", true},
 		"temporary file":                 {[]string{"c-1/a", "|", "last.tmp"}, "", false},
@@ -58,6 +58,8 @@ func TestStatus_OwnSaves(t *testing.T) {
 		"empty directory":                {[]string{"c-1/a", "|", "c-2/"}, "c-2 is incomplete", false},
 		"a worker's file is missing":     {[]string{"c-1/rng0 c-1/rng1", "c-2/rng0"}, "no file like c-1/rng1", false},
 		"saves have become smaller":      {[]string{"c-1/a c-1/b", "c-2/a", "c-3/a"}, "", false},
+		"directory of a new run":         {[]string{"run-0/step-1", "|", "run-0/step-2 run-0/best", ">", "run-1/step-3"}, "", false},
+		"overwritten distributed save":   {[]string{"s/0.distcp s/.metadata", "s/0.distcp"}, "s/.metadata has not", false},
 		"another kind of save":           {[]string{"c-1/a c-1/b", "c-2/z"}, "", false},
 		"directories of one save":        {[]string{"shard-0/a shard-0/index shard-1/a"}, "", false},
 		"late part of one save":          {[]string{"c-1/shard-0/a c-1/shard-0/index", "c-1/shard-1/a"}, "", false},
@@ -80,6 +82,27 @@ func TestStatus_OwnSaves(t *testing.T) {
 		if s := g.dirs[0].Status(false); !strings.Contains(s.Waiting, c.waiting) || (s.Waiting == "") != (c.waiting == "") || s.Idle != c.idle {
 			t.Errorf("%s: got %+v", name, s)
 		}
+	}
+}
+
+func TestStatus_SmallerDirectoryCountsEventually(t *testing.T) {
+	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
+	g.save(0, "samples-1/0.png samples-1/1.png")
+	g.write(0, "samples-2/0.png")
+	for _, waits := range []bool{true, false} {
+		if g.begin(0); (g.dirs[0].Status(false).Waiting != "") != waits {
+			t.Errorf("got %+v", g.dirs[0].Status(false))
+		}
+		g.now = g.now.Add(lingerUnfinished * time.Second)
+	}
+}
+
+func TestStatus_DirectoryRenamedOnAnotherNode(t *testing.T) {
+	g := newGang(t, layout(gang.LayoutMerged), 2, 1)
+	g.write(0, "s1/0.distcp s1/.metadata")
+	g.write(1, "s1.tmp/1.distcp")
+	if g.begin(0); !strings.Contains(g.dirs[1].Status(false).Waiting, "checkpoint_dir") {
+		t.Errorf("got %+v", g.dirs[1].Status(false))
 	}
 }
 

@@ -12,41 +12,19 @@ import (
 
 // views returns a function that gives the content of a directory, by path.
 func (m Member) views(trees []checkpoint.Tree, files []checkpoint.File) (func(dir int) map[string]checkpoint.File, error) {
-	if m.Settings.Layout == gang.LayoutMerged || slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return t.Merged }) {
-		merged := merge(trees, files)
+	if m.Settings.Layout == gang.LayoutMerged || checkpoint.IsMerged(trees) {
+		merged := dropShadowed(checkpoint.Merge(trees, files))
 		return func(int) map[string]checkpoint.File { return merged }, nil
 	}
-	state := slices.DeleteFunc(slices.Clone(files), func(f checkpoint.File) bool { return f.Mode.IsDir() || isLog(f.Path) })
+	state := slices.DeleteFunc(slices.Clone(files), func(f checkpoint.File) bool { return f.Mode.IsDir() || f.Log || isLog(f.Path) })
 	isPrivate := privateFiles(state, len(trees), m.Settings.Layout)
-	if i := slices.IndexFunc(state, isPrivate); i >= 0 && len(trees) != m.World {
+	needsOwner := func(f checkpoint.File) bool { return isPrivate(f) && !isTemporary(f.Path) }
+	if i := slices.IndexFunc(state, needsOwner); i >= 0 && len(trees) != m.World {
 		return nil, fmt.Errorf(`%w: %d ranks each saved a file like %s, and this attempt has %d; set checkpoint_layout = "merged" if the program can load that`,
 			checkpoint.ErrUnusable, len(trees), state[i].Path, m.World)
 	}
 	shared := slices.DeleteFunc(state, isPrivate)
 	return func(rank int) map[string]checkpoint.File { return rankView(rank, files, shared) }, nil
-}
-
-// merge returns what a shared file system would hold: the latest version of each path,
-// unless a node has deleted it or one of its parents since.
-func merge(trees []checkpoint.Tree, files []checkpoint.File) map[string]checkpoint.File {
-	removed := make(map[string]int64)
-	for _, t := range trees {
-		for name, at := range t.Removed {
-			removed[name] = max(removed[name], at)
-		}
-	}
-	view := make(map[string]checkpoint.File)
-	for _, f := range files {
-		deleted := false
-		for name := f.Path; name != "." && !deleted; name = path.Dir(name) {
-			at, known := removed[name]
-			deleted = known && at >= f.Seen
-		}
-		if other, taken := view[f.Path]; !deleted && (!taken || f.Seen > other.Seen) {
-			view[f.Path] = f
-		}
-	}
-	return dropShadowed(view)
 }
 
 // rankView returns a rank's own files, and the shared files at paths that it lacks.

@@ -2917,7 +2917,9 @@ type SaveStatus struct {
 	// How long ago its directories settled. A change of this alone is not reported.
 	SettledMillis uint64 `protobuf:"varint,106,opt,name=settled_millis,json=settledMillis,proto3" json:"settled_millis,omitempty"`
 	// Why a resume may be incomplete although the save succeeds.
-	Warning       string `protobuf:"bytes,107,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,107,opt,name=warning,proto3" json:"warning,omitempty"`
+	// Identifies the state of its directories.
+	Version       int64 `protobuf:"varint,108,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3055,6 +3057,13 @@ func (x *SaveStatus) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *SaveStatus) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 // Activity is sent every few seconds while a program with protocol "none" prints
@@ -4687,6 +4696,9 @@ type Save struct {
 	Passive bool `protobuf:"varint,100,opt,name=passive,proto3" json:"passive,omitempty"`
 	// The step of this attempt's newest checkpoint, or 0. Older leaders omit it.
 	CommittedStep *uint32 `protobuf:"varint,101,opt,name=committed_step,json=committedStep,proto3,oneof" json:"committed_step,omitempty"`
+	// With collect, the version of the SaveStatus that the leader acted on, or 0. The save fails if the
+	// program has written since, because the other members may be uploading the earlier state.
+	Version       int64 `protobuf:"varint,102,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4780,6 +4792,13 @@ func (x *Save) GetPassive() bool {
 func (x *Save) GetCommittedStep() uint32 {
 	if x != nil && x.CommittedStep != nil {
 		return *x.CommittedStep
+	}
+	return 0
+}
+
+func (x *Save) GetVersion() int64 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -5275,7 +5294,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x03 \x01(\tR\x06sha256\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"\xa7\x03\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\"\xc1\x03\n" +
 	"\n" +
 	"SaveStatus\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
@@ -5295,7 +5314,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"unanswered\x12\x14\n" +
 	"\x05crash\x18i \x01(\tR\x05crash\x12%\n" +
 	"\x0esettled_millis\x18j \x01(\x04R\rsettledMillis\x12\x18\n" +
-	"\awarning\x18k \x01(\tR\awarning\"i\n" +
+	"\awarning\x18k \x01(\tR\awarning\x12\x18\n" +
+	"\aversion\x18l \x01(\x03R\aversion\"i\n" +
 	"\bActivity\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1b\n" +
@@ -5426,7 +5446,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
 	"\x03Pin\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\tR\x06digest\"\x86\x02\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"\xa0\x02\n" +
 	"\x04Save\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -5436,7 +5456,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\acollect\x18\x1f \x01(\bR\acollect\x12\x16\n" +
 	"\x06urgent\x18  \x01(\bR\x06urgent\x12\x18\n" +
 	"\apassive\x18d \x01(\bR\apassive\x12*\n" +
-	"\x0ecommitted_step\x18e \x01(\rH\x00R\rcommittedStep\x88\x01\x01B\x11\n" +
+	"\x0ecommitted_step\x18e \x01(\rH\x00R\rcommittedStep\x88\x01\x01\x12\x18\n" +
+	"\aversion\x18f \x01(\x03R\aversionB\x11\n" +
 	"\x0f_committed_step\"\x93\x01\n" +
 	"\x06Commit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +

@@ -64,6 +64,8 @@ type (
 		Local   int
 		Shard   *linkpb.Shard
 		Err     error
+		// Unsignalled is true if the Collect sent no signal.
+		Unsignalled bool
 	}
 	// Committed: after the action Commit, there is such a checkpoint, or none.
 	Committed struct {
@@ -138,6 +140,8 @@ type (
 		Signal, Fallback syscall.Signal
 		// Barrier delays the upload until Release.
 		Barrier bool
+		// Last is true if the attempt ends with this checkpoint.
+		Last bool
 		// Passive only finds out whether the ranks handle Signal.
 		Passive bool
 		// CommittedStep is the step of the attempt's newest checkpoint: 0 for none, -1 if unknown.

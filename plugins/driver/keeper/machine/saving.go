@@ -100,6 +100,9 @@ func (m *Machine) uploaded(e Uploaded) {
 	if !r.awaitsSave(e.Step, e.Round) || r.leaving != nil || !m.resident && (r.whole() || m.ending != nil) {
 		return
 	}
+	if e.Unsignalled {
+		m.uncountSignal()
+	}
 	if e.Err != nil && r.whole() { // the keeper cancelled the upload when the ranks finished
 		m.saveEnded(m.missedReport(e.Step), e.Err)
 		return

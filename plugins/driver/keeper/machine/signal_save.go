@@ -3,7 +3,6 @@ package machine
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"syscall"
 	"time"
@@ -36,6 +35,8 @@ type SaveObserved struct {
 	Crash, Warning string
 	// SettledAt is when the written files settled.
 	SettledAt time.Time
+	// Version changes whenever the program writes.
+	Version int64
 }
 
 // Request says whether the program was asked to save. The zero value means that no signal is configured.
@@ -47,11 +48,11 @@ type Request struct {
 	Unhandled string
 }
 
-// ErrNotSignalled is wrapped if a collection failed without sending a signal.
-var ErrNotSignalled = errors.New(`set checkpoint_signal to a signal that the program handles, or to "none"`)
-
 // Release is the action that lifts the barrier of the current Collect.
-type Release struct{}
+type Release struct {
+	// Version is that of the status which the leader acted on; 0 if it does not say.
+	Version int64
+}
 
 // signalSaves is the checkpoint state of a run with protocol "none".
 type signalSaves struct {
@@ -92,7 +93,7 @@ func (m *Machine) saveBySignal(order *linkpb.Save) {
 	switch {
 	case pending && order.GetCollect() && !s.released:
 		m.saveSettled()
-		m.do(Release{})
+		m.do(Release{order.GetVersion()})
 	case sameStep && sameTerm: // after a reconnect; a second signal would put this member ahead
 		if s.answer != nil {
 			m.do(Report{s.answer})
@@ -114,7 +115,7 @@ func (m *Machine) collectAction() Collect {
 	order, settings := m.run.signals.order, withOptions(m.checkpoints, m.run.order)
 	a := Collect{
 		Run: m.run.order, Step: int(order.GetAtStep()), Round: m.run.signals.round, Barrier: order.GetBarrier(),
-		Signal: settings.Signal, Passive: order.GetPassive(), CommittedStep: -1,
+		Signal: settings.Signal, Last: order.GetHold(), Passive: order.GetPassive(), CommittedStep: -1,
 	}
 	if order.CommittedStep != nil {
 		a.CommittedStep = int(order.GetCommittedStep())
@@ -181,7 +182,7 @@ func (m *Machine) saveObserved(e SaveObserved) {
 		Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Step: uint32(e.Step), Waiting: Clip(e.Waiting, MaxMessageBytes),
 		Written: e.Written, LingerMillis: uint32(e.Linger.Milliseconds()), Exited: e.Exited, Idle: e.Idle,
 		Signalled: e.Signalled, HasHandler: e.HasHandler, Unhandled: Clip(e.Unhandled, MaxMessageBytes),
-		Unanswered: e.Unanswered, Crash: e.Crash, Warning: Clip(e.Warning, MaxMessageBytes),
+		Version: e.Version, Unanswered: e.Unanswered, Crash: e.Crash, Warning: Clip(e.Warning, MaxMessageBytes),
 	}
 	if !e.SettledAt.IsZero() {
 		status.SettledMillis = uint64(max(0, m.now.Sub(e.SettledAt).Milliseconds()))
@@ -196,9 +197,7 @@ func (m *Machine) answerSave(report *linkpb.KeeperReport) {
 
 // saveEnded reports the outcome of the current save, of either protocol.
 func (m *Machine) saveEnded(report *linkpb.KeeperReport, err error) {
-	if errors.Is(err, ErrNotSignalled) {
-		m.uncountSignal()
-	} else if err == nil && !m.resident && !m.run.signals.released {
+	if err == nil && !m.resident && !m.run.signals.released {
 		m.saveSettled() // without a barrier
 	}
 	m.answerSave(report)

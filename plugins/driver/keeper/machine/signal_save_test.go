@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"io/fs"
 	"slices"
 	"testing"
 	"time"
@@ -22,6 +23,7 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		return []Event{Exited{Local: 0, Exit: process.Exit{Code: code}}, Exited{Local: 1}}
 	}
 	unhandled := SaveObserved{Attempt: sea1, Step: 1, Request: Request{Unhandled: "no handler"}}
+	unreadable := Uploaded{Attempt: sea1, Step: 1, Err: fs.ErrPermission, Unsignalled: true}
 	passive := orderOf(5, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Passive: true})
 	abandoned := Uploaded{Attempt: sea1, Step: 1, Err: context.Canceled}
 	failover := []Event{
@@ -41,6 +43,7 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		"finishes later":              {once, append([]Event{minExitWindow}, exits(0)...), "store"},
 		"has outlived a signal":       {twice, exits(0), "store"},
 		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up store"},
+		"its directory is unreadable": {[]Event{periodic, unreadable, unreadable}, exits(0), "store"},
 		"its own save is no answer":   {[]Event{passive, collect, saved(0, 1), saved(1, 1), minExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
 		"fails during a save":         {[]Event{periodic}, exits(1), "Error/exit end/0s"},
 		"exits on the stop signal":    {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},

@@ -1,0 +1,33 @@
+package savedir
+
+import (
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/gangd/gangd/internal/store/checkpoint"
+)
+
+// forget drops a deleted path. Other nodes may still hold a restored file, or files below a directory.
+func (d *Dir) forget(name string, remaining listing) {
+	e := d.entries[name]
+	delete(d.entries, name)
+	_, parentRemains := remaining[path.Dir(name)]
+	if (e.mode.IsDir() || e.born == 0) && (parentRemains || path.Dir(name) == ".") {
+		d.removed[name] = d.clock
+	}
+	if len(d.removed) > checkpoint.MaxEntries {
+		median := slices.Sorted(maps.Values(d.removed))[checkpoint.MaxEntries/2]
+		maps.DeleteFunc(d.removed, func(_ string, at int64) bool { return at <= median })
+	}
+}
+
+// ApplyRemovals deletes what another node has deleted from the merged directory. Otherwise this
+// node's shards of old checkpoints would fill its disk. It must follow a Scan.
+func (d *Dir) ApplyRemovals(removed checkpoint.Removals) {
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(d.entries))) { // children first
+		if removed.Covers(name, d.entries[name].seen) && d.Parent.Remove(path.Join(Base, name)) == nil {
+			delete(d.entries, name)
+		}
+	}
+}
