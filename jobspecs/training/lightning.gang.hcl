@@ -1,0 +1,11 @@
+gang "lightning" {
+  template      = "training"
+  tier          = "background"
+  gpus          = 2
+  gpus_per_node = 1
+
+  files = ["train_lightning.py"]
+  args  = ["train_lightning.py", "--checkpoint-dir=$${GANGD_CHECKPOINT_DIR}", "--output-dir=$${GANGD_OUTPUT_DIR}"]
+
+  checkpoint {}
+}
