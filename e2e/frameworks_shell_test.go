@@ -16,7 +16,7 @@ import (
 )
 
 // checkpointPath is GANGD_CHECKPOINT_DIR in every attempt and on every node.
-const checkpointPath = "/run/gangd-checkpoint"
+const checkpointPath = "/run/gangd-rank/checkpoint"
 
 // scriptPrelude starts the scripts of TestFrameworks. None of them handles a signal.
 const scriptPrelude = `set -e
@@ -69,8 +69,8 @@ func (c trainingCase) keepsItsDirectory() {
 		}
 	}
 	s := c.status(id)
-	if c.wantMoves(s, 1); s.CheckpointError != "" {
-		c.t.Errorf("checkpoint error: %s", s.CheckpointError)
+	if c.wantMoves(s, 1); s.CheckpointError != "" || s.Attempts[0].Mode != "graceful" {
+		c.t.Errorf("%s preemption with the checkpoint error %q", s.Attempts[0].Mode, s.CheckpointError)
 	}
 }
 
@@ -138,7 +138,7 @@ func (c trainingCase) usesSharedFileSystem() {
 		if got, want := output("history-"+rank), fmt.Sprintf("attempt 1 in %s\nattempt 2 in %[1]s\nresumed", checkpointPath); got != want {
 			c.t.Errorf("rank %s has the history %q, want %q", rank, got, want)
 		}
-		if output("model-"+rank) != c.readFile(source, "model-"+rank) {
+		if output("model-"+rank) != c.readFile(source, "checkpoint", "model-"+rank) {
 			c.t.Errorf("rank %s resumed with another model", rank)
 		}
 	}
