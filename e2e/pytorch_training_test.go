@@ -41,9 +41,9 @@ func training(t *testing.T, c *testCluster) {
 		})
 	}
 	for name, run := range map[string]func(trainingCase){
-		"DDP with torchrun and a file per rank": func(c trainingCase) { c.finetunes("torchrun", 4, "ddp", "per-rank") },
-		"DDP with accelerate and one file":      func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0") },
-		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.finetunes("direct", 2, "fsdp", "dcp") },
+		"DDP with torchrun and a file per rank": func(c trainingCase) { c.finetunes("torchrun", 4, "ddp", "per-rank", "auto") },
+		"DDP with accelerate and one file":      func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0", "merged") },
+		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.finetunes("direct", 2, "fsdp", "dcp", "merged") },
 		"only SIGTERM is handled":               trainingCase.savesOnSIGTERM,
 		"SIGTERM on preemption":                 trainingCase.terminatesOnPreemption,
 	} {
@@ -119,12 +119,13 @@ func (c trainingCase) finetuneTemplate(name, launcher string) string {
 
 // finetunes trains with one preemption, and expects the exact weights of an undisturbed run.
 // With -everything it trains for longer than every default timeout on its path.
-func (c trainingCase) finetunes(launcher string, gpus int, strategy, format string) {
+func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, layout string) {
 	seconds := scaled[int64](40, 90)
 	params := func(stepSeconds float64) string {
 		return fmt.Sprintf("params = { strategy = %q, format = %q, steps = %d, step_seconds = %v }\n", strategy, format, 2*seconds+2, stepSeconds)
 	}
-	id := c.submitTraining(c.finetuneTemplate("train-"+launcher, launcher), gpus, "background", params(0.5)+`checkpoint { every = "10s" }`)
+	checkpoint := fmt.Sprintf("checkpoint {\nevery = \"10s\"\nlayout = %q\n}", layout)
+	id := c.submitTraining(c.finetuneTemplate("train-"+launcher, launcher), gpus, "background", params(0.5)+checkpoint)
 	c.await(id, "a periodic checkpoint", hasCheckpoint)
 	c.preempt()
 	c.await(id, "a checkpoint after resuming", func(s gang.Status) bool {
