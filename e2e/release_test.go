@@ -103,17 +103,43 @@ func (c *testCluster) upgradeUnderRunningGangs() {
 
 	// Released keepers save this gang, and one of each version resumes it.
 	victim := c.onTheWay(c.submit(upgradeGang("victim", steps, 500*time.Millisecond))).ID
-	c.preemptUntil(func() { c.upgradeNode("client-0") })
+	c.preemptUntil(func() { c.upgradeNode(survivor.Lanes[1].NodeName) })
 	c.succeedsAs(victim, 2, want)
 	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
 		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
 	}
 
-	c.upgradeNode("client-1")
+	c.resumesMixedCheckpoint(func() { c.upgradeNode(survivor.Lanes[0].NodeName) })
 	survives()
 	c.run("gangd", "cancel", string(id))
 	c.idle(patience)
 	c.stillServes(released)
+}
+
+// resumesMixedCheckpoint runs a script on a released and a current keeper. The released one commits
+// and prunes checkpoints that refer to a file which the current one has uploaded only once.
+func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
+	const script = `cd $GANGD_CHECKPOINT_DIR
+		[ $GANGD_ATTEMPT = 1 ] || exec test "$(cat fixed/rank)" = $RANK -a -s saves/state
+		mkdir fixed saves; echo $RANK > fixed/rank; trap 'date +%N > saves/state' USR1
+		while :; do sleep 0.1; done`
+	id := c.submit(fmt.Sprintf(`gang "mixed" {
+  template      = "script"
+  gpus          = 2
+  gpus_per_node = 1
+  args          = ["-c", %q]
+  checkpoint { every = "1s" }
+}`, script))
+	for step, saves := 0, 0; saves <= gang.MaxSaved; saves++ {
+		step = c.awaitCheckpointAfter(id, step)
+	}
+	if first := c.status(id).Lanes[0].NodeName; !strings.Contains(c.node(first).Plugin, "-release+") {
+		c.t.Errorf("member 0 is on %s, which runs the current driver", first)
+	}
+	c.preemptUntil(upgrade)
+	if s := c.reaches(id, patience, gang.Succeeded); s.Attempt != 2 {
+		c.t.Errorf("attempts: %+v", s.Attempts)
+	}
 }
 
 // preemptUntil occupies all but one GPU of each node with an interactive gang, while it calls meanwhile.
