@@ -15,10 +15,11 @@ import (
 // omitted lists the stored fields that the API deliberately does not serve, as
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
-	"gang.Saved.FileLists": "storage format",
-	"gang.Saved.Trees":     "storage format",
-	"gang.Spec.Training":   "only selects nodes during an upgrade",
-	"gang.Spec.Warmup":     "shown in the name of the gang",
+	"gang.Saved.FileLists":   "storage format",
+	"gang.Saved.Trees":       "storage format",
+	"gang.Saved.Unrequested": "only shortens the next stop",
+	"gang.Spec.Training":     "only selects nodes during an upgrade",
+	"gang.Spec.Warmup":       "shown in the name of the gang",
 
 	"gang.Spec.Submission":     "only detects retries",
 	"gang.Record.FailedAtStep": "only resets failures",

@@ -78,6 +78,8 @@ type (
 		Barrier, Collect, Urgent bool
 		// Passive collects the program's own saves, and sends no signal.
 		Passive bool
+		// SelfSaving is true if the program saved the newest checkpoint on its own schedule.
+		SelfSaving bool
 		// CommittedStep is that of the attempt's newest checkpoint, or 0.
 		CommittedStep int
 		// Version is that of the member's KeeperSaveStatus when the barrier was lifted.

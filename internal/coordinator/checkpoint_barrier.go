@@ -79,6 +79,7 @@ func (g *entry) saveOrder(l *lane) SaveRun {
 	order := SaveRun{To: l.keeper(), Run: g.run(), Step: s.step, Hold: s.hold}
 	if b := s.barrier; b != nil {
 		order.Barrier, order.Collect, order.Urgent, order.Passive = true, b.released, g.mustStop(), b.passive
+		order.SelfSaving = g.selfSaving()
 		if own := g.ownCheckpoint(); own != nil {
 			order.CommittedStep = own.Step
 		}
@@ -175,6 +176,8 @@ func (k *checkpointer) advanceBarrier(g *entry) {
 	case b.all(func(m *KeeperSaveStatus) bool { return m.Exited }):
 		k.noteError(g, "checkpoint save failed: the program exited, and %s", why)
 		k.retrySave(g)
+	case g.rec.Newest() == nil && g.rec.CheckpointWarning == "" && k.now.Sub(s.began) > firstLook:
+		k.warnOfSlowFirstSave(g, why)
 	case (g.rec.CheckpointError == "" || g.warnedOfNoCheckpoint()) && k.now.Sub(s.began) > g.spec.StallTimeout():
 		k.noteError(g, "checkpoint is still incomplete: %s", why) // endless writes count as progress
 	}
@@ -190,11 +193,8 @@ func (k *checkpointer) releaseWhenQuiet(g *entry) {
 		postpone(&s.by, k.now.Add(g.spec.StallTimeout()))
 		return
 	}
-	if b.unrequested() { // the work after the program's save is not in the checkpoint
-		k.noteSaved(g, b.lastSettled(k.now))
-		if b.passive && g.ownCheckpoint() == nil && b.lastSettled(k.now).Sub(g.runBegan) < muteEvery {
-			g.startupStep = s.step
-		}
+	if b.unrequested() && g.allKeepers(gang.CapabilityCheckpointTrees) {
+		k.noteOwnSave(g, b.lastSettled(k.now))
 	}
 	b.released, s.doneAt = true, k.now
 	for member, l := range g.lanes {

@@ -28,6 +28,19 @@ func (b *saveBarrier) unrequested() bool {
 	return b != nil && b.all(func(m *KeeperSaveStatus) bool { return !m.Signalled || m.Unanswered })
 }
 
+// selfSaving reports whether the program is known to save on its own schedule.
+func (g *entry) selfSaving() bool { return g.rec.Newest() != nil && g.rec.Newest().Unrequested }
+
+// noteOwnSave dates a checkpoint by the program's save, because it lacks the work since.
+func (k *checkpointer) noteOwnSave(g *entry, at time.Time) {
+	k.noteSaved(g, at)
+	s, atStartup := g.saving, g.ownCheckpoint() == nil && at.Sub(g.runBegan) < muteEvery
+	s.of.Unrequested = !atStartup || g.selfSaving()
+	if atStartup && s.barrier.passive {
+		g.startupStep = s.step
+	}
+}
+
 // schedulePassive has the program's next own save collected at once, unless the gang sets an interval.
 func (g *entry) schedulePassive(ended *saving, earliest time.Time) {
 	if ended.barrier.unrequested() && (g.spec.Checkpoint.Every == 0 || g.rec.Newest() == nil) {
@@ -48,8 +61,8 @@ func (k *checkpointer) awaitOwnSave(g *entry) bool {
 	if !b.all(func(m *KeeperSaveStatus) bool { return m.Idle }) {
 		return false
 	}
-	if g.rec.Newest() == nil && g.rec.CheckpointError == "" {
-		k.noteError(g, "%sthe program has saved nothing to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandler())
+	if g.rec.Newest() == nil && g.rec.CheckpointError == "" && !g.warnedOfSlowFirstSave() {
+		k.noteError(g, "%sthis is normal until the program first saves to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandler())
 	}
 	switch {
 	case g.grace != nil && !g.grace.is(gracePatient):
@@ -66,13 +79,25 @@ func (k *checkpointer) awaitOwnSave(g *entry) bool {
 
 func (b *saveBarrier) missingHandler() string {
 	if m := b.find(func(m *KeeperSaveStatus) bool { return m.Unhandled != "" }); m != nil {
-		return ", and cannot be asked to (checkpoint_signal): " + m.Unhandled
+		return " (checkpoint_signal is not sent: " + m.Unhandled + ")"
 	}
 	return ""
 }
 
 func (g *entry) warnedOfNoCheckpoint() bool {
 	return strings.HasPrefix(g.rec.CheckpointError, noCheckpointYet)
+}
+
+// warnOfSlowFirstSave says early what the first checkpoint waits for. It may yet succeed, so this is no error.
+func (k *checkpointer) warnOfSlowFirstSave(g *entry, why string) {
+	if g.rec.CheckpointWarning = clip(noCheckpointYet + why); g.warnedOfNoCheckpoint() {
+		g.rec.CheckpointError = ""
+	}
+	k.act(Changed{g.rec.ID})
+}
+
+func (g *entry) warnedOfSlowFirstSave() bool {
+	return strings.HasPrefix(g.rec.CheckpointWarning, noCheckpointYet)
 }
 
 // stopMode describes the end of an attempt that has nothing more to save.
@@ -89,7 +114,7 @@ func (k *checkpointer) noteWarning(g *entry) {
 	b, warning := g.saving.barrier, ""
 	if m := b.find(func(m *KeeperSaveStatus) bool { return m.Warning != "" }); m != nil {
 		warning = clip(m.Warning)
-	} else if !b.all(func(m *KeeperSaveStatus) bool { return m.Waiting == "" }) {
+	} else if g.warnedOfSlowFirstSave() || !b.all(func(m *KeeperSaveStatus) bool { return m.Waiting == "" }) {
 		return
 	}
 	if warning != g.rec.CheckpointWarning {

@@ -54,6 +54,19 @@ func TestPassiveSave_WarnsUntilTheFirstCheckpoint(t *testing.T) {
 	}
 }
 
+func TestPassiveSave_WarnsEarlyOfADirectoryThatNeverSettles(t *testing.T) {
+	w := newPassiveWorld(t, func(*gang.Spec) {})
+	w.status(0, KeeperSaveStatus{Waiting: "loss.txt changed"})
+	w.runFor(firstLook)
+	g := w.entry()
+	if !strings.HasSuffix(g.rec.CheckpointWarning, "lose all work: loss.txt changed") || g.rec.CheckpointError != "" {
+		t.Errorf("warning %q, error %q", g.rec.CheckpointWarning, g.rec.CheckpointError)
+	}
+	if w.savesOnItsOwn(0); g.rec.CheckpointWarning != "" {
+		t.Errorf("after a checkpoint: %q", g.rec.CheckpointWarning)
+	}
+}
+
 func TestPassiveSave_EndsWhenAHandlerAppears(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.status(1, KeeperSaveStatus{Idle: true, HasHandler: true})
@@ -107,8 +120,8 @@ func TestPassiveSave_AtStartupIsNoProgress(t *testing.T) {
 		w.savesOnItsOwn(0)
 		w.status(1, noHandler)
 		g.rec.Failures = 1
-		if w.core.spendRetry(g, gang.PartyGang); g.rec.Failures != want {
-			t.Errorf("%d failures after the checkpoints %v, want %d", g.rec.Failures, g.rec.Saved, want)
+		if w.core.spendRetry(g, gang.PartyGang); g.rec.Failures != want || w.order.SelfSaving != (want == 1) {
+			t.Errorf("%d failures after the checkpoints %+v, want %d", g.rec.Failures, g.rec.Saved, want)
 		}
 	}
 }

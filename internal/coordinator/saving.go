@@ -311,6 +311,9 @@ func (k *checkpointer) noteCommitted(g *entry, saved ...gang.Saved) {
 	for _, s := range slices.Backward(saved) {
 		g.rec.Save(s)
 	}
+	if len(saved) > 0 && g.warnedOfSlowFirstSave() {
+		g.rec.CheckpointWarning = ""
+	}
 	if len(saved) > 0 && (!g.rec.State.Placed() || g.rec.State == gang.Launching && g.rec.Times.Ready == 0) {
 		g.resume()
 		k.touch(g)

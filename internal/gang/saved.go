@@ -23,6 +23,8 @@ type Saved struct {
 	FileLists bool `json:"file_lists,omitempty"`
 	// Trees means that only a keeper with CapabilityCheckpointTrees can restore it.
 	Trees bool `json:"trees,omitempty"`
+	// Unrequested means that the program saved it on its own schedule.
+	Unrequested bool `json:"unrequested,omitempty"`
 	// FromGang and FromAttempt locate a checkpoint that another gang saved. Attempt is then 0.
 	FromGang    ID  `json:"from_gang,omitempty"`
 	FromAttempt int `json:"from_attempt,omitempty"`

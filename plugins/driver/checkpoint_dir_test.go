@@ -103,6 +103,21 @@ func TestCheckpointDir_LateOrderDoesNotUploadANewerSave(t *testing.T) {
 	}
 }
 
+// Lightning handles SIGTERM without saving, and may not even exit.
+func TestCheckpointDir_UnansweredSIGTERMLeavesTheOwnSave(t *testing.T) {
+	l := newLab(t)
+	c := l.shell("unanswered", `trap 'echo terminated' TERM; echo 1 > $GANGD_CHECKPOINT_DIR/state; echo saved; while :; do sleep 0.1; done`, "")
+	l.running(c, "")
+	l.awaitOutput(c.ID, "saved", 2)
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
+		Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Hold: true, Urgent: true, SelfSaving: true}}})
+	l.awaitOutput(c.ID, "terminated", 2)
+	s := l.await("the own save", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetWritten() }).GetSaveStatus()
+	if !s.Unanswered || s.Exited || s.Waiting != "" {
+		t.Errorf("status: %v", s)
+	}
+}
+
 func TestSharedCheckpointDir_WaitsForTheEarlierAttempt(t *testing.T) {
 	l, shared := newLab(t), t.TempDir()
 	locks := filepath.Join(shared, ".locks/sea-1")

@@ -354,7 +354,8 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 	case coordinator.SaveRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
-			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version}}}
+			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, SelfSaving: a.SelfSaving,
+			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version}}}
 	case coordinator.CommitRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case coordinator.YieldRun:

@@ -189,12 +189,13 @@ func (c *collection) status() machine.SaveObserved {
 	// Without a barrier, a rank that never writes cannot be told from a slow one.
 	everyRankWrites := !c.Barrier || c.settings().Layout == gang.LayoutAuto && slices.ContainsFunc(c.dirs[1:], (*savedir.Dir).Written)
 	all := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash(), Warning: c.unstable, Unanswered: true}
-	all.Idle = !c.request.answerDue()
+	due := c.request.answerDue()
+	all.Idle = !due
 	for _, dir := range c.dirs {
 		locals := c.ranksOf(dir)
 		exited := c.request.exited(locals...)
 		all.Unanswered = all.Unanswered && !dir.Answered()
-		if exited && !dir.Written() {
+		if (exited || !due) && !dir.Written() {
 			dir.WithdrawRequest() // it may have saved on its own, or answered a peer's signal before it got ours
 		}
 		s := dir.Status(everyRankWrites)

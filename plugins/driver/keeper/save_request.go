@@ -13,9 +13,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// handlerInterval is how often a program without a handler is checked for one, which it
-// may install once it has started.
-const handlerInterval = 5 * time.Second
+const (
+	// handlerInterval is how often a program without a handler is checked for one, which it
+	// may install once it has started.
+	handlerInterval = 5 * time.Second
+	// fallbackPatience is how long a program that saves on its own has to begin a save after
+	// a fallback SIGTERM. Lightning, for example, handles that signal only to exit.
+	fallbackPatience = 3 * time.Second
+)
 
 // saveRequest asks the processes of a member to save, and follows their exits. Its slices
 // are indexed by local rank.
@@ -29,8 +34,8 @@ type saveRequest struct {
 	workers [][]process.Ref
 	state   machine.Request
 	// fallback is true if signal is a SIGTERM that the template did not ask for.
-	fallback  bool
-	checkedAt time.Time
+	fallback          bool
+	checkedAt, sentAt time.Time
 }
 
 func (r *ranks) newSaveRequest(a machine.Collect) saveRequest {
@@ -107,6 +112,7 @@ func (q *saveRequest) send(before func(workers []int)) (err error) {
 		counts[local] = len(workers)
 	}
 	before(counts)
+	q.sentAt = time.Now()
 	for local, workers := range q.workers {
 		for _, worker := range workers {
 			if err := worker.Signal(q.signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -128,8 +134,11 @@ func (q *saveRequest) watchForHandlers() {
 	}
 }
 
-// answerDue reports whether the program owes a save. Many handle SIGTERM only to exit cleanly.
-func (q *saveRequest) answerDue() bool { return q.state.Signalled && !(q.fallback && q.exited()) }
+// answerDue reports whether the program may still begin a save in response to the signal.
+func (q *saveRequest) answerDue() bool {
+	declined := q.exited() || q.order.SelfSaving && time.Since(q.sentAt) > fallbackPatience
+	return q.state.Signalled && !(q.fallback && declined)
+}
 
 func (q *saveRequest) launcherOutlivesWorker(locals []int) bool {
 	return q.workers != nil && slices.ContainsFunc(locals, func(local int) bool {

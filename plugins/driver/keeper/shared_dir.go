@@ -32,6 +32,15 @@ const (
 
 var errLocked = errors.New("an earlier attempt still holds its lock")
 
+// openSharedDir does not create a missing directory, whose file system may not be mounted.
+func openSharedDir(dir string) (*os.Root, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, fmt.Errorf("the template's checkpoint_dir must exist on every node: %w", err)
+	}
+	return root, nil
+}
+
 // hasSharedDir reports whether a gang's directory exists below a checkpoint_dir.
 func hasSharedDir(shared, gang string) bool {
 	_, err := os.Lstat(filepath.Join(shared, filepath.Base(gang)))
@@ -41,9 +50,9 @@ func hasSharedDir(shared, gang string) bool {
 // createSharedDir creates the gang's directory with what fill puts into a new root, or not at all.
 func (r *ranks) createSharedDir(run *linkpb.Run, fill func(*os.Root) (savedir.Plan, error)) error {
 	m, staging := r.member(run), path.Join(sharedStaging, runName(run))
-	shared, err := os.OpenRoot(m.Settings.SharedDir)
+	shared, err := openSharedDir(m.Settings.SharedDir)
 	if err != nil {
-		return fmt.Errorf("checkpoint_dir: %w", err)
+		return err
 	}
 	defer shared.Close()
 	defer shared.RemoveAll(staging)
@@ -70,9 +79,9 @@ func (r *ranks) createSharedDir(run *linkpb.Run, fill func(*os.Root) (savedir.Pl
 // attempt holds one. That covers a keeper that is frozen, and so cannot enforce its lease.
 func (r *ranks) lockSharedDir(ctx context.Context, run *linkpb.Run) (*os.File, error) {
 	dir := r.member(run).Settings.SharedDir
-	shared, err := os.OpenRoot(dir)
+	shared, err := openSharedDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("checkpoint_dir: %w", err)
+		return nil, err
 	}
 	defer shared.Close()
 	locks, flags := path.Join(sharedLocks, filepath.Base(run.GetGang())), os.O_RDWR

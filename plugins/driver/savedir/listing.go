@@ -83,7 +83,7 @@ func list(parent *os.Root) (listing, error) {
 }
 
 // logNames match the usual names of logs, and the run metadata of Lightning and TensorBoard.
-var logNames = []string{"*.log", "log.txt", "*_log.jsonl", "metrics.csv", "hparams.yaml", "*.tfevents.*"}
+var logNames = []string{"*.log", "log.txt", "*_log.jsonl", "metrics.csv", "metrics.jsonl", "hparams.yaml", "*.tfevents.*"}
 
 // isLog reports whether a file is saved as far as it has been written. A log neither delays
 // a checkpoint nor causes one.

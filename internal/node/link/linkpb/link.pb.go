@@ -4698,7 +4698,9 @@ type Save struct {
 	CommittedStep *uint32 `protobuf:"varint,101,opt,name=committed_step,json=committedStep,proto3,oneof" json:"committed_step,omitempty"`
 	// With collect, the version of the SaveStatus that the leader acted on, or 0. The save fails if the
 	// program has written since, because the other members may be uploading the earlier state.
-	Version       int64 `protobuf:"varint,102,opt,name=version,proto3" json:"version,omitempty"`
+	Version int64 `protobuf:"varint,102,opt,name=version,proto3" json:"version,omitempty"`
+	// The program saved the gang's newest checkpoint on its own schedule.
+	SelfSaving    bool `protobuf:"varint,103,opt,name=self_saving,json=selfSaving,proto3" json:"self_saving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4801,6 +4803,13 @@ func (x *Save) GetVersion() int64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *Save) GetSelfSaving() bool {
+	if x != nil {
+		return x.SelfSaving
+	}
+	return false
 }
 
 // Commit has member 0 publish the manifest of a gang checkpoint whose shards are
@@ -5446,7 +5455,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
 	"\x03Pin\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\tR\x06digest\"\xa0\x02\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"\xc1\x02\n" +
 	"\x04Save\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -5457,7 +5466,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06urgent\x18  \x01(\bR\x06urgent\x12\x18\n" +
 	"\apassive\x18d \x01(\bR\apassive\x12*\n" +
 	"\x0ecommitted_step\x18e \x01(\rH\x00R\rcommittedStep\x88\x01\x01\x12\x18\n" +
-	"\aversion\x18f \x01(\x03R\aversionB\x11\n" +
+	"\aversion\x18f \x01(\x03R\aversion\x12\x1f\n" +
+	"\vself_saving\x18g \x01(\bR\n" +
+	"selfSavingB\x11\n" +
 	"\x0f_committed_step\"\x93\x01\n" +
 	"\x06Commit\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +

@@ -140,6 +140,8 @@ type (
 		Signal, Fallback syscall.Signal
 		// Barrier delays the upload until Release.
 		Barrier bool
+		// SelfSaving is true if the program is known to save on its own schedule.
+		SelfSaving bool
 		// Last is true if the attempt ends with this checkpoint.
 		Last bool
 		// Passive only finds out whether the ranks handle Signal.

@@ -115,7 +115,7 @@ func (m *Machine) collectAction() Collect {
 	order, settings := m.run.signals.order, withOptions(m.checkpoints, m.run.order)
 	a := Collect{
 		Run: m.run.order, Step: int(order.GetAtStep()), Round: m.run.signals.round, Barrier: order.GetBarrier(),
-		Signal: settings.Signal, Last: order.GetHold(), Passive: order.GetPassive(), CommittedStep: -1,
+		Signal: settings.Signal, Last: order.GetHold(), Passive: order.GetPassive(), SelfSaving: order.GetSelfSaving(), CommittedStep: -1,
 	}
 	if order.CommittedStep != nil {
 		a.CommittedStep = int(order.GetCommittedStep())
