@@ -238,6 +238,9 @@ func (s *share) complete(step int) {
 			r.say(runner.Step{Attempt: s.run, I: step, N: s.steps, Millis: float64(s.pace.Milliseconds()), CRC: uint32(s.part(step, i).state), Finite: true})
 		}
 	}
+	if s.mute && step%10 == 0 { // the program prints its progress
+		s.keeper.handle(real.Active{Attempt: s.run, LastLine: fmt.Sprint("step ", step)})
+	}
 	if s.asked == step {
 		s.taken = step
 		for _, r := range s.ranks {
