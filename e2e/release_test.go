@@ -103,13 +103,14 @@ func (c *testCluster) upgradeUnderRunningGangs() {
 
 	// Released keepers save this gang, and one of each version resumes it.
 	victim := c.onTheWay(c.submit(upgradeGang("victim", steps, 500*time.Millisecond))).ID
-	c.preemptUntil(func() { c.upgradeNode(survivor.Lanes[1].NodeName) })
+	members := c.status(victim).Lanes // this leader orders the nodes of all its gangs alike
+	c.preemptUntil(func() { c.upgradeNode(members[1].NodeName) })
 	c.succeedsAs(victim, 2, want)
 	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
 		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
 	}
 
-	c.resumesMixedCheckpoint(func() { c.upgradeNode(survivor.Lanes[0].NodeName) })
+	c.resumesMixedCheckpoint(func() { c.upgradeNode(members[0].NodeName) })
 	survives()
 	c.run("gangd", "cancel", string(id))
 	c.idle(patience)
