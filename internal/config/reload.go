@@ -46,6 +46,7 @@ type agentSetting struct {
 var agentSettings = []agentSetting{
 	{"log_level", "LogLevel", reloadable, perAgent},
 	{"tier", "Rules.Tiers", reloadable, clusterWide},
+	{"organization", "Rules.Organizations", reloadable, clusterWide},
 	{"tenant", "Rules.Tenants", reloadable, clusterWide},
 	{"model", "Rules.Models", reloadable, clusterWide},
 	{"fairness.half_life", "Rules.HalfLife", reloadable, clusterWide},
@@ -147,10 +148,11 @@ func PlanReload(running, loaded *Agent) (Reload, error) {
 }
 
 // Digests returns a short hash of each setting on which agents should agree, by name.
-// Formatting and the order of tenant and model blocks do not affect it.
+// Formatting and the order of organization, tenant and model blocks do not affect it.
 func (a *Agent) Digests() (map[string]string, error) {
 	sorted := *a
 	sorted.Rules.Tenants = slices.SortedFunc(slices.Values(a.Rules.Tenants), func(a, b scheduler.Tenant) int { return cmp.Compare(a.Name, b.Name) })
+	sorted.Rules.Organizations = slices.SortedFunc(slices.Values(a.Rules.Organizations), func(a, b scheduler.Organization) int { return cmp.Compare(a.Name, b.Name) })
 	sorted.Rules.Models = slices.SortedFunc(slices.Values(a.Rules.Models), func(a, b scheduler.Model) int { return cmp.Compare(a.Name, b.Name) })
 	out := make(map[string]string)
 	for _, s := range agentSettings {

@@ -33,6 +33,8 @@ type rulesReader struct {
 	rules *scheduler.Config
 	// ofTenant is a block that a tenant may have beside; nil where there is none.
 	ofTenant func(tenant string) nested
+	// ofOrganization returns further blocks that an organization may have. It may be nil.
+	ofOrganization func(organization string) []nested
 	// named has, for each kind of thing, the names that were given and where.
 	named map[string]map[string]hcl.Range
 	// later are the checks that need the whole file.
@@ -48,6 +50,7 @@ func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 func (r *rulesReader) ruleBlocks() []nested {
 	return []nested{
 		{kind: "tier", label: "name", read: r.tier},
+		{kind: "organization", label: "name", read: r.organization},
 		{kind: "tenant", label: "name", read: r.tenant},
 		{kind: "fairness", read: r.fairness},
 		{kind: "model", label: "name", read: r.model},
@@ -118,12 +121,16 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 	if r.ofTenant != nil {
 		blocks = append(blocks, r.ofTenant(t.Name))
 	}
-	r.in.read(b.Body, []attribute{
+	found := r.in.read(b.Body, []attribute{
+		{name: "organization", set: nameOf(&t.Organization)},
 		{name: "weight", set: factor(&t.Weight)},
 		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount)},
 		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount)},
 	}, blocks...)
 	r.rules.Tenants = append(r.rules.Tenants, t)
+	if t.Organization != "" {
+		r.referOrganization(t.Organization, found.at["organization"])
+	}
 }
 
 func (r *rulesReader) fairness(b *hcl.Block) {

@@ -34,6 +34,9 @@ type Tier struct {
 // Tenant is a tenant's weight, guarantee and cap.
 type Tenant = fairshare.Tenant
 
+// Organization is the weight, guarantee and cap of a group of tenants.
+type Organization = fairshare.Organization
+
 // Model is what a runner loads into GPU memory.
 type Model struct {
 	Name string `json:"name"`
@@ -50,6 +53,8 @@ type Config struct {
 	// Levels of the topology, widest first.
 	Levels []string `json:"levels,omitempty"`
 	Tiers  []Tier   `json:"tiers,omitempty"`
+	// Organizations group tenants. A tenant that names none of them competes as one of its own.
+	Organizations []Organization `json:"organizations,omitempty"`
 	// Tenants that are not among these have the weight 1.
 	Tenants []Tenant `json:"tenants,omitempty"`
 	// Models that are not among these load in no time, and run at speed 1.

@@ -55,6 +55,19 @@ type Tenant struct {
 	Guaranteed int `json:"guaranteed,omitempty"`
 	// MaxGPUs bounds what it runs at one time; 0 means no bound.
 	MaxGPUs int `json:"max_gpus,omitempty"`
+	// Organization is empty if it competes as an organization of its own.
+	Organization string `json:"organization,omitempty"`
+}
+
+// Organization is a group of tenants that competes as one.
+type Organization struct {
+	Name string `json:"name"`
+	// Weight of its fair share; 0 reads as 1.
+	Weight float64 `json:"weight,omitempty"`
+	// Guaranteed GPUs include those of its tenants, and are at least their total.
+	Guaranteed int `json:"guaranteed,omitempty"`
+	// MaxGPUs bounds what its tenants run together; 0 means no bound.
+	MaxGPUs int `json:"max_gpus,omitempty"`
 }
 
 // Account is who pays, with what it has used.

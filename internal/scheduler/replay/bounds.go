@@ -49,8 +49,8 @@ func within(v reflect.Value) error {
 		if limit := v.Interface().(scheduler.Config).PlansPerMinute; limit < 0 {
 			return fmt.Errorf("plans_per_minute: %d is negative", limit)
 		}
-	case reflect.TypeFor[scheduler.Tenant]():
-		if quota := v.Interface().(scheduler.Tenant).MaxGPUs; quota < 0 {
+	case reflect.TypeFor[scheduler.Tenant](), reflect.TypeFor[scheduler.Organization]():
+		if quota := v.FieldByName("MaxGPUs").Int(); quota < 0 {
 			return fmt.Errorf("max_gpus: %d is negative", quota)
 		}
 	}

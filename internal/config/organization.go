@@ -1,0 +1,63 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+func (r *rulesReader) organization(b *hcl.Block) {
+	o := scheduler.Organization{Name: b.Labels[0], Weight: 1}
+	if !r.claim("organization", o.Name, b.LabelRanges[0]) {
+		return
+	}
+	var blocks []nested
+	if r.ofOrganization != nil {
+		blocks = r.ofOrganization(o.Name)
+	}
+	found := r.in.read(b.Body, []attribute{
+		{name: "weight", set: factor(&o.Weight)},
+		{name: "guaranteed", set: numberBetween(&o.Guaranteed, 0, maxCount)},
+		{name: "max_gpus", set: numberBetween(&o.MaxGPUs, 1, maxCount)},
+	}, blocks...)
+	r.rules.Organizations = append(r.rules.Organizations, o)
+	if at, given := found.at["guaranteed"]; given {
+		r.later = append(r.later, func() { r.checkGuarantee(o, at) })
+	}
+}
+
+// checkGuarantee checks that an organization's guarantee covers those of its tenants, and is within its quota.
+func (r *rulesReader) checkGuarantee(o scheduler.Organization, at hcl.Range) {
+	total := 0
+	for _, t := range r.rules.Tenants {
+		if t.Organization == o.Name {
+			total += t.Guaranteed
+		}
+	}
+	switch {
+	case total > o.Guaranteed:
+		r.fault("guaranteed", at, "Organization %q is guaranteed %d GPUs, but its tenants are guaranteed %d in total; raise it, or omit it to use that total.",
+			o.Name, o.Guaranteed, total)
+	case o.MaxGPUs > 0 && o.Guaranteed > o.MaxGPUs:
+		r.fault("guaranteed", at, "Organization %q is guaranteed %d GPUs, but its max_gpus is %d.", o.Name, o.Guaranteed, o.MaxGPUs)
+	}
+}
+
+// referOrganization checks, once the whole file is read, that an organization is declared.
+func (r *rulesReader) referOrganization(name string, at hcl.Range) {
+	r.later = append(r.later, func() {
+		declared := r.named["organization"]
+		if _, known := declared[name]; known {
+			return
+		}
+		if len(declared) == 0 {
+			r.fault("organization", at, "Unknown organization %q; declare it with organization %q {}.", name, name)
+			return
+		}
+		r.fault("organization", at, "Unknown organization %q; available: %s.", name, strings.Join(slices.Sorted(maps.Keys(declared)), ", "))
+	})
+}
