@@ -13,6 +13,8 @@ type Spec struct {
 	Template        string              `json:"template"`
 	Tenant          string              `json:"tenant"`
 	Tier            string              `json:"tier"`
+	Submitter       string              `json:"submitter,omitempty" jsonschema:"Name, or else ID, of the token that submitted the gang"`
+	Labels          map[string]string   `json:"labels,omitempty"`
 	GPUs            int                 `json:"gpus"`
 	GPUsPerNode     int                 `json:"gpus_per_node,omitempty"`
 	GPU             string              `json:"gpu,omitempty" jsonschema:"Required GPU model"`

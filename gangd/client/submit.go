@@ -30,6 +30,7 @@ type GangRequest struct {
 	Topology     Topology            `json:"topology,omitzero" jsonschema:"Placement constraints"`
 	Checkpoint   *CheckpointRequest  `json:"checkpoint,omitempty" jsonschema:"Declares that the gang can checkpoint and resume"`
 	Params       map[string]any      `json:"params,omitempty" jsonschema:"Passed to the runner; up to 64 KiB as JSON"`
+	Labels       map[string]string   `json:"labels,omitempty" jsonschema:"Up to 16 labels for filtering; keys have up to 63 letters, digits and ._-/, and values up to 128 bytes"`
 
 	Array    string            `json:"array,omitempty" jsonschema:"Creates a gang for each of up to 1024 indexes, such as 0-99, 1,3,5 or 0-30:5; append %N to run at most N at once"`
 	After    []string          `json:"after,omitempty" jsonschema:"Gangs or arrays that must succeed first: names in this submission, or IDs. NAME[3] is one element, and NAME[i] the one with this gang's index"`

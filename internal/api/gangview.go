@@ -84,6 +84,8 @@ func specView(s gang.Spec) client.Spec {
 		Template:        s.Template,
 		Tenant:          s.Tenant,
 		Tier:            s.Tier,
+		Submitter:       s.Submitter,
+		Labels:          s.Labels,
 		GPUs:            s.GPUs,
 		GPUsPerNode:     s.GPUsPerNode,
 		GPU:             s.GPU,

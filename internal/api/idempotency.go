@@ -20,7 +20,7 @@ func bindKey(r *http.Request, specs []gang.Spec) error {
 	}
 	submission := &gang.Submission{
 		Key:    shortHash([]byte(visitOf(r).who.Tenant + "\x00" + key)),
-		Digest: shortHash(gang.Encode(specs)),
+		Digest: shortHash(gang.Canonical(specs)),
 		Nonce:  rand.Text(),
 	}
 	for i := range specs {

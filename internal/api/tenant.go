@@ -30,12 +30,13 @@ type tenantQueue struct {
 	tenant string
 }
 
-// own gives tenants to gangs that name none. A tenant's gangs are its own, and none is taken for one that
-// makes a video.
+// own sets each gang's submitter and default tenant. It refuses another tenant's name, and what is
+// reserved for the video service.
 func own(specs []gang.Spec, who auth.Token) error {
 	for i := range specs {
 		spec := &specs[i]
 		spec.Tenant = cmp.Or(spec.Tenant, who.Tenant, config.DefaultTenant)
+		spec.Submitter = who.Submitter()
 		if who.Role == auth.Tenant && spec.Tenant != who.Tenant {
 			return gang.NameRefused(spec.Name, gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", spec.Tenant, who.ID, who.Tenant))
 		}

@@ -113,6 +113,7 @@ func (s *Server) createVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask, ignored []string) error {
+	ask.Submitter = visitOf(r).who.Submitter()
 	v, receipt, err := s.videos.Create(r.Context(), ask)
 	if err != nil {
 		return videoProblem(err)

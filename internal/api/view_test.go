@@ -32,6 +32,7 @@ var omitted = map[string]string{
 
 // serverSet lists the specification fields that a submission cannot set.
 var serverSet = map[string]string{
+	"gang.Spec.Submitter":    "from the token",
 	"gang.Spec.Version":      "set on acceptance",
 	"gang.Spec.ReadyTimeout": "read from the template",
 	"gang.Spec.MemberNeed":   "read from the template",
@@ -151,6 +152,7 @@ func fullRequest() client.GangRequest {
 		Topology:   client.Topology{Require: "spine", Prefer: "leaf", Segment: 2},
 		Checkpoint: &client.CheckpointRequest{Every: 10 * minute, Cost: minute, Restore: minute, StallTimeout: minute, Retain: new(minute), ResumeFrom: "sea-3o0im9bc", Signal: "SIGUSR2", StopSignal: "none", Settle: client.Duration(time.Second), Layout: "merged", Keep: "newest"},
 		Params:     map[string]any{"prompt": "a ${literal} boat"},
+		Labels:     map[string]string{"project": "search"},
 
 		Array: "0-3%2", After: []string{"a-3o0im9bc"}, AfterAny: []string{"b-3o0im9bc"}, Inputs: map[string]string{"image": "c-3o0im9bc[i].thumbnail"},
 

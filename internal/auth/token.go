@@ -48,6 +48,9 @@ type Token struct {
 	Expires int64 `json:"expires_ms,omitempty"`
 }
 
+// Submitter is how gangs record the token's holder.
+func (t Token) Submitter() string { return cmp.Or(t.Name, t.ID) }
+
 // Expired reports whether the token's time is over.
 func (t Token) Expired(now time.Time) bool {
 	return t.Expires != 0 && now.UnixMilli() >= t.Expires

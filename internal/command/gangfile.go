@@ -49,3 +49,14 @@ func (t *terminal) loadGangFile(ctx context.Context, path string, vars *config.V
 	}
 	return f, exitUsage
 }
+
+// addLabels adds labels to every gang of the request.
+func (f *gangFile) addLabels(path string, labels map[string]string) (err error) {
+	if len(labels) == 0 {
+		return nil
+	}
+	if f.request, err = config.AddLabels(fileName(path), f.request, labels); err == nil {
+		f.specs, err = parseGangs(path, f.request)
+	}
+	return err
+}

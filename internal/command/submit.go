@@ -22,12 +22,14 @@ type submission struct {
 	output         string
 	final          int // position of the gang whose artifact is downloaded
 	vars           *config.VariableInputs
+	labels         labelFlag
 }
 
 func submitCommand(t *terminal) *command {
 	flags := newFlags("submit")
 	connect := t.addressFlag(flags)
-	s := submission{vars: t.variableFlags(flags)}
+	s := submission{vars: t.variableFlags(flags), labels: labelFlag{}}
+	flags.Var(s.labels, "label", "Add a label to every gang, as `KEY=VALUE`. May be repeated.")
 	flags.BoolVar(&s.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
 	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
 	flags.StringVar(&s.output, "o", "", "Download the artifact to `FILE` when the gang succeeds.")
@@ -59,6 +61,10 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 	f, code := t.loadGangFile(ctx, path, s.vars)
 	if code != exitOK {
 		return code
+	}
+	if err := f.addLabels(path, s.labels); err != nil {
+		fmt.Fprintln(t.err, err)
+		return exitUsage
 	}
 	if s.final = finalGang(f.specs); s.output != "" && s.final < 0 {
 		fmt.Fprintf(t.err, "Error: -o requires a single gang, or a pipeline that ends in one, but %s defines %d\n", path, gang.CountGangs(f.specs))

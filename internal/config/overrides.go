@@ -30,7 +30,7 @@ func (o *overrideReader) attributes() []attribute {
 	return []attribute{
 		{name: gang.OverrideCommand, set: nameOf(&o.Command)},
 		{name: gang.OverrideArgs, set: o.setArgs},
-		{name: gang.OverrideEnv, set: o.setEnv},
+		{name: gang.OverrideEnv, set: stringMap(&o.Env, `{ NCCL_DEBUG = "INFO" }`)},
 		{name: gang.OverrideFiles, set: o.setFiles},
 	}
 }
@@ -71,14 +71,6 @@ func (o *overrideReader) setArgs(v cty.Value) error {
 		o.Args = append(o.Args, arg)
 	}
 	return nil
-}
-
-func (o *overrideReader) setEnv(v cty.Value) error {
-	o.Env = make(map[string]string)
-	return entries(`{ NCCL_DEBUG = "INFO" }`, func(name string, value cty.Value) (err error) {
-		o.Env[name], err = scalar(value)
-		return err
-	})(v)
 }
 
 func (o *overrideReader) setFiles(v cty.Value) error {

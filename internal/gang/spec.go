@@ -98,6 +98,10 @@ type Spec struct {
 	Template string `json:"template"`
 	Tenant   string `json:"tenant"`
 	Tier     string `json:"tier"`
+	// Submitter names the token that submitted the gang. Only the API sets it; it is empty without authentication.
+	Submitter string `json:"submitter,omitempty"`
+	// Labels are the user's own metadata, for filtering. They do not affect scheduling.
+	Labels map[string]string `json:"labels,omitempty"`
 	// GPUs in all, and on each node; GPUs is a multiple of GPUsPerNode. A
 	// GPUsPerNode of 0 asks for the largest divisor that fits the largest node.
 	GPUs        int `json:"gpus"`
@@ -265,7 +269,7 @@ func (s *Spec) Validate() error {
 	}
 	s.validateArray(&f)
 	s.validateDependencies(&f)
-	f = append(f, s.Overrides.Validate())
+	f = append(f, s.Overrides.Validate(), CheckLabels(s.Labels))
 	if err := CheckInputs(s.Inputs); err != nil {
 		f = append(f, err)
 	}

@@ -1,6 +1,9 @@
 package gang
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // Submission identifies the request that created a gang, so that a retry with
 // the same idempotency key creates no second one.
@@ -11,6 +14,16 @@ type Submission struct {
 	Digest string `json:"digest"`
 	// Nonce tells the original request from its retries.
 	Nonce string `json:"nonce"`
+}
+
+// Canonical encodes a request for its digest. It omits the submitter, because a retry may come with
+// another token of the same tenant.
+func Canonical(specs []Spec) []byte {
+	specs = slices.Clone(specs)
+	for i := range specs {
+		specs[i].Submitter = ""
+	}
+	return Encode(specs)
 }
 
 // ErrKeyReused means that an idempotency key belongs to a different submission.

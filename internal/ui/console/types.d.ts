@@ -43,7 +43,7 @@ declare namespace API {
     ahead?: { id: string; tier: string; gpus: number }[];
     artifact?: { key: string; bytes: number; type?: string };
     outputs?: { member: number; bytes: number }[];
-    spec?: { model?: string; video?: string };
+    spec?: { model?: string; video?: string; submitter?: string; labels?: Record<string, string> };
     array?: { id: string; index: number; size: number };
     dependencies?: { gang: string; state?: string }[];
   }

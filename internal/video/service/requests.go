@@ -81,6 +81,7 @@ func (s *Studio) record(t *term, ask video.Ask) (*video.Record, error) {
 		key = fmt.Sprintf("drawn %x", lot)
 	}
 	r.ID, r.Sum, r.Plan = video.NewID(t.held.SealKey(), ask.Tenant, key), r.Request.Sum(ask.Tenant), *plan
+	r.Plan.Gang.Submitter = ask.Submitter
 	r.Seed = int64(binary.BigEndian.Uint32(lot[:4]))
 	if r.Request.Seed != nil {
 		r.Seed = *r.Request.Seed

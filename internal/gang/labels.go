@@ -1,0 +1,36 @@
+package gang
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Limits of a gang's labels, which are kept in memory, in Consul and in the archive's index.
+const (
+	MaxLabels          = 16
+	MaxLabelValueBytes = 128
+)
+
+// CheckLabels returns a FieldError for each invalid label, joined.
+func CheckLabels(labels map[string]string) error {
+	var f faults
+	if len(labels) > MaxLabels {
+		f.bad("labels", "%d labels exceed the limit of %d", len(labels), MaxLabels)
+		return errors.Join(f...)
+	}
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		switch value := labels[key]; {
+		case !IsLabel(key):
+			f.bad("labels", "%.80q is not a valid key: use up to %d letters, digits, '.', '_', '-' and '/'", key, MaxLabelLen)
+		case len(value) > MaxLabelValueBytes:
+			f.bad("labels", "the value of %s has %d bytes; the limit is %d", key, len(value), MaxLabelValueBytes)
+		case !utf8.ValidString(value) || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }):
+			f.bad("labels", "the value of %s must be printable text on one line", key)
+		}
+	}
+	return errors.Join(f...)
+}
