@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // GangRequest is a gang to submit. It has the attributes of a gang file.
@@ -81,7 +83,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d)
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(text []byte) error {
-	parsed, err := time.ParseDuration(string(text))
+	parsed, err := timespan.Parse(string(text))
 	if err == nil {
 		*d = Duration(parsed)
 	}

@@ -29,7 +29,7 @@ func newSchemas() *schemas {
 	s := &schemas{made: make(map[string]*jsonschema.Schema), types: make(map[string]reflect.Type), written: map[reflect.Type]*jsonschema.Schema{
 		reflect.TypeFor[int64]():           {Type: "integer", Format: "int64"},
 		reflect.TypeFor[time.Duration]():   {Type: "integer", Format: "int64"},
-		reflect.TypeFor[client.Duration](): {Type: "string", Examples: []any{"90s", "1h30m"}},
+		reflect.TypeFor[client.Duration](): {Type: "string", Examples: []any{"90s", "1h30m", "7d"}},
 		reflect.TypeFor[client.Seconds]():  {Types: []string{"string", "integer"}},
 		reflect.TypeFor[json.RawMessage](): {Description: "Arbitrary JSON"},
 	}}

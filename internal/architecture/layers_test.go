@@ -34,22 +34,24 @@ var layers = []layer{
 	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},
 		libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}},
 
+	{name: "durations", packages: []string{"timespan"}},
+
 	// Programs that import the public client must not pull in the server.
-	{name: "client", packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5"}},
+	{name: "client", uses: []string{"durations"}, packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5"}},
 
 	// Libraries.
 	{name: "text", packages: []string{"safetext", "textfile"}},
-	{name: "base", uses: []string{"model"}, packages: []string{
+	{name: "base", uses: []string{"durations", "model"}, packages: []string{
 		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
 		"mailbox", "retry", "node/gpu", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
 	}},
-	{name: "config", uses: []string{"text", "model", "scheduler", "video"}, packages: []string{"config"}},
+	{name: "config", uses: []string{"durations", "text", "model", "scheduler", "video"}, packages: []string{"config"}},
 	{name: "doctor", uses: []string{"model"}, packages: []string{"agent/doctor"}},
 	{name: "replay", uses: []string{"model", "scheduler", "base"}, packages: []string{"scheduler/replay"}},
 
 	// Adapters import neither each other nor the coordinator.
 	{name: "consul", uses: []string{"model", "base"}, packages: []string{"store/consul"}},
-	{name: "nomad", uses: []string{"model", "base"}, packages: []string{"nomad"}},
+	{name: "nomad", uses: []string{"durations", "model", "base"}, packages: []string{"nomad"}},
 	{name: "link", uses: []string{"model", "base"}, packages: []string{"node/link", "node/link/linkpb"}},
 	{name: "blob", uses: []string{"model", "video", "base"}, packages: []string{
 		"store/archive", "store/blob", "store/checkpoint", "store/ranklog", "store/upload",
@@ -66,7 +68,7 @@ var layers = []layer{
 
 	// Programs.
 	{name: "dev cluster", uses: []string{"client", "base"}, packages: []string{"devcluster", "jobspecs", "terraform/dev"}},
-	{name: "simulator", uses: []string{"text", "model", "scheduler", "config"}, packages: []string{
+	{name: "simulator", uses: []string{"durations", "text", "model", "scheduler", "config"}, packages: []string{
 		"sim", "sim/armada", "sim/chart", "sim/cloud", "sim/fleets", "sim/network", "sim/report", "sim/trace",
 	}},
 	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{
@@ -74,10 +76,10 @@ var layers = []layer{
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "video service",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{
-		"text", "model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent", "dev cluster",
+		"durations", "text", "model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
-	{name: "plugin protocol", uses: []string{"base"}, packages: []string{
+	{name: "plugin protocol", uses: []string{"durations", "base"}, packages: []string{
 		"nomad/plugin", "nomad/plugin/schema", "nomad/plugin/proto/basepb", "nomad/plugin/proto/devicepb",
 		"nomad/plugin/proto/driverpb", "nomad/plugin/proto/hclspecpb", "nomad/plugin/proto/structspb",
 	}},
@@ -99,11 +101,11 @@ var layers = []layer{
 		module + "plugins/driver/process":    {"Exit"},
 		module + "plugins/driver/savedir":    {"Status"},
 	}},
-	{name: "plugins", uses: []string{"model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
+	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/cgroup", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task",
 	}},
-	{name: "autoscaler plugins", uses: []string{"text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},
+	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},
 	{name: "runners", uses: []string{"base"}, packages: []string{
 		"jobspecs/ddim", "jobspecs/ddim/allreduce", "jobspecs/ddim/bank", "jobspecs/ddim/sampler", "jobspecs/ddim/video",
 	}},

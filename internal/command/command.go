@@ -84,27 +84,11 @@ func defaultText(f *flag.Flag) string {
 	return " (default " + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(f.DefValue) + ")"
 }
 
-// mistake is what the flag package says of an option, with what would do where
-// that is a duration.
-func (c *command) mistake(err error) string {
-	text := err.Error()
-	_, name, _ := strings.Cut(text, " for flag -")
-	name, _, _ = strings.Cut(name, ":")
-	if f := c.flags.Lookup(name); f != nil {
-		if get, is := f.Value.(flag.Getter); is {
-			if _, is := get.Get().(time.Duration); is {
-				return strings.TrimSuffix(text, "parse error") + "expected a duration such as 90s or 1h30m"
-			}
-		}
-	}
-	return text
-}
-
 // Run reads the options and carries the command out.
 func (c *command) Run(args []string) int {
 	rest, err := parseFlags(c.flags, args)
 	if err != nil {
-		c.terminal.misuse("%s", c.mistake(err))
+		c.terminal.misuse("%s", err.Error())
 		return c.usage()
 	}
 	code := c.action(c.ctx, rest)

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"flag"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // filterFlag rejects an empty or repeated value. Otherwise an unset shell variable would
@@ -46,7 +46,7 @@ func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 
 func (t *terminal) pastTime(into *time.Time) func(string) error {
 	return func(value string) error {
-		if age, err := parseAge(value); err == nil && age >= 0 {
+		if age, err := timespan.Parse(value); err == nil && age >= 0 {
 			*into = t.now().Add(-age)
 			return nil
 		}
@@ -58,15 +58,6 @@ func (t *terminal) pastTime(into *time.Time) func(string) error {
 		}
 		return errors.New("expected an age such as 2h or 7d, a date such as 2026-03-14, or a time such as 2026-03-14T09:00:00Z")
 	}
-}
-
-// parseAge accepts a Go duration, or a whole number of days such as 7d.
-func parseAge(value string) (time.Duration, error) {
-	if number, found := strings.CutSuffix(value, "d"); found {
-		days, err := strconv.ParseUint(number, 10, 16) // 16 bits cannot overflow a Duration
-		return time.Duration(days) * 24 * time.Hour, err
-	}
-	return time.ParseDuration(value)
 }
 
 // checkTargets requires either IDs, or filters or -all.

@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -57,16 +56,5 @@ func TestForbiddenCancelSuggestsNoRetry(t *testing.T) {
 	code, _, errOut := play(t.Context(), session{args: []string{"cancel", "-all"}, address: server.URL})
 	if code != exitRefused || errOut != "Error: permission denied\n" {
 		t.Errorf("%d: %s", code, errOut)
-	}
-}
-
-func TestAgesInDays(t *testing.T) {
-	const invalid = 0
-	for text, want := range map[string]time.Duration{
-		"1d": 24 * time.Hour, "30d": 720 * time.Hour, "90m": 90 * time.Minute, "d": invalid, "-1d": invalid, "999999d": invalid,
-	} {
-		if got, err := parseAge(text); (err != nil) != (want == invalid) || err == nil && got != want {
-			t.Errorf("%s: got %s, %v", text, got, err)
-		}
 	}
 }

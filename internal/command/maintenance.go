@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // windowFlags are what a maintenance window is made of.
@@ -97,7 +98,7 @@ func timeOrDelay(text string, after time.Time) (time.Time, error) {
 	if text == "now" {
 		return after, nil
 	}
-	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+	if d, err := timespan.Parse(text); err == nil && d >= 0 {
 		return after.Add(d), nil
 	}
 	at, err := time.Parse(time.RFC3339, text)

@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/sim/chart"
 	"github.com/gangd/gangd/internal/sim/report"
 	"github.com/gangd/gangd/internal/sim/trace"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // playFlags are what gangd sim and gangd trace have in common.
@@ -35,15 +36,15 @@ func (p *playFlags) declare(f *flag.FlagSet) {
 	half := (len(policies) + 1) / 2
 	f.StringVar(&p.policy, "policy", report.Ours, "Scheduling policy `NAME`: "+strings.Join(policies[:half], ", ")+",\n"+strings.Join(policies[half:], ", ")+". -compare describes each policy.")
 	f.StringVar(&p.html, "html", "", "Write a self-contained HTML report to `FILE`, with charts of allocation, demand,\nwait times, shares and lost work.")
-	f.DurationVar(&p.until, "until", sim.Forever, "Stop after this `DURATION` of simulated time, such as 90s or 1.5h. By default, the\nsimulation runs until no events remain.")
+	timespan.Var(f, &p.until, "until", sim.Forever, "Stop after this `DURATION` of simulated time, such as 90s or 1.5h. By default, the\nsimulation runs until no events remain.")
 	f.Uint64Var(&p.failures.Seed, "seed", 1, "Random seed `N` for the failures injected by -gpu-mtbf, -node-mtbf, -slow-mtbf and\n-spot-mtbf.")
-	f.DurationVar(&p.failures.GPUMean, "gpu-mtbf", 0, "Mean `TIME` between random failures of each GPU.")
-	f.DurationVar(&p.failures.NodeMean, "node-mtbf", 0, "Mean `TIME` between random failures of each node.")
-	f.DurationVar(&p.failures.Repair, "repair", time.Hour, "Recovery `TIME` after a failure or slowdown.")
-	f.DurationVar(&p.failures.SlowMean, "slow-mtbf", 0, "Mean `TIME` between random slowdowns of each node.")
+	timespan.Var(f, &p.failures.GPUMean, "gpu-mtbf", 0, "Mean `TIME` between random failures of each GPU.")
+	timespan.Var(f, &p.failures.NodeMean, "node-mtbf", 0, "Mean `TIME` between random failures of each node.")
+	timespan.Var(f, &p.failures.Repair, "repair", time.Hour, "Recovery `TIME` after a failure or slowdown.")
+	timespan.Var(f, &p.failures.SlowMean, "slow-mtbf", 0, "Mean `TIME` between random slowdowns of each node.")
 	f.Float64Var(&p.failures.SlowFactor, "slow-factor", 2, "Multiply run times on a slow node by this `FACTOR`.")
-	f.DurationVar(&p.failures.SpotMean, "spot-mtbf", 0, "Mean `TIME` between random interruption notices for each spot node.")
-	f.DurationVar(&p.failures.Notice, "spot-notice", 2*time.Minute, "The `TIME` from a spot interruption notice to termination.")
+	timespan.Var(f, &p.failures.SpotMean, "spot-mtbf", 0, "Mean `TIME` between random interruption notices for each spot node.")
+	timespan.Var(f, &p.failures.Notice, "spot-notice", 2*time.Minute, "The `TIME` from a spot interruption notice to termination.")
 }
 
 // wrong says what is wrong with the options; nil for nothing.

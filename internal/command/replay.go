@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/replay"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // replayFlags are those of gangd sim that concern recordings.
@@ -89,7 +90,7 @@ func (r *replayFlags) moment() (moment, error) {
 	if n, err := strconv.ParseUint(r.at, 10, 64); err == nil && n > 0 {
 		return moment{n: n}, nil
 	}
-	if after, err := time.ParseDuration(r.at); err == nil && after >= 0 {
+	if after, err := timespan.Parse(r.at); err == nil && after >= 0 {
 		return moment{after: &after}, nil
 	}
 	at, err := time.Parse(time.RFC3339Nano, r.at)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tokens"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // ownToken is the secret that the environment gives, or names the file of.
@@ -45,7 +46,7 @@ func tokenCommand(t *terminal) *command {
 	flags.StringVar(&o.tenant, "tenant", "", "For create: the tenant's `NAME`. Implies -role=tenant.")
 	flags.StringVar(&o.node, "node", "", "For create: restrict the token to the Nomad node with this `NAME` or ID. Implies\n-role=node.")
 	flags.StringVar(&o.name, "name", "", "For create: a descriptive `NAME`.")
-	flags.DurationVar(&o.ttl, "ttl", 0, "For create: expire the token after this `TIME`, such as 720h.")
+	timespan.Var(flags, &o.ttl, "ttl", 0, "For create: expire the token after this `TIME`, such as 30d.")
 	flags.StringVar(&o.out, "out", "", "For create: write the secret to a new `FILE` with mode 0600 instead of printing it.")
 	flags.BoolVar(&o.asJSON, "json", false, "Print the API response as JSON, without the secret.")
 	return &command{

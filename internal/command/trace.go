@@ -17,6 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/sim"
 	"github.com/gangd/gangd/internal/sim/armada"
 	"github.com/gangd/gangd/internal/sim/trace"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // traceFlags are what gangd trace has beside playFlags.
@@ -53,10 +54,10 @@ func (o *traceFlags) declare(f *flag.FlagSet) {
 		o.tiers = append(o.tiers, r)
 		return err
 	})
-	f.DurationVar(&o.saves.Every, "checkpoint-every", 0, "Checkpoint each gang after every `DURATION` of run time. By default, gangs do not\n"+
+	timespan.Var(f, &o.saves.Every, "checkpoint-every", 0, "Checkpoint each gang after every `DURATION` of run time. By default, gangs do not\n"+
 		"checkpoint and lose all progress when stopped.")
-	f.DurationVar(&o.saves.Cost, "checkpoint-cost", 5*time.Second, "The `DURATION` of an on-demand checkpoint.")
-	f.DurationVar(&o.saves.Restore, "checkpoint-restore", 15*time.Second, "The `DURATION` of restoring a checkpoint.")
+	timespan.Var(f, &o.saves.Cost, "checkpoint-cost", 5*time.Second, "The `DURATION` of an on-demand checkpoint.")
+	timespan.Var(f, &o.saves.Restore, "checkpoint-restore", 15*time.Second, "The `DURATION` of restoring a checkpoint.")
 	f.StringVar(&o.export, "export", "", "Export the input for the simulator `NAME` instead of simulating. Only armada is\n"+
 		"supported; it writes cluster.yaml, workload.yaml and config.yaml.")
 	f.StringVar(&o.exportDir, "export-dir", ".", "Output `DIR` for -export.")

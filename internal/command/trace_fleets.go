@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/gangd/gangd/internal/sim/chart"
 	"github.com/gangd/gangd/internal/sim/fleets"
 	"github.com/gangd/gangd/internal/sim/report"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // fleetFlags apply to a cluster file with pools.
@@ -25,8 +25,8 @@ func (o *fleetFlags) declare(f *flag.FlagSet) {
 	f.BoolVar(&o.plannedOnly, "planned-only", false, "With pools, skip the search for fixed and threshold-based fleets.")
 	f.Func("exclude", "With pools, do not count jobs submitted in a `PERIOD`, such as 7h-7h15m, towards\nthe wait targets. May be repeated.", func(text string) error {
 		first, last, _ := strings.Cut(text, "-")
-		from, fromErr := time.ParseDuration(first)
-		to, toErr := time.ParseDuration(last)
+		from, fromErr := timespan.Parse(first)
+		to, toErr := timespan.Parse(last)
 		if fromErr != nil || toErr != nil || to <= from {
 			return errors.New("expected a start and a later end, such as 7h-7h15m")
 		}

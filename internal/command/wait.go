@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // exitTimeout is the code that timeout(1) uses.
@@ -18,7 +20,8 @@ func waitCommand(t *terminal) *command {
 	filter := t.filterFlags(flags)
 	asJSON := flags.Bool("json", false, "Print the final status of the gangs as JSON.")
 	all := flags.Bool("all", false, "Wait for every active gang that the token can see.")
-	timeout := flags.Duration("timeout", 0, "Give up after this `DURATION`. The gangs keep running.")
+	timeout := new(time.Duration)
+	timespan.Var(flags, timeout, "timeout", 0, "Give up after this `DURATION`. The gangs keep running.")
 	return &command{
 		name: "wait", arguments: " [ID...]", flags: flags,
 		synopsis: "Wait for gangs to finish",

@@ -35,7 +35,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		return
 	}
 	if every > 0 && time.Duration(count-1) > (maxDuration-g.At)/every {
-		r.fault("every", found.at["every"], "The last of the %d gangs arrives more than 10 years, 87600h, after the start.", count)
+		r.fault("every", found.at["every"], "The last of the %d gangs arrives more than 10 years, 3650d, after the start.", count)
 		return
 	}
 	r.add(g, count, every, b.LabelRanges[0])

@@ -16,6 +16,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // maxNesting bounds how deep values may lie in one another.
@@ -100,22 +101,22 @@ func factor(into *float64) func(cty.Value) error { return fraction(into, minFact
 // maxDuration is 10 years, so that sums of some durations cannot overflow.
 const maxDuration = 87_600 * time.Hour
 
-// duration takes a Go duration that is not negative.
+// duration takes a duration that is not negative.
 func duration(into *time.Duration) func(cty.Value) error {
 	return func(v cty.Value) error {
 		var s string
 		if text(&s)(v) != nil {
-			return errors.New(`must be a duration in quotes, such as "90s" or "1h30m"`)
+			return errors.New(`must be a duration in quotes, such as "90s", "1h30m" or "7d"`)
 		}
-		d, err := time.ParseDuration(s)
+		d, err := timespan.Parse(s)
 		if err != nil {
-			return fmt.Errorf(`is %q, but must be a duration, such as "90s" or "1h30m"`, s)
+			return fmt.Errorf(`is %q, but must be a duration, such as "90s", "1h30m" or "7d"`, s)
 		}
 		if d < 0 {
 			return fmt.Errorf("is %q, but must not be negative", s)
 		}
 		if d > maxDuration {
-			return fmt.Errorf("is %q, but must be at most 10 years, 87600h", s)
+			return fmt.Errorf("is %q, but must be at most 10 years, 3650d", s)
 		}
 		*into = d
 		return nil

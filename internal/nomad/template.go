@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 const (
@@ -95,7 +96,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	// What follows was checked.
 	t := Template{Version: value(job.JobModifyIndex)}
 	t.Requirements = new(requirements(job, job.TaskGroups[0]))
-	t.Estimate, _ = time.ParseDuration(job.Meta[MetaEstimate])
+	t.Estimate, _ = timespan.Parse(job.Meta[MetaEstimate])
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
 	task := job.TaskGroups[0].Tasks[0]
@@ -201,7 +202,7 @@ func (r *reviewer) job(job *api.Job) {
 		r.fault("job > multiregion", "a gang runs in one region: remove the block")
 	}
 	if text, given := job.Meta[MetaEstimate]; given {
-		if d, err := time.ParseDuration(text); err != nil || d <= 0 {
+		if d, err := timespan.Parse(text); err != nil || d <= 0 {
 			r.fault("job > meta", "%s = %q is not a valid duration: use a value such as \"5m\" or \"90s\"", MetaEstimate, text)
 		}
 	}

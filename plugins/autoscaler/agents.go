@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth/tlsconfig"
 	"github.com/gangd/gangd/internal/auth/tokens"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 const defaultTimeout = "5s"
@@ -72,7 +73,7 @@ func checkKeys(config map[string]string) error {
 }
 
 func newHTTPClient(config map[string]string) (*http.Client, error) {
-	timeout, err := time.ParseDuration(cmp.Or(config["timeout"], defaultTimeout))
+	timeout, err := timespan.Parse(cmp.Or(config["timeout"], defaultTimeout))
 	if err != nil || timeout <= 0 {
 		return nil, fmt.Errorf("timeout %q must be a positive duration, such as %s", config["timeout"], defaultTimeout)
 	}

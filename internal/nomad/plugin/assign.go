@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // fieldError is what is wrong with a configuration, and where.
@@ -206,7 +208,7 @@ func assignDuration(target reflect.Value, value any, path string) error {
 	if !ok {
 		return mismatch(path, `a duration such as "30s"`, value)
 	}
-	duration, err := time.ParseDuration(text)
+	duration, err := timespan.Parse(text)
 	if err != nil {
 		return mismatch(path, `a duration such as "30s"`, value)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // Whom a rank stands for.
@@ -223,7 +224,7 @@ func oneOf(value, a, b string) string {
 }
 
 func duration(text string, least, most time.Duration) (time.Duration, string) {
-	d, err := time.ParseDuration(text)
+	d, err := timespan.Parse(text)
 	switch {
 	case err != nil:
 		return 0, fmt.Sprintf(`%q is not a duration such as "5s"`, text)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // TierRule gives a tier to jobs for which the trace names none. Bounds that are
@@ -50,7 +51,7 @@ func (r *TierRule) bound(text string) error {
 		r.MaxGPUs, err = strconv.Atoi(value)
 		ok = r.MaxGPUs > 0
 	case "max-estimate":
-		r.MaxEstimate, err = time.ParseDuration(value)
+		r.MaxEstimate, err = timespan.Parse(value)
 		ok = r.MaxEstimate > 0
 	case "tenant":
 		r.Tenant = label(decode(value))

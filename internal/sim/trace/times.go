@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // clock is a way to write a point in time.
@@ -63,7 +65,7 @@ func parseElapsed(text string) (seconds float64, err error) {
 	if twoFields.MatchString(text) {
 		return 0, ambiguity("write HH:MM:SS")
 	}
-	d, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
+	d, err := timespan.Parse(strings.ReplaceAll(text, " ", ""))
 	return d.Seconds(), err
 }
 

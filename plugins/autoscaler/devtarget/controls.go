@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/textfile"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // noReclaim is the notice period when no reclaim is requested.
@@ -30,9 +31,9 @@ type controls struct {
 func takeControls(dir string) (controls, error) {
 	c := controls{stock: math.MaxInt, notice: noReclaim}
 	err := errors.Join(
-		readControl(filepath.Join(dir, "reclaim"), &c.notice, time.ParseDuration, "a duration, such as 30s"),
+		readControl(filepath.Join(dir, "reclaim"), &c.notice, timespan.Parse, "a duration, such as 30s"),
 		readControl(filepath.Join(dir, "stock"), &c.stock, strconv.Atoi, "a number of machines"),
-		readControl(filepath.Join(dir, "boot_delay"), &c.bootDelay, time.ParseDuration, "a duration, such as 30s"),
+		readControl(filepath.Join(dir, "boot_delay"), &c.bootDelay, timespan.Parse, "a duration, such as 30s"),
 	)
 	if err == nil && c.notice != noReclaim {
 		err = os.Remove(filepath.Join(dir, "reclaim"))

@@ -9,6 +9,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // file is a notice while it exists. Its first word is the time at which the node
@@ -42,7 +44,7 @@ func (f file) look(_ context.Context, _ time.Time) (Notice, error) {
 	if when == "" {
 		return n, nil
 	}
-	if after, err := time.ParseDuration(when); err == nil {
+	if after, err := timespan.Parse(when); err == nil {
 		n.GoneAt = info.ModTime().Add(after)
 	} else if n.GoneAt, err = time.Parse(time.RFC3339, when); err != nil {
 		return Notice{}, fmt.Errorf("notice %s: %.200q must be a timestamp such as 2026-12-24T22:00:00Z or a duration such as 2m", string(f), when)
