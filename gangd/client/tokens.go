@@ -17,12 +17,22 @@ const (
 	RoleNode     Role = "node"     // the node link only
 )
 
+// Scope restricts a tenant token to one API. A token without a scope can use both.
+type Scope string
+
+// Scopes.
+const (
+	ScopeVideos Scope = "videos" // videos, their models, webhooks and usage
+	ScopeGangs  Scope = "gangs"  // everything else that a tenant can use
+)
+
 // Token describes an access token, without its secret.
 type Token struct {
 	ID      string `json:"id" jsonschema:"Public identifier, used in logs"`
 	Name    string `json:"name,omitempty"`
 	Role    Role   `json:"role"`
 	Tenant  string `json:"tenant,omitempty"`
+	Scope   Scope  `json:"scope,omitempty" jsonschema:"API that a tenant token is restricted to: videos or gangs"`
 	Node    string `json:"node,omitempty" jsonschema:"Node that a node token is restricted to"`
 	Created int64  `json:"made_ms,omitempty" jsonschema:"Unix milliseconds"`
 	Expires int64  `json:"expires_ms,omitempty" jsonschema:"Unix milliseconds; absent if the token never expires"`
@@ -38,6 +48,7 @@ type TokenRequest struct {
 	Name      string `json:"name,omitempty" jsonschema:"Descriptive name"`
 	Role      Role   `json:"role"`
 	Tenant    string `json:"tenant,omitempty" jsonschema:"Required for the tenant role"`
+	Scope     Scope  `json:"scope,omitempty" jsonschema:"Restricts a tenant token to one API: videos or gangs. Default: both"`
 	Node      string `json:"node,omitempty" jsonschema:"Restricts a node token to this Nomad node name or ID"`
 	TTLMillis int64  `json:"ttl_ms,omitempty" jsonschema:"Lifetime. Default: no expiry"`
 }

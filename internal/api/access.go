@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/auth/audit"
 )
 
-// access says who may use a route. Each route names one: a literal without it does not
-// compile, and its zero value lets nobody in.
+// access says which roles and which scope may use a route. Each route names one: a literal without
+// it does not compile, and its zero value lets nobody in.
 type access int
 
 const (
@@ -33,7 +33,18 @@ const (
 	// are for GET routes that return no tenant content, such as logs, results or prompts.
 	viewers
 	readers
+	// videoTenants and videoReaders are tenants and readers for routes of the video API.
+	videoTenants
+	videoReaders
 )
+
+// scope is the API that a route belongs to.
+func (a access) scope() auth.Scope {
+	if a == videoTenants || a == videoReaders || a == linked {
+		return auth.ScopeVideos
+	}
+	return auth.ScopeGangs
+}
 
 // may reports whether a role is enough.
 func (a access) may(role auth.Role) bool {
@@ -41,9 +52,9 @@ func (a access) may(role auth.Role) bool {
 	case auth.Operator:
 		return a != 0
 	case auth.Viewer:
-		return a == anybody || a == viewers || a == readers
+		return a == anybody || a == viewers || a == readers || a == videoReaders
 	case auth.Tenant:
-		return a == anybody || a == tenants || a == linked || a == readers
+		return a == anybody || a == tenants || a == linked || a == readers || a == videoTenants || a == videoReaders
 	}
 	return a == anybody
 }
@@ -51,11 +62,11 @@ func (a access) may(role auth.Role) bool {
 // whose tells those who were refused whose token they need.
 func (a access) whose() string {
 	switch a {
-	case tenants, linked:
+	case tenants, videoTenants, linked:
 		return "tenant or operator"
 	case viewers:
 		return "viewer or operator"
-	case readers:
+	case readers, videoReaders:
 		return "tenant, viewer or operator"
 	}
 	return "operator"
@@ -119,6 +130,10 @@ func (s *Server) enter(r *http.Request, to access, v *visit) (err error) {
 	if !to.may(v.who.Role) {
 		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
 			message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.who.ID, v.who.Role, to.whose())}
+	}
+	if !v.who.Scope.Allows(to.scope()) {
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
+			message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, v.who.ID, v.who.Scope, to.scope())}
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func quarantineView(q gang.QuarantineStatus) client.QuarantineStatus {
 }
 
 func tokenView(t auth.Token) client.Token {
-	return client.Token{ID: t.ID, Name: t.Name, Role: client.Role(t.Role), Tenant: t.Tenant, Node: t.Node, Created: t.Made, Expires: t.Expires}
+	return client.Token{ID: t.ID, Name: t.Name, Role: client.Role(t.Role), Tenant: t.Tenant, Scope: client.Scope(t.Scope), Node: t.Node, Created: t.Made, Expires: t.Expires}
 }
 
 // ReportView converts a diagnostic report to its API type.

@@ -22,7 +22,7 @@ type ConsoleSummary struct {
 	Tenant         string                    `json:"tenant,omitempty" jsonschema:"The caller's tenant"`
 	Now            int64                     `json:"now_ms" jsonschema:"The leader's clock in Unix milliseconds"`
 	LifetimeMillis int64                     `json:"lifetime_ms" jsonschema:"How long the snapshot is cached"`
-	Videos         bool                      `json:"videos" jsonschema:"The video service is enabled"`
+	Videos         bool                      `json:"videos" jsonschema:"The video service is enabled, and within the token's scope"`
 	Levels         []string                  `json:"levels,omitempty"`
 	Gangs          console.GangCounts        `json:"gangs"`
 	Shares         client.Shares             `json:"shares"`
@@ -85,7 +85,7 @@ func (s *Server) consoleRoutes(add func(func(route) http.HandlerFunc, ...route))
 func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
 	out := ConsoleSummary{
 		Role: string(visitOf(r).who.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
-		Videos: s.videos != nil, Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
+		Videos: s.videos != nil && visitOf(r).who.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
 	}
 	if tenant != "" {
 		out.Shares.Tenants = slices.DeleteFunc(out.Shares.Tenants, func(t client.TenantShare) bool { return t.Name != tenant })

@@ -23,13 +23,13 @@ func (s *Server) tokens(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
 	var body client.TokenRequest
-	if err := readJSON(r, &body, `{"role": "operator", "viewer", "tenant" or "node"} with optional "tenant", "node", "name" and "ttl_ms"`); err != nil {
+	if err := readJSON(r, &body, `{"role": "operator", "viewer", "tenant" or "node"} with optional "tenant", "scope", "node", "name" and "ttl_ms"`); err != nil {
 		return err
 	}
 	if body.TTLMillis < 0 || body.TTLMillis > maxTokenTTL.Milliseconds() {
 		return invalid("ttl_ms", "invalid ttl_ms %d: must be between 0 and %d", body.TTLMillis, maxTokenTTL.Milliseconds())
 	}
-	token := auth.Token{Name: body.Name, Role: auth.Role(body.Role), Tenant: body.Tenant, Node: body.Node, Made: gang.Millis(time.Now())}
+	token := auth.Token{Name: body.Name, Role: auth.Role(body.Role), Tenant: body.Tenant, Scope: auth.Scope(body.Scope), Node: body.Node, Made: gang.Millis(time.Now())}
 	if body.TTLMillis > 0 {
 		token.Expires = token.Made + body.TTLMillis
 	}

@@ -40,6 +40,8 @@ type Token struct {
 	Role Role   `json:"role"`
 	// Tenant is whose gangs a tenant's token is for.
 	Tenant string `json:"tenant,omitempty"`
+	// Scope restricts a tenant's token. Record stores it within the role.
+	Scope Scope `json:"-"`
 	// Node is the node that a node's token speaks for, by its name or ID in Nomad;
 	// where it is empty, any.
 	Node string `json:"node,omitempty"`
@@ -74,7 +76,7 @@ func (t Token) Validate() error {
 	case t.Expires != 0 && t.Expires <= t.Made:
 		return gang.RefuseField("expires_ms", "the token's expiry must be after its creation")
 	}
-	return nil
+	return t.Scope.validate(t.Role)
 }
 
 // Record is what Consul keeps of a token under tokens/<id>. From Salt and Hash

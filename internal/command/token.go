@@ -31,9 +31,9 @@ func (t *terminal) ownToken() (string, error) {
 
 // tokenFlags say what a token is to be.
 type tokenFlags struct {
-	name, role, tenant, node, out string
-	ttl                           time.Duration
-	asJSON                        bool
+	name, role, tenant, scope, node, out string
+	ttl                                  time.Duration
+	asJSON                               bool
 }
 
 func tokenCommand(t *terminal) *command {
@@ -44,6 +44,7 @@ func tokenCommand(t *terminal) *command {
 		"only its own gangs, and a node can only report its GPUs and lanes. A viewer has\n"+
 		"read-only access to metrics and cluster state.")
 	flags.StringVar(&o.tenant, "tenant", "", "For create: the tenant's `NAME`. Implies -role=tenant.")
+	flags.StringVar(&o.scope, "scope", "", "For create: restrict a tenant token to one `API`, videos or gangs.")
 	flags.StringVar(&o.node, "node", "", "For create: restrict the token to the Nomad node with this `NAME` or ID. Implies\n-role=node.")
 	flags.StringVar(&o.name, "name", "", "For create: a descriptive `NAME`.")
 	timespan.Var(flags, &o.ttl, "ttl", 0, "For create: expire the token after this `TIME`, such as 30d.")
@@ -86,13 +87,15 @@ func (o *tokenFlags) body() (client.TokenRequest, error) {
 		role = client.RoleTenant
 	case o.node != "" && role == "":
 		role = client.RoleNode
+	case o.scope != "" && role == "":
+		return client.TokenRequest{}, errors.New("-scope requires -tenant")
 	case role == "":
 		return client.TokenRequest{}, errors.New("-role is required: operator, viewer, tenant or node")
 	}
 	if o.asJSON && o.out == "" {
 		return client.TokenRequest{}, errors.New("-json requires -out, because the JSON output omits the secret")
 	}
-	return client.TokenRequest{Name: o.name, Role: role, Tenant: o.tenant, Node: o.node, TTLMillis: o.ttl.Milliseconds()}, nil
+	return client.TokenRequest{Name: o.name, Role: role, Tenant: o.tenant, Scope: client.Scope(o.scope), Node: o.node, TTLMillis: o.ttl.Milliseconds()}, nil
 }
 
 func (t *terminal) createToken(ctx context.Context, c *client.Client, o tokenFlags) int {
@@ -121,7 +124,8 @@ func (t *terminal) createToken(ctx context.Context, c *client.Client, o tokenFla
 		secret = [2]string{"Secret file", o.out}
 	}
 	fmt.Fprintln(t.out, keyValues([][2]string{
-		{"ID", made.ID}, {"Name", made.Name}, {"Role", string(made.Role)}, {"Tenant", made.Tenant}, {"Node", made.Node}, {"Expires", t.expires(made.Token)}, secret,
+		{"ID", made.ID}, {"Name", made.Name}, {"Role", string(made.Role)}, {"Tenant", made.Tenant}, {"Scope", string(made.Scope)}, {"Node", made.Node},
+		{"Expires", t.expires(made.Token)}, secret,
 	}))
 	return exitOK
 }
@@ -157,9 +161,9 @@ func (t *terminal) showTokens(all client.Tokens, asJSON bool) int {
 		fmt.Fprintln(t.out, "No tokens")
 		return exitOK
 	}
-	rows := [][]string{{"ID", "Name", "Role", "Tenant", "Node", "Created", "Expires"}}
+	rows := [][]string{{"ID", "Name", "Role", "Tenant", "Scope", "Node", "Created", "Expires"}}
 	for _, token := range all.Tokens {
-		rows = append(rows, []string{token.ID, token.Name, string(token.Role), token.Tenant, token.Node,
+		rows = append(rows, []string{token.ID, token.Name, string(token.Role), token.Tenant, string(token.Scope), token.Node,
 			duration(t.now().Sub(millis(token.Created))) + " ago", t.expires(token)})
 	}
 	fmt.Fprintln(t.out, t.fit(table(rows)))
