@@ -2,8 +2,8 @@ package api
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/auth"
@@ -20,9 +20,11 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 				continue
 			}
 			allowed := rt.access.may(auth.Tenant) && videoAPI.MatchString(rt.path) == (scope == auth.ScopeVideos)
-			status, body := a.call(t, secret, rt.method, strings.ReplaceAll(rt.path, "{id}", string(fresh)), bodyOf(rt))
-			if (status != http.StatusForbidden) != allowed || status == http.StatusUnauthorized {
-				t.Errorf("%s %s with scope %s: %d %s", rt.method, rt.path, scope, status, body)
+			r := httptest.NewRequest(rt.method, rt.path, nil)
+			r.Header.Set("Authorization", "Bearer "+secret)
+			err := a.server.enter(r, rt.access, new(visit))
+			if allowed != (err == nil) || err != nil && problemOf(err).status != http.StatusForbidden {
+				t.Errorf("%s %s with scope %s: %v", rt.method, rt.path, scope, err)
 			}
 		}
 	}

@@ -57,7 +57,7 @@ function showError(error) {
   if (status === 401) {
     requireToken("This token is invalid, expired or revoked.");
   } else if (status === 403 && !summary && token.get()) {
-    requireToken("The console needs an operator, viewer or tenant token.");
+    requireToken("The console needs an operator, viewer or tenant token. The scope “videos” is not enough.");
   } else if (page?.element.isConnected && !permanent) {
     render(byId("banner"), `Showing data from ${clock(updatedAt)}: ${messageOf(error)}. Retrying…`);
   } else {
