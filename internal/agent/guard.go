@@ -29,10 +29,11 @@ const (
 
 // guards stand before an agent's doors.
 type guards struct {
-	gate  *tokens.Gate // nil where everybody may do everything
-	audit *audit.Log
-	http  api.TLS
-	link  link.Guard
+	gate     *tokens.Gate // nil where everybody may do everything
+	httpGate api.Gate     // nil if gate is
+	audit    *audit.Log
+	http     api.TLS
+	link     link.Guard
 }
 
 func newGuards(cfg *config.Agent, log hclog.Logger) (*guards, error) {
@@ -80,12 +81,16 @@ func agentFiles(cfg config.TLS) tlsconfig.Files {
 	return tlsconfig.Files{Cert: cfg.CertFile, Key: cfg.KeyFile, CA: cfg.CAFile, ServerName: cfg.ServerName}
 }
 
-// apiGate is nil, and no nil pointer in an interface, where there is none.
-func (g *guards) apiGate() api.Gate {
+// useNomadLogin sets the gate for HTTP. The link keeps the gate that knows no Nomad tokens.
+func (g *guards) useNomadLogin(settings *reloader, log hclog.Logger) error {
 	if g.gate == nil {
 		return nil
 	}
-	return g.gate
+	client, err := openNomad(settings.config().Agent, log)
+	if err == nil {
+		g.httpGate = g.gate.WithNomad(client.Identify, func() auth.NomadLogin { return settings.config().NomadLogin })
+	}
+	return err
 }
 
 // refused notes a node that was sent away.
@@ -94,7 +99,7 @@ func (g *guards) refused(who auth.Token, from string, err error) {
 	if who.ID == "" {
 		status = http.StatusUnauthorized
 	}
-	g.audit.Write(audit.Entry{Time: time.Now().UTC(), Token: who.ID, Role: string(who.Role), Tenant: who.Tenant, Node: who.Node,
+	g.audit.Write(audit.Entry{Time: time.Now().UTC(), Token: who.ID, Name: who.Name, Role: string(who.Role), Tenant: who.Tenant, Node: who.Node,
 		Address: from, Method: "LINK", Why: auth.Hide(err.Error()), Status: status})
 }
 

@@ -157,6 +157,9 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	if a.guards, err = newGuards(cfg, log); err != nil {
 		return nil, err
 	}
+	if err = a.guards.useNomadLogin(a.reloader, log.Named("nomad")); err != nil {
+		return nil, err
+	}
 	if a.store, err = openConsul(cfg, log.Named("consul")); err != nil {
 		return nil, err
 	}
@@ -195,7 +198,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
 		Logs: ranklog.Reader{Store: a.blobs}, Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs},
-		Gate: a.guards.apiGate(), Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(),
+		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(),
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()

@@ -73,7 +73,7 @@ func (a access) whose() string {
 }
 
 // Gate knows who has which token. The errors of Enter wrap auth.ErrMissing,
-// auth.ErrUnknown, or say that it cannot tell now.
+// auth.ErrUnknown or auth.ErrUnmapped, or say that it cannot tell now.
 type Gate interface {
 	Enter(ctx context.Context, secret string) (auth.Token, error)
 	// Stay returns a context that ends once the token no longer stands.
@@ -180,7 +180,7 @@ func domainOf(r *http.Request) string {
 func bearer(r *http.Request) string {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") {
-		return ""
+		secret = r.Header.Get("X-Nomad-Token")
 	}
 	return strings.TrimSpace(secret)
 }
@@ -196,7 +196,7 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *visit) {
 	}
 	s.audit.Write(audit.Entry{
 		Time: time.Now().UTC(), Request: r.Header.Get(requestIDHeader),
-		Token: v.who.ID, Role: string(v.who.Role), Tenant: v.who.Tenant, Node: v.who.Node,
+		Token: v.who.ID, Name: v.who.Name, Role: string(v.who.Role), Tenant: v.who.Tenant, Node: v.who.Node,
 		Address: r.RemoteAddr, For: auth.Hide(r.Header.Get("X-Forwarded-For")),
 		Method: r.Method, Path: auth.Hide(r.URL.Path), Touched: v.touched, Status: status,
 	})
@@ -204,6 +204,9 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *visit) {
 
 // deniedProblem is the answer to who is not let in; nil for other errors.
 func deniedProblem(err error) *problem {
+	if errors.Is(err, auth.ErrUnmapped) {
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: err.Error()}
+	}
 	if !errors.Is(err, auth.ErrMissing) && !errors.Is(err, auth.ErrUnknown) {
 		return nil
 	}

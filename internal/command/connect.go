@@ -18,6 +18,9 @@ func (t *terminal) addressFlag(f *flag.FlagSet) func() (*client.Client, error) {
 	address := f.String("address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
 	return func() (*client.Client, error) {
 		token, err := t.ownToken()
+		if token == "" && err == nil {
+			token, err = t.nomadToken(*address)
+		}
 		if err != nil {
 			return nil, err
 		}

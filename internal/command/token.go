@@ -55,7 +55,8 @@ func tokenCommand(t *terminal) *command {
 		synopsis: "Manage access tokens",
 		text: "Tokens are required if the agent configuration has an auth block. A token's secret\n" +
 			"is shown only once, on creation. Commands authenticate with the secret in\n" +
-			"GANGD_TOKEN, or in the file named by GANGD_TOKEN_FILE.",
+			"GANGD_TOKEN, or in the file named by GANGD_TOKEN_FILE. If neither is set and\n" +
+			"GANGD_NOMAD_LOGIN=1, they use the Nomad ACL token in NOMAD_TOKEN.",
 		action: func(ctx context.Context, args []string) int {
 			c, err := connect()
 			if err != nil {

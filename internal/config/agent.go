@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
@@ -42,6 +43,7 @@ type Agent struct {
 	Weights   weights.Settings
 	Capacity  capacity.Config
 
+	NomadLogin  auth.NomadLogin
 	HealthCheck HealthCheck
 	// Videos is nil where no videos are made.
 	Videos *Videos
@@ -288,6 +290,7 @@ func (r *agentReader) file(body hcl.Body) {
 			one("auth",
 				attribute{name: "operator_token_file", required: true, set: nameOf(&a.Auth.OperatorTokenFile)},
 				attribute{name: "node_tokens", set: boolean(&a.Auth.NodeTokens)}),
+			{kind: "nomad_login", read: r.nomadLogin},
 			one("tls",
 				attribute{name: "cert_file", required: true, set: nameOf(&a.TLS.CertFile)},
 				attribute{name: "key_file", required: true, set: nameOf(&a.TLS.KeyFile)},

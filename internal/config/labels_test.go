@@ -12,7 +12,7 @@ func TestAddLabels_MergesIntoEveryGang(t *testing.T) {
 	added := map[string]string{"run": `${a} "b" \ <é>`}
 	for src, parse := range map[string]func(string, []byte) ([]gang.Spec, error){
 		"gang \"a\" {\r\n gpus = 1 # one\r\n template = \"t\"\r\n}\r\ngang \"b\" {\n labels = {\n run = 1\n team = true\n }\n template = \"t\"\n gpus = 1\n}": ParseGangs,
-		`[{"name":"a","template":"t","gpus":1}, {"name":"b","labels":{"run":"1","team":"true"},"gpus":1,"template":"t"}]`:                                       ParseGangsJSON,
+		`[{"name":"a","template":"t","gpus":1}, {"name":"b","labels":{"run":"1","team":"true"},"gpus":1,"template":"t"}]`:                                     ParseGangsJSON,
 	} {
 		out, err := AddLabels("f", []byte(src), added)
 		if err != nil {

@@ -45,6 +45,7 @@ type agentSetting struct {
 // digests of the others are stored in Consul.
 var agentSettings = []agentSetting{
 	{"log_level", "LogLevel", reloadable, perAgent},
+	{"nomad_login", "NomadLogin", reloadable, clusterWide},
 	{"tier", "Rules.Tiers", reloadable, clusterWide},
 	{"organization", "Rules.Organizations", reloadable, clusterWide},
 	{"tenant", "Rules.Tenants", reloadable, clusterWide},

@@ -17,9 +17,10 @@ type Entry struct {
 	Time time.Time `json:"time"`
 	// Request is its ID, which the answer has as X-Request-Id.
 	Request string `json:"request,omitempty"`
-	// Token is the ID of the one that it came with, and Role, Tenant and Node are of that;
+	// Token is the ID of the one that it came with, and Name, Role, Tenant and Node are of that;
 	// all are empty where there was none that is valid.
 	Token  string `json:"token,omitempty"`
+	Name   string `json:"name,omitempty"`
 	Role   string `json:"role,omitempty"`
 	Tenant string `json:"tenant,omitempty"`
 	Node   string `json:"node,omitempty"`

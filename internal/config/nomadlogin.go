@@ -1,0 +1,50 @@
+package config
+
+import (
+	"time"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/gangd/gangd/internal/auth"
+)
+
+const defaultLoginCacheTTL = 15 * time.Second
+
+// nomadLogin must be read after the auth block.
+func (r *agentReader) nomadLogin(b *hcl.Block) {
+	login := &r.agent.NomadLogin
+	login.CacheTTL = defaultLoginCacheTTL
+	r.read(b.Body,
+		[]attribute{{name: "cache_ttl", set: durationBetween(&login.CacheTTL, time.Second, 10*time.Minute)}},
+		nested{kind: "mapping", many: true, read: func(b *hcl.Block) { login.Mappings = append(login.Mappings, r.loginMapping(b)) }})
+	if r.agent.Auth.OperatorTokenFile == "" {
+		r.diags = append(r.diags, fault("nomad_login", b.DefRange, "Missing auth block", "nomad_login has no effect while authentication is disabled: add an auth block."))
+	}
+}
+
+func (r *agentReader) loginMapping(b *hcl.Block) (m auth.Mapping) {
+	role, scope, faults := string(auth.Tenant), "", len(r.diags)
+	r.read(b.Body, []attribute{
+		{name: "nomad_policy", set: nameOf(&m.NomadPolicy)},
+		{name: "nomad_role", set: nameOf(&m.NomadRole)},
+		{name: "management", set: boolean(&m.Management)},
+		{name: "role", set: oneOf(&role, string(auth.Tenant), string(auth.Viewer), string(auth.Operator))},
+		{name: "tenant", set: nameOf(&m.Tenant)},
+		{name: "scope", set: oneOf(&scope, string(auth.ScopeVideos), string(auth.ScopeGangs))},
+	})
+	m.Role, m.Scope = auth.Role(role), auth.Scope(scope)
+	selectors := 0
+	for _, set := range []bool{m.NomadPolicy != "", m.NomadRole != "", m.Management} {
+		if set {
+			selectors++
+		}
+	}
+	switch err := (auth.Token{Role: m.Role, Tenant: m.Tenant, Scope: m.Scope}).Validate(); {
+	case len(r.diags) > faults:
+	case selectors != 1:
+		r.diags = append(r.diags, fault("mapping", b.DefRange, "Invalid mapping", "Set exactly one of nomad_policy, nomad_role and management = true."))
+	case err != nil:
+		r.diags = append(r.diags, fault("mapping", b.DefRange, "Invalid mapping", err.Error()+"."))
+	}
+	return m
+}
