@@ -93,6 +93,8 @@ type request struct {
 	body           []byte
 	lastEventID    string
 	idempotencyKey string
+	// newKey means that no earlier request with the key can have been accepted.
+	newKey bool
 }
 
 // call sends body as JSON, unless it is nil, and decodes the response.
@@ -158,6 +160,9 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 	}
 	if req.idempotencyKey != "" {
 		r.Header.Set("Idempotency-Key", req.idempotencyKey)
+	}
+	if req.newKey {
+		r.Header.Set(NewKeyHeader, "true")
 	}
 	if c.token != "" {
 		r.Header.Set("Authorization", "Bearer "+c.token)

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -24,6 +26,31 @@ const (
 	SortOldest = "oldest"
 )
 
+// Incomplete says why a list may lack archived gangs or videos.
+type Incomplete string
+
+// The values of Incomplete.
+const (
+	ArchiveUnavailable Incomplete = "archive_unavailable"
+	ArchiveIndexing    Incomplete = "archive_indexing"
+)
+
+func (i Incomplete) Error() string {
+	if i == ArchiveIndexing {
+		return "the archive is still being indexed after an upgrade"
+	}
+	return "the archive is unavailable"
+}
+
+// LabelSelector matches the gangs that have all its labels. It is a string with one KEY=VALUE
+// per line, so that GangFilter is comparable.
+type LabelSelector string
+
+// And returns a selector that also requires a label.
+func (s LabelSelector) And(key, value string) LabelSelector {
+	return s + LabelSelector(key+"="+value+"\n")
+}
+
 // GangFilter selects gangs. Empty fields match every gang.
 type GangFilter struct {
 	// State may list several states, separated by commas.
@@ -32,8 +59,15 @@ type GangFilter struct {
 	// Prefix matches the start of the ID. Name is as in the gang file, and Array is a full ID.
 	Prefix, Name, Array string
 	Code                WaitCode
+	Submitter           string
+	Labels              LabelSelector
 	// Since (inclusive) and Until (exclusive) bound the time of acceptance.
 	Since, Until time.Time
+
+	// SkipArchive lists only the active and recently finished gangs, which needs no blob store.
+	SkipArchive bool
+	// GroupArrays lists each array as one of its elements, with ArrayCounts.
+	GroupArrays bool
 
 	// Sort defaults to SortActive.
 	Sort string
@@ -54,17 +88,27 @@ func queryOf(values map[string]string) url.Values {
 	return query
 }
 
-// Gangs returns a page of the active and recently finished gangs. Archived gangs are
-// available only through Gang.
+// Gangs returns a page of gangs, including archived ones. The page may be short or empty
+// although Next is set.
 func (c *Client) Gangs(ctx context.Context, f GangFilter) (Gangs, error) {
 	query := queryOf(map[string]string{
 		"state": string(f.State), "tenant": f.Tenant, "tier": f.Tier, "template": f.Template, "model": f.Model,
 		"prefix": f.Prefix, "name": f.Name, "array": f.Array, "code": string(f.Code), "sort": f.Sort, "cursor": f.Cursor,
+		"submitter": f.Submitter,
 	})
+	for label := range strings.Lines(string(f.Labels)) {
+		query.Add("label", strings.TrimSuffix(label, "\n"))
+	}
 	for name, at := range map[string]time.Time{"since_ms": f.Since, "until_ms": f.Until} {
 		if !at.IsZero() {
 			query.Set(name, strconv.FormatInt(at.UnixMilli(), 10))
 		}
+	}
+	if f.SkipArchive {
+		query.Set("archived", "false")
+	}
+	if f.GroupArrays {
+		query.Set("group", "arrays")
 	}
 	if f.Limit != 0 {
 		query.Set("limit", strconv.Itoa(f.Limit))
@@ -72,10 +116,12 @@ func (c *Client) Gangs(ctx context.Context, f GangFilter) (Gangs, error) {
 	return call[Gangs](ctx, c, http.MethodGet, withQuery("/v1/gangs", query), nil)
 }
 
-// AllGangs iterates over every page, and yields each gang once. An error ends it.
+// AllGangs iterates over every page, and yields each gang once. An error ends it. If the
+// archive was not fully listed, it yields all other gangs and then an error of type Incomplete.
 func (c *Client) AllGangs(ctx context.Context, filter GangFilter) iter.Seq2[Gang, error] {
 	return func(yield func(Gang, error) bool) {
 		f, seen := filter, make(map[string]bool)
+		var incomplete Incomplete
 		for {
 			page, err := c.Gangs(ctx, f)
 			if err != nil {
@@ -88,9 +134,13 @@ func (c *Client) AllGangs(ctx context.Context, filter GangFilter) iter.Seq2[Gang
 				}
 				seen[g.ID] = true
 			}
+			incomplete = cmp.Or(incomplete, page.Incomplete)
 			if f.Cursor = page.Next; f.Cursor == "" {
-				return
+				break
 			}
+		}
+		if incomplete != "" {
+			yield(Gang{}, incomplete)
 		}
 	}
 }

@@ -14,11 +14,16 @@ import (
 
 const resubmitInterval = time.Second
 
+// NewKeyHeader, with the value "true", declares that a submission is the first with its
+// idempotency key. The agent then does not search the archive for the key.
+const NewKeyHeader = "Idempotency-Key-New"
+
 // submit sends req with a new idempotency key, and repeats it while its outcome
 // is unknown.
 func (c *Client) submit(ctx context.Context, req request) (Gangs, error) {
-	req.idempotencyKey = rand.Text()
+	req.idempotencyKey, req.newKey = rand.Text(), true
 	gangs, first := fetch[Gangs](ctx, c, req)
+	req.newKey = false
 	if !outcomeUnknown(first) || c.retryTimeout < 0 {
 		return gangs, first
 	}

@@ -46,6 +46,7 @@ type Gang struct {
 	AvoidNames        []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
 
 	Array        *ArrayElement      `json:"array,omitempty" jsonschema:"Set for an element of an array"`
+	ArrayCounts  map[string]int     `json:"array_counts,omitempty" jsonschema:"The array's matching elements by state, in a list with group=arrays"`
 	Blocked      bool               `json:"blocked,omitempty" jsonschema:"Queued, but not scheduled until its dependencies or its array's limit allow it"`
 	Unblocked    int64              `json:"unblocked_ms,omitempty" jsonschema:"When it stopped being blocked, in Unix milliseconds"`
 	Dependencies []DependencyStatus `json:"dependencies,omitempty" jsonschema:"Progress of each entry of spec.after while the gang is blocked; omitted from lists"`

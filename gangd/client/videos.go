@@ -45,6 +45,7 @@ type VideoFilter struct {
 	After       string // LastID of the previous page
 	Limit       int    // 20 by default, at most 100
 	OldestFirst bool
+	Status      VideoStatus // empty for any
 }
 
 // Videos returns a page of videos, by default the newest first.
@@ -55,6 +56,9 @@ func (c *Client) Videos(ctx context.Context, filter VideoFilter) (VideoList, err
 	}
 	if filter.Limit != 0 {
 		query.Set("limit", strconv.Itoa(filter.Limit))
+	}
+	if filter.Status != "" {
+		query.Set("status", string(filter.Status))
 	}
 	if filter.OldestFirst {
 		query.Set("order", "asc")

@@ -92,9 +92,10 @@ type Verdict struct {
 
 // VideoList is a page of videos.
 type VideoList struct {
-	Object  string  `json:"object"`
-	Data    []Video `json:"data"`
-	FirstID *string `json:"first_id"`
-	LastID  *string `json:"last_id"`
-	HasMore bool    `json:"has_more" jsonschema:"If true, pass last_id as after to get the next page"`
+	Object     string     `json:"object"`
+	Data       []Video    `json:"data"`
+	FirstID    *string    `json:"first_id"`
+	LastID     *string    `json:"last_id"`
+	HasMore    bool       `json:"has_more" jsonschema:"If true, pass last_id as after to get the next page"`
+	Incomplete Incomplete `json:"incomplete,omitempty" jsonschema:"Why archived videos may be missing: archive_unavailable or archive_indexing"`
 }

@@ -188,6 +188,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		loop.Changed = func(id gang.ID) { a.videos.GangChanged(id) }
 	}
 	models := a.addModelRegistry(&loop, log.Named("registry"))
+	a.addIndexers(&loop, log.Named("archive"))
 	a.loop = leader.NewLoop(loop)
 	registry.MustRegister(a.collectors()...)
 	if err := loop.Metrics.Register(registry); err != nil {
@@ -197,7 +198,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
 		Logs: ranklog.Reader{Store: a.blobs}, Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
-		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs},
+		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},
 		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(),
 	}
 	if cfg.Videos != nil {

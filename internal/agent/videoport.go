@@ -45,11 +45,12 @@ func newVideoService(loaded *loadedConfig, gangs service.Gangs, pinner service.P
 		log.Warn("no video decoder: only GIFs can be published", "error", err)
 	}
 	rules := webhook.Rules{Private: cfg.Webhooks.PrivateAddresses, PlainHTTP: cfg.Webhooks.PlainHTTP}
+	archived := &archive.Videos{Store: blobs}
 	return &videoService{
 		Studio: service.New(service.Config{
 			Desk: settings.Desk, Catalog: settings.Catalog, Review: settings.Review,
 			Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Editor: editor{},
-			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: &archive.Videos{Store: blobs}, Blobs: blobs, Log: log, Metrics: metrics,
+			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: archived, Index: archived, Blobs: blobs, Log: log, Metrics: metrics,
 		}),
 		currency: cfg.Currency, rules: rules,
 	}

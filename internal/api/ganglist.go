@@ -15,23 +15,16 @@ import (
 )
 
 // listParameters are the keys in parameters that GET /v1/gangs accepts.
-const listParameters = "state tenant tier template model name array prefix code since_ms until_ms sort cursor most"
+const listParameters = "state tenant tier template model name array prefix code submitter label since_ms until_ms archived group sort cursor most"
 
 func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 	want, err := selection(r.URL.Query())
 	if err != nil {
 		return err
 	}
-	limit := want.Limit
-	want.Limit++ // shows whether another page follows
-	gangs, total, err := s.queue(r).Gangs(r.Context(), want)
+	out, err := s.page(r, want, r.URL.Query().Get("archived") != "false")
 	if err != nil {
 		return err
-	}
-	out := client.Gangs{Gangs: viewAll(gangs[:min(limit, len(gangs))], GangView), Total: total}
-	if len(gangs) > limit {
-		last := &gangs[limit-1]
-		out.Next = want.Order.Token(want.Order.Cursor(&last.Record, last.Position))
 	}
 	writeJSON(w, http.StatusOK, out)
 	return nil
@@ -41,15 +34,17 @@ func selection(q url.Values) (gang.Selection, error) {
 	want := gang.Selection{
 		Tenant: q.Get("tenant"), Tier: q.Get("tier"), Template: q.Get("template"), Model: q.Get("model"),
 		Name: q.Get("name"), Array: gang.ID(q.Get("array")), Prefix: q.Get("prefix"), Code: gang.Code(q.Get("code")),
+		Submitter: q.Get("submitter"),
 	}
 	limit := int64(DefaultListLimit)
 	err := cmp.Or(
-		onlyParameters(q, listParameters), readStates(q, &want), readOrder(q, &want),
+		onlyParameters(q, listParameters), readStates(q, &want), readLabels(q, &want), readOrder(q, &want),
+		checkChoice(q, "archived", "true", "false"), checkChoice(q, "group", "arrays"),
 		readInteger(q, "limit", 1, MaxListLimit, &limit),
 		readInteger(q, "since_ms", 0, math.MaxInt64, &want.Since),
 		readInteger(q, "until_ms", 1, math.MaxInt64, &want.Until),
 	)
-	want.Limit = int(limit)
+	want.Limit, want.GroupArrays = int(limit), q.Get("group") != ""
 	return want, err
 }
 
@@ -67,6 +62,13 @@ func onlyParameters(q url.Values, keys string) error {
 // listValues returns the values of a parameter that is repeated or separated by commas.
 func listValues(q url.Values, name string) []string {
 	return strings.FieldsFunc(strings.Join(q[name], ","), func(r rune) bool { return r == ',' || r == ' ' })
+}
+
+func checkChoice(q url.Values, name string, choices ...string) error {
+	if value := q.Get(name); value != "" && !slices.Contains(choices, value) {
+		return invalid(name, "invalid %s %.40q: must be %s", name, value, strings.Join(choices, " or "))
+	}
+	return nil
 }
 
 func readInteger(q url.Values, name string, least, most int64, into *int64) (err error) {
@@ -112,6 +114,23 @@ func readStates(q url.Values, want *gang.Selection) error {
 	}
 	slices.Sort(want.States)
 	want.States = slices.Compact(want.States)
+	return nil
+}
+
+func readLabels(q url.Values, want *gang.Selection) error {
+	for _, text := range q["label"] {
+		key, value, ok := strings.Cut(text, "=")
+		if earlier, repeated := want.Labels[key]; !ok || repeated && earlier != value {
+			return invalid("label", "invalid label %.80q: use KEY=VALUE, once for each key", text)
+		}
+		if want.Labels == nil {
+			want.Labels = make(map[string]string)
+		}
+		want.Labels[key] = value
+	}
+	if err := gang.CheckLabels(want.Labels); err != nil {
+		return invalid("label", "%v", err)
+	}
 	return nil
 }
 

@@ -46,10 +46,13 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if err := bindKey(r, specs); err != nil {
 		return err
 	}
-	if err := s.bindUploads(r, specs); err != nil {
-		return err
+	accepted, err := s.replay(r, specs)
+	if err == nil && len(accepted) == 0 {
+		if err := s.bindUploads(r, specs); err != nil {
+			return err
+		}
+		accepted, err = s.queue(r).Submit(r.Context(), specs)
 	}
-	accepted, err := s.queue(r).Submit(r.Context(), specs)
 	if err != nil {
 		return err
 	}

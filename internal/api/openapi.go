@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/api/console"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
 )
 
 // operation is what the document at /openapi.json says of a route that its code does not say itself.
@@ -42,7 +43,7 @@ type (
 // operations has a line for each route. New fails where one is missing.
 var operations = map[string]operation{
 	"POST /v1/videos":                          {"createVideo", "Create a video", form{client.VideoRequest{}}, answers{200: client.Video{}}, "Idempotency-Key", fails{400, 413, 415, 422}},
-	"GET /v1/videos":                           {"listVideos", "List videos, newest first", nil, answers{200: client.VideoList{}}, "after limit order tenant", fails{400}},
+	"GET /v1/videos":                           {"listVideos", "List videos, newest first", nil, answers{200: client.VideoList{}}, "after limit order tenant video_status", fails{400}},
 	"GET /v1/videos/{id}":                      {"getVideo", "Get a video", nil, answers{200: client.Video{}}, "", fails{404}},
 	"DELETE /v1/videos/{id}":                   {"deleteVideo", "Delete a video and its files, cancelling it if necessary", nil, answers{200: Deleted{}}, "", fails{404}},
 	"POST /v1/videos/{id}/cancel":              {"cancelVideo", "Cancel a video; returns 200 instead of 202 if it was already cancelled", nil, answers{200: client.Video{}, 202: client.Video{}}, "", fails{404, 409}},
@@ -61,7 +62,7 @@ var operations = map[string]operation{
 	"GET /v1/webhooks/deliveries":              {"listDeliveries", "List pending and recent webhook deliveries", nil, answers{200: client.DeliveryList{}}, "", nil},
 	"POST /v1/webhooks/deliveries/{id}/resend": {"resendDelivery", "Resend a webhook delivery", nil, answers{202: Resent{}}, "", fails{404, 409}},
 
-	"POST /v1/gangs":               {"submitGangs", "Submit one or more gangs atomically", client.GangRequest{}, answers{201: client.Gangs{}}, "Idempotency-Key", fails{400, 409, 413, 415, 422}},
+	"POST /v1/gangs":               {"submitGangs", "Submit one or more gangs atomically", client.GangRequest{}, answers{201: client.Gangs{}}, "Idempotency-Key new_key", fails{400, 409, 413, 415, 422}},
 	"GET /v1/gangs":                {"listGangs", "List gangs, active ones first", nil, answers{200: client.Gangs{}}, listParameters, fails{400}},
 	"POST /v1/gangs/cancel":        {"cancelGangs", "Cancel several gangs; safe to repeat after any error", client.CancelRequest{}, answers{200: client.CancelResults{}}, "", fails{400}},
 	"GET /v1/gangs/{id}":           {"getGang", "Get a gang", nil, answers{200: client.Gang{}}, "", fails{400, 404}},
@@ -148,6 +149,11 @@ var parameters = map[string]object{
 	"template":        query("template", "Filter by template", object{"type": "string"}),
 	"model":           query("model", "Filter by model", object{"type": "string"}),
 	"name":            query("name", "Filter by gang name", object{"type": "string"}),
+	"submitter":       query("submitter", "Filter by submitter", object{"type": "string"}),
+	"label":           query("label", "Filter by labels, each as KEY=VALUE; all must match", object{"type": "array", "items": object{"type": "string"}}),
+	"archived":        query("archived", "If false, list only the gangs in Consul", object{"type": "boolean", "default": true}),
+	"group":           query("group", "List each array as one gang, with array_counts", object{"type": "string", "enum": []string{"arrays"}}),
+	"video_status":    query("status", "Filter by status", object{"type": "string", "enum": video.Statuses()}),
 	"code":            query("code", "Filter by wait code", object{"type": "string"}),
 	"array":           query("array", "Filter by array ID", object{"type": "string"}),
 	"from":            query("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string"}),
@@ -159,12 +165,13 @@ var parameters = map[string]object{
 	"sort":            query("sort", "Default: that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": gang.ListOrders()}),
 	"tenant":          query("tenant", "Tenant name. A tenant token can access only its own tenant", object{"type": "string"}),
 	"prefix":          query("prefix", "Filter by ID prefix", object{"type": "string"}),
-	"most":            query("limit", "Maximum number of results; total counts all matches", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
+	"most":            query("limit", "Maximum number of results. A shorter page is the last only if it has no next", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
 	"node":            query("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
 	"attempt":         query("attempt", "Default: the latest attempt", object{"type": "integer", "minimum": 1}),
 	"rank":            query("rank", "Default: all ranks", object{"type": "integer", "minimum": 0}),
 	"cursor":          query("cursor", "The cursor of the previous page", object{"type": "string"}),
-	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key. Repeating a request with the same key returns the original video while it is retained, and for at least 24 hours; or the original gangs until they are archived", object{"type": "string", "maxLength": maxKeyBytes}),
+	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key. Repeating a request with the same key returns the original video while it is retained, and for at least 24 hours; or the original gangs for at least 24 hours", object{"type": "string", "maxLength": maxKeyBytes}),
+	"new_key":         header(client.NewKeyHeader, "Declares that no earlier request had this Idempotency-Key, so that the archive is not searched for it", object{"type": "boolean"}),
 	"Last-Event-ID":   header("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),
 	"Range":           header("Range", "Byte range, such as bytes=0-1023", object{"type": "string"}),
 }

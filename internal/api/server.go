@@ -160,6 +160,7 @@ type Server struct {
 	modelRegistry registryAPI
 	reports       Reports
 	archive       Archive
+	history       History // nil limits lists and idempotency keys to Consul
 
 	refusals sdkRefusals
 }
@@ -182,6 +183,7 @@ type Options struct {
 	Models    ModelRegistry
 	Reports   Reports
 	Archive   Archive
+	History   History
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -224,6 +226,7 @@ func New(o Options) (*Server, error) {
 		modelRegistry: registryAPI{o.Models},
 		reports:       o.Reports,
 		archive:       o.Archive,
+		history:       o.History,
 
 		gate:    o.Gate,
 		audit:   o.Audit,

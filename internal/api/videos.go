@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -199,12 +200,15 @@ func (s *Server) listVideos(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
-	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More}
+	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More, Incomplete: incomplete(page.ArchiveUnavailable, page.Indexing)}
 	for i := range page.Videos {
 		out.Data = append(out.Data, s.show(&page.Videos[i], nil))
 	}
 	if n := len(out.Data); n > 0 {
 		out.FirstID, out.LastID = &out.Data[0].ID, &out.Data[n-1].ID
+	}
+	if page.Last != "" {
+		out.LastID = new(string(page.Last))
 	}
 	writeJSON(w, http.StatusOK, out)
 	return nil
@@ -226,6 +230,9 @@ func videoSelection(r *http.Request) (video.Selection, error) {
 		want.Oldest = true
 	default:
 		return want, invalid("order", "invalid order %.20q: must be asc or desc", order)
+	}
+	if want.Status = video.Status(q.Get("status")); want.Status != "" && !slices.Contains(video.Statuses(), want.Status) {
+		return want, invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", want.Status)
 	}
 	if after := q.Get("after"); after != "" {
 		id, err := video.ParseID(after)

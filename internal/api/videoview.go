@@ -28,24 +28,10 @@ func (s *Server) amount(m video.Money) client.Amount {
 	return client.Amount{Amount: m.String(), Currency: s.videos.Currency()}
 }
 
-// publicStatus is a state in the four words that clients know. What has begun stays so, also while
-// its gang waits for GPUs again.
-func publicStatus(v *video.View) client.VideoStatus {
-	switch {
-	case v.State == video.Succeeded:
-		return client.VideoCompleted
-	case v.State.Terminal():
-		return client.VideoFailed
-	case v.Started > 0:
-		return client.VideoInProgress
-	}
-	return client.VideoQueued
-}
-
 // show is a video as its user sees it, with what is known of its gang.
 func (s *Server) show(v *video.View, g *gang.Outlook) client.Video {
 	out := client.Video{
-		ID: string(v.ID), Object: "video", Status: publicStatus(v), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
+		ID: string(v.ID), Object: "video", Status: client.VideoStatus(v.Status()), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
 		Stage: client.VideoStage(v.State), Step: v.Step, Steps: v.Steps, Attempt: v.Attempt, GPUs: v.Plan.GPUs, GPUSeconds: float64(v.GPUMillis) / 1000,
 		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata, Moderation: viewAll(v.Verdicts, verdictView),

@@ -25,6 +25,7 @@ var omitted = map[string]string{
 	"gang.Record.FailedAtStep": "only resets failures",
 	"gang.Window.Names":        "resolved to nodes",
 
+	"gang.Status.Elements":  "counted in array_counts",
 	"gang.Record.Avoidance": "its nodes are served as avoid",
 
 	"gang.Spec.DeadlineMillis": "a property of the video",

@@ -2,9 +2,7 @@ package command
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,47 +13,15 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// findArray returns the array with this ID, or the one whose name starts with it, by the
-// rules of resolve. It returns nil if there is none.
-func findArray(ctx context.Context, c *client.Client, prefix string) (*client.Array, error) {
-	id, err := arrayCandidate(ctx, c, prefix)
-	if _, invalid := gang.ParseID(id); err != nil || invalid != nil {
+// gangsNamed returns the gang that an argument means, or the elements of the array.
+func gangsNamed(ctx context.Context, c *client.Client, arg string, purpose intent) ([]client.Gang, error) {
+	found, err := lookup(ctx, c, arg, purpose)
+	if err != nil {
 		return nil, err
+	} else if found.array != nil {
+		return found.array.Gangs, nil
 	}
-	a, err := c.Array(ctx, id)
-	if e, ok := errors.AsType[*client.Error](err); ok && e.StatusCode == http.StatusNotFound {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	return &a, nil
-}
-
-func arrayCandidate(ctx context.Context, c *client.Client, prefix string) (string, error) {
-	list, err := c.Gangs(ctx, client.GangFilter{Prefix: prefix, Limit: gang.MaxArraySize + 1})
-	if err != nil || len(list.Gangs) == 0 {
-		return prefix, err
-	}
-	first := list.Gangs[0] // active gangs come first
-	if first.Array == nil || !strings.HasPrefix(strings.TrimSuffix(first.Array.ID, gang.ID(first.ID).Suffix()), prefix) {
-		return "", nil
-	}
-	if slices.ContainsFunc(list.Gangs, func(g client.Gang) bool {
-		return g.State.Terminal() == first.State.Terminal() && groupID(g) != first.Array.ID
-	}) {
-		return "", nil
-	}
-	return first.Array.ID, nil
-}
-
-// gangsNamed returns the gang that prefix names, or the elements of the array.
-func gangsNamed(ctx context.Context, c *client.Client, prefix string) ([]client.Gang, error) {
-	if a, err := findArray(ctx, c, prefix); err != nil {
-		return nil, err
-	} else if a != nil {
-		return a.Gangs, nil
-	}
-	id, err := resolve(ctx, c, prefix)
+	id, err := found.gang()
 	if err != nil {
 		return nil, err
 	}
@@ -96,15 +62,10 @@ func arraySizeText(size, maxParallel int) string {
 	return fmt.Sprintf("%d, at most %d at a time", size, maxParallel)
 }
 
-// showArray reports whether prefix names an array, and shows it if so.
-func (t *terminal) showArray(ctx context.Context, c *client.Client, prefix string, asJSON bool) (bool, error) {
-	a, err := findArray(ctx, c, prefix)
-	if a == nil {
-		return false, err
-	}
+func (t *terminal) showArray(a *client.Array, asJSON bool) {
 	if asJSON {
 		t.printJSON(a)
-		return true, nil
+		return
 	}
 	first := a.Gangs[0]
 	fmt.Fprintln(t.out, keyValues([][2]string{
@@ -117,7 +78,6 @@ func (t *terminal) showArray(ctx context.Context, c *client.Client, prefix strin
 		rows = append(rows, []string{strconv.Itoa(g.Array.Index), g.ID, stateText(g), stepText(g.Progress), t.runText(g), whyText(g)})
 	}
 	t.section("Elements", t.fit(table(rows)))
-	return true, nil
 }
 
 // unsuccessfulIndexes lists the failed and cancelled elements in the syntax of the array attribute.

@@ -22,7 +22,8 @@ func cancelCommand(t *terminal) *command {
 		name: "cancel", arguments: " [ID...]", flags: flags,
 		synopsis: "Cancel gangs",
 		text: "Removes gangs from the queue or stops their processes. Does not wait for the\n" +
-			"processes to exit. An ID may be a prefix that matches one gang, or one active gang.\n" +
+			"processes to exit. An ID may be the name of one active gang, or else a prefix that\n" +
+			"matches one gang, or one active gang.\n" +
 			"Without IDs, cancels the active gangs that match all filters.",
 		action: func(ctx context.Context, args []string) int {
 			if err := checkTargets(args, *filter, *all); err != nil {
@@ -38,7 +39,7 @@ func cancelCommand(t *terminal) *command {
 				}
 			}
 			filter.State = cmp.Or(filter.State, client.AnyActive)
-			gangs, err := selectGangs(ctx, c, args, *filter)
+			gangs, err := t.selectGangs(ctx, c, args, *filter, toChange)
 			switch {
 			case err != nil:
 				return t.failQuery(ctx, err)

@@ -101,7 +101,7 @@ func (c *command) predictRemote(list func(ctx context.Context, c *client.Client,
 }
 
 func completeGangs(ctx context.Context, c *client.Client, prefix string) (ids []string) {
-	list, _ := c.Gangs(ctx, client.GangFilter{Prefix: prefix, Limit: maxCompletions})
+	list, _ := c.Gangs(ctx, client.GangFilter{Prefix: prefix, Limit: maxCompletions, SkipArchive: true})
 	for _, g := range list.Gangs {
 		ids = append(ids, g.ID)
 	}

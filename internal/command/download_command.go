@@ -40,12 +40,13 @@ func downloadCommand(t *terminal) *command {
 }
 
 func downloadByID(ctx context.Context, c *client.Client, prefix, path string) error {
-	if a, err := findArray(ctx, c, prefix); err != nil {
+	found, err := lookup(ctx, c, prefix, toRead)
+	if err != nil {
 		return err
-	} else if a != nil {
-		return downloadArray(ctx, c, *a, path)
+	} else if found.array != nil {
+		return downloadArray(ctx, c, *found.array, path)
 	}
-	id, err := resolve(ctx, c, prefix)
+	id, err := found.gang()
 	if err != nil {
 		return err
 	}

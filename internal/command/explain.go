@@ -31,13 +31,15 @@ func explainCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			if shown, err := t.showArray(ctx, c, args[0], *asJSON); err != nil {
+			found, err := lookup(ctx, c, args[0], toRead)
+			if err != nil {
 				return t.fail(ctx, err)
-			} else if shown {
+			} else if found.array != nil {
+				t.showArray(found.array, *asJSON)
 				return exitOK
 			}
 			var o client.Explanation
-			id, err := resolve(ctx, c, args[0])
+			id, err := found.gang()
 			if err == nil {
 				o, err = c.Explain(ctx, id)
 			}

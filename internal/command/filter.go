@@ -39,6 +39,12 @@ func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 	filterFlag(flags, &f.Array, "array", "Select the elements of the `ARRAY` with this full ID.")
 	filterFlag(flags, &f.Prefix, "prefix", "Select gangs whose ID starts with `TEXT`.")
 	filterFlag(flags, &f.Code, "code", "Select gangs that wait with this `CODE`, such as quota or held.")
+	filterFlag(flags, &f.Submitter, "submitter", "Select the gangs that `SUBMITTER` submitted.")
+	flags.Func("label", "Select gangs with the label `KEY=VALUE`. May be repeated.", func(text string) error {
+		key, value, _ := strings.Cut(text, "=")
+		f.Labels = f.Labels.And(key, value)
+		return labelFlag{}.Set(text)
+	})
 	flags.Func("since", "Select gangs accepted since `TIME`: an age such as 2h or 7d, a UTC date, or an RFC 3339 time.", t.pastTime(&f.Since))
 	flags.Func("until", "Select gangs accepted before `TIME`.", t.pastTime(&f.Until))
 	return f
@@ -73,10 +79,14 @@ func checkTargets(ids []string, filter client.GangFilter, all bool) error {
 	return nil
 }
 
-func collectGangs(ctx context.Context, c *client.Client, filter client.GangFilter) ([]client.Gang, error) {
+// collectGangs returns the gangs of all pages. It warns if the archive was not fully listed.
+func (t *terminal) collectGangs(ctx context.Context, c *client.Client, filter client.GangFilter) ([]client.Gang, error) {
 	gangs := []client.Gang{}
 	for g, err := range c.AllGangs(ctx, filter) {
-		if err != nil {
+		if why, ok := errors.AsType[client.Incomplete](err); ok {
+			t.warnIncomplete(why)
+			break
+		} else if err != nil {
 			return nil, err
 		}
 		gangs = append(gangs, g)
@@ -85,17 +95,17 @@ func collectGangs(ctx context.Context, c *client.Client, filter client.GangFilte
 }
 
 // selectGangs returns the gangs with the ID prefixes or, without any, those that match the filter.
-func selectGangs(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter) ([]client.Gang, error) {
+func (t *terminal) selectGangs(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter, purpose intent) ([]client.Gang, error) {
 	if len(prefixes) == 0 {
 		filter.Sort = client.SortNewest // later submissions cannot extend the list
-		gangs, err := collectGangs(ctx, c, filter)
+		gangs, err := t.collectGangs(ctx, c, filter)
 		slices.Reverse(gangs)
 		return gangs, err
 	}
 	var gangs []client.Gang
 	seen := make(map[string]bool)
 	for _, prefix := range prefixes {
-		named, err := gangsNamed(ctx, c, prefix)
+		named, err := gangsNamed(ctx, c, prefix, purpose)
 		if err != nil {
 			return nil, err
 		}

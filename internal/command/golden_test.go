@@ -86,7 +86,7 @@ func TestQuestions(t *testing.T) {
 		"status-queued":        "status lake-0a1b2",
 		"status-succeeded":     "status hill-7v7v7v7v",
 		"status-failed":        "status dune",
-		"status-ambiguous":     "status lake",
+		"status-ambiguous":     "status lak",
 		"status-unknown":       "status moon",
 		"status-json":          "status -json lake-0a1bv",
 		"status-two":           "status sea lake",

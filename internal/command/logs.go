@@ -51,7 +51,7 @@ func logsCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			id, err := resolve(ctx, c, args[0])
+			id, err := resolveFor(ctx, c, args[0], toRead)
 			if err == nil && o.failure {
 				err = t.printFailure(ctx, c, id, o)
 			} else if err == nil {

@@ -56,10 +56,14 @@ func overcome(g client.Gang) bool {
 }
 
 func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string, asJSON bool) error {
-	if shown, err := t.showArray(ctx, c, prefix, asJSON); shown || err != nil {
+	found, err := lookup(ctx, c, prefix, toRead)
+	if err != nil {
 		return err
+	} else if found.array != nil {
+		t.showArray(found.array, asJSON)
+		return nil
 	}
-	id, err := resolve(ctx, c, prefix)
+	id, err := found.gang()
 	if err != nil {
 		return err
 	}

@@ -1,11 +1,13 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -23,9 +25,10 @@ func statusCommand(t *terminal) *command {
 	return &command{
 		name: "status", arguments: " [ID]", flags: flags,
 		synopsis: "List gangs or show the status of one",
-		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs. Given an\n" +
-			"ID, shows that gang in detail. ID may be a prefix that matches one gang, or one\n" +
-			"active gang.",
+		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs, including\n" +
+			"archived ones. An array takes one line, except with -array, -quiet or -json.\n\n" +
+			"Given an ID, shows that gang or array in detail. ID may be a name, which means its\n" +
+			"newest gang, or else a prefix that matches one gang, or one active gang.",
 		action: func(ctx context.Context, args []string) int {
 			switch {
 			case len(args) > 1:
@@ -62,27 +65,58 @@ func (t *terminal) failQuery(ctx context.Context, err error) int {
 
 type listOptions struct{ asJSON, quiet, all bool }
 
-func (o listOptions) fetch(ctx context.Context, c *client.Client, filter client.GangFilter) (list client.Gangs, err error) {
-	// Earlier agents reject the sort parameter, so a complete list is sorted here.
-	queueOrder := filter.Sort == "" && filter.Cursor == "" && !o.asJSON
-	if o.all {
-		list.Gangs, err = collectGangs(ctx, c, filter)
-		list.Total = len(list.Gangs)
-	} else {
-		list, err = c.Gangs(ctx, filter)
-	}
-	if queueOrder && list.Next != "" {
-		filter.Sort = client.SortQueue
-		return c.Gangs(ctx, filter)
-	}
-	if queueOrder {
-		sortQueue(list.Gangs)
+// maxListPages bounds how far status searches the archive to fill one page.
+const maxListPages = 50
+
+// listPages follows short pages, up to a number of requests, until it has filter.Limit gangs.
+func listPages(ctx context.Context, c *client.Client, filter client.GangFilter, requests int) (client.Gangs, error) {
+	limit, whole := cmp.Or(filter.Limit, api.DefaultListLimit), filter.Cursor == ""
+	list, err := c.Gangs(ctx, filter)
+	for ; err == nil && list.Next != "" && len(list.Gangs) < limit && requests > 1; requests-- {
+		var page client.Gangs
+		filter.Cursor, filter.Limit = list.Next, limit-len(list.Gangs)
+		page, err = c.Gangs(ctx, filter)
+		list.Gangs, list.Next, list.Incomplete = append(list.Gangs, page.Gangs...), page.Next, cmp.Or(list.Incomplete, page.Incomplete)
+		list.Total, list.TotalIsMinimum = max(list.Total, len(list.Gangs)), !whole || list.Next != "" || list.Incomplete != ""
 	}
 	return list, err
 }
 
+func (t *terminal) fetchGangs(ctx context.Context, c *client.Client, filter client.GangFilter, o listOptions) (list client.Gangs, err error) {
+	queueOrder := filter.Sort == "" && filter.Cursor == "" && !o.asJSON
+	preferred := filter
+	if queueOrder && !o.all { // in queue order, gangs would move between the pages of -all
+		preferred.Sort = client.SortQueue
+	}
+	grouped := preferred
+	grouped.GroupArrays = !o.asJSON && !o.quiet && filter.Array == ""
+	// Earlier agents reject the group parameter, or also sort.
+	for _, f := range slices.Compact([]client.GangFilter{grouped, preferred, filter}) {
+		if o.all {
+			list.Gangs, err = t.collectGangs(ctx, c, f)
+			list.Total = len(list.Gangs)
+		} else {
+			list, err = listPages(ctx, c, f, maxListPages)
+		}
+		if !rejectsFilter(err) {
+			break
+		}
+	}
+	if queueOrder {
+		sortQueue(list.Gangs)
+	}
+	if list.Incomplete != "" {
+		t.warnIncomplete(list.Incomplete)
+	}
+	return list, err
+}
+
+func (t *terminal) warnIncomplete(why client.Incomplete) {
+	fmt.Fprintf(t.err, "Warning: older finished gangs may be missing, because %v\n", why)
+}
+
 func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter client.GangFilter, o listOptions) error {
-	list, err := o.fetch(ctx, c, filter)
+	list, err := t.fetchGangs(ctx, c, filter, o)
 	switch {
 	case err != nil:
 		return err
@@ -96,10 +130,16 @@ func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter clien
 	default:
 		t.printGangs(list.Gangs)
 	}
+	total := fmt.Sprintf(" of %d", list.Total)
+	if list.TotalIsMinimum && list.Total > len(list.Gangs) {
+		total = fmt.Sprintf(" of at least %d", list.Total)
+	} else if list.TotalIsMinimum {
+		total = ""
+	}
 	if list.Next != "" {
-		fmt.Fprintf(t.err, "\nShowing %d of %d gangs. Use -all, or -cursor %s for the next page.\n", len(list.Gangs), list.Total, list.Next)
+		fmt.Fprintf(t.err, "\nShowing %d%s gangs. Use -all, or -cursor %s for the next page.\n", len(list.Gangs), total, list.Next)
 	} else if list.Total > len(list.Gangs) {
-		fmt.Fprintf(t.err, "\nShowing %d of %d gangs.\n", len(list.Gangs), list.Total)
+		fmt.Fprintf(t.err, "\nShowing %d%s gangs.\n", len(list.Gangs), total)
 	}
 	return nil
 }
@@ -111,12 +151,30 @@ func (t *terminal) printGangs(gangs []client.Gang) {
 	}
 	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Age", "Reason"}}
 	for _, g := range gangs {
-		rows = append(rows, []string{
-			g.ID, g.Tier, g.Tenant, fmt.Sprint(g.Size()), stateText(g), stepText(g.Progress),
-			duration(t.now().Sub(millis(g.Accepted))), whyText(g),
-		})
+		id, state, step, why := g.ID, stateText(g), stepText(g.Progress), whyText(g)
+		if g.Array != nil && len(g.ArrayCounts) > 0 {
+			id, step = g.Array.ID, ""
+			state, why = arrayLine(g)
+		}
+		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, duration(t.now().Sub(millis(g.Accepted))), why})
 	}
 	fmt.Fprintln(t.out, t.fit(table(rows)))
+}
+
+// arrayLine describes an array that is listed as its first element.
+func arrayLine(g client.Gang) (state, why string) {
+	var elements []gang.Status
+	for state := range g.ArrayCounts {
+		elements = append(elements, gang.Status{Record: gang.Record{State: gang.State(state)}})
+	}
+	state = string(gang.ArrayState(elements))
+	why = fmt.Sprintf("array of %d: %s", g.Array.Size, countsText(client.Array{Counts: g.ArrayCounts}))
+	if state == string(client.Queued) && !g.State.Terminal() {
+		if state = stateText(g); g.Reason != "" {
+			why += "; " + g.Reason
+		}
+	}
+	return state, why
 }
 
 // sortQueue changes a list from client.SortActive to client.SortQueue.

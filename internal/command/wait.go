@@ -59,7 +59,7 @@ func waitCommand(t *terminal) *command {
 
 // waitFor follows one gang at a time, so that any number of them needs one connection.
 func (t *terminal) waitFor(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter, asJSON bool) int {
-	gangs, err := selectGangs(ctx, c, prefixes, filter)
+	gangs, err := t.selectGangs(ctx, c, prefixes, filter, toRead)
 	if err != nil {
 		return t.failQuery(ctx, err)
 	}

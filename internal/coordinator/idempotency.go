@@ -44,3 +44,13 @@ func (s submissions) replay(specs []gang.Spec) ([]*entry, error) {
 		return slices.Clone(earlier), nil
 	}
 }
+
+// Submitted returns the gangs in Consul with a gang.Submission.Key, in order of acceptance.
+func (v View) Submitted(key string) []gang.Status {
+	var out []gang.Status
+	reasons := v.core.engine.Explainer(v.core.now)
+	for _, g := range v.core.gangs.byKey[key] {
+		out = append(out, v.describe(g, true, reasons))
+	}
+	return out
+}

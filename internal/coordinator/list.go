@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -23,21 +24,35 @@ func (v View) List(want gang.Selection) Listing {
 		scan = slices.Backward(v.core.gangs.all())
 	}
 	var wait gang.WaitReason
+	var array listRow // its elements have consecutive Seqs
 	for _, g := range scan {
-		if !want.Takes(&g.rec) || !want.TakesModel(g.spec) || want.Code != "" && v.describeInto(g, false, reasons, &wait).Code != want.Code {
+		if !want.Takes(&g.rec) || !want.TakesSpec(g.spec) || want.Code != "" && v.describeInto(g, false, reasons, &wait).Code != want.Code {
 			continue
 		}
 		position := 0
 		if want.Order == gang.QueueOrder {
 			position = reasons.Position(g.rec.ID)
 		}
-		found.add(g, want.Order.Cursor(&g.rec, position))
+		row := listRow{gang: g, key: want.Order.Cursor(&g.rec, position)}
+		if array.gang != nil && (g.rec.Array == nil || g.rec.Array.ID != array.gang.rec.Array.ID) {
+			found.add(array)
+			array = listRow{}
+		}
+		if want.GroupArrays && g.rec.Array != nil {
+			array.include(row)
+		} else {
+			found.add(row)
+		}
+	}
+	if array.gang != nil {
+		found.add(array)
 	}
 	found.trim()
 	out := Listing{make([]gang.Status, len(found.rows)), found.total}
 	waits := make([]gang.WaitReason, len(found.rows))
 	for i, row := range found.rows {
 		out.Gangs[i] = v.describeInto(row.gang, false, reasons, &waits[i])
+		out.Gangs[i].Elements = row.elements
 	}
 	return out
 }
@@ -66,14 +81,25 @@ type listPage struct {
 type listRow struct {
 	gang *entry
 	key  gang.Cursor
+	// elements is set in the row of an array.
+	elements []gang.ElementState
 }
 
-func (p *listPage) add(g *entry, key gang.Cursor) {
+// include adds an element to the row of its array, which sorts like its first element.
+func (r *listRow) include(element listRow) {
+	if r.gang == nil || element.key.Compare(r.key) < 0 {
+		r.gang, r.key = element.gang, element.key
+	}
+	r.elements = append(r.elements, gang.ElementState{Seq: element.gang.rec.Seq, State: element.gang.rec.State})
+}
+
+func (p *listPage) add(row listRow) {
 	p.total++
+	key := row.key
 	if p.after != nil && key.Compare(*p.after) <= 0 || p.before != nil && key.Compare(*p.before) >= 0 {
 		return
 	}
-	if p.rows = append(p.rows, listRow{g, key}); len(p.rows)/2 > p.limit {
+	if p.rows = append(p.rows, row); len(p.rows)/2 > p.limit {
 		p.trim()
 	}
 }
@@ -83,4 +109,15 @@ func (p *listPage) trim() {
 	if len(p.rows) > p.limit {
 		p.rows, p.before = p.rows[:p.limit], new(p.rows[p.limit].key)
 	}
+}
+
+// EndHours returns the hours in which the finished gangs in Consul ended.
+func (v View) EndHours() []time.Time {
+	hours := make(gang.HourSet)
+	for _, g := range v.core.gangs.all() {
+		if g.rec.State.Terminal() {
+			hours.Add(g.rec.Times.Ended)
+		}
+	}
+	return hours.Sorted()
 }

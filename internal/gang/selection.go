@@ -16,8 +16,11 @@ type Selection struct {
 	Prefix, Name string
 	Array        ID
 	// Model is NAME, or NAME@ and the start of a version.
-	Model string
-	Code  Code
+	Model     string
+	Code      Code
+	Submitter string
+	// Labels must all be present, with these values.
+	Labels map[string]string
 	// Since (inclusive) and Until (exclusive) bound the acceptance, in Unix milliseconds.
 	Since, Until int64
 
@@ -26,25 +29,29 @@ type Selection struct {
 	After *Cursor
 	// Limit is the page size. All matches are counted.
 	Limit int
+	// GroupArrays lists an array as one row: its first matching element, with Status.Elements.
+	GroupArrays bool
 }
 
-// Takes applies the filters that a record can answer: all but Model and Code.
+// Takes applies the filters that a record can answer: all but Model, Submitter, Labels and Code.
 func (s *Selection) Takes(r *Record) bool {
 	matches := func(want, have string) bool { return want == "" || want == have }
-	id := string(r.ID)
-	if r.Array != nil {
-		id = string(r.Array.ID)
-	}
 	return (len(s.States) == 0 || slices.Contains(s.States, r.State)) &&
 		matches(s.Tenant, r.Tenant) && matches(s.Tier, r.Tier) && matches(s.Template, r.Template) &&
 		(s.Array == "" || r.Array != nil && r.Array.ID == s.Array) &&
-		strings.HasPrefix(string(r.ID), s.Prefix) && matches(s.Name, id[:max(0, len(id)-UniqueLen-1)]) &&
+		strings.HasPrefix(string(r.ID), s.Prefix) && matches(s.Name, r.Name()) &&
 		r.Accepted >= s.Since && (s.Until == 0 || r.Accepted < s.Until)
 }
 
-// TakesModel applies the Model filter.
-func (s *Selection) TakesModel(spec *Spec) bool {
-	return s.Model == "" || ModelName(spec.Model) == ModelName(s.Model) && strings.HasPrefix(spec.Model, s.Model)
+// TakesSpec applies the filters on the specification.
+func (s *Selection) TakesSpec(spec *Spec) bool {
+	for key, want := range s.Labels {
+		if have, set := spec.Labels[key]; !set || have != want {
+			return false
+		}
+	}
+	return (s.Submitter == "" || s.Submitter == spec.Submitter) &&
+		(s.Model == "" || ModelName(spec.Model) == ModelName(s.Model) && strings.HasPrefix(spec.Model, s.Model))
 }
 
 // ListOrder sorts a list. The zero value means ActiveFirst.

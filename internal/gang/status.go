@@ -67,6 +67,8 @@ type Status struct {
 	Dependencies []DependencyStatus `json:"dependencies,omitempty"`
 	// AvoidNames are the names of the nodes of Avoid, in the same order.
 	AvoidNames []string `json:"avoid_names,omitempty"`
+	// Elements are the matching elements of its array, in a list with Selection.GroupArrays.
+	Elements []ElementState `json:"-"`
 }
 
 // SetWait records why the gang is pending.

@@ -19,12 +19,20 @@ type Selection struct {
 	// Oldest first, or else the newest.
 	Oldest bool
 	Limit  int
+	// Status is empty for any.
+	Status Status
 }
 
 // Page is a part of a list.
 type Page struct {
 	Videos []View
 	More   bool
+	// AfterSeq is the Seq of the video that the page follows, or 0.
+	AfterSeq uint64
+	// Last is set if the next page follows another video than the last of Videos.
+	Last ID
+	// ArchiveUnavailable and Indexing say why archived videos may be missing.
+	ArchiveUnavailable, Indexing bool
 }
 
 // View returns a video that was not deleted.
@@ -60,8 +68,11 @@ func (d *Desk) List(want Selection) (Page, error) {
 		}
 	}
 	var page Page
+	if want.After != "" {
+		page.AfterSeq = from
+	}
 	walk(from, func(_ uint64, v *entry) bool {
-		if v.rec.Deleted || v.rec.ID == want.After {
+		if v.rec.Deleted || v.rec.ID == want.After || want.Status != "" && v.rec.Status() != want.Status {
 			return true
 		}
 		if page.More = len(page.Videos) >= want.Limit; !page.More {

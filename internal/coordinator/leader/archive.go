@@ -40,6 +40,8 @@ type noArchive struct{}
 
 func (noArchive) Keep(context.Context, gang.Status) error { return nil }
 
+func (noArchive) Submitted(context.Context, string) ([]gang.ID, error) { return nil, nil }
+
 func (noArchive) Redact(context.Context, gang.ID) error { return nil }
 
 func (noArchive) Find(_ context.Context, id gang.ID) (gang.Status, error) {

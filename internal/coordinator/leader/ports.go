@@ -90,6 +90,8 @@ type Archive interface {
 	// Find returns a gang, or an array's tenant and indexes with the ID of its first element;
 	// its error wraps gang.ErrNotFound where there is none.
 	Find(ctx context.Context, id gang.ID) (gang.Status, error)
+	// Submitted returns the recently ended gangs with a gang.Submission.Key; of an array, the first.
+	Submitted(ctx context.Context, key string) ([]gang.ID, error)
 	// Redact removes a gang's parameters, inputs and messages, if it is archived.
 	Redact(ctx context.Context, id gang.ID) error
 	// Expire removes some of those that ended before a time, and says whether there

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -17,16 +16,23 @@ type Archive struct {
 	Store *blob.Store
 	// Results says whether the results of a gang are removed with it.
 	Results bool
+
+	indexed indexState
 }
 
 func (a *Archive) shelf() shelf { return shelf{a.Store, "ended"} }
 
 // Keep writes a gang that has ended, and returns once that is durable. It may be called again.
 func (a *Archive) Keep(ctx context.Context, g gang.Status) error {
-	err := a.shelf().keep(ctx, string(g.ID), g.Times.Ended, g)
-	if err == nil && g.Array != nil && g.Spec != nil && slices.Index(g.Spec.Indexes(), g.Array.Index) == 0 {
+	conflict, err := a.shelf().keep(ctx, string(g.ID), g.Times.Ended, g)
+	if err == nil && leadsArray(&g) {
 		header := gang.Status{Record: gang.Record{ID: g.ID, Tenant: g.Tenant, Array: g.Array}, Spec: &gang.Spec{Array: g.Spec.Array}}
-		err = a.shelf().keep(ctx, string(g.Array.ID), g.Times.Ended, header)
+		_, err = a.shelf().keep(ctx, string(g.Array.ID), g.Times.Ended, header)
+	}
+	if err == nil && conflict {
+		err = a.indexStored(ctx, string(g.ID))
+	} else if err == nil {
+		err = a.index(ctx, &g)
 	}
 	if err != nil {
 		return fmt.Errorf("archive gang %s: %w", g.ID, err)
@@ -61,7 +67,7 @@ func (a *Archive) Redact(ctx context.Context, id gang.ID) error {
 	if err := a.Store.Replace(ctx, a.shelf().record(string(id)), gang.Encode(g), "application/json"); err != nil {
 		return err
 	}
-	return a.Keep(ctx, g) // restores the index entry if the gang expired meanwhile
+	return a.Keep(ctx, g) // restores its other keys if the gang expired meanwhile
 }
 
 // Expire removes gangs that ended before a time, the oldest first, and says whether
@@ -87,7 +93,14 @@ func (a *Archive) Expire(ctx context.Context, before time.Time, lives func(gang.
 
 // remove takes the key of the hour last: a removal that is cut short is found again.
 func (a *Archive) remove(ctx context.Context, id gang.ID, hour string) error {
+	g, err := a.stored(ctx, string(id))
+	if err != nil {
+		return err
+	}
 	keys := []string{a.shelf().record(string(id)), hour}
+	if g != nil {
+		keys = append(a.gangKeys(g), keys...)
+	}
 	// What was made for a video goes when that does.
 	if _, is := video.OfGang(id); a.Results && !is {
 		results, err := a.Store.Keys(ctx, gang.ResultPrefix(id))

@@ -1,8 +1,12 @@
 // Package archive stores finished gangs and videos in the blob store after they leave
-// Consul.
+// Consul, and indexes them for lists and idempotency keys.
 //
-//	ended/../ID.json   the gang, as the API showed it last
-//	ended-in/HOUR/ID   that it ended in an hour (UTC), by which it is found when its
-//	                   time is over
-//	ended-videos..     the same of videos: their records, as Consul had them last
+//	ended/../ID.json           the gang, as the API showed it last
+//	ended-in/HOUR/ID           the UTC hour of its end, by which it expires
+//	index/ended/SCOPE/../ENTRY an empty object in each list that contains the gang
+//	index/ended/progress.json  the hours that may hold gangs without index entries
+//	index/keys/DAY/../KEY.ID   the gangs of an idempotency key
+//	index/deleted/DAY/../ID..  videos that were deleted from the archive
+//
+// Videos have the same layout, with ended-videos in place of ended.
 package archive

@@ -40,16 +40,17 @@ func (s shelf) hour(id string, endedMillis int64) string {
 }
 
 // keep writes a record, and returns once that is durable. One that is there already stands: the
-// caller may not have learnt of it, or Consul was set back.
-func (s shelf) keep(ctx context.Context, id string, endedMillis int64, record any) error {
+// caller may not have learnt of it, or Consul was set back. If that one differs, conflict is true.
+func (s shelf) keep(ctx context.Context, id string, endedMillis int64, record any) (conflict bool, _ error) {
 	// The hour first, so that nothing is there that none names.
 	if err := s.store.Publish(ctx, s.hour(id, endedMillis), struct{}{}); err != nil {
-		return err
+		return false, err
 	}
-	if err := s.store.Publish(ctx, s.record(id), record); err != nil && !errors.Is(err, blob.ErrAlreadyPublished) {
-		return err
+	err := s.store.Publish(ctx, s.record(id), record)
+	if errors.Is(err, blob.ErrAlreadyPublished) {
+		return true, nil
 	}
-	return nil
+	return false, err
 }
 
 // expire has some removed that ended before a time, the oldest first, and says whether there may be

@@ -17,7 +17,7 @@ func TestRecordsThatStayDoNotHideLaterOnes(t *testing.T) {
 	}
 	defer store.Close()
 	s := shelf{store, "ended"}
-	if err := s.keep(t.Context(), "unused", 0, struct{}{}); err != nil {
+	if _, err := s.keep(t.Context(), "unused", 0, struct{}{}); err != nil {
 		t.Fatal(err)
 	}
 	for i := range expireAtOnce {

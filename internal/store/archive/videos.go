@@ -15,13 +15,21 @@ import (
 // Videos is the archive of a cluster's videos.
 type Videos struct {
 	Store *blob.Store
+
+	indexed indexState
 }
 
 func (v *Videos) shelf() shelf { return shelf{v.Store, "ended-videos"} }
 
 // Keep writes a video that has ended, and returns once that is durable. It may be called again.
 func (v *Videos) Keep(ctx context.Context, r video.Record) error {
-	if err := v.shelf().keep(ctx, string(r.ID), r.Ended, r); err != nil {
+	conflict, err := v.shelf().keep(ctx, string(r.ID), r.Ended, r)
+	if err == nil && conflict {
+		err = v.indexStored(ctx, string(r.ID))
+	} else if err == nil {
+		err = v.Store.Mark(ctx, v.videoKeys(&r)...)
+	}
+	if err != nil {
 		return fmt.Errorf("archive video %s: %w", r.ID, err)
 	}
 	return nil
@@ -61,7 +69,10 @@ func (v *Videos) Expire(ctx context.Context, before time.Time) (more bool, err e
 
 // remove takes the key of the hour last: a removal that is cut short is found again.
 func (v *Videos) remove(ctx context.Context, id video.ID, hour string) error {
-	var files []string
+	files, err := v.storedKeys(ctx, string(id))
+	if err != nil {
+		return err
+	}
 	for _, prefix := range []string{gang.ResultPrefix(id.GangID()), video.InputPrefix(id)} {
 		found, err := v.Store.Keys(ctx, prefix)
 		if err != nil {

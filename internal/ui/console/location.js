@@ -21,6 +21,6 @@ export const refresh = () => dispatchEvent(new Event("refresh"));
 
 /** Changes filters, and returns to the first page of results unless one is given. @param {Record<string, string>} changes */
 export function setParameters(changes) {
-  history.replaceState(null, "", location.pathname + queryString({ ...parameters(), page: "", ...changes }));
+  history.replaceState(null, "", location.pathname + queryString({ ...parameters(), page: "", cursor: "", ...changes }));
   refresh();
 }

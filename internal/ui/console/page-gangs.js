@@ -3,6 +3,7 @@ import { get } from "./api.js";
 import { h, render } from "./dom.js";
 import { count, number, words } from "./format.js";
 import { parameters } from "./location.js";
+import { fetchHistory, historyTable } from "./page-history.js";
 import { choice, code, empty, gangBadge, gangLink, heading, link, menu, muted, pager, progress, relative, searchBox, table, tabs } from "./widgets.js";
 
 /** @returns {Page} */
@@ -11,26 +12,33 @@ export function gangsPage() {
   return {
     element,
     async update(summary, signal) {
-      const phase = choice("phase", ["", "pending", "placed", "finished"]);
+      const phase = choice("phase", ["", "pending", "placed", "finished", "history"]);
+      if (phase === "history") {
+        const history = await fetchHistory(signal);
+        render(element, heading("Gangs"), h("section", { class: "card" }, filters(summary, phase), historyTable(history, summary)));
+        return;
+      }
       /** @type {API.GangPage} */
       const list = await get("/v1/console/gangs", signal, { ...parameters(), phase });
       render(element, heading("Gangs", muted(count(list.total, "gang"))), h("section", { class: "card" },
-        filters(summary), gangTable(list.gangs, phase, summary) ?? noGangs(phase), pager(list.page, list.page_size, list.total)));
+        filters(summary, phase), gangTable(list.gangs, phase, summary) ?? noGangs(phase), pager(list.page, list.page_size, list.total)));
     },
   };
 }
 
-/** @param {API.Summary} summary */
-function filters({ gangs, shares, tenant }) {
+/** @param {API.Summary} summary @param {string} phase */
+function filters({ gangs, shares, tenant }, phase) {
   /** @param {string} label @param {number} n */
   const counted = (label, n) => [label, " ", muted(number(n))];
   return h("header", {},
-    tabs("phase", { "": "All", pending: counted("Queued", gangs.pending), placed: counted("Running", gangs.placed), finished: counted("Finished", gangs.finished) }),
+    tabs("phase", {
+      "": "All", pending: counted("Queued", gangs.pending), placed: counted("Running", gangs.placed), finished: counted("Finished", gangs.finished), history: "History",
+    }),
     h("div", { class: "row" },
-      searchBox("ID, model, template or state"),
+      searchBox(phase === "history" ? "Start of the ID, or label=value" : "ID, model, template or state"),
       !tenant && menu("tenant", "All tenants", shares.tenants.map((t) => t.name)),
       menu("tier", "All tiers", shares.tiers.map((t) => t.name)),
-      menu("code", "All reasons", Object.keys(gangs.reasons), words)));
+      phase !== "history" && menu("code", "All reasons", Object.keys(gangs.reasons), words)));
 }
 
 /** @param {API.GangRow[]} gangs @param {string} phase @param {API.Summary} summary */
@@ -55,8 +63,7 @@ function gangTable(gangs, phase, summary) {
 function noGangs(phase) {
   const { search, tenant, tier, code: reason } = parameters();
   if (search || tenant || tier || reason) {
-    const looksLikeID = /^[a-z0-9-]+-[a-z0-9]{8}$/.test(search ?? "");
-    return empty("No gangs match", link("Clear the filters", ["gangs"], { phase }), looksLikeID && [", or look for ", gangLink(search), " in the archive"]);
+    return empty("No gangs match", link("Clear the filters", ["gangs"], { phase }), ", or ", link("search the history", ["gangs"], { phase: "history", search, tenant, tier }));
   }
   return empty(phase === "pending" ? "The queue is empty" : "No gangs", "Submit one with ", code("gangd submit FILE"), ".");
 }

@@ -32,6 +32,7 @@ declare namespace API {
   interface GangBase { id: string; state: string; tenant: string; tier: string; gpus: number; held?: boolean; position?: number; code?: string; reason?: string }
   interface GangRow extends GangBase { model?: string; since_ms: number; starts_ms?: number; step?: number; steps?: number }
   interface GangPage { gangs: GangRow[]; page: number; page_size: number; total: number }
+  interface History { gangs: (Gang & { array_counts?: Record<string, number> })[]; next?: string; incomplete?: string }
   interface Gang extends GangBase {
     tmpl: string; accepted: number; attempt?: number; gpu_ms?: number; why?: string; checkpoint_error?: string; checkpoint_warning?: string;
     waiting?: number; starts?: number; ends?: number;

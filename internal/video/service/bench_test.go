@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -26,6 +27,9 @@ import (
 // they are told; but for the blob store, which is a real one. A gang runs for a second, and makes a
 // file in which its prompt is written.
 type bench struct {
+	// indexed, if set, replaces the bench's own archive.
+	indexed *archive.Videos
+
 	t     *testing.T
 	blobs *blob.Store
 	log   bytes.Buffer
@@ -108,10 +112,14 @@ func (b *bench) elect() (*Studio, *benchTerm) {
 	defer b.mu.Unlock()
 	b.terms++
 	b.held = &benchTerm{b, gang.Fence{Epoch: 1, Index: b.terms}, make(chan struct{})}
-	b.studio = New(Config{
+	cfg := Config{
 		Desk: b.desk, Catalog: catalog, Records: b, Gangs: b, Review: b, Editor: b, Mailer: b, Archive: b, Blobs: b.blobs,
 		Log: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: b}),
-	})
+	}
+	if b.indexed != nil {
+		cfg.Archive, cfg.Index = b.indexed, b.indexed
+	}
+	b.studio = New(cfg)
 	return b.studio, b.held
 }
 

@@ -97,7 +97,7 @@ func (s *Studio) archivedUnder(ctx context.Context, r *video.Record) (v video.Vi
 	before, err := s.archived(ctx, r.ID)
 	switch {
 	case errors.Is(err, video.ErrNotFound):
-		return v, false, nil
+		return v, false, s.checkNotDeleted(ctx, r.ID)
 	case err != nil:
 		return v, false, fmt.Errorf("look up the idempotency key: %w", err)
 	case before.Sum != r.Sum:
@@ -185,6 +185,11 @@ func (s *Studio) Delete(ctx context.Context, id video.ID) error {
 	if err := s.cfg.Gangs.Redact(ctx, id.GangID()); err != nil {
 		return err
 	}
+	if s.cfg.Index != nil {
+		if err := s.cfg.Index.MarkDeleted(ctx, &r); err != nil {
+			return err
+		}
+	}
 	return s.cfg.Archive.Remove(ctx, &r)
 }
 
@@ -202,24 +207,6 @@ func (s *Studio) Video(ctx context.Context, id video.ID) (video.View, error) {
 		v.Step, v.Steps = v.StepsDone, v.StepsTotal
 	}
 	return v, err
-}
-
-// List returns a page, of what Consul has. It may follow a video that has been archived since.
-func (s *Studio) List(ctx context.Context, want video.Selection) (video.Page, error) {
-	list := func(d *video.Desk) (video.Page, error) { return d.List(want) }
-	page, err := read(ctx, s, list)
-	if !errors.Is(err, video.ErrNotFound) {
-		return page, err
-	}
-	last, err := s.archived(ctx, want.After)
-	if err == nil && want.Tenant != "" && last.Tenant != want.Tenant {
-		err = video.ErrNotFound
-	}
-	if err != nil {
-		return page, err
-	}
-	want.AfterSeq = last.Seq
-	return read(ctx, s, list)
 }
 
 // Usage returns a tenant's statement.

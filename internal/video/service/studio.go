@@ -47,6 +47,7 @@ type Config struct {
 	Editor  Editor
 	Mailer  Mailer
 	Archive Archive
+	Index   Index // optional
 	Blobs   *blob.Store
 	Log     hclog.Logger
 	Metrics *Metrics

@@ -1,0 +1,78 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/coordinator/leader"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/internal/store/archive"
+)
+
+const (
+	// indexInterval is how often an idle indexer saves its progress. The next leader checks the
+	// records that were archived since.
+	indexInterval = time.Minute
+	indexRetry    = 10 * time.Second
+	// indexStartRetry is the pause while the leader or its video service is still starting.
+	indexStartRetry = 100 * time.Millisecond
+)
+
+// historyPort implements api.History.
+type historyPort struct {
+	*archive.Archive
+	loop *leader.Loop
+}
+
+// Replay implements api.History.
+func (p historyPort) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+	return p.loop.Replay(ctx, specs)
+}
+
+// addIndexers maintains the archive's index during each term.
+func (a *agent) addIndexers(loop *leader.LoopConfig, log hclog.Logger) {
+	others := loop.Beside
+	loop.Beside = func(ctx context.Context, held leader.Term) {
+		var running sync.WaitGroup
+		defer running.Wait()
+		running.Go(func() {
+			runIndexer(ctx, (&archive.Archive{Store: a.blobs}).Indexer(), a.loop.EndHours, log.With("of", "gangs"))
+		})
+		if a.videos != nil {
+			running.Go(func() {
+				runIndexer(ctx, (&archive.Videos{Store: a.blobs}).Indexer(), a.videos.EndHours, log.With("of", "videos"))
+			})
+		}
+		if others != nil {
+			others(ctx, held)
+		}
+	}
+}
+
+func runIndexer(ctx context.Context, indexer *archive.Indexer, inConsul func(context.Context) ([]time.Time, error), log hclog.Logger) {
+	var logged time.Time
+	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; {
+		before := indexer.Backlog()
+		switch err := indexer.Step(ctx, inConsul); {
+		case ctx.Err() != nil, errors.Is(err, gang.ErrNotLeading):
+			pause = indexStartRetry
+		case err != nil:
+			log.Warn("failed to index the archive; will retry", "error", err)
+			pause = indexRetry
+		case indexer.Backlog() > 0:
+			if pause = 0; time.Since(logged) > indexInterval {
+				log.Info("indexing the archive", "hours_left", indexer.Backlog())
+				logged = time.Now()
+			}
+		default:
+			if pause = indexInterval; before > 0 {
+				log.Info("indexed the archive")
+			}
+		}
+	}
+}

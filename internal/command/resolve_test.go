@@ -1,0 +1,135 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gangd/gangd/internal/api"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/archive"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// archivedWorld is a world with a real archive.
+type archivedWorld struct {
+	*world
+	archive  *archive.Archive
+	archived world
+	down     bool
+	// released rejects the parameters that release 2957c51d does not know.
+	released bool
+}
+
+func (w *archivedWorld) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
+	if g, err := w.archived.Gang(ctx, id); err == nil {
+		return g, nil
+	}
+	return w.world.Gang(ctx, id)
+}
+
+func (w *archivedWorld) Gangs(_ context.Context, want gang.Selection) ([]gang.Status, int, error) {
+	all := slices.DeleteFunc(slices.Clone(w.gangs), func(g gang.Status) bool {
+		return !want.Takes(&g.Record) || !want.TakesSpec(g.Spec) || want.After != nil && want.Order.Key(&g).Compare(*want.After) <= 0
+	})
+	slices.SortFunc(all, func(a, b gang.Status) int { return want.Order.Key(&a).Compare(want.Order.Key(&b)) })
+	return all[:min(len(all), want.Limit)], len(all), nil
+}
+
+func (w *archivedWorld) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (gang.ArchivePage, error) {
+	if w.down {
+		return gang.ArchivePage{}, errors.New("connection refused")
+	}
+	want.Limit = 1 // as short as the pages of a sparse filter
+	return w.archive.List(ctx, want, until)
+}
+
+func (*archivedWorld) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
+
+func (w *archivedWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.Status, error) {
+	elements := slices.DeleteFunc(slices.Clone(w.archived.gangs), func(g gang.Status) bool { return g.Array == nil || g.Array.ID != id })
+	if len(elements) == 0 {
+		return nil, gang.ErrNotFound
+	}
+	return elements, nil
+}
+
+func (*archivedWorld) ChangeArray(context.Context, gang.ID, gang.ArrayAction) error { return nil }
+
+func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
+	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { store.Close() })
+	w := &archivedWorld{world: new(world), archive: &archive.Archive{Store: store}}
+	err = w.archive.Indexer().Step(t.Context(), func(context.Context) ([]time.Time, error) { return nil, nil })
+	for i, line := range []string{
+		"eval-00000001 running", "train-00000001 failed", "train-00000002 succeeded", "eval-00000002 succeeded", "sweep-0-00000003 failed",
+		"sweep-1-00000003 cancelled", "sweep-2-00000003 cancelled", "train-big-00000004 running", "twin-00000005 queued", "twin-00000006 queued",
+		"train-00000001-00000007 queued",
+	} {
+		id, state, _ := strings.Cut(line, " ")
+		g := gang.Status{Spec: new(gang.Spec), Record: gang.Record{
+			ID: gang.ID(id), State: gang.State(state), Seq: uint64(epoch.UnixMicro()) + uint64(i), Accepted: after(0), Tenant: "acme", Tier: "production", GPUs: 1,
+		}}
+		if strings.HasPrefix(id, "sweep") {
+			g.Array = &gang.ArrayElement{ID: "sweep-00000003", Index: i - 4, Size: 3}
+		} else if strings.HasPrefix(id, "eval") {
+			g.Spec.Submitter, g.Spec.Labels = "alice", map[string]string{"run": "a,b", "state": state}
+		}
+		if g.State.Terminal() {
+			w.archived.gangs, err = append(w.archived.gangs, g), errors.Join(err, w.archive.Keep(t.Context(), g))
+		} else {
+			w.gangs = append(w.gangs, g)
+		}
+	}
+	s, apiErr := api.New(api.Options{Scheduler: w, Arrays: w, History: w, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	if err := errors.Join(err, apiErr); err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		if q := r.URL.Query(); w.released && (q.Has("group") || q.Has("archived")) {
+			r.URL.RawQuery = "unknown=1"
+		} else if w.released {
+			r.URL.RawQuery += "&archived=false"
+		}
+		s.Handler().ServeHTTP(out, r)
+	}))
+	t.Cleanup(server.Close)
+	return w, session{address: server.URL}
+}
+
+func TestLookup_Names(t *testing.T) {
+	_, s := startArchivedWorld(t)
+	compareSession(t, "names", s,
+		"cancel train", "cancel train -dry-run", "wait train", "cancel eval", "wait eval", "cancel twin", "hold twin",
+		"cancel train-b", "wait ev -timeout 10ms", "wait swe", "status sweep", "cancel train-00000001", "cancel nothing")
+}
+
+func TestStatus_ListsTheArchive(t *testing.T) {
+	_, s := startArchivedWorld(t)
+	compareSession(t, "history", s,
+		"status", "status -state finished -limit 2", "status -array sweep-00000003", "status -name sweep -quiet",
+		"status -submitter alice -label run=a,b", "status -label run=a,b -label state=succeeded -all", "status -label run")
+}
+
+func TestLookup_WithoutTheArchive(t *testing.T) {
+	w, s := startArchivedWorld(t)
+	w.down = true
+	compareSession(t, "history-outage", s, "status", "status -all -quiet", "cancel train-b", "cancel train-big", "wait sweep", "cancel -all -dry-run")
+}
+
+func TestLookup_WithAReleasedAgent(t *testing.T) {
+	w, s := startArchivedWorld(t)
+	w.released, w.gangs = true, append(w.gangs, w.archived.gangs[:2]...)
+	compareSession(t, "history-released", s, "status -quiet", "status -name train", "cancel train", "cancel twin", "cancel train-b")
+}

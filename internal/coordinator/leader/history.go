@@ -1,0 +1,94 @@
+package leader
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// keyLookupTimeout bounds how long a blob store outage delays a submission.
+const keyLookupTimeout = 2 * time.Second
+
+var errLeftConsul = errors.New("the submission is no longer in Consul")
+
+// Replay returns the gangs that an earlier submission with the same idempotency key created, or
+// nil if there was none. It reads Consul before the archive, so it cannot miss a gang that moves
+// meanwhile. If the archive is needed and unavailable, the error wraps gang.ErrKeyUnchecked.
+func (l *Loop) Replay(ctx context.Context, specs []gang.Spec) ([]gang.Status, error) {
+	sent := specs[0].Submission
+	live, err := ask(ctx, l, func(v coordinator.View) []gang.Status { return v.Submitted(sent.Key) })
+	if err != nil {
+		return nil, err
+	}
+	if len(live) == gang.CountGangs(specs) { // the core answers once they are durable
+		gangs, err := l.request(ctx, func(reply int) coordinator.Input {
+			return coordinator.SubmitRequest{Specs: specs, Reply: reply, Rejected: errLeftConsul}
+		})
+		if !errors.Is(err, errLeftConsul) && !errors.Is(err, gang.ErrTerminal) {
+			return gangs, err
+		}
+	}
+	if len(live) > 0 && live[0].Spec.Submission.Digest != sent.Digest {
+		return nil, gang.ErrKeyReused
+	}
+	ids, err := l.archivedUnder(ctx, sent.Key)
+	switch {
+	case err != nil && len(live) == 0:
+		return nil, fmt.Errorf("%w: %w: %w", gang.ErrKeyUnchecked, err, gang.ErrNotNow)
+	case err != nil:
+		return nil, fmt.Errorf("%w: the archive is unavailable: %w", gang.ErrNotNow, err)
+	case len(ids)+len(live) == 0:
+		return nil, nil
+	}
+	gangs, err := l.submitted(ctx, live, ids)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(gangs) > 0 && gangs[0].Spec.Submission.Digest != sent.Digest:
+		return nil, gang.ErrKeyReused
+	case len(gangs) != gang.CountGangs(specs):
+		return nil, fmt.Errorf("the submission was already accepted, and some of its gangs are no longer on record: %w", gang.ErrTerminal)
+	}
+	return gangs, nil
+}
+
+func (l *Loop) archivedUnder(ctx context.Context, key string) ([]gang.ID, error) {
+	ctx, cancel := context.WithTimeout(ctx, keyLookupTimeout)
+	defer cancel()
+	return l.cfg.Archive.Submitted(ctx, key)
+}
+
+// submitted returns the gangs of the latest submission among live and ids, in order of acceptance.
+// Earlier releases freed a key with its gangs, so there may be several submissions.
+func (l *Loop) submitted(ctx context.Context, live []gang.Status, ids []gang.ID) ([]gang.Status, error) {
+	archived, err := l.readArchive(ctx, ids)
+	gangs := slices.DeleteFunc(slices.Concat(live, archived), func(g gang.Status) bool { return g.Spec == nil || g.Spec.Submission == nil })
+	if err != nil || len(gangs) == 0 {
+		return nil, err
+	}
+	bySeq := func(a, b gang.Status) int { return cmp.Compare(a.Seq, b.Seq) }
+	nonce := slices.MaxFunc(gangs, bySeq).Spec.Submission.Nonce
+	gangs = slices.DeleteFunc(gangs, func(g gang.Status) bool { return g.Spec.Submission.Nonce != nonce })
+	var missing []gang.ID
+	seen := make(map[gang.ID]bool)
+	for _, g := range gangs {
+		if g.Array != nil && !seen[g.Array.ID] {
+			missing, seen[g.Array.ID] = append(missing, missingElements(g.Array.ID, g, gangs)...), true
+		}
+	}
+	elements, err := l.readArchive(ctx, missing)
+	gangs = append(gangs, elements...)
+	slices.SortStableFunc(gangs, bySeq)
+	return slices.CompactFunc(gangs, func(a, b gang.Status) bool { return a.ID == b.ID }), err
+}
+
+// EndHours returns the hours in which the finished gangs in Consul ended.
+func (l *Loop) EndHours(ctx context.Context) ([]time.Time, error) {
+	return ask(ctx, l, coordinator.View.EndHours)
+}

@@ -1,0 +1,113 @@
+package gang
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// ElementState is an element of an array that is listed as one row.
+type ElementState struct {
+	Seq   uint64
+	State State
+}
+
+// ArchivePage is a page of archived gangs.
+type ArchivePage struct {
+	Gangs []Status
+	// Next is where the search stopped. It is nil if no match follows the page.
+	Next *Cursor
+	// Indexing means that gangs which an earlier release archived may be missing.
+	Indexing bool
+}
+
+// Name returns an ID without its unique suffix.
+func (id ID) Name() string { return string(id[:max(0, len(id)-UniqueLen-1)]) }
+
+// Name returns the name in the gang's specification.
+func (r *Record) Name() string {
+	if r.Array != nil {
+		return r.Array.ID.Name()
+	}
+	return r.ID.Name()
+}
+
+// TakesFinished reports whether a finished gang can match.
+func (s *Selection) TakesFinished() bool {
+	return s.Code == "" && (len(s.States) == 0 || slices.ContainsFunc(s.States, State.Terminal))
+}
+
+// FinishedSeq returns the Seq of a cursor. It is 0 if c is nil or precedes all finished gangs.
+func (o ListOrder) FinishedSeq(c *Cursor) uint64 {
+	if c == nil || c.Section != o.Cursor(&Record{State: Succeeded}, 0).Section {
+		return 0
+	}
+	return uint64(max(c.Seq, -c.Seq))
+}
+
+// Key returns the sort key of a row.
+func (o ListOrder) Key(g *Status) Cursor { return o.Cursor(&g.Record, g.Position) }
+
+// End returns the cursor that continues a list behind a row, and behind all its Elements.
+func (o ListOrder) End(g *Status) Cursor {
+	end := o.Key(g)
+	if end.Position == 0 {
+		for _, e := range g.Elements {
+			end.Seq = max(end.Seq, o.Cursor(&Record{Seq: e.Seq, State: g.State}, 0).Seq)
+		}
+	}
+	return end
+}
+
+// Merge combines a page from Consul with a page from the archive that was read after it. A gang
+// enters the archive before it leaves Consul, so it is in at least one of them. added counts the
+// archived rows that the page from Consul lacks.
+func (o ListOrder) Merge(live []Status, archived ArchivePage) (rows []Status, added int) {
+	fresh := make(map[ID]*Status, len(archived.Gangs))
+	for i := range archived.Gangs {
+		fresh[archived.Gangs[i].rowID()] = &archived.Gangs[i]
+	}
+	rows = make([]Status, 0, len(live)+len(fresh))
+	for _, g := range live {
+		if twin := fresh[g.rowID()]; twin != nil {
+			delete(fresh, g.rowID())
+			g.Elements = slices.Concat(g.Elements, twin.Elements)
+			slices.SortStableFunc(g.Elements, func(a, b ElementState) int { return cmp.Compare(a.Seq, b.Seq) })
+			g.Elements = slices.CompactFunc(g.Elements, func(a, b ElementState) bool { return a.Seq == b.Seq })
+		} else if archived.Next != nil && o.Key(&g).Compare(*archived.Next) > 0 {
+			continue // archived gangs that were not searched yet may precede it
+		}
+		rows = append(rows, g)
+	}
+	for i := range archived.Gangs {
+		if g := &archived.Gangs[i]; fresh[g.rowID()] == g {
+			rows = append(rows, *g)
+		}
+	}
+	if len(fresh) > 0 && len(live) > 0 {
+		slices.SortStableFunc(rows, func(a, b Status) int { return o.Cursor(&a.Record, a.Position).Compare(o.Cursor(&b.Record, b.Position)) })
+	}
+	return rows, len(fresh)
+}
+
+func (s *Status) rowID() ID {
+	if len(s.Elements) > 0 {
+		return s.Array.ID
+	}
+	return s.ID
+}
+
+// HourSet collects the UTC hours of times in Unix milliseconds.
+type HourSet map[int64]bool
+
+// Add adds the hour of a time.
+func (h HourSet) Add(millis int64) { h[millis/time.Hour.Milliseconds()] = true }
+
+// Sorted returns the starts of the hours.
+func (h HourSet) Sorted() (hours []time.Time) {
+	for _, hour := range slices.Sorted(maps.Keys(h)) {
+		hours = append(hours, time.UnixMilli(hour*time.Hour.Milliseconds()).UTC())
+	}
+	return hours
+}

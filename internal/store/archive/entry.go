@@ -1,0 +1,115 @@
+package archive
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+)
+
+// entry is an index entry. It is stored as the key of an empty object, so a listing can filter
+// without reading records.
+type entry struct {
+	seq uint64
+	// accepted is in Unix milliseconds.
+	accepted int64
+	state    string
+	tags     signature
+	// array is the ID of the gang's array, if it has one.
+	array string
+	id    string
+}
+
+const (
+	// maxSeq is inverted in keys, so that object stores list the newest entries first.
+	maxSeq = 1<<56 - 1
+	// A Seq counts microseconds. A folder spans 3.2 days and a subfolder 9 minutes, which is
+	// 7,500 entries at 50,000 gangs an hour.
+	folderShift, subfolderShift = 38, 29
+)
+
+// position begins the keys of the entries with a Seq.
+func position(seq uint64) string {
+	inverted := maxSeq - min(seq, maxSeq)
+	return fmt.Sprintf("%05x/%07x/%014x", inverted>>folderShift, inverted>>subfolderShift, inverted)
+}
+
+// key is relative to a scope.
+func (e entry) key() string {
+	return fmt.Sprintf("%s.%x.%s.%x.%s.%s", position(e.seq), e.accepted, e.state, e.tags[:], e.array, e.id)
+}
+
+func parseEntry(key string) (e entry, ok bool) {
+	fields := strings.Split(path.Base(key), ".")
+	if len(fields) != 6 || len(fields[3]) != hex.EncodedLen(len(e.tags)) || len(fields[5]) < 2 {
+		return e, false
+	}
+	inverted, seqErr := strconv.ParseUint(fields[0], 16, 56)
+	accepted, acceptedErr := strconv.ParseInt(fields[1], 16, 64)
+	_, tagsErr := hex.Decode(e.tags[:], []byte(fields[3]))
+	e.seq, e.accepted, e.state, e.array, e.id = maxSeq-inverted, accepted, fields[2], fields[4], fields[5]
+	return e, seqErr == nil && acceptedErr == nil && tagsErr == nil
+}
+
+// signature is a Bloom filter of a record's attributes. A false match costs one read of the
+// record: 1 in 2,500 entries with five attributes, and 1 in 20 with 16 labels more.
+type signature [16]byte
+
+func (s *signature) add(attribute, value string) {
+	if value == "" {
+		return
+	}
+	sum := sha256.Sum256([]byte(attribute + "=" + value))
+	for _, bit := range sum[:4] {
+		s[bit%128/8] |= 1 << (bit % 8)
+	}
+}
+
+func (s *signature) contains(other *signature) bool {
+	for i := range s {
+		if s[i]&other[i] != other[i] {
+			return false
+		}
+	}
+	return true
+}
+
+// digest makes a key segment of any text.
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:12])
+}
+
+// A scope is a folder with the entries of one list.
+
+func (s shelf) indexFolder() string { return "index/" + s.name + "/" }
+
+// tenantScope has the records of all tenants if tenant is empty.
+func (s shelf) tenantScope(tenant string) string {
+	if tenant == "" {
+		return s.indexFolder() + "all/"
+	}
+	return s.indexFolder() + "tenant/" + digest(tenant) + "/"
+}
+
+// nameFolder has a scope for each tenant that has used the name.
+func (s shelf) nameFolder(name string) string {
+	sum := digest(name)
+	return s.indexFolder() + "name/" + sum[:2] + "/" + sum + "/"
+}
+
+func (s shelf) nameScope(name, tenant string) string {
+	return s.nameFolder(name) + digest(tenant) + "/"
+}
+
+// indexKeys returns the keys of an entry in all its scopes. name may be empty.
+func (s shelf) indexKeys(e entry, tenant, name string) []string {
+	key := e.key()
+	keys := []string{s.tenantScope("") + key, s.tenantScope(tenant) + key}
+	if name != "" {
+		keys = append(keys, s.nameScope(name, tenant)+key)
+	}
+	return keys
+}

@@ -1,0 +1,69 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (a *Archive) submissions() journal { return journal{a.Store, "index/keys/"} }
+
+// Indexer returns the indexer of the gangs for a new term.
+func (a *Archive) Indexer() *Indexer {
+	return &Indexer{shelf: a.shelf(), journal: a.submissions(), index: a.indexStored}
+}
+
+func (a *Archive) indexStored(ctx context.Context, id string) error {
+	g, err := a.stored(ctx, id)
+	if g == nil {
+		return err
+	}
+	return a.index(ctx, g)
+}
+
+// stored returns the archived gang with an ID, or nil if the ID has no readable gang.
+func (a *Archive) stored(ctx context.Context, id string) (*gang.Status, error) {
+	if _, err := gang.ParseID(id); err != nil {
+		return nil, nil
+	}
+	g := new(gang.Status)
+	switch err := a.Store.ReadManifest(ctx, a.shelf().record(id), g); {
+	case unreadable(err), err == nil && string(g.ID) != id: // the latter is an array's header
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return g, nil
+}
+
+// index writes the entries of an archived gang. An array's first element stands for the others
+// under the idempotency key.
+func (a *Archive) index(ctx context.Context, g *gang.Status) error {
+	keys, ended := a.gangKeys(g), time.UnixMilli(g.Times.Ended)
+	if j := a.submissions(); g.Spec != nil && g.Spec.Submission != nil && j.remembers(ended, time.Now()) && (g.Array == nil || leadsArray(g)) {
+		keys = append(keys, j.key(ended, g.Spec.Submission.Key, string(g.ID)))
+	}
+	return a.Store.Mark(ctx, keys...)
+}
+
+func leadsArray(g *gang.Status) bool {
+	return g.Array != nil && g.Spec != nil && slices.Index(g.Spec.Indexes(), g.Array.Index) == 0
+}
+
+// Submitted returns the archived gangs with a gang.Submission.Key that ended today or yesterday.
+// Of an array it returns only the first element. The gangs may have expired.
+func (a *Archive) Submitted(ctx context.Context, key string) (ids []gang.ID, _ error) {
+	values, err := a.submissions().find(ctx, time.Now(), key)
+	if err != nil {
+		return nil, fmt.Errorf("look up an idempotency key: %w", err)
+	}
+	for _, value := range values {
+		if id, err := gang.ParseID(value); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}

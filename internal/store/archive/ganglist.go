@@ -1,0 +1,138 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	// gangBudget bounds the index entries that one list of gangs examines.
+	gangBudget = 20_000
+	// maxNameScopes is the most tenants whose entries of one name are merged. A name that more
+	// tenants use is found by filtering the list of all gangs.
+	maxNameScopes = 32
+	// maxSeqLead is how far a Seq may be ahead of its gang's acceptance, after a clock was set back.
+	maxSeqLead = 10 * time.Minute
+)
+
+// tagsOf returns the signature of a filter's attributes. A gang's is that of the narrowest filter
+// that matches it.
+func tagsOf(want *gang.Selection) (s signature) {
+	s.add("tenant", want.Tenant)
+	s.add("tier", want.Tier)
+	s.add("template", want.Template)
+	s.add("model", gang.ModelName(want.Model))
+	s.add("submitter", want.Submitter)
+	for key, value := range want.Labels {
+		s.add("label", key+"="+value)
+	}
+	return s
+}
+
+// gangKeys returns the keys of a gang's index entries. Redact does not change them.
+func (a *Archive) gangKeys(g *gang.Status) []string {
+	spec := cmp.Or(g.Spec, new(gang.Spec))
+	e := entry{seq: g.Seq, accepted: g.Accepted, state: string(g.State), id: string(g.ID)}
+	e.tags = tagsOf(&gang.Selection{
+		Tenant: g.Tenant, Tier: g.Tier, Template: g.Template, Model: spec.Model, Submitter: spec.Submitter, Labels: spec.Labels,
+	})
+	if g.Array != nil {
+		e.array = string(g.Array.ID)
+	}
+	name := g.Name()
+	if video.IsGangName(name) { // each has a name of its own, which nobody types
+		name = ""
+	}
+	return a.shelf().indexKeys(e, g.Tenant, name)
+}
+
+// List returns a page of the archived gangs that match want and sort after want.After. If until
+// is not nil, it leaves out those that sort behind it. The gangs have no specifications or attempts.
+func (a *Archive) List(ctx context.Context, want gang.Selection, until *gang.Cursor) (page gang.ArchivePage, err error) {
+	q := query[gang.Status]{
+		shelf: a.shelf(), limit: want.Limit, budget: gangBudget, oldestFirst: want.Order == gang.OldestFirst,
+		groupArrays: want.GroupArrays, accepts: gangFilter(want),
+		row: func(ctx context.Context, entries []entry) (gang.Status, bool, error) {
+			return a.row(ctx, &want, entries)
+		},
+	}
+	q.after, q.until = seqBounds(&want, until)
+	if page.Indexing, err = a.indexed.lacksEntries(ctx, a.shelf()); err == nil {
+		q.scopes, err = a.scopes(ctx, &want)
+	}
+	var last *entry
+	if err == nil {
+		page.Gangs, last, err = q.run(ctx)
+	}
+	if err != nil {
+		return gang.ArchivePage{}, fmt.Errorf("list archived gangs: %w", err)
+	}
+	if last != nil {
+		page.Next = new(want.Order.Cursor(&gang.Record{Seq: last.seq, State: gang.Succeeded}, 0))
+	}
+	return page, nil
+}
+
+// seqBounds combines the cursors with the bounds on acceptance.
+func seqBounds(want *gang.Selection, until *gang.Cursor) (after, end uint64) {
+	micros := func(millis int64) uint64 { return uint64(min(millis, maxSeq/1000)) * 1000 }
+	lower := func(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) } // 0 is no bound
+	low, high := max(1, micros(want.Since))-1, uint64(0)
+	if want.Until != 0 {
+		high = micros(want.Until) + uint64(maxSeqLead.Microseconds())
+	}
+	after, end = want.Order.FinishedSeq(want.After), want.Order.FinishedSeq(until)
+	if want.Order == gang.OldestFirst {
+		return max(after, low), lower(end, high)
+	}
+	return lower(after, high), max(end, low)
+}
+
+// scopes returns the smallest part of the index that holds all matches.
+func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, error) {
+	s, name := a.shelf(), cmp.Or(want.Name, want.Array.Name())
+	switch {
+	case name == "" || video.IsGangName(name):
+	case want.Tenant != "":
+		return []string{s.nameScope(name, want.Tenant)}, nil
+	default:
+		if scopes, err := a.Store.Folders(ctx, s.nameFolder(name)); err != nil || len(scopes) <= maxNameScopes {
+			return scopes, err
+		}
+	}
+	return []string{s.tenantScope(want.Tenant)}, nil
+}
+
+// gangFilter applies as much of a selection as an entry can answer.
+func gangFilter(want gang.Selection) func(*entry) bool {
+	tags := tagsOf(&want)
+	want.Tenant, want.Tier, want.Template = "", "", ""
+	return func(e *entry) bool {
+		r := gang.Record{ID: gang.ID(e.id), State: gang.State(e.state), Accepted: e.accepted}
+		if e.array != "" {
+			r.Array = &gang.ArrayElement{ID: gang.ID(e.array)}
+		}
+		return e.tags.contains(&tags) && want.Takes(&r)
+	}
+}
+
+func (a *Archive) row(ctx context.Context, want *gang.Selection, entries []entry) (g gang.Status, matches bool, _ error) {
+	if err := a.Store.ReadManifest(ctx, a.shelf().record(entries[0].id), &g); err != nil {
+		return g, false, err
+	}
+	matches = g.Seq == entries[0].seq && want.Takes(&g.Record) && want.TakesSpec(cmp.Or(g.Spec, new(gang.Spec)))
+	g.Spec, g.Attempts = nil, nil
+	if want.GroupArrays && g.Array != nil {
+		g.Elements = slices.Grow(g.Elements, len(entries))
+		for _, e := range entries {
+			g.Elements = append(g.Elements, gang.ElementState{Seq: e.seq, State: gang.State(e.state)})
+		}
+	}
+	return g, matches, nil
+}

@@ -1,0 +1,242 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+	"github.com/gangd/gangd/internal/video"
+)
+
+var noon = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
+
+func nothingInConsul(context.Context) ([]time.Time, error) { return nil, nil }
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func check(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func openAt(t *testing.T, url string) *Archive {
+	store := must(blob.Open(t.Context(), url))
+	t.Cleanup(func() { store.Close() })
+	return &Archive{Store: store}
+}
+
+func finished(name, tenant string, accepted time.Time) gang.Status {
+	seq := uint64(accepted.UnixMicro())
+	return gang.Status{
+		Record: gang.Record{
+			Version: gang.SchemaVersion, ID: gang.NewID(name, gang.Unique(seq)), Seq: seq, State: gang.Succeeded, Tenant: tenant, Tier: "production",
+			Template: "ddim", Accepted: accepted.UnixMilli(), Times: gang.Times{Ended: accepted.UnixMilli()},
+		},
+		Spec: &gang.Spec{Name: name, Tenant: tenant, Template: "ddim", Model: "wan@2.1"},
+	}
+}
+
+// names follows all pages of a list.
+func (a *Archive) names(t *testing.T, want gang.Selection) string {
+	t.Helper()
+	var names []string
+	for want.Limit = 2; ; {
+		page := must(a.List(t.Context(), want, nil))
+		for _, g := range page.Gangs {
+			names = append(names, g.Name())
+		}
+		if want.After = page.Next; page.Next == nil {
+			return strings.Join(names, " ")
+		}
+	}
+}
+
+func drain(t *testing.T, x *Indexer, inConsul ...time.Time) {
+	t.Helper()
+	for first := true; first || x.Backlog() > 0; first = false {
+		check(t, x.Step(t.Context(), func(context.Context) ([]time.Time, error) { return inConsul, nil }))
+	}
+}
+
+func TestList_FiltersAndOrders(t *testing.T) {
+	for _, url := range []string{"file://" + t.TempDir(), blobtest.NewS3(t).URL + "&prefix=site/"} {
+		a := openAt(t, url)
+		for i, name := range []string{"a", "b", "c", "a", "e", "ab"} {
+			g := finished(name, []string{"alice", "bob"}[i%2], noon.Add(time.Duration(i*i)*7*time.Hour))
+			if name == "c" {
+				g.State, g.Tier, g.Spec.Model, g.Spec.Submitter = gang.Failed, "background", "wan@2.2", "carol"
+				g.Spec.Labels, g.Spec.Params = map[string]string{"run": "secret, 7", "empty": ""}, []byte(`"secret"`)
+			}
+			check(t, a.Keep(t.Context(), g))
+		}
+		for _, c := range []struct {
+			want  gang.Selection
+			names string
+		}{
+			{gang.Selection{}, "ab e a c b a"},
+			{gang.Selection{Order: gang.OldestFirst}, "a b c a e ab"},
+			{gang.Selection{Order: gang.NewestFirst, Tenant: "bob"}, "ab a b"},
+			{gang.Selection{Name: "a"}, "a a"},
+			{gang.Selection{Name: "a", Tenant: "bob"}, "a"},
+			{gang.Selection{Name: "unknown"}, ""},
+			{gang.Selection{Prefix: "a"}, "ab a a"},
+			{gang.Selection{States: []gang.State{gang.Failed}, Tier: "background", Template: "ddim"}, "c"},
+			{gang.Selection{Model: "wan@2.2"}, "c"},
+			{gang.Selection{Submitter: "carol", Labels: map[string]string{"run": "secret, 7", "empty": ""}}, "c"},
+			{gang.Selection{Labels: map[string]string{"run": "secret"}}, ""},
+			{gang.Selection{Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "c b"},
+			{gang.Selection{Order: gang.OldestFirst, Since: noon.Add(7 * time.Hour).UnixMilli(), Until: noon.Add(63 * time.Hour).UnixMilli()}, "b c"},
+		} {
+			if got := a.names(t, c.want); got != c.names {
+				t.Errorf("%s: %+v lists %q, want %q", url, c.want, got, c.names)
+			}
+		}
+		for _, key := range must(a.Store.Keys(t.Context(), "index/")) {
+			if strings.Contains(key, "secret") || must(a.Store.Stat(t.Context(), key)).Bytes != 0 {
+				t.Errorf("%s holds content", key)
+			}
+		}
+		must(a.Expire(t.Context(), noon.Add(30*day), func(gang.ID) bool { return false }))
+		if left := must(a.Store.Keys(t.Context(), "index/")); len(left) > 0 {
+			t.Errorf("after expiry the index has %v", left)
+		}
+	}
+}
+
+func TestList_ASparseFilterStopsAtItsBudget(t *testing.T) {
+	a := open(t, false)
+	for i := range 7 {
+		check(t, a.Keep(t.Context(), finished("sea", "alice", noon.Add(time.Duration(i)*time.Second))))
+	}
+	q := query[int]{shelf: a.shelf(), scopes: []string{a.shelf().tenantScope("")}, limit: 10, budget: 3, accepts: func(*entry) bool { return false }}
+	var stops []int64
+	for {
+		_, last, err := q.run(t.Context())
+		if check(t, err); last == nil {
+			break
+		}
+		q.after, stops = last.seq, append(stops, (last.accepted-noon.UnixMilli())/1000)
+	}
+	if !slices.Equal(stops, []int64{4, 1}) {
+		t.Errorf("stopped at %v", stops)
+	}
+}
+
+func TestList_AFullArrayIsOneRow(t *testing.T) {
+	dir := t.TempDir()
+	a, array := openAt(t, "file://"+dir), finished("sweep", "bob", noon.Add(time.Second))
+	check(t, a.Keep(t.Context(), finished("mine", "alice", noon)))
+	for i := range gang.MaxArraySize {
+		g := array
+		g.ID, g.Seq, g.Array = array.ID.Element(i), array.Seq+uint64(i), &gang.ArrayElement{ID: array.ID, Index: i, Size: gang.MaxArraySize}
+		if i == gang.MaxArraySize-1 { // no other record is read
+			check(t, a.Keep(t.Context(), g))
+			continue
+		}
+		name := filepath.Join(dir, a.gangKeys(&g)[0])
+		check(t, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, nil, 0o644))
+	}
+	page := must(a.List(t.Context(), gang.Selection{Limit: 1, GroupArrays: true}, nil))
+	if len(page.Gangs) != 1 || len(page.Gangs[0].Elements) != gang.MaxArraySize {
+		t.Fatalf("got %d rows", len(page.Gangs))
+	}
+	if rest := a.names(t, gang.Selection{After: page.Next, GroupArrays: true}); rest != "mine" {
+		t.Errorf("the next page has %q", rest)
+	}
+}
+
+func TestList_SkipsAndRemovesEntriesWithoutRecords(t *testing.T) {
+	a, gone := open(t, false), finished("gone", "alice", noon.Add(time.Second))
+	check(t, a.Keep(t.Context(), finished("sea", "alice", noon)), a.Keep(t.Context(), gone), a.Store.Remove(t.Context(), a.shelf().record(string(gone.ID))))
+	if got := a.names(t, gang.Selection{}); got != "sea" || len(must(a.Store.Keys(t.Context(), a.shelf().tenantScope("")))) != 1 {
+		t.Errorf("listed %q", got)
+	}
+}
+
+func TestKeep_IndexesTheRecordThatStands(t *testing.T) {
+	a, g := open(t, false), finished("sea", "alice", noon)
+	again := g
+	again.State = gang.Failed // Consul was restored from a snapshot
+	check(t, a.Keep(t.Context(), g), a.Keep(t.Context(), again), a.Redact(t.Context(), g.ID))
+	if got := a.names(t, gang.Selection{}); got != "sea" {
+		t.Errorf("listed %q", got)
+	}
+}
+
+func TestIndexer_IndexesReleasedArchives(t *testing.T) {
+	for release, want := range map[string]string{"6e0c557": "archived", "2957c51d": "archived archived-array archived-array"} {
+		dir := t.TempDir()
+		check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/"+release+"/blob")))
+		a := openAt(t, "file://"+dir)
+		videos := &Videos{Store: a.Store}
+		indexing := func() bool { return must(a.List(t.Context(), gang.Selection{Limit: 1}, nil)).Indexing }
+		before := indexing()
+		check(t, a.Indexer().Step(t.Context(), nothingInConsul)) // this leader stops after its first step
+		if !before || !indexing() {
+			t.Errorf("%s: a list claims to be complete", release)
+		}
+		drain(t, a.Indexer())
+		drain(t, videos.Indexer())
+		if got := strings.Fields(a.names(t, gang.Selection{})); strings.Join(slices.Sorted(slices.Values(got)), " ") != want || indexing() {
+			t.Errorf("%s: listed %v", release, got)
+		}
+		if page := must(videos.List(t.Context(), video.Selection{Limit: 10}, 0)); len(page.Videos) != 1 || page.Indexing {
+			t.Errorf("%s: listed %+v", release, page)
+		}
+	}
+}
+
+func TestIndexer_CatchesUpWithAReleasedLeader(t *testing.T) {
+	dir := t.TempDir()
+	a, weekAgo := openAt(t, "file://"+dir), time.Now().Add(-7*day).Truncate(time.Hour)
+	old := finished("old", "alice", weekAgo)
+	check(t, a.Keep(t.Context(), old), a.Keep(t.Context(), finished("older", "alice", weekAgo.Add(-day))))
+	check(t, os.Chtimes(filepath.Join(dir, a.shelf().hour(string(old.ID), old.Times.Ended)), weekAgo, weekAgo))
+	drain(t, a.Indexer(), weekAgo)
+	for _, g := range []gang.Status{finished("kept", "alice", weekAgo.Add(time.Second)), finished("new", "alice", time.Now())} {
+		must(a.shelf().keep(t.Context(), string(g.ID), g.Times.Ended, g)) // as released, without entries
+	}
+	x := a.Indexer()
+	var read []string
+	x.index = func(ctx context.Context, id string) error {
+		read = append(read, gang.ID(id).Name()) // each hour has one
+		return a.indexStored(ctx, id)
+	}
+	drain(t, x)
+	if got := a.names(t, gang.Selection{}); got != "new kept old older" || fmt.Sprint(read) != "[new kept]" {
+		t.Errorf("listed %q after reading %v", got, read)
+	}
+}
+
+func TestJournal_RemembersForADay(t *testing.T) {
+	j, late := open(t, false).submissions(), noon.Add(12*time.Hour-time.Second)
+	check(t, j.store.Mark(t.Context(), j.key(late, "key", "sea"), j.key(late, "other", "lake")))
+	for _, c := range []struct {
+		age  time.Duration
+		want string
+	}{{0, "[sea]"}, {day, "[sea]"}, {day + time.Second, "[]"}} {
+		check(t, j.expire(t.Context(), late.Add(c.age)))
+		if got := must(j.find(t.Context(), late.Add(c.age), "key")); fmt.Sprint(got) != c.want {
+			t.Errorf("after %s: %v", c.age, got)
+		}
+	}
+	if left := must(j.store.Keys(t.Context(), "index/")); len(left) > 0 {
+		t.Errorf("left %v", left)
+	}
+}

@@ -1,0 +1,144 @@
+package blob
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	gocloud "gocloud.dev/blob"
+)
+
+const bucketPageSize = 1000
+
+// maxReversed is the most keys that are listed in order to reverse them. A larger folder is split
+// into its subfolders, because object stores list only in ascending order. Tests lower it.
+var maxReversed = 8 * bucketPageSize
+
+// Range selects consecutive keys of a folder and its subfolders.
+type Range struct {
+	// Folder ends with a '/'.
+	Folder string
+	// From is the exclusive start, relative to Folder. It need not exist. If empty, the range
+	// starts at the first key, or in reverse at the last.
+	From    string
+	Reverse bool
+	Limit   int
+}
+
+// skips reports whether a key, or a whole subfolder, lies before the start.
+func (r Range) skips(key string) bool {
+	switch {
+	case r.From == "":
+		return false
+	case r.Reverse:
+		return key >= r.From
+	}
+	return key <= r.From && !(isFolder(key) && strings.HasPrefix(r.From, key))
+}
+
+func isFolder(key string) bool { return strings.HasSuffix(key, "/") }
+
+// Range returns keys relative to r.Folder. Unlike First, its cost does not depend on the
+// subfolders outside the range.
+func (s *Store) Range(ctx context.Context, r Range) (keys []string, err error) {
+	if folder, ok := strings.CutSuffix(r.Folder, "/"); !ok || checkKey(folder) != nil {
+		return nil, fmt.Errorf("list %q: the prefix must be a valid key followed by '/'", r.Folder)
+	}
+	switch d, local := s.creator.(directory); {
+	case local:
+		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return d.children(r.Folder + sub) })
+	case r.Reverse:
+		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return s.reversible(ctx, r.Folder+sub) })
+	default:
+		keys, err = s.ascend(ctx, r, "")
+	}
+	if err != nil {
+		return nil, s.failed("list", r.Folder, err)
+	}
+	return keys, nil
+}
+
+// walk appends the keys of a subfolder. list returns its keys and subfolders, relative to it.
+func (r Range) walk(ctx context.Context, sub string, keys []string, list func(sub string) ([]string, error)) ([]string, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	names, err := list(sub)
+	if slices.Sort(names); r.Reverse {
+		slices.Reverse(names)
+	}
+	for i := 0; err == nil && i < len(names) && len(keys) < r.Limit; i++ {
+		switch key := sub + names[i]; {
+		case r.skips(key):
+		case isFolder(key):
+			keys, err = r.walk(ctx, key, keys, list)
+		default:
+			keys = append(keys, key)
+		}
+	}
+	return keys, err
+}
+
+// children reads one directory, whereas fileblob would stat every file below it.
+func (d directory) children(folder string) ([]string, error) {
+	entries, err := os.ReadDir(filepath.Join(d.root, filepath.FromSlash(folder)))
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = os.Stat(d.root)
+	}
+	names := make([]string, len(entries))
+	for i, e := range entries {
+		if names[i] = e.Name(); e.IsDir() {
+			names[i] += "/"
+		}
+	}
+	return names, err
+}
+
+// reversible returns all keys of a small folder, or the children of a large one.
+func (s *Store) reversible(ctx context.Context, folder string) ([]string, error) {
+	keys, err := s.ascend(ctx, Range{Folder: folder, Limit: maxReversed + 1}, "")
+	if err != nil || len(keys) <= maxReversed {
+		return keys, err
+	}
+	const maxChildren = 10 * maxListed
+	if keys, err = s.ascend(ctx, Range{Folder: folder, Limit: maxChildren + 1}, "/"); len(keys) > maxChildren {
+		return nil, fmt.Errorf("more than %d objects in %s", maxChildren, folder)
+	}
+	return keys, err
+}
+
+// ascend lists a range of a bucket. Keys end after the delimiter, if there is one.
+func (s *Store) ascend(ctx context.Context, r Range, delimiter string) (keys []string, _ error) {
+	options := &gocloud.ListOptions{Prefix: r.Folder, Delimiter: delimiter, BeforeList: func(as func(any) bool) error {
+		var in *s3.ListObjectsV2Input
+		if as(&in) && r.From != "" && in.ContinuationToken == nil {
+			in.StartAfter = new(*in.Prefix + r.From) // in.Prefix includes that of the store's URL
+		}
+		return nil
+	}}
+	for token := gocloud.FirstPageToken; len(token) > 0 && len(keys) < r.Limit; {
+		err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+			page, next, err := s.bucket.ListPage(ctx, token, min(bucketPageSize, r.Limit), options)
+			if err != nil {
+				return err
+			}
+			for _, o := range page {
+				if key := strings.TrimPrefix(o.Key, r.Folder); !r.skips(key) {
+					keys = append(keys, key)
+				}
+			}
+			token = next
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return keys[:min(len(keys), r.Limit)], nil
+}

@@ -1,0 +1,50 @@
+// The History tab of the gangs page: finished gangs, including archived ones.
+
+import { get } from "./api.js";
+import { h } from "./dom.js";
+import { number } from "./format.js";
+import { parameters, setParameters } from "./location.js";
+import { empty, gangBadge, gangLink, link, muted, relative, table } from "./widgets.js";
+
+const pageSize = 50;
+const maxRequests = 5;
+
+/** Follows the short pages of a sparse filter. @param {AbortSignal} signal @returns {Promise<API.History>} */
+export async function fetchHistory(signal) {
+  const { search = "", tenant = "", tier = "", cursor = "" } = parameters();
+  const text = search.trim();
+  const filter = /^[\w./-]+=/.test(text) ? "label" : "prefix";
+  /** @type {API.History} */
+  const list = { gangs: [], next: cursor };
+  for (let requests = 0; requests < maxRequests && list.gangs.length < pageSize && (requests === 0 || list.next); requests++) {
+    /** @type {API.History} */
+    const page = await get("/v1/gangs", signal, {
+      state: "finished", group: "arrays", tenant, tier, [filter]: text, cursor: list.next ?? "", limit: String(pageSize - list.gangs.length),
+    });
+    list.gangs.push(...page.gangs);
+    list.next = page.next;
+    list.incomplete ??= page.incomplete;
+  }
+  return list;
+}
+
+/** @param {API.History} list @param {API.Summary} summary */
+export function historyTable({ gangs, next, incomplete }, summary) {
+  const { cursor } = parameters();
+  const missing = incomplete === "archive_indexing" ? "The archive is still being indexed" : "The archive is unavailable";
+  return [
+    table(gangs, (g) => g.id, [
+      ["Gang", (g) => (g.array ? link(g.array.id, ["arrays", g.array.id]) : gangLink(g.id))],
+      ["State", (g) => (g.array ? Object.entries(g.array_counts ?? {}).map(([state, n]) => `${number(n)} ${state}`).join(", ") : gangBadge(g))],
+      !summary.tenant && ["Tenant", (g) => g.tenant],
+      ["Tier", (g) => g.tier],
+      ["GPUs", (g) => number(g.gpus), "number"],
+      ["Submitted", (g) => relative(g.accepted, summary.now_ms), "time"],
+      ["Reason", (g) => !g.array && g.why, "wide"],
+    ]) ?? empty(next ? "No matches so far" : "No finished gangs match", next && "Older gangs have not been searched yet."),
+    (incomplete || cursor || next) && h("footer", { class: "row" },
+      incomplete && muted(`${missing}, so older gangs may be missing.`),
+      h("button", { disabled: !cursor, onclick: () => setParameters({}) }, "Newest"),
+      h("button", { disabled: !next, onclick: () => setParameters({ cursor: next ?? "" }) }, "Older")),
+  ];
+}

@@ -1,0 +1,59 @@
+package video
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Status is a state as the API reports it.
+type Status string
+
+// The statuses of OpenAI's API.
+const (
+	StatusQueued     Status = "queued"
+	StatusInProgress Status = "in_progress"
+	StatusCompleted  Status = "completed"
+	StatusFailed     Status = "failed"
+)
+
+// Statuses returns the valid statuses.
+func Statuses() []Status {
+	return []Status{StatusQueued, StatusInProgress, StatusCompleted, StatusFailed}
+}
+
+// Status stays in progress once the video has started, even while its gang waits for GPUs again.
+func (r *Record) Status() Status {
+	switch {
+	case r.State == Succeeded:
+		return StatusCompleted
+	case r.State.Terminal():
+		return StatusFailed
+	case r.Started > 0:
+		return StatusInProgress
+	}
+	return StatusQueued
+}
+
+// ArchivePage is a page of archived videos.
+type ArchivePage struct {
+	Videos []Record
+	// Last and LastSeq are where the search stopped. They are zero if no match follows the page.
+	Last    ID
+	LastSeq uint64
+	// Indexing means that videos which an earlier release archived may be missing.
+	Indexing bool
+}
+
+// IsDeleted reports whether a video is deleted, although the archive may still have it.
+func (d *Desk) IsDeleted(id ID) bool { return d.videos[id] != nil && d.videos[id].rec.Deleted }
+
+// EndHours returns the hours in which the finished videos in Consul ended.
+func (d *Desk) EndHours() []time.Time {
+	hours := make(gang.HourSet)
+	d.ended.tree.Scan(func(s slot[*entry]) bool {
+		hours.Add(s.of.rec.Ended)
+		return true
+	})
+	return hours.Sorted()
+}

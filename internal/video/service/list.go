@@ -1,0 +1,126 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// Index lists the archived videos.
+type Index interface {
+	// List returns the videos that follow want.AfterSeq. Unless until is 0, it ends before that Seq.
+	List(ctx context.Context, want video.Selection, until uint64) (video.ArchivePage, error)
+	// MarkDeleted keeps an archived video's place in lists, and its idempotency key, for a day.
+	MarkDeleted(ctx context.Context, r *video.Record) error
+	// DeletedSeq returns that place, or an error that wraps video.ErrNotFound. tenant may be empty.
+	DeletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error)
+}
+
+// List returns a page of the videos in Consul and in the archive. It reads Consul first, so it
+// cannot miss a video that moves meanwhile.
+func (s *Studio) List(ctx context.Context, want video.Selection) (video.Page, error) {
+	list := func(d *video.Desk) (video.Page, error) { return d.List(want) }
+	page, err := read(ctx, s, list)
+	if errors.Is(err, video.ErrNotFound) {
+		if want.AfterSeq, err = s.archivedSeq(ctx, want.After, want.Tenant); err == nil {
+			page, err = read(ctx, s, list)
+		}
+	}
+	if err != nil || s.cfg.Index == nil || want.Status == video.StatusQueued || want.Status == video.StatusInProgress {
+		return page, err
+	}
+	archived, err := s.listArchived(ctx, want, page)
+	if err != nil {
+		s.cfg.Log.Warn("listing videos without the archive", "error", err)
+		page.ArchiveUnavailable = true
+		return page, ctx.Err()
+	}
+	archived.Videos, err = read(ctx, s, func(d *video.Desk) ([]video.Record, error) {
+		return slices.DeleteFunc(archived.Videos, func(r video.Record) bool { return d.IsDeleted(r.ID) }), nil
+	})
+	return mergePages(want, page, archived), err
+}
+
+func (s *Studio) listArchived(ctx context.Context, want video.Selection, live video.Page) (video.ArchivePage, error) {
+	ctx, cancel := context.WithTimeout(ctx, findWithin)
+	defer cancel()
+	var until uint64
+	if live.More {
+		until = live.Videos[len(live.Videos)-1].Seq
+	}
+	want.AfterSeq = live.AfterSeq
+	want.Limit++ // shows whether another page follows
+	return s.cfg.Index.List(ctx, want, until)
+}
+
+func mergePages(want video.Selection, page video.Page, archived video.ArchivePage) video.Page {
+	order := func(a, b uint64) int {
+		if want.Oldest {
+			return cmp.Compare(a, b)
+		}
+		return cmp.Compare(b, a)
+	}
+	for _, r := range archived.Videos {
+		page.Videos = append(page.Videos, video.View{Record: r, Step: r.StepsDone, Steps: r.StepsTotal})
+	}
+	slices.SortStableFunc(page.Videos, func(a, b video.View) int { return order(a.Seq, b.Seq) })
+	page.Videos = slices.CompactFunc(page.Videos, func(a, b video.View) bool { return a.ID == b.ID })
+	if archived.Last != "" {
+		// Archived videos that were not searched yet may precede the later ones.
+		page.Videos = slices.DeleteFunc(page.Videos, func(v video.View) bool { return order(v.Seq, archived.LastSeq) > 0 })
+		page.More, page.Last = true, archived.Last
+	}
+	if len(page.Videos) > want.Limit {
+		page.Videos, page.More, page.Last = page.Videos[:want.Limit], true, ""
+	}
+	page.Indexing = archived.Indexing
+	return page
+}
+
+// archivedSeq returns the place in lists of a video that is archived, or was deleted from the archive.
+func (s *Studio) archivedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
+	r, err := s.archived(ctx, id)
+	if errors.Is(err, video.ErrNotFound) || err == nil && tenant != "" && r.Tenant != tenant {
+		return s.deletedSeq(ctx, id, tenant)
+	}
+	return r.Seq, err
+}
+
+func (s *Studio) deletedSeq(ctx context.Context, id video.ID, tenant string) (uint64, error) {
+	if s.cfg.Index == nil {
+		return 0, fmt.Errorf("look up video %s: %w", id, video.ErrNotFound)
+	}
+	ctx, cancel := context.WithTimeout(ctx, findWithin)
+	defer cancel()
+	seq, err := s.cfg.Index.DeletedSeq(ctx, id, tenant)
+	if err != nil && !errors.Is(err, video.ErrNotFound) {
+		err = fmt.Errorf("%w: %w", err, gang.ErrNotNow)
+	}
+	return seq, err
+}
+
+// checkNotDeleted keeps the idempotency key of a video taken after its deletion from the archive.
+func (s *Studio) checkNotDeleted(ctx context.Context, id video.ID) error {
+	known, err := read(ctx, s, func(d *video.Desk) (bool, error) { return d.Knows(id), nil })
+	if known || err != nil {
+		return err
+	}
+	switch _, err := s.deletedSeq(ctx, id, ""); {
+	case errors.Is(err, video.ErrNotFound):
+		return nil
+	case err != nil:
+		return fmt.Errorf("look up the idempotency key: %w", err)
+	}
+	return fmt.Errorf("create video: %w by a deleted video: use a new key", video.ErrKeyTaken)
+}
+
+// EndHours returns the hours in which the finished videos in Consul ended.
+func (s *Studio) EndHours(ctx context.Context) ([]time.Time, error) {
+	return read(ctx, s, func(d *video.Desk) ([]time.Time, error) { return d.EndHours(), nil })
+}
