@@ -43,10 +43,11 @@ type Spec struct {
 
 // Overrides is the command, arguments, environment and files that a gang supplies.
 type Overrides struct {
-	Command string              `json:"command,omitempty"`
-	Args    []string            `json:"args,omitzero"`
-	Env     map[string]string   `json:"env,omitempty"`
-	Files   map[string]Artifact `json:"files,omitempty" jsonschema:"Uploaded files by relative path"`
+	Command     string              `json:"command,omitempty"`
+	Args        []string            `json:"args,omitzero"`
+	Env         map[string]string   `json:"env,omitempty"`
+	SecretNames []string            `json:"secret_names,omitempty" jsonschema:"Names of the variables in secret_env; their values are never returned"`
+	Files       map[string]Artifact `json:"files,omitempty" jsonschema:"Uploaded files by relative path"`
 }
 
 // MemberResources is the CPU and memory that each member requires.

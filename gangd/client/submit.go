@@ -40,10 +40,11 @@ type GangRequest struct {
 	Inputs   map[string]string `json:"inputs,omitempty" jsonschema:"Like after, and the gang receives each one's output under the given name; append .thumbnail for its thumbnail"`
 
 	// The template must list each of these in allow_overrides.
-	Command string            `json:"command,omitempty" jsonschema:"Replaces the template's command and arguments, if the template allows it"`
-	Args    []string          `json:"args,omitzero" jsonschema:"Replaces the template's arguments, if the template allows it; no shell interprets them"`
-	Env     map[string]string `json:"env,omitempty" jsonschema:"Merged into the template's environment, if the template allows it"`
-	Files   map[string]string `json:"files,omitempty" jsonschema:"Upload IDs by relative path, if the template allows it; up to 128"`
+	Command   string            `json:"command,omitempty" jsonschema:"Replaces the template's command and arguments, if the template allows it"`
+	Args      []string          `json:"args,omitzero" jsonschema:"Replaces the template's arguments, if the template allows it; no shell interprets them"`
+	Env       map[string]string `json:"env,omitempty" jsonschema:"Merged into the template's environment, if the template allows it"`
+	SecretEnv map[string]string `json:"secret_env,omitempty" jsonschema:"Like env, but the values are never returned or archived, and are erased when the gang ends"`
+	Files     map[string]string `json:"files,omitempty" jsonschema:"Upload IDs by relative path, if the template allows it; up to 128"`
 
 	StartTimeout  Duration `json:"start_timeout,omitempty" jsonschema:"Longest time without progress during the first steps. Default: 15m"`
 	StepTimeout   Duration `json:"step_timeout,omitempty" jsonschema:"Longest time between later steps. Default: 10m, or more if steps are slow"`

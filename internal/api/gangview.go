@@ -114,7 +114,7 @@ func specView(s gang.Spec) client.Spec {
 }
 
 func overridesView(o gang.Overrides) client.Overrides {
-	return client.Overrides{Command: o.Command, Args: o.Args, Env: o.Env, Files: filesView(o.Files)}
+	return client.Overrides{Command: o.Command, Args: o.Args, Env: o.Env, SecretNames: o.SecretEnv.Names(), Files: filesView(o.Files)}
 }
 
 func filesView(files map[string]gang.Artifact) map[string]client.Artifact {

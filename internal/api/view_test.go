@@ -29,6 +29,8 @@ var omitted = map[string]string{
 	"gang.Record.Avoidance": "its nodes are served as avoid",
 
 	"gang.Spec.DeadlineMillis": "a property of the video",
+
+	"gang.Overrides.SecretEnv": "only the names are served",
 }
 
 // serverSet lists the specification fields that a submission cannot set.
@@ -157,7 +159,7 @@ func fullRequest() client.GangRequest {
 
 		Array: "0-3%2", After: []string{"a-3o0im9bc"}, AfterAny: []string{"b-3o0im9bc"}, Inputs: map[string]string{"image": "c-3o0im9bc[i].thumbnail"},
 
-		Command: "python", Args: []string{"a.py"}, Env: map[string]string{"A": "b"},
+		Command: "python", Args: []string{"a.py"}, Env: map[string]string{"A": "b"}, SecretEnv: map[string]string{"B": "c"},
 		Files: map[string]string{"a.py": fmt.Sprintf("sha256:%064d", 0)},
 	}
 }

@@ -121,7 +121,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 	return append(pairs, [][2]string{
 		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Checkpoint", t.savedText(g)},
 		{"Warning", checkpointWarning(g)},
-		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)},
+		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)}, {"Secret env", secretNamesText(g.Spec)},
 	}...)
 }
 
@@ -204,6 +204,13 @@ func (t *terminal) savedText(g client.Gang) string {
 		return ago
 	}
 	return fmt.Sprintf("step %d of %d, %s", s.Step, s.Steps, ago)
+}
+
+func secretNamesText(s *client.Spec) string {
+	if s == nil || s.Overrides == nil {
+		return ""
+	}
+	return strings.Join(s.Overrides.SecretNames, ", ")
 }
 
 func paramsText(s *client.Spec) string {

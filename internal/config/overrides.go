@@ -31,6 +31,7 @@ func (o *overrideReader) attributes() []attribute {
 		{name: gang.OverrideCommand, set: nameOf(&o.Command)},
 		{name: gang.OverrideArgs, set: o.setArgs},
 		{name: gang.OverrideEnv, set: stringMap(&o.Env, `{ NCCL_DEBUG = "INFO" }`)},
+		{name: gang.FieldSecretEnv, set: stringMap((*map[string]string)(&o.SecretEnv), `{ HF_TOKEN = var.token }`)},
 		{name: gang.OverrideFiles, set: o.setFiles},
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -26,9 +27,10 @@ type UnreadableError struct {
 	sources     map[string]*hcl.File
 }
 
-// Error shows each fault with file, line and the offending text.
+// Error shows each fault with file, line and, unless the input has secrets, the offending text.
 func (e *UnreadableError) Error() string {
 	var b strings.Builder
+	quote := !e.mayHoldSecrets()
 	for i, d := range e.Diagnostics {
 		if i > 0 {
 			b.WriteByte('\n')
@@ -37,9 +39,22 @@ func (e *UnreadableError) Error() string {
 			fmt.Fprintf(&b, "And %d more.\n", len(e.Diagnostics)-i)
 			break
 		}
-		e.write(&b, d)
+		e.write(&b, d, quote)
 	}
 	return strings.TrimRight(b.String(), "\n")
+}
+
+// secretAttribute also matches misspellings, which are errors themselves.
+var secretAttribute = regexp.MustCompile(`(?i)secrets?[_-]?env`)
+
+// mayHoldSecrets goes by the text, because input with syntax errors has no attributes to inspect.
+func (e *UnreadableError) mayHoldSecrets() bool {
+	for _, file := range e.sources {
+		if file != nil && secretAttribute.Match(file.Bytes) {
+			return true
+		}
+	}
+	return false
 }
 
 // Field names the attribute of the first fault that concerns one; empty where
@@ -58,14 +73,14 @@ func fieldOf(diags hcl.Diagnostics) string {
 // attributeName is put into a diagnostic's Extra.
 type attributeName string
 
-func (e *UnreadableError) write(b *strings.Builder, d *hcl.Diagnostic) {
+func (e *UnreadableError) write(b *strings.Builder, d *hcl.Diagnostic, quote bool) {
 	if d.Subject == nil {
 		fmt.Fprintf(b, "%s: %s\n", d.Summary, d.Detail)
 		return
 	}
 	at := *d.Subject
 	fmt.Fprintf(b, "%s:%d: %s%s\n", at.Filename, at.Start.Line, d.Summary, e.place(at))
-	if file := e.sources[at.Filename]; file != nil {
+	if file := e.sources[at.Filename]; file != nil && quote {
 		writeLine(b, file.Bytes, at)
 	}
 	if d.Detail != "" {

@@ -40,7 +40,7 @@ func (v View) Group(id gang.ID) []gang.Status {
 	reasons := v.core.engine.Explainer(v.core.now)
 	for _, g := range v.core.gangs.group(id).gangs {
 		s := v.describe(g, false, reasons)
-		s.Spec = g.spec
+		s.Spec = g.spec.WithoutSecrets()
 		out = append(out, s)
 	}
 	return out

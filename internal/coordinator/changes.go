@@ -18,7 +18,8 @@ func (g *entry) Changes() []gang.Change {
 		return []gang.Change{{Key: gang.RecordKey(g.rec.ID)}, {Key: gang.SpecKey(g.rec.ID)}}
 	case storageRedacted:
 		g.storage = storageWritten
-		return []gang.Change{{Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec)}, {Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}}
+		// If these fall into two transactions, the gang must have ended before it loses its secrets.
+		return []gang.Change{{Key: gang.RecordKey(g.rec.ID), Value: gang.Encode(&g.rec)}, {Key: gang.SpecKey(g.rec.ID), Value: gang.Encode(g.spec)}}
 	case storageNew:
 		g.storage = storageWritten
 		return g.creation()

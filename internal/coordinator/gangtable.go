@@ -83,6 +83,7 @@ func (t *gangTable) insert(g *entry) {
 // retire counts a gang that has ended.
 func (t *gangTable) retire(g *entry) {
 	g.lanes = nil
+	g.eraseSecrets()
 	t.pipelines.ended(g)
 	t.liveTotal--
 	if t.live[g.rec.Tenant]--; t.live[g.rec.Tenant] == 0 {

@@ -66,6 +66,9 @@ func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 	c.gangs.insert(g)
 	switch {
 	case g.rec.State.Terminal():
+		if g.eraseSecrets() {
+			c.touch(g)
+		}
 		c.retention.add(g)
 		c.checkpoints.dropSaved(g)
 	case g.rec.State == gang.Queued && c.now.Before(g.notBefore):

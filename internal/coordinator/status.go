@@ -44,7 +44,7 @@ func (v View) describe(g *entry, full bool, reasons *scheduler.Explainer) gang.S
 func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wait *gang.WaitReason) gang.Status {
 	s := gang.Status{Record: g.rec}
 	if full {
-		s.Spec = g.spec
+		s.Spec = g.spec.WithoutSecrets()
 	} else {
 		s.Attempts = nil
 	}

@@ -45,7 +45,7 @@ func (v View) Finished() []gang.Status {
 	out := make([]gang.Status, 0, len(v.core.gangs.all())-v.core.gangs.liveTotal)
 	for _, g := range v.core.gangs.all() {
 		if g.rec.State.Terminal() {
-			out = append(out, gang.Status{Record: g.rec, Spec: g.spec})
+			out = append(out, gang.Status{Record: g.rec, Spec: g.spec.WithoutSecrets()})
 		}
 	}
 	return out

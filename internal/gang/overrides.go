@@ -37,6 +37,9 @@ type Overrides struct {
 	Args []string `json:"args,omitzero"`
 	// Env is merged into the template's environment.
 	Env map[string]string `json:"env,omitempty"`
+	// SecretEnv is like Env, but only its names are ever returned or archived. It is a field of its own so
+	// that agents that predate it ignore it.
+	SecretEnv Secrets `json:"secret_env,omitempty"`
 	// Files are uploads, by relative path. A user gives the SHA-256; the API fills in the rest.
 	Files map[string]Artifact `json:"files,omitempty"`
 }
@@ -53,7 +56,7 @@ func (o *Overrides) Names() []string {
 	if o.Args != nil {
 		names = append(names, OverrideArgs)
 	}
-	if len(o.Env) > 0 {
+	if len(o.Env)+len(o.SecretEnv) > 0 {
 		names = append(names, OverrideEnv)
 	}
 	if len(o.Files) > 0 {
@@ -73,7 +76,9 @@ func (o *Overrides) Validate() error {
 		f.bad(OverrideCommand, "must be a program name or path of at most %d bytes, without '=', '$' or a leading '-'; arguments go in args", maxPathBytes)
 	}
 	f.processStrings(OverrideArgs, o.Args)
-	o.validateEnv(&f)
+	f.processStrings(OverrideEnv, o.Environ())
+	f.variableNames(OverrideEnv, slices.Sorted(maps.Keys(o.Env)))
+	o.validateSecrets(&f)
 	o.validateFiles(&f)
 	return errors.Join(f...)
 }
@@ -103,15 +108,14 @@ func (o *Overrides) Environ() []string {
 	return list
 }
 
-func (o *Overrides) validateEnv(f *faults) {
-	f.processStrings(OverrideEnv, o.Environ())
-	for _, name := range slices.Sorted(maps.Keys(o.Env)) {
+func (f *faults) variableNames(field string, names []string) {
+	for _, name := range names {
 		if !envName.MatchString(name) {
-			f.bad(OverrideEnv, "%q is not a valid variable name", name)
+			f.bad(field, "%q is not a valid variable name", name)
 			return
 		}
 		if reservedEnv.MatchString(name) {
-			f.refuse(OverrideEnv, "%s is reserved for gangd", name)
+			f.refuse(field, "%s is reserved for gangd", name)
 			return
 		}
 	}

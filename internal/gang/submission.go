@@ -17,10 +17,11 @@ type Submission struct {
 }
 
 // Canonical encodes a request for its digest. It omits the submitter, because a retry may come with
-// another token of the same tenant.
+// another token of the same tenant, and secret values, which could be guessed from a stored digest.
 func Canonical(specs []Spec) []byte {
 	specs = slices.Clone(specs)
 	for i := range specs {
+		specs[i] = *specs[i].WithoutSecrets()
 		specs[i].Submitter = ""
 	}
 	return Encode(specs)

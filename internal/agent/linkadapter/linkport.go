@@ -390,7 +390,7 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}
 	if a.Overrides != nil {
-		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides)
+		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides.ForKeeper())
 	}
 	return run
 }

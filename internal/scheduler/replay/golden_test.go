@@ -55,7 +55,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 	}
 	// What is for the runner alone is not recorded.
 	private := []string{"gang.Artifact.Bytes", "gang.Artifact.ContentType", "gang.Artifact.Key", "gang.Artifact.SHA256",
-		"gang.Overrides.Args", "gang.Overrides.Command", "gang.Overrides.Env", "gang.Overrides.Files", "gang.Spec.Inputs", "gang.Spec.Overrides", "gang.Spec.Params",
+		"gang.Overrides.Args", "gang.Overrides.Command", "gang.Overrides.Env", "gang.Overrides.Files", "gang.Overrides.SecretEnv", "gang.Spec.Inputs", "gang.Spec.Overrides", "gang.Spec.Params",
 		"gang.Spec.Submission", "gang.Submission.Digest", "gang.Submission.Key", "gang.Submission.Nonce"}
 	if missing := all.empty(); !slices.Equal(missing, private) {
 		t.Errorf("no file has %v", missing)

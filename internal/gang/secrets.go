@@ -1,0 +1,71 @@
+package gang
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// FieldSecretEnv is the attribute for secret variables. The override "env" governs it.
+const FieldSecretEnv = "secret_env"
+
+// Secrets are environment variables whose values only the ranks may see. A submitted value is never
+// empty, so an empty one has been erased.
+type Secrets map[string]string
+
+// Format prints only the names, so that no log or error can contain a value.
+func (s Secrets) Format(f fmt.State, _ rune) { fmt.Fprint(f, s.Names()) }
+
+// Names lists the variables in order.
+func (s Secrets) Names() []string { return slices.Sorted(maps.Keys(s)) }
+
+// SecretNames lists the gang's secret variables in order, even after their values were erased.
+func (s *Spec) SecretNames() []string {
+	if s == nil || s.Overrides == nil {
+		return nil
+	}
+	return s.Overrides.SecretEnv.Names()
+}
+
+// WithoutSecrets returns a copy with the secret values erased, or s itself if it has none.
+func (s *Spec) WithoutSecrets() *Spec {
+	if s == nil || s.Overrides == nil {
+		return s
+	}
+	erased := make(Secrets)
+	for name := range s.Overrides.SecretEnv {
+		erased[name] = ""
+	}
+	if maps.Equal(erased, s.Overrides.SecretEnv) {
+		return s
+	}
+	out := *s
+	out.Overrides = new(*s.Overrides)
+	out.Overrides.SecretEnv = erased
+	return &out
+}
+
+// ForKeeper merges the secrets into Env, which every keeper that supports overrides understands.
+func (o *Overrides) ForKeeper() *Overrides {
+	out := *o
+	out.Env, out.SecretEnv = make(map[string]string), nil
+	maps.Copy(out.Env, o.Env)
+	maps.Copy(out.Env, o.SecretEnv)
+	return &out
+}
+
+func (o *Overrides) validateSecrets(f *faults) {
+	if len(o.SecretEnv) == 0 {
+		return
+	}
+	names := o.SecretEnv.Names()
+	for _, name := range names {
+		if _, plain := o.Env[name]; plain {
+			f.bad(FieldSecretEnv, "%s is also in env", name)
+		} else if o.SecretEnv[name] == "" {
+			f.bad(FieldSecretEnv, "%s has no value", name)
+		}
+	}
+	f.variableNames(FieldSecretEnv, names)
+	f.processStrings(FieldSecretEnv, o.ForKeeper().Environ()) // one limit covers both
+}
