@@ -41,7 +41,7 @@ const (
 	CodeRateLimitExceeded    = "rate_limit_exceeded"    // see Error.RetryAfter
 	CodeInsufficientQuota    = "insufficient_quota"     // the daily budget is used up
 	CodeIdempotencyKeyReused = "idempotency_key_reused" // the key belongs to another request
-	CodeNotCompleted         = "not_completed"          // only completed videos can be remixed
+	CodeNotCompleted         = "not_completed"          // only completed videos can be remixed, and only finished gangs rerun
 	CodeNotImplemented       = "not_implemented"        // a route of OpenAI's API that gangd lacks
 	CodeExpired              = "expired"                // the file has been deleted
 )
@@ -63,7 +63,7 @@ type ErrorDetail struct {
 	Param   *string `json:"param" jsonschema:"The invalid field or parameter, if any"`
 	Code    string  `json:"code" jsonschema:"Stable machine-readable code"`
 	Gang    string  `json:"gang,omitempty" jsonschema:"Name of the rejected gang in a submission"`
-	Refusal string  `json:"refusal,omitempty" jsonschema:"With code refused, if the scheduler rejected the gang: unknown_tier, unknown_level, unschedulable, over_quota or too_many_tenants"`
+	Refusal string  `json:"refusal,omitempty" jsonschema:"With code refused, if the scheduler or policy rejected the gang: unknown_tier, unknown_level, unschedulable, over_quota, too_many_tenants, forbidden_override, not_allowed, over_limit or over_budget"`
 }
 
 // Error is an error response from an agent.

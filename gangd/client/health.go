@@ -16,11 +16,12 @@ type Readiness struct {
 type Report struct {
 	By       string    `json:"by,omitempty" jsonschema:"Agent that ran the checks"`
 	Findings []Finding `json:"findings"`
+	Warnings []Finding `json:"warnings,omitempty" jsonschema:"Ways in which a tenant could harm others; not faults"`
 }
 
 // Finding is a problem that the diagnostics found.
 type Finding struct {
-	Where       string `json:"where" jsonschema:"consul, nomad, blob, gangd or a node name"`
+	Where       string `json:"where" jsonschema:"consul, nomad, blob, gangd, policy or a node name"`
 	Problem     string `json:"problem"`
 	Advice      string `json:"do" jsonschema:"Recommended action"`
 	Repaired    string `json:"mended,omitempty" jsonschema:"Repair that was applied"`

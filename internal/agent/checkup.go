@@ -78,7 +78,7 @@ func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version 
 		defer c.blobs.Close()
 	}
 	c.look(ctx)
-	report := doctor.Report{Findings: doctor.Examine(c.facts)}
+	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
 	report.Findings = append(report.Findings, checkModeration(cfg.Videos)...)
 	if fix {
 		mending, end := context.WithTimeout(ctx, mendLimit)

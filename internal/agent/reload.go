@@ -144,7 +144,7 @@ func describeReloadError(err error) (summary, detail string) {
 // video model may use a new tier.
 func (a *agent) applyConfig(cfg *loadedConfig) {
 	a.loop.Reconfigure(coordinator.Reconfigure{
-		Rules: cfg.Rules, Capacity: cfg.Capacity, MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening,
+		Rules: cfg.Rules, Policy: cfg.Policy, Capacity: cfg.Capacity, MaxQueue: cfg.Limits.Queue, MaxOpening: cfg.Limits.LanesOpening,
 		ReadyTimeout: cfg.Start.ReadyTimeout, BlobOutageTimeout: cfg.Blob.OutageTimeout,
 	})
 	if a.videos != nil {

@@ -13,12 +13,13 @@ type Arrays interface {
 	// Array returns at least one element, or an error. Unless tenant is empty, the error for
 	// another tenant's array wraps gang.ErrNotFound.
 	Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Status, error)
-	ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction) error
+	ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction, by gang.Actor) error
 }
 
 func (s *Server) arrayRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 	add(s.quick,
 		route{"GET", "/v1/arrays/{id}", s.getArray, readers},
+		route{"PATCH", "/v1/arrays/{id}", s.updateArray, tenants},
 		route{"POST", "/v1/arrays/{id}/cancel", s.changeArray(gang.CancelArray), tenants},
 		route{"POST", "/v1/arrays/{id}/hold", s.changeArray(gang.HoldArray), tenants},
 		route{"POST", "/v1/arrays/{id}/release", s.changeArray(gang.ReleaseArray), tenants},
@@ -54,7 +55,7 @@ func (s *Server) changeArray(action gang.ArrayAction) handlerFunc {
 		if err != nil {
 			return err
 		}
-		if err := s.arrays.ChangeArray(r.Context(), elements[0].Array.ID, action); err != nil {
+		if err := s.arrays.ChangeArray(r.Context(), elements[0].Array.ID, action, actorOf(r)); err != nil {
 			return err
 		}
 		return s.getArray(w, r)

@@ -20,7 +20,7 @@ func (a *acmeArrays) Array(_ context.Context, id gang.ID, tenant string) ([]gang
 	return []gang.Status{{Record: record, Spec: &gang.Spec{}, Wait: &gang.WaitReason{BlockedBy: theirs}}}, nil
 }
 
-func (a *acmeArrays) ChangeArray(_ context.Context, _ gang.ID, action gang.ArrayAction) error {
+func (a *acmeArrays) ChangeArray(_ context.Context, _ gang.ID, action gang.ArrayAction, _ gang.Actor) error {
 	a.actions = append(a.actions, action)
 	return nil
 }

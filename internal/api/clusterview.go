@@ -77,7 +77,7 @@ func tokenView(t auth.Token) client.Token {
 
 // ReportView converts a diagnostic report to its API type.
 func ReportView(r doctor.Report) client.Report {
-	return client.Report{By: r.By, Findings: viewAll(r.Findings, findingView)}
+	return client.Report{By: r.By, Findings: viewAll(r.Findings, findingView), Warnings: viewAll(r.Warnings, findingView)}
 }
 
 func findingView(f doctor.Finding) client.Finding {

@@ -40,6 +40,11 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	return s.submitSpecs(w, r, specs)
+}
+
+// submitSpecs submits gangs for the caller. They may use its uploads, and those of further owners.
+func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gang.Spec, owners ...string) error {
 	if err := own(specs, visitOf(r).who); err != nil {
 		return err
 	}
@@ -48,7 +53,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	}
 	accepted, err := s.replay(r, specs)
 	if err == nil && len(accepted) == 0 {
-		if err := s.bindUploads(r, specs); err != nil {
+		if err := s.bindUploads(r, specs, append(owners, visitOf(r).who.Tenant)); err != nil {
 			return err
 		}
 		accepted, err = s.queue(r).Submit(r.Context(), specs)

@@ -68,6 +68,8 @@ var operations = map[string]operation{
 	"GET /v1/gangs/{id}":           {"getGang", "Get a gang", nil, answers{200: client.Gang{}}, "", fails{400, 404}},
 	"POST /v1/gangs/{id}/cancel":   {"cancelGang", "Cancel a gang; returns 200 instead of 202 if it was already cancelled", nil, answers{200: client.Gang{}, 202: client.Gang{}}, "", fails{400, 404, 409}},
 	"GET /v1/gangs/{id}/explain":   {"explainGang", "Explain why a gang is pending and when it should start or end", nil, answers{200: client.Explanation{}}, "", fails{400, 404}},
+	"PATCH /v1/gangs/{id}":         {"updateGang", "Change an unfinished gang's tier, max_run or estimate", client.UpdateRequest{}, answers{200: client.Gang{}}, "", fails{400, 404, 409, 422}},
+	"POST /v1/gangs/{id}/rerun":    {"rerunGang", "Submit a finished gang again, under a new ID", client.RerunRequest{}, answers{201: client.Gangs{}}, "Idempotency-Key", fails{400, 404, 409, 422}},
 	"POST /v1/gangs/{id}/hold":     {"holdGang", "Hold a pending gang", nil, answers{200: client.Gang{}}, "", fails{400, 404, 409}},
 	"POST /v1/gangs/{id}/release":  {"releaseGang", "Release a held gang", nil, answers{200: client.Gang{}}, "", fails{400, 404, 409}},
 	"POST /v1/gangs/{id}/reorder":  {"reorderGang", "Move a pending gang within its tenant and tier", client.Reorder{}, answers{200: client.Gang{}}, "", fails{400, 404, 409, 422}},
@@ -77,6 +79,7 @@ var operations = map[string]operation{
 	"GET /v1/shares":               {"getShares", "Get GPU usage and fair share by tenant and tier", nil, answers{200: client.Shares{}}, "", nil},
 
 	"GET /v1/arrays/{id}":          {"getArray", "Get a gang array with its elements", nil, answers{200: client.Array{}}, "", fails{400, 404}},
+	"PATCH /v1/arrays/{id}":        {"updateArray", "Change the unfinished elements of an array", client.UpdateRequest{}, answers{200: client.Array{}}, "", fails{400, 404, 409, 422}},
 	"POST /v1/arrays/{id}/cancel":  {"cancelArray", "Cancel the unfinished elements of an array", nil, answers{200: client.Array{}}, "", fails{400, 404}},
 	"POST /v1/arrays/{id}/hold":    {"holdArray", "Hold the pending elements of an array", nil, answers{200: client.Array{}}, "", fails{400, 404}},
 	"POST /v1/arrays/{id}/release": {"releaseArray", "Release the held elements of an array", nil, answers{200: client.Array{}}, "", fails{400, 404}},

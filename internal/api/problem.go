@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/auth"
@@ -46,6 +47,7 @@ func problemOf(err error) *problem {
 		known      *problem
 		unreadable *config.UnreadableError
 		refused    *gang.RefusedError
+		limited    *gang.RateLimitError
 		tooLarge   *http.MaxBytesError
 	)
 	switch {
@@ -55,6 +57,10 @@ func problemOf(err error) *problem {
 		return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, param: unreadable.Field(), message: err.Error()}
 	case errors.As(err, &refused):
 		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeRefused, param: refused.Field, gang: refused.Gang, refusal: refused.Code, message: err.Error()}
+	case errors.As(err, &limited):
+		return &problem{status: http.StatusTooManyRequests, code: client.CodeRateLimitExceeded, message: err.Error(), retryAfter: int(limited.RetryAfter/time.Second) + 1}
+	case errors.Is(err, gang.ErrOperatorHold):
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, param: "id", message: err.Error()}
 	case errors.As(err, &tooLarge):
 		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
 			message: fmt.Sprintf("the request body exceeds %d bytes: put large inputs in the blob store, or split the submission", tooLarge.Limit)}

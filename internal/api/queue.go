@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -23,12 +24,19 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) hold(w http.ResponseWriter, r *http.Request) error    { return s.setHeld(w, r, true) }
 func (s *Server) release(w http.ResponseWriter, r *http.Request) error { return s.setHeld(w, r, false) }
 
+func actorOf(r *http.Request) gang.Actor {
+	if visitOf(r).who.Role == auth.Operator {
+		return gang.ByOperator
+	}
+	return gang.ByTenant
+}
+
 func (s *Server) setHeld(w http.ResponseWriter, r *http.Request, held bool) error {
 	id, err := gangID(r)
 	if err != nil {
 		return err
 	}
-	g, err := s.queue(r).Hold(r.Context(), id, held)
+	g, err := s.queue(r).Hold(r.Context(), id, held, actorOf(r))
 	if err != nil {
 		return err
 	}

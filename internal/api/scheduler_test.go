@@ -86,7 +86,9 @@ func (s *scheduler) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
 	return gang.Status{}, gang.ErrNotFound
 }
 
-func (s *scheduler) Hold(_ context.Context, id gang.ID, held bool) (gang.Status, error) {
+func (s *scheduler) Update(context.Context, gang.ID, gang.Update) error { return nil }
+
+func (s *scheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (gang.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.gangs {

@@ -57,7 +57,7 @@ type Queue interface {
 	// repeated. Reorder moves one before another of its tenant and tier; where
 	// before is empty, before or behind all of them. Errors of both wrap
 	// gang.ErrNotWaiting where the gang does not wait.
-	Hold(ctx context.Context, id gang.ID, held bool) (gang.Status, error)
+	Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error)
 	Reorder(ctx context.Context, id, before gang.ID, last bool) (gang.Status, error)
 	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
 	Shares(ctx context.Context) (gang.Shares, error)
@@ -77,6 +77,8 @@ type Queue interface {
 type Scheduler interface {
 	Queue
 	console.Source
+	// Update changes a gang, or the unfinished elements of an array. The caller checks whose they are.
+	Update(ctx context.Context, id gang.ID, update gang.Update) error
 	// Owners are the tenants of those of the gangs that are known.
 	Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error)
 	// Tokens lists those that stand. MakeToken makes one, durably, and returns its
@@ -357,6 +359,8 @@ func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 		route{"GET", "/v1/gangs/{id}/explain", s.explain, readers},
 		route{"GET", "/v1/gangs/{id}/logs", limitConcurrency(maxLogReads, s.readLogs), tenants},
 		route{"GET", "/v1/gangs/{id}/failure", limitConcurrency(maxLogReads, s.firstFailure), tenants},
+		route{"PATCH", "/v1/gangs/{id}", s.updateGang, tenants},
+		route{"POST", "/v1/gangs/{id}/rerun", s.rerun, tenants},
 		route{"POST", "/v1/gangs/{id}/hold", s.hold, tenants},
 		route{"POST", "/v1/gangs/{id}/release", s.release, tenants},
 		route{"POST", "/v1/gangs/{id}/reorder", s.reorder, tenants},

@@ -89,8 +89,8 @@ func (q tenantQueue) Cancel(ctx context.Context, id gang.ID) (gang.Status, error
 }
 
 // Hold implements Queue.
-func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool) (gang.Status, error) {
-	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.Hold(ctx, id, held) })
+func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
+	return q.touch(ctx, id, func() (gang.Status, error) { return q.all.Hold(ctx, id, held, by) })
 }
 
 // Reorder implements Queue.

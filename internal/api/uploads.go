@@ -70,10 +70,18 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bindUploads replaces the digests in the gangs' files with the submitter's own uploads.
-func (s *Server) bindUploads(r *http.Request, specs []gang.Spec) error {
+// bindUploads replaces the digests in the gangs' files with the uploads of some owners.
+func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string) error {
 	available := sync.OnceValues(func() (map[string]gang.Artifact, error) {
-		return s.uploads.Available(r.Context(), time.Now(), visitOf(r).who.Tenant)
+		all := make(map[string]gang.Artifact)
+		for _, owner := range slices.Compact(owners) {
+			own, err := s.uploads.Available(r.Context(), time.Now(), owner)
+			if err != nil {
+				return nil, err
+			}
+			maps.Copy(all, own)
+		}
+		return all, nil
 	})
 	for _, spec := range specs {
 		if spec.Overrides == nil {

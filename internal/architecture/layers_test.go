@@ -21,13 +21,13 @@ type layer struct {
 var layers = []layer{
 	// Pure cores.
 	{name: "model", pure: true, libraries: []string{"github.com/hashicorp/go-version", "github.com/ryanuber/go-glob"},
-		packages: []string{"nomad/feasibility", "gang", "auth", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
+		packages: []string{"nomad/feasibility", "gang", "auth", "policy", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/forecast", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
-	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, packages: []string{
+	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, libraries: []string{"golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodehealth", "coordinator/nodes", "coordinator/pools", "coordinator/quarantine",
 		"coordinator/rankhealth", "coordinator/timings", "coordinator/tokenstore", "coordinator/writeset",
 	}},

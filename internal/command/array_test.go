@@ -60,7 +60,7 @@ func (w *arrayWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.Stat
 	return found, nil
 }
 
-func (w *arrayWorld) ChangeArray(_ context.Context, id gang.ID, action gang.ArrayAction) error {
+func (w *arrayWorld) ChangeArray(_ context.Context, id gang.ID, action gang.ArrayAction, _ gang.Actor) error {
 	w.changes = append(w.changes, string(action)+" "+string(id))
 	return nil
 }

@@ -22,7 +22,8 @@ func doctorCommand(t *terminal) *command {
 		synopsis: "Diagnose configuration and consistency problems",
 		text: "Checks Consul, Nomad, the nodes and the blob store, and prints each problem with a\n" +
 			"recommended action. gangd reconciles most inconsistencies automatically within\n" +
-			"seconds. Exits with 0 if no problems remain.",
+			"seconds. Exits with 0 if no problems remain. Warnings name the ways in which a tenant\n" +
+			"could still harm others, and do not affect the exit code.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("doctor takes no arguments")
@@ -44,6 +45,7 @@ func doctorCommand(t *terminal) *command {
 				t.printJSON(report)
 			} else {
 				t.showFindings(report.Findings)
+				t.showWarnings(report.Warnings)
 			}
 			return findingsCode(report.Findings)
 		},
@@ -82,6 +84,13 @@ func (t *terminal) showFindings(found []client.Finding) {
 			then = "repaired: " + f.Repaired
 		}
 		fmt.Fprintln(t.out, clean(fmt.Sprintf("%s: %s. %s", f.Where, strings.TrimSuffix(f.Problem, "."), sentence(then))))
+	}
+}
+
+func (t *terminal) showWarnings(warnings []client.Finding) {
+	if len(warnings) > 0 {
+		fmt.Fprintln(t.out, "\nWarnings:")
+		t.showFindings(warnings)
 	}
 }
 

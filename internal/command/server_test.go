@@ -100,7 +100,9 @@ func (w *world) Cancel(_ context.Context, id gang.ID) (gang.Status, error) {
 	return next, nil
 }
 
-func (w *world) Hold(_ context.Context, id gang.ID, held bool) (gang.Status, error) {
+func (w *world) Update(context.Context, gang.ID, gang.Update) error { return nil }
+
+func (w *world) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (gang.Status, error) {
 	g, err := w.find(id)
 	if err != nil {
 		return gang.Status{}, err

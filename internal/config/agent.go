@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -34,6 +35,7 @@ type Agent struct {
 	// Rules are those of the engine. Tiers are sorted by priority, highest first,
 	// then by name.
 	Rules     scheduler.Config
+	Policy    policy.Rules
 	Start     Start
 	Limits    Limits
 	Retention Retention
@@ -183,7 +185,7 @@ func LoadAgent(paths ...string) (*Agent, error) {
 	}
 	r := &agentReader{agent: defaultAgent()}
 	r.rulesReader = newRulesReader(&r.bodyReader, &r.agent.Rules)
-	r.ofTenant = r.videosOf
+	r.extend = r.policyOf
 	r.file(hcl.MergeFiles(parsed))
 	if err := unreadable(r.diags, sources); err != nil {
 		return nil, err
@@ -273,6 +275,7 @@ func (r *agentReader) file(body hcl.Body) {
 				attribute{name: "levels", set: levels(&a.Topology.Levels)},
 				attribute{name: "meta_prefix", set: nameOf(&a.Topology.MetaPrefix)}),
 			{kind: "videos", read: r.videos}, // before tenants, which have limits of their own
+			{kind: "tenant_defaults", read: r.tenantDefaults},
 		}, r.ruleBlocks(), pools.blocks(), []nested{
 			one("start",
 				attribute{name: "ready_timeout", set: timeout(&a.Start.ReadyTimeout)},

@@ -15,15 +15,11 @@ func (r *rulesReader) organization(b *hcl.Block) {
 	if !r.claim("organization", o.Name, b.LabelRanges[0]) {
 		return
 	}
-	var blocks []nested
-	if r.ofOrganization != nil {
-		blocks = r.ofOrganization(o.Name)
-	}
-	found := r.in.read(b.Body, []attribute{
+	found := r.readRules(b, []attribute{
 		{name: "weight", set: factor(&o.Weight)},
 		{name: "guaranteed", set: numberBetween(&o.Guaranteed, 0, maxCount)},
 		{name: "max_gpus", set: numberBetween(&o.MaxGPUs, 1, maxCount)},
-	}, blocks...)
+	})
 	r.rules.Organizations = append(r.rules.Organizations, o)
 	if at, given := found.at["guaranteed"]; given {
 		r.later = append(r.later, func() { r.checkGuarantee(o, at) })

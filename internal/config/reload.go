@@ -49,6 +49,7 @@ var agentSettings = []agentSetting{
 	{"tier", "Rules.Tiers", reloadable, clusterWide},
 	{"organization", "Rules.Organizations", reloadable, clusterWide},
 	{"tenant", "Rules.Tenants", reloadable, clusterWide},
+	{"policy", "Policy", reloadable, clusterWide}, // tenant_defaults, and the limits in the three blocks above
 	{"model", "Rules.Models", reloadable, clusterWide},
 	{"fairness.half_life", "Rules.HalfLife", reloadable, clusterWide},
 	{"fairness.flood_limit", "Rules.FloodLimit", reloadable, clusterWide},

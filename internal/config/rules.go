@@ -31,10 +31,8 @@ func BuiltInTiers() []scheduler.Tier {
 type rulesReader struct {
 	in    *bodyReader
 	rules *scheduler.Config
-	// ofTenant is a block that a tenant may have beside; nil where there is none.
-	ofTenant func(tenant string) nested
-	// ofOrganization returns further blocks that an organization may have. It may be nil.
-	ofOrganization func(organization string) []nested
+	// extend returns the further settings of a named block. It may be nil.
+	extend func(kind, name string) blockExtension
 	// named has, for each kind of thing, the names that were given and where.
 	named map[string]map[string]hcl.Range
 	// later are the checks that need the whole file.
@@ -88,7 +86,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 	}
 	known := r.knowsTier(name)
 	t := r.tierNamed(name)
-	found := r.in.read(b.Body, []attribute{
+	found := r.readRules(b, []attribute{
 		{name: "priority", required: !known, set: numberBetween(&t.Priority, 0, maxCount)},
 		{name: "preempts", set: texts(&t.Preempts)},
 		{name: "grace", set: duration(&t.Grace)},
@@ -117,16 +115,12 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 	if !r.claim("tenant", t.Name, b.LabelRanges[0]) {
 		return
 	}
-	var blocks []nested
-	if r.ofTenant != nil {
-		blocks = append(blocks, r.ofTenant(t.Name))
-	}
-	found := r.in.read(b.Body, []attribute{
+	found := r.readRules(b, []attribute{
 		{name: "organization", set: nameOf(&t.Organization)},
 		{name: "weight", set: factor(&t.Weight)},
 		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount)},
 		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount)},
-	}, blocks...)
+	})
 	r.rules.Tenants = append(r.rules.Tenants, t)
 	if t.Organization != "" {
 		r.referOrganization(t.Organization, found.at["organization"])

@@ -35,6 +35,8 @@ type (
 		To Keeper
 		// OpenedFor tells a new keeper which member it starts its runner for.
 		OpenedFor *StartRun
+		// MaxRun, if set, replaces that of the run in progress.
+		MaxRun *time.Duration
 	}
 	// RefuseLane ends a keeper that may not run.
 	RefuseLane struct {

@@ -11,6 +11,7 @@ import (
 type ArrayRequest struct {
 	ID     gang.ID
 	Action gang.ArrayAction
+	By     gang.Actor
 	Reply  int
 }
 
@@ -21,6 +22,10 @@ func (c *Core) changeArray(in ArrayRequest) {
 		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("the new leader is still reconciling cluster state: %w", gang.ErrNotNow)})
 		return
 	}
+	if err := mayRelease(in.By, c.gangs.group(in.ID).gangs...); err != nil && in.Action == gang.ReleaseArray {
+		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("release array %s: %w", in.ID, err)})
+		return
+	}
 	// Backwards, so that a failover between two transactions frees no slot for a later element.
 	for _, g := range slices.Backward(c.gangs.group(in.ID).gangs) {
 		c.leaveRoom(usual)
@@ -28,7 +33,7 @@ func (c *Core) changeArray(in ArrayRequest) {
 		case in.Action == gang.CancelArray:
 			_ = c.cancelEntry(g) // it fails only for an element that has finished
 		case g.rec.State == gang.Queued:
-			c.queue.setHeld(g, in.Action == gang.HoldArray)
+			c.queue.setHeld(g, in.Action == gang.HoldArray, in.By)
 		}
 	}
 	c.act(Answer{Reply: in.Reply})

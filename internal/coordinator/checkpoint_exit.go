@@ -14,6 +14,8 @@ const (
 	causeSignalExit scheduler.Cause = "checkpoint_exit"
 	// maxRunGrace is the least time for the last checkpoint after max_run.
 	maxRunGrace = 10 * time.Second
+	// maxLastSave bounds a last checkpoint, so that a declared cost cannot extend max_run or a budget.
+	maxLastSave = 15 * time.Minute
 	// maxRunStep bounds the further time in which a runner completes its current step.
 	maxRunStep = time.Minute
 	// longestInterval stands for no periodic checkpoints.
@@ -74,7 +76,7 @@ func (k *checkpointer) saveAtMaxRun(g *entry) bool {
 		g.grace.kind = graceMaxRun
 		return true
 	}
-	g.grace = &grace{kind: graceMaxRun, by: k.now.Add(min(g.pace, maxRunStep) + max(maxRunGrace, g.spec.Checkpoint.Cost))}
+	g.grace = &grace{kind: graceMaxRun, by: k.now.Add(min(g.pace, maxRunStep) + min(max(maxRunGrace, g.spec.Checkpoint.Cost), maxLastSave))}
 	return k.save(g, true)
 }
 

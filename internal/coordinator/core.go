@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -38,6 +39,7 @@ type Core struct {
 	reclaims    *reclaims
 	health      *healthChecks
 	outage      outageWatch
+	rates       submissionRates
 
 	blockedJobs    *blockedJobs
 	templateFaults templateFaults
@@ -55,7 +57,9 @@ type Core struct {
 type Config struct {
 	// Rules are those of the engine.
 	Rules scheduler.Config
-	Fence gang.Fence
+	// Policy limits what tenants may submit.
+	Policy policy.Rules
+	Fence  gang.Fence
 	// Weights configures the distribution of pinned versions.
 	Weights weights.Settings
 	// Capacity has the pools with which the term begins.
@@ -104,6 +108,7 @@ func NewCore(cfg Config) *Core {
 		ledger:     ledger.New(&e.writes, cfg.Rules.HalfLife),
 		quarantine: quarantine.New(&e.writes),
 		tokens:     tokenstore.New(&e.writes),
+		rates:      make(submissionRates),
 	}
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
 	c.health = newHealthChecks(e, c.nodes)
@@ -164,6 +169,8 @@ func (c *Core) dispatch(in Input) {
 		c.changeArray(in)
 	case HoldRequest:
 		c.hold(in)
+	case UpdateRequest:
+		c.act(Answer{Reply: in.Reply, Err: c.update(in)})
 	case RedactRequest:
 		c.act(Answer{Reply: in.Reply, Err: c.redact(in.ID)})
 	case ReorderRequest:

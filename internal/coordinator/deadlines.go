@@ -33,6 +33,8 @@ func (c *Core) tick() {
 	c.maintenance.expire()
 	c.stageWeights()
 	c.tokens.Expire(c.now)
+	c.rates.expire(c.now)
+	c.enforceBudgets()
 	c.engine.tellDeferred()
 	c.engine.passTime()
 	c.reviewReclaims()

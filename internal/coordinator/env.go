@@ -24,6 +24,7 @@ type env struct {
 	// templateNodes restricts gangs to the nodes that their templates allow.
 	templateNodes *templateNodes
 	forecasts     forecasts
+	budgets       budgets
 
 	now    time.Time
 	writes writeset.Set

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/timings"
@@ -21,8 +22,8 @@ func (e *estimator) restore(records []*timings.Record) {
 }
 
 func (e *estimator) reportLoads() {
-	for _, model := range e.history.Models() {
-		e.reportLoad(model)
+	for _, class := range e.history.LoadClasses() {
+		e.reportLoad(class)
 	}
 }
 
@@ -31,7 +32,7 @@ func (e *estimator) expire(before time.Time) { e.history.Expire(before) }
 // forEngine returns the gang for its next attempt, with the current estimates.
 func (e *estimator) forEngine(g *entry) scheduler.Gang {
 	out := g.forEngine()
-	out.Spec = e.complete(g.spec)
+	out.Spec, out.Held = e.complete(g.spec), e.env.held(g)
 	e.env.pools.spot.enqueued(out)
 	out.Within = e.nodeSets(g)
 	return out
@@ -62,7 +63,7 @@ func (t *loadTimer) stop(now time.Time) {
 func (e *estimator) loaded(g *entry, l *lane) {
 	if l.load.took > 0 && !g.mute {
 		e.observe(g, timings.Load, l.load.took)
-		e.reportLoad(g.spec.Model)
+		e.reportLoad(timings.LoadClass(g.spec))
 	}
 	l.load = loadTimer{}
 }
@@ -126,25 +127,25 @@ func (e *estimator) observe(g *entry, kind timings.Kind, took time.Duration) {
 	}
 	class := timings.ClassOf(g.spec)
 	if kind == timings.Load {
-		class = timings.Class{Model: g.spec.Model}
+		class = timings.LoadClass(g.spec)
 	}
-	if evicted := e.history.Observe(class, kind, took, e.env.now); evicted.Model != "" {
-		e.reportLoad(evicted.Model)
+	if evicted := e.history.Observe(class, kind, took, e.env.now); evicted.Model != "" && evicted.Tenant == "" {
+		e.reportLoad(evicted)
 	}
 }
 
 // reportLoad updates the engine only on a noticeable change, because that visits every gang.
-func (e *estimator) reportLoad(model string) {
-	load := e.history.Load(model)
+func (e *estimator) reportLoad(class timings.Class) {
+	key, load := gang.LoadKey(class.Model, class.Template), e.history.Load(class)
 	if load <= gang.LaneOpenTime {
 		load = 0 // covered by the assumed cost of opening a lane
 	}
-	if e.env.model(model).Load > 0 || !timings.Differs(e.env.engine.Load(model), load) {
+	if e.env.model(class.Model).Load > 0 || !timings.Differs(e.env.engine.Load(key), load) {
 		return
 	}
-	if err := e.env.engine.tell(scheduler.ModelLoad{Model: model, Load: load}); err != nil {
+	if err := e.env.engine.tell(scheduler.ModelLoad{Model: key, Load: load}); err != nil {
 		e.env.fault("report load time to scheduler: %w", err)
 		return
 	}
-	e.env.note("updated model load time", "model", model, "load", load.Round(time.Millisecond))
+	e.env.note("updated model load time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "load", load.Round(time.Millisecond))
 }

@@ -111,7 +111,7 @@ func (j *ForecastJob) Run(expired func() bool) (Forecasted, error) {
 
 // expectStart replaces the reserved start in a queued gang's wait reason with its expected start.
 func (v View) expectStart(g *entry, position int, wait *gang.WaitReason) {
-	if g.rec.Held || wait.Code == gang.CodeConstraint || wait.Code == gang.CodeWeights || wait.Code == gang.CodeProvisioning {
+	if v.core.held(g) || wait.Code == gang.CodeConstraint || wait.Code == gang.CodeWeights || wait.Code == gang.CodeProvisioning {
 		return // the scheduler cannot end this wait
 	}
 	result := v.core.forecasts.latest.result

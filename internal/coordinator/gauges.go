@@ -81,7 +81,7 @@ func tallyOf[K comparable, V any](m map[K]*V, key K) *V {
 func (v View) workloadGauges() map[Workload]*WorkloadGauges {
 	c, out := v.core, make(map[Workload]*WorkloadGauges)
 	for _, g := range c.gangs.all() {
-		if g.rec.State == gang.Queued && !g.rec.Held && !g.rec.Blocked && !g.spec.Warmup {
+		if g.rec.State == gang.Queued && !c.held(g) && !g.rec.Blocked && !g.spec.Warmup {
 			tallyOf(out, g.workload()).Add(WorkloadGauges{QueuedGangs: 1, QueuedGPUs: g.rec.GPUs, Oldest: g.queuedFor(c.now)})
 		}
 	}

@@ -152,7 +152,7 @@ func (l *lane) noteClocks(in KeeperClocks) {
 
 // moveCost is about what it takes a gang to go on elsewhere.
 func (c *Core) moveCost(g *entry) time.Duration {
-	load := c.cfg.Rules.Opening + c.engine.Load(g.spec.Model)
+	load := c.cfg.Rules.Opening + c.engine.Load(g.spec.LoadKey())
 	checkpoint := c.estimator.complete(g.spec).Checkpoint
 	began := time.Duration(g.rec.Times.Started-g.rec.Times.Decided) * time.Millisecond
 	return max(load, began) + checkpoint.Cost + checkpoint.Restore

@@ -10,6 +10,8 @@ import (
 )
 
 type simKeeper struct {
+	maxRun time.Duration // as of its last admission
+
 	lane    gang.LaneID
 	job     string
 	alloc   string
@@ -48,6 +50,9 @@ func (w *world) order(a Action) {
 	switch a := a.(type) {
 	case AdmitLane:
 		w.checkAdmission(k)
+		if a.MaxRun != nil {
+			k.maxRun = *a.MaxRun
+		}
 		if k.state == KeeperNew {
 			k.state = KeeperLoading
 		}

@@ -155,7 +155,8 @@ func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
 	case l.rec.Template != g.rec.Template || version == 0 || l.rec.TemplateVersion != version:
 	case l.rec.Pins != g.spec.Pins.Key():
 	case l.rec.Model != g.spec.Model || g.spec.Reuse == gang.ReuseNever || len(l.lacks(g)) > 0:
-	case (l.rec.Reuse == gang.ReuseTenant || g.spec.Reuse == gang.ReuseTenant) && l.rec.Tenant != g.rec.Tenant:
+	case l.rec.Reuse == gang.ReuseTenant && l.rec.Tenant != g.rec.Tenant:
+	case l.rec.Reuse != gang.ReuseTenant && g.spec.Reuse == gang.ReuseTenant: // it may have served others
 	default:
 		return l
 	}
@@ -175,7 +176,10 @@ func (p *lanePool) take(l *lane, g *entry, member int) {
 func (l *lane) seat(g *entry, member int, now time.Time, lostAfter time.Duration) {
 	r := &l.rec
 	r.Gang, r.Attempt, r.Member = g.rec.ID, g.rec.Attempt, member
-	r.Tenant, r.Model, r.Reuse = g.rec.Tenant, g.spec.Model, g.spec.Reuse
+	r.Tenant, r.Model = g.rec.Tenant, g.spec.Model
+	if r.Reuse != gang.ReuseTenant { // a private lane stays private
+		r.Reuse = g.spec.Reuse
+	}
 	r.Pins, r.LostAfterMillis = g.spec.Pins.Key(), lostAfter.Milliseconds()
 	r.Held, r.Charged = gang.Millis(now), false
 	l.since = now.Add(-time.Duration(now.Nanosecond()) % time.Millisecond) // as is written
@@ -299,6 +303,9 @@ func (c *Core) detach(l *lane) {
 	}
 	if err := c.engine.tell(scheduler.Release{Seat: seat}); err != nil {
 		c.fault("free the GPUs of lane %s: %w", l.rec.ID, err)
+	}
+	if g != nil && g.spec.LaneKey() != l.rec.LaneKey() {
+		c.lanes.heat(l, l.rec.LaneKey()) // the engine assumes the gang's key
 	}
 }
 

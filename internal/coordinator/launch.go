@@ -144,6 +144,9 @@ func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 		l.load.began = c.now
 		admit.OpenedFor = new(g.memberRun(l, l.rec.Member))
 	}
+	if in.State == KeeperBusy && !g.noSpec {
+		admit.MaxRun = new(g.runTimeLeft()) // it may have missed an update
+	}
 	c.act(admit)
 	switch in.State {
 	case KeeperIdle:

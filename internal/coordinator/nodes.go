@@ -133,6 +133,7 @@ func (c *Core) beginDeciding() {
 	}
 	c.phase = phaseDeciding
 	c.queue.enqueueAll()
+	c.enforceBudgets()
 }
 
 // Nodes lists the nodes as an operator sees them.

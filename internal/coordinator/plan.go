@@ -45,7 +45,7 @@ func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
 		spec.Params = nil
 		b.applyTemplate(&spec, in.Templates[spec.Template])
 		blocks[i] = newEntry(spec, c.gangs.nextSeq(c.now)+uint64(i)*gang.SeqStep, c.now)
-		if err := c.checkEntry(blocks[i], spec); err != nil {
+		if err := c.checkEntry(blocks[i], spec, in.Specs[:i]); err != nil {
 			return nil, err
 		}
 	}

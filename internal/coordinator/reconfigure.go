@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/fleet/capacity"
+	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
 // Reconfigure replaces the parts of Config that can change during a term.
 type Reconfigure struct {
 	Rules                           scheduler.Config
+	Policy                          policy.Rules
 	Capacity                        capacity.Config
 	MaxQueue, MaxOpening            int
 	ReadyTimeout, BlobOutageTimeout time.Duration
@@ -21,6 +23,7 @@ func (Reconfigure) input() {}
 // ApplyTo copies the settings into a configuration.
 func (in Reconfigure) ApplyTo(cfg *Config) {
 	cfg.Rules, cfg.Capacity = cfg.Rules.Reconfigured(in.Rules), in.Capacity
+	cfg.Policy = in.Policy
 	cfg.MaxQueue, cfg.MaxOpening = in.MaxQueue, in.MaxOpening
 	cfg.ReadyTimeout, cfg.BlobOutageTimeout = in.ReadyTimeout, in.BlobOutageTimeout
 }
@@ -28,6 +31,8 @@ func (in Reconfigure) ApplyTo(cfg *Config) {
 func (c *Core) reconfigure(in Reconfigure) {
 	in.ApplyTo(&c.cfg)
 	c.pools.reconfigure(in.Capacity)
+	c.budgets.due = zeroTime
+	defer c.enforceBudgets()
 	if reflect.DeepEqual(c.cfg.Rules, c.engine.Rules()) {
 		return
 	}

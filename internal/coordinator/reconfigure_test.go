@@ -9,7 +9,7 @@ import (
 
 func (w *world) reloadPools() {
 	c := w.core.cfg
-	w.tell(Reconfigure{c.Rules, w.capacity, c.MaxQueue, c.MaxOpening, c.ReadyTimeout, c.BlobOutageTimeout})
+	w.tell(Reconfigure{c.Rules, w.policy, w.capacity, c.MaxQueue, c.MaxOpening, c.ReadyTimeout, c.BlobOutageTimeout})
 }
 
 func TestReconfiguredLoadOverridesTheLearnedOneWhileItIsSet(t *testing.T) {

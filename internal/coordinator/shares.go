@@ -25,7 +25,7 @@ func (v View) Shares() gang.Shares {
 	slices.SortFunc(s.Tenants, func(a, b gang.TenantShare) int { return cmp.Compare(a.Name, b.Name) })
 	oldest := make(map[string]int64)
 	for _, g := range v.core.gangs.all() {
-		if _, known := oldest[g.rec.Tier]; !known && g.rec.State == gang.Queued && !g.rec.Held && !g.rec.Blocked {
+		if _, known := oldest[g.rec.Tier]; !known && g.rec.State == gang.Queued && !v.core.held(g) && !g.rec.Blocked {
 			oldest[g.rec.Tier] = gang.Millis(v.core.now) - cmp.Or(g.rec.Times.Queued, g.rec.Accepted)
 		}
 	}

@@ -117,7 +117,8 @@ func (v View) Goodput() (float64, goodput.Totals) {
 	return share, v.core.stats.meter.Totals()
 }
 
-// ModelStats is a model's load time, configured or learned, and its idle or busy lanes.
+// ModelStats is a model's load time, configured or learned, and its idle or busy lanes. Load is the
+// longest among the templates of those lanes.
 type ModelStats struct {
 	Load  time.Duration
 	Lanes int
@@ -126,15 +127,15 @@ type ModelStats struct {
 // Models returns the models that are configured or have a warm lane.
 func (v View) Models() map[string]ModelStats {
 	out := make(map[string]ModelStats)
-	add := func(model string, lanes int) {
-		out[model] = ModelStats{v.core.engine.Load(model), out[model].Lanes + lanes}
+	add := func(model, template string, lanes int) {
+		out[model] = ModelStats{max(out[model].Load, v.core.engine.Load(gang.LoadKey(model, template))), out[model].Lanes + lanes}
 	}
 	for _, m := range v.core.cfg.Rules.Models {
-		add(m.Name, 0)
+		add(m.Name, "", 0)
 	}
 	for _, l := range v.core.lanes.all() {
 		if l.rec.Reuse != gang.ReuseNever && (l.rec.State == gang.LaneIdle || l.rec.State == gang.LaneBusy) {
-			add(l.rec.Model, 1)
+			add(l.rec.Model, l.rec.Template, 1)
 		}
 	}
 	return out

@@ -73,6 +73,7 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 			v.core.caches.Explain(g.rec.ID, wait)
 			v.core.pools.explain(g, wait)
 			v.core.explainRules(g, wait)
+			v.explainHold(g, wait)
 			v.expectStart(g, position, wait)
 			s.SetWait(wait)
 			s.Position = position
@@ -100,6 +101,16 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		s.Lanes = append(s.Lanes, ms)
 	}
 	return s
+}
+
+// explainHold says why the engine was told to hold a gang, unless its tenant asked for that.
+func (v View) explainHold(g *entry, wait *gang.WaitReason) {
+	switch {
+	case g.rec.OperatorHold:
+		*wait = gang.WaitReason{Code: gang.CodeHeld, Detail: "held by an operator"}
+	case !g.rec.Held && v.core.budgets.blocks(g):
+		*wait = gang.WaitReason{Code: gang.CodeBudget, Detail: v.core.budgets.verdict(g.spec).why}
+	}
 }
 
 // nodeName falls back on the gang's attempts for a node that has left the cluster.

@@ -63,6 +63,8 @@ func (c *Core) whyStopped(g *entry, d scheduler.Stop) string {
 		why = "stopped by a maintenance window"
 	case scheduler.Spot:
 		why = "stopped by a spot termination notice"
+	case causeBudget:
+		why = "stopped because a budget is used up"
 	case causeSignalExit:
 		why = g.interruption
 	case leaveSlow:

@@ -26,6 +26,9 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	if err := c.checkLimits(in.Specs); err != nil {
 		return nil, err
 	}
+	if err := c.rates.check(c.cfg.Policy, in.Specs, c.now); err != nil {
+		return nil, err
+	}
 	var accepted []*entry
 	for i := range in.Specs {
 		spec := in.Specs[i]
@@ -37,7 +40,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		if c.gangs.isDamaged(g.rec.ID) {
 			return nil, gang.NameRefused(spec.Name, gang.Refuse("the gang already exists, but its records in Consul are corrupt; repair or delete gangs/%s and specs/%[1]s, then restart the leader", g.rec.ID))
 		}
-		if err := c.checkEntry(g, spec); err != nil {
+		if err := c.checkEntry(g, spec, in.Specs[:i]); err != nil {
 			return nil, err
 		}
 		accepted = append(accepted, g)
@@ -46,6 +49,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.rates.count(c.cfg.Policy, in.Specs, c.now)
 	c.queue.add(accepted, in.Templates)
 	return accepted, nil
 }
@@ -65,10 +69,11 @@ func (c *Core) checkLimits(specs []gang.Spec) error {
 	return c.engine.CheckTenants(c.now, tenants...)
 }
 
-// checkEntry refuses a new gang that could never run, and otherwise completes its record.
-func (c *Core) checkEntry(g *entry, spec gang.Spec) error {
+// checkEntry refuses a new gang that could never run or that policy forbids, and otherwise completes
+// its record. earlier are the gangs before it in its submission.
+func (c *Core) checkEntry(g *entry, spec gang.Spec, earlier []gang.Spec) error {
 	perNode, err := c.pools.admission.check(spec)
-	if err == nil {
+	if err = cmp.Or(c.applyPolicy(g.spec, earlier), err); err == nil {
 		err = c.checkpoints.inherit(g)
 	}
 	if err != nil {

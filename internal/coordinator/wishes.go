@@ -13,6 +13,7 @@ import (
 type HoldRequest struct {
 	ID    gang.ID
 	Held  bool
+	By    gang.Actor
 	Reply int
 }
 
@@ -52,6 +53,9 @@ func (q *gangQueue) waits(id gang.ID) (*entry, error) {
 // hold keeps a gang from starting, or no longer does.
 func (c *Core) hold(in HoldRequest) {
 	g, err := c.queue.waits(in.ID)
+	if err == nil && !in.Held {
+		err = mayRelease(in.By, g)
+	}
 	if err != nil {
 		verb := "release"
 		if in.Held {
@@ -60,21 +64,38 @@ func (c *Core) hold(in HoldRequest) {
 		c.act(Answer{Reply: in.Reply, Err: fmt.Errorf("%s gang %s: %w", verb, in.ID, err)})
 		return
 	}
-	c.queue.setHeld(g, in.Held)
+	c.queue.setHeld(g, in.Held, in.By)
 	c.answers = append(c.answers, gangsAnswer{in.Reply, []*entry{g}, nil})
 }
 
-func (q *gangQueue) setHeld(g *entry, held bool) {
-	if g.rec.Held == held {
+// mayRelease keeps tenants from releasing an operator's hold.
+func mayRelease(by gang.Actor, gangs ...*entry) error {
+	if by != gang.ByOperator && slices.ContainsFunc(gangs, func(g *entry) bool { return g.rec.OperatorHold && !g.rec.State.Terminal() }) {
+		return gang.ErrOperatorHold
+	}
+	return nil
+}
+
+// setHeld holds or releases a gang. A tenant's hold does not replace an operator's.
+func (q *gangQueue) setHeld(g *entry, held bool, by gang.Actor) {
+	operator := held && (g.rec.OperatorHold || by == gang.ByOperator)
+	if g.rec.Held == held && g.rec.OperatorHold == operator {
 		return
 	}
-	g.rec.Held = held
+	g.rec.Held, g.rec.OperatorHold = held, operator
 	q.touch(g)
 	q.gangs.pipelines.revisit(g)
 	if g.inEngine {
-		if err := q.engine.tell(scheduler.Hold{ID: g.rec.ID, Held: held}); err != nil {
-			q.fault("hold or release: %w", err)
-		}
+		q.tellHeld(g)
+	}
+}
+
+// held reports whether the engine must not start a gang.
+func (e *env) held(g *entry) bool { return g.rec.Held || e.budgets.blocks(g) }
+
+func (q *gangQueue) tellHeld(g *entry) {
+	if err := q.engine.tell(scheduler.Hold{ID: g.rec.ID, Held: q.held(g)}); err != nil {
+		q.fault("hold or release: %w", err)
 	}
 }
 

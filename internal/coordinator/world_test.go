@@ -14,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -58,6 +59,7 @@ type world struct {
 	laneIdle time.Duration
 	models   []scheduler.Model
 	capacity capacity.Config
+	policy   policy.Rules
 	// retention is for how long the archive keeps gangs.
 	retention time.Duration
 	// rigid runners go on only at the size at which they saved.
@@ -156,7 +158,7 @@ func (w *world) boot(perLeaf int) {
 		w.editRules(&rules)
 	}
 	w.core = NewCore(Config{
-		Rules: rules,
+		Rules: rules, Policy: w.policy,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
 		LaneIdle: w.laneIdle, Retention: w.retention, Capacity: w.capacity,
 	})

@@ -12,6 +12,22 @@ func (s *Spec) LaneKey() string { return laneKey(s.Model, s.Template, s.Tenant, 
 // LaneKey is the Spec.LaneKey of the gangs that can reuse the lane.
 func (l *Lane) LaneKey() string { return laneKey(l.Model, l.Template, l.Tenant, l.Reuse) }
 
+// LoadKey identifies a load time: that of a model on one template.
+func (s *Spec) LoadKey() string { return LoadKey(s.Model, s.Template) }
+
+// LoadKey is the Spec.LoadKey of a model and template.
+func LoadKey(model, template string) string { return laneKey(model, template, "", ReuseAny) }
+
+// LoadKeyOfLaneKey returns the Spec.LoadKey of the lanes of a key.
+func LoadKeyOfLaneKey(key string) string {
+	model, rest, _ := strings.Cut(key, laneKeySeparator)
+	template, _, private := strings.Cut(rest, laneKeySeparator)
+	if !private {
+		return key
+	}
+	return LoadKey(model, template)
+}
+
 func laneKey(model, template, tenant string, reuse Reuse) string {
 	switch {
 	case model == "":

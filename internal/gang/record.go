@@ -120,12 +120,14 @@ type Record struct {
 	// moved it; 0 where that is Seq.
 	Order uint64 `json:"order,omitempty"`
 	// Held: its user does not want it to start.
-	Held     bool   `json:"held,omitempty"`
-	Tenant   string `json:"tenant"`
-	Tier     string `json:"tier"`
-	Template string `json:"tmpl"`
-	GPUs     int    `json:"gpus"`
-	PerNode  int    `json:"per_node"`
+	Held bool `json:"held,omitempty"`
+	// OperatorHold is set with Held if only an operator may release the gang.
+	OperatorHold bool   `json:"operator_hold,omitempty"`
+	Tenant       string `json:"tenant"`
+	Tier         string `json:"tier"`
+	Template     string `json:"tmpl"`
+	GPUs         int    `json:"gpus"`
+	PerNode      int    `json:"per_node"`
 	// Accepted is in Unix milliseconds.
 	Accepted int64 `json:"accepted"`
 	// Attempt counts from 1 once the gang was placed; 0 before.

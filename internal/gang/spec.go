@@ -90,7 +90,7 @@ func (n Need) Less(o Need) Need {
 	return Need{CPUMHz: n.CPUMHz - o.CPUMHz, Cores: n.Cores - o.Cores, MemoryMiB: n.MemoryMiB - o.MemoryMiB}
 }
 
-// Spec is what a user asks for. It does not change once it is accepted.
+// Spec is what a user asks for. Once it is accepted, changes are made to a copy.
 type Spec struct {
 	// Version is the schema's, filled in when the gang is accepted.
 	Version  int    `json:"v,omitempty"`

@@ -72,7 +72,7 @@ type poolValue struct {
 }
 
 func valuePool(e *Engine, pool cluster.Pool) *poolValue {
-	v := &poolValue{pool: pool, load: e.models.load(gang.ModelOfLaneKey(pool.Model)), need: e.pools.Need(pool), aboveMinimum: e.pools.AboveMinimum(pool)}
+	v := &poolValue{pool: pool, load: e.models.load(gang.LoadKeyOfLaneKey(pool.Model)), need: e.pools.Need(pool), aboveMinimum: e.pools.AboveMinimum(pool)}
 	v.surplus = e.pools.SurplusFor(pool) > tuning.lastingSurplus*v.load
 	for v.spareFor < len(e.tiers) && e.pools.Spare(pool, v.spareFor) {
 		v.spareFor++

@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/warmpool"
 )
 
-// ModelLoad replaces a model's load time with one that was measured. The model need
-// not be configured. A Load of 0 restores the configured time. The event visits every
+// ModelLoad replaces a model's load time with one that was measured. Model is a gang.Spec.LoadKey, and
+// need not be configured. A Load of 0 restores the configured time. The event visits every
 // gang, so send it when the estimate has changed noticeably and not after every load.
 type ModelLoad struct {
 	Model string        `json:"model"`
@@ -39,8 +39,8 @@ func (ev ModelLoad) apply(e *Engine) error {
 	return nil
 }
 
-// Load returns a model's load time: the measured one, or else the configured one.
-func (e *Engine) Load(model string) time.Duration { return e.models.load(model) }
+// Load returns the load time of a gang.Spec.LoadKey: the measured one, or else the configured one.
+func (e *Engine) Load(key string) time.Duration { return e.models.load(key) }
 
 // modelTable holds the models' load times and speeds.
 type modelTable struct {
@@ -64,17 +64,21 @@ func (t *modelTable) configure(models []Model) (minWarm map[string]int) {
 		t.configured[m.Name], minWarm[m.Name] = m, m.MinWarm
 		t.anyLoad = t.anyLoad || m.Load > 0 || m.MinWarm > 0
 	}
-	maps.DeleteFunc(t.learned, func(model string, _ time.Duration) bool { return t.configured[gang.ModelName(model)].Load > 0 })
+	maps.DeleteFunc(t.learned, func(key string, _ time.Duration) bool {
+		return t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Load > 0
+	})
 	return minWarm
 }
 
-func (t *modelTable) load(model string) time.Duration {
-	return cmp.Or(t.learned[model], t.configured[gang.ModelName(model)].Load)
+// load falls back on the time of the model alone, which is all that releases up to 2957c51d measured.
+func (t *modelTable) load(key string) time.Duration {
+	model := gang.ModelOfLaneKey(key)
+	return cmp.Or(t.learned[key], t.learned[model], t.configured[gang.ModelName(model)].Load)
 }
 
 // measure sets a shape's speed, and its startup time on cold GPUs.
 func (t *modelTable) measure(s *shape) {
-	s.load, s.speed = t.load(s.model), t.configured[gang.ModelName(s.model)].Speed
+	s.load, s.speed = t.load(s.loadKey), t.configured[gang.ModelName(s.model)].Speed
 	if s.model != "" {
 		s.load += t.opening
 	}
@@ -87,7 +91,7 @@ func (t *modelTable) keepsWarm() bool {
 
 // loadMatters is false if a gang's load is negligible, or hidden behind a restore.
 func (t *modelTable) loadMatters(g Gang) bool {
-	load := t.load(g.Spec.Model)
+	load := t.load(g.Spec.LoadKey())
 	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore >= load {
 		return false
 	}

@@ -17,7 +17,9 @@ type (
 		Again bool
 		// Keyless is set if the request has no idempotency key.
 		Keyless bool
-		Reply   int
+		// OverBudget, if set, says which budget the tenant has used up.
+		OverBudget string
+		Reply      int
 	}
 	// Cancel and Delete ask for the end of a video, or for it to be forgotten.
 	Cancel struct {

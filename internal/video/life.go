@@ -28,7 +28,7 @@ func (d *Desk) create(in Create) {
 	case v != nil:
 		a.Video, a.Replayed = v.view(), true
 	default:
-		if a.Err = d.room(&in.Record); a.Err == nil {
+		if a.Err = d.room(&in); a.Err == nil {
 			in.Record.NoReplay = d.othersMayRetry(in)
 			a.Video = d.accept(in.Record).view()
 		} else if in.Keyless {
@@ -72,14 +72,16 @@ func (d *Desk) before(in Create) (*entry, error) {
 }
 
 // room says what there is against one more video.
-func (d *Desk) room(r *Record) error {
+func (d *Desk) room(in *Create) error {
 	switch {
+	case in.OverBudget != "":
+		return &LimitError{Quota: true, Reason: in.OverBudget}
 	case d.live >= d.cfg.MaxLive:
 		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", d.live, d.cfg.MaxLive, gang.ErrOverloaded)
 	case d.archiveAway && d.ended.size() > d.cfg.MaxEnded+maxLeaving:
 		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", d.ended.size()-d.cfg.MaxEnded, gang.ErrOverloaded)
 	}
-	return d.tenant(r.Tenant).admit(&r.Plan, d.now)
+	return d.tenant(in.Record.Tenant).admit(&in.Record.Plan, d.now)
 }
 
 // nextSeq is larger than all before, whatever the clock does.

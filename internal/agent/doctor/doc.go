@@ -32,6 +32,8 @@ type Report struct {
 	// By is the agent that looked; empty where a command did.
 	By       string    `json:"by,omitempty"`
 	Findings []Finding `json:"findings"`
+	// Warnings are risks that the operator may have accepted. They do not affect the exit code.
+	Warnings []Finding `json:"warnings,omitempty"`
 }
 
 // Facts are what was found. A part that could not be looked at has its error, and

@@ -341,8 +341,11 @@ func commit(a coordinator.CommitRun) *linkpb.Commit {
 func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOrder) {
 	switch a := a.(type) {
 	case coordinator.AdmitLane:
-		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{
-			Admitted: &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), Autonomous: true, OpenedFor: runOrder(a.OpenedFor, blobURL)}}}
+		admitted := &linkpb.Admitted{LeaseMillis: uint32(link.Lease.Milliseconds()), Autonomous: true, OpenedFor: runOrder(a.OpenedFor, blobURL)}
+		if a.MaxRun != nil {
+			admitted.MaxRunMillis = new(uint64(a.MaxRun.Milliseconds()))
+		}
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: admitted}}
 	case coordinator.RefuseLane:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: a.Reason}}}
 	case coordinator.StartRun:

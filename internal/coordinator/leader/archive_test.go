@@ -48,7 +48,7 @@ func TestAnArchivedGangIsAnsweredAsBefore(t *testing.T) {
 		}
 		for what, ask := range map[error]func() (gang.Status, error){
 			gang.ErrTerminal:   func() (gang.Status, error) { return b.loop.Cancel(ctx, old.ID) },
-			gang.ErrNotWaiting: func() (gang.Status, error) { return b.loop.Hold(ctx, old.ID, true) },
+			gang.ErrNotWaiting: func() (gang.Status, error) { return b.loop.Hold(ctx, old.ID, true, gang.ByTenant) },
 			gang.ErrNotFound:   func() (gang.Status, error) { return b.loop.Gang(ctx, "other-00000000") },
 		} {
 			if _, err := ask(); !errors.Is(err, what) {

@@ -32,9 +32,9 @@ func (l *Loop) Array(ctx context.Context, id gang.ID, tenant string) ([]gang.Sta
 }
 
 // ChangeArray applies an action to each element whose state allows it. It may be repeated.
-func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction) error {
+func (l *Loop) ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction, by gang.Actor) error {
 	_, err := l.request(ctx, func(reply int) coordinator.Input {
-		return coordinator.ArrayRequest{ID: id, Action: action, Reply: reply}
+		return coordinator.ArrayRequest{ID: id, Action: action, By: by, Reply: reply}
 	})
 	return err
 }

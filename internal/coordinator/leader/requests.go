@@ -104,8 +104,26 @@ func (l *Loop) Cancel(ctx context.Context, id gang.ID) (gang.Status, error) {
 }
 
 // Hold keeps a gang that waits from starting, or no longer does.
-func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool) (gang.Status, error) {
-	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) coordinator.Input { return coordinator.HoldRequest{ID: id, Held: held, Reply: reply} })
+func (l *Loop) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (gang.Status, error) {
+	return l.requestOne(ctx, id, gang.ErrNotWaiting, func(reply int) coordinator.Input {
+		return coordinator.HoldRequest{ID: id, Held: held, By: by, Reply: reply}
+	})
+}
+
+// Update changes a gang, or the unfinished elements of an array.
+func (l *Loop) Update(ctx context.Context, id gang.ID, update gang.Update) error {
+	_, err := l.request(ctx, func(reply int) coordinator.Input {
+		return coordinator.UpdateRequest{ID: id, Update: update, Reply: reply}
+	})
+	return err
+}
+
+// OverBudget says which budget a tenant has used up, or returns "".
+func (l *Loop) OverBudget(ctx context.Context, tenant string) (string, error) {
+	if !l.coreConfig().Policy.HasBudgets() {
+		return "", nil
+	}
+	return ask(ctx, l, func(v coordinator.View) string { return v.OverBudget(tenant) })
 }
 
 // Reorder moves a gang that waits before another of its tenant and tier; where

@@ -47,14 +47,17 @@ func (h *History) Restore(records []*Record) {
 	}
 }
 
-// Models lists the models that have samples, sorted.
-func (h *History) Models() []string {
-	var models []string
-	for class := range h.current {
-		models = append(models, class.Model)
+// LoadClasses lists the classes that have load times, sorted.
+func (h *History) LoadClasses() (classes []Class) {
+	for class, r := range h.current {
+		if len(r.Samples[Load]) > 0 {
+			classes = append(classes, class)
+		}
 	}
-	slices.Sort(models)
-	return slices.Compact(models)
+	slices.SortFunc(classes, func(a, b Class) int {
+		return cmp.Or(cmp.Compare(a.Model, b.Model), cmp.Compare(a.Template, b.Template))
+	})
+	return classes
 }
 
 // Observe adds a sample. It returns the class that was evicted for it, or the zero Class.
@@ -105,9 +108,9 @@ func (h *History) Expire(before time.Time) {
 // Differs reports whether an estimate has changed noticeably: by over a tenth.
 func Differs(before, after time.Duration) bool { return (after - before).Abs() > max(before/10, noise) }
 
-// Load returns a model's median load time, or 0 if it is unknown.
-func (h *History) Load(model string) time.Duration {
-	r := h.current[Class{Model: model}]
+// Load returns the median load time of a class, or 0 if it is unknown.
+func (h *History) Load(class Class) time.Duration {
+	r := h.current[class]
 	return r.median(Load)
 }
 

@@ -23,11 +23,11 @@ func TestLoadIgnoresOutliersAndFollowsChanges(t *testing.T) {
 	h, model := New(&writes), Class{Model: "m"}
 	observe(h, model, Load, 40, 40, 40)
 	writes.Take()
-	if observe(h, model, Load, 600, 41, 39, 40, 40, 40); h.Load("m") != 40*time.Second || writes.Len() != 0 {
-		t.Errorf("stable load: %s, %d writes", h.Load("m"), writes.Len())
+	if observe(h, model, Load, 600, 41, 39, 40, 40, 40); h.Load(Class{Model: "m"}) != 40*time.Second || writes.Len() != 0 {
+		t.Errorf("stable load: %s, %d writes", h.Load(Class{Model: "m"}), writes.Len())
 	}
-	if observe(h, model, Load, 10, 10, 10, 10, 10); h.Load("m") != 10*time.Second || writes.Len() != 1 {
-		t.Errorf("changed load: %s, %d writes", h.Load("m"), writes.Len())
+	if observe(h, model, Load, 10, 10, 10, 10, 10); h.Load(Class{Model: "m"}) != 10*time.Second || writes.Len() != 1 {
+		t.Errorf("changed load: %s, %d writes", h.Load(Class{Model: "m"}), writes.Len())
 	}
 }
 
@@ -70,7 +70,7 @@ func TestEvictsTheLeastRecentlyObserved(t *testing.T) {
 		add(i)
 	}
 	add(0)
-	if evicted := add(maxClasses); evicted.Model != "1" || h.Load("1") != 0 || h.stored.Len() != maxClasses {
+	if evicted := add(maxClasses); evicted.Model != "1" || h.Load(Class{Model: "1"}) != 0 || h.stored.Len() != maxClasses {
 		t.Errorf("evicted %+v, leaving %d records", evicted, h.stored.Len())
 	}
 }

@@ -25,7 +25,7 @@ const (
 	Restore Kind = "restore" // downloading and reading a checkpoint
 )
 
-// Class groups gangs whose times should be similar. The class of a load has only a Model.
+// Class groups gangs whose times should be similar. See LoadClass for that of a load.
 type Class struct {
 	Model    string `json:"model"`
 	Template string `json:"template,omitempty"`
@@ -37,6 +37,15 @@ type Class struct {
 // ClassOf returns the class of a gang.
 func ClassOf(s *gang.Spec) Class {
 	return Class{gang.ModelName(s.Model), s.Template, s.Tenant, s.Tier, s.GPUs}
+}
+
+// LoadClass returns the class of a gang's load time, which all tenants share. It includes the template,
+// which decides what is really loaded: a gang can name any model.
+func LoadClass(s *gang.Spec) Class {
+	if s.Template == s.Model {
+		return Class{Model: s.Model}
+	}
+	return Class{Model: s.Model, Template: s.Template}
 }
 
 // id is a hash, because names may contain characters that are special in keys.

@@ -90,8 +90,8 @@ func (p *Planner) findWidths() {
 // NextSample returns when Observe is due.
 func (p *Planner) NextSample() time.Time { return p.sampled.Add(SamplePeriod) }
 
-// Observe folds a sample into the moving averages. load returns a model's load time.
-func (p *Planner) Observe(now time.Time, s *Sample, load func(model string) time.Duration) {
+// Observe folds a sample into the moving averages. load returns the time of a gang.Spec.LoadKey.
+func (p *Planner) Observe(now time.Time, s *Sample, load func(key string) time.Duration) {
 	elapsed, entitled := now.Sub(p.sampled), s.entitled()
 	p.sampled = now
 	for pool := range entitled {
@@ -100,7 +100,7 @@ func (p *Planner) Observe(now time.Time, s *Sample, load func(model string) time
 		}
 	}
 	for pool, old := range p.demand {
-		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(gang.ModelOfLaneKey(pool.Model)).Seconds()))
+		kept := math.Exp(-elapsed.Seconds() / (memoryLoads * load(gang.LoadKeyOfLaneKey(pool.Model)).Seconds()))
 		d := Demand{pool, make([]float64, len(s.tiers)), old.SurplusFor + elapsed*time.Duration(min(1, len(old.Lanes)))}
 		for rank := range d.Lanes {
 			d.Lanes[rank] = kept*atRank(old.Lanes, rank) + (1-kept)*atRank(entitled[pool], rank)

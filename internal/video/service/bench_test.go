@@ -325,6 +325,8 @@ func (b *bench) Gang(ctx context.Context, id gang.ID) (gang.Status, error) {
 	return gang.Status{}, gang.ErrNotFound
 }
 
+func (b *bench) OverBudget(context.Context, string) (string, error) { return "", nil }
+
 func (b *bench) Statuses(ctx context.Context, ids []gang.ID) (out []gang.Status, err error) {
 	err = b.call(ctx, "statuses")
 	b.mu.Lock()

@@ -34,6 +34,8 @@ type Term interface {
 type Gangs interface {
 	Submit(ctx context.Context, specs []gang.Spec) ([]gang.Status, error)
 	Cancel(ctx context.Context, id gang.ID) (gang.Status, error)
+	// OverBudget says which budget a tenant has used up, or returns "".
+	OverBudget(ctx context.Context, tenant string) (string, error)
 	// Redact removes the prompt and inputs from a gang that has ended, if it exists.
 	Redact(ctx context.Context, id gang.ID) error
 	// Gang finds one wherever it is kept; Statuses those that live, or ended lately.

@@ -44,6 +44,10 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 			return before, video.Receipt{Replayed: true}, err
 		}
 	}
+	overBudget, err := s.cfg.Gangs.OverBudget(ctx, ask.Tenant)
+	if err != nil {
+		return v, receipt, err
+	}
 	release, err := s.pin(ctx, r)
 	if err != nil {
 		return v, receipt, err
@@ -53,7 +57,7 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 		return v, receipt, err
 	}
 	a, err := s.request(ctx, t, func(reply int) video.Input {
-		return video.Create{Record: *r, Again: ask.Again, Keyless: ask.Key == "", Reply: reply}
+		return video.Create{Record: *r, Again: ask.Again, Keyless: ask.Key == "", OverBudget: overBudget, Reply: reply}
 	})
 	switch {
 	case err == nil && !a.Replayed:

@@ -4261,7 +4261,9 @@ type Admitted struct {
 	// apply to the lane, and its log receives the runner's startup output.
 	OpenedFor *Run `protobuf:"bytes,20,opt,name=opened_for,json=openedFor,proto3" json:"opened_for,omitempty"`
 	// A keeper with the capability "autonomy" ignores its lease until it is admitted without this.
-	Autonomous    bool `protobuf:"varint,80,opt,name=autonomous,proto3" json:"autonomous,omitempty"`
+	Autonomous bool `protobuf:"varint,80,opt,name=autonomous,proto3" json:"autonomous,omitempty"`
+	// Replaces Run.max_run_millis of the run in progress. The leader admits a lane again when max_run changes.
+	MaxRunMillis  *uint64 `protobuf:"varint,120,opt,name=max_run_millis,json=maxRunMillis,proto3,oneof" json:"max_run_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4315,6 +4317,13 @@ func (x *Admitted) GetAutonomous() bool {
 		return x.Autonomous
 	}
 	return false
+}
+
+func (x *Admitted) GetMaxRunMillis() uint64 {
+	if x != nil && x.MaxRunMillis != nil {
+		return *x.MaxRunMillis
+	}
+	return 0
 }
 
 // Refused: this lane may not run. The keeper ends its runner, if it has one,
@@ -5413,14 +5422,16 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\v2\x15.gangd.link.v1.CommitH\x00R\x06commit\x12,\n" +
 	"\x05yield\x18\v \x01(\v2\x14.gangd.link.v1.YieldH\x00R\x05yield\x120\n" +
 	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetchB\a\n" +
-	"\x05order\"\x80\x01\n" +
+	"\x05order\"\xbe\x01\n" +
 	"\bAdmitted\x12!\n" +
 	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x121\n" +
 	"\n" +
 	"opened_for\x18\x14 \x01(\v2\x12.gangd.link.v1.RunR\topenedFor\x12\x1e\n" +
 	"\n" +
 	"autonomous\x18P \x01(\bR\n" +
-	"autonomous\"!\n" +
+	"autonomous\x12)\n" +
+	"\x0emax_run_millis\x18x \x01(\x04H\x00R\fmaxRunMillis\x88\x01\x01B\x11\n" +
+	"\x0f_max_run_millis\"!\n" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
@@ -5710,6 +5721,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Yield)(nil),
 		(*KeeperOrder_Prefetch)(nil),
 	}
+	file_internal_node_link_linkpb_link_proto_msgTypes[45].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[50].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -82,9 +82,9 @@ func (m *Machine) aloneAt() time.Time { return m.contact.leaderAt.Add(m.contact.
 
 // maxRunEnd is when the keeper enforces max_run; zero for never. A leader would save a checkpoint first.
 func (m *Machine) maxRunEnd() time.Time {
-	if !m.working() || m.run.order.GetMaxRunMillis() == 0 {
+	if !m.working() || m.run.maxRun == 0 {
 		return time.Time{}
 	}
-	end := m.run.began.Add(time.Duration(m.run.order.GetMaxRunMillis()) * time.Millisecond)
+	end := m.run.began.Add(m.run.maxRun)
 	return slices.MaxFunc([]time.Time{end, m.aloneAt()}, time.Time.Compare)
 }

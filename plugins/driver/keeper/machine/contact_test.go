@@ -23,6 +23,10 @@ func autonomous(t *testing.T, writesVolume bool, maxRun time.Duration) *Machine 
 	return m
 }
 
+func admitWithMaxRun(d time.Duration) Event {
+	return orderOf(5, &linkpb.Admitted{LeaseMillis: 15000, Autonomous: true, MaxRunMillis: new(uint64(d.Milliseconds()))})
+}
+
 func TestMachine_WithoutGangd(t *testing.T) {
 	const expired = "end/0s Ended/LEASE_EXPIRED/true Closed/nomad=false/failed=false finish/1"
 	for name, c := range map[string]struct {
@@ -31,18 +35,21 @@ func TestMachine_WithoutGangd(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"ranks run on":                      {events: []Event{24 * time.Hour, resultA, resultB}, want: "store"},
-		"a released leader imposes a lease": {events: []Event{admit, 15 * time.Second, Gone{}}, want: expired},
-		"a hold ends":                       {events: []Event{saveAt(7, true), 15 * time.Second}, want: "ask/7/true ask/7/false"},
-		"before max_run":                    {maxRun: time.Hour, events: []Event{59 * time.Minute}},
-		"at max_run":                        {maxRun: time.Hour, events: []Event{time.Hour}, want: "end/0s"},
-		"max_run is left to a leader":       {maxRun: time.Hour, events: []Event{59 * time.Minute, 55 * time.Second, leaderRenews, 10 * time.Second}},
-		"max_run spares a result":           {maxRun: time.Hour, events: []Event{resultA, resultB, 2 * time.Hour}, want: "store"},
-		"a volume before lost_after":        {volume: true, events: []Event{119 * time.Second, leaderRenews, 119 * time.Second}},
-		"a volume at lost_after":            {volume: true, events: []Event{2 * time.Minute, Gone{}}, want: expired},
-		"a volume and only a follower":      {volume: true, events: []Event{time.Minute, followerRenews, time.Minute, Gone{}}, want: expired},
-		"a volume and a deposed leader":     {volume: true, events: []Event{time.Minute, newStream, leaderRenews, time.Minute, Gone{}}, want: expired},
-		"a volume and a finished run":       {volume: true, events: []Event{resultA, resultB, time.Hour}, want: "store"},
+		"ranks run on":                       {events: []Event{24 * time.Hour, resultA, resultB}, want: "store"},
+		"a released leader imposes a lease":  {events: []Event{admit, 15 * time.Second, Gone{}}, want: expired},
+		"a hold ends":                        {events: []Event{saveAt(7, true), 15 * time.Second}, want: "ask/7/true ask/7/false"},
+		"before max_run":                     {maxRun: time.Hour, events: []Event{59 * time.Minute}},
+		"at max_run":                         {maxRun: time.Hour, events: []Event{time.Hour}, want: "end/0s"},
+		"max_run is extended":                {maxRun: time.Hour, events: []Event{admitWithMaxRun(3 * time.Hour), 2 * time.Hour}},
+		"max_run is shortened":               {maxRun: time.Hour, events: []Event{admitWithMaxRun(time.Minute), time.Minute}, want: "end/0s"},
+		"max_run outlasts a plain admission": {maxRun: time.Hour, events: []Event{admitAutonomous, time.Hour}, want: "end/0s"},
+		"max_run is left to a leader":        {maxRun: time.Hour, events: []Event{59 * time.Minute, 55 * time.Second, leaderRenews, 10 * time.Second}},
+		"max_run spares a result":            {maxRun: time.Hour, events: []Event{resultA, resultB, 2 * time.Hour}, want: "store"},
+		"a volume before lost_after":         {volume: true, events: []Event{119 * time.Second, leaderRenews, 119 * time.Second}},
+		"a volume at lost_after":             {volume: true, events: []Event{2 * time.Minute, Gone{}}, want: expired},
+		"a volume and only a follower":       {volume: true, events: []Event{time.Minute, followerRenews, time.Minute, Gone{}}, want: expired},
+		"a volume and a deposed leader":      {volume: true, events: []Event{time.Minute, newStream, leaderRenews, time.Minute, Gone{}}, want: expired},
+		"a volume and a finished run":        {volume: true, events: []Event{resultA, resultB, time.Hour}, want: "store"},
 	} {
 		if got := play(t, autonomous(t, c.volume, c.maxRun), c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

@@ -65,6 +65,7 @@ type Machine struct {
 type run struct {
 	order    *linkpb.Run // its ranks are processes
 	began    time.Time
+	maxRun   time.Duration // from began; 0 for no limit
 	accepted bool
 	early    []Event // of ranks, from before it was accepted
 	results  []*runner.Result

@@ -93,6 +93,9 @@ func (m *Machine) admitted(a *linkpb.Admitted) {
 		}
 		m.do(Prepare{m.openedFor})
 	}
+	if a.MaxRunMillis != nil && m.run != nil {
+		m.run.maxRun = time.Duration(a.GetMaxRunMillis()) * time.Millisecond
+	}
 	m.contact.autonomous, m.contact.confirmed = a.GetAutonomous(), true
 	m.renew(a.GetLeaseMillis(), true)
 }
@@ -112,6 +115,7 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 	}
 	m.state, m.last, m.critical = linkpb.LaneState_LANE_STATE_BUSY, attempt, nil
 	m.run = &run{order: ofProcesses(r, m.gpusPerRank), began: m.now, results: make([]*runner.Result, m.ranks), steps: make([]int, m.ranks)}
+	m.run.maxRun = time.Duration(r.GetMaxRunMillis()) * time.Millisecond
 	m.prefetching, m.storeWait = nil, nil
 	m.do(Dispatch{m.run.order, m.digest, m.resumeShards})
 }

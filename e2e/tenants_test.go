@@ -1,0 +1,48 @@
+package e2e
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestTenants runs tenants against each other on the production profile, with ACLs and tokens.
+// Each part creates its own tenants, and sets policy through a reload.
+func TestTenants(t *testing.T) {
+	waitSlots.run(t)
+	c := start(t, options{base: 13400, clients: scaled(2, 4), vars: map[string]string{
+		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s", "lane_idle": "1m",
+	}})
+	c.tell(t,
+		part{"videos are not available as gangs", 0, videosAreNotGangs},
+		part{"policy bounds a greedy tenant", 0, greedyTenant},
+		part{"budgets and holds", 0, budgetsAndHolds},
+		part{"private lanes and load times", 0, privateLanesAndLoadTimes},
+		part{"history and names", 0, historyAndNames},
+	)
+}
+
+// tenant returns the cluster as a tenant uses it: commands and requests carry a new token, made with the given flags.
+func (c *testCluster) tenant(name string, flags ...string) *testCluster {
+	c.t.Helper()
+	file := filepath.Join(c.t.TempDir(), "token")
+	c.run("gangd", append([]string{"token", "create", "-tenant", name, "-out", file}, flags...)...)
+	secret, err := os.ReadFile(file)
+	must(c.t, err)
+	as := *c
+	as.env = append(slices.Clone(c.env), "GANGD_TOKEN_FILE="+file)
+	as.client = http.Client{Timeout: c.client.Timeout, Transport: tokenTransport{strings.TrimSpace(string(secret)), c.anonymousTransport()}}
+	return &as
+}
+
+// refuses runs a gangd command that must fail, and say all of the given facts.
+func (c *testCluster) refuses(args []string, facts ...string) {
+	c.t.Helper()
+	out, err := c.tryRun("gangd", args...)
+	if err == nil || slices.ContainsFunc(facts, func(fact string) bool { return !strings.Contains(out, fact) }) {
+		c.t.Errorf("gangd %s: want a refusal with %q, got:\n%s", strings.Join(args, " "), facts, out)
+	}
+}

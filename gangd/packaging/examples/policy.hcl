@@ -1,0 +1,45 @@
+# Limits that keep tenants from harming each other. See docs/tenants.md. SIGHUP reloads them,
+# and "gangd doctor" warns of what they leave open.
+
+# A tenant block inherits these, and can replace each one.
+tenant_defaults {
+  # Interactive gangs preempt all others, so grant that tier to single tenants.
+  tiers = ["production", "background"]
+
+  # Leave out the templates of video models: their gangs would skip moderation and billing.
+  templates = ["ddim", "training"]
+
+  max_non_preemptible_gpus = 0
+  submissions_per_minute   = 600
+}
+
+tier "interactive" {
+  default_max_run = "20m"
+  max_run         = "1h"
+  max_gpus        = 16
+}
+
+tier "production" {
+  max_run  = "7d"
+  max_gpus = 256
+}
+
+tier "background" {
+  max_run = "30d"
+}
+
+# organization "research" {
+#   weight     = 2
+#   guaranteed = 16
+#
+#   budget {
+#     period    = "month"
+#     gpu_hours = 20000
+#   }
+# }
+
+# tenant "vision" {
+#   organization             = "research"
+#   tiers                    = ["*"]
+#   max_non_preemptible_gpus = 8
+# }

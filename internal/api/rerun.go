@@ -1,0 +1,59 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"strconv"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+)
+
+// rerun submits a finished gang's specification again. It is checked as any new submission is.
+func (s *Server) rerun(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.gang(r)
+	if err != nil {
+		return err
+	}
+	var body client.RerunRequest
+	if r.ContentLength != 0 {
+		if err := readJSON(r, &body, `{"resume": true, "tier": "NAME", "max_run": "48h", "estimate": "36h"}`); err != nil {
+			return err
+		}
+	}
+	spec, err := repeated(g, body)
+	if err != nil {
+		return err
+	}
+	// An operator's rerun of a tenant's gang uses that tenant's uploads too.
+	return s.submitSpecs(w, r, []gang.Spec{spec}, g.Tenant)
+}
+
+// repeated returns the specification that runs a finished gang again, with the same model version.
+func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
+	switch {
+	case !g.State.Terminal():
+		return gang.Spec{}, &problem{status: http.StatusConflict, code: client.CodeNotCompleted, param: "id",
+			message: fmt.Sprintf("%s is %s; cancel it or wait for it to finish", g.ID, g.State)}
+	case g.Spec == nil || !policy.Governs(g.Spec):
+		return gang.Spec{}, gang.Refuse("gangd submitted %s itself, so it cannot be rerun", g.ID)
+	case body.Resume && g.Spec.Checkpoint == nil:
+		return gang.Spec{}, gang.RefuseField("resume", "%s has no checkpoint block", g.ID)
+	}
+	spec := updateOf(body.UpdateRequest).Apply(*g.Spec)
+	spec.Version, spec.Pins, spec.Submission = 0, nil, nil
+	if g.Array != nil {
+		spec.Array = strconv.Itoa(g.Array.Index) // the element alone, with its index
+	}
+	if spec.Overrides != nil {
+		spec.Overrides = new(*spec.Overrides)
+		spec.Overrides.Files = maps.Clone(spec.Overrides.Files)
+	}
+	if body.Resume {
+		spec.Checkpoint = new(*spec.Checkpoint)
+		spec.Checkpoint.ResumeFrom = g.ID
+	}
+	return spec, nil
+}

@@ -1,0 +1,101 @@
+package command
+
+import (
+	"context"
+	"flag"
+	"fmt"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+// updateFlags defines the flags that update and rerun share.
+func updateFlags(flags *flag.FlagSet, into *client.UpdateRequest) {
+	duration := func(field **client.Duration) func(string) error {
+		return func(text string) error {
+			*field = new(client.Duration)
+			return (*field).UnmarshalText([]byte(text))
+		}
+	}
+	flags.StringVar(&into.Tier, "tier", "", "Use the tier with this `NAME`.")
+	flags.Func("max-run", "Set max_run, the limit on the run time of all attempts, to `DURATION`. 0s selects\nthe tier's default.", duration(&into.MaxRun))
+	flags.Func("estimate", "Set the expected run time to `DURATION`.", duration(&into.Estimate))
+}
+
+func updateCommand(t *terminal) *command {
+	flags := newFlags("update")
+	connect := t.addressFlag(flags)
+	var update client.UpdateRequest
+	updateFlags(flags, &update)
+	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
+	return &command{
+		name: "update", arguments: " ID", flags: flags,
+		synopsis: "Change a gang's tier, max_run or estimate",
+		text: "Changes an unfinished gang or array, within its tenant's policy. A running gang is\n" +
+			"not restarted, and keeps its tier. ID may be a name or a prefix.",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) != 1 || update == (client.UpdateRequest{}) {
+				return t.misuse("update takes one ID and at least one of -tier, -max-run and -estimate")
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			array := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
+				return c.UpdateArray(ctx, id, update)
+			}
+			if code, handled := t.changeArray(ctx, c, args[0], array, "is updated", *asJSON); handled {
+				return code
+			}
+			one := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
+				return c.Update(ctx, id, update)
+			}
+			return t.ask(ctx, c, args[0], one, "is updated", *asJSON)
+		},
+	}
+}
+
+func rerunCommand(t *terminal) *command {
+	flags := newFlags("rerun")
+	connect := t.addressFlag(flags)
+	var rerun client.RerunRequest
+	var s submission
+	updateFlags(flags, &rerun.UpdateRequest)
+	flags.BoolVar(&rerun.Resume, "resume", false, "Start from the finished gang's retained checkpoint.")
+	flags.BoolVar(&s.detach, "detach", false, "Print the new gang's ID and exit as soon as it is accepted.")
+	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
+	return &command{
+		name: "rerun", arguments: " ID", flags: flags,
+		synopsis: "Submit a finished gang again",
+		text: "Submits a new gang with the specification and model version of a finished one, and\n" +
+			"follows it. Current policy applies. ID may be a name, a prefix or an array element.\n" +
+			"Exit codes are those of submit.",
+		action: func(ctx context.Context, args []string) int {
+			if len(args) != 1 {
+				return t.misuse("rerun takes one ID")
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			accepted, err := rerunNamed(ctx, c, args[0], rerun)
+			switch {
+			case err != nil:
+				return t.fail(ctx, err)
+			case s.detach:
+				return t.printIDs(accepted, s.asJSON)
+			}
+			return t.await(ctx, c, accepted, s)
+		},
+	}
+}
+
+func rerunNamed(ctx context.Context, c *client.Client, name string, rerun client.RerunRequest) (client.Gangs, error) {
+	gangs, err := gangsNamed(ctx, c, name)
+	if err != nil {
+		return client.Gangs{}, err
+	}
+	if len(gangs) > 1 {
+		return client.Gangs{}, fmt.Errorf("%s is an array: name one of its elements, such as %s, or submit its file again", groupID(gangs[0]), gangs[0].ID)
+	}
+	return c.Rerun(ctx, gangs[0].ID, rerun)
+}

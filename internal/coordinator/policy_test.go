@@ -1,0 +1,202 @@
+package coordinator
+
+import (
+	"errors"
+	"maps"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// policyWorld runs gangs that do not end by themselves. Tenants a and b belong to the organization acme.
+func policyWorld(t *testing.T, rules policy.Rules) *world {
+	w := newWorld(t, 38, 3, 2)
+	w.policy, w.runSteps = rules, 1_000_000
+	w.editRules = func(c *scheduler.Config) {
+		c.Organizations = []scheduler.Organization{{Name: "acme", Weight: 1}}
+		c.Tenants = []scheduler.Tenant{{Name: "a", Organization: "acme"}, {Name: "b", Organization: "acme"}}
+	}
+	w.failOver()
+	return w
+}
+
+func (w *world) setPolicy(rules policy.Rules) {
+	w.policy = rules
+	w.reloadPools()
+}
+
+func ofTenant(tenant string, s gang.Spec) gang.Spec {
+	s.Tenant = tenant
+	return s
+}
+
+// wantRefusal also checks that the refusal stores nothing, and that a dry run predicts it.
+func (w *world) wantRefusal(code gang.RefusalCode, specs ...gang.Spec) {
+	w.t.Helper()
+	before := maps.Clone(w.kv)
+	_, planned := w.dryRun(func() bool { return false }, specs...)
+	for _, err := range []error{planned, w.trySubmit(specs...).Err} {
+		if refusal, is := errors.AsType[*gang.RefusedError](err); !is || refusal.Code != code {
+			w.t.Fatalf("got %v, want %s", err, code)
+		}
+	}
+	if !reflect.DeepEqual(before, w.kv) {
+		w.t.Error("the refusal changed Consul")
+	}
+}
+
+func TestPolicy_NonPreemptibleGPUsAddUp(t *testing.T) {
+	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{MaxNonPreemptibleGPUs: new(16)}})
+	pinned := simSpec(8, 8)
+	pinned.Pinned = true
+	array := pinned
+	array.Array = "0-9%1"
+	w.wantRefusal(policy.OverLimit, pinned, pinned, pinned)
+	w.must(w.trySubmit(array).Err)
+	last := w.submit(pinned)
+	w.failOver()
+	w.wantRefusal(policy.OverLimit, pinned)
+	w.submit(ofTenant("other", pinned))
+	w.must(w.asks(CancelRequest{ID: last, Reply: 901}))
+	w.await(last, gang.Cancelled)
+	w.submit(pinned)
+}
+
+func TestPolicy_SubmissionRate(t *testing.T) {
+	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{SubmissionsPerMinute: 2, Tiers: policy.Allowlist{"production"}}})
+	keyed := simSpec(1, 1)
+	keyed.Submission = &gang.Submission{Key: "k", Digest: "d"}
+	w.wantRefusal(policy.NotAllowed, tiered("background", 1, 1)) // is not counted
+	w.must(w.trySubmit(simSpec(1, 1), simSpec(1, 1), simSpec(1, 1)).Err)
+	first := w.submit(keyed)
+	limited, is := errors.AsType[*gang.RateLimitError](w.trySubmit(simSpec(1, 1)).Err)
+	if !is || limited.RetryAfter != 30*time.Second {
+		t.Fatalf("the third submission: %+v", limited)
+	}
+	if w.submit(ofTenant("other", simSpec(1, 1))); w.submit(keyed) != first {
+		t.Error("a repeated submission was not replayed")
+	}
+	w.now = w.now.Add(30 * time.Second)
+	w.submit(simSpec(1, 1))
+}
+
+func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
+	budget := func(gpuSeconds float64) policy.Rules {
+		return policy.Rules{Organizations: map[string]policy.Budget{"acme": {Period: policy.Month, Limit: policy.Amount{GPUHours: gpuSeconds / 3600}}}}
+	}
+	w := policyWorld(t, budget(400))
+	saves, _ := w.running(2, ofTenant("a", saver("production", 8, 8)))
+	pinned := ofTenant("b", simSpec(8, 8))
+	pinned.Pinned = true
+	restarts, _ := w.running(2, pinned)
+	outsider, _ := w.running(2, simSpec(8, 8))
+	queued := w.submit(ofTenant("b", simSpec(8, 8)))
+	w.until(2, "the stop", func() bool { return w.core.lanes.count() == 1 })
+	if used := w.core.ledger.Totals()["a"] + w.core.ledger.Totals()["b"]; used < 400_000 || used > 400_000+16*10_000 {
+		t.Errorf("the organization used %d GPU-milliseconds", used)
+	}
+	for range 2 {
+		for _, id := range []gang.ID{saves, restarts, queued} {
+			w.wantWaitReason(id, gang.CodeBudget, `organization "acme"`, "an operator can change budget")
+		}
+		w.wantRefusal(policy.OverBudget, ofTenant("a", simSpec(1, 1)))
+		w.failOver()
+	}
+	if r := w.core.gangs.get(saves).rec; r.Newest() == nil || r.Failures > 0 || r.Attempt != 1 || w.core.gangs.get(outsider).rec.Attempt != 1 {
+		t.Errorf("the stopped gang is %+v", r)
+	}
+	w.setPolicy(budget(1e9))
+	w.await(saves, gang.Running)
+}
+
+func TestBudget_RenewsWithItsPeriod(t *testing.T) {
+	w := policyWorld(t, policy.Rules{Defaults: policy.Tenant{Budget: policy.Budget{Period: policy.Day, Limit: policy.Amount{GPUHours: 0.02}, KeepRunning: true}}})
+	running, _ := w.running(2, simSpec(24, 8))
+	next := w.submit(simSpec(8, 8))
+	w.until(2, "exhaustion", func() bool { return w.core.View().OverBudget("default") != "" })
+	w.wantRunning(running)
+	w.must(w.asks(CancelRequest{ID: running, Reply: 901}))
+	w.until(2, "the last charge", func() bool { return w.core.lanes.count() == 0 })
+	w.wantWaitReason(next, gang.CodeBudget, "0.02 GPU-hours per day")
+	w.now = w.now.Add(24 * time.Hour)
+	w.await(next, gang.Running)
+}
+
+func TestMaxRun_DeclaredCheckpointCostCannotExtendIt(t *testing.T) {
+	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: 5 * time.Second}}})
+	w.onSave = func(*simKeeper, SaveRun) {}
+	spec := saver("production", 8, 8)
+	spec.Checkpoint.Cost = 1000 * time.Hour
+	id, _ := w.running(2, spec)
+	g := w.core.gangs.get(id)
+	w.until(2, "max_run", func() bool { return g.grace.is(graceMaxRun) })
+	if left := g.grace.by.Sub(w.now); left > maxLastSave+maxRunStep {
+		t.Errorf("its last save may take %s", left)
+	}
+}
+
+func TestHold_OnlyAnOperatorReleasesAnOperatorsHold(t *testing.T) {
+	w := policyWorld(t, policy.Rules{})
+	w.running(2, simSpec(24, 8))
+	array := simSpec(8, 8)
+	array.Array = "0-1"
+	element := w.trySubmit(array).Statuses[0]
+	hold := func(held bool, by gang.Actor) error {
+		return w.asks(HoldRequest{ID: element.ID, Held: held, By: by, Reply: 901})
+	}
+	w.must(hold(true, gang.ByOperator))
+	w.must(hold(true, gang.ByTenant))
+	w.failOver()
+	for _, err := range []error{hold(false, gang.ByTenant), w.asks(ArrayRequest{ID: element.Array.ID, Action: gang.ReleaseArray, By: gang.ByTenant, Reply: 901})} {
+		if !errors.Is(err, gang.ErrOperatorHold) {
+			t.Errorf("a tenant's release: %v", err)
+		}
+	}
+	w.wantWaitReason(element.ID, gang.CodeHeld, "operator")
+	w.must(hold(false, gang.ByOperator))
+	w.must(hold(true, gang.ByTenant))
+	w.must(hold(false, gang.ByTenant))
+}
+
+func TestLane_KeepsItsStrictestReuse(t *testing.T) {
+	w := modelWorld(t, 1)
+	served := make(map[gang.LaneID][]gang.Spec)
+	for _, use := range [][2]string{{"a", "tenant"}, {"a", "tenant"}, {"a", "any"}, {"b", "any"}, {"b", "tenant"}, {"a", "tenant"}} {
+		spec := ofTenant(use[0], simSpec(8, 8))
+		spec.Reuse = gang.Reuse(use[1])
+		id, keepers := w.running(2, spec)
+		w.await(id, gang.Succeeded)
+		lane := keepers[0].id().Lane
+		for _, earlier := range served[lane] {
+			if earlier.Tenant != spec.Tenant && (earlier.Reuse == gang.ReuseTenant || spec.Reuse == gang.ReuseTenant) {
+				t.Errorf("%v got a lane of tenant %s with reuse %s", use, earlier.Tenant, earlier.Reuse)
+			}
+		}
+		served[lane] = append(served[lane], spec)
+	}
+	if len(served) != 4 {
+		t.Errorf("%d lanes were opened, want 4", len(served))
+	}
+}
+
+func TestLoadTime_IsLearnedPerTemplate(t *testing.T) {
+	w := modelWorld(t, 1)
+	slow := simSpec(8, 8)
+	slow.Model = "large"
+	w.await(w.startCold(slow), gang.Succeeded)
+	quick := ofTenant("other", slow)
+	quick.Template, quick.Reuse = "quick", gang.ReuseNever
+	for range 3 {
+		w.await(w.submit(quick), gang.Succeeded)
+	}
+	for range 2 {
+		if got, other := w.core.engine.Load(slow.LoadKey()), w.core.engine.Load(quick.LoadKey()); !about(got, testLoad) || other > 2*time.Second {
+			t.Errorf("load times are %s and %s", got, other)
+		}
+		w.failOver()
+	}
+}

@@ -1,0 +1,43 @@
+package gang
+
+import (
+	"cmp"
+	"errors"
+	"time"
+)
+
+// CodeBudget means that the budget of the gang's tenant or organization is used up.
+const CodeBudget Code = "budget"
+
+// Update changes a gang's specification. A nil or empty field changes nothing.
+type Update struct {
+	Tier             string
+	MaxRun, Estimate *time.Duration
+}
+
+// Apply returns a changed copy of a specification.
+func (u Update) Apply(s Spec) Spec {
+	s.Tier = cmp.Or(u.Tier, s.Tier)
+	s.MaxRun, s.Estimate = *cmp.Or(u.MaxRun, &s.MaxRun), *cmp.Or(u.Estimate, &s.Estimate)
+	return s
+}
+
+// Actor says who requested a change.
+type Actor string
+
+// The actors. Without authentication, everyone is an operator.
+const (
+	ByTenant   Actor = "tenant"
+	ByOperator Actor = "operator"
+)
+
+// ErrOperatorHold is wrapped when a tenant tries to release an operator's hold.
+var ErrOperatorHold = errors.New("it is held by an operator, and only an operator can release it")
+
+// RateLimitError refuses a submission that exceeds its tenant's rate.
+type RateLimitError struct {
+	Reason     string
+	RetryAfter time.Duration
+}
+
+func (e *RateLimitError) Error() string { return e.Reason }
