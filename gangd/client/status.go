@@ -8,6 +8,7 @@ type Gang struct {
 	Seq               uint64            `json:"seq" jsonschema:"Unique number that increases in order of acceptance"`
 	Order             uint64            `json:"order,omitempty" jsonschema:"Replaces seq in the queue order after a reorder"`
 	Held              bool              `json:"held,omitempty" jsonschema:"The gang will not start until it is released"`
+	OperatorHold      bool              `json:"operator_hold,omitempty" jsonschema:"Only an operator can release it"`
 	Tenant            string            `json:"tenant"`
 	Tier              string            `json:"tier"`
 	Template          string            `json:"tmpl"`

@@ -21,7 +21,8 @@ type UpdateRequest struct {
 // RerunRequest says how a new gang differs from the finished one that it repeats.
 type RerunRequest struct {
 	UpdateRequest
-	Resume bool `json:"resume,omitempty" jsonschema:"Start from the finished gang's retained checkpoint"`
+	Resume    bool              `json:"resume,omitempty" jsonschema:"Start from the finished gang's retained checkpoint"`
+	SecretEnv map[string]string `json:"secret_env,omitempty" jsonschema:"The value of each of the gang's secret variables, which gangd erased when it finished"`
 }
 
 // Update changes an unfinished gang, within its tenant's policy.

@@ -34,6 +34,7 @@ func GangView(g gang.Status) client.Gang {
 		Seq:               g.Seq,
 		Order:             g.Order,
 		Held:              g.Held,
+		OperatorHold:      g.OperatorHold,
 		Tenant:            g.Tenant,
 		Tier:              g.Tier,
 		Template:          g.Template,

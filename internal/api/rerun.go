@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -39,6 +40,8 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 			message: fmt.Sprintf("%s is %s; cancel it or wait for it to finish", g.ID, g.State)}
 	case g.Spec == nil || !policy.Governs(g.Spec):
 		return gang.Spec{}, gang.Refuse("gangd submitted %s itself, so it cannot be rerun", g.ID)
+	case !slices.Equal(g.Spec.SecretNames(), gang.Secrets(body.SecretEnv).Names()):
+		return gang.Spec{}, gang.RefuseField(gang.FieldSecretEnv, "secret values are erased when a gang finishes, so pass exactly those of %s again: %q (gangd rerun -secret NAME)", g.ID, g.Spec.SecretNames())
 	case body.Resume && g.Spec.Checkpoint == nil:
 		return gang.Spec{}, gang.RefuseField("resume", "%s has no checkpoint block", g.ID)
 	}
@@ -49,7 +52,7 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 	}
 	if spec.Overrides != nil {
 		spec.Overrides = new(*spec.Overrides)
-		spec.Overrides.Files = maps.Clone(spec.Overrides.Files)
+		spec.Overrides.Files, spec.Overrides.SecretEnv = maps.Clone(spec.Overrides.Files), body.SecretEnv
 	}
 	if body.Resume {
 		spec.Checkpoint = new(*spec.Checkpoint)

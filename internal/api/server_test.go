@@ -193,7 +193,7 @@ func TestPathsAndMethods(t *testing.T) {
 		{"GET", "/v1/gangs/sea", 400, ""},
 		{"GET", "/v1/gangs/..%2f..%2fsea-00000000", 400, ""},
 		{"GET", "/v1/gangs/" + strings.Repeat("a", 41) + "-00000000", 400, ""},
-		{"DELETE", "/v1/gangs/sea-00000000", 405, "GET"},
+		{"DELETE", "/v1/gangs/sea-00000000", 405, "GET, PATCH"},
 		{"PUT", "/v1/gangs", 405, "POST, GET"},
 		{"GET", "/v1/gangs/sea-00000000/cancel", 405, "POST"},
 		{"POST", "/metrics", 405, "GET"},

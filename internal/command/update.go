@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 
@@ -61,6 +62,13 @@ func rerunCommand(t *terminal) *command {
 	var s submission
 	updateFlags(flags, &rerun.UpdateRequest)
 	flags.BoolVar(&rerun.Resume, "resume", false, "Start from the finished gang's retained checkpoint.")
+	rerun.SecretEnv = make(map[string]string)
+	flags.Func("secret", "Take the value of the secret_env variable `NAME` from the environment. Repeatable.", func(name string) error {
+		if rerun.SecretEnv[name] = t.getenv(name); rerun.SecretEnv[name] == "" {
+			return errors.New("no such environment variable is set")
+		}
+		return nil
+	})
 	flags.BoolVar(&s.detach, "detach", false, "Print the new gang's ID and exit as soon as it is accepted.")
 	flags.BoolVar(&s.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
 	return &command{
@@ -90,7 +98,7 @@ func rerunCommand(t *terminal) *command {
 }
 
 func rerunNamed(ctx context.Context, c *client.Client, name string, rerun client.RerunRequest) (client.Gangs, error) {
-	gangs, err := gangsNamed(ctx, c, name)
+	gangs, err := gangsNamed(ctx, c, name, toChange)
 	if err != nil {
 		return client.Gangs{}, err
 	}
