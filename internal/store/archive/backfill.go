@@ -62,7 +62,7 @@ func (i *indexState) lacksEntries(ctx context.Context, s shelf) (bool, error) {
 		return false, err
 	}
 	if p == nil {
-		hours, err := s.store.Folders(ctx, s.name+"-in/")
+		hours, err := s.store.Subfolders(ctx, s.name+"-in/")
 		return len(hours) > 0, err
 	}
 	lacks := slices.Contains(slices.Collect(maps.Values(p.Backlog)), 0)
@@ -112,13 +112,17 @@ func (x *Indexer) loadBacklog(ctx context.Context) (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	folders, err := x.shelf.store.Folders(ctx, x.shelf.name+"-in/")
+	folders, err := x.shelf.store.Subfolders(ctx, x.shelf.name+"-in/")
 	if err != nil {
 		return nil, err
 	}
 	backlog := make(map[string]int64)
 	for _, folder := range folders {
-		if hour := path.Base(folder); p == nil {
+		hour := path.Base(folder)
+		if _, invalid := time.Parse(hourFormat, hour); invalid != nil {
+			continue
+		}
+		if p == nil {
 			backlog[hour] = 0
 		} else if since, left := p.Backlog[hour]; left {
 			backlog[hour] = since

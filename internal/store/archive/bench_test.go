@@ -11,7 +11,9 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -48,6 +50,7 @@ func (listsOnly) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { r
 
 // BenchmarkFirstPage requests one tenant's first 1,000 gangs of the last week from the HTTP handler.
 func BenchmarkFirstPage(b *testing.B) {
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the agent's default
 	root := *benchDir
 	if root == "" {
 		root = b.TempDir()
@@ -70,12 +73,13 @@ func BenchmarkFirstPage(b *testing.B) {
 				b.Fatalf("got %d gangs, %q, %v", len(page.Gangs), page.Incomplete, err)
 			}
 			var took []time.Duration
-			b.ReportAllocs()
+			cpu := cpuTime(b)
 			for b.Loop() {
 				began := time.Now()
 				firstPage()
 				took = append(took, time.Since(began))
 			}
+			b.ReportMetric((cpuTime(b)-cpu).Seconds()*1000/float64(len(took)), "cpu-ms/op")
 			slices.Sort(took)
 			after := liveHeap()
 			runtime.KeepAlive(server)
@@ -85,6 +89,14 @@ func BenchmarkFirstPage(b *testing.B) {
 			b.ReportMetric(after-before, "heap-growth-KiB")
 		})
 	}
+}
+
+func cpuTime(b *testing.B) time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 func liveHeap() (kib float64) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -102,8 +103,8 @@ func (a *Archive) scopes(ctx context.Context, want *gang.Selection) ([]string, e
 	case want.Tenant != "":
 		return []string{s.nameScope(name, want.Tenant)}, nil
 	default:
-		if scopes, err := a.Store.Folders(ctx, s.nameFolder(name)); err != nil || len(scopes) <= maxNameScopes {
-			return scopes, err
+		if scopes, err := a.Store.Subfolders(ctx, s.nameFolder(name)); err != nil || len(scopes) <= maxNameScopes {
+			return slices.DeleteFunc(scopes, func(key string) bool { return !strings.HasSuffix(key, "/") }), err
 		}
 	}
 	return []string{s.tenantScope(want.Tenant)}, nil

@@ -240,3 +240,13 @@ func TestJournal_RemembersForADay(t *testing.T) {
 		t.Errorf("left %v", left)
 	}
 }
+
+func TestVideos_AKeyOutlastsAShortRetention(t *testing.T) {
+	v := &Videos{Store: open(t, false).Store}
+	r := video.Record{ID: video.NewID("secret", "alice", "key"), Seq: 7, State: video.Failed, Tenant: "alice", Ended: time.Now().Add(-3 * time.Hour).UnixMilli()}
+	check(t, v.Keep(t.Context(), r))
+	must(v.Expire(t.Context(), time.Now()))
+	if left := must(v.Store.Keys(t.Context(), v.shelf().indexFolder())); len(left) > 0 || must(v.DeletedSeq(t.Context(), r.ID, "alice")) != r.Seq {
+		t.Errorf("the index has %v", left)
+	}
+}

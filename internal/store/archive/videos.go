@@ -63,6 +63,13 @@ func (v *Videos) Expire(ctx context.Context, before time.Time) (more bool, err e
 		if err != nil {
 			return v.Store.Remove(ctx, hour) // it is nobody's
 		}
+		if time.Since(before) < day { // its idempotency key must outlast it
+			if r, err := v.Find(ctx, id); err == nil && time.Since(time.UnixMilli(r.Ended)) < day {
+				if err := v.MarkDeleted(ctx, &r); err != nil {
+					return err
+				}
+			}
+		}
 		return v.remove(ctx, id, hour)
 	})
 }

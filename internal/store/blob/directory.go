@@ -71,6 +71,23 @@ func (d directory) create(ctx context.Context, key string, content io.Reader, _ 
 	return d.syncUp(filepath.Dir(name))
 }
 
+// readSmall reads a manifest with a third of the work of fileblob, which matters to lists. It
+// leaves every failure for fileblob to report.
+func (d directory) readSmall(key string) (content []byte, ok bool) {
+	f, err := os.Open(filepath.Join(d.root, filepath.FromSlash(key)))
+	if err != nil {
+		return nil, false
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() > maxManifestBytes {
+		return nil, false
+	}
+	content = make([]byte, info.Size())
+	_, err = io.ReadFull(f, content)
+	return content, err == nil
+}
+
 // link gives a file its name. The folder may be taken for one that was left, and
 // removed, before it holds anything.
 func (d directory) link(partial, name string) (err error) {

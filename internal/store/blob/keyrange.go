@@ -64,6 +64,23 @@ func (s *Store) Range(ctx context.Context, r Range) (keys []string, err error) {
 	return keys, nil
 }
 
+// Subfolders is Folders for large trees: it does not look into a directory's subfolders, so it
+// may return empty ones.
+func (s *Store) Subfolders(ctx context.Context, prefix string) ([]string, error) {
+	d, local := s.creator.(directory)
+	if !local || !isFolder(prefix) || checkKey(strings.TrimSuffix(prefix, "/")) != nil {
+		return s.Folders(ctx, prefix)
+	}
+	names, err := d.children(prefix)
+	if err != nil {
+		return nil, s.failed("list", prefix, err)
+	}
+	for i := range names {
+		names[i] = prefix + names[i]
+	}
+	return names, nil
+}
+
 // walk appends the keys of a subfolder. list returns its keys and subfolders, relative to it.
 func (r Range) walk(ctx context.Context, sub string, keys []string, list func(sub string) ([]string, error)) ([]string, error) {
 	if err := ctx.Err(); err != nil {

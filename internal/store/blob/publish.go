@@ -92,6 +92,11 @@ func (s *Store) manifest(ctx context.Context, key string) ([]byte, error) {
 	if err := checkKey(key); err != nil {
 		return nil, fmt.Errorf("read manifest: %w", err)
 	}
+	if d, local := s.creator.(directory); local && ctx.Err() == nil {
+		if content, ok := d.readSmall(key); ok {
+			return content, nil
+		}
+	}
 	var content []byte
 	err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
 		r, err := s.bucket.NewReader(ctx, key, nil)

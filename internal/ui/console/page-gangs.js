@@ -3,18 +3,19 @@ import { get } from "./api.js";
 import { h, render } from "./dom.js";
 import { count, number, words } from "./format.js";
 import { parameters } from "./location.js";
-import { fetchHistory, historyTable } from "./page-history.js";
+import { historyReader, historyTable } from "./page-history.js";
 import { choice, code, empty, gangBadge, gangLink, heading, link, menu, muted, pager, progress, relative, searchBox, table, tabs } from "./widgets.js";
 
 /** @returns {Page} */
 export function gangsPage() {
   const element = h("div", { class: "stack" });
+  const readHistory = historyReader();
   return {
     element,
     async update(summary, signal) {
       const phase = choice("phase", ["", "pending", "placed", "finished", "history"]);
       if (phase === "history") {
-        const history = await fetchHistory(signal);
+        const history = await readHistory(signal);
         render(element, heading("Gangs"), h("section", { class: "card" }, filters(summary, phase), historyTable(history, summary)));
         return;
       }

@@ -8,9 +8,22 @@ import { empty, gangBadge, gangLink, link, muted, relative, table } from "./widg
 
 const pageSize = 50;
 const maxRequests = 5;
+const lifetimeMillis = 15_000;
+
+/** Returns a reader that asks the blob store less often than the console refreshes. */
+export function historyReader() {
+  /** @type {{query: string, at: number, list: API.History} | undefined} */
+  let last;
+  return async (/** @type {AbortSignal} */ signal) => {
+    const query = location.search;
+    const fresh = last?.query === query && Date.now() - last.at < lifetimeMillis ? last : { query, at: Date.now(), list: await fetchHistory(signal) };
+    last = fresh;
+    return fresh.list;
+  };
+}
 
 /** Follows the short pages of a sparse filter. @param {AbortSignal} signal @returns {Promise<API.History>} */
-export async function fetchHistory(signal) {
+async function fetchHistory(signal) {
   const { search = "", tenant = "", tier = "", cursor = "" } = parameters();
   const text = search.trim();
   const filter = /^[\w./-]+=/.test(text) ? "label" : "prefix";

@@ -1,0 +1,50 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// archivedGangs is a History without idempotency keys.
+type archivedGangs []gang.Status
+
+func (a archivedGangs) List(_ context.Context, want gang.Selection, _ *gang.Cursor) (page gang.ArchivePage, _ error) {
+	for _, g := range a {
+		if want.Takes(&g.Record) {
+			page.Gangs = append(page.Gangs, g)
+		}
+	}
+	return page, nil
+}
+
+func (archivedGangs) Replay(context.Context, []gang.Spec) ([]gang.Status, error) { return nil, nil }
+
+func TestList_ATenantSeesOnlyItsOwnArchivedGangs(t *testing.T) {
+	a := newGuardedWith(t, Options{History: archivedGangs{
+		{Record: gang.Record{ID: "mine-00000001", Tenant: "acme", State: gang.Failed, Why: "stopped to make room for gang private-00000002"}},
+		{Record: gang.Record{ID: "private-00000002", Tenant: "other", State: gang.Succeeded}},
+	}})
+	for _, c := range []struct {
+		secret, query string
+		mine, private bool
+	}{{a.acme, "", true, false}, {a.acme, "?tenant=other", false, false}, {a.acme, "?name=private", false, false}, {a.operator, "", true, true}} {
+		status, body := a.call(t, c.secret, "GET", "/v1/gangs"+c.query, "")
+		if status != http.StatusOK || strings.Contains(body, "mine-") != c.mine || strings.Contains(body, "private-") != c.private {
+			t.Errorf("%q: %d %s", c.query, status, body)
+		}
+	}
+}
+
+func TestList_RejectsInvalidHistoryParameters(t *testing.T) {
+	url := serve(t, new(scheduler), nil).URL
+	for _, query := range []string{"label=run", "label=a%20b=1", "label=a=1&label=a=2", "group=tenants", "archived=no"} {
+		name, _, _ := strings.Cut(query, "=")
+		if answer, body := call(t, "GET", url+"/v1/gangs?"+query, "", ""); answer.StatusCode != http.StatusBadRequest || !strings.Contains(body, `"param":"`+name) {
+			t.Errorf("%s: %s", query, body)
+		}
+	}
+}
