@@ -16,13 +16,17 @@ type GPUUsageQuery struct {
 	Tenant, Tier, Model string
 	// Period is day, week, month (the default) or all.
 	Period string
-	// By lists any of tenant, tier and model, separated by commas, or is none. The default is all three.
+	// By lists any of organization, tenant, tier and model, separated by commas, or is none.
+	// The default is the last three.
 	By string
+	// Organization selects the tenants that are now in it.
+	Organization string
 }
 
 func (q GPUUsageQuery) path(route string) string {
 	return withQuery(route, queryOf(map[string]string{
 		"from": q.From, "to": q.To, "tenant": q.Tenant, "tier": q.Tier, "model": q.Model, "period": q.Period, "by": q.By,
+		"organization": q.Organization,
 	}))
 }
 
@@ -43,6 +47,8 @@ type GPUUsageRow struct {
 	GPUMillis int64   `json:"gpu_ms"`
 	GPUHours  float64 `json:"gpu_hours"`
 	Cost      float64 `json:"cost" jsonschema:"At the hourly_price of the nodes' pools; other nodes add nothing"`
+
+	Organization string `json:"organization,omitempty" jsonschema:"Current organization of the row's tenants"`
 }
 
 // TraceJob is a finished gang as a job for the simulator.
@@ -57,7 +63,8 @@ type TraceJob struct {
 	Model          string `json:"model"`
 }
 
-// GPUUsage reports GPU time and cost. A tenant token sees only its own tenant.
+// GPUUsage reports GPU time and cost. A tenant token sees only its own tenant, and its
+// organization's totals.
 func (c *Client) GPUUsage(ctx context.Context, q GPUUsageQuery) (GPUUsage, error) {
 	return call[GPUUsage](ctx, c, http.MethodGet, q.path("/v1/usage/gpu"), nil)
 }

@@ -13,11 +13,13 @@ type Shares struct {
 	Tenants  []TenantShare `json:"tenants" jsonschema:"Sorted by name"`
 	Tiers    []TierShare   `json:"tiers" jsonschema:"Highest priority first"`
 
+	Organizations []TenantShare `json:"organizations,omitempty" jsonschema:"Totals of the configured organizations, sorted by name"`
+
 	Goodput       float64 `json:"goodput,omitempty" jsonschema:"Share of GPU time spent running, less work that must be repeated"`
 	GoodputMillis int64   `json:"goodput_window_ms,omitempty" jsonschema:"Period that goodput covers, at most an hour"`
 }
 
-// TenantShare is one tenant's usage, demand and fair share.
+// TenantShare is the usage, demand and fair share of one tenant or organization.
 type TenantShare struct {
 	Name       string  `json:"name"`
 	Weight     float64 `json:"weight"`
@@ -29,6 +31,8 @@ type TenantShare struct {
 	Entitled   float64 `json:"entitled" jsonschema:"Weighted max-min fair share in GPUs"`
 	Past       float64 `json:"past" jsonschema:"Decayed past usage in GPUs"`
 	GPUMillis  int64   `json:"gpu_ms" jsonschema:"Total GPU time charged"`
+
+	Organization string `json:"organization,omitempty" jsonschema:"The tenant's organization, if it has one"`
 }
 
 // TierShare is one tier's usage, demand and queue times.
@@ -51,7 +55,8 @@ type TierShare struct {
 	FirstStepMillis  int64   `json:"median_first_step_ms,omitempty" jsonschema:"Recent median time from acceptance to the first step"`
 }
 
-// Shares returns usage by tenant and tier. A tenant token sees no other tenant.
+// Shares returns usage by organization, tenant and tier. A tenant token sees only its own
+// tenant and organization.
 func (c *Client) Shares(ctx context.Context) (Shares, error) {
 	return call[Shares](ctx, c, http.MethodGet, "/v1/shares", nil)
 }

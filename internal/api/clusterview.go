@@ -34,12 +34,13 @@ func sharesView(s gang.Shares) client.Shares {
 	return client.Shares{
 		Capacity: s.Capacity, Running: s.Running, Free: s.Free, Goodput: s.Goodput, GoodputMillis: s.GoodputMillis,
 		Tenants: viewAll(s.Tenants, tenantShareView), Tiers: viewAll(s.Tiers, tierShareView),
+		Organizations: viewAll(s.Organizations, tenantShareView),
 	}
 }
 
 func tenantShareView(t gang.TenantShare) client.TenantShare {
 	return client.TenantShare{
-		Name: t.Name, Weight: t.Weight, Guaranteed: t.Guaranteed, MaxGPUs: t.MaxGPUs,
+		Name: t.Name, Organization: t.Organization, Weight: t.Weight, Guaranteed: t.Guaranteed, MaxGPUs: t.MaxGPUs,
 		Running: t.Running, Waiting: t.Waiting, Wanted: t.Wanted, Entitled: t.Entitled, Past: t.Past, GPUMillis: t.GPUMillis,
 	}
 }

@@ -88,7 +88,7 @@ func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot
 		Videos: s.videos != nil && visitOf(r).who.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
 	}
 	if tenant != "" {
-		out.Shares.Tenants = slices.DeleteFunc(out.Shares.Tenants, func(t client.TenantShare) bool { return t.Name != tenant })
+		out.Shares = sharesView(snapshot.Shares.Visible(tenant))
 	} else {
 		out.Windows, out.Quarantines = viewAll(snapshot.Windows, windowView), viewAll(snapshot.Quarantines, quarantineView)
 		out.Conditions = viewAll(snapshot.Conditions, func(c gang.Condition) client.Finding {

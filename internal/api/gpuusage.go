@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	traceParameters = "from to tenant tier model"
+	traceParameters = "from to organization tenant tier model"
 	usageParameters = traceParameters + " period by"
 	maxUsageReports = 16
 )
@@ -68,25 +68,43 @@ func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
 
 func usageRowView(r gang.UsageRow) client.GPUUsageRow {
 	return client.GPUUsageRow{
-		Period: r.Period, Tenant: r.Tenant, Tier: r.Tier, Model: r.Model, GPUMillis: r.GPUMillis,
+		Period: r.Period, Organization: r.Organization, Tenant: r.Tenant, Tier: r.Tier, Model: r.Model, GPUMillis: r.GPUMillis,
 		GPUHours: float64(r.GPUMillis) / float64(time.Hour.Milliseconds()), Cost: float64(r.CostMicros) / 1e6,
 	}
 }
 
-// usageQuery confines a tenant token to its tenant.
 func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
 	values := r.URL.Query()
-	q := gang.UsageQuery{Filter: gang.UsageKey{Tenant: values.Get("tenant"), Tier: values.Get("tier"), Model: values.Get("model")}}
-	if who := visitOf(r).who; who.Role == auth.Tenant {
-		if q.Filter.Tenant = cmp.Or(q.Filter.Tenant, who.Tenant); q.Filter.Tenant != who.Tenant {
-			return q, &problem{status: http.StatusForbidden, code: client.CodeForbidden, param: "tenant", message: "a tenant token can read only its own usage"}
-		}
+	q := gang.UsageQuery{
+		Organization: values.Get("organization"),
+		Filter:       gang.UsageKey{Tenant: values.Get("tenant"), Tier: values.Get("tier"), Model: values.Get("model")},
 	}
 	if gang.ModelName(q.Filter.Model) != q.Filter.Model {
 		return q, invalid("model", "usage is not recorded by version: use the model's name")
 	}
 	err := cmp.Or(onlyParameters(values, allowed), readDates(values, &q), readGrouping(values, &q))
+	if who := visitOf(r).who; who.Role == auth.Tenant {
+		err = cmp.Or(confineUsage(&q, who.Tenant), err)
+	}
 	return q, err
+}
+
+// confineUsage limits a query to a tenant's own usage, or to the totals of its organization.
+func confineUsage(q *gang.UsageQuery, tenant string) error {
+	forbidden := func(param, message string) error {
+		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, param: param, message: message}
+	}
+	switch {
+	case q.Filter.Tenant != "" && q.Filter.Tenant != tenant:
+		return forbidden("tenant", "a tenant token can read only its own usage")
+	case q.Filter.Tenant != "" || q.ByTenant || !q.ByOrganization && q.Organization == "":
+		q.Filter.Tenant = tenant
+	case q.ByTier || q.ByModel || q.Filter.Tier != "" || q.Filter.Model != "":
+		return forbidden("by", "a tenant token can read its organization's totals, but not by tier or model; add tenant to by for its own usage")
+	default:
+		q.OrganizationOf = tenant
+	}
+	return nil
 }
 
 func readDates(values url.Values, q *gang.UsageQuery) (err error) {
@@ -122,10 +140,10 @@ func readGrouping(values url.Values, q *gang.UsageQuery) error {
 	if len(names) == 0 {
 		names = []string{"tenant", "tier", "model"}
 	}
-	columns := map[string]*bool{"tenant": &q.ByTenant, "tier": &q.ByTier, "model": &q.ByModel, "none": new(bool)}
+	columns := map[string]*bool{"organization": &q.ByOrganization, "tenant": &q.ByTenant, "tier": &q.ByTier, "model": &q.ByModel, "none": new(bool)}
 	for _, name := range names {
 		if columns[name] == nil {
-			return invalid("by", "cannot group by %q: use tenant, tier, model or none", name)
+			return invalid("by", "cannot group by %q: use organization, tenant, tier, model or none", name)
 		}
 		*columns[name] = true
 	}

@@ -162,6 +162,7 @@ var parameters = map[string]object{
 	"from":            query("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string"}),
 	"to":              query("to", "Last UTC date or month, inclusive", object{"type": "string"}),
 	"period":          query("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),
+	"organization":    query("organization", "Only the tenants that are now in this organization", object{"type": "string"}),
 	"by":              query("by", "Comma-separated columns to group by, or none", object{"type": "string", "default": "tenant,tier,model"}),
 	"since_ms":        query("since_ms", "Accepted at or after this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
 	"until_ms":        query("until_ms", "Accepted before this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),

@@ -141,8 +141,7 @@ func (q tenantQueue) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, err
 // Shares implements Queue.
 func (q tenantQueue) Shares(ctx context.Context) (gang.Shares, error) {
 	out, err := q.all.Shares(ctx)
-	out.Tenants = slices.DeleteFunc(slices.Clone(out.Tenants), func(t gang.TenantShare) bool { return t.Name != q.tenant })
-	return out, err
+	return out.Visible(q.tenant), err
 }
 
 // Watch implements Queue.

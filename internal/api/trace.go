@@ -32,6 +32,10 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), traceTimeout)
 	defer cancel()
+	inOrganization, err := s.organizationFilter(ctx, q.Organization)
+	if err != nil {
+		return err
+	}
 	recent, err := s.reports.Finished(ctx)
 	if err != nil {
 		return err
@@ -41,7 +45,7 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	_ = http.NewResponseController(w).Flush() // a forwarding agent waits only so long for the header
 	out, sent := json.NewEncoder(w), make(map[gang.ID]bool)
 	send := func(g gang.Status) error {
-		if job, selected := traceJob(&g, &q); selected && !sent[g.ID] {
+		if job, selected := traceJob(&g, &q); selected && !sent[g.ID] && inOrganization(g.Tenant) {
 			return out.Encode(job)
 		}
 		return nil
@@ -58,6 +62,19 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the last match may be long ago
 	return nil
+}
+
+// organizationFilter accepts the charged tenants of an organization, or all tenants if it is empty.
+func (s *Server) organizationFilter(ctx context.Context, organization string) (func(tenant string) bool, error) {
+	if organization == "" {
+		return func(string) bool { return true }, nil
+	}
+	report, err := s.reports.Usage(ctx, gang.UsageQuery{Organization: organization, ByTenant: true})
+	members := make(map[string]bool)
+	for _, row := range report.Rows {
+		members[row.Tenant] = true
+	}
+	return func(tenant string) bool { return members[tenant] }, err
 }
 
 func traceJob(g *gang.Status, q *gang.UsageQuery) (job client.TraceJob, selected bool) {

@@ -26,6 +26,9 @@ func (t *terminal) showReports(reports []report.Report) {
 	t.section("Starts", table(startRows(reports)))
 	t.section("By tier", table(classRows(reports, func(r report.Report) []report.Row { return r.ByTier })))
 	t.section("By size", table(classRows(reports, func(r report.Report) []report.Row { return r.BySize })))
+	if len(reports[0].ByOrganization) > 0 {
+		t.section("By organization", table(classRows(reports, func(r report.Report) []report.Row { return r.ByOrganization })))
+	}
 	fmt.Fprintln(t.out, "\n"+strings.TrimSpace(legend(reports)))
 }
 

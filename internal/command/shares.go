@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -19,7 +20,8 @@ func sharesCommand(t *terminal) *command {
 		synopsis: "Show GPU usage and fair share by tenant and tier",
 		text: "For each tenant, shows GPUs in use (Running), pending gangs and the GPUs they\n" +
 			"request, its weighted max-min fair share of the healthy GPUs, its decayed past\n" +
-			"usage, and the total GPU time charged.\n\n" +
+			"usage, and the total GPU time charged. The totals of an organization precede\n" +
+			"its tenants.\n\n" +
 			"For each tier, shows usage, demand, the wait before the first start, the share of\n" +
 			"warm starts and the median time to first step, over the last 256 starts under the\n" +
 			"current leader.\n\n" +
@@ -45,14 +47,33 @@ func sharesCommand(t *terminal) *command {
 	}
 }
 
+func shareRow(organization, tenant string, r client.TenantShare) []string {
+	return []string{
+		organization, tenant, strconv.FormatFloat(r.Weight, 'g', -1, 64), some(r.Guaranteed), some(r.MaxGPUs),
+		fmt.Sprint(r.Running), fmt.Sprint(r.Waiting), fmt.Sprint(r.Wanted), gpus(r.Entitled), gpus(r.Past), gpuTime(r.GPUMillis),
+	}
+}
+
+// showShares lists each organization's totals and then its tenants, and last the tenants without one.
 func (t *terminal) showShares(s client.Shares) {
-	rows := [][]string{{"Tenant", "Weight", "Guaranteed", "Quota", "Running", "Pending", "Requested", "Fair share", "Past usage", "Charged"}}
+	rows := [][]string{{"Organization", "Tenant", "Weight", "Guaranteed", "Quota", "Running", "Pending", "Requested", "Fair share", "Past usage", "Charged"}}
+	addTenants := func(organization string) {
+		for _, r := range s.Tenants {
+			if r.Organization == organization {
+				rows = append(rows, shareRow(organization, r.Name, r))
+			}
+		}
+	}
+	for _, o := range s.Organizations {
+		rows = append(rows, shareRow(o.Name, "(total)", o))
+		addTenants(o.Name)
+	}
+	addTenants("")
 	var sum client.TenantShare
-	for _, r := range s.Tenants {
-		rows = append(rows, []string{
-			r.Name, strconv.FormatFloat(r.Weight, 'g', -1, 64), some(r.Guaranteed), some(r.MaxGPUs),
-			fmt.Sprint(r.Running), fmt.Sprint(r.Waiting), fmt.Sprint(r.Wanted), gpus(r.Entitled), gpus(r.Past), gpuTime(r.GPUMillis),
-		})
+	for _, r := range slices.Concat(s.Organizations, s.Tenants) {
+		if r.Organization != "" {
+			continue // its organization's row includes it
+		}
 		sum.Running += r.Running
 		sum.Waiting += r.Waiting
 		sum.Wanted += r.Wanted
@@ -61,7 +82,7 @@ func (t *terminal) showShares(s client.Shares) {
 		sum.GPUMillis += r.GPUMillis
 	}
 	rows = append(rows, []string{
-		"all", "", "", "", fmt.Sprint(sum.Running), fmt.Sprint(sum.Waiting), fmt.Sprint(sum.Wanted), gpus(sum.Entitled), gpus(sum.Past), gpuTime(sum.GPUMillis),
+		"", "all", "", "", "", fmt.Sprint(sum.Running), fmt.Sprint(sum.Waiting), fmt.Sprint(sum.Wanted), gpus(sum.Entitled), gpus(sum.Past), gpuTime(sum.GPUMillis),
 	})
 	fmt.Fprintln(t.out, table(rows))
 	fmt.Fprintln(t.out)

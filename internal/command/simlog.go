@@ -172,13 +172,28 @@ func (l *simLog) summary(s *sim.Summary) error {
 				waitText(t.MeanWait), waitText(t.P50Wait), waitText(t.P99Wait), shareText(t.TargetMet)})
 		}
 	}
-	tenants := [][]string{{"Tenant", "GPU-seconds", "Mean first wait", "p99"}}
-	for _, name := range slices.Sorted(maps.Keys(s.PerTenant)) {
-		t := s.PerTenant[name]
-		tenants = append(tenants, []string{name, amountText(t.GPUSeconds), waitText(t.MeanWait), waitText(t.P99Wait)})
-	}
-	_, err = fmt.Fprintf(l.out, "\n%s\n\n%s\n", table(tiers), table(tenants))
+	_, err = fmt.Fprintf(l.out, "\n%s\n\n%s\n", table(tiers), table(tenantRows(s)))
 	return err
+}
+
+// tenantRows lists each organization's totals and then its tenants, and last the tenants without one.
+func tenantRows(s *sim.Summary) [][]string {
+	rows := [][]string{{"Organization", "Tenant", "GPU-seconds", "Mean first wait", "p99"}}
+	add := func(organization, tenant string, t sim.TenantSummary) {
+		rows = append(rows, []string{organization, tenant, amountText(t.GPUSeconds), waitText(t.MeanWait), waitText(t.P99Wait)})
+	}
+	tenants := slices.Sorted(maps.Keys(s.PerTenant))
+	for _, org := range append(slices.Sorted(maps.Keys(s.PerOrganization)), "") {
+		if org != "" {
+			add(org, "(total)", s.PerOrganization[org])
+		}
+		for _, name := range tenants {
+			if t := s.PerTenant[name]; t.Organization == org {
+				add(org, name, t)
+			}
+		}
+	}
+	return rows
 }
 
 func amountText(a sim.Amount) string { return fmt.Sprintf("%.0f", float64(a)) }

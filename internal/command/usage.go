@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/safetext"
@@ -16,11 +17,12 @@ func usageCommand(t *terminal) *command {
 	var q client.GPUUsageQuery
 	filterFlag(flags, &q.From, "from", "Start with this UTC `DATE` or month, such as 2026-03-14 or 2026-03.")
 	filterFlag(flags, &q.To, "to", "End with this `DATE` or month, inclusive.")
+	filterFlag(flags, &q.Organization, "organization", "Report only the tenants of `ORGANIZATION`.")
 	filterFlag(flags, &q.Tenant, "tenant", "Report only `TENANT`.")
 	filterFlag(flags, &q.Tier, "tier", "Report only `TIER`.")
 	filterFlag(flags, &q.Model, "model", "Report only `MODEL`.")
 	filterFlag(flags, &q.Period, "period", "Sum by `day|week|month|all`. Default: month.")
-	filterFlag(flags, &q.By, "by", "Group by a comma-separated list of `tenant|tier|model|none`. Default: tenant,tier,model.")
+	filterFlag(flags, &q.By, "by", "Group by a comma-separated list of `organization|tenant|tier|model|none`. Default: tenant,tier,model.")
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
 	asCSV := flags.Bool("csv", false, "Print CSV, without a total row.")
 	asTrace := flags.Bool("trace", false, "Print the gangs that finished on these days, as CSV for gangd trace.")
@@ -54,7 +56,7 @@ func usageCommand(t *terminal) *command {
 			}
 			defer t.noteExcluded(report)
 			if *asCSV {
-				return t.printUsageCSV(ctx, report)
+				return t.printUsageCSV(ctx, report, q.Organization != "" || strings.Contains(q.By, "organization"))
 			}
 			fmt.Fprintln(t.out, usageTable(report))
 			return exitOK
@@ -69,13 +71,13 @@ func usageTable(report client.GPUUsage) string {
 	total := report.Total
 	total.Period = "total"
 	hoursWidth, costWidth := max(len("GPU-hours"), len(fixedPoint(total.GPUHours, 3))), len(fixedPoint(total.Cost, 2))
-	rows := [][]string{{"Period", "Tenant", "Tier", "Model", "GPU-hours", fmt.Sprintf("%*s", costWidth, "Cost")}}
+	rows := [][]string{{"Period", "Organization", "Tenant", "Tier", "Model", "GPU-hours", fmt.Sprintf("%*s", costWidth, "Cost")}}
 	for _, r := range append(slices.Clip(report.Rows), total) {
 		cost := ""
 		if r.Cost != 0 {
 			cost = fmt.Sprintf("%*.2f", costWidth, r.Cost)
 		}
-		rows = append(rows, []string{r.Period, r.Tenant, r.Tier, r.Model, fmt.Sprintf("%*.3f", hoursWidth, r.GPUHours), cost})
+		rows = append(rows, []string{r.Period, r.Organization, r.Tenant, r.Tier, r.Model, fmt.Sprintf("%*.3f", hoursWidth, r.GPUHours), cost})
 	}
 	return table(rows)
 }
@@ -93,11 +95,17 @@ func fixedPoint(x float64, decimals int) safetext.Value {
 	return safetext.Value(strconv.FormatFloat(x, 'f', decimals, 64))
 }
 
-func (t *terminal) printUsageCSV(ctx context.Context, report client.GPUUsage) int {
-	w := safetext.NewCSVWriter(t.out, "period", "tenant", "tier", "model", "gpu_hours", "cost", "gpu_ms")
+// printUsageCSV adds a last column for the organization only on request, because programs read the others.
+func (t *terminal) printUsageCSV(ctx context.Context, report client.GPUUsage, organizations bool) int {
+	header := []string{"period", "tenant", "tier", "model", "gpu_hours", "cost", "gpu_ms"}
+	if organizations {
+		header = append(header, "organization")
+	}
+	w := safetext.NewCSVWriter(t.out, header...)
 	for _, r := range report.Rows {
-		if w.Write(safetext.Value(r.Period), safetext.Text(r.Tenant), safetext.Text(r.Tier), safetext.Text(r.Model),
-			fixedPoint(r.GPUHours, 6), fixedPoint(r.Cost, 6), safetext.Value(fmt.Sprint(r.GPUMillis))) != nil {
+		row := []safetext.Cell{safetext.Value(r.Period), safetext.Text(r.Tenant), safetext.Text(r.Tier), safetext.Text(r.Model),
+			fixedPoint(r.GPUHours, 6), fixedPoint(r.Cost, 6), safetext.Value(fmt.Sprint(r.GPUMillis)), safetext.Text(r.Organization)}
+		if w.Write(row[:len(header)]...) != nil {
 			break
 		}
 	}

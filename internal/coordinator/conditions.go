@@ -60,10 +60,8 @@ func (g *entry) smallestSize() int {
 // explainRules adds to a wait reason what has changed in the configuration since the gang was accepted.
 func (e *env) explainRules(g *entry, wait *gang.WaitReason) {
 	if wait.Code == gang.CodeQuota {
-		for _, t := range e.cfg.Rules.Tenants {
-			if t.Name == g.rec.Tenant && g.smallestSize() > t.MaxGPUs {
-				wait.Detail = fmt.Sprintf("needs %d GPUs, but tenant %s now has max_gpus = %d; it cannot start until that is raised", g.smallestSize(), t.Name, t.MaxGPUs)
-			}
+		if q := tightestQuota(e.cfg.Rules, g.rec.Tenant); q.gpus > 0 && g.smallestSize() > q.gpus {
+			wait.Detail = fmt.Sprintf("needs %d GPUs, but %s now has max_gpus = %d; it cannot start until that is raised", g.smallestSize(), q, q.gpus)
 		}
 	}
 	if e.tierRemoved(g.rec.Tier) {
@@ -72,20 +70,20 @@ func (e *env) explainRules(g *entry, wait *gang.WaitReason) {
 }
 
 func (v View) capConditions() (out []gang.Condition) {
-	caps := make(map[string]int)
+	caps := make(map[string]quota)
 	for _, t := range v.core.cfg.Rules.Tenants {
-		caps[t.Name] = t.MaxGPUs
+		caps[t.Name] = tightestQuota(v.core.cfg.Rules, t.Name)
 	}
 	over := make(map[string]affected)
 	for _, g := range v.core.gangs.all() {
-		if limit := caps[g.rec.Tenant]; limit > 0 && g.rec.State == gang.Queued && g.smallestSize() > limit {
+		if limit := caps[g.rec.Tenant].gpus; limit > 0 && g.rec.State == gang.Queued && g.smallestSize() > limit {
 			over[g.rec.Tenant] = over[g.rec.Tenant].with(g)
 		}
 	}
 	for _, tenant := range sortedIDs(over) {
 		out = append(out, gang.Condition{
 			Where:   "gangd",
-			Problem: fmt.Sprintf("tenant %s has max_gpus = %d, which is too low for queued %s", tenant, caps[tenant], over[tenant]),
+			Problem: fmt.Sprintf("%s has max_gpus = %d, which is too low for queued %s", caps[tenant], caps[tenant].gpus, over[tenant]),
 			Remedy:  "raise max_gpus or cancel the gangs; they cannot start until then",
 		})
 	}
@@ -115,16 +113,13 @@ func (v View) tierConditions() (out []gang.Condition) {
 }
 
 func (v View) guaranteeConditions() []gang.Condition {
-	guaranteed, total := 0, v.core.pools.maxGPUs()
-	for _, t := range v.core.cfg.Rules.Tenants {
-		guaranteed += t.Guaranteed
-	}
+	guaranteed, total := totalGuarantee(v.core.cfg.Rules), v.core.pools.maxGPUs()
 	if guaranteed <= total || !v.Deciding() {
 		return nil
 	}
 	return []gang.Condition{{
 		Where:   "gangd",
 		Problem: fmt.Sprintf("tenants are guaranteed %d GPUs in total, but the cluster has %d", guaranteed, total),
-		Remedy:  "lower the tenants' guaranteed values or add nodes; the guarantees cannot all be met at once",
+		Remedy:  "lower the guaranteed values of tenants and organizations, or add nodes; the guarantees cannot all be met at once",
 	}}
 }

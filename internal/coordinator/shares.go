@@ -12,12 +12,16 @@ import (
 func (v View) Shares() gang.Shares {
 	s := v.core.engine.Shares(v.core.now)
 	v.core.stats.addTo(&s)
-	totals := v.core.ledger.Totals()
+	totals, byOrganization := v.core.ledger.Totals(), make(map[string]int64)
 	for i, t := range s.Tenants {
 		if total, ok := totals[t.Name]; ok {
 			s.Tenants[i].GPUMillis = total
 			delete(totals, t.Name)
+			byOrganization[t.Organization] += total
 		}
+	}
+	for i, o := range s.Organizations {
+		s.Organizations[i].GPUMillis = byOrganization[o.Name]
 	}
 	for name, total := range totals { // the engine forgets tenants, what they were charged stays
 		s.Tenants = append(s.Tenants, gang.TenantShare{Name: name, Weight: 1, GPUMillis: total})

@@ -59,7 +59,7 @@ func (c *Core) checkLimits(specs []gang.Spec) error {
 	if !c.deciding() {
 		return fmt.Errorf("accept gangs: the new leader is still reconciling cluster state: %w", gang.ErrNotNow)
 	}
-	if err := c.gangs.roomFor(specs, c.cfg.MaxQueue); err != nil {
+	if err := c.gangs.roomFor(specs, c.cfg.MaxQueue, c.cfg.Rules); err != nil {
 		return fmt.Errorf("accept gangs: %w", err)
 	}
 	tenants := make([]string, len(specs))
@@ -98,29 +98,6 @@ func (q *gangQueue) add(accepted []*entry, templates map[string]Template) {
 	if err := q.engine.tell(together); err != nil {
 		q.fault("queue accepted gangs: %w", err)
 	}
-}
-
-// overFree is how many times the free places of the queue a tenant may have of it. One alone may
-// fill nine tenths, and however many fill it together, another one finds room.
-const overFree = 9
-
-// roomFor finds whether so many gangs more may live.
-func (t *gangTable) roomFor(specs []gang.Spec, limit int) error {
-	live := t.liveTotal + len(t.kept.gangs)
-	free := limit - live - gang.CountGangs(specs)
-	if free < 0 {
-		return fmt.Errorf("queue is full: %d active gangs (limits.queue = %d): %w", live, limit, gang.ErrOverloaded)
-	}
-	more := make(map[string]int)
-	for _, s := range specs {
-		more[s.Tenant] += s.Count()
-	}
-	for _, tenant := range sortedIDs(more) {
-		if has := t.live[tenant] + t.kept.byTenant[tenant]; has+more[tenant] > overFree*(free+1) {
-			return fmt.Errorf("tenant %q uses %d of %d queue slots; the rest are reserved for other tenants: %w", tenant, has, limit, gang.ErrOverloaded)
-		}
-	}
-	return nil
 }
 
 // newEntry is a gang with all that its records will hold but PerNode.

@@ -37,7 +37,7 @@ func (v View) Usage() ledger.Snapshot {
 			uncharged = append(uncharged, p.use(l, p.gangs.get(l.rec.Gang)))
 		}
 	}
-	return v.core.ledger.Snapshot(uncharged)
+	return v.core.ledger.Snapshot(uncharged).WithOrganizations(memberships(v.core.cfg.Rules))
 }
 
 // Finished returns the records and specifications of the finished gangs that are in Consul.

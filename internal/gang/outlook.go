@@ -1,6 +1,9 @@
 package gang
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // ErrNotWaiting is wrapped where what is asked for can be had of gangs that wait
 // alone.
@@ -47,15 +50,27 @@ type Shares struct {
 	// Tenants are by name, Tiers by priority, highest first.
 	Tenants []TenantShare `json:"tenants"`
 	Tiers   []TierShare   `json:"tiers"`
+	// Organizations are the totals of the configured ones, by name.
+	Organizations []TenantShare `json:"organizations,omitempty"`
 }
 
-// TenantShare is what one tenant has, wants, and is entitled to, in GPUs.
+// Visible returns what a tenant may see: itself, its organization's totals, and the tiers.
+func (s Shares) Visible(tenant string) Shares {
+	s.Tenants = slices.DeleteFunc(slices.Clone(s.Tenants), func(t TenantShare) bool { return t.Name != tenant })
+	s.Organizations = slices.DeleteFunc(slices.Clone(s.Organizations), func(o TenantShare) bool {
+		return len(s.Tenants) == 0 || s.Tenants[0].Organization != o.Name
+	})
+	return s
+}
+
+// TenantShare is what one tenant or organization has, wants, and is entitled to, in GPUs.
 type TenantShare struct {
-	Name       string  `json:"name"`
-	Weight     float64 `json:"weight"`
-	Guaranteed int     `json:"guaranteed,omitempty"`
-	MaxGPUs    int     `json:"max_gpus,omitempty"`
-	Running    int     `json:"running"`
+	Name         string  `json:"name"`
+	Organization string  `json:"organization,omitempty"` // of a tenant
+	Weight       float64 `json:"weight"`
+	Guaranteed   int     `json:"guaranteed,omitempty"`
+	MaxGPUs      int     `json:"max_gpus,omitempty"`
+	Running      int     `json:"running"`
 	// Waiting counts its gangs that wait, and Wanted the GPUs that these prefer;
 	// gangs that are held count in neither.
 	Waiting int `json:"waiting"`

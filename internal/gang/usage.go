@@ -13,14 +13,17 @@ type UsageKey struct {
 type UsageQuery struct {
 	// Filter's empty fields match everything.
 	Filter UsageKey
+	// Organization selects the tenants that are now in it. OrganizationOf selects a tenant and
+	// the others in its organization.
+	Organization, OrganizationOf string
 	// From (inclusive) and Until (exclusive) are UTC midnights; zero leaves that end open.
 	From, Until time.Time
 	// Period is "day", "week" or "month". Any other value sums the whole range.
-	Period                    string
-	ByTenant, ByTier, ByModel bool
+	Period                                    string
+	ByOrganization, ByTenant, ByTier, ByModel bool
 }
 
-// Matches applies the filter.
+// Matches applies Filter.
 func (q *UsageQuery) Matches(k UsageKey) bool {
 	f := q.Filter
 	return (f.Tenant == "" || f.Tenant == k.Tenant) && (f.Tier == "" || f.Tier == k.Tier) && (f.Model == "" || f.Model == k.Model)
@@ -37,6 +40,8 @@ const UndatedPeriod = "undated"
 // UsageRow is one group of a report. Keys that it is not grouped by are empty.
 type UsageRow struct {
 	Period string
+	// Organization is set in the rows of its tenants too.
+	Organization string
 	UsageKey
 	GPUMillis int64
 	// CostMicros is in millionths of the currency of the node prices.

@@ -42,7 +42,7 @@ func (b *backfill) next() *pending {
 	return b.heads[b.taken]
 }
 
-func (b *backfill) rank(w *pending) rank { return rank{b.p.order.share(w.tenant, 0), w.Seq} }
+func (b *backfill) rank(w *pending) rank { return b.p.order.rankAt(w.tenant, 0, w.Seq) }
 
 // head returns the first gang of a class that might start or preempt.
 func (b *backfill) head(c *class, rewind bool) (first *pending) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 )
 
 // firstStepBy is when a gang must take its first step to meet target_wait, or the zero time.
@@ -117,6 +118,9 @@ func (o *ordering) urgentIn(t *tier) []*pending {
 		}
 	}
 	slices.SortFunc(starts, latestStart.compare)
+	if len(o.e.cfg.Organizations) > 0 {
+		starts = limitByOrganization(starts)
+	}
 	gangs := make([]*pending, min(len(starts), tuning.maxUrgent))
 	for i := range gangs {
 		gangs[i] = starts[i].gang
@@ -126,6 +130,16 @@ func (o *ordering) urgentIn(t *tier) []*pending {
 	}
 	o.urgent[t] = gangs
 	return gangs
+}
+
+// limitByOrganization leaves an organization as many urgent gangs as one tenant may have.
+func limitByOrganization(starts []latestStart) []latestStart {
+	counts := make(map[*fairshare.Account]int)
+	return slices.DeleteFunc(starts, func(s latestStart) bool {
+		top := s.gang.tenant.Top()
+		counts[top]++
+		return counts[top] > tuning.maxUrgentPerTenant
+	})
 }
 
 // nextUrgent returns the most urgent gang that may pass the tier's next gang by fair share.

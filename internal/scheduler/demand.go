@@ -18,7 +18,7 @@ type Demand struct {
 	// Running is in order of arrival.
 	Running []GangDemand
 	// Pending is by tier, then arrival. It omits gangs that more nodes would not start:
-	// those that are held, and those beyond their tenant's quota. It also omits warm-ups.
+	// those that are held, and those beyond a quota. It also omits warm-ups.
 	Pending []GangDemand
 }
 
@@ -57,14 +57,14 @@ func (e *Engine) Demand(now time.Time) Demand {
 		g.Placement, g.End = r.place, r.ready.Add(time.Duration(float64(estimate-r.done)/r.rate))
 		d.Running = append(d.Running, g)
 	}
-	granted := make(map[*fairshare.Account]int)
+	var granted fairshare.Grants
 	for _, t := range e.tiers {
 		for _, w := range t.oldest(maxDemandPerTier) {
-			gpus := w.sizeWithinQuota(granted[w.tenant])
+			gpus := w.sizeWithinQuota(&granted)
 			if gpus == 0 {
 				continue
 			}
-			granted[w.tenant] += gpus
+			granted.Add(w.tenant, gpus)
 			g := demandOf(w.ID, w.Spec, t, w.shape)
 			g.GPUs, g.Work = gpus, time.Duration(float64(w.estimate-w.Done)/w.Spec.SpeedAt(gpus))
 			g.Resizable = w.Only == 0
@@ -82,14 +82,19 @@ func demandOf(id gang.ID, spec *gang.Spec, t *tier, s *shape) GangDemand {
 	}
 }
 
-// oldest lists about limit startable gangs by arrival. A deep queue is cut evenly among tenants.
+// oldest lists about limit startable gangs by arrival. A deep queue is cut evenly among
+// organizations, and then among their tenants.
 func (t *tier) oldest(limit int) []*pending {
-	if t.queued > limit {
-		limit = limit/len(t.lines) + 1
+	tenants := make(map[*fairshare.Account]int)
+	for i := 0; t.queued > limit && i < len(t.lines); i++ {
+		tenants[t.lines[i].tenant.Top()]++
 	}
 	var all []*pending
 	for _, l := range t.lines {
 		full := len(all) + limit
+		if len(tenants) > 0 {
+			full = len(all) + limit/len(tenants)/tenants[l.tenant.Top()] + 1
+		}
 		for _, w := range l.All() {
 			if len(all) == full {
 				break
@@ -104,10 +109,8 @@ func (t *tier) oldest(limit int) []*pending {
 }
 
 // sizeWithinQuota returns the best size that the quota allows beside granted GPUs, or 0.
-func (w *pending) sizeWithinQuota(granted int) int {
-	fits := func(gpus int) bool {
-		return w.tenant.MaxGPUs == 0 || w.tenant.Running+granted+gpus <= w.tenant.MaxGPUs
-	}
+func (w *pending) sizeWithinQuota(granted *fairshare.Grants) int {
+	fits := func(gpus int) bool { return granted.Room(w.tenant, gpus) == gpus }
 	if w.Only > 0 {
 		return w.Only * btoi(fits(w.Only))
 	}

@@ -74,7 +74,7 @@ var (
 func New(c Config) *Engine { return newEngine(c, cluster.New(c.Levels)) }
 
 func newEngine(c Config, nodes *cluster.Cluster) *Engine {
-	e := &Engine{cfg: c, cluster: nodes, ledger: fairshare.NewLedger(c.Tenants, c.HalfLife), plans: &planTable{}}
+	e := &Engine{cfg: c, cluster: nodes, ledger: fairshare.NewLedger(c.Organizations, c.Tenants, c.HalfLife), plans: &planTable{}}
 	e.placer = placement.New(nodes, placement.Options{LaneOpening: c.Opening, FirstFit: c.Policy.NoTopology})
 	e.calendar = reservation.NewCalendar(nodes, e.placer)
 	e.selector = preemption.NewSelector(nodes, e.placer, e.calendar)

@@ -19,13 +19,12 @@ func (e *Engine) CheckTenants(now time.Time, names ...string) error {
 	return e.ledger.Admit(now, names)
 }
 
-// withinGuarantee reports whether a gang's tenant stays within its guarantee with so many GPUs more.
+// withinGuarantee reports whether a gang's tenant, or its organization, stays within its guarantee with so many GPUs more.
 func (en entitlements) withinGuarantee(w *pending, gpus int) bool {
-	t := w.tenant
-	if w.plan != nil { // t.Planned already counts it
+	if w.plan != nil { // the accounts already include it
 		gpus -= w.plan.more
 	}
-	return t.Guaranteed > 0 && !en.e.cfg.Policy.Arrival && t.Running+t.Planned+gpus <= t.Guaranteed
+	return w.tenant.WithinGuarantee(gpus) && !en.e.cfg.Policy.Arrival
 }
 
 // shortfall is how many GPUs a tier holds below its min_share. It is negative above it.
@@ -58,14 +57,15 @@ func (en entitlements) passes(w *pending) phase {
 	return byShare
 }
 
-// flooded reports whether the tenants that queue in higher tiers, and are heavier than the
-// gang's own, would leave less than floodShare of the cluster.
+// flooded reports whether the organizations and tenants that queue in higher tiers, and are heavier
+// than the gang's own, would leave less than floodShare of the cluster.
 func (en entitlements) flooded(w *pending) bool {
 	wanted := make(map[*fairshare.Account]int)
 	for _, higher := range en.e.tiers[:w.tier.rank] {
+		var grants fairshare.Grants
 		for _, l := range higher.lines {
-			if l.gpus > 0 && l.tenant.Usage(0) > w.tenant.Usage(0) {
-				wanted[l.tenant] += l.demand()
+			if l.gpus > 0 && l.tenant.Heavier(w.tenant) {
+				wanted[l.tenant.Against(w.tenant)] += l.demand(&grants)
 			}
 		}
 	}

@@ -187,7 +187,7 @@ func (ev Ending) apply(e *Engine) error {
 
 func (ev Past) apply(e *Engine) error {
 	if e.cfg.HalfLife > 0 { // otherwise it would never decay
-		e.ledger.Account(ev.Tenant).Past = ev.GPUs
+		e.ledger.Account(ev.Tenant).SetPast(ev.GPUs)
 	}
 	return nil
 }

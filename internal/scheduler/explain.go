@@ -131,7 +131,7 @@ func (x *Explainer) detail(w *pending) string {
 	case gang.CodeBackoff:
 		return fmt.Sprintf("backing off for %s", x.until(w.NotBefore))
 	case gang.CodeQuota:
-		return fmt.Sprintf("tenant %s uses %d GPUs of its quota of %d (max_gpus)", w.tenant.Name, w.tenant.Running, w.tenant.MaxGPUs)
+		return quotaDetail(w)
 	case gang.CodeVictims:
 		return x.planDetail(w.plan)
 	case gang.CodeReservedOther:
@@ -144,6 +144,10 @@ func (x *Explainer) detail(w *pending) string {
 	case gang.CodeMaintenance:
 		return x.windowDetail(w)
 	case gang.CodeFairShare:
+		if org := w.tenant.Parent(); org != nil {
+			return fmt.Sprintf("the free GPUs went to an organization or tenant with lower fair-share usage (organization %s has %.1f GPUs per unit of weight, and this tenant %.1f)",
+				org.Name, org.Usage(0), w.tenant.Usage(0))
+		}
 		return fmt.Sprintf("the free GPUs went to a tenant with lower fair-share usage (this tenant's is %.1f GPUs per unit of weight)", w.tenant.Usage(0))
 	}
 	if w.Spec.Warmup {
@@ -154,6 +158,18 @@ func (x *Explainer) detail(w *pending) string {
 		x.shortages[w.shape] = f.sentence(r, f.placer.Diagnose(r)) + f.roomless(r)
 	}
 	return x.shortages[w.shape]
+}
+
+func quotaDetail(w *pending) string {
+	t, org := w.tenant, w.tenant.Parent()
+	if org == nil || t.Exceeded(w.fewestGPUs()) == t {
+		return fmt.Sprintf("tenant %s uses %d GPUs of its quota of %d (max_gpus)", t.Name, t.Running, t.MaxGPUs)
+	}
+	detail := fmt.Sprintf("organization %s uses %d GPUs of its quota of %d (max_gpus)", org.Name, org.Running, org.MaxGPUs)
+	if org.Running+org.Planned+w.fewestGPUs() <= org.MaxGPUs {
+		detail += ", and the rest is held for a gang ahead in the queue"
+	}
+	return detail
 }
 
 func (x *Explainer) until(at time.Time) time.Duration {

@@ -41,8 +41,10 @@ type chooser struct {
 	pricing
 	phase phase
 	front bool
-	sizes []placement.Size
-	lanes laneClaim
+	// insists is set if the gang waits only when it can neither start nor preempt.
+	insists bool
+	sizes   []placement.Size
+	lanes   laneClaim
 
 	best *option
 	// obstacle is the first reservation or window that ruled out a start. declined is set
@@ -59,6 +61,9 @@ type chooser struct {
 func (p *pass) choices(w *pending, ph phase) *chooser {
 	c := &p.chooser
 	*c = chooser{pass: p, phase: ph, front: p.atFront(w.tier), sizes: w.allowedSizes()}
+	if w.leadsOrganization() {
+		c.front, c.insists = p.e.cfg.Policy.reservations() > 0, !p.e.now.Before(w.insistsAt())
+	}
 	c.lanes = newLaneClaim(p.e, w.tier, w.shape, c.access(w))
 	c.pricing = newPricing(p.e, w, &c.lanes)
 	return c
@@ -92,7 +97,7 @@ func (c *chooser) choose() *option {
 
 	c.eachSize(mayStart && warm, true, c.offerStart)
 	warm = warm && !c.satisfied
-	if mayWait && warm && c.best == nil && c.keepWaiting() {
+	if mayWait && warm && !c.insists && c.best == nil && c.keepWaiting() {
 		return c.best
 	}
 	if c.front {
@@ -102,7 +107,7 @@ func (c *chooser) choose() *option {
 	if late != nil && warm && late.Start <= e.now.UnixNano() {
 		late = nil // its GPUs are free, so it has nothing to wait for
 	}
-	if mayWait && warm {
+	if mayWait && warm && !c.insists {
 		c.offerWarmWait(late)
 	}
 	lightLoad := warm && mayPreempt && c.lightlyLoaded()

@@ -48,26 +48,39 @@ func (o *ordering) take(w *pending) *pending {
 	return w
 }
 
-// share is a tenant's usage per unit of weight, without some of its running GPUs.
+// share is the usage per unit of weight of a tenant's organization, without some of its running GPUs.
 func (o *ordering) share(t *fairshare.Account, excluded int) float64 {
 	if o.e.cfg.Policy.Arrival {
 		return 0
 	}
-	return t.Usage(excluded)
+	return t.Top().Usage(excluded)
 }
 
-// rank is a gang's sort key within its tier.
+// rank is a gang's sort key within its tier: by organization, by tenant, and by arrival.
 type rank struct {
-	share float64
-	seq   uint64
+	share, lead float64
+	seq         uint64
 }
 
 func (a rank) compare(b rank) int {
-	return cmp.Or(cmp.Compare(a.share, b.share), cmp.Compare(a.seq, b.seq))
+	switch {
+	case a.share != b.share:
+		return cmp.Compare(a.share, b.share)
+	case a.lead != b.lead:
+		return cmp.Compare(a.lead, b.lead)
+	}
+	return cmp.Compare(a.seq, b.seq)
 }
 
-// rankOf does not count what a tenant backfilled past the gang, so that it keeps its position.
-func (o *ordering) rankOf(w *pending) rank { return rank{o.share(w.tenant, w.passed), w.Seq} }
+func (o *ordering) rankAt(t *fairshare.Account, excluded int, seq uint64) rank {
+	if o.e.cfg.Policy.Arrival {
+		return rank{seq: seq}
+	}
+	return rank{t.Top().Usage(excluded), t.Lead(), seq}
+}
+
+// rankOf does not count what an organization backfilled past the gang, so that it keeps its position.
+func (o *ordering) rankOf(w *pending) rank { return o.rankAt(w.tenant, w.passed, w.Seq) }
 
 // firstIn returns the first remaining gang of a line. If want is not nil, it returns the
 // first such gang, within a limited distance, that want accepts.
@@ -91,7 +104,7 @@ func (o *ordering) firstIn(l *line, want func(*pending) bool) *pending {
 func (o *ordering) firstAmong(t *tier, pick func(*line) *pending) (first *pending) {
 	var best rank
 	for _, l := range t.lines {
-		if first != nil && o.share(l.tenant, l.tenant.Backfilled) > best.share {
+		if first != nil && o.share(l.tenant, l.tenant.Top().Backfilled) > best.share {
 			continue
 		}
 		if w := pick(l); w != nil && (first == nil || o.rankOf(w).compare(best) < 0) {
@@ -117,10 +130,10 @@ func (o *ordering) entitled(t *tier) (*pending, phase) {
 	return nil, byShare
 }
 
-// guaranteed returns a tier's first gang that is within its tenant's guarantee.
+// guaranteed returns a tier's first gang that is within a guarantee.
 func (o *ordering) guaranteed(t *tier) *pending {
 	return o.firstAmong(t, func(l *line) *pending {
-		if l.tenant.Running >= l.tenant.Guaranteed {
+		if !l.tenant.BelowGuarantee() {
 			return nil
 		}
 		return o.firstIn(l, func(w *pending) bool { return o.withinGuarantee(w, smallest(w.Spec)) })
@@ -147,6 +160,11 @@ func (o *ordering) ahead(t *tier) *pending {
 
 // all lists every remaining gang in the order that holds while no gang starts.
 func (o *ordering) all() (out []*pending) {
+	for _, w := range slices.SortedFunc(slices.Values(o.e.queue.orgLeaders), byLeadership) {
+		if w.queued() && o.remains(w) {
+			out = append(out, o.take(w))
+		}
+	}
 	for _, t := range o.e.tiers {
 		if w, _ := o.entitled(t); w != nil {
 			out = append(out, o.take(w))
@@ -173,7 +191,8 @@ func (o *ordering) all() (out []*pending) {
 
 // appendRest appends a tier's remaining gangs by their tenants' shares, then by arrival.
 func (o *ordering) appendRest(out []*pending, t *tier) []*pending {
-	lines := slices.SortedFunc(slices.Values(t.lines), func(a, b *line) int { return cmp.Compare(o.share(a.tenant, 0), o.share(b.tenant, 0)) })
+	byRank := func(a, b *line) int { return o.rankAt(a.tenant, 0, 0).compare(o.rankAt(b.tenant, 0, 0)) }
+	lines := slices.SortedFunc(slices.Values(t.lines), byRank)
 	tied := len(out) // where the gangs of the tenants with the current share begin
 	for i, l := range lines {
 		for _, w := range l.All() {
@@ -181,7 +200,7 @@ func (o *ordering) appendRest(out []*pending, t *tier) []*pending {
 				out = append(out, w)
 			}
 		}
-		if i+1 == len(lines) || o.share(lines[i+1].tenant, 0) != o.share(l.tenant, 0) {
+		if i+1 == len(lines) || byRank(lines[i+1], l) != 0 {
 			slices.SortFunc(out[tied:], bySeq)
 			tied = len(out)
 		}

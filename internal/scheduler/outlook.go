@@ -65,13 +65,26 @@ func (e *Engine) Shares(now time.Time) gang.Shares {
 		out.Tiers = append(out.Tiers, row)
 	}
 	out.Free = e.cluster.GPUs(cluster.Free)
-	for _, name := range slices.Sorted(maps.Keys(e.ledger.Accounts())) {
-		t := e.ledger.Accounts()[name]
-		out.Tenants = append(out.Tenants, gang.TenantShare{
-			Name: name, Weight: t.Weight, Guaranteed: t.Guaranteed, MaxGPUs: t.MaxGPUs,
-			Running: t.Running, Waiting: waiting[t], Wanted: wanted[t], Past: e.ledger.PastAt(t, now),
-		})
+	tenants := slices.SortedFunc(maps.Values(e.ledger.Accounts()), fairshare.ByName)
+	demands, entitled := make([]float64, len(tenants)), make(map[*fairshare.Account]float64)
+	for i, t := range tenants {
+		demands[i] = float64(t.Running + wanted[t])
 	}
-	fairshare.Entitle(out.Tenants, out.Capacity)
+	fairshare.Divide(tenants, demands, float64(out.Capacity), entitled)
+	row := func(a *fairshare.Account) gang.TenantShare {
+		return gang.TenantShare{
+			Name: a.Name, Organization: a.Organization, Weight: a.Weight, Guaranteed: a.Guaranteed, MaxGPUs: a.MaxGPUs,
+			Running: a.Running, Waiting: waiting[a], Wanted: wanted[a], Entitled: entitled[a], Past: e.ledger.PastAt(a, now),
+		}
+	}
+	for _, t := range tenants {
+		out.Tenants = append(out.Tenants, row(t))
+		if org := t.Parent(); org != nil {
+			waiting[org], wanted[org] = waiting[org]+waiting[t], wanted[org]+wanted[t]
+		}
+	}
+	for _, org := range e.ledger.Organizations() {
+		out.Organizations = append(out.Organizations, row(org))
+	}
 	return out
 }

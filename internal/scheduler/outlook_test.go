@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"math"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,9 +23,17 @@ func TestEntitlements(t *testing.T) {
 		{"a cap bounds what is wanted", 100, []gang.TenantShare{{Weight: 3, Wanted: 900, MaxGPUs: 20}, {Weight: 1, Wanted: 900}}, []float64{20, 80}},
 		{"no GPU is in order", 0, []gang.TenantShare{{Weight: 1, Wanted: 3}}, []float64{0}},
 	} {
-		fairshare.Entitle(c.tenants, c.gpus)
+		ledger := fairshare.NewLedger(nil, nil, 0)
+		var accounts []*fairshare.Account
+		var demands []float64
+		for i, row := range c.tenants {
+			a := ledger.Account(strconv.Itoa(i))
+			a.Weight, a.MaxGPUs = row.Weight, row.MaxGPUs
+			accounts, demands = append(accounts, a), append(demands, float64(row.Running+row.Wanted))
+		}
+		shares := fairshare.Divide(accounts, demands, float64(c.gpus), make(map[*fairshare.Account]float64))
 		for i, want := range c.want {
-			if got := c.tenants[i].Entitled; math.Abs(got-want) > 1e-9 {
+			if got := shares[i]; math.Abs(got-want) > 1e-9 {
 				t.Errorf("%s: tenant %d is entitled to %f, want %f", c.name, i, got, want)
 			}
 		}

@@ -58,6 +58,7 @@ func (e *Engine) resetCalendar() {
 
 func newPass(e *Engine, number int) *pass {
 	e.resetCalendar()
+	e.holdQuotas()
 	return &pass{
 		e: e, last: number == tuning.maxPasses, order: newOrdering(e, e.runnable),
 		blocked: make([]int, len(e.tiers)), extra: make([]int, len(e.tiers)),
@@ -68,6 +69,7 @@ func newPass(e *Engine, number int) *pass {
 // run gives the gangs their turns, and reports whether another pass is needed.
 func (p *pass) run() (repeat bool) {
 	o := p.order
+	p.serveOrganizations()
 	for _, t := range p.e.tiers {
 		for w, ph := o.entitled(t); w != nil && p.head == nil; w, ph = o.entitled(t) {
 			if blocked := p.turn(o.take(w), ph); blocked {
@@ -135,7 +137,10 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 		w.flag()
 	}
 	if best != nil {
-		if p.reserve(w, best.reservation); p.extra[w.tier.rank] < tuning.extraReservations && p.e.gainsNoShare(w) {
+		if p.reserve(w, best.reservation); w.leadsOrganization() {
+			return true // it uses none of its tier's reservations
+		}
+		if p.extra[w.tier.rank] < tuning.extraReservations && p.e.gainsNoShare(w) {
 			p.extra[w.tier.rank]++
 			return true
 		}
@@ -149,7 +154,7 @@ func (p *pass) turn(w *pending, ph phase) (blocked bool) {
 // acted notes a start, a preemption or a resize.
 func (p *pass) acted() {
 	p.actions++
-	p.repeat = p.repeat || p.passedOver || slices.ContainsFunc(p.e.tiers, p.order.behind)
+	p.repeat = p.e.holdQuotas() || p.repeat || p.passedOver || slices.ContainsFunc(p.e.tiers, p.order.behind)
 	clear(p.searched)
 	clear(p.order.urgent)
 }

@@ -32,7 +32,9 @@ type pending struct {
 
 	// leading is how long it has been the first blocked gang of its tier.
 	leading time.Duration
-	// passed counts the GPUs held by later gangs of its tenant that backfilled past it.
+	// orgLeaderSince is zero unless it is its organization's leader.
+	orgLeaderSince time.Time
+	// passed counts the GPUs held by later gangs of its organization that backfilled past it.
 	passed int
 	// turn identifies the last ordering of the queue that yielded it.
 	turn uint64
@@ -82,22 +84,20 @@ func (w *pending) timing(now time.Time) placement.Timing {
 }
 
 // withinQuota reports whether a tenant may take so many GPUs more.
-func withinQuota(t *fairshare.Account, gpus int) bool {
-	return t.MaxGPUs == 0 || t.Running+t.Planned+gpus <= t.MaxGPUs
-}
+func withinQuota(t *fairshare.Account, gpus int) bool { return t.Exceeded(gpus) == nil }
 
-// overQuota reports whether the gang would exceed its tenant's quota at every size.
+// overQuota reports whether the gang would exceed the quota of its tenant or organization at every size.
 func (w *pending) overQuota() bool {
-	return w.tenant.MaxGPUs > 0 && !withinQuota(w.tenant, w.fewestGPUs())
+	return w.tenant.Capped() && !withinQuota(w.tenant, w.fewestGPUs())
 }
 
 func (w *pending) fewestGPUs() int {
 	return min(w.sizes[0].GPUs(), w.sizes[len(w.sizes)-1].GPUs())
 }
 
-// allowedSizes lists the sizes that the tenant's quota allows.
+// allowedSizes lists the sizes that the quotas allow.
 func (w *pending) allowedSizes() []placement.Size {
-	if w.tenant.MaxGPUs == 0 {
+	if !w.tenant.Capped() {
 		return w.sizes
 	}
 	return slices.DeleteFunc(slices.Clone(w.sizes), func(z placement.Size) bool { return !withinQuota(w.tenant, z.GPUs()) })
@@ -140,6 +140,8 @@ type pendingQueue struct {
 	byID   map[gang.ID]*pending
 	// backoff lists the gangs with a NotBefore, and reserved those with a reservation.
 	backoff, reserved []*pending
+	// orgLeaders lists the organizations' leaders as of the last pass.
+	orgLeaders []*pending
 	// unresolved is set if a gang may have an unresolved shape.
 	unresolved bool
 	// orderings counts the orderings of the queue.
@@ -162,6 +164,10 @@ func (q *pendingQueue) admit(g Gang, t *tier, tenant *fairshare.Account) (*pendi
 	if quota := tenant.MaxGPUs; quota > 0 && !g.Accepted && w.fewestGPUs() > quota {
 		return nil, gang.OverQuota.Refuse("gpus", "%d requested, but tenant %q has a quota of %d (max_gpus)", w.fewestGPUs(), g.Spec.Tenant, quota)
 	}
+	if org := tenant.Parent(); org != nil && org.MaxGPUs > 0 && !g.Accepted && w.fewestGPUs() > org.MaxGPUs {
+		return nil, gang.OverQuota.Refuse("gpus", "%d requested, but organization %q has a quota of %d; an operator can change max_gpus in its organization block",
+			w.fewestGPUs(), org.Name, org.MaxGPUs)
+	}
 	return w, nil
 }
 
@@ -169,7 +175,7 @@ func (q *pendingQueue) add(w *pending) {
 	q.byID[w.ID] = w
 	q.shapes.enqueue(w.shape)
 	q.unresolved = q.unresolved || w.shape.unresolved()
-	w.tenant.Waiting++
+	w.tenant.AddWaiting(1)
 	w.tier.insert(w)
 	if !w.NotBefore.IsZero() {
 		q.backoff = append(q.backoff, w)
@@ -179,7 +185,7 @@ func (q *pendingQueue) add(w *pending) {
 func (q *pendingQueue) remove(w *pending) {
 	delete(q.byID, w.ID)
 	q.shapes.dequeue(w.shape)
-	w.tenant.Waiting--
+	w.tenant.AddWaiting(-1)
 	w.tier.remove(w)
 	if !w.NotBefore.IsZero() {
 		q.backoff = slices.DeleteFunc(q.backoff, func(o *pending) bool { return o == w })

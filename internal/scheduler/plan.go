@@ -52,14 +52,14 @@ type planTable struct {
 
 // add counts a plan's GPUs against its tenant's quota until it is removed.
 func (t *planTable) add(p *plan) {
-	p.tenant.Planned += p.more
+	p.tenant.AddPlanned(p.more)
 	t.all = append(t.all, p)
 }
 
 // remove drops a plan. w is its pending owner, or nil.
 func (t *planTable) remove(p *plan, w *pending) {
 	if at := slices.Index(t.all, p); at >= 0 {
-		p.tenant.Planned -= p.more
+		p.tenant.AddPlanned(-p.more)
 		t.all = slices.Delete(t.all, at, at+1)
 	}
 	if w != nil && w.plan == p {

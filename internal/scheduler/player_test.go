@@ -70,8 +70,21 @@ func newPlayer(t *rapid.T) *player {
 		nodes: make(map[string]cluster.Spec), gangs: make(map[gang.ID]*Gang), held: make(map[Seat]gang.Member), was: make(map[Seat]gang.Member),
 		began: make(map[gang.ID]time.Time), waiting: make(map[gang.ID]bool), stopping: make(map[gang.ID]Stop),
 	}
+	p.cfg = drawOrganizations(t, p.cfg)
 	p.e = New(p.cfg)
 	return p
+}
+
+// drawOrganizations sometimes groups the tenants.
+func drawOrganizations(t *rapid.T, c Config) Config {
+	c.Organizations, c.Tenants = nil, slices.Clone(c.Tenants)
+	if rapid.Bool().Draw(t, "organizations") {
+		c.Organizations = []Organization{{Name: "x", Weight: 2, MaxGPUs: 12}, {Name: "y", Guaranteed: 12}}
+	}
+	for i := 0; i < len(c.Tenants) && c.Organizations != nil; i++ {
+		c.Tenants[i].Organization = rapid.SampledFrom([]string{"x", "y", ""}).Draw(t, "organization")
+	}
+	return c
 }
 
 var models = []string{"H100", "B200"}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
@@ -103,21 +104,23 @@ type contention struct {
 	backlog []int
 }
 
-// demand is the GPUs that a line requests, as far as its tenant's quota allows.
-func (l *line) demand() int {
+// demand is the GPUs that a line requests, as far as the quotas allow. The lines of a tier share
+// grants, because several may count against one organization's quota.
+func (l *line) demand(grants *fairshare.Grants) int {
+	gpus := l.gpus
 	if t := l.tenant; t.MaxGPUs > 0 {
-		return max(0, min(l.gpus, t.MaxGPUs-t.Running))
+		gpus = max(0, min(gpus, t.MaxGPUs-t.Running))
 	}
-	return l.gpus
+	return grants.Take(l.tenant.Parent(), gpus)
 }
 
 func measureContention(e *Engine) *contention {
 	c := &contention{capacity: e.capacity(), backlog: make([]int, len(e.tiers))}
 	excess := -e.cluster.GPUs(cluster.Free)
 	for _, t := range e.tiers {
-		demand := 0
+		demand, grants := 0, fairshare.Grants{}
 		for _, l := range t.lines {
-			demand += l.demand()
+			demand += l.demand(&grants)
 		}
 		for _, class := range t.classes {
 			if e.cache.stuck(class.shape) {

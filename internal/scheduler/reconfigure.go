@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Reconfigure replaces the tiers, tenants, models and fairness settings. A configured load
+// Reconfigure replaces the tiers, organizations, tenants, models and fairness settings. A configured load
 // time replaces a measured one. Runs continue above a lowered cap, and preemptions that
 // are under way complete.
 type Reconfigure struct {
@@ -15,6 +15,7 @@ type Reconfigure struct {
 func (ev Reconfigure) apply(e *Engine) error {
 	e.cfg = e.cfg.Reconfigured(ev.Rules)
 	e.configure()
+	e.forgetOvertaking()
 	e.remeasure()
 	e.step.reconfigured = true
 	e.nodesChanged(false)
@@ -31,7 +32,7 @@ func byPriority(a, b Tier) int { return cmp.Compare(b.Priority, a.Priority) }
 
 // configure applies the rules. A removed tier that still has gangs stays, at the lowest priority.
 func (e *Engine) configure() {
-	e.ledger.Configure(e.cfg.Tenants, e.cfg.HalfLife)
+	e.ledger.Configure(e.cfg.Organizations, e.cfg.Tenants, e.cfg.HalfLife)
 	e.pools.SetMinimum(e.models.configure(e.cfg.Models))
 
 	var tiers []*tier

@@ -85,6 +85,7 @@ func (p reloadingPlayer) Reconfigure(t *rapid.T) {
 		{Name: "ltx", Load: 20 * time.Second, MinWarm: draw("min_warm", 0, 2)},
 	}[:draw("models", 0, 1, 2)]
 	c.HalfLife = seconds("half_life", 0, 60, 3600)
+	c = drawOrganizations(t, c)
 	p.cfg = c
 	must(t, p.apply(t, Reconfigure{c}))
 	p.sameState(t)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
@@ -70,6 +71,10 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation) {
 	if !w.promise.start.IsZero() && e.now.Sub(w.promise.dueAt(startOf(r, e.now), &e.step)) >= w.estimate-w.Done {
 		r.From = math.MinInt64 // it is late
 	}
+	if e.mustClose(w, r) {
+		// Its options change once it keeps these GPUs, so it needs another turn.
+		r.From, p.repeat = math.MinInt64, p.repeat || w.reservation == nil || w.reservation.From != math.MinInt64
+	}
 	r.Owner, r.Need, r.Idle = w.ID, w.Spec.MemberNeed, r.Free()
 	if w.reservation == nil {
 		e.queue.reserved = append(e.queue.reserved, w)
@@ -82,18 +87,22 @@ func (p *pass) reserve(w *pending, r *reservation.Reservation) {
 // gainsNoShare reports whether a gang has only reserved its own tenant's GPUs, while a heavier
 // tenant queues in its tier. If such gangs used up the reservations, the heavier tenant would
 // backfill everywhere else and keep its excess. Distant reservations are excluded, because
-// more of them would only hinder backfill.
+// more of them would only hinder backfill. The same holds between organizations.
 func (e *Engine) gainsNoShare(w *pending) bool {
-	if startOf(w.reservation, e.now).Sub(e.now) > tuning.keepPosition {
+	if startOf(w.reservation, e.now).Sub(e.now) > tuning.keepPosition || e.cfg.Policy.Arrival {
 		return false
 	}
-	for _, h := range w.reservation.Holds {
-		own := func(s *seat) bool { return s.run != nil && s.run.tenant == w.tenant && s.GPUs&h.GPUs != 0 }
-		if !slices.ContainsFunc(e.runs.byNode[h.Timeline.Node], own) {
-			return false
+	for a := w.tenant; a != nil; a = a.Parent() {
+		within := func(t *fairshare.Account) bool { return t == a || t.Parent() == a }
+		foreign := func(h reservation.Hold) bool {
+			return !slices.ContainsFunc(e.runs.byNode[h.Timeline.Node], func(s *seat) bool { return s.run != nil && within(s.run.tenant) && s.GPUs&h.GPUs != 0 })
+		}
+		heavier := func(l *line) bool { return l.gpus > 0 && !within(l.tenant) && l.tenant.Heavier(w.tenant) }
+		if !slices.ContainsFunc(w.reservation.Holds, foreign) && slices.ContainsFunc(w.tier.lines, heavier) {
+			return true
 		}
 	}
-	return !e.cfg.Policy.Arrival && slices.ContainsFunc(w.tier.lines, func(l *line) bool { return l.gpus > 0 && l.tenant.Usage(0) > w.tenant.Usage(0) })
+	return false
 }
 
 // holder returns the pending gang that has a reservation, or nil if it belongs to a plan.

@@ -32,6 +32,7 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 			return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 		}
 	}
+	e.holdQuotas()
 	return e, nil
 }
 
@@ -59,7 +60,7 @@ func (x *restoration) windows() {
 func (x *restoration) tenants() error {
 	x.e.ledger.Advance(x.snapshot.Accounted)
 	for _, t := range x.snapshot.Tenants {
-		x.e.ledger.Account(t.Name).Past = t.Past
+		x.e.ledger.Account(t.Name).SetPast(t.Past)
 	}
 	for i, t := range x.snapshot.Tiers {
 		of := x.e.tierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
@@ -207,7 +208,7 @@ func (x *restoration) queue() error {
 		}
 		for _, s := range x.running[i].seats {
 			if s != nil && len(r.Behind) > 0 {
-				s.run.tenant.Backfilled += s.GPUs.Count()
+				s.run.tenant.AddBackfilled(s.GPUs.Count())
 			}
 		}
 	}
@@ -234,6 +235,9 @@ func (x *restoration) waiter(s WaiterState) error {
 		promise: promise{s.Start, s.Since, s.Due}, pricedAt: s.PricedAt, passed: s.Passed, leading: s.Leading, wait: waitState{obstacle: obstacle{s.Code, s.For}},
 	}
 	w.setShape(sh)
+	if w.orgLeaderSince = s.LeadsOrganization; w.leadsOrganization() {
+		e.queue.orgLeaders = append(e.queue.orgLeaders, w)
+	}
 	if e.queue.add(w); s.Code == gang.CodeFairShare {
 		w.subqueue.wait.lost, w.subqueue.class.wait.lost = true, true
 	}

@@ -47,7 +47,7 @@ type run struct {
 	slice    time.Duration
 	setbacks int
 	// backfilled is set if it started ahead of a reservation. overtook lists the older gangs
-	// of its tenant that held one.
+	// of its organization that held one.
 	backfilled bool
 	overtook   []*pending
 
@@ -92,13 +92,22 @@ func (r *run) requeued(now time.Time) *pending {
 }
 
 // overtake notes that the run has started ahead of a gang with a reservation. An older gang of
-// the same tenant and tier does not lose its position for that.
+// the same organization and tier does not lose its position for that.
 func (r *run) overtake(w *pending) {
-	if r.backfilled = true; w.tier != r.tier || w.tenant != r.tenant || w.Seq > r.seq {
+	if r.backfilled = true; w.tier != r.tier || w.tenant.Top() != r.tenant.Top() || w.Seq > r.seq {
 		return
 	}
-	r.tenant.Backfilled += r.size.GPUs() * btoi(len(r.overtook) == 0)
+	r.tenant.AddBackfilled(r.size.GPUs() * btoi(len(r.overtook) == 0))
 	w.passed, r.overtook = w.passed+r.size.GPUs(), append(r.overtook, w)
+}
+
+func (r *run) heldGPUs() (gpus int) {
+	for _, s := range r.seats {
+		if s != nil {
+			gpus += s.GPUs.Count()
+		}
+	}
+	return gpus
 }
 
 func (r *run) loading(now time.Time) bool { return r.cold && now.Before(r.ready) }

@@ -85,7 +85,7 @@ func (t *runTable) occupy(at Seat, r *run, h preemption.Holding, until time.Time
 	if r != nil {
 		r.seats[at.Member] = s
 		r.held++
-		r.tenant.Running += gpus
+		r.tenant.AddRunning(gpus)
 		r.tier.running += gpus
 	}
 }
@@ -114,8 +114,8 @@ func (t *runTable) release(at Seat, now time.Time) bool {
 	for _, w := range r.overtook {
 		w.passed -= gpus
 	}
-	r.tenant.Backfilled -= gpus * btoi(len(r.overtook) > 0)
-	r.tenant.Running -= gpus
+	r.tenant.AddBackfilled(-gpus * btoi(len(r.overtook) > 0))
+	r.tenant.AddRunning(-gpus)
 	r.tier.running -= gpus
 	r.seats[at.Member] = nil
 	if r.held--; r.held == 0 {

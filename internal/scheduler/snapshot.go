@@ -103,6 +103,8 @@ type WaiterState struct {
 	PricedAt time.Time     `json:"priced_at,omitzero"`
 	Passed   int           `json:"passed,omitempty"`
 	Leading  time.Duration `json:"leading_ns,omitempty"`
+	// LeadsOrganization is since when it has been its organization's first blocked gang within a guarantee.
+	LeadsOrganization time.Time `json:"leads_organization,omitzero"`
 }
 
 // RunState is an attempt that holds GPUs.
@@ -290,7 +292,7 @@ func (x *capture) shape(s *shape) int {
 func (x *capture) waiter(w *pending) WaiterState {
 	return WaiterState{
 		Gang: w.Gang, Estimate: w.estimate, Shape: x.shape(w.shape), Setbacks: w.setbacks, Code: w.wait.code, For: w.wait.by,
-		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, PricedAt: w.pricedAt, Passed: w.passed, Leading: w.leading,
+		Start: w.promise.start, Since: w.promise.since, Due: w.promise.due, PricedAt: w.pricedAt, Passed: w.passed, Leading: w.leading, LeadsOrganization: w.orgLeaderSince,
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
@@ -21,7 +22,7 @@ type Backlog struct {
 	Load time.Duration
 	// Reserved is the earliest reserved start among the gangs, if any.
 	Reserved time.Time
-	// OverQuota is set if every gang waits for its tenant's quota.
+	// OverQuota is set if every gang waits for the quota of its tenant or organization.
 	OverQuota bool
 	// Constrained is set if too few nodes meet their constraints, node sets included.
 	Constrained bool
@@ -32,20 +33,20 @@ type Backlog struct {
 
 // Backlogs groups those of the gangs that could start sooner on additional nodes, by tier and
 // then in the order given. It omits gangs that are held, preempting or waiting for a warm lane,
-// and all but the first of a group beyond their tenant's quota.
+// and all but the first of a group beyond a quota.
 func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	var out []*Backlog
-	groups, requested := make(map[*class]*Backlog), make(map[string]int)
+	groups, requested := make(map[*class]*Backlog), fairshare.Grants{}
 	for _, id := range ids {
 		w := e.queue.byID[id]
 		if w == nil || w.Held || w.plan != nil || w.shape.unresolved() || w.wait.code == gang.CodeWarmLane {
 			continue
 		}
-		b, tenant, gpus := groups[w.subqueue.class], w.Spec.Tenant, smallest(w.Spec)
-		if quota := w.tenant.MaxGPUs; quota > 0 && w.tenant.Running+requested[tenant]+gpus > quota && b != nil {
+		b, gpus := groups[w.subqueue.class], smallest(w.Spec)
+		if requested.Room(w.tenant, gpus) < gpus && b != nil {
 			continue
 		}
-		requested[tenant] += gpus
+		requested.Add(w.tenant, gpus)
 		if b == nil {
 			b = &Backlog{Sizes: slices.Clone(w.sizes), Load: w.shape.load, shape: w.shape, tier: w.tier}
 			b.OverQuota, b.Constrained = true, w.wait.code == gang.CodeConstraint

@@ -59,7 +59,7 @@ type victimSearch struct {
 func (c *chooser) offerPreemption(z placement.Size) {
 	z.Request = c.e.placer.Relax(z.Request)
 	s := victimSearch{chooser: c, size: z}
-	if z.Warm != "" && c.front {
+	if z.Warm != "" && c.front && !c.insists {
 		s.patient = c.gang.shape.load
 	}
 	chosen, f := s.choose()
@@ -160,7 +160,7 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	}
 	if s.reclaims(s.size.GPUs()) {
 		for _, r := range e.runs.byEnd {
-			if !r.spec.Pinned && s.lanes.reaches(r.shape.pool(&r.size), &s.size) && (w.tier.outranks(r) || r.borrowsFrom(w)) {
+			if r.yieldsTo(w, s.size.GPUs()) && s.lanes.reaches(r.shape.pool(&r.size), &s.size) {
 				add(r)
 			}
 		}
@@ -182,10 +182,27 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	return out, more
 }
 
-// borrowsFrom reports whether a run may be stopped to return a gang's guarantee.
-func (r *run) borrowsFrom(w *pending) bool {
-	lower := r.tier.Priority < w.tier.Priority && !r.owed
-	return r.tenant != w.tenant && (lower || r.tier.Priority == w.tier.Priority) && r.tenant.Running-r.leastGiven() >= r.tenant.Guaranteed
+// yieldsTo reports whether a run may be stopped, once its protection ends, for a gang that starts
+// with so many GPUs within a guarantee.
+func (r *run) yieldsTo(w *pending, gpus int) bool {
+	return !r.spec.Pinned && (w.tier.outranks(r) || r.borrowsFrom(w, gpus))
+}
+
+// borrowsFrom reports whether a run may be stopped to return a guarantee. An organization reclaims
+// from other organizations, and a tenant from the other tenants of its own. Their guarantees take
+// precedence over a lower tier's min_share.
+func (r *run) borrowsFrom(w *pending, gpus int) bool {
+	org := w.tenant.Parent()
+	lower := r.tier.Priority < w.tier.Priority && (!r.owed || org != nil)
+	if r.tenant == w.tenant || !lower && r.tier.Priority != w.tier.Priority || !w.tenant.Against(r.tenant).Covers(gpus) {
+		return false
+	}
+	for a := r.tenant; a != nil && a != org; a = a.Parent() {
+		if a.Running-r.leastGiven() < a.Guaranteed {
+			return false
+		}
+	}
+	return true
 }
 
 // leastGiven is the fewest GPUs that a victim gives up, by shrinking or stopping.
@@ -237,7 +254,7 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 	}
 	chosen, f, truncated := e.selector.ChooseVictims(&preemption.Query{
 		Timing: s.timing, Size: *z, End: e.shapes.latestEnd(s.timing, z, s.gang.tier.Grace),
-		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Borrowed: s.borrowed, Veto: s.veto,
+		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Borrowed: s.borrowed, Organization: s.gang.tenant.Parent(), Veto: s.veto,
 	})
 	e.Counts.CutSearches += truncated
 	return chosen, f
@@ -267,9 +284,9 @@ func (r *run) unreservedGPUs(cal *reservation.Calendar) (gpus int) {
 	return gpus
 }
 
-// borrowed is how many GPUs a tenant holds beyond its guarantee once the ordered stops are done.
+// borrowed is how many GPUs a tenant or organization holds beyond its guarantee once the ordered stops are done.
 func (s *victimSearch) borrowed(t *fairshare.Account) int {
-	return t.Running - t.Guaranteed - s.releasing(func(r *run) bool { return r.tenant == t })
+	return t.Running - t.Guaranteed - s.releasing(func(r *run) bool { return r.tenant == t || r.tenant.Parent() == t })
 }
 
 // releasing counts the GPUs that the matching runs have been ordered to release.
@@ -282,26 +299,27 @@ func (s *victimSearch) releasing(match func(*run) bool) (gpus int) {
 	return gpus
 }
 
-// veto returns a victim that must not be stopped, or nil: one whose tenant would fall below
-// its own guarantee, or an elastic gang that would lose what its tenant or tier is owed.
+// veto returns a victim that must not be stopped, or nil: one whose tenant or organization would fall
+// below its own guarantee, or an elastic gang that would lose what its tenant or tier is owed.
 func (s *victimSearch) veto(victims []preemption.Candidate, f *placement.Result) preemption.Run {
 	holds := s.e.calendar.HoldsOf(f.Members)
-	byTenant, byTier := make(map[*fairshare.Account]int), make(map[*tier]int)
+	byAccount, byTier := make(map[*fairshare.Account]int), make(map[*tier]int)
 	for _, c := range victims {
 		r := c.Run.(*run)
 		given, least, smaller := r.size.GPUs(), smallest(r.spec), s.shrink(r, f.Size.Need, holds)
 		if smaller != nil {
 			given -= smaller.Size.GPUs()
 		}
-		byTenant[r.tenant] += given
 		byTier[r.tier] += given
 		lends := !s.gang.tier.outranks(r)
-		switch {
-		case lends && r.tenant.Guaranteed > 0 && byTenant[r.tenant] > s.borrowed(r.tenant):
-			return r
-		case lends || smaller != nil || least == r.size.GPUs() || s.e.cfg.Policy.Arrival || r.slice > 0:
-		case least <= byTenant[r.tenant]-s.borrowed(r.tenant),
-			float64(least-byTier[r.tier]-s.releasing(func(o *run) bool { return o.tier == r.tier })) <= s.order.shortfall(r.tier):
+		losesAll := !lends && smaller == nil && least != r.size.GPUs() && !s.e.cfg.Policy.Arrival && r.slice == 0
+		for a := r.tenant; a != nil && a != s.gang.tenant.Parent(); a = a.Parent() {
+			byAccount[a] += given
+			if lends && a.Guaranteed > 0 && byAccount[a] > s.borrowed(a) || losesAll && least <= byAccount[a]-s.borrowed(a) {
+				return r
+			}
+		}
+		if losesAll && float64(least-byTier[r.tier]-s.releasing(func(o *run) bool { return o.tier == r.tier })) <= s.order.shortfall(r.tier) {
 			return r
 		}
 	}

@@ -60,7 +60,8 @@ func (t *waitTracker) update(p *pass) {
 	for _, w := range e.queue.backoff {
 		w.flag()
 	}
-	quotas := e.step.reconfigured || slices.ContainsFunc(e.cfg.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 })
+	quotas := e.step.reconfigured || slices.ContainsFunc(e.cfg.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 }) ||
+		slices.ContainsFunc(e.cfg.Organizations, func(o Organization) bool { return o.MaxGPUs > 0 })
 	losers := t.findLosers()
 	for _, tier := range e.tiers {
 		for _, c := range tier.classes {
@@ -164,7 +165,7 @@ func (u *classUpdate) updateTenants() {
 	c := u.class
 	c.wait.lost = false
 	for _, q := range c.subqueues {
-		now := tenantWait{lost: u.lostBy(q) || q.wait.lost && u.keepsLost, overQuota: q.tenant.MaxGPUs > 0 && q.All()[0].overQuota()}
+		now := tenantWait{lost: u.lostBy(q) || q.wait.lost && u.keepsLost, overQuota: q.tenant.Capped() && q.All()[0].overQuota()}
 		for i := 0; (now != q.wait || u.e.cache.off) && i < len(q.All()); i++ {
 			q.All()[i].flag()
 		}

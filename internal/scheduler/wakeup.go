@@ -32,13 +32,18 @@ func (e *Engine) Next() (at time.Time, any bool) {
 			next.add(w.repriceAt())
 		}
 	}
+	for _, w := range e.queue.orgLeaders {
+		if w.shape.loadMatters {
+			next.add(w.insistsAt())
+		}
+	}
 	for _, t := range e.tiers {
 		if t.leader.queued() {
 			next.add(e.entitlements().entitledAt(t))
 			for _, l := range t.lines {
 				next.add(l.deadlines.urgentAt(e.now))
 			}
-			reclaims := slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.Running < l.tenant.Guaranteed })
+			reclaims := slices.ContainsFunc(t.lines, func(l *line) bool { return l.tenant.BelowGuarantee() })
 			next.addProtections(e, t, reclaims, nil)
 			next.addLanes(e, t)
 		}

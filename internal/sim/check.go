@@ -182,7 +182,25 @@ func (c *Checker) started(g *watched, f Started) error {
 			return fmt.Errorf("tenant %s would hold %d GPUs; its limit is %d", t.Name, c.tenants[t.Name], t.MaxGPUs)
 		}
 	}
+	if err := c.withinOrganizationQuotas(); err != nil {
+		return err
+	}
 	g.attempts, g.run, g.began, g.saved, g.calledOff = f.Attempt, &f, c.at, resumed, false
+	return nil
+}
+
+func (c *Checker) withinOrganizationQuotas() error {
+	for _, o := range c.scenario.Rules.Organizations {
+		held := 0
+		for _, t := range c.scenario.Rules.Tenants {
+			if t.Organization == o.Name {
+				held += c.tenants[t.Name]
+			}
+		}
+		if o.MaxGPUs > 0 && held > o.MaxGPUs {
+			return fmt.Errorf("organization %s would hold %d GPUs; its limit is %d", o.Name, held, o.MaxGPUs)
+		}
+	}
 	return nil
 }
 

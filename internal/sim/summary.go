@@ -16,6 +16,8 @@ type Summary struct {
 	Preemptions int                      `json:"preemptions"`
 	PerTenant   map[string]TenantSummary `json:"per_tenant"`
 	PerTier     map[string]TierSummary   `json:"per_tier"`
+	// PerOrganization has the totals of the declared organizations that had gangs.
+	PerOrganization map[string]TenantSummary `json:"per_organization,omitempty"`
 	// Makespan is the moment at which the last gang ended, or the play, where
 	// some had not ended by then.
 	Makespan Seconds `json:"makespan"`
@@ -54,11 +56,13 @@ type waits struct {
 	mean, p50, p99 *Seconds
 }
 
-// TenantSummary is what a tenant held, and how long its gangs waited.
+// TenantSummary is what a tenant or organization held, and how long its gangs waited.
 type TenantSummary struct {
 	GPUSeconds Amount   `json:"gpu_seconds"`
 	MeanWait   *Seconds `json:"mean_wait"`
 	P99Wait    *Seconds `json:"p99_wait"`
+	// Organization is that of a tenant.
+	Organization string `json:"organization,omitempty"`
 }
 
 // TierSummary is how long the gangs of a tier waited.
@@ -152,12 +156,29 @@ func (w *world) summary() *Summary {
 	for name, jobs := range tenants {
 		s.PerTenant[name] = ofTenant(jobs)
 	}
+	s.addOrganizations(w.scenario.Rules.Tenants, tenants)
 	for _, t := range w.scenario.Rules.Tiers {
 		if jobs, some := tiers[t.Name]; some {
 			s.PerTier[t.Name] = ofTier(t, jobs)
 		}
 	}
 	return s
+}
+
+func (s *Summary) addOrganizations(tenants []scheduler.Tenant, byTenant map[string][]*job) {
+	jobs := make(map[string][]*job)
+	for _, t := range tenants {
+		if row, active := s.PerTenant[t.Name]; active && t.Organization != "" {
+			row.Organization = t.Organization
+			s.PerTenant[t.Name], jobs[t.Organization] = row, append(jobs[t.Organization], byTenant[t.Name]...)
+		}
+	}
+	if len(jobs) > 0 {
+		s.PerOrganization = make(map[string]TenantSummary)
+	}
+	for name, all := range jobs {
+		s.PerOrganization[name] = ofTenant(all)
+	}
 }
 
 func (w *world) deadlines() *DeadlineSummary {

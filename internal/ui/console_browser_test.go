@@ -35,7 +35,15 @@ func consoleResponses() map[string]any {
 		"/v1/console/map": gpus,
 		"/v1/console/summary": api.ConsoleSummary{
 			Role: "operator", Levels: []string{"spine", "leaf"},
-			Gangs: console.GangCounts{Reasons: map[string]int{}}, Shares: client.Shares{Tenants: []client.TenantShare{}},
+			Gangs: console.GangCounts{Reasons: map[string]int{}}, Shares: client.Shares{
+				Capacity: 480, Running: 480,
+				Organizations: []client.TenantShare{{Name: "studio", Weight: 2, Guaranteed: 128, MaxGPUs: 400, Running: 300, Waiting: 3, Wanted: 96, Entitled: 320}},
+				Tenants: []client.TenantShare{
+					{Name: "ads", Weight: 1, Running: 180, Entitled: 160},
+					{Name: "film", Organization: "studio", Weight: 1, Running: 200, Entitled: 160},
+					{Name: "games", Organization: "studio", Weight: 1, Running: 100, Waiting: 3, Wanted: 96, Entitled: 160},
+				},
+			},
 		},
 		"/v1/usage/gpu": json.RawMessage(`{"rows": [], "total": {"gpu_ms": 0, "cost": 0}}`),
 		"/v1/pools": client.Pools{HourlyCost: 1179.6, MaxHourlyCost: 2000, Pools: []client.PoolStatus{
@@ -86,6 +94,7 @@ func TestConsole(t *testing.T) {
 	step("zoom", 0, uitest.Click(".map", "spine s1"), uitest.Shows(".legend", "other tenants 40"))
 	step("click", 0, uitest.Type("canvas", kb.PageUp+kb.PageDown), uitest.Shows(".tooltip", "node-76"), uitest.ClickAt(".cursor"), uitest.Until(`location.pathname.endsWith("/gangs/gang-76")`))
 	step("paging", 0, uitest.Click("nav", "Nodes"), uitest.Click("main", "Next"), uitest.Shows("tbody tr:first-child", "node-50"))
+	step("organizations", 0, uitest.Click("nav", "Shares"), uitest.Shows("[data-key=Organizations]", "320"), uitest.Shows("[data-key=film]", "studio"))
 	step("rollout", 0, uitest.Click("nav", "Models"), uitest.Shows("[data-key=Rollouts]", "25%"), uitest.Shows("[data-key=Registry]", "3 GiB"))
 	step("pools", 0, uitest.Click("nav", "Cost"), uitest.Shows("[data-key=h100]", "10 / 20"), uitest.Shows("[data-key=Pools]", "1,179.60 per hour"))
 	step("revoked", 401, uitest.Shows("h1", "Sign in"), uitest.Absent("table"))

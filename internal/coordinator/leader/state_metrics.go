@@ -12,18 +12,22 @@ import (
 )
 
 var (
-	queuedGangsDesc = gaugeDesc("gangd_queued_gangs", "Gangs that wait for GPUs.", "tier", "tenant")
-	queuedGPUsDesc  = gaugeDesc("gangd_queued_gpus", "GPUs that the queued gangs request.", "tier", "tenant")
-	oldestDesc      = gaugeDesc("gangd_queue_oldest_seconds", "Longest current wait.", "tier", "tenant")
-	allocatedDesc   = gaugeDesc("gangd_allocated_gpus", "GPUs that gangs hold.", "tier", "tenant")
-	entitledDesc    = gaugeDesc("gangd_entitled_gpus", "Fair share of the GPUs at the current demand.", "tenant")
-	targetWaitDesc  = gaugeDesc("gangd_tier_target_wait_seconds", "The tier's target_wait, or 0.", "tier")
-	nodesDesc       = gaugeDesc("gangd_nodes", "Nodes by state.", "state")
-	unhealthyDesc   = gaugeDesc("gangd_unhealthy_nodes", "Unhealthy nodes by the check that they fail.", "check")
-	unwritableDesc  = gaugeDesc("gangd_blob_unwritable_nodes", "Nodes whose last test write to the blob store failed.")
-	gpuStatesDesc   = gaugeDesc("gangd_gpu_states", "GPUs by model and state.", "model", "state")
-	copiesDesc      = gaugeDesc("gangd_weights_copies", "Model versions and images on nodes, by state.", "state")
-	remainingDesc   = gaugeDesc("gangd_weights_remaining_bytes", "Bytes left in the downloads under way.")
+	queuedGangsDesc   = gaugeDesc("gangd_queued_gangs", "Gangs that wait for GPUs.", "tier", "tenant")
+	queuedGPUsDesc    = gaugeDesc("gangd_queued_gpus", "GPUs that the queued gangs request.", "tier", "tenant")
+	oldestDesc        = gaugeDesc("gangd_queue_oldest_seconds", "Longest current wait.", "tier", "tenant")
+	allocatedDesc     = gaugeDesc("gangd_allocated_gpus", "GPUs that gangs hold.", "tier", "tenant")
+	entitledDesc      = gaugeDesc("gangd_entitled_gpus", "Fair share of the GPUs at the current demand.", "tenant")
+	orgAllocatedDesc  = gaugeDesc("gangd_organization_allocated_gpus", "GPUs that an organization's gangs hold.", "organization")
+	orgQueuedDesc     = gaugeDesc("gangd_organization_queued_gpus", "GPUs that an organization's queued gangs request.", "organization")
+	orgEntitledDesc   = gaugeDesc("gangd_organization_entitled_gpus", "An organization's fair share of the GPUs at the current demand.", "organization")
+	orgGuaranteedDesc = gaugeDesc("gangd_organization_guaranteed_gpus", "An organization's guarantee.", "organization")
+	targetWaitDesc    = gaugeDesc("gangd_tier_target_wait_seconds", "The tier's target_wait, or 0.", "tier")
+	nodesDesc         = gaugeDesc("gangd_nodes", "Nodes by state.", "state")
+	unhealthyDesc     = gaugeDesc("gangd_unhealthy_nodes", "Unhealthy nodes by the check that they fail.", "check")
+	unwritableDesc    = gaugeDesc("gangd_blob_unwritable_nodes", "Nodes whose last test write to the blob store failed.")
+	gpuStatesDesc     = gaugeDesc("gangd_gpu_states", "GPUs by model and state.", "model", "state")
+	copiesDesc        = gaugeDesc("gangd_weights_copies", "Model versions and images on nodes, by state.", "state")
+	remainingDesc     = gaugeDesc("gangd_weights_remaining_bytes", "Bytes left in the downloads under way.")
 )
 
 func gaugeDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -41,7 +45,7 @@ type stateMetrics struct {
 func (m *stateMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		queuedGangsDesc, queuedGPUsDesc, oldestDesc, allocatedDesc, entitledDesc, targetWaitDesc, nodesDesc, gpuStatesDesc, copiesDesc, remainingDesc,
-		unhealthyDesc, unwritableDesc,
+		unhealthyDesc, unwritableDesc, orgAllocatedDesc, orgQueuedDesc, orgEntitledDesc, orgGuaranteedDesc,
 	} {
 		out <- d
 	}
@@ -75,6 +79,12 @@ func (m *stateMetrics) collectQueue(out chan<- prometheus.Metric, g *coordinator
 	}
 	for tenant, gpus := range entitled {
 		sendGauge(out, entitledDesc, gpus, tenant)
+	}
+	for _, o := range g.Shares.Organizations {
+		sendGauge(out, orgAllocatedDesc, o.Running, o.Name)
+		sendGauge(out, orgQueuedDesc, o.Wanted, o.Name)
+		sendGauge(out, orgEntitledDesc, o.Entitled, o.Name)
+		sendGauge(out, orgGuaranteedDesc, o.Guaranteed, o.Name)
 	}
 	for _, t := range g.Shares.Tiers {
 		sendGauge(out, targetWaitDesc, (time.Duration(t.TargetMillis) * time.Millisecond).Seconds(), t.Name)

@@ -14,20 +14,27 @@ const maxReportRows = 100_000
 
 // Snapshot is a consistent view of the ledger that any goroutine may read.
 type Snapshot struct {
-	totals    map[string]int64
-	months    []*Month
-	uncharged []Use
+	totals        map[string]int64
+	months        []*Month
+	uncharged     []Use
+	organizations map[string]string // by tenant
 }
 
 // Snapshot copies one pointer per record. uncharged is the use that is still in progress.
 func (l *Ledger) Snapshot(uncharged []Use) Snapshot {
-	return Snapshot{l.Totals(), l.history.months.Unordered(), uncharged}
+	return Snapshot{totals: l.Totals(), months: l.history.months.Unordered(), uncharged: uncharged}
+}
+
+// WithOrganizations attributes all charges of each tenant to an organization.
+func (s Snapshot) WithOrganizations(byTenant map[string]string) Snapshot {
+	s.organizations = byTenant
+	return s
 }
 
 // Report groups the charges. Whatever an account has beyond its months is reported as undated,
 // so an unfiltered report adds up to the accounts.
 func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
-	groups, undated := grouping{q, make(map[group]gang.UsageRow)}, maps.Clone(s.totals)
+	groups, undated := grouping{q, s.organizations, make(map[group]gang.UsageRow)}, maps.Clone(s.totals)
 	for _, m := range s.months {
 		undated[m.Tenant] -= groups.addMonth(m)
 		if len(groups.rows) > maxReportRows {
@@ -36,7 +43,7 @@ func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
 	}
 	for tenant, millis := range undated {
 		switch key := (gang.UsageKey{Tenant: tenant}); {
-		case millis == 0, q.Filter.Tenant != "" && q.Filter.Tenant != tenant:
+		case millis == 0, !groups.includes(tenant):
 		case q.Matches(key) && q.From.IsZero() && q.Until.IsZero():
 			groups.add(gang.UndatedPeriod, key, millis, 0)
 		default:
@@ -45,33 +52,43 @@ func (s Snapshot) Report(q gang.UsageQuery) (out gang.UsageReport, err error) {
 	}
 	for _, u := range s.uncharged {
 		for date, millis := range u.days() {
-			if q.Matches(u.UsageKey) && q.Covers(date) {
+			if groups.includes(u.Tenant) && q.Matches(u.UsageKey) && q.Covers(date) {
 				out.UnchargedMillis += millis
 			}
 		}
 	}
 	out.Rows = slices.SortedFunc(maps.Values(groups.rows), func(a, b gang.UsageRow) int {
-		return cmp.Or(cmp.Compare(a.Period, b.Period), cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Tier, b.Tier), cmp.Compare(a.Model, b.Model))
+		return cmp.Or(cmp.Compare(a.Period, b.Period), cmp.Compare(a.Organization, b.Organization),
+			cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Tier, b.Tier), cmp.Compare(a.Model, b.Model))
 	})
 	return out, nil
 }
 
 type grouping struct {
 	gang.UsageQuery
-	rows map[group]gang.UsageRow
+	organizations map[string]string
+	rows          map[group]gang.UsageRow
 }
 
 type group struct {
-	period string
-	key    gang.UsageKey
+	period, organization string
+	key                  gang.UsageKey
+}
+
+// includes applies the filters that select tenants.
+func (g *grouping) includes(tenant string) bool {
+	org := g.organizations[tenant]
+	return (g.Filter.Tenant == "" || g.Filter.Tenant == tenant) && (g.Organization == "" || g.Organization == org) &&
+		(g.OrganizationOf == "" || g.OrganizationOf == tenant || org != "" && org == g.organizations[g.OrganizationOf])
 }
 
 // addMonth adds the selected days, and returns the GPU time of all days.
 func (g *grouping) addMonth(m *Month) (total int64) {
 	first, _ := time.Parse(monthLayout, m.Month)
+	selected := g.includes(m.Tenant) && g.Matches(m.UsageKey)
 	for i, millis := range m.GPUMillis {
 		total += millis
-		if date := first.Add(time.Duration(i) * day); millis != 0 && g.Matches(m.UsageKey) && g.Covers(date) {
+		if date := first.Add(time.Duration(i) * day); millis != 0 && selected && g.Covers(date) {
 			g.add(g.periodOf(date), m.UsageKey, millis, m.CostMicros[i])
 		}
 	}
@@ -92,8 +109,13 @@ func (g *grouping) periodOf(date time.Time) string {
 }
 
 func (g *grouping) add(period string, key gang.UsageKey, millis, micros int64) {
-	if !g.ByTenant {
+	org := g.organizations[key.Tenant]
+	switch {
+	case g.ByTenant, g.ByOrganization && org == "": // a tenant without an organization counts as one
+	case g.ByOrganization:
 		key.Tenant = ""
+	default:
+		key.Tenant, org = "", ""
 	}
 	if !g.ByTier {
 		key.Tier = ""
@@ -101,6 +123,6 @@ func (g *grouping) add(period string, key gang.UsageKey, millis, micros int64) {
 	if !g.ByModel {
 		key.Model = ""
 	}
-	sum := g.rows[group{period, key}]
-	g.rows[group{period, key}] = gang.UsageRow{Period: period, UsageKey: key, GPUMillis: sum.GPUMillis + millis, CostMicros: sum.CostMicros + micros}
+	sum := g.rows[group{period, org, key}]
+	g.rows[group{period, org, key}] = gang.UsageRow{Period: period, Organization: org, UsageKey: key, GPUMillis: sum.GPUMillis + millis, CostMicros: sum.CostMicros + micros}
 }

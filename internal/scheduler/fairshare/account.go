@@ -1,5 +1,5 @@
-// Package fairshare accounts for each tenant's current and decayed past use of GPUs,
-// which orders the queue within a tier, and computes weighted max-min shares.
+// Package fairshare accounts for the current and decayed past use of GPUs by each tenant and
+// organization, which orders the queue within a tier, and computes weighted max-min shares.
 package fairshare
 
 import (
@@ -14,36 +14,38 @@ import (
 
 // Ledger holds the accounts of all active tenants.
 type Ledger struct {
-	tenants      map[string]*Account
-	unconfigured []*Account
-	halfLife     time.Duration
-	accounted    time.Time
+	tenants       map[string]*Account
+	unconfigured  []*Account
+	organizations []*Account // by name
+	halfLife      time.Duration
+	accounted     time.Time
 }
 
-// NewLedger opens an account for each configured tenant. A half-life of 0 ignores past use.
-func NewLedger(tenants []Tenant, halfLife time.Duration) *Ledger {
+// NewLedger opens an account for each configured organization and tenant. A half-life of 0 ignores past use.
+func NewLedger(organizations []Organization, tenants []Tenant, halfLife time.Duration) *Ledger {
 	l := &Ledger{tenants: make(map[string]*Account)}
-	l.Configure(tenants, halfLife)
+	l.Configure(organizations, tenants, halfLife)
 	return l
 }
 
-// Configure replaces the tenants' settings and the half-life. Accounts keep their usage.
-func (l *Ledger) Configure(tenants []Tenant, halfLife time.Duration) {
+// Configure replaces all settings. Tenants keep their usage.
+func (l *Ledger) Configure(organizations []Organization, tenants []Tenant, halfLife time.Duration) {
 	configured := make(map[string]bool)
 	for _, t := range tenants {
 		l.Account(t.Name).Tenant, configured[t.Name] = newAccount(t).Tenant, true
 	}
 	l.halfLife, l.unconfigured = halfLife, nil
-	for _, name := range slices.Sorted(maps.Keys(l.tenants)) {
-		t := l.tenants[name]
-		if !configured[name] {
-			t.Tenant = Tenant{Name: name, Weight: 1}
+	all := slices.SortedFunc(maps.Values(l.tenants), ByName)
+	for _, t := range all {
+		if !configured[t.Name] {
+			t.Tenant = Tenant{Name: t.Name, Weight: 1}
 			l.unconfigured = append(l.unconfigured, t)
 		}
 		if halfLife == 0 {
 			t.Past = 0 // it would never decay
 		}
 	}
+	l.organize(organizations, all)
 }
 
 // Tenant is who pays.
@@ -59,18 +61,8 @@ type Tenant struct {
 	Organization string `json:"organization,omitempty"`
 }
 
-// Organization is a group of tenants that competes as one.
-type Organization struct {
-	Name string `json:"name"`
-	// Weight of its fair share; 0 reads as 1.
-	Weight float64 `json:"weight,omitempty"`
-	// Guaranteed GPUs include those of its tenants, and are at least their total.
-	Guaranteed int `json:"guaranteed,omitempty"`
-	// MaxGPUs bounds what its tenants run together; 0 means no bound.
-	MaxGPUs int `json:"max_gpus,omitempty"`
-}
-
-// Account is who pays, with what it has used.
+// Account is the settings and usage of a tenant, or of an organization. Its methods change the
+// usage, so that both levels agree.
 type Account struct {
 	Tenant
 	Waiting int // gangs
@@ -81,6 +73,9 @@ type Account struct {
 	// Past is its decayed use in GPUs: ln 2 / half_life times the integral of its
 	// GPUs x 2^(-age / half_life). While it runs r GPUs it approaches r.
 	Past float64
+
+	parent *Account
+	group
 }
 
 func newAccount(t Tenant) *Account {
@@ -194,6 +189,9 @@ func (l *Ledger) Advance(now time.Time) time.Duration {
 		kept := l.kept(passed)
 		for _, t := range l.tenants {
 			t.Past = t.fades(kept)
+		}
+		for _, o := range l.organizations {
+			o.sumPast()
 		}
 	}
 	return passed

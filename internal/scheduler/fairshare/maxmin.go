@@ -3,23 +3,49 @@ package fairshare
 import (
 	"cmp"
 	"slices"
-
-	"github.com/gangd/gangd/internal/gang"
 )
 
-// Entitle gives each tenant its weighted max-min share of so many GPUs.
-func Entitle(tenants []gang.TenantShare, gpus int) {
-	wants := make([]Want, len(tenants))
-	for i, t := range tenants {
-		d := t.Running + t.Wanted
-		if t.MaxGPUs > 0 {
-			d = min(d, t.MaxGPUs)
+// Divide returns each tenant's weighted max-min share of so many GPUs: first among organizations,
+// then among the tenants of each. It adds the shares of both levels to granted, and counts what
+// is already there against the quotas.
+func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Account]float64) []float64 {
+	want := func(a *Account, demand float64) Want {
+		if a.MaxGPUs > 0 {
+			demand = min(demand, float64(a.MaxGPUs)-granted[a])
 		}
-		wants[i] = Want{float64(d), t.Weight}
+		return Want{demand, a.Weight}
 	}
-	for i, share := range MaxMin(wants, float64(gpus)) {
-		tenants[i].Entitled = share
+	var tops []Want
+	var members [][]int // of each top account, as indexes of tenants
+	position := make(map[*Account]int)
+	for i, t := range tenants {
+		at, known := position[t.parent]
+		if !known {
+			at, tops, members = len(tops), append(tops, Want{}), append(members, nil)
+		}
+		if t.parent != nil {
+			position[t.parent] = at
+		}
+		tops[at] = want(t.Top(), tops[at].Demand+want(t, demands[i]).Demand)
+		members[at] = append(members[at], i)
 	}
+	shares := make([]float64, len(tenants))
+	for at, share := range MaxMin(tops, gpus) {
+		first := members[at][0]
+		if granted[tenants[first].Top()] += share; tenants[first].parent == nil {
+			shares[first] = share
+			continue
+		}
+		var wants []Want
+		for _, i := range members[at] {
+			wants = append(wants, want(tenants[i], demands[i]))
+		}
+		for n, part := range MaxMin(wants, share) {
+			i := members[at][n]
+			shares[i], granted[tenants[i]] = part, granted[tenants[i]]+part
+		}
+	}
+	return shares
 }
 
 // Want is what somebody could use, and the weight that counts for it.

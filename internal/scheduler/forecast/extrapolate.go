@@ -18,34 +18,28 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 	shares := q.engine.Shares(q.now)
 	throughput := q.throughput(rules.Tiers, shares.Capacity)
 	cluster := newPool(q.now, shares.Capacity)
-	quotas := make(map[string]*pool)
-	for _, t := range rules.Tenants {
-		if t.MaxGPUs > 0 {
-			quotas[t.Name] = newPool(q.now, t.MaxGPUs)
-		}
-	}
+	quotas := quotaPools(rules, q.now)
 	for _, r := range q.ends {
 		cluster.hold(r.place.GPUs(), r.end)
-		if quota := quotas[r.gang.Spec.Tenant]; quota != nil {
+		for _, quota := range quotas[r.gang.Spec.Tenant] {
 			quota.hold(r.place.GPUs(), r.end)
 		}
 	}
 	for _, p := range q.pending {
-		quota := quotas[p.Spec.Tenant]
-		gpus := sizeWithin(p.Spec, cluster, quota)
+		gpus := sizeWithin(p.Spec, cluster, quotas[p.Spec.Tenant])
 		if !q.unstarted[p.ID] || !p.predictable || gpus == 0 {
 			continue
 		}
 		run := scale(max(p.remaining, time.Second), 1/p.Spec.SpeedAt(gpus))
 		start := latest(cluster.now, p.NotBefore)
-		if quota != nil {
+		for _, quota := range quotas[p.Spec.Tenant] {
 			start = latest(start, quota.await(gpus))
 		}
 		if !start.After(cluster.now) { // otherwise it waits aside, and delays no other tenant
 			start = cluster.await(gpus)
 			cluster.hold(gpus, start.Add(scale(run, 1/max(throughput[p.Spec.Tier], minThroughput))))
 		}
-		if quota != nil {
+		for _, quota := range quotas[p.Spec.Tenant] {
 			quota.hold(gpus, start.Add(run))
 		}
 		if start.Sub(q.result.at) <= horizon {
@@ -53,6 +47,25 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 			q.result.Extrapolated++
 		}
 	}
+}
+
+// quotaPools returns, by tenant, the pools that stand for its quota and its organization's.
+func quotaPools(rules scheduler.Config, now time.Time) map[string][]*pool {
+	shared, out := make(map[string]*pool), make(map[string][]*pool)
+	for _, o := range rules.Organizations {
+		if o.MaxGPUs > 0 {
+			shared[o.Name] = newPool(now, o.MaxGPUs)
+		}
+	}
+	for _, t := range rules.Tenants {
+		if t.MaxGPUs > 0 {
+			out[t.Name] = []*pool{newPool(now, t.MaxGPUs)}
+		}
+		if quota := shared[t.Organization]; quota != nil {
+			out[t.Name] = append(out[t.Name], quota)
+		}
+	}
+	return out
 }
 
 // throughput is the share of the cluster that arrivals of higher tiers leave to each tier.
@@ -74,10 +87,10 @@ func (q *queueForecast) throughput(tiers []scheduler.Tier, capacity int) map[str
 	return out
 }
 
-// sizeWithin is the preferred size, or else the largest that fits the pools, or else 0. quota may be nil.
-func sizeWithin(s *gang.Spec, cluster, quota *pool) (gpus int) {
+// sizeWithin is the preferred size, or else the largest that fits the pools, or else 0.
+func sizeWithin(s *gang.Spec, cluster *pool, quotas []*pool) (gpus int) {
 	limit := cluster.size
-	if quota != nil {
+	for _, quota := range quotas {
 		limit = min(limit, quota.size)
 	}
 	if s.GPUs <= limit {

@@ -33,8 +33,9 @@ type search struct {
 	at   [][]*host
 	gone []bool // of the candidates, those that are chosen
 	// lent is how many GPUs more tenants can give back, as far as that was asked.
-	lent     map[*fairshare.Account]int
-	borrowed func(*fairshare.Account) int
+	lent         map[*fairshare.Account]int
+	borrowed     func(*fairshare.Account) int
+	organization *fairshare.Account // the preemptor's
 
 	// all, where and occupants are what hosts, at and on are parts of; byNode has the
 	// hosts by the index of their nodes, first to last, while they are found.
@@ -91,7 +92,7 @@ func (s *search) suffices(y *host, v vacancy) bool {
 // before an end would not do. It ends the last search.
 func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from []leaving) *search {
 	s, z, end := &sel.search, q.Size, q.End
-	s.borrowed = q.Borrowed
+	s.borrowed, s.organization = q.Borrowed, q.Organization
 	s.sel, s.want, s.k, s.segment, s.need, s.scarce = sel, z.Members, z.PerNode, z.Segment, z.Need, sel.placer.Scarce(&z.Request, model)
 	free := sel.placer.Eligible(d, z.Request, model, cluster.Free)
 	nodes, _ := sel.calendar.Extent()
@@ -264,27 +265,38 @@ func (s *search) vacant(y *host) vacancy {
 	return v
 }
 
-// may reports whether the tenant of a candidate keeps what is guaranteed to it
-// when that one is gone too.
+// may reports whether the tenant and the organization of a candidate keep their guarantees
+// if it is stopped too.
 func (s *search) may(c int) bool {
-	gives, t := s.cands[c].Gives, s.cands[c].Run.Account()
-	if gives == 0 || t.Guaranteed == 0 {
+	gives := s.cands[c].Gives
+	if gives == 0 {
 		return true
 	}
-	if _, known := s.lent[t]; !known {
-		if s.lent == nil {
-			s.lent = make(map[*fairshare.Account]int)
+	for a := s.cands[c].Run.Account(); a != nil && a != s.organization; a = a.Parent() {
+		if a.Guaranteed == 0 {
+			continue
 		}
-		s.lent[t] = s.borrowed(t)
+		if _, known := s.lent[a]; !known {
+			if s.lent == nil {
+				s.lent = make(map[*fairshare.Account]int)
+			}
+			s.lent[a] = s.borrowed(a)
+		}
+		if gives > s.lent[a] {
+			return false
+		}
 	}
-	return gives <= s.lent[t]
+	return true
 }
 
 // choose has a candidate go, or stay after all.
 func (s *search) choose(c int, gone bool) {
 	s.gone[c] = gone
-	if gives, t := s.cands[c].Gives, s.cands[c].Run.Account(); gives > 0 && t.Guaranteed > 0 {
-		s.lent[t] -= gives * (2*btoi(gone) - 1)
+	gives := s.cands[c].Gives
+	for a := s.cands[c].Run.Account(); gives > 0 && a != nil && a != s.organization; a = a.Parent() {
+		if a.Guaranteed > 0 {
+			s.lent[a] -= gives * (2*btoi(gone) - 1)
+		}
 	}
 }
 

@@ -47,8 +47,10 @@ type Query struct {
 	Domains func(model string) []*cluster.Domain
 	// Candidates lists the preemptible runs, cheapest first.
 	Candidates func() []Candidate
-	// Borrowed returns how many GPUs a tenant holds beyond its guarantee.
+	// Borrowed returns how many GPUs a tenant or organization holds beyond its guarantee.
 	Borrowed func(*fairshare.Account) int
+	// Organization is the preemptor's, or nil. It loses no GPUs by a victim among its own tenants.
+	Organization *fairshare.Account
 	// Veto returns a victim that the proposed plan must not stop, or nil.
 	Veto func([]Candidate, *placement.Result) Run
 }

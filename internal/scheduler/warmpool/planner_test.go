@@ -16,7 +16,7 @@ func TestPoolsFollowFairShareAndNotBacklog(t *testing.T) {
 		n.Heat("old", clustertest.Whole, 0)
 	}
 	old, launched := cluster.Pool{Model: "old", Width: 8}, cluster.Pool{Model: "new", Width: 8}
-	tenants, s := fairshare.NewLedger(nil, 0), NewSample(2, 18*8)
+	tenants, s := fairshare.NewLedger(nil, nil, 0), NewSample(2, 18*8)
 	s.Add(1, tenants.Account("a"), old, 8000)
 	s.Add(1, tenants.Account("b"), launched, 80)
 	p, now := NewPlanner(c), time.Unix(0, 0)

@@ -1,7 +1,6 @@
 package warmpool
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -38,20 +37,15 @@ func (s *Sample) entitled() map[cluster.Pool][]float64 {
 	lanes, left := make(map[cluster.Pool][]float64), float64(s.capacity)
 	granted := make(map[*fairshare.Account]float64)
 	for rank, requests := range s.tiers {
-		tenants := slices.SortedFunc(maps.Keys(requests), func(a, b *fairshare.Account) int { return cmp.Compare(a.Name, b.Name) })
-		wants, totals := make([]fairshare.Want, len(tenants)), make([]float64, len(tenants))
+		tenants := slices.SortedFunc(maps.Keys(requests), fairshare.ByName)
+		totals := make([]float64, len(tenants))
 		for i, t := range tenants {
 			for _, gpus := range requests[t] {
 				totals[i] += float64(gpus)
 			}
-			wants[i] = fairshare.Want{Demand: totals[i], Weight: t.Weight}
-			if t.MaxGPUs > 0 {
-				wants[i].Demand = min(totals[i], float64(t.MaxGPUs)-granted[t])
-			}
 		}
-		for i, share := range fairshare.MaxMin(wants, max(0, left)) {
+		for i, share := range fairshare.Divide(tenants, totals, max(0, left), granted) {
 			left -= share
-			granted[tenants[i]] += share
 			for pool, gpus := range requests[tenants[i]] {
 				if pool.Width == 0 || gpus == 0 {
 					continue

@@ -144,21 +144,26 @@ func (r *Recorder) shares() figure {
 		Legend: []key{{"held", "held", false}, {"limit", "entitlement", true}},
 		Half:   true,
 	}
-	for i, entitled := range r.entitled() {
-		t := r.tenants[i]
-		held := t.held.averages(end)
-		c := newChart("GPUs allocated to tenant "+t.name+" and its entitlement over time", "GPUs", halfWidth, 150, end, max(slices.Max(held), slices.Max(entitled)))
+	for _, s := range r.entitlements() {
+		t, held, entitled, title := s.account, s.held, s.entitled, s.account.Name
+		if s.kind != "tenant" {
+			title = s.kind + " " + title
+		}
+		c := newChart("GPUs allocated to "+s.kind+" "+t.Name+" and its entitlement over time", "GPUs", halfWidth, 150, end, max(slices.Max(held), slices.Max(entitled)))
 		steps := c.steps(r.on, end, len(held))
 		c.stack(steps, []string{"held"}, [][]float64{held})
 		c.line("limit", steps, entitled)
-		note := fmt.Sprintf("on average %s allocated, %s entitled; weight %s", short(r.mean(held)), short(r.mean(entitled)), number(t.tenant.Weight))
-		if t.tenant.Guaranteed > 0 {
-			note += fmt.Sprintf(", %d guaranteed", t.tenant.Guaranteed)
+		note := fmt.Sprintf("on average %s allocated, %s entitled; weight %s", short(r.mean(held)), short(r.mean(entitled)), number(t.Weight))
+		if t.Guaranteed > 0 {
+			note += fmt.Sprintf(", %d guaranteed", t.Guaranteed)
 		}
-		if t.tenant.MaxGPUs > 0 {
-			note += fmt.Sprintf(", at most %d", t.tenant.MaxGPUs)
+		if t.MaxGPUs > 0 {
+			note += fmt.Sprintf(", at most %d", t.MaxGPUs)
 		}
-		f.Panels = append(f.Panels, panel{Title: t.name, Note: note, Chart: c})
+		if t.Organization != "" {
+			note += " in " + t.Organization
+		}
+		f.Panels = append(f.Panels, panel{Title: title, Note: note, Chart: c})
 	}
 	return f
 }

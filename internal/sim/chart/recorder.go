@@ -93,7 +93,7 @@ func (r *Recorder) groupTenants() map[string]*group {
 	}
 	names := slices.SortedFunc(maps.Keys(work), func(a, b string) int { return cmp.Or(cmp.Compare(work[b], work[a]), cmp.Compare(a, b)) })
 	of := make(map[string]*group)
-	var others *group
+	others := make(map[string]*group) // by organization
 	for i, name := range names {
 		t := declared[name]
 		t.Weight = cmp.Or(t.Weight, 1)
@@ -103,14 +103,15 @@ func (r *Recorder) groupTenants() map[string]*group {
 			r.tenants, of[name] = append(r.tenants, g), g
 			continue
 		}
-		if others == nil {
-			others = r.group("all others")
+		g := others[t.Organization]
+		if g == nil {
+			if g = r.group("all others"); t.Organization != "" {
+				g.name, g.tenant.Organization = "others in "+t.Organization, t.Organization
+			}
+			r.tenants, others[t.Organization] = append(r.tenants, g), g
 		}
-		others.tenant.Weight += t.Weight
-		of[name] = others
-	}
-	if others != nil {
-		r.tenants = append(r.tenants, others)
+		g.tenant.Weight += t.Weight
+		of[name] = g
 	}
 	return of
 }
@@ -182,27 +183,46 @@ func (r *Recorder) hold(g *watched, by float64) {
 	}
 }
 
-// entitled is what a tenant is entitled to, by column: its weighted max-min
-// share of the capacity over what all of them hold and want, no more than its
-// cap.
-func (r *Recorder) entitled() [][]float64 {
+// share is what a tenant or organization holds and is entitled to, by column.
+type share struct {
+	account        *fairshare.Account
+	kind           string
+	held, entitled []float64
+}
+
+// entitlements divides the capacity as the scheduler does, over what all hold and want. It
+// returns the largest organizations, and then the tenants.
+func (r *Recorder) entitlements() []*share {
 	capacity := r.capacity.averages(r.at)
-	demand := make([][]float64, len(r.tenants))
-	out := make([][]float64, len(r.tenants))
-	for i, t := range r.tenants {
-		demand[i] = sum(t.held.averages(r.at), t.wanted.averages(r.at))
-		out[i] = make([]float64, len(capacity))
+	var settings []scheduler.Tenant
+	for _, g := range r.tenants {
+		settings = append(settings, g.tenant)
+		settings[len(settings)-1].Name = g.name
 	}
-	wants := make([]fairshare.Want, len(r.tenants))
-	for column := range capacity {
-		for i, t := range r.tenants {
-			wants[i] = fairshare.Want{Demand: demand[i][column], Weight: t.tenant.Weight}
-			if most := float64(t.tenant.MaxGPUs); most > 0 {
-				wants[i].Demand = min(wants[i].Demand, most)
-			}
+	ledger := fairshare.NewLedger(r.scenario.Rules.Organizations, settings, 0)
+	var organizations, tenants []*share
+	var accounts []*fairshare.Account
+	var demand [][]float64
+	for _, g := range r.tenants {
+		s := &share{account: ledger.Account(g.name), kind: "tenant", held: g.held.averages(r.at)}
+		tenants, accounts, demand = append(tenants, s), append(accounts, s.account), append(demand, sum(s.held, g.wanted.averages(r.at)))
+		org := s.account.Parent()
+		if at := slices.IndexFunc(organizations, func(o *share) bool { return o.account == org }); at >= 0 {
+			organizations[at].held = sum(organizations[at].held, s.held)
+		} else if org != nil {
+			organizations = append(organizations, &share{account: org, kind: "organization", held: s.held})
 		}
-		for i, share := range fairshare.MaxMin(wants, capacity[column]) {
-			out[i][column] = share
+	}
+	out := slices.Concat(organizations[:min(len(organizations), maxTenants+1)], tenants[:min(len(tenants), 2*maxTenants)])
+	demands := make([]float64, len(accounts))
+	for column := range capacity {
+		for i := range demands {
+			demands[i] = demand[i][column]
+		}
+		granted := make(map[*fairshare.Account]float64)
+		fairshare.Divide(accounts, demands, capacity[column], granted)
+		for _, s := range out {
+			s.entitled = append(s.entitled, granted[s.account])
 		}
 	}
 	return out

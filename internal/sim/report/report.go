@@ -27,7 +27,9 @@ type Report struct {
 	All             Row     `json:"all"`
 	ByTier          []Row   `json:"by_tier"`
 	BySize          []Row   `json:"by_size"`
-	Widest          Widest  `json:"widest"`
+	// ByOrganization has a row for each organization, followed by those of its tenants, as ORGANIZATION/TENANT.
+	ByOrganization []Row  `json:"by_organization,omitempty"`
+	Widest         Widest `json:"widest"`
 	// TookSeconds is what the play took on this machine.
 	TookSeconds float64 `json:"took_s"`
 }
@@ -124,8 +126,27 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 	for _, c := range sizes {
 		r.BySize = addRow(r.BySize, c.String(), fates, func(f fate) bool { g := f.Gang.Spec.GPUs; return c.from <= g && g <= c.to })
 	}
-	r.Widest = widestOf(fates)
+	r.ByOrganization, r.Widest = organizationRows(s, fates), widestOf(fates)
 	return r
+}
+
+func organizationRows(s *config.Scenario, fates []fate) (rows []Row) {
+	for _, o := range s.Rules.Organizations {
+		var all []fate
+		var members []Row
+		for _, t := range s.Rules.Tenants {
+			if t.Organization != o.Name {
+				continue
+			}
+			if own := slices.DeleteFunc(slices.Clone(fates), func(f fate) bool { return f.Gang.Spec.Tenant != t.Name }); len(own) > 0 {
+				all, members = append(all, own...), append(members, rowOf(o.Name+"/"+t.Name, own))
+			}
+		}
+		if len(all) > 0 {
+			rows = append(append(rows, rowOf(o.Name, all)), members...)
+		}
+	}
+	return rows
 }
 
 // fate is what became of a gang that arrived.

@@ -3,7 +3,7 @@ import { h, render } from "./dom.js";
 import { hours, money, number } from "./format.js";
 import { badge, bar, card, choice, code, empty, heading, muted, paged, table, tabs } from "./widgets.js";
 
-const groups = { tenant: "Tenant", tier: "Tier", model: "Model" };
+const groups = { tenant: "Tenant", organization: "Organization", tier: "Tier", model: "Model" };
 const periods = { month: "This month", today: "Today" };
 
 /** Usage reports do not come from the shared snapshot, so they are read less often. */
@@ -16,14 +16,15 @@ export function costPage() {
   let last;
   return {
     element,
-    async update({ tenant, now_ms: now }, signal) {
-      const by = /** @type {keyof typeof groups} */ (choice("by", Object.keys(groups)));
+    async update({ tenant, shares, now_ms: now }, signal) {
+      const offered = Object.fromEntries(Object.entries(groups).filter(([name]) => name !== "organization" || shares.organizations));
+      const by = /** @type {keyof typeof groups} */ (choice("by", Object.keys(offered)));
       const today = new Date(now).toISOString().slice(0, 10);
       const from = choice("period", Object.keys(periods)) === "today" ? today : `${today.slice(0, 8)}01`;
       if (last?.query !== by + from || now - last.at > usageLifetimeMillis) {
         last = { query: by + from, at: now, usage: await get("/v1/usage/gpu", signal, { from, by, period: "all" }) };
       }
-      render(element, heading(tenant ? "Cost" : "Pools and cost"), !tenant && poolCard(await get("/v1/pools", signal)), usageCard(last.usage, by));
+      render(element, heading(tenant ? "Cost" : "Pools and cost"), !tenant && poolCard(await get("/v1/pools", signal)), usageCard(last.usage, by, offered));
     },
   };
 }
@@ -41,14 +42,14 @@ const poolCard = ({ pools, hourly_cost: cost, max_hourly_cost: limit }) => card(
 ]) ?? empty("No pools", "Add ", code("pool"), " blocks to the agent's configuration to price and autoscale nodes."),
 pools.length > 0 && [h("strong", {}, `${money(cost)} per hour`), limit && muted(`limit ${money(limit)}`)]);
 
-/** @param {API.Usage} usage @param {keyof typeof groups} by */
-const usageCard = ({ rows, total, uncharged_gpu_ms: uncharged }, by) => card("Usage", [
-  paged(rows.toSorted((a, b) => b.gpu_ms - a.gpu_ms), (page) => table(page, (r) => r[by] ?? "", [
-    [groups[by], (r) => r[by] || muted("none")],
+/** @param {API.Usage} usage @param {keyof typeof groups} by @param {Record<string, string>} offered */
+const usageCard = ({ rows, total, uncharged_gpu_ms: uncharged }, by, offered) => card("Usage", [
+  paged(rows.toSorted((a, b) => b.gpu_ms - a.gpu_ms), (page) => table(page, (r) => r[by] ?? `tenant ${r.tenant}`, [
+    [groups[by], (r) => r[by] || muted(r.tenant ? `tenant ${r.tenant}` : "none")],
     ["Share of GPU time", (r) => bar(r.gpu_ms, total.gpu_ms), "wide"],
     ["GPU-hours", (r) => hours(r.gpu_ms), "number"],
     ["Cost", (r) => money(r.cost), "number"],
   ]) ?? empty("No usage in this period")),
   h("footer", { class: "muted" }, `Total: ${hours(total.gpu_ms)} GPU-hours at a cost of ${money(total.cost)}. Days are in UTC.`,
     uncharged > 0 && ` Running gangs have used another ${hours(uncharged)} GPU-hours, which count when they stop.`),
-], tabs("period", periods), tabs("by", groups));
+], tabs("period", periods), tabs("by", offered));

@@ -8,19 +8,29 @@ export function sharesPage() {
   return {
     element,
     update({ shares }) {
-      const scale = Math.max(...shares.tenants.flatMap((t) => [t.running, t.entitled]));
+      const { organizations = [] } = shares;
+      const scale = Math.max(...[...organizations, ...shares.tenants].flatMap((t) => [t.running, t.entitled]));
+      const tenants = shares.tenants.toSorted((a, b) => Number(!a.organization) - Number(!b.organization) || (a.organization ?? "").localeCompare(b.organization ?? ""));
       render(element,
         heading("Shares", muted(`${number(shares.running)} of ${number(shares.capacity)} GPUs allocated, ${percent(shares.goodput ?? 0)} goodput`)),
-        card("Tenants", paged(shares.tenants, (rows) => tenantTable(rows, scale) ?? empty("No tenants yet", "A tenant appears with its first gang.")),
+        organizations.length > 0 && card("Organizations", table(organizations, (o) => o.name, [["Organization", (o) => o.name], ...shareColumns(scale)]),
+          muted("GPUs are divided among organizations first, then among their tenants.")),
+        card("Tenants", paged(tenants, (rows) => tenantTable(rows, scale, organizations.length > 0) ?? empty("No tenants yet", "A tenant appears with its first gang.")),
           muted("The mark is the tenant's fair share at the current demand.")),
         card("Tiers", tierTable(shares.tiers)));
     },
   };
 }
 
-/** @param {API.TenantShare[]} tenants @param {number} scale */
-const tenantTable = (tenants, scale) => table(tenants, (t) => t.name, [
+/** @param {API.TenantShare[]} tenants @param {number} scale @param {boolean} organized */
+const tenantTable = (tenants, scale, organized) => table(tenants, (t) => t.name, [
   ["Tenant", (t) => link(t.name, ["gangs"], { tenant: t.name })],
+  organized && ["Organization", (t) => t.organization ?? "–"],
+  ...shareColumns(scale),
+]);
+
+/** @param {number} scale @returns {[string, (share: API.TenantShare) => Child, string][]} */
+const shareColumns = (scale) => [
   ["Use against entitlement", (t) => bar(t.running, scale, t.entitled), "wide"],
   ["GPUs", (t) => number(t.running), "number"],
   ["Entitled", (t) => number(t.entitled), "number"],
@@ -30,7 +40,7 @@ const tenantTable = (tenants, scale) => table(tenants, (t) => t.name, [
   ["Queued gangs", (t) => number(t.waiting), "number"],
   ["Queued GPUs", (t) => number(t.wanted), "number"],
   ["GPU-hours", (t) => hours(t.gpu_ms), "number"],
-]);
+];
 
 /** @param {API.TierShare[]} tiers */
 const tierTable = (tiers) => table(tiers, (t) => t.name, [

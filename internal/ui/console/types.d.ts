@@ -3,13 +3,13 @@ declare namespace API {
   interface Summary {
     role: string; tenant?: string; now_ms: number; lifetime_ms: number; videos: boolean; levels?: string[];
     gangs: { placed: number; pending: number; finished: number; pending_gpus: number; oldest_ms?: number; reasons: Record<string, number> };
-    shares: { capacity: number; running: number; free: number; goodput?: number; goodput_window_ms?: number; tenants: TenantShare[]; tiers: TierShare[] };
+    shares: { capacity: number; running: number; free: number; goodput?: number; goodput_window_ms?: number; organizations?: TenantShare[]; tenants: TenantShare[]; tiers: TierShare[] };
     windows?: Window[];
     quarantines?: Quarantine[];
     conditions?: { where: string; problem: string; do?: string }[];
   }
   interface TenantShare {
-    name: string; weight: number; guaranteed?: number; max_gpus?: number; running: number; waiting: number; wanted: number; entitled: number; gpu_ms: number;
+    name: string; organization?: string; weight: number; guaranteed?: number; max_gpus?: number; running: number; waiting: number; wanted: number; entitled: number; gpu_ms: number;
   }
   interface TierShare {
     name: string; priority: number; running: number; waiting: number; oldest_ms?: number; starts?: number; median_wait_ms?: number;
@@ -64,7 +64,7 @@ declare namespace API {
     name: string; gpu: string; gpus_per_node: number; spot: boolean; min: number; max: number;
     ready: number; pending: number; draining: number; wanted: number; reason: string; hourly_cost: number;
   }
-  interface UsageRow { tenant?: string; tier?: string; model?: string; gpu_ms: number; cost: number }
+  interface UsageRow { organization?: string; tenant?: string; tier?: string; model?: string; gpu_ms: number; cost: number }
   interface Usage { rows: UsageRow[]; total: UsageRow; uncharged_gpu_ms: number }
 }
 

@@ -1,0 +1,50 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// scopeReports answers with the tenant filter and the organization that a query was confined to.
+type scopeReports struct{ fakeReports }
+
+func (scopeReports) Usage(_ context.Context, q gang.UsageQuery) (gang.UsageReport, error) {
+	return gang.UsageReport{Rows: []gang.UsageRow{{Period: "tenant=" + q.Filter.Tenant + " of=" + q.OrganizationOf}}}, nil
+}
+
+func TestUsage_TenantTokenSeesOnlyOrganizationTotals(t *testing.T) {
+	a := newGuardedWith(t, Options{Reports: scopeReports{}})
+	const own, totals = `"tenant=acme of="`, `"tenant= of=acme"`
+	for query, want := range map[string]string{
+		"by=organization":             totals,
+		"organization=o&by=none":      totals,
+		"organization=o":              own,
+		"by=organization,tenant":      own,
+		"by=organization&tenant=acme": own,
+		"by=none":                     own,
+	} {
+		if _, body := a.call(t, a.acme, "GET", "/v1/usage/gpu?"+query, ""); !strings.Contains(body, want) {
+			t.Errorf("%s: got %s, want %s", query, body, want)
+		}
+	}
+	for _, query := range []string{"by=organization,model", "by=organization&tier=background", "by=organization&tenant=other"} {
+		if status, body := a.call(t, a.acme, "GET", "/v1/usage/gpu?"+query, ""); status != http.StatusForbidden {
+			t.Errorf("%s: %d %s", query, status, body)
+		}
+	}
+}
+
+func TestTrace_FiltersByOrganization(t *testing.T) {
+	a := newGuardedWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
+	if _, body := a.call(t, a.acme, "GET", "/v1/usage/trace?organization=o", ""); !strings.Contains(body, "acme") || strings.Contains(body, "other") {
+		t.Errorf("a tenant gets %s", body)
+	}
+	a = newGuardedWith(t, Options{Reports: scopeReports{}, Archive: fakeReports{}})
+	if _, body := a.call(t, a.operator, "GET", "/v1/usage/trace?organization=empty", ""); body != "" {
+		t.Errorf("an organization without tenants has %s", body)
+	}
+}

@@ -1,0 +1,151 @@
+package fairshare
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// Organization is a group of tenants that competes as one.
+type Organization struct {
+	Name string `json:"name"`
+	// Weight of its fair share; 0 reads as 1.
+	Weight float64 `json:"weight,omitempty"`
+	// Guaranteed GPUs include those of its tenants, and are at least their total.
+	Guaranteed int `json:"guaranteed,omitempty"`
+	// MaxGPUs bounds what its tenants run together; 0 means no bound.
+	MaxGPUs int `json:"max_gpus,omitempty"`
+}
+
+// group is the part of an account that only an organization has.
+type group struct {
+	members []*Account // by name
+	// lightest is the least usage among the members that have pending gangs, if lightestKnown.
+	lightest      float64
+	lightestKnown bool
+	// heldGPUs of the quota are for the member heldFor.
+	heldFor  *Account
+	heldGPUs int
+}
+
+// organize opens the organizations' accounts. Each is the sum of its tenants' accounts, so a
+// tenant that moves takes its usage along.
+func (l *Ledger) organize(organizations []Organization, tenants []*Account) {
+	l.organizations = nil
+	byName := make(map[string]*Account)
+	for _, o := range organizations {
+		byName[o.Name] = newAccount(Tenant{Name: o.Name, Weight: o.Weight, Guaranteed: o.Guaranteed, MaxGPUs: o.MaxGPUs})
+		l.organizations = append(l.organizations, byName[o.Name])
+	}
+	slices.SortFunc(l.organizations, ByName)
+	guaranteed := make(map[*Account]int)
+	for _, t := range tenants {
+		o := byName[t.Organization]
+		if t.parent = o; o == nil {
+			continue
+		}
+		o.members = append(o.members, t)
+		o.Waiting, o.Running, o.Planned, o.Backfilled = o.Waiting+t.Waiting, o.Running+t.Running, o.Planned+t.Planned, o.Backfilled+t.Backfilled
+		guaranteed[o] += t.Guaranteed
+	}
+	for _, o := range l.organizations {
+		o.Guaranteed = max(o.Guaranteed, guaranteed[o])
+		o.sumPast()
+	}
+}
+
+// ByName orders accounts.
+func ByName(a, b *Account) int { return cmp.Compare(a.Name, b.Name) }
+
+// Organizations returns the accounts of the configured organizations, by name. The caller must
+// not change the slice.
+func (l *Ledger) Organizations() []*Account { return l.organizations }
+
+// Parent returns the account of a tenant's organization, or nil.
+func (t *Account) Parent() *Account { return t.parent }
+
+// Top returns the account that competes for the cluster: the organization's, or else the tenant's own.
+func (t *Account) Top() *Account {
+	if t.parent != nil {
+		return t.parent
+	}
+	return t
+}
+
+// Against returns the account with which a tenant competes against another: its own within an
+// organization, and otherwise Top.
+func (t *Account) Against(other *Account) *Account {
+	if t.parent == other.parent {
+		return t
+	}
+	return t.Top()
+}
+
+// Heavier reports whether fair share puts a tenant after another.
+func (t *Account) Heavier(other *Account) bool {
+	return t.Against(other).Usage(0) > other.Against(t).Usage(0)
+}
+
+// Lead is how far a tenant's usage exceeds that of the lightest tenant with pending gangs in its
+// organization. The tenant that is next in any organization thus has 0, as has one without an
+// organization, and the number of tenants decides no tie between organizations.
+func (t *Account) Lead() float64 {
+	if t.parent == nil {
+		return 0
+	}
+	return t.Usage(0) - t.parent.lightestUsage()
+}
+
+func (g *group) lightestUsage() float64 {
+	if !g.lightestKnown {
+		g.lightest, g.lightestKnown = math.MaxFloat64, true
+		for _, t := range g.members {
+			if t.Waiting > 0 {
+				g.lightest = min(g.lightest, t.Usage(0))
+			}
+		}
+	}
+	return g.lightest
+}
+
+func (t *Account) sumPast() {
+	t.Past, t.lightestKnown = 0, false
+	for _, member := range t.members {
+		t.Past += member.Past
+	}
+}
+
+// AddWaiting changes the number of pending gangs of a tenant and its organization.
+func (t *Account) AddWaiting(gangs int) {
+	for a := t; a != nil; a = a.parent {
+		a.Waiting, a.lightestKnown = a.Waiting+gangs, false
+	}
+}
+
+// AddRunning changes the GPUs that a tenant and its organization hold.
+func (t *Account) AddRunning(gpus int) {
+	for a := t; a != nil; a = a.parent {
+		a.Running, a.lightestKnown = a.Running+gpus, false
+	}
+}
+
+// AddPlanned changes the GPUs that plans hold for a tenant and its organization.
+func (t *Account) AddPlanned(gpus int) {
+	for a := t; a != nil; a = a.parent {
+		a.Planned += gpus
+	}
+}
+
+// AddBackfilled changes the backfilled GPUs of a tenant and its organization.
+func (t *Account) AddBackfilled(gpus int) {
+	for a := t; a != nil; a = a.parent {
+		a.Backfilled += gpus
+	}
+}
+
+// SetPast replaces a tenant's decayed use.
+func (t *Account) SetPast(gpus float64) {
+	if t.Past = gpus; t.parent != nil {
+		t.parent.sumPast()
+	}
+}
