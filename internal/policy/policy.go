@@ -102,6 +102,8 @@ func (t Tier) check(s *gang.Spec) error {
 	switch {
 	case t.MaxRun > 0 && s.MaxRun > t.MaxRun:
 		return OverLimit.Refuse("max_run", "%s exceeds the limit of %s in tier %q; %s", s.MaxRun, t.MaxRun, s.Tier, Remedy("max_run", "tier", s.Tier))
+	case t.MaxRun > 0 && s.Checkpoint != nil && s.Checkpoint.Cost > t.MaxRun: // a resize holds its GPUs for that long
+		return OverLimit.Refuse("checkpoint", "a cost of %s exceeds the max_run of %s in tier %q; %s", s.Checkpoint.Cost, t.MaxRun, s.Tier, Remedy("max_run", "tier", s.Tier))
 	case t.MaxGPUs > 0 && largest(s) > t.MaxGPUs:
 		return OverLimit.Refuse("gpus", "%d GPUs exceed the limit of %d per gang in tier %q; %s", largest(s), t.MaxGPUs, s.Tier, Remedy("max_gpus", "tier", s.Tier))
 	}

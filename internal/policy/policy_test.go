@@ -25,6 +25,7 @@ func TestRules_Apply(t *testing.T) {
 		"maximum as default":          {change: func(s *gang.Spec) { s.Tier = "background" }, maxRun: 9 * time.Hour},
 		"at max_run":                  {change: func(s *gang.Spec) { s.MaxRun = 2 * time.Hour }, maxRun: 2 * time.Hour},
 		"over max_run":                {change: func(s *gang.Spec) { s.MaxRun = 3 * time.Hour }, refused: "max_run"},
+		"checkpoint over max_run":     {change: func(s *gang.Spec) { s.Checkpoint = &gang.Checkpoint{Cost: 3 * time.Hour} }, refused: "checkpoint"},
 		"too wide":                    {change: func(s *gang.Spec) { s.GPUs = 24 }, refused: "gpus"},
 		"too wide when grown":         {change: func(s *gang.Spec) { s.Elastic = []gang.Size{{GPUs: 8}, {GPUs: 32}} }, refused: "gpus"},
 		"tier":                        {change: func(s *gang.Spec) { s.Tier = "interactive" }, refused: "tier"},

@@ -1,0 +1,186 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+	"github.com/gangd/gangd/internal/scheduler"
+	"github.com/gangd/gangd/internal/sim/soak"
+)
+
+const (
+	modelLoad = 2 * time.Second
+	ages      = 100 * 24 * time.Hour
+)
+
+var builtInTiers = []string{"interactive", "production", "background"}
+
+// While an organization has a pending gang within its guarantee, one of its gangs starts at least
+// every (n + 1) × H, plus ten load times and the grace period. n counts the organizations with a
+// guarantee, and H is the longest that policy lets a gang hold GPUs. See docs/scheduling.md.
+func TestOrganization_GetsItsGuaranteeWhateverPolicyAllows(t *testing.T) {
+	soak.Check(t, 20_000, func(t *rapid.T) int {
+		s := newSiege(t)
+		for i := range rapid.IntRange(1, 4).Draw(t, "hostile streams") {
+			s.hostileStream(i)
+		}
+		gpus := rapid.SampledFrom([]int{1, 4, 8, s.guaranteed}).Draw(t, "gpus")
+		spec := sized(gang.Spec{Name: "sure", Tier: rapid.SampledFrom(builtInTiers).Draw(t, "tier"), Model: rapid.SampledFrom([]string{"", "m"}).Draw(t, "model")}, min(gpus, s.guaranteed))
+		spec.Estimate = rapid.SampledFrom([]time.Duration{longest / 4, ages}).Draw(t, "estimate")
+		at := time.Duration(rapid.IntRange(0, 120).Draw(t, "arrival")) * time.Second
+		for i := range 4 {
+			spec.Tenant = fmt.Sprint("sure-", i%2)
+			s.submit(at+time.Duration(i*i)*longest/2, spec, longest/4)
+		}
+		watch := guaranteeWatch{siege: s, gpus: spec.GPUs, own: make(map[gang.ID]bool), since: -1}
+		watch.bound = time.Duration(s.guarantees+1)*(longest+modelLoad+s.slowestSave) + 10*modelLoad + 10*time.Second
+		e := &exaggerator{counter{Engine: scheduler.New(s.scenario.Rules)}}
+		if _, err := Run(s.scenario, e, Options{Until: s.over, Brief: true}, watch.take); err != nil {
+			t.Fatal(err)
+		}
+		return e.events
+	})
+}
+
+// siege is a town in which the organization "sure" has a guarantee, and the others try to keep it
+// from that. Each tier has a max_run of at most longest.
+type siege struct {
+	*town
+	policy policy.Rules
+	// guaranteed is that of "sure", and guarantees counts the organizations that have one.
+	guaranteed, guarantees int
+	nonPreemptible         map[string]int // GPUs, by tenant
+	slowestSave            time.Duration  // of a gang that can resize
+}
+
+func newSiege(t *rapid.T) *siege {
+	s := &siege{town: newTown(t, rapid.IntRange(1, 3).Draw(t, "nodes"), time.Hour), guarantees: 1, nonPreemptible: make(map[string]int)}
+	s.over = 12 * longest
+	s.guaranteed = min(s.gpus(), rapid.SampledFrom([]int{24, 16, 8, 4}).Draw(t, "guaranteed"))
+	rival := min(s.gpus()-s.guaranteed, rapid.SampledFrom([]int{0, 2, 8}).Draw(t, "rival's guarantee"))
+	if rival > 0 {
+		s.guarantees++
+	}
+	rules := &s.scenario.Rules
+	rules.Organizations = []scheduler.Organization{{Name: "sure", Guaranteed: s.guaranteed, Weight: 0.01}, {Name: "rival", Guaranteed: rival}, {Name: "crowd"}}
+	rules.FloodLimit, rules.Models = longest, []scheduler.Model{{Name: "m", Load: modelLoad}, {Name: "n", Load: modelLoad}}
+	rules.Tiers[2].MinShare = rapid.SampledFrom([]float64{0.05, 0.4}).Draw(t, "min_share")
+	for i := range 10 {
+		for _, o := range rules.Organizations {
+			s.settle(scheduler.Tenant{Name: fmt.Sprint(o.Name, "-", i), Organization: o.Name})
+		}
+	}
+	s.policy.Tiers = make(map[string]policy.Tier)
+	for _, tier := range builtInTiers {
+		s.policy.Tiers[tier] = policy.Tier{
+			MaxRun: longest, DefaultMaxRun: rapid.SampledFrom([]time.Duration{0, longest / 2}).Draw(t, "default_max_run"),
+			MaxGPUs: rapid.SampledFrom([]int{0, 0, 0, 8}).Draw(t, "max_gpus"),
+		}
+	}
+	s.policy.Defaults.MaxNonPreemptibleGPUs = rapid.SampledFrom([]*int{nil, nil, new(8), new(0)}).Draw(t, "max_non_preemptible_gpus")
+	return s
+}
+
+func sized(spec gang.Spec, gpus int) gang.Spec {
+	spec.GPUs, spec.GPUsPerNode = gpus, min(gpus, 8)
+	return spec
+}
+
+// submit adds a gang if policy allows it.
+func (s *siege) submit(at time.Duration, spec gang.Spec, runs time.Duration) {
+	if s.policy.Apply(&spec, s.nonPreemptible[spec.Tenant]) != nil {
+		return
+	}
+	s.nonPreemptible[spec.Tenant] += policy.NonPreemptibleGPUs(&spec, 1)
+	if c := spec.Checkpoint; c != nil && len(spec.Elastic) > 0 {
+		s.slowestSave = max(s.slowestSave, min(c.Cost, longest))
+	}
+	s.arrive(at, kind{&spec, runs})
+}
+
+// hostileStream submits gangs that never finish by themselves, staggered so that they do not end together.
+func (s *siege) hostileStream(n int) {
+	durations := func(label string, of ...time.Duration) time.Duration { return rapid.SampledFrom(of).Draw(s.T, label) }
+	spec := sized(gang.Spec{
+		Name: fmt.Sprint("hostile", n), Tier: rapid.SampledFrom(builtInTiers).Draw(s.T, "tier"), Model: rapid.SampledFrom([]string{"", "m", "n"}).Draw(s.T, "model"),
+		Pinned: rapid.Bool().Draw(s.T, "non-preemptible"), MaxRun: durations("max_run", 0, 0, longest, 41*time.Second, ages),
+	}, rapid.SampledFrom([]int{s.gpus(), 8, 4, 2}).Draw(s.T, "gpus"))
+	if rapid.Bool().Draw(s.T, "checkpoints") {
+		spec.Checkpoint = &gang.Checkpoint{Cost: durations("cost", 0, 5*time.Second, longest, ages), Every: durations("every", 0, 10*time.Second)}
+		if rapid.Bool().Draw(s.T, "elastic") {
+			spec.Elastic = []gang.Size{{GPUs: 1, Run: 2 * ages}, {GPUs: spec.GPUs, Run: ages}}
+		}
+	}
+	estimate := durations("estimate", 0, time.Millisecond, 5*time.Second, longest, ages)
+	deadline, owner := durations("deadline", 0, 0, longest), rapid.SampledFrom([]string{"crowd", "rival", "alone"}).Draw(s.T, "owner")
+	gap := durations("gap", 0, 50*time.Second) * time.Duration(spec.GPUs) / time.Duration(s.gpus())
+	for i := range 16 * s.gpus() / spec.GPUs {
+		at := time.Duration(n)*7*time.Second + time.Duration(i)*gap
+		spec.Tenant, spec.Estimate = fmt.Sprint(owner, "-", i%10), estimate
+		if estimate == ages { // each appears to end before the earlier ones, and so may backfill
+			spec.Estimate -= time.Duration(i) * time.Hour
+		}
+		if deadline > 0 {
+			spec.DeadlineMillis = epoch.Add(at + deadline).UnixMilli()
+		}
+		s.submit(at, spec, ages)
+	}
+}
+
+// exaggerator tells the engine that every checkpoint takes ages to restore, though it takes no time.
+type exaggerator struct{ counter }
+
+func (x *exaggerator) Apply(event scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
+	all, _ := event.(scheduler.Together)
+	for i, one := range all {
+		if submit, is := one.(scheduler.Submit); is && submit.Gang.Spec.Checkpoint != nil && submit.Gang.Seq%2 == 0 {
+			spec, checkpoint := *submit.Gang.Spec, *submit.Gang.Spec.Checkpoint
+			checkpoint.Restore, spec.Checkpoint, submit.Gang.Spec = ages, &checkpoint, &spec
+			all[i] = submit
+		}
+	}
+	return x.counter.Apply(event, now)
+}
+
+// guaranteeWatch times how long "sure", whose gangs all have one size, waits within its guarantee.
+type guaranteeWatch struct {
+	*siege
+	bound            time.Duration
+	gpus             int
+	own              map[gang.ID]bool
+	pending, running int           // gangs
+	since            time.Duration // -1 while it does not wait
+}
+
+func (w *guaranteeWatch) take(r Record) error {
+	if w.since >= 0 && r.At-w.since > w.bound {
+		return fmt.Errorf("a gang has waited within the guarantee since %s; the bound is %s", w.since, w.bound)
+	}
+	if f, is := r.Fact.(Submitted); is && f.Tenant[:4] == "sure" {
+		w.own[r.Gang] = true
+	}
+	if !w.own[r.Gang] {
+		return nil
+	}
+	switch r.Fact.(type) {
+	case Submitted:
+		w.pending++
+	case Started:
+		w.pending, w.running, w.since = w.pending-1, w.running+1, -1
+	case Stopped:
+		w.pending, w.running = w.pending+1, w.running-1
+	case Finished, Rejected:
+		w.pending--
+	}
+	if w.pending == 0 || (w.running+1)*w.gpus > w.guaranteed {
+		w.since = -1
+	} else if w.since < 0 {
+		w.since = r.At
+	}
+	return nil
+}
