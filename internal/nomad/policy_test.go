@@ -40,6 +40,7 @@ func TestTheLeastPolicy(t *testing.T) {
 	register(t, root, template("policy", "exec sleep 600"))
 
 	c := open(t, &agent{addr: a.addr, token: token.SecretID})
+	identifiesTokens(t, root, c)
 	w := watch(t, c)
 	until(w, "first look", func(r Resync) bool { return len(r.Nodes) == 1 && len(r.Templates) == 1 })
 	if _, err := c.Template(t.Context(), "policy"); err != nil {
