@@ -21,6 +21,8 @@ func TestTenants(t *testing.T) {
 		part{"policy bounds a greedy tenant", 0, greedyTenant},
 		part{"budgets and holds", 0, budgetsAndHolds},
 		part{"private lanes and load times", 0, privateLanesAndLoadTimes},
+		part{"Nomad tokens log in", 0, nomadTokensLogIn},
+		part{"secrets reach only ranks", 0, secretsReachOnlyRanks},
 		part{"history and names", 0, historyAndNames},
 	)
 }
