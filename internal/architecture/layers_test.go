@@ -29,7 +29,7 @@ var layers = []layer{
 	}},
 	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, libraries: []string{"golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodehealth", "coordinator/nodes", "coordinator/pools", "coordinator/quarantine",
-		"coordinator/rankhealth", "coordinator/timings", "coordinator/tokenstore", "coordinator/writeset",
+		"coordinator/rankhealth", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
 	}},
 	{name: "video", pure: true, uses: []string{"model"}, packages: []string{"video"},
 		libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}},
@@ -102,7 +102,7 @@ var layers = []layer{
 		module + "plugins/driver/savedir":    {"Status"},
 	}},
 	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
-		"plugins/device", "plugins/driver", "plugins/driver/cgroup", "plugins/driver/keeper", "plugins/driver/lane",
+		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},

@@ -55,6 +55,7 @@ type (
 		Params        []byte
 		Inputs        map[string]gang.Artifact
 		Tenant        string
+		RunAs         gang.UnixUser
 		Overrides     *gang.Overrides
 		Pins          gang.Pins
 		Pipeline      *gang.PipelineRun

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/quarantine"
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/tokenstore"
+	"github.com/gangd/gangd/internal/coordinator/userids"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -35,6 +36,7 @@ type Core struct {
 	ledger      *ledger.Ledger
 	quarantine  *quarantine.Set
 	tokens      *tokenstore.Store
+	userIDs     *userids.Table
 	stats       *stats
 	reclaims    *reclaims
 	health      *healthChecks
@@ -109,6 +111,7 @@ func NewCore(cfg Config) *Core {
 		quarantine: quarantine.New(&e.writes),
 		tokens:     tokenstore.New(&e.writes),
 		rates:      make(submissionRates),
+		userIDs:    userids.New(&e.writes),
 	}
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
 	c.health = newHealthChecks(e, c.nodes)

@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/coordinator/timings"
+	"github.com/gangd/gangd/internal/coordinator/userids"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -30,6 +31,7 @@ type Restored struct {
 	Quarantines []*gang.Quarantine
 	Tokens      []*auth.Record
 	Timings     []*timings.Record
+	UserIDs     []*userids.Record
 	Pools       []*pools.Record
 	// Spoilt, in order, are the IDs of gangs that are set aside as damaged: something of them lies in the store, so
 	// that no gang can be made under their IDs.

@@ -153,7 +153,7 @@ func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
 	case l == nil || l.rec.Gang != "" || l.rec.State != gang.LaneIdle || !l.connected() || l.doomed():
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.rec.Template || version == 0 || l.rec.TemplateVersion != version:
-	case l.rec.Pins != g.spec.Pins.Key():
+	case l.rec.Pins != g.spec.Pins.Key() || l.rec.RunAs != g.spec.RunAs:
 	case l.rec.Model != g.spec.Model || g.spec.Reuse == gang.ReuseNever || len(l.lacks(g)) > 0:
 	case l.rec.Reuse == gang.ReuseTenant && l.rec.Tenant != g.rec.Tenant:
 	case l.rec.Reuse != gang.ReuseTenant && g.spec.Reuse == gang.ReuseTenant: // it may have served others

@@ -52,7 +52,7 @@ func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
 		Version: gang.SchemaVersion, ID: m.Lane, State: gang.LaneOpening,
 		Node: m.Node, NodeName: c.nodes.Name(m.Node), GPUs: m.GPUs, UUIDs: c.engine.uuids(m),
 		Template: g.rec.Template, TemplateVersion: c.gangs.templateVersion(g.rec.Template), Fence: c.cfg.Fence,
-		Job: gang.LaneJobID(g.rec.Template, m.Node, m.Lane),
+		Job: gang.LaneJobID(g.rec.Template, m.Node, m.Lane), RunAs: g.spec.RunAs,
 	}}
 	l.seat(g, member, c.now, c.lostAfter(g))
 	c.lanes.price(l)
@@ -209,7 +209,7 @@ func (c *Core) startMembers(g *entry) {
 func (g *entry) memberRun(l *lane, member int) StartRun {
 	return StartRun{
 		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
-		Tenant: g.rec.Tenant, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
+		Tenant: g.rec.Tenant, RunAs: g.spec.RunAs, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
 	}
 }
 

@@ -23,6 +23,7 @@ func (c *Core) restore(in Restored) {
 	c.queue.probeAllTemplates()
 	c.maintenance.restore(in.Windows)
 	c.tokens.Restore(in.Tokens)
+	c.userIDs.Restore(in.UserIDs)
 	c.ledger.Restore(in.Accounts, in.Months)
 	c.estimator.restore(in.Timings)
 	// Of two lanes on a GPU the one that came later is to have it.

@@ -43,6 +43,9 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		if err := c.checkEntry(g, spec, in.Specs[:i]); err != nil {
 			return nil, err
 		}
+		if err := c.checkUser(spec, in.Templates[spec.Template]); err != nil {
+			return nil, err
+		}
 		accepted = append(accepted, g)
 	}
 	accepted, err := c.expand(in, accepted)
@@ -50,6 +53,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 		return nil, err
 	}
 	c.rates.count(c.cfg.Policy, in.Specs, c.now)
+	c.assignUsers(accepted, in.Templates)
 	c.queue.add(accepted, in.Templates)
 	return accepted, nil
 }

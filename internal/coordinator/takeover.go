@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/timings"
+	"github.com/gangd/gangd/internal/coordinator/userids"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -34,7 +35,7 @@ type Damage struct {
 
 // Prefixes are those of all records that a take-over reads.
 func Prefixes() []string {
-	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", ledger.MonthPrefix, "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix}
+	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", ledger.MonthPrefix, "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix, userids.Prefix}
 }
 
 // Damages finds those among the records as they lie in the store.
@@ -159,6 +160,8 @@ func decode(kv KV) (any, error) {
 		return timings.Decode(kv.Key, kv.Value)
 	case "pools":
 		return pools.Decode(kv.Key, kv.Value)
+	case "userids":
+		return userids.Decode(kv.Key, kv.Value)
 	case "tokens":
 		return auth.Decode(kv.Key, kv.Value)
 	default:
@@ -184,6 +187,8 @@ func (h *Inheritance) take(key string, value any) {
 		h.Tokens = append(h.Tokens, v)
 	case *timings.Record:
 		h.Timings = append(h.Timings, v)
+	case *userids.Record:
+		h.UserIDs = append(h.UserIDs, v)
 	case *pools.Record:
 		h.Pools = append(h.Pools, v)
 	case *gang.Lane:

@@ -32,12 +32,15 @@ type Template struct {
 	Image string
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
+	// RunAsTenant is true if its ranks run as their tenant's Unix user.
+	RunAsTenant bool
 }
 
 // Fill gives a specification what its template says.
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
 	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.Need, t.Training
+	s.RunAs = "" // only the core sets it
 }
 
 // Admit refuses a gang that sets what the template does not allow or would ignore.
@@ -45,7 +48,10 @@ func (t Template) Admit(s *gang.Spec) error {
 	if t.RunnerProtocol && s.CheckpointOptions() != (gang.CheckpointOptions{}) {
 		return gang.RefuseField("checkpoint", `signal, stop_signal, settle, layout and keep require a template with protocol = "none"; remove them`)
 	}
-	return t.Overrides.Admit(s)
+	if err := t.Overrides.Admit(s); err != nil || !t.RunAsTenant {
+		return err
+	}
+	return admitRunAs(s)
 }
 
 // ErrTemplateVersion is wrapped by errors of Nomad where a template is no

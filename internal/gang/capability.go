@@ -25,6 +25,8 @@ const (
 	// CapabilityCheckpointTrees means that the keeper preserves whole checkpoint directories, applies
 	// a gang's CheckpointOptions, obeys passive saves and reports its program's activity.
 	CapabilityCheckpointTrees Capability = "checkpoint_trees"
+	// CapabilityRunAs means that the keeper isolates a lane under its tenant's Unix user.
+	CapabilityRunAs Capability = "run_as"
 )
 
 // Capabilities is a set of capabilities.
@@ -41,6 +43,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityPipelines,
 		CapabilityAutonomy,
 		CapabilityCheckpointTrees,
+		CapabilityRunAs,
 	}
 }
 
@@ -61,6 +64,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if s.CheckpointOptions() != (CheckpointOptions{}) {
 		required = append(required, CapabilityCheckpointTrees)
+	}
+	if s.RunAs != "" {
+		required = append(required, CapabilityRunAs)
 	}
 	return required
 }

@@ -209,6 +209,8 @@ type Lane struct {
 	GPUs     []int    `json:"gpus"`
 	UUIDs    []string `json:"uuids"`
 	Template string   `json:"tmpl"`
+	// RunAs is that of the gang that it was opened for.
+	RunAs UnixUser `json:"run_as,omitempty"`
 	// TemplateVersion is Nomad's JobModifyIndex of the template that the lane
 	// was opened from.
 	TemplateVersion uint64 `json:"tmpl_version,omitempty"`

@@ -128,6 +128,8 @@ type Spec struct {
 	MemberNeed Need `json:"member_need,omitzero"`
 	// Training is true if the template requires CapabilityTraining.
 	Training bool `json:"training,omitempty"`
+	// RunAs is its tenant's Unix user, if the template had run_as = "tenant" when the gang was accepted.
+	RunAs UnixUser `json:"run_as,omitempty"`
 	// InfraRetries bounds the consecutive restarts without progress.
 	InfraRetries int `json:"infra_retries"`
 	// Elastic lists the sizes at which it can run, ascending, GPUs among them;

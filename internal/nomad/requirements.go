@@ -38,6 +38,9 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 		if task.Driver == Driver && len(task.VolumeMounts) > 0 { // older plugins refuse them
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.VolumesAttribute+"}", "is_set", ""))
 		}
+		if task.Driver == Driver && task.Config["run_as"] != nil {
+			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.RunAsAttribute+"}", "is_set", ""))
+		}
 	}
 	for _, c := range constraints {
 		if c != nil {

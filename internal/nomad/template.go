@@ -57,6 +57,8 @@ type Template struct {
 	Image string
 	// Overrides is nil if gangs may override nothing.
 	Overrides *gang.OverridePolicy
+	// RunAsTenant is true if its ranks run as their tenant's Unix user.
+	RunAsTenant bool
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -100,6 +102,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
 	task := job.TaskGroups[0].Tasks[0]
+	t.RunAsTenant = settings.RunAsTenant
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil
@@ -266,8 +269,11 @@ func (r *reviewer) task(group string, t *api.Task) {
 		r.fault(where, "driver is %q: set driver = %q", t.Driver, r.driver)
 	} else {
 		settings, faults := taskconfig.Review(t.Config)
-		if settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0") {
-			r.fault(where, "allow_overrides requires an unprivileged user: set user to an account other than root")
+		switch {
+		case settings.RunAsTenant && t.User != "":
+			r.fault(where, "user cannot be combined with run_as: remove one of them")
+		case !settings.RunAsTenant && settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0"):
+			r.fault(where, `allow_overrides requires an unprivileged user: set run_as = "tenant" in config, or set user to an account other than root`)
 		}
 		for _, f := range faults {
 			r.fault(where+" > config", "%v", f)

@@ -392,6 +392,9 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	if a.Checkpoint != (gang.CheckpointOptions{}) {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}
+	if a.RunAs != "" {
+		run.Tenant, run.RunAs = a.Tenant, string(a.RunAs)
+	}
 	if a.Overrides != nil {
 		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides.ForKeeper())
 	}

@@ -23,6 +23,7 @@ const (
 	Token
 	Timing
 	Pool
+	UserID
 )
 
 // Record is a value that is stored in Consul. It must be comparable.

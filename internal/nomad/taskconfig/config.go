@@ -23,6 +23,9 @@ const (
 	ProtocolNone  = "none"
 )
 
+// RunAsTenant is the value of run_as that runs ranks as their tenant's Unix user.
+const RunAsTenant = "tenant"
+
 // Bounds of the durations.
 const (
 	MaxGrace        = 10 * time.Minute
@@ -68,6 +71,7 @@ var Attributes = []Attribute{
 	{Name: "processes", Kind: Text, Default: PerGPU},
 	{Name: "protocol", Kind: Text, Default: ProtocolGangd},
 	{Name: "ready_timeout", Kind: Text},
+	{Name: "run_as", Kind: Text},
 	{Name: "stop_signal", Kind: Text},
 }
 
@@ -85,6 +89,7 @@ type Config struct {
 
 	AllowOverrides  []string `codec:"allow_overrides"`
 	OverrideTenants []string `codec:"override_tenants"`
+	RunAs           string   `codec:"run_as"`
 
 	CheckpointDir    string `codec:"checkpoint_dir"`
 	CheckpointKeep   string `codec:"checkpoint_keep"`
@@ -132,6 +137,8 @@ func (c *Config) text(name string) *string {
 		return &c.KillGrace
 	case "ready_timeout":
 		return &c.ReadyTimeout
+	case "run_as":
+		return &c.RunAs
 	}
 	return nil
 }
@@ -167,6 +174,7 @@ type Settings struct {
 	Overrides    *gang.OverridePolicy
 	Checkpoint   Checkpoint
 	Image        string
+	RunAsTenant  bool
 }
 
 // Fault is what is wrong with one attribute, and what to write instead.
@@ -203,6 +211,9 @@ func (c Config) Settings() (Settings, []Fault) {
 	if c.ReadyTimeout != "" {
 		s.ReadyTimeout, problem = duration(c.ReadyTimeout, MinReadyTimeout, MaxReadyTimeout)
 		check("ready_timeout", problem)
+	}
+	if s.RunAsTenant = c.RunAs == RunAsTenant; c.RunAs != "" && !s.RunAsTenant {
+		check("run_as", fmt.Sprintf("%q must be %q; for a fixed account, set the task's user", c.RunAs, RunAsTenant))
 	}
 	return s, faults
 }

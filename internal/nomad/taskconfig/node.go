@@ -4,6 +4,8 @@ package taskconfig
 const (
 	// VolumesAttribute is set on nodes whose driver supports volume_mount.
 	VolumesAttribute = "driver.gang.volumes"
+	// RunAsAttribute is set on nodes whose driver knows run_as.
+	RunAsAttribute = "driver.gang.run_as"
 	// SharedAttribute marks a device group that both lanes and ordinary jobs use. Such a
 	// group describes each GPU in attributes named UUID.ATTRIBUTE.
 	SharedAttribute = "gangd_shared"

@@ -109,8 +109,8 @@ func (r *ranks) restoreDirs(m savedir.Member, base, name string, plan savedir.Pl
 func (r *ranks) exposeCheckpointDir(c *checkpointDirs, run *linkpb.Run, rank int) map[string]string {
 	base, name := r.checkpointParent(run, rank)
 	parent, unstable := checkpointMount, ""
-	if r.cfg.LauncherLen > 0 && r.cfg.Container == nil {
-		unstable = "the template's launcher may not see gangd's mounts" // Docker's daemon does not
+	if !r.seesMounts() {
+		unstable = "the template's launcher may not see gangd's mounts"
 	} else if err := r.spawner.Mount(func() (*os.Root, error) { return openDir(base, name) }, checkpointMount); err != nil {
 		unstable = fmt.Sprintf("the node cannot %v", err)
 	}

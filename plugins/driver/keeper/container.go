@@ -40,6 +40,10 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 	}
 	argv = slices.Concat(argv, bindMount(string(r.dir), false), bindMount(r.cfg.TaskDir, false),
 		bindMount(r.cfg.Env["NOMAD_ALLOC_DIR"], false), bindMount(r.pinDir(gang.PinModel), true))
+	argv = append(argv, bindMount(r.isolationEnv()["TMPDIR"], false)...)
+	if r.cfg.RunAsTenant {
+		argv = append(argv, "--userns") // no_new_privs disables a setuid installation
+	}
 	if checkpoints != "" {
 		argv = append(argv, bindMount(filepath.Dir(checkpoints), false)...)
 	}

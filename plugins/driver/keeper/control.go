@@ -184,6 +184,9 @@ func (r *ranks) exec(ctx context.Context, argv []string, timeout time.Duration) 
 	if len(argv) == 0 {
 		return nil, errors.New("no command specified")
 	}
+	if r.cfg.RunAsTenant && r.isolatedEnv.Load() == nil {
+		return nil, errNotIsolated
+	}
 	if timeout <= 0 || timeout > execLimit {
 		timeout = execLimit
 	}

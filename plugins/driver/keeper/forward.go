@@ -132,9 +132,13 @@ func (f *forwarder) run(ctx context.Context) {
 // blocks could not be given up.
 func (f *forwarder) open(ctx context.Context) *os.File {
 	for delays := retry.Exponential(reopenFirst, reopenLimit); ; {
-		file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK, 0)
+		file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
 		if err == nil {
-			return file
+			// A rank may have replaced it, to have the keeper write to a file as root.
+			if info, err := file.Stat(); err == nil && info.Mode().Type() == os.ModeNamedPipe {
+				return file
+			}
+			file.Close()
 		}
 		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return nil

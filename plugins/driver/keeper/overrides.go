@@ -36,6 +36,8 @@ type rankProgram struct {
 	argv []string // argv[0] is an absolute path
 	env  map[string]string
 	dir  string
+	// innerEnv holds the gang's NAME=VALUE pairs if a launcher is in front of the command.
+	innerEnv []string
 }
 
 func templateProgram(c lane.Config) rankProgram {
@@ -88,11 +90,7 @@ func (r *ranks) checkOverrides(run *linkpb.Run) (*gang.Overrides, error) {
 	if err := json.Unmarshal(run.GetOverrides(), o); err != nil {
 		return nil, fmt.Errorf("decode overrides: %w", err)
 	}
-	user := r.user
-	if user == nil {
-		user = &process.Credential{UID: os.Geteuid(), GID: os.Getegid()}
-	}
-	if user.UID == 0 || user.GID == 0 || slices.Contains(user.Groups, 0) {
+	if privileged(r.user) {
 		return nil, errors.New("forbidden override: the template's user is root or in the root group")
 	}
 	return o, errors.Join(o.Validate(), r.cfg.Overrides.Check(run.GetTenant(), o))
@@ -110,10 +108,7 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error
 	maps.Copy(p.env, c.Env)
 	if len(launcher) > 0 {
 		// A launcher may be a sandbox, so the gang controls neither its environment nor its directory.
-		if len(o.Env) > 0 {
-			launcher = slices.Concat(launcher, []string{"env"}, deferVariables(o.Environ()))
-		}
-		p.argv = slices.Concat(launcher, []string{command}, args)
+		p.argv, p.innerEnv = slices.Concat(launcher, []string{command}, args), deferVariables(o.Environ())
 		return p, nil
 	}
 	for name, value := range o.Env {

@@ -26,7 +26,7 @@ func TestOverrideProgram(t *testing.T) {
 		"args":       {direct, gang.Overrides{Args: []string{"a b", "$HOME"}}, "/run|a b|$HOME", "/task/" + filesDir, "template"},
 		"empty args": {direct, gang.Overrides{Args: []string{}}, "/run", "/task/" + filesDir, "template"},
 		"command":    {direct, gang.Overrides{Command: "/bin/sh"}, "/bin/sh", "/task/" + filesDir, "template"},
-		"launcher":   {launched, gang.Overrides{Command: "own", Env: env}, "/run|image|env|A=gang|own", "/task", "template"},
+		"launcher":   {launched, gang.Overrides{Command: "own", Env: env}, "/run|image|own", "/task", "template"},
 	} {
 		p, err := overrideProgram(c.cfg, &c.overrides)
 		if err != nil || strings.Join(p.argv, "|") != c.argv || p.dir != c.dir || p.env["A"] != c.a {

@@ -2,8 +2,6 @@ package keeper
 
 import (
 	"context"
-	"errors"
-	"os"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
@@ -53,20 +51,10 @@ func (r *ranks) discard(d *download) {
 	d.cancel()
 	f, _ := d.wait()
 	if f.dir != "" {
-		r.removeDownload(f.dir)
+		r.removeDir(f.dir)
 	}
 	if len(d.run.GetPipeline()) > 0 {
-		r.removeDownload(runInputDir(d.run))
-	}
-}
-
-func (r *ranks) removeDownload(dir string) {
-	task, err := os.OpenRoot(r.cfg.TaskDir)
-	if err == nil {
-		err = errors.Join(task.RemoveAll(dir), task.Close())
-	}
-	if err != nil {
-		r.log.Warn("failed to delete a download", "dir", dir, "error", err)
+		r.removeDir(runInputDir(d.run))
 	}
 }
 

@@ -60,6 +60,8 @@ type ranks struct {
 
 	pins       atomic.Pointer[pinLeases]
 	overridden atomic.Pointer[rankProgram] // nil unless the gang has overrides
+	// isolatedEnv is nil until isolate has succeeded. That also publishes user, which it may set.
+	isolatedEnv atomic.Pointer[map[string]string]
 
 	uploads, commits transfers
 	// committing keeps a commit from overlapping the pruning that follows the previous one.
@@ -87,6 +89,9 @@ func (r *ranks) prepare(ctx context.Context, run *linkpb.Run) error {
 	}
 	if len(run.GetPins()) > 0 {
 		go r.watchPins(ctx)
+	}
+	if err := r.isolate(run); err != nil {
+		return err
 	}
 	if err := r.applyOverrides(r.awaitStore(ctx, run, false), run); err != nil {
 		return err
@@ -136,6 +141,9 @@ func (r *ranks) startResident(ctx context.Context, local int) error {
 // only what does not wait for a file system.
 func (r *ranks) start(local int, of runner.Attempt, env map[string]string) (*process.Child, error) {
 	command, err := expandCommand(r.command(local, env))
+	if err == nil {
+		command, err = r.passGangEnv(command, local)
+	}
 	if err == nil {
 		command, err = r.inContainer(command, env[envCheckpointDir])
 	}
@@ -209,6 +217,7 @@ func (r *ranks) command(local int, env map[string]string) process.Command {
 // LOCAL_RANK selects one.
 func (r *ranks) env(local int, more map[string]string) []string {
 	env := r.defaultEnv()
+	maps.Copy(env, r.isolationEnv())
 	maps.Copy(env, r.program().env)
 	maps.Copy(env, map[string]string{
 		"LOCAL_RANK":           strconv.Itoa(local),

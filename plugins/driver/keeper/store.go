@@ -2,7 +2,9 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"mime"
 	"os"
 	"path/filepath"
@@ -90,16 +92,25 @@ func storeFile(ctx context.Context, to *blob.Store, of gang.ID, root *os.Root, a
 	return &linkpb.Artifact{Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes, ContentType: a.ContentType}, nil
 }
 
-// makeDir makes a directory below the task's, for the runner's user where it
-// is another. No symbolic link that a runner left leads out of the task's.
+// makeDir creates a directory below the task's, without following symbolic links. It
+// belongs to owner, unless that is nil. The allocation directory keeps other users out.
 func makeDir(taskDir, name string, owner *process.Credential) error {
-	root, err := os.OpenRoot(taskDir)
-	if err != nil {
-		return fmt.Errorf("create a directory for the runner: %w", err)
+	dir, err := os.OpenRoot(taskDir)
+	for part := range strings.SplitSeq(name, "/") {
+		if err != nil {
+			break
+		}
+		parent := dir
+		if err = parent.Mkdir(part, 0o755); err == nil || errors.Is(err, fs.ErrExist) {
+			dir, err = openChild(parent, part)
+		}
+		parent.Close()
 	}
-	defer root.Close()
-	if err = root.MkdirAll(name, 0o755); err == nil && owner != nil {
-		err = root.Lchown(name, owner.UID, owner.GID)
+	if err == nil {
+		if owner != nil {
+			err = errors.Join(own(dir, ".", owner), dir.Chmod(".", 0o700))
+		}
+		dir.Close()
 	}
 	if err != nil {
 		return fmt.Errorf("create a directory for the runner: %w", err)

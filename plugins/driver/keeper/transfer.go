@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -140,13 +141,15 @@ func (r *ranks) clear(run *linkpb.Run) {
 	if dirs := r.checkpointDirs.Load(); dirs != nil && dirs.attempt == machine.AttemptOf(run) && r.checkpointDirs.CompareAndSwap(dirs, nil) {
 		dirs.close()
 	}
-	task, err := os.OpenRoot(r.cfg.TaskDir)
-	if err == nil {
-		err = errors.Join(task.RemoveAll(runOutputDir(run)), task.RemoveAll(runCheckpointDir(run)),
-			task.RemoveAll(filepath.Join(resumeDir, runName(run))), task.RemoveAll(runInputDir(run)), task.Close())
+	for _, dir := range []string{runOutputDir(run), runCheckpointDir(run), filepath.Join(resumeDir, runName(run)), runInputDir(run)} {
+		r.removeDir(dir)
 	}
-	if err != nil {
-		r.log.Warn("failed to delete a run's files from the task directory", "run", runName(run), "error", err)
+}
+
+// removeDir deletes a directory below the task's.
+func (r *ranks) removeDir(dir string) {
+	if err := allocdir.RemoveAll(r.cfg.TaskDir, dir); err != nil {
+		r.log.Warn("failed to delete a run's files from the task directory", "dir", dir, "error", err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 )
 
 // Config is all that a keeper is told at its start.
@@ -24,6 +25,10 @@ type Config struct {
 	Env     map[string]string `json:"env"`
 	TaskDir string            `json:"task_dir"`
 	User    string            `json:"user,omitempty"`
+	// AllocDir contains TaskDir.
+	AllocDir allocdir.Dir `json:"alloc_dir,omitempty"`
+	// RunAsTenant replaces User with the user of the gang that the lane is opened for.
+	RunAsTenant bool `json:"run_as_tenant,omitempty"`
 
 	// Mounts are the task's volumes. The keeper starts with them in place.
 	Mounts []Mount `json:"mounts,omitempty"`

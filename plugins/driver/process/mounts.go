@@ -3,7 +3,9 @@ package process
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -44,7 +46,7 @@ func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 			return err
 		}
 		defer source.Close()
-		return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", source.Fd()), target, "", unix.MS_BIND, "")
+		return unix.Mount(descriptorPath(source), target, "", unix.MS_BIND, "")
 	})
 	if err != nil {
 		return fmt.Errorf("mount %s: %w", target, err)
@@ -67,3 +69,23 @@ func (s *Spawner) inNewNamespace(f func() error) error {
 	}
 	return <-result
 }
+
+// MakeMountPoint creates a missing target. It stays, since other lanes may be using it.
+func MakeMountPoint(source *os.File, target string) error {
+	if _, err := os.Stat(target); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	info, err := source.Stat()
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return os.MkdirAll(target, 0o755)
+	}
+	if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(target, nil, 0o644)
+}
+
+func descriptorPath(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }

@@ -104,14 +104,15 @@ func collect(stateDir string, log hclog.Logger) {
 		if err != nil || time.Since(info.ModTime()) < collectAge {
 			continue
 		}
-		if _, err := dir.Config(); err != nil {
+		cfg, err := dir.Config()
+		if err != nil {
 			continue // no lane
 		}
 		k, err := dir.Keeper()
 		if err == nil && k.Alive() {
 			continue
 		}
-		if err := (&task{dir: dir, keeper: k.Ref}).destroy(); err != nil {
+		if err := (&task{name: cfg.TaskName, dir: dir, allocDir: cfg.AllocDir, keeper: k.Ref}).destroy(log); err != nil {
 			log.Warn("failed to garbage-collect a lane", "lane", dir, "error", err)
 			continue
 		}

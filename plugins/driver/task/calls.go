@@ -60,7 +60,7 @@ func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
 			d.log.Warn("destroying a task that did not stop in time", "task", id, "error", err)
 		}
 	}
-	if err := t.destroy(); err != nil {
+	if err := t.destroy(d.log); err != nil {
 		return fmt.Errorf("destroy task %s: %w", id, err)
 	}
 	d.remove(t)

@@ -85,6 +85,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			"driver.gang":               plugin.BoolAttribute(true),
 			"driver.gang.version":       plugin.StringAttribute(d.version),
 			taskconfig.VolumesAttribute: plugin.BoolAttribute(true),
+			taskconfig.RunAsAttribute:   plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
 		},
 	})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // mountsOf validates a task's volume_mount blocks, and orders them parents first.
@@ -91,7 +91,7 @@ func enterNamespace(mounts []lane.Mount) error {
 }
 
 func bind(source *os.File, m lane.Mount) error {
-	if err := makeMountPoint(source, m.Target); err != nil {
+	if err := process.MakeMountPoint(source, m.Target); err != nil {
 		return err
 	}
 	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", source.Fd()), m.Target, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
@@ -120,22 +120,4 @@ func makeReadOnly(target string) error {
 	}
 	kept := uintptr(stat.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC)
 	return unix.Mount("", target, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|kept, "")
-}
-
-// makeMountPoint creates a missing target. It stays, since other lanes may be using it.
-func makeMountPoint(source *os.File, target string) error {
-	if _, err := os.Stat(target); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	info, err := source.Stat()
-	if err != nil {
-		return err
-	}
-	if info.IsDir() {
-		return os.MkdirAll(target, 0o755)
-	}
-	if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(target, nil, 0o644)
 }

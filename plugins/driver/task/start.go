@@ -69,7 +69,7 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 		d.check.afterFailedStart(ctx, node.StateDir)
 		// Nomad forgets the task: nothing may be left.
 		leftover := &task{id: config.ID, dir: dir, keeper: k.Ref}
-		return plugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy())
+		return plugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy(d.log))
 	}
 	state, err := json.Marshal(driverState{Dir: dir, Keeper: k.Ref, StartedAt: k.StartedAt})
 	if err != nil {
@@ -88,7 +88,11 @@ func (d *Driver) startKeeper(ctx context.Context, dir lane.Dir, c lane.Config) (
 		return lane.Keeper{}, err
 	}
 	defer lock.Close() // the keeper has its own
-	if err := dir.Prepare(c); err != nil {
+	user, err := process.Lookup(c.User)
+	if err != nil {
+		return lane.Keeper{}, err
+	}
+	if err := errors.Join(c.AllocDir.Restrict(user), dir.Prepare(c)); err != nil {
 		return lane.Keeper{}, err
 	}
 	log, err := os.OpenFile(dir.KeeperLog(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)

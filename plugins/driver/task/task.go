@@ -10,8 +10,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -30,6 +33,7 @@ const (
 type task struct {
 	id, allocID, name string
 	dir               lane.Dir
+	allocDir          allocdir.Dir
 	keeper            process.Ref
 	startedAt         time.Time
 	forget            context.CancelFunc // ends follow
@@ -39,7 +43,7 @@ type task struct {
 }
 
 func newTask(c plugin.TaskConfig, dir lane.Dir, keeper process.Ref, startedAt time.Time) *task {
-	return &task{id: c.ID, allocID: c.AllocID, name: c.Name, dir: dir, keeper: keeper, startedAt: startedAt}
+	return &task{id: c.ID, allocID: c.AllocID, name: c.Name, dir: dir, allocDir: allocdir.Dir(c.AllocDir), keeper: keeper, startedAt: startedAt}
 }
 
 // exited tells how the lane ended, if it has.
@@ -189,7 +193,7 @@ func (t *task) clear() error {
 }
 
 // destroy ends all that is left of the lane, and removes it from the node.
-func (t *task) destroy() error {
+func (t *task) destroy(log hclog.Logger) error {
 	if t.keeper.PID != 0 {
 		if err := t.kill(); err != nil {
 			return err
@@ -198,6 +202,7 @@ func (t *task) destroy() error {
 	if err := t.clear(); err != nil {
 		return err
 	}
+	t.purge(log)
 	if k, err := t.dir.Keeper(); err == nil {
 		err := k.Group.Remove()
 		for deadline := time.Now().Add(time.Second); errors.Is(err, syscall.EBUSY) && time.Now().Before(deadline); err = k.Group.Remove() {

@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/allocdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -57,13 +58,18 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	c := lane.Config{
 		TaskID: task.ID, TaskName: task.Name, AllocID: task.AllocID, JobID: task.JobID, NodeID: task.NodeID,
 		TaskDir: task.TaskDir(), User: task.User,
+		AllocDir: allocdir.Dir(task.AllocDir), RunAsTenant: own.RunAs != "",
 		Processes: own.Processes, Protocol: own.Protocol,
 		MemoryBytes: memoryLimit(task.Resources), OOMScoreAdj: task.Resources.Linux.OOMScoreAdj,
 		StdoutPath: task.StdoutPath, StderrPath: task.StderrPath, Node: node,
 	}
 	c.Env = make(map[string]string)
 	maps.Copy(c.Env, task.Env)
-	setUserEnv(c.Env, task.User, c.TaskDir)
+	if c.RunAsTenant {
+		dropAgentEnv(c.Env)
+	} else {
+		setUserEnv(c.Env, task.User, c.TaskDir)
+	}
 	maps.Copy(c.Env, task.DeviceEnv)
 	maps.Copy(c.Env, own.Env)
 	var errs []error

@@ -4458,8 +4458,10 @@ type Run struct {
 	MaxRunMillis uint64 `protobuf:"varint,81,opt,name=max_run_millis,json=maxRunMillis,proto3" json:"max_run_millis,omitempty"`
 	// gang.CheckpointOptions as JSON, or empty. Requires the capability "checkpoint_trees".
 	CheckpointOptions []byte `protobuf:"bytes,100,opt,name=checkpoint_options,json=checkpointOptions,proto3" json:"checkpoint_options,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The tenant's Unix user: an account name, or UID:GID. Requires the capability "run_as".
+	RunAs         string `protobuf:"bytes,110,opt,name=run_as,json=runAs,proto3" json:"run_as,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
@@ -4630,6 +4632,13 @@ func (x *Run) GetCheckpointOptions() []byte {
 		return x.CheckpointOptions
 	}
 	return nil
+}
+
+func (x *Run) GetRunAs() string {
+	if x != nil {
+		return x.RunAs
+	}
+	return ""
 }
 
 type Pin struct {
@@ -5435,7 +5444,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xcf\x05\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xe6\x05\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -5460,7 +5469,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\bpipeline\x18G \x01(\fR\bpipeline\x12*\n" +
 	"\x11lost_after_millis\x18P \x01(\x04R\x0flostAfterMillis\x12$\n" +
 	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x12-\n" +
-	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x1aR\n" +
+	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x12\x15\n" +
+	"\x06run_as\x18n \x01(\tR\x05runAs\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +

@@ -130,6 +130,8 @@ func (m *Machine) cannotBegin(r *linkpb.Run) string {
 		return "the command has no gang and attempt"
 	case !samePins(m.openedFor, r):
 		return "the lane holds other versions than the gang is pinned to"
+	case m.openedFor.GetRunAs() != r.GetRunAs():
+		return "the lane runs as another user than the gang"
 	case !overridesFit(m.openedFor, r):
 		return "a gang with overrides cannot share a lane"
 	case r.GetMember() != 0 && (r.GetMasterAddress() == "" || r.GetMasterPort() == 0):

@@ -1,0 +1,85 @@
+// Package userids assigns each tenant a Unix user ID of its own. An ID is never
+// reassigned, because the tenant's files on shared storage outlive its gangs.
+package userids
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"strconv"
+
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// Prefix starts the key of every Record.
+	Prefix = "userids/"
+	// MaxTenants limits the records.
+	MaxTenants = 100_000
+)
+
+// Record is one assignment. Its key ends with the ID.
+type Record struct {
+	Version int    `json:"v"`
+	ID      int    `json:"id"`
+	Tenant  string `json:"tenant"`
+}
+
+// Decode reads a stored record.
+func Decode(key string, value []byte) (*Record, error) {
+	r := new(Record)
+	switch err := json.Unmarshal(value, r); {
+	case err != nil:
+		return nil, fmt.Errorf("decode %s: %w", key, err)
+	case r.Version > gang.SchemaVersion:
+		return nil, fmt.Errorf("decode %s: %w", key, gang.ErrLaterSchema)
+	case key != Prefix+strconv.Itoa(r.ID) || !gang.IsAssignedID(r.ID) || !gang.IsLabel(r.Tenant):
+		return nil, fmt.Errorf("decode %s: invalid ID or tenant", key)
+	}
+	return r, nil
+}
+
+// Table holds the assignments.
+type Table struct {
+	records  *writeset.Table[Record]
+	byTenant map[string]int
+}
+
+// New returns an empty table.
+func New(writes *writeset.Set) *Table {
+	return &Table{writeset.NewTable[Record](writes, writeset.UserID, func(id string) string { return Prefix + id }), make(map[string]int)}
+}
+
+// Restore loads stored records.
+func (t *Table) Restore(records []*Record) {
+	for _, r := range records {
+		t.records.Load(strconv.Itoa(r.ID), *r)
+		t.byTenant[r.Tenant] = r.ID
+	}
+}
+
+// Check refuses a tenant that needs an ID when the table is full.
+func (t *Table) Check(tenant string) error {
+	if t.byTenant[tenant] == 0 && t.records.Len() >= MaxTenants {
+		return gang.RefuseField("tenant", "gangd has assigned its limit of %d user IDs; an operator can set user in the tenant's block", MaxTenants)
+	}
+	return nil
+}
+
+// Assign returns the tenant's user, and whether it has written a new record. The search for a
+// free ID starts at a hash of the name, so that IDs almost always survive the loss of the records.
+func (t *Table) Assign(tenant string) (user gang.UnixUser, created bool) {
+	id, known := t.byTenant[tenant]
+	if !known {
+		hash := fnv.New64a()
+		hash.Write([]byte(tenant))
+		for offset, taken := hash.Sum64(), true; taken; offset++ {
+			id = gang.FirstAssignedID + int(offset%gang.AssignedIDs)
+			_, taken = t.records.Get(strconv.Itoa(id))
+		}
+		t.records.Put(strconv.Itoa(id), Record{Version: gang.SchemaVersion, ID: id, Tenant: tenant})
+		t.byTenant[tenant] = id
+	}
+	return gang.UnixUser(fmt.Sprintf("%d:%[1]d", id)), !known
+}

@@ -1,0 +1,45 @@
+package gang
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// gangd assigns tenants' user and group IDs from this range. It lies above the defaults of SSSD and
+// subordinate IDs, and below 2^31 and the range that systemd reserves under it.
+const (
+	FirstAssignedID = 2_100_000_000
+	AssignedIDs     = 10_000_000
+)
+
+// IsAssignedID reports whether a user or group ID is in gangd's range.
+func IsAssignedID(id int) bool { return id >= FirstAssignedID && id < FirstAssignedID+AssignedIDs }
+
+// UnixUser is the user of a tenant's ranks: the name of an account on the nodes, or UID:GID.
+type UnixUser string
+
+var accountName = regexp.MustCompile(`^[A-Za-z_][\w.@-]{0,62}$`)
+
+// IDs parses the form UID:GID.
+func (u UnixUser) IDs() (uid, gid int, ok bool) {
+	user, group, _ := strings.Cut(string(u), ":")
+	userID, userErr := strconv.ParseUint(user, 10, 31)
+	groupID, groupErr := strconv.ParseUint(group, 10, 31)
+	return int(userID), int(groupID), userErr == nil && groupErr == nil
+}
+
+// Validate checks a user that an operator has configured.
+func (u UnixUser) Validate() error {
+	uid, gid, numeric := u.IDs()
+	switch {
+	case !numeric && !accountName.MatchString(string(u)):
+		return fmt.Errorf(`%q must be an account name, or UID:GID such as "1500:1500"`, u)
+	case u == "root" || numeric && (uid == 0 || gid == 0):
+		return fmt.Errorf("%q is root or in the root group; choose an unprivileged user", u)
+	case numeric && (IsAssignedID(uid) || IsAssignedID(gid)):
+		return fmt.Errorf("%q is in the range that gangd assigns, %d to %d; choose other IDs", u, FirstAssignedID, FirstAssignedID+AssignedIDs-1)
+	}
+	return nil
+}

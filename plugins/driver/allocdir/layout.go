@@ -1,0 +1,51 @@
+package allocdir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// Nomad creates sharedName and logsName. privateName holds the keeper's files, and only its owner can modify it.
+const (
+	sharedName  = "alloc"
+	logsName    = "logs"
+	privateName = ".gangd"
+)
+
+// Shared is NOMAD_ALLOC_DIR.
+func (d Dir) Shared() string { return filepath.Join(string(d), sharedName) }
+
+// Logs is where Nomad writes the task's logs.
+func (d Dir) Logs() string { return filepath.Join(d.Shared(), logsName) }
+
+// ProtectLogs keeps the lane's user from placing symbolic links where Nomad writes logs as root.
+func (d Dir) ProtectLogs() error {
+	uid := os.Geteuid()
+	return errors.Join(
+		os.Chown(d.Shared(), uid, -1), os.Chmod(d.Shared(), fs.ModeSticky|0o777),
+		os.Lchown(d.Logs(), uid, -1), os.Chmod(d.Logs(), 0o755),
+	)
+}
+
+// MakeTemp creates a directory with the permissions of /tmp, and returns its path.
+func (d Dir) MakeTemp() (string, error) {
+	if d == "" {
+		return "", errors.New("the task has no allocation directory")
+	}
+	path := filepath.Join(string(d), privateName, "tmp")
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return "", err
+	}
+	return path, os.Chmod(path, fs.ModeSticky|0o777)
+}
+
+// WriteFile creates a read-only file to be mounted for the lane, and returns its path.
+func (d Dir) WriteFile(name string, content []byte) (string, error) {
+	path := filepath.Join(string(d), privateName, name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return "", err
+	}
+	return path, errors.Join(os.WriteFile(path, content, 0o644), os.Chmod(path, 0o644))
+}

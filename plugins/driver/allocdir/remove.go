@@ -1,0 +1,121 @@
+package allocdir
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// namesPerRead bounds the memory used for a directory's entries.
+const namesPerRead = 4096
+
+// Purge deletes the files of a task whose processes have ended. It keeps Nomad's logs, for
+// `nomad alloc logs`, and the mount points that Nomad removes itself.
+func (d Dir) Purge(task string) error {
+	if d == "" || task == "" {
+		return nil
+	}
+	top := string(d)
+	return errors.Join(
+		emptyBelow(top, filepath.Join(task, "secrets"), ""), // a tmpfs
+		emptyBelow(top, task, ""),
+		emptyBelow(top, sharedName, logsName),
+		RemoveAll(top, privateName),
+	)
+}
+
+// RemoveAll deletes base/name. Unlike os.RemoveAll it neither follows symbolic links in name nor
+// enters mount points, so ranks cannot redirect it. A missing path is not an error.
+func RemoveAll(base, name string) error {
+	parent, err := openBelow(base, filepath.Dir(name))
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	defer parent.Close()
+	return remove(parent, filepath.Base(name))
+}
+
+func emptyBelow(base, name, except string) error {
+	dir, err := openBelow(base, name)
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	defer dir.Close()
+	return empty(dir, except)
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+func openBelow(base, name string) (*os.File, error) {
+	dir, err := os.Open(base)
+	for part := range strings.SplitSeq(name, "/") {
+		if err != nil {
+			break
+		}
+		parent := dir
+		dir, err = openChild(parent, part)
+		parent.Close()
+	}
+	return dir, err
+}
+
+func openChild(parent *os.File, name string) (*os.File, error) {
+	fd, err := unix.Openat(int(parent.Fd()), name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	return os.NewFile(uintptr(fd), name), nil
+}
+
+// empty removes what it can, and returns the first error.
+func empty(dir *os.File, except string) (first error) {
+	for {
+		names, err := dir.Readdirnames(namesPerRead)
+		if errors.Is(err, io.EOF) {
+			return first
+		} else if err != nil {
+			return ignoreMissing(err)
+		}
+		for _, name := range names {
+			if name == except {
+				continue
+			}
+			if err := remove(dir, name); first == nil {
+				first = err
+			}
+		}
+	}
+}
+
+func remove(parent *os.File, name string) error {
+	fd := int(parent.Fd())
+	err := unix.Unlinkat(fd, name, 0)
+	if errors.Is(err, unix.EISDIR) {
+		err = unix.Unlinkat(fd, name, unix.AT_REMOVEDIR)
+	}
+	if errors.Is(err, unix.ENOTEMPTY) || errors.Is(err, unix.EEXIST) {
+		dir, openErr := openChild(parent, name)
+		if openErr != nil {
+			return ignoreMissing(openErr)
+		}
+		defer dir.Close()
+		if err := empty(dir, ""); err != nil {
+			return err
+		}
+		err = unix.Unlinkat(fd, name, unix.AT_REMOVEDIR)
+	}
+	if err == nil || errors.Is(err, unix.EBUSY) { // EBUSY is a mount point
+		return nil
+	}
+	return ignoreMissing(&fs.PathError{Op: "remove", Path: name, Err: err})
+}

@@ -1,0 +1,123 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// Isolation describes the file system view of untrusted children.
+type Isolation struct {
+	// Hide lists directories that appear empty.
+	Hide []string
+	// Replace mounts files or directories over others.
+	Replace []Bind
+	// Keep lists paths that stay visible in any case, parents first.
+	Keep []string
+}
+
+// Bind shows Source at Target.
+type Bind struct{ Source, Target string }
+
+const sharedMemoryDir = "/dev/shm"
+
+// Isolate applies a view to all later children, skipping paths that do not exist. The children also get
+// their own IPC namespace and /dev/shm, see only their user's processes, have the umask 027, and cannot
+// gain privileges. They stay in the host's PID namespace, so signals and NVML's process lists work as usual.
+// It needs root and Linux 5.8. After an error, no child may be started.
+func (s *Spawner) Isolate(view Isolation) error {
+	return s.inNewNamespace(func() error {
+		unix.Umask(0o022) // of this thread only, since it has its own mount namespace
+		if err := view.mount(); err != nil {
+			return err
+		}
+		// Older kernels reject this spelling. They would apply hidepid=2 to the host's /proc too.
+		if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "hidepid=invisible"); err != nil {
+			return fmt.Errorf("mount /proc with hidepid=invisible: %w", err)
+		}
+		if err := unix.Unshare(unix.CLONE_NEWIPC); err != nil {
+			return fmt.Errorf("create an IPC namespace: %w", err)
+		}
+		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
+			return fmt.Errorf("set no_new_privs: %w", err)
+		}
+		unix.Umask(0o027)
+		return nil
+	})
+}
+
+func (v Isolation) mount() error {
+	// All sources are opened first, because the mounts hide them.
+	sources := make(map[string]*os.File)
+	paths := slices.Clone(v.Keep)
+	for _, b := range v.Replace {
+		paths = append(paths, b.Source)
+	}
+	for _, path := range paths {
+		source, err := os.OpenFile(path, unix.O_PATH, 0)
+		if errors.Is(err, fs.ErrNotExist) && slices.Contains(v.Keep, path) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		defer source.Close()
+		sources[path] = source
+	}
+	var kept []Bind
+	for _, path := range v.Keep {
+		if resolved, err := filepath.EvalSymlinks(path); err == nil && sources[path] != nil {
+			kept = append(kept, Bind{path, resolved}, Bind{path, path})
+		}
+	}
+	if err := v.cover(sources); err != nil {
+		return err
+	}
+	for _, b := range kept {
+		if err := reveal(sources[b.Source], b.Target); err != nil {
+			return fmt.Errorf("keep %s visible: %w", b.Target, err)
+		}
+	}
+	return nil
+}
+
+// cover applies Hide and Replace, and replaces /dev/shm.
+func (v Isolation) cover(sources map[string]*os.File) error {
+	mount := func(source, target, kind string, flags uintptr, options string) error {
+		if slices.Contains(v.Keep, target) {
+			return nil
+		}
+		if err := unix.Mount(source, target, kind, flags, options); err != nil && !errors.Is(err, unix.ENOENT) {
+			return fmt.Errorf("mount over %s: %w", target, err)
+		}
+		return nil
+	}
+	const flags = unix.MS_NOSUID | unix.MS_NODEV
+	var errs []error
+	for _, dir := range v.Hide {
+		errs = append(errs, mount("tmpfs", dir, "tmpfs", flags, "mode=755"))
+	}
+	for _, b := range v.Replace {
+		errs = append(errs, mount(descriptorPath(sources[b.Source]), b.Target, "", unix.MS_BIND, ""))
+	}
+	return errors.Join(append(errs, mount("tmpfs", sharedMemoryDir, "tmpfs", flags, "mode=1777"))...)
+}
+
+// reveal mounts source at target, unless it is still visible there.
+func reveal(source *os.File, target string) error {
+	want, err := source.Stat()
+	if err != nil {
+		return err
+	}
+	if have, err := os.Stat(target); err == nil && os.SameFile(want, have) {
+		return nil
+	}
+	if err := MakeMountPoint(source, target); err != nil {
+		return err
+	}
+	return unix.Mount(descriptorPath(source), target, "", unix.MS_BIND|unix.MS_REC, "")
+}

@@ -1,0 +1,27 @@
+package task
+
+import (
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// purgeWait bounds how long deleting a lane's files delays Nomad, which frees the GPUs only afterwards.
+const purgeWait = 2 * time.Second
+
+// purge revokes the user's access to the files of a lane without processes, and deletes them.
+// Nomad's garbage collection removes what an interrupted purge leaves.
+func (t *task) purge(log hclog.Logger) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
+		if err := t.allocDir.Purge(t.name); err != nil {
+			log.Warn("failed to delete a closed lane's files", "dir", t.allocDir, "error", err)
+		}
+	}()
+	select {
+	case <-done:
+	case <-time.After(purgeWait):
+	}
+}
