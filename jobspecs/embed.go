@@ -1,4 +1,4 @@
-// Package jobspecs embeds the reference runner's files, for `gangd dev`.
+// Package jobspecs embeds the development cluster's templates, for `gangd dev`.
 package jobspecs
 
 import _ "embed"
@@ -7,6 +7,11 @@ import _ "embed"
 //
 //go:embed ddim/ddim.nomad.hcl
 var ReferenceTemplate string
+
+// CustomTemplate is the Nomad job that runs tenants' own commands.
+//
+//go:embed custom/custom.nomad.hcl
+var CustomTemplate string
 
 // ExampleGang is a gang file that runs ReferenceTemplate on two nodes.
 //

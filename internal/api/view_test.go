@@ -18,6 +18,7 @@ var omitted = map[string]string{
 	"gang.Saved.FileLists":   "storage format",
 	"gang.Saved.Trees":       "storage format",
 	"gang.Saved.Unrequested": "only shortens the next stop",
+	"gang.Spec.RunAs":        "only nodes need it",
 	"gang.Spec.Training":     "only selects nodes during an upgrade",
 	"gang.Spec.Warmup":       "shown in the name of the gang",
 
@@ -39,6 +40,7 @@ var serverSet = map[string]string{
 	"gang.Spec.Version":      "set on acceptance",
 	"gang.Spec.ReadyTimeout": "read from the template",
 	"gang.Spec.MemberNeed":   "read from the template",
+	"gang.Spec.RunAs":        "assigned by the leader",
 	"gang.Spec.Training":     "read from the template",
 	"gang.Spec.Warmup":       "set by gangd only",
 	"gang.Spec.Submission":   "derived from a header",

@@ -34,6 +34,8 @@ type Template struct {
 	Overrides *gang.OverridePolicy
 	// RunAsTenant is true if its ranks run as their tenant's Unix user.
 	RunAsTenant bool
+	// User is the task's, or empty.
+	User string
 }
 
 // Fill gives a specification what its template says.

@@ -62,13 +62,17 @@ func (a apis) nomadAcceptsClients(ctx context.Context) error {
 	return err
 }
 
-func (a apis) registerTemplate(ctx context.Context) error {
-	job, err := a.nomad.Jobs().ParseHCL(jobspecs.ReferenceTemplate, false)
-	if err != nil {
-		return err
+func (a apis) registerTemplates(ctx context.Context) error {
+	for _, text := range []string{jobspecs.ReferenceTemplate, jobspecs.CustomTemplate} {
+		job, err := a.nomad.Jobs().ParseHCL(text, false)
+		if err != nil {
+			return err
+		}
+		if _, _, err = a.nomad.Jobs().Register(job, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
+			return err
+		}
 	}
-	_, _, err = a.nomad.Jobs().Register(job, new(nomadapi.WriteOptions).WithContext(ctx))
-	return err
+	return nil
 }
 
 func (a apis) nomadHasGPUs(ctx context.Context) error {

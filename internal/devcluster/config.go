@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -21,9 +22,11 @@ const (
 	serverName = "server-0"
 	gangdName  = "gangd-0"
 	configName = "agent.hcl"
+
+	clientPrefix = "client-"
 )
 
-func clientName(i int) string { return fmt.Sprint("client-", i) }
+func clientName(i int) string { return fmt.Sprint(clientPrefix, i) }
 
 const (
 	nodesPerLeaf   = 2
@@ -133,7 +136,11 @@ func writeConfigs(dir string, o Options) error {
 		return err
 	}
 	for name, text := range configs {
-		if err := os.MkdirAll(filepath.Join(dir, name, "data"), 0o711); err != nil {
+		mode := os.FileMode(0o700)
+		if strings.HasPrefix(name, clientPrefix) {
+			mode = 0o711 // a task may run as another user
+		}
+		if err := os.MkdirAll(filepath.Join(dir, name, "data"), mode); err != nil {
 			return err
 		}
 		if err := os.WriteFile(filepath.Join(dir, name, configName), []byte(text), 0o600); err != nil {

@@ -67,7 +67,7 @@ func (c *Cluster) stages() ([]stage, error) {
 		{agents: servers, goal: "Consul", try: api.consulElected},
 		// A Nomad client that is refused waits 15 seconds or more before it tries again.
 		{goal: "the Nomad server", try: api.nomadAcceptsClients},
-		{agents: clients, goal: "Nomad to accept the reference template", try: api.registerTemplate},
+		{agents: clients, goal: "Nomad to accept the templates", try: api.registerTemplates},
 		{agents: map[string][]string{gangdName: gangd}, goal: "the Nomad clients", try: api.nomadHasGPUs},
 		{goal: "the gangd agent", try: api.gangdHasNodes},
 	}, nil

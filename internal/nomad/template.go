@@ -59,6 +59,8 @@ type Template struct {
 	Overrides *gang.OverridePolicy
 	// RunAsTenant is true if its ranks run as their tenant's Unix user.
 	RunAsTenant bool
+	// User is the task's, or empty.
+	User string
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -102,7 +104,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
 	task := job.TaskGroups[0].Tasks[0]
-	t.RunAsTenant = settings.RunAsTenant
+	t.RunAsTenant, t.User = settings.RunAsTenant, task.User
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil

@@ -54,6 +54,7 @@ create() {
 	mkdir -p "$dir" "$data/logs"
 	# Nomad would let nobody else pass, and a task may be of another user.
 	mkdir -p -m 711 "$dir/data"
+	if [[ $kind == nomad && $name != server-* ]]; then chmod 711 "$dir"; else chmod 700 "$dir"; fi
 	(umask 027 && with_secrets "${AGENT_CONFIG:?}" >"$dir/agent.hcl")
 	printf '%s' "${AGENT_ENVIRONMENT:-}" >"$dir/env"
 	if [[ -n $user ]]; then

@@ -31,6 +31,7 @@ prepare() {
 		die "$data is not a dev cluster directory: choose another data_dir"
 	fi
 	mkdir -p "$data/logs" "$data/plugins" "$blob_dir"
+	chmod o-rwx "$data/logs" "$blob_dir"
 	touch "$data/$mark"
 	printf '%s' "${ENVIRONMENT:?}" >"$data/env"
 	if [[ -n ${OPERATOR_TOKEN:-} && ! -e $OPERATOR_TOKEN ]]; then

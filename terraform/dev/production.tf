@@ -4,7 +4,7 @@
 locals {
   tls_dir     = "${local.data_dir}/tls"
   secrets_dir = "${local.data_dir}/secrets"
-  gangd_user  = var.production ? "nobody" : ""
+  gangd_user  = var.production ? "daemon" : "" # not nobody, whom templates use: it owns the operator token
 
   # The agent named consul serves Nomad and the CLIs. Each gangd agent has its own, as on a host of its own.
   consul_servers = { for i in range(var.production ? 3 : 0) : "consul-server-${i}" => var.base_port + 20 + 3 * i }

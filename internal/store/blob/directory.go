@@ -114,7 +114,7 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 			os.Remove(f.Name())
 		}
 	}()
-	// Others read objects than those who write them.
+	// Keepers and agents are different users. The root directory keeps all others out.
 	if err := f.Chmod(0o644); err != nil {
 		return "", err
 	}

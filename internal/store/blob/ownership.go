@@ -15,7 +15,7 @@ func (d directory) mkdirAll(dir string) error {
 		return err
 	}
 	if rel == "." {
-		return os.MkdirAll(dir, 0o777)
+		return createRoot(dir)
 	}
 	if err = os.Mkdir(dir, 0o777); errors.Is(err, fs.ErrNotExist) {
 		if err = d.mkdirAll(filepath.Dir(dir)); err == nil {
@@ -29,6 +29,14 @@ func (d directory) mkdirAll(dir string) error {
 		_ = d.inheritOwner(rel) // some file systems and users cannot change ownership
 	}
 	return err
+}
+
+// createRoot makes a missing store private to its creator. An existing directory keeps its permissions.
+func createRoot(dir string) error {
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o777); err != nil {
+		return err
+	}
+	return os.MkdirAll(dir, 0o700)
 }
 
 // inheritOwner gives a new directory the owner, group and group permissions of

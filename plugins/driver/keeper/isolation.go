@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -14,6 +15,8 @@ import (
 
 // tempMount is the ranks' default TMPDIR. The directory's host path would be too long for Unix sockets.
 const tempMount = "/run/gangd-tmp"
+
+var hostTempDirs = []string{"/tmp", "/var/tmp"}
 
 var errNotIsolated = errors.New("the lane does not have its tenant's user yet")
 
@@ -86,9 +89,14 @@ func (r *ranks) becomeTenant(run *linkpb.Run, temp string) (account, error) {
 // tenantView hides other allocations, other models' weights and the host's temporary files.
 func (r *ranks) tenantView(a account, temp string) (process.Isolation, error) {
 	view := process.Isolation{
-		Hide:    []string{filepath.Dir(string(r.cfg.AllocDir)), r.cfg.Node.WeightsDir},
-		Replace: []process.Bind{{Source: temp, Target: "/tmp"}, {Source: temp, Target: "/var/tmp"}},
-		Keep:    []string{string(r.cfg.AllocDir), string(r.dir), r.cfg.Checkpoint.SharedDir, r.pinDir(gang.PinModel), r.pinDir(gang.PinImage)},
+		Hide: []string{filepath.Dir(string(r.cfg.AllocDir)), r.cfg.Node.WeightsDir},
+		Keep: []string{
+			installation(r.cfg.Command), string(r.cfg.AllocDir), string(r.dir),
+			r.cfg.Checkpoint.SharedDir, r.pinDir(gang.PinModel), r.pinDir(gang.PinImage),
+		},
+	}
+	for _, dir := range hostTempDirs {
+		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})
 	}
 	for _, m := range r.cfg.Mounts {
 		view.Keep = append(view.Keep, m.Target)
@@ -105,4 +113,13 @@ func (r *ranks) tenantView(a account, temp string) (process.Isolation, error) {
 		view.Replace = append(view.Replace, process.Bind{Source: extended, Target: path})
 	}
 	return view, nil
+}
+
+// installation returns PREFIX for PREFIX/bin/NAME, such as a virtual environment, and otherwise the program itself.
+func installation(program string) string {
+	bin := filepath.Dir(program)
+	if prefix := filepath.Dir(bin); filepath.Base(bin) == "bin" && !slices.Contains(hostTempDirs, prefix) {
+		return prefix
+	}
+	return program
 }

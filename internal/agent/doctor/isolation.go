@@ -1,0 +1,58 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Isolation is what decides whether tenants can reach each other on a node.
+type Isolation struct {
+	// Templates are the valid templates, by name.
+	Templates map[string]TemplateAccess
+	// PublicBlobDir is the directory of a file:// store if every user can enter it.
+	PublicBlobDir string
+}
+
+// TemplateAccess says as which user a template runs, and whose code.
+type TemplateAccess struct {
+	// User is empty for root, and for run_as = "tenant".
+	User      string
+	Overrides *gang.OverridePolicy
+}
+
+// Warnings names the files and processes that tenants' own code can reach.
+func (i Isolation) Warnings() (out []Finding) {
+	for _, name := range slices.Sorted(maps.Keys(i.Templates)) {
+		if t := i.Templates[name]; t.Overrides != nil && t.User != "" {
+			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s runs tenants' code as the user %s: %s", name, t.User, i.exposure(name)),
+				Do: `replace its user with run_as = "tenant"; see docs/custom-commands.md`})
+		}
+	}
+	if i.PublicBlobDir != "" {
+		out = append(out, Finding{Where: "blob", Problem: fmt.Sprintf("every local user, including tenants' code, can read the blob store %s", i.PublicBlobDir),
+			Do: fmt.Sprintf("run `chmod o-rwx %s`", i.PublicBlobDir)})
+	}
+	return out
+}
+
+// exposure names the worst consequence of a template's fixed user.
+func (i Isolation) exposure(name string) string {
+	t := i.Templates[name]
+	if len(t.Overrides.Tenants) != 1 {
+		return "tenants can read each other's files and memory"
+	}
+	var others []string
+	for _, other := range slices.Sorted(maps.Keys(i.Templates)) {
+		if other != name && i.Templates[other].User == t.User {
+			others = append(others, other)
+		}
+	}
+	if len(others) > 0 {
+		return "it can read the files and memory of gangs of " + strings.Join(others, ", ")
+	}
+	return "it sees all processes, and can read any other tenant's gang of this template"
+}

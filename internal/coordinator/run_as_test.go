@@ -1,0 +1,45 @@
+package coordinator
+
+import (
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// runAsTenant runs a gang of a template with run_as = "tenant", and returns its user and its lane.
+func (w *world) runAsTenant(tenant string) (gang.UnixUser, gang.LaneID) {
+	w.t.Helper()
+	spec, template, reply := simSpec(8, 8), Template{Version: w.version, RunAsTenant: true}, len(w.answers)+1
+	spec.Tenant, spec.Reuse, spec.RunAs = tenant, gang.ReuseAny, "forged"
+	template.Fill(&spec)
+	w.must(template.Admit(&spec))
+	w.tell(SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]Template{spec.Template: template}, Reply: reply})
+	w.must(w.answers[reply].Err)
+	id := w.answers[reply].Statuses[0].ID
+	user := w.core.gangs.get(id).spec.RunAs
+	w.until(1, "success", func() bool { return w.state(id) == gang.Succeeded })
+	return user, w.core.gangs.get(id).rec.Members[0].Lane
+}
+
+func TestRunAs_EachTenantKeepsItsOwnUserAndLanes(t *testing.T) {
+	w := warmWorld(t, 80, 1, 1)
+	acme, acmeLane := w.runAsTenant("acme")
+	if user, lane := w.runAsTenant("acme"); user != acme || lane != acmeLane {
+		t.Errorf("acme's second gang ran as %s in %s, want %s in %s", user, lane, acme, acmeLane)
+	}
+	globex, globexLane := w.runAsTenant("globex")
+	if uid, _, _ := globex.IDs(); globex == acme || globexLane == acmeLane || !gang.IsAssignedID(uid) {
+		t.Errorf("globex ran as %s in %s, and acme as %s in %s", globex, globexLane, acme, acmeLane)
+	}
+	w.restart(1)
+	w.until(1, "deciding", func() bool { return w.core.deciding() })
+	if user, created := w.core.userIDs.Assign("acme"); user != acme || created {
+		t.Errorf("after a failover, acme has %s; newly assigned: %t", user, created)
+	}
+}
+
+func TestRunAs_RefusesVideos(t *testing.T) {
+	if err := (Template{RunAsTenant: true}).Admit(&gang.Spec{Video: "video_1"}); err == nil {
+		t.Error("a video's gang was admitted")
+	}
+}

@@ -1,0 +1,42 @@
+package userids
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/gangd/gangd/internal/coordinator/writeset"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestTable_SkipsTakenIDsAndSurvivesRestore(t *testing.T) {
+	preferred, _ := New(new(writeset.Set)).Assign("acme")
+	taken, _, _ := preferred.IDs()
+	var writes writeset.Set
+	table := New(&writes)
+	table.Restore([]*Record{{ID: taken, Tenant: "globex"}})
+	user, created := table.Assign("acme")
+	if uid, _, _ := user.IDs(); !created || uid == taken || !gang.IsAssignedID(uid) {
+		t.Fatalf("assigned %s, while globex has %d", user, taken)
+	}
+
+	_, batches := writes.TakeBatches()
+	stored, err := Decode(batches[0][0].Key, batches[0][0].Value)
+	if err != nil {
+		t.Fatal(err)
+	}
+	next := New(new(writeset.Set))
+	next.Restore([]*Record{stored})
+	if again, created := next.Assign("acme"); again != user || created {
+		t.Errorf("after a restore: %s, want %s", again, user)
+	}
+}
+
+func TestTable_RefusesOnlyNewTenantsWhenFull(t *testing.T) {
+	table := New(new(writeset.Set))
+	for i := range MaxTenants {
+		table.Restore([]*Record{{ID: gang.FirstAssignedID + i, Tenant: fmt.Sprint("t", i)}})
+	}
+	if table.Check("t1") != nil || table.Check("new") == nil {
+		t.Errorf("known: %v, new: %v", table.Check("t1"), table.Check("new"))
+	}
+}
