@@ -23,6 +23,7 @@ func TestTenants(t *testing.T) {
 		part{"private lanes and load times", 0, privateLanesAndLoadTimes},
 		part{"Nomad tokens log in", 0, nomadTokensLogIn},
 		part{"secrets reach only ranks", 0, secretsReachOnlyRanks},
+		part{"isolation on the node", 1, tenantsAreIsolatedOnNodes},
 		part{"history and names", 0, historyAndNames},
 	)
 }

@@ -56,6 +56,7 @@ type checkup struct {
 	facts  doctor.Facts
 	// liveLanes run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
+	templates map[string]doctor.TemplateAccess
 }
 
 // checkUp looks at everything, and with fix mends what can be mended safely.
@@ -79,6 +80,8 @@ func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version 
 	}
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
+	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: publicBlobDir(cfg.Blob.URL)}
+	report.Warnings = append(report.Warnings, isolation.Warnings()...)
 	report.Findings = append(report.Findings, checkModeration(cfg.Videos)...)
 	if fix {
 		mending, end := context.WithTimeout(ctx, mendLimit)
@@ -286,6 +289,7 @@ func (c *checkup) lookAtNomad(ctx context.Context, census *coordinator.Census) {
 			c.lookAtTemplate(ctx, m.Template, m.Name, out.Models)
 		}
 	}
+	c.templates = c.templateAccess(ctx, all.Templates)
 }
 
 // lookAtTemplate notes why Nomad's job will not do for what needs it, if it will not.

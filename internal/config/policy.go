@@ -47,10 +47,11 @@ func (r *agentReader) policyOf(kind, name string) blockExtension {
 	}
 	tenant := rules.Defaults
 	return blockExtension{
-		attributes: tenantPolicy(&tenant),
+		attributes: append(tenantPolicy(&tenant), tenantUser(&tenant.User)),
 		blocks:     []nested{r.budget(&tenant.Budget), r.videosOf(name)},
 		done: func(found places) {
 			r.referTiers(tenant.Tiers, found)
+			r.checkOwnUser(tenant.User, found)
 			put(&rules.Tenants, name, tenant, rules.Defaults)
 		},
 	}

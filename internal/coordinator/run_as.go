@@ -37,4 +37,4 @@ func (c *Core) assignUsers(accepted []*entry, templates map[string]Template) {
 	}
 }
 
-func (c *Core) configuredUser(tenant string) gang.UnixUser { return "" }
+func (c *Core) configuredUser(tenant string) gang.UnixUser { return c.cfg.Policy.Tenants[tenant].User }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
 )
 
 // runAsTenant runs a gang of a template with run_as = "tenant", and returns its user and its lane.
@@ -30,6 +31,10 @@ func TestRunAs_EachTenantKeepsItsOwnUserAndLanes(t *testing.T) {
 	globex, globexLane := w.runAsTenant("globex")
 	if uid, _, _ := globex.IDs(); globex == acme || globexLane == acmeLane || !gang.IsAssignedID(uid) {
 		t.Errorf("globex ran as %s in %s, and acme as %s in %s", globex, globexLane, acme, acmeLane)
+	}
+	w.core.cfg.Policy.Tenants = map[string]policy.Tenant{"globex": {User: "globex"}}
+	if user, lane := w.runAsTenant("globex"); user != "globex" || lane == globexLane {
+		t.Errorf("with a configured user, globex ran as %s in %s; its earlier lane is %s", user, lane, globexLane)
 	}
 	w.restart(1)
 	w.until(1, "deciding", func() bool { return w.core.deciding() })

@@ -30,16 +30,23 @@ func (u UnixUser) IDs() (uid, gid int, ok bool) {
 	return int(userID), int(groupID), userErr == nil && groupErr == nil
 }
 
+// Same reports whether two users have the same name or the same UID.
+func (u UnixUser) Same(other UnixUser) bool {
+	uid, _, numeric := u.IDs()
+	otherUID, _, otherNumeric := other.IDs()
+	return u == other || numeric && otherNumeric && uid == otherUID
+}
+
 // Validate checks a user that an operator has configured.
 func (u UnixUser) Validate() error {
 	uid, gid, numeric := u.IDs()
 	switch {
 	case !numeric && !accountName.MatchString(string(u)):
-		return fmt.Errorf(`%q must be an account name, or UID:GID such as "1500:1500"`, u)
+		return fmt.Errorf(`is %q, but must be an account name, or UID:GID such as "1500:1500"`, u)
 	case u == "root" || numeric && (uid == 0 || gid == 0):
-		return fmt.Errorf("%q is root or in the root group; choose an unprivileged user", u)
+		return fmt.Errorf("must be unprivileged, but %q is root or in the root group", u)
 	case numeric && (IsAssignedID(uid) || IsAssignedID(gid)):
-		return fmt.Errorf("%q is in the range that gangd assigns, %d to %d; choose other IDs", u, FirstAssignedID, FirstAssignedID+AssignedIDs-1)
+		return fmt.Errorf("must be outside the range that gangd assigns, %d to %d", FirstAssignedID, FirstAssignedID+AssignedIDs-1)
 	}
 	return nil
 }

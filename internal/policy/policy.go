@@ -45,6 +45,8 @@ type Tenant struct {
 	MaxNonPreemptibleGPUs *int
 	SubmissionsPerMinute  int
 	Budget                Budget
+	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
+	User gang.UnixUser
 }
 
 // Allowlist holds names, in which * matches any text. A nil list allows every name, and an empty one none.

@@ -1,0 +1,84 @@
+package e2e
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	isolatedVictim = `for d in $GANGD_CHECKPOINT_DIR $GANGD_OUTPUT_DIR /tmp /dev/shm; do echo confidential > $d/victim-file || exit; done
+echo "saved as $USER"; sleep 600`
+	// The arguments are the victim's process and files.
+	isolatedNeighbor = `test -e /proc/$1 && echo visible; shift; cat "$@" /tmp/victim-file /dev/shm/victim-file
+grep NoNewPrivs /proc/self/status; echo "users: $(stat -c %U /proc/[0-9]* 2>/dev/null | sort -u)."`
+)
+
+// submitCustom runs a script, as the file NAME.sh, with the template "custom".
+func (c *testCluster) submitCustom(name, script string, args ...string) gang.ID {
+	c.write(name+".sh", script)
+	file := c.write(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ngpus = 1\ninfra_retries = 0\nfiles = [\"%[1]s.sh\"]\nargs = [\"%s\"]\n}",
+		name, strings.Join(append([]string{name + ".sh"}, args...), `", "`)))
+	return gang.ID(strings.TrimSpace(c.run("gangd", "submit", "-detach", file)))
+}
+
+// tenantsAreIsolatedOnNodes runs two tenants' own code from one template.
+func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
+	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
+	victim, neighbor := c.tenant("victim"), c.tenant("neighbor")
+	id := victim.submitCustom("victim", isolatedVictim)
+	c.awaitFirstAttemptLog(id, "saved as gangd-victim")
+
+	var pid int
+	var taskDir string
+	for _, p := range processes() {
+		if p.getenv("GANGD_GANG_ID") == string(id) {
+			pid, taskDir = p.pid, filepath.Dir(p.getenv("NOMAD_TASK_DIR"))
+		}
+	}
+	allocDir := filepath.Dir(taskDir)
+	files := func() []string {
+		out, _ := exec.Command("find", allocDir, "-type", "f", "-name", "victim*").Output()
+		return strings.Fields(string(out))
+	}
+	live := files()
+	if taskDir == "" || len(live) != 4 {
+		t.Fatalf("want the script, checkpoint, output and temporary file in %q, found %q", allocDir, live)
+	}
+
+	look := neighbor.submitCustom("neighbor", isolatedNeighbor, append([]string{fmt.Sprint(pid)}, live...)...)
+	c.reaches(look, patience, gang.Succeeded)
+	seen := neighbor.run("gangd", "logs", string(look))
+	if wantOutput(t, seen, "users: gangd-neighbor.", "NoNewPrivs:"); strings.Contains(seen, "confidential") || strings.Contains(seen, "visible") {
+		t.Errorf("the other tenant saw:\n%s", seen)
+	}
+	// On one machine, a lane's view hides only its own node's allocations, so this also tests the permissions.
+	onHost := exec.Command("cat", append(live, filepath.Join(allocDir, "alloc/logs/custom.stdout.0"))...)
+	onHost.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobodyID, Gid: nobodyID}}
+	if out, _ := onHost.Output(); len(out) > 0 {
+		t.Errorf("another user of the host read %q", out)
+	}
+
+	for _, name := range []string{"operator.token", "secrets/s3", "s3/data", "logs", "consul/data", "server-0/data"} {
+		probe := exec.Command("test", "-r", filepath.Join(c.dir, name), "-o", "-x", filepath.Join(c.dir, name))
+		if probe.SysProcAttr = onHost.SysProcAttr; probe.Run() == nil {
+			t.Errorf("another user of the host can access the cluster's %s", name)
+		}
+	}
+
+	c.template("one-user", []string{}, `driver = "gang"`, "driver = \"gang\"\nuser = \"nobody\"", "= var.command", "= var.command\n"+allowAllOverrides)
+	defer c.run("nomad", "job", "stop", "-purge", "-detach", "one-user")
+	report, _ := c.tryRun("gangd", "doctor")
+	if wantOutput(t, report, "one-user runs tenants' code as the user nobody"); strings.Contains(report, "custom runs") {
+		t.Errorf("doctor warns of a template with run_as:\n%s", report)
+	}
+
+	victim.run("gangd", "cancel", string(id))
+	c.eventually(patience, "the closed lane's files are gone", func() string { return strings.Join(files(), " ") })
+	wantOutput(t, c.run("nomad", "alloc", "logs", filepath.Base(allocDir)), "saved as gangd-victim")
+}

@@ -1,0 +1,31 @@
+package config
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// tenantUser reads a tenant's Unix user. tenant_defaults has none, since tenants must not share one.
+func tenantUser(into *gang.UnixUser) attribute {
+	return attribute{name: "user", set: func(v cty.Value) error {
+		if err := text((*string)(into))(v); err != nil {
+			return err
+		}
+		return into.Validate()
+	}}
+}
+
+// checkOwnUser refuses a user that an earlier tenant has.
+func (r *agentReader) checkOwnUser(user gang.UnixUser, found places) {
+	tenants := r.agent.Policy.Tenants
+	for _, other := range slices.Sorted(maps.Keys(tenants)) {
+		if user != "" && user.Same(tenants[other].User) {
+			r.fault("user", found.at["user"], "Tenant %q already has this user. Tenants that share a user can read each other's files.", other)
+			return
+		}
+	}
+}
