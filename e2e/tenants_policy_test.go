@@ -38,9 +38,9 @@ func videosAreNotGangs(t *testing.T, c *testCluster) {
 	}
 	c.configOf("gangd-0").reload(`tenant_defaults { templates = ["training"] }`)
 	free := c.oneGPU("free", brief)
-	c.tenant("shop", "-scope", "videos").refuses([]string{"submit", free}, "scope")
+	c.tenant("shop", "-scope", "videos").refuses([]string{"submit", "-detach", free}, "scope")
 	shop := c.tenant("shop")
-	shop.refuses([]string{"submit", free}, `may not use template "ddim"`, "an operator can change templates")
+	shop.refuses([]string{"submit", "-detach", free}, `may not use template "ddim"`, "an operator can change templates")
 	if stored := c.run("consul", "kv", "export", "gangd/specs/free"); strings.Contains(stored, "free-") {
 		t.Errorf("a refused gang is stored: %s", stored)
 	}
@@ -64,13 +64,13 @@ func greedyTenant(t *testing.T, c *testCluster) {
 	for attribute, fact := range map[string]string{
 		`tier = "interactive"`: "change tiers", "preemptible = false": "change max_non_preemptible_gpus", `max_run = "8d"`: "change max_run",
 	} {
-		greedy.refuses([]string{"submit", c.write("all.hcl", gangFile("all", shape(16, 8, attribute), long))}, fact)
+		greedy.refuses([]string{"submit", "-detach", c.write("all.hcl", gangFile("all", shape(16, 8, attribute), long))}, fact)
 	}
 	id := greedy.submit(gangFile("train", shape(1, 1, `max_run = "4s"`, "checkpoint {}"), long))
 	greedy.refuses([]string{"update", "-max-run", "8d", "train"}, "change max_run")
 	c.reaches(id, patience, gang.Failed)
 
-	greedy.refuses([]string{"rerun", "-tier", "interactive", "train"}, "change tiers")
+	greedy.refuses([]string{"rerun", "-detach", "-tier", "interactive", "train"}, "change tiers")
 	again := gang.ID(strings.TrimSpace(greedy.run("gangd", "rerun", "-detach", "-resume", "-max-run", "0s", "train")))
 	first := c.status(id).Saved[0].Step
 	c.eventually(patience, "the rerun continues", func() string {
@@ -100,7 +100,7 @@ func budgetsAndHolds(t *testing.T, c *testCluster) {
 		s := a.status(id)
 		return missingUnless(s.Code == gang.CodeBudget, "it is %s: %s", s.State, s.Reason)
 	})
-	b.refuses([]string{"submit", c.oneGPU("more", brief)}, `organization "lab" has used its budget`)
+	b.refuses([]string{"submit", "-detach", c.oneGPU("more", brief)}, `organization "lab" has used its budget`)
 	if status, code := b.createVideo(); status != http.StatusTooManyRequests || code != client.CodeInsufficientQuota {
 		t.Errorf("a video beyond the budget: %d %s", status, code)
 	}

@@ -14,7 +14,7 @@ import (
 func TestTenants(t *testing.T) {
 	waitSlots.run(t)
 	c := start(t, options{base: 13400, clients: scaled(2, 4), vars: map[string]string{
-		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s", "lane_idle": "1m",
+		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "lane_idle": "1m",
 	}})
 	c.tell(t,
 		part{"videos are not available as gangs", 0, videosAreNotGangs},
