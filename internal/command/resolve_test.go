@@ -62,7 +62,9 @@ func (w *archivedWorld) Array(_ context.Context, id gang.ID, _ string) ([]gang.S
 	return elements, nil
 }
 
-func (*archivedWorld) ChangeArray(context.Context, gang.ID, gang.ArrayAction) error { return nil }
+func (*archivedWorld) ChangeArray(context.Context, gang.ID, gang.ArrayAction, gang.Actor) error {
+	return nil
+}
 
 func startArchivedWorld(t *testing.T) (*archivedWorld, session) {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())

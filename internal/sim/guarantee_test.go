@@ -26,6 +26,9 @@ var builtInTiers = []string{"interactive", "production", "background"}
 func TestOrganization_GetsItsGuaranteeWhateverPolicyAllows(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		s := newSiege(t)
+		if rapid.IntRange(0, 4).Draw(t, "opening") == 4 {
+			s.slowResize()
+		}
 		for i := range rapid.IntRange(1, 4).Draw(t, "hostile streams") {
 			s.hostileStream(i)
 		}
@@ -103,6 +106,16 @@ func (s *siege) submit(at time.Duration, spec gang.Spec, runs time.Duration) {
 	s.arrive(at, kind{&spec, runs})
 }
 
+// slowResize submits a gang that grows once a brief one has ended. It cannot be preempted while it saves.
+func (s *siege) slowResize() {
+	s.submit(0, sized(gang.Spec{Name: "brief", Tenant: "crowd-0", Tier: "production"}, 4), time.Second)
+	s.submit(time.Millisecond, sized(gang.Spec{
+		Name: "grows", Tenant: "crowd-0", Tier: "production", Estimate: 10 * ages,
+		Elastic:    []gang.Size{{GPUs: 4, Run: 20 * ages}, {GPUs: s.gpus(), Run: 10 * ages}},
+		Checkpoint: &gang.Checkpoint{Cost: rapid.SampledFrom([]time.Duration{ages, longest}).Draw(s.T, "cost")},
+	}, s.gpus()), 10*ages)
+}
+
 // hostileStream submits gangs that never finish by themselves, staggered so that they do not end together.
 func (s *siege) hostileStream(n int) {
 	durations := func(label string, of ...time.Duration) time.Duration { return rapid.SampledFrom(of).Draw(s.T, label) }
@@ -120,7 +133,7 @@ func (s *siege) hostileStream(n int) {
 	deadline, owner := durations("deadline", 0, 0, longest), rapid.SampledFrom([]string{"crowd", "rival", "alone"}).Draw(s.T, "owner")
 	gap := durations("gap", 0, 50*time.Second) * time.Duration(spec.GPUs) / time.Duration(s.gpus())
 	for i := range 16 * s.gpus() / spec.GPUs {
-		at := time.Duration(n)*7*time.Second + time.Duration(i)*gap
+		at := time.Duration(3+7*n)*time.Second + time.Duration(i)*gap
 		spec.Tenant, spec.Estimate = fmt.Sprint(owner, "-", i%10), estimate
 		if estimate == ages { // each appears to end before the earlier ones, and so may backfill
 			spec.Estimate -= time.Duration(i) * time.Hour
