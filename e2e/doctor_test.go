@@ -22,15 +22,24 @@ func (c *testCluster) doctor(args ...string) (out string, err error) {
 	c.t.Helper()
 	c.eventually(patience, "doctor reports no silent node", func() string {
 		out, err = c.tryRun("gangd", append([]string{"doctor"}, args...)...)
+		out = withoutWarnings(out)
 		return missingUnless(!strings.Contains(out, "node is silent"), "it prints %s", out)
 	})
 	return out, err
+}
+
+// withoutWarnings cuts doctor's text or JSON after its findings.
+func withoutWarnings(out string) string {
+	out, _, _ = strings.Cut(out, "\nWarnings:")
+	out, _, _ = strings.Cut(out, `"warnings":`)
+	return out
 }
 
 // doctorFixes requires that gangd doctor -fix repairs n findings, and has no others but silent nodes.
 func (c *testCluster) doctorFixes(n int) {
 	c.t.Helper()
 	out, err := c.tryRun("gangd", "doctor", "-fix", "-json")
+	out = withoutWarnings(out)
 	silent := strings.Count(out, "node is silent")
 	if strings.Count(out, `"mended":`) != n || strings.Count(out, `"problem":`) != n+silent || (err == nil) != (silent == 0) {
 		c.t.Errorf("doctor -fix should repair %d findings, but says, with %v:\n%s", n, err, out)

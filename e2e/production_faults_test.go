@@ -45,6 +45,7 @@ func (c *testCluster) awaitFindings(present bool, phrases ...string) {
 	c.t.Helper()
 	c.eventually(2*patience, fmt.Sprintf("doctor reports %q: %t", phrases, present), func() string {
 		out, _ := c.tryRun("gangd", "doctor", "-json")
+		out = withoutWarnings(out)
 		if !strings.Contains(out, `"findings"`) || slices.ContainsFunc(phrases, func(p string) bool { return strings.Contains(out, p) != present }) {
 			time.Sleep(commandPoll)
 			return "it prints " + out

@@ -13,7 +13,7 @@ import (
 // Each part creates its own tenants, and sets policy through a reload.
 func TestTenants(t *testing.T) {
 	waitSlots.run(t)
-	c := start(t, options{base: 13400, clients: scaled(2, 4), vars: map[string]string{
+	c := start(t, options{base: 13800, clients: scaled(2, 4), vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "lane_idle": "1m",
 	}})
 	c.tell(t,

@@ -45,7 +45,11 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 	case body.Resume && g.Spec.Checkpoint == nil:
 		return gang.Spec{}, gang.RefuseField("resume", "%s has no checkpoint block", g.ID)
 	}
-	spec := updateOf(body.UpdateRequest).Apply(*g.Spec)
+	spec := *g.Spec
+	if spec.DefaultMaxRun { // today's default applies
+		spec.MaxRun, spec.DefaultMaxRun = 0, false
+	}
+	spec = updateOf(body.UpdateRequest).Apply(spec)
 	spec.Version, spec.Pins, spec.Submission = 0, nil, nil
 	if g.Array != nil {
 		spec.Array = strconv.Itoa(g.Array.Index) // the element alone, with its index
@@ -54,9 +58,11 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 		spec.Overrides = new(*spec.Overrides)
 		spec.Overrides.Files, spec.Overrides.SecretEnv = maps.Clone(spec.Overrides.Files), body.SecretEnv
 	}
-	if body.Resume {
+	if spec.Checkpoint != nil {
 		spec.Checkpoint = new(*spec.Checkpoint)
-		spec.Checkpoint.ResumeFrom = g.ID
+		if spec.Checkpoint.ResumeFrom = ""; body.Resume {
+			spec.Checkpoint.ResumeFrom = g.ID
+		}
 	}
 	return spec, nil
 }

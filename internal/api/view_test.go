@@ -15,12 +15,13 @@ import (
 // omitted lists the stored fields that the API deliberately does not serve, as
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
-	"gang.Saved.FileLists":   "storage format",
-	"gang.Saved.Trees":       "storage format",
-	"gang.Saved.Unrequested": "only shortens the next stop",
-	"gang.Spec.RunAs":        "only nodes need it",
-	"gang.Spec.Training":     "only selects nodes during an upgrade",
-	"gang.Spec.Warmup":       "shown in the name of the gang",
+	"gang.Saved.FileLists":    "storage format",
+	"gang.Saved.Trees":        "storage format",
+	"gang.Saved.Unrequested":  "only shortens the next stop",
+	"gang.Spec.DefaultMaxRun": "only an update needs it",
+	"gang.Spec.RunAs":         "only nodes need it",
+	"gang.Spec.Training":      "only selects nodes during an upgrade",
+	"gang.Spec.Warmup":        "shown in the name of the gang",
 
 	"gang.Spec.Submission":     "only detects retries",
 	"gang.Record.FailedAtStep": "only resets failures",
@@ -36,17 +37,18 @@ var omitted = map[string]string{
 
 // serverSet lists the specification fields that a submission cannot set.
 var serverSet = map[string]string{
-	"gang.Spec.Submitter":    "from the token",
-	"gang.Spec.Version":      "set on acceptance",
-	"gang.Spec.ReadyTimeout": "read from the template",
-	"gang.Spec.MemberNeed":   "read from the template",
-	"gang.Spec.RunAs":        "assigned by the leader",
-	"gang.Spec.Training":     "read from the template",
-	"gang.Spec.Warmup":       "set by gangd only",
-	"gang.Spec.Submission":   "derived from a header",
-	"gang.Spec.Pins":         "resolved on acceptance",
-	"gang.Spec.Inputs":       "set by the video service",
-	"gang.Spec.Video":        "set by the video service",
+	"gang.Spec.Submitter":     "from the token",
+	"gang.Spec.Version":       "set on acceptance",
+	"gang.Spec.ReadyTimeout":  "read from the template",
+	"gang.Spec.MemberNeed":    "read from the template",
+	"gang.Spec.DefaultMaxRun": "set by policy",
+	"gang.Spec.RunAs":         "assigned by the leader",
+	"gang.Spec.Training":      "read from the template",
+	"gang.Spec.Warmup":        "set by gangd only",
+	"gang.Spec.Submission":    "derived from a header",
+	"gang.Spec.Pins":          "resolved on acceptance",
+	"gang.Spec.Inputs":        "set by the video service",
+	"gang.Spec.Video":         "set by the video service",
 
 	"gang.Spec.DeadlineMillis": "set by the video service",
 }

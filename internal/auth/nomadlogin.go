@@ -71,5 +71,8 @@ func (m Mapping) matches(who NomadIdentity) bool {
 	if m.Management || who.Management {
 		return m.Management == who.Management
 	}
-	return slices.Contains(who.Policies, m.NomadPolicy) || slices.Contains(who.Roles, m.NomadRole)
+	if m.NomadPolicy != "" {
+		return slices.Contains(who.Policies, m.NomadPolicy)
+	}
+	return slices.Contains(who.Roles, m.NomadRole)
 }

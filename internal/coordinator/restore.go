@@ -51,7 +51,7 @@ func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 			c.fault("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
 		}
 	}
-	g.spec.GPUsPerNode = rec.PerNode
+	g.spec.GPUsPerNode, g.spec.Tier = rec.PerNode, cmp.Or(rec.Tier, g.spec.Tier) // an update can span two transactions
 	g.firstStepCounted = rec.Times.Started != 0 || slices.ContainsFunc(rec.Attempts, func(a gang.Attempt) bool { return a.Started != 0 })
 	if g.rec.State == gang.Running {
 		// From now on the clock may be set, and that is no time that it ran.

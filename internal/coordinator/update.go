@@ -30,9 +30,15 @@ func (c *Core) update(in UpdateRequest) error {
 			return gang.NameRefused(g.spec.Name, err)
 		}
 	}
+	if err := c.rates.check(c.cfg.Policy, specs, c.now); err != nil {
+		return err
+	}
+	c.rates.count(c.cfg.Policy, specs, c.now)
 	for i, g := range gangs {
-		c.leaveRoom(usual)
-		c.respecify(g, &specs[i])
+		if s := &specs[i]; s.Tier != g.spec.Tier || s.MaxRun != g.spec.MaxRun || s.Estimate != g.spec.Estimate {
+			c.leaveRoom(usual)
+			c.respecify(g, s)
+		}
 	}
 	return nil
 }

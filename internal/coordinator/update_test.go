@@ -38,6 +38,21 @@ func TestUpdate_TierOfQueuedGangs(t *testing.T) {
 	}
 }
 
+func TestUpdate_TakesTheNewTiersDefaultAndCountsAsASubmission(t *testing.T) {
+	w := policyWorld(t, policy.Rules{
+		Tiers:    map[string]policy.Tier{"production": {MaxRun: time.Hour}, "background": {MaxRun: 9 * time.Hour}},
+		Defaults: policy.Tenant{SubmissionsPerMinute: 3},
+	})
+	w.running(2, simSpec(24, 8))
+	id := w.submit(tiered("background", 24, 8))
+	if w.must(w.update(id, gang.Update{Tier: "production"})); w.core.View().Gang(id).Spec.MaxRun != time.Hour {
+		t.Errorf("max_run is %s", w.core.View().Gang(id).Spec.MaxRun)
+	}
+	if err := w.update(id, gang.Update{Tier: "background"}); !errors.As(err, new(*gang.RateLimitError)) {
+		t.Errorf("the fourth request: %v", err)
+	}
+}
+
 func TestUpdate_MaxRunOfARunningGang(t *testing.T) {
 	w := policyWorld(t, policy.Rules{})
 	spec := simSpec(8, 8)

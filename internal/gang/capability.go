@@ -65,7 +65,7 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	if s.CheckpointOptions() != (CheckpointOptions{}) {
 		required = append(required, CapabilityCheckpointTrees)
 	}
-	if s.RunAs != "" {
+	if s.RunAs != "" || len(s.SecretNames()) > 0 { // earlier keepers put the environment into a launcher's arguments
 		required = append(required, CapabilityRunAs)
 	}
 	return required

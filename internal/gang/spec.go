@@ -115,6 +115,8 @@ type Spec struct {
 	// MaxRun ends a gang as failed when its run time over all attempts reaches
 	// it; 0 means no such end.
 	MaxRun time.Duration `json:"max_run_ns,omitempty"`
+	// DefaultMaxRun is set if MaxRun came from the tier.
+	DefaultMaxRun bool `json:"default_max_run,omitempty"`
 	// LostAfter overrides the tier's lost_after unless it is 0.
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
 	// Timeouts configure hang detection.

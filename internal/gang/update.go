@@ -15,8 +15,11 @@ type Update struct {
 	MaxRun, Estimate *time.Duration
 }
 
-// Apply returns a changed copy of a specification.
+// Apply returns a changed copy of a specification. A default max_run stays behind with its tier.
 func (u Update) Apply(s Spec) Spec {
+	if s.DefaultMaxRun && (u.MaxRun != nil || u.Tier != "" && u.Tier != s.Tier) {
+		s.MaxRun, s.DefaultMaxRun = 0, false
+	}
 	s.Tier = cmp.Or(u.Tier, s.Tier)
 	s.MaxRun, s.Estimate = *cmp.Or(u.MaxRun, &s.MaxRun), *cmp.Or(u.Estimate, &s.Estimate)
 	return s

@@ -88,7 +88,9 @@ func (r Rules) Apply(s *gang.Spec, nonPreemptible int) error {
 // ApplyTier is the part of Apply that depends on the tier and max_run, which an update can change.
 func (r Rules) ApplyTier(s *gang.Spec) error {
 	tier := r.Tiers[s.Tier]
-	s.MaxRun = cmp.Or(s.MaxRun, tier.DefaultMaxRun, tier.MaxRun)
+	if standard := cmp.Or(tier.DefaultMaxRun, tier.MaxRun); s.MaxRun == 0 && standard > 0 {
+		s.MaxRun, s.DefaultMaxRun = standard, true
+	}
 	return cmp.Or(r.Tenant(s.Tenant).Tiers.check(s.Tenant, "tier", s.Tier), tier.check(s))
 }
 

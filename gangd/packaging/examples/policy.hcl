@@ -6,8 +6,8 @@ tenant_defaults {
   # Interactive gangs preempt all others, so grant that tier to single tenants.
   tiers = ["production", "background"]
 
-  # Leave out the templates of video models: their gangs would skip moderation and billing.
-  templates = ["ddim", "training"]
+  # Add your own templates, but not those of video models: their gangs would skip moderation and billing.
+  templates = ["custom", "training"]
 
   max_non_preemptible_gpus = 0
   submissions_per_minute   = 600
