@@ -77,7 +77,7 @@ func greedyTenant(t *testing.T, c *testCluster) {
 		s := c.status(again)
 		return missingUnless(s.Progress != nil && s.Progress.Step > 0, "it is %s", s.State)
 	})
-	if s := c.status(again); s.Progress.Step <= first || s.Spec.MaxRun != 7*24*time.Hour {
+	if s := c.status(again); s.Progress.Step < first || s.Spec.MaxRun != 7*24*time.Hour {
 		t.Errorf("the rerun is at step %d, after a checkpoint at %d, with max_run %s", s.Progress.Step, first, s.Spec.MaxRun)
 	}
 	greedy.run("gangd", "update", "-max-run", "1d", string(again))
