@@ -93,7 +93,7 @@ func (m *Machine) admitted(a *linkpb.Admitted) {
 		}
 		m.do(Prepare{m.openedFor})
 	}
-	if a.MaxRunMillis != nil && m.run != nil {
+	if m.run != nil && a != nil && a.MaxRunMillis != nil {
 		m.run.maxRun = time.Duration(a.GetMaxRunMillis()) * time.Millisecond
 	}
 	m.contact.autonomous, m.contact.confirmed = a.GetAutonomous(), true
