@@ -162,7 +162,8 @@ func TestNoServerDependencies(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range pkg.Imports {
-		if strings.Contains(path, ".") && path != "github.com/cenkalti/backoff/v5" {
+		// timespan only parses durations, and imports no other package of gangd.
+		if strings.Contains(path, ".") && path != "github.com/cenkalti/backoff/v5" && path != "github.com/gangd/gangd/internal/timespan" {
 			t.Errorf("the client imports %s", path)
 		}
 	}

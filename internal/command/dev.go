@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 
+	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/devcluster"
 )
 
@@ -32,6 +33,9 @@ func devCommand(t *terminal) *command {
 			for _, path := range o.Configs {
 				if _, err := os.Stat(path); err != nil {
 					return t.misuse("invalid -config: %v", err)
+				}
+				if config.DeclaresAuth(path) {
+					return t.misuse("%s has an auth block, but the nodes of gangd dev have no tokens; use TF_VAR_auth=true make dev", path)
 				}
 			}
 			if err := t.runDev(ctx, o); err != nil {

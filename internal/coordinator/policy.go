@@ -16,7 +16,7 @@ import (
 // before it in the same submission.
 func (c *Core) applyPolicy(spec *gang.Spec, earlier []gang.Spec) error {
 	if why := c.budgets.verdict(spec).why; why != "" {
-		return policy.OverBudget.Refuse("tenant", "%s", why)
+		return policy.OverBudget.Refuse("", "%s", why)
 	}
 	others := 0
 	if spec.Pinned && c.cfg.Policy.Tenant(spec.Tenant).MaxNonPreemptibleGPUs != nil {
