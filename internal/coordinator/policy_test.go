@@ -127,10 +127,10 @@ func TestBudget_RenewsWithItsPeriod(t *testing.T) {
 }
 
 func TestMaxRun_DeclaredCheckpointCostCannotExtendIt(t *testing.T) {
-	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: 5 * time.Second}}})
+	w := policyWorld(t, policy.Rules{Tiers: map[string]policy.Tier{"production": {MaxRun: 1000 * time.Hour}}})
 	w.onSave = func(*simKeeper, SaveRun) {}
 	spec := saver("production", 8, 8)
-	spec.Checkpoint.Cost = 1000 * time.Hour
+	spec.MaxRun, spec.Checkpoint.Cost = 5*time.Second, 1000*time.Hour
 	id, _ := w.running(2, spec)
 	g := w.core.gangs.get(id)
 	w.until(2, "max_run", func() bool { return g.grace.is(graceMaxRun) })

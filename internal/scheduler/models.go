@@ -78,7 +78,7 @@ func (t *modelTable) load(key string) time.Duration {
 
 // measure sets a shape's speed, and its startup time on cold GPUs.
 func (t *modelTable) measure(s *shape) {
-	s.load, s.speed = t.load(s.loadKey), t.configured[gang.ModelName(s.model)].Speed
+	s.load, s.speed = t.load(gang.LoadKeyOfLaneKey(s.lane)), t.configured[gang.ModelName(s.model)].Speed
 	if s.model != "" {
 		s.load += t.opening
 	}
@@ -99,10 +99,10 @@ func (t *modelTable) loadMatters(g Gang) bool {
 		load > t.opening && load.Seconds() >= tuning.negligibleLoad*estimateOf(g.Spec).Seconds()
 }
 
-// laneKey reduces a gang.Spec.LaneKey to its model under the policy without warm pools.
+// laneKey reduces a gang.Spec.LaneKey to its LoadKey under the policy without warm pools.
 func (t *modelTable) laneKey(key string) string {
 	if t.policy.NoWarmPools {
-		return gang.ModelOfLaneKey(key)
+		return gang.LoadKeyOfLaneKey(key)
 	}
 	return key
 }

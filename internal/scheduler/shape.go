@@ -19,10 +19,8 @@ type shape struct {
 	sizes []placement.Size
 	model string
 	lane  string // the key of the warm lanes that it can use
-	// load is the time of loadKey.
-	loadKey string
-	load    time.Duration
-	speed   map[string]float64
+	load  time.Duration
+	speed map[string]float64
 	// loadMatters is set if the price of an option includes loading and eviction.
 	loadMatters bool
 	warmup      bool
@@ -90,13 +88,13 @@ func newShapeTable(f feasibility, models *modelTable) *shapeTable {
 func (t *shapeTable) of(g Gang) (*shape, error) {
 	s, gpus := g.Spec, gpuCounts(g)
 	lane, loadMatters := t.models.laneKey(s.LaneKey()), t.models.loadMatters(g)
-	key := fmt.Sprintf("%v %d %d %q %d %v %v %q %q %q %q %t %t %t",
-		gpus, s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, s.LoadKey(), g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
+	key := fmt.Sprintf("%v %d %d %q %d %v %v %q %q %q %t %t %t",
+		gpus, s.GPUs, s.GPUsPerNode, s.GPU, s.GPUMemoryMiB, s.MemberNeed, s.Topology, lane, g.Avoid, g.Within, s.Checkpoint != nil, s.Warmup, loadMatters)
 	known := t.byKey[key]
 	if known != nil && !known.unresolved() {
 		return known, nil
 	}
-	sh := &shape{key: key, model: s.Model, loadKey: s.LoadKey(), lane: lane, loadMatters: loadMatters, warmup: s.Warmup}
+	sh := &shape{key: key, model: s.Model, lane: lane, loadMatters: loadMatters, warmup: s.Warmup}
 	t.models.measure(sh)
 	var refused error
 	for _, n := range gpus {

@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -72,7 +73,7 @@ func (w *world) checkVolume(k *keeper, run runner.Attempt) {
 	for _, n := range w.nodes {
 		for _, other := range n.keepers {
 			s := other.run
-			if s == nil || s.over || other.ending || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
+			if s == nil || s.over || !slices.ContainsFunc(s.ranks, (*rank).lives) || other.ending || other.released || s.run.Gang != run.Gang || s.run.Number >= run.Number || w.lane(other.lane).damaged {
 				continue
 			}
 			w.broken("%s starts %v while %s runs %v on the same volume", k, run, other, s.run)

@@ -133,6 +133,9 @@ func (u *users) answered(_ *term, a coordinator.Answer) {
 	}
 	id := a.Statuses[0].ID
 	if u.w.store.pairs[prefix+gang.RecordKey(id)] == nil {
+		if u.w.undone.gangs[id] {
+			return // Consul lost it between the commit and the answer
+		}
 		u.w.broken("gang %s was accepted, and has no record", id)
 	}
 	u.gangs[id] = x
