@@ -179,10 +179,13 @@ func domainOf(r *http.Request) string {
 // bearer is the secret in a request's header, and nowhere else: addresses end up in logs.
 func bearer(r *http.Request) string {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "Bearer") {
-		secret = r.Header.Get("X-Nomad-Token")
+	if strings.EqualFold(scheme, "Bearer") {
+		return strings.TrimSpace(secret)
 	}
-	return strings.TrimSpace(secret)
+	if secret = strings.TrimSpace(r.Header.Get("X-Nomad-Token")); auth.IsSecret(secret) {
+		return "" // that header is only for Nomad's tokens
+	}
+	return secret
 }
 
 func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *visit) {
