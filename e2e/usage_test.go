@@ -99,7 +99,7 @@ func (c *testCluster) tracesArchived(ids ...string) {
 	for _, id := range ids {
 		c.eventually(2*time.Minute, id+" is archived", func() string {
 			time.Sleep(commandPoll)
-			return c.run("gangd", "status", "-quiet", "-prefix", id)
+			return strings.TrimSpace(c.run("consul", "kv", "get", "-keys", "gangd/gangs/"+id))
 		})
 	}
 	trace, path := c.run("gangd", "usage", "-trace"), filepath.Join(c.dir, "trace.csv")
