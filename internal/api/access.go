@@ -182,7 +182,7 @@ func bearer(r *http.Request) string {
 	if strings.EqualFold(scheme, "Bearer") {
 		return strings.TrimSpace(secret)
 	}
-	if secret = strings.TrimSpace(r.Header.Get("X-Nomad-Token")); auth.IsSecret(secret) {
+	if secret = strings.TrimSpace(r.Header.Get("X-Nomad-Token")); !auth.IsNomadSecret(secret) {
 		return "" // that header is only for Nomad's tokens
 	}
 	return secret
