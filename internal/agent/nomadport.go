@@ -31,7 +31,7 @@ func (p *nomadPort) CheckTemplate(ctx context.Context, name string) (coordinator
 // OpenLane implements leader.Nomad.
 func (p *nomadPort) OpenLane(ctx context.Context, o coordinator.OpenLane) (uint64, error) {
 	opened, err := p.client.OpenLane(ctx, nomad.LaneOrder{
-		Lane: o.Lane, Template: o.Template, TemplateVersion: o.TemplateVersion, Node: o.Node, UUIDs: o.UUIDs,
+		Lane: o.Lane, Template: o.Template, TemplateVersion: o.TemplateVersion, Node: o.Node, UUIDs: o.UUIDs, Overrides: o.Overrides,
 	})
 	return opened.TemplateVersion, templateError(err)
 }

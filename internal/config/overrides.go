@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,6 +16,9 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 )
+
+// maxMemberMiB is 64 TiB, which is more memory than a node has.
+const maxMemberMiB = 64 << 20
 
 // uploadID matches the ID of an uploaded file.
 var uploadID = regexp.MustCompile(`^sha256:([0-9a-f]{64})$`)
@@ -33,6 +37,17 @@ func (o *overrideReader) attributes() []attribute {
 		{name: gang.OverrideEnv, set: stringMap(&o.Env, `{ NCCL_DEBUG = "INFO" }`)},
 		{name: gang.FieldSecretEnv, set: stringMap((*map[string]string)(&o.SecretEnv), `{ HF_TOKEN = var.token }`)},
 		{name: gang.OverrideFiles, set: o.setFiles},
+		{name: "work_dir", set: nameOf(&o.WorkDir)},
+		{name: gang.OverrideImage, set: nameOf(&o.Image)},
+		{name: "image_auth", set: structured(&o.ImageAuth, `{ username = "ci", password = var.password }`)},
+		{name: gang.OverrideCPU, set: numberBetween(&o.Resources.CPUMHz, 1, maxCount)},
+		{name: "cores", set: numberBetween(&o.Resources.Cores, 1, maxCount)},
+		{name: gang.OverrideMemory, set: sizeUpTo(&o.Resources.MemoryMiB, maxMemberMiB)},
+		{name: "memory_max", set: sizeUpTo(&o.MemoryMaxMiB, maxMemberMiB)},
+		{name: gang.OverrideProcesses, set: oneOf(&o.Processes, "gpu", "node")},
+		{name: gang.OverrideConstraints, set: structured(&o.Constraints, `[{ attribute = "$${meta.rack}", operator = "=", value = "r1" }]`)},
+		{name: gang.OverrideVolumes, set: structured(&o.Volumes, `[{ source = "datasets", destination = "/data", read_only = true }]`)},
+		{name: gang.OverridePorts, set: structured(&o.Ports, `{ tensorboard = 6006 }`)},
 	}
 }
 
@@ -42,6 +57,22 @@ func (o *overrideReader) result() *gang.Overrides {
 		return nil
 	}
 	return new(o.Overrides)
+}
+
+// structured reads a value by its JSON field names. Its error quotes nothing, because the value may be secret.
+func structured(into any, example string) func(cty.Value) error {
+	return func(v cty.Value) error {
+		var encoded bytes.Buffer
+		if err := writeJSON(&encoded, v, 0); err != nil {
+			return err
+		}
+		decoder := json.NewDecoder(&encoded)
+		decoder.DisallowUnknownFields()
+		if decoder.Decode(into) != nil {
+			return fmt.Errorf("must have the form %s", example)
+		}
+		return nil
+	}
 }
 
 // scalar converts a string, number or boolean to a string, as Nomad does for args and env.

@@ -22,6 +22,8 @@ type (
 		Node            string
 		UUIDs           []string
 		Job             string
+		// Overrides are those of the gang that the lane is opened for, or nil.
+		Overrides *gang.Overrides
 	}
 	PurgeLane struct {
 		Lane gang.LaneID

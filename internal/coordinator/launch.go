@@ -63,8 +63,8 @@ func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
 	return l
 }
 
-func (l *lane) open() OpenLane {
-	return OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion, Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job}
+func (l *lane) open(overrides *gang.Overrides) OpenLane {
+	return OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion, Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job, Overrides: overrides}
 }
 
 // admit answers a keeper that asks to be let in. One allocation is admitted a

@@ -22,7 +22,8 @@ type lanePacer struct {
 
 type queuedLane struct {
 	*lane
-	priority int
+	priority  int
+	overrides *gang.Overrides
 }
 
 type submittedLane struct {
@@ -31,8 +32,8 @@ type submittedLane struct {
 }
 
 // enqueue adds a lane whose GPUs are free in Nomad.
-func (p *lanePacer) enqueue(l *lane, tier string) {
-	next := queuedLane{lane: l}
+func (p *lanePacer) enqueue(l *lane, tier string, overrides *gang.Overrides) {
+	next := queuedLane{lane: l, overrides: overrides}
 	for _, t := range p.cfg.Rules.Tiers {
 		if t.Name == tier {
 			next.priority = t.Priority
@@ -50,22 +51,23 @@ func (p *lanePacer) submit() {
 		return evaluated || l.rec.State != gang.LaneOpening || p.now.After(l.deadline)
 	})
 	for len(p.queue) > 0 && (p.cfg.MaxOpening == 0 || len(p.inFlight) < p.cfg.MaxOpening) {
-		l := p.queue[0].lane
+		l := p.queue[0]
 		p.queue, l.paced = p.queue[1:], false
 		if l.rec.State == gang.LaneOpening {
-			p.inFlight = append(p.inFlight, submittedLane{l, p.now.Add(placementTimeout)})
-			p.act(l.open())
+			p.inFlight = append(p.inFlight, submittedLane{l.lane, p.now.Add(placementTimeout)})
+			p.act(l.open(l.overrides))
 		}
 	}
 }
 
 // requestOpen queues a lane at the priority of its gang.
 func (p *lanePool) requestOpen(l *lane) {
-	tier := ""
+	var tier string
+	var overrides *gang.Overrides
 	if g := p.gangs.ofRun(l.laneRun()); g != nil {
-		tier = g.rec.Tier
+		tier, overrides = g.rec.Tier, g.spec.Overrides
 	}
-	p.pacer.enqueue(l, tier)
+	p.pacer.enqueue(l, tier, overrides)
 }
 
 // paced reports whether the gang has a lane that Nomad has not been asked for yet. After a

@@ -42,6 +42,27 @@ type Overrides struct {
 	SecretEnv Secrets `json:"secret_env,omitempty"`
 	// Files are uploads, by relative path. A user gives the SHA-256; the API fills in the rest.
 	Files map[string]Artifact `json:"files,omitempty"`
+	// WorkDir is the ranks' working directory. The override "command" governs it.
+	WorkDir string `json:"work_dir,omitempty"`
+
+	// Image is an OCI reference. Command then replaces its ENTRYPOINT, and Args its CMD.
+	Image string `json:"image,omitempty"`
+	// ImageAuth serves only the submission, and is never stored.
+	ImageAuth *RegistryAuth `json:"-"`
+
+	// Resources replace the template's for each member, where they are not 0.
+	Resources Need `json:"resources,omitzero"`
+	// MemoryMaxMiB is the limit above the reserved memory, as Nomad's memory_max.
+	MemoryMaxMiB int `json:"memory_max_mib,omitempty"`
+	// Processes is "gpu" or "node", as in a template.
+	Processes string `json:"processes,omitempty"`
+	// Constraints apply in addition to the template's.
+	Constraints []Constraint `json:"constraints,omitempty"`
+	// Volumes are mounted in addition to the template's.
+	Volumes []Volume `json:"volumes,omitempty"`
+
+	// Ports maps labels to port numbers. For 0, a free port is chosen.
+	Ports map[string]int `json:"ports,omitempty"`
 }
 
 // Names lists the overrides that are set.
@@ -49,20 +70,20 @@ func (o *Overrides) Names() []string {
 	if o == nil {
 		return nil
 	}
-	var names []string
-	if o.Command != "" {
-		names = append(names, OverrideCommand)
+	set := map[string]bool{
+		OverrideCommand:     o.Command != "" || o.WorkDir != "",
+		OverrideArgs:        o.Args != nil,
+		OverrideEnv:         len(o.Env)+len(o.SecretEnv) > 0,
+		OverrideFiles:       len(o.Files) > 0,
+		OverrideImage:       o.Image != "" || o.ImageAuth != nil,
+		OverrideCPU:         o.Resources.CPUMHz != 0 || o.Resources.Cores != 0,
+		OverrideMemory:      o.Resources.MemoryMiB != 0 || o.MemoryMaxMiB != 0,
+		OverrideProcesses:   o.Processes != "",
+		OverrideConstraints: len(o.Constraints) > 0,
+		OverrideVolumes:     len(o.Volumes) > 0,
+		OverridePorts:       len(o.Ports) > 0,
 	}
-	if o.Args != nil {
-		names = append(names, OverrideArgs)
-	}
-	if len(o.Env)+len(o.SecretEnv) > 0 {
-		names = append(names, OverrideEnv)
-	}
-	if len(o.Files) > 0 {
-		names = append(names, OverrideFiles)
-	}
-	return names
+	return slices.DeleteFunc(slices.Clone(OverrideNames), func(name string) bool { return !set[name] })
 }
 
 // Validate returns a FieldError for each invalid override, joined.

@@ -43,6 +43,8 @@ type LaneOrder struct {
 	// Node is Nomad's node ID; UUIDs are the GPUs there.
 	Node  string
 	UUIDs []string
+	// Overrides are those of the gang that the lane is opened for, or nil.
+	Overrides *gang.Overrides
 }
 
 // job is the ID of the lane's pinned parent.
@@ -111,6 +113,7 @@ func pinned(job *api.Job, o LaneOrder) (*api.Job, error) {
 	if task.Resources == nil {
 		task.Resources = new(api.Resources)
 	}
+	applyOverrides(group, o.Overrides)
 	task.Resources.Devices = nil
 	for _, uuid := range o.UUIDs {
 		task.Resources.Devices = append(task.Resources.Devices, &api.RequestedDevice{Name: deviceGroup + uuid, Count: new(uint64(1))})

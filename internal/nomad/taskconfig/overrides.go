@@ -10,10 +10,9 @@ import (
 
 // overridePolicy returns what the block lets gangs override, or nil if it allows nothing.
 func (c Config) overridePolicy(check func(attribute, problem string)) *gang.OverridePolicy {
-	known := []string{gang.OverrideCommand, gang.OverrideArgs, gang.OverrideEnv, gang.OverrideFiles}
 	for _, name := range c.AllowOverrides {
-		if !slices.Contains(known, name) {
-			check("allow_overrides", fmt.Sprintf("%q must be one of %s", name, strings.Join(known, ", ")))
+		if !slices.Contains(gang.OverrideNames, name) {
+			check("allow_overrides", fmt.Sprintf("%q must be one of %s", name, strings.Join(gang.OverrideNames, ", ")))
 		}
 	}
 	for _, tenant := range c.OverrideTenants {

@@ -1,0 +1,20 @@
+package e2e
+
+import (
+	"flag"
+	"os"
+	"testing"
+)
+
+var jobspecsPort = flag.Int("jobspecs.port", 17400, "first of the 200 ports of TestJobspecs' cluster")
+
+// TestJobspecs submits work as Nomad users do, on the production profile, with ACLs and tokens.
+func TestJobspecs(t *testing.T) {
+	waitSlots.run(t)
+	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
+		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s",
+	}})
+	c.tell(t, jobspecParts...)
+}
+
+var jobspecParts = []part{}
