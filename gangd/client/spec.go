@@ -50,6 +50,15 @@ type Overrides struct {
 	Env         map[string]string   `json:"env,omitempty"`
 	SecretNames []string            `json:"secret_names,omitempty" jsonschema:"Names of the variables in secret_env; their values are never returned"`
 	Files       map[string]Artifact `json:"files,omitempty" jsonschema:"Uploaded files by relative path"`
+	WorkDir     string              `json:"work_dir,omitempty"`
+	Image       string              `json:"image,omitempty"`
+
+	Resources    MemberResources `json:"resources,omitzero" jsonschema:"Replace the template's for each member"`
+	MemoryMaxMiB int             `json:"memory_max_mib,omitempty"`
+	Processes    string          `json:"processes,omitempty"`
+	Constraints  []Constraint    `json:"constraints,omitempty"`
+	Volumes      []Volume        `json:"volumes,omitempty"`
+	Ports        map[string]int  `json:"ports,omitempty" jsonschema:"Port numbers by label; 0 selects a free port"`
 }
 
 // MemberResources is the CPU and memory that each member requires.

@@ -46,6 +46,19 @@ type GangRequest struct {
 	Env       map[string]string `json:"env,omitempty" jsonschema:"Merged into the template's environment, if the template allows it"`
 	SecretEnv map[string]string `json:"secret_env,omitempty" jsonschema:"Like env, but the values are never returned or archived, and are erased when the gang ends"`
 	Files     map[string]string `json:"files,omitempty" jsonschema:"Upload IDs by relative path, if the template allows it; up to 128"`
+	WorkDir   string            `json:"work_dir,omitempty" jsonschema:"Working directory of the ranks"`
+
+	Image     string        `json:"image,omitempty" jsonschema:"OCI image to run in; command then replaces its ENTRYPOINT, and args its CMD"`
+	ImageAuth *RegistryAuth `json:"image_auth,omitempty" jsonschema:"Credentials for the image's registry; never stored"`
+
+	CPU         int            `json:"cpu,omitempty" jsonschema:"MHz for each member"`
+	Cores       int            `json:"cores,omitempty" jsonschema:"Reserved cores for each member, instead of cpu"`
+	Memory      string         `json:"memory,omitempty" jsonschema:"Memory for each member, such as 64GiB"`
+	MemoryMax   string         `json:"memory_max,omitempty" jsonschema:"Memory limit above the reservation, as in Nomad"`
+	Processes   string         `json:"processes,omitempty" jsonschema:"gpu starts one rank per GPU, and node one per member"`
+	Constraints []Constraint   `json:"constraints,omitempty" jsonschema:"Apply in addition to the template's"`
+	Volumes     []Volume       `json:"volumes,omitempty" jsonschema:"Host volumes that the template permits"`
+	Ports       map[string]int `json:"ports,omitempty" jsonschema:"Port numbers by label; 0 selects a free port"`
 
 	StartTimeout  Duration `json:"start_timeout,omitempty" jsonschema:"Longest time without progress during the first steps. Default: 15m"`
 	StepTimeout   Duration `json:"step_timeout,omitempty" jsonschema:"Longest time between later steps. Default: 10m, or more if steps are slow"`

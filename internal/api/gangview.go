@@ -121,7 +121,12 @@ func specView(s gang.Spec) client.Spec {
 }
 
 func overridesView(o gang.Overrides) client.Overrides {
-	return client.Overrides{Command: o.Command, Args: o.Args, Env: o.Env, SecretNames: o.SecretEnv.Names(), Files: filesView(o.Files)}
+	return client.Overrides{
+		Command: o.Command, Args: o.Args, Env: o.Env, SecretNames: o.SecretEnv.Names(), Files: filesView(o.Files), WorkDir: o.WorkDir,
+		Image: o.Image, Resources: client.MemberResources(o.Resources), MemoryMaxMiB: o.MemoryMaxMiB, Processes: o.Processes, Ports: o.Ports,
+		Constraints: viewAll(o.Constraints, func(c gang.Constraint) client.Constraint { return client.Constraint(c) }),
+		Volumes:     viewAll(o.Volumes, func(v gang.Volume) client.Volume { return client.Volume(v) }),
+	}
 }
 
 func filesView(files map[string]gang.Artifact) map[string]client.Artifact {

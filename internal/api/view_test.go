@@ -168,6 +168,11 @@ func fullRequest() client.GangRequest {
 
 		Command: "python", Args: []string{"a.py"}, Env: map[string]string{"A": "b"}, SecretEnv: map[string]string{"B": "c"},
 		Files: map[string]string{"a.py": fmt.Sprintf("sha256:%064d", 0)},
+
+		WorkDir: "/app", Image: "registry.example/train:1", ImageAuth: &client.RegistryAuth{Username: "ci", Password: "secret"},
+		CPU: 500, Memory: "1GiB", MemoryMax: "2GiB", Processes: "node", Ports: map[string]int{"tensorboard": 6006},
+		Constraints: []client.Constraint{{Attribute: "${meta.rack}", Operator: "=", Value: "r1"}},
+		Volumes:     []client.Volume{{Source: "datasets", Destination: "/data", ReadOnly: true}},
 	}
 }
 
@@ -191,7 +196,7 @@ func checkAllSet(t *testing.T, v reflect.Value) {
 	}
 	for field, value := range v.Fields() {
 		switch name := v.Type().String() + "." + field.Name; {
-		case serverSet[name] != "":
+		case serverSet[name] != "", field.Name == "Cores": // an alternative to CPU
 		case value.IsZero():
 			t.Errorf("%s is not set: add it to client.GangRequest and fullRequest, or to serverSet", name)
 		default:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -54,10 +55,10 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	// What is for the runner alone is not recorded.
-	private := []string{"gang.Artifact.Bytes", "gang.Artifact.ContentType", "gang.Artifact.Key", "gang.Artifact.SHA256",
-		"gang.Overrides.Args", "gang.Overrides.Command", "gang.Overrides.Env", "gang.Overrides.Files", "gang.Overrides.SecretEnv", "gang.Spec.Inputs", "gang.Spec.Overrides", "gang.Spec.Params",
-		"gang.Spec.Submission", "gang.Submission.Digest", "gang.Submission.Key", "gang.Submission.Nonce"}
-	if missing := all.empty(); !slices.Equal(missing, private) {
+	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params|Submission))$`)
+	if missing, recorded := all.names(false), all.names(true); slices.ContainsFunc(recorded, private.MatchString) {
+		t.Errorf("private fields are among %v", recorded)
+	} else if missing = slices.DeleteFunc(missing, private.MatchString); len(missing) > 0 {
 		t.Errorf("no file has %v", missing)
 	}
 }
@@ -134,11 +135,12 @@ func (f fields) see(v reflect.Value) {
 	}
 }
 
-func (f fields) empty() []string {
+// names lists the fields that were seen with a value, or those that were not.
+func (f fields) names(seenWithValue bool) []string {
 	var out []string
 	for t, seen := range f {
 		for i, had := range seen {
-			if !had {
+			if had == seenWithValue {
 				out = append(out, t.String()+"."+t.Field(i).Name)
 			}
 		}
