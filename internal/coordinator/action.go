@@ -70,6 +70,8 @@ type (
 		Resume *gang.Saved
 		// Prefetch only downloads that checkpoint and the inputs of Pipeline. It is answered with KeeperPrefetched.
 		Prefetch bool
+		// SingleUse is true if the lane serves no other gang, and this one is not a video's.
+		SingleUse bool
 	}
 	// SaveRun has the ranks save the state after one step, which lies ahead of them
 	// all, and with Hold wait there. A later one replaces it.

@@ -401,6 +401,9 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	if a.RunAs != "" {
 		run.Tenant, run.RunAs = a.Tenant, string(a.RunAs)
 	}
+	if a.SingleUse {
+		run.Tenant, run.SingleUse = a.Tenant, true
+	}
 	if a.Overrides != nil {
 		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides.ForKeeper())
 	}

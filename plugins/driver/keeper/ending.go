@@ -47,10 +47,11 @@ func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Durat
 	}
 	r.mu.Unlock()
 	t.sooner(killAt)
+	if signal == 0 {
+		signal = syscall.SIGTERM
+	}
+	r.closeSpawns(signal)
 	if grace > 0 {
-		if signal == 0 {
-			signal = syscall.SIGTERM
-		}
 		r.tell(runner.Drain{}) // no run will follow
 		if err := r.signal(signal); err != nil {
 			r.log.Warn("failed to signal some ranks to stop", "error", err)

@@ -250,6 +250,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 			k.post(machine.Dispatched{Attempt: machine.AttemptOf(a.Run), MasterPort: port, Err: err})
 		}()
 	case machine.Store:
+		k.ranks.closeSpawns(syscall.SIGKILL)
 		go func() {
 			k.ranks.storing.Store(true)
 			defer k.ranks.storing.Store(false)
@@ -289,6 +290,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 			k.post(machine.Swept{Attempt: machine.AttemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
 		}()
 	case machine.Clear:
+		k.ranks.closeSpawns(syscall.SIGKILL)
 		go k.ranks.clear(a.Run)
 	case machine.End:
 		k.ranks.end(ctx, a.Signal, a.Grace)

@@ -64,6 +64,8 @@ type ranks struct {
 	cgroupView  atomic.Int32 // a gpuView
 	localities  atomic.Pointer[[]rankLocality]
 
+	spawns spawns
+
 	uploads, commits transfers
 	// committing keeps a commit from overlapping the pruning that follows the previous one.
 	committing sync.Mutex
@@ -332,6 +334,7 @@ func (r *ranks) dispatch(ctx context.Context, a machine.Dispatch) (masterPort ui
 			return 0, fmt.Errorf("send the run command to rank %d: %w", local, err)
 		}
 	}
+	r.openSpawns(run, func() map[string]string { return r.runEnv(run, 0, address, port) })
 	return masterPort, nil
 }
 
@@ -349,14 +352,18 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 	}
 	r.output.activity.last.Store(nil)
 	r.locate("/")
-	for local := range r.cfg.Ranks() {
+	rankEnv := func(local int) map[string]string {
 		env := r.runEnv(run, local, address, port)
 		maps.Copy(env, r.programEnv(run))
 		maps.Copy(env, r.exposeCheckpointDir(dirs, run, int(run.GetFirstRank())+local))
-		if _, err := r.start(local, machine.AttemptOf(run), env); err != nil {
+		return env
+	}
+	for local := range r.cfg.Ranks() {
+		if _, err := r.start(local, machine.AttemptOf(run), rankEnv(local)); err != nil {
 			return err
 		}
 	}
+	r.openSpawns(run, func() map[string]string { return rankEnv(0) })
 	return nil
 }
 

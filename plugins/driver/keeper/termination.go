@@ -8,6 +8,7 @@ import (
 
 // stop performs Sweep: SIGTERM, then SIGKILL for whatever is left after grace.
 func (r *ranks) stop(ctx context.Context, grace time.Duration) error {
+	r.closeSpawns(syscall.SIGTERM)
 	if grace > 0 {
 		if err := r.signal(syscall.SIGTERM); err != nil {
 			r.log.Warn("failed to send SIGTERM", "error", err)

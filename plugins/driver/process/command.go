@@ -25,6 +25,13 @@ type Command struct {
 	Binding     Binding
 }
 
+// Stdio holds the standard files of a process. A nil file stands for /dev/null.
+type Stdio struct {
+	In, Out, Err *os.File
+	// Terminal makes In the controlling terminal.
+	Terminal bool
+}
+
 // Credential is whose rights a program has.
 type Credential struct {
 	UID    int
@@ -66,11 +73,11 @@ func (c Command) reach(limit time.Duration) error {
 	}
 }
 
-func (c Command) attr(null, stdout, stderr *os.File) *syscall.ProcAttr {
+func (c Command) attr(stdio Stdio) *syscall.ProcAttr {
 	a := &syscall.ProcAttr{
-		Dir: c.Dir, Env: c.Env, Files: []uintptr{null.Fd(), stdout.Fd(), stderr.Fd()},
+		Dir: c.Dir, Env: c.Env, Files: []uintptr{stdio.In.Fd(), stdio.Out.Fd(), stdio.Err.Fd()},
 		// The signal is set after the change of user, which would clear it.
-		Sys: &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL},
+		Sys: &syscall.SysProcAttr{Setsid: true, Setctty: stdio.Terminal, Pdeathsig: syscall.SIGKILL},
 	}
 	if c.Credential != nil {
 		a.Sys.Credential = &syscall.Credential{Uid: uint32(c.Credential.UID), Gid: uint32(c.Credential.GID)}

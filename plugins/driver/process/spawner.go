@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -184,13 +185,19 @@ func (s *Spawner) Reach(c Command) (Reached, error) {
 // it has no others. It returns when the command runs, or with the reason why it
 // does not.
 func (r Reached) Start(stdout, stderr *os.File) (*Child, error) {
+	return r.StartWith(Stdio{Out: stdout, Err: stderr})
+}
+
+// StartWith is Start with a choice of standard input.
+func (r Reached) StartWith(stdio Stdio) (*Child, error) {
 	s, c := r.spawner, r.command
-	null, err := os.Open(os.DevNull)
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
 		return nil, fmt.Errorf("start %v: %w", c, err)
 	}
 	defer null.Close()
-	attr := c.attr(null, stdout, stderr)
+	stdio.In, stdio.Out, stdio.Err = cmp.Or(stdio.In, null), cmp.Or(stdio.Out, null), cmp.Or(stdio.Err, null)
+	attr := c.attr(stdio)
 	if s.group != nil {
 		attr.Sys.UseCgroupFD, attr.Sys.CgroupFD = true, int(s.group.Fd())
 	}

@@ -4730,7 +4730,9 @@ type Run struct {
 	// gang.CheckpointOptions as JSON, or empty. Requires the capability "checkpoint_trees".
 	CheckpointOptions []byte `protobuf:"bytes,100,opt,name=checkpoint_options,json=checkpointOptions,proto3" json:"checkpoint_options,omitempty"`
 	// The tenant's Unix user: an account name, or UID:GID. Requires the capability "run_as".
-	RunAs         string `protobuf:"bytes,110,opt,name=run_as,json=runAs,proto3" json:"run_as,omitempty"`
+	RunAs string `protobuf:"bytes,110,opt,name=run_as,json=runAs,proto3" json:"run_as,omitempty"`
+	// The lane serves no other gang, and this one is not a video's. Further processes require it.
+	SingleUse     bool `protobuf:"varint,210,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4910,6 +4912,13 @@ func (x *Run) GetRunAs() string {
 		return x.RunAs
 	}
 	return ""
+}
+
+func (x *Run) GetSingleUse() bool {
+	if x != nil {
+		return x.SingleUse
+	}
+	return false
 }
 
 type Pin struct {
@@ -5744,7 +5753,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xe6\x05\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x86\x06\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -5770,7 +5779,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x11lost_after_millis\x18P \x01(\x04R\x0flostAfterMillis\x12$\n" +
 	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x12-\n" +
 	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x12\x15\n" +
-	"\x06run_as\x18n \x01(\tR\x05runAs\x1aR\n" +
+	"\x06run_as\x18n \x01(\tR\x05runAs\x12\x1e\n" +
+	"\n" +
+	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
