@@ -42,8 +42,8 @@ func (o *overrideReader) attributes() []attribute {
 		{name: "image_auth", set: structured(&o.ImageAuth, `{ username = "ci", password = var.password }`)},
 		{name: gang.OverrideCPU, set: numberBetween(&o.Resources.CPUMHz, 1, maxCount)},
 		{name: "cores", set: numberBetween(&o.Resources.Cores, 1, maxCount)},
-		{name: gang.OverrideMemory, set: sizeUpTo(&o.Resources.MemoryMiB, maxMemberMiB)},
-		{name: "memory_max", set: sizeUpTo(&o.MemoryMaxMiB, maxMemberMiB)},
+		{name: gang.OverrideMemory, set: memberMemory(&o.Resources.MemoryMiB)},
+		{name: "memory_max", set: memberMemory(&o.MemoryMaxMiB)},
 		{name: gang.OverrideProcesses, set: oneOf(&o.Processes, "gpu", "node")},
 		{name: gang.OverrideConstraints, set: structured(&o.Constraints, `[{ attribute = "$${meta.rack}", operator = "=", value = "r1" }]`)},
 		{name: gang.OverrideVolumes, set: structured(&o.Volumes, `[{ source = "datasets", destination = "/data", read_only = true }]`)},
@@ -57,6 +57,15 @@ func (o *overrideReader) result() *gang.Overrides {
 		return nil
 	}
 	return new(o.Overrides)
+}
+
+// memberMemory never reads 0, which would mean that the attribute is not set.
+func memberMemory(intoMiB *int) func(cty.Value) error {
+	return func(v cty.Value) error {
+		err := sizeUpTo(intoMiB, maxMemberMiB)(v)
+		*intoMiB = max(*intoMiB, 1)
+		return err
+	}
 }
 
 // structured reads a value by its JSON field names. Its error quotes nothing, because the value may be secret.

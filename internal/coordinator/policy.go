@@ -30,6 +30,17 @@ func (c *Core) applyPolicy(spec *gang.Spec, earlier []gang.Spec) error {
 	return c.cfg.Policy.Apply(spec, others)
 }
 
+// checkResources applies the tenant's limits per GPU. Cores count as those of the fastest node.
+func (c *Core) checkResources(spec *gang.Spec) error {
+	coreMHz := 0
+	if spec.Overrides != nil && spec.Overrides.Resources.Cores > 0 {
+		for _, n := range c.engine.Cluster().Nodes() {
+			coreMHz = max(coreMHz, n.CoreMHz)
+		}
+	}
+	return c.cfg.Policy.CheckResources(spec, coreMHz)
+}
+
 // nonPreemptibleGPUs is the most that a tenant's unfinished non-preemptible gangs can hold at once.
 func (t *gangTable) nonPreemptibleGPUs(tenant string) (gpus int) {
 	elements := make(map[gang.ID]int) // seen so far, by array

@@ -93,7 +93,7 @@ func (c *Core) checkEntry(g *entry, spec gang.Spec, earlier []gang.Spec) error {
 		return gang.NameRefused(spec.Name, err)
 	}
 	g.rec.PerNode, g.spec.GPUsPerNode = perNode, perNode
-	return nil
+	return gang.NameRefused(spec.Name, c.checkResources(g.spec))
 }
 
 // add stores accepted gangs, and gives the engine those that are not blocked.

@@ -41,7 +41,7 @@ type Template struct {
 // Fill gives a specification what its template says.
 func (t Template) Fill(s *gang.Spec) {
 	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
-	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, t.Need, t.Training
+	s.ReadyTimeout, s.MemberNeed, s.Training = t.ReadyTimeout, s.Overrides.Need(t.Need), t.Training
 	s.RunAs = "" // only the core sets it
 }
 
@@ -49,6 +49,9 @@ func (t Template) Fill(s *gang.Spec) {
 func (t Template) Admit(s *gang.Spec) error {
 	if t.RunnerProtocol && s.CheckpointOptions() != (gang.CheckpointOptions{}) {
 		return gang.RefuseField("checkpoint", `signal, stop_signal, settle, layout and keep require a template with protocol = "none"; remove them`)
+	}
+	if o := s.Overrides; o != nil && o.MemoryMaxMiB > 0 && o.MemoryMaxMiB < s.MemberNeed.MemoryMiB {
+		return gang.RefuseField("memory_max", "%dMiB is less than the template's memory of %dMiB; raise it, or set memory too", o.MemoryMaxMiB, s.MemberNeed.MemoryMiB)
 	}
 	if err := t.Overrides.Admit(s); err != nil || !t.RunAsTenant {
 		return err

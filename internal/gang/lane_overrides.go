@@ -1,5 +1,10 @@
 package gang
 
+import (
+	"cmp"
+	"slices"
+)
+
 // Overrides that change the lane's Nomad job or its container, rather than the command.
 const (
 	OverrideImage       = "image"
@@ -29,4 +34,37 @@ type Volume struct {
 	Source      string `json:"source"`
 	Destination string `json:"destination"`
 	ReadOnly    bool   `json:"read_only,omitempty"`
+}
+
+// minMemberMiB is the least memory that Nomad accepts for a task.
+const minMemberMiB = 10
+
+// Need returns a member's resources: the template's, as far as the gang does not replace them.
+func (o *Overrides) Need(template Need) Need {
+	if o == nil {
+		return template
+	}
+	if o.Resources.CPUMHz > 0 || o.Resources.Cores > 0 {
+		template.CPUMHz, template.Cores = o.Resources.CPUMHz, o.Resources.Cores
+	}
+	template.MemoryMiB = cmp.Or(o.Resources.MemoryMiB, template.MemoryMiB)
+	return template
+}
+
+func (o *Overrides) validateLane(f *faults) {
+	switch r := o.Resources; {
+	case r.CPUMHz < 0 || r.Cores < 0:
+		f.bad(OverrideCPU, "must not be negative")
+	case r.CPUMHz > 0 && r.Cores > 0:
+		f.bad("cores", "cannot be combined with cpu: remove one of them")
+	}
+	if mib := o.Resources.MemoryMiB; mib != 0 && mib < minMemberMiB {
+		f.bad(OverrideMemory, "must be at least %dMiB", minMemberMiB)
+	}
+	if least := max(minMemberMiB, o.Resources.MemoryMiB); o.MemoryMaxMiB != 0 && o.MemoryMaxMiB < least {
+		f.bad("memory_max", "must be at least %dMiB, because it includes memory", least)
+	}
+	if !slices.Contains([]string{"", "gpu", "node"}, o.Processes) {
+		f.bad(OverrideProcesses, `must be "gpu" or "node"`)
+	}
 }

@@ -101,6 +101,7 @@ func (o *Overrides) Validate() error {
 	f.variableNames(OverrideEnv, slices.Sorted(maps.Keys(o.Env)))
 	o.validateSecrets(&f)
 	o.validateFiles(&f)
+	o.validateLane(&f)
 	return errors.Join(f...)
 }
 
@@ -191,7 +192,7 @@ func (p *OverridePolicy) Admit(s *Spec) error {
 		return err
 	}
 	if s.Reuse == ReuseAny {
-		return forbiddenOverride("reuse", "a gang that sets command, args, env or files cannot share its lanes; remove reuse")
+		return forbiddenOverride("reuse", "a gang that overrides its template cannot share its lanes; remove reuse")
 	}
 	s.Reuse = ReuseNever
 	return nil

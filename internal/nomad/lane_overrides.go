@@ -19,4 +19,21 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	if o.Processes != "" {
 		task.Config["processes"] = o.Processes
 	}
+	overrideResources(task.Resources, o)
+}
+
+func overrideResources(r *api.Resources, o *gang.Overrides) {
+	n := o.Need(need(r))
+	if o.Resources.CPUMHz > 0 || o.Resources.Cores > 0 {
+		r.CPU, r.Cores = new(n.CPUMHz), new(n.Cores)
+	}
+	if o.Resources.CPUMHz > 0 {
+		r.NUMA = nil // it requires cores
+	}
+	if o.Resources.MemoryMiB > 0 {
+		r.MemoryMB, r.MemoryMaxMB = new(n.MemoryMiB), nil
+	}
+	if o.MemoryMaxMiB > 0 {
+		r.MemoryMaxMB = new(max(o.MemoryMaxMiB, n.MemoryMiB)) // the template's memory may have grown
+	}
 }

@@ -44,6 +44,9 @@ func requirements(job *api.Job, group *api.TaskGroup) feasibility.Requirements {
 		if task.Driver == Driver && (task.Config["numa"] != nil || task.Config["visible_devices"] != nil) {
 			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.BindingAttribute+"}", "is_set", ""))
 		}
+		if task.Driver == Driver && taskconfig.AllowsLaneOverrides(task.Config) {
+			constraints = append(constraints, api.NewConstraint("${attr."+taskconfig.LaneOverridesAttribute+"}", "is_set", ""))
+		}
 	}
 	for _, c := range constraints {
 		if c != nil {

@@ -47,6 +47,8 @@ type Tenant struct {
 	SubmissionsPerMinute  int
 	Budget                Budget
 	IdleTimeout           time.Duration
+	// MaxCPUPerGPU, in MHz, and MaxMemoryPerGPU, in MiB, bound what its gangs override.
+	MaxCPUPerGPU, MaxMemoryPerGPU int
 	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
 	User gang.UnixUser
 }

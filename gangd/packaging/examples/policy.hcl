@@ -11,6 +11,10 @@ tenant_defaults {
 
   max_non_preemptible_gpus = 0
   submissions_per_minute   = 600
+
+  # What a gang may request with cpu, cores, memory and memory_max. Use a node's total divided by its GPUs.
+  max_cpu_per_gpu    = 30000 # MHz
+  max_memory_per_gpu = "120GiB"
 }
 
 # The tenant of "gangd check".

@@ -10,6 +10,8 @@ const (
 	RunAsAttribute = "driver.gang.run_as"
 	// BindingAttribute is set on nodes whose driver knows numa and visible_devices.
 	BindingAttribute = "driver.gang.binding"
+	// LaneOverridesAttribute is set on nodes whose driver knows the overrides that change a lane's job.
+	LaneOverridesAttribute = "driver.gang.lane_overrides"
 	// SharedAttribute marks a device group that both lanes and ordinary jobs use. Such a
 	// group describes each GPU in attributes named UUID.ATTRIBUTE.
 	SharedAttribute = "gangd_shared"

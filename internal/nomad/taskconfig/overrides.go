@@ -15,6 +15,9 @@ func (c Config) overridePolicy(check func(attribute, problem string)) *gang.Over
 			check("allow_overrides", fmt.Sprintf("%q must be one of %s", name, strings.Join(gang.OverrideNames, ", ")))
 		}
 	}
+	if slices.Contains(c.AllowOverrides, gang.OverrideProcesses) && c.Protocol != ProtocolNone {
+		check("allow_overrides", `"processes" requires protocol = "none", because a runner is written for one of the two modes`)
+	}
 	for _, tenant := range c.OverrideTenants {
 		if !gang.IsLabel(tenant) {
 			check("override_tenants", fmt.Sprintf("%q is not a valid tenant name", tenant))
@@ -24,4 +27,12 @@ func (c Config) overridePolicy(check func(attribute, problem string)) *gang.Over
 		return nil
 	}
 	return &gang.OverridePolicy{Allow: c.AllowOverrides, Tenants: c.OverrideTenants}
+}
+
+// AllowsLaneOverrides reports whether a valid block lists overrides that drivers without
+// LaneOverridesAttribute reject.
+func AllowsLaneOverrides(block map[string]any) bool {
+	known := []any{gang.OverrideCommand, gang.OverrideArgs, gang.OverrideEnv, gang.OverrideFiles}
+	allowed, _ := block["allow_overrides"].([]any)
+	return slices.ContainsFunc(allowed, func(name any) bool { return !slices.Contains(known, name) })
 }

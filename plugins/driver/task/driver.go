@@ -88,6 +88,8 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			taskconfig.RunAsAttribute:   plugin.BoolAttribute(true),
 			taskconfig.BindingAttribute: plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
+
+			taskconfig.LaneOverridesAttribute: plugin.BoolAttribute(true),
 		},
 	})
 	<-ctx.Done()
