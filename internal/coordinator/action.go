@@ -72,6 +72,8 @@ type (
 		Prefetch bool
 		// SingleUse is true if the lane serves no other gang, and this one is not a video's.
 		SingleUse bool
+		// Video is true if the gang generates a video.
+		Video bool
 	}
 	// SaveRun has the ranks save the state after one step, which lies ahead of them
 	// all, and with Hold wait there. A later one replaces it.

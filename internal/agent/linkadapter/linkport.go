@@ -398,14 +398,9 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	if a.Checkpoint != (gang.CheckpointOptions{}) {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}
-	if a.RunAs != "" {
-		run.Tenant, run.RunAs = a.Tenant, string(a.RunAs)
-	}
-	if a.SingleUse {
-		run.Tenant, run.SingleUse = a.Tenant, true
-	}
+	run.Tenant, run.RunAs, run.SingleUse, run.Video = a.Tenant, string(a.RunAs), a.SingleUse, a.Video
 	if a.Overrides != nil {
-		run.Tenant, run.Overrides = a.Tenant, gang.Encode(a.Overrides.ForKeeper())
+		run.Overrides = gang.Encode(a.Overrides.ForKeeper())
 	}
 	return run
 }

@@ -118,13 +118,11 @@ func (r *ranks) spawnCommand(request spawnRequest) (process.Command, error) {
 // checkSpawn returns an error that wraps errSpawnForbidden unless the run's tenant may execute
 // anything in this lane.
 func (r *ranks) checkSpawn(run *linkpb.Run) error {
-	if !run.GetSingleUse() {
-		return fmt.Errorf(`%w: it may be reused, or its gang is a video's`, errSpawnForbidden)
+	lane := gang.ExecLane{
+		Tenant: run.GetTenant(), Video: run.GetVideo(), SingleUse: run.GetSingleUse(),
+		Policy: r.cfg.Overrides, Privileged: privileged(r.user),
 	}
-	if privileged(r.user) {
-		return fmt.Errorf("%w: the template's user is root or in the root group", errSpawnForbidden)
-	}
-	if err := r.cfg.Overrides.Check(run.GetTenant(), &gang.Overrides{Command: "any"}); err != nil {
+	if err := lane.Check(); err != nil {
 		return fmt.Errorf("%w: %w", errSpawnForbidden, err)
 	}
 	return nil

@@ -1,6 +1,6 @@
 // The link: streams between the processes on a node and gangd.
 //
-// Every stream begins with a hello of the node's side, and is answered first
+// Every stream but Exec begins with a hello of the node's side, and is answered first
 // with a Leader message. An agent that does not lead answers so too, and names
 // the leader where it knows one; it may renew leases, and orders nothing.
 
@@ -4304,6 +4304,7 @@ type KeeperOrder struct {
 	//	*KeeperOrder_Commit
 	//	*KeeperOrder_Yield
 	//	*KeeperOrder_Prefetch
+	//	*KeeperOrder_OpenExec
 	Order         isKeeperOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4452,6 +4453,15 @@ func (x *KeeperOrder) GetPrefetch() *Run {
 	return nil
 }
 
+func (x *KeeperOrder) GetOpenExec() *OpenExec {
+	if x != nil {
+		if x, ok := x.Order.(*KeeperOrder_OpenExec); ok {
+			return x.OpenExec
+		}
+	}
+	return nil
+}
+
 type isKeeperOrder_Order interface {
 	isKeeperOrder_Order()
 }
@@ -4502,6 +4512,11 @@ type KeeperOrder_Prefetch struct {
 	Prefetch *Run `protobuf:"bytes,40,opt,name=prefetch,proto3,oneof"`
 }
 
+type KeeperOrder_OpenExec struct {
+	// Needs the capability "exec".
+	OpenExec *OpenExec `protobuf:"bytes,220,opt,name=open_exec,json=openExec,proto3,oneof"`
+}
+
 func (*KeeperOrder_Leader) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Admitted) isKeeperOrder_Order() {}
@@ -4523,6 +4538,8 @@ func (*KeeperOrder_Commit) isKeeperOrder_Order() {}
 func (*KeeperOrder_Yield) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Prefetch) isKeeperOrder_Order() {}
+
+func (*KeeperOrder_OpenExec) isKeeperOrder_Order() {}
 
 // Admitted lets the keeper start its runner, or go on with it.
 type Admitted struct {
@@ -4732,7 +4749,9 @@ type Run struct {
 	// The tenant's Unix user: an account name, or UID:GID. Requires the capability "run_as".
 	RunAs string `protobuf:"bytes,110,opt,name=run_as,json=runAs,proto3" json:"run_as,omitempty"`
 	// The lane serves no other gang, and this one is not a video's. Further processes require it.
-	SingleUse     bool `protobuf:"varint,210,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
+	SingleUse bool `protobuf:"varint,210,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
+	// The gang generates a video.
+	Video         bool `protobuf:"varint,220,opt,name=video,proto3" json:"video,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4917,6 +4936,13 @@ func (x *Run) GetRunAs() string {
 func (x *Run) GetSingleUse() bool {
 	if x != nil {
 		return x.SingleUse
+	}
+	return false
+}
+
+func (x *Run) GetVideo() bool {
+	if x != nil {
+		return x.Video
 	}
 	return false
 }
@@ -5324,6 +5350,260 @@ func (x *Yield) GetReason() string {
 	return ""
 }
 
+// OpenExec has the keeper open an Exec stream to the agent that sent it.
+type OpenExec struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A secret that is valid once.
+	Session       string `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Gang          string `protobuf:"bytes,2,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt       uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenExec) Reset() {
+	*x = OpenExec{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenExec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenExec) ProtoMessage() {}
+
+func (x *OpenExec) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
+func (*OpenExec) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *OpenExec) GetSession() string {
+	if x != nil {
+		return x.Session
+	}
+	return ""
+}
+
+func (x *OpenExec) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *OpenExec) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+// ExecOutput is what a keeper sends in a session. The first message sets session, and the last exit_code or error.
+// An empty one is a heartbeat, which detects a disconnect while unread input blocks the other direction.
+type ExecOutput struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session string                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	// In the first message: why the gang may not exec, or that the lane does not run the attempt.
+	Refusal    string `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	NotRunning bool   `protobuf:"varint,3,opt,name=not_running,json=notRunning,proto3" json:"not_running,omitempty"`
+	Stdout     []byte `protobuf:"bytes,4,opt,name=stdout,proto3" json:"stdout,omitempty"`
+	Stderr     []byte `protobuf:"bytes,5,opt,name=stderr,proto3" json:"stderr,omitempty"`
+	// As a shell reports it.
+	ExitCode *int32 `protobuf:"varint,6,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
+	// Why the command did not start, or was killed.
+	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExecOutput) Reset() {
+	*x = ExecOutput{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExecOutput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExecOutput) ProtoMessage() {}
+
+func (x *ExecOutput) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
+func (*ExecOutput) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *ExecOutput) GetSession() string {
+	if x != nil {
+		return x.Session
+	}
+	return ""
+}
+
+func (x *ExecOutput) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *ExecOutput) GetNotRunning() bool {
+	if x != nil {
+		return x.NotRunning
+	}
+	return false
+}
+
+func (x *ExecOutput) GetStdout() []byte {
+	if x != nil {
+		return x.Stdout
+	}
+	return nil
+}
+
+func (x *ExecOutput) GetStderr() []byte {
+	if x != nil {
+		return x.Stderr
+	}
+	return nil
+}
+
+func (x *ExecOutput) GetExitCode() int32 {
+	if x != nil && x.ExitCode != nil {
+		return *x.ExitCode
+	}
+	return 0
+}
+
+func (x *ExecOutput) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+// ExecInput is what an agent sends in a session. The first message starts the command.
+type ExecInput struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Command [][]byte               `protobuf:"bytes,1,rep,name=command,proto3" json:"command,omitempty"`
+	// Whether to allocate a terminal, and its TERM.
+	Tty  bool   `protobuf:"varint,2,opt,name=tty,proto3" json:"tty,omitempty"`
+	Term string `protobuf:"bytes,3,opt,name=term,proto3" json:"term,omitempty"`
+	// The terminal's size, unless 0.
+	Rows          uint32 `protobuf:"varint,4,opt,name=rows,proto3" json:"rows,omitempty"`
+	Columns       uint32 `protobuf:"varint,5,opt,name=columns,proto3" json:"columns,omitempty"`
+	Stdin         []byte `protobuf:"bytes,6,opt,name=stdin,proto3" json:"stdin,omitempty"`
+	CloseStdin    bool   `protobuf:"varint,7,opt,name=close_stdin,json=closeStdin,proto3" json:"close_stdin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExecInput) Reset() {
+	*x = ExecInput{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExecInput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExecInput) ProtoMessage() {}
+
+func (x *ExecInput) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
+func (*ExecInput) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *ExecInput) GetCommand() [][]byte {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *ExecInput) GetTty() bool {
+	if x != nil {
+		return x.Tty
+	}
+	return false
+}
+
+func (x *ExecInput) GetTerm() string {
+	if x != nil {
+		return x.Term
+	}
+	return ""
+}
+
+func (x *ExecInput) GetRows() uint32 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *ExecInput) GetColumns() uint32 {
+	if x != nil {
+		return x.Columns
+	}
+	return 0
+}
+
+func (x *ExecInput) GetStdin() []byte {
+	if x != nil {
+		return x.Stdin
+	}
+	return nil
+}
+
+func (x *ExecInput) GetCloseStdin() bool {
+	if x != nil {
+		return x.CloseStdin
+	}
+	return false
+}
+
 // Close ends an idle lane.
 type Close struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5334,7 +5614,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5626,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5639,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Close) GetReason() string {
@@ -5725,7 +6005,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xd8\x04\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x91\x05\n" +
 	"\vKeeperOrder\x12*\n" +
 	"\x05fence\x18\x01 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12/\n" +
 	"\x06leader\x18\x02 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x125\n" +
@@ -5739,7 +6019,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06commit\x18\n" +
 	" \x01(\v2\x15.gangd.link.v1.CommitH\x00R\x06commit\x12,\n" +
 	"\x05yield\x18\v \x01(\v2\x14.gangd.link.v1.YieldH\x00R\x05yield\x120\n" +
-	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetchB\a\n" +
+	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetch\x127\n" +
+	"\topen_exec\x18\xdc\x01 \x01(\v2\x17.gangd.link.v1.OpenExecH\x00R\bopenExecB\a\n" +
 	"\x05order\"\xbe\x01\n" +
 	"\bAdmitted\x12!\n" +
 	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x121\n" +
@@ -5753,7 +6034,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x86\x06\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x9d\x06\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -5781,7 +6062,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x12\x15\n" +
 	"\x06run_as\x18n \x01(\tR\x05runAs\x12\x1e\n" +
 	"\n" +
-	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x1aR\n" +
+	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x12\x15\n" +
+	"\x05video\x18\xdc\x01 \x01(\bR\x05video\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
@@ -5816,7 +6098,32 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05Yield\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x1f\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"R\n" +
+	"\bOpenExec\x12\x18\n" +
+	"\asession\x18\x01 \x01(\tR\asession\x12\x12\n" +
+	"\x04gang\x18\x02 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\"\xd7\x01\n" +
+	"\n" +
+	"ExecOutput\x12\x18\n" +
+	"\asession\x18\x01 \x01(\tR\asession\x12\x18\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x1f\n" +
+	"\vnot_running\x18\x03 \x01(\bR\n" +
+	"notRunning\x12\x16\n" +
+	"\x06stdout\x18\x04 \x01(\fR\x06stdout\x12\x16\n" +
+	"\x06stderr\x18\x05 \x01(\fR\x06stderr\x12 \n" +
+	"\texit_code\x18\x06 \x01(\x05H\x00R\bexitCode\x88\x01\x01\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05errorB\f\n" +
+	"\n" +
+	"_exit_code\"\xb0\x01\n" +
+	"\tExecInput\x12\x18\n" +
+	"\acommand\x18\x01 \x03(\fR\acommand\x12\x10\n" +
+	"\x03tty\x18\x02 \x01(\bR\x03tty\x12\x12\n" +
+	"\x04term\x18\x03 \x01(\tR\x04term\x12\x12\n" +
+	"\x04rows\x18\x04 \x01(\rR\x04rows\x12\x18\n" +
+	"\acolumns\x18\x05 \x01(\rR\acolumns\x12\x14\n" +
+	"\x05stdin\x18\x06 \x01(\fR\x05stdin\x12\x1f\n" +
+	"\vclose_stdin\x18\a \x01(\bR\n" +
+	"closeStdin\"\x1f\n" +
 	"\x05Close\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason*\x95\x01\n" +
 	"\tLaneState\x12\x1a\n" +
@@ -5835,11 +6142,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x15OUTCOME_LEASE_EXPIRED\x10\x05\x12\x18\n" +
 	"\x14OUTCOME_STORE_FAILED\x10\x06\x12\x18\n" +
 	"\x14OUTCOME_TASK_STOPPED\x10\a\x12\x13\n" +
-	"\x0fOUTCOME_YIELDED\x10\b2\xd5\x01\n" +
+	"\x0fOUTCOME_YIELDED\x10\b2\x96\x02\n" +
 	"\x04Link\x12?\n" +
 	"\x04Node\x12\x19.gangd.link.v1.NodeReport\x1a\x18.gangd.link.v1.NodeOrder(\x010\x01\x12E\n" +
 	"\x06Device\x12\x1b.gangd.link.v1.DeviceReport\x1a\x1a.gangd.link.v1.DeviceOrder(\x010\x01\x12E\n" +
-	"\x06Keeper\x12\x1b.gangd.link.v1.KeeperReport\x1a\x1a.gangd.link.v1.KeeperOrder(\x010\x01B2Z0github.com/gangd/gangd/internal/node/link/linkpbb\x06proto3"
+	"\x06Keeper\x12\x1b.gangd.link.v1.KeeperReport\x1a\x1a.gangd.link.v1.KeeperOrder(\x010\x01\x12?\n" +
+	"\x04Exec\x12\x19.gangd.link.v1.ExecOutput\x1a\x18.gangd.link.v1.ExecInput(\x010\x01B2Z0github.com/gangd/gangd/internal/node/link/linkpbb\x06proto3"
 
 var (
 	file_internal_node_link_linkpb_link_proto_rawDescOnce sync.Once
@@ -5854,7 +6162,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -5915,8 +6223,11 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*Commit)(nil),              // 56: gangd.link.v1.Commit
 	(*Cancel)(nil),              // 57: gangd.link.v1.Cancel
 	(*Yield)(nil),               // 58: gangd.link.v1.Yield
-	(*Close)(nil),               // 59: gangd.link.v1.Close
-	nil,                         // 60: gangd.link.v1.Run.InputsEntry
+	(*OpenExec)(nil),            // 59: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 60: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 61: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 62: gangd.link.v1.Close
+	nil,                         // 63: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -5975,26 +6286,29 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	52, // 53: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
 	53, // 54: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
 	57, // 55: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	59, // 56: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	62, // 56: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
 	55, // 57: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
 	56, // 58: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
 	58, // 59: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
 	53, // 60: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	53, // 61: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	60, // 62: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	54, // 63: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	31, // 64: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 65: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	18, // 66: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	21, // 67: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	11, // 68: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	20, // 69: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	49, // 70: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	68, // [68:71] is the sub-list for method output_type
-	65, // [65:68] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	59, // 61: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	53, // 62: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	63, // 63: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	54, // 64: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	31, // 65: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 66: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	18, // 67: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	21, // 68: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	60, // 69: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	11, // 70: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	20, // 71: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	49, // 72: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	61, // 73: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	70, // [70:74] is the sub-list for method output_type
+	66, // [66:70] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -6049,16 +6363,18 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Commit)(nil),
 		(*KeeperOrder_Yield)(nil),
 		(*KeeperOrder_Prefetch)(nil),
+		(*KeeperOrder_OpenExec)(nil),
 	}
 	file_internal_node_link_linkpb_link_proto_msgTypes[48].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   59,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

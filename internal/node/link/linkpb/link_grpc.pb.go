@@ -1,6 +1,6 @@
 // The link: streams between the processes on a node and gangd.
 //
-// Every stream begins with a hello of the node's side, and is answered first
+// Every stream but Exec begins with a hello of the node's side, and is answered first
 // with a Leader message. An agent that does not lead answers so too, and names
 // the leader where it knows one; it may renew leases, and orders nothing.
 
@@ -28,6 +28,7 @@ const (
 	Link_Node_FullMethodName   = "/gangd.link.v1.Link/Node"
 	Link_Device_FullMethodName = "/gangd.link.v1.Link/Device"
 	Link_Keeper_FullMethodName = "/gangd.link.v1.Link/Keeper"
+	Link_Exec_FullMethodName   = "/gangd.link.v1.Link/Exec"
 )
 
 // LinkClient is the client API for Link service.
@@ -41,6 +42,8 @@ type LinkClient interface {
 	Device(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[DeviceReport, DeviceOrder], error)
 	// Keeper is the stream of one lane: admission, lease, orders and progress.
 	Keeper(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeeperReport, KeeperOrder], error)
+	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
+	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecOutput, ExecInput], error)
 }
 
 type linkClient struct {
@@ -90,6 +93,19 @@ func (c *linkClient) Keeper(ctx context.Context, opts ...grpc.CallOption) (grpc.
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Link_KeeperClient = grpc.BidiStreamingClient[KeeperReport, KeeperOrder]
 
+func (c *linkClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecOutput, ExecInput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Link_ServiceDesc.Streams[3], Link_Exec_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExecOutput, ExecInput]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Link_ExecClient = grpc.BidiStreamingClient[ExecOutput, ExecInput]
+
 // LinkServer is the server API for Link service.
 // All implementations must embed UnimplementedLinkServer
 // for forward compatibility.
@@ -101,6 +117,8 @@ type LinkServer interface {
 	Device(grpc.BidiStreamingServer[DeviceReport, DeviceOrder]) error
 	// Keeper is the stream of one lane: admission, lease, orders and progress.
 	Keeper(grpc.BidiStreamingServer[KeeperReport, KeeperOrder]) error
+	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
+	Exec(grpc.BidiStreamingServer[ExecOutput, ExecInput]) error
 	mustEmbedUnimplementedLinkServer()
 }
 
@@ -119,6 +137,9 @@ func (UnimplementedLinkServer) Device(grpc.BidiStreamingServer[DeviceReport, Dev
 }
 func (UnimplementedLinkServer) Keeper(grpc.BidiStreamingServer[KeeperReport, KeeperOrder]) error {
 	return status.Error(codes.Unimplemented, "method Keeper not implemented")
+}
+func (UnimplementedLinkServer) Exec(grpc.BidiStreamingServer[ExecOutput, ExecInput]) error {
+	return status.Error(codes.Unimplemented, "method Exec not implemented")
 }
 func (UnimplementedLinkServer) mustEmbedUnimplementedLinkServer() {}
 func (UnimplementedLinkServer) testEmbeddedByValue()              {}
@@ -162,6 +183,13 @@ func _Link_Keeper_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Link_KeeperServer = grpc.BidiStreamingServer[KeeperReport, KeeperOrder]
 
+func _Link_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(LinkServer).Exec(&grpc.GenericServerStream[ExecOutput, ExecInput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Link_ExecServer = grpc.BidiStreamingServer[ExecOutput, ExecInput]
+
 // Link_ServiceDesc is the grpc.ServiceDesc for Link service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -185,6 +213,12 @@ var Link_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Keeper",
 			Handler:       _Link_Keeper_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Exec",
+			Handler:       _Link_Exec_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

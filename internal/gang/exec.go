@@ -1,0 +1,40 @@
+package gang
+
+import (
+	"errors"
+	"slices"
+)
+
+// ExecLane holds what decides whether a tenant may start further processes in a lane, with
+// `gangd exec` or mpirun.
+type ExecLane struct {
+	Tenant string
+	Video  bool
+	// SingleUse means that the lane serves no other gang.
+	SingleUse bool
+	// Policy is that of the template version that the lane was opened from.
+	Policy *OverridePolicy
+	// Privileged means that the ranks' user is root or in the root group, which only the node knows.
+	Privileged bool
+}
+
+// Check returns an error that says what to change. A further process is arbitrary code, so it
+// needs all that the override "command" needs.
+func (l ExecLane) Check() error {
+	var reason string
+	switch {
+	case l.Video:
+		reason = "the gang generates a video; submit a gang of your own to debug the model"
+	case l.Policy == nil || !slices.Contains(l.Policy.Allow, OverrideCommand):
+		reason = `an operator must add "command" to the template's allow_overrides`
+	case len(l.Policy.Tenants) > 0 && !slices.Contains(l.Policy.Tenants, l.Tenant):
+		reason = "an operator must add tenant " + l.Tenant + " to the template's override_tenants"
+	case l.Privileged:
+		reason = `the ranks run as root or in the root group; an operator must set run_as = "tenant" or another user in the template`
+	case !l.SingleUse:
+		reason = `it can be reused; submit the gang with reuse = "never"`
+	default:
+		return nil
+	}
+	return errors.New(reason)
+}
