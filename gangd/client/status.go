@@ -112,7 +112,8 @@ type MemberStatus struct {
 	Job        string   `json:"job,omitempty" jsonschema:"Nomad job ID"`
 	Allocation string   `json:"allocation,omitempty" jsonschema:"Nomad allocation ID"`
 
-	Telemetry *Telemetry `json:"telemetry,omitempty" jsonschema:"Current load of the member's GPUs"`
+	Ports     map[string]string `json:"ports,omitempty" jsonschema:"HOST:PORT of each port that the gang declared, by label, while the member runs"`
+	Telemetry *Telemetry        `json:"telemetry,omitempty" jsonschema:"Current load of the member's GPUs"`
 }
 
 // Times holds the timestamps of the current attempt. Zero means not yet reached.

@@ -145,7 +145,7 @@ func openConsul(cfg *config.Agent, log hclog.Logger) (*consul.Store, error) {
 }
 
 func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
-	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, NodePool: cfg.Nomad.NodePool, Log: log})
+	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, NodePool: cfg.Nomad.NodePool, AgentURL: cfg.PublicURL(), Log: log})
 }
 
 func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {

@@ -153,7 +153,7 @@ func memberView(m gang.Member) client.Member {
 func memberStatusView(m gang.MemberStatus) client.MemberStatus {
 	return client.MemberStatus{
 		Member: m.Member, Node: m.Node, NodeName: m.NodeName, GPUs: m.GPUs, UUIDs: m.UUIDs,
-		Lane: string(m.Lane), LaneState: string(m.LaneState), Job: m.Job, Allocation: m.Allocation, Telemetry: telemetryView(m.Telemetry),
+		Lane: string(m.Lane), LaneState: string(m.LaneState), Job: m.Job, Allocation: m.Allocation, Ports: m.Ports, Telemetry: telemetryView(m.Telemetry),
 	}
 }
 

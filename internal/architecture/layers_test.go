@@ -136,7 +136,7 @@ var layers = []layer{
 var pureStandard = []string{
 	"bytes", "cmp", "container/heap", "container/list", "crypto/hmac", "crypto/sha256", "crypto/subtle",
 	"encoding/base32", "encoding/base64", "encoding/binary", "encoding/hex", "encoding/json", "errors", "fmt",
-	"hash", "hash/fnv", "iter", "maps", "math", "math/big", "math/bits", "path", "reflect", "regexp", "slices", "sort", "strconv",
+	"hash", "hash/fnv", "iter", "maps", "math", "math/big", "math/bits", "path", "reflect", "regexp", "regexp/syntax", "slices", "sort", "strconv",
 	"strings", "time", "unicode", "unicode/utf8",
 }
 

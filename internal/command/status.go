@@ -89,6 +89,7 @@ func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string
 	if len(g.Lanes) > 0 {
 		t.section("Placement", table(placementRows(g, domains(ctx, c, g))))
 	}
+	t.section("Ports", portTable(g))
 	t.section(startTitle(g), startTable(g))
 	t.section("Attempts", t.attemptTable(g))
 	t.showTraceback(ctx, c, g)
@@ -121,6 +122,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 			{"Estimate", set(s.Estimate)}, {"Max run", set(s.MaxRun)}, {"Idle timeout", set(s.IdleTimeout)}, {"Lost after", set(s.LostAfter)},
 			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)},
 		}...)
+		pairs = append(pairs, laneFacts(s.Overrides)...)
 	}
 	return slices.Concat(pairs, utilizationFacts(g), [][2]string{
 		{"Accepted", t.moment(g.Accepted)}, {"Ended", t.moment(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", t.runText(g)}, {"Checkpoint", t.savedText(g)},

@@ -80,7 +80,22 @@ type HealthCheck struct {
 type Audit struct{ Path string }
 
 // HTTP is where users are served, and the address that other agents are told.
-type HTTP struct{ Address, Advertise string }
+type HTTP struct {
+	Address, Advertise string
+	// PublicURL is empty unless the operator has set it.
+	PublicURL string `json:",omitempty"`
+}
+
+// PublicURL is where browsers reach the agents.
+func (a *Agent) PublicURL() string {
+	switch {
+	case a.HTTP.PublicURL != "":
+		return a.HTTP.PublicURL
+	case a.TLS.CertFile != "":
+		return "https://" + a.HTTP.Advertise
+	}
+	return "http://" + a.HTTP.Advertise
+}
 
 // Link is where nodes are served, and the address that they are told.
 type Link struct{ Address, Advertise string }
@@ -254,7 +269,8 @@ func (r *agentReader) file(body hcl.Body) {
 		},
 		slices.Concat([]nested{
 			{kind: "http", read: r.listener(&a.HTTP.Address, &a.HTTP.Advertise,
-				"Other agents cannot forward to %s: set advertise to the address at which they reach this agent.")},
+				"Other agents cannot forward to %s: set advertise to the address at which they reach this agent.",
+				attribute{name: "public_url", set: optional(server(&a.HTTP.PublicURL))})},
 			{kind: "link", read: r.listener(&a.Link.Address, &a.Link.Advertise,
 				"Nodes cannot connect to %s: set advertise to the address at which they reach this agent.")},
 			one("consul",
@@ -317,12 +333,12 @@ func (r *agentReader) healthCheck(b *hcl.Block) {
 
 // listener reads an address to listen at, and the one that others are told,
 // which is needed where the first is no address of one interface.
-func (r *agentReader) listener(address, advertise *string, problem string) func(*hcl.Block) {
+func (r *agentReader) listener(address, advertise *string, problem string, more ...attribute) func(*hcl.Block) {
 	return func(b *hcl.Block) {
-		found := r.read(b.Body, []attribute{
+		found := r.read(b.Body, append([]attribute{
 			{name: "address", set: hostPort(address)},
 			{name: "advertise", set: optional(hostPort(advertise))},
-		})
+		}, more...))
 		if found.faulty["address"] || found.faulty["advertise"] || *advertise != "" || !unspecified(*address) {
 			return
 		}

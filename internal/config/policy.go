@@ -99,6 +99,7 @@ func tenantPolicy(t *policy.Tenant) []attribute {
 		{name: "models", set: allowlist(&t.Models)},
 		{name: "submissions_per_minute", set: numberBetween(&t.SubmissionsPerMinute, 0, maxCount)},
 		idleTimeout(&t.IdleTimeout),
+		{name: "max_constraint_sets", set: numberBetween(&t.MaxConstraintSets, 1, maxCount)},
 		{name: "max_cpu_per_gpu", set: numberBetween(&t.MaxCPUPerGPU, 0, maxCount)},
 		{name: "max_memory_per_gpu", set: sizeUpTo(&t.MaxMemoryPerGPU, maxMemberMiB)},
 		{name: "max_non_preemptible_gpus", set: func(v cty.Value) error {

@@ -56,7 +56,7 @@ type (
 		Peers         []string
 		Params        []byte
 		Inputs        map[string]gang.Artifact
-		Tenant        string
+		Tenant, Tier  string
 		RunAs         gang.UnixUser
 		Overrides     *gang.Overrides
 		Pins          gang.Pins

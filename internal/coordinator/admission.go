@@ -66,9 +66,9 @@ func (a *admission) nodeChanged(id string) {
 }
 
 // largestPoolNode returns the most GPUs per node among the pools that a gang may use, and
-// whether its template excludes any pool.
+// whether its requirements exclude any pool.
 func (a *admission) largestPoolNode(spec *gang.Spec) (gpus int, restricted bool) {
-	allowed := a.env.pools.allowedPools(spec.Template)
+	allowed := a.env.pools.allowedPools(a.env.templateNodes.requirements(spec))
 	for _, p := range allowed {
 		if gang.GPUMatches(spec.GPU, p.GPU) {
 			gpus = max(gpus, p.GPUs)

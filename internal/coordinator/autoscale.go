@@ -112,7 +112,7 @@ func (a *autoscaler) planRound() {
 	a.nextPlan = now.Add(planInterval)
 	plan, amended := a.Plan(capacity.Input{
 		Now: now, Demand: a.env.engine.Demand(now), Nodes: a.members(), Deadline: a.deadline,
-		Allows: a.templateFilter(), AllowsNode: a.allowsNode,
+		Allows: a.poolFilter(), AllowsNode: a.nodeFilter(),
 	})
 	a.nodes.RefreshNodes(amended) // idle lanes close once their node is unschedulable
 	a.spot.restrict(plan.AvoidSpot)
@@ -202,29 +202,36 @@ func (a *autoscaler) prefetch(node string, models []capacity.Model) {
 	}
 }
 
-// allowedPools lists the pools whose nodes are expected to meet a template's requirements.
-func (a *autoscaler) allowedPools(template string) (out []*capacity.Pool) {
+// allowedPools lists the pools whose next nodes are expected to meet the requirements.
+func (a *autoscaler) allowedPools(r feasibility.Requirements) (out []*capacity.Pool) {
 	all := a.Config().Pools
 	for i := range all {
-		if all[i].Max > 0 && a.profiles.Allows(&all[i], a.env.templateNodes.placements[template].Requirements) {
+		if all[i].Max > 0 && a.profiles.Allows(&all[i], r) {
 			out = append(out, &all[i])
 		}
 	}
 	return out
 }
 
-// templateFilter returns a capacity.Input.Allows that evaluates each template once.
-func (a *autoscaler) templateFilter() func(*gang.Spec, string) bool {
-	allowed := make(map[string][]*capacity.Pool)
+// poolFilter returns a capacity.Input.Allows that evaluates equal requirements once.
+func (a *autoscaler) poolFilter() func(*gang.Spec, string) bool {
+	allowed := make(map[[2]string][]*capacity.Pool)
 	return func(spec *gang.Spec, pool string) bool {
-		if _, known := allowed[spec.Template]; !known {
-			allowed[spec.Template] = a.allowedPools(spec.Template)
+		key := [2]string{spec.Template, ownSetName(spec)}
+		if _, known := allowed[key]; !known {
+			allowed[key] = a.allowedPools(a.env.templateNodes.requirements(spec))
 		}
-		return slices.ContainsFunc(allowed[spec.Template], func(p *capacity.Pool) bool { return p.Name == pool })
+		return slices.ContainsFunc(allowed[key], func(p *capacity.Pool) bool { return p.Name == pool })
 	}
 }
 
-func (a *autoscaler) allowsNode(spec *gang.Spec, n *cluster.Node) bool {
-	set := a.env.templateNodes.sets[spec.Template]
-	return set == nil || set.unmet[n.ID] == ""
+// nodeFilter returns a capacity.Input.AllowsNode that looks up each gang's sets once.
+func (a *autoscaler) nodeFilter() func(*gang.Spec, *cluster.Node) bool {
+	sets := make(map[*gang.Spec]requirementSets)
+	return func(spec *gang.Spec, n *cluster.Node) bool {
+		if sets[spec] == nil {
+			sets[spec] = a.env.templateNodes.peekAll(spec)
+		}
+		return sets[spec].has(n.ID)
+	}
 }

@@ -94,7 +94,7 @@ func (a *autoscaler) templateConditions() (out []gang.Condition) {
 		return nil // constraintConditions covers clusters with nodes
 	}
 	for _, template := range sortedIDs(a.gangs.templates) {
-		if len(a.allowedPools(template)) == 0 {
+		if len(a.allowedPools(a.env.templateNodes.placements[template].Requirements)) == 0 {
 			out = append(out, gang.Condition{
 				Where:   "nomad",
 				Problem: fmt.Sprintf("no pool can supply nodes that meet the requirements of template %s", template),

@@ -31,7 +31,7 @@ func (c *Core) tick() {
 	c.nodes.ExpireWithheld()
 	c.deadlines()
 	c.blockedJobs.yield(c.closeIdle)
-	c.templateNodes.prune(c.gangs.templates)
+	c.templateNodes.prune(c.gangs)
 	c.namedNodes.prune()
 	c.maintenance.expire()
 	c.stageWeights()

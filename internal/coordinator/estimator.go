@@ -41,8 +41,8 @@ func (e *estimator) forEngine(g *entry) scheduler.Gang {
 
 // nodeSets names the node sets to which a gang is restricted.
 func (e *estimator) nodeSets(g *entry) []string {
-	sets := append(e.env.caches.Track(e.env.now, g.rec.ID, g.spec), e.env.templateNodes.setOf(g.rec.Template))
-	return slices.Concat(sets, e.env.namedNodes.setsOf(g), e.env.pools.spot.sets(g.rec.ID))
+	cached := e.env.caches.Track(e.env.now, g.rec.ID, g.spec)
+	return slices.Concat(cached, e.env.templateNodes.setsOf(g.spec), e.env.namedNodes.setsOf(g), e.env.pools.spot.sets(g.rec.ID))
 }
 
 func (e *estimator) complete(spec *gang.Spec) *gang.Spec { return e.history.Complete(spec) }

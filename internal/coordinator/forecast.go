@@ -48,7 +48,10 @@ func (e *env) arrived(g *entry) {
 // forForecast is estimator.forEngine without side effects, and so without the weights' node sets.
 func (e *env) forForecast(g *entry) scheduler.Gang {
 	out := g.forEngine()
-	out.Spec, out.Within = e.estimator.complete(g.spec), []string{templateSetName(g.rec.Template)}
+	out.Spec = e.estimator.complete(g.spec)
+	for _, r := range e.templateNodes.restrictions(g.spec) {
+		out.Within = append(out.Within, r.name)
+	}
 	return out
 }
 

@@ -16,14 +16,15 @@ type gangTable struct {
 	live      map[string]int
 	liveTotal int
 	templates map[string]*known // of live gangs, by name
-	damaged   []gang.ID         // sorted
+	ownSets   ownSets
+	damaged   []gang.ID // sorted
 	byKey     submissions
 	pipelines pipelineIndex
 	kept      keptGangs
 }
 
 func newGangTable() *gangTable {
-	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known), byKey: make(submissions), pipelines: newPipelineIndex()}
+	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known), ownSets: make(ownSets), byKey: make(submissions), pipelines: newPipelineIndex()}
 }
 
 // get returns a gang, or nil.
@@ -77,6 +78,7 @@ func (t *gangTable) insert(g *entry) {
 		t.liveTotal++
 		t.live[g.rec.Tenant]++
 		t.needTemplate(g.rec.Template)
+		t.ownSets.add(g.spec, 1)
 	}
 }
 
@@ -90,6 +92,7 @@ func (t *gangTable) retire(g *entry) {
 		delete(t.live, g.rec.Tenant)
 	}
 	t.dropTemplate(g.rec.Template)
+	t.ownSets.add(g.spec, -1)
 }
 
 // nextSeq is larger by a step than every Seq that was given before: microseconds, but never

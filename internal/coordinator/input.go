@@ -143,6 +143,7 @@ type (
 
 		Capabilities gang.Capabilities
 		WritesVolume bool
+		Ports        map[string]uint32
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }

@@ -16,6 +16,8 @@ type lane struct {
 	rec gang.Lane
 	// capabilities are those of its keeper, once that has connected.
 	capabilities gang.Capabilities
+	// ports are those of its gang, by label, once its keeper has connected.
+	ports map[string]uint32
 	// unresponsive is nil while NVML answers for all its GPUs.
 	unresponsive *unresponsiveGPU
 	prefetch     prefetchState

@@ -30,6 +30,7 @@ func (l *lane) connected() bool { return l.conn.state == connUp }
 func (p *lanePool) connect(l *lane, in KeeperAdmit) {
 	l.conn = keeperConn{state: connUp, since: p.now, resumed: in.Run.Gang != "" && in.Run == l.laneRun()}
 	l.address, l.capabilities, l.ended = in.Address, in.Capabilities, Run{}
+	l.ports = in.Ports
 	if in.State == KeeperIdle {
 		l.ended = in.Run
 	}

@@ -209,7 +209,7 @@ func (c *Core) startMembers(g *entry) {
 func (g *entry) memberRun(l *lane, member int) StartRun {
 	return StartRun{
 		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
-		Tenant: g.rec.Tenant, RunAs: g.spec.RunAs, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
+		Tenant: g.rec.Tenant, Tier: g.rec.Tier, RunAs: g.spec.RunAs, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
 		SingleUse: g.spec.Reuse == gang.ReuseNever && g.spec.Video == "", Video: g.spec.Video != "",
 	}
 }

@@ -34,7 +34,7 @@ func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
 		return nil, err
 	}
 	b := &dryRunBuilder{
-		core: c, templates: make(map[string]*templateSet), tracked: make(map[gang.Dependency]string),
+		core: c, evaluated: make(map[string]*requirementSet), tracked: make(map[gang.Dependency]string),
 		DryRun: &DryRun{
 			now: c.now, rules: c.cfg.Rules, autoscaled: c.pools.Enabled(),
 			sets: make(map[string]scheduler.DefineSet), arrays: make(map[gang.ID]gang.ID), names: make(map[gang.ID]string),
@@ -84,18 +84,25 @@ type dryRunBuilder struct {
 	*DryRun
 	core      *Core
 	expansion *expansion
-	templates map[string]*templateSet
+	evaluated map[string]*requirementSet // by name
 	// tracked holds the result of track.
 	tracked map[gang.Dependency]string
 }
 
 func (b *dryRunBuilder) applyTemplate(spec *gang.Spec, read Template) {
-	name, nodes := spec.Template, b.core.templateNodes
-	if b.templates[name] == nil {
-		b.templates[name] = nodes.build(*cmp.Or(read.Requirements, new(nodes.placements[name].Requirements)))
-		b.sets[templateSetName(name)] = b.templates[name].definition(name)
+	nodes := b.core.templateNodes
+	var sets requirementSets
+	for _, r := range nodes.restrictions(spec) {
+		if r.template != "" && read.Requirements != nil {
+			r.requirements = *read.Requirements
+		}
+		if b.evaluated[r.name] == nil {
+			b.evaluated[r.name] = nodes.build(r)
+			b.sets[r.name] = b.evaluated[r.name].definition()
+		}
+		sets = append(sets, b.evaluated[r.name])
 	}
-	nodes.derivePerNode(spec, b.templates[name].unmet)
+	nodes.derivePerNode(spec, sets)
 }
 
 func (b *dryRunBuilder) add(g *entry, result *gang.PlannedGang) {
@@ -121,7 +128,9 @@ func (b *dryRunBuilder) add(g *entry, result *gang.PlannedGang) {
 			result.Downloads = true
 		}
 	}
-	c.Gang.Within = append(c.Gang.Within, templateSetName(g.spec.Template))
+	for _, r := range b.core.templateNodes.restrictions(g.spec) {
+		c.Gang.Within = append(c.Gang.Within, r.name)
+	}
 	if len(g.spec.Nodes) > 0 {
 		set := b.core.namedNodes.definition(g.spec.Nodes)
 		b.sets[set.Name], c.Gang.Within = set, append(c.Gang.Within, set.Name)

@@ -165,7 +165,7 @@ func (r *requiredChecks) obstacle(g *entry, n *cluster.Node, indexes []int) stri
 	case !n.Fits(cluster.Free, g.spec.MemberNeed):
 		return fmt.Sprintf("node %s has too little free CPU or memory", n.Name)
 	}
-	if set := r.templateNodes.sets[g.rec.Template]; set != nil && set.unmet[n.ID] != "" {
+	if set := r.templateNodes.sets[templateSetName(g.rec.Template)]; set != nil && set.unmet[n.ID] != "" {
 		return fmt.Sprintf("node %s does not meet template %s's %s", n.Name, g.rec.Template, set.unmet[n.ID])
 	}
 	for _, pin := range g.spec.Pins {

@@ -93,6 +93,7 @@ func (v View) describeInto(g *entry, full bool, reasons *scheduler.Explainer, wa
 		ms := gang.MemberStatus{Member: i, Node: m.Node, NodeName: v.nodeName(g, m.Node), GPUs: m.GPUs, Lane: m.Lane}
 		if l := v.core.lanes.get(m.Lane); l != nil && l.laneRun() == g.run() {
 			ms.LaneState, ms.Job, ms.Allocation, ms.UUIDs = l.rec.State, l.rec.Job, l.allocation(), l.rec.UUIDs
+			ms.Ports = l.addresses(g)
 		} else if g.rec.State == gang.Running { // it was done early
 			ms.LaneState, ms.Allocation = gang.LaneIdle, g.lanes[i].allocation()
 		} else {

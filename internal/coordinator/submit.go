@@ -86,7 +86,7 @@ func (c *Core) checkEntry(g *entry, spec gang.Spec, earlier []gang.Spec) error {
 		return gang.NameRefused(spec.Name, err)
 	}
 	perNode, err := c.pools.admission.check(spec)
-	if err = cmp.Or(c.applyPolicy(g.spec, earlier), err); err == nil {
+	if err = cmp.Or(c.applyPolicy(g.spec, earlier), c.gangs.ownSets.check(c.cfg.Policy, g.spec, earlier), err); err == nil {
 		err = c.checkpoints.inherit(g)
 	}
 	if err != nil {

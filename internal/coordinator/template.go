@@ -53,7 +53,8 @@ func (t Template) Admit(s *gang.Spec) error {
 	if o := s.Overrides; o != nil && o.MemoryMaxMiB > 0 && o.MemoryMaxMiB < s.MemberNeed.MemoryMiB {
 		return gang.RefuseField("memory_max", "%dMiB is less than the template's memory of %dMiB; raise it, or set memory too", o.MemoryMaxMiB, s.MemberNeed.MemoryMiB)
 	}
-	if err := t.Overrides.Admit(s); err != nil || !t.RunAsTenant {
+	inContainer := t.Image != "" || s.Overrides != nil && s.Overrides.Image != ""
+	if err := cmp.Or(t.Overrides.Admit(s), s.Overrides.CheckDestinations(inContainer)); err != nil || !t.RunAsTenant {
 		return err
 	}
 	return admitRunAs(s)

@@ -51,8 +51,10 @@ func (f templateFaults) conditions(now time.Time) (out []gang.Condition) {
 // if the lanes of other templates would fare no better.
 func (c *Core) notPlaced(l *lane) {
 	why := fmt.Sprintf("Nomad could not place the allocation on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy)
-	kind := failure.NodeFull
-	if l.mismatch {
+	kind, g := failure.NodeFull, c.gangs.ofRun(l.laneRun())
+	if g != nil && g.spec.Overrides.ChangesAllocation() {
+		kind = failure.NodeUnfit // such as a port that another gang has
+	} else if l.mismatch {
 		kind = failure.TemplateMismatch
 		c.templateFaults.record(c.now, l.rec.Template, why, "correct the template, or add a constraint that selects suitable nodes")
 	} else {

@@ -22,20 +22,6 @@ var OverrideNames = []string{
 	OverrideImage, OverrideCPU, OverrideMemory, OverrideProcesses, OverrideConstraints, OverrideVolumes, OverridePorts,
 }
 
-// Constraint restricts a gang's nodes, like a constraint block of a Nomad job.
-type Constraint struct {
-	Attribute string `json:"attribute"`
-	Operator  string `json:"operator,omitempty"`
-	Value     string `json:"value,omitempty"`
-}
-
-// Volume mounts one of Nomad's host volumes.
-type Volume struct {
-	Source      string `json:"source"`
-	Destination string `json:"destination"`
-	ReadOnly    bool   `json:"read_only,omitempty"`
-}
-
 // minMemberMiB is the least memory that Nomad accepts for a task.
 const minMemberMiB = 10
 
@@ -67,4 +53,12 @@ func (o *Overrides) validateLane(f *faults) {
 	if !slices.Contains([]string{"", "gpu", "node"}, o.Processes) {
 		f.bad(OverrideProcesses, `must be "gpu" or "node"`)
 	}
+	o.validateConstraints(f)
+	o.validateVolumes(f)
+	o.validatePorts(f)
+}
+
+// ChangesAllocation reports whether Nomad could reject the gang's lane on a node that has room for its template's.
+func (o *Overrides) ChangesAllocation() bool {
+	return o != nil && (o.Resources != Need{} || len(o.Volumes)+len(o.Ports) > 0)
 }

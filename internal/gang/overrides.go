@@ -167,6 +167,8 @@ type OverridePolicy struct {
 	Allow []string `json:"allow,omitempty"`
 	// Tenants restricts overrides to these tenants. If empty, every tenant may use them.
 	Tenants []string `json:"tenants,omitempty"`
+	// Volumes are the host volumes that gangs may mount: NAME for reading, NAME:rw also for writing.
+	Volumes []string `json:"volumes,omitempty"`
 }
 
 // Check returns a RefusedError if the policy forbids one of the tenant's overrides.
@@ -179,7 +181,7 @@ func (p *OverridePolicy) Check(tenant string, o *Overrides) error {
 			return forbiddenOverride(name, "the template does not list tenant "+tenant+" in override_tenants")
 		}
 	}
-	return nil
+	return p.CheckVolumes(o)
 }
 
 // Admit checks a submitted gang. A gang with overrides gets lanes of its own, because its code can

@@ -30,6 +30,8 @@ type Config struct {
 	Log                       hclog.Logger
 	// NodePool is the pool in which lanes run; if empty, that of their template.
 	NodePool string
+	// AgentURL is where browsers reach gangd, for links from Nomad's web UI.
+	AgentURL string
 }
 
 // Client speaks to one Nomad agent. It is safe for use by many goroutines; how
@@ -44,7 +46,8 @@ type Client struct {
 	// narrowed: the token may read the allocations of that one alone.
 	narrowed atomic.Bool
 	// pool is Config.NodePool.
-	pool string
+	pool     string
+	agentURL string
 	// sharedNodes has the IDs of the nodes with a shared device group, as Watch saw them.
 	sharedNodes sync.Map
 	knownNodes  nodeCache
@@ -64,7 +67,7 @@ func Open(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
 	}
 	c := &Client{api: client, log: cfg.Log, driver: Driver, namespace: cmp.Or(conf.Namespace, api.DefaultNamespace)}
-	c.pool, c.reconcileEvery = cfg.NodePool, reconcileInterval
+	c.pool, c.agentURL, c.reconcileEvery = cfg.NodePool, cfg.AgentURL, reconcileInterval
 	if c.log == nil {
 		c.log = hclog.NewNullLogger()
 	}

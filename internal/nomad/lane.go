@@ -65,6 +65,7 @@ func (c *Client) create(ctx context.Context, o LaneOrder, opened *Opened) error 
 	if err != nil {
 		return err
 	}
+	describe(parent, o, c.agentURL)
 	if _, shared := c.sharedNodes.Load(o.Node); shared {
 		pinShared(parent.TaskGroups[0].Tasks[0], o.UUIDs)
 	}

@@ -1,10 +1,18 @@
 package nomad
 
 import (
+	"maps"
+	"slices"
+	"strconv"
+
 	"github.com/hashicorp/nomad/api"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
+
+// labelPrefix separates a gang's volumes and ports from its template's.
+const labelPrefix = "gangd_"
 
 // applyOverrides changes a lane's group as its gang requests. Such a lane serves only that gang.
 // Nomad interpolates the job with the lane's identity, so no unvalidated text of a tenant may enter it.
@@ -13,6 +21,11 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 		return
 	}
 	task := group.Tasks[0]
+	// If the template has since withdrawn a volume, the keeper refuses the gang.
+	if settings, _ := taskconfig.Review(task.Config); settings.Overrides.CheckVolumes(o) == nil {
+		addVolumes(group, o)
+	}
+	addPorts(group, o.Ports)
 	if o.Image != "" {
 		task.Config["image"] = o.Image
 	}
@@ -32,8 +45,55 @@ func overrideResources(r *api.Resources, o *gang.Overrides) {
 	}
 	if o.Resources.MemoryMiB > 0 {
 		r.MemoryMB, r.MemoryMaxMB = new(n.MemoryMiB), nil
+		if value(r.SecretsMB) >= n.MemoryMiB {
+			r.SecretsMB = nil // Nomad would reject the job
+		}
 	}
 	if o.MemoryMaxMiB > 0 {
 		r.MemoryMaxMB = new(max(o.MemoryMaxMiB, n.MemoryMiB)) // the template's memory may have grown
 	}
+}
+
+// addVolumes mounts each volume at a fixed path. The gang's destinations never enter the job.
+func addVolumes(group *api.TaskGroup, o *gang.Overrides) {
+	task := group.Tasks[0]
+	for _, v := range o.Requirements().Volumes {
+		if group.Volumes == nil {
+			group.Volumes = make(map[string]*api.VolumeRequest)
+		}
+		label := labelPrefix + v.Name
+		group.Volumes[label] = &api.VolumeRequest{Name: label, Type: "host", Source: v.Name, ReadOnly: v.ReadOnly}
+		task.VolumeMounts = append(task.VolumeMounts, &api.VolumeMount{Volume: &label, Destination: new(gang.VolumePath(v.Name)), ReadOnly: &v.ReadOnly})
+	}
+}
+
+// addPorts has Nomad reserve the ports, and pass their numbers in the task's environment.
+func addPorts(group *api.TaskGroup, ports map[string]int) {
+	if len(ports) == 0 {
+		return
+	}
+	task := group.Tasks[0]
+	if task.Env == nil {
+		task.Env = make(map[string]string)
+	}
+	if len(group.Networks) == 0 {
+		group.Networks = []*api.NetworkResource{{Mode: "host"}}
+	}
+	network := group.Networks[0]
+	for _, name := range slices.Sorted(maps.Keys(ports)) {
+		port := api.Port{Label: labelPrefix + name, Value: ports[name]}
+		task.Env[gang.PortPrefix+name] = strconv.Itoa(port.Value)
+		if port.Value == 0 {
+			network.DynamicPorts = append(network.DynamicPorts, port)
+			task.Env[gang.PortPrefix+name] = "${NOMAD_PORT_" + port.Label + "}"
+		} else if !reserves(slices.Concat(group.Networks, task.Resources.Networks), port.Value) { // Nomad rejects duplicates
+			network.ReservedPorts = append(network.ReservedPorts, port)
+		}
+	}
+}
+
+func reserves(networks []*api.NetworkResource, port int) bool {
+	return slices.ContainsFunc(networks, func(n *api.NetworkResource) bool {
+		return slices.ContainsFunc(n.ReservedPorts, func(p api.Port) bool { return p.Value == port })
+	})
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrVolumeDenied is wrapped if gangd's token may not register a job with a template's volumes.
-var ErrVolumeDenied = errors.New("gangd's Nomad token may not mount the template's volumes: add a host_volume block for each to its policy")
+var ErrVolumeDenied = errors.New("gangd's Nomad token may not mount the lane's volumes: add a host_volume block for each to its policy")
 
 // TemplatePlacement is where the members of one version of a template can run.
 type TemplatePlacement struct {

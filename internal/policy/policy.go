@@ -49,6 +49,8 @@ type Tenant struct {
 	IdleTimeout           time.Duration
 	// MaxCPUPerGPU, in MHz, and MaxMemoryPerGPU, in MiB, bound what its gangs override.
 	MaxCPUPerGPU, MaxMemoryPerGPU int
+	// MaxConstraintSets bounds the different node requirements of its unfinished gangs. 0 is DefaultMaxConstraintSets.
+	MaxConstraintSets int
 	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
 	User gang.UnixUser
 }

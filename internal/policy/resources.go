@@ -6,6 +6,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// DefaultMaxConstraintSets is the default of Tenant.MaxConstraintSets.
+const DefaultMaxConstraintSets = 128
+
 // assumedCoreMHz converts cores to CPU while no node reports its speed.
 const assumedCoreMHz = 3000
 

@@ -115,7 +115,7 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 	case *linkpb.KeeperReport_Admit:
 		m := r.Admit
 		return coordinator.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
-			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume}
+			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports}
 	case *linkpb.KeeperReport_Ready:
 		return coordinator.KeeperReady{Keeper: from}
 	case *linkpb.KeeperReport_Accepted:
@@ -386,7 +386,7 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	run := &linkpb.Run{
 		Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Member: uint32(a.Member), FirstRank: uint32(a.FirstRank), World: uint32(a.World),
 		MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
-		Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
+		Tier: a.Tier, Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
 		LostAfterMillis: uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
 	}
 	for _, pin := range a.Pins {

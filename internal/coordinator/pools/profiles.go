@@ -32,6 +32,9 @@ func (p Profiles) Observe(now time.Time, pool string, ready []*feasibility.Node)
 // Allows reports whether any recent node of the pool meets the requirements. If there was
 // none, only constraints on the node class can be evaluated.
 func (p Profiles) Allows(pool *capacity.Pool, r feasibility.Requirements) bool {
+	if slices.ContainsFunc(r.Constraints, feasibility.Constraint.NamesNodes) {
+		return false
+	}
 	r.Drivers = nil // their health changes while a node starts and stops
 	nodes := p[pool.Name].nodes
 	if len(nodes) == 0 {

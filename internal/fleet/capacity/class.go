@@ -13,6 +13,7 @@ import (
 // classKey is equal for gangs that can use the same nodes at the same speed.
 type classKey struct {
 	template, model, gpu     string
+	requirements             string
 	gpus, perNode, memoryMiB int
 	need                     gang.Need
 	topology                 gang.Topology
@@ -25,7 +26,7 @@ func keyOf(g *scheduler.GangDemand) classKey {
 	s := g.Spec
 	k := classKey{
 		template: s.Template, model: s.Model, gpu: s.GPU, gpus: g.GPUs, perNode: s.GPUsPerNode,
-		memoryMiB: s.GPUMemoryMiB, need: s.MemberNeed, topology: s.Topology,
+		memoryMiB: s.GPUMemoryMiB, need: s.MemberNeed, topology: s.Topology, requirements: s.Overrides.RequirementsKey(),
 	}
 	if s.Checkpoint != nil {
 		k.spot, k.saveEvery = true, s.Checkpoint.Every

@@ -121,7 +121,8 @@ func (f *forecast) sight(now time.Time, g *scheduler.GangDemand, horizon time.Du
 		f.gangs[g.ID] = s
 		if b := &f.current; now.After(f.opened) { // the first round finds gangs, not arrivals
 			sample := *g
-			sample.Spec = g.Spec.WithoutParams()
+			sample.Spec = new(*g.Spec.WithoutParams())
+			sample.Spec.Overrides = g.Spec.Overrides.Placement()
 			b.work, b.squares = b.work+s.estimated, b.squares+s.estimated*s.estimated
 			b.mix = b.mix.plus(portion{keyOf(g), &sample, s.estimated})
 		}

@@ -17,7 +17,7 @@ type Input struct {
 	Nodes []Node
 	// Deadline returns when a gang must be finished, or the zero time. It may be nil.
 	Deadline func(gang.ID) time.Time
-	// Allows reports whether a gang's template may run on a pool's nodes. Nil allows all.
+	// Allows reports whether a gang may run on a pool's nodes. Nil allows all.
 	Allows func(spec *gang.Spec, pool string) bool
 	// AllowsNode does the same for a registered node, in a pool or not. Nil allows all.
 	AllowsNode func(spec *gang.Spec, node *cluster.Node) bool

@@ -68,6 +68,7 @@ type Attribute struct {
 // Attributes are all that the block may have, by name.
 var Attributes = []Attribute{
 	{Name: "allow_overrides", Kind: List},
+	{Name: "allow_volumes", Kind: List},
 	{Name: "args", Kind: List},
 	{Name: "checkpoint_dir", Kind: Text},
 	{Name: "checkpoint_keep", Kind: Text},
@@ -105,6 +106,7 @@ type Config struct {
 	VisibleDevices string `codec:"visible_devices"`
 
 	AllowOverrides  []string `codec:"allow_overrides"`
+	AllowVolumes    []string `codec:"allow_volumes"`
 	OverrideTenants []string `codec:"override_tenants"`
 	RunAs           string   `codec:"run_as"`
 
@@ -173,6 +175,8 @@ func (c *Config) list(name string) *[]string {
 		return &c.Launcher
 	case "allow_overrides":
 		return &c.AllowOverrides
+	case "allow_volumes":
+		return &c.AllowVolumes
 	case "override_tenants":
 		return &c.OverrideTenants
 	}

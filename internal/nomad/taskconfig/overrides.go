@@ -18,6 +18,14 @@ func (c Config) overridePolicy(check func(attribute, problem string)) *gang.Over
 	if slices.Contains(c.AllowOverrides, gang.OverrideProcesses) && c.Protocol != ProtocolNone {
 		check("allow_overrides", `"processes" requires protocol = "none", because a runner is written for one of the two modes`)
 	}
+	for _, grant := range c.AllowVolumes {
+		if !gang.IsVolumeGrant(grant) {
+			check("allow_volumes", fmt.Sprintf(`%q must name a host volume, such as "datasets", or "scratch:rw" if gangs may write to it`, grant))
+		}
+	}
+	if len(c.AllowVolumes) > 0 && !slices.Contains(c.AllowOverrides, gang.OverrideVolumes) {
+		check("allow_volumes", `has no effect: add "volumes" to allow_overrides`)
+	}
 	for _, tenant := range c.OverrideTenants {
 		if !gang.IsLabel(tenant) {
 			check("override_tenants", fmt.Sprintf("%q is not a valid tenant name", tenant))
@@ -26,7 +34,7 @@ func (c Config) overridePolicy(check func(attribute, problem string)) *gang.Over
 	if len(c.AllowOverrides) == 0 {
 		return nil
 	}
-	return &gang.OverridePolicy{Allow: c.AllowOverrides, Tenants: c.OverrideTenants}
+	return &gang.OverridePolicy{Allow: c.AllowOverrides, Tenants: c.OverrideTenants, Volumes: c.AllowVolumes}
 }
 
 // AllowsLaneOverrides reports whether a valid block lists overrides that drivers without
@@ -34,5 +42,5 @@ func (c Config) overridePolicy(check func(attribute, problem string)) *gang.Over
 func AllowsLaneOverrides(block map[string]any) bool {
 	known := []any{gang.OverrideCommand, gang.OverrideArgs, gang.OverrideEnv, gang.OverrideFiles}
 	allowed, _ := block["allow_overrides"].([]any)
-	return slices.ContainsFunc(allowed, func(name any) bool { return !slices.Contains(known, name) })
+	return block["allow_volumes"] != nil || slices.ContainsFunc(allowed, func(name any) bool { return !slices.Contains(known, name) })
 }

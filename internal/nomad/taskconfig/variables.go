@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // Run variables such as ${MASTER_PORT} have no value until a gang starts, long
@@ -15,7 +17,7 @@ import (
 // ParamPrefix starts the name of the variable that holds one of a gang's params.
 const ParamPrefix = "GANGD_PARAM_"
 
-// RunVariables are the names, other than those of params, that args and env may refer to.
+// RunVariables are the names, other than those of params and ports, that args and env may refer to.
 var RunVariables = []string{
 	"RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "GROUP_RANK", "GROUP_WORLD_SIZE", "NODE_RANK",
 	"ROLE_NAME", "ROLE_RANK", "ROLE_WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT", "TORCHELASTIC_RUN_ID",
@@ -36,7 +38,7 @@ func DeferRunVariables(text string, defined map[string]string) string {
 }
 
 func isRunVariable(name string) bool {
-	return slices.Contains(RunVariables, name) || strings.HasPrefix(name, ParamPrefix)
+	return slices.Contains(RunVariables, name) || strings.HasPrefix(name, ParamPrefix) || strings.HasPrefix(name, gang.PortPrefix)
 }
 
 func mark(text, opening string, defined map[string]string) string {

@@ -100,6 +100,8 @@ const placement = (gang, { tenant }) => card("Placement", table(gang.lanes, (m) 
   ["Node", (m) => (tenant ? m.node_name : link(m.node_name, ["nodes", m.node]))],
   ["GPUs", (m) => m.gpus.join(", "), "wide"],
   ...readingColumns(gang.lanes).slice(0, 2),
+  (gang.lanes ?? []).some((m) => m.ports) &&
+    ["Ports", (m) => Object.entries(m.ports ?? {}).map(([label, address]) => `${label} ${address}`).join(", "), "wide"],
   ["Allocation", (m) => m.allocation && code(m.allocation.slice(0, 8))],
 ]) ?? empty("Not placed"), gang.lanes && !isFinished(gang) && link("Show on the map", [], { search: gang.id }));
 

@@ -48,7 +48,7 @@ declare namespace API {
     progress?: { stage?: string; step: number; steps: number };
     attempts?: Attempt[];
     saved?: { n: number; step: number; steps: number; at: number; from_gang?: string }[];
-    lanes?: { member: number; node: string; node_name: string; gpus: number[]; allocation?: string; telemetry?: Telemetry }[];
+    lanes?: { member: number; node: string; node_name: string; gpus: number[]; allocation?: string; ports?: Record<string, string>; telemetry?: Telemetry }[];
     ahead?: { id: string; tier: string; gpus: number }[];
     artifact?: { key: string; bytes: number; type?: string };
     outputs?: { member: number; bytes: number }[];

@@ -47,6 +47,7 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 	if checkpoints != "" {
 		argv = append(argv, bindMount(filepath.Dir(checkpoints), false)...)
 	}
+	argv = append(argv, volumeMounts(r.program().volumes)...)
 	for _, m := range r.cfg.Mounts {
 		argv = append(argv, bindMount(m.Target, m.ReadOnly)...)
 	}
@@ -56,11 +57,13 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 }
 
 // bindMount uses --mount, whose CSV syntax allows any character in a path.
-func bindMount(path string, readOnly bool) []string {
+func bindMount(path string, readOnly bool) []string { return bindMountAt(path, path, readOnly) }
+
+func bindMountAt(path, target string, readOnly bool) []string {
 	if path == "" {
 		return nil
 	}
-	spec := fmt.Sprintf(`type=bind,"src=%s","dst=%[1]s"`, strings.ReplaceAll(path, `"`, `""`))
+	spec := fmt.Sprintf(`type=bind,"src=%s","dst=%s"`, strings.ReplaceAll(path, `"`, `""`), strings.ReplaceAll(target, `"`, `""`))
 	if readOnly {
 		spec += ",ro"
 	}

@@ -7,8 +7,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
+
+// statusInterval is the least time between two events that only say what the lane is doing.
+// Nomad keeps ten events of a task, and each costs a Raft write.
+const statusInterval = 2 * time.Second
 
 // journal keeps a lane's events until a driver plugin has read them.
 type journal struct {
@@ -20,15 +25,54 @@ type journal struct {
 	last      int
 	followers int
 	changed   chan struct{} // closed and replaced when something changes
+
+	held     *lane.Event // the newest status, until it is due
+	statusAt time.Time   // when the last one was released
 }
 
 func newJournal(log hclog.Logger) *journal {
 	return &journal{log: log, changed: make(chan struct{})}
 }
 
-func (j *journal) add(at time.Time, message string) {
+// tell records an event. A status replaces one that is still held. An idle status is always held,
+// so that a change of gangs makes one event instead of two.
+func (j *journal) tell(now time.Time, t machine.Tell) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if t.Kind == machine.TellAlways {
+		j.release(now)
+		j.add(now, t.Message)
+		return
+	}
+	event := &lane.Event{At: now, Message: t.Message}
+	j.held = event
+	wait := statusInterval
+	if t.Kind == machine.TellBusy {
+		wait = j.statusAt.Add(statusInterval).Sub(now)
+	}
+	if wait <= 0 {
+		j.release(now)
+		return
+	}
+	time.AfterFunc(wait, func() {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if j.held == event {
+			j.release(time.Now())
+		}
+	})
+}
+
+// release records the held status. The caller holds mu.
+func (j *journal) release(now time.Time) {
+	if j.held != nil {
+		j.add(j.held.At, j.held.Message)
+		j.held, j.statusAt = nil, now
+	}
+}
+
+// add queues an event. The caller holds mu.
+func (j *journal) add(at time.Time, message string) {
 	j.last++
 	j.waiting = append(j.waiting, lane.Event{Sequence: j.last, At: at, Message: message})
 	if len(j.waiting) > lane.MaxEvents {

@@ -50,6 +50,7 @@ type keeper struct {
 	cfg     lane.Config
 	log     hclog.Logger
 	self    lane.Keeper
+	ports   map[string]uint32
 	ranks   *ranks
 	output  *output
 	journal *journal
@@ -122,7 +123,7 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 	}
 	log = log.With("lane", cfg.Lane)
 	k := &keeper{
-		dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), journal: newJournal(log),
+		dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), journal: newJournal(log), ports: reservedPorts(cfg.Env),
 		self:    lane.Keeper{Ref: ref, StartedAt: time.Now(), Group: group},
 		queue:   link.NewQueue(maxQueuedReports),
 		orders:  make(chan *linkpb.KeeperOrder, maxQueuedOrders),
@@ -236,7 +237,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.relay.send(now, a.KeeperReport)
 	case machine.Tell:
 		k.log.Info(a.Message)
-		k.journal.add(now, a.Message)
+		k.journal.tell(now, a)
 		k.output.note(now, a.Message)
 	case machine.Prepare:
 		go func() { k.post(machine.Prepared{Err: k.ranks.prepare(ctx, a.For)}) }()
@@ -306,6 +307,7 @@ func (k *keeper) publish() {
 	hello.NomadNode, hello.NomadJob = k.cfg.NodeID, k.cfg.JobID
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), link.BootID()
 	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
+	hello.Ports = k.ports
 	late := k.machine.Replay()
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -33,9 +33,10 @@ const (
 
 // rankProgram is what a lane's ranks execute.
 type rankProgram struct {
-	argv []string // argv[0] is an absolute path
-	env  map[string]string
-	dir  string
+	volumes []gang.Volume
+	argv    []string // argv[0] is an absolute path
+	env     map[string]string
+	dir     string
 	// innerEnv holds the gang's NAME=VALUE pairs if a launcher is in front of the command.
 	innerEnv []string
 }
@@ -93,12 +94,13 @@ func (r *ranks) checkOverrides(run *linkpb.Run) (*gang.Overrides, error) {
 	if privileged(r.user) {
 		return nil, errors.New("forbidden override: the template's user is root or in the root group")
 	}
-	return o, errors.Join(o.Validate(), r.cfg.Overrides.Check(run.GetTenant(), o))
+	return o, errors.Join(o.Validate(), r.cfg.Overrides.Check(run.GetTenant(), o), o.CheckDestinations(r.cfg.Container != nil))
 }
 
 // overrideProgram applies a gang's overrides to the template's program.
 func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error) {
 	p = templateProgram(c)
+	p.volumes = o.Volumes
 	launcher, command, args := p.argv[:c.LauncherLen], p.argv[c.LauncherLen], p.argv[c.LauncherLen+1:]
 	ownArgs, files := o.Command != "" || o.Args != nil, filepath.Join(c.TaskDir, filesDir)
 	if ownArgs {

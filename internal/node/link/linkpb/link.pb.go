@@ -2130,7 +2130,9 @@ type Admit struct {
 	// Optional features that this keeper supports, as named by gang.Capability.
 	Capabilities []string `protobuf:"bytes,14,rep,name=capabilities,proto3" json:"capabilities,omitempty"`
 	// Whether the lane has a writable volume.
-	WritesVolume  bool `protobuf:"varint,80,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
+	WritesVolume bool `protobuf:"varint,80,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
+	// The ports that Nomad has reserved for the lane's gang, by label.
+	Ports         map[string]uint32 `protobuf:"bytes,190,rep,name=ports,proto3" json:"ports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2268,6 +2270,13 @@ func (x *Admit) GetWritesVolume() bool {
 		return x.WritesVolume
 	}
 	return false
+}
+
+func (x *Admit) GetPorts() map[string]uint32 {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
 }
 
 type KeeperBeat struct {
@@ -4748,6 +4757,8 @@ type Run struct {
 	CheckpointOptions []byte `protobuf:"bytes,100,opt,name=checkpoint_options,json=checkpointOptions,proto3" json:"checkpoint_options,omitempty"`
 	// The tenant's Unix user: an account name, or UID:GID. Requires the capability "run_as".
 	RunAs string `protobuf:"bytes,110,opt,name=run_as,json=runAs,proto3" json:"run_as,omitempty"`
+	// For the lane's task events.
+	Tier string `protobuf:"bytes,191,opt,name=tier,proto3" json:"tier,omitempty"`
 	// The lane serves no other gang, and this one is not a video's. Further processes require it.
 	SingleUse bool `protobuf:"varint,210,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
 	// The gang generates a video.
@@ -4929,6 +4940,13 @@ func (x *Run) GetCheckpointOptions() []byte {
 func (x *Run) GetRunAs() string {
 	if x != nil {
 		return x.RunAs
+	}
+	return ""
+}
+
+func (x *Run) GetTier() string {
+	if x != nil {
+		return x.Tier
 	}
 	return ""
 }
@@ -5820,7 +5838,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"store_wait\x18< \x01(\v2\x18.gangd.link.v1.StoreWaitH\x00R\tstoreWait\x125\n" +
 	"\bactivity\x18d \x01(\v2\x17.gangd.link.v1.ActivityH\x00R\bactivity\x129\n" +
 	"\awarning\x18\x96\x01 \x01(\v2\x1c.gangd.link.v1.RunnerWarningH\x00R\awarningB\b\n" +
-	"\x06report\"\xd5\x03\n" +
+	"\x06report\"\xc7\x04\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -5841,7 +5859,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x12*\n" +
 	"\x05fence\x18\r \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\"\n" +
 	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\x12#\n" +
-	"\rwrites_volume\x18P \x01(\bR\fwritesVolume\"\x12\n" +
+	"\rwrites_volume\x18P \x01(\bR\fwritesVolume\x126\n" +
+	"\x05ports\x18\xbe\x01 \x03(\v2\x1f.gangd.link.v1.Admit.PortsEntryR\x05ports\x1a8\n" +
+	"\n" +
+	"PortsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x12\n" +
 	"\n" +
 	"KeeperBeatJ\x04\b\x01\x10\x02\".\n" +
 	"\tLaneReady\x12!\n" +
@@ -6034,7 +6057,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x9d\x06\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xb2\x06\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -6060,7 +6083,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x11lost_after_millis\x18P \x01(\x04R\x0flostAfterMillis\x12$\n" +
 	"\x0emax_run_millis\x18Q \x01(\x04R\fmaxRunMillis\x12-\n" +
 	"\x12checkpoint_options\x18d \x01(\fR\x11checkpointOptions\x12\x15\n" +
-	"\x06run_as\x18n \x01(\tR\x05runAs\x12\x1e\n" +
+	"\x06run_as\x18n \x01(\tR\x05runAs\x12\x13\n" +
+	"\x04tier\x18\xbf\x01 \x01(\tR\x04tier\x12\x1e\n" +
 	"\n" +
 	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x12\x15\n" +
 	"\x05video\x18\xdc\x01 \x01(\bR\x05video\x1aR\n" +
@@ -6162,7 +6186,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -6227,7 +6251,8 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*ExecOutput)(nil),          // 60: gangd.link.v1.ExecOutput
 	(*ExecInput)(nil),           // 61: gangd.link.v1.ExecInput
 	(*Close)(nil),               // 62: gangd.link.v1.Close
-	nil,                         // 63: gangd.link.v1.Run.InputsEntry
+	nil,                         // 63: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 64: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -6272,43 +6297,44 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	44, // 39: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
 	0,  // 40: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
 	2,  // 41: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	29, // 42: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	28, // 43: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	29, // 44: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	31, // 45: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	31, // 46: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	33, // 47: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 48: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 49: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 50: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	50, // 51: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	51, // 52: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	52, // 53: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	53, // 54: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	57, // 55: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	62, // 56: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	55, // 57: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	56, // 58: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	58, // 59: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	53, // 60: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	59, // 61: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	53, // 62: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	63, // 63: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	54, // 64: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	31, // 65: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 66: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	18, // 67: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	21, // 68: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	60, // 69: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	11, // 70: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	20, // 71: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	49, // 72: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	61, // 73: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	70, // [70:74] is the sub-list for method output_type
-	66, // [66:70] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	63, // 42: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	29, // 43: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	28, // 44: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	29, // 45: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	31, // 46: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	31, // 47: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	33, // 48: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 49: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 50: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 51: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	50, // 52: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	51, // 53: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	52, // 54: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	53, // 55: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	57, // 56: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	62, // 57: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	55, // 58: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	56, // 59: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	58, // 60: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	53, // 61: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	59, // 62: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	53, // 63: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	64, // 64: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	54, // 65: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	31, // 66: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 67: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	18, // 68: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	21, // 69: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	60, // 70: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	11, // 71: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	20, // 72: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	49, // 73: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	61, // 74: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	71, // [71:75] is the sub-list for method output_type
+	67, // [67:71] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -6374,7 +6400,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   62,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

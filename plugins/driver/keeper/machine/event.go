@@ -99,7 +99,10 @@ type (
 	// Report tells gangd.
 	Report struct{ *linkpb.KeeperReport }
 	// Tell tells those who read `nomad alloc status`.
-	Tell struct{ Message string }
+	Tell struct {
+		Message string
+		Kind    TellKind
+	}
 	// Prepare waits until nobody uses the GPUs, and starts the runner if it is
 	// one that stays. Answered by Prepared.
 	Prepare struct {
@@ -173,4 +176,14 @@ type (
 	}
 	// Finish ends the keeper. Nothing follows.
 	Finish struct{ Exit lane.Exit }
+)
+
+// TellKind separates the events that must reach Nomad from the status, of which only the newest matters.
+type TellKind int
+
+// The kinds.
+const (
+	TellAlways TellKind = iota
+	TellBusy
+	TellIdle
 )

@@ -128,7 +128,7 @@ func (m *Machine) left() {
 		return
 	}
 	m.do(Clear{r.order})
-	m.tell("Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), r.leaving.reason)
+	m.tellIdle(TellAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), r.leaving.reason)
 	m.ended(linkpb.Outcome_OUTCOME_YIELDED, !m.resident, r.leaving.reason, r.departed != "")
 	m.state = linkpb.LaneState_LANE_STATE_IDLE
 	if r.departed != "" {

@@ -182,7 +182,21 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 func (m *Machine) do(a Action) { m.actions = append(m.actions, a) }
 
 func (m *Machine) tell(format string, args ...any) {
-	m.do(Tell{Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
+	m.do(Tell{Message: Clip(fmt.Sprintf(format, args...), MaxMessageBytes)})
+}
+
+// tellIdle reports an event after which the lane runs no gang.
+func (m *Machine) tellIdle(kind TellKind, format string, args ...any) {
+	const suffix = "; the lane is idle"
+	m.do(Tell{Clip(fmt.Sprintf(format, args...), MaxMessageBytes-len(suffix)) + suffix, kind})
+}
+
+// owner is empty if the leader does not send the tier.
+func owner(run *linkpb.Run) string {
+	if run.GetTier() == "" {
+		return ""
+	}
+	return fmt.Sprintf(" for tenant %s in tier %s", run.GetTenant(), run.GetTier())
 }
 
 // report tells gangd what it must hear, and remembers it for the time after a reconnect.
@@ -236,7 +250,7 @@ func (m *Machine) prepared(err error) {
 		m.fail(ending{runnerFailed: true, reason: err.Error(), exit: lane.Exit{Code: notStarted(err)}})
 	case !m.resident:
 		m.idle("")
-		m.tell("Lane ready: its GPUs are free")
+		m.tellIdle(TellIdle, "Lane ready: its GPUs are free")
 	}
 }
 

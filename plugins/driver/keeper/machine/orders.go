@@ -87,9 +87,11 @@ func (m *Machine) admitted(a *linkpb.Admitted) {
 	if m.state == linkpb.LaneState_LANE_STATE_NEW && m.ending == nil {
 		m.state = linkpb.LaneState_LANE_STATE_LOADING
 		m.admittedAt = m.now
-		m.tell("Admitted by gangd (lane %s)", m.name)
 		if openedFor := a.GetOpenedFor(); openedFor != nil {
 			m.openedFor = ofProcesses(openedFor, m.gpusPerRank)
+			m.tell("Admitted by gangd (lane %s): preparing gang %s%s", m.name, openedFor.GetGang(), owner(openedFor))
+		} else {
+			m.tell("Admitted by gangd (lane %s)", m.name)
 		}
 		m.do(Prepare{m.openedFor})
 	}

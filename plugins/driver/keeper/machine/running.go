@@ -137,7 +137,7 @@ func (m *Machine) rankReady(local int, msg runner.Ready) {
 		return
 	}
 	m.idle(m.digest)
-	m.tell("Runner ready: %s in %.1f s", count(m.ranks), m.now.Sub(m.admittedAt).Seconds())
+	m.tellIdle(TellAlways, "Runner ready: %s in %.1f s", count(m.ranks), m.now.Sub(m.admittedAt).Seconds())
 }
 
 func count(ranks int) string {
@@ -336,8 +336,8 @@ func (m *Machine) dispatched(e Dispatched) {
 		Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), MasterPort: e.MasterPort, Mute: !m.resident,
 		KillGraceMillis: uint32(m.stopGrace().Milliseconds()),
 	}}})
-	m.tell("Gang %s attempt %d started (member %d, %s)",
-		r.order.GetGang(), r.order.GetAttempt(), r.order.GetMember(), span(r.order.GetFirstRank(), m.ranks))
+	m.do(Tell{fmt.Sprintf("Gang %s attempt %d started (member %d, %s)%s",
+		r.order.GetGang(), r.order.GetAttempt(), r.order.GetMember(), span(r.order.GetFirstRank(), m.ranks), owner(r.order)), TellBusy})
 	for _, early := range r.early {
 		m.rank(early)
 	}
@@ -359,13 +359,13 @@ func (m *Machine) stored(e Stored) {
 	ill, processesGone := cmp.Or(m.run.departed, m.health.ranOnce(e.HeldBytes)), !m.resident
 	m.do(Clear{m.run.order})
 	if e.Err != nil {
-		m.tell("Gang %s attempt %d failed: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
+		m.tellIdle(TellAlways, "Gang %s attempt %d failed: %v", e.Attempt.Gang, e.Attempt.Number, e.Err)
 		m.ended(linkpb.Outcome_OUTCOME_STORE_FAILED, processesGone, e.Err.Error(), ill != "")
 	} else {
 		m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{
 			Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Artifact: e.Artifact, Thumbnail: e.Thumbnail,
 		}}})
-		m.tell("Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
+		m.tellIdle(TellIdle, "Gang %s attempt %d finished", e.Attempt.Gang, e.Attempt.Number)
 		m.ended(linkpb.Outcome_OUTCOME_SUCCEEDED, processesGone, "", ill != "")
 	}
 	m.state = linkpb.LaneState_LANE_STATE_IDLE

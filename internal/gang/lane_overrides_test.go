@@ -1,0 +1,45 @@
+package gang
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestOverrides_ValidateLane(t *testing.T) {
+	constraint := func(attribute, operator, value string) Overrides {
+		return Overrides{Constraints: []Constraint{{attribute, operator, value}}}
+	}
+	volume := func(source, destination string) Overrides {
+		return Overrides{Volumes: []Volume{{Source: source, Destination: destination}}}
+	}
+	for field, cases := range map[string][]Overrides{
+		"":           {constraint("${meta.rack}", "", "r1"), constraint("a,b", "set_contains", "${node.class}"), volume("data", "/data/"), volume("data", ""), {Ports: map[string]int{"a": 0, "b": 0}}},
+		"cores":      {{Resources: Need{CPUMHz: 1, Cores: 1}}},
+		"memory_max": {{Resources: Need{MemoryMiB: 200}, MemoryMaxMiB: 100}},
+		"constraints": {
+			constraint("${meta.rack}", "like", "r1"), constraint("${meta.rack}", "regexp", "("), constraint("${meta.rack}", "regexp", "a{999}b{999}"),
+			constraint("${env.HOME}", "=", "x"), constraint("meta.rack", "=", "r1"), constraint("${attr.v}", "version", "new"),
+		},
+		"volumes": {volume("/etc", "/data"), volume("..", ""), volume("data", "/"), volume("data", "data"), volume("data", "/a/../proc"), volume("data", "/${meta.x}")},
+		"ports":   {{Ports: map[string]int{"a": 80}}, {Ports: map[string]int{"${a}": 0}}, {Ports: map[string]int{"a": 6006, "b": 6006}}},
+	} {
+		for _, o := range cases {
+			err := o.Validate()
+			if fault, _ := errors.AsType[*FieldError](err); (fault == nil) != (field == "") || fault != nil && fault.Field != field {
+				t.Errorf("%+v: got %v, want a fault of %q", o, err, field)
+			}
+		}
+	}
+}
+
+func TestOverridePolicy_Volumes(t *testing.T) {
+	p := &OverridePolicy{Allow: []string{OverrideVolumes}, Volumes: []string{"data", "scratch:rw"}}
+	for v, allowed := range map[Volume]bool{
+		{Source: "data", ReadOnly: true}: true, {Source: "data"}: false, {Source: "other", ReadOnly: true}: false,
+		{Source: "scratch", ReadOnly: true}: true, {Source: "scratch"}: true,
+	} {
+		if err := p.Check("acme", &Overrides{Volumes: []Volume{v}}); (err == nil) != allowed {
+			t.Errorf("%+v: %v", v, err)
+		}
+	}
+}
