@@ -16,8 +16,8 @@ func TestOverridePolicy(t *testing.T) {
 	}{
 		"no overrides":     {policy: open, spec: Spec{Reuse: ReuseAny}, reuse: ReuseAny},
 		"allowed":          {policy: open, spec: Spec{Overrides: args, Reuse: ReuseTenant}, reuse: ReuseNever},
-		"listed tenant":    {policy: &OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
-		"unlisted tenant":  {policy: &OverridePolicy{open.Allow, []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
+		"listed tenant":    {policy: &OverridePolicy{Allow: open.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
+		"unlisted tenant":  {policy: &OverridePolicy{Allow: open.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
 		"no opt-in":        {spec: Spec{Overrides: args}, refused: "args"},
 		"another override": {policy: open, spec: Spec{Overrides: &Overrides{Command: "x"}}, refused: "command"},
 		"shared lane":      {policy: open, spec: Spec{Overrides: args, Reuse: ReuseAny}, refused: "reuse", reuse: ReuseAny},
