@@ -17,4 +17,6 @@ func TestJobspecs(t *testing.T) {
 	c.tell(t, jobspecParts...)
 }
 
-var jobspecParts = []part{}
+var jobspecParts = []part{
+	{"exec", 0, execInLanes},
+}

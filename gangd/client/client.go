@@ -131,17 +131,22 @@ func fetch[T any](ctx context.Context, c *Client, req request) (out T, err error
 
 // open is send with retries. The caller closes the response body.
 func (c *Client) open(ctx context.Context, req request) (*http.Response, error) {
+	return retrying(ctx, c, func() (*http.Response, error) { return c.send(ctx, req) })
+}
+
+// retrying repeats a request for as long as the agent asks for that, up to the retry timeout.
+func retrying[T any](ctx context.Context, c *Client, try func() (T, error)) (T, error) {
 	if c.retryTimeout < 0 {
-		return c.send(ctx, req)
+		return try()
 	}
 	delay := new(backoff.ConstantBackOff) // set by each response
-	return backoff.Retry(ctx, func() (*http.Response, error) {
-		resp, err := c.send(ctx, req)
+	return backoff.Retry(ctx, func() (T, error) {
+		result, err := try()
 		if e, ok := errors.AsType[*Error](err); ok && e.safeToRetry() {
 			delay.Interval = e.RetryAfter
-			return nil, err
+			return result, err
 		}
-		return resp, backoff.Permanent(err)
+		return result, backoff.Permanent(err)
 	}, backoff.WithBackOff(delay), backoff.WithMaxElapsedTime(c.retryTimeout))
 }
 
@@ -151,7 +156,7 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 	if err != nil {
 		return nil, err
 	}
-	r.Header.Set("User-Agent", c.userAgent)
+	c.identify(r.Header)
 	if req.contentType != "" {
 		r.Header.Set("Content-Type", req.contentType)
 	}
@@ -164,24 +169,33 @@ func (c *Client) send(ctx context.Context, req request) (*http.Response, error) 
 	if req.newKey {
 		r.Header.Set(NewKeyHeader, "true")
 	}
-	if c.token != "" {
-		r.Header.Set("Authorization", "Bearer "+c.token)
-	}
 	resp, err := c.http.Do(r)
 	if err != nil {
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		if e, ok := errors.AsType[*url.Error](err); ok {
-			err = e.Err
-		}
-		return nil, &ConnectionError{Address: c.address, Err: err}
+		return nil, c.connectionError(ctx, err)
 	}
 	if resp.StatusCode/100 == 2 {
 		return resp, nil
 	}
 	defer resp.Body.Close()
 	return nil, c.responseError(resp)
+}
+
+func (c *Client) identify(header http.Header) {
+	header.Set("User-Agent", c.userAgent)
+	if c.token != "" {
+		header.Set("Authorization", "Bearer "+c.token)
+	}
+}
+
+// connectionError is the error of a request that got no response.
+func (c *Client) connectionError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		err = e.Err
+	}
+	return &ConnectionError{Address: c.address, Err: err}
 }
 
 // withQuery appends query to path, unless it is empty.

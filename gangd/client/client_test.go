@@ -163,7 +163,7 @@ func TestNoServerDependencies(t *testing.T) {
 	}
 	for _, path := range pkg.Imports {
 		// timespan only parses durations, and imports no other package of gangd.
-		if strings.Contains(path, ".") && path != "github.com/cenkalti/backoff/v5" && path != "github.com/gangd/gangd/internal/timespan" {
+		if strings.Contains(path, ".") && !strings.HasPrefix(path, "github.com/coder/websocket") && path != "github.com/cenkalti/backoff/v5" && path != "github.com/gangd/gangd/internal/timespan" {
 			t.Errorf("the client imports %s", path)
 		}
 	}

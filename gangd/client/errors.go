@@ -24,6 +24,7 @@ const (
 	CodeUploadQuota          = "upload_quota"           // the daily upload quota is used up
 	CodeEnded                = "already_ended"          // the gang is in a terminal state
 	CodeNotWaiting           = "not_waiting"            // the gang is not queued
+	CodeNotRunning           = "not_running"            // the gang or member is not running
 	CodeTooLarge             = "too_large"              // the body exceeds the size limit
 	CodeUnsupportedMediaType = "unsupported_media_type" // wrong Content-Type
 	CodeRefused              = "refused"                // well-formed, but cannot be satisfied

@@ -90,6 +90,8 @@ type visit struct {
 	touched []string
 	// forwarded: the leader answers it, and notes who it was.
 	forwarded bool
+	// exec is set for a request to run a command, which is audited although its method is GET.
+	exec *audit.Exec
 }
 
 type visitKey struct{}
@@ -193,7 +195,7 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *visit) {
 	if out, is := w.(*response); is {
 		status = out.status
 	}
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	reads := v.exec == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 	if s.audit == nil || v.forwarded || reads && status != http.StatusUnauthorized && status != http.StatusForbidden {
 		return
 	}
@@ -201,7 +203,7 @@ func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *visit) {
 		Time: time.Now().UTC(), Request: r.Header.Get(requestIDHeader),
 		Token: v.who.ID, Name: v.who.Name, Role: string(v.who.Role), Tenant: v.who.Tenant, Node: v.who.Node,
 		Address: r.RemoteAddr, For: auth.Hide(r.Header.Get("X-Forwarded-For")),
-		Method: r.Method, Path: auth.Hide(r.URL.Path), Touched: v.touched, Status: status,
+		Method: r.Method, Path: auth.Hide(r.URL.Path), Touched: v.touched, Status: status, Exec: v.exec,
 	})
 }
 

@@ -103,6 +103,7 @@ var operations = map[string]operation{
 
 	"GET /v1/gangs/{id}/logs":    {"getLogs", "Get a page of the output of a gang's ranks", nil, answers{200: client.LogPage{}}, "attempt rank cursor", fails{400, 404}},
 	"GET /v1/gangs/{id}/failure": {"getFailure", "Get the traceback of the rank that failed first", nil, answers{200: client.RankFailure{}}, "attempt", fails{400, 404}},
+	"GET /v1/gangs/{id}/exec":    {"execCommand", "Run a command in a member's lane, over a WebSocket", nil, answers{101: nil}, "command exec_member tty term rows columns", fails{400, 404, 409, 422}},
 	"POST /v1/uploads":           {"createUpload", "Upload a file of up to 64 MiB for a gang's files attribute", file{"application/octet-stream"}, answers{201: client.Upload{}}, "", fails{400, 413}},
 
 	"GET /v1/cluster":               {"getCluster", "List nodes and their GPUs", nil, answers{200: client.Cluster{}}, "node", nil},
@@ -174,6 +175,12 @@ var parameters = map[string]object{
 	"attempt":         query("attempt", "Default: the latest attempt", object{"type": "integer", "minimum": 1}),
 	"rank":            query("rank", "Default: all ranks", object{"type": "integer", "minimum": 0}),
 	"cursor":          query("cursor", "The cursor of the previous page", object{"type": "string"}),
+	"command":         query("command", "The program, repeated for each argument", object{"type": "array", "items": object{"type": "string"}}),
+	"exec_member":     query("member", "The member in whose lane the command runs", object{"type": "integer", "minimum": 0, "default": 0}),
+	"tty":             query("tty", "Allocate a terminal", object{"type": "boolean"}),
+	"term":            query("term", "The terminal's TERM", object{"type": "string"}),
+	"rows":            query("rows", "The terminal's height", object{"type": "integer", "minimum": 0}),
+	"columns":         query("columns", "The terminal's width", object{"type": "integer", "minimum": 0}),
 	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key. Repeating a request with the same key returns the original video while it is retained, and for at least 24 hours; or the original gangs for at least 24 hours", object{"type": "string", "maxLength": maxKeyBytes}),
 	"new_key":         header(client.NewKeyHeader, "Declares that no earlier request had this Idempotency-Key, so that the archive is not searched for it", object{"type": "boolean"}),
 	"Last-Event-ID":   header("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),

@@ -165,6 +165,9 @@ type Server struct {
 	history       History // nil limits lists and idempotency keys to Consul
 
 	refusals sdkRefusals
+
+	execs      Execs
+	execLimits *execLimits
 }
 
 // TLS is how an agent serves HTTP, and how it reaches another one; both are nil where
@@ -186,6 +189,7 @@ type Options struct {
 	Reports   Reports
 	Archive   Archive
 	History   History
+	Execs     Execs
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -229,6 +233,8 @@ func New(o Options) (*Server, error) {
 		reports:       o.Reports,
 		archive:       o.Archive,
 		history:       o.History,
+		execs:         o.Execs,
+		execLimits:    newExecLimits(),
 
 		gate:    o.Gate,
 		audit:   o.Audit,
@@ -381,6 +387,7 @@ func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
 		route{"GET", "/v1/gangs/{id}/events", s.events, readers},
 		route{"GET", "/v1/gangs/{id}/artifact", s.artifact, tenants},
 		route{"GET", "/v1/gangs/{id}/thumbnail", s.thumbnail, tenants},
+		route{"GET", "/v1/gangs/{id}/exec", s.exec, tenants},
 	)
 	add(s.own, route{"POST", uploadsPath, limitConcurrency(maxUploads, s.upload), tenants})
 	add(s.anywhere,

@@ -37,7 +37,7 @@ var layers = []layer{
 	{name: "durations", packages: []string{"timespan"}},
 
 	// Programs that import the public client must not pull in the server.
-	{name: "client", uses: []string{"durations"}, packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5"}},
+	{name: "client", uses: []string{"durations"}, packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5", "github.com/coder/websocket", "github.com/coder/websocket/wsjson"}},
 
 	// Libraries.
 	{name: "text", packages: []string{"safetext", "textfile"}},

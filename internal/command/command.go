@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +43,8 @@ type command struct {
 	// the arguments that are left.
 	flags  *flag.FlagSet
 	action func(ctx context.Context, args []string) int
+	// verbatim means that nothing after "--" is an option.
+	verbatim bool
 
 	ctx      context.Context
 	terminal *terminal
@@ -86,12 +89,16 @@ func defaultText(f *flag.Flag) string {
 
 // Run reads the options and carries the command out.
 func (c *command) Run(args []string) int {
+	var tail []string
+	if i := slices.Index(args, "--"); c.verbatim && i >= 0 {
+		args, tail = args[:i], args[i+1:]
+	}
 	rest, err := parseFlags(c.flags, args)
 	if err != nil {
 		c.terminal.misuse("%s", err.Error())
 		return c.usage()
 	}
-	code := c.action(c.ctx, rest)
+	code := c.action(c.ctx, append(rest, tail...))
 	if code == exitUsageShown {
 		return c.usage()
 	}

@@ -30,6 +30,8 @@ const (
 	// CapabilityGPUsNotFree means that ClassGPUsNotFree comes from the keeper itself. Older keepers
 	// pass on any class that a runner reports.
 	CapabilityGPUsNotFree Capability = "gpus_not_free"
+	// CapabilityExec means that the keeper serves sessions of `gangd exec`.
+	CapabilityExec Capability = "exec"
 )
 
 // Capabilities is a set of capabilities.
@@ -48,6 +50,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityCheckpointTrees,
 		CapabilityRunAs,
 		CapabilityGPUsNotFree,
+		CapabilityExec,
 	}
 }
 

@@ -50,6 +50,14 @@ type Writer struct {
 // NewWriter wraps out.
 func NewWriter(out io.Writer) *Writer { return &Writer{out: out} }
 
+// Unwrap returns the writer that out escapes for, or out itself if it is no Writer.
+func Unwrap(out io.Writer) io.Writer {
+	if w, ok := out.(*Writer); ok {
+		return w.out
+	}
+	return out
+}
+
 // Write implements io.Writer.
 func (w *Writer) Write(p []byte) (int, error) {
 	w.mu.Lock()

@@ -35,8 +35,31 @@ type Entry struct {
 	// Touched are the gangs and tokens that were made.
 	Touched []string `json:"touched,omitempty"`
 	// Status is that of HTTP; on the link, 401 and 403 as there.
-	Status int `json:"status"`
+	Status int   `json:"status"`
+	Exec   *Exec `json:"exec,omitempty"`
 }
+
+// Exec describes a request to run a command in a lane. A session has two entries with the same Request.
+type Exec struct {
+	Event    ExecEvent `json:"event"`
+	Gang     string    `json:"gang,omitempty"`
+	Attempt  int       `json:"attempt,omitempty"`
+	Member   int       `json:"member"`
+	Command  []string  `json:"command,omitempty"`
+	ExitCode *int      `json:"exit_code,omitempty"`
+	// Error says why it was denied, or ended without an exit code.
+	Error string `json:"error,omitempty"`
+}
+
+// ExecEvent is what happened to such a request.
+type ExecEvent string
+
+// The events.
+const (
+	ExecDenied  ExecEvent = "denied"
+	ExecStarted ExecEvent = "started"
+	ExecEnded   ExecEvent = "ended"
+)
 
 // Log is where entries go. It is safe for use by many goroutines.
 type Log struct {

@@ -24,6 +24,8 @@ type ClientConfig struct {
 	Resolver    Resolver
 	Credentials Credentials
 	Log         hclog.Logger
+	// Exec is required of a keeper with the capability "exec".
+	Exec ExecHandler
 	// deadAfter, retellFirst and leaderless are the package's, but in tests.
 	deadAfter, retellFirst time.Duration
 	// leaderless is how long an agent may know of no leader before another is asked.
@@ -131,23 +133,32 @@ func unreached(err error) error {
 	return fmt.Errorf("%w: %w", errDead, err)
 }
 
-// session runs one stream to its end. It ends when nothing was heard for cfg.deadAfter,
-// before or after the connection is established.
-func session[R, O any](ctx context.Context, address string, s *search, cfg ClientConfig, e endpoint[R, O]) visit {
-	began := time.Now()
-	transport, err := cfg.Credentials.transport(address)
+// connect returns a connection for one stream, and a context that carries the node's token.
+func connect(ctx context.Context, address string, credentials Credentials) (context.Context, *grpc.ClientConn, error) {
+	transport, err := credentials.transport(address)
 	if err == nil {
-		ctx, err = cfg.Credentials.show(ctx)
+		ctx, err = credentials.show(ctx)
 	}
 	if err != nil {
-		return visit{err: fmt.Errorf("%w: %w", errCredentials, err)}
+		return nil, nil, fmt.Errorf("%w: %w", errCredentials, err)
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, transport,
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
 		grpc.WithStaticConnWindowSize(windowBytes), grpc.WithStaticStreamWindowSize(windowBytes),
 		grpc.WithNoProxy())
 	if err != nil {
-		return visit{err: fmt.Errorf("dial gangd's link at %s: %w", address, err)}
+		return nil, nil, fmt.Errorf("dial gangd's link at %s: %w", address, err)
+	}
+	return ctx, conn, nil
+}
+
+// session runs one stream to its end. It ends when nothing was heard for cfg.deadAfter,
+// before or after the connection is established.
+func session[R, O any](ctx context.Context, address string, s *search, cfg ClientConfig, e endpoint[R, O]) visit {
+	began := time.Now()
+	ctx, conn, err := connect(context.WithValue(ctx, agentAddressKey{}, address), address, cfg.Credentials)
+	if err != nil {
+		return visit{err: err}
 	}
 	defer conn.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -399,7 +410,7 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 		},
 		pump:   keeperPump(hello, out),
 		leader: (*linkpb.KeeperOrder).GetLeader,
-		deliver: func(ctx context.Context, o *linkpb.KeeperOrder) {
+		deliver: deliverExecs(cfg, func(ctx context.Context, o *linkpb.KeeperOrder) {
 			if o.GetLease() != nil || o.GetLeader() != nil {
 				out.beat()
 			}
@@ -407,7 +418,7 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 			case orders <- o:
 			case <-ctx.Done():
 			}
-		},
+		}),
 	})
 }
 

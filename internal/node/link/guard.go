@@ -99,7 +99,7 @@ type guarded struct {
 func (s guarded) Context() context.Context { return s.ctx }
 
 // enter lets in who may open a stream.
-func (s *Server) enter(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
+func (s *Server) enter(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
 	ctx := stream.Context()
 	who, err := s.guard.identify(ctx)
 	if err != nil {
@@ -107,12 +107,16 @@ func (s *Server) enter(server any, stream grpc.ServerStream, _ *grpc.StreamServe
 		return err
 	}
 	if who.node != "" {
-		if !s.streams.Take(who.node) {
+		streams := s.streams
+		if isExec(info) { // sessions must not take the keepers' places
+			streams = s.execStreams
+		}
+		if !streams.Take(who.node) {
 			err := status.Errorf(codes.ResourceExhausted, "node %s has reached the limit of %d open streams", who.node, maxNodeStreams)
 			s.refuse(ctx, who, err)
 			return err
 		}
-		defer s.streams.Give(who.node)
+		defer streams.Give(who.node)
 	}
 	if s.guard.Gate != nil {
 		var leave func()

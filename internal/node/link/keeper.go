@@ -1,6 +1,7 @@
 package link
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -22,6 +23,9 @@ type keeperStream struct {
 	uuids    []string
 	// ask has room for one: the keeper is to give a sign of life.
 	ask chan struct{}
+	// execs is apart from orders, so that sessions cannot fill their queue.
+	execs   chan *linkpb.KeeperOrder
+	canExec bool
 	lifetime
 }
 
@@ -62,6 +66,7 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		return turnAway(stream, admit)
 	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}
+	k.execs, k.canExec = make(chan *linkpb.KeeperOrder, maxQueuedExecs), slices.Contains(admit.Capabilities, string(gang.CapabilityExec))
 	k.lifetime = newLifetime(stream.Context())
 	defer k.end(nil)
 	k.admitted.Store(admit.State > linkpb.LaneState_LANE_STATE_NEW)
@@ -141,10 +146,11 @@ func (s *Server) keeperOrders(k *keeperStream, restart <-chan struct{}, stream g
 			}
 			return err
 		},
-		orders:  k.orders,
-		ask:     k.ask,
-		restart: restart,
-		leader:  leader,
+		orders:   k.orders,
+		requests: k.execs,
+		ask:      k.ask,
+		restart:  restart,
+		leader:   leader,
 		renew: func(l *linkpb.Leader) *linkpb.KeeperOrder {
 			if !k.admitted.Load() {
 				return leader(l)

@@ -83,7 +83,7 @@ type Server struct {
 	quiet                   int
 	guard                   Guard
 	claims                  chan struct{}    // has room for maxClaims
-	streams                 *connlimit.Tally // of nodes that are named
+	streams, execStreams    *connlimit.Tally // of nodes that are named
 
 	// tell is held while a change of who is there is made and observed, so that
 	// such events come in the order of the changes. It is taken before mu.
@@ -92,6 +92,7 @@ type Server struct {
 	leader  *linkpb.Leader
 	hosts   hosts
 	keepers map[Keeper]*keeperStream
+	execs   map[string]pendingExec // by session
 	// heardInTerm is when any host was last heard; zero if none was since this agent began to lead.
 	heardInTerm time.Time
 	// changed is closed and replaced when leader changes, restart when this
@@ -114,6 +115,7 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 		leader:  &linkpb.Leader{Protocol: Protocol},
 		hosts:   newHosts(),
 		keepers: make(map[Keeper]*keeperStream),
+		execs:   make(map[string]pendingExec),
 		changed: make(chan struct{}),
 		restart: make(chan struct{}),
 
@@ -123,6 +125,7 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 		guard:       guard,
 		claims:      make(chan struct{}, maxClaims),
 		streams:     connlimit.New(maxNodeStreams),
+		execStreams: connlimit.New(maxNodeStreams),
 	}
 }
 
@@ -263,12 +266,12 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 		}
 	}()
 	return sendLoop(s, writer[linkpb.NodeOrder]{
-		ctx:     ctx,
-		heard:   heard,
-		orders:  mine.downloads,
-		checks:  mine.checks,
-		send:    stream.Send,
-		restart: restart,
+		ctx:      ctx,
+		heard:    heard,
+		orders:   mine.downloads,
+		requests: mine.checks,
+		send:     stream.Send,
+		restart:  restart,
 		leader: func(l *linkpb.Leader) *linkpb.NodeOrder {
 			return &linkpb.NodeOrder{Order: &linkpb.NodeOrder_Leader{Leader: l}}
 		},
@@ -320,8 +323,8 @@ type writer[O any] struct {
 	// ctx ends with the stream, or with the token that it came with, or when its handler cancels it.
 	ctx  context.Context
 	send func(*O) error
-	// orders and checks are sent on; nil where there are none.
-	orders, checks <-chan *O
+	// orders and requests, for checks or exec sessions, are sent on; nil where there are none.
+	orders, requests <-chan *O
 	// restart is what restarted returned before the first word of the stream was
 	// told to anybody, so that no hello is said to a follower alone.
 	restart <-chan struct{}
@@ -389,7 +392,7 @@ func sendLoop[O any](s *Server, w writer[O]) error {
 			err = w.send(w.renew(leader))
 		case next := <-w.orders:
 			err = w.send(next)
-		case next := <-w.checks:
+		case next := <-w.requests:
 			err = w.send(next)
 		case <-w.restart:
 			return status.Error(helloAgain, "this agent became the leader: reconnect")

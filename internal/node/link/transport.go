@@ -104,9 +104,10 @@ func (c *timedConn) Close() error {
 
 // enforceTimeouts disconnects a client that sends no first message, stops
 // reading, or stays connected after its stream.
-func (s *Server) enforceTimeouts(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
+func (s *Server) enforceTimeouts(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
 	conn := connInfoOf(stream.Context()).conn
 	timed := &timedStream{ServerStream: stream, expiry: conn.expiry, blocked: time.AfterFunc(math.MaxInt64, func() { conn.Close() })}
+	timed.mayBlock = isExec(info)
 	defer timed.blocked.Stop()
 	defer timed.advance(streamEnded, s.idle)
 	return serve(server, timed)
@@ -125,6 +126,8 @@ const (
 type timedStream struct {
 	grpc.ServerStream
 	expiry, blocked *time.Timer
+	// mayBlock is for exec sessions, whose command need not read its input.
+	mayBlock bool
 
 	mu    sync.Mutex // a receiving goroutine may outlive the handler
 	phase streamPhase
@@ -152,7 +155,9 @@ func (s *timedStream) RecvMsg(m any) error {
 
 // SendMsg implements grpc.ServerStream.
 func (s *timedStream) SendMsg(m any) error {
-	s.blocked.Reset(sendTimeout)
-	defer s.blocked.Stop()
+	if !s.mayBlock {
+		s.blocked.Reset(sendTimeout)
+		defer s.blocked.Stop()
+	}
 	return s.ServerStream.SendMsg(m)
 }

@@ -163,7 +163,7 @@ func (k *keeper) run() error {
 	go k.ranks.watchProgress(ctx)
 	go func() {
 		defer close(k.unlinked)
-		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log}, k.admit, k.queue, k.orders)
+		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log, Exec: k.serveExec}, k.admit, k.queue, k.orders)
 	}()
 	k.log.Info("keeper started", "pid", k.self.PID, "allocation", k.cfg.AllocID)
 	exit := k.loop(ctx)

@@ -1,0 +1,102 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/creack/pty"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func (c *testCluster) execCommand(stdin io.Reader, args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	c.t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), append([]string{"exec"}, args...)...)
+	cmd.Env, cmd.Stdin = c.env, stdin
+	return cmd
+}
+
+// awaitMarked waits for n processes with EXEC_MARK=mark in their environment.
+func (c *testCluster) awaitMarked(mark string, n int) {
+	c.eventually(patience, fmt.Sprintf("%d processes are marked %s", n, mark), func() string {
+		if found := slices.DeleteFunc(processes(), func(p process) bool { return p.getenv("EXEC_MARK") != mark }); len(found) != n {
+			return fmt.Sprintf("there are %d", len(found))
+		}
+		return ""
+	})
+}
+
+// execInLanes runs a tenant's commands beside the ranks of a gang on two nodes.
+func execInLanes(t *testing.T, c *testCluster) {
+	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
+	must(t, err)
+	template := strings.NewReplacer(`job "custom"`, `job "exec"`, `"id"]`, `"exec sleep 600"]`, "4096", "256").Replace(string(custom))
+	defer c.run("nomad", "job", "stop", "-purge", "-detach", "exec")
+	c.run("nomad", "job", "run", "-detach", c.write("exec.nomad.hcl", template))
+	owner := c.tenant("debugger")
+	submit := func(name, attributes string) string {
+		file := c.write(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = \"exec\"\n%s\n}", name, attributes))
+		id := strings.TrimSpace(owner.run("gangd", "submit", "-detach", file))
+		t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", id) })
+		return id
+	}
+	id, reusable := submit("stuck", "gpus = 2\ngpus_per_node = 1\nreuse = \"never\""), submit("reusable", "gpus = 1")
+	c.reaches(gang.ID(id), patience, gang.Running)
+
+	for agent := range c.agentNames() { // the leader and its followers
+		input := strings.Repeat("\x00\xffinput\x1b\n", 50_000)
+		cmd := owner.execCommand(strings.NewReader(input), id, "-member", "1", "-address", c.addressOf(agent), "--", "sh", "-c", `cat; echo "$(id -un) rank $RANK" >/dev/stderr; exit 127`)
+		var stderr strings.Builder
+		cmd.Stderr = &stderr
+		if out, _ := cmd.Output(); string(out) != input || stderr.String() != "gangd-debugger rank 1\n" || cmd.ProcessState.ExitCode() != 127 {
+			t.Errorf("agent %d: %v, %d of %d bytes, and %q", agent, cmd.ProcessState, len(out), len(input), &stderr)
+		}
+	}
+	terminal, err := pty.StartWithSize(owner.execCommand(nil, id, "--", "sh", "-i"), &pty.Winsize{Rows: 31, Cols: 97})
+	must(t, err)
+	defer terminal.Close()
+	_, _ = terminal.WriteString("stty size; test -O $(tty) && echo owns-$((1+1)); exit\n")
+	screen, _ := io.ReadAll(terminal) // ends with EIO
+	wantOutput(t, string(screen), "31 97", "owns-2")
+
+	c.tenant("bystander").refuses([]string{"exec", id, "--", "id"}, "no such gang")
+	owner.refuses([]string{"exec", id, "-member", "2", "--", "id"}, "from 0 to 1")
+	c.reaches(gang.ID(reusable), patience, gang.Running)
+	owner.refuses([]string{"exec", reusable, "--", "id"}, `reuse = "never"`)
+	wantOutput(t, c.agentOutput(), `"tenant":"bystander"`,
+		fmt.Sprintf(`"event":"started","gang":%q,"attempt":1,"member":1,"command":["sh","-c",`, id),
+		fmt.Sprintf(`"event":"ended","gang":%q,"attempt":1,"member":1,"exit_code":127`, id),
+		fmt.Sprintf(`"event":"denied","gang":%q,"member":0,"command":["id"],"error":"no such gang"`, id))
+
+	// The command reads none of its input, so the disconnect is queued behind it.
+	flood := owner.execCommand(strings.NewReader(strings.Repeat("x", 32<<20)), id, "--", "env", "EXEC_MARK="+id, "sleep", "600")
+	must(t, flood.Start())
+	c.awaitMarked(id, 1)
+	must(t, flood.Process.Kill())
+	_ = flood.Wait()
+	c.awaitMarked(id, 0)
+
+	last := owner.execCommand(nil, id, "--", "env", "EXEC_MARK="+id, "sleep", "600")
+	must(t, last.Start())
+	c.awaitMarked(id, 1)
+	if s := c.status(gang.ID(id)); s.State != gang.Running || s.Attempt != 1 {
+		t.Errorf("after the sessions, the gang is %s in attempt %d", s.State, s.Attempt)
+	}
+	owner.run("gangd", "cancel", id, reusable)
+	if _ = last.Wait(); last.ProcessState.ExitCode() != 1 {
+		t.Errorf("after a cancel, the session ended with %v", last.ProcessState)
+	}
+	c.awaitMarked(id, 0)
+	c.reaches(gang.ID(id), patience, gang.Cancelled)
+	c.reaches(gang.ID(reusable), patience, gang.Cancelled)
+	owner.refuses([]string{"exec", id, "--", "id"}, "requires a running gang")
+}

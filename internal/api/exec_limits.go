@@ -1,0 +1,74 @@
+package api
+
+import (
+	"fmt"
+	"sync"
+
+	"golang.org/x/time/rate"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Limits of exec sessions. An operator's session counts toward the gang's tenant.
+const (
+	maxExecs          = 512
+	maxExecsPerTenant = 32
+	maxExecsPerLane   = 8
+	// execBytesPerSecond is shared by a tenant's sessions, in both directions. A message counts as at
+	// least minExecMessageBytes. Together they bound the CPU time that relaying takes from the leader.
+	execBytesPerSecond  = 16 << 20
+	execBurstBytes      = 1 << 20
+	minExecMessageBytes = 4 << 10
+)
+
+// execLimits counts the open sessions.
+type execLimits struct {
+	mu      sync.Mutex
+	total   int
+	lanes   map[gang.LaneID]int
+	tenants map[string]*tenantExecs
+}
+
+type tenantExecs struct {
+	open    int
+	limiter *rate.Limiter
+}
+
+func newExecLimits() *execLimits {
+	return &execLimits{lanes: make(map[gang.LaneID]int), tenants: make(map[string]*tenantExecs)}
+}
+
+// take admits a session, and returns the limiter of its bytes.
+func (l *execLimits) take(tenant string, lane gang.LaneID) (_ *rate.Limiter, release func(), _ error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t := l.tenants[tenant]
+	if t == nil {
+		t = &tenantExecs{limiter: rate.NewLimiter(execBytesPerSecond, execBurstBytes)}
+	}
+	switch {
+	case l.lanes[lane] >= maxExecsPerLane:
+		return nil, nil, fmt.Errorf("a member may have %d exec sessions; end one: %w", maxExecsPerLane, gang.ErrOverloaded)
+	case t.open >= maxExecsPerTenant:
+		return nil, nil, fmt.Errorf("a tenant may have %d exec sessions; end one: %w", maxExecsPerTenant, gang.ErrOverloaded)
+	case l.total >= maxExecs:
+		return nil, nil, fmt.Errorf("the cluster has its limit of %d exec sessions: %w", maxExecs, gang.ErrOverloaded)
+	}
+	l.tenants[tenant] = t
+	l.add(tenant, lane, 1)
+	return t.limiter, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.add(tenant, lane, -1)
+	}, nil
+}
+
+func (l *execLimits) add(tenant string, lane gang.LaneID, n int) {
+	l.total += n
+	if l.lanes[lane] += n; l.lanes[lane] == 0 {
+		delete(l.lanes, lane)
+	}
+	if l.tenants[tenant].open += n; l.tenants[tenant].open == 0 {
+		delete(l.tenants, tenant)
+	}
+}

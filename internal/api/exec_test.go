@@ -1,0 +1,113 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestExec_Refusals(t *testing.T) {
+	url := serve(t, &scheduler{gangs: []gang.Status{seaIn(gang.Queued)}}, nil).URL + "/v1/gangs/" + string(sea) + "/exec?"
+	upgrade := []string{"Upgrade", "websocket"}
+	for _, c := range []struct {
+		query   string
+		headers []string
+		status  int
+	}{
+		{"command=id", upgrade, http.StatusConflict},
+		{"command=id", nil, http.StatusBadRequest},
+		{"command=id", append(upgrade, "Origin", "http://localhost:1"), http.StatusForbidden},
+		{"", upgrade, http.StatusBadRequest},
+		{"command=-x", upgrade, http.StatusBadRequest},
+		{"command=id&command=%00", upgrade, http.StatusBadRequest},
+		{"command=id&member=-1", upgrade, http.StatusBadRequest},
+		{"command=id&user=root", upgrade, http.StatusBadRequest},
+	} {
+		if answer, body := call(t, "GET", url+c.query, "", "", c.headers...); answer.StatusCode != c.status {
+			t.Errorf("%q with %q: got %d, want %d: %s", c.query, c.headers, answer.StatusCode, c.status, body)
+		}
+	}
+}
+
+// echoLane runs cat, and never sees the end of its input.
+type echoLane struct {
+	ctx  context.Context
+	data chan []byte
+}
+
+func (echoLane) Open(ctx context.Context, _ gang.ID, _ int, _ gang.MemberStatus) (ExecSession, error) {
+	return echoLane{ctx, make(chan []byte, 2)}, nil
+}
+
+func (echoLane) Start(client.ExecRequest) error { return nil }
+
+func (l echoLane) Send(in client.ExecInput) error {
+	l.data <- in.Stdin
+	return nil
+}
+
+func (l echoLane) Recv() (client.ExecOutput, error) {
+	select {
+	case data := <-l.data:
+		return client.ExecOutput{Stdout: data}, nil
+	case <-l.ctx.Done():
+		return client.ExecOutput{}, l.ctx.Err()
+	}
+}
+
+func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
+	leader := newGuardedWith(t, Options{Execs: echoLane{}})
+	leader.gangs[0].State, leader.gangs[0].Lanes = gang.Running, []gang.MemberStatus{{LaneState: gang.LaneBusy}}
+	follower := serve(t, &scheduler{follow: true, leader: leader.url}, nil)
+	c, err := client.New(client.Config{Address: follower.URL, Token: leader.acme})
+	if err != nil {
+		t.Fatal(err)
+	}
+	echoed, stdout := io.Pipe()
+	ended := make(chan error, 1)
+	go func() {
+		_, err := c.Exec(t.Context(), string(ours), client.ExecRequest{Command: []string{"cat"}, Stdin: strings.NewReader("ping"), Stdout: stdout})
+		stdout.CloseWithError(err)
+		ended <- err
+	}()
+	got := make([]byte, 4)
+	if _, err := io.ReadFull(echoed, got); err != nil || string(got) != "ping" {
+		t.Fatalf("echoed %q: %v", got, err)
+	}
+	leader.gate.Set(nil)
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "token") {
+		t.Errorf("after the revocation: %v", err)
+	}
+}
+
+func TestExecLimits_LaneAndTenant(t *testing.T) {
+	limits := newExecLimits()
+	var releases []func()
+	take := func(tenant string, lane int) bool {
+		_, release, err := limits.take(tenant, gang.LaneID(fmt.Sprint(tenant, lane)))
+		if err == nil {
+			releases = append(releases, release)
+		}
+		return err == nil
+	}
+	for i := range maxExecsPerTenant {
+		if !take("acme", i/maxExecsPerLane) || i == maxExecsPerLane-1 && take("acme", 0) {
+			t.Fatalf("wrong answer at session %d", i)
+		}
+	}
+	if take("acme", 99) || !take("globex", 0) {
+		t.Error("a tenant's limit must apply to it alone")
+	}
+	for _, release := range releases {
+		release()
+	}
+	if limits.total+len(limits.lanes)+len(limits.tenants) != 0 {
+		t.Errorf("left over: %d, %v, %v", limits.total, limits.lanes, limits.tenants)
+	}
+}

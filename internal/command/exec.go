@@ -1,0 +1,155 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"golang.org/x/term"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/safetext"
+)
+
+type execOptions struct {
+	member     int
+	stdin, tty bool
+	escape     string
+}
+
+func execCommand(t *terminal) *command {
+	flags := newFlags("exec")
+	connect := t.addressFlag(flags)
+	var o execOptions
+	flags.IntVar(&o.member, "member", 0, "Run in the lane of member `N`, counting from 0.")
+	flags.BoolVar(&o.stdin, "i", true, "Pass stdin to the command. Disable it with -i=false.")
+	flags.BoolVar(&o.tty, "t", false, "Allocate a terminal. This is the default if stdin and stdout are terminals;\ndisable it with -t=false.")
+	flags.StringVar(&o.escape, "e", "~", "The escape `CHARACTER` of a terminal, or \"none\". Typed at the start of a line and\nfollowed by a dot, it disconnects.")
+	return &command{
+		name: "exec", arguments: " ID -- COMMAND [ARG...]", flags: flags, verbatim: true,
+		synopsis: "Run a command beside a running gang's ranks",
+		text: "Runs a command in a member's lane, with the user, environment and GPUs of its\n" +
+			"ranks, and exits with its exit code. The command is killed when you disconnect\n" +
+			"or the attempt ends. The ID may be a name or a unique prefix.\n\n" +
+			"The template must allow the override \"command\", and the gang needs an override\n" +
+			"or reuse = \"never\". Sessions are recorded in the audit log.",
+		action: func(ctx context.Context, args []string) int {
+			if !isSet(flags, "t") {
+				o.tty = o.stdin && terminalFile(t.in) != nil && t.live
+			}
+			switch {
+			case len(args) < 2:
+				return t.misuse("exec takes an ID and a command")
+			case o.member < 0:
+				return t.misuse("-member counts from 0")
+			case o.tty && !o.stdin:
+				return t.misuse("-t cannot be combined with -i=false")
+			case len(o.escape) != 1 && o.escape != "none":
+				return t.misuse(`-e takes one ASCII character, or "none"`)
+			}
+			c, err := connect()
+			if err != nil {
+				return t.misuse("%v", err)
+			}
+			id, err := resolve(ctx, c, args[0])
+			if err != nil {
+				return t.fail(ctx, err)
+			}
+			code, err := t.exec(ctx, c, id, args[1:], o)
+			if err != nil {
+				return t.fail(ctx, err)
+			}
+			return code
+		},
+	}
+}
+
+func isSet(flags *flag.FlagSet, name string) (set bool) {
+	flags.Visit(func(f *flag.Flag) { set = set || f.Name == name })
+	return set
+}
+
+// terminalFile returns nil unless the stream is a terminal.
+func terminalFile(stream any) *os.File {
+	if f, is := stream.(*os.File); is && term.IsTerminal(int(f.Fd())) {
+		return f
+	}
+	return nil
+}
+
+// execOutput keeps escaping what a terminal would interpret, unless the user asked for a terminal.
+// Files and pipes get the exact bytes.
+func execOutput(w io.Writer, tty bool) io.Writer {
+	if raw := safetext.Unwrap(w); tty || terminalFile(raw) == nil {
+		return raw
+	}
+	return w
+}
+
+var errEscaped = errors.New("disconnected by the escape sequence")
+
+func (t *terminal) exec(ctx context.Context, c *client.Client, id string, argv []string, o execOptions) (int, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	req := client.ExecRequest{
+		Member: o.member, Command: argv, TTY: o.tty, Term: t.getenv("TERM"),
+		Stdout: execOutput(t.out, o.tty), Stderr: execOutput(t.err, o.tty),
+	}
+	if o.stdin {
+		req.Stdin = t.in
+	}
+	if in := terminalFile(t.in); in != nil && o.tty {
+		fd := int(in.Fd())
+		state, err := term.GetState(fd)
+		if err != nil {
+			return 0, fmt.Errorf("read the terminal's mode: %w", err)
+		}
+		defer term.Restore(fd, state)
+		req.Connected = func() error { // until then, Ctrl-C interrupts
+			_, err := term.MakeRaw(fd)
+			return err
+		}
+		req.Resize, req.Size = watchSize(ctx, fd), terminalSize(fd)
+		if o.escape != "none" {
+			req.Stdin = newEscapeReader(in, o.escape[0], func() { cancel(errEscaped) })
+		}
+	}
+	code, err := c.Exec(ctx, id, req)
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return code, err
+}
+
+// terminalSize is zero if it is unknown.
+func terminalSize(fd int) client.TerminalSize {
+	columns, rows, err := term.GetSize(fd)
+	if err != nil {
+		return client.TerminalSize{}
+	}
+	return client.TerminalSize{Rows: uint16(rows), Columns: uint16(columns)}
+}
+
+func watchSize(ctx context.Context, fd int) <-chan client.TerminalSize {
+	changed, sizes := make(chan os.Signal, 1), make(chan client.TerminalSize)
+	signal.Notify(changed, syscall.SIGWINCH)
+	go func() {
+		defer signal.Stop(changed)
+		for ctx.Err() == nil {
+			select {
+			case <-changed:
+				select {
+				case sizes <- terminalSize(fd):
+				case <-ctx.Done():
+				}
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return sizes
+}

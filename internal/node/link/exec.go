@@ -1,0 +1,166 @@
+package link
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// An exec session has a connection of its own, so that its data never delays orders or reports. It
+// ends with the keeper's stream, which detects a dead peer and a change of leader for both.
+
+const (
+	// execOpenTimeout is how long a keeper may take to connect.
+	execOpenTimeout = 10 * time.Second
+	// maxQueuedExecs bounds the requests that wait for one keeper, apart from its orders.
+	maxQueuedExecs = 16
+	// maxKeeperExecs bounds a keeper's sessions, including those whose command is being killed.
+	maxKeeperExecs = 64
+)
+
+// Errors of OpenExec.
+var (
+	ErrNoExec            = errors.New("the keeper does not support exec")
+	ErrKeeperUnreachable = errors.New("the keeper is unreachable")
+)
+
+// ExecStream is the agent's side of a session.
+type ExecStream interface {
+	Send(*linkpb.ExecInput) error
+	Recv() (*linkpb.ExecOutput, error)
+}
+
+func isExec(info *grpc.StreamServerInfo) bool {
+	return info.FullMethod == linkpb.Link_Exec_FullMethodName
+}
+
+// pendingExec is a session that awaits its keeper's connection.
+type pendingExec struct {
+	ctx    context.Context
+	keeper *keeperStream
+	opened chan openedExec // has room for one
+}
+
+type openedExec struct {
+	stream ExecStream
+	first  *linkpb.ExecOutput
+}
+
+// OpenExec has a keeper connect for a session, which lasts until ctx ends. It returns the stream and
+// the keeper's first message.
+func (s *Server) OpenExec(ctx context.Context, to Keeper, id gang.ID, attempt int) (ExecStream, *linkpb.ExecOutput, error) {
+	open := &linkpb.OpenExec{Session: rand.Text(), Gang: string(id), Attempt: uint32(attempt)}
+	s.mu.Lock()
+	k, fence := s.keepers[to], s.leader.Fence
+	pending := pendingExec{ctx, k, make(chan openedExec, 1)}
+	s.execs[open.Session] = pending
+	s.mu.Unlock()
+	defer s.takeExec(open.Session)
+	if k == nil {
+		return nil, nil, ErrKeeperUnreachable
+	}
+	if !k.canExec {
+		return nil, nil, ErrNoExec
+	}
+	select {
+	case k.execs <- &linkpb.KeeperOrder{Fence: fence, Order: &linkpb.KeeperOrder_OpenExec{OpenExec: open}}:
+	default:
+		return nil, nil, ErrKeeperUnreachable
+	}
+	select {
+	case opened := <-pending.opened:
+		return opened.stream, opened.first, nil
+	case <-ctx.Done():
+		return nil, nil, ctx.Err()
+	case <-k.ctx.Done():
+		return nil, nil, ErrKeeperUnreachable
+	case <-time.After(execOpenTimeout):
+		return nil, nil, fmt.Errorf("%w: it did not connect within %v", ErrKeeperUnreachable, execOpenTimeout)
+	}
+}
+
+func (s *Server) takeExec(session string) (pendingExec, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	pending, found := s.execs[session]
+	delete(s.execs, session)
+	return pending, found
+}
+
+// Exec implements linkpb.LinkServer. Only the lane's keeper was told the session's secret.
+func (s *Server) Exec(stream linkpb.Link_ExecServer) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	pending, found := s.takeExec(first.GetSession())
+	if !found {
+		return status.Error(codes.NotFound, "unknown or expired exec session")
+	}
+	// A status would wait behind input that the command does not read.
+	defer connInfoOf(stream.Context()).conn.Close()
+	pending.opened <- openedExec{stream, first}
+	select {
+	case <-pending.ctx.Done():
+	case <-pending.keeper.ctx.Done():
+	case <-stream.Context().Done():
+	}
+	return nil
+}
+
+// ExecHandler serves one session in a keeper. Its stream is closed when it returns.
+type ExecHandler func(ctx context.Context, order *linkpb.KeeperOrder, stream linkpb.Link_ExecClient)
+
+// agentAddressKey holds the agent's address in the context of a client's stream.
+type agentAddressKey struct{}
+
+// serveExec connects to the agent that sent the order. ctx is that of the keeper's stream.
+func serveExec(ctx context.Context, cfg ClientConfig, order *linkpb.KeeperOrder) error {
+	ctx = metadata.NewOutgoingContext(ctx, nil) // without that stream's token, which may have been replaced
+	ctx, conn, err := connect(ctx, ctx.Value(agentAddressKey{}).(string), cfg.Credentials)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	stream, err := linkpb.NewLinkClient(conn).Exec(ctx)
+	if err == nil {
+		cfg.Exec(ctx, order, stream)
+	}
+	return err
+}
+
+// deliverExecs starts sessions, and passes other orders on.
+func deliverExecs(cfg ClientConfig, next func(context.Context, *linkpb.KeeperOrder)) func(context.Context, *linkpb.KeeperOrder) {
+	if cfg.Exec == nil {
+		return next
+	}
+	running := make(chan struct{}, maxKeeperExecs)
+	return func(ctx context.Context, order *linkpb.KeeperOrder) {
+		if order.GetOpenExec() == nil {
+			next(ctx, order)
+			return
+		}
+		select {
+		case running <- struct{}{}:
+		default:
+			cfg.Log.Warn("ignoring an exec request: too many sessions", "limit", maxKeeperExecs)
+			return
+		}
+		go func() {
+			defer func() { <-running }()
+			if err := serveExec(ctx, cfg, order); err != nil {
+				cfg.Log.Warn("failed to connect an exec session", "error", err)
+			}
+		}()
+	}
+}
