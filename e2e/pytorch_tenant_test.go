@@ -53,7 +53,8 @@ func (u tenantUser) run(args ...string) string {
 func (u tenantUser) submit(attributes string) string {
 	u.c.t.Helper()
 	file := u.c.write(u.name+".hcl", fmt.Sprintf("gang %q {\n%s\n}\n", u.name, attributes))
-	return strings.TrimSpace(u.run("submit", "-detach", file))
+	out := strings.TrimSpace(u.run("submit", "-detach", file))
+	return out[strings.LastIndex(out, "\n")+1:] // a notice may precede the ID
 }
 
 // unprivilegedUser returns an account that tasks can run as, and lets it reach its task directory.

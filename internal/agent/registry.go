@@ -28,9 +28,9 @@ func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *reg
 			log.Warn("failed to remove the files of interrupted image conversions", "error", err)
 		}
 	}()
-	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Images: images, Log: log})
+	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Images: images, TenantImages: images, Log: log})
 	others := loop.Beside
-	loop.Pinner = models
+	loop.Pinner, loop.Images = models, models
 	loop.Beside = func(ctx context.Context, held leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()

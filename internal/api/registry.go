@@ -3,11 +3,14 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
@@ -111,13 +114,22 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 
 func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
+	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(visitOf(r).who, m) })
 	if err == nil {
 		writeJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...)})
 	}
 	return err
 }
 
+// hiddenFrom reports whether m is a tenant's image, and the caller neither that tenant nor an operator.
+func hiddenFrom(who auth.Token, m catalog.Model) bool {
+	return m.Owner() != "" && (who.Role == auth.Viewer || who.Role == auth.Tenant && who.Tenant != m.Owner())
+}
+
 func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {
+	if name := r.PathValue("name"); hiddenFrom(visitOf(r).who, catalog.Model{Name: name}) {
+		return fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound)
+	}
 	status, err := a.models.Status(r.Context(), r.PathValue("name"))
 	if err == nil {
 		writeJSON(w, http.StatusOK, registryStatusView(status))

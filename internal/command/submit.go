@@ -79,7 +79,7 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 	if err := f.uploads.upload(ctx, c); err != nil {
 		return t.fail(ctx, err)
 	}
-	accepted, err := c.SubmitFile(ctx, f.request)
+	accepted, err := t.awaitImages(ctx, f.specs, func() (client.Gangs, error) { return c.SubmitFile(ctx, f.request) })
 	if err != nil {
 		return t.refuse(ctx, err, path, f.source)
 	}

@@ -85,7 +85,7 @@ func rerunCommand(t *terminal) *command {
 			if err != nil {
 				return t.misuse("%v", err)
 			}
-			accepted, err := rerunNamed(ctx, c, args[0], rerun)
+			accepted, err := t.awaitImages(ctx, nil, func() (client.Gangs, error) { return rerunNamed(ctx, c, args[0], rerun) })
 			switch {
 			case err != nil:
 				return t.fail(ctx, err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,7 +48,7 @@ func (r *agentReader) policyOf(kind, name string) blockExtension {
 	}
 	tenant := rules.Defaults
 	return blockExtension{
-		attributes: append(tenantPolicy(&tenant), tenantUser(&tenant.User)),
+		attributes: slices.Concat(tenantPolicy(&tenant), imagePolicy(&tenant.Images), []attribute{tenantUser(&tenant.User)}),
 		blocks:     []nested{r.budget(&tenant.Budget), r.videosOf(name)},
 		done: func(found places) {
 			r.referTiers(tenant.Tiers, found)
@@ -88,7 +89,7 @@ func (r *agentReader) tierPolicy(name string) blockExtension {
 
 func (r *agentReader) tenantDefaults(b *hcl.Block) {
 	defaults := &r.agent.Policy.Defaults
-	found := r.read(b.Body, tenantPolicy(defaults), r.budget(&defaults.Budget))
+	found := r.read(b.Body, append(tenantPolicy(defaults), imagePolicy(&defaults.Images)...), r.budget(&defaults.Budget))
 	r.referTiers(defaults.Tiers, found)
 }
 

@@ -45,7 +45,7 @@ func (e *UnreadableError) Error() string {
 }
 
 // secretAttribute also matches misspellings, which are errors themselves.
-var secretAttribute = regexp.MustCompile(`(?i)secrets?[_-]?env`)
+var secretAttribute = regexp.MustCompile(`(?i)secrets?[_-]?env|image[_-]?auth|password"?\s*[=:]`)
 
 // mayHoldSecrets goes by the text, because input with syntax errors has no attributes to inspect.
 func (e *UnreadableError) mayHoldSecrets() bool {

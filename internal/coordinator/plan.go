@@ -30,8 +30,22 @@ type DryRun struct {
 // DryRun refuses a submission as accepting it would, but changes nothing.
 func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
 	c := v.core
-	if err := c.checkLimits(in.Specs); err != nil {
+	b, gangs, err := c.checkDry(in)
+	if err != nil {
 		return nil, err
+	}
+	b.results = make([]gang.PlannedGang, len(gangs))
+	for i, g := range gangs {
+		b.add(g, &b.results[i])
+	}
+	b.capture = c.engine.Capture()
+	return b.DryRun, nil
+}
+
+// checkDry checks a submission, and returns its gangs without accepting them.
+func (c *Core) checkDry(in SubmitRequest) (*dryRunBuilder, []*entry, error) {
+	if err := c.checkLimits(in.Specs); err != nil {
+		return nil, nil, err
 	}
 	b := &dryRunBuilder{
 		core: c, evaluated: make(map[string]*requirementSet), tracked: make(map[gang.Dependency]string),
@@ -46,20 +60,12 @@ func (v View) DryRun(in SubmitRequest) (*DryRun, error) {
 		b.applyTemplate(&spec, in.Templates[spec.Template])
 		blocks[i] = newEntry(spec, c.gangs.nextSeq(c.now)+uint64(i)*gang.SeqStep, c.now)
 		if err := c.checkEntry(blocks[i], spec, in.Specs[:i]); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	b.expansion = c.newExpansion(in, blocks)
 	gangs, err := b.expansion.all()
-	if err != nil {
-		return nil, err
-	}
-	b.results = make([]gang.PlannedGang, len(gangs))
-	for i, g := range gangs {
-		b.add(g, &b.results[i])
-	}
-	b.capture = c.engine.Capture()
-	return b.DryRun, nil
+	return b, gangs, err
 }
 
 // Plan runs the scheduler on the copy until expired says to stop. Call it once.

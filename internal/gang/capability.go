@@ -32,6 +32,8 @@ const (
 	CapabilityGPUsNotFree Capability = "gpus_not_free"
 	// CapabilityExec means that the keeper serves sessions of `gangd exec`.
 	CapabilityExec Capability = "exec"
+	// CapabilityImages means that the keeper applies a gang's own image and work_dir.
+	CapabilityImages Capability = "images"
 )
 
 // Capabilities is a set of capabilities.
@@ -49,6 +51,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityAutonomy,
 		CapabilityCheckpointTrees,
 		CapabilityRunAs,
+		CapabilityImages,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
 	}
@@ -59,6 +62,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	var required Capabilities
 	if s.Overrides != nil {
 		required = append(required, CapabilityOverrides)
+	}
+	if o := s.Overrides; o != nil && (o.Image != "" || o.WorkDir != "") {
+		required = append(required, CapabilityImages)
 	}
 	if len(s.Pins) > 0 {
 		required = append(required, CapabilityPins)

@@ -101,6 +101,7 @@ func (o *Overrides) Validate() error {
 	f.variableNames(OverrideEnv, slices.Sorted(maps.Keys(o.Env)))
 	o.validateSecrets(&f)
 	o.validateFiles(&f)
+	o.validateImage(&f)
 	o.validateLane(&f)
 	return errors.Join(f...)
 }

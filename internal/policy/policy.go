@@ -1,5 +1,5 @@
 // Package policy decides which gangs a tenant may submit. It holds no state: callers pass in
-// what the tenant already uses. The zero Rules allow everything.
+// what the tenant already uses. The zero Rules allow everything but a gang's own image.
 package policy
 
 import (
@@ -49,6 +49,7 @@ type Tenant struct {
 	IdleTimeout           time.Duration
 	// MaxCPUPerGPU, in MHz, and MaxMemoryPerGPU, in MiB, bound what its gangs override.
 	MaxCPUPerGPU, MaxMemoryPerGPU int
+	Images                        Images
 	// MaxConstraintSets bounds the different node requirements of its unfinished gangs. 0 is DefaultMaxConstraintSets.
 	MaxConstraintSets int
 	// User runs its gangs of templates with run_as = "tenant". If it is empty, gangd assigns one.
@@ -88,7 +89,7 @@ func (r Rules) Apply(s *gang.Spec, nonPreemptible int) error {
 	if model := gang.ModelName(s.Model); err == nil && model != "" && model != s.Template {
 		err = tenant.Models.check(s.Tenant, "model", model)
 	}
-	return cmp.Or(err, r.ApplyTier(s), tenant.checkNonPreemptible(s, nonPreemptible))
+	return cmp.Or(err, r.ApplyTier(s), tenant.Images.Check(s), tenant.checkNonPreemptible(s, nonPreemptible))
 }
 
 // ApplyTier is the part of Apply that depends on the tier and max_run, which an update can change.

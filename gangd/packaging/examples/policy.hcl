@@ -12,6 +12,11 @@ tenant_defaults {
   max_non_preemptible_gpus = 0
   submissions_per_minute   = 600
 
+  # Where a gang's own image may come from, such as ["ghcr.io/acme/*", "docker.io/pytorch/*"].
+  image_registries = []
+  max_image_size   = "40GiB"
+  max_images       = 16
+
   # What a gang may request with cpu, cores, memory and memory_max. Use a node's total divided by its GPUs.
   max_cpu_per_gpu    = 30000 # MHz
   max_memory_per_gpu = "120GiB"

@@ -52,6 +52,8 @@ type LoopConfig struct {
 	Archive Archive
 	// Pinner may be nil: then no gang is pinned.
 	Pinner Pinner
+	// Images may be nil: then a gang's own image is not pinned.
+	Images ImagePinner
 	Log    hclog.Logger
 	// Follower, Metrics and Recorder may be nil.
 	Follower Follower

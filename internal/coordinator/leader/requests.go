@@ -44,6 +44,11 @@ func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]gang.St
 	if err != nil {
 		return nil, err
 	}
+	release, err := l.pinImages(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	return l.request(ctx, func(reply int) coordinator.Input {
 		in.Reply = reply
 		return in
@@ -72,7 +77,13 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 		if err := checked[specs[i].Template].Admit(&specs[i]); err != nil {
 			return in, gang.NameRefused(specs[i].Name, err)
 		}
-		if err := pin(&specs[i], checked[specs[i].Template].Image); err != nil {
+	}
+	for i := range specs {
+		image := checked[specs[i].Template].Image
+		if hasOwnImage(specs[i]) {
+			image = ""
+		}
+		if err := pin(&specs[i], image); err != nil {
 			return in, err
 		}
 	}

@@ -43,6 +43,8 @@ type Version struct {
 	Pushed int64  `json:"pushed_ms"`
 	// Source is a Hugging Face commit or the digest of an OCI image.
 	Source string `json:"source,omitempty"`
+	// Used is roughly when a tenant's image was last used, if that was after Pushed.
+	Used int64 `json:"used_ms,omitempty"`
 }
 
 // Model is the stored record of a name. Current and Previous are digests.
@@ -129,7 +131,7 @@ func (m Model) Find(prefix string) (digest string, err error) {
 // Pin returns the pin of one of the model's versions.
 func (m Model) Pin(digest string) gang.Pin {
 	pin := gang.Pin{Kind: gang.PinModel, Name: m.Name, Digest: digest, Bytes: m.Versions[m.index(digest)].Bytes}
-	if strings.HasPrefix(m.Name, ImagePrefix) {
+	if strings.HasPrefix(m.Name, ImagePrefix) || m.Owner() != "" {
 		pin.Kind = gang.PinImage
 	}
 	return pin
@@ -153,14 +155,26 @@ func (m *Model) Add(v Version) error {
 
 // Remove drops a version that no new request can resolve to.
 func (m *Model) Remove(digest string) error {
-	switch digest {
-	case m.Current:
+	if digest == m.Current && m.Owner() == "" { // a tenant's image is always selected by its digest
 		return fmt.Errorf("%s is %w as the current version: promote another, or remove the whole model", m.Pin(digest), ErrInUse)
+	}
+	switch digest {
 	case m.Rollout.Digest:
 		return fmt.Errorf("%s is %w by a rollout: roll back first", m.Pin(digest), ErrInUse)
 	case m.Previous:
 		m.Previous = ""
 	}
 	m.Versions = slices.DeleteFunc(slices.Clone(m.Versions), func(v Version) bool { return v.Digest == digest })
+	if digest == m.Current && len(m.Versions) > 0 {
+		m.Current = m.Versions[0].Digest
+	}
 	return nil
+}
+
+// MarkUsed sets a version's Used, if it is listed.
+func (m *Model) MarkUsed(digest string, millis int64) {
+	if i := m.index(digest); i >= 0 {
+		m.Versions = slices.Clone(m.Versions)
+		m.Versions[i].Used = millis
+	}
 }

@@ -31,7 +31,7 @@ const (
 	maxErrorBytes  = 1000
 )
 
-// Converter takes registry credentials from Docker's configuration, and apptainer from PATH.
+// Converter takes apptainer from PATH, and credentials for the operator's images from Docker's configuration.
 // Errors that a retry cannot fix are *gang.RefusedError.
 type Converter struct {
 	// WorkDir holds the files of conversions. If empty, it is $TMPDIR or /var/tmp.
@@ -68,10 +68,9 @@ func (c Converter) Convert(ctx context.Context, resolved string, use func(path s
 	for _, layer := range manifest.Layers {
 		layerBytes += layer.Size
 	}
-	_ = c.Sweep() // completes any failed removal; the free space decides whether to go on
-	dir, err := newWorkDir(c.parentDir(), layerBytes)
+	dir, err := c.startConversion(resolved, layerBytes)
 	if err != nil {
-		return fmt.Errorf("convert %s: %w; an operator can free space or change images.work_dir on the agents", resolved, err)
+		return err
 	}
 	defer dir.remove()
 	path := filepath.Join(dir.path(), catalog.ImageFile)
@@ -79,6 +78,19 @@ func (c Converter) Convert(ctx context.Context, resolved string, use func(path s
 		return err
 	}
 	return use(path)
+}
+
+func (c Converter) startConversion(resolved string, layerBytes int64) (workDir, error) {
+	_ = c.Sweep() // completes any failed removal; the free space decides whether to go on
+	dir, err := newWorkDir(c.parentDir(), layerBytes)
+	if err != nil {
+		return dir, spaceError(resolved, err)
+	}
+	return dir, nil
+}
+
+func spaceError(resolved string, err error) error {
+	return fmt.Errorf("convert %s: %w; an operator can free space or change images.work_dir on the agents", resolved, err)
 }
 
 // build writes the SIF file at path, and uses its directory for temporary files.
@@ -90,7 +102,11 @@ func build(ctx context.Context, apptainer, resolved string, img v1.Image, path s
 	if err != nil {
 		return fmt.Errorf("download %s: %w", resolved, err)
 	}
-	if out, err := buildCommand(ctx, apptainer, string(source), path).CombinedOutput(); err != nil {
+	return runBuild(ctx, apptainer, resolved, string(source), path)
+}
+
+func runBuild(ctx context.Context, apptainer, resolved, source, path string) error {
+	if out, err := buildCommand(ctx, apptainer, source, path).CombinedOutput(); err != nil {
 		tail := strings.TrimSpace(string(out[max(0, len(out)-maxErrorBytes):]))
 		return fmt.Errorf("convert %s: %w: %v: %s", resolved, catalog.ErrBuild, err, tail)
 	}
@@ -118,7 +134,7 @@ func open(ctx context.Context, reference string) (name.Reference, v1.Image, erro
 // buildCommand runs at a low priority, because compression uses every core of the leader.
 func buildCommand(ctx context.Context, apptainer, source, path string) *exec.Cmd {
 	dir := filepath.Dir(path)
-	cmd := exec.CommandContext(ctx, "nice", "-n", "10", apptainer, "--quiet", "build", "--disable-cache", path, "oci:"+source)
+	cmd := exec.CommandContext(ctx, "nice", "-n", "10", apptainer, "--quiet", "build", "--disable-cache", "--notest", path, "oci:"+source)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "APPTAINER_CONFIGDIR=" + dir}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }

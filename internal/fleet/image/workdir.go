@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -37,13 +38,8 @@ type workDir struct{ lock *os.File }
 
 // newWorkDir fails unless parent has room to convert layers of so many bytes.
 func newWorkDir(parent string, layerBytes int64) (workDir, error) {
-	var disk unix.Statfs_t
-	if err := errors.Join(os.MkdirAll(parent, 0o700), unix.Statfs(parent, &disk)); err != nil {
+	if err := cmp.Or(os.MkdirAll(parent, 0o700), checkSpace(parent, float64(layerBytes)*spaceFactor)); err != nil {
 		return workDir{}, err
-	}
-	const mib = 1 << 20
-	if need, free := float64(layerBytes)*spaceFactor, float64(disk.Bavail)*float64(disk.Bsize); free < need {
-		return workDir{}, fmt.Errorf("it needs about %.0f MiB, but %s has %.0f MiB free", need/mib, parent, free/mib)
 	}
 	path, err := os.MkdirTemp(parent, workPrefix)
 	if err != nil {
@@ -57,6 +53,18 @@ func newWorkDir(parent string, layerBytes int64) (workDir, error) {
 		return d, errors.Join(err, d.remove())
 	}
 	return d, nil
+}
+
+func checkSpace(dir string, needBytes float64) error {
+	var disk unix.Statfs_t
+	if err := unix.Statfs(dir, &disk); err != nil {
+		return err
+	}
+	const mib = 1 << 20
+	if free := float64(disk.Bavail) * float64(disk.Bsize); free < needBytes {
+		return fmt.Errorf("it needs about %.0f MiB, but %s has %.0f MiB free", needBytes/mib, dir, free/mib)
+	}
+	return nil
 }
 
 func lockWorkDir(path string) (workDir, error) {

@@ -139,11 +139,8 @@ func (im *imports) finish(job *importJob, err error) {
 	}
 	if err != nil {
 		im.cfg.Log.Warn("failed to import an image", "image", job.image, "error", err)
-		if !errors.As(err, new(*gang.RefusedError)) {
-			err = fmt.Errorf("import image %s: %v: %w", job.image, err, gang.ErrNotNow)
-		}
 	}
-	job.ended, job.err = time.Now(), err
+	job.ended, job.err = time.Now(), importError(job.image, err)
 	close(job.done)
 }
 
@@ -178,7 +175,7 @@ func (im *imports) reuse(ctx context.Context, name, resolved string) (_ catalog.
 	defer im.content.turn.Release(1)
 	for _, m := range im.table.list() {
 		for _, v := range m.Versions {
-			if v.Source == resolved && m.Pin(v.Digest).Kind == gang.PinImage {
+			if v.Source == resolved && m.Pin(v.Digest).Kind == gang.PinImage && m.Owner() == "" {
 				return v, true, im.table.add(name, v)
 			}
 		}

@@ -25,6 +25,14 @@ func (r *Registry) Peek(ctx context.Context, spec *gang.Spec, image string) erro
 	case version != "":
 		return gang.RefuseField("model", "%v", err)
 	}
+	if ref, named := spec.OwnImage(); named {
+		var pin gang.Pin // a tag is not resolved
+		pull := catalog.Pull{Tenant: spec.Tenant, Ref: ref}
+		if v, stored := t.table.tenantImage(pull); stored {
+			pin, _ = t.table.peek(pull.Name(), v.Digest)
+		}
+		spec.Pins = append(spec.Pins, pin)
+	}
 	if image != "" {
 		pin, _ := t.table.peek(catalog.ImagePrefix+image, "")
 		spec.Pins = append(spec.Pins, pin)

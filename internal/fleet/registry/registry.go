@@ -43,11 +43,12 @@ type Cluster interface {
 // Config holds a registry's dependencies.
 type Config struct {
 	// Load returns the Consul records below a prefix, by key.
-	Load    func(ctx context.Context, prefix string) (map[string][]byte, error)
-	Blobs   *blob.Store
-	Cluster Cluster
-	Images  Images
-	Log     hclog.Logger
+	Load         func(ctx context.Context, prefix string) (map[string][]byte, error)
+	Blobs        *blob.Store
+	Cluster      Cluster
+	Images       Images
+	TenantImages TenantImages
+	Log          hclog.Logger
 }
 
 // Registry is safe for concurrent use. Every agent stores pieces; the other methods need Lead.
@@ -66,6 +67,9 @@ type term struct {
 	content  *content
 	rollouts *rollouts
 	imports  *imports
+
+	conversions  *conversions
+	tenantImages *tenantImages
 }
 
 // New returns a registry that does not lead yet.
@@ -87,10 +91,14 @@ func (r *Registry) Lead(ctx context.Context, held Term) {
 	t.content = newContent(r.cfg, t.table)
 	t.rollouts = newRollouts(r.cfg, t.table)
 	t.imports = newImports(r.cfg, t.table, t.content)
+	t.conversions = newConversions(r.cfg, t.table, t.content)
+	t.tenantImages = &tenantImages{cfg: r.cfg, table: t.table, conversions: t.conversions, remove: r.Remove}
 	var workers sync.WaitGroup
 	workers.Go(func() { t.content.run(ctx) })
 	workers.Go(func() { t.rollouts.run(ctx) })
 	workers.Go(func() { t.imports.run(ctx) })
+	workers.Go(func() { t.conversions.run(ctx) })
+	workers.Go(func() { t.tenantImages.run(ctx) })
 	r.setTerm(t)
 	<-ctx.Done()
 	r.setTerm(nil)

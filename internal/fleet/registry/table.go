@@ -81,10 +81,11 @@ func (t *table) add(name string, v catalog.Version) error {
 	defer t.writing.Unlock()
 	m, err := t.get(name)
 	if errors.Is(err, catalog.ErrNotFound) {
-		if len(t.list()) >= maxModels {
+		m = catalog.Model{Schema: gang.SchemaVersion, Name: name}
+		private := func(m catalog.Model) bool { return m.Owner() != "" } // max_images limits those
+		if !private(m) && len(slices.DeleteFunc(t.list(), private)) >= maxModels {
 			return gang.Refuse("the registry has reached its limit of %d names: remove unused ones", maxModels)
 		}
-		m = catalog.Model{Schema: gang.SchemaVersion, Name: name}
 	} else if err != nil {
 		return err
 	}

@@ -24,6 +24,8 @@ const (
 	MaxManifestBytes = 32 << 20
 	// MaxFiles bounds the files of a version.
 	MaxFiles = 1 << 16
+	// PrivateDir is a directory of a version that only the owner of a node's cache can enter.
+	PrivateDir = ".gangd-private"
 
 	maxPathBytes = 1024
 	maxNameBytes = 255

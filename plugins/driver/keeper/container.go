@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -22,7 +23,7 @@ var (
 	mountHelpers = []string{"squashfuse", "squashfuse_ll", "fuse-overlayfs", "fuse2fs"}
 )
 
-// inContainer completes the Apptainer command of a template with an image. The container shares
+// inContainer completes the Apptainer command of a lane with an image. The container shares
 // the lane's cgroup, and the host's network, PID and IPC namespaces. checkpoints is the rank's
 // GANGD_CHECKPOINT_DIR, if it has one.
 func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Command, error) {
@@ -33,16 +34,23 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 	if image == "" {
 		return c, fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", machine.ErrInput)
 	}
+	p := r.program()
+	last := []string{"--home", filepath.Join(r.cfg.TaskDir, "local"), "--pwd", cmp.Or(p.containerDir, c.Dir), filepath.Join(image, catalog.ImageFile)}
+	if p.image != nil {
+		var err error
+		if last, err = r.ownImageArgs(p); err != nil {
+			return c, err
+		}
+	}
 	argv := []string{
 		c.Path, "--silent", "exec", "--nv", "--no-privs", "--cleanenv",
 		"--no-eval", // otherwise a shell would evaluate the gang's params
-		"--home", filepath.Join(r.cfg.TaskDir, "local"), "--pwd", c.Dir,
 	}
 	argv = slices.Concat(argv, bindMount(string(r.dir), false), bindMount(r.cfg.TaskDir, false),
 		bindMount(r.cfg.Env["NOMAD_ALLOC_DIR"], false), bindMount(r.pinDir(gang.PinModel), true))
 	argv = append(argv, bindMount(r.isolationEnv()["TMPDIR"], false)...)
-	if r.cfg.RunAsTenant {
-		argv = append(argv, "--userns") // no_new_privs disables a setuid installation
+	if r.usesUserNamespace() {
+		argv = append(argv, "--userns")
 	}
 	if checkpoints != "" {
 		argv = append(argv, bindMount(filepath.Dir(checkpoints), false)...)
@@ -51,9 +59,21 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 	for _, m := range r.cfg.Mounts {
 		argv = append(argv, bindMount(m.Target, m.ReadOnly)...)
 	}
-	c.Argv = slices.Concat(argv, []string{filepath.Join(image, catalog.ImageFile)}, c.Argv[1:])
+	c.Argv = slices.Concat(argv, last, c.Argv[1:])
 	c.Env = r.containerEnv(c.Env)
 	return c, nil
+}
+
+// usesUserNamespace reports whether Apptainer must not use a setuid installation: no_new_privs
+// disables that, and it would have the kernel mount a tenant's image.
+func (r *ranks) usesUserNamespace() bool { return r.cfg.RunAsTenant || r.program().image != nil }
+
+// prepareContainer lets an unprivileged Apptainer mount the image.
+func (r *ranks) prepareContainer() error {
+	if r.cfg.Container == nil || !r.usesUserNamespace() {
+		return nil
+	}
+	return r.spawner.AllowFUSE()
 }
 
 // bindMount uses --mount, whose CSV syntax allows any character in a path.
@@ -74,14 +94,21 @@ func bindMountAt(path, target string, readOnly bool) []string {
 // container and override the image's, such as NVIDIA_VISIBLE_DEVICES=all in CUDA images.
 func (r *ranks) containerEnv(env []string) []string {
 	out := []string{"APPTAINER_CONFIGDIR=" + filepath.Join(r.cfg.TaskDir, "local/.apptainer"), "PATH=" + r.cfg.Container.HostPath}
+	var explicit []string // these win
 	for _, variable := range env {
 		name, value, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, containerPrefix) && r.program().image != nil {
+			if name != containerPrefix+"HOME" {
+				explicit = append(explicit, variable)
+			}
+			continue
+		}
 		hostOnly := strings.HasPrefix(name, "APPTAINER") || slices.Contains(r.cfg.Container.HostEnv, name) && value == r.cfg.Env[name]
 		if name != "PATH" && (hostOnly || !strings.HasPrefix(name, "LD_")) {
 			out = append(out, variable)
 		}
 		if !hostOnly && name != "HOME" && shellName.MatchString(name) {
-			out = append(out, "APPTAINERENV_"+variable)
+			out = append(out, containerPrefix+variable)
 		}
 	}
 	// Triton looks for libcuda in the image's linker cache, which --nv does not update.
@@ -89,7 +116,10 @@ func (r *ranks) containerEnv(env []string) []string {
 	if !slices.ContainsFunc(out, func(variable string) bool { return strings.HasPrefix(variable, tritonPath) }) {
 		out = append(out, tritonPath+"/.singularity.d/libs")
 	}
-	return out
+	if explicit == nil {
+		return out
+	}
+	return lastValues(append(out, explicit...))
 }
 
 // contained returns the processes in a rank's container, parents first; none without a container.

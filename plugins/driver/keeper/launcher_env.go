@@ -26,12 +26,17 @@ func (r *ranks) passGangEnv(c process.Command, local int) (process.Command, erro
 	if err != nil {
 		return c, err
 	}
-	var script strings.Builder
 	devices := r.deviceEnv()
-	for _, variable := range expanded.Argv {
+	for i, variable := range expanded.Argv {
 		if name, _, _ := strings.Cut(variable, "="); devices[name] != "" {
-			variable = name + "=" + devices[name]
+			expanded.Argv[i] = name + "=" + devices[name]
 		}
+	}
+	if r.program().image != nil {
+		return withEnv(c, expanded.Argv), nil
+	}
+	var script strings.Builder
+	for _, variable := range expanded.Argv {
 		fmt.Fprintf(&script, "export '%s'\n", strings.ReplaceAll(variable, "'", `'\''`))
 	}
 	name := fmt.Sprintf(".gangd-env-%d", local)

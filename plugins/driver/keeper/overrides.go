@@ -39,6 +39,9 @@ type rankProgram struct {
 	dir     string
 	// innerEnv holds the gang's NAME=VALUE pairs if a launcher is in front of the command.
 	innerEnv []string
+	// containerDir is the working directory in a container, if that is not dir.
+	containerDir string
+	image        *ownImage // nil unless the gang has its own
 }
 
 func templateProgram(c lane.Config) rankProgram {
@@ -55,7 +58,11 @@ func (r *ranks) program() rankProgram {
 // blameOverrides marks an error of execve as bad input if the gang chose the program.
 func (r *ranks) blameOverrides(err error) error {
 	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
-	if unusable && r.program().argv[0] != r.cfg.Command {
+	p := r.program()
+	if ownDir := p.dir != r.cfg.TaskDir && p.dir != filepath.Join(r.cfg.TaskDir, filesDir); ownDir && (unusable || errors.Is(err, syscall.ENOTDIR)) {
+		return fmt.Errorf("%w: in work_dir %s: %w", machine.ErrInput, p.dir, err)
+	}
+	if unusable && p.argv[0] != r.cfg.Command {
 		if errors.Is(err, syscall.ENOEXEC) {
 			err = fmt.Errorf("a script needs a #! line: %w", err)
 		}
@@ -77,6 +84,13 @@ func (r *ranks) applyOverrides(ctx context.Context, run *linkpb.Run) error {
 		return err
 	}
 	p, err := overrideProgram(r.cfg, o)
+	if err == nil && o.Image != "" {
+		image, failure := r.openOwnImage(run.GetTenant())
+		if failure != nil {
+			return failure
+		}
+		err = image.apply(&p, r.cfg.LauncherLen, o)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: command: %w", machine.ErrInput, err)
 	}
@@ -108,7 +122,11 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error
 	}
 	p.env = map[string]string{envFilesDir: files}
 	maps.Copy(p.env, c.Env)
+	dir := workDir(c, o)
 	if len(launcher) > 0 {
+		if p.containerDir = dir; dir != "" && c.Container == nil {
+			return p, errors.New("work_dir cannot be used with a template that has a launcher")
+		}
 		// A launcher may be a sandbox, so the gang controls neither its environment nor its directory.
 		p.argv, p.innerEnv = slices.Concat(launcher, []string{command}, args), deferVariables(o.Environ())
 		return p, nil
@@ -119,6 +137,7 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error
 	if ownArgs {
 		p.dir = files
 	}
+	p.dir = cmp.Or(dir, p.dir)
 	if o.Command != "" {
 		command, err = process.LookPath(command, p.env["PATH"], p.dir)
 	}
@@ -127,6 +146,15 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error
 	}
 	p.argv = append([]string{command}, args...)
 	return p, err
+}
+
+// workDir returns the gang's work_dir as an absolute path, or "".
+func workDir(c lane.Config, o *gang.Overrides) string {
+	dir := strings.ReplaceAll(o.WorkDir, "${"+envFilesDir+"}", filepath.Join(c.TaskDir, filesDir))
+	if dir == "" || filepath.IsAbs(dir) {
+		return dir
+	}
+	return filepath.Join(c.TaskDir, dir)
 }
 
 func deferVariables(texts []string) []string {

@@ -99,6 +99,9 @@ func (r *ranks) prepare(ctx context.Context, run *linkpb.Run) error {
 	if err := r.applyOverrides(r.awaitStore(ctx, run, false), run); err != nil {
 		return err
 	}
+	if err := r.prepareContainer(); err != nil {
+		return err
+	}
 	if err := r.awaitGPUs(ctx); err != nil {
 		return err
 	}

@@ -43,8 +43,9 @@ type Child struct {
 	// BindErr is why the process runs without all of its command's Binding.
 	BindErr error
 
-	done chan struct{}
-	exit Exit
+	namespace *os.File // keeps its first mount namespace alive; may be nil
+	done      chan struct{}
+	exit      Exit
 }
 
 // Done is closed when the process has ended and was reaped.
@@ -155,6 +156,7 @@ func (s *Spawner) reap() bool {
 		return true // an orphan
 	}
 	delete(s.children, pid)
+	child.namespace.Close()
 	if status.Signaled() {
 		child.exit.Signal = status.Signal()
 		child.exit.Code = 128 + int(status.Signal())
@@ -225,6 +227,9 @@ func (s *Spawner) fork(c Command, attr *syscall.ProcAttr) (*Child, error) {
 		return nil, err
 	}
 	child := &Child{PID: pid, BindErr: bindErr, done: make(chan struct{})}
+	// A child that leaves its mount namespace after this thread has would lose the mounts in the
+	// path of its /proc/self/exe, by which Apptainer finds its installation.
+	child.namespace, _ = os.Open("/proc/thread-self/ns/mnt")
 	s.children[pid] = child
 	return child, nil
 }

@@ -193,6 +193,9 @@ func (d *Download) Publish() error {
 		return ErrRestart
 	}
 	for _, f := range v.manifest.Files {
+		if err := c.dir.protect(v.digest, f); err != nil {
+			return diskFault(err)
+		}
 		if err := c.link(f, filepath.Join(c.dir.data(v.digest), f.Path)); err != nil {
 			return diskFault(err)
 		}

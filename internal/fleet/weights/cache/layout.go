@@ -16,6 +16,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -65,6 +66,17 @@ func (l layout) markDiscard(digest string) {
 // create makes the directories. Runners can open only the versions whose digests they know.
 func (l layout) create() error {
 	return errors.Join(makeDirs(l.path(versionsDir), 0o711), makeDirs(l.path(filesDir), 0o700), makeDirs(l.path(partialDir), 0o700))
+}
+
+// protect creates the version's weights.PrivateDir if the file belongs there.
+func (l layout) protect(digest string, f weights.File) error {
+	if !strings.HasPrefix(f.Path, weights.PrivateDir+"/") {
+		return nil
+	}
+	if err := makeDirs(l.data(digest), 0o755); err != nil {
+		return err
+	}
+	return makeDirs(filepath.Join(l.data(digest), weights.PrivateDir), 0o700)
 }
 
 // intact reports whether the file is unchanged since it was verified.

@@ -1,0 +1,44 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/policy"
+)
+
+const (
+	// maxImageMiB is below the largest version that a manifest can describe.
+	maxImageMiB = 1 << 20
+	// maxImages is the number of versions that one name in the model registry holds.
+	maxImages = 256
+)
+
+// registryPattern requires a host, because references are matched in their normalized form.
+var registryPattern = regexp.MustCompile(`^(localhost|[a-z0-9.:\[\]*-]*[.:*][a-z0-9.:\[\]*-]*)(/[a-z0-9._/*-]*[a-z0-9*])?$`)
+
+func imagePolicy(p *policy.Images) []attribute {
+	return []attribute{
+		{name: "image_registries", set: func(v cty.Value) error {
+			var patterns []string
+			err := texts(&patterns)(v)
+			for _, pattern := range patterns {
+				if !registryPattern.MatchString(pattern) {
+					return fmt.Errorf(`must list lowercase patterns without tags, such as "ghcr.io" or "docker.io/pytorch/*", but has %q`, pattern)
+				}
+			}
+			p.Registries = patterns
+			return err
+		}},
+		{name: "max_image_size", set: func(v cty.Value) error {
+			if err := sizeUpTo(&p.MaxMiB, maxImageMiB)(v); err != nil || p.MaxMiB > 0 {
+				return err
+			}
+			return errors.New("must be at least 1MiB")
+		}},
+		{name: "max_images", set: numberBetween(&p.MaxCount, 1, maxImages)},
+	}
+}

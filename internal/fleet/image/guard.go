@@ -1,0 +1,98 @@
+package image
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/internal/policy"
+)
+
+const dialTimeout = 10 * time.Second
+
+var (
+	// Each transport has its own connections, so none is reused under a stricter rule.
+	toAllowedHost = newTransport(func(a netip.Addr) bool { return !a.IsLinkLocalUnicast() })
+	toPublicHost  = newTransport(isPublic)
+	toProxy       = http.DefaultTransport
+
+	// sharedAddresses is the range of RFC 6598, which clouds use internally.
+	sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+	// echoesResponse matches the library's error that quotes a token service's response.
+	echoesResponse = regexp.MustCompile(`no token in bearer response`)
+)
+
+// guard restricts the requests of a tenant's pull. Registries send clients on to token services and
+// blob storage. Such a host must be one that policy allows, or have HTTPS and a public address.
+type guard struct {
+	registry string
+	policy   policy.Images
+}
+
+// RoundTrip implements http.RoundTripper.
+func (g guard) RoundTrip(r *http.Request) (*http.Response, error) {
+	allowed := r.URL.Host == g.registry || g.policy.AllowsHost(r.URL.Host)
+	if !allowed && r.URL.Scheme != "https" {
+		return nil, forbiddenHost(r.URL.Host)
+	}
+	proxy, err := http.ProxyFromEnvironment(r)
+	switch {
+	case err != nil:
+		return nil, err
+	case proxy != nil: // it resolves names itself, and has its own rules
+		return toProxy.RoundTrip(r)
+	case allowed:
+		return toAllowedHost.RoundTrip(r)
+	}
+	return toPublicHost.RoundTrip(r)
+}
+
+func isPublic(a netip.Addr) bool {
+	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedAddresses.Contains(a)
+}
+
+// newTransport checks each address after name resolution, so that DNS cannot evade the rule.
+func newTransport(accept func(netip.Addr) bool) *http.Transport {
+	dialer := &net.Dialer{Timeout: dialTimeout, Control: func(_, address string, _ syscall.RawConn) error {
+		if a, err := netip.ParseAddrPort(address); err != nil || !accept(a.Addr().Unmap()) {
+			return forbiddenHost(address)
+		}
+		return nil
+	}}
+	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.Proxy, t.DialContext, t.ResponseHeaderTimeout = nil, dialer.DialContext, time.Minute
+	return t
+}
+
+func forbiddenHost(host string) error {
+	return policy.NotAllowed.Refuse("image", "the pull leads to %.100s, which is not a public HTTPS server; unless it is link-local, an operator can add its host to the tenant's image_registries", host)
+}
+
+// transientCause returns the failure of the network or the agent's disk in err, or nil. It omits
+// the URL, which may be signed.
+func transientCause(err error) error {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
+		return nil
+	}
+	if e, ok := errors.AsType[*net.OpError](err); ok {
+		return e
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return e
+	}
+	var found error
+	for _, cause := range []error{context.DeadlineExceeded, context.Canceled, io.ErrUnexpectedEOF, io.EOF} {
+		if errors.Is(err, cause) {
+			found = cmp.Or(found, cause)
+		}
+	}
+	return found
+}

@@ -1,0 +1,57 @@
+package policy
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/ryanuber/go-glob"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Defaults of max_image_size and max_images.
+const (
+	defaultImageMiB   = 40 << 10
+	defaultImageCount = 16
+)
+
+// Images limits the container images that a tenant's gangs name themselves.
+type Images struct {
+	// Registries holds patterns of the form HOST or HOST/PATH, in which * matches any text. An empty list allows nothing.
+	Registries []string
+	// MaxMiB and MaxCount have defaults, which Bytes and Count apply.
+	MaxMiB, MaxCount int
+}
+
+// Bytes limits an image's layers, both as downloaded and as unpacked.
+func (p Images) Bytes() int64 { return int64(cmp.Or(p.MaxMiB, defaultImageMiB)) << 20 }
+
+// Count limits the tenant's stored images.
+func (p Images) Count() int { return cmp.Or(p.MaxCount, defaultImageCount) }
+
+// Allows matches host and path separately, so that *.example.com does not match other.org/a.example.com.
+func (p Images) Allows(ref gang.ImageRef) bool {
+	return slices.ContainsFunc(p.Registries, func(pattern string) bool {
+		host, path, _ := strings.Cut(pattern, "/")
+		return glob.Glob(host, ref.Registry) && glob.Glob(cmp.Or(path, "*"), ref.Path)
+	})
+}
+
+// AllowsHost reports whether any repository of a host is allowed.
+func (p Images) AllowsHost(name string) bool {
+	return slices.ContainsFunc(p.Registries, func(pattern string) bool {
+		host, _, _ := strings.Cut(pattern, "/")
+		return glob.Glob(host, name)
+	})
+}
+
+// Check returns a *gang.RefusedError if the gang names an image that is not allowed.
+func (p Images) Check(s *gang.Spec) error {
+	ref, named := s.OwnImage()
+	if !named || p.Allows(ref) {
+		return nil
+	}
+	return NotAllowed.Refuse(gang.OverrideImage, "tenant %q may not use images from %s (allowed: %s); %s",
+		s.Tenant, ref.Repository(), cmp.Or(strings.Join(p.Registries, ", "), "none"), Remedy("image_registries", "tenant", s.Tenant))
+}
