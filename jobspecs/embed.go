@@ -13,6 +13,11 @@ var ReferenceTemplate string
 //go:embed custom/custom.nomad.hcl
 var CustomTemplate string
 
+// JobspecTemplate is the Nomad job that runs translated jobspecs.
+//
+//go:embed jobspec/jobspec.nomad.hcl
+var JobspecTemplate string
+
 // ExampleGang is a gang file that runs ReferenceTemplate on two nodes.
 //
 //go:embed ddim/sea.gang.hcl

@@ -19,3 +19,18 @@ type Volume struct {
 	Destination string `json:"destination"`
 	ReadOnly    bool   `json:"read_only,omitempty"`
 }
+
+// Jobspec makes a member look like the task of the Nomad job that the gang was translated from.
+type Jobspec struct {
+	Env   map[string]string `json:"env,omitempty" jsonschema:"The job's names and meta, as Nomad's variables"`
+	Files []JobspecFile     `json:"files,omitempty" jsonschema:"The rendered template blocks"`
+	Binds []Volume          `json:"binds,omitempty" jsonschema:"Paths that are mounted in the container; relative ones are in the task directory"`
+	User  string            `json:"user,omitempty" jsonschema:"The task's user, which must be the tenant's"`
+}
+
+// JobspecFile is a file in the task directory.
+type JobspecFile struct {
+	Destination string `json:"destination"`
+	Mode        uint32 `json:"mode" jsonschema:"Unix permissions"`
+	Data        string `json:"data"`
+}

@@ -59,6 +59,7 @@ type Overrides struct {
 	Constraints  []Constraint    `json:"constraints,omitempty"`
 	Volumes      []Volume        `json:"volumes,omitempty"`
 	Ports        map[string]int  `json:"ports,omitempty" jsonschema:"Port numbers by label; 0 selects a free port"`
+	Jobspec      *Jobspec        `json:"jobspec,omitempty"`
 }
 
 // MemberResources is the CPU and memory that each member requires.

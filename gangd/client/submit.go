@@ -59,6 +59,7 @@ type GangRequest struct {
 	Constraints []Constraint   `json:"constraints,omitempty" jsonschema:"Apply in addition to the template's"`
 	Volumes     []Volume       `json:"volumes,omitempty" jsonschema:"Host volumes that the template permits"`
 	Ports       map[string]int `json:"ports,omitempty" jsonschema:"Port numbers by label; 0 selects a free port"`
+	Jobspec     *Jobspec       `json:"jobspec,omitempty" jsonschema:"Set by gangd submit for a gang that it has translated from a Nomad job"`
 
 	StartTimeout  Duration `json:"start_timeout,omitempty" jsonschema:"Longest time without progress during the first steps. Default: 15m"`
 	StepTimeout   Duration `json:"step_timeout,omitempty" jsonschema:"Longest time between later steps. Default: 10m, or more if steps are slow"`

@@ -125,8 +125,15 @@ func overridesView(o gang.Overrides) client.Overrides {
 		Command: o.Command, Args: o.Args, Env: o.Env, SecretNames: o.SecretEnv.Names(), Files: filesView(o.Files), WorkDir: o.WorkDir,
 		Image: o.Image, Resources: client.MemberResources(o.Resources), MemoryMaxMiB: o.MemoryMaxMiB, Processes: o.Processes, Ports: o.Ports,
 		Constraints: viewAll(o.Constraints, func(c gang.Constraint) client.Constraint { return client.Constraint(c) }),
-		Volumes:     viewAll(o.Volumes, func(v gang.Volume) client.Volume { return client.Volume(v) }),
+		Volumes:     viewAll(o.Volumes, volumeView), Jobspec: viewOptional(o.Jobspec, jobspecView),
 	}
+}
+
+func volumeView(v gang.Volume) client.Volume { return client.Volume(v) }
+
+func jobspecView(j gang.Jobspec) client.Jobspec {
+	files := viewAll(j.Files, func(f gang.JobspecFile) client.JobspecFile { return client.JobspecFile(f) })
+	return client.Jobspec{Env: j.Env, Files: files, Binds: viewAll(j.Binds, volumeView), User: string(j.User)}
 }
 
 func filesView(files map[string]gang.Artifact) map[string]client.Artifact {

@@ -173,6 +173,9 @@ func fullRequest() client.GangRequest {
 		CPU: 500, Memory: "1GiB", MemoryMax: "2GiB", Processes: "node", Ports: map[string]int{"tensorboard": 6006},
 		Constraints: []client.Constraint{{Attribute: "${meta.rack}", Operator: "=", Value: "r1"}},
 		Volumes:     []client.Volume{{Source: "datasets", Destination: "/data", ReadOnly: true}},
+		Jobspec: &client.Jobspec{
+			User: "acme", Env: map[string]string{"NOMAD_JOB_ID": "sea"}, Files: []client.JobspecFile{{Destination: "local/a"}}, Binds: []client.Volume{{Source: "local/a", Destination: "/a"}},
+		},
 	}
 }
 

@@ -46,6 +46,7 @@ var layers = []layer{
 		"mailbox", "retry", "node/gpu", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
 	}},
 	{name: "config", uses: []string{"durations", "text", "model", "scheduler", "video"}, packages: []string{"config"}},
+	{name: "jobspec", uses: []string{"text", "model", "base"}, packages: []string{"jobspec"}},
 	{name: "doctor", uses: []string{"model"}, packages: []string{"agent/doctor"}},
 	{name: "replay", uses: []string{"model", "scheduler", "base"}, packages: []string{"scheduler/replay"}},
 
@@ -76,7 +77,7 @@ var layers = []layer{
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "video service",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{
-		"durations", "text", "model", "scheduler", "client", "base", "config", "replay", "api", "video service", "simulator", "agent", "dev cluster",
+		"durations", "text", "model", "scheduler", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"durations", "base"}, packages: []string{

@@ -8,11 +8,19 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/jobspec"
 )
 
-// variableFlags declares -var and -var-file.
-func (t *terminal) variableFlags(flags *flag.FlagSet) *config.VariableInputs {
-	in := &config.VariableInputs{Getenv: t.getenv}
+// fileInputs complete a gang file or a Nomad job.
+type fileInputs struct {
+	config.VariableInputs
+	job jobspec.Options
+}
+
+// variableFlags declares -var, -var-file and -meta.
+func (t *terminal) variableFlags(flags *flag.FlagSet) *fileInputs {
+	in := &fileInputs{config.VariableInputs{Getenv: t.getenv}, jobspec.Options{Meta: metaFlag{}}}
+	flags.Var(metaFlag(in.job.Meta), "meta", "Set a meta key of a Nomad job, as `KEY=VALUE`. May be repeated.")
 	flags.Var((*paths)(&in.Assignments), "var", "Set a variable, as `NAME=VALUE`. May be repeated.")
 	flags.Var((*paths)(&in.Files), "var-file", "Read variables from an HCL or JSON `FILE`. May be repeated.")
 	return in
@@ -24,16 +32,23 @@ type gangFile struct {
 	source, request []byte
 	specs           []gang.Spec
 	uploads         *localFiles
+	// job is set if the file is a Nomad job. source is then its translation.
+	job *jobspec.Gang
 }
 
 // loadGangFile prints any error, and then returns an exit code other than exitOK.
-func (t *terminal) loadGangFile(ctx context.Context, path string, vars *config.VariableInputs) (gangFile, int) {
+func (t *terminal) loadGangFile(ctx context.Context, path string, vars *fileInputs) (gangFile, int) {
 	src, err := t.read(path)
 	if err != nil {
 		return gangFile{}, t.fail(ctx, err)
 	}
+	if jobspec.Detect(src) {
+		return t.loadJobspec(ctx, path, src, vars)
+	} else if len(vars.job.Meta) > 0 {
+		return gangFile{}, t.misuse("-meta applies only to Nomad jobs")
+	}
 	f := gangFile{uploads: newLocalFiles(path)}
-	f.source, err = config.ExpandVariables(fileName(path), src, *vars)
+	f.source, err = config.ExpandVariables(fileName(path), src, vars.VariableInputs)
 	if err == nil {
 		f.request, err = config.ResolveFiles(fileName(path), f.source, f.uploads.resolve)
 	}

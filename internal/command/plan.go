@@ -40,7 +40,7 @@ func planCommand(t *terminal) *command {
 			plan, err := c.PlanFile(ctx, f.request)
 			switch {
 			case err != nil:
-				return t.refuse(ctx, err, args[0], f.source)
+				return t.refuse(ctx, err, args[0], f)
 			case *asJSON:
 				return t.printJSON(plan)
 			}

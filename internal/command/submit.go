@@ -21,7 +21,7 @@ type submission struct {
 	detach, asJSON bool
 	output         string
 	final          int // position of the gang whose artifact is downloaded
-	vars           *config.VariableInputs
+	vars           *fileInputs
 	labels         labelFlag
 }
 
@@ -39,6 +39,8 @@ func submitCommand(t *terminal) *command {
 		text: "Atomically submits all gangs in an HCL or JSON file, and follows them until they\n" +
 			"finish. Use - to read from standard input. Interrupting the command does not cancel\n" +
 			"the gangs.\n\n" +
+			"FILE may also be a Nomad batch job, which runs as one gang. That requires the nomad\n" +
+			"command on PATH.\n\n" +
 			"Exits with 0 if all gangs succeed; 1 if any is rejected, fails or is cancelled; and\n" +
 			"2 if the file cannot be read.",
 		action: func(ctx context.Context, args []string) int {
@@ -81,7 +83,7 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 	}
 	accepted, err := t.awaitImages(ctx, f.specs, func() (client.Gangs, error) { return c.SubmitFile(ctx, f.request) })
 	if err != nil {
-		return t.refuse(ctx, err, path, f.source)
+		return t.refuse(ctx, err, path, f)
 	}
 	if s.detach {
 		return t.printIDs(accepted, s.asJSON)
@@ -91,9 +93,12 @@ func (t *terminal) submit(ctx context.Context, c *client.Client, path string, s 
 
 // refuse prints why an agent did not take a file: what it refuses one of the
 // gangs for is shown where that stands in the file.
-func (t *terminal) refuse(ctx context.Context, err error, path string, src []byte) int {
+func (t *terminal) refuse(ctx context.Context, err error, path string, f gangFile) int {
 	err = asRefusal(err)
-	if located := config.Locate(fileName(path), src, err); located != err {
+	if f.job != nil && t.refuseJobspec(path, *f.job, err) {
+		return exitRefused
+	}
+	if located := config.Locate(fileName(path), f.source, err); located != err {
 		fmt.Fprintln(t.err, cleanLines(located.Error()))
 		return exitRefused
 	}

@@ -10,17 +10,19 @@ import (
 	"github.com/gangd/gangd/internal/agent"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/jobspec"
 )
 
 func validateCommand(t *terminal) *command {
 	flags := newFlags("validate")
 	vars := t.variableFlags(flags)
+	vars.job.Incomplete = true
 	return &command{
 		name: "validate", arguments: " FILE...", flags: flags,
-		synopsis: "Check gang files or agent configuration offline",
-		text: "Checks each gang file on its own; - is standard input. A directory with *.gang.hcl\n" +
-			"files stands for those files. All other files and directories are checked together\n" +
-			"as one agent's configuration.\n\n" +
+		synopsis: "Check gang files, Nomad jobs or agent configuration offline",
+		text: "Checks each gang file or Nomad job on its own; - is standard input. A directory with\n" +
+			"*.gang.hcl files stands for those files. All other files and directories are checked\n" +
+			"together as one agent's configuration.\n\n" +
 			"To also check a gang's template, tier and size against the cluster, use gangd plan.\n\n" +
 			"Exits with 0 if all are valid, and otherwise with 1 or 2, as submit does.",
 		action: func(ctx context.Context, args []string) int {
@@ -76,16 +78,16 @@ func (t *terminal) isAgentConfig(path string) bool {
 		return info.IsDir()
 	}
 	src, err := t.read(path)
-	return err == nil && !config.IsGangFile(src)
+	return err == nil && !config.IsGangFile(src) && !jobspec.Detect(src)
 }
 
-func (t *terminal) validateGangs(ctx context.Context, path string, vars *config.VariableInputs) int {
+func (t *terminal) validateGangs(ctx context.Context, path string, vars *fileInputs) int {
 	f, code := t.loadGangFile(ctx, path, vars)
 	if code != exitOK {
 		return code
 	}
 	if err := agent.CheckSubmission(f.specs); err != nil {
-		return t.refuse(ctx, err, path, f.source)
+		return t.refuse(ctx, err, path, f)
 	}
 	fmt.Fprintf(t.out, "%s: valid, %s\n", clean(fileName(path)), gangCount(gang.CountGangs(f.specs)))
 	return exitOK

@@ -68,7 +68,8 @@ type gangReader struct {
 func (r *gangReader) verdict() error {
 	r.checkPipeline()
 	if !r.diags.HasErrors() && r.refusals.HasErrors() {
-		return &gang.RefusedError{Field: fieldOf(r.refusals), Shown: unreadable(r.refusals, r.sources).Error()}
+		faults := unreadable(r.refusals, r.sources)
+		return fileRefusal{&gang.RefusedError{Field: fieldOf(r.refusals), Shown: faults.Error()}, r.refusals}
 	}
 	return unreadable(append(r.diags, r.refusals...), r.sources)
 }

@@ -38,6 +38,7 @@ func (o *overrideReader) attributes() []attribute {
 		{name: gang.FieldSecretEnv, set: stringMap((*map[string]string)(&o.SecretEnv), `{ HF_TOKEN = var.token }`)},
 		{name: gang.OverrideFiles, set: o.setFiles},
 		{name: gang.FieldWorkDir, set: nameOf(&o.WorkDir)},
+		{name: gang.FieldJobspec, set: structured(&o.Jobspec, "that `gangd submit` derives from a Nomad job")},
 		{name: gang.OverrideImage, set: nameOf(&o.Image)},
 		{name: gang.FieldImageAuth, set: structured(&o.ImageAuth, `{ username = "ci", password = var.password }`)},
 		{name: gang.OverrideCPU, set: numberBetween(&o.Resources.CPUMHz, 1, maxCount)},

@@ -13,8 +13,11 @@ func admitRunAs(s *gang.Spec) error {
 	return nil
 }
 
-// checkUser refuses a gang that needs a Unix user and cannot get one.
+// checkUser refuses a gang that needs a Unix user and cannot get it.
 func (c *Core) checkUser(s gang.Spec, t Template) error {
+	if o := s.Overrides; o != nil && o.Jobspec != nil && o.Jobspec.User != "" && (!t.RunAsTenant || o.Jobspec.User != c.configuredUser(s.Tenant)) {
+		return gang.NameRefused(s.Name, gang.RefuseField("user", "a gang runs as its tenant's user, which is not %.80q: remove it, or ask an operator to set user for tenant %s", o.Jobspec.User, s.Tenant))
+	}
 	if !t.RunAsTenant || c.configuredUser(s.Tenant) != "" {
 		return nil
 	}

@@ -66,6 +66,7 @@ func (a apis) registerTemplates(ctx context.Context) error {
 	for _, template := range []nomadapi.JobsParseRequest{
 		{JobHCL: jobspecs.ReferenceTemplate},
 		{JobHCL: jobspecs.CustomTemplate},
+		{JobHCL: jobspecs.JobspecTemplate},
 		{JobHCL: jobspecs.CheckTemplate(), Variables: `user = ""`}, // the user whose PATH has the interpreter
 	} {
 		job, err := a.nomad.Jobs().ParseHCLOpts(&template)

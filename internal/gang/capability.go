@@ -34,6 +34,8 @@ const (
 	CapabilityExec Capability = "exec"
 	// CapabilityImages means that the keeper applies a gang's own image and work_dir.
 	CapabilityImages Capability = "images"
+	// CapabilityJobspec means that the keeper applies a Jobspec.
+	CapabilityJobspec Capability = "jobspec"
 )
 
 // Capabilities is a set of capabilities.
@@ -52,6 +54,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityCheckpointTrees,
 		CapabilityRunAs,
 		CapabilityImages,
+		CapabilityJobspec,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
 	}
@@ -65,6 +68,9 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	}
 	if o := s.Overrides; o != nil && (o.Image != "" || o.WorkDir != "") {
 		required = append(required, CapabilityImages)
+	}
+	if s.Overrides != nil && s.Overrides.Jobspec != nil {
+		required = append(required, CapabilityJobspec)
 	}
 	if len(s.Pins) > 0 {
 		required = append(required, CapabilityPins)

@@ -34,10 +34,23 @@ func GPUBaseModel(model string) string {
 	return strings.TrimSuffix(model, sxmSuffix)
 }
 
-// GPUMatches reports whether a model meets a request. An empty request matches every model, and
-// one without a variant matches all variants.
+// GPUMatches reports whether a model meets a request. An empty request matches every model, one
+// without a variant matches all variants, and one without a size, such as "H100", all sizes.
 func GPUMatches(request, model string) bool {
-	return request == "" || request == model || request == GPUBaseModel(model) || strings.TrimSuffix(request, sxmSuffix) == model
+	if request == "" || request == model {
+		return true
+	}
+	base, wanted := GPUBaseModel(model), GPUBaseModel(request)
+	variant := request[len(wanted):]
+	return (wanted == base || wanted == withoutSize(base)) && (variant == "" || strings.TrimSuffix(variant, sxmSuffix) == model[len(base):])
+}
+
+// withoutSize turns "H100-80GB" into "H100".
+func withoutSize(model string) string {
+	if i := strings.LastIndexByte(model, '-'); i > 0 && strings.HasSuffix(model, "GB") {
+		return model[:i]
+	}
+	return model
 }
 
 // GPUSpeed looks a model up in speeds by GPU model. The entry for its variant takes precedence,

@@ -19,7 +19,8 @@ func TestGPUVariant_FromProduct(t *testing.T) {
 func TestGPUMatches_Variants(t *testing.T) {
 	models := []string{"H100-80GB", "H100-80GB-PCIe", "H100-94GB-NVL"}
 	for request, want := range map[string][]string{
-		"": models, "H100-80GB": models[:2], "H100-80GB-SXM": models[:1], "H100-80GB-PCIe": models[1:2], "H100-94GB": models[2:], "H100": nil,
+		"": models, "H100-80GB": models[:2], "H100-80GB-SXM": models[:1], "H100-80GB-PCIe": models[1:2], "H100-94GB": models[2:], "H100": models,
+		"H100-PCIe": models[1:2], "H100-SXM": models[:1], "H10": nil, "H100-64GB": nil,
 	} {
 		if got := slices.DeleteFunc(slices.Clone(models), func(m string) bool { return !GPUMatches(request, m) }); !slices.Equal(got, want) {
 			t.Errorf("%q matches %v, want %v", request, got, want)

@@ -63,6 +63,9 @@ type Overrides struct {
 
 	// Ports maps labels to port numbers. For 0, a free port is chosen.
 	Ports map[string]int `json:"ports,omitempty"`
+
+	// Jobspec is set if the gang was translated from a Nomad job.
+	Jobspec *Jobspec `json:"jobspec,omitempty"`
 }
 
 // Names lists the overrides that are set.
@@ -73,14 +76,14 @@ func (o *Overrides) Names() []string {
 	set := map[string]bool{
 		OverrideCommand:     o.Command != "" || o.WorkDir != "",
 		OverrideArgs:        o.Args != nil,
-		OverrideEnv:         len(o.Env)+len(o.SecretEnv) > 0,
-		OverrideFiles:       len(o.Files) > 0,
+		OverrideEnv:         len(o.Env)+len(o.SecretEnv) > 0 || o.Jobspec != nil,
+		OverrideFiles:       len(o.Files) > 0 || o.Jobspec != nil && len(o.Jobspec.Files) > 0,
 		OverrideImage:       o.Image != "" || o.ImageAuth != nil,
 		OverrideCPU:         o.Resources.CPUMHz != 0 || o.Resources.Cores != 0,
 		OverrideMemory:      o.Resources.MemoryMiB != 0 || o.MemoryMaxMiB != 0,
 		OverrideProcesses:   o.Processes != "",
 		OverrideConstraints: len(o.Constraints) > 0,
-		OverrideVolumes:     len(o.Volumes) > 0,
+		OverrideVolumes:     len(o.Volumes) > 0 || o.Jobspec.BindsHostPaths(),
 		OverridePorts:       len(o.Ports) > 0,
 	}
 	return slices.DeleteFunc(slices.Clone(OverrideNames), func(name string) bool { return !set[name] })
@@ -103,6 +106,7 @@ func (o *Overrides) Validate() error {
 	o.validateFiles(&f)
 	o.validateImage(&f)
 	o.validateLane(&f)
+	o.Jobspec.validate(&f)
 	return errors.Join(f...)
 }
 

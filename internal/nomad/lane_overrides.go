@@ -26,6 +26,9 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 		addVolumes(group, o)
 	}
 	addPorts(group, o.Ports)
+	if o.Jobspec != nil {
+		addNodeVariables(task)
+	}
 	if o.Image != "" {
 		task.Config["image"] = o.Image
 	}

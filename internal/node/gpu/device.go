@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // GPU is what does not change about a GPU while its driver is loaded.
@@ -122,7 +124,7 @@ func (l *Library) describe(device nvml.Device, index int) (GPU, error) {
 		return GPU{}, fmt.Errorf("its CUDA capability: %w", ret)
 	}
 	g.MemoryMiB = memoryMiB(memory.Total)
-	g.Model = modelName(g.Name, g.MemoryMiB)
+	g.Model = gang.GPUModel(g.Name, g.MemoryMiB)
 	g.PCIBusID = pciBusID(pci)
 	g.CUDACapability = fmt.Sprintf("%d.%d", major, minor)
 	g.NUMANode = l.numaNode(device)

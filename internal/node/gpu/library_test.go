@@ -14,6 +14,8 @@ import (
 
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 func openMock(t *testing.T, m Mock) *Library {
@@ -272,7 +274,7 @@ func TestModelNames(t *testing.T) {
 		{"NVIDIA X900 Ultra", 262144, "X900-ULTRA-256GB"},
 		{"", 8192, "GPU-8GB"},
 	} {
-		if got := modelName(tt.name, tt.memoryMiB); got != tt.want {
+		if got := gang.GPUModel(tt.name, tt.memoryMiB); got != tt.want {
 			t.Errorf("%q with %d MiB: %q, want %q", tt.name, tt.memoryMiB, got, tt.want)
 		}
 	}

@@ -86,7 +86,7 @@ func deferIn(value any, taskEnv map[string]string) any {
 func ExpandRunVariables(text string, values map[string]string) (expanded string, err error) {
 	expanded = deferred.ReplaceAllStringFunc(text, func(match string) string {
 		name := match[len("${gangd.") : len(match)-1]
-		if !isRunVariable(name) {
+		if !isRunVariable(name) && !isJobspecVariable(name) {
 			return match // a tenant's args must not read the template's environment
 		}
 		value, set := values[name]

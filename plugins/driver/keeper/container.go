@@ -59,7 +59,7 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 	for _, m := range r.cfg.Mounts {
 		argv = append(argv, bindMount(m.Target, m.ReadOnly)...)
 	}
-	c.Argv = slices.Concat(argv, last, c.Argv[1:])
+	c.Argv = slices.Concat(argv, r.jobspecMounts(), last, c.Argv[1:])
 	c.Env = r.containerEnv(c.Env)
 	return c, nil
 }

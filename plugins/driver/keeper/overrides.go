@@ -83,6 +83,9 @@ func (r *ranks) applyOverrides(ctx context.Context, run *linkpb.Run) error {
 	if err := r.fetchFiles(ctx, run.GetBlobUrl(), o.Files); err != nil {
 		return err
 	}
+	if err := r.applyJobspec(o.Jobspec); err != nil {
+		return err
+	}
 	p, err := overrideProgram(r.cfg, o)
 	if err == nil && o.Image != "" {
 		image, failure := r.openOwnImage(run.GetTenant())

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
@@ -58,7 +59,8 @@ type ranks struct {
 	log     hclog.Logger
 
 	pins       atomic.Pointer[pinLeases]
-	overridden atomic.Pointer[rankProgram] // nil unless the gang has overrides
+	overridden atomic.Pointer[rankProgram]  // nil unless the gang has overrides
+	jobspec    atomic.Pointer[gang.Jobspec] // nil unless the gang is a translated Nomad job
 	// isolatedEnv is nil until isolate has succeeded. That also publishes user, which it may set.
 	isolatedEnv atomic.Pointer[map[string]string]
 	cgroupView  atomic.Int32 // a gpuView
@@ -359,7 +361,11 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 		env := r.runEnv(run, local, address, port)
 		maps.Copy(env, r.programEnv(run))
 		maps.Copy(env, r.exposeCheckpointDir(dirs, run, int(run.GetFirstRank())+local))
+		r.addJobspecEnv(env, run)
 		return env
+	}
+	if err := r.renderJobspecFiles(rankEnv(0)); err != nil {
+		return err
 	}
 	for local := range r.cfg.Ranks() {
 		if _, err := r.start(local, machine.AttemptOf(run), rankEnv(local)); err != nil {

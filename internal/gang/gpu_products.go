@@ -1,7 +1,9 @@
-package gpu
+package gang
 
 import (
 	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -46,11 +48,11 @@ var families = []family{
 	{"T4", "T4", []uint64{16}},
 }
 
-// modelName makes the name by which gangs ask for a product, "H100-80GB", from
+// GPUModel makes the name by which gangs ask for a product, "H100-80GB", from
 // NVML's name and the memory. Memory kinds are left out, and so are form
-// factors, which the leader adds (gang.GPUVariant). A product that is not in the
+// factors, which the leader adds (GPUVariant). A product that is not in the
 // table keeps the words of its name.
-func modelName(name string, memoryMiB uint64) string {
+func GPUModel(name string, memoryMiB uint64) string {
 	words := splitName(name)
 	for _, f := range families {
 		if contains(words, splitName(f.words)) {
@@ -68,6 +70,21 @@ func modelName(name string, memoryMiB uint64) string {
 		kept = []string{"GPU"}
 	}
 	return fmt.Sprintf("%s-%dGB", strings.Join(kept, "-"), (memoryMiB+mibPerGiB-1)/mibPerGiB)
+}
+
+var memoryInName = regexp.MustCompile(`(?i)\b(\d{1,3})GB\b`)
+
+// GPUModelOfProduct returns the request for a product name alone, such as "NVIDIA H100 80GB HBM3" or
+// "Tesla T4". It has no size unless the name has one, and is "" for a mere brand.
+func GPUModelOfProduct(name string) string {
+	if match := memoryInName.FindStringSubmatch(name); match != nil {
+		gigabytes, _ := strconv.ParseUint(match[1], 10, 64)
+		return GPUModel(name, gigabytes*1024) + GPUVariant(name)
+	}
+	if product := withoutSize(GPUModel(name, 0)); product != "GPU" {
+		return product + GPUVariant(name)
+	}
+	return ""
 }
 
 func splitName(name string) []string {

@@ -1,0 +1,81 @@
+package gang
+
+import (
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// FieldJobspec is the attribute that carries a Jobspec. The override "env" governs it, and "files" its files.
+const FieldJobspec = "jobspec"
+
+// Limits of a Jobspec, which is stored in Consul.
+const (
+	MaxJobspecBytes   = 64 << 10 // of all files together
+	maxJobspecEntries = 32       // files, and separately binds
+)
+
+// Jobspec makes a member look like the task of the Nomad job that the gang was translated from.
+type Jobspec struct {
+	// Env holds the job's names and meta, as Nomad's variables.
+	Env map[string]string `json:"env,omitempty"`
+	// Files are the rendered template blocks.
+	Files []JobspecFile `json:"files,omitempty"`
+	// Binds mount paths in the container, with the rights of the lane's user. A relative source is in the task directory.
+	Binds []Volume `json:"binds,omitempty"`
+	// User is the task's. The gang is refused unless that is its tenant's user.
+	User UnixUser `json:"user,omitempty"`
+}
+
+// BindsHostPaths reports whether a bind's source is outside the task directory. The override "volumes" governs that.
+func (j *Jobspec) BindsHostPaths() bool {
+	return j != nil && slices.ContainsFunc(j.Binds, func(bind Volume) bool { return path.IsAbs(bind.Source) })
+}
+
+// JobspecFile is a file in the task directory. The keeper expands the run variables in its data.
+type JobspecFile struct {
+	Destination string `json:"destination"`
+	Mode        uint32 `json:"mode"`
+	Data        string `json:"data"`
+}
+
+var jobspecVariable = regexp.MustCompile(`^NOMAD_(JOB_ID|JOB_NAME|GROUP_NAME|TASK_NAME|META_\w+)$`)
+
+// InTaskDirectory reports whether a path is clean, relative, and does not leave the task directory.
+func InTaskDirectory(name string) bool {
+	return len(name) <= maxPathBytes && filePath.MatchString(name) && path.Clean(name) == name && !slices.Contains(strings.Split(name, "/"), "..")
+}
+
+func (j *Jobspec) validate(f *faults) {
+	if j == nil {
+		return
+	}
+	var variables []string
+	for _, name := range slices.Sorted(maps.Keys(j.Env)) {
+		if variables = append(variables, name+"="+j.Env[name]); !jobspecVariable.MatchString(name) {
+			f.bad(FieldJobspec, "%.80q is not one of the variables with a job's names and meta", name)
+		}
+	}
+	f.processStrings(FieldJobspec, variables)
+	if len(j.Files) > maxJobspecEntries || len(j.Binds) > maxJobspecEntries {
+		f.bad(FieldJobspec, "a task can have at most %d templates and %[1]d mounts", maxJobspecEntries)
+		return
+	}
+	size := 0
+	for _, file := range j.Files {
+		if size += len(file.Data); !InTaskDirectory(file.Destination) || file.Destination == "." || file.Mode > 0o777 {
+			f.bad(FieldJobspec, "%.300q must be a file in the task directory, such as local/run.sh, with ordinary permissions", file.Destination)
+		}
+	}
+	if size > MaxJobspecBytes {
+		f.bad(FieldJobspec, "%d bytes of templates exceed the limit of %d; upload large files with the meta key gangd_files", size, MaxJobspecBytes)
+	}
+	for _, bind := range j.Binds {
+		inside, absolute := strings.CutPrefix(path.Clean(bind.Destination), "/")
+		if !InTaskDirectory(strings.TrimPrefix(bind.Source, "/")) || !absolute || !InTaskDirectory(inside) {
+			f.bad(FieldJobspec, "cannot mount %.300q at %.300q: the source must be absolute or in the task directory, and the destination absolute", bind.Source, bind.Destination)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package jobspec
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Finding concerns one block or attribute of a job.
+type Finding struct {
+	// Path is such as `group "train" > task "main" > artifact`.
+	Path    string
+	Message string
+}
+
+func (f Finding) String() string { return f.Path + ": " + f.Message }
+
+// findings collects what a translation refuses, and what it handles differently from Nomad.
+type findings struct{ refusals, notes []Finding }
+
+// block holds the fields of a job's block that have not been translated yet.
+type block struct {
+	*findings
+	// path is empty for the job.
+	path   string
+	fields map[string]any
+}
+
+// at returns the path of a field, or of the block itself for "".
+func (b block) at(field string) string {
+	path := strings.Join(slices.DeleteFunc([]string{b.path, hclName(field)}, func(s string) bool { return s == "" }), " > ")
+	if path == "" {
+		return "job"
+	}
+	return path
+}
+
+func (b block) refuse(field, format string, args ...any) {
+	b.refusals = append(b.refusals, Finding{b.at(field), fmt.Sprintf(format, args...)})
+}
+
+func (b block) note(field, format string, args ...any) {
+	b.notes = append(b.notes, Finding{b.at(field), fmt.Sprintf(format, args...)})
+}
+
+// take removes a field and returns its value, which is zero if it is absent or of another type.
+func take[T any](b block, field string) (value T) {
+	raw := b.fields[field]
+	delete(b.fields, field)
+	encoded, err := json.Marshal(raw)
+	if err == nil {
+		err = json.Unmarshal(encoded, &value)
+	}
+	if err != nil {
+		b.refuse(field, "has the wrong type")
+		var zero T
+		return zero
+	}
+	return value
+}
+
+// scalar is a string, which HCL may write as a number or boolean.
+type scalar string
+
+func (s *scalar) UnmarshalJSON(data []byte) error {
+	if data[0] == '"' || data[0] == '[' || data[0] == '{' || data[0] == 'n' {
+		return json.Unmarshal(data, (*string)(s))
+	}
+	*s = scalar(data)
+	return nil
+}
+
+func (b block) text(field string) string { return string(take[scalar](b, field)) }
+
+// texts removes a list of strings. It returns nil if the field is absent.
+func (b block) texts(field string) []string {
+	values := take[[]scalar](b, field)
+	if values == nil {
+		return nil
+	}
+	texts := make([]string, len(values))
+	for i, value := range values {
+		texts[i] = string(value)
+	}
+	return texts
+}
+
+// children removes a field that holds one block or a list of them. The label is the field that names each, or "".
+func (b block) children(field, label string) []block {
+	raw := b.fields[field]
+	delete(b.fields, field)
+	list, isList := raw.([]any)
+	if !isList && raw != nil {
+		list = []any{raw}
+	}
+	var blocks []block
+	for _, element := range list {
+		fields, ok := element.(map[string]any)
+		if !ok {
+			b.refuse(field, "must be a block")
+			continue
+		}
+		child := block{b.findings, b.at(field), fields}
+		if name, ok := fields[label].(string); ok {
+			child.path += fmt.Sprintf(" %q", name)
+		}
+		blocks = append(blocks, child)
+	}
+	return blocks
+}
+
+// drop removes fields that make no difference to a gang.
+func (b block) drop(fields ...string) {
+	for _, field := range fields {
+		delete(b.fields, field)
+	}
+}
+
+// finish notes the remaining fields whose purpose gangd serves in its own way, and refuses all others.
+func (b block) finish() {
+	for _, field := range slices.Sorted(maps.Keys(b.fields)) {
+		name := hclName(field)
+		switch {
+		case isUnset(b.fields[field]):
+		case substitutes[name] != "":
+			b.note(field, "not used: %s", substitutes[name])
+		case alternatives[name] != "":
+			b.refuse(field, "not supported: %s", alternatives[name])
+		default:
+			b.refuse(field, "not supported in a gang: remove it, or ask an operator for a template that has it")
+		}
+	}
+}
+
+func isUnset(value any) bool {
+	switch v := value.(type) {
+	case []any:
+		return len(v) == 0
+	case map[string]any:
+		return len(v) == 0
+	}
+	return value == nil || value == "" || value == false || value == json.Number("0")
+}
+
+// hclNames are the names in a job file that do not follow from those of Nomad's JSON.
+var hclNames = map[string]string{
+	"Actions": "action", "Affinities": "affinity", "Artifacts": "artifact", "Constraints": "constraint", "DestPath": "destination",
+	"Devices": "device", "DiskMB": "disk", "DynamicPorts": "port", "EmbeddedTmpl": "data", "Identities": "identity", "LogConfig": "logs",
+	"MBits": "mbits", "MemoryMB": "memory", "MemoryMaxMB": "memory_max", "Networks": "network", "ParameterizedJob": "parameterized",
+	"ReschedulePolicy": "reschedule", "ReservedPorts": "port", "RestartPolicy": "restart", "ScalingPolicies": "scaling", "Secrets": "secret",
+	"Services": "service", "SizeMB": "size", "SourcePath": "source", "Spreads": "spread", "TaskGroups": "group", "Tasks": "task",
+	"Templates": "template", "VolumeMounts": "volume_mount", "Volumes": "volume", "SELinuxLabel": "selinux_label",
+}
+
+var wordStart = regexp.MustCompile(`([a-z])([A-Z])`)
+
+func hclName(field string) string {
+	if name, irregular := hclNames[field]; irregular {
+		return name
+	}
+	return strings.ToLower(wordStart.ReplaceAllString(field, "${1}_${2}"))
+}

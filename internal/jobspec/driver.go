@@ -1,0 +1,146 @@
+package jobspec
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// chrootPath finds a path that exists only in the chroot of Nomad's exec driver.
+var chrootPath = regexp.MustCompile(`(?:^|[\s=:"'])/(local|alloc|secrets)(?:/|$)`)
+
+// executable translates the config of exec and raw_exec, whose tasks start in the task directory.
+func (t *translation) executable(config block, driver string) {
+	command := t.path(config.text("command"), config, "command")
+	if command == "" {
+		config.refuse("command", "is required")
+	}
+	if driver == "exec" && strings.HasPrefix(command, "/local/") {
+		command = command[1:]
+	}
+	for _, file := range t.context.Files { // Nomad looks here before PATH
+		if file.Destination == path.Join("local", command) || file.Destination == command {
+			command = "./" + file.Destination
+		}
+	}
+	args := t.arguments(config, "args")
+	if match := chrootPath.FindStringSubmatch(strings.Join(args, " ")); match != nil && driver == "exec" {
+		config.refuse("args", "a gang has no chroot with /%s: write ${%s}", match[1], taskDirectories[match[1]])
+	}
+	t.set(gang.OverrideCommand, command, config.at("command"))
+	t.set(gang.OverrideArgs, append([]string{}, args...), config.at("args"))
+	t.set("work_dir", cmp.Or(t.path(config.text("work_dir"), config, "work_dir"), "."), config.at("work_dir"))
+	dropModes(config, "ipc_mode", "pid_mode")
+	config.finish()
+}
+
+// container translates the config of docker and podman. Their command and args are the image's CMD.
+func (t *translation) container(config block) {
+	image := t.literal(strings.TrimPrefix(config.text("image"), "docker://"), config, "image")
+	if image == "" {
+		config.refuse("image", "is required")
+	}
+	t.set(gang.OverrideImage, strings.TrimPrefix(image, "https://"), config.at("image"))
+	for _, auth := range config.children("auth", "") {
+		credentials := gang.RegistryAuth{Username: t.literal(auth.text("username"), auth, "username"), Password: t.literal(auth.text("password"), auth, "password")}
+		if credentials != (gang.RegistryAuth{}) {
+			t.set("image_auth", credentials, auth.at(""))
+		}
+		auth.drop("server_address", "email") // the image names its registry
+		auth.finish()
+	}
+	t.containerCommand(config)
+	for _, field := range []string{"work_dir", "working_dir"} {
+		if dir := config.text(field); dir != "" {
+			t.set("work_dir", t.path(dir, config, field), config.at(field))
+		}
+	}
+	t.binds(config)
+	if config.fields["network_mode"] == "host" {
+		config.drop("network_mode")
+	}
+	if config.fields["runtime"] == "nvidia" {
+		config.drop("runtime")
+	}
+	dropModes(config, "ipc_mode")
+	config.drop("force_pull", "ports") // every submission resolves the tag, and every port is open
+	config.finish()
+}
+
+func (t *translation) containerCommand(config block) {
+	if program, single := config.fields["entrypoint"].(string); single { // Podman's older form
+		config.fields["entrypoint"] = []string{program}
+	}
+	var args []string
+	if entrypoint := config.texts("entrypoint"); len(entrypoint) > 0 {
+		config.fields["entrypoint"] = entrypoint[1:]
+		args = t.arguments(config, "entrypoint")
+		if entrypoint[0] == "" { // this clears the image's
+			config.refuse("entrypoint", "must not be empty: name the program in it")
+		}
+		t.set(gang.OverrideCommand, t.path(entrypoint[0], config, "entrypoint"), config.at("entrypoint"))
+	}
+	if command := config.text("command"); command != "" {
+		args = append(args, t.interpolate(command, config, "command"))
+	}
+	if args = append(args, t.arguments(config, "args")...); len(args) > 0 {
+		t.set(gang.OverrideArgs, args, config.at("args"))
+	}
+}
+
+func (t *translation) arguments(config block, field string) []string {
+	args := config.texts(field)
+	for i, arg := range args {
+		args[i] = t.interpolate(arg, config, field)
+	}
+	return args
+}
+
+// dropModes accepts namespace modes that only let a task's own processes see each other, as they always can.
+func dropModes(config block, fields ...string) {
+	for _, field := range fields {
+		if mode := config.text(field); mode != "" {
+			config.note(field, "not used: a member's processes share their namespaces, and cannot see other tenants'")
+		}
+	}
+}
+
+// binds translates a container's mounts. A named volume becomes the host volume of that name.
+func (t *translation) binds(config block) {
+	for _, volume := range config.texts("volumes") {
+		parts := append(strings.SplitN(volume, ":", 3), "", "")
+		t.bind(gang.Volume{Source: parts[0], Destination: parts[1], ReadOnly: slices.Contains(strings.Split(parts[2], ","), "ro")}, config, "volumes")
+	}
+	for _, mount := range append(config.children("mount", ""), config.children("mounts", "")...) {
+		v := gang.Volume{Source: mount.text("source"), Destination: mount.text("target"), ReadOnly: take[bool](mount, "readonly")}
+		switch kind := cmp.Or(mount.text("type"), "volume"); {
+		case kind == "bind":
+			t.bind(v, mount, "")
+		case kind == "volume" && v.Source != "":
+			v.Source, v.Destination = t.literal(v.Source, mount, "source"), t.path(v.Destination, mount, "target")
+			mount.note("", "a gang has no Docker volumes, so it mounts the host volume %q", v.Source)
+			t.mount(v, mount)
+		default:
+			mount.refuse("type", "%q is not supported: use a host volume, or write below ${NOMAD_TASK_DIR}", kind)
+			continue
+		}
+		mount.finish()
+	}
+}
+
+func (t *translation) bind(v gang.Volume, b block, field string) {
+	v.Source, v.Destination = path.Clean(t.relativePath(v.Source, b, field)), t.path(v.Destination, b, field)
+	if rest, shared := strings.CutPrefix(v.Source+"/", "../alloc/"); shared {
+		v.Source = path.Join("alloc", rest)
+	}
+	if path.IsAbs(v.Source) {
+		b.note(field, "%s must exist on every node, and the tenant's user must have access to it", v.Source)
+		t.origins[gang.OverrideVolumes] = b.at(field)
+	}
+	t.context.Binds = append(t.context.Binds, v)
+	t.origins[gang.FieldJobspec] = cmp.Or(t.origins[gang.FieldJobspec], b.at(field))
+}

@@ -1,0 +1,152 @@
+package jobspec
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const needsDevice = `a gang needs GPUs: add device "nvidia/gpu" { count = N } to resources, or run the job with Nomad`
+
+func (t *translation) resources(task block) {
+	all := task.children("Resources", "")
+	if len(all) == 0 {
+		task.refuse("", needsDevice)
+	}
+	for _, r := range all {
+		for _, amount := range []struct{ field, attribute string }{{"CPU", gang.OverrideCPU}, {"Cores", "cores"}} {
+			if n := take[int](r, amount.field); n != 0 {
+				t.set(amount.attribute, n, r.at(amount.field))
+			}
+		}
+		for _, field := range []string{"MemoryMB", "MemoryMaxMB"} {
+			if n := take[int](r, field); n < 0 {
+				r.refuse(field, "a gang's memory needs a limit: set a positive number")
+			} else if n > 0 {
+				t.set(hclName(field), mebibytes(n), r.at(field))
+			}
+		}
+		for _, network := range r.children("Networks", "") {
+			t.network(network)
+		}
+		switch devices := r.children("Devices", "Name"); len(devices) {
+		case 0:
+			r.refuse("", needsDevice)
+		case 1:
+			t.device(devices[0])
+		default:
+			r.refuse("Devices", "a gang requests one kind of GPU: keep one block; it gets the node's RDMA devices without one")
+		}
+		r.finish()
+	}
+}
+
+// device reads a request that is named TYPE, VENDOR/TYPE or VENDOR/TYPE/MODEL.
+func (t *translation) device(d block) {
+	name := strings.SplitN(d.text("Name"), "/", 3)
+	if len(name) == 1 {
+		name = []string{"nvidia", name[0]}
+	}
+	if name[1] != "gpu" || name[0] != "nvidia" && name[0] != "gangd" {
+		d.refuse("", `not supported: gangd schedules only "nvidia/gpu"`)
+	} else if len(name) == 3 {
+		t.gpuModel(name[2], d)
+	}
+	count := 1
+	if d.fields["Count"] != nil {
+		count = take[int](d, "Count")
+	}
+	if count < 1 || count > gang.MaxGPUs || t.members > gang.MaxGPUs {
+		d.refuse("Count", "a gang has between 1 and %d GPUs", gang.MaxGPUs)
+	}
+	t.set("gpus", t.members*count, d.at(""))
+	t.set("gpus_per_node", count, d.at("Count"))
+	for _, b := range d.children("Constraints", "") {
+		t.deviceConstraint(readConstraint(b), b)
+	}
+	d.finish()
+}
+
+func (t *translation) deviceConstraint(c gang.Constraint, b block) {
+	switch {
+	case c.Attribute == "${device.attr.memory}" && c.Operator == ">=":
+		t.setUnlessMeta("gpu_memory", strings.ReplaceAll(c.Value, " ", ""), b)
+	case c.Attribute == "${device.model}" && slices.Contains([]string{"=", "==", "is"}, c.Operator):
+		t.gpuModel(c.Value, b)
+	default:
+		b.refuse("", "not supported: a device can require ${device.attr.memory} with >=, or ${device.model} with =")
+	}
+}
+
+func (t *translation) gpuModel(product string, b block) {
+	model := gang.GPUModelOfProduct(product)
+	if model == "" && t.attributes["gpu"] == nil {
+		b.refuse("", "%q does not identify a GPU model: set the meta key gangd_gpu to one that `gangd nodes` shows", product)
+	}
+	t.setUnlessMeta("gpu", model, b)
+}
+
+func (t *translation) setUnlessMeta(attribute, value string, b block) {
+	if t.attributes[attribute] != nil {
+		b.note("", "not used: %s takes precedence", t.origins[attribute])
+		return
+	}
+	t.set(attribute, value, b.at(""))
+}
+
+func (t *translation) network(n block) {
+	if mode := n.text("Mode"); mode != "" && mode != "host" {
+		n.refuse("Mode", "%q is not supported: %s", mode, useHostNetwork)
+	}
+	for _, port := range append(n.children("ReservedPorts", "Label"), n.children("DynamicPorts", "Label")...) {
+		static, to := take[int](port, "Value"), max(take[int](port, "To"), 0)
+		if static != 0 && to != 0 && static != to {
+			port.refuse("To", "a gang uses the node's network, so it cannot map port %d to %d: remove static or to", static, to)
+		} else if static == 0 && to != 0 {
+			port.note("To", "a gang uses the node's network, so it reserves port %d there", to)
+		}
+		t.ports[notInVariable.ReplaceAllString(port.text("Label"), "_")] = cmp.Or(static, to)
+		t.origins[gang.OverridePorts] = n.at("")
+		port.finish()
+	}
+	n.finish()
+}
+
+// volumes joins the task's mounts with the group's host volumes.
+func (t *translation) volumes(group, task block) {
+	declared := make(map[string]gang.Volume)
+	byName := take[map[string]map[string]any](group, "Volumes")
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		v := block{group.findings, group.at("Volumes") + ` "` + name + `"`, byName[name]}
+		if kind := v.text("Type"); kind != "host" {
+			v.refuse("Type", "%q is not supported: use a host volume", kind)
+			v.drop("AccessMode", "AttachmentMode", "MountOptions")
+		}
+		declared[name] = gang.Volume{Source: v.text("Source"), ReadOnly: take[bool](v, "ReadOnly")}
+		v.drop("Name")
+		v.finish()
+	}
+	for _, mount := range task.children("VolumeMounts", "Volume") {
+		v, known := declared[mount.text("Volume")]
+		if !known {
+			mount.refuse("", "the group has no such volume: add a volume block")
+		}
+		v.Destination, v.ReadOnly = t.path(mount.text("Destination"), mount, "Destination"), take[bool](mount, "ReadOnly") || v.ReadOnly
+		if t.inContainer && !strings.HasPrefix(v.Destination, "/") {
+			v.Destination = "/" + v.Destination
+		}
+		if mount.fields["PropagationMode"] == "private" {
+			mount.drop("PropagationMode")
+		}
+		t.mount(v, mount)
+		mount.finish()
+	}
+}
+
+func (t *translation) mount(v gang.Volume, b block) {
+	t.mounts = append(t.mounts, v)
+	t.set(gang.OverrideVolumes, t.mounts, b.at(""))
+}

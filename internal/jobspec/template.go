@@ -1,0 +1,131 @@
+package jobspec
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"text/template"
+	"text/template/parse"
+
+	"github.com/hashicorp/go-envparse"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+// templates renders the task's template blocks here, so that no tenant's template runs on a node.
+// Only variables that the node knows are left for the keeper to insert.
+func (t *translation) templates(task block) {
+	for _, b := range task.children("Templates", "DestPath") {
+		if b.text("SourcePath") != "" {
+			b.refuse("SourcePath", `not supported: use data = file("PATH")`)
+		}
+		file := gang.JobspecFile{Destination: path.Clean(strings.TrimPrefix(t.relativePath(b.text("DestPath"), b, "DestPath"), "/"))}
+		mode, err := strconv.ParseUint(cmp.Or(b.text("Perms"), "644"), 8, 9)
+		if file.Mode = uint32(mode); err != nil {
+			b.refuse("Perms", `must be octal permissions, such as "755"`)
+		}
+		if file.Data, err = t.render(b.text("EmbeddedTmpl"), b.text("LeftDelim"), b.text("RightDelim")); err != nil {
+			b.refuse("EmbeddedTmpl", "%v; a gang's template may use only literals, env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
+		}
+		if !take[bool](b, "Envvars") || !t.addEnv(file.Data, b) {
+			t.context.Files = append(t.context.Files, file)
+		}
+		t.origins[gang.FieldJobspec] = task.at("Templates")
+		b.drop("ChangeMode", "ChangeScript", "ChangeSignal", "Splay", "Wait", "Once", "VaultGrace", "ErrMissingKey") // it never changes
+		b.finish()
+	}
+}
+
+// addEnv adds the variables of a template with env = true, and reports whether one of them is secret.
+func (t *translation) addEnv(data string, b block) (secret bool) {
+	variables, err := envparse.Parse(strings.NewReader(data))
+	if err != nil {
+		b.refuse("EmbeddedTmpl", "must be NAME=VALUE lines: %v", err)
+	}
+	maps.Copy(t.env.values, variables)
+	if secret = slices.ContainsFunc(t.env.secret, func(name string) bool { return variables[name] != "" }); secret {
+		b.note("DestPath", "not written, because it has a secret: read the environment instead")
+	}
+	return secret
+}
+
+// insertFunction replaces env where its value goes to the output unchanged.
+const insertFunction = "insertEnv"
+
+func (t *translation) render(data, left, right string) (string, error) {
+	tmpl, err := template.New("data").Delims(left, right).Funcs(template.FuncMap{
+		insertFunction: t.templateVariable,
+		"env":          t.staticVariable,
+		"envOrDefault": func(name, fallback string) (string, error) {
+			value, err := t.staticVariable(name)
+			return cmp.Or(value, fallback), err
+		},
+		"toLower": strings.ToLower, "toUpper": strings.ToUpper, "trimSpace": strings.TrimSpace,
+	}).Parse(data)
+	if err != nil {
+		return "", err
+	}
+	markInsertions(tmpl.Root)
+	var out limitedBuilder
+	err = tmpl.Execute(&out, nil)
+	return out.String(), err
+}
+
+func markInsertions(list *parse.ListNode) {
+	if list == nil {
+		return
+	}
+	for _, node := range list.Nodes {
+		var branch parse.BranchNode
+		switch n := node.(type) {
+		case *parse.IfNode:
+			branch = n.BranchNode
+		case *parse.RangeNode:
+			branch = n.BranchNode
+		case *parse.WithNode:
+			branch = n.BranchNode
+		case *parse.ActionNode:
+			function, named := n.Pipe.Cmds[0].Args[0].(*parse.IdentifierNode)
+			if named && function.Ident == "env" && len(n.Pipe.Cmds) == 1 && len(n.Pipe.Decl) == 0 {
+				function.Ident = insertFunction
+			}
+		}
+		markInsertions(branch.List)
+		markInsertions(branch.ElseList)
+	}
+}
+
+// templateVariable is empty for an unset variable, as in Nomad, unless a Nomad client would have set it.
+func (t *translation) templateVariable(name string) (string, error) {
+	value, known := t.lookup(name)
+	switch {
+	case slices.Contains(t.env.secret, name):
+		return "", fmt.Errorf("%s is secret, and the file would show it", name)
+	case !known && (strings.Contains(name, ".") || strings.HasPrefix(name, "NOMAD_")):
+		return "", fmt.Errorf("%s is not available in a gang", name)
+	}
+	return value, nil
+}
+
+func (t *translation) staticVariable(name string) (string, error) {
+	value, err := t.templateVariable(name)
+	if taskconfig.HasDeferred(value) {
+		return "", fmt.Errorf("%s differs between members, so it can only be inserted, as {{ env %[1]q }}", name)
+	}
+	return value, err
+}
+
+// limitedBuilder stops a loop that would fill the memory.
+type limitedBuilder struct{ strings.Builder }
+
+func (b *limitedBuilder) Write(p []byte) (int, error) {
+	if b.Len()+len(p) > gang.MaxJobspecBytes {
+		return 0, fmt.Errorf("the output exceeds %d bytes, so list the file in the meta key gangd_files", gang.MaxJobspecBytes)
+	}
+	return b.Builder.Write(p)
+}

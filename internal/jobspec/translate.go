@@ -1,0 +1,227 @@
+package jobspec
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// DefaultTemplate is the template that runs a job unless its meta names another.
+const DefaultTemplate = "jobspec"
+
+// Options complete a job.
+type Options struct {
+	// Meta holds the values for a parameterized job, as `nomad job dispatch -meta` does.
+	Meta map[string]string
+	// Incomplete accepts a parameterized job without its required meta.
+	Incomplete bool
+}
+
+// Gang is a translated job.
+type Gang struct {
+	// File is a gang file in JSON. It may hold secrets.
+	File []byte
+	// Notes list the settings that gangd handles differently from Nomad.
+	Notes []Finding
+
+	origins map[string]string
+}
+
+// Origin returns the path in the job from which an attribute of the gang came.
+func (g Gang) Origin(attribute string) string { return cmp.Or(g.origins[attribute], "job") }
+
+// RefusedError lists everything in a job that a gang cannot honour.
+type RefusedError struct{ Findings []Finding }
+
+func (e *RefusedError) Error() string {
+	lines := make([]string, len(e.Findings))
+	for i, f := range e.Findings {
+		lines[i] = f.String()
+	}
+	return strings.Join(lines, "\n")
+}
+
+// translation builds the gang's attributes.
+type translation struct {
+	attributes map[string]any
+	origins    map[string]string
+
+	members     int
+	inContainer bool
+	constraints []gang.Constraint
+	mounts      []gang.Volume
+	ports       map[string]int
+	context     gang.Jobspec
+	env         environment
+}
+
+func (t *translation) set(attribute string, value any, origin string) {
+	t.attributes[attribute], t.origins[attribute] = value, origin
+}
+
+// Translate converts a job from Parse. The error is a *RefusedError unless the JSON is not a job.
+func Translate(job []byte, o Options) (Gang, error) {
+	var fields map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(job))
+	decoder.UseNumber()
+	if err := decoder.Decode(&fields); err != nil || fields == nil {
+		return Gang{}, errors.New("the job is not a JSON object")
+	}
+	if wrapped, ok := fields["Job"].(map[string]any); ok {
+		fields = wrapped
+	}
+	t := &translation{attributes: make(map[string]any), origins: make(map[string]string), ports: make(map[string]int)}
+	found := new(findings)
+	t.job(block{findings: found, fields: fields}, o)
+	if len(found.refusals) > 0 {
+		return Gang{}, &RefusedError{found.refusals}
+	}
+	return Gang{File: gang.Encode(t.attributes), Notes: found.notes, origins: t.origins}, nil
+}
+
+func (t *translation) job(job block, o Options) {
+	if kind := cmp.Or(job.text("Type"), "service"); kind != "batch" {
+		job.refuse("Type", `is %q: set type = "batch", or run a long-lived job with Nomad`, kind)
+	}
+	group, ok := only(job, "TaskGroups", "keep one, and branch on NOMAD_ALLOC_INDEX if members differ; or submit each as a job")
+	if !ok {
+		return
+	}
+	task, ok := only(group, "Tasks", "keep one, and move the others into its command")
+	if !ok {
+		return
+	}
+	if t.members = 1; group.fields["Count"] != nil {
+		t.members = take[int](group, "Count")
+	}
+	if t.members < 1 {
+		group.refuse("Count", "must be at least 1")
+	}
+	t.identity(job, group, task, o)
+	t.placement(job, group, task)
+	t.retries(job, group, task)
+	t.task(group, task)
+
+	job.drop("AllAtOnce") // a gang always is
+	if job.fields["Priority"] == json.Number("50") {
+		job.drop("Priority")
+	}
+	for _, disk := range group.children("EphemeralDisk", "") {
+		disk.finish()
+	}
+	group.finish()
+	job.finish()
+}
+
+// only returns the single group or task.
+func only(parent block, field, advice string) (block, bool) {
+	children := parent.children(field, "Name")
+	if len(children) != 1 {
+		parent.refuse("", "has %d %ss: %s", len(children), hclName(field), advice)
+		return block{}, false
+	}
+	return children[0], true
+}
+
+var notInName = regexp.MustCompile(`[^a-z0-9]+`)
+
+// identity sets the gang's name, its settings from meta, and the variables that describe the job.
+func (t *translation) identity(job, group, task block, o Options) {
+	id, name := job.text("ID"), job.text("Name")
+	id, name = cmp.Or(id, name), cmp.Or(name, id)
+	gangName := strings.Trim(notInName.ReplaceAllString(strings.ToLower(id), "-"), "-")
+	t.set("name", cmp.Or(strings.TrimRight(gangName[:min(len(gangName), gang.MaxNameLen)], "-"), "job"), "job")
+	t.context.Env = map[string]string{
+		"NOMAD_JOB_ID": id, "NOMAD_JOB_NAME": name, "NOMAD_GROUP_NAME": group.text("Name"), "NOMAD_TASK_NAME": task.text("Name"),
+	}
+	t.set("template", DefaultTemplate, "job")
+	t.set("processes", "node", task.at(""))
+	t.meta(mergeMeta(job, group, task, o))
+}
+
+// Nomad's defaults for a batch job.
+const (
+	defaultRestarts    = 3
+	defaultReschedules = 1
+)
+
+// retries allows as many runs as restart and reschedule would, if the job has either.
+func (t *translation) retries(job, group, task block) {
+	restarts, reschedules, origin := defaultRestarts, defaultReschedules, ""
+	read := func(policies []block, into *int) {
+		for _, policy := range policies {
+			origin = policy.at("")
+			if attempts := take[*int](policy, "Attempts"); attempts != nil {
+				*into = min(*attempts, gang.MaxRetries)
+			}
+			if take[bool](policy, "Unlimited") || policy.text("Mode") == "delay" {
+				*into = gang.MaxRetries
+				policy.note("", "a gang restarts at most %d times without progress", gang.MaxRetries)
+			}
+			policy.drop("RenderTemplates") // every attempt renders them
+			policy.finish()
+		}
+	}
+	read(append(job.children("Reschedule", ""), group.children("ReschedulePolicy", "")...), &reschedules)
+	read(append(group.children("RestartPolicy", ""), task.children("RestartPolicy", "")...), &restarts)
+	if _, fromMeta := t.attributes["infra_retries"]; origin != "" && !fromMeta {
+		t.set("infra_retries", min((restarts+1)*(reschedules+1)-1, gang.MaxRetries), origin)
+	}
+}
+
+func (t *translation) task(group, task block) {
+	driver := task.text("Driver")
+	t.inContainer = driver == "docker" || driver == "podman"
+	for _, network := range group.children("Networks", "") {
+		t.network(network)
+	}
+	t.resources(task)
+	t.volumes(group, task)
+	t.readEnv(task)
+	t.templates(task)
+	config := block{task.findings, task.at("Config"), map[string]any{}}
+	if given := task.children("Config", ""); len(given) > 0 {
+		config = given[0]
+	}
+	switch {
+	case t.inContainer:
+		t.container(config)
+	case driver == "exec" || driver == "raw_exec":
+		t.executable(config, driver)
+	case driver == "gang":
+		task.refuse("Driver", `is "gang": submit this job with `+"`nomad job run`")
+	default:
+		task.refuse("Driver", "is %q: use docker, podman, exec or raw_exec", driver)
+	}
+	t.setEnv(task)
+	t.user(task)
+	if len(t.ports) > 0 {
+		t.attributes[gang.OverridePorts] = t.ports
+	}
+	t.set(gang.FieldJobspec, t.context, cmp.Or(t.origins[gang.FieldJobspec], task.at("")))
+
+	task.drop("Leader") // it is the only task
+	if task.fields["KillSignal"] == "SIGTERM" {
+		task.drop("KillSignal")
+	}
+	task.finish()
+}
+
+func (t *translation) user(task block) {
+	t.context.User, t.origins["user"] = gang.UnixUser(task.text("User")), task.at("User")
+	switch name, _, _ := strings.Cut(string(t.context.User), ":"); name {
+	case "":
+	case "root", "0":
+		task.refuse("User", "not supported: %s", noPrivileges)
+	default:
+		task.note("User", "an operator must have made %s your tenant's user; otherwise remove it", t.context.User)
+	}
+}
+
+func mebibytes(n int) string { return fmt.Sprintf("%dMiB", n) }

@@ -1,0 +1,67 @@
+package jobspec
+
+const (
+	useSecretEnv   = "pass secrets in env, and list their names in the meta key gangd_secret_env"
+	useLostAfter   = "set the meta key gangd_lost_after"
+	useRetries     = "gangd restarts the whole gang at once, and counts restarts without progress"
+	usePort        = "remove it; `gangd status` shows the address of each port in the network block"
+	noPrivileges   = "remove it; a gang runs as its tenant's user, without privileges"
+	useHostNetwork = "remove it; a gang uses the node's network"
+)
+
+// alternatives say what to write instead of a block or attribute that a gang cannot have.
+var alternatives = map[string]string{
+	"action":                       "remove it, and use `gangd exec`",
+	"artifact":                     "list local files in the meta key gangd_files, or download in the command",
+	"cap_add":                      noPrivileges,
+	"consul":                       "remove it; a gang has no Consul identity",
+	"devices":                      "remove it; a gang gets its GPUs and the node's RDMA devices",
+	"disconnect":                   useLostAfter,
+	"dispatch_payload":             "list local files in the meta key gangd_files",
+	"dns":                          useHostNetwork,
+	"dns_servers":                  useHostNetwork,
+	"extra_hosts":                  useHostNetwork,
+	"hostname":                     useHostNetwork,
+	"identity":                     "a gang has no workload identity; " + useSecretEnv,
+	"kill_signal":                  "remove it, because a gang gets SIGTERM; the meta key gangd_checkpoint_stop_signal requests a last save",
+	"kill_timeout":                 "remove it; the template's kill_grace applies, and the tier's grace to a last save",
+	"lifecycle":                    "move the step into the main task's command",
+	"load":                         "push the image to a registry",
+	"max_client_disconnect":        useLostAfter,
+	"max_run_duration":             "set the meta key gangd_max_run",
+	"migrate":                      "remove it, and set the meta key gangd_checkpoint to keep state across nodes",
+	"multiregion":                  "submit a gang in each region",
+	"numa":                         "remove it; gangd binds ranks to the NUMA nodes of their GPUs",
+	"periodic":                     "submit the gang from a periodic job with the gang driver (docs/nomad-cli.md)",
+	"priority":                     "set the meta key gangd_tier",
+	"privileged":                   noPrivileges,
+	"scaling":                      "remove it; count is the size of the gang",
+	"secret":                       useSecretEnv,
+	"service":                      usePort,
+	"spread":                       "remove it; each member has a node of its own, and the meta key gangd_topology_require keeps them close",
+	"sticky":                       "remove it, and set the meta key gangd_checkpoint to keep state across attempts",
+	"stop_after_client_disconnect": useLostAfter,
+	"vault":                        "a gang has no Vault identity; " + useSecretEnv,
+}
+
+// substitutes say how gangd serves the purpose of a setting without it.
+var substitutes = map[string]string{
+	"affinity":           "gangd chooses nodes by topology; a constraint is binding",
+	"auth_soft_fail":     "an image without an auth block is pulled anonymously",
+	"cap_drop":           "a gang has no capabilities",
+	"delay":              useRetries,
+	"delay_function":     useRetries,
+	"image_pull_timeout": "gangd pulls the image once, before it accepts the gang",
+	"init":               "gangd reaps the gang's processes",
+	"interval":           useRetries,
+	"labels":             "label the gang with -label",
+	"logs":               "gangd stores the output for `gangd logs`",
+	"max_delay":          useRetries,
+	"mbits":              "Nomad does not use it either",
+	"namespace":          "the gang belongs to the token's tenant",
+	"region":             "the gang runs in the cluster of GANGD_ADDR",
+	"shm_size":           "only the member's memory limits /dev/shm",
+	"size":               "gangd reserves no disk space",
+	"ui":                 "the gang appears in gangd's console",
+	"ulimit":             "the limits of the node's Nomad client apply",
+}
