@@ -2,6 +2,7 @@ package jobspec
 
 import (
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -128,6 +129,8 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 	switch nested, name, _ := strings.Cut(attribute, "_"); {
 	case attribute == gang.FieldSecretEnv:
 		t.env.secret, t.origins[attribute] = value.([]string), v.in.at(key)
+	case attribute == gang.OverrideFiles:
+		t.set(attribute, uploadNames(value.([]string)), v.in.at(key))
 	case attribute == "checkpoint" && value == true:
 		t.set(attribute, map[string]any{}, v.in.at(key))
 	case name != "" && (nested == "checkpoint" || nested == "topology"):
@@ -142,4 +145,17 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 	default:
 		t.set(attribute, value, v.in.at(key))
 	}
+}
+
+// uploadNames keeps the paths below the job's directory. Other files get their base name.
+func uploadNames(paths []string) map[string]string {
+	names := make(map[string]string)
+	for _, local := range paths {
+		name := path.Clean(local)
+		if _, taken := names[path.Base(name)]; !gang.InTaskDirectory(name) && !taken {
+			name = path.Base(name)
+		}
+		names[name] = local
+	}
+	return names
 }

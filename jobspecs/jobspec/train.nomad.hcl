@@ -1,0 +1,64 @@
+# An ordinary batch job that trains on two nodes. See docs/jobspecs.md.
+#
+#   gangd submit -var python="$(.tools/python/provide torch)" -var interface=lo -o model jobspecs/jobspec/train.nomad.hcl
+
+variable "python" {
+  description = "An interpreter with PyTorch, on every node."
+  default     = "python3"
+}
+
+variable "gpus_per_node" {
+  type    = number
+  default = 1
+}
+
+variable "steps" {
+  type    = number
+  default = 100
+}
+
+variable "interface" {
+  description = "The network interface for gloo, which the CPU uses."
+  default     = "eth0"
+}
+
+job "train" {
+  type = "batch"
+
+  meta {
+    gangd_checkpoint = "true"
+    gangd_estimate   = "2m"
+    gangd_files      = "../finetune/train.py"
+  }
+
+  group "workers" {
+    count = 2
+
+    task "train" {
+      driver = "exec"
+
+      # One process per node. For one per GPU, add gangd_processes = "gpu" to meta, or start torchrun.
+      config {
+        command = var.python
+        args = [
+          "${GANGD_FILES_DIR}/train.py", "--steps=${var.steps}", "--step-seconds=0.1", "--format=rank0",
+          "--checkpoint-dir=${GANGD_CHECKPOINT_DIR}", "--output-dir=${GANGD_OUTPUT_DIR}",
+        ]
+      }
+
+      env {
+        GLOO_SOCKET_IFNAME = var.interface
+        OMP_NUM_THREADS    = 1
+      }
+
+      resources {
+        cpu    = 200
+        memory = 2048
+
+        device "nvidia/gpu" {
+          count = var.gpus_per_node
+        }
+      }
+    }
+  }
+}
