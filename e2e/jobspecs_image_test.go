@@ -66,11 +66,11 @@ func (r passwordRegistry) push(repository string, config v1.Config, layers ...[]
 	return reference
 }
 
-// ownImageScript is an ENTRYPOINT that reports its container. It saves on SIGUSR1, and then ends.
+// ownImageScript is an ENTRYPOINT that reports its container. It saves and exits on SIGUSR1, and ends once it has been resumed.
 const ownImageScript = `
 mkdir "$HOME/.cache" && touch "$HOME/.cache/x" /bin/x x || exit 1
-trap 'echo saved >"$GANGD_CHECKPOINT_DIR/state"; signalled=yes' USR1
-until [ "$signalled" ]; do sleep 0.1; done
+trap 'echo saved >"$GANGD_CHECKPOINT_DIR/state"; exit 0' USR1
+until [ -e "$GANGD_CHECKPOINT_DIR/state" ]; do sleep 0.1; done
 echo "args=$* dir=$PWD home=$HOME path=$PATH env=$A,$B secret=${#S} file=$(cat "$GANGD_FILES_DIR/note") gpu=${NVIDIA_VISIBLE_DEVICES%%-*}"
 `
 
