@@ -20,4 +20,5 @@ func TestJobspecs(t *testing.T) {
 var jobspecParts = []part{
 	{"exec", 0, execInLanes},
 	{name: "image", run: gangImages},
+	{name: "mpi", run: mpiRunsAcrossLanes},
 }

@@ -53,6 +53,7 @@ type (
 		World         int
 		MasterAddress string
 		MasterPort    int
+		RshTicket     string
 		Peers         []string
 		Params        []byte
 		Inputs        map[string]gang.Artifact

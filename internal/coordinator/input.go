@@ -153,6 +153,7 @@ type (
 		Keeper
 		Run        Run
 		MasterPort int
+		RshTicket  string // an opaque secret, for the other members
 		Mute       bool
 		KillGrace  time.Duration
 	}

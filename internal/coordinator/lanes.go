@@ -32,15 +32,16 @@ type lane struct {
 	// unlisted is true if Nomad has not shown its job in this term.
 	unlisted bool
 
-	reached  part
-	purge    purge
-	conn     keeperConn
-	health   laneHealth
-	placed   string // the allocation that Nomad made, once it told of it
-	terminal bool   // Nomad calls that ended
-	tenure   tenure
-	port     int
-	address  string
+	reached   part
+	purge     purge
+	conn      keeperConn
+	health    laneHealth
+	placed    string // the allocation that Nomad made, once it told of it
+	terminal  bool   // Nomad calls that ended
+	tenure    tenure
+	port      int
+	rshTicket string // like port, from the acceptance of member 0; never stored
+	address   string
 	// openedAt is when its jobs came into being, as far as is known: an older
 	// list need not have them.
 	openedAt time.Time
@@ -174,7 +175,7 @@ func (p *lanePool) take(l *lane, g *entry, member int) {
 	l.seat(g, member, p.now, p.lostAfter(g))
 	p.price(l)
 	l.rec.Fence, l.rec.Why = p.cfg.Fence, ""
-	l.reached, l.port, l.order = partReady, 0, orderNone
+	l.reached, l.port, l.rshTicket, l.order = partReady, 0, "", orderNone
 	p.touch(l)
 }
 

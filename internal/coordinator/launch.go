@@ -222,7 +222,7 @@ func (c *Core) startMember(g *entry, member int) {
 	order.Pipeline, order.Checkpoint = c.gangs.pipelineRun(g), g.spec.CheckpointOptions()
 	order.LostAfter, order.MaxRun = l.lostAfter(), g.runTimeLeft()
 	if member > 0 {
-		order.MasterAddress, order.MasterPort = g.lanes[0].address, g.lanes[0].port
+		order.MasterAddress, order.MasterPort, order.RshTicket = g.lanes[0].address, g.lanes[0].port, g.lanes[0].rshTicket
 	}
 	for _, other := range g.lanes {
 		for range other.rec.GPUs {
@@ -248,7 +248,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	c.lanes.moveTo(l, gang.LaneBusy)
 	c.touch(l)
 	if l.rec.Member == 0 {
-		l.port = in.MasterPort
+		l.port, l.rshTicket = in.MasterPort, in.RshTicket
 		c.startMembers(g)
 	}
 	for _, other := range g.lanes {

@@ -1,5 +1,5 @@
 // Gangd-driver is the Nomad task driver "gang". The same program is the keeper
-// of a lane, which the driver starts.
+// of a lane, which the driver starts, and the remote shell of mpirun.
 package main
 
 import (
@@ -7,6 +7,7 @@ import (
 
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/keeper"
+	"github.com/gangd/gangd/plugins/driver/rsh"
 	"github.com/gangd/gangd/plugins/driver/task"
 )
 
@@ -17,6 +18,9 @@ var version = "0.0.0-dev"
 func main() {
 	if len(os.Args) == 3 && os.Args[1] == keeper.Argument {
 		os.Exit(keeper.Main(os.Args[2]))
+	}
+	if len(os.Args) > 1 && os.Args[1] == rsh.Argument {
+		os.Exit(rsh.Main(os.Args[2:]))
 	}
 	log := plugin.NewLogger()
 	plugin.ServeDriver(task.New(version, log), log)

@@ -121,7 +121,7 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 	case *linkpb.KeeperReport_Accepted:
 		m := r.Accepted
 		return coordinator.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute,
-			KillGrace: programWait(m.KillGraceMillis)}
+			KillGrace: programWait(m.KillGraceMillis), RshTicket: string(m.RshTicket[:min(len(m.RshTicket), maxTicketBytes)])}
 	case *linkpb.KeeperReport_Stage:
 		m := r.Stage
 		return coordinator.KeeperStage{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Stage: m.Stage}
@@ -379,6 +379,9 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 	return link.Keeper{}, nil
 }
 
+// maxTicketBytes bounds what member 0 can have sent to every other member.
+const maxTicketBytes = 256
+
 func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	if a == nil {
 		return nil
@@ -391,6 +394,9 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 	}
 	for _, pin := range a.Pins {
 		run.Pins = append(run.Pins, &linkpb.Pin{Kind: string(pin.Kind), Digest: pin.Digest})
+	}
+	if a.RshTicket != "" {
+		run.RshTicket = []byte(a.RshTicket)
 	}
 	if a.Pipeline != nil {
 		run.Pipeline = gang.Encode(a.Pipeline)

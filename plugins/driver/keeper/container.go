@@ -35,6 +35,7 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 		return c, fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", machine.ErrInput)
 	}
 	p := r.program()
+	p.containerDir = r.sharedPaths(p.containerDir)[0]
 	last := []string{"--home", filepath.Join(r.cfg.TaskDir, "local"), "--pwd", cmp.Or(p.containerDir, c.Dir), filepath.Join(image, catalog.ImageFile)}
 	if p.image != nil {
 		var err error
@@ -48,6 +49,7 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 	}
 	argv = slices.Concat(argv, bindMount(string(r.dir), false), bindMount(r.cfg.TaskDir, false),
 		bindMount(r.cfg.Env["NOMAD_ALLOC_DIR"], false), bindMount(r.pinDir(gang.PinModel), true))
+	argv = append(argv, r.sharedPathMounts()...)
 	argv = append(argv, bindMount(r.isolationEnv()["TMPDIR"], false)...)
 	if r.usesUserNamespace() {
 		argv = append(argv, "--userns")

@@ -248,10 +248,11 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Dispatch:
 		go func() {
 			port, err := k.ranks.dispatch(ctx, a)
-			k.post(machine.Dispatched{Attempt: machine.AttemptOf(a.Run), MasterPort: port, Err: err})
+			k.post(machine.Dispatched{Attempt: machine.AttemptOf(a.Run), MasterPort: port, RshTicket: k.ranks.rshTicket(), Err: err})
 		}()
 	case machine.Store:
 		k.ranks.closeSpawns(syscall.SIGKILL)
+		k.ranks.closeMPI()
 		go func() {
 			k.ranks.storing.Store(true)
 			defer k.ranks.storing.Store(false)
@@ -292,6 +293,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		}()
 	case machine.Clear:
 		k.ranks.closeSpawns(syscall.SIGKILL)
+		k.ranks.closeMPI()
 		go k.ranks.clear(a.Run)
 	case machine.End:
 		k.ranks.end(ctx, a.Signal, a.Grace)

@@ -67,6 +67,9 @@ type ranks struct {
 	localities  atomic.Pointer[[]rankLocality]
 
 	spawns spawns
+	// mpi is nil unless a program with protocol "none" runs.
+	mpi          atomic.Pointer[mpiRun]
+	allocMounted atomic.Bool
 
 	uploads, commits transfers
 	// committing keeps a commit from overlapping the pruning that follows the previous one.
@@ -227,11 +230,11 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 
 func (r *ranks) command(local int, env map[string]string) process.Command {
 	p := r.program()
-	return process.Command{
+	return r.withSharedPaths(process.Command{
 		Path: p.argv[0], Argv: p.argv,
 		Env: r.env(local, env), Dir: p.dir,
 		Credential: r.user, OOMScoreAdj: r.cfg.OOMScoreAdj,
-	}
+	})
 }
 
 // env is torchrun's convention: every rank sees all GPUs of its lane, and
@@ -355,11 +358,19 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 	if err != nil {
 		return err
 	}
+	if err := r.writeHostfile(run); err != nil {
+		return err
+	}
+	mpi, err := r.prepareMPI(ctx, run)
+	if err != nil {
+		return err
+	}
 	r.output.activity.last.Store(nil)
 	r.locate("/")
 	rankEnv := func(local int) map[string]string {
 		env := r.runEnv(run, local, address, port)
 		maps.Copy(env, r.programEnv(run))
+		maps.Copy(env, mpi.env)
 		maps.Copy(env, r.exposeCheckpointDir(dirs, run, int(run.GetFirstRank())+local))
 		r.addJobspecEnv(env, run)
 		return env
@@ -373,6 +384,7 @@ func (r *ranks) startMute(ctx context.Context, run *linkpb.Run, from fetched, ad
 		}
 	}
 	r.openSpawns(run, func() map[string]string { return rankEnv(0) })
+	go mpi.serve()
 	return nil
 }
 

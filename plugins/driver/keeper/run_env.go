@@ -63,6 +63,7 @@ func (r *ranks) programEnv(run *linkpb.Run) map[string]string {
 		"GANGD_GPUS":          strconv.Itoa(int(run.GetWorld()) * r.cfg.GPUsPerRank()),
 		"GANGD_GPUS_PER_NODE": strconv.Itoa(len(r.cfg.GPUs)),
 		"GANGD_OUTPUT_DIR":    filepath.Join(r.cfg.TaskDir, runOutputDir(run)),
+		envHostfile:           r.localPath(hostfileName),
 		"GANGD_PARAMS":        cmp.Or(string(run.GetParams()), "{}"),
 	}
 	maps.Copy(env, paramEnv(run.GetParams()))

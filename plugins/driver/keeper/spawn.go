@@ -48,11 +48,12 @@ func (s *spawned) Signal(signal syscall.Signal) error { return s.ranks.signalRan
 // spawns is what spawn knows of the current attempt.
 type spawns struct {
 	// mu is held from the check of the attempt to the fork, so nothing starts after closeSpawns.
-	mu      sync.Mutex
-	attempt runner.Attempt // zero between attempts
-	refusal error
-	prefix  process.Command // lacks only the request's arguments
-	running map[*spawned]bool
+	mu            sync.Mutex
+	attempt       runner.Attempt // zero between attempts
+	refusal       error
+	prefix        process.Command // lacks the request's arguments, and the container
+	checkpointDir string
+	running       map[*spawned]bool
 }
 
 // spawn starts a process with the user, cgroup, isolation, environment, directories and image or
@@ -93,7 +94,7 @@ func (r *ranks) spawn(request spawnRequest) (*spawned, error) {
 
 func (r *ranks) spawnCommand(request spawnRequest) (process.Command, error) {
 	r.spawns.mu.Lock()
-	attempt, refusal, c := r.spawns.attempt, r.spawns.refusal, r.spawns.prefix
+	attempt, refusal, c, checkpoints := r.spawns.attempt, r.spawns.refusal, r.spawns.prefix, r.spawns.checkpointDir
 	r.spawns.mu.Unlock()
 	switch {
 	case attempt == (runner.Attempt{}) || attempt != request.Attempt:
@@ -104,6 +105,10 @@ func (r *ranks) spawnCommand(request spawnRequest) (process.Command, error) {
 		return c, errors.New("no command specified")
 	}
 	c.Argv = slices.Concat(c.Argv, request.Argv)
+	c, err := r.inContainer(c, checkpoints) // for each process, since two containers cannot share a writable layer
+	if err != nil {
+		return c, err
+	}
 	if request.Term != "" {
 		name := "TERM="
 		if r.cfg.Container != nil {
@@ -132,9 +137,11 @@ func (r *ranks) checkSpawn(run *linkpb.Run) error {
 // rank 0, and restores its mounts.
 func (r *ranks) openSpawns(run *linkpb.Run, env func() map[string]string) {
 	var prefix process.Command
+	var variables map[string]string
 	err := r.checkSpawn(run)
 	if err == nil {
-		prefix, err = r.spawnPrefix(env())
+		variables = env()
+		prefix, err = r.spawnPrefix(variables)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -142,6 +149,7 @@ func (r *ranks) openSpawns(run *linkpb.Run, env func() map[string]string) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.attempt, s.refusal, s.prefix, s.running = machine.AttemptOf(run), err, prefix, make(map[*spawned]bool)
+		s.checkpointDir = variables[envCheckpointDir]
 	}
 }
 
@@ -155,13 +163,10 @@ func (r *ranks) spawnPrefix(env map[string]string) (process.Command, error) {
 	}
 	c.Path, c.Binding = c.Argv[0], r.locality(0).binding
 	c, err := expandCommand(c)
-	if err == nil {
-		c, err = r.passGangEnv(c, r.cfg.Ranks()) // no rank has this number, or reads its file
-	}
 	if err != nil {
 		return c, err
 	}
-	return r.inContainer(c, env[envCheckpointDir])
+	return r.passGangEnv(c, r.cfg.Ranks()) // no rank has this number, or reads its file
 }
 
 // closeSpawns disables spawn, and signals its processes. Those with a terminal also get SIGHUP,

@@ -46,7 +46,7 @@ func (s *Spawner) Mount(open func() (*os.Root, error), target string) error {
 			return err
 		}
 		defer source.Close()
-		return unix.Mount(descriptorPath(source), target, "", unix.MS_BIND, "")
+		return unix.Mount(descriptorPath(source), target, "", unix.MS_BIND|unix.MS_REC, "")
 	})
 	if err != nil {
 		return fmt.Errorf("mount %s: %w", target, err)

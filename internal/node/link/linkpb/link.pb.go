@@ -2372,8 +2372,10 @@ type RunAccepted struct {
 	Mute bool `protobuf:"varint,4,opt,name=mute,proto3" json:"mute,omitempty"`
 	// The time between SIGTERM and SIGKILL after Cancel or Yield.
 	KillGraceMillis uint32 `protobuf:"varint,30,opt,name=kill_grace_millis,json=killGraceMillis,proto3" json:"kill_grace_millis,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Of member 0, if it can run mpirun: a secret with which the other members' keepers connect to it.
+	RshTicket     []byte `protobuf:"bytes,210,opt,name=rsh_ticket,json=rshTicket,proto3" json:"rsh_ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunAccepted) Reset() {
@@ -2439,6 +2441,13 @@ func (x *RunAccepted) GetKillGraceMillis() uint32 {
 		return x.KillGraceMillis
 	}
 	return 0
+}
+
+func (x *RunAccepted) GetRshTicket() []byte {
+	if x != nil {
+		return x.RshTicket
+	}
+	return nil
 }
 
 type Stage struct {
@@ -4761,6 +4770,8 @@ type Run struct {
 	Tier string `protobuf:"bytes,191,opt,name=tier,proto3" json:"tier,omitempty"`
 	// The lane serves no other gang, and this one is not a video's. Further processes require it.
 	SingleUse bool `protobuf:"varint,210,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
+	// RunAccepted.rsh_ticket of member 0, for the other members.
+	RshTicket []byte `protobuf:"bytes,211,opt,name=rsh_ticket,json=rshTicket,proto3" json:"rsh_ticket,omitempty"`
 	// The gang generates a video.
 	Video         bool `protobuf:"varint,220,opt,name=video,proto3" json:"video,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4956,6 +4967,13 @@ func (x *Run) GetSingleUse() bool {
 		return x.SingleUse
 	}
 	return false
+}
+
+func (x *Run) GetRshTicket() []byte {
+	if x != nil {
+		return x.RshTicket
+	}
+	return nil
 }
 
 func (x *Run) GetVideo() bool {
@@ -5868,14 +5886,16 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"KeeperBeatJ\x04\b\x01\x10\x02\".\n" +
 	"\tLaneReady\x12!\n" +
-	"\fmodel_digest\x18\x01 \x01(\tR\vmodelDigest\"\x9c\x01\n" +
+	"\fmodel_digest\x18\x01 \x01(\tR\vmodelDigest\"\xbc\x01\n" +
 	"\vRunAccepted\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1f\n" +
 	"\vmaster_port\x18\x03 \x01(\rR\n" +
 	"masterPort\x12\x12\n" +
 	"\x04mute\x18\x04 \x01(\bR\x04mute\x12*\n" +
-	"\x11kill_grace_millis\x18\x1e \x01(\rR\x0fkillGraceMillis\"_\n" +
+	"\x11kill_grace_millis\x18\x1e \x01(\rR\x0fkillGraceMillis\x12\x1e\n" +
+	"\n" +
+	"rsh_ticket\x18\xd2\x01 \x01(\fR\trshTicket\"_\n" +
 	"\x05Stage\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -6057,7 +6077,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xb2\x06\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xd2\x06\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -6086,7 +6106,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06run_as\x18n \x01(\tR\x05runAs\x12\x13\n" +
 	"\x04tier\x18\xbf\x01 \x01(\tR\x04tier\x12\x1e\n" +
 	"\n" +
-	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x12\x15\n" +
+	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x12\x1e\n" +
+	"\n" +
+	"rsh_ticket\x18\xd3\x01 \x01(\fR\trshTicket\x12\x15\n" +
 	"\x05video\x18\xdc\x01 \x01(\bR\x05video\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +

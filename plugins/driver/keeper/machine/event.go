@@ -46,6 +46,7 @@ type (
 	Dispatched struct {
 		Attempt    runner.Attempt
 		MasterPort uint32 // of member 0
+		RshTicket  []byte // of member 0, if it can run mpirun
 		Err        error
 	}
 	// Stored: after the action Store.

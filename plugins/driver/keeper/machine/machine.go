@@ -91,6 +91,9 @@ type run struct {
 	// is heard of who is until blameBy, the first one's word stands.
 	peerLost []peerLost
 	blameBy  time.Time
+	// exitedEarly are the ranks whose success waits for memberZeroEnded.
+	exitedEarly     []int
+	memberZeroEnded bool
 }
 
 // peerLost is a rank that said that a peer is gone.
@@ -156,6 +159,8 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 		m.active(e)
 	case Dispatched:
 		m.dispatched(e)
+	case MemberZeroEnded:
+		m.memberZeroEnded(e)
 	case StoreWaiting:
 		m.storeWaiting(e)
 	case Stored:

@@ -259,7 +259,7 @@ func (m *Machine) exited(e Exited) {
 	}
 	if m.run != nil && !m.resident && e.Exit.Signal == 0 {
 		if e.Exit.Code == 0 {
-			m.result(e.Local, runner.Result{Attempt: m.run.attempt()})
+			m.rankSucceeded(e.Local)
 			return
 		}
 		// Of a program that says no more it cannot be known whether it is to
@@ -333,7 +333,7 @@ func (m *Machine) dispatched(e Dispatched) {
 	}
 	r := m.run
 	m.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{
-		Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), MasterPort: e.MasterPort, Mute: !m.resident,
+		Gang: r.order.GetGang(), Attempt: r.order.GetAttempt(), MasterPort: e.MasterPort, RshTicket: e.RshTicket, Mute: !m.resident,
 		KillGraceMillis: uint32(m.stopGrace().Milliseconds()),
 	}}})
 	m.do(Tell{fmt.Sprintf("Gang %s attempt %d started (member %d, %s)%s",

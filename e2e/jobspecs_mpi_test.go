@@ -1,0 +1,68 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant.
+func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
+	provide := exec.Command("../.tools/conda", "mpirun")
+	provide.Stderr = os.Stderr
+	mpirun, err := provide.Output()
+	must(t, err)
+	bin, dir := filepath.Dir(strings.TrimSpace(string(mpirun))), t.TempDir()
+	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(c.root, "jobspecs/mpi"))))
+	compile := exec.Command(filepath.Join(bin, "mpicc"), "-o", "allreduce", "allreduce.c")
+	compile.Dir, compile.Env = dir, append(os.Environ(), "OMPI_CC=cc", "HOME="+dir)
+	if out, err := compile.CombinedOutput(); err != nil {
+		t.Fatalf("mpicc: %v\n%s", err, out)
+	}
+	c.run("nomad", "job", "run", "-detach", "-var", "prefix="+filepath.Dir(bin), filepath.Join(dir, "mpi.nomad.hcl"))
+	defer c.run("nomad", "job", "stop", "-purge", "-detach", "mpi")
+
+	tenant := c.tenant("mpi-user")
+	example, err := os.ReadFile(filepath.Join(dir, "allreduce.gang.hcl"))
+	must(t, err)
+	submit := func(args string) gang.ID {
+		// UCX and libfabric would open every network interface.
+		more := args + "\ninfra_retries = 0\n" + `env = { OMPI_MCA_pml = "ob1", OMPI_MCA_btl = "self,sm,tcp", OMPI_MCA_osc = "^ucx", OMPI_MCA_coll = "^ucc" }`
+		file := filepath.Join(dir, "test.gang.hcl")
+		must(t, os.WriteFile(file, []byte(strings.Replace(string(example), `["./allreduce"]`, more, 1)), 0o644))
+		return gang.ID(strings.TrimSpace(tenant.run("gangd", "submit", "-detach", file)))
+	}
+
+	id := submit(`["./allreduce"]`)
+	state := c.reaches(id, patience, gang.Succeeded, gang.Failed)
+	logs := tenant.run("gangd", "logs", string(id))
+	lanes := make(map[string]string)
+	for _, match := range regexp.MustCompile(`rank (\d) of 4: sum 6 on member \d in lane (\S+)`).FindAllStringSubmatch(logs, -1) {
+		lanes[match[1]] = match[2]
+	}
+	if state.State != gang.Succeeded || len(lanes) != 4 || lanes["0"] != lanes["1"] || lanes["2"] != lanes["3"] || lanes["0"] == lanes["2"] {
+		t.Fatalf("want two ranks in each of two lanes; the gang is %s: %s\n%s", state.State, state.Why, logs)
+	}
+	if len(state.Outputs) != 2 {
+		t.Errorf("want the outputs of both members, got %v", state.Outputs)
+	}
+
+	id = submit(`["sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo up on $NODE_RANK of $(wc -l < $GANGD_HOSTFILE); exec sleep 600"]`)
+	c.awaitFirstAttemptLog(id, "up on 1 of 2")
+	tenant.run("gangd", "cancel", string(id))
+	c.reaches(id, patience, gang.Cancelled)
+	c.eventually(patience, "no process is left", func() (left string) {
+		for _, p := range processes() {
+			if p.getenv("GANGD_GANG_ID") == string(id) {
+				left += fmt.Sprint(p.pid, " ")
+			}
+		}
+		return left
+	})
+}

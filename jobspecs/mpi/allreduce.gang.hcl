@@ -1,0 +1,14 @@
+# An all-reduce over two nodes. See docs/mpi.md.
+#
+#   mpicc -o jobspecs/mpi/allreduce jobspecs/mpi/allreduce.c
+#   gangd submit jobspecs/mpi/allreduce.gang.hcl
+
+gang "allreduce" {
+  template      = "mpi"
+  gpus          = 4
+  gpus_per_node = 2
+
+  command = "./run.sh"
+  args    = ["./allreduce"]
+  files   = ["run.sh", "allreduce"]
+}

@@ -1,0 +1,79 @@
+package rsh
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// startHub returns a hub of three members, its socket, and a function that ends member 0.
+func startHub(t *testing.T, joinTimeout time.Duration) (*Hub, string, context.CancelFunc) {
+	t.Helper()
+	ctx, end := context.WithCancel(t.Context())
+	hub, err := Listen(ctx, "127.0.0.1", []string{"10.0.0.1", "b.example", "10.0.0.3"}, joinTimeout)
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "s")
+	socket, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	go hub.Serve(ctx, socket, echo(0))
+	return hub, path, end
+}
+
+// echo prints the member, the command and its input, and exits with the member's number.
+func echo(member int) Runner {
+	return func(_ context.Context, command string, stdio Stdio) (int, error) {
+		input, _ := io.ReadAll(stdio.In)
+		fmt.Fprint(stdio.Out, member, " ", command, " ", string(input))
+		return member, nil
+	}
+}
+
+func shell(socket, host string) string {
+	var stdout, stderr strings.Builder
+	code, err := call(socket, host, "cmd", Stdio{strings.NewReader("in"), &stdout, &stderr})
+	return fmt.Sprintf("%d %v: %s%s", code, err, &stdout, &stderr)
+}
+
+func TestHub_RunsOnMembersUntilItEnds(t *testing.T) {
+	hub, socket, end := startHub(t, time.Minute)
+	early, left := make(chan string), make(chan error, 1)
+	go func() { early <- shell(socket, "b") }()
+	if got := shell(socket, "10.0.0.1"); got != "0 <nil>: 0 cmd in" {
+		t.Errorf("member 0: %q", got)
+	}
+	go func() { left <- Join(t.Context(), "127.0.0.1", hub.Ticket(), 1, echo(1)) }()
+	if got := <-early; got != "1 <nil>: 1 cmd in" {
+		t.Errorf("a member that joined late: %q", got)
+	}
+	if got := shell(socket, "10"); !strings.HasPrefix(got, "255 ") || !strings.Contains(got, "not a member") {
+		t.Errorf("an unknown host: %q", got)
+	}
+	end()
+	if err := <-left; err != nil {
+		t.Errorf("after the end of member 0: %v", err)
+	}
+}
+
+func TestHub_RefusesOtherTickets(t *testing.T) {
+	hub, socket, _ := startHub(t, time.Millisecond)
+	other := slices.Clone(hub.Ticket())
+	other[portBytes]++
+	for _, ticket := range []Ticket{other, other[:5]} {
+		if err := Join(t.Context(), "127.0.0.1", ticket, 2, echo(2)); err == nil {
+			t.Errorf("joined with a wrong ticket of %d bytes", len(ticket))
+		}
+	}
+	if got := shell(socket, "10.0.0.3"); !strings.Contains(got, "member 2 has not connected") {
+		t.Errorf("got %q", got)
+	}
+}
