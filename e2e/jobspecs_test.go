@@ -18,6 +18,7 @@ func TestJobspecs(t *testing.T) {
 }
 
 var jobspecParts = []part{
+	{"translation", 0, translatedJobspecs},
 	{"exec", 0, execInLanes},
 	{name: "image", run: gangImages},
 	{name: "mpi", run: mpiRunsAcrossLanes},

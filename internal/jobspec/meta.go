@@ -55,6 +55,11 @@ func mergeMeta(job, group, task block, o Options) map[string]metaValue {
 	add(job, dispatchMeta(job, o))
 	add(group, take[map[string]string](group, "Meta"))
 	add(task, take[map[string]string](task, "Meta"))
+	for key, text := range o.Meta {
+		if strings.HasPrefix(key, metaPrefix) { // the command line has the last word on these
+			add(job, map[string]string{key: text})
+		}
+	}
 	return merged
 }
 

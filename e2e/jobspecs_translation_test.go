@@ -1,0 +1,118 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// containerJob takes the image, username and password. Its members save on SIGUSR1, and end once resumed.
+const containerJob = `
+job "Container_Job" {
+  type = "batch"
+  meta {
+    gangd_tier       = "background"
+    gangd_checkpoint = "true"
+    greeting         = "hello"
+  }
+  group "workers" {
+    count = 2
+    network {
+      port "board" {}
+    }
+    task "main" {
+      driver = "docker"
+      config {
+        image   = %q
+        args    = ["index=${NOMAD_ALLOC_INDEX}", "${NOMAD_META_greeting}", "${node.unique.name}"]
+        volumes = ["local/run.sh:/opt/run.sh:ro"]
+        auth {
+          username = %q
+          password = %q
+        }
+      }
+      template {
+        destination = "local/run.sh"
+        data        = <<-END
+          [ {{ env "NOMAD_PORT_board" }} = "$NOMAD_PORT_board" ] && [ -f /local/run.sh ] || exit 1
+          state=$GANGD_CHECKPOINT_DIR/state-{{ env "NOMAD_ALLOC_INDEX" }}
+          [ -e "$state" ] && echo "$NOMAD_ALLOC_NAME resumed: $* of $WORLD_SIZE" && exit 0
+          trap 'echo saved >"$state"' USR1
+          echo "member $NOMAD_ALLOC_INDEX is ready"
+          while :; do sleep 0.2; done
+        END
+      }
+      resources {
+        memory = 256
+        device "nvidia/gpu" { count = 8 }
+      }
+    }
+  }
+}`
+
+// translatedJobspecs runs a PyTorch job and a Docker job, each of which needs the whole cluster.
+func translatedJobspecs(t *testing.T, c *testCluster) {
+	c.unprivilegedUser()
+	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
+	origin := startPasswordRegistry(t)
+	image := origin.push("team/job:1", v1.Config{Entrypoint: []string{"sh", "/opt/run.sh"}}, imageLayer(t, "sh", "sleep"))
+	user := c.tenant("nomad-user")
+	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
+	submit := func(args ...string) gang.ID {
+		words := strings.Fields(user.run("gangd", append([]string{"submit", "-detach"}, args...)...))
+		return gang.ID(words[len(words)-1]) // after any notes
+	}
+
+	user.refuses([]string{"submit", c.write("wrong.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, "wrong"))}, `task "main" > config`)
+	container := submit(c.write("container.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, origin.password)))
+	c.awaitFirstAttemptLog(container, "member 0 is ready")
+	c.awaitFirstAttemptLog(container, "member 1 is ready")
+
+	// A job of the same tier waits, and one of a higher tier preempts.
+	training := []string{"-var", "python=" + torchPython(t), "-var", "gpus_per_node=8", "-var", "steps=60", "-var", "interface=lo", "jobspecs/jobspec/train.nomad.hcl"}
+	wantOutput(t, user.run("gangd", append([]string{"plan"}, training...)...), "Would preempt", string(container))
+	waiting := submit(append([]string{"-meta", "gangd_tier=background"}, training...)...)
+	neverHalfEach := func() {
+		held := make(map[string]int)
+		for _, n := range c.nodes() {
+			for _, gpu := range n.GPUs {
+				held[gpu.Gang]++
+			}
+		}
+		if delete(held, ""); len(held) > 1 {
+			t.Fatalf("the gangs share the cluster: %v", held)
+		}
+	}
+	if neverHalfEach(); c.status(waiting).State != gang.Queued {
+		t.Errorf("%s does not wait for %s", waiting, container)
+	}
+	user.run("gangd", "update", "-tier", "production", string(waiting))
+	c.eventually(3*patience, "the training job has started", func() string {
+		neverHalfEach()
+		out, _ := user.tryRun("gangd", "logs", string(waiting))
+		return missingUnless(strings.Contains(out, "starting after step 0"), "its log is %q", out)
+	})
+	c.reaches(c.submitForTest(gangFile("urgent", shape(1, 1, `tier = "interactive"`, `reuse = "never"`), small+"steps = 2")), patience, gang.Succeeded)
+
+	for _, id := range []gang.ID{waiting, container} {
+		if s := c.reaches(id, 3*patience, gang.Succeeded); s.Attempt < 2 || len(s.EndedAttempt().Members) != 2 {
+			t.Errorf("the attempts of %s are %+v, want a resume on two nodes", id, s.Attempts)
+		}
+	}
+	wantOutput(t, user.run("gangd", "logs", string(container)),
+		"Container_Job.workers[0] resumed: index=0 hello client-", "Container_Job.workers[1] resumed: index=1 hello client-", " of 2")
+	model := filepath.Join(t.TempDir(), "model")
+	user.run("gangd", "download", string(waiting), model)
+	if from := strings.TrimSpace(c.readFile(model, "resumed_from.txt")); slices.Contains([]string{"", "0"}, from) {
+		t.Errorf("the training job resumed from step %q", from)
+	}
+	c.idle(patience)
+	c.run("gangd", "model", "remove", "-all", "tenant-image:nomad-user:"+strings.TrimSuffix(image, ":1"))
+}

@@ -1,0 +1,40 @@
+package gang
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestJobspec_RefusesUnsafeValues(t *testing.T) {
+	for name, j := range map[string]Jobspec{
+		"variable":         {Env: map[string]string{"LD_PRELOAD": "a"}},
+		"parent directory": {Files: []JobspecFile{{Destination: "../other/a"}}},
+		"absolute file":    {Files: []JobspecFile{{Destination: "/etc/a"}}},
+		"setuid":           {Files: []JobspecFile{{Destination: "a", Mode: 0o4755}}},
+		"size":             {Files: []JobspecFile{{Destination: "a", Data: strings.Repeat("a", MaxJobspecBytes+1)}}},
+		"bind source":      {Binds: []Volume{{Source: "../other", Destination: "/a"}}},
+		"bind destination": {Binds: []Volume{{Source: "local", Destination: "a"}}},
+	} {
+		if (&Overrides{Jobspec: &j}).Validate() == nil {
+			t.Errorf("%s: accepted", name)
+		}
+	}
+}
+
+func TestJobspec_NeedsOverrides(t *testing.T) {
+	o := Overrides{Jobspec: &Jobspec{Files: []JobspecFile{{Destination: "a"}}, Binds: []Volume{{Source: "/nfs", Destination: "/a"}}}}
+	if got, want := o.Names(), []string{OverrideEnv, OverrideFiles, OverrideVolumes}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestGPUModelOfProduct_Names(t *testing.T) {
+	for product, want := range map[string]string{
+		"NVIDIA H100 80GB HBM3": "H100-80GB", "NVIDIA H100 PCIe": "H100-PCIe", "Tesla T4": "T4", "NVIDIA RTX A4000": "RTX-A4000", "Tesla": "",
+	} {
+		if got := GPUModelOfProduct(product); got != want {
+			t.Errorf("%q: got %q, want %q", product, got, want)
+		}
+	}
+}

@@ -1,0 +1,5 @@
+job "groups" {
+  type = "batch"
+  group "first" {}
+  group "others" {}
+}
