@@ -40,13 +40,16 @@ func training(t *testing.T, c *testCluster) {
 			t.Run(name, func(t *testing.T) { run(trainingCase{c.with(t), func() { arrive(); <-preempted }}) })
 		})
 	}
-	for name, run := range map[string]func(trainingCase){
+	cases := map[string]func(trainingCase){
 		"DDP with torchrun and a file per rank": func(c trainingCase) { c.finetunes("torchrun", 4, "ddp", "per-rank", "auto") },
-		"DDP with accelerate and one file":      func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0", "merged") },
 		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.finetunes("direct", 2, "fsdp", "dcp", "merged") },
 		"only SIGTERM is handled":               trainingCase.savesOnSIGTERM,
 		"SIGTERM on preemption":                 trainingCase.terminatesOnPreemption,
-	} {
+	}
+	if *everything { // TestJobspecs resumes from one file, and accelerate starts its workers with torchrun
+		cases["DDP with accelerate and one file"] = func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0", "merged") }
+	}
+	for name, run := range cases {
 		ready.Add(1)
 		begin(name, run, sync.OnceFunc(ready.Done))
 	}
