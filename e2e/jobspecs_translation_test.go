@@ -60,7 +60,7 @@ job "Container_Job" {
 // translatedJobspecs runs a PyTorch job and a Docker job, each of which needs the whole cluster.
 func translatedJobspecs(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
-	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
+	c.run("nomad", "job", "run", "-detach", "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
 	origin := startPasswordRegistry(t)
 	image := origin.push("team/job:1", v1.Config{Entrypoint: []string{"sh", "/opt/run.sh"}}, imageLayer(t, "sh", "sleep"))
 	user := c.tenant("nomad-user")
@@ -97,6 +97,9 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 	c.eventually(3*patience, "the training job has started", func() string {
 		neverHalfEach()
 		out, _ := user.tryRun("gangd", "logs", string(waiting))
+		if s := c.status(waiting); s.State.Terminal() {
+			t.Fatalf("%s is %s: %s\n%s", waiting, s.State, s.Why, out)
+		}
 		return missingUnless(strings.Contains(out, "starting after step 0"), "its log is %q", out)
 	})
 	c.reaches(c.submitForTest(gangFile("urgent", shape(1, 1, `tier = "interactive"`, `reuse = "never"`), small+"steps = 2")), patience, gang.Succeeded)

@@ -3,6 +3,7 @@ package gang
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -77,12 +78,16 @@ var memoryInName = regexp.MustCompile(`(?i)\b(\d{1,3})GB\b`)
 // GPUModelOfProduct returns the request for a product name alone, such as "NVIDIA H100 80GB HBM3" or
 // "Tesla T4". It has no size unless the name has one, and is "" for a mere brand.
 func GPUModelOfProduct(name string) string {
+	variant := GPUVariant(name)
+	if slices.ContainsFunc(splitName(name), func(word string) bool { return strings.HasPrefix(word, "SXM") || word == "HBM3" }) {
+		variant = sxmSuffix
+	}
 	if match := memoryInName.FindStringSubmatch(name); match != nil {
 		gigabytes, _ := strconv.ParseUint(match[1], 10, 64)
-		return GPUModel(name, gigabytes*1024) + GPUVariant(name)
+		return GPUModel(name, gigabytes*1024) + variant
 	}
 	if product := withoutSize(GPUModel(name, 0)); product != "GPU" {
-		return product + GPUVariant(name)
+		return product + variant
 	}
 	return ""
 }

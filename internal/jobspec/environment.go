@@ -16,6 +16,8 @@ type environment struct {
 	values map[string]string
 	// secret names the variables that go into secret_env.
 	secret []string
+	// inSecrets are the variables that those refer to.
+	inSecrets map[string]bool
 }
 
 // reference matches ${NAME} and ${env["NAME"]}, and their escaped forms.
@@ -34,8 +36,8 @@ func (t *translation) lookup(name string) (value string, known bool) {
 	if value, known = t.env.values[name]; known {
 		return value, true
 	}
-	if label, isMeta := strings.CutPrefix(name, "NOMAD_META_"); isMeta { // an optional key may be absent
-		return t.context.Env["NOMAD_META_"+notInVariable.ReplaceAllString(label, "_")], true
+	if label, isMeta := strings.CutPrefix(name, "NOMAD_META_"); isMeta {
+		name = "NOMAD_META_" + notInVariable.ReplaceAllString(label, "_")
 	}
 	if value, known = t.context.Env[name]; known {
 		return value, true
@@ -114,9 +116,14 @@ var setByGangd = map[string]string{
 func (t *translation) readEnv(task block) {
 	written := take[map[string]string](task, "Env")
 	b := block{findings: task.findings, path: task.at("Env")}
-	t.env.values = make(map[string]string)
+	t.env.values, t.env.inSecrets = make(map[string]string), make(map[string]bool)
 	var dependent []string
 	for _, name := range slices.Sorted(maps.Keys(written)) {
+		if slices.Contains(t.env.secret, name) {
+			for _, match := range reference.FindAllString(written[name], -1) {
+				t.env.inSecrets[notInVariable.ReplaceAllString(referenceName(match), "_")] = true
+			}
+		}
 		refersToEnv := slices.ContainsFunc(reference.FindAllString(written[name], -1), func(match string) bool {
 			_, inEnv := written[referenceName(match)]
 			return inEnv
@@ -142,6 +149,13 @@ func (t *translation) setEnv(task block) {
 			task.refuse("Env", "%s has no value, but the meta key gangd_secret_env lists it", name)
 		}
 		delete(plain, name)
+	}
+	for _, variables := range []map[string]string{plain, t.context.Env} {
+		for _, name := range slices.Sorted(maps.Keys(variables)) {
+			if t.env.inSecrets[name] {
+				task.refuse("Env", "a secret refers to %s, which is stored in clear: set the secret from a variable block", name)
+			}
+		}
 	}
 	if len(plain) > 0 {
 		t.set(gang.OverrideEnv, plain, task.at("Env"))

@@ -51,7 +51,6 @@ func mergeMeta(job, group, task block, o Options) map[string]metaValue {
 			merged[key] = metaValue{text, block{findings: b.findings, path: b.at("Meta")}}
 		}
 	}
-	add(job, take[map[string]string](job, "Meta"))
 	add(job, dispatchMeta(job, o))
 	add(group, take[map[string]string](group, "Meta"))
 	add(task, take[map[string]string](task, "Meta"))
@@ -63,9 +62,10 @@ func mergeMeta(job, group, task block, o Options) map[string]metaValue {
 	return merged
 }
 
-// dispatchMeta applies the rules of a parameterized block. Keys for gangd are allowed in any job.
+// dispatchMeta returns the job's meta under the rules of a parameterized block. Keys for gangd are allowed in any job.
 func dispatchMeta(job block, o Options) map[string]string {
 	values := make(map[string]string)
+	maps.Copy(values, take[map[string]string](job, "Meta"))
 	maps.Copy(values, o.Meta)
 	var allowed []string
 	for _, p := range job.children("ParameterizedJob", "") {
@@ -74,6 +74,11 @@ func dispatchMeta(job block, o Options) map[string]string {
 		}
 		required := p.texts("MetaRequired")
 		allowed = append(p.texts("MetaOptional"), required...)
+		for _, key := range allowed {
+			if _, set := values[key]; !set {
+				values[key] = ""
+			}
+		}
 		for _, key := range required {
 			if _, given := o.Meta[key]; !given && o.Incomplete {
 				values[key] = key
@@ -99,11 +104,9 @@ func (t *translation) meta(values map[string]metaValue) {
 		v := values[key]
 		if attribute, own := strings.CutPrefix(key, metaPrefix); own {
 			t.metaAttribute(attribute, v)
-			continue
 		}
-		name := notInVariable.ReplaceAllString(key, "_")
-		t.context.Env["NOMAD_META_"+strings.ToUpper(name)] = v.text
-		t.context.Env["NOMAD_META_"+name] = v.text
+		name, text := notInVariable.ReplaceAllString(key, "_"), t.interpolate(v.text, v.in, key)
+		t.context.Env["NOMAD_META_"+strings.ToUpper(name)], t.context.Env["NOMAD_META_"+name] = text, text
 	}
 	if t.attributes["checkpoint"] == false {
 		delete(t.attributes, "checkpoint")

@@ -25,6 +25,9 @@ func (t *translation) templates(task block) {
 			b.refuse("SourcePath", `not supported: use data = file("PATH")`)
 		}
 		file := gang.JobspecFile{Destination: path.Clean(strings.TrimPrefix(t.relativePath(b.text("DestPath"), b, "DestPath"), "/"))}
+		if strings.HasPrefix(strings.TrimPrefix(file.Destination, "../"), "alloc/") {
+			b.refuse("DestPath", "a gang has only one task, so write the file to local/")
+		}
 		mode, err := strconv.ParseUint(cmp.Or(b.text("Perms"), "644"), 8, 9)
 		if file.Mode = uint32(mode); err != nil {
 			b.refuse("Perms", `must be octal permissions, such as "755"`)

@@ -82,6 +82,9 @@ func TestTranslate_Refusals(t *testing.T) {
 		"config > args: a gang has no chroot":    {"", `"Config": {"command": "cat", "args": ["/local/x"]}`},
 		"config > args: has the wrong type":      {"", `"Config": {"command": "cat", "args": [{}]}`},
 		"config > args: KEY is secret":           {`"Meta": {"gangd_secret_env": "KEY"},`, `"Config": {"command": "a", "args": ["${KEY}"]}`},
+		"${NOMAD_META_typo} is not set":          {"", `"Config": {"command": "a", "args": ["${NOMAD_META_typo}"]}`},
+		"write the file to local/":               {"", command + `, "Templates": [{"DestPath": "${NOMAD_ALLOC_DIR}/a"}]`},
+		"a secret refers to NOMAD_META_a":        {`"Meta": {"gangd_secret_env": "KEY", "a": "b"},`, command + `, "Env": {"KEY": "${NOMAD_META_a}"}`},
 		"OTHER has no value":                     {`"Meta": {"gangd_secret_env": "OTHER"},`, command},
 		`gangd_preemptible: "no" is neither`:     {`"Meta": {"gangd_preemptible": "no"},`, command},
 	} {

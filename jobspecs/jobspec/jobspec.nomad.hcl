@@ -3,6 +3,11 @@
 #
 #   nomad job run jobspecs/jobspec/jobspec.nomad.hcl
 
+variable "program" {
+  description = "Never runs, because every job has its own. If it is installed below /tmp or /var/tmp, which jobs cannot see, they see its installation."
+  default     = "/bin/true"
+}
+
 job "jobspec" {
   type        = "batch"
   datacenters = ["*"]
@@ -26,7 +31,7 @@ job "jobspec" {
       driver = "gang"
 
       config {
-        command           = "/bin/true" # every job has its own
+        command           = var.program
         protocol          = "none"
         run_as            = "tenant"
         checkpoint_layout = "merged"

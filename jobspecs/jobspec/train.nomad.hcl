@@ -1,6 +1,8 @@
-# An ordinary batch job that trains on two nodes. See docs/jobspecs.md.
+# An ordinary batch job that trains on two nodes. See docs/jobspecs.md. On the development cluster:
 #
-#   gangd submit -var python="$(.tools/python/provide torch)" -var interface=lo -o model jobspecs/jobspec/train.nomad.hcl
+#   python=$(.tools/python/provide torch)
+#   nomad job run -var program="$python" jobspecs/jobspec/jobspec.nomad.hcl # makes it visible to jobs
+#   gangd submit -var python="$python" -var interface=lo -o model jobspecs/jobspec/train.nomad.hcl
 
 variable "python" {
   description = "An interpreter with PyTorch, on every node."

@@ -1,5 +1,6 @@
 job "script" {
   type = "batch"
+  meta { out = "/nfs/${NOMAD_JOB_NAME}/${node.unique.name}" }
   group "one" {
     task "run" {
       driver = "raw_exec"

@@ -17,6 +17,9 @@ import (
 // ParamPrefix starts the name of the variable that holds one of a gang's params.
 const ParamPrefix = "GANGD_PARAM_"
 
+// maxExpansion is Linux's limit for one argument or variable.
+const maxExpansion = 128 << 10
+
 // RunVariables are the names, other than those of params and ports, that args and env may refer to.
 var RunVariables = []string{
 	"RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "GROUP_RANK", "GROUP_WORLD_SIZE", "NODE_RANK",
@@ -82,8 +85,9 @@ func deferIn(value any, taskEnv map[string]string) any {
 }
 
 // ExpandRunVariables replaces the marked variables in text. Values are not
-// expanded again. It fails if a variable has no value.
+// expanded again. It fails if a variable has no value, or if the values exceed maxExpansion.
 func ExpandRunVariables(text string, values map[string]string) (expanded string, err error) {
+	inserted := 0
 	expanded = deferred.ReplaceAllStringFunc(text, func(match string) string {
 		name := match[len("${gangd.") : len(match)-1]
 		if !isRunVariable(name) && !isJobspecVariable(name) {
@@ -94,6 +98,9 @@ func ExpandRunVariables(text string, values map[string]string) (expanded string,
 			err = fmt.Errorf("${%s} is not set: add %s to the gang's params", name, param)
 		} else if !set {
 			err = fmt.Errorf("${%s} is not set", name)
+		}
+		if inserted += len(value); inserted > maxExpansion {
+			err, value = fmt.Errorf("the variables in one value exceed %d bytes", maxExpansion), ""
 		}
 		return value
 	})

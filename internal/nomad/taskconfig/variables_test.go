@@ -42,3 +42,10 @@ func TestOlderTemplatesNeedNoNewKeeper(t *testing.T) {
 		}
 	}
 }
+
+func TestExpandRunVariables_LimitsItsOutput(t *testing.T) {
+	values := map[string]string{"GANGD_PARAMS": string(make([]byte, maxExpansion))}
+	if _, err := ExpandRunVariables("${gangd.GANGD_PARAMS}${gangd.GANGD_PARAMS}", values); err == nil {
+		t.Error("no error")
+	}
+}

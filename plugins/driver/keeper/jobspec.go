@@ -75,10 +75,7 @@ func (r *ranks) renderJobspecFiles(env map[string]string) error {
 	}
 	for _, file := range j.Files {
 		var err error
-		// Each reference can grow to the size of the gang's params.
-		if strings.Count(file.Data, "${gangd.GANGD_PARAM")*len(values["GANGD_PARAMS"]) > gang.MaxFileBytes {
-			err = errors.New("it is too large")
-		} else if file.Data, err = taskconfig.ExpandRunVariables(file.Data, values); err == nil {
+		if file.Data, err = taskconfig.ExpandRunVariables(file.Data, values); err == nil {
 			err = r.writeJobspecFile(file, true)
 		}
 		if err != nil {

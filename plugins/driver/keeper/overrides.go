@@ -142,7 +142,11 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p rankProgram, err error
 	}
 	p.dir = cmp.Or(dir, p.dir)
 	if o.Command != "" {
-		command, err = process.LookPath(command, p.env["PATH"], p.dir)
+		base := p.dir
+		if o.Jobspec != nil { // as in Nomad, whatever work_dir is
+			base = c.TaskDir
+		}
+		command, err = process.LookPath(command, p.env["PATH"], base)
 	}
 	if errors.Is(err, os.ErrNotExist) && strings.Contains(o.Command, " ") {
 		err = fmt.Errorf("name only the program, and put its arguments in args: %w", err)

@@ -17,6 +17,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
+// maxCommandBytes is the most that Linux lets a process start with.
+const maxCommandBytes = 6 << 20
+
 var paramName = regexp.MustCompile(`^\w+$`)
 
 // runEnv returns the variables that identify one rank of a run. Apart from
@@ -97,7 +100,7 @@ func expandCommand(c process.Command) (process.Command, error) {
 		name, value, _ := strings.Cut(variable, "=")
 		values[name] = value
 	}
-	texts := slices.Concat(c.Argv, c.Env)
+	texts, size := slices.Concat(c.Argv, c.Env), 0
 	for i, text := range texts {
 		if i >= len(c.Argv) && strings.HasPrefix(text, "GANGD_PARAM") {
 			continue // params are data
@@ -105,6 +108,9 @@ func expandCommand(c process.Command) (process.Command, error) {
 		var err error
 		if texts[i], err = taskconfig.ExpandRunVariables(text, values); err != nil {
 			return c, fmt.Errorf("%w: %w", machine.ErrInput, err)
+		}
+		if size += len(texts[i]); size > maxCommandBytes {
+			return c, fmt.Errorf("%w: the arguments and environment exceed %d bytes", machine.ErrInput, maxCommandBytes)
 		}
 	}
 	c.Argv, c.Env = slices.Clip(texts[:len(c.Argv)]), texts[len(c.Argv):]
