@@ -1,0 +1,79 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const shapedGang = `gang "shaped" {
+  template    = "shapes"
+  gpus        = 2
+  cpu         = 150
+  memory      = "300MiB"
+  processes   = "node"
+  constraints = [{ attribute = "$${meta.shape}", value = "round" }]
+  volumes     = [{ source = "data", read_only = true }]
+  ports       = { board = 0, fixed = 6006 }
+  args        = ["-c", "echo ranks=$WORLD_SIZE port=$${GANGD_PORT_board} $(cat /run/gangd-volumes/data/data); sleep 600"]
+}`
+
+// laneOverrides runs a tenant's gang with its own resources, constraints, volumes and ports.
+func laneOverrides(t *testing.T, c *testCluster) {
+	registerShapesTemplate(t, c)
+	tenant := c.tenant("shaper")
+	tenant.refuses([]string{"submit", "-detach", c.write("writes.hcl", strings.Replace(shapedGang, "true", "false", 1))}, "only for reading")
+	hides := strings.Replace(shapedGang, "read_only", `destination = "/etc", read_only`, 1)
+	tenant.refuses([]string{"submit", "-detach", c.write("hides.hcl", hides)}, "needs an image")
+	id := tenant.submit(shapedGang)
+	shows := func(as *testCluster, fact, program string, args ...string) {
+		t.Helper()
+		c.eventually(patience, program+" shows "+fact, func() string {
+			out, _ := as.tryRun(program, args...)
+			return missingUnless(strings.Contains(out, fact), "it shows:\n%s", out)
+		})
+	}
+	shows(tenant, "the gang's constraint ${meta.shape} = round", "gangd", "status", string(id))
+	node := c.nomadNode("client-0").ID
+	c.run("nomad", "node", "meta", "apply", "-node-id", node, "shape=round")
+	defer c.run("nomad", "node", "meta", "apply", "-node-id", node, "-unset", "shape")
+
+	member := c.reaches(id, patience, gang.Running).Lanes[0]
+	address := member.Ports["board"]
+	if address == "" || !strings.HasSuffix(member.Ports["fixed"], ":6006") {
+		t.Fatalf("ports: %v", member.Ports)
+	}
+	shows(tenant, address, "gangd", "status", string(id))
+	shows(tenant, "ranks=1 port="+address[strings.LastIndex(address, ":")+1:]+" mounted", "gangd", "logs", string(id))
+	shows(c, fmt.Sprintf("Gang %s attempt 1 started (member 0, rank 0) for tenant shaper in tier", id), "nomad", "alloc", "status", member.Allocation)
+	job, _, err := c.nomad.Jobs().Info(member.Job, nil)
+	must(t, err)
+	if r := job.TaskGroups[0].Tasks[0].Resources; *r.CPU != 150 || *r.MemoryMB != 300 {
+		t.Errorf("the lane has %d MHz and %d MiB", *r.CPU, *r.MemoryMB)
+	}
+	tenant.run("gangd", "cancel", string(id))
+	c.reaches(id, patience, gang.Cancelled)
+}
+
+// registerShapesTemplate also lets gangd mount the volume, until the test ends.
+func registerShapesTemplate(t *testing.T, c *testCluster) {
+	job, err := os.ReadFile("../jobspecs/custom/custom.nomad.hcl")
+	must(t, err)
+	config := "allow_volumes = [\"data\"]\n" + `allow_overrides = ["cpu", "memory", "processes", "constraints", "volumes", "ports", `
+	c.run("nomad", "job", "run", c.write("shapes.nomad.hcl", strings.NewReplacer(`job "custom"`, `job "shapes"`, "allow_overrides = [", config).Replace(string(job))))
+	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "shapes") })
+
+	policy, _, err := c.nomad.ACLPolicies().Info("gangd", nil)
+	must(t, err)
+	setRules := func(rules string) {
+		changed := *policy
+		changed.Rules = rules
+		_, err := c.nomad.ACLPolicies().Upsert(&changed, nil)
+		must(t, err)
+	}
+	setRules(policy.Rules + "\nhost_volume \"data\" { policy = \"read\" }\n")
+	t.Cleanup(func() { setRules(policy.Rules) })
+}
