@@ -56,11 +56,15 @@ func apptainerDir(t *testing.T) string {
 	return filepath.Dir(strings.TrimSpace(string(out)))
 }
 
-// imageVolume returns a client_config that gives the first node the host volume of imageScript.
-func imageVolume(t *testing.T) string {
+// imageVolume returns a client_config that gives the first nodes the host volume of imageScript.
+func imageVolume(t *testing.T, nodes int) string {
 	dir := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "data"), []byte("mounted"), 0o644))
-	return fmt.Sprintf(`{"client-0": %q}`, fmt.Sprintf(`host_volume "data" { path = %q }`, dir))
+	configs := make(map[string]string)
+	for i := range nodes {
+		configs[fmt.Sprint("client-", i)] = fmt.Sprintf(`host_volume "data" { path = %q }`, dir)
+	}
+	return string(gang.Encode(configs))
 }
 
 const imageTask = `

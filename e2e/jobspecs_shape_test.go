@@ -58,14 +58,17 @@ func laneOverrides(t *testing.T, c *testCluster) {
 	c.reaches(id, patience, gang.Cancelled)
 }
 
-// registerShapesTemplate also lets gangd mount the volume, until the test ends.
 func registerShapesTemplate(t *testing.T, c *testCluster) {
 	job, err := os.ReadFile("../jobspecs/custom/custom.nomad.hcl")
 	must(t, err)
 	config := "allow_volumes = [\"data\"]\n" + `allow_overrides = ["cpu", "memory", "processes", "constraints", "volumes", "ports", `
 	c.run("nomad", "job", "run", c.write("shapes.nomad.hcl", strings.NewReplacer(`job "custom"`, `job "shapes"`, "allow_overrides = [", config).Replace(string(job))))
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "shapes") })
+	allowDataVolume(t, c)
+}
 
+// allowDataVolume lets gangd's Nomad token mount the volume, until the test ends.
+func allowDataVolume(t *testing.T, c *testCluster) {
 	policy, _, err := c.nomad.ACLPolicies().Info("gangd", nil)
 	must(t, err)
 	setRules := func(rules string) {

@@ -13,7 +13,7 @@ func TestJobspecs(t *testing.T) {
 	waitSlots.run(t)
 	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s",
-		"client_config": imageVolume(t),
+		"client_config": imageVolume(t, 2),
 	}})
 	c.tell(t, jobspecParts...)
 }

@@ -27,12 +27,21 @@ job "Container_Job" {
     network {
       port "board" {}
     }
+    volume "data" {
+      type      = "host"
+      source    = "data"
+      read_only = true
+    }
     task "main" {
       driver = "docker"
+      volume_mount {
+        volume      = "data"
+        destination = "/data"
+      }
       config {
         image   = %q
         args    = ["index=${NOMAD_ALLOC_INDEX}", "${NOMAD_META_greeting}", "${node.unique.name}"]
-        volumes = ["local/run.sh:/opt/run.sh:ro"]
+        volumes = ["local/run.sh:/opt/run.sh:ro", "/etc/os-release:/host/release"]
         auth {
           username = %q
           password = %q
@@ -41,7 +50,7 @@ job "Container_Job" {
       template {
         destination = "local/run.sh"
         data        = <<-END
-          [ {{ env "NOMAD_PORT_board" }} = "$NOMAD_PORT_board" ] && [ -f /local/run.sh ] || exit 1
+          [ {{ env "NOMAD_PORT_board" }} = "$NOMAD_PORT_board" ] && [ -f /local/run.sh ] && [ -s /data/data ] && [ -s /host/release ] || exit 1
           state=$GANGD_CHECKPOINT_DIR/state-{{ env "NOMAD_ALLOC_INDEX" }}
           [ -e "$state" ] && echo "$NOMAD_ALLOC_NAME resumed: $* of $WORLD_SIZE" && exit 0
           trap 'echo saved >"$state"' USR1
@@ -60,7 +69,8 @@ job "Container_Job" {
 // translatedJobspecs runs a PyTorch job and a Docker job, each of which needs the whole cluster.
 func translatedJobspecs(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
-	c.run("nomad", "job", "run", "-detach", "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
+	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
+	allowDataVolume(t, c)
 	origin := startPasswordRegistry(t)
 	image := origin.push("team/job:1", v1.Config{Entrypoint: []string{"sh", "/opt/run.sh"}}, imageLayer(t, "sh", "sleep"))
 	user := c.tenant("nomad-user")
@@ -74,11 +84,12 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 	container := submit(c.write("container.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, origin.password)))
 	c.awaitFirstAttemptLog(container, "member 0 is ready")
 	c.awaitFirstAttemptLog(container, "member 1 is ready")
+	wantOutput(t, user.run("gangd", "exec", string(container), "-member", "1", "--", "sh", "-c", `[ -f /opt/run.sh ] && echo "in $NOMAD_ALLOC_NAME"`), "in Container_Job.workers[1]")
 
 	// A job of the same tier waits, and one of a higher tier preempts.
-	training := []string{"-var", "python=" + torchPython(t), "-var", "gpus_per_node=8", "-var", "steps=60", "-var", "interface=lo", "jobspecs/jobspec/train.nomad.hcl"}
+	training := []string{"-var", "python=" + torchPython(t), "-var", "gpus_per_node=8", "-var", "steps=150", "-var", "interface=lo", "jobspecs/jobspec/train.nomad.hcl"}
 	wantOutput(t, user.run("gangd", append([]string{"plan"}, training...)...), "Would preempt", string(container))
-	waiting := submit(append([]string{"-meta", "gangd_tier=background"}, training...)...)
+	waiting := submit(append([]string{"-meta", "gangd_tier=background", "-meta", "gangd_checkpoint_every=2s"}, training...)...)
 	neverHalfEach := func() {
 		held := make(map[string]int)
 		for _, n := range c.nodes() {
@@ -94,13 +105,13 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 		t.Errorf("%s does not wait for %s", waiting, container)
 	}
 	user.run("gangd", "update", "-tier", "production", string(waiting))
-	c.eventually(3*patience, "the training job has started", func() string {
+	c.eventually(3*patience, "the training job has saved", func() string {
 		neverHalfEach()
-		out, _ := user.tryRun("gangd", "logs", string(waiting))
-		if s := c.status(waiting); s.State.Terminal() {
-			t.Fatalf("%s is %s: %s\n%s", waiting, s.State, s.Why, out)
+		s := c.status(waiting)
+		if s.State.Terminal() {
+			t.Fatalf("%s is %s: %s", waiting, s.State, s.Why)
 		}
-		return missingUnless(strings.Contains(out, "starting after step 0"), "its log is %q", out)
+		return missingUnless(hasCheckpoint(s), "it is %s", s.State)
 	})
 	c.reaches(c.submitForTest(gangFile("urgent", shape(1, 1, `tier = "interactive"`, `reuse = "never"`), small+"steps = 2")), patience, gang.Succeeded)
 

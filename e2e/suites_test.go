@@ -14,7 +14,7 @@ import (
 func TestGangs(t *testing.T) {
 	waitSlots.run(t)
 	c := start(t, options{base: 5000, clients: 4, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
-		"client_config":  imageVolume(t),
+		"client_config":  imageVolume(t, 1),
 		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protected.String(),
 	}})
 	c.tell(t, stories(0, slices.Concat(placementStories, lifecycleStories, inputStories)...)...)

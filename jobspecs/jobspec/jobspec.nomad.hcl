@@ -8,6 +8,12 @@ variable "program" {
   default     = "/bin/true"
 }
 
+variable "volumes" {
+  description = "Host volumes that jobs may mount: NAME for reading, or NAME:rw."
+  type        = list(string)
+  default     = []
+}
+
 job "jobspec" {
   type        = "batch"
   datacenters = ["*"]
@@ -36,6 +42,7 @@ job "jobspec" {
         run_as            = "tenant"
         checkpoint_layout = "merged"
         ready_timeout     = "30m"
+        allow_volumes     = var.volumes
 
         allow_overrides = [
           "command", "args", "env", "files", "image", "processes",
