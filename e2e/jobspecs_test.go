@@ -24,4 +24,5 @@ var jobspecParts = []part{
 	{name: "image", run: gangImages},
 	{name: "mpi", run: mpiRunsAcrossLanes},
 	{name: "shape", run: laneOverrides},
+	{name: "handles", run: handlesSubmitGangs},
 }

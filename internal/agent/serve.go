@@ -173,6 +173,11 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		return a.loop.Owns(ctx, node, lane, uuids)
 	}
 	a.guards.link.Foreign = func(ctx context.Context, lane gang.LaneID) bool { return a.loop.ForeignLane(ctx, lane) }
+	handles, err := a.newHandleService(log.Named("handles"))
+	if err != nil {
+		return nil, err
+	}
+	a.guards.link.Namespace, a.guards.link.Handle = cfg.Nomad.Namespace, answerHandles(handles)
 	a.link = link.NewServer(log.Named("link"), a.observe, a.guards.link)
 	loop := a.loopConfig(lanes, log.Named("coordinator"))
 	registry := prometheus.NewRegistry()
@@ -189,6 +194,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	}
 	models := a.addModelRegistry(&loop, log.Named("registry"))
 	a.addIndexers(&loop, log.Named("archive"))
+	leadHandles(&loop, handles)
 	a.loop = leader.NewLoop(loop)
 	registry.MustRegister(a.collectors()...)
 	if err := loop.Metrics.Register(registry); err != nil {

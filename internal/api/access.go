@@ -114,7 +114,9 @@ func (s *Server) guarded(rt route, next http.HandlerFunc) http.HandlerFunc {
 }
 
 func (s *Server) enter(r *http.Request, to access, v *visit) (err error) {
+	local, isLocal := r.Context().Value(localCallerKey{}).(auth.Token)
 	switch {
+	case isLocal:
 	case s.gate == nil:
 		if v.who.Role = auth.Operator; to == anybody {
 			return nil
@@ -126,8 +128,10 @@ func (s *Server) enter(r *http.Request, to access, v *visit) (err error) {
 		v.who.Role = auth.Operator // for the one file that the link names
 		return nil
 	}
-	if v.who, err = s.gate.Enter(r.Context(), bearer(r)); err != nil {
-		return err
+	if v.who = local; !isLocal {
+		if v.who, err = s.gate.Enter(r.Context(), bearer(r)); err != nil {
+			return err
+		}
 	}
 	if !to.may(v.who.Role) {
 		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,

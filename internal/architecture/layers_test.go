@@ -21,7 +21,7 @@ type layer struct {
 var layers = []layer{
 	// Pure cores.
 	{name: "model", pure: true, libraries: []string{"github.com/hashicorp/go-version", "github.com/ryanuber/go-glob"},
-		packages: []string{"nomad/feasibility", "gang", "auth", "check", "policy", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
+		packages: []string{"nomad/feasibility", "gang", "handle", "auth", "check", "policy", "scheduler/cluster", "fleet/catalog", "fleet/weights"}},
 	{name: "scheduler", pure: true, uses: []string{"model"}, packages: []string{
 		"scheduler", "scheduler/fairshare", "scheduler/forecast", "scheduler/placement", "scheduler/preemption",
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
@@ -63,6 +63,7 @@ var layers = []layer{
 	// I/O loops. The leader reaches the adapters through its own interfaces.
 	{name: "leader", uses: []string{"model", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
 	{name: "registry", uses: []string{"model", "base", "blob"}, packages: []string{"fleet/image", "fleet/registry"}},
+	{name: "handle service", uses: []string{"text", "model", "client", "base"}, packages: []string{"handle/service"}},
 	{name: "video service", uses: []string{"text", "model", "video", "base", "blob"}, packages: []string{
 		"video/media", "video/moderation", "video/service", "video/webhook",
 	}},
@@ -74,7 +75,7 @@ var layers = []layer{
 	}},
 	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{
 		"model", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",
-		"consul", "nomad", "link", "blob", "api", "leader", "registry", "video service",
+		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "video service",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{
 		"durations", "text", "model", "scheduler", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
@@ -103,7 +104,7 @@ var layers = []layer{
 		module + "plugins/driver/savedir":    {"Status"},
 	}},
 	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
-		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/keeper", "plugins/driver/lane",
+		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},

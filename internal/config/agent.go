@@ -50,6 +50,8 @@ type Agent struct {
 	NomadLogin    auth.NomadLogin
 	HealthCheck   HealthCheck
 	RequiredCheck check.Requirement
+	// NomadNamespaces has the tenant of each namespace whose jobs may submit gangs.
+	NomadNamespaces map[string]string
 	// ImageWorkDir is where container images are converted; empty selects the default.
 	ImageWorkDir string
 	// Videos is nil where no videos are made.
@@ -307,6 +309,7 @@ func (r *agentReader) file(body hcl.Body) {
 				attribute{name: "operator_token_file", required: true, set: nameOf(&a.Auth.OperatorTokenFile)},
 				attribute{name: "node_tokens", set: boolean(&a.Auth.NodeTokens)}),
 			{kind: "nomad_login", read: r.nomadLogin},
+			{kind: "nomad_namespace", label: "name", read: r.nomadNamespace},
 			one("tls",
 				attribute{name: "cert_file", required: true, set: nameOf(&a.TLS.CertFile)},
 				attribute{name: "key_file", required: true, set: nameOf(&a.TLS.KeyFile)},

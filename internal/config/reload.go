@@ -46,6 +46,7 @@ type agentSetting struct {
 var agentSettings = []agentSetting{
 	{"log_level", "LogLevel", reloadable, perAgent},
 	{"nomad_login", "NomadLogin", reloadable, clusterWide},
+	{"nomad_namespace", "NomadNamespaces", reloadable, clusterWide},
 	{"tier", "Rules.Tiers", reloadable, clusterWide},
 	{"organization", "Rules.Organizations", reloadable, clusterWide},
 	{"tenant", "Rules.Tenants", reloadable, clusterWide},

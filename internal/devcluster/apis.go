@@ -63,6 +63,9 @@ func (a apis) nomadAcceptsClients(ctx context.Context) error {
 }
 
 func (a apis) registerTemplates(ctx context.Context) error {
+	if _, err := a.nomad.Namespaces().Register(&nomadapi.Namespace{Name: jobsNamespace}, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
+		return err
+	}
 	for _, template := range []nomadapi.JobsParseRequest{
 		{JobHCL: jobspecs.ReferenceTemplate},
 		{JobHCL: jobspecs.CustomTemplate},

@@ -71,13 +71,16 @@ func clientTemplate(dir string, p Ports, i int) template {
 	}}
 }
 
+// jobsNamespace is that of jobspecs/ddim/sea.nomad.hcl.
+const jobsNamespace = "gangs"
+
 func gangdTemplate(dir string, p Ports) template {
 	return template{"gangd.hcl.tftpl", map[string]any{
 		"name": gangdName, "log_level": "info", "blob_url": "file://" + filepath.Join(dir, "blob"),
 		"http_address": p.address(gangdHTTP), "link_address": p.address(gangdLink), "link_advertise": "",
 		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
 		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": "", "protected": "",
-		"operator_token": "", "production": false,
+		"operator_token": "", "jobs_namespace": jobsNamespace, "production": false,
 	}}
 }
 

@@ -138,6 +138,7 @@ locals {
       node_pool      = coalesce(local.node_pool, "default")
       blob_url       = local.blob_url
       namespace      = local.namespace
+      jobs_namespace = var.jobs_namespace
       production     = var.production
       tls_dir        = local.tls_dir
       ready_timeout  = var.ready_timeout

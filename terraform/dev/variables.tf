@@ -55,6 +55,12 @@ variable "auth" {
   default     = false
 }
 
+variable "jobs_namespace" {
+  description = "A Nomad namespace whose jobs submit gangs of the default tenant. `make dev` sets it, and creates the namespace."
+  type        = string
+  default     = ""
+}
+
 variable "production" {
   description = "Enables ACLs, mutual TLS and auth, with a namespace, a node pool, three Consul servers, a non-root gangd, an S3 server and a current Nomad."
   type        = bool

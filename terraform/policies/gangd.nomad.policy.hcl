@@ -14,6 +14,11 @@ namespace "*" {
   capabilities = ["list-jobs", "read-job"]
 }
 
+# Repeat this for each namespace of a nomad_namespace block. alloc-lifecycle moves its jobs off draining nodes.
+namespace "gangs" {
+  capabilities = ["list-jobs", "read-job", "alloc-lifecycle"]
+}
+
 node {
   policy = "read"
 }

@@ -31,6 +31,10 @@ type Guard struct {
 	Owns func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error
 	// Foreign reports whether a lane belongs to another installation; it may be nil.
 	Foreign func(ctx context.Context, lane gang.LaneID) bool
+	// Namespace, if set, is the only Nomad namespace whose tasks may become lanes.
+	Namespace string
+	// Handle answers handles, and checks that they are the node's; it may be nil.
+	Handle HandleFunc
 	// Refused is told of who was sent away; it may be nil.
 	Refused func(who auth.Token, from string, err error)
 }

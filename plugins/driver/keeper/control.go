@@ -140,10 +140,19 @@ func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) 
 		usage, err := usageBelow(os.Getpid())
 		return lane.Reply{Usage: usage}, err
 	case lane.OpExec:
+		if !k.admitted() { // any job can start a keeper, and Nomad's script checks would run as root
+			return lane.Reply{}, errors.New("gangd has not admitted this lane")
+		}
 		result, err := k.ranks.exec(ctx, r.Command, r.Timeout)
 		return lane.Reply{Exec: result}, err
 	}
 	return lane.Reply{}, fmt.Errorf("unknown request %q: this keeper is older than its driver plugin", r.Op)
+}
+
+func (k *keeper) admitted() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.wasAdmitted
 }
 
 func (k *keeper) stop(r lane.Request) error {

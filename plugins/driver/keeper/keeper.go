@@ -68,9 +68,10 @@ type keeper struct {
 
 	machine *machine.Machine // of the loop alone
 
-	mu    sync.Mutex // what other goroutines see of the machine
-	hello *linkpb.Admit
-	late  []*linkpb.KeeperReport
+	mu          sync.Mutex // what other goroutines see of the machine
+	hello       *linkpb.Admit
+	wasAdmitted bool
+	late        []*linkpb.KeeperReport
 	// dropped is how many reports the log says that the queue had no room for.
 	dropped int
 }
@@ -306,7 +307,7 @@ func (k *keeper) publish() {
 	hello := k.machine.Hello()
 	hello.Protocol, hello.Capabilities = link.Protocol, gang.KeeperCapabilities().Names()
 	hello.Lane, hello.Allocation = k.cfg.Lane, k.cfg.AllocID
-	hello.NomadNode, hello.NomadJob = k.cfg.NodeID, k.cfg.JobID
+	hello.NomadNode, hello.NomadJob, hello.NomadNamespace = k.cfg.NodeID, k.cfg.JobID, k.cfg.Namespace
 	hello.GpuUuids, hello.BootId = k.cfg.UUIDs(), link.BootID()
 	hello.KeeperPid, hello.Address = int32(k.self.PID), k.cfg.Node.AdvertiseAddress
 	hello.Ports = k.ports
@@ -314,6 +315,7 @@ func (k *keeper) publish() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.hello, k.late = hello, late
+	k.wasAdmitted = k.wasAdmitted || hello.State > linkpb.LaneState_LANE_STATE_NEW && hello.State < linkpb.LaneState_LANE_STATE_CLOSING
 }
 
 func (k *keeper) admit() *linkpb.Admit {

@@ -17,6 +17,8 @@ type Config struct {
 	AllocID  string `json:"alloc_id"`
 	JobID    string `json:"job_id"`
 	NodeID   string `json:"node_id"`
+	// Namespace is that of the job.
+	Namespace string `json:"namespace,omitempty"`
 
 	// GPUs are in rank order.
 	GPUs    []GPU             `json:"gpus"`

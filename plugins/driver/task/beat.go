@@ -30,10 +30,6 @@ const (
 // that it begins once NVML has told them.
 func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	uuids := d.inventory(ctx, c)
-	resolver := link.Static(c.GangdAddrs)
-	if c.ConsulAddr != "" {
-		resolver = link.Chain(resolver, link.ConsulCatalog(c.ConsulAddr, c.ConsulToken))
-	}
 	host, err := os.Hostname()
 	if err != nil {
 		d.log.Warn("failed to determine the node name", "error", err)
@@ -51,9 +47,16 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 	}
 	go d.repeatHello(ctx)
 	interval := time.Duration(c.BeatMillis) * time.Millisecond
-	err = link.RunNode(ctx, link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: d.log}, interval,
+	err = link.RunNode(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}, interval,
 		link.Node{Hello: hello, Cache: d.startCache(ctx, c), Changed: notices.changed, Check: checks.run, Samples: d.startSampling(ctx, c, uuids)})
 	d.log.Info("node heartbeat stopped", "error", err)
+}
+
+func (c nodeConfig) resolver() link.Resolver {
+	if c.ConsulAddr == "" {
+		return link.Static(c.GangdAddrs)
+	}
+	return link.Chain(link.Static(c.GangdAddrs), link.ConsulCatalog(c.ConsulAddr, c.ConsulToken))
 }
 
 func validity(v auth.Validity) *linkpb.Validity {

@@ -12,6 +12,9 @@ import (
 
 // WaitTask implements nomadplugin.DriverPlugin.
 func (d *Driver) WaitTask(ctx context.Context, id string) (plugin.ExitResult, error) {
+	if h := d.handles.Find(id); h != nil {
+		return h.Wait(ctx)
+	}
 	t, err := d.find(id)
 	if err != nil {
 		return plugin.ExitResult{}, err
@@ -29,6 +32,10 @@ func exitResult(e lane.Exit) plugin.ExitResult {
 
 // StopTask implements nomadplugin.DriverPlugin.
 func (d *Driver) StopTask(ctx context.Context, id string, timeout time.Duration, signal string) error {
+	if h := d.handles.Find(id); h != nil {
+		h.Stop(ctx)
+		return nil
+	}
 	t, err := d.find(id)
 	if err != nil {
 		return err
@@ -45,6 +52,10 @@ const destroyGrace = 2 * time.Second
 
 // DestroyTask implements nomadplugin.DriverPlugin.
 func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
+	if h := d.handles.Find(id); h != nil {
+		d.handles.Destroy(h)
+		return nil
+	}
 	t, err := d.find(id)
 	if err != nil {
 		return err
@@ -69,6 +80,9 @@ func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
 
 // InspectTask implements nomadplugin.DriverPlugin.
 func (d *Driver) InspectTask(ctx context.Context, id string) (plugin.TaskStatus, error) {
+	if h := d.handles.Find(id); h != nil {
+		return h.Status(), nil
+	}
 	t, err := d.find(id)
 	if err != nil {
 		return plugin.TaskStatus{}, err

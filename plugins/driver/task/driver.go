@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/handle"
 )
 
 // Name is the driver's name in jobs.
@@ -25,6 +26,7 @@ type Driver struct {
 	version string
 	log     hclog.Logger
 	events  *mailbox
+	handles *handle.Set
 	check   *selfCheck
 	changed chan struct{} // signals that the hello must be sent again
 	begun   sync.Once     // what SetConfig must not begin, as Nomad calls it to try a configuration
@@ -38,7 +40,9 @@ type Driver struct {
 func New(version string, log hclog.Logger) *Driver {
 	changed := make(chan struct{}, 1)
 	check := &selfCheck{log: log, changed: changed}
-	return &Driver{version: version, log: log, check: check, changed: changed, events: newMailbox(log), tasks: make(map[string]*task)}
+	d := &Driver{version: version, log: log, check: check, changed: changed, events: newMailbox(log), tasks: make(map[string]*task)}
+	d.handles = d.newHandles()
+	return d
 }
 
 // Info implements nomadplugin.Plugin.
@@ -85,6 +89,7 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			"driver.gang":               plugin.BoolAttribute(true),
 			"driver.gang.version":       plugin.StringAttribute(d.version),
 			taskconfig.VolumesAttribute: plugin.BoolAttribute(true),
+			taskconfig.HandlesAttribute: plugin.BoolAttribute(true),
 			taskconfig.RunAsAttribute:   plugin.BoolAttribute(true),
 			taskconfig.BindingAttribute: plugin.BoolAttribute(true),
 			"driver.gang.cgroup":        plugin.StringAttribute(cgroup.Detect().Mode()),
@@ -112,6 +117,9 @@ func (d *Driver) find(id string) (*task, error) {
 	defer d.mu.Unlock()
 	if t := d.tasks[id]; t != nil {
 		return t, nil
+	}
+	if d.handles.Find(id) != nil {
+		return nil, errHandleHasNoProcess
 	}
 	return nil, fmt.Errorf("task %s: %w", id, plugin.ErrTaskNotFound)
 }

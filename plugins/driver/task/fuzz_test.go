@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
@@ -48,7 +49,7 @@ func FuzzBlock(f *testing.F) {
 		c := taskconfig.Default()
 		sent, err := plugintest.ParseBlock(taskSchema, kept)
 		if err == nil {
-			err = sent.Decode(&c)
+			c, err = laneBlock(plugin.TaskConfig{DriverConfig: sent})
 		}
 		own, more := c.Settings()
 		strict := strings.Contains(string(kept), "null") || strings.Contains(string(kept), `"//"`)

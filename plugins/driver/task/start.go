@@ -33,12 +33,17 @@ type driverState struct {
 	Dir       lane.Dir    `json:"dir"`
 	Keeper    process.Ref `json:"keeper"`
 	StartedAt time.Time   `json:"started_at"`
+	// Handle is set for a task that stands for a gang. It has no directory or keeper.
+	Handle bool `json:"handle,omitempty"`
 }
 
 // StartTask implements nomadplugin.DriverPlugin. Nomad repeats it, for the
 // same task, when the plugin's process died over it: a keeper that lives is
 // then taken over.
 func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (started plugin.Started, err error) {
+	if isHandle(config) {
+		return d.startHandle(config)
+	}
 	if err := checkPinning(config); err != nil {
 		return started, err
 	}
@@ -156,6 +161,10 @@ func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error 
 	var s driverState
 	if err := json.Unmarshal(handle.State, &s); err != nil {
 		return fmt.Errorf("recover task %s: read the driver's state: %w", handle.Config.ID, err)
+	}
+	if s.Handle {
+		d.handles.Recover(handle.Config, d.node().StateDir, s.StartedAt)
+		return nil
 	}
 	if s.Dir == "" {
 		return fmt.Errorf("recover task %s: the driver state has no lane", handle.Config.ID)

@@ -27,21 +27,22 @@ var laneVariables = []string{"NOMAD_META_gangd_lane", "NOMAD_META_GANGD_LANE"}
 
 // taskSchema is the config block of a task, for Nomad.
 var taskSchema = func() *schema.Spec {
-	fields := make(schema.Fields)
+	fields := schema.Fields{"handle": handleSchema()}
 	for _, a := range taskconfig.Attributes {
 		fields[a.Name] = attribute(a)
 	}
 	return schema.Object(fields)
 }()
 
+// attribute is never required, because a handle needs none of them. Settings checks those of a lane.
 func attribute(a taskconfig.Attribute) *schema.Spec {
 	switch a.Kind {
 	case taskconfig.List:
-		return schema.Attr(a.Name, "list(string)", a.Required)
+		return schema.Attr(a.Name, "list(string)", false)
 	case taskconfig.Variables:
-		return schema.BlockAttrs(a.Name, schema.String, a.Required)
+		return schema.BlockAttrs(a.Name, schema.String, false)
 	}
-	spec := schema.Attr(a.Name, schema.String, a.Required)
+	spec := schema.Attr(a.Name, schema.String, false)
 	if a.Default == "" {
 		return spec
 	}
@@ -51,13 +52,13 @@ func attribute(a taskconfig.Attribute) *schema.Spec {
 // laneConfig makes what a keeper is told from what Nomad told the driver. Its
 // errors name the field, all of them at once.
 func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
-	own := taskconfig.Default()
-	if err := task.DriverConfig.Decode(&own); err != nil {
+	own, err := laneBlock(task)
+	if err != nil {
 		return lane.Config{}, fmt.Errorf("config: %w", err)
 	}
 	linux := task.Resources.Linux
 	c := lane.Config{
-		TaskID: task.ID, TaskName: task.Name, AllocID: task.AllocID, JobID: task.JobID, NodeID: task.NodeID,
+		TaskID: task.ID, TaskName: task.Name, AllocID: task.AllocID, JobID: task.JobID, Namespace: task.Namespace, NodeID: task.NodeID,
 		TaskDir: task.TaskDir(), User: task.User,
 		AllocDir: allocdir.Dir(task.AllocDir), RunAsTenant: own.RunAs != "",
 		Processes: own.Processes, Protocol: own.Protocol, VisibleDevices: own.VisibleDevices,
@@ -81,7 +82,6 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 			errs = append(errs, fmt.Errorf("%s: %w", field, err))
 		}
 	}
-	var err error
 	c.Lane, err = laneID(task.Env)
 	check("meta.gangd_lane", err)
 	c.GPUs, err = gpusOf(task.DeviceEnv, task.Env)
@@ -124,7 +124,7 @@ func laneID(env map[string]string) (string, error) {
 			return id, nil
 		}
 	}
-	return "", errors.New(`is not set: only gangd can start tasks of this driver; submit a gang with this job as its template instead of dispatching it`)
+	return "", errors.New(`is not set: only gangd can start tasks of this driver; submit a gang with this job as its template instead of dispatching it, or set template and gpus in config`)
 }
 
 // gpusOf reads a lane's GPUs and puts them into rank order, that of their

@@ -2132,9 +2132,11 @@ type Admit struct {
 	// Whether the lane has a writable volume.
 	WritesVolume bool `protobuf:"varint,80,opt,name=writes_volume,json=writesVolume,proto3" json:"writes_volume,omitempty"`
 	// The ports that Nomad has reserved for the lane's gang, by label.
-	Ports         map[string]uint32 `protobuf:"bytes,190,rep,name=ports,proto3" json:"ports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Ports map[string]uint32 `protobuf:"bytes,190,rep,name=ports,proto3" json:"ports,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The namespace of nomad_job. Older keepers omit it.
+	NomadNamespace string `protobuf:"bytes,200,opt,name=nomad_namespace,json=nomadNamespace,proto3" json:"nomad_namespace,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Admit) Reset() {
@@ -2277,6 +2279,13 @@ func (x *Admit) GetPorts() map[string]uint32 {
 		return x.Ports
 	}
 	return nil
+}
+
+func (x *Admit) GetNomadNamespace() string {
+	if x != nil {
+		return x.NomadNamespace
+	}
+	return ""
 }
 
 type KeeperBeat struct {
@@ -5685,6 +5694,361 @@ func (x *Close) GetReason() string {
 	return ""
 }
 
+// HandleReport without a query opens the stream.
+type HandleReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Query         *HandleQuery           `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandleReport) Reset() {
+	*x = HandleReport{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandleReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandleReport) ProtoMessage() {}
+
+func (x *HandleReport) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
+func (*HandleReport) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *HandleReport) GetQuery() *HandleQuery {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+// HandleQuery asks for the state and new output of the gang that an allocation's job stands for. The
+// leader reads everything else from Nomad.
+type HandleQuery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unique within the stream.
+	Id         uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Allocation string `protobuf:"bytes,2,opt,name=allocation,proto3" json:"allocation,omitempty"`
+	// Both are from the last status whose output was written.
+	Gang   string `protobuf:"bytes,3,opt,name=gang,proto3" json:"gang,omitempty"`
+	Cursor string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Nomad is stopping the task, so the job may have been stopped. No output is returned.
+	Stopping bool `protobuf:"varint,5,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// Nomad no longer reads the task's output.
+	LogsStalled   bool `protobuf:"varint,6,opt,name=logs_stalled,json=logsStalled,proto3" json:"logs_stalled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandleQuery) Reset() {
+	*x = HandleQuery{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandleQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandleQuery) ProtoMessage() {}
+
+func (x *HandleQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
+func (*HandleQuery) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *HandleQuery) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *HandleQuery) GetAllocation() string {
+	if x != nil {
+		return x.Allocation
+	}
+	return ""
+}
+
+func (x *HandleQuery) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *HandleQuery) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *HandleQuery) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
+func (x *HandleQuery) GetLogsStalled() bool {
+	if x != nil {
+		return x.LogsStalled
+	}
+	return false
+}
+
+type HandleOrder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Order:
+	//
+	//	*HandleOrder_Leader
+	//	*HandleOrder_Status
+	Order         isHandleOrder_Order `protobuf_oneof:"order"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandleOrder) Reset() {
+	*x = HandleOrder{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandleOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandleOrder) ProtoMessage() {}
+
+func (x *HandleOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
+func (*HandleOrder) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *HandleOrder) GetOrder() isHandleOrder_Order {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+func (x *HandleOrder) GetLeader() *Leader {
+	if x != nil {
+		if x, ok := x.Order.(*HandleOrder_Leader); ok {
+			return x.Leader
+		}
+	}
+	return nil
+}
+
+func (x *HandleOrder) GetStatus() *HandleStatus {
+	if x != nil {
+		if x, ok := x.Order.(*HandleOrder_Status); ok {
+			return x.Status
+		}
+	}
+	return nil
+}
+
+type isHandleOrder_Order interface {
+	isHandleOrder_Order()
+}
+
+type HandleOrder_Leader struct {
+	Leader *Leader `protobuf:"bytes,1,opt,name=leader,proto3,oneof"`
+}
+
+type HandleOrder_Status struct {
+	Status *HandleStatus `protobuf:"bytes,2,opt,name=status,proto3,oneof"`
+}
+
+func (*HandleOrder_Leader) isHandleOrder_Order() {}
+
+func (*HandleOrder_Status) isHandleOrder_Order() {}
+
+// HandleStatus answers a HandleQuery.
+type HandleStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Only output is set, and another status with this ID follows.
+	Partial bool   `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"`
+	Stdout  []byte `protobuf:"bytes,3,opt,name=stdout,proto3" json:"stdout,omitempty"`
+	Stderr  []byte `protobuf:"bytes,4,opt,name=stderr,proto3" json:"stderr,omitempty"`
+	Gang    string `protobuf:"bytes,5,opt,name=gang,proto3" json:"gang,omitempty"`
+	Cursor  string `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// More output is ready.
+	More bool `protobuf:"varint,7,opt,name=more,proto3" json:"more,omitempty"`
+	// The text of a task event, or empty if there is no news. The topic changes only when the situation does.
+	Message string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
+	Topic   string `protobuf:"bytes,9,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The gang has ended and its output is complete, or the job was refused.
+	Done      bool `protobuf:"varint,10,opt,name=done,proto3" json:"done,omitempty"`
+	Succeeded bool `protobuf:"varint,11,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// The least time until the next query.
+	RetryMillis   uint32 `protobuf:"varint,12,opt,name=retry_millis,json=retryMillis,proto3" json:"retry_millis,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandleStatus) Reset() {
+	*x = HandleStatus{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandleStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandleStatus) ProtoMessage() {}
+
+func (x *HandleStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
+func (*HandleStatus) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *HandleStatus) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *HandleStatus) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *HandleStatus) GetStdout() []byte {
+	if x != nil {
+		return x.Stdout
+	}
+	return nil
+}
+
+func (x *HandleStatus) GetStderr() []byte {
+	if x != nil {
+		return x.Stderr
+	}
+	return nil
+}
+
+func (x *HandleStatus) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *HandleStatus) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *HandleStatus) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *HandleStatus) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *HandleStatus) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *HandleStatus) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *HandleStatus) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+func (x *HandleStatus) GetRetryMillis() uint32 {
+	if x != nil {
+		return x.RetryMillis
+	}
+	return 0
+}
+
 var File_internal_node_link_linkpb_link_proto protoreflect.FileDescriptor
 
 const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
@@ -5856,7 +6220,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"store_wait\x18< \x01(\v2\x18.gangd.link.v1.StoreWaitH\x00R\tstoreWait\x125\n" +
 	"\bactivity\x18d \x01(\v2\x17.gangd.link.v1.ActivityH\x00R\bactivity\x129\n" +
 	"\awarning\x18\x96\x01 \x01(\v2\x1c.gangd.link.v1.RunnerWarningH\x00R\awarningB\b\n" +
-	"\x06report\"\xc7\x04\n" +
+	"\x06report\"\xf1\x04\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\tR\x04lane\x12\x1e\n" +
@@ -5878,7 +6242,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x05fence\x18\r \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12\"\n" +
 	"\fcapabilities\x18\x0e \x03(\tR\fcapabilities\x12#\n" +
 	"\rwrites_volume\x18P \x01(\bR\fwritesVolume\x126\n" +
-	"\x05ports\x18\xbe\x01 \x03(\v2\x1f.gangd.link.v1.Admit.PortsEntryR\x05ports\x1a8\n" +
+	"\x05ports\x18\xbe\x01 \x03(\v2\x1f.gangd.link.v1.Admit.PortsEntryR\x05ports\x12(\n" +
+	"\x0fnomad_namespace\x18\xc8\x01 \x01(\tR\x0enomadNamespace\x1a8\n" +
 	"\n" +
 	"PortsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -6171,7 +6536,36 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\vclose_stdin\x18\a \x01(\bR\n" +
 	"closeStdin\"\x1f\n" +
 	"\x05Close\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason*\x95\x01\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"@\n" +
+	"\fHandleReport\x120\n" +
+	"\x05query\x18\x01 \x01(\v2\x1a.gangd.link.v1.HandleQueryR\x05query\"\xa8\x01\n" +
+	"\vHandleQuery\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
+	"\n" +
+	"allocation\x18\x02 \x01(\tR\n" +
+	"allocation\x12\x12\n" +
+	"\x04gang\x18\x03 \x01(\tR\x04gang\x12\x16\n" +
+	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12\x1a\n" +
+	"\bstopping\x18\x05 \x01(\bR\bstopping\x12!\n" +
+	"\flogs_stalled\x18\x06 \x01(\bR\vlogsStalled\"~\n" +
+	"\vHandleOrder\x12/\n" +
+	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x125\n" +
+	"\x06status\x18\x02 \x01(\v2\x1b.gangd.link.v1.HandleStatusH\x00R\x06statusB\a\n" +
+	"\x05order\"\xad\x02\n" +
+	"\fHandleStatus\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\apartial\x18\x02 \x01(\bR\apartial\x12\x16\n" +
+	"\x06stdout\x18\x03 \x01(\fR\x06stdout\x12\x16\n" +
+	"\x06stderr\x18\x04 \x01(\fR\x06stderr\x12\x12\n" +
+	"\x04gang\x18\x05 \x01(\tR\x04gang\x12\x16\n" +
+	"\x06cursor\x18\x06 \x01(\tR\x06cursor\x12\x12\n" +
+	"\x04more\x18\a \x01(\bR\x04more\x12\x18\n" +
+	"\amessage\x18\b \x01(\tR\amessage\x12\x14\n" +
+	"\x05topic\x18\t \x01(\tR\x05topic\x12\x12\n" +
+	"\x04done\x18\n" +
+	" \x01(\bR\x04done\x12\x1c\n" +
+	"\tsucceeded\x18\v \x01(\bR\tsucceeded\x12!\n" +
+	"\fretry_millis\x18\f \x01(\rR\vretryMillis*\x95\x01\n" +
 	"\tLaneState\x12\x1a\n" +
 	"\x16LANE_STATE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eLANE_STATE_NEW\x10\x01\x12\x16\n" +
@@ -6188,12 +6582,13 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x15OUTCOME_LEASE_EXPIRED\x10\x05\x12\x18\n" +
 	"\x14OUTCOME_STORE_FAILED\x10\x06\x12\x18\n" +
 	"\x14OUTCOME_TASK_STOPPED\x10\a\x12\x13\n" +
-	"\x0fOUTCOME_YIELDED\x10\b2\x96\x02\n" +
+	"\x0fOUTCOME_YIELDED\x10\b2\xde\x02\n" +
 	"\x04Link\x12?\n" +
 	"\x04Node\x12\x19.gangd.link.v1.NodeReport\x1a\x18.gangd.link.v1.NodeOrder(\x010\x01\x12E\n" +
 	"\x06Device\x12\x1b.gangd.link.v1.DeviceReport\x1a\x1a.gangd.link.v1.DeviceOrder(\x010\x01\x12E\n" +
 	"\x06Keeper\x12\x1b.gangd.link.v1.KeeperReport\x1a\x1a.gangd.link.v1.KeeperOrder(\x010\x01\x12?\n" +
-	"\x04Exec\x12\x19.gangd.link.v1.ExecOutput\x1a\x18.gangd.link.v1.ExecInput(\x010\x01B2Z0github.com/gangd/gangd/internal/node/link/linkpbb\x06proto3"
+	"\x04Exec\x12\x19.gangd.link.v1.ExecOutput\x1a\x18.gangd.link.v1.ExecInput(\x010\x01\x12F\n" +
+	"\aHandles\x12\x1b.gangd.link.v1.HandleReport\x1a\x1a.gangd.link.v1.HandleOrder(\x010\x01B2Z0github.com/gangd/gangd/internal/node/link/linkpbb\x06proto3"
 
 var (
 	file_internal_node_link_linkpb_link_proto_rawDescOnce sync.Once
@@ -6208,7 +6603,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -6273,8 +6668,12 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*ExecOutput)(nil),          // 60: gangd.link.v1.ExecOutput
 	(*ExecInput)(nil),           // 61: gangd.link.v1.ExecInput
 	(*Close)(nil),               // 62: gangd.link.v1.Close
-	nil,                         // 63: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 64: gangd.link.v1.Run.InputsEntry
+	(*HandleReport)(nil),        // 63: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 64: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 65: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 66: gangd.link.v1.HandleStatus
+	nil,                         // 67: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 68: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -6319,7 +6718,7 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	44, // 39: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
 	0,  // 40: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
 	2,  // 41: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	63, // 42: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	67, // 42: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
 	29, // 43: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
 	28, // 44: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
 	29, // 45: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
@@ -6341,22 +6740,27 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	53, // 61: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
 	59, // 62: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
 	53, // 63: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	64, // 64: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	68, // 64: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
 	54, // 65: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	31, // 66: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 67: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	18, // 68: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	21, // 69: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	60, // 70: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	11, // 71: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	20, // 72: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	49, // 73: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	61, // 74: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	71, // [71:75] is the sub-list for method output_type
-	67, // [67:71] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	64, // 66: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 67: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	66, // 68: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	31, // 69: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 70: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	18, // 71: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	21, // 72: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	60, // 73: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	63, // 74: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	11, // 75: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	20, // 76: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	49, // 77: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	61, // 78: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	65, // 79: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	75, // [75:80] is the sub-list for method output_type
+	70, // [70:75] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -6416,13 +6820,17 @@ func file_internal_node_link_linkpb_link_proto_init() {
 	file_internal_node_link_linkpb_link_proto_msgTypes[48].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[63].OneofWrappers = []any{
+		(*HandleOrder_Leader)(nil),
+		(*HandleOrder_Status)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   63,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

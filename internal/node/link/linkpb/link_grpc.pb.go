@@ -25,10 +25,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Link_Node_FullMethodName   = "/gangd.link.v1.Link/Node"
-	Link_Device_FullMethodName = "/gangd.link.v1.Link/Device"
-	Link_Keeper_FullMethodName = "/gangd.link.v1.Link/Keeper"
-	Link_Exec_FullMethodName   = "/gangd.link.v1.Link/Exec"
+	Link_Node_FullMethodName    = "/gangd.link.v1.Link/Node"
+	Link_Device_FullMethodName  = "/gangd.link.v1.Link/Device"
+	Link_Keeper_FullMethodName  = "/gangd.link.v1.Link/Keeper"
+	Link_Exec_FullMethodName    = "/gangd.link.v1.Link/Exec"
+	Link_Handles_FullMethodName = "/gangd.link.v1.Link/Handles"
 )
 
 // LinkClient is the client API for Link service.
@@ -44,6 +45,8 @@ type LinkClient interface {
 	Keeper(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeeperReport, KeeperOrder], error)
 	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
 	Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecOutput, ExecInput], error)
+	// Handles is the driver plugin's stream for the tasks that stand for gangs, while it has any.
+	Handles(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[HandleReport, HandleOrder], error)
 }
 
 type linkClient struct {
@@ -106,6 +109,19 @@ func (c *linkClient) Exec(ctx context.Context, opts ...grpc.CallOption) (grpc.Bi
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Link_ExecClient = grpc.BidiStreamingClient[ExecOutput, ExecInput]
 
+func (c *linkClient) Handles(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[HandleReport, HandleOrder], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Link_ServiceDesc.Streams[4], Link_Handles_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[HandleReport, HandleOrder]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Link_HandlesClient = grpc.BidiStreamingClient[HandleReport, HandleOrder]
+
 // LinkServer is the server API for Link service.
 // All implementations must embed UnimplementedLinkServer
 // for forward compatibility.
@@ -119,6 +135,8 @@ type LinkServer interface {
 	Keeper(grpc.BidiStreamingServer[KeeperReport, KeeperOrder]) error
 	// Exec is one session of `gangd exec`. A keeper opens it on a connection of its own, in answer to OpenExec.
 	Exec(grpc.BidiStreamingServer[ExecOutput, ExecInput]) error
+	// Handles is the driver plugin's stream for the tasks that stand for gangs, while it has any.
+	Handles(grpc.BidiStreamingServer[HandleReport, HandleOrder]) error
 	mustEmbedUnimplementedLinkServer()
 }
 
@@ -140,6 +158,9 @@ func (UnimplementedLinkServer) Keeper(grpc.BidiStreamingServer[KeeperReport, Kee
 }
 func (UnimplementedLinkServer) Exec(grpc.BidiStreamingServer[ExecOutput, ExecInput]) error {
 	return status.Error(codes.Unimplemented, "method Exec not implemented")
+}
+func (UnimplementedLinkServer) Handles(grpc.BidiStreamingServer[HandleReport, HandleOrder]) error {
+	return status.Error(codes.Unimplemented, "method Handles not implemented")
 }
 func (UnimplementedLinkServer) mustEmbedUnimplementedLinkServer() {}
 func (UnimplementedLinkServer) testEmbeddedByValue()              {}
@@ -190,6 +211,13 @@ func _Link_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Link_ExecServer = grpc.BidiStreamingServer[ExecOutput, ExecInput]
 
+func _Link_Handles_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(LinkServer).Handles(&grpc.GenericServerStream[HandleReport, HandleOrder]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Link_HandlesServer = grpc.BidiStreamingServer[HandleReport, HandleOrder]
+
 // Link_ServiceDesc is the grpc.ServiceDesc for Link service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -219,6 +247,12 @@ var Link_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exec",
 			Handler:       _Link_Exec_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Handles",
+			Handler:       _Link_Handles_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -1,0 +1,81 @@
+package e2e
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+const dispatchedGang = `job "sweep" {
+  type      = "batch"
+  node_pool = "all"
+  parameterized {
+    meta_required = ["gpus"]
+  }
+  group "gang" {
+    task "gang" {
+      driver = "gang"
+      config {
+        template = "ddim"
+        gpus     = "${NOMAD_META_gpus}"
+        params   = { prompt = "a red ball", width = 64, height = 64, frames = 16 }
+      }
+    }
+  }
+}`
+
+// nomadUser has only the nomad CLI, and a token for the namespace "gangs".
+type nomadUser struct{ *testCluster }
+
+func (u nomadUser) dispatch(gpus, params string) (job string) {
+	return strings.Fields(u.run("nomad", "job", "dispatch", "-detach", "-meta", "gpus="+gpus, "sweep", u.write("params.json", params)))[4]
+}
+
+// sees waits until the status of one of a job's allocations has all texts, and returns its ID and node.
+func (u nomadUser) sees(job string, texts ...string) (allocation, node string) {
+	u.t.Helper()
+	u.eventually(patience, job+" shows "+strings.Join(texts, ", "), func() (all string) {
+		for line := range strings.Lines(strings.TrimSpace(u.run("nomad", "job", "allocs", "-t", "{{range .}}{{.ID}} {{.NodeID}}\n{{end}}", job))) {
+			allocation, node, _ = strings.Cut(strings.TrimSpace(line), " ")
+			status := u.run("nomad", "alloc", "status", allocation)
+			if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(status, text) }) {
+				return ""
+			}
+			all += status
+		}
+		return "allocations: " + all
+	})
+	return allocation, node
+}
+
+func handlesSubmitGangs(t *testing.T, c *testCluster) {
+	c.run("nomad", "namespace", "apply", "gangs")
+	c.run("nomad", "acl", "policy", "apply", "gangs", "terraform/policies/tenant.nomad.policy.hcl")
+	token := strings.TrimSpace(c.run("nomad", "acl", "token", "create", "-policy", "gangs", "-t", "{{.SecretID}}"))
+	c.configOf("gangd-0").reload(`nomad_namespace "gangs" { tenant = "nomads" }`)
+	user := nomadUser{new(*c)}
+	user.env = append(slices.Clone(c.env), "GANGD_TOKEN_FILE=", "NOMAD_NAMESPACE=gangs", "NOMAD_TOKEN="+token)
+
+	user.run("nomad", "job", "run", c.write("sweep.nomad.hcl", dispatchedGang))
+	film, invalid := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`), user.dispatch("many", "{}")
+	first, node := user.sees(film, "is running on 16 GPUs")
+	user.sees(invalid, "gangd refused the job: gpus must be a number")
+
+	c.run("nomad", "node", "drain", "-enable", "-no-deadline", "-detach", node)
+	user.sees(film, first[:8], "continues without this task")
+	c.run("nomad", "node", "drain", "-disable", node)
+
+	user.run("nomad", "job", "run", "-detach", "jobspecs/ddim/sea.nomad.hcl")
+	sea, _ := user.sees("sea", "at position")
+	user.run("nomad", "job", "stop", "-detach", film)
+	user.sees("sea", "succeeded", "= complete")
+	if logs := user.run("nomad", "alloc", "logs", "-stderr", sea); !strings.Contains(logs, "step 30 of 30") {
+		t.Errorf("the logs lack the ranks' output:\n%s", logs)
+	}
+	if gangs := c.run("gangd", "status", "-tenant", "nomads"); strings.Count(gangs, "sweep-") != 1 || !strings.Contains(gangs, "cancelled") {
+		t.Errorf("want one cancelled gang of the stopped job:\n%s", gangs)
+	}
+	for _, job := range []string{film, invalid, "sweep", "sea"} {
+		user.run("nomad", "job", "stop", "-purge", "-detach", job)
+	}
+}

@@ -1,0 +1,74 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/auth"
+	"github.com/gangd/gangd/internal/coordinator/leader"
+	handles "github.com/gangd/gangd/internal/handle/service"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// newHandleService returns the service for the gangs of Nomad jobs. It uses the loop and the API only once they run.
+func (a *agent) newHandleService(log hclog.Logger) (*handles.Service, error) {
+	client, err := openNomad(a.cfg, log)
+	if err != nil {
+		return nil, err
+	}
+	return handles.New(handles.Config{
+		Nomad: client.Handles(), Tenants: a.namespaceTenants, IdleNodes: a.idleNodes, Load: registryPort{a}.load, Log: log,
+		API: func(who auth.Token, key string) handles.Gangs { return a.http.LocalClient(who, key) },
+	}), nil
+}
+
+// namespaceTenants omits gangd's own namespace, which a reload cannot change.
+func (a *agent) namespaceTenants() map[string]string {
+	tenants := a.reloader.config().NomadNamespaces
+	if tenants[a.cfg.Nomad.Namespace] != "" {
+		tenants = maps.Clone(tenants)
+		delete(tenants, a.cfg.Nomad.Namespace)
+	}
+	return tenants
+}
+
+func (a *agent) idleNodes(ctx context.Context) (map[string]bool, error) {
+	if len(a.reloader.config().Capacity.Pools) == 0 {
+		return nil, nil
+	}
+	nodes, err := a.loop.Nodes(ctx)
+	idle := make(map[string]bool)
+	for _, n := range nodes {
+		idle[n.ID] = len(n.GPUs) > 0 && !slices.ContainsFunc(n.GPUs, func(g cluster.GPUStatus) bool { return g.Gang != "" })
+	}
+	return idle, err
+}
+
+// leadHandles runs the service in each term.
+func leadHandles(loop *leader.LoopConfig, service *handles.Service) {
+	others := loop.Beside
+	loop.Beside = func(ctx context.Context, held leader.Term) {
+		var running sync.WaitGroup
+		defer running.Wait()
+		running.Go(func() { service.Lead(ctx, held) })
+		others(ctx, held)
+	}
+}
+
+func answerHandles(service *handles.Service) link.HandleFunc {
+	return func(ctx context.Context, node string, q *linkpb.HandleQuery) *linkpb.HandleStatus {
+		r := service.Answer(ctx, handles.Query{
+			Node: node, Allocation: q.Allocation, Gang: q.Gang, Cursor: q.Cursor, Stopping: q.Stopping, LogsStalled: q.LogsStalled,
+		})
+		return &linkpb.HandleStatus{
+			Gang: r.Gang, Cursor: r.Cursor, Stdout: r.Stdout, Stderr: r.Stderr, More: r.More, Topic: r.Topic, Message: r.Message,
+			Done: r.Done, Succeeded: r.Succeeded, RetryMillis: uint32(r.RetryAfter.Milliseconds()),
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/auth"
+)
+
+// localCallerKey holds the identity of a request from within this process.
+type localCallerKey struct{}
+
+// LocalClient returns a client whose requests are served in this process on behalf of who, with the
+// same access control, policy, limits and audit as any other. They are neither retried nor forwarded.
+// If key is set, it is the idempotency key of the client's submissions.
+func (s *Server) LocalClient(who auth.Token, key string) *client.Client {
+	c, _ := client.New(client.Config{HTTPClient: &http.Client{Transport: localTransport{s, who, key}}, RetryTimeout: -1}) // the default address is valid
+	return c
+}
+
+type localTransport struct {
+	server *Server
+	who    auth.Token
+	key    string
+}
+
+// RoundTrip implements http.RoundTripper. It buffers the response, and so cannot serve streams.
+func (t localTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(context.WithValue(r.Context(), localCallerKey{}, t.who))
+	r.Body, r.RemoteAddr = cmp.Or[io.ReadCloser](r.Body, http.NoBody), "local"
+	r.Header.Set(forwardedHeader, "local")
+	if t.key != "" {
+		r.Header.Set("Idempotency-Key", t.key)
+		r.Header.Del(client.NewKeyHeader)
+	}
+	w := &bufferedResponse{header: make(http.Header), status: http.StatusOK}
+	t.server.handler.ServeHTTP(w, r)
+	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.Buffer), Request: r}, r.Context().Err()
+}
+
+type bufferedResponse struct {
+	bytes.Buffer
+	header http.Header
+	status int
+}
+
+func (w *bufferedResponse) Header() http.Header    { return w.header }
+func (w *bufferedResponse) WriteHeader(status int) { w.status = status }

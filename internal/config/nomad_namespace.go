@@ -1,0 +1,28 @@
+package config
+
+import (
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// nomadNamespace must be read after the nomad block.
+func (r *agentReader) nomadNamespace(b *hcl.Block) {
+	name, tenant := b.Labels[0], ""
+	found := r.read(b.Body, []attribute{{name: "tenant", required: true, set: nameOf(&tenant)}})
+	switch _, repeated := r.agent.NomadNamespaces[name]; {
+	case found.faulty["tenant"]:
+	case !gang.IsLabel(name):
+		r.fault("nomad_namespace", b.LabelRanges[0], "%q is not the name of one namespace.", name)
+	case name == r.agent.Nomad.Namespace:
+		r.fault("nomad_namespace", b.LabelRanges[0], "Namespace %q has gangd's templates and lanes, so tenants must not submit jobs to it. Create another.", name)
+	case repeated:
+		r.fault("nomad_namespace", b.LabelRanges[0], "Namespace %q is already mapped to a tenant.", name)
+	case !gang.IsLabel(tenant):
+		r.fault("tenant", found.at["tenant"], "%q is not a valid tenant name.", tenant)
+	case r.agent.NomadNamespaces == nil:
+		r.agent.NomadNamespaces = map[string]string{name: tenant}
+	default:
+		r.agent.NomadNamespaces[name] = tenant
+	}
+}

@@ -1,0 +1,111 @@
+// Package handle holds the rules by which a Nomad job stands for a gang. Such a job has one task, the
+// handle, which runs nothing and reports the gang's state. The package is pure; handle/service does the I/O.
+package handle
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"strconv"
+)
+
+// ErrNotFound means that Nomad answered that a job or an allocation does not exist.
+var ErrNotFound = errors.New("not found in Nomad")
+
+// Job is one version of a Nomad job.
+type Job struct {
+	Namespace, ID, Name, ParentID, Region, Type string
+	// CreateIndex changes when the job is purged and registered again, and Index with every version.
+	CreateIndex, Index uint64
+	// Submitted is when this version was registered, in Unix milliseconds.
+	Submitted int64
+	// Stopped is set by `nomad job stop`, and by scaling to zero.
+	Stopped bool
+	Payload []byte
+	Tasks   []Task
+}
+
+// Task is a task of a job.
+type Task struct {
+	Group, Name       string
+	Count             int
+	CPUMHz, MemoryMiB int
+	// Blocks names what else the task or its group has that acts on a process, such as "artifact".
+	Blocks []string
+	Definition
+}
+
+// Definition is the part of a task that determines its gang.
+type Definition struct {
+	Driver string
+	// Config has numbers as json.Number.
+	Config map[string]any
+	// Meta merges that of the job, the group and the task.
+	Meta map[string]string
+}
+
+// Allocation is a placement of a job's version.
+type Allocation struct {
+	ID, NodeID, NodeName string
+	// Stopping is set once Nomad no longer wants it to run.
+	Stopping bool
+	Job      Job
+}
+
+// Summary is a job's entry in Nomad's list.
+type Summary struct {
+	Index uint64
+	// Dead means that the job has no allocation, and Nomad plans none.
+	Dead bool
+}
+
+// Labels that tie a gang to its job. They count only on a gang that has the namespace's Submitter.
+const (
+	LabelJob   = "nomad/job"
+	LabelIndex = "nomad/index"
+)
+
+// Submitter is the submitter of a namespace's gangs.
+func Submitter(namespace string) string { return "nomad-job:" + namespace }
+
+// Gang is what the rules need of a job's gang.
+type Gang struct {
+	Job string
+	// Index is that of the job version that it was submitted for.
+	Index uint64
+	// Ended is in Unix milliseconds, and 0 while the gang is active.
+	Ended int64
+}
+
+// GangOf reads a gang's labels. It reports false if they name no job.
+func GangOf(labels map[string]string) (Gang, bool) {
+	index, err := strconv.ParseUint(labels[LabelIndex], 10, 64)
+	return Gang{Job: labels[LabelJob], Index: index}, err == nil && labels[LabelJob] != ""
+}
+
+// Withdrawn says why the version with an index no longer asks for its gang, or returns "". Versions are
+// those that Nomad retains, in any order; a purged job has none. Changes that leave the gang's
+// definition alone, such as the job's priority, withdraw nothing.
+func Withdrawn(index uint64, versions []Job) string {
+	if len(versions) == 0 || versions[0].CreateIndex > index {
+		return "purged"
+	}
+	since := slices.DeleteFunc(slices.Clone(versions), func(v Job) bool { return v.Index < index })
+	if slices.ContainsFunc(since, func(v Job) bool { return v.Stopped }) {
+		return "stopped"
+	}
+	same := func(a, b Task) bool { return reflect.DeepEqual(a.Definition, b.Definition) }
+	if slices.ContainsFunc(since, func(v Job) bool { return !slices.EqualFunc(v.Tasks, since[0].Tasks, same) }) {
+		return "changed"
+	}
+	return ""
+}
+
+// StandsFor reports whether a job's newest gang is the one that a version asks for, so that no other is
+// to be submitted. A version that was registered after the gang had ended runs it again.
+func (g Gang) StandsFor(version Job, versions []Job) bool {
+	if g.Index >= version.Index {
+		return true
+	}
+	return Withdrawn(g.Index, versions) == "" && (g.Ended == 0 || g.Ended > version.Submitted)
+}

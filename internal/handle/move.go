@@ -1,0 +1,37 @@
+package handle
+
+import "time"
+
+// idleGrace leaves the handles of short gangs where they are.
+const idleGrace = 2 * time.Minute
+
+// Place describes where a handle runs.
+type Place struct {
+	// Age is how long the leader has known the allocation.
+	Age time.Duration
+	// GangRunning and GangEnded are both false while the gang waits.
+	GangRunning, GangEnded bool
+	NodeDraining           bool
+	// NodeIdle means that the node has no gang, in a cluster that is autoscaled.
+	NodeIdle bool
+	// LeftIdleBefore means that the job's handle was moved off this node before, and came back.
+	LeftIdleBefore bool
+	// LogsStalled means that Nomad has stopped reading the task's output, as it does when the plugin crashes.
+	LogsStalled bool
+}
+
+// Move says why Nomad should replace the allocation, or returns "". Nomad itself never migrates a batch
+// job: a drain would wait for the gang to end, wherever that runs.
+func (p Place) Move() string {
+	switch {
+	case p.GangEnded:
+		return ""
+	case p.NodeDraining:
+		return "its node is draining"
+	case p.LogsStalled:
+		return "Nomad no longer collects its output"
+	case p.NodeIdle && p.GangRunning && p.Age >= idleGrace && !p.LeftIdleBefore:
+		return "it keeps an idle node from being removed"
+	}
+	return ""
+}

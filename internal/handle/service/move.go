@@ -1,0 +1,61 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/handle"
+)
+
+// forgetAfter is how long an allocation is remembered after its last query.
+const forgetAfter = 2 * time.Minute
+
+// moveHandles has Nomad replace the allocations that should leave their nodes.
+func (s *sweeper) moveHandles(ctx context.Context, now time.Time) error {
+	handles := s.handles.snapshot()
+	for id, a := range handles {
+		state := a.read()
+		if now.Sub(state.asked) > forgetAfter {
+			s.handles.remove(id)
+		}
+		if now.Sub(state.asked) > forgetAfter || state.state.Terminal() || state.moving != "" || s.Tenants()[a.namespace] == "" {
+			delete(handles, id)
+		}
+	}
+	if len(handles) == 0 {
+		return nil
+	}
+	draining, drainErr := s.Nomad.Draining(ctx)
+	idle, idleErr := s.IdleNodes(ctx)
+	var moveErr error
+	for id, a := range handles {
+		if err := s.move(ctx, id, a, handle.Place{Age: now.Sub(a.since), NodeDraining: draining[a.nodeID], NodeIdle: idle[a.nodeID]}); err != nil {
+			moveErr = err
+		}
+	}
+	return errors.Join(drainErr, idleErr, moveErr)
+}
+
+func (s *sweeper) move(ctx context.Context, id string, a *attachment, place handle.Place) error {
+	state := a.read()
+	tr := s.gangs.get(state.gang)
+	place.GangRunning, place.GangEnded, place.LogsStalled = state.state == client.Running, state.state.Terminal(), state.logsStalled
+	place.LeftIdleBefore = tr == nil || tr.leftIdle[a.nodeID]
+	why := place.Move()
+	a.update(func(s *attachmentState) { s.moving = why })
+	if why == "" {
+		a.update(func(s *attachmentState) { s.moveError = "" })
+		return nil
+	}
+	if tr != nil && place.NodeIdle {
+		tr.leftIdle[a.nodeID] = true
+	}
+	if err := s.Nomad.Replace(ctx, a.namespace, id); err != nil {
+		a.update(func(s *attachmentState) { s.moving, s.moveError = "", err.Error() })
+		return err
+	}
+	s.Log.Info("moved the handle of a Nomad job because "+why, "namespace", a.namespace, "job", a.job, "node", a.nodeName)
+	return nil
+}

@@ -1,0 +1,173 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/safetext"
+)
+
+const (
+	maxMessageRunes = 600
+	// maxNamedNodes is how many of a gang's nodes an event names.
+	maxNamedNodes = 4
+)
+
+func (t *term) answer(ctx context.Context, q Query) (_ Report, err error) {
+	a := t.handles.get(q.Allocation)
+	switch {
+	case a != nil && !a.isOn(q.Node):
+		return Report{}, errUnknownAllocation
+	case a != nil && a.read().gang != "":
+	case q.Stopping:
+		return Report{}, nil // the sweep finds a gang that an earlier leader submitted
+	default:
+		if a, err = t.attach(ctx, q); err != nil {
+			return Report{}, err
+		}
+	}
+	now := a.update(func(s *attachmentState) { s.asked, s.logsStalled = time.Now(), q.LogsStalled })
+	if t.Tenants()[a.namespace] != now.tenant {
+		return Report{}, fmt.Errorf("namespace %q is no longer mapped to the tenant of gang %s, which is left as it is", a.namespace, now.gang)
+	}
+	if err := t.reporting.Acquire(ctx, 1); err != nil {
+		return Report{}, err
+	}
+	defer t.reporting.Release(1)
+	if q.Stopping {
+		return t.reportStop(ctx, a.namespace, now)
+	}
+	api := t.as(a.namespace, now.tenant, "")
+	g, err := api.Gang(ctx, now.gang)
+	if err != nil {
+		return Report{}, err
+	}
+	a.update(func(s *attachmentState) { s.state = g.State })
+	report := describe(g)
+	if now.moveError != "" && !g.State.Terminal() {
+		report.Topic += "/unmoved"
+		report.Message += "; gangd cannot move this allocation: " + now.moveError
+	}
+	if q.Gang == g.ID {
+		report.Cursor = q.Cursor
+	}
+	report.addOutput(ctx, api, g)
+	report.Message = oneLine(report.Message)
+	return report, nil
+}
+
+// reportStop cancels the gang at once if its job was stopped, and says what becomes of it.
+func (t *term) reportStop(ctx context.Context, namespace string, now attachmentState) (Report, error) {
+	tr := t.gangs.get(now.gang)
+	if tr == nil || now.state.Terminal() {
+		return Report{}, nil
+	}
+	versions, err := t.versions(ctx, namespace, tr.Job)
+	if err != nil {
+		return Report{}, err
+	}
+	why, err := t.cancelIfWithdrawn(ctx, tr, versions)
+	if why != "" {
+		return Report{Topic: "stop", Message: fmt.Sprintf("Gang %s is cancelled because the job was %s", now.gang, why)}, err
+	}
+	message := fmt.Sprintf("Gang %s continues without this task", now.gang)
+	if now.moving != "" {
+		message += ", which is replaced because " + now.moving
+	}
+	return Report{Topic: "stop", Message: message}, err
+}
+
+// addOutput adds the next page of the gang's logs, and ends the handle after the last.
+func (r *Report) addOutput(ctx context.Context, api Gangs, g client.Gang) {
+	page := client.LogPage{Complete: true}
+	if g.Attempt > 0 {
+		var err error
+		if page, err = api.LogPage(ctx, g.ID, client.LogQuery{Cursor: r.Cursor}); err != nil {
+			// Logs that stay unreadable must not keep the job from ending.
+			page = client.LogPage{Cursor: r.Cursor, Complete: time.Since(time.UnixMilli(g.Times.Ended)) > time.Minute}
+		}
+	}
+	for _, line := range page.Lines {
+		switch line.Kind {
+		case client.LogStdout:
+			r.Stdout = fmt.Appendf(r.Stdout, "rank %d | %s\n", line.Rank, line.Text)
+		case client.LogStderr:
+			r.Stderr = fmt.Appendf(r.Stderr, "rank %d | %s\n", line.Rank, line.Text)
+		default:
+			r.Stderr = fmt.Appendf(r.Stderr, "gangd  | rank %d %s: %s\n", line.Rank, line.Kind, line.Text)
+		}
+	}
+	r.Cursor, r.More = page.Cursor, page.More
+	r.Done, r.Succeeded = g.State.Terminal() && page.Complete && !page.More, g.State == client.Succeeded
+}
+
+// describe words a gang's state as a task event.
+func describe(g client.Gang) Report {
+	var message string
+	switch {
+	case g.State == client.Succeeded && g.Artifact != nil:
+		message = "succeeded; download its result with: gangd download " + g.ID + " PATH"
+	case g.State == client.Cancelled:
+		message = withReason("was cancelled", g.Why)
+	case g.State.Terminal():
+		message = withReason(string(g.State), g.Why)
+	case g.State == client.Launching || g.State == client.Running:
+		message = withReason(fmt.Sprintf("is %s on %d GPUs of %s, attempt %d", g.State, g.Size(), nodesOf(g), g.Attempt), g.Reason)
+	case g.Position > 0:
+		message = withReason(fmt.Sprintf("is %s at position %d", g.State, g.Position), g.Reason)
+	default:
+		message = withReason("is "+string(g.State), cmp.Or(g.Reason, g.Why))
+	}
+	return Report{Gang: g.ID, Topic: fmt.Sprintf("%s/%d/%s", g.State, g.Attempt, g.Code), Message: "Gang " + g.ID + " " + message}
+}
+
+func withReason(state, reason string) string {
+	if reason == "" {
+		return state
+	}
+	return state + ": " + reason
+}
+
+func nodesOf(g client.Gang) string {
+	if len(g.Lanes) == 0 || len(g.Lanes) > maxNamedNodes {
+		return fmt.Sprintf("%d nodes", len(g.Members))
+	}
+	var names []string
+	for _, member := range g.Lanes {
+		names = append(names, member.NodeName)
+	}
+	return strings.Join(slices.Compact(names), ", ")
+}
+
+// reportError ends a handle only for a refusal. After any other error it asks again.
+func reportError(err error) Report {
+	if _, refused := errors.AsType[refusal](err); refused {
+		return Report{Topic: "refused", Message: oneLine("gangd refused the job: " + err.Error()), Done: true}
+	}
+	report := Report{Topic: "waiting", Message: oneLine("Waiting: " + err.Error())}
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		if report.RetryAfter = e.RetryAfter; e.Code == client.CodeNotLeading {
+			return Report{}
+		}
+	}
+	return report
+}
+
+func oneLine(message string) string {
+	return fmt.Sprintf("%.*s", maxMessageRunes, safetext.Line(strings.ToValidUTF8(message, "?")))
+}
+
+// sourceLine matches the headings and quoted lines in the errors of a gang file.
+var sourceLine = regexp.MustCompile(`(?m)^(request:\d+: .*| +\d* \|.*| *Expected here: .*)$`)
+
+// withoutSource keeps only the explanations, because the job's author never saw the gang file.
+func withoutSource(message string) string {
+	return cmp.Or(strings.Join(strings.Fields(sourceLine.ReplaceAllString(message, "")), " "), message)
+}
