@@ -12,13 +12,18 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant.
-func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
+// mpiDir provides Open MPI, and returns the directory of its programs.
+func mpiDir(t *testing.T) string {
 	provide := exec.Command("../.tools/conda", "mpirun")
 	provide.Stderr = os.Stderr
 	mpirun, err := provide.Output()
 	must(t, err)
-	bin, dir := filepath.Dir(strings.TrimSpace(string(mpirun))), t.TempDir()
+	return filepath.Dir(strings.TrimSpace(string(mpirun)))
+}
+
+// mpiRunsAcrossLanes runs the example of jobspecs/mpi as a tenant.
+func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
+	bin, dir := mpiDir(t), t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(c.root, "jobspecs/mpi"))))
 	compile := exec.Command(filepath.Join(bin, "mpicc"), "-o", "allreduce", "allreduce.c")
 	compile.Dir, compile.Env = dir, append(os.Environ(), "OMPI_CC=cc", "HOME="+dir)

@@ -11,7 +11,13 @@ var jobspecsPort = flag.Int("jobspecs.port", 17400, "first of the 200 ports of T
 // TestJobspecs submits work as Nomad users do, on the production profile, with ACLs and tokens.
 func TestJobspecs(t *testing.T) {
 	waitSlots.run(t)
-	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainerDir(t)}, vars: map[string]string{
+	apptainer := apptainerDir(t)
+	torchPython(t)
+	mpiDir(t)
+	if !inPrivateNetwork(t) { // Open MPI's daemons refuse the loopback interface
+		return
+	}
+	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainer}, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s",
 		"client_config": imageVolume(t, 2),
 	}})

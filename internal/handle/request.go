@@ -54,7 +54,7 @@ var (
 
 // Request returns the job's gang as a JSON gang file. The gang file's reader validates its attributes.
 func (j Job) Request() ([]byte, error) {
-	if err := j.check(); err != nil {
+	if err := j.Check(); err != nil {
 		return nil, err
 	}
 	task := j.Tasks[0]
@@ -95,7 +95,8 @@ func (j Job) Addressable() error {
 	return nil
 }
 
-func (j Job) check() error {
+// Check refuses a job that is more than a handle.
+func (j Job) Check() error {
 	switch {
 	case j.Type != "batch":
 		return fmt.Errorf(`the job's type is %q: set type = "batch"`, j.Type)

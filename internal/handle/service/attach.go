@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,10 @@ func (t *term) attach(ctx context.Context, q Query) (*attachment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gangd cannot read the job from Nomad: %w", err)
 	}
+	// Also for a job that has a gang: an update could otherwise hold resources for as long as that lives.
+	if err := cmp.Or(alloc.Job.Addressable(), alloc.Job.Check()); err != nil {
+		return nil, refusal{err}
+	}
 	a.asked = a.since
 	a = t.handles.add(q.Allocation, a)
 	defer t.lockJob(alloc.Job)()
@@ -80,9 +85,6 @@ func (t *term) attach(ctx context.Context, q Query) (*attachment, error) {
 
 func (t *term) gangFor(ctx context.Context, alloc handle.Allocation) (client.Gang, error) {
 	job := alloc.Job
-	if err := job.Addressable(); err != nil {
-		return client.Gang{}, refusal{err}
-	}
 	versions, err := t.versions(ctx, job.Namespace, job.ID)
 	if err != nil {
 		return client.Gang{}, fmt.Errorf("gangd cannot read the job from Nomad: %w", err)
@@ -155,7 +157,7 @@ func (t *term) newestGang(ctx context.Context, job handle.Job) (client.Gang, err
 		return client.Gang{}, err
 	case len(found.Gangs) > 0:
 		return all.Gang(ctx, found.Gangs[0].ID)
-	case found.Incomplete == client.ArchiveUnavailable:
+	case found.Incomplete != "":
 		return client.Gang{}, found.Incomplete
 	}
 	return client.Gang{}, nil

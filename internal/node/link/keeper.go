@@ -65,7 +65,8 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	if s.guard.Foreign != nil && s.guard.Foreign(stream.Context(), gang.LaneID(admit.Lane)) {
 		return turnAway(stream, admit)
 	}
-	if own := s.guard.Namespace; own != "" && admit.NomadNamespace != "" && admit.NomadNamespace != own && admit.State <= linkpb.LaneState_LANE_STATE_NEW {
+	working := admit.State > linkpb.LaneState_LANE_STATE_NEW && admit.State != linkpb.LaneState_LANE_STATE_CLOSING // a keeper also closes if it was never admitted
+	if own := s.guard.Namespace; own != "" && admit.NomadNamespace != "" && admit.NomadNamespace != own && !working {
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), ask: make(chan struct{}, 1), uuids: admit.GpuUuids}

@@ -58,7 +58,7 @@ func (o *output) drained() (empty bool) {
 
 // write returns once the collector has read the text, or has stalled.
 func (o *output) write(ctx context.Context, text []byte) {
-	if o.stalled = o.stalled && !(o.open() && o.drained()); o.stalled || o.path == "" || len(text) == 0 {
+	if o.stalled = o.stalled && !(o.open() && o.drained()); o.stalled || o.path == "" || o.path == os.DevNull || len(text) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)

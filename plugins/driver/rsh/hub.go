@@ -45,9 +45,10 @@ type member struct {
 // Listen opens a Hub on a free port, until all members have joined or ctx ends. hosts names the members
 // in order. The end of ctx also disconnects them, which tells them that member 0 has ended.
 func Listen(ctx context.Context, address string, hosts []string, joinTimeout time.Duration) (*Hub, error) {
-	listener, err := net.Listen("tcp", net.JoinHostPort(address, "0"))
+	config := net.ListenConfig{KeepAliveConfig: dialer.KeepAliveConfig}
+	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(address, "0"))
 	if err != nil { // the address may be translated
-		if listener, err = net.Listen("tcp", ":0"); err != nil {
+		if listener, err = config.Listen(ctx, "tcp", ":0"); err != nil {
 			return nil, fmt.Errorf("listen for the other members: %w", err)
 		}
 	}

@@ -46,6 +46,7 @@ type nodeConfig struct {
 	Devices       []string `codec:"devices"`
 	Rails         []string `codec:"rails"`
 	Spot          string   `codec:"spot"`
+	LaneNamespace string   `codec:"lane_namespace"`
 
 	WeightsDir    string `codec:"weights_dir"`
 	WeightsMaxMiB int    `codec:"weights_max_mib"`
@@ -79,6 +80,7 @@ var nodeSchema = schema.Object(schema.Fields{
 	"fault_file":     schema.Attr("fault_file", schema.String, false),
 	"devices":        schema.Attr("devices", "list(string)", false),
 	"rails":          schema.Attr("rails", "list(string)", false),
+	"lane_namespace": schema.Attr("lane_namespace", schema.String, false),
 	"spot":           schema.Attr("spot", schema.String, false),
 })
 
