@@ -141,6 +141,26 @@ type contents struct {
 	room   int64 // what remains of the size limit
 	shell  string
 	passwd string
+	dirs   []string // the path of a directory that exists and has been charged
+}
+
+// newParents counts the directories that unpacking may have to create for an entry. Layers list a
+// directory's entries together, so only the previous entry's path is remembered.
+func (c *contents) newParents(header *tar.Header) int64 {
+	names := strings.Split(path.Clean("/" + header.Name)[1:], "/")
+	parents, known := names[:len(names)-1], 0
+	for known < min(len(parents), len(c.dirs)) && parents[known] == c.dirs[known] {
+		known++
+	}
+	switch header.Typeflag {
+	case tar.TypeDir:
+		c.dirs = names
+	case tar.TypeSymlink, tar.TypeLink: // the same path may now lead elsewhere
+		c.dirs = nil
+	default:
+		c.dirs = parents
+	}
+	return int64(len(parents) - known)
 }
 
 // scan charges a layer's files, or its tar stream if that is longer. Sparse files count in full.
@@ -164,7 +184,7 @@ func (c *contents) scan(ctx context.Context, saved savedLayer) error {
 		} else if err != nil {
 			return err
 		}
-		if c.room -= entryBytes; header.Size < 0 || header.Size > c.room {
+		if c.room -= entryBytes * (1 + c.newParents(header)); header.Size < 0 || header.Size > c.room {
 			return errTooLarge
 		}
 		c.room -= header.Size

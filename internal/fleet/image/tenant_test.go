@@ -77,3 +77,24 @@ func TestResolveFor_RedirectToUnlistedHost(t *testing.T) {
 		wantRefusal(t, err, "image_registries")
 	}
 }
+
+func TestScan_ChargesImplicitDirectories(t *testing.T) {
+	var c contents
+	for _, entry := range []struct {
+		name string
+		kind byte
+		want int64
+	}{
+		{"./", tar.TypeDir, 0},
+		{"usr/", tar.TypeDir, 0},
+		{"usr/a", tar.TypeReg, 0},
+		{"usr/b/c/d", tar.TypeReg, 2},
+		{"usr/b/c/e", tar.TypeSymlink, 0},
+		{"usr/b/c/f", tar.TypeReg, 3},
+		{strings.Repeat("d/", 1000) + "f", tar.TypeReg, 1000},
+	} {
+		if got := c.newParents(&tar.Header{Name: entry.name, Typeflag: entry.kind}); got != entry.want {
+			t.Errorf("%.20s: charged for %d directories, want %d", entry.name, got, entry.want)
+		}
+	}
+}
