@@ -192,11 +192,12 @@ func (a *autoscaler) prefetch(node string, models []capacity.Model) {
 	size, _ := tree.Capacity(node)
 	room := size / 2
 	for _, m := range models {
-		if m.Pins.Bytes() > room {
+		pins := m.Pins.Public() // an older driver would store a tenant's image world-readable
+		if pins.Bytes() > room {
 			continue
 		}
-		room -= m.Pins.Bytes()
-		for _, pin := range m.Pins {
+		room -= pins.Bytes()
+		for _, pin := range pins {
 			tree.Want(a.env.now, node, pin.Digest, pin.Bytes)
 		}
 	}

@@ -1,6 +1,9 @@
 package gang
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // PinKind says what a pinned manifest holds.
 type PinKind string
@@ -25,6 +28,13 @@ type Pin struct {
 // shortDigestLen is how much of a digest is displayed.
 const shortDigestLen = 12
 
+// TenantImagePrefix starts the name of a tenant's own image, and TENANT:REPOSITORY follows.
+// A gang's model cannot contain a colon, so no gang can name it.
+const TenantImagePrefix = "tenant-image:"
+
+// Private reports whether the version is a tenant's own image.
+func (p Pin) Private() bool { return strings.HasPrefix(p.Name, TenantImagePrefix) }
+
 // String returns the name and the start of the digest.
 func (p Pin) String() string { return p.Name + "@" + p.Digest[:min(len(p.Digest), shortDigestLen)] }
 
@@ -47,6 +57,9 @@ func (ps Pins) Bytes() (n int64) {
 	}
 	return n
 }
+
+// Public returns a copy without tenants' own images.
+func (ps Pins) Public() Pins { return slices.DeleteFunc(slices.Clone(ps), Pin.Private) }
 
 // String lists the pins for display.
 func (ps Pins) String() string {

@@ -9,9 +9,6 @@ import (
 )
 
 const (
-	// tenantImagePrefix starts the name of a tenant's own image, and TENANT:REPOSITORY follows.
-	// A gang's model cannot contain a colon, so no gang can name it.
-	tenantImagePrefix = "tenant-image:"
 	// TenantImageDir holds ImageFile and ImageConfigFile in a version of a tenant's image.
 	TenantImageDir = weights.PrivateDir + "/image"
 	// ImageConfigFile holds an ImageConfig as JSON.
@@ -28,7 +25,7 @@ type Pull struct {
 }
 
 // Name returns the name under which the image is stored.
-func (p Pull) Name() string { return tenantImagePrefix + p.Tenant + ":" + p.Ref.Repository() }
+func (p Pull) Name() string { return gang.TenantImagePrefix + p.Tenant + ":" + p.Ref.Repository() }
 
 // ImageConfig is how a tenant's image is run.
 type ImageConfig struct {
@@ -48,7 +45,7 @@ type ImageConfig struct {
 
 // Owner returns the tenant whose private image m is, or "" for the operator's models and images.
 func (m Model) Owner() string {
-	rest, private := strings.CutPrefix(m.Name, tenantImagePrefix)
+	rest, private := strings.CutPrefix(m.Name, gang.TenantImagePrefix)
 	if !private {
 		return ""
 	}

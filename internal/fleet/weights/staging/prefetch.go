@@ -73,7 +73,7 @@ func (s *Stager) prefetchTargets(now time.Time, pins gang.Pins, count int) (node
 }
 
 // prefetchOnJoined gives new nodes the versions with the most GPUs running or queued, up to
-// half of their caches.
+// half of their caches. It omits tenants' images, which an older driver would store world-readable.
 func (s *Stager) prefetchOnJoined(now time.Time) {
 	if len(s.joined) == 0 {
 		return
@@ -81,6 +81,7 @@ func (s *Stager) prefetchOnJoined(now time.Time) {
 	popular := slices.SortedFunc(maps.Values(s.versions), func(a, b *version) int {
 		return cmp.Or(cmp.Compare(b.gpus, a.gpus), cmp.Compare(a.pin.Digest, b.pin.Digest))
 	})
+	popular = slices.DeleteFunc(popular, func(v *version) bool { return v.pin.Private() })
 	for _, node := range s.joined {
 		capacity, _ := s.tree.Capacity(node)
 		room := capacity / 2

@@ -201,3 +201,14 @@ func TestPrefetchIsIdempotent(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+var privateImage = gang.Pin{Kind: gang.PinImage, Name: gang.TenantImagePrefix + "acme:ghcr.io/app", Digest: strings.Repeat("c", 64), Bytes: 1 << 30}
+
+func TestPrefetchOnJoined_OmitsTenantImages(t *testing.T) {
+	f := newFixture(t, 10<<30, "a")
+	f.report("a", ready(privateImage))
+	f.submit(privateImage)
+	f.join("new")
+	f.report("new")
+	f.downloading()
+}
