@@ -32,7 +32,7 @@ const (
 	CapabilityGPUsNotFree Capability = "gpus_not_free"
 	// CapabilityExec means that the keeper serves sessions of `gangd exec`.
 	CapabilityExec Capability = "exec"
-	// CapabilityImages means that the keeper applies a gang's own image and work_dir.
+	// CapabilityImages means that the keeper applies a gang's own image, work_dir and volumes.
 	CapabilityImages Capability = "images"
 	// CapabilityJobspec means that the keeper applies a Jobspec.
 	CapabilityJobspec Capability = "jobspec"
@@ -66,7 +66,7 @@ func (s *Spec) RequiredCapabilities() Capabilities {
 	if s.Overrides != nil {
 		required = append(required, CapabilityOverrides)
 	}
-	if o := s.Overrides; o != nil && (o.Image != "" || o.WorkDir != "") {
+	if o := s.Overrides; o != nil && (o.Image != "" || o.WorkDir != "" || len(o.Volumes) > 0) {
 		required = append(required, CapabilityImages)
 	}
 	if s.Overrides != nil && s.Overrides.Jobspec != nil {
