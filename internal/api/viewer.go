@@ -34,11 +34,12 @@ func (q viewerQueue) Watch(ctx context.Context, id gang.ID) (<-chan gang.Status,
 	}), nil
 }
 
-// withoutContent removes the parts of a specification that can hold prompts or secrets.
+// withoutContent removes the parts of a specification that can hold prompts or secrets, or name a private image.
 func withoutContent(g gang.Status) gang.Status {
 	if g.Spec != nil {
 		spec := *g.Spec // shared with the coordinator
 		spec.Params, spec.Inputs, spec.Overrides = nil, nil, nil
+		spec.Pins = spec.Pins.Public()
 		g.Spec = &spec
 	}
 	return g

@@ -50,6 +50,7 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 	a.gangs[0].Spec = &gang.Spec{
 		Template: "finetune", Params: []byte(`{"prompt":"private"}`),
 		Overrides: &gang.Overrides{Env: map[string]string{"API_KEY": "private"}},
+		Pins:      gang.Pins{{Kind: gang.PinImage, Name: gang.TenantImagePrefix + "acme:ghcr.io/private", Digest: "private"}},
 	}
 	a.watch = make(chan gang.Status, 1)
 	a.watch <- a.gangs[0]
@@ -60,7 +61,7 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 			t.Errorf("%s: %s", path+suffix, body)
 		}
 	}
-	if _, body := a.call(t, a.acme, "GET", path, ""); strings.Count(body, "private") != 2 {
+	if _, body := a.call(t, a.acme, "GET", path, ""); strings.Count(body, "private") != 4 {
 		t.Errorf("the owner sees %s", body)
 	}
 }

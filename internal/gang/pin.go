@@ -35,8 +35,14 @@ const TenantImagePrefix = "tenant-image:"
 // Private reports whether the version is a tenant's own image.
 func (p Pin) Private() bool { return strings.HasPrefix(p.Name, TenantImagePrefix) }
 
-// String returns the name and the start of the digest.
-func (p Pin) String() string { return p.Name + "@" + p.Digest[:min(len(p.Digest), shortDigestLen)] }
+// String returns the name and the start of the digest. It identifies no private version,
+// because viewers can read the reasons that contain it.
+func (p Pin) String() string {
+	if p.Private() {
+		return "the tenant's image"
+	}
+	return p.Name + "@" + p.Digest[:min(len(p.Digest), shortDigestLen)]
+}
 
 // Pins are the versions that a gang was accepted with.
 type Pins []Pin

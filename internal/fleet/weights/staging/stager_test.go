@@ -212,3 +212,12 @@ func TestPrefetchOnJoined_OmitsTenantImages(t *testing.T) {
 	f.report("new")
 	f.downloading()
 }
+
+func TestExplain_HidesTenantImages(t *testing.T) {
+	f := newFixture(t, 10<<30, "a")
+	f.submit(privateImage)
+	reason, _, _ := f.engine.Explainer(f.now).Reason("g")
+	if f.stager.Explain("g", &reason); !strings.Contains(reason.Detail, "the tenant's image") || strings.Contains(reason.Detail, "ccc") {
+		t.Errorf("got %+v", reason)
+	}
+}
