@@ -25,7 +25,9 @@ func (c *Core) observeNomad(in Input) {
 	case LaneBlocked:
 		if l := c.lanes.get(in.Lane); l != nil && l.rec.State == gang.LaneOpening && l.blockedSince.IsZero() {
 			l.blockedSince, l.blockedWhy, l.mismatch = c.now, in.Reason, in.Mismatch
-			c.makeRoom(l)
+			if c.takenPort(l) == "" {
+				c.makeRoom(l)
+			}
 		}
 	case TemplatePlacement:
 		c.templateNodes.update(in)

@@ -52,8 +52,10 @@ func (f templateFaults) conditions(now time.Time) (out []gang.Condition) {
 func (c *Core) notPlaced(l *lane) {
 	why := fmt.Sprintf("Nomad could not place the allocation on %s: %s", c.nodes.Name(l.rec.Node), l.blockedWhy)
 	kind, g := failure.NodeFull, c.gangs.ofRun(l.laneRun())
-	if g != nil && g.spec.Overrides.ChangesAllocation() {
-		kind = failure.NodeUnfit // such as a port that another gang has
+	if port := c.takenPort(l); port != "" {
+		kind, why = c.portFailure(g, l, port)
+	} else if g != nil && g.spec.Overrides.ChangesAllocation() {
+		kind = failure.NodeUnfit
 	} else if l.mismatch {
 		kind = failure.TemplateMismatch
 		c.templateFaults.record(c.now, l.rec.Template, why, "correct the template, or add a constraint that selects suitable nodes")

@@ -39,6 +39,7 @@ const (
 	NodeExcluded Kind = "node_excluded" // it became unschedulable before the member started
 	NodeUnfit    Kind = "node_unfit"    // it lacks something that this gang needs
 	NodeFull     Kind = "node_full"     // Nomad found no room on it
+	PortTaken    Kind = "port_taken"    // a fixed port of this gang is reserved on it
 
 	WeightsUnusable Kind = "weights_unusable"    // its copy of a pinned version was evicted or damaged
 	GPUsNotFree     Kind = gang.ClassGPUsNotFree // something else uses its GPUs, or NVML cannot tell
@@ -105,6 +106,7 @@ var verdicts = map[Kind]Verdict{
 	WrongResult:  {Party: gang.PartyNode, Response: Requeue},
 	NodeExcluded: {Party: gang.PartyNode, Response: Requeue},
 	NodeUnfit:    {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
+	PortTaken:    {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 	NodeFull:     {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 
 	NodeReclaimed:   {Party: gang.PartyNode, Response: Requeue},
