@@ -35,6 +35,7 @@ type conversions struct {
 	content *content
 	queue   chan func(context.Context)
 	slots   *semaphore.Weighted
+	limits  pullLimits
 
 	starting sync.Mutex // held from counting a tenant's images until its new job is listed
 
@@ -57,7 +58,7 @@ type conversion struct {
 
 func newConversions(cfg Config, t *table, c *content) *conversions {
 	return &conversions{
-		cfg: cfg, table: t, content: c, jobs: map[pullKey]*conversion{},
+		cfg: cfg, table: t, content: c, jobs: map[pullKey]*conversion{}, limits: newPullLimits(),
 		queue: make(chan func(context.Context), maxConversions), slots: semaphore.NewWeighted(parallelConversions),
 	}
 }
@@ -118,6 +119,9 @@ func (cs *conversions) start(key pullKey, pull catalog.Pull, admit func(pending 
 	if job := cs.find(key); job != nil {
 		return job, nil
 	}
+	if err := cs.limits.refused(time.Now(), pull); err != nil {
+		return nil, err
+	}
 	own, all, turn := cs.unfinished(key.tenant)
 	if all >= maxConversions {
 		return nil, fmt.Errorf("%d images are waiting for conversion: %w", all, gang.ErrOverloaded)
@@ -159,6 +163,9 @@ func (cs *conversions) finish(job *conversion, pull catalog.Pull, err error) {
 	if errors.Is(err, catalog.ErrBuild) || errors.Is(err, errImportTimeout) { // a retry would take as long, and fail again
 		err = gang.RefuseField("image", "%v", err)
 	}
+	if errors.As(err, new(*gang.RefusedError)) {
+		cs.limits.refuse(time.Now(), pull, err)
+	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	job.ended, job.err = time.Now(), importError(job.reference, err)
@@ -176,6 +183,9 @@ func (cs *conversions) convert(ctx context.Context, turn *semaphore.Weighted, pu
 	}
 	if _, stored := cs.table.tenantImage(pull); stored { // through another tag
 		return nil
+	}
+	if err := cs.limits.refused(time.Now(), pull); err != nil { // while this job waited
+		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, importTimeout, errImportTimeout)
 	defer cancel()

@@ -53,7 +53,7 @@ func (r *Registry) PinImages(ctx context.Context, specs []gang.Spec, rules polic
 		}
 		image, repeated := found[keyOf(pull)]
 		if !repeated {
-			if image, err = t.tenantImages.pin(ctx, pull); err != nil {
+			if image, err = t.tenantImages.pin(ctx, pull, rules.Tenant(pull.Tenant).SubmissionsPerMinute); err != nil {
 				t.table.release(held)
 				return nil, nameRefused(specs[i].Name, err)
 			}
@@ -88,9 +88,12 @@ type tenantImages struct {
 
 // pin resolves a tag again, and converts the image unless the tenant has it. A digest that the
 // tenant has needs neither the OCI registry nor credentials.
-func (ti *tenantImages) pin(ctx context.Context, pull catalog.Pull) (pinnedImage, error) {
+func (ti *tenantImages) pin(ctx context.Context, pull catalog.Pull, submissionsPerMinute int) (pinnedImage, error) {
 	key := keyOf(pull)
 	if _, stored := ti.table.tenantImage(pull); !stored {
+		if err := ti.conversions.limits.lookUp(time.Now(), pull.Tenant, submissionsPerMinute); err != nil {
+			return pinnedImage{}, err
+		}
 		digest, err := ti.cfg.TenantImages.ResolveFor(ctx, pull)
 		if err != nil {
 			return pinnedImage{}, importError(pull.Ref.String(), err)

@@ -1,0 +1,82 @@
+package registry
+
+import (
+	"fmt"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+	"golang.org/x/time/rate"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/policy"
+)
+
+const (
+	// minLookupsPerMinute lets one submission name as many images as max_images can allow.
+	minLookupsPerMinute = 300
+	// refusalMemory is how long a refused conversion is not repeated.
+	refusalMemory = 5 * time.Minute
+	// maxPullRecords bounds the remembered tenants, and the remembered refusals.
+	maxPullRecords = 4096
+)
+
+// pullLimits bounds the work of pulls that fail, which submissions_per_minute does not count.
+type pullLimits struct {
+	lookups  *lru.Cache[lookupKey, *rate.Limiter]
+	refusals *lru.Cache[refusalKey, refusal]
+}
+
+// Both keys include the policy, so that a change takes effect at once.
+type (
+	lookupKey struct {
+		tenant    string
+		perMinute int
+	}
+	refusalKey struct{ tenant, digest, policy string }
+)
+
+type refusal struct {
+	err   error
+	until time.Time
+}
+
+func newPullLimits() pullLimits {
+	lookups, _ := lru.New[lookupKey, *rate.Limiter](maxPullRecords) // fails only for a size below 1
+	refusals, _ := lru.New[refusalKey, refusal](maxPullRecords)
+	return pullLimits{lookups, refusals}
+}
+
+// lookUp charges a tenant for resolving one reference.
+func (p pullLimits) lookUp(now time.Time, tenant string, submissionsPerMinute int) error {
+	perMinute := max(minLookupsPerMinute, submissionsPerMinute)
+	key, bucket := lookupKey{tenant, perMinute}, rate.NewLimiter(rate.Limit(perMinute)/60, perMinute)
+	if existing, found, _ := p.lookups.PeekOrAdd(key, bucket); found {
+		bucket = existing
+	}
+	if bucket.AllowN(now, 1) {
+		return nil
+	}
+	return &gang.RateLimitError{
+		Reason: fmt.Sprintf("tenant %q has reached its limit of %d image lookups per minute; retry later, name a stored image by its digest, or %s",
+			tenant, perMinute, policy.Remedy("submissions_per_minute", "tenant", tenant)),
+		RetryAfter: time.Second,
+	}
+}
+
+func refusalKeyOf(pull catalog.Pull) refusalKey {
+	return refusalKey{pull.Tenant, pull.Ref.Digest, fmt.Sprint(pull.Policy)}
+}
+
+// refuse remembers why a resolved image cannot be converted.
+func (p pullLimits) refuse(now time.Time, pull catalog.Pull, err error) {
+	p.refusals.Add(refusalKeyOf(pull), refusal{err, now.Add(refusalMemory)})
+}
+
+// refused returns the recent refusal of a resolved image, if there is one.
+func (p pullLimits) refused(now time.Time, pull catalog.Pull) error {
+	if r, found := p.refusals.Get(refusalKeyOf(pull)); found && now.Before(r.until) {
+		return r.err
+	}
+	return nil
+}
