@@ -48,6 +48,8 @@ func templateError(err error) error {
 	switch {
 	case errors.Is(err, nomad.ErrTemplateVersion):
 		return templateFault{err, coordinator.ErrTemplateVersion}
+	case errors.Is(err, nomad.ErrGangVolumeDenied):
+		return templateFault{err, coordinator.ErrGangDenied}
 	case errors.Is(err, nomad.ErrVolumeDenied):
 		return templateFault{err, coordinator.ErrTemplateDenied}
 	case errors.Is(err, nomad.ErrNoTemplate) || errors.As(err, &faulty):

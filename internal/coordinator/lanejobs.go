@@ -174,8 +174,8 @@ func (c *Core) laneOpened(in LaneOpened) {
 	case g == nil || l.rec.State != gang.LaneOpening:
 	case errors.Is(in.Err, ErrTemplateVersion) && l.rec.TemplateVersion != 0:
 		c.templateChanged(g, l, in.Err)
-	case errors.Is(in.Err, ErrTemplateDenied) && len(g.spec.Overrides.Requirements().Volumes) > 0:
-		c.fail(g, failure.TemplateBroken, in.Err.Error(), nil) // a hold would stop the template's other gangs
+	case errors.Is(in.Err, ErrGangDenied):
+		c.fail(g, failure.Fatal, in.Err.Error(), nil)
 	case errors.Is(in.Err, ErrTemplate):
 		c.fail(g, failure.TemplateUnavailable, templateUnavailable(g.rec.Template, in.Err), nil)
 	case errors.Is(in.Err, ErrTemplateVersion): // of the newest, which cannot be gone

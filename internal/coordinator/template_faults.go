@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,6 +23,9 @@ const (
 
 // ErrTemplateDenied is an ErrTemplate that only an attempt to open a lane reveals.
 var ErrTemplateDenied = fmt.Errorf("%w: permission denied", ErrTemplate)
+
+// ErrGangDenied means that Nomad denies what a gang adds to its template.
+var ErrGangDenied = errors.New("permission denied for the gang's overrides")
 
 // templateFaults has the last reason why Nomad did not start a lane, by template.
 // An admitted lane clears it.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -142,6 +143,17 @@ func TestIdleLanesYieldOnlyWhatABlockedJobNeeds(t *testing.T) {
 		}
 		if idle() != tc.idle {
 			t.Errorf("%s: %d lanes are left, want %d", name, idle(), tc.idle)
+		}
+	}
+}
+
+func TestLaneOpened_DeniedVolume(t *testing.T) {
+	for err, want := range map[error]failure.Kind{ErrGangDenied: failure.Fatal, ErrTemplateDenied: failure.TemplateUnavailable} {
+		w := ready(t, 1, 1, 2)
+		g := w.core.gangs.get(w.submit(simSpec(8, 8)))
+		w.tell(LaneOpened{Lane: g.rec.Members[0].Lane, Err: err})
+		if g.failure != want || (len(w.core.templateFaults) > 0) != (want != failure.Fatal) {
+			t.Errorf("%v: the failure is %q; template faults: %v", err, g.failure, w.core.templateFaults)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (c *Client) create(ctx context.Context, o LaneOrder, opened *Opened) error 
 		pinShared(parent.TaskGroups[0].Tasks[0], o.UUIDs)
 	}
 	if err := c.registerLane(ctx, parent); err != nil {
-		return fmt.Errorf("register job %s: %w", opened.Job, blameVolumes(parent, err))
+		return fmt.Errorf("register job %s: %w", opened.Job, c.blameVolumes(ctx, parent, err))
 	}
 	return nil
 }

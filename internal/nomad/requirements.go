@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 
 	"github.com/hashicorp/nomad/api"
@@ -15,9 +14,6 @@ import (
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
-
-// ErrVolumeDenied is wrapped if gangd's token may not register a job with a template's volumes.
-var ErrVolumeDenied = errors.New("gangd's Nomad token may not mount the lane's volumes: add a host_volume block for each to its policy")
 
 // TemplatePlacement is where the members of one version of a template can run.
 type TemplatePlacement struct {
@@ -131,13 +127,4 @@ func (w *nodeWire) properties() *feasibility.Node {
 		n.Devices = append(n.Devices, feasibility.Device{Name: g.Vendor + "/" + g.Type + "/" + g.Name, Count: len(g.Instances)})
 	}
 	return n
-}
-
-// blameVolumes explains a refused registration. The token has just read the template, so it is valid.
-func blameVolumes(job *api.Job, err error) error {
-	var response api.UnexpectedResponseError
-	if errors.As(err, &response) && response.StatusCode() == http.StatusForbidden && len(job.TaskGroups[0].Volumes) > 0 {
-		return fmt.Errorf("%w (%w)", ErrVolumeDenied, err)
-	}
-	return err
 }
