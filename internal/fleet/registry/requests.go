@@ -92,7 +92,7 @@ func (r *Registry) checkUnused(ctx context.Context, pins gang.Pins) error {
 			return err
 		}
 		if usage.Gangs+usage.Videos > 0 {
-			return fmt.Errorf("%s is %w (unfinished gangs: %d, videos: %d): wait for them, or cancel them", pin, catalog.ErrInUse, usage.Gangs, usage.Videos)
+			return fmt.Errorf("%s@%.12s is %w (unfinished gangs: %d, videos: %d): wait for them, or cancel them", pin.Name, pin.Digest, catalog.ErrInUse, usage.Gangs, usage.Videos)
 		}
 	}
 	return nil
