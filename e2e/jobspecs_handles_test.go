@@ -1,6 +1,9 @@
 package e2e
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -48,6 +51,18 @@ func (u nomadUser) sees(job string, texts ...string) (allocation, node string) {
 	return allocation, node
 }
 
+// follow copies an allocation's stderr to a file until the test ends, and returns its path.
+func (u nomadUser) follow(allocation string) string {
+	out, err := os.Create(filepath.Join(u.t.TempDir(), "log"))
+	must(u.t, err)
+	defer out.Close()
+	cmd := exec.CommandContext(u.t.Context(), filepath.Join(u.bin, "nomad"), "alloc", "logs", "-f", "-stderr", allocation)
+	cmd.Env, cmd.Stdout, cmd.Stderr = u.env, out, out
+	must(u.t, cmd.Start())
+	u.t.Cleanup(func() { _ = cmd.Wait() })
+	return out.Name()
+}
+
 func handlesSubmitGangs(t *testing.T, c *testCluster) {
 	c.run("nomad", "namespace", "apply", "gangs")
 	c.run("nomad", "acl", "policy", "apply", "gangs", "terraform/policies/tenant.nomad.policy.hcl")
@@ -67,11 +82,13 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 
 	user.run("nomad", "job", "run", "-detach", "jobspecs/ddim/sea.nomad.hcl")
 	sea, _ := user.sees("sea", "at position")
+	followed := user.follow(sea)
 	user.run("nomad", "job", "stop", "-detach", film)
 	user.sees("sea", "succeeded", "= complete")
-	if logs := user.run("nomad", "alloc", "logs", "-stderr", sea); !strings.Contains(logs, "step 30 of 30") {
-		t.Errorf("the logs lack the ranks' output:\n%s", logs)
-	}
+	c.eventually(patience, "the followed log has the ranks' output", func() string {
+		logs := c.readFile(followed)
+		return missingUnless(strings.Contains(logs, "step 30 of 30"), "it is:\n%s", logs)
+	})
 	if gangs := c.run("gangd", "status", "-tenant", "nomads"); strings.Count(gangs, "sweep-") != 1 || !strings.Contains(gangs, "cancelled") {
 		t.Errorf("want one cancelled gang of the stopped job:\n%s", gangs)
 	}
