@@ -71,7 +71,10 @@ func (t *terminal) refuseJobspec(path string, job jobspec.Gang, err error) bool 
 		return false
 	}
 	t.printJobspecFaults(path, job, err)
-	if refused.Field == "template" {
+	switch refused.Field {
+	case "gpus", "gpus_per_node":
+		fmt.Fprintln(t.err, "In a Nomad job, gpus_per_node is the device's count, and gpus is that times the group's count.")
+	case "template":
 		fmt.Fprintln(t.err, "To run Nomad jobs, an operator must register a template for them, and allow it for your tenant. See docs/jobspecs.md.")
 	}
 	return true

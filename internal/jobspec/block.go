@@ -130,7 +130,7 @@ func (b block) finish() {
 		case alternatives[name] != "":
 			b.refuse(field, "not supported: %s", alternatives[name])
 		default:
-			b.refuse(field, "not supported in a gang: remove it, or ask an operator for a template that has it")
+			b.refuse(field, "misspelled, or not supported in a gang: remove it, or ask an operator for a template that has it")
 		}
 	}
 }

@@ -28,7 +28,9 @@ func (t *translation) executable(config block, driver string) {
 		}
 	}
 	args := t.arguments(config, "args")
-	if match := chrootPath.FindStringSubmatch(strings.Join(args, " ")); match != nil && driver == "exec" {
+	if match := chrootPath.FindStringSubmatch(strings.Join(args, " ")); match != nil && driver == "raw_exec" {
+		config.note("args", "/%s is the host's path: the task's own is ${%s}", match[1], taskDirectories[match[1]])
+	} else if match != nil {
 		config.refuse("args", "a gang has no chroot with /%s: write ${%s}", match[1], taskDirectories[match[1]])
 	}
 	t.set(gang.OverrideCommand, command, config.at("command"))

@@ -33,7 +33,7 @@ func (t *translation) templates(task block) {
 			b.refuse("Perms", `must be octal permissions, such as "755"`)
 		}
 		if file.Data, err = t.render(b.text("EmbeddedTmpl"), b.text("LeftDelim"), b.text("RightDelim")); err != nil {
-			b.refuse("EmbeddedTmpl", "%v; a gang's template may use only literals, env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
+			b.refuse("EmbeddedTmpl", "%v; a gang's template can read only the environment, with env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
 		}
 		if !take[bool](b, "Envvars") || !t.addEnv(file.Data, b) {
 			t.context.Files = append(t.context.Files, file)

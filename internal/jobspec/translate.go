@@ -97,6 +97,10 @@ func (t *translation) job(job block, o Options) {
 	if !ok {
 		return
 	}
+	if task.fields["Driver"] == "gang" {
+		task.refuse("Driver", `is "gang": submit this job with `+"`nomad job run`")
+		return
+	}
 	if t.members = 1; group.fields["Count"] != nil {
 		t.members = take[int](group, "Count")
 	}
@@ -194,8 +198,6 @@ func (t *translation) task(group, task block) {
 		t.container(config)
 	case driver == "exec" || driver == "raw_exec":
 		t.executable(config, driver)
-	case driver == "gang":
-		task.refuse("Driver", `is "gang": submit this job with `+"`nomad job run`")
 	default:
 		task.refuse("Driver", "is %q: use docker, podman, exec or raw_exec", driver)
 	}

@@ -78,7 +78,7 @@ const minimalJob = `{"ID": "a", "Type": "batch", %s "TaskGroups": [{"Name": "g",
 func TestTranslate_Refusals(t *testing.T) {
 	const command = `"Config": {"command": "a"}`
 	for want, fields := range map[string][2]string{
-		`task "t" > next_feature: not supported`: {"", command + `, "NextFeature": {"On": true}`},
+		`task "t" > next_feature: misspelled, or not supported`: {"", command + `, "NextFeature": {"On": true}`},
 		"config > args: a gang has no chroot":    {"", `"Config": {"command": "cat", "args": ["/local/x"]}`},
 		"config > args: has the wrong type":      {"", `"Config": {"command": "cat", "args": [{}]}`},
 		"config > args: KEY is secret":           {`"Meta": {"gangd_secret_env": "KEY"},`, `"Config": {"command": "a", "args": ["${KEY}"]}`},
