@@ -79,14 +79,14 @@ func TestTranslate_Refusals(t *testing.T) {
 	const command = `"Config": {"command": "a"}`
 	for want, fields := range map[string][2]string{
 		`task "t" > next_feature: misspelled, or not supported`: {"", command + `, "NextFeature": {"On": true}`},
-		"config > args: a gang has no chroot":    {"", `"Config": {"command": "cat", "args": ["/local/x"]}`},
-		"config > args: has the wrong type":      {"", `"Config": {"command": "cat", "args": [{}]}`},
-		"config > args: KEY is secret":           {`"Meta": {"gangd_secret_env": "KEY"},`, `"Config": {"command": "a", "args": ["${KEY}"]}`},
-		"${NOMAD_META_typo} is not set":          {"", `"Config": {"command": "a", "args": ["${NOMAD_META_typo}"]}`},
-		"write the file to local/":               {"", command + `, "Templates": [{"DestPath": "${NOMAD_ALLOC_DIR}/a"}]`},
-		"a secret refers to NOMAD_META_a":        {`"Meta": {"gangd_secret_env": "KEY", "a": "b"},`, command + `, "Env": {"KEY": "${NOMAD_META_a}"}`},
-		"OTHER has no value":                     {`"Meta": {"gangd_secret_env": "OTHER"},`, command},
-		`gangd_preemptible: "no" is neither`:     {`"Meta": {"gangd_preemptible": "no"},`, command},
+		"config > args: a gang has no chroot":                   {"", `"Config": {"command": "cat", "args": ["/local/x"]}`},
+		"config > args: has the wrong type":                     {"", `"Config": {"command": "cat", "args": [{}]}`},
+		"config > args: KEY is secret":                          {`"Meta": {"gangd_secret_env": "KEY"},`, `"Config": {"command": "a", "args": ["${KEY}"]}`},
+		"${NOMAD_META_typo} is not set":                         {"", `"Config": {"command": "a", "args": ["${NOMAD_META_typo}"]}`},
+		"write the file to local/":                              {"", command + `, "Templates": [{"DestPath": "${NOMAD_ALLOC_DIR}/a"}]`},
+		"a secret refers to NOMAD_META_a":                       {`"Meta": {"gangd_secret_env": "KEY", "a": "b"},`, command + `, "Env": {"KEY": "${NOMAD_META_a}"}`},
+		"OTHER has no value":                                    {`"Meta": {"gangd_secret_env": "OTHER"},`, command},
+		`gangd_preemptible: "no" is neither`:                    {`"Meta": {"gangd_preemptible": "no"},`, command},
 	} {
 		if _, err := Translate(fmt.Appendf(nil, minimalJob, fields[0], fields[1]), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
