@@ -19,7 +19,7 @@ func TestJobspecs(t *testing.T) {
 	}
 	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH") + ":" + apptainer}, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s",
-		"client_config": imageVolume(t, 2),
+		"client_config": imageVolume(t, 2), "tenant_images": "true",
 	}})
 	c.tell(t, jobspecParts...)
 }

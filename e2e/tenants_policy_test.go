@@ -36,8 +36,7 @@ func videosAreNotGangs(t *testing.T, c *testCluster) {
 	if out := c.run("gangd", "doctor"); !strings.Contains(out, `video template "ddim"`) {
 		t.Errorf("doctor does not warn of the video template:\n%s", out)
 	}
-	c.configOf("gangd-0").reload("", "tenant_defaults {", `tenant_defaults {
-  templates = ["training"]`)
+	c.configOf("gangd-0").reload(`tenant_defaults { templates = ["training"] }`)
 	free := c.oneGPU("free", brief)
 	c.tenant("shop", "-scope", "videos").refuses([]string{"submit", "-detach", free}, "scope")
 	shop := c.tenant("shop")

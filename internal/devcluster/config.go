@@ -74,13 +74,15 @@ func clientTemplate(dir string, p Ports, i int) template {
 // jobsNamespace is that of jobspecs/ddim/sea.nomad.hcl.
 const jobsNamespace = "gangs"
 
-func gangdTemplate(dir string, p Ports) template {
+func gangdTemplate(dir string, o Options) template {
+	p := o.Ports
 	return template{"gangd.hcl.tftpl", map[string]any{
 		"name": gangdName, "log_level": "info", "blob_url": "file://" + filepath.Join(dir, "blob"),
 		"http_address": p.address(gangdHTTP), "link_address": p.address(gangdLink), "link_advertise": "",
 		"consul_address": p.ConsulURL(), "nomad_address": p.NomadURL(), "namespace": "default", "node_pool": "default",
 		"ready_timeout": "60s", "lane_idle": "5m", "node_timeout": "", "protected": "",
 		"operator_token": "", "jobs_namespace": jobsNamespace, "production": false,
+		"tenant_images": len(o.Configs) == 0, // those may have the one tenant_defaults block
 	}}
 }
 
@@ -115,7 +117,7 @@ func (t template) render() (string, error) {
 // renderConfigs returns each agent's configuration, by name.
 func renderConfigs(dir string, o Options) (map[string]string, error) {
 	templates := map[string]template{
-		consulName: consulTemplate(dir, o.Ports), serverName: serverTemplate(dir, o.Ports), gangdName: gangdTemplate(dir, o.Ports),
+		consulName: consulTemplate(dir, o.Ports), serverName: serverTemplate(dir, o.Ports), gangdName: gangdTemplate(dir, o),
 	}
 	for i := range o.Nodes {
 		templates[clientName(i)] = clientTemplate(dir, o.Ports, i)

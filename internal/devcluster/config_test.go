@@ -57,7 +57,7 @@ func TestConfigsEqualTerraforms(t *testing.T) {
 	for _, program := range []string{"../../.bin/terraform", output(t, exec.Command("../../.tools/conda", "tofu"))} {
 		t.Run(filepath.Base(program), func(t *testing.T) {
 			want := moduleConfigs(t, program, "TF_VAR_clients=9", "TF_VAR_data_dir=/data", "TF_VAR_blob_dir=/data/blob",
-				"TF_VAR_heartbeat_grace="+heartbeatGrace, "TF_VAR_jobs_namespace="+jobsNamespace)
+				"TF_VAR_heartbeat_grace="+heartbeatGrace, "TF_VAR_jobs_namespace="+jobsNamespace, "TF_VAR_tenant_images=true")
 			if len(got) != len(want) {
 				t.Errorf("gangd dev has %d agents, and terraform/dev has %d", len(got), len(want))
 			}

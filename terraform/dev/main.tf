@@ -139,6 +139,7 @@ locals {
       blob_url       = local.blob_url
       namespace      = local.namespace
       jobs_namespace = var.jobs_namespace
+      tenant_images  = var.tenant_images
       production     = var.production
       tls_dir        = local.tls_dir
       ready_timeout  = var.ready_timeout

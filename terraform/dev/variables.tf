@@ -61,6 +61,12 @@ variable "jobs_namespace" {
   default     = ""
 }
 
+variable "tenant_images" {
+  description = "Lets every tenant run images from any registry. `make dev` sets it."
+  type        = bool
+  default     = false
+}
+
 variable "production" {
   description = "Enables ACLs, mutual TLS and auth, with a namespace, a node pool, three Consul servers, a non-root gangd, an S3 server and a current Nomad."
   type        = bool
