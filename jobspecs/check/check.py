@@ -295,11 +295,13 @@ def test_all_reduce(order: JSON, local: int) -> JSON:
 def work(test: str, function: Callable[[int], JSON], local: int, pipe: multiprocessing.connection.Connection) -> None:
     try:
         pipe.send(function(local))
+        return
     except Failed as failed:
         pipe.send(failure(failed.test, str(failed)))
     except Exception as error:
         traceback.print_exc()
         pipe.send(failure(test, one_line(error)))
+    signal.pause()  # until it is killed: an exit would make its peers fail, and their errors could be read first
 
 
 def failure(test: str, message: str) -> JSON:
