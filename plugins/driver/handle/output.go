@@ -81,7 +81,7 @@ func (o *output) write(ctx context.Context, text []byte) {
 	}
 }
 
-// close opens the FIFO first if need be: Nomad waits for seconds on one that nobody has opened.
+// close opens an unused FIFO first, because Nomad blocks for seconds on a FIFO that never had a writer.
 func (o *output) close() {
 	if o.open() {
 		o.file.Close()
