@@ -21,6 +21,7 @@ type lane struct {
 	// unresponsive is nil while NVML answers for all its GPUs.
 	unresponsive *unresponsiveGPU
 	prefetch     prefetchState
+	parking      laneParking
 	storeWait    storeWait
 	// since is when its gang had it, whatever the clock was set to meanwhile; zero
 	// where that was in an earlier term.

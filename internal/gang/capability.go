@@ -36,6 +36,9 @@ const (
 	CapabilityImages Capability = "images"
 	// CapabilityJobspec means that the keeper applies a Jobspec.
 	CapabilityJobspec Capability = "jobspec"
+	// CapabilityPromptYield means that the keeper applies a Yield's time limit, and keeps its lane
+	// after an error that all ranks survive.
+	CapabilityPromptYield Capability = "prompt_yield"
 )
 
 // Capabilities is a set of capabilities.

@@ -42,6 +42,8 @@ type Model struct {
 	Name string `json:"name"`
 	// Load is the time to load its weights where they are not warm.
 	Load time.Duration `json:"load_ns,omitempty"`
+	// Wake is the time to move its weights from a lane's host RAM to the GPUs.
+	Wake time.Duration `json:"wake_ns,omitempty"`
 	// MinWarm is the number of lanes that other models evict only as a last resort.
 	MinWarm int `json:"min_warm,omitempty"`
 	// Speed divides run times, by GPU model; 1 where it is absent.
@@ -287,6 +289,9 @@ type Start struct {
 	// Owed: it starts under a min_share or within a guarantee, so that the tiers
 	// above do not stop it.
 	Owed bool `json:"owed,omitempty"`
+	// Rankings has an entry for each member if any of them switches a lane's model. The entry of such
+	// a member lists the lane keys of the lane's other models, most valuable first.
+	Rankings [][]string `json:"rankings,omitempty"`
 }
 
 // Cause says why the engine ends an attempt.

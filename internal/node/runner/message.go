@@ -117,12 +117,18 @@ type Hello struct {
 	ModelDigest string `json:"model_digest"` // empty where only loading tells it
 	LocalRank   int    `json:"local_rank"`
 	PID         int    `json:"pid"`
+
+	// Parking accepts the offer in EnvParking: the runner waits for Load. All ranks of a lane must agree.
+	Parking bool `json:"parking,omitempty"`
 }
 
 // Ready says that the weights are loaded. Its digest is the one that counts.
 type Ready struct {
 	ModelDigest  string         `json:"model_digest"`
 	ResumeShards ShardSelection `json:"resume_shards,omitempty"`
+
+	// ID is that of the Wake that this answers, or 0 without parking.
+	ID int `json:"id,omitempty"`
 
 	// StartupMillis is how long a run may be unable to stop before its first step, as while NCCL
 	// connects. The keeper waits that much longer for the answer to a cancel.
@@ -258,6 +264,9 @@ var decoders = map[Receiver]map[string]func([]byte) (Message, error){
 		CheckpointOrder{}.Type(): decodeAs[CheckpointOrder],
 		Cancel{}.Type():          decodeAs[Cancel],
 		Drain{}.Type():           decodeAs[Drain],
+		Load{}.Type():            decodeAs[Load],
+		Wake{}.Type():            decodeAs[Wake],
+		Evict{}.Type():           decodeAs[Evict],
 	},
 	ToKeeper: {
 		Hello{}.Type():      decodeAs[Hello],
@@ -268,6 +277,9 @@ var decoders = map[Receiver]map[string]func([]byte) (Message, error){
 		Result{}.Type():     decodeAs[Result],
 		Failure{}.Type():    decodeAs[Failure],
 		Warning{}.Type():    decodeAs[Warning],
+		Loaded{}.Type():     decodeAs[Loaded],
+		Evicted{}.Type():    decodeAs[Evicted],
+		ModelError{}.Type(): decodeAs[ModelError],
 	},
 }
 

@@ -1716,6 +1716,8 @@ type KeeperReport struct {
 	//	*KeeperReport_StoreWait
 	//	*KeeperReport_Activity
 	//	*KeeperReport_Warning
+	//	*KeeperReport_Parking
+	//	*KeeperReport_SwitchFailed
 	Report        isKeeperReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1965,6 +1967,24 @@ func (x *KeeperReport) GetWarning() *RunnerWarning {
 	return nil
 }
 
+func (x *KeeperReport) GetParking() *Parking {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_Parking); ok {
+			return x.Parking
+		}
+	}
+	return nil
+}
+
+func (x *KeeperReport) GetSwitchFailed() *SwitchFailed {
+	if x != nil {
+		if x, ok := x.Report.(*KeeperReport_SwitchFailed); ok {
+			return x.SwitchFailed
+		}
+	}
+	return nil
+}
+
 type isKeeperReport_Report interface {
 	isKeeperReport_Report()
 }
@@ -2061,6 +2081,14 @@ type KeeperReport_Warning struct {
 	Warning *RunnerWarning `protobuf:"bytes,150,opt,name=warning,proto3,oneof"`
 }
 
+type KeeperReport_Parking struct {
+	Parking *Parking `protobuf:"bytes,230,opt,name=parking,proto3,oneof"`
+}
+
+type KeeperReport_SwitchFailed struct {
+	SwitchFailed *SwitchFailed `protobuf:"bytes,231,opt,name=switch_failed,json=switchFailed,proto3,oneof"`
+}
+
 func (*KeeperReport_Admit) isKeeperReport_Report() {}
 
 func (*KeeperReport_Beat) isKeeperReport_Report() {}
@@ -2106,6 +2134,10 @@ func (*KeeperReport_StoreWait) isKeeperReport_Report() {}
 func (*KeeperReport_Activity) isKeeperReport_Report() {}
 
 func (*KeeperReport_Warning) isKeeperReport_Report() {}
+
+func (*KeeperReport_Parking) isKeeperReport_Report() {}
+
+func (*KeeperReport_SwitchFailed) isKeeperReport_Report() {}
 
 // Admit asks to be let in, as the first message of every stream; on a
 // reconnect it tells what the lane is doing.
@@ -2326,8 +2358,14 @@ func (*KeeperBeat) Descriptor() ([]byte, []int) {
 
 // LaneReady: all ranks of the lane said that they are ready.
 type LaneReady struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ModelDigest   string                 `protobuf:"bytes,1,opt,name=model_digest,json=modelDigest,proto3" json:"model_digest,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ModelDigest string                 `protobuf:"bytes,1,opt,name=model_digest,json=modelDigest,proto3" json:"model_digest,omitempty"`
+	// The active model, as in Run.model. Empty unless the lane has reported Parking.
+	Model string `protobuf:"bytes,230,opt,name=model,proto3" json:"model,omitempty"`
+	// How long it took to wake a model that was already in host RAM, at least 1. 0 after a load, and in a replay.
+	WakeMillis uint32 `protobuf:"varint,231,opt,name=wake_millis,json=wakeMillis,proto3" json:"wake_millis,omitempty"`
+	// How long a Switch took that had to load its model from the beginning, at least 1. Otherwise 0.
+	LoadMillis    uint32 `protobuf:"varint,232,opt,name=load_millis,json=loadMillis,proto3" json:"load_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2369,6 +2407,258 @@ func (x *LaneReady) GetModelDigest() string {
 	return ""
 }
 
+func (x *LaneReady) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *LaneReady) GetWakeMillis() uint32 {
+	if x != nil {
+		return x.WakeMillis
+	}
+	return 0
+}
+
+func (x *LaneReady) GetLoadMillis() uint32 {
+	if x != nil {
+		return x.LoadMillis
+	}
+	return 0
+}
+
+// Parking says that the lane can switch models, and what it holds in host RAM. It precedes the first
+// LaneReady, follows every change and every Preload, and is repeated after a reconnect.
+type Parking struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	BudgetBytes uint64                 `protobuf:"varint,1,opt,name=budget_bytes,json=budgetBytes,proto3" json:"budget_bytes,omitempty"`
+	// The size of the active model's copy in RAM.
+	ActiveBytes uint64 `protobuf:"varint,2,opt,name=active_bytes,json=activeBytes,proto3" json:"active_bytes,omitempty"`
+	// Excludes the active model, or the one that the lane is switching to.
+	Models []*ParkedModel `protobuf:"bytes,3,rep,name=models,proto3" json:"models,omitempty"`
+	// How many models would fit beside the active one, judging by those that the lane has seen.
+	Slots uint32 `protobuf:"varint,4,opt,name=slots,proto3" json:"slots,omitempty"`
+	// The runner cannot load in the background, or such a load has just failed.
+	NoPreload bool `protobuf:"varint,5,opt,name=no_preload,json=noPreload,proto3" json:"no_preload,omitempty"`
+	// The model of the latest Switch that the lane has accepted, or else the one it was opened for.
+	// After SwitchFailed, the model that stayed active.
+	Model         string `protobuf:"bytes,6,opt,name=model,proto3" json:"model,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Parking) Reset() {
+	*x = Parking{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Parking) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Parking) ProtoMessage() {}
+
+func (x *Parking) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Parking.ProtoReflect.Descriptor instead.
+func (*Parking) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Parking) GetBudgetBytes() uint64 {
+	if x != nil {
+		return x.BudgetBytes
+	}
+	return 0
+}
+
+func (x *Parking) GetActiveBytes() uint64 {
+	if x != nil {
+		return x.ActiveBytes
+	}
+	return 0
+}
+
+func (x *Parking) GetModels() []*ParkedModel {
+	if x != nil {
+		return x.Models
+	}
+	return nil
+}
+
+func (x *Parking) GetSlots() uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return 0
+}
+
+func (x *Parking) GetNoPreload() bool {
+	if x != nil {
+		return x.NoPreload
+	}
+	return false
+}
+
+func (x *Parking) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+type ParkedModel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Model         string                 `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Loading       bool                   `protobuf:"varint,3,opt,name=loading,proto3" json:"loading,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ParkedModel) Reset() {
+	*x = ParkedModel{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ParkedModel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ParkedModel) ProtoMessage() {}
+
+func (x *ParkedModel) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ParkedModel.ProtoReflect.Descriptor instead.
+func (*ParkedModel) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ParkedModel) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *ParkedModel) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ParkedModel) GetLoading() bool {
+	if x != nil {
+		return x.Loading
+	}
+	return false
+}
+
+// SwitchFailed answers a Switch whose model could not be loaded. If the previous model is still active,
+// the lane is idle and LaneReady follows. Otherwise the lane closes.
+type SwitchFailed struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// A runner's class, such as "bad_model", or that of unusable weights in the node's cache.
+	Class         string `protobuf:"bytes,3,opt,name=class,proto3" json:"class,omitempty"`
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Closing       bool   `protobuf:"varint,5,opt,name=closing,proto3" json:"closing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SwitchFailed) Reset() {
+	*x = SwitchFailed{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SwitchFailed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SwitchFailed) ProtoMessage() {}
+
+func (x *SwitchFailed) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SwitchFailed.ProtoReflect.Descriptor instead.
+func (*SwitchFailed) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *SwitchFailed) GetGang() string {
+	if x != nil {
+		return x.Gang
+	}
+	return ""
+}
+
+func (x *SwitchFailed) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *SwitchFailed) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *SwitchFailed) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *SwitchFailed) GetClosing() bool {
+	if x != nil {
+		return x.Closing
+	}
+	return false
+}
+
 // RunAccepted: the order to run was handed to all ranks of the lane.
 type RunAccepted struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -2389,7 +2679,7 @@ type RunAccepted struct {
 
 func (x *RunAccepted) Reset() {
 	*x = RunAccepted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2691,7 @@ func (x *RunAccepted) String() string {
 func (*RunAccepted) ProtoMessage() {}
 
 func (x *RunAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[23]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2704,7 @@ func (x *RunAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunAccepted.ProtoReflect.Descriptor instead.
 func (*RunAccepted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{23}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RunAccepted) GetGang() string {
@@ -2471,7 +2761,7 @@ type Stage struct {
 
 func (x *Stage) Reset() {
 	*x = Stage{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2773,7 @@ func (x *Stage) String() string {
 func (*Stage) ProtoMessage() {}
 
 func (x *Stage) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[24]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2786,7 @@ func (x *Stage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stage.ProtoReflect.Descriptor instead.
 func (*Stage) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{24}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Stage) GetGang() string {
@@ -2551,7 +2841,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2563,7 +2853,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[25]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2576,7 +2866,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{25}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Step) GetGang() string {
@@ -2664,7 +2954,7 @@ type RankStep struct {
 
 func (x *RankStep) Reset() {
 	*x = RankStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +2966,7 @@ func (x *RankStep) String() string {
 func (*RankStep) ProtoMessage() {}
 
 func (x *RankStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[26]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,7 +2979,7 @@ func (x *RankStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankStep.ProtoReflect.Descriptor instead.
 func (*RankStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{26}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RankStep) GetRank() uint32 {
@@ -2746,7 +3036,7 @@ type PastStep struct {
 
 func (x *PastStep) Reset() {
 	*x = PastStep{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +3048,7 @@ func (x *PastStep) String() string {
 func (*PastStep) ProtoMessage() {}
 
 func (x *PastStep) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[27]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +3061,7 @@ func (x *PastStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastStep.ProtoReflect.Descriptor instead.
 func (*PastStep) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{27}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PastStep) GetI() uint32 {
@@ -2816,7 +3106,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +3118,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[28]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +3131,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{28}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Result) GetGang() string {
@@ -2884,7 +3174,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3186,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[29]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3199,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{29}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Artifact) GetKey() string {
@@ -2956,7 +3246,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2968,7 +3258,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[30]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2981,7 +3271,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{30}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -3034,7 +3324,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3336,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[31]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3349,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{31}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -3137,7 +3427,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3439,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[32]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3452,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{32}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -3294,7 +3584,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3596,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[33]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3609,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{33}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Activity) GetGang() string {
@@ -3370,7 +3660,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3382,7 +3672,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[34]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3395,7 +3685,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{34}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -3432,7 +3722,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3734,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[35]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3747,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{35}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -3495,7 +3785,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3797,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[36]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3810,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{36}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -3570,7 +3860,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3872,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[37]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3885,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{37}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -3652,7 +3942,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3664,7 +3954,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[38]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3677,7 +3967,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{38}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -3711,7 +4001,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +4013,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[39]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +4026,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{39}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -3787,7 +4077,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3799,7 +4089,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[40]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3812,7 +4102,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{40}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -3847,7 +4137,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3859,7 +4149,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3872,7 +4162,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -3946,7 +4236,7 @@ type RunnerWarning struct {
 
 func (x *RunnerWarning) Reset() {
 	*x = RunnerWarning{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4248,7 @@ func (x *RunnerWarning) String() string {
 func (*RunnerWarning) ProtoMessage() {}
 
 func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4261,7 @@ func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerWarning.ProtoReflect.Descriptor instead.
 func (*RunnerWarning) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RunnerWarning) GetGang() string {
@@ -4024,7 +4314,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4326,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4339,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RankExit) GetGang() string {
@@ -4112,7 +4402,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4414,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4427,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Ended) GetGang() string {
@@ -4197,7 +4487,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +4499,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +4512,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -4266,7 +4556,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4278,7 +4568,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4291,7 +4581,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -4332,6 +4622,8 @@ type KeeperOrder struct {
 	//	*KeeperOrder_Yield
 	//	*KeeperOrder_Prefetch
 	//	*KeeperOrder_OpenExec
+	//	*KeeperOrder_Switch
+	//	*KeeperOrder_Preload
 	Order         isKeeperOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4339,7 +4631,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4351,7 +4643,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4364,7 +4656,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -4489,6 +4781,24 @@ func (x *KeeperOrder) GetOpenExec() *OpenExec {
 	return nil
 }
 
+func (x *KeeperOrder) GetSwitch() *Switch {
+	if x != nil {
+		if x, ok := x.Order.(*KeeperOrder_Switch); ok {
+			return x.Switch
+		}
+	}
+	return nil
+}
+
+func (x *KeeperOrder) GetPreload() *Preload {
+	if x != nil {
+		if x, ok := x.Order.(*KeeperOrder_Preload); ok {
+			return x.Preload
+		}
+	}
+	return nil
+}
+
 type isKeeperOrder_Order interface {
 	isKeeperOrder_Order()
 }
@@ -4544,6 +4854,15 @@ type KeeperOrder_OpenExec struct {
 	OpenExec *OpenExec `protobuf:"bytes,220,opt,name=open_exec,json=openExec,proto3,oneof"`
 }
 
+type KeeperOrder_Switch struct {
+	// Only for lanes that have reported Parking.
+	Switch *Switch `protobuf:"bytes,230,opt,name=switch,proto3,oneof"`
+}
+
+type KeeperOrder_Preload struct {
+	Preload *Preload `protobuf:"bytes,231,opt,name=preload,proto3,oneof"`
+}
+
 func (*KeeperOrder_Leader) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_Admitted) isKeeperOrder_Order() {}
@@ -4568,6 +4887,131 @@ func (*KeeperOrder_Prefetch) isKeeperOrder_Order() {}
 
 func (*KeeperOrder_OpenExec) isKeeperOrder_Order() {}
 
+func (*KeeperOrder_Switch) isKeeperOrder_Order() {}
+
+func (*KeeperOrder_Preload) isKeeperOrder_Order() {}
+
+// Switch makes a run's model the active one in a lane that runs no gang. The lane is in
+// LANE_STATE_LOADING until it answers with LaneReady or SwitchFailed. A later Switch replaces an
+// unfinished one, and repeating it is harmless. Close, and Cancel for its run, close the lane meanwhile.
+type Switch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As Admitted.opened_for. Its user and image must be the lane's.
+	Run *Run `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	// The lane's other models, most valuable first. To make room, the keeper evicts unlisted
+	// models, least recently used first, and then from the end of this list.
+	Ranking       []string `protobuf:"bytes,2,rep,name=ranking,proto3" json:"ranking,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Switch) Reset() {
+	*x = Switch{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Switch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Switch) ProtoMessage() {}
+
+func (x *Switch) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Switch.ProtoReflect.Descriptor instead.
+func (*Switch) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *Switch) GetRun() *Run {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+func (x *Switch) GetRanking() []string {
+	if x != nil {
+		return x.Ranking
+	}
+	return nil
+}
+
+// Preload evicts parked models, and then loads one into host RAM in the background if it fits.
+// It never affects a run. Answered by Parking.
+type Preload struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Evict []string               `protobuf:"bytes,1,rep,name=evict,proto3" json:"evict,omitempty"`
+	// As in Run. If empty, nothing is loaded.
+	Model         string `protobuf:"bytes,2,opt,name=model,proto3" json:"model,omitempty"`
+	Pins          []*Pin `protobuf:"bytes,3,rep,name=pins,proto3" json:"pins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Preload) Reset() {
+	*x = Preload{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Preload) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Preload) ProtoMessage() {}
+
+func (x *Preload) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Preload.ProtoReflect.Descriptor instead.
+func (*Preload) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *Preload) GetEvict() []string {
+	if x != nil {
+		return x.Evict
+	}
+	return nil
+}
+
+func (x *Preload) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *Preload) GetPins() []*Pin {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
 // Admitted lets the keeper start its runner, or go on with it.
 type Admitted struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -4585,7 +5029,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4597,7 +5041,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4610,7 +5054,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -4652,7 +5096,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4664,7 +5108,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4677,7 +5121,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Refused) GetReason() string {
@@ -4697,7 +5141,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +5153,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +5166,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -4782,14 +5226,19 @@ type Run struct {
 	// RunAccepted.rsh_ticket of member 0, for the other members.
 	RshTicket []byte `protobuf:"bytes,211,opt,name=rsh_ticket,json=rshTicket,proto3" json:"rsh_ticket,omitempty"`
 	// The gang generates a video.
-	Video         bool `protobuf:"varint,220,opt,name=video,proto3" json:"video,omitempty"`
+	Video bool `protobuf:"varint,220,opt,name=video,proto3" json:"video,omitempty"`
+	// The gang's model: a name, or NAME@VERSION. A lane that has reported Parking refuses a run
+	// for another model than its active one.
+	Model string `protobuf:"bytes,230,opt,name=model,proto3" json:"model,omitempty"`
+	// In Admitted.opened_for: the template's park_memory, or 0 if the lane is not to park.
+	ParkBytes     uint64 `protobuf:"varint,231,opt,name=park_bytes,json=parkBytes,proto3" json:"park_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4801,7 +5250,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4814,7 +5263,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Run) GetGang() string {
@@ -4992,6 +5441,20 @@ func (x *Run) GetVideo() bool {
 	return false
 }
 
+func (x *Run) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *Run) GetParkBytes() uint64 {
+	if x != nil {
+		return x.ParkBytes
+	}
+	return 0
+}
+
 type Pin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -5002,7 +5465,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5014,7 +5477,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5027,7 +5490,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Pin) GetKind() string {
@@ -5076,7 +5539,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5088,7 +5551,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5101,7 +5564,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Save) GetGang() string {
@@ -5200,7 +5663,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5212,7 +5675,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5225,7 +5688,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Commit) GetGang() string {
@@ -5283,7 +5746,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5758,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5771,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Cancel) GetGang() string {
@@ -5336,17 +5799,19 @@ func (x *Cancel) GetReason() string {
 // then, with their weights loaded. Those that do not are killed, and the lane
 // closes.
 type Yield struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gang          string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`
+	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Reason  string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// If set, the ranks get only this long to stop. Requires the capability "prompt_yield".
+	WithinMillis  uint32 `protobuf:"varint,240,opt,name=within_millis,json=withinMillis,proto3" json:"within_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5358,7 +5823,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5371,7 +5836,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Yield) GetGang() string {
@@ -5395,6 +5860,13 @@ func (x *Yield) GetReason() string {
 	return ""
 }
 
+func (x *Yield) GetWithinMillis() uint32 {
+	if x != nil {
+		return x.WithinMillis
+	}
+	return 0
+}
+
 // OpenExec has the keeper open an Exec stream to the agent that sent it.
 type OpenExec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5408,7 +5880,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5420,7 +5892,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5433,7 +5905,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -5477,7 +5949,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5489,7 +5961,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5502,7 +5974,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -5572,7 +6044,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5584,7 +6056,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5597,7 +6069,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -5659,7 +6131,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5671,7 +6143,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5684,7 +6156,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Close) GetReason() string {
@@ -5704,7 +6176,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +6188,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5729,7 +6201,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -5759,7 +6231,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5771,7 +6243,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5784,7 +6256,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -5842,7 +6314,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5854,7 +6326,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5867,7 +6339,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -5937,7 +6409,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5949,7 +6421,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5962,7 +6434,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -6189,8 +6661,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\funresponsive\x18\x84\x01 \x01(\bR\funresponsive\"G\n" +
 	"\vDeviceOrder\x12/\n" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leaderB\a\n" +
-	"\x05order\"\x91\n" +
-	"\n" +
+	"\x05order\"\x8b\v\n" +
 	"\fKeeperReport\x12,\n" +
 	"\x05admit\x18\x01 \x01(\v2\x14.gangd.link.v1.AdmitH\x00R\x05admit\x12/\n" +
 	"\x04beat\x18\x02 \x01(\v2\x19.gangd.link.v1.KeeperBeatH\x00R\x04beat\x120\n" +
@@ -6219,7 +6690,9 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"store_wait\x18< \x01(\v2\x18.gangd.link.v1.StoreWaitH\x00R\tstoreWait\x125\n" +
 	"\bactivity\x18d \x01(\v2\x17.gangd.link.v1.ActivityH\x00R\bactivity\x129\n" +
-	"\awarning\x18\x96\x01 \x01(\v2\x1c.gangd.link.v1.RunnerWarningH\x00R\awarningB\b\n" +
+	"\awarning\x18\x96\x01 \x01(\v2\x1c.gangd.link.v1.RunnerWarningH\x00R\awarning\x123\n" +
+	"\aparking\x18\xe6\x01 \x01(\v2\x16.gangd.link.v1.ParkingH\x00R\aparking\x12C\n" +
+	"\rswitch_failed\x18\xe7\x01 \x01(\v2\x1b.gangd.link.v1.SwitchFailedH\x00R\fswitchFailedB\b\n" +
 	"\x06report\"\xf1\x04\n" +
 	"\x05Admit\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x12\n" +
@@ -6249,9 +6722,32 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x12\n" +
 	"\n" +
-	"KeeperBeatJ\x04\b\x01\x10\x02\".\n" +
+	"KeeperBeatJ\x04\b\x01\x10\x02\"\x89\x01\n" +
 	"\tLaneReady\x12!\n" +
-	"\fmodel_digest\x18\x01 \x01(\tR\vmodelDigest\"\xbc\x01\n" +
+	"\fmodel_digest\x18\x01 \x01(\tR\vmodelDigest\x12\x15\n" +
+	"\x05model\x18\xe6\x01 \x01(\tR\x05model\x12 \n" +
+	"\vwake_millis\x18\xe7\x01 \x01(\rR\n" +
+	"wakeMillis\x12 \n" +
+	"\vload_millis\x18\xe8\x01 \x01(\rR\n" +
+	"loadMillis\"\xce\x01\n" +
+	"\aParking\x12!\n" +
+	"\fbudget_bytes\x18\x01 \x01(\x04R\vbudgetBytes\x12!\n" +
+	"\factive_bytes\x18\x02 \x01(\x04R\vactiveBytes\x122\n" +
+	"\x06models\x18\x03 \x03(\v2\x1a.gangd.link.v1.ParkedModelR\x06models\x12\x14\n" +
+	"\x05slots\x18\x04 \x01(\rR\x05slots\x12\x1d\n" +
+	"\n" +
+	"no_preload\x18\x05 \x01(\bR\tnoPreload\x12\x14\n" +
+	"\x05model\x18\x06 \x01(\tR\x05model\"S\n" +
+	"\vParkedModel\x12\x14\n" +
+	"\x05model\x18\x01 \x01(\tR\x05model\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
+	"\aloading\x18\x03 \x01(\bR\aloading\"\x86\x01\n" +
+	"\fSwitchFailed\x12\x12\n" +
+	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
+	"\x05class\x18\x03 \x01(\tR\x05class\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x18\n" +
+	"\aclosing\x18\x05 \x01(\bR\aclosing\"\xbc\x01\n" +
 	"\vRunAccepted\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1f\n" +
@@ -6413,7 +6909,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\fOrderRefused\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x91\x05\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xf8\x05\n" +
 	"\vKeeperOrder\x12*\n" +
 	"\x05fence\x18\x01 \x01(\v2\x14.gangd.link.v1.FenceR\x05fence\x12/\n" +
 	"\x06leader\x18\x02 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x125\n" +
@@ -6428,8 +6924,17 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	" \x01(\v2\x15.gangd.link.v1.CommitH\x00R\x06commit\x12,\n" +
 	"\x05yield\x18\v \x01(\v2\x14.gangd.link.v1.YieldH\x00R\x05yield\x120\n" +
 	"\bprefetch\x18( \x01(\v2\x12.gangd.link.v1.RunH\x00R\bprefetch\x127\n" +
-	"\topen_exec\x18\xdc\x01 \x01(\v2\x17.gangd.link.v1.OpenExecH\x00R\bopenExecB\a\n" +
-	"\x05order\"\xbe\x01\n" +
+	"\topen_exec\x18\xdc\x01 \x01(\v2\x17.gangd.link.v1.OpenExecH\x00R\bopenExec\x120\n" +
+	"\x06switch\x18\xe6\x01 \x01(\v2\x15.gangd.link.v1.SwitchH\x00R\x06switch\x123\n" +
+	"\apreload\x18\xe7\x01 \x01(\v2\x16.gangd.link.v1.PreloadH\x00R\apreloadB\a\n" +
+	"\x05order\"H\n" +
+	"\x06Switch\x12$\n" +
+	"\x03run\x18\x01 \x01(\v2\x12.gangd.link.v1.RunR\x03run\x12\x18\n" +
+	"\aranking\x18\x02 \x03(\tR\aranking\"]\n" +
+	"\aPreload\x12\x14\n" +
+	"\x05evict\x18\x01 \x03(\tR\x05evict\x12\x14\n" +
+	"\x05model\x18\x02 \x01(\tR\x05model\x12&\n" +
+	"\x04pins\x18\x03 \x03(\v2\x12.gangd.link.v1.PinR\x04pins\"\xbe\x01\n" +
 	"\bAdmitted\x12!\n" +
 	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\x121\n" +
 	"\n" +
@@ -6442,7 +6947,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\aRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"*\n" +
 	"\x05Lease\x12!\n" +
-	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\xd2\x06\n" +
+	"\flease_millis\x18\x01 \x01(\rR\vleaseMillis\"\x89\a\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -6474,7 +6979,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"single_use\x18\xd2\x01 \x01(\bR\tsingleUse\x12\x1e\n" +
 	"\n" +
 	"rsh_ticket\x18\xd3\x01 \x01(\fR\trshTicket\x12\x15\n" +
-	"\x05video\x18\xdc\x01 \x01(\bR\x05video\x1aR\n" +
+	"\x05video\x18\xdc\x01 \x01(\bR\x05video\x12\x15\n" +
+	"\x05model\x18\xe6\x01 \x01(\tR\x05model\x12\x1e\n" +
+	"\n" +
+	"park_bytes\x18\xe7\x01 \x01(\x04R\tparkBytes\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +
@@ -6505,11 +7013,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06Cancel\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"M\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"s\n" +
 	"\x05Yield\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"R\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12$\n" +
+	"\rwithin_millis\x18\xf0\x01 \x01(\rR\fwithinMillis\"R\n" +
 	"\bOpenExec\x12\x18\n" +
 	"\asession\x18\x01 \x01(\tR\asession\x12\x12\n" +
 	"\x04gang\x18\x02 \x01(\tR\x04gang\x12\x18\n" +
@@ -6603,7 +7112,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -6630,50 +7139,55 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*Admit)(nil),               // 22: gangd.link.v1.Admit
 	(*KeeperBeat)(nil),          // 23: gangd.link.v1.KeeperBeat
 	(*LaneReady)(nil),           // 24: gangd.link.v1.LaneReady
-	(*RunAccepted)(nil),         // 25: gangd.link.v1.RunAccepted
-	(*Stage)(nil),               // 26: gangd.link.v1.Stage
-	(*Step)(nil),                // 27: gangd.link.v1.Step
-	(*RankStep)(nil),            // 28: gangd.link.v1.RankStep
-	(*PastStep)(nil),            // 29: gangd.link.v1.PastStep
-	(*Result)(nil),              // 30: gangd.link.v1.Result
-	(*Artifact)(nil),            // 31: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 32: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 33: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 34: gangd.link.v1.SaveStatus
-	(*Activity)(nil),            // 35: gangd.link.v1.Activity
-	(*Interrupted)(nil),         // 36: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 37: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 38: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 39: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 40: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 41: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 42: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 43: gangd.link.v1.RunnerError
-	(*RunnerWarning)(nil),       // 44: gangd.link.v1.RunnerWarning
-	(*RankExit)(nil),            // 45: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 46: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 47: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 48: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 49: gangd.link.v1.KeeperOrder
-	(*Admitted)(nil),            // 50: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 51: gangd.link.v1.Refused
-	(*Lease)(nil),               // 52: gangd.link.v1.Lease
-	(*Run)(nil),                 // 53: gangd.link.v1.Run
-	(*Pin)(nil),                 // 54: gangd.link.v1.Pin
-	(*Save)(nil),                // 55: gangd.link.v1.Save
-	(*Commit)(nil),              // 56: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 57: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 58: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 59: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 60: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 61: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 62: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 63: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 64: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 65: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 66: gangd.link.v1.HandleStatus
-	nil,                         // 67: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 68: gangd.link.v1.Run.InputsEntry
+	(*Parking)(nil),             // 25: gangd.link.v1.Parking
+	(*ParkedModel)(nil),         // 26: gangd.link.v1.ParkedModel
+	(*SwitchFailed)(nil),        // 27: gangd.link.v1.SwitchFailed
+	(*RunAccepted)(nil),         // 28: gangd.link.v1.RunAccepted
+	(*Stage)(nil),               // 29: gangd.link.v1.Stage
+	(*Step)(nil),                // 30: gangd.link.v1.Step
+	(*RankStep)(nil),            // 31: gangd.link.v1.RankStep
+	(*PastStep)(nil),            // 32: gangd.link.v1.PastStep
+	(*Result)(nil),              // 33: gangd.link.v1.Result
+	(*Artifact)(nil),            // 34: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 35: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 36: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 37: gangd.link.v1.SaveStatus
+	(*Activity)(nil),            // 38: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 39: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 40: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 41: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 42: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 43: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 44: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 45: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 46: gangd.link.v1.RunnerError
+	(*RunnerWarning)(nil),       // 47: gangd.link.v1.RunnerWarning
+	(*RankExit)(nil),            // 48: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 49: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 50: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 51: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 52: gangd.link.v1.KeeperOrder
+	(*Switch)(nil),              // 53: gangd.link.v1.Switch
+	(*Preload)(nil),             // 54: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 55: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 56: gangd.link.v1.Refused
+	(*Lease)(nil),               // 57: gangd.link.v1.Lease
+	(*Run)(nil),                 // 58: gangd.link.v1.Run
+	(*Pin)(nil),                 // 59: gangd.link.v1.Pin
+	(*Save)(nil),                // 60: gangd.link.v1.Save
+	(*Commit)(nil),              // 61: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 62: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 63: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 64: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 65: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 66: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 67: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 68: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 69: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 70: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 71: gangd.link.v1.HandleStatus
+	nil,                         // 72: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 73: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -6696,71 +7210,78 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	22, // 17: gangd.link.v1.KeeperReport.admit:type_name -> gangd.link.v1.Admit
 	23, // 18: gangd.link.v1.KeeperReport.beat:type_name -> gangd.link.v1.KeeperBeat
 	24, // 19: gangd.link.v1.KeeperReport.ready:type_name -> gangd.link.v1.LaneReady
-	25, // 20: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
-	26, // 21: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
-	27, // 22: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
-	30, // 23: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	43, // 24: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	45, // 25: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	46, // 26: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	47, // 27: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	48, // 28: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	32, // 29: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	37, // 30: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	38, // 31: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	34, // 32: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	36, // 33: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	42, // 34: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	39, // 35: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	40, // 36: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	41, // 37: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	35, // 38: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
-	44, // 39: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
-	0,  // 40: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
-	2,  // 41: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	67, // 42: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
-	29, // 43: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
-	28, // 44: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
-	29, // 45: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	31, // 46: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	31, // 47: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	33, // 48: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 49: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 50: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 51: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	50, // 52: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	51, // 53: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	52, // 54: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	53, // 55: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	57, // 56: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	62, // 57: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	55, // 58: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	56, // 59: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	58, // 60: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	53, // 61: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	59, // 62: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	53, // 63: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	68, // 64: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	54, // 65: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	64, // 66: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 67: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	66, // 68: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	31, // 69: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 70: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	18, // 71: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	21, // 72: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	60, // 73: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	63, // 74: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	11, // 75: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	20, // 76: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	49, // 77: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	61, // 78: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	65, // 79: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	75, // [75:80] is the sub-list for method output_type
-	70, // [70:75] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	28, // 20: gangd.link.v1.KeeperReport.accepted:type_name -> gangd.link.v1.RunAccepted
+	29, // 21: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
+	30, // 22: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
+	33, // 23: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
+	46, // 24: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	48, // 25: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	49, // 26: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	50, // 27: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	51, // 28: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	35, // 29: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	40, // 30: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	41, // 31: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	37, // 32: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	39, // 33: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	45, // 34: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	42, // 35: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	43, // 36: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	44, // 37: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	38, // 38: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	47, // 39: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
+	25, // 40: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
+	27, // 41: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
+	0,  // 42: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
+	2,  // 43: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
+	72, // 44: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	26, // 45: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
+	32, // 46: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
+	31, // 47: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
+	32, // 48: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
+	34, // 49: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	34, // 50: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	36, // 51: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 52: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 53: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 54: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	55, // 55: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	56, // 56: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	57, // 57: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	58, // 58: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	62, // 59: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	67, // 60: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	60, // 61: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	61, // 62: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	63, // 63: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	58, // 64: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	64, // 65: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	53, // 66: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	54, // 67: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	58, // 68: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	59, // 69: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	58, // 70: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	73, // 71: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	59, // 72: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	69, // 73: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 74: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	71, // 75: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	34, // 76: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 77: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	18, // 78: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	21, // 79: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	65, // 80: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	68, // 81: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	11, // 82: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	20, // 83: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	52, // 84: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	66, // 85: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	70, // 86: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	82, // [82:87] is the sub-list for method output_type
+	77, // [77:82] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -6801,9 +7322,11 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_StoreWait)(nil),
 		(*KeeperReport_Activity)(nil),
 		(*KeeperReport_Warning)(nil),
+		(*KeeperReport_Parking)(nil),
+		(*KeeperReport_SwitchFailed)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[41].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[47].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[44].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[50].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -6816,11 +7339,13 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Yield)(nil),
 		(*KeeperOrder_Prefetch)(nil),
 		(*KeeperOrder_OpenExec)(nil),
+		(*KeeperOrder_Switch)(nil),
+		(*KeeperOrder_Preload)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[48].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{}
 	file_internal_node_link_linkpb_link_proto_msgTypes[58].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[63].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[63].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[68].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -6830,7 +7355,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   67,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

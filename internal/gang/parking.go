@@ -1,0 +1,49 @@
+package gang
+
+import "strings"
+
+// MaxParkedModels bounds the models that a lane keeps in host RAM beside its active one.
+const MaxParkedModels = 16
+
+// Parking describes the host RAM of a lane whose runner can switch models.
+type Parking struct {
+	// BudgetBytes is the template's park_memory.
+	BudgetBytes int64
+	// ActiveBytes is the size of the active model's copy, which counts towards the budget.
+	ActiveBytes int64
+	// Models are the other models in RAM.
+	Models []ParkedModel
+	// Slots estimates how many models fit beside the active one, including Models.
+	Slots int
+}
+
+// ParkedModel is a model in a lane's host RAM.
+type ParkedModel struct {
+	// Model is a Spec.Model.
+	Model string
+	// Bytes is the space that is reserved for it while it is Loading.
+	Bytes   int64
+	Loading bool
+}
+
+// UsedBytes is the part of the budget that is in use.
+func (p *Parking) UsedBytes() int64 {
+	used := p.ActiveBytes
+	for _, m := range p.Models {
+		used += m.Bytes
+	}
+	return used
+}
+
+// FamilyOfLaneKey is equal for the lane keys between which a lane can switch: those of one template
+// and, with reuse = "tenant", of one tenant.
+func FamilyOfLaneKey(key string) string {
+	model, rest, hasTemplate := strings.Cut(key, laneKeySeparator)
+	if !hasTemplate {
+		return model
+	}
+	return rest
+}
+
+// LaneKeyOf is the key that the lane would have after switching to a model.
+func (l *Lane) LaneKeyOf(model string) string { return laneKey(model, l.Template, l.Tenant, l.Reuse) }
