@@ -127,6 +127,7 @@ class Run:
         self._spoiled = False  # the last step left numbers that are not finite
         self._afterwards = []  # what is to be called when the run is over
         self._group = None  # the _ProcessGroup, once the program has asked for one
+        self._layout = (self.rank, self.world, order.get("peers"))
 
     def stage(self, name):
         """Says which part of the run begins: load, encode_text, denoise, decode, write, or another word."""
@@ -182,8 +183,8 @@ class Run:
     def init_process_group(self, backend: str | None = None, timeout: datetime.timedelta = GROUP_TIMEOUT) -> None:
         """Creates torch.distributed's default process group from the ranks of this run. Every rank must call it.
 
-        The group is destroyed however the run ends, so the next run may have other peers. The default backend is "nccl" if
-        CUDA is available, else "gloo". Further calls in the same run do nothing.
+        The group is valid only during this run. After a success it is reused if the next run has the same processes as the
+        same ranks. The default backend is "nccl" if CUDA is available, else "gloo". Further calls in the same run do nothing.
         """
         if self._group is None:
             if _has_process_group():
@@ -403,6 +404,7 @@ class _ProcessGroup:
         self.abort_lock = threading.Lock()
         self.aborted = False
         self.blocked_since: float | None = None  # when unblock first found a group
+        self.name = f"{run.gang}/{run.attempt}"  # of the run that connected it
 
     def open(self) -> None:
         if self.nccl and isinstance(self.run._server.keeper, _Keeper):
@@ -410,19 +412,28 @@ class _ProcessGroup:
             os.environ["TORCH_NCCL_ASYNC_ERROR_HANDLING"] = "0"
             # After an error the watchdog sleeps four times this long, 60 s by default, and destroy_process_group joins it.
             os.environ.setdefault("TORCH_NCCL_WAIT_TIMEOUT_DUMP_MILSEC", "100")
-        store = self.rendezvous() if self.run.world > 1 else self.dist.HashStore()
-        self.dist.init_process_group(self.backend, store=store, rank=self.run.rank, world_size=self.run.world,
-                                     timeout=self.timeout, device_id=self.device)
+        kept = self.run._server.kept
+        offer = kept.name_if(self.backend, self.timeout)
+        store = self.rendezvous(offer) if self.run.world > 1 else self.dist.HashStore()
+        if offer and (self.run.world == 1 or store.add(f"kept/{offer}", 0) == self.run.world):
+            self.name, self.excepthook = offer, kept.restore().excepthook
+        else:
+            kept.discard()
+            self.excepthook = sys.excepthook
+            self.dist.init_process_group(self.backend, store=store, rank=self.run.rank, world_size=self.run.world,
+                                         timeout=self.timeout, device_id=self.device)
         self.wait(self.dist.barrier(async_op=True))  # rank 0 must keep the store until all ranks are connected
 
-    def rendezvous(self) -> Any:
-        """Returns the store once all ranks have reached it. It polls, because torch's own rendezvous cannot be cancelled."""
+    def rendezvous(self, offer: str = "") -> Any:
+        """Returns the store once all ranks have reached it, and have counted themselves as holders of the kept group that
+        they offer. It polls, because torch's own rendezvous cannot be cancelled."""
         host, port = os.environ["MASTER_ADDR"], int(os.environ["MASTER_PORT"])
         is_server = self.run.rank == 0 and os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True"  # else torchrun is
         if not is_server:
             self.poll(lambda: _is_listening(host, port), f"rank 0 did not listen on {host}:{port}")
         store = self.dist.TCPStore(host, port, is_master=is_server, timeout=self.timeout, wait_for_workers=False)
         store = self.dist.PrefixStore(f"{self.run.gang}/{self.run.attempt}", store)
+        store.add(f"kept/{offer}", 1)
         store.add("joined", 1)
         # Connecting cannot be interrupted, and hangs without a peer. So the first rank to decide does so for all.
         try:
@@ -491,6 +502,51 @@ class _ProcessGroup:
             destructor = threading.Thread(target=last_reference.clear, daemon=True)
             destructor.start()
             destructor.join(NUDGE_SECONDS)
+
+
+class _KeptGroup:
+    """Holds the process group of a successful run for the next one, because connecting NCCL takes seconds.
+
+    Meanwhile torch.distributed has no default group, so a run that does not ask for one cannot reach the earlier peers.
+    """
+
+    def __init__(self) -> None:
+        self.group: _ProcessGroup | None = None
+        self.world: Any = None  # torch's object
+
+    def keep(self, group: _ProcessGroup) -> None:
+        """Takes the group of a run that has succeeded. Subgroups would accumulate, so a group that has any is destroyed."""
+        with group.abort_lock:
+            if not group.aborted and group.dist.is_initialized() and group.dist.get_pg_count() == 1:
+                group.aborted = True  # a late cancel must not reach the next run
+                group.run._resumed = None
+                self.group, self.world, group.dist.group.WORLD = group, group.dist.group.WORLD, None
+                return
+        group.close(succeeded=True)
+
+    def name_if(self, backend: str, timeout: datetime.timedelta) -> str:
+        """Names the group if there is one with these settings."""
+        return self.group.name if self.group and (self.group.backend, self.group.timeout) == (backend, timeout) else ""
+
+    def restore(self) -> _ProcessGroup:
+        """Makes it the default group again."""
+        group, self.group = self.group, None
+        assert group
+        group.dist.group.WORLD, self.world, group.aborted = self.world, None, False
+        return group
+
+    def discard(self) -> None:
+        if self.group:
+            self.restore().close(succeeded=False)  # its peers may be gone
+
+    def before(self, run: Run) -> None:
+        if self.group and self.group.run._layout != run._layout:
+            self.discard()
+
+    def after_run(self) -> None:
+        """Forgets the group if the program has created or destroyed one by itself: torch destroys all groups together."""
+        if self.group and (_has_process_group() or self.group.dist.get_pg_count() != 1):
+            self.group = self.world = None
 
 
 def _has_process_group() -> bool:
@@ -777,6 +833,7 @@ class _Server:
         self.recent = collections.deque(maxlen=64)  # the newest attempts that were taken, to tell a stale order
         self.draining = False
         self.runs = 0
+        self.kept = _KeptGroup()
         self.leftover = None  # the _LeftoverGroup of the previous run
         self.had_leftover = False  # the program may still refer to the group of an earlier run
         self.lost = None  # why there is no keeper any more
@@ -799,6 +856,7 @@ class _Server:
             self._carry_out(self.current)
             if self.failed:
                 break
+        self.kept.discard()
         if self.lost:
             print(f"gangrun: {self.lost}", file=sys.stderr)
         return 1 if self.lost or self.failed else 0
@@ -851,6 +909,7 @@ class _Server:
         _seed(run.gang)
         group_from_load = _has_process_group() and not self.leftover
         try:
+            self.kept.before(run)
             if self.leftover:
                 self.leftover.prepare(run)
             run._go_on()
@@ -866,7 +925,12 @@ class _Server:
         if kind == "error":
             self._with_group(run, _ProcessGroup.abort)  # freeing GPU memory waits for pending collectives
             _free_memory()
-        self._with_group(run, lambda group: group.close(succeeded=kind == "result"))
+        if kind == "result" and isinstance(self.keeper, _Keeper):
+            self._with_group(run, self.kept.keep)
+        else:
+            self._with_group(run, lambda _: self.kept.discard())  # still there if the rendezvous failed
+            self._with_group(run, lambda group: group.close(succeeded=kind == "result"))
+        self.kept.after_run()
         if not group_from_load and not self.failed:
             self._note_leftover(run)
         _flush_output()

@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import pathlib
 import socket
 import tempfile
 import unittest
@@ -21,10 +22,20 @@ def serve(path):
     def render(_, run):
         if run.params["init"] == "always" or run.params["init"] == "if missing" and not dist.is_initialized():
             dist.init_process_group("gloo")
+        if run.params["init"] == "refuse":
+            raise gangrun.Error("bad_params", "refused")
+        if run.params["init"].startswith("gangrun"):
+            assert not dist.is_initialized()
+            run.init_process_group("gloo")
+            groups.append(dist.group.WORLD)
+            pathlib.Path(path + ".groups").write_text(str(len(set(groups))))
+        if run.params["init"] == "gangrun with a subgroup":
+            dist.new_group()
         total = torch.tensor(os.getpid())
         dist.all_reduce(total)
         return f"/{total.item()}"
 
+    groups = []
     os.environ.update(GANGD_RUNNER_SOCKET=path, LOCAL_WORLD_SIZE="1")
     gangrun.serve(lambda: None, render)
 
@@ -33,7 +44,9 @@ class LaneReuseTest(unittest.TestCase):
     attempt = 0
 
     def spawn(self):
-        rank = Rank(self.enterContext(tempfile.TemporaryDirectory()) + "/socket", serve)
+        path = self.enterContext(tempfile.TemporaryDirectory()) + "/socket"
+        rank = Rank(path, serve)
+        rank.groups = lambda: int(pathlib.Path(path + ".groups").read_text())
         self.addCleanup(rank.close)
         rank.until("ready")
         return rank
@@ -63,6 +76,27 @@ class LaneReuseTest(unittest.TestCase):
         rank = self.spawn()
         for init in ("always", "never", "never", "always"):
             self.assert_reduces([rank], init)
+
+    def test_group_is_kept_for_the_same_ranks(self):
+        a, b, c = self.spawn(), self.spawn(), self.spawn()
+        self.assert_reduces([a, b], "gangrun")
+        self.start([a, b], "refuse")
+        self.assertEqual([rank.until("error")["class"] for rank in (a, b)], ["bad_params"] * 2)
+        self.assert_reduces([a, b], "gangrun")
+        self.assertEqual((a.groups(), b.groups()), (1, 1))
+
+        b.process.kill()
+        for ranks, init, groups in (
+            ([a, c], "gangrun", 2), ([a, c], "gangrun", 2), ([c, a], "gangrun", 3), ([a], "gangrun", 4),
+            ([a], "gangrun with a subgroup", 4), ([a], "gangrun", 5),
+        ):
+            self.assert_reduces(ranks, init)
+            self.assertEqual(a.groups(), groups)
+
+    def test_kept_group_gives_way_to_the_programs_own(self):
+        a, b = self.spawn(), self.spawn()
+        for init in ("gangrun", "always", "gangrun", "gangrun", "if missing", "gangrun"):
+            self.assert_reduces([a, b], init)
 
     def test_late_shard_writer_is_silent(self):
         order = {"gang": "ended", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}
