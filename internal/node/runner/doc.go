@@ -15,4 +15,6 @@
 // the step is past, with how many steps it has completed. A rank that is asked to hold waits there, with its state in memory.
 //
 // Keepers use Listen, Listener.Accept and Conn. Programs in Go implement Program and call Serve.
+//
+// Optional messages let a runner keep several models in host RAM: see EnvParking and ParkingProgram.
 package runner

@@ -39,6 +39,15 @@ var messages = []struct {
 	{ToKeeper, Failure{Error: Error{Class: ClassLoad, Message: "no weights"}}},
 	{ToKeeper, Warning{Attempt: seaOne, Class: ClassCorrupt, Message: "step 4", Rank: new(int)}},
 	{ToKeeper, Ready{ModelDigest: "sha256:2", StartupMillis: 15000}},
+	{ToKeeper, Hello{Protocol: 1, LocalRank: 3, PID: 77, Parking: true}},
+	{ToRunner, Load{ID: 1, Model: Model{Name: "wan"}}},
+	{ToRunner, Load{ID: 2, Model: Model{Name: "wan", Version: "v2", Dir: "/models/wan"}, MaxBytes: 1 << 40, SharedDir: "/shm/2", Background: true}},
+	{ToKeeper, Loaded{ID: 2, Bytes: 1 << 33}},
+	{ToRunner, Wake{ID: 2}},
+	{ToKeeper, Ready{ModelDigest: "sha256:2", ID: 2}},
+	{ToRunner, Evict{ID: 1}},
+	{ToKeeper, Evicted{ID: 1}},
+	{ToKeeper, ModelError{ID: 3, Class: ClassTooLarge, Message: "no room", Bytes: 1 << 41}},
 }
 
 func TestMessagesSurviveTheWire(t *testing.T) {
@@ -108,6 +117,12 @@ func TestDecodeRefuses(t *testing.T) {
 		{ToKeeper, `{"type":"checkpoint","gang":"a","attempt":1,"i":2,"path":"/c","sha256":"cd","bytes":-1}`, `"bytes" is -1`},
 		{ToKeeper, `{"type":"warning","class":"corrupt"}`, `"gang" is empty`},
 		{ToKeeper, `{"type":"warning","gang":"a","attempt":1,"class":"corrupt","rank":-1}`, `"rank" is -1`},
+		{ToRunner, `{"type":"load","id":1,"max_bytes":-1}`, `"max_bytes" is -1`},
+		{ToRunner, `{"type":"wake"}`, `"id" is 0`},
+		{ToRunner, `{"type":"evict","id":-1}`, `"id" is -1`},
+		{ToKeeper, `{"type":"loaded","id":1,"bytes":9223372036854775807}`, `"bytes" is 9223372036854775807`},
+		{ToKeeper, `{"type":"evicted"}`, `"id" is 0`},
+		{ToKeeper, `{"type":"model_error","id":1}`, `"class" is empty`},
 		{ToKeeper, `{"type":"stage","gang":"a","attempt":1}`, `"stage" is empty`},
 		{ToKeeper, `{"type":"ready","model_digest":"` + strings.Repeat("x", MaxLine) + `"}`, `at most 1048576 are allowed`},
 	} {

@@ -87,6 +87,7 @@ func Serve(ctx context.Context, program Program) error {
 		finished: make(chan Message, 1),
 		writing:  make(chan struct{}, maxWriting),
 	}
+	s.models = acceptParking(program, s.send)
 	defer s.conn.Close()
 	go s.receive(ctx)
 	return s.serve(ctx, localRank)
@@ -96,6 +97,7 @@ func Serve(ctx context.Context, program Program) error {
 type server struct {
 	conn    *Conn
 	program Program
+	models  *modelSet               // nil without parking
 	stop    context.CancelCauseFunc // ends Serve with a cause
 
 	inbox    chan Message
@@ -129,8 +131,8 @@ func (s *server) receive(ctx context.Context) {
 	}
 }
 
-func (s *server) serve(ctx context.Context, localRank int) error {
-	s.send(Hello{Protocol: Protocol, LocalRank: localRank, PID: os.Getpid()})
+// load gets the only model of a program without parking ready.
+func (s *server) load(ctx context.Context) error {
 	digest, err := s.program.Load(ctx)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -140,10 +142,22 @@ func (s *server) serve(ctx context.Context, localRank int) error {
 		return fmt.Errorf("load the program's weights: %w", err)
 	}
 	s.send(Ready{ModelDigest: digest})
+	return nil
+}
+
+func (s *server) serve(ctx context.Context, localRank int) error {
+	s.send(Hello{Protocol: Protocol, LocalRank: localRank, PID: os.Getpid(), Parking: s.models != nil})
+	if s.models == nil {
+		if err := s.load(ctx); err != nil {
+			return err
+		}
+	}
 	for !s.draining || s.current != nil {
 		select {
 		case m := <-s.inbox:
 			s.handle(ctx, m)
+		case done := <-s.models.continuations():
+			done()
 		case outcome := <-s.finished:
 			s.send(outcome)
 			s.current = nil
@@ -183,6 +197,10 @@ func (s *server) handle(ctx context.Context, m Message) {
 				j.ordered(m)
 			}
 		}
+	case Load, Wake, Evict:
+		if err := s.models.handle(ctx, m, s.current != nil); err != nil {
+			s.stop(err)
+		}
 	case Drain:
 		s.draining = true
 		if s.next != nil {
@@ -199,6 +217,9 @@ func (s *server) take(ctx context.Context, order Order) {
 	switch {
 	case s.draining:
 		s.refuse(order.Attempt, Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"})
+		return
+	case s.models != nil && s.models.active == nil:
+		s.refuse(order.Attempt, Error{Class: ClassLoad, Retryable: true, Message: "no model is active"})
 		return
 	case s.next != nil:
 		s.refuse(order.Attempt, Error{Class: ClassBusy, Retryable: true, Message: fmt.Sprintf(

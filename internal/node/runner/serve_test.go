@@ -41,7 +41,7 @@ type lane struct {
 	probes int
 }
 
-func openLane(t *testing.T, p program) *lane {
+func openLane(t *testing.T, p Program) *lane {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "rank.sock")
 	listener, err := Listen(path)

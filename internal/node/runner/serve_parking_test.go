@@ -1,0 +1,155 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// parkingProgram records what is done to its models, whose names choose their faults.
+type parkingProgram struct {
+	program
+	mu    sync.Mutex
+	calls []string
+}
+
+type fakeModel struct {
+	program *parkingProgram
+	name    string
+}
+
+func (p *parkingProgram) LoadModel(ctx context.Context, load Load) (LoadedModel, error) {
+	switch load.Model.Name {
+	case "huge":
+		return nil, fmt.Errorf("measure: %w", &TooLargeError{Bytes: 99})
+	case "missing":
+		return nil, &Error{Class: ClassBadModel, Message: "no such model"}
+	case "slow":
+		<-ctx.Done()
+		return nil, ctx.Err()
+	case "stubborn":
+		<-ctx.Done()
+	}
+	return fakeModel{p, load.Model.Name}, nil
+}
+
+func (m fakeModel) call(verb string) error {
+	m.program.mu.Lock()
+	defer m.program.mu.Unlock()
+	m.program.calls = append(m.program.calls, verb+" "+m.name)
+	if m.name == "no-"+verb {
+		return errors.New("injected")
+	}
+	return nil
+}
+
+func (m fakeModel) Bytes() int64                         { return 7 }
+func (m fakeModel) Wake(context.Context) (string, error) { return m.name, m.call("wake") }
+func (m fakeModel) Park() error                          { return m.call("park") }
+func (m fakeModel) Free()                                { _ = m.call("free") }
+
+func (p *parkingProgram) expect(t *testing.T, want ...string) {
+	t.Helper()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !slices.Equal(p.calls, want) {
+		t.Fatalf("calls %q, want %q", p.calls, want)
+	}
+	p.calls = nil
+}
+
+// openParkingLane returns a lane with the named models loaded as 1, 2 and so on. The first is active.
+func openParkingLane(t *testing.T, names ...string) (*lane, *parkingProgram) {
+	t.Helper()
+	t.Setenv(EnvParking, "1")
+	p := &parkingProgram{program: program{run: untilCancelled}}
+	l := openLane(t, p)
+	if !l.hello.Parking {
+		t.Fatalf("hello %+v does not accept parking", l.hello)
+	}
+	for i, name := range names {
+		l.ask(Load{ID: i + 1, Model: Model{Name: name}}, Loaded{ID: i + 1, Bytes: 7})
+	}
+	l.ask(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
+	p.expect(t, "wake "+names[0])
+	return l, p
+}
+
+func (l *lane) ask(order, want Message) {
+	l.t.Helper()
+	l.send(order)
+	l.expect(want)
+}
+
+func TestServeParking_NeedsBothSides(t *testing.T) {
+	for offer, p := range map[string]Program{"1": program{}, "": &parkingProgram{}} {
+		t.Setenv(EnvParking, offer)
+		l := openLane(t, p)
+		l.expect(Ready{ModelDigest: "sha256:bank"})
+		l.send(Wake{ID: 1})
+		if err := l.end(); l.hello.Parking || !errors.Is(err, ErrProtocol) {
+			t.Errorf("offer %q: hello %+v, error %v", offer, l.hello, err)
+		}
+	}
+}
+
+func TestServeParking_SwitchesModels(t *testing.T) {
+	l, p := openParkingLane(t, "a", "b")
+	l.ask(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
+	l.ask(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
+	l.ask(Evict{ID: 2}, Evicted{ID: 2})
+	l.ask(Evict{ID: 2}, Evicted{ID: 2})
+	l.ask(Wake{ID: 1}, Ready{ID: 1, ModelDigest: "a"})
+	p.expect(t, "park a", "wake b", "free b", "wake a")
+}
+
+func TestServeParking_LoadsAndEvictsDuringARun(t *testing.T) {
+	l, p := openParkingLane(t, "a", "b")
+	l.ask(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
+	l.send(Load{ID: 3, Model: Model{Name: "slow"}, Background: true})
+	l.send(Load{ID: 4, Model: Model{Name: "stubborn"}, Background: true})
+	l.ask(Load{ID: 5, Model: Model{Name: "c"}, Background: true}, Loaded{ID: 5, Bytes: 7})
+	l.ask(Evict{ID: 2}, Evicted{ID: 2})
+	l.ask(Cancel{seaOne}, Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
+	l.ask(Evict{ID: 3}, Evicted{ID: 3})
+	l.ask(Evict{ID: 4}, Evicted{ID: 4})
+	p.expect(t, "free b", "free stubborn")
+}
+
+func TestServeParking_FailedLoadKeepsTheActiveModel(t *testing.T) {
+	l, p := openParkingLane(t, "a")
+	l.ask(Load{ID: 2, Model: Model{Name: "huge"}},
+		ModelError{ID: 2, Class: ClassTooLarge, Message: "measure: the model needs 99 bytes of host RAM", Bytes: 99})
+	l.ask(Load{ID: 3, Model: Model{Name: "missing"}}, ModelError{ID: 3, Class: ClassBadModel, Message: "no such model"})
+	l.ask(Evict{ID: 3}, Evicted{ID: 3})
+	l.ask(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
+	p.expect(t)
+}
+
+func TestServeParking_FailedWakeLeavesNoActiveModel(t *testing.T) {
+	for message, names := range map[string][]string{
+		"injected":                        {"a", "no-wake"},
+		"park the active model: injected": {"no-park", "b"},
+		"model 2 is not loaded":           {"a"},
+	} {
+		l, _ := openParkingLane(t, names...)
+		l.ask(Wake{ID: 2}, ModelError{ID: 2, Class: ClassWake, Message: message})
+		l.ask(order("sea", 1), Failure{Attempt: seaOne, Error: Error{Class: ClassLoad, Retryable: true, Message: "no model is active"}})
+		l.ask(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
+	}
+}
+
+func TestServeParking_EndsOnAnIllegalOrder(t *testing.T) {
+	for _, illegal := range []Message{Wake{ID: 2}, Evict{ID: 1}, Load{ID: 2}} {
+		l, p := openParkingLane(t, "a", "b")
+		l.ask(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
+		l.send(illegal)
+		if err := l.end(); !errors.Is(err, ErrProtocol) {
+			t.Errorf("%s: %v", illegal.Type(), err)
+		}
+		p.expect(t)
+	}
+}
