@@ -142,6 +142,7 @@ func (r *rulesReader) model(b *hcl.Block) {
 	}
 	r.in.read(b.Body, []attribute{
 		{name: "load", set: duration(&m.Load)},
+		{name: "wake", set: duration(&m.Wake)},
 		{name: "min_warm", set: numberBetween(&m.MinWarm, 0, maxCount)},
 		{name: "speed", set: speeds(&m.Speed)},
 	})

@@ -23,6 +23,7 @@ type Engine struct {
 	selector *preemption.Selector
 	ledger   *fairshare.Ledger
 	pools    *warmpool.Planner
+	requests warmpool.Requests
 
 	tiers   []*tier // by priority, highest first
 	models  *modelTable

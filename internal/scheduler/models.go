@@ -25,15 +25,23 @@ type ModelLoad struct {
 const MaxLearnedLoads = 4096
 
 func (ev ModelLoad) apply(e *Engine) error {
-	switch learned := e.models.learned; {
-	case ev.Model == "" || ev.Load < 0:
-		return fmt.Errorf("invalid load time %s for model %q", ev.Load, ev.Model)
-	case ev.Load == 0:
-		delete(learned, ev.Model)
-	case learned[ev.Model] == 0 && len(learned) >= MaxLearnedLoads:
-		return fmt.Errorf("set load time of model %q: limit of %d models reached", ev.Model, MaxLearnedLoads)
+	return e.learn(e.models.learned, "load", ev.Model, ev.Load)
+}
+
+func (ev ModelWake) apply(e *Engine) error {
+	return e.learn(e.models.learnedWakes, "wake", ev.Model, ev.Wake)
+}
+
+func (e *Engine) learn(learned map[string]time.Duration, kind, model string, d time.Duration) error {
+	switch {
+	case model == "" || d < 0:
+		return fmt.Errorf("invalid %s time %s for model %q", kind, d, model)
+	case d == 0:
+		delete(learned, model)
+	case learned[model] == 0 && len(learned) >= MaxLearnedLoads:
+		return fmt.Errorf("set %s time of model %q: limit of %d models reached", kind, model, MaxLearnedLoads)
 	default:
-		learned[ev.Model] = ev.Load
+		learned[model] = d
 	}
 	e.remeasure()
 	return nil
@@ -47,17 +55,18 @@ type modelTable struct {
 	policy     Policy
 	opening    time.Duration
 	configured map[string]Model
-	learned    map[string]time.Duration
+	// learned and learnedWakes hold the measured load and wake times.
+	learned, learnedWakes map[string]time.Duration
 	// anyLoad is set if a configured model has a load time or a min_warm.
 	anyLoad bool
 }
 
 func newModelTable(c Config) *modelTable {
-	return &modelTable{policy: c.Policy, opening: c.Opening, learned: make(map[string]time.Duration)}
+	return &modelTable{policy: c.Policy, opening: c.Opening, learned: make(map[string]time.Duration), learnedWakes: make(map[string]time.Duration)}
 }
 
 // configure replaces the configured models, and returns their min_warm. A configured load
-// time replaces a measured one.
+// or wake time replaces a measured one.
 func (t *modelTable) configure(models []Model) (minWarm map[string]int) {
 	t.configured, t.anyLoad, minWarm = make(map[string]Model), false, make(map[string]int)
 	for _, m := range models {
@@ -66,6 +75,9 @@ func (t *modelTable) configure(models []Model) (minWarm map[string]int) {
 	}
 	maps.DeleteFunc(t.learned, func(key string, _ time.Duration) bool {
 		return t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Load > 0
+	})
+	maps.DeleteFunc(t.learnedWakes, func(key string, _ time.Duration) bool {
+		return t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Wake > 0
 	})
 	return minWarm
 }
@@ -76,9 +88,18 @@ func (t *modelTable) load(key string) time.Duration {
 	return cmp.Or(t.learned[key], t.learned[model], t.configured[gang.ModelName(model)].Load)
 }
 
-// measure sets a shape's speed, and its startup time on cold GPUs.
+func (t *modelTable) knownWake(key string) time.Duration {
+	return cmp.Or(t.learnedWakes[key], t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Wake)
+}
+
+func (t *modelTable) wake(key string) time.Duration {
+	return AssumedWake(t.load(key), t.knownWake(key))
+}
+
+// measure sets a shape's speed and its startup times.
 func (t *modelTable) measure(s *shape) {
 	s.load, s.speed = t.load(gang.LoadKeyOfLaneKey(s.lane)), t.configured[gang.ModelName(s.model)].Speed
+	s.read, s.wake = s.load, t.wake(gang.LoadKeyOfLaneKey(s.lane))
 	if s.model != "" {
 		s.load += t.opening
 	}

@@ -162,11 +162,11 @@ func (c *chooser) offer(o *option) {
 	w := c.gang
 	o.price = c.priceOf(o)
 	c.declined = c.declined || o.action != wait
-	c.satisfied = c.satisfied || o.price.misses == 0 && (o.action != wait || o.delay+w.laneSetup(o.holds) <= tuning.briefWait)
+	c.satisfied = c.satisfied || o.price.misses == 0 && (o.action != wait || o.delay+w.laneSetup(o.holds, c.e.now) <= tuning.briefWait)
 	switch b := c.best; {
 	case b == nil, o.price.misses < b.price.misses:
 		c.best = o
-	case b.action == startNow && o.action != startNow && (!w.shape.loadMatters || w.laneSetup(b.holds) == 0):
+	case b.action == startNow && o.action != startNow && (!w.shape.loadMatters || w.laneSetup(b.holds, c.e.now) == 0):
 		// Only a service level justifies preempting or waiting instead of a start that needs no load.
 	case c.improves(o.price):
 		c.best = o

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -40,9 +41,10 @@ type Preload struct {
 func (Preload) decision() {}
 
 // Wake returns the wake time of a gang.Spec.LoadKey: the measured one, or else the configured one.
-func (e *Engine) Wake(key string) time.Duration {
-	return e.models.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Wake
-}
+// If it is 0, the engine assumes AssumedWake.
+func (e *Engine) Wake(key string) time.Duration { return e.models.knownWake(key) }
 
-func (Parked) apply(*Engine) error    { return nil }
-func (ModelWake) apply(*Engine) error { return nil }
+// AssumedWake is the time to wake a model with these load and wake times. The latter is 0 if unknown.
+func AssumedWake(load, wake time.Duration) time.Duration {
+	return min(cmp.Or(wake, load/tuning.wakesPerLoad), load)
+}

@@ -160,17 +160,22 @@ func (e *Engine) callOff(p *plan) {
 func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	holds := e.calendar.HoldsOf(f.Members)
 	r := newRun(w, f.Members, f.Size, f.GPU)
-	r.began, r.ready, r.unconfirmed = e.now, e.now.Add(w.startup(holds)), true
+	r.began, r.ready, r.unconfirmed = e.now, e.now.Add(w.startup(holds, e.now)), true
 	r.owed, r.slice = e.entitlements().grant(w, f.Size.GPUs(), ph)
 	r.end = r.expectedEnd()
-	lane, warm := w.shape.lane, 0
+	e.noteRequest(w.shape, &f.Size, len(holds), 0)
+	lane, warm, rankings := w.shape.lane, 0, e.rankings(w.shape.lane, holds)
 	if w.Spec.Reuse == gang.ReuseNever && e.models.keepsWarm() {
 		lane = "" // its lanes close when it ends
 	}
 	for i, h := range holds {
 		n := h.Timeline.Node
 		warm += btoi(w.Spec.Model != "" && n.Warm(w.shape.lane, h.GPUs))
-		n.Heat(lane, h.GPUs, e.now.UnixNano())
+		if rankings == nil {
+			n.Heat(lane, h.GPUs, e.now.UnixNano())
+		} else {
+			e.activate(n, h.GPUs, lane, rankings[i])
+		}
 		e.runs.occupy(Seat{w.ID, w.Attempt, i}, r, preemption.Holding{Node: n, GPUs: h.GPUs, Need: w.Spec.MemberNeed}, r.end)
 	}
 	r.cold = warm < len(holds) && e.models.keepsWarm() && w.shape.load > e.cfg.Opening
@@ -178,7 +183,7 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	e.queue.remove(w)
 	e.step.started = append(e.step.started, r)
 	e.cache.allocationChanged()
-	e.emit(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.owed})
+	e.emit(Start{ID: w.ID, Attempt: w.Attempt, Placement: f.Members, GPUs: f.Size.GPUs(), Warm: warm, Done: w.Done, Owed: r.owed, Rankings: rankings})
 	return r
 }
 

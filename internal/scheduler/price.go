@@ -39,22 +39,20 @@ func newPricing(e *Engine, w *pending, claim *laneClaim) pricing {
 
 // laneSetup is the time to make lanes on these GPUs ready for the gang's model. Members
 // prepare in parallel.
-func (w *pending) laneSetup(holds []reservation.Hold) time.Duration {
-	for _, h := range holds {
-		if !h.Timeline.Node.Warm(w.shape.lane, h.GPUs) {
-			return w.shape.load
-		}
+func (w *pending) laneSetup(holds []reservation.Hold, now time.Time) (longest time.Duration) {
+	for i := 0; i < len(holds) && longest < w.shape.load; i++ {
+		longest = max(longest, w.shape.setupOn(holds[i].Timeline.Node, holds[i].GPUs, now))
 	}
-	return 0
+	return longest
 }
 
 // startup is the time from a start on these GPUs to the first step.
-func (w *pending) startup(holds []reservation.Hold) time.Duration {
-	return max(w.laneSetup(holds), w.timing(time.Time{}).Restore)
+func (w *pending) startup(holds []reservation.Hold, now time.Time) time.Duration {
+	return max(w.laneSetup(holds, now), w.timing(time.Time{}).Restore)
 }
 
 func (p *pricing) priceOf(o *option) price {
-	z, startup := &o.target.Size, p.gang.startup(o.holds)
+	z, startup := &o.target.Size, p.gang.startup(o.holds, p.timing.Now.Add(o.delay))
 	run, waste := p.timing.RunTime(*z, o.target.GPU), o.loss
 	if p.gang.shape.loadMatters {
 		run += time.Duration(float64(run) * tuning.spanSlowdown * float64(extraLevels(z, o.holds)))

@@ -24,7 +24,9 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 	e := newEngine(c, nodes)
 	e.now, e.Counts, e.plans.preemptions = s.Now, s.Counts, slices.Clone(s.PlansAt)
 	e.pools.Restore(s.Demand)
+	e.requests.Restore(s.Requests)
 	maps.Copy(e.models.learned, s.Loads)
+	maps.Copy(e.models.learnedWakes, s.Wakes)
 	x := &restoration{e: e, snapshot: s}
 	x.windows()
 	for _, step := range []func() error{x.tenants, x.shapes, x.runs, x.seats, x.queue, x.plans, x.claims} {

@@ -19,8 +19,10 @@ type shape struct {
 	sizes []placement.Size
 	model string
 	lane  string // the key of the warm lanes that it can use
-	load  time.Duration
-	speed map[string]float64
+	// load is the startup time in a new lane. A lane that switches to the model takes read if that
+	// is on disk, and wake if it is parked.
+	load, read, wake time.Duration
+	speed            map[string]float64
 	// loadMatters is set if the price of an option includes loading and eviction.
 	loadMatters bool
 	warmup      bool

@@ -41,6 +41,9 @@ type Snapshot struct {
 	// Demand sizes the warm pools. Loads are the measured load times, by model.
 	Demand warmpool.State           `json:"demand,omitzero"`
 	Loads  map[string]time.Duration `json:"loads_ns,omitempty"`
+	// Wakes are the measured wake times. Requests values the models in host RAM.
+	Wakes    map[string]time.Duration `json:"wakes_ns,omitempty"`
+	Requests []warmpool.Request       `json:"requests,omitempty"`
 }
 
 // TierState is a tier's credit in GPU-seconds, its first blocked gang, and the gang that keeps
@@ -221,10 +224,13 @@ func copyState(e *Engine, waiting iter.Seq[*pending]) Snapshot {
 	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int, len(e.runs.byEnd))}
 	s := Snapshot{
 		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plans.preemptions),
-		Windows: slices.Clone(e.windows.planned), Counts: e.Counts, Demand: e.pools.Snapshot(),
+		Windows: slices.Clone(e.windows.planned), Counts: e.Counts, Demand: e.pools.Snapshot(), Requests: e.requests.All(),
 	}
 	if len(e.models.learned) > 0 {
 		s.Loads = maps.Clone(e.models.learned)
+	}
+	if len(e.models.learnedWakes) > 0 {
+		s.Wakes = maps.Clone(e.models.learnedWakes)
 	}
 	s.Waiting, s.Runs, s.Seats = slices.Grow(s.Waiting, len(e.queue.byID)), slices.Grow(s.Runs, len(e.runs.byEnd)), slices.Grow(s.Seats, len(e.runs.seats))
 	for w := range waiting {

@@ -40,6 +40,9 @@ var tuning = struct {
 	// any lane. Lanes that exceed their model's demand for lastingSurplus are spare.
 	minTenure, patience, lastingSurplus time.Duration
 
+	// wakesPerLoad gives the wake time of a model for which none is known.
+	wakesPerLoad time.Duration
+
 	// protection is the default protection, as a multiple of the restart cost.
 	protection time.Duration
 	// maxProtection limits the default protection and slices.
@@ -76,6 +79,8 @@ var tuning = struct {
 
 	negligibleLoad: 0.01,
 	minTenure:      20, patience: 10, lastingSurplus: 10,
+
+	wakesPerLoad: 10,
 
 	protection:        2,
 	maxProtection:     15 * time.Minute,

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -39,7 +38,7 @@ type Cluster struct {
 func New(levels []string) *Cluster {
 	return &Cluster{
 		levels:   slices.Clone(levels),
-		lanes:    laneIndex{pools: make(map[Pool]poolEntry)},
+		lanes:    laneIndex{pools: poolIndex{}, parked: poolIndex{}, loading: poolIndex{}},
 		byID:     make(map[string]*Node),
 		subsets:  make(map[string]*Subset),
 		tight:    make(map[string]int),
@@ -278,8 +277,14 @@ func (c *Cluster) Check() error {
 		}
 		fresh.setUsed(fresh.byID[n.ID], n.used, n.held)
 		fresh.byID[n.ID].setWarmth(n.warm)
+		if err := n.checkRAM(); err != nil {
+			return err
+		}
 	}
-	if !maps.EqualFunc(c.lanes.pools, fresh.lanes.pools, func(a, b poolEntry) bool { return a.lanes == b.lanes }) {
+	if kept, want := &c.lanes, &fresh.lanes; !kept.parked.equal(want.parked) || !kept.loading.equal(want.loading) || kept.parking != want.parking {
+		return fmt.Errorf("%d lanes have parked %v and load %v, rebuilt %d, %v and %v", kept.parking, kept.parked, kept.loading, want.parking, want.parked, want.loading)
+	}
+	if !c.lanes.pools.equal(fresh.lanes.pools) {
 		return fmt.Errorf("the pools are %v, rebuilt %v", c.lanes.pools, fresh.lanes.pools)
 	}
 	for _, model := range fresh.models {

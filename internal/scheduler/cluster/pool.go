@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"math/bits"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -46,7 +47,25 @@ type laneIndex struct {
 	nodes    []*Node // by index
 	free     nodeSet // nodes with a free GPU
 	declared nodeSet // nodes that were declared warm, which fit any width
-	pools    map[Pool]poolEntry
+	// pools indexes lanes by their active model, and the other two by the models in their RAM.
+	pools, parked, loading poolIndex
+	// parking counts the lanes that can switch models.
+	parking int
+}
+
+type poolIndex map[Pool]poolEntry
+
+func (x poolIndex) count(p Pool, n *Node, sign int) {
+	entry := x[p]
+	entry.nodes.set(n.index, sign > 0)
+	entry.lanes += sign
+	if x[p] = entry; entry.lanes == 0 {
+		delete(x, p)
+	}
+}
+
+func (x poolIndex) equal(o poolIndex) bool {
+	return maps.EqualFunc(x, o, func(a, b poolEntry) bool { return a.lanes == b.lanes })
 }
 
 type poolEntry struct {
@@ -68,11 +87,15 @@ func (x *laneIndex) count(n *Node, sign int) {
 		if !n.Usable().Has(s.GPUs) {
 			continue
 		}
-		entry := x.pools[s.Pool()]
-		entry.nodes.set(n.index, sign > 0)
-		entry.lanes += sign
-		if x.pools[s.Pool()] = entry; entry.lanes == 0 {
-			delete(x.pools, s.Pool())
+		if x.pools.count(s.Pool(), n, sign); s.RAM == nil {
+			continue
+		}
+		x.parking += sign
+		for _, model := range s.RAM.Parked {
+			x.parked.count(Pool{model, s.GPUs.Count()}, n, sign)
+		}
+		if s.RAM.Loading != "" {
+			x.loading.count(Pool{s.RAM.Loading, s.GPUs.Count()}, n, sign)
 		}
 	}
 }

@@ -38,6 +38,8 @@ type WarmSet struct {
 	// in Unix nanoseconds, and 0 if unknown.
 	Loaded   int64 `json:"loaded_unix_ns,omitempty"`
 	Released int64 `json:"released_unix_ns,omitempty"`
+	// RAM is nil unless the lane can switch models.
+	RAM *RAM `json:"ram,omitempty"`
 }
 
 // Snapshot copies what the cluster is made of.
@@ -70,6 +72,9 @@ func Restore(levels []string, s Snapshot) (*Cluster, error) {
 			return nil, err
 		}
 		c.byID[n.Spec.ID].setWarmth(warmth{slices.Clone(n.Ran), slices.Clone(n.Declared)})
+		if err := c.byID[n.Spec.ID].checkRAM(); err != nil {
+			return nil, err
+		}
 	}
 	c.seen = s.Seen
 	for _, spec := range s.Subsets {

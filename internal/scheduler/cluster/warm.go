@@ -41,10 +41,14 @@ func (n *Node) HasWarm(model string, k int) bool {
 }
 
 // Heat records that some GPUs hold a model at a time, in Unix nanoseconds. The empty model
-// is none.
+// is none. A lane that switches to the model keeps the other models in its RAM.
 func (n *Node) Heat(model string, gpus Mask, now int64) {
 	if slices.ContainsFunc(n.warm.ran, func(s WarmSet) bool { return s.Model == model && s.GPUs == gpus }) {
 		return
+	}
+	var ram *RAM
+	if l := n.Lane(gpus); l != nil && l.Switches(model, gpus) {
+		ram = l.RAM.Without(model)
 	}
 	n.lanes.count(n, -1)
 	defer n.lanes.count(n, +1)
@@ -55,7 +59,7 @@ func (n *Node) Heat(model string, gpus Mask, now int64) {
 		}
 	}
 	if model != "" {
-		n.warm.ran = append(n.warm.ran, WarmSet{Model: model, GPUs: gpus, Loaded: now})
+		n.warm.ran = append(n.warm.ran, WarmSet{Model: model, GPUs: gpus, Loaded: now, RAM: ram})
 	}
 }
 

@@ -63,9 +63,9 @@ var (
 		scheduler.NodeSet{}, scheduler.NodeGone{}, scheduler.Submit{}, scheduler.Withdraw{}, scheduler.Adopt{}, scheduler.Occupy{},
 		scheduler.Began{}, scheduler.Ending{}, scheduler.Hold{}, scheduler.Reorder{}, scheduler.Past{}, scheduler.Release{},
 		scheduler.Saved{}, scheduler.Warm{}, scheduler.WindowSet{}, scheduler.WindowGone{}, scheduler.Tick{}, scheduler.Together{},
-		scheduler.ModelLoad{}, scheduler.Reconfigure{}, scheduler.Progress{},
+		scheduler.ModelLoad{}, scheduler.Reconfigure{}, scheduler.Progress{}, scheduler.Parked{}, scheduler.ModelWake{},
 	)
-	decisions = kindsOf(scheduler.Start{}, scheduler.Stop{}, scheduler.CallOff{}, scheduler.Wait{}, scheduler.Reserve{})
+	decisions = kindsOf(scheduler.Start{}, scheduler.Stop{}, scheduler.CallOff{}, scheduler.Wait{}, scheduler.Reserve{}, scheduler.Preload{})
 )
 
 func kindsOf(values ...any) map[string]reflect.Type {

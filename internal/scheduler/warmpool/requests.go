@@ -1,0 +1,110 @@
+package warmpool
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+const (
+	// requestHalfLife is that of a start's weight in a pool's recent demand.
+	requestHalfLife = 10 * time.Minute
+	// forgotten is the weight below which a pool no longer counts as recently requested.
+	forgotten = 0.1
+	// MaxRequests bounds the pools whose recent demand is tracked.
+	MaxRequests = 512
+)
+
+// Nodes describes where a pool's last gang could run.
+type Nodes struct {
+	// Within names node sets, among them that of the nodes with the model's weights.
+	Within    []string `json:"within,omitempty"`
+	GPU       string   `json:"gpu,omitempty"`
+	MemoryMiB int      `json:"memory_mib,omitempty"`
+}
+
+// Request is the recent demand for a pool.
+type Request struct {
+	Pool cluster.Pool `json:"pool"`
+	// Started is the decayed number of members that started, as of At.
+	Started float64   `json:"started,omitempty"`
+	At      time.Time `json:"at"`
+	// Queued is the number of members that are pending.
+	Queued int   `json:"queued,omitempty"`
+	Nodes  Nodes `json:"nodes,omitzero"`
+}
+
+func (r *Request) started(now time.Time) float64 {
+	return r.Started * math.Exp2(-max(0, now.Sub(r.At).Seconds())/requestHalfLife.Seconds())
+}
+
+func (r *Request) demand(now time.Time) float64 { return r.started(now) + float64(r.Queued) }
+
+// Requests tracks which pools were requested recently, and how much. Its zero value is empty.
+type Requests struct {
+	byPool map[cluster.Pool]*Request
+}
+
+// Demand counts a pool's recently started and pending members.
+func (t *Requests) Demand(pool cluster.Pool, now time.Time) float64 {
+	if r := t.byPool[pool]; r != nil {
+		return r.demand(now)
+	}
+	return 0
+}
+
+// Add counts started and pending members. A full table ignores new pools until Expire makes room.
+func (t *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now time.Time) {
+	r := t.byPool[pool]
+	if r == nil {
+		if len(t.byPool) >= MaxRequests {
+			return
+		}
+		r = &Request{Pool: pool}
+		t.put(r)
+	}
+	r.Started, r.At, r.Queued, r.Nodes = r.started(now)+float64(started), now, r.Queued+queued, nodes
+}
+
+func (t *Requests) put(r *Request) {
+	if t.byPool == nil {
+		t.byPool = make(map[cluster.Pool]*Request)
+	}
+	t.byPool[r.Pool] = r
+}
+
+// Expire resets the counts of pending members and forgets the pools that are no longer requested.
+// It halves a full table, so that new pools can enter.
+func (t *Requests) Expire(now time.Time) {
+	for pool, r := range t.byPool {
+		if r.Queued = 0; r.started(now) < forgotten {
+			delete(t.byPool, pool)
+		}
+	}
+	if len(t.byPool) >= MaxRequests {
+		all := t.All()
+		slices.SortStableFunc(all, func(a, b Request) int { return cmp.Compare(a.demand(now), b.demand(now)) })
+		for _, r := range all[:len(all)/2] {
+			delete(t.byPool, r.Pool)
+		}
+	}
+}
+
+// All copies the requests, ordered by pool.
+func (t *Requests) All() (out []Request) {
+	for _, pool := range slices.SortedFunc(maps.Keys(t.byPool), cluster.Pool.Compare) {
+		out = append(out, *t.byPool[pool])
+	}
+	return out
+}
+
+// Restore loads the result of All.
+func (t *Requests) Restore(all []Request) {
+	for _, r := range all {
+		t.put(&r)
+	}
+}
