@@ -239,6 +239,10 @@ func (l *replayLog) eventText(ev scheduler.Event) (gang.ID, string) {
 		return "", "configuration reloaded"
 	case scheduler.ModelLoad:
 		return "", fmt.Sprintf("%s loads in %s", ev.Model, clockText(ev.Load))
+	case scheduler.ModelWake:
+		return "", fmt.Sprintf("%s wakes in %s", gang.ModelOfLaneKey(ev.Model), clockText(ev.Wake))
+	case scheduler.Parked:
+		return "", l.parkedText(ev)
 	case scheduler.Progress:
 		return ev.ID, fmt.Sprintf("attempt %d, %s remaining", ev.Attempt, clockText(ev.Remaining))
 	case scheduler.WindowGone:
@@ -348,6 +352,8 @@ func (l *replayLog) decisionText(d scheduler.Decision) (gang.ID, string) {
 			text += fmt.Sprintf(", to %s", gpuCount(d.To))
 		}
 		return d.ID, text
+	case scheduler.Preload:
+		return "", l.preloadText(d)
 	case scheduler.CallOff:
 		return d.ID, "keeps running"
 	case scheduler.Reserve:

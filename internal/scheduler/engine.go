@@ -23,7 +23,6 @@ type Engine struct {
 	selector *preemption.Selector
 	ledger   *fairshare.Ledger
 	pools    *warmpool.Planner
-	requests warmpool.Requests
 
 	tiers   []*tier // by priority, highest first
 	models  *modelTable
@@ -34,6 +33,8 @@ type Engine struct {
 	windows *maintenance
 	waits   *waitTracker
 	cache   *cache
+
+	preloader *preloader
 
 	step step
 
@@ -87,6 +88,7 @@ func newEngine(c Config, nodes *cluster.Cluster) *Engine {
 	e.runs = newRunTable(nodes, e.calendar, e.shapes)
 	e.windows = newMaintenance(nodes, e.calendar)
 	e.waits = &waitTracker{e: e}
+	e.preloader = &preloader{e: e}
 	e.cache = newCache(e)
 	e.configure()
 	return e
@@ -151,6 +153,7 @@ func (e *Engine) Decide() []Decision {
 	e.publishReservations()
 	e.noteLeaders()
 	e.waits.update(p)
+	e.preloader.run()
 	return e.finish()
 }
 

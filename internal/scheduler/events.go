@@ -87,6 +87,7 @@ func (ev Submit) apply(e *Engine) error {
 	}
 	w.setbacks = e.runs.setbacks(g)
 	e.queue.add(w)
+	e.preloader.restart()
 	return nil
 }
 
@@ -169,6 +170,7 @@ func (ev Began) apply(e *Engine) error {
 	}
 	r.ready, r.unconfirmed = e.now, false
 	r.reprotect()
+	e.preloader.restart()
 	if before := r.end; r.stop == nil {
 		if e.runs.reestimate(r, e.now); r.end.After(before) {
 			e.step.noteOverrun(r)

@@ -44,6 +44,7 @@ func (ev Parked) apply(e *Engine) error {
 		ram.RetryAt = old.RetryAt
 	}
 	n.SetRAM(gpus, ram)
+	e.preloader.restart()
 	return nil
 }
 
@@ -82,7 +83,7 @@ func (e *Engine) rankings(key string, holds []reservation.Hold) (out [][]string)
 		others := l.RAM.Without(key)
 		out[i] = append([]string{l.Model}, others.Parked...)
 		slices.SortStableFunc(out[i], func(a, b string) int {
-			return cmp.Compare(e.copyValue(cluster.Pool{Model: b, Width: h.GPUs.Count()}, 0), e.copyValue(cluster.Pool{Model: a, Width: h.GPUs.Count()}, 0))
+			return cmp.Compare(e.preloader.value(cluster.Pool{Model: b, Width: h.GPUs.Count()}, 0), e.preloader.value(cluster.Pool{Model: a, Width: h.GPUs.Count()}, 0))
 		})
 		if others.Loading != "" {
 			out[i] = append(out[i], others.Loading)
@@ -108,12 +109,4 @@ func (e *Engine) activate(n *cluster.Node, gpus cluster.Mask, key string, rankin
 	ram.Parked = append([]string(nil), ranking[:min(len(ranking), ram.Slots-btoi(ram.Loading != ""))]...)
 	n.Heat(key, gpus, e.now.UnixNano())
 	n.SetRAM(gpus, ram)
-}
-
-// copyValue is the value of a pool's last copy in host RAM, after adding some more. The wait for
-// one of n lanes falls as 1/n, so the last copy saves 1/n² of it.
-func (e *Engine) copyValue(pool cluster.Pool, more int) float64 {
-	key, copies := gang.LoadKeyOfLaneKey(pool.Model), float64(max(1, e.cluster.Copies(pool)+more))
-	saves := max(e.models.load(key)-e.models.wake(key), time.Second) // the times may be unknown
-	return e.requests.Demand(pool, e.now) * saves.Seconds() / (copies * copies)
 }

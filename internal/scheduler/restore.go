@@ -24,7 +24,8 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 	e := newEngine(c, nodes)
 	e.now, e.Counts, e.plans.preemptions = s.Now, s.Counts, slices.Clone(s.PlansAt)
 	e.pools.Restore(s.Demand)
-	e.requests.Restore(s.Requests)
+	e.preloader.requests.Restore(s.Requests)
+	e.preloader.sweep = SweepState{s.Sweep.At, max(0, s.Sweep.Next), s.Sweep.Left}
 	maps.Copy(e.models.learned, s.Loads)
 	maps.Copy(e.models.learnedWakes, s.Wakes)
 	x := &restoration{e: e, snapshot: s}

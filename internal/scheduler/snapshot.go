@@ -44,6 +44,7 @@ type Snapshot struct {
 	// Wakes are the measured wake times. Requests values the models in host RAM.
 	Wakes    map[string]time.Duration `json:"wakes_ns,omitempty"`
 	Requests []warmpool.Request       `json:"requests,omitempty"`
+	Sweep    SweepState               `json:"sweep,omitzero"`
 }
 
 // TierState is a tier's credit in GPU-seconds, its first blocked gang, and the gang that keeps
@@ -224,7 +225,7 @@ func copyState(e *Engine, waiting iter.Seq[*pending]) Snapshot {
 	x := &capture{e: e, shapes: make(map[*shape]int), runs: make(map[*run]int, len(e.runs.byEnd))}
 	s := Snapshot{
 		Now: e.now, Accounted: e.ledger.AsOf(), Cluster: e.cluster.Snapshot(), PlansAt: slices.Clone(e.plans.preemptions),
-		Windows: slices.Clone(e.windows.planned), Counts: e.Counts, Demand: e.pools.Snapshot(), Requests: e.requests.All(),
+		Windows: slices.Clone(e.windows.planned), Counts: e.Counts, Demand: e.pools.Snapshot(), Requests: e.preloader.requests.All(), Sweep: e.preloader.sweep,
 	}
 	if len(e.models.learned) > 0 {
 		s.Loads = maps.Clone(e.models.learned)

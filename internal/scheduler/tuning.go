@@ -42,6 +42,13 @@ var tuning = struct {
 
 	// wakesPerLoad gives the wake time of a model for which none is known.
 	wakesPerLoad time.Duration
+	// A background load must be worth preloadGain times the model that it evicts. A lane whose
+	// load failed waits for the load time, and at least preloadRetry.
+	preloadGain  float64
+	preloadRetry time.Duration
+	// Every preloadPeriod, preloadNodes nodes are offered the best preloadModels of each family.
+	preloadPeriod               time.Duration
+	preloadNodes, preloadModels int
 
 	// protection is the default protection, as a multiple of the restart cost.
 	protection time.Duration
@@ -81,6 +88,8 @@ var tuning = struct {
 	minTenure:      20, patience: 10, lastingSurplus: 10,
 
 	wakesPerLoad: 10,
+	preloadGain:  2, preloadRetry: 10 * time.Second,
+	preloadPeriod: time.Second, preloadNodes: 128, preloadModels: 32,
 
 	protection:        2,
 	maxProtection:     15 * time.Minute,

@@ -21,6 +21,7 @@ func (w *wakeup) add(t time.Time) {
 func (e *Engine) Next() (at time.Time, any bool) {
 	next := wakeup{now: e.now}
 	next.add(e.windows.nextChange)
+	next.add(e.preloader.next())
 	if len(e.runs.byEnd) > 0 && len(e.queue.byID) > 0 {
 		next.add(e.runs.byEnd[0].end)
 	}

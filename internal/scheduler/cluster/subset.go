@@ -92,6 +92,12 @@ func (c *Cluster) Subsets(names []string) (all Subsets) {
 	return all
 }
 
+// InSubset reports whether a node is in a named set, without creating the set.
+func (c *Cluster) InSubset(name string, n *Node) bool {
+	s := c.subsets[name]
+	return s != nil && s.Has(n)
+}
+
 func (c *Cluster) subset(name string) *Subset {
 	s := c.subsets[name]
 	if s == nil {

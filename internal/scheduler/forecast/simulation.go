@@ -53,6 +53,7 @@ func newSimulation(from State) (*simulation, error) {
 	if err != nil {
 		return nil, err
 	}
+	engine.OmitPreloads() // a load in progress is still priced by its remaining time
 	s := &simulation{
 		engine: engine, now: from.Now,
 		queued: make(map[gang.ID]*scheduler.Gang, len(from.Snapshot.Waiting)), runs: make(map[gang.ID]*run, len(from.Snapshot.Runs)),

@@ -37,15 +37,17 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	var steps []byte
+	files := map[string][]byte{"new parking": parking(t)}
 	for name, record := range stories {
-		for origin, text := range map[string][]byte{"released": []byte(released(t, name)), "new": record(t)} {
-			all.readAgain(t, origin+" "+name, text)
-			if _, _, err := replayUntil(string(text), 0); err != nil {
-				t.Errorf("%s %s: %v", origin, name, err)
-			}
-			_, after, _ := bytes.Cut(text, []byte("\n"))
-			steps = append(steps, after...)
+		files["released "+name], files["new "+name] = []byte(released(t, name)), record(t)
+	}
+	for name, text := range files {
+		all.readAgain(t, name, text)
+		if _, _, err := replayUntil(string(text), 0); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
+		_, after, _ := bytes.Cut(text, []byte("\n"))
+		steps = append(steps, after...)
 	}
 	for _, kinds := range []map[string]reflect.Type{events, decisions} {
 		for kind := range kinds {

@@ -99,12 +99,14 @@ func TestEachKindIsReadAsItWasWritten(t *testing.T) {
 		scheduler.ModelLoad{Model: "wan", Load: time.Minute}, scheduler.Progress{ID: "g", Attempt: 2, Remaining: time.Minute},
 		scheduler.DefineSet{Name: "s", Nodes: []string{"n"}, Invert: true, Reason: "r"}, scheduler.UpdateSet{Name: "s", Add: []string{"m"}, Remove: []string{"n"}},
 		scheduler.DeleteSet{Name: "s"}, scheduler.Restrict{ID: "g", Within: []string{"s"}},
+		scheduler.Parked{Place: place[0], Models: []string{"a"}, Loading: "b", Slots: 2, NoPreload: true}, scheduler.ModelWake{Model: "wan", Wake: time.Second},
 	}
 	if len(all) != len(events) {
 		t.Errorf("%d events are tried, there are %d", len(all), len(events))
 	}
 	want := Step{N: 3, At: noon, Event: all, Refused: "no", Decisions: []scheduler.Decision{
-		scheduler.Start{ID: "g", Attempt: 2, Placement: place, GPUs: 2, Warm: 1, Done: time.Second, Owed: true},
+		scheduler.Start{ID: "g", Attempt: 2, Placement: place, GPUs: 2, Warm: 1, Done: time.Second, Owed: true, Rankings: [][]string{{"a"}}},
+		scheduler.Preload{Place: place[0], Model: "b", Evict: "a"},
 		scheduler.Stop{ID: "g", Attempt: 2, Cause: scheduler.Preempted, Mode: scheduler.Hard, For: "h", To: 4, By: noon}, scheduler.CallOff{ID: "g", Attempt: 2},
 		scheduler.Wait{IDs: []gang.ID{"g", "h"}, Code: gang.CodeQuota, For: "i"}, scheduler.Reserve{ID: "g", Start: noon, MovedBy: "order"},
 	}}

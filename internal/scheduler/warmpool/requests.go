@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
@@ -25,6 +26,12 @@ type Nodes struct {
 	Within    []string `json:"within,omitempty"`
 	GPU       string   `json:"gpu,omitempty"`
 	MemoryMiB int      `json:"memory_mib,omitempty"`
+}
+
+// Has reports whether a node qualifies. No node is in a set that has been deleted.
+func (s *Nodes) Has(c *cluster.Cluster, n *cluster.Node) bool {
+	return (s.GPU == "" || gang.GPUMatches(s.GPU, n.Model)) && n.MemoryMiB >= s.MemoryMiB &&
+		!slices.ContainsFunc(s.Within, func(name string) bool { return !c.InSubset(name, n) })
 }
 
 // Request is the recent demand for a pool.
