@@ -88,7 +88,7 @@ var layers = []layer{
 	{name: "keeper machine", pure: true, uses: []string{"model"}, packages: []string{"plugins/driver/keeper/machine"}, values: map[string][]string{
 		"io/fs":                              {"ErrNotExist", "ErrPermission"},
 		"syscall":                            {"Signal", "SIGKILL", "SIGTERM"},
-		"google.golang.org/protobuf/proto":   {"CloneOf"},
+		"google.golang.org/protobuf/proto":   {"CloneOf", "Equal"},
 		module + "internal/node/link":        {"FenceOf", "Lease", "OwnShardsUntold", "TermOf"},
 		module + "internal/node/link/linkpb": nil,
 		module + "internal/node/runner": {

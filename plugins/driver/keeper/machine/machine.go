@@ -58,6 +58,8 @@ type Machine struct {
 	prefetching  *linkpb.Run          // the run whose checkpoint the idle lane downloads
 	storeWait    *linkpb.KeeperReport // the latest
 
+	parking parking
+
 	now     time.Time
 	actions []Action
 }
@@ -142,6 +144,9 @@ func New(c lane.Config, now time.Time) *Machine {
 // Apply takes one event at a time.
 func (m *Machine) Apply(now time.Time, e Event) []Action {
 	m.now, m.actions = now, nil
+	if m.applyToModels(e) {
+		return m.actions
+	}
 	switch e := e.(type) {
 	case Ordered:
 		m.ordered(e.Order)
@@ -214,8 +219,9 @@ func (m *Machine) report(r *linkpb.KeeperReport) {
 func (m *Machine) Replay() []*linkpb.KeeperReport {
 	out := slices.Clone(m.critical)
 	if m.state == linkpb.LaneState_LANE_STATE_IDLE {
-		out = slices.Insert(out, 0, readyReport(m.digest))
+		out = slices.Insert(out, 0, m.readyReport())
 	}
+	out = slices.Insert(out, 0, m.parking.replay()...)
 	if m.run != nil && m.run.stage != nil {
 		out = append(out, m.run.stage) // by which a leader that took over can tell that a run hangs
 	}
@@ -275,7 +281,7 @@ func notStarted(err error) int {
 
 func (m *Machine) idle(digest string) {
 	m.state, m.digest = linkpb.LaneState_LANE_STATE_IDLE, digest
-	m.do(Report{readyReport(digest)})
+	m.do(Report{m.readyReport()})
 }
 
 // fail closes the lane as one that failed; its processes may end by themselves.
@@ -292,6 +298,7 @@ func (m *Machine) fail(e ending) {
 func (m *Machine) close(e ending, signal syscall.Signal, grace time.Duration) {
 	if m.ending == nil {
 		e.reason = Clip(e.reason, MaxMessageBytes)
+		m.interruptSwitch(e)
 		m.ending = &e
 		m.state = linkpb.LaneState_LANE_STATE_CLOSING
 	}
@@ -336,6 +343,7 @@ func (m *Machine) ended(outcome linkpb.Outcome, processesGone bool, message stri
 	m.run = nil
 }
 
-func readyReport(digest string) *linkpb.KeeperReport {
-	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: &linkpb.LaneReady{ModelDigest: Clip(digest, MaxNameBytes)}}}
+func (m *Machine) readyReport() *linkpb.KeeperReport {
+	ready := &linkpb.LaneReady{ModelDigest: Clip(m.digest, MaxNameBytes), Model: m.parking.reported.GetModel()}
+	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: ready}}
 }

@@ -56,6 +56,10 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 	case *linkpb.KeeperOrder_Yield:
 		m.discardPrefetch(o.Yield)
 		m.yield(order, o.Yield)
+	case *linkpb.KeeperOrder_Switch:
+		m.switchModel(order, o.Switch)
+	case *linkpb.KeeperOrder_Preload:
+		m.preload(o.Preload)
 	case *linkpb.KeeperOrder_Close:
 		if m.state == linkpb.LaneState_LANE_STATE_BUSY {
 			m.refuse(order, fmt.Sprintf("the lane is running %v; cancel that first", m.run.attempt()))
@@ -75,7 +79,9 @@ func (m *Machine) refuse(order *linkpb.KeeperOrder, reason string) {
 		refused.Gang, refused.Attempt = o.Run.GetGang(), o.Run.GetAttempt()
 	case *linkpb.KeeperOrder_Cancel:
 		refused.Gang, refused.Attempt = o.Cancel.GetGang(), o.Cancel.GetAttempt()
-	case *linkpb.KeeperOrder_Save, *linkpb.KeeperOrder_Commit:
+	case *linkpb.KeeperOrder_Switch:
+		refused.Gang, refused.Attempt = o.Switch.GetRun().GetGang(), o.Switch.GetRun().GetAttempt()
+	case *linkpb.KeeperOrder_Save, *linkpb.KeeperOrder_Commit, *linkpb.KeeperOrder_Preload:
 		return
 	case *linkpb.KeeperOrder_Yield:
 		refused.Gang, refused.Attempt = o.Yield.GetGang(), o.Yield.GetAttempt()
@@ -93,7 +99,7 @@ func (m *Machine) admitted(a *linkpb.Admitted) {
 		} else {
 			m.tell("Admitted by gangd (lane %s)", m.name)
 		}
-		m.do(Prepare{m.openedFor})
+		m.do(Prepare{For: m.openedFor, Parking: m.offersParking()})
 	}
 	if m.run != nil && a != nil && a.MaxRunMillis != nil {
 		m.run.maxRun = time.Duration(a.GetMaxRunMillis()) * time.Millisecond
@@ -118,7 +124,7 @@ func (m *Machine) begin(order *linkpb.KeeperOrder, r *linkpb.Run) {
 	m.state, m.last, m.critical = linkpb.LaneState_LANE_STATE_BUSY, attempt, nil
 	m.run = &run{order: ofProcesses(r, m.gpusPerRank), began: m.now, results: make([]*runner.Result, m.ranks), steps: make([]int, m.ranks)}
 	m.run.maxRun = time.Duration(r.GetMaxRunMillis()) * time.Millisecond
-	m.prefetching, m.storeWait = nil, nil
+	m.prefetching, m.storeWait, m.parking.failed = nil, nil, nil
 	m.do(Dispatch{m.run.order, m.digest, m.resumeShards})
 }
 
@@ -130,7 +136,9 @@ func (m *Machine) cannotBegin(r *linkpb.Run) string {
 		return "the lane is not ready"
 	case r.GetGang() == "" || r.GetAttempt() == 0:
 		return "the command has no gang and attempt"
-	case !samePins(m.openedFor, r):
+	case !m.holdsModel(r):
+		return errOtherModel.Error()
+	case !m.holdsPins(r):
 		return "the lane holds other versions than the gang is pinned to"
 	case m.openedFor.GetRunAs() != r.GetRunAs():
 		return "the lane runs as another user than the gang"
@@ -148,7 +156,7 @@ func (m *Machine) cancel(order *linkpb.KeeperOrder, c *linkpb.Cancel) {
 	attempt := AttemptOf(c)
 	switch {
 	case m.run != nil && m.run.attempt() == attempt:
-	case m.run == nil && m.last == runner.Attempt{} && m.ending == nil:
+	case m.run == nil && m.ending == nil && m.preparesFor(attempt):
 		m.run = &run{order: &linkpb.Run{Gang: c.GetGang(), Attempt: c.GetAttempt()}}
 	default:
 		m.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))

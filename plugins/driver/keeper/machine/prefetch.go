@@ -31,6 +31,10 @@ func (m *Machine) prefetch(run *linkpb.Run) {
 		m.reportPrefetch(run, errors.New(why))
 		return
 	}
+	if !m.holdsModel(run) { // the checkpoint would be checked against the wrong digest
+		m.reportPrefetch(run, errOtherModel)
+		return
+	}
 	m.prefetching = ofProcesses(run, m.gpusPerRank)
 	m.do(Prefetch{m.prefetching, m.digest, m.resumeShards})
 }

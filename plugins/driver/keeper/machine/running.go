@@ -118,9 +118,13 @@ func (m *Machine) runs(a runner.Attempt) bool { return m.run != nil && m.run.att
 func (m *Machine) global(local int) uint32 { return m.run.order.GetFirstRank() + uint32(local) }
 
 func (m *Machine) rankReady(local int, msg runner.Ready) {
-	if m.state != linkpb.LaneState_LANE_STATE_LOADING {
-		return
+	if m.state == linkpb.LaneState_LANE_STATE_LOADING && m.acceptReady(local, msg) && !slices.Contains(m.ready, false) {
+		m.runnerReady()
 	}
+}
+
+// acceptReady closes the lane and reports false if the ranks have different weights.
+func (m *Machine) acceptReady(local int, msg runner.Ready) bool {
 	if !slices.Contains(m.ready, true) {
 		m.digest, m.resumeShards = msg.ModelDigest, msg.ResumeShards
 	}
@@ -130,12 +134,13 @@ func (m *Machine) rankReady(local int, msg runner.Ready) {
 	if msg.ModelDigest != m.digest {
 		m.fail(ending{runnerFailed: true, reason: fmt.Sprintf("rank %d loaded model %q, another rank %q: all ranks of a lane must load the same weights",
 			local, msg.ModelDigest, m.digest)})
-		return
+		return false
 	}
 	m.ready[local], m.startMillis = true, max(m.startMillis, msg.StartupMillis)
-	if slices.Contains(m.ready, false) {
-		return
-	}
+	return true
+}
+
+func (m *Machine) runnerReady() {
 	m.idle(m.digest)
 	m.tellIdle(TellAlways, "Runner ready: %s in %.1f s", count(m.ranks), m.now.Sub(m.admittedAt).Seconds())
 }

@@ -70,6 +70,9 @@ func (m *Machine) pinDiscarded(err error) {
 	case m.ending != nil:
 	case m.run != nil:
 		m.failRun(0, runner.Error{Class: weights.ErrorClass, Retryable: true, Message: err.Error()})
+	case m.orderedSwitch() != nil:
+		m.reportSwitchFailed(m.orderedSwitch(), weights.ErrorClass, err.Error(), true)
+		m.fail(ending{runnerFailed: true, reason: err.Error()})
 	default:
 		m.reportNodeError(err)
 		m.fail(ending{runnerFailed: true, reason: err.Error()})

@@ -28,9 +28,14 @@ func (m *Machine) nextTimer() (next timer) {
 		return next
 	}
 	add(m.leaseEnd(), (*Machine).leaseExpired)
+	if models := m.parking.models; models != nil {
+		add(models.deadline(), (*Machine).advanceModels)
+	}
 	switch {
 	case m.state == linkpb.LaneState_LANE_STATE_NEW:
 		add(m.admitBy, (*Machine).notAdmitted)
+	case m.orderedSwitch() != nil:
+		add(m.orderedSwitch().began.Add(m.readyTimeout), (*Machine).switchTimedOut)
 	case m.state == linkpb.LaneState_LANE_STATE_LOADING:
 		add(m.admittedAt.Add(m.readyTimeout), (*Machine).notReady)
 	case m.run == nil:
