@@ -29,6 +29,7 @@ type NodeStatus struct {
 	Plugin             string         `json:"plugin,omitempty" jsonschema:"Version of the driver plugin"`
 	ClockAheadMillis   int64          `json:"clock_ahead_ms,omitempty" jsonschema:"Clock skew relative to the leader"`
 	Telemetry          *Telemetry     `json:"telemetry,omitempty" jsonschema:"Current load of all its GPUs; absent without a recent sample"`
+	Parking            []LaneParking  `json:"parking,omitempty" jsonschema:"Its lanes that can switch models"`
 }
 
 // NodeResources is a node's CPU and memory.

@@ -45,6 +45,7 @@ type VersionUsage struct {
 	Gangs  int           `json:"gangs" jsonschema:"Unfinished gangs"`
 	Videos int           `json:"videos" jsonschema:"Unfinished videos"`
 	Lanes  int           `json:"lanes"`
+	Parked int           `json:"parked_lanes,omitempty" jsonschema:"Other lanes that have it in host RAM"`
 	Nodes  []VersionCopy `json:"nodes,omitempty"`
 }
 

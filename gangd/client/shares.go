@@ -19,6 +19,8 @@ type Shares struct {
 	GoodputMillis int64   `json:"goodput_window_ms,omitempty" jsonschema:"Period that goodput covers, at most an hour"`
 
 	Activity GPUActivity `json:"activity,omitzero" jsonschema:"Current use of all allocated GPUs; hidden from tenants"`
+
+	Parking *ParkingSummary `json:"parking,omitempty" jsonschema:"Models in host RAM. Absent if no lane can switch models; hidden from tenants"`
 }
 
 // TenantShare is the usage, demand and fair share of one tenant or organization.

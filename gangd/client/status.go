@@ -185,6 +185,8 @@ type Explanation struct {
 	Starts    int64   `json:"starts,omitempty" jsonschema:"Expected start in Unix milliseconds"`
 	Ends      int64   `json:"ends,omitempty" jsonschema:"Expected end in Unix milliseconds"`
 	Protected int64   `json:"protected,omitempty" jsonschema:"End of preemption protection in Unix milliseconds"`
+
+	ModelLocation *ModelLocation `json:"model_location,omitempty" jsonschema:"Where the model of a queued gang is"`
 }
 
 // Ahead is a gang that precedes another in the queue.

@@ -13,6 +13,7 @@ func nodeView(n cluster.NodeStatus) client.NodeStatus {
 		ID: n.ID, Name: n.Name, Datacenter: n.Datacenter, Fabric: n.Fabric, Domains: n.Domains, State: string(n.State), Why: n.Why, FailedCheck: string(n.FailedCheck),
 		GPUs: viewAll(n.GPUs, gpuView), Free: n.Free, Resources: viewOptional(n.Room, nodeResourcesView),
 		HeartbeatAgeMillis: n.HeardMillis, Plugin: n.Plugin, ClockAheadMillis: n.ClockAheadMillis, Telemetry: telemetryView(n.Telemetry),
+		Parking: viewAll(n.Parking, laneParkingView),
 	}
 }
 
@@ -35,7 +36,7 @@ func sharesView(s gang.Shares) client.Shares {
 	return client.Shares{
 		Capacity: s.Capacity, Running: s.Running, Free: s.Free, Goodput: s.Goodput, GoodputMillis: s.GoodputMillis,
 		Tenants: viewAll(s.Tenants, tenantShareView), Tiers: viewAll(s.Tiers, tierShareView),
-		Organizations: viewAll(s.Organizations, tenantShareView), Activity: client.GPUActivity(s.Activity),
+		Organizations: viewAll(s.Organizations, tenantShareView), Activity: client.GPUActivity(s.Activity), Parking: viewOptional(s.Parking, parkingSummaryView),
 	}
 }
 

@@ -212,7 +212,7 @@ func progressView(p gang.Progress) client.Progress {
 func ExplanationView(o gang.Outlook) client.Explanation {
 	return client.Explanation{
 		Gang: GangView(o.Status), Waiting: o.Waiting, Ahead: viewAll(o.Ahead, aheadView),
-		Starts: o.Starts, Ends: o.Ends, Protected: o.Protected,
+		Starts: o.Starts, Ends: o.Ends, Protected: o.Protected, ModelLocation: viewOptional(o.ModelLocation, modelLocationView),
 	}
 }
 

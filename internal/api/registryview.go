@@ -23,7 +23,7 @@ func registryStatusView(s catalog.Status) client.RegistryModel {
 		out.Rollout.Waiting = s.Waiting
 	}
 	for i, u := range s.Usage {
-		out.Versions[i].Usage = &client.VersionUsage{Gangs: u.Gangs, Videos: u.Videos, Lanes: u.Lanes, Nodes: viewAll(u.Nodes, versionCopyView)}
+		out.Versions[i].Usage = &client.VersionUsage{Gangs: u.Gangs, Videos: u.Videos, Lanes: u.Lanes, Parked: u.Parked, Nodes: viewAll(u.Nodes, versionCopyView)}
 	}
 	return out
 }

@@ -62,6 +62,7 @@ func (t *terminal) showOutlook(o client.Explanation) {
 		{"Position", ofWaiting(o)}, {"Code", string(o.Code)}, {"Expected start", t.ahead(o.Starts)},
 		{"Blocked by", wait.BlockedBy}, {"Preempting", strings.Join(wait.Victims, ", ")},
 	}))
+	t.section("Model", modelLocationText(o.ModelLocation))
 	t.section("Dependencies", dependencyTable(o.Gang))
 	if len(o.Ahead) > 0 {
 		rows := [][]string{{"Gang ahead", "Tier", "Tenant", "GPUs", "Code"}}

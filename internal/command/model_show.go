@@ -56,7 +56,7 @@ func (c *modelCall) showRegistry(r client.Registry) {
 
 func (c *modelCall) showModel(m client.RegistryModel) {
 	fmt.Fprintln(c.out, keyValues([][2]string{{"Name", m.Name}, {"Current", shortDigest(m.Current)}, {"Rollout", rolloutText(m.Rollout)}}))
-	versions := [][]string{{"Version", "Role", "Size", "Nodes", "Downloading", "Failed", "Lanes", "Gangs", "Videos"}}
+	versions := [][]string{{"Version", "Role", "Size", "Nodes", "Downloading", "Failed", "Lanes", "Gangs", "Videos", "Parked"}}
 	downloads := [][]string{{"Node", "Version", "State", "Done", "Source", "Reason"}}
 	for _, v := range slices.Backward(m.Versions) {
 		u := v.Usage
@@ -65,7 +65,11 @@ func (c *modelCall) showModel(m client.RegistryModel) {
 		for _, n := range []int{len(copiesIn(u.Nodes, "ready")), len(active), len(failed), u.Lanes, u.Gangs, u.Videos} {
 			row = append(row, strconv.Itoa(n))
 		}
-		versions = append(versions, row)
+		parked := "" // an empty column is omitted
+		if u.Parked > 0 {
+			parked = counted(u.Parked, "lane")
+		}
+		versions = append(versions, append(row, parked))
 		for _, n := range slices.Concat(failed, active) {
 			downloads = append(downloads, []string{n.Name, shortDigest(v.Digest), n.State, bytesText(n.Bytes), n.Source, n.Reason})
 		}

@@ -222,6 +222,7 @@ func (t *terminal) showNode(n client.NodeStatus, levels []string) {
 		}, telemetryCells(g.Telemetry)...))
 	}
 	t.section("GPUs", table(rows))
+	t.section("Parking", parkingTable(n.Parking))
 	t.section("Unhealthy GPUs", strings.Join(reasons, "\n"))
 }
 

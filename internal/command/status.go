@@ -87,7 +87,9 @@ func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string
 		t.section("Progress", progressText(*g.Progress, 0, 40))
 	}
 	if len(g.Lanes) > 0 {
-		t.section("Placement", table(placementRows(g, domains(ctx, c, g))))
+		nodes := nodesOf(ctx, c, g)
+		t.section("Placement", table(placementRows(g, domains(nodes))))
+		t.section("Parking", parkingTable(parkingOfGang(g, nodes)))
 	}
 	t.section("Ports", portTable(g))
 	t.section(startTitle(g), startTable(g))
@@ -226,9 +228,8 @@ func paramsText(s *client.Spec) string {
 	return ellipsis(string(s.Params), 200)
 }
 
-// domains asks where the nodes of a gang lie. The answer is a help to the
-// reader, and left out where it cannot be had.
-func domains(ctx context.Context, c *client.Client, g client.Gang) map[string]string {
+// nodesOf returns a gang's nodes, or nil if they are unavailable, as they are to tenants.
+func nodesOf(ctx context.Context, c *client.Client, g client.Gang) []client.NodeStatus {
 	var nodes []string
 	for _, m := range g.Lanes {
 		nodes = append(nodes, m.Node)
@@ -237,8 +238,12 @@ func domains(ctx context.Context, c *client.Client, g client.Gang) map[string]st
 	if err != nil {
 		return nil
 	}
+	return answer.Nodes
+}
+
+func domains(nodes []client.NodeStatus) map[string]string {
 	out := map[string]string{}
-	for _, n := range answer.Nodes {
+	for _, n := range nodes {
 		out[n.ID] = strings.Join(n.Domains, "/")
 	}
 	return out

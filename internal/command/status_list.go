@@ -129,6 +129,9 @@ func (t *terminal) listGangs(ctx context.Context, c *client.Client, filter clien
 		}
 	default:
 		t.printGangs(list.Gangs)
+		if filter == (client.GangFilter{}) {
+			t.showParkingSummary(ctx, c)
+		}
 	}
 	total := fmt.Sprintf(" of %d", list.Total)
 	if list.TotalIsMinimum && list.Total > len(list.Gangs) {

@@ -24,6 +24,8 @@ type Gauges struct {
 	// NodeTelemetry is keyed by node name.
 	NodeTelemetry map[string]*gang.Telemetry
 	Gangs         []GangGauges
+	// Parking is nil if no lane can switch models.
+	Parking *gang.ParkingSummary
 }
 
 // WorkloadGauges is what a workload waits for and holds. Gangs that are held, or
@@ -54,7 +56,7 @@ func (v View) Gauges() Gauges {
 	out := Gauges{
 		Workloads: v.workloadGauges(), Shares: v.core.engine.Shares(v.core.now),
 		Nodes: make(map[cluster.NodeState]int), GPUs: make(map[string]*GPUStates), Copies: make(map[weights.State]int),
-		Unhealthy: make(map[cluster.HealthCheck]int), BlobUnwritable: len(v.core.health.store.Failures()),
+		Unhealthy: make(map[cluster.HealthCheck]int), BlobUnwritable: len(v.core.health.store.Failures()), Parking: v.parkingSummary(),
 	}
 	for _, n := range v.Cluster().Nodes() {
 		if out.Nodes[n.State]++; len(n.GPUs) > 0 {

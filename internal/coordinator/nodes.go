@@ -142,8 +142,9 @@ func (c *Core) beginDeciding() {
 // Nodes lists the nodes as an operator sees them.
 func (v View) Nodes() []cluster.NodeStatus {
 	out := make([]cluster.NodeStatus, 0, len(v.core.engine.Cluster().Nodes()))
+	parking := v.parkingByNode()
 	for _, n := range v.core.engine.Cluster().Nodes() {
-		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1}
+		s := cluster.NodeStatus{ID: n.ID, Name: n.Name, Domains: n.Domains, State: n.State, Why: n.Why, Free: n.Free().Count(), HeardMillis: -1, Parking: parking[n.ID]}
 		if n.Capacity != (cluster.Room{}) {
 			s.Room = &cluster.RoomStatus{Capacity: n.Capacity, Foreign: n.Foreign, Left: n.Left(cluster.Free)}
 		}

@@ -28,6 +28,7 @@ func (v View) Shares() gang.Shares {
 	}
 	slices.SortFunc(s.Tenants, func(a, b gang.TenantShare) int { return cmp.Compare(a.Name, b.Name) })
 	v.addActivity(&s)
+	s.Parking = v.parkingSummary()
 	oldest := make(map[string]int64)
 	for _, g := range v.core.gangs.all() {
 		if _, known := oldest[g.rec.Tier]; !known && g.rec.State == gang.Queued && !v.core.held(g) && !g.rec.Blocked {
@@ -53,6 +54,9 @@ func (v View) outlook(g *entry) gang.Outlook {
 	if g.inEngine {
 		out.Ahead, out.Waiting = reasons.Ahead(g.rec.ID, gang.MaxAhead)
 		v.explainAhead(&out, reasons)
+	}
+	if g.rec.State == gang.Queued {
+		out.ModelLocation = v.locateModel(g.spec)
 	}
 	out.Starts, out.Ends = v.expectedTimes(g, out.Wait)
 	if g.rec.State.Placed() {

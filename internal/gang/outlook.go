@@ -23,6 +23,8 @@ type Outlook struct {
 	// Protected is the end of a placed gang's protection from gangs of other models, in Unix
 	// milliseconds. It is 0 once that has passed, or while the first step is overdue.
 	Protected int64 `json:"protected,omitempty"`
+	// ModelLocation is set only for a queued gang.
+	ModelLocation *ModelLocation `json:"model_location,omitempty"`
 }
 
 // MaxAhead bounds the gangs that an outlook names.
@@ -54,11 +56,13 @@ type Shares struct {
 	Tiers   []TierShare   `json:"tiers"`
 	// Organizations are the totals of the configured ones, by name.
 	Organizations []TenantShare `json:"organizations,omitempty"`
+	// Parking is nil if no lane can switch models.
+	Parking *ParkingSummary `json:"parking,omitempty"`
 }
 
 // Visible returns what a tenant may see: itself, its organization's totals, and the tiers.
 func (s Shares) Visible(tenant string) Shares {
-	s.Activity = GPUActivity{}
+	s.Activity, s.Parking = GPUActivity{}, nil
 	s.Tenants = slices.DeleteFunc(slices.Clone(s.Tenants), func(t TenantShare) bool { return t.Name != tenant })
 	s.Organizations = slices.DeleteFunc(slices.Clone(s.Organizations), func(o TenantShare) bool {
 		return len(s.Tenants) == 0 || s.Tenants[0].Organization != o.Name

@@ -20,10 +20,10 @@ type Parking struct {
 // ParkedModel is a model in a lane's host RAM.
 type ParkedModel struct {
 	// Model is a Spec.Model.
-	Model string
+	Model string `json:"model"`
 	// Bytes is the space that is reserved for it while it is Loading.
-	Bytes   int64
-	Loading bool
+	Bytes   int64 `json:"bytes"`
+	Loading bool  `json:"loading,omitempty"`
 }
 
 // UsedBytes is the part of the budget that is in use.

@@ -37,6 +37,10 @@ func consoleResponses() map[string]any {
 			Role: "operator", Levels: []string{"spine", "leaf"},
 			Gangs: console.GangCounts{Reasons: map[string]int{}}, Shares: client.Shares{
 				Capacity: 480, Running: 480,
+				Parking: &client.ParkingSummary{Lanes: 12, UsedBytes: 1300 << 30, BudgetBytes: 6144 << 30, Models: []client.ModelParking{
+					{Model: "ltx", ActiveLanes: 4, ParkedLanes: 7, LoadingLanes: 1, Bytes: 460 << 30},
+					{Model: "wan@3f9c0a1b77de", ActiveLanes: 8, ParkedLanes: 4, Bytes: 840 << 30},
+				}},
 				Organizations: []client.TenantShare{{Name: "studio", Weight: 2, Guaranteed: 128, MaxGPUs: 400, Running: 300, Waiting: 3, Wanted: 96, Entitled: 320}},
 				Tenants: []client.TenantShare{
 					{Name: "ads", Weight: 1, Running: 180, Entitled: 160},
@@ -44,6 +48,13 @@ func consoleResponses() map[string]any {
 					{Name: "games", Organization: "studio", Weight: 1, Running: 100, Waiting: 3, Wanted: 96, Entitled: 160},
 				},
 			},
+		},
+		"/v1/console/nodes/node-50": client.NodeStatus{
+			ID: "7c1d", Name: "node-50", State: "ready", GPUs: []client.GPUStatus{{UUID: "GPU-0", Model: "H100-80GB", Healthy: true, Lane: "4b0d571c"}},
+			Parking: []client.LaneParking{{
+				Lane: "4b0d571c", GPUs: []int{0}, Active: "wan@3f9c0a1b77de", ActiveBytes: 70 << 30, UsedBytes: 128 << 30, BudgetBytes: 512 << 30,
+				Parked: []client.ParkedModel{{Model: "ltx", Bytes: 38 << 30}, {Model: "mochi", Bytes: 20 << 30, Loading: true}},
+			}},
 		},
 		"/v1/usage/gpu": json.RawMessage(`{"rows": [], "total": {"gpu_ms": 0, "cost": 0}}`),
 		"/v1/pools": client.Pools{HourlyCost: 1179.6, MaxHourlyCost: 2000, Pools: []client.PoolStatus{
@@ -96,8 +107,10 @@ func TestConsole(t *testing.T) {
 	step("zoom", 0, uitest.Click(".map", "spine s1"), uitest.Shows(".legend", "other tenants 40"))
 	step("click", 0, uitest.Type("canvas", kb.PageUp+kb.PageDown), uitest.Shows(".tooltip", "node-76"), uitest.ClickAt(".cursor"), uitest.Until(`location.pathname.endsWith("/gangs/gang-76")`))
 	step("paging", 0, uitest.Click("nav", "Nodes"), uitest.Click("main", "Next"), uitest.Shows("tbody tr:first-child", "node-50"))
+	step("node-parking", 0, uitest.Click("tbody", "node-50"), uitest.Shows("[data-key=Parking]", "128 GiB of 512 GiB"), uitest.Shows("[data-key=Parking]", "mochi loading"))
 	step("organizations", 0, uitest.Click("nav", "Shares"), uitest.Shows("[data-key=Organizations]", "320"), uitest.Shows("[data-key=film]", "studio"))
 	step("rollout", 0, uitest.Click("nav", "Models"), uitest.Shows("[data-key=Rollouts]", "25%"), uitest.Shows("[data-key=Registry]", "3 GiB"))
+	step("model-parking", 0, uitest.Shows("[data-key=Parking]", "12 lanes"), uitest.Shows("[data-key=ltx]", "460 GiB"))
 	step("pools", 0, uitest.Click("nav", "Cost"), uitest.Shows("[data-key=h100]", "10 / 20"), uitest.Shows("[data-key=Pools]", "1,179.60 per hour"))
 	step("revoked", 401, uitest.Shows("h1", "Sign in"), uitest.Absent("table"))
 }

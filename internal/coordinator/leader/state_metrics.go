@@ -46,6 +46,7 @@ func (m *stateMetrics) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		queuedGangsDesc, queuedGPUsDesc, oldestDesc, allocatedDesc, entitledDesc, targetWaitDesc, nodesDesc, gpuStatesDesc, copiesDesc, remainingDesc,
 		unhealthyDesc, unwritableDesc, orgAllocatedDesc, orgQueuedDesc, orgEntitledDesc, orgGuaranteedDesc,
+		parkedLanesDesc, parkingUsedDesc, parkingBudgetDesc,
 	} {
 		out <- d
 	}
@@ -57,6 +58,7 @@ func (m *stateMetrics) Collect(out chan<- prometheus.Metric) {
 	if g := m.latest.Load(); g != nil {
 		m.collectQueue(out, g)
 		collectFleet(out, g)
+		collectParking(out, g.Parking)
 		m.collectTelemetry(out, g)
 	}
 }

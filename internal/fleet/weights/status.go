@@ -20,7 +20,9 @@ type Status struct {
 	Digest string
 	// Gangs counts the unfinished gangs that are pinned to it, and Lanes the open lanes.
 	Gangs, Lanes int
-	Nodes        []NodeStatus
+	// Parked counts the other lanes that have it in host RAM.
+	Parked int
+	Nodes  []NodeStatus
 }
 
 // NodeStatus is the state of a version on one node.

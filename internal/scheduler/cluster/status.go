@@ -65,6 +65,8 @@ type NodeStatus struct {
 	ClockAheadMillis int64  `json:"clock_ahead_ms,omitempty"`
 	// Telemetry is nil without a current sample.
 	Telemetry *gang.Telemetry `json:"telemetry,omitempty"`
+	// Parking lists its lanes that can switch models.
+	Parking []gang.LaneParking `json:"parking,omitempty"`
 }
 
 // RoomStatus is what a node has beside GPUs: for tasks in all, held by other jobs

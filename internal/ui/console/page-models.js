@@ -1,6 +1,7 @@
 import { get } from "./api.js";
 import { h, render } from "./dom.js";
 import { bytes } from "./format.js";
+import { modelParkingCard } from "./parking.js";
 import { badge, bar, card, code, empty, heading, paged, relative, table } from "./widgets.js";
 
 /** @param {string} digest */
@@ -16,6 +17,7 @@ export function modelsPage() {
       const { models } = await get("/v1/registry/models", signal);
       render(element, heading("Models"),
         card("Rollouts", rolloutTable(models) ?? empty("No rollout in progress", "Operators start one with ", code("gangd model rollout"), ".")),
+        modelParkingCard(summary.shares.parking),
         card("Registry", paged(models, (rows) => modelTable(rows, summary.now_ms) ?? empty("No models", "Operators add one with ", code("gangd model push"), "."))));
     },
   };

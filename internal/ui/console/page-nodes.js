@@ -5,6 +5,7 @@ import { bytes, compareNames, count, duration, number, words } from "./format.js
 import { parameters } from "./location.js";
 import { categorize } from "./map-colors.js";
 import { domainOf } from "./map-layout.js";
+import { laneParkingCard } from "./parking.js";
 import { nodeUtilization, readingColumns, readings } from "./telemetry.js";
 import { badge, card, code, empty, facts, gangLink, heading, link, muted, paged, searchBox, table, tabs } from "./widgets.js";
 
@@ -65,7 +66,8 @@ export function nodePage(name) {
           "Driver plugin": node.plugin,
           "Nomad ID": code(node.id),
         }),
-        card("GPUs", gpuTable(node, summary) ?? empty("This node reports no GPUs")));
+        card("GPUs", gpuTable(node, summary) ?? empty("This node reports no GPUs")),
+        laneParkingCard(node.parking));
     },
   };
 }

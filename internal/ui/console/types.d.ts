@@ -3,7 +3,7 @@ declare namespace API {
   interface Summary {
     role: string; tenant?: string; now_ms: number; lifetime_ms: number; videos: boolean; levels?: string[];
     gangs: { placed: number; pending: number; finished: number; pending_gpus: number; oldest_ms?: number; reasons: Record<string, number> };
-    shares: { capacity: number; running: number; free: number; goodput?: number; goodput_window_ms?: number; activity?: Activity; organizations?: TenantShare[]; tenants: TenantShare[]; tiers: TierShare[] };
+    shares: { capacity: number; running: number; free: number; goodput?: number; goodput_window_ms?: number; activity?: Activity; organizations?: TenantShare[]; tenants: TenantShare[]; tiers: TierShare[]; parking?: ParkingSummary };
     windows?: Window[];
     quarantines?: Quarantine[];
     conditions?: { where: string; problem: string; do?: string }[];
@@ -28,7 +28,15 @@ declare namespace API {
   interface GPUUse { state: string; health?: string; gang?: string; tenant?: string; model?: string }
   interface Node {
     id: string; name: string; domains: string[]; state: string; why?: string; gpus: GPU[]; free: number; heard_ms: number; plugin?: string; telemetry?: Telemetry;
-    room?: Record<"capacity" | "left", { cpu_mhz: number; memory_mib: number }>;
+    room?: Record<"capacity" | "left", { cpu_mhz: number; memory_mib: number }>; parking?: LaneParking[];
+  }
+  interface LaneParking {
+    lane: string; gpus: number[]; active_model: string; active_bytes: number; used_bytes: number; budget_bytes: number;
+    parked?: { model: string; bytes: number; loading?: boolean }[];
+  }
+  interface ParkingSummary {
+    lanes: number; used_bytes: number; budget_bytes: number;
+    models?: { model: string; active_lanes: number; parked_lanes: number; loading_lanes: number; bytes: number }[];
   }
   interface GPU {
     index: number; uuid: string; model: string; healthy: boolean; reason?: string; faults_24h?: number; job?: string; gang?: string; lane?: string; telemetry?: Telemetry;
