@@ -26,12 +26,12 @@ const (
 	// to come to the moment at which it is cancelled.
 	racers     = 8
 	raceWithin = 20 * time.Second
-	// endsWithin is what the processes of a cancelled gang may take to end where the
+	// endsWithin is what the ranks of a cancelled gang may take to stop where the
 	// machine does much else; without that it is a second.
 	endsWithin = 5 * time.Second
 )
 
-// cancelled cancels gangs on two nodes, whose lanes outlive gangs that end well: in
+// cancelled cancels gangs on two nodes, whose lanes outlive gangs: in
 // each part of a run, and at random moments. Nothing may be left of them.
 func cancelled(t *testing.T, c *testCluster) {
 	c.template("slow", []string{"-load", "30s"})
@@ -41,13 +41,16 @@ func cancelled(t *testing.T, c *testCluster) {
 		part string
 		gang string
 		is   func(*testCluster, gang.Status) bool
+		// killed is set if its ranks cannot acknowledge a cancel.
+		killed bool
 	}{
-		{"load", ofTemplate("slow", gangFile("load", shape(8, 8), brief)), (*testCluster).allLoad},
-		{"step", gangFile("step", shape(8, 8), long), func(_ *testCluster, s gang.Status) bool { return s.Progress != nil && s.Progress.Step > 0 }},
-		{"checkpoint", gangFile("save", shape(8, 8, "checkpoint {}"), small+"steps = 1000\nstep_ms = 20\n"), (*testCluster).writesCheckpoint},
-		{"decode", gangFile("decode", shape(8, 8), "width = 1920\nheight = 1080\nframes = 64\nsteps = 1\n"), inStage(runner.StageDecode, runner.StageWrite)},
+		{"load", ofTemplate("slow", gangFile("load", shape(8, 8), brief)), (*testCluster).allLoad, true},
+		{"step", gangFile("step", shape(8, 8), long), hasStepped, false},
+		{"a hang", gangFile("hang", shape(8, 8), long+"hang = { all = true, step = 1 }\n"), hasStepped, true},
+		{"checkpoint", gangFile("save", shape(8, 8, "checkpoint {}"), small+"steps = 1000\nstep_ms = 20\n"), (*testCluster).writesCheckpoint, false},
+		{"decode", gangFile("decode", shape(8, 8), "width = 1920\nheight = 1080\nframes = 64\nsteps = 1\n"), inStage(runner.StageDecode, runner.StageWrite), false},
 	} {
-		t.Run("in "+s.part, func(t *testing.T) { c.with(t).cancelsIn(s.gang, s.is) })
+		t.Run("in "+s.part, func(t *testing.T) { c.with(t).cancelsIn(s.gang, s.is, s.killed) })
 	}
 	t.Run("at random moments", func(t *testing.T) { c.with(t).races(seen) })
 	c.leavesNothing(before, seen, laneIdle+patience)
@@ -55,6 +58,8 @@ func cancelled(t *testing.T, c *testCluster) {
 }
 
 func (c *testCluster) allLoad(s gang.Status) bool { return len(c.ranks(s)) == s.GPUs }
+
+func hasStepped(_ *testCluster, s gang.Status) bool { return s.Progress != nil && s.Progress.Step > 0 }
 
 // writesCheckpoint: something of it lies in the store, and more is on its way.
 func (c *testCluster) writesCheckpoint(gang.Status) bool { return c.blobs("checkpoints") > 0 }
@@ -66,8 +71,8 @@ func inStage(stages ...string) func(*testCluster, gang.Status) bool {
 }
 
 // cancelsIn cancels a gang once it is in some part of its run, and measures from the
-// answer until the last process is reaped. Before that its state is not terminal.
-func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) bool) {
+// answer until it has ended. By then its lane is idle, or its last process is reaped.
+func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) bool, killed bool) {
 	id := c.submit(file)
 	var s gang.Status
 	c.eventually(patience, "it is there", func() string {
@@ -85,19 +90,12 @@ func (c *testCluster) cancelsIn(file string, is func(*testCluster, gang.Status) 
 	if must(c.t, a.err); a.status != http.StatusAccepted || len(ranks) != s.GPUs {
 		c.t.Fatalf("with %d ranks the cancel is answered with %d: %s", len(ranks), a.status, a.body)
 	}
-	c.eventually(endsWithin, "its processes end", func() string {
-		ended := c.status(id).State.Terminal()
-		if left := living(ranks); len(left) > 0 {
-			if ended {
-				c.t.Fatalf("it has ended, and %v live", pidsOf(left))
-			}
-			return fmt.Sprintf("%v live", pidsOf(left))
-		}
-		return ""
-	})
-	gone := time.Since(ordered)
-	c.reaches(id, patience, gang.Cancelled)
-	c.t.Logf("all %d ranks were gone %s after the answer, and it was cancelled after %s", len(ranks), gone.Round(time.Millisecond), time.Since(ordered).Round(time.Millisecond))
+	s = c.reaches(id, endsWithin, gang.Cancelled)
+	left, state := living(ranks), s.Lanes[0].LaneState
+	c.t.Logf("it was cancelled %s after the answer; its lane is %s", time.Since(ordered).Round(time.Millisecond), state)
+	if warm := !killed && state == gang.LaneIdle; warm && len(left) != len(ranks) || !warm && len(left) > 0 {
+		c.t.Errorf("its lane is %s, and %v of its %d ranks live", state, pidsOf(left), len(ranks))
+	}
 }
 
 // living are those of some processes that have not ended, or are not reaped.
@@ -131,10 +129,10 @@ func (c *testCluster) cancelled(id gang.ID) gang.State {
 		c.t.Errorf("the cancel of %s was answered with %d; it is %s, published %t: %s", id, a.status, s.State, published, s.Why)
 	}
 	if s.State == gang.Cancelled && len(s.Members) > 0 {
-		// A member that was done before has left its lane, which stays for others.
+		// A lane that the gang has left stays for others, who may be closing it by now.
 		s.Members = slices.DeleteFunc(s.Members, func(m gang.Member) bool {
 			return slices.ContainsFunc(s.Lanes, func(l gang.MemberStatus) bool {
-				return l.Lane == m.Lane && (l.LaneState == gang.LaneIdle || l.LaneState == "")
+				return l.Lane == m.Lane && l.LaneState != gang.LaneClosed
 			})
 		})
 		if left := c.ranks(s); len(left) > 0 {

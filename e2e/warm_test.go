@@ -61,10 +61,38 @@ func warmLanes(t *testing.T, c *testCluster) {
 			t.Errorf("metric %s is missing or zero", series)
 		}
 	}
+	c.staysWarm(cold)
 	c.chargedRightly()
 	c.idle(laneIdle + patience)
 }
 
+// staysWarm checks that no refusal or cancel ends the processes in which the first gang ran.
+func (c *testCluster) staysWarm(first gang.Status) {
+	submit := func(name, params string) gang.ID {
+		return c.submit(ofTemplate("warm", gangFile(name, shape(8, 8), params)))
+	}
+	pids := pidsOf(c.ranks(first))
+	nextIsWarm := func(after string) {
+		s := c.reaches(c.submit(warmGang("next")), patience, gang.Succeeded)
+		if now := pidsOf(c.ranks(s)); len(pids) != 8 || !slices.Equal(now, pids) || s.Attempt != 1 || s.Artifact.SHA256 != first.Artifact.SHA256 {
+			c.t.Fatalf("after %s, attempt %d made %s in the processes %v; want %s in %v", after, s.Attempt, s.Artifact.SHA256, now, first.Artifact.SHA256, pids)
+		}
+	}
+	for class, params := range map[string]string{
+		"bad_params": small + "steps = 0\n",
+		"bad_prompt": brief + "fail = { rank = 3, step = 2, class = \"bad_prompt\" }\n", // the others wait in a collective
+	} {
+		if s := c.reaches(submit("refused", params), patience, gang.Failed); s.Attempt != 1 || !strings.Contains(s.Why, class) {
+			c.t.Errorf("attempt %d failed with %q, want %s", s.Attempt, s.Why, class)
+		}
+		nextIsWarm(class)
+	}
+	if state := c.cancelled(c.steps(submit("cancelled", long)).ID); state != gang.Cancelled {
+		c.t.Errorf("the cancelled gang is %s", state)
+	}
+	nextIsWarm("a cancel")
+}
+
 func warmGang(name string) string {
-	return strings.Replace(gangFile(name, shape(8, 8), brief), `template = "ddim"`, `template = "warm"`, 1)
+	return ofTemplate("warm", gangFile(name, shape(8, 8), brief))
 }

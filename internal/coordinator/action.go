@@ -112,6 +112,8 @@ type (
 		To     Keeper
 		Run    Run
 		Reason string
+		// Within, if set, is when the keeper kills ranks that have not stopped.
+		Within time.Duration
 	}
 	CancelRun struct {
 		To     Keeper

@@ -50,8 +50,7 @@ type attempt struct {
 	blamed []string
 	// wrongFrom is the first step whose results were wrong.
 	wrongFrom int
-	// kill: its processes are to end at once, and not to stay for others.
-	kill bool
+	teardown  teardown
 
 	// storeOutage is set once a member has had to wait for the blob store.
 	storeOutage bool

@@ -77,7 +77,9 @@ func (c *Core) endGrace(g *entry, mode scheduler.Mode) {
 func (c *Core) stopAsDecided(g *entry, d scheduler.Stop, mode scheduler.Mode) {
 	// The engine counts on a victim's weights staying loaded. The keeper kills ranks that do not yield.
 	keepWarm := !g.mute && (d.Cause == scheduler.Preempted || d.Cause == scheduler.Resized)
-	g.kill = mode == scheduler.Hard && !keepWarm
+	if mode == scheduler.Hard && !keepWarm {
+		g.teardown = teardownKill
+	}
 	c.stop(g, gang.Preempting, "", c.whyStopped(g, d), nil)
 	if kept := g.rec.EndedAttempt(); kept != nil {
 		kept.Cause, kept.For, kept.Mode = string(d.Cause), d.For, string(mode)

@@ -216,6 +216,8 @@ type (
 		// another; GoodStep the last one known to be right, of what is wrong.
 		Culprit  *int
 		GoodStep int
+		// Refusal means that the error blames the request, and that the keeper tries to keep its lane.
+		Refusal bool
 	}
 	KeeperRankExit struct {
 		Keeper

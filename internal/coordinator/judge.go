@@ -199,6 +199,7 @@ func (c *Core) wrong(g *entry, from int, ranks []int, why string, of *lane) {
 	g.rec.UnsaveFrom(g.rec.Attempt, g.wrongFrom)
 	if before >= maxWrong {
 		c.endQuarantines(func(q gang.Quarantine) bool { return q.Gang == g.rec.ID && q.Lane == "" })
+		g.teardown = teardownKill
 		c.fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts failed the same way on other GPUs; check the program and its params", why, before), of)
 		return
 	}

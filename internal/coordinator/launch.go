@@ -98,7 +98,7 @@ func (c *Core) admit(in KeeperAdmit) {
 		c.act(AdmitLane{To: l.keeper()})
 	case l.yielding():
 		c.act(AdmitLane{To: l.keeper()})
-		c.act(l.yield())
+		c.act(l.yield(c.gangs.ofRun(l.laneRun())))
 	default:
 		c.admitForGang(l, in)
 	}

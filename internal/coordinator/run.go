@@ -213,7 +213,7 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 		c.gpusNotFree(l, in)
 		return
 	}
-	if in.Class != ClassPeerLost && l.laneRun() == in.Run {
+	if in.Class != ClassPeerLost && !in.Refusal && l.laneRun() == in.Run {
 		l.doom()
 	}
 	g := c.gangs.ofRun(in.Run)
@@ -236,6 +236,7 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 		if g.cause == causeGuessed {
 			c.acquit(g, l, failure.Fatal, why)
 		}
+		g.tearDownAfter(in)
 		c.fail(g, failure.Fatal, why, l)
 	case g.cause == causeGuessed:
 		c.blame(g, l, why)

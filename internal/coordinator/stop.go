@@ -31,7 +31,9 @@ func (c *Core) stop(g *entry, to, target gang.State, why string, of *lane) {
 	}
 	g.grace = nil
 	c.engine.ending(g)
-	g.kill = g.kill || to == gang.Stopping
+	if to == gang.Stopping && g.teardown == teardownYield {
+		g.teardown = teardownPrompt
+	}
 	for _, l := range g.lanes {
 		c.vacate(g, l, why)
 	}

@@ -203,7 +203,8 @@ func (c *Core) cancelEntry(g *entry) error {
 		c.endQueued(g, gang.Cancelled, "cancelled while queued")
 		return nil
 	case g.rec.State == gang.Stopping:
-		return nil // it fails already
+		c.hasten(g) // it fails already
+		return nil
 	case g.rec.State == gang.Finishing:
 		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.rec.ID, gang.ErrTerminal)
 	}

@@ -60,6 +60,7 @@ func KeeperCapabilities() Capabilities {
 		CapabilityJobspec,
 		CapabilityGPUsNotFree,
 		CapabilityExec,
+		CapabilityPromptYield,
 	}
 }
 

@@ -166,7 +166,7 @@ func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
 	case *linkpb.KeeperReport_Error:
 		m := r.Error
 		return coordinator.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
-			Culprit: culprit(m), GoodStep: int(m.GoodStep)}
+			Culprit: culprit(m), GoodStep: int(m.GoodStep), Refusal: m.Refusal}
 	case *linkpb.KeeperReport_Warning:
 		m := r.Warning
 		return coordinator.KeeperWarning{Keeper: from, Run: runOf(m.Gang, m.Attempt), Suspect: int(m.Suspect), Class: m.Class, Message: m.Message}
@@ -369,7 +369,7 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
 	case coordinator.YieldRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{
-			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason}}}
+			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason, WithinMillis: uint32(a.Within.Milliseconds())}}}
 	case coordinator.CancelRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: &linkpb.Cancel{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), Reason: a.Reason}}}

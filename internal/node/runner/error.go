@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // What a program's process exits with that could not be run, as shells have it.
@@ -59,6 +60,12 @@ type Error struct {
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%s: %s", e.Class, e.Message) }
+
+// IsRefusal reports whether the error blames the gang's request, as "bad_params" does, and so says nothing against the
+// process or its GPU. Unknown classes do not count, because they may describe a broken process.
+func (e *Error) IsRefusal() bool {
+	return !e.Retryable && strings.HasPrefix(e.Class, "bad_") && e.Class != ClassBadModel
+}
 
 // ErrCancelled is the cause of a Run's context when the keeper cancelled its attempt.
 var ErrCancelled = errors.New("cancelled by the keeper")

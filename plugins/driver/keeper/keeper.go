@@ -65,6 +65,8 @@ type keeper struct {
 	ended    chan struct{} // closed when exit is set
 	exit     lane.Exit
 	answers  sync.WaitGroup // requests being answered
+	results  transfers      // the upload of a run's result
+	clearing sync.WaitGroup // removals of earlier runs' files
 
 	machine *machine.Machine // of the loop alone
 
@@ -248,13 +250,14 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.ranks.download(ctx, machine.Dispatch{})
 	case machine.Dispatch:
 		go func() {
+			k.clearing.Wait() // the run must not see the files of the gang before it
 			port, err := k.ranks.dispatch(ctx, a)
 			k.post(machine.Dispatched{Attempt: machine.AttemptOf(a.Run), MasterPort: port, RshTicket: k.ranks.rshTicket(), Err: err})
 		}()
 	case machine.Store:
 		k.ranks.closeSpawns(syscall.SIGKILL)
 		k.ranks.closeMPI()
-		go func() {
+		k.results.begin(ctx, func(ctx context.Context) {
 			k.ranks.storing.Store(true)
 			defer k.ranks.storing.Store(false)
 			e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
@@ -267,7 +270,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 			}
 			e.HeldBytes = k.ranks.heldBytes()
 			k.post(e)
-		}()
+		})
 	case machine.Ask:
 		k.ranks.tell(a.Order)
 	case machine.Upload:
@@ -276,6 +279,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.ranks.uploads.giveUp()
 		if a.Commits {
 			k.ranks.commits.giveUp()
+			k.results.giveUp()
 		}
 	case machine.Collect:
 		k.ranks.beginCollect(ctx, a)
@@ -295,7 +299,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Clear:
 		k.ranks.closeSpawns(syscall.SIGKILL)
 		k.ranks.closeMPI()
-		go k.ranks.clear(a.Run)
+		k.clearing.Go(func() { k.ranks.clear(a.Run) })
 	case machine.End:
 		k.ranks.end(ctx, a.Signal, a.Grace)
 	}

@@ -4130,7 +4130,9 @@ type RunnerError struct {
 	// The rank that is to blame, where the one that reports names another.
 	Culprit *uint32 `protobuf:"varint,7,opt,name=culprit,proto3,oneof" json:"culprit,omitempty"`
 	// Of numbers that are wrong: the newest step after which they were right.
-	GoodStep      uint32 `protobuf:"varint,8,opt,name=good_step,json=goodStep,proto3" json:"good_step,omitempty"`
+	GoodStep uint32 `protobuf:"varint,8,opt,name=good_step,json=goodStep,proto3" json:"good_step,omitempty"`
+	// The error blames the request. The lane stays open if all of its ranks end the run in time.
+	Refusal       bool `protobuf:"varint,241,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4219,6 +4221,13 @@ func (x *RunnerError) GetGoodStep() uint32 {
 		return x.GoodStep
 	}
 	return 0
+}
+
+func (x *RunnerError) GetRefusal() bool {
+	if x != nil {
+		return x.Refusal
+	}
+	return false
 }
 
 // RunnerWarning is a problem that a runner reports without ending its run.
@@ -6868,7 +6877,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06locked\x18d \x01(\bR\x06locked\"=\n" +
 	"\x06Clocks\x12\x19\n" +
 	"\bgpu_uuid\x18\x01 \x01(\tR\agpuUuid\x12\x18\n" +
-	"\areasons\x18\x02 \x03(\tR\areasons\"\xe5\x01\n" +
+	"\areasons\x18\x02 \x03(\tR\areasons\"\x80\x02\n" +
 	"\vRunnerError\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x12\n" +
@@ -6877,7 +6886,8 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tretryable\x18\x05 \x01(\bR\tretryable\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x12\x1d\n" +
 	"\aculprit\x18\a \x01(\rH\x00R\aculprit\x88\x01\x01\x12\x1b\n" +
-	"\tgood_step\x18\b \x01(\rR\bgoodStepB\n" +
+	"\tgood_step\x18\b \x01(\rR\bgoodStep\x12\x19\n" +
+	"\arefusal\x18\xf1\x01 \x01(\bR\arefusalB\n" +
 	"\n" +
 	"\b_culprit\"\x87\x01\n" +
 	"\rRunnerWarning\x12\x12\n" +

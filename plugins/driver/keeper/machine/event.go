@@ -132,7 +132,7 @@ type (
 		Shard runner.Checkpoint
 	}
 	// GiveUp ends the uploads of shards that are under way: nobody needs them any
-	// more. With commits, those are ended too, which may cost a checkpoint. Each is
+	// more. With commits, those and a Store are ended too, which may cost a checkpoint. Each is
 	// answered all the same.
 	GiveUp struct{ Commits bool }
 	// Collect has all ranks, which speak no protocol, save their state, and makes what

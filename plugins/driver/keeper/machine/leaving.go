@@ -32,6 +32,7 @@ type leaving struct {
 	by     time.Time
 	out    []bool // ranks that do nothing for it any more, by local number
 	gaveUp bool   // on all that is on its way to the blob store
+	prompt bool   // the limit is that of a cancel
 }
 
 // yield has a run end, and keeps the lane.
@@ -41,7 +42,11 @@ func (m *Machine) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 		m.refuse(order, fmt.Sprintf("the lane is not running %v", attempt))
 		return
 	}
-	if m.ending == nil && !m.run.whole() { // else it ends soon by itself
+	switch {
+	case m.ending != nil:
+	case y.GetWithinMillis() > 0:
+		m.yieldWithin(time.Duration(y.GetWithinMillis())*time.Millisecond, y.GetReason())
+	case !m.run.whole(): // else it ends soon by itself
 		m.leave(y.GetReason())
 	}
 }
@@ -53,16 +58,24 @@ func (m *Machine) leaveWithoutPeer() {
 	m.leave(fmt.Sprintf("rank %d failed (%s): %s", m.global(first.local), e.Class, e.Message))
 }
 
-func (m *Machine) leave(reason string) {
+// leave ends the run and keeps the lane. The finished ranks have ended it already.
+func (m *Machine) leave(reason string, finished ...int) {
 	r := m.run
 	if r.leaving != nil {
 		return
 	}
-	limit := m.stopGrace() + m.stepWait() + leaveTimeout
-	r.leaving = &leaving{reason: reason, limit: limit, by: m.now.Add(limit), out: make([]bool, m.ranks)}
+	m.beginLeaving(reason)
+	for _, local := range finished {
+		r.leaving.out[local] = true
+	}
 	if r.accepted { // else it is told as soon as the order to run has reached it
 		m.sendOut()
 	}
+}
+
+func (m *Machine) beginLeaving(reason string) {
+	limit := m.stopGrace() + m.stepWait() + leaveTimeout
+	m.run.leaving = &leaving{reason: reason, limit: limit, by: m.now.Add(limit), out: make([]bool, m.ranks)}
 }
 
 // sendOut tells all ranks to end the run.
@@ -93,10 +106,7 @@ func (m *Machine) overdue() {
 		m.do(GiveUp{Commits: true})
 		return
 	}
-	m.fail(ending{
-		outcome: linkpb.Outcome_OUTCOME_CANCELLED,
-		reason:  fmt.Sprintf("%s; its ranks did not stop within %v", l.reason, l.limit),
-	})
+	m.killLateRanks()
 }
 
 // out: a rank has ended the run.
@@ -124,7 +134,7 @@ func (m *Machine) swept(e Swept) {
 // lane is idle. It closes if one of its ranks has exited.
 func (m *Machine) left() {
 	r := m.run
-	if slices.Contains(r.leaving.out, false) || r.moving > 0 {
+	if slices.Contains(r.leaving.out, false) || r.moving > 0 || r.storing {
 		return
 	}
 	m.do(Clear{r.order})

@@ -201,10 +201,7 @@ func (m *Machine) failure(local int, msg runner.Failure) {
 	switch {
 	case !m.runs(msg.Attempt):
 	case m.run.leaving != nil:
-		if msg.Class == runner.ClassPeerLost {
-			m.losePeer(local, msg.Error)
-		}
-		m.out(local)
+		m.failedWhileLeaving(local, msg.Error)
 	case msg.Class == runner.ClassPeerLost:
 		m.losePeer(local, msg.Error)
 	default:
@@ -223,6 +220,10 @@ func (m *Machine) losePeer(local int, e runner.Error) {
 }
 
 func (m *Machine) failRun(local int, e runner.Error) {
+	if m.survives(e) {
+		m.refuseRun(local, e)
+		return
+	}
 	e = m.reportError(local, e)
 	m.fail(ending{
 		outcome: linkpb.Outcome_OUTCOME_ERROR,
@@ -235,7 +236,7 @@ func (m *Machine) reportError(local int, e runner.Error) runner.Error {
 	e.Class, e.Message = Clip(e.Class, MaxNameBytes), Clip(e.Message, MaxMessageBytes)
 	said := &linkpb.RunnerError{
 		Gang: m.run.order.GetGang(), Attempt: m.run.order.GetAttempt(), Rank: m.global(local),
-		Class: e.Class, Retryable: e.Retryable, Message: e.Message, GoodStep: uint32(e.GoodStep),
+		Class: e.Class, Retryable: e.Retryable, Message: e.Message, GoodStep: uint32(e.GoodStep), Refusal: m.survives(e),
 	}
 	if e.Rank != nil {
 		culprit := uint32(*e.Rank)
@@ -333,7 +334,11 @@ func (m *Machine) dispatched(e Dispatched) {
 		case errors.Is(e.Err, ErrInput):
 			failure.Class, failure.Retryable = classInput, false
 		}
-		m.failRun(0, failure)
+		if m.survives(failure) {
+			m.refuseInput(failure)
+		} else {
+			m.failRun(0, failure)
+		}
 		return
 	}
 	r := m.run
@@ -343,18 +348,27 @@ func (m *Machine) dispatched(e Dispatched) {
 	}}})
 	m.do(Tell{fmt.Sprintf("Gang %s attempt %d started (member %d, %s)%s",
 		r.order.GetGang(), r.order.GetAttempt(), r.order.GetMember(), span(r.order.GetFirstRank(), m.ranks), owner(r.order)), TellBusy})
+	yielded := r.leaving != nil
+	m.replayEarly(r)
+	if yielded && m.run == r && m.ending == nil {
+		m.sendOut()
+	}
+}
+
+func (m *Machine) replayEarly(r *run) {
 	for _, early := range r.early {
 		m.rank(early)
 	}
 	r.early = nil
-	if r.leaving != nil && m.run == r {
-		m.sendOut()
-	}
 }
 
 // stored ends a run whose ranks all did their part.
 func (m *Machine) stored(e Stored) {
 	if m.ending != nil || !m.runs(e.Attempt) || !m.run.storing {
+		return
+	}
+	if m.run.storing = false; m.run.leaving != nil { // cancelled meanwhile: its result is not reported
+		m.left()
 		return
 	}
 	if errors.Is(e.Err, dirtar.ErrInvalid) {

@@ -1,0 +1,164 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// stopOrders steps the core, and returns the time limits of its yields and the number of its cancels.
+// The keepers get none of them.
+func (w *world) stopOrders(in Input) (yields []time.Duration, cancels int) {
+	out := w.core.Step(w.now, in)
+	for _, b := range out.Batches {
+		w.commit(b)
+	}
+	for _, a := range out.Actions {
+		switch a := a.(type) {
+		case YieldRun:
+			yields = append(yields, a.Within)
+		case CancelRun:
+			cancels++
+		}
+	}
+	return yields, cancels
+}
+
+func (w *world) cancelRequest(id gang.ID) Input {
+	return CancelRequest{ID: id, Reply: len(w.answers) + 1}
+}
+
+func refusalBy(k *simKeeper) Input {
+	return KeeperError{Keeper: k.id(), Run: k.run, Rank: k.first, Class: "bad_params", Message: "too long", Refusal: true}
+}
+
+// nextIsWarm reports whether another gang of two members runs in the given lanes.
+func (w *world) nextIsWarm(keepers []*simKeeper) bool {
+	_, next := w.running(2, simSpec(16, 8))
+	return slices.Contains(keepers, next[0]) && slices.Contains(keepers, next[1])
+}
+
+func runningPair(t *testing.T) (*world, gang.ID, []*simKeeper) {
+	w := modelWorld(t, 2)
+	w.runSteps = 1000
+	id, keepers := w.running(2, simSpec(16, 8))
+	return w, id, keepers
+}
+
+func TestVacate_CancelKeepsLanesWarm(t *testing.T) {
+	w, id, keepers := runningPair(t)
+	w.tell(w.cancelRequest(id))
+	if w.await(id, gang.Cancelled); !w.nextIsWarm(keepers) {
+		t.Error("the next gang opened new lanes")
+	}
+}
+
+func TestVacate_RefusalKeepsLanesWarm(t *testing.T) {
+	w, id, keepers := runningPair(t)
+	w.tell(refusalBy(keepers[1]))
+	w.await(id, gang.Failed)
+	if rec := w.core.gangs.get(id).rec; rec.Why != "rank 8: bad_params: too long" || rec.Attempt != 1 || !w.nextIsWarm(keepers) {
+		t.Errorf("wrong record, or the next gang opened new lanes: %+v", rec)
+	}
+}
+
+func TestVacate_OtherFatalErrorsCloseAllLanes(t *testing.T) {
+	w, _, keepers := runningPair(t)
+	if yields, cancels := w.stopOrders(KeeperError{Keeper: keepers[0].id(), Run: keepers[0].run, Class: "internal"}); len(yields) > 0 || cancels != 2 {
+		t.Errorf("yields %v, %d cancels", yields, cancels)
+	}
+}
+
+func TestVacate_CancelShortensAYield(t *testing.T) {
+	for name, first := range map[string]func(*simKeeper) Input{
+		"refusal":   refusalBy,
+		"lost peer": func(k *simKeeper) Input { return KeeperError{Keeper: k.id(), Run: k.run, Class: ClassPeerLost} },
+	} {
+		w, id, keepers := runningPair(t)
+		slow, _ := w.stopOrders(first(keepers[0]))
+		prompt, cancels := w.stopOrders(w.cancelRequest(id))
+		if !slices.Equal(slow, []time.Duration{0, 0}) || !slices.Equal(prompt, []time.Duration{promptYield, promptYield}) || cancels > 0 {
+			t.Errorf("%s: yields %v, then %v and %d cancels", name, slow, prompt, cancels)
+		}
+	}
+}
+
+func TestVacate_ReconnectRepeatsTheLimit(t *testing.T) {
+	w, id, keepers := runningPair(t)
+	w.stopOrders(w.cancelRequest(id))
+	k := keepers[0]
+	yields, _ := w.stopOrders(KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term, Capabilities: w.capabilities()})
+	if !slices.Equal(yields, []time.Duration{promptYield}) {
+		t.Errorf("yields %v", yields)
+	}
+}
+
+func TestVacate_FailoverDuringACancelStopsTheWork(t *testing.T) {
+	w, id, keepers := runningPair(t)
+	w.stopOrders(w.cancelRequest(id))
+	w.yields(keepers[0], YieldRun{Run: keepers[0].run}) // only one order arrived
+	w.failOver()
+	if w.await(id, gang.Cancelled); len(w.keepers) > 0 || len(w.manifest) > 0 {
+		t.Errorf("keepers %v, results %v", w.keepers, w.manifest)
+	}
+}
+
+func TestVacate_CancelKillsWhereItCannotYield(t *testing.T) {
+	for name, prepare := range map[string]func(*world, *gang.Spec){
+		"protocol none": func(w *world, _ *gang.Spec) { w.mute = true },
+		"reuse never":   func(_ *world, s *gang.Spec) { s.Reuse = gang.ReuseNever },
+		"old keeper":    func(*world, *gang.Spec) {},
+	} {
+		w, spec := modelWorld(t, 1), simSpec(8, 8)
+		w.runSteps = 1000
+		prepare(w, &spec)
+		id, keepers := w.running(2, spec)
+		if k := keepers[0]; name == "old keeper" {
+			w.tell(KeeperAdmit{Keeper: k.id(), State: k.state, Run: k.run, Term: k.term})
+		}
+		if yields, cancels := w.stopOrders(w.cancelRequest(id)); len(yields) > 0 || cancels != 1 {
+			t.Errorf("%s: yields %v, %d cancels", name, yields, cancels)
+		}
+	}
+}
+
+func TestVacate_CancelAtTheBarrierKeepsReadyLanes(t *testing.T) {
+	w := modelWorld(t, 2)
+	w.await(w.submit(simSpec(8, 8)), gang.Succeeded)
+	warm := w.keepersInOrder()[0]
+	id := w.submit(simSpec(16, 8))
+	w.await(id, gang.Launching)
+	w.tell(w.cancelRequest(id))
+	w.await(id, gang.Cancelled)
+	if _, next := w.running(2, simSpec(8, 8)); next[0] != warm {
+		t.Errorf("the next gang runs in %s, want %s", next[0].lane, warm.lane)
+	}
+}
+
+func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
+	w := modelWorld(t, 1)
+	w.runSteps, w.slowPrefetch = 1000, true
+	spec := saver("production", 8, 8)
+	spec.Checkpoint.Every = time.Second
+	id, keepers := w.running(2, spec)
+	g, k := w.core.gangs.get(id), keepers[0]
+	w.until(2, "a checkpoint", func() bool { return g.rec.Newest() != nil })
+	w.tell(KeeperError{Keeper: k.id(), Run: k.run, Class: ClassPeerLost})
+	w.until(2, "the download", func() bool { return g.rec.Attempt == 2 && g.lanes[0].prefetching() })
+	w.tell(w.cancelRequest(id))
+	w.await(id, gang.Cancelled)
+	if _, next := w.running(2, simSpec(8, 8)); next[0] != k {
+		t.Errorf("the next gang runs in %s, want %s", next[0].lane, k.lane)
+	}
+}
+
+func TestVacate_MaxRunKeepsLanesWarm(t *testing.T) {
+	w, spec := modelWorld(t, 2), simSpec(16, 8)
+	w.runSteps, spec.MaxRun = 1000, 2*time.Second
+	id, keepers := w.running(2, spec)
+	if w.await(id, gang.Failed); !w.nextIsWarm(keepers) {
+		t.Error("the next gang opened new lanes")
+	}
+}

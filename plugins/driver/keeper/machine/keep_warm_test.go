@@ -1,0 +1,145 @@
+package machine
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/dirtar"
+)
+
+const cancelLimit = 700 * time.Millisecond
+
+var (
+	promptYield = orderOf(5, &linkpb.Yield{Gang: "sea-1", Attempt: 1, Reason: "cancelled", WithinMillis: uint32(cancelLimit.Milliseconds())})
+	runNext     = orderOf(5, runOf("sea-2", 1))
+	badInput    = Dispatched{Attempt: sea1, Err: ErrInput}
+)
+
+func failed(local int, class string) Event {
+	return Said{local, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}}}
+}
+
+// orderedLane returns a machine that is dispatching sea-1.
+func orderedLane(t *testing.T, protocol string, order *linkpb.Run) *Machine {
+	m := newTestMachine(protocol)
+	play(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, order)})
+	return m
+}
+
+func TestRefusal_KeepsTheLane(t *testing.T) {
+	const (
+		refused = "Accepted Error/bad_params dismiss "
+		kept    = "Ended/YIELDED/false dispatch"
+	)
+	badA, badB := failed(0, "bad_params"), failed(1, "bad_params")
+	for name, c := range map[string]struct {
+		events []Event
+		want   string
+	}{
+		"all ranks":            {[]Event{onAll, badA, badB, runNext}, refused + kept},
+		"before the dispatch":  {[]Event{badA, badB, onAll, runNext}, refused + kept},
+		"one rank":             {[]Event{onAll, badA, time.Second, stoppedB, runNext}, refused + kept},
+		"one rank, early":      {[]Event{badA, onAll, stoppedB, runNext}, refused + kept},
+		"its peer was quicker": {[]Event{onAll, lostPeer(1), badA, runNext}, refused + kept},
+		"its peer was done":    {[]Event{onAll, resultB, badA, runNext}, refused + kept},
+		"bad input":            {[]Event{badInput, runNext}, "Error/bad_input " + kept},
+		"bad input, cancelled": {[]Event{promptYield, badInput, runNext}, "Error/bad_input " + kept},
+		"bad output": {[]Event{onAll, resultA, resultB, Stored{Attempt: sea1, Err: dirtar.ErrInvalid}, runNext},
+			"Accepted store Error/bad_output dismiss " + kept},
+
+		"its peer hangs":         {[]Event{onAll, badA, leaveTimeout}, refused + "end/0s"},
+		"its peer fails":         {[]Event{onAll, badA, failed(1, "out_of_memory")}, refused + "Ended/YIELDED/false end/0s"},
+		"bad input, a rank died": {[]Event{Exited{Local: 1, Exit: killed9}, badInput}, "Error/bad_input RankExit end/0s"},
+	} {
+		if got := play(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
+	for e, want := range map[runner.Error]bool{
+		{Class: "bad_params"}:                  true,
+		{Class: "bad_prompt"}:                  true,
+		{Class: runner.ClassBadCheckpoint}:     true,
+		{Class: "bad_params", Retryable: true}: false,
+		{Class: runner.ClassBadModel}:          false,
+		{Class: runner.ClassInternal}:          false,
+		{Class: runner.ClassCorrupt}:           false,
+		{Class: "out_of_memory"}:               false,
+		{Class: "unheard_of"}:                  false,
+	} {
+		m := orderedLane(t, "", runOf("sea-1", 1))
+		m.Apply(t0, onAll)
+		reported := m.Apply(t0, Said{0, runner.Failure{Attempt: sea1, Error: e}})[0].(Report).GetError()
+		if kept := m.ending == nil; kept != want || reported.GetRefusal() != want {
+			t.Errorf("%+v: kept %t, reported %v", e, kept, reported)
+		}
+	}
+}
+
+func TestRefusal_ClosesLanesWithoutReuse(t *testing.T) {
+	singleUse := runOf("sea-1", 1)
+	singleUse.SingleUse = true
+	for _, m := range []*Machine{orderedLane(t, "", singleUse), orderedLane(t, taskconfig.ProtocolNone, runOf("sea-1", 1))} {
+		if got := play(t, m, []Event{badInput}); got != "Error/bad_input end/0s" {
+			t.Errorf("got %q", got)
+		}
+	}
+}
+
+func TestRefusal_IsReplayedBeforeTheEnd(t *testing.T) {
+	m := orderedLane(t, "", runOf("sea-1", 1))
+	play(t, m, []Event{onAll, failed(0, "bad_params"), stoppedB})
+	var got []string
+	for _, r := range m.Replay() {
+		got = append(got, describe(Report{r}))
+	}
+	if !slices.Equal(got, []string{"Ready", "Accepted", "Error/bad_params", "Ended/YIELDED/false"}) {
+		t.Errorf("replay %v", got)
+	}
+}
+
+func TestPromptYield_KeepsTheLaneOrKills(t *testing.T) {
+	const (
+		kept   = "Ended/YIELDED/false dispatch"
+		killed = "end/0s Ended/CANCELLED/true Closed/nomad=false/failed=false finish/0"
+	)
+	longStep := Said{0, runner.Step{Attempt: sea1, I: 1, N: 9, Millis: 26_000}}
+	for name, c := range map[string]struct {
+		events []Event
+		want   string
+	}{
+		"in time":          {[]Event{onAll, promptYield, cancelLimit - 1, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
+		"late":             {[]Event{onAll, longStep, promptYield, stoppedA, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
+		"shortens a yield": {[]Event{onAll, longStep, yield, time.Second, promptYield, cancelLimit, Gone{}}, "Accepted Step/2 dismiss " + killed},
+		"after a refusal":  {[]Event{onAll, failed(0, "bad_params"), promptYield, cancelLimit, Gone{}}, "Accepted Error/bad_params dismiss " + killed},
+		"is not extended":  {[]Event{onAll, promptYield, cancelLimit / 2, promptYield, yield, cancelLimit / 2, Gone{}}, "Accepted dismiss " + killed},
+		"dispatching":      {[]Event{promptYield, onAll, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
+		"dispatch hangs":   {[]Event{promptYield, cancelLimit, Gone{}}, killed},
+		"late results":     {[]Event{onAll, promptYield, resultA, resultB, runNext}, "Accepted dismiss " + kept},
+		"result withheld":  {[]Event{onAll, resultA, resultB, promptYield, durable, runNext}, "Accepted store give-up-all dismiss " + kept},
+		"upload aborted": {[]Event{onAll, resultA, resultB, promptYield, Stored{Attempt: sea1, Err: context.Canceled}, runNext},
+			"Accepted store give-up-all dismiss " + kept},
+		"upload hangs": {[]Event{onAll, resultA, resultB, promptYield, cancelLimit, leaveTimeout, Gone{}},
+			"Accepted store give-up-all dismiss give-up-all " + killed},
+		"upload not begun": {[]Event{onAll, shard(0, 7), resultA, resultB, promptYield, saved(0, 7), runNext},
+			"Accepted upload/0 give-up dismiss give-up " + kept},
+	} {
+		if got := play(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestPromptYield_CancelsWithoutProtocol(t *testing.T) {
+	m := orderedLane(t, taskconfig.ProtocolNone, runOf("sea-1", 1))
+	if got := play(t, m, []Event{onAll, promptYield}); got != "Accepted end/5s" {
+		t.Errorf("got %q", got)
+	}
+}
