@@ -76,6 +76,9 @@ func (a apis) registerTemplates(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if template.JobHCL == jobspecs.ReferenceTemplate && a.options.ParkMiB > 0 {
+			enableParking(job, a.options.ParkMiB)
+		}
 		if _, _, err = a.nomad.Jobs().Register(job, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
 			return err
 		}

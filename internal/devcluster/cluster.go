@@ -31,6 +31,8 @@ type Options struct {
 	Ports Ports
 	// Configs lists additional configuration files or directories of the gangd agent.
 	Configs []string
+	// ParkMiB is the reference template's park_memory; 0 disables parking.
+	ParkMiB int
 }
 
 // Validate reports an option that is out of range.
@@ -40,6 +42,9 @@ func (o Options) Validate() error {
 	}
 	if o.Ports.Base < minBasePort || o.Ports.Base > maxBasePort {
 		return fmt.Errorf("invalid -base-port %d: must be between %d and %d", o.Ports.Base, minBasePort, maxBasePort)
+	}
+	if o.ParkMiB < 0 || o.ParkMiB > maxParkMiB {
+		return fmt.Errorf("invalid -park-mib %d: must be between 0 and %d", o.ParkMiB, maxParkMiB)
 	}
 	return nil
 }

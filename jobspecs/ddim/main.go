@@ -33,6 +33,7 @@ func start(ctx context.Context, args []string) int {
 	flags.DurationVar(&p.joinTimeout, "join-timeout", allreduce.DefaultJoinTimeout, "timeout for all ranks to join at startup")
 	flags.DurationVar(&p.peerTimeout, "peer-timeout", allreduce.DefaultOpTimeout, "timeout for a rank to respond within a step")
 	mute := flags.String("mute", "", "fault injection: the process with this `LOCAL_RANK` connects to its keeper but sends nothing")
+	p.models.flags(flags)
 	alone.flags(flags)
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), "usage: gangd-ddim [flags]\n\nRuns under a keeper if %s is set; otherwise renders one video standalone from -prompt or -params.\n\n", runner.EnvSocket)

@@ -24,6 +24,7 @@ const classWrite = "write_failed"
 // program is the reference runner.
 type program struct {
 	load        time.Duration // how long it pretends to load weights
+	models      modelOptions
 	joinTimeout time.Duration
 	peerTimeout time.Duration
 	gpu         string // UUID of the GPU that it would use, if there is any
@@ -34,16 +35,23 @@ type program struct {
 
 // Load has nothing to load: it takes as long as it was told to.
 func (p *program) Load(ctx context.Context) (string, error) {
-	if p.load > 0 {
-		timer := time.NewTimer(p.load)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return "", context.Cause(ctx)
-		}
+	if err := simulate(ctx, p.load); err != nil {
+		return "", err
 	}
 	return modelDigest, nil
+}
+
+// simulate waits for the duration of some work, unless ctx ends first.
+func simulate(ctx context.Context, work time.Duration) error {
+	if work <= 0 {
+		return nil
+	}
+	select {
+	case <-time.After(work):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // Run makes one video, as one rank.

@@ -21,6 +21,15 @@ type lane struct {
 
 func openLane(t *testing.T, serve func() int) *lane {
 	t.Helper()
+	l := connectLane(t, serve)
+	if m := l.next(); m != (runner.Ready{ModelDigest: modelDigest}) {
+		t.Fatalf("got %+v", m)
+	}
+	return l
+}
+
+func connectLane(t *testing.T, serve func() int) *lane {
+	t.Helper()
 	t.Setenv("PATH", "") // no ffmpeg: a GIF is written sooner
 	path := filepath.Join(t.TempDir(), "rank.sock")
 	listener, err := runner.Listen(path)
@@ -39,9 +48,6 @@ func openLane(t *testing.T, serve func() int) *lane {
 	}
 	t.Cleanup(func() { conn.Close() })
 	l.conn = conn
-	if m := l.next(); m != (runner.Ready{ModelDigest: modelDigest}) {
-		t.Fatalf("got %+v", m)
-	}
 	return l
 }
 

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"testing"
+
+	"github.com/gangd/gangd/internal/node/runner"
+)
+
+func openParkingLane(t *testing.T, args ...string) *lane {
+	t.Setenv(runner.EnvParking, "1")
+	t.Setenv("LOCAL_WORLD_SIZE", "2")
+	return connectLane(t, func() int { return start(t.Context(), args) })
+}
+
+func (l *lane) ask(order, want runner.Message) {
+	l.t.Helper()
+	l.send(order)
+	got := l.next()
+	if e, ok := got.(runner.ModelError); ok {
+		e.Message = ""
+		got = e
+	}
+	if got != want {
+		l.t.Fatalf("%+v was answered by %+v, want %+v", order, got, want)
+	}
+}
+
+func (l *lane) wake(id int) {
+	l.t.Helper()
+	l.ask(runner.Wake{ID: id}, runner.Ready{ID: id, ModelDigest: modelDigest})
+}
+
+func (l *lane) film(attempt int) []byte {
+	l.t.Helper()
+	l.order(attempt, json.RawMessage(`{"width": 64, "height": 64, "frames": 2, "clips": 2, "steps": 2}`))
+	for {
+		switch m := l.next().(type) {
+		case runner.Failure:
+			l.t.Fatal(m.Message)
+		case runner.Result:
+			film, err := os.ReadFile(m.Path)
+			if err != nil {
+				l.t.Fatal(err)
+			}
+			return film
+		}
+	}
+}
+
+func loadOf(id int, name string, maxMiB int64) runner.Load {
+	return runner.Load{ID: id, Model: runner.Model{Name: name}, MaxBytes: maxMiB << 20}
+}
+
+func TestParking_KeepsVideosIdentical(t *testing.T) {
+	want := openLane(t, func() int { return start(t.Context(), nil) }).film(1)
+	l := openParkingLane(t, "-model-mib", "2")
+	l.ask(loadOf(1, "a", 8), runner.Loaded{ID: 1, Bytes: 1 << 20})
+	l.ask(loadOf(2, "b", 8), runner.Loaded{ID: 2, Bytes: 1 << 20})
+	for i, id := range []int{1, 2, 1} {
+		if l.wake(id); !bytes.Equal(l.film(i+1), want) {
+			t.Errorf("video %d differs from that of a lane without parking", i+1)
+		}
+	}
+}
+
+func TestParking_RespectsTheBudget(t *testing.T) {
+	l := openParkingLane(t, "-model-mib", "big=6")
+	l.ask(loadOf(1, "big", 5), runner.ModelError{ID: 1, Class: runner.ClassTooLarge, Bytes: 6 << 20})
+	l.ask(loadOf(2, "big", 6), runner.Loaded{ID: 2, Bytes: 3 << 20})
+	l.ask(runner.Evict{ID: 2}, runner.Evicted{ID: 2})
+	l.ask(loadOf(3, "big", 0), runner.Loaded{ID: 3})
+	l.wake(3)
+	l.ask(runner.Evict{ID: 3}, runner.Evicted{ID: 3})
+}
+
+func TestParking_InjectsFaults(t *testing.T) {
+	l := openParkingLane(t, "-model-mib", "0", "-fail-wake", "a", "-fail-load", "c")
+	l.ask(loadOf(1, "a", 1), runner.Loaded{ID: 1})
+	l.wake(1)
+	l.ask(loadOf(2, "b", 1), runner.Loaded{ID: 2})
+	l.wake(2)
+	l.ask(runner.Wake{ID: 1}, runner.ModelError{ID: 1, Class: runner.ClassWake})
+	l.ask(runner.Evict{ID: 1}, runner.Evicted{ID: 1})
+	l.ask(loadOf(3, "a", 1), runner.Loaded{ID: 3})
+	l.wake(3)
+	l.ask(loadOf(4, "c", 1), runner.ModelError{ID: 4, Class: runner.ClassBadModel})
+}
+
+func TestModelOptions_RejectInvalidSizes(t *testing.T) {
+	for _, text := range []string{"", "a=", "-1", "a=1GiB", "9999999"} {
+		if new(modelOptions).setSize(text) == nil {
+			t.Errorf("%q was accepted", text)
+		}
+	}
+}
