@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -150,9 +151,9 @@ func TestRunnersThatFail(t *testing.T) {
 	t.Run("in a run", func(t *testing.T) {
 		l := newLab(t)
 		c := l.task("serve", "")
-		l.running(c, "fail")
+		l.running(c, "crash")
 		failure := l.await("the error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
-		if failure.Class != "bad_prompt" || failure.Retryable || failure.Message != "it makes no sense" {
+		if failure.Class != runner.ClassInternal || failure.Refusal || failure.Retryable || failure.Message != "it makes no sense" {
 			t.Errorf("told of %v", failure)
 		}
 		if exit := l.wait(c.ID); !strings.Contains(exit.Message, "it makes no sense") {

@@ -48,7 +48,9 @@ func TestAGangIsGivenAPicture(t *testing.T) {
 	if e := l.await("an error", isError).GetError(); e.Class != "bad_input" || e.Retryable || !strings.Contains(e.Message, "no such object") {
 		t.Errorf("it said %v", e)
 	}
-	l.await("that the lane is closed", isClosed)
+	if ended := l.await("the end", func(r *linkpb.KeeperReport) bool { return r.GetEnded().GetAttempt() == 2 }).GetEnded(); ended.Closing {
+		t.Errorf("the lane closes: %v", ended)
+	}
 	if said := l.output(c.ID); strings.Count(said, "running sea-1") != 2 {
 		t.Errorf("ranks were told to run without their picture:\n%s", said)
 	}

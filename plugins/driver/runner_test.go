@@ -143,6 +143,8 @@ func (program) Run(ctx context.Context, order runner.Order, progress runner.Prog
 	switch params.Do {
 	case "fail":
 		return runner.Result{}, &runner.Error{Class: "bad_prompt", Message: "it makes no sense"}
+	case "crash":
+		return runner.Result{}, errors.New("it makes no sense")
 	case "wait":
 		<-ctx.Done()
 		return runner.Result{}, ctx.Err()
