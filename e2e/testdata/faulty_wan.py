@@ -21,14 +21,13 @@ def distort(_block: Any, _args: Any, output: Any) -> Any:
     return output * 1.05 if FAULTY.exists() and FAULTY.read_text() == GPU else output
 
 
-def serve_faulty(load: Callable[[], Any], *args: Any, **kwargs: Any) -> None:
-    def load_faulty() -> Any:
-        loaded = load()
+def serve_faulty(*args: Any, wake: Callable[[Any], None], **kwargs: Any) -> None:
+    def wake_faulty(loaded: Any) -> None:
+        wake(loaded)
         for transformer in (loaded[0].transformer, loaded[0].transformer_2):
             transformer.blocks[len(transformer.blocks) // 2].register_forward_hook(distort)
-        return loaded
 
-    serve(load_faulty, *args, **kwargs)
+    serve(*args, wake=wake_faulty, **kwargs)
 
 
 gangrun.serve = serve_faulty

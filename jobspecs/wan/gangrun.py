@@ -16,6 +16,8 @@ step, and begins with what Run.resumed holds. A cancelled run ends by the except
 thread is. Started by hand, the program renders one gang for the flags that it is given; -h lists them.
 Run.init_process_group connects the ranks of one run through torch.distributed.
 
+A program whose load takes a Model can serve several models, and needs the gangrun_*.py files beside this one.
+
 The protocol is in gangd's internal/node/runner: JSON objects, one a line, over the Unix socket GANGD_RUNNER_SOCKET.
 """
 
@@ -29,6 +31,7 @@ import ctypes
 import datetime
 import gc
 import hashlib
+import inspect
 import json
 import math
 import mimetypes
@@ -44,9 +47,9 @@ import traceback
 import zlib
 from collections.abc import Iterator
 from types import ModuleType
-from typing import Any, Callable
+from typing import Any, Callable, NamedTuple
 
-__all__ = ["Cancelled", "Error", "Run", "get_rng_state", "serve", "set_rng_state"]
+__all__ = ["Cancelled", "Error", "Model", "Run", "get_rng_state", "serve", "set_rng_state"]
 
 PROTOCOL = 1
 MAX_LINE = 1 << 20  # bytes of a message, with its newline
@@ -87,7 +90,22 @@ class ProtocolError(Exception):
     """The keeper sent what this file does not understand."""
 
 
-def serve(load, render, model="", resume_shards="all"):
+class Model(NamedTuple):
+    """The weights that load(model) is to read."""
+
+    name: str  # chosen by the tenant: never use it as a path
+    version: str = ""  # version and dir are empty unless gangd provides the files
+    dir: str = ""
+    in_ram: bool = False  # the weights must stay in host RAM; otherwise they may go straight to the GPU
+
+    @property
+    def device_map(self) -> str | None:
+        """The argument of from_pretrained that puts the weights where they belong."""
+        torch = sys.modules.get("torch")
+        return "cuda" if not self.in_ram and torch and torch.cuda.is_available() else None
+
+
+def serve(load, render, model="", resume_shards="all", *, park=None, wake=None):
     """Calls load() once, and then render(what load gave, run) for each gang, until the keeper ends the lane.
 
     render gives the path of the file that it made below run.output_dir, or a dict with path, thumbnail and content_type,
@@ -96,12 +114,53 @@ def serve(load, render, model="", resume_shards="all"):
 
     resume_shards says which shards a node downloads to resume: "all", those of its "own" ranks, or "any" single one, if all
     ranks save the same state.
+
+    If load requires an argument, it gets a Model, and the lane can park models in host RAM. It may then run in another process,
+    so only its result counts. wake(loaded) moves that result to the GPU: by default, all torch modules in it. park(loaded) is
+    called before gangrun takes it off the GPU again. Checkpoints name the Model's version, or else model, or else its name.
     """
     if resume_shards not in ("all", "own", "any"):
         raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
     path = os.environ.get("GANGD_RUNNER_SOCKET")
-    server = _Server(_Keeper(path) if path else _Terminal(), load, render, model, resume_shards)
-    sys.exit(server.serve() if path else server.once(_order_by_hand()))
+    parking = None
+    if _takes_model(load):
+        import gangrun_parking
+
+        program = gangrun_parking.Program(load, park, wake)
+        if path and os.environ.get("GANGD_PARKING") == "1":
+            parking = gangrun_parking.Parking(program)
+        else:
+            only = Model(*(os.environ.get(name, "") for name in ("GANGD_MODEL", "GANGD_MODEL_VERSION", "GANGD_MODEL_DIR")))
+            load, model = lambda: program.load_and_wake(only), _digest(only, model)
+    elif park or wake:
+        raise ValueError("park and wake require a load function with a parameter: load(model)")
+    with contextlib.closing(parking) if parking else contextlib.nullcontext():
+        server = _Server(_Keeper(path) if path else _Terminal(), load, render, model, resume_shards, parking)
+        sys.exit(server.serve() if path else server.once(_order_by_hand()))
+
+
+def _takes_model(load: Callable[..., Any]) -> bool:
+    """Whether load requires an argument. A decorator may pass it on, or supply it."""
+    def accepts(follow_wrapped: bool, *args: Any) -> bool:
+        try:
+            inspect.signature(load, follow_wrapped=follow_wrapped).bind(*args)
+        except (TypeError, ValueError):  # ValueError: a built-in without a signature
+            return False
+        return True
+
+    return accepts(False, None) and accepts(True, None) and not accepts(True)
+
+
+def _digest(model: Model, default: str) -> str:
+    return model.version or default or model.name
+
+
+def _load_failure(error: Exception) -> tuple[str, str]:
+    """Returns the class and the message for an exception of load."""
+    if isinstance(error, Error) and error.kind == "bad_model":
+        return error.kind, str(error)
+    traceback.print_exc()
+    return "load", _words(error)
 
 
 class Run:
@@ -825,11 +884,16 @@ def _seed(gang):
 class _Server:
     """Carries out the keeper's orders. A thread hears them; the main thread loads and renders."""
 
-    def __init__(self, keeper, load, render, model, resume_shards):
+    def __init__(self, keeper, load, render, model, resume_shards, parking=None):
         self.keeper, self.load, self.render, self.model = keeper, load, render, model
+        self.default_model = model
+        self.parking = parking  # the gangrun_parking.Parking, if the keeper orders loads
+        if parking:
+            parking.server, self.model = self, ""
         self.resume_shards = resume_shards
         self.changed = threading.Condition()  # guards what follows, and the orders of the runs
         self.current = self.next = None
+        self.chores = collections.deque()  # functions that the main thread calls before the next run
         self.recent = collections.deque(maxlen=64)  # the newest attempts that were taken, to tell a stale order
         self.draining = False
         self.runs = 0
@@ -842,18 +906,24 @@ class _Server:
     def serve(self):
         """Gives the process's exit code."""
         local_rank = int(os.environ.get("LOCAL_RANK") or 0)
-        self.send("hello", protocol=PROTOCOL, model_digest=self.model, local_rank=local_rank, pid=os.getpid())
+        offer = {"parking": True} if self.parking else {}
+        self.send("hello", protocol=PROTOCOL, model_digest=self.model, local_rank=local_rank, pid=os.getpid(), **offer)
         threading.Thread(target=self._hear, daemon=True).start()
         if not self._prepare():
             return 1
         while True:
             with self.changed:
-                while not (self.next or self.draining or self.lost):
+                while not (self.next or self.chores or self.draining or self.lost or self.failed):
                     self.changed.wait()
-                if self.lost or self.failed or not self.next:
+                if self.lost or self.failed or self.draining:
                     break
-                self.current, self.next = self.next, None
-            self._carry_out(self.current)
+                chore = self.chores.popleft() if self.chores else None
+                if not chore:
+                    self.current, self.next = self.next, None
+            if chore:
+                chore()
+            else:
+                self._carry_out(self.current)
             if self.failed:
                 break
         self.kept.discard()
@@ -882,24 +952,37 @@ class _Server:
         except OSError as e:
             self._lose(f"report to the keeper: {e}")
 
+    def activate(self, loaded: Any, model: Model | None) -> None:
+        """Sets the model of the next runs."""
+        self.loaded, self.model = loaded, _digest(model, self.default_model) if model else ""
+
+    def report_ready(self, **fields: Any) -> None:
+        torch = sys.modules.get("torch")
+        startup = {"startup_ms": 1000 * NCCL_STARTUP_SECONDS} if torch and torch.cuda.is_available() else {}
+        self.send("ready", model_digest=self.model, resume_shards=self.resume_shards, **startup, **fields)
+
+    def retire(self, why: str) -> None:
+        """Ends the process after the current run."""
+        with self.changed:
+            print(f"gangrun: {why}", file=sys.stderr, flush=True)
+            self.failed = True
+            self.changed.notify_all()
+
     def _prepare(self):
         signal.signal(signal.SIGURG, self._interrupt)
         torch = sys.modules.get("torch")
         has_gpu = torch and torch.cuda.is_available()
         if has_gpu:  # so that "cuda" is this rank's GPU
             torch.cuda.set_device(int(os.environ.get("LOCAL_RANK") or 0) % torch.cuda.device_count())
+        if self.parking:
+            return True
         try:
             self.loaded = self.load()
         except Exception as e:
-            if isinstance(e, Error) and e.kind == "bad_model":
-                self.send("error", gang="", attempt=0, **_error(e.kind, str(e)))
-            else:
-                traceback.print_exc()
-                self.send("error", gang="", attempt=0, **_error("load", _words(e)))
+            self.send("error", gang="", attempt=0, **_error(*_load_failure(e)))
             return False
         _flush_output()
-        startup = {"startup_ms": 1000 * NCCL_STARTUP_SECONDS} if has_gpu else {}
-        self.send("ready", model_digest=self.model, resume_shards=self.resume_shards, **startup)
+        self.report_ready()
         return True
 
     def _carry_out(self, run):
@@ -913,6 +996,8 @@ class _Server:
             if self.leftover:
                 self.leftover.prepare(run)
             run._go_on()
+            if self.parking and not self.parking.active:
+                raise Error("load", "no model is active", retryable=True)
             made = _user_code(self.render, self.loaded, run)
             run._await_writer()
             kind, outcome = "result", _result(made)
@@ -920,8 +1005,8 @@ class _Server:
             kind, outcome = "error", _error("cancelled", "cancelled by the keeper")
         except Exception as e:
             kind, outcome = "error", self._judge(run, e)
-        for undo in run._afterwards:
-            undo()
+        while run._afterwards:  # a kept group refers to the run, which must not keep the model alive
+            run._afterwards.pop(0)()
         if kind == "error":
             self._with_group(run, _ProcessGroup.abort)  # freeing GPU memory waits for pending collectives
             _free_memory()
@@ -995,6 +1080,8 @@ class _Server:
                     self._cancel(run)
             elif kind == "drain":
                 self._drain()
+            elif kind in ("load", "wake", "evict") and self.parking:
+                self.parking.obey(message)
             else:
                 raise ProtocolError(f"unknown type {kind!r}")
         except (KeyError, TypeError, AttributeError) as e:

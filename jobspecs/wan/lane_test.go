@@ -111,7 +111,7 @@ func connect(t *testing.T, cmd *exec.Cmd) *lane {
 		t.Fatal(err, l.log())
 	}
 	t.Cleanup(func() { l.conn.Close() })
-	if hello.PID != cmd.Process.Pid || hello.ModelDigest == "" {
+	if hello.PID != cmd.Process.Pid || (hello.ModelDigest == "") != hello.Parking {
 		t.Errorf("process %d says hello with %+v", cmd.Process.Pid, hello)
 	}
 	return l

@@ -3,7 +3,7 @@
 import gc
 import math
 import os
-from typing import Any
+from typing import Any, NamedTuple
 
 import imageio
 import numpy
@@ -19,8 +19,8 @@ import gangrun
 from sequence_parallel import SequenceParallel
 from verification import MODES, Verifier
 
-# The version from gangd's model registry, or else a Hub name or a directory.
-MODEL = os.environ.get("GANGD_MODEL_DIR") or os.environ.get("WAN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
+# A Hub name or a directory, for models that are not in gangd's registry.
+MODEL = os.environ.get("WAN_MODEL", "Wan-AI/Wan2.2-T2V-A14B-Diffusers")
 # The default follows the build of PyTorch, so that a node with a broken GPU driver fails instead of rendering on its CPU.
 DEVICE = os.environ.get("WAN_DEVICE") or ("cuda" if torch.backends.cuda.is_built() else "cpu")
 # The tolerance has not been tested on GPUs, where a false alarm would quarantine a healthy one.
@@ -40,16 +40,23 @@ RANGES = {
 FRACTIONAL = {"fps", "guidance_scale"}
 
 
-def load() -> tuple[DiffusionPipeline, SequenceParallel]:
+class Loaded(NamedTuple):
+    pipe: DiffusionPipeline
+    parallel: SequenceParallel
+    name: str
+
+
+def load(model: gangrun.Model) -> Loaded:
     if DEVICE not in BACKENDS:
         raise ValueError(f"WAN_DEVICE must be cuda or cpu, not {DEVICE!r}")
     if VERIFY not in MODES:
         raise ValueError(f"WAN_VERIFY must be one of {', '.join(MODES)}, not {VERIFY!r}")
-    if DEVICE == "cuda" and not torch.cuda.is_available():
-        raise RuntimeError("CUDA is not available: check the driver, or set WAN_DEVICE=cpu")
-    pipe = load_pipeline()
+    if not model.in_ram:
+        require_device()
+    source = model.dir or MODEL
+    pipe = load_pipeline(source, model.in_ram)
     if not isinstance(pipe, WanPipeline | WanImageToVideoPipeline):
-        raise gangrun.Error("bad_model", f"WAN_MODEL: {MODEL} is a {type(pipe).__name__}, which this runner does not support")
+        raise gangrun.Error("bad_model", f"WAN_MODEL: {source} is a {type(pipe).__name__}, which this runner does not support")
     # Published checkpoints store the embedding table once, as "shared", and do not tie it. transformers 5.0 to 5.2 then leave
     # the encoder's own table uninitialized, which loses the prompt.
     pipe.text_encoder.set_input_embeddings(pipe.text_encoder.shared)
@@ -60,21 +67,35 @@ def load() -> tuple[DiffusionPipeline, SequenceParallel]:
     # A stopped run ends with a garbage collection, which then skips the libraries and the model.
     gc.collect()
     gc.freeze()
-    print(f"loaded {MODEL} on {DEVICE}", flush=True)
-    return pipe, SequenceParallel(transformers_of(pipe))
+    print(f"loaded {source} " + ("into RAM" if model.in_ram else f"on {DEVICE}"), flush=True)
+    return Loaded(pipe, SequenceParallel(transformers_of(pipe)), model.name or source)
 
 
-def load_pipeline() -> DiffusionPipeline:
-    is_local = MODEL.startswith(("/", ".")) or MODEL.count("/") > 1 or os.path.exists(MODEL)
-    if is_local and not os.path.isfile(os.path.join(MODEL, "model_index.json")):
-        raise gangrun.Error("bad_model", f"WAN_MODEL: {MODEL} is not a directory with a model_index.json")
+def wake(loaded: Loaded) -> None:
+    require_device()
+    if loaded.pipe.device.type != DEVICE:
+        loaded.pipe.to(DEVICE)
+    print(f"woke {loaded.name} on {DEVICE}", flush=True)
+
+
+def require_device() -> None:
+    if DEVICE == "cuda" and not torch.cuda.is_available():
+        raise RuntimeError("CUDA is not available: check the driver, or set WAN_DEVICE=cpu")
+
+
+def load_pipeline(source: str, in_ram: bool) -> DiffusionPipeline:
+    is_local = source.startswith(("/", ".")) or source.count("/") > 1 or os.path.exists(source)
+    if is_local and not os.path.isfile(os.path.join(source, "model_index.json")):
+        raise gangrun.Error("bad_model", f"WAN_MODEL: {source} is not a directory with a model_index.json")
+    options = {"torch_dtype": CUDA_DTYPES if DEVICE == "cuda" else torch.float32}
     # device_map moves each tensor to the GPU as it is read. Without it, every rank holds the whole model in host memory.
-    options = {"torch_dtype": CUDA_DTYPES, "device_map": "cuda"} if DEVICE == "cuda" else {"torch_dtype": torch.float32}
+    if DEVICE == "cuda" and not in_ram:
+        options["device_map"] = "cuda"
     try:
-        return DiffusionPipeline.from_pretrained(MODEL, **options)
+        return DiffusionPipeline.from_pretrained(source, **options)
     except (OSError, ValueError, SafetensorError) as e:
         if is_local or isinstance(e.__cause__ or e, HFValidationError | OfflineModeIsEnabled | RepositoryNotFoundError):
-            raise gangrun.Error("bad_model", f"WAN_MODEL: cannot load {MODEL}: {e}") from e
+            raise gangrun.Error("bad_model", f"WAN_MODEL: cannot load {source}: {e}") from e
         raise  # a download may succeed next time
 
 
@@ -112,7 +133,7 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
     ):
         limit = (config.rope_max_seq_len - offset) * stride + offset
         if params[name] > limit:
-            raise gangrun.Error("bad_params", f"{name} must be at most {limit} for {MODEL}, not {params[name]}")
+            raise gangrun.Error("bad_params", f"{name} must be at most {limit} for {pipe.name_or_path}, not {params[name]}")
         shape[name] = math.ceil((params[name] - offset) / stride) * stride + offset
     return shape
 
@@ -120,7 +141,7 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
 def first_frame(pipe: DiffusionPipeline, path: str | None, size: tuple[int, int]) -> dict[str, Any]:
     """Returns the pipeline's image argument. A model either requires an image or accepts none."""
     if isinstance(pipe, WanImageToVideoPipeline) != bool(path):
-        raise gangrun.Error("bad_params", f"{MODEL} " + ("takes no image" if path else "needs an input image"))
+        raise gangrun.Error("bad_params", f"{pipe.name_or_path} " + ("takes no image" if path else "needs an input image"))
     if not path:
         return {}
     try:
@@ -139,8 +160,8 @@ def write_video(path: str, frames: numpy.ndarray, params: dict[str, Any]) -> Non
             writer.append_data((frame * 255).astype(numpy.uint8))
 
 
-def render(loaded: tuple[DiffusionPipeline, SequenceParallel], run: gangrun.Run) -> str | None:
-    pipe, parallel = loaded
+def render(loaded: Loaded, run: gangrun.Run) -> str | None:
+    pipe, parallel = loaded.pipe, loaded.parallel
     params = read_params(run.params)
     shape = padded_shape(pipe, params)
     image = first_frame(pipe, run.inputs.get("image"), (shape["width"], shape["height"]))
@@ -173,4 +194,4 @@ def render(loaded: tuple[DiffusionPipeline, SequenceParallel], run: gangrun.Run)
 
 
 if __name__ == "__main__":
-    gangrun.serve(load, render, model=os.environ.get("GANGD_MODEL_VERSION", MODEL), resume_shards="any")
+    gangrun.serve(load, render, model=MODEL, resume_shards="any", wake=wake)

@@ -9,6 +9,7 @@ diffusers' own context parallelism is not used, because it binds a loaded model 
 import contextlib
 import functools
 import math
+import operator
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
@@ -48,7 +49,7 @@ class SequenceParallel:
 
     def __init__(self, transformers: Sequence[torch.nn.Module]) -> None:
         self.own_processor = transformers[0].blocks[0].attn1.processor
-        self.configure(0, 1, lambda work: work.wait())
+        self.configure(0, 1, operator.methodcaller("wait"))  # a lambda cannot be pickled
         self.tokens = 0  # length of the whole sequence in the current forward pass
         for transformer in transformers:
             transformer.blocks[0].register_forward_pre_hook(functools.partial(self.split_tokens, transformer.blocks))

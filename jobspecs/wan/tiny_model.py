@@ -24,9 +24,9 @@ def text_components() -> dict[str, Any]:
     }
 
 
-def wan(image_to_video: bool = False, **overrides: Any) -> diffusers.DiffusionPipeline:
+def wan(image_to_video: bool = False, seed: int = 0, **overrides: Any) -> diffusers.DiffusionPipeline:
     """Returns a pipeline with two experts, like Wan 2.2 A14B. overrides replace arguments of its constructor."""
-    torch.manual_seed(0)
+    torch.manual_seed(seed)
     experts = {
         name: diffusers.WanTransformer3DModel(
             in_channels=2 * LATENT_CHANNELS + MASK_CHANNELS if image_to_video else LATENT_CHANNELS,
@@ -45,7 +45,9 @@ def wan(image_to_video: bool = False, **overrides: Any) -> diffusers.DiffusionPi
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("directory", help="where to save the model")
+    parser.add_argument("directories", nargs="+", metavar="directory", help="where to save a model")
+    parser.add_argument("--seed", type=int, default=0, help="of the first model's weights; each further one takes the next")
     parser.add_argument("--image-to-video", action="store_true")
     flags = parser.parse_args()
-    wan(flags.image_to_video).save_pretrained(flags.directory)
+    for seed, directory in enumerate(flags.directories, flags.seed):
+        wan(flags.image_to_video, seed).save_pretrained(directory)

@@ -1,4 +1,4 @@
-# The template of the Wan runner. Put render.py, sequence_parallel.py, verification.py and gangrun.py into one directory, at the
+# The template of the Wan runner. Put render.py, sequence_parallel.py, verification.py and gangrun*.py into one directory, at the
 # same path on every GPU node, beside a virtual environment with the packages of requirements.txt, and register the template once:
 #
 #   nomad job run -var model=/models/Wan2.2-T2V-A14B-Diffusers jobspecs/wan/wan.nomad.hcl

@@ -1,5 +1,6 @@
 """render.py on several ranks over gloo. The test plays the keeper, and the same processes serve every run."""
 
+import gc
 import itertools
 import json
 import multiprocessing
@@ -46,6 +47,7 @@ def serve(path):
 class Rank:
     def __init__(self, path, program=serve):
         with socket.create_server(path, family=socket.AF_UNIX) as listener:
+            gc.freeze()  # or each collection in the child would copy the libraries' objects
             # Forking saves the imports, and is safe with OMP_NUM_THREADS=1.
             self.process = multiprocessing.get_context("fork").Process(target=program, args=(path,))
             self.process.start()

@@ -20,8 +20,7 @@ import tiny_model
 
 
 def load(model):
-    with mock.patch("render.MODEL", str(model)):
-        return render.load()
+    return render.load(gangrun.Model("wan", dir=str(model)))
 
 
 class RenderTest(unittest.TestCase):
@@ -72,23 +71,28 @@ class RenderTest(unittest.TestCase):
         self.assertIs(json.loads((encoder / "config.json").read_text())["tie_word_embeddings"], False)
         self.assertTrue(torch.equal(self.from_text[0].text_encoder.encoder.embed_tokens.weight, stored["shared.weight"]))
 
-        with mock.patch("render.MODEL", str(self.dir / "text")):
-            pipe = render.load_pipeline()
+        pipe = render.load_pipeline(str(self.dir / "text"), in_ram=False)
         pipe.text_encoder.encoder.embed_tokens = torch.nn.Embedding(*stored["shared.weight"].shape)  # as in transformers 5.2
         with mock.patch("render.load_pipeline", return_value=pipe):
-            self.assertTrue(torch.equal(render.load()[0].text_encoder.encoder.embed_tokens.weight, stored["shared.weight"]))
+            self.assertTrue(torch.equal(load("")[0].text_encoder.encoder.embed_tokens.weight, stored["shared.weight"]))
 
     def test_verification_only_reports_on_cuda_by_default(self):
         for device, given, want in (("cuda", "", "report"), ("cpu", "", "enforce"), ("cuda", "enforce", "enforce")):
             with mock.patch.dict("os.environ", WAN_DEVICE=device, WAN_VERIFY=given):
                 self.assertEqual(runpy.run_path(render.__file__)["VERIFY"], want)
         with mock.patch("render.VERIFY", "yes"), self.assertRaisesRegex(ValueError, "WAN_VERIFY"):
-            render.load()
+            load("")
 
-    def test_weights_go_straight_to_the_gpu(self):
-        with mock.patch("render.DEVICE", "cuda"), mock.patch("render.DiffusionPipeline") as pipeline:
-            render.load_pipeline()
-        self.assertEqual(pipeline.from_pretrained.call_args.kwargs["device_map"], "cuda")
+    def test_weights_go_straight_to_the_gpu_unless_they_are_parked(self):
+        for in_ram, device_map in ((False, "cuda"), (True, None)):
+            with mock.patch("render.DEVICE", "cuda"), mock.patch("render.DiffusionPipeline") as pipeline:
+                render.load_pipeline(render.MODEL, in_ram)
+            pipeline.from_pretrained.assert_called_once()
+            self.assertEqual(pipeline.from_pretrained.call_args.kwargs.get("device_map"), device_map)
+
+    def test_model_name_is_not_a_path(self):
+        with mock.patch("render.MODEL", str(self.dir / "missing")):
+            self.assert_refused("bad_model", render.load, gangrun.Model(str(self.dir / "text")))
 
     def test_video_depends_on_its_image(self):
         def video(colour):

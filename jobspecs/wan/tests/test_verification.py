@@ -55,8 +55,8 @@ def serve(path):
     def load():
         models = {}
         for name in ("float32", "bfloat16", "image"):
-            render.MODEL = os.path.join(os.path.dirname(path), "image" if name == "image" else "text")
-            models[name] = render.load()
+            directory = os.path.join(os.path.dirname(path), "image" if name == "image" else "text")
+            models[name] = render.load(gangrun.Model(name, dir=directory))
         for transformer in render.transformers_of(models["bfloat16"][0]):
             transformer.to(torch.bfloat16)
         return models

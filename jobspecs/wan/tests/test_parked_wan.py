@@ -1,0 +1,89 @@
+"""render.py with three parked pipelines on two ranks. Its results are the raw frames."""
+
+import contextlib
+import hashlib
+import os
+import pathlib
+import re
+import runpy
+import signal
+import tempfile
+import types
+import unittest
+
+import imageio
+
+import render
+import tiny_model
+
+from .lane import Lane
+
+PARAMS = {"prompt": "a cat", "width": 32, "height": 32, "frames": 5, "steps": 3}
+
+
+def program():
+    @contextlib.contextmanager
+    def get_writer(path, **_):
+        with open(path, "wb") as file:
+            yield types.SimpleNamespace(append_data=lambda frame: file.write(frame.tobytes()))
+
+    imageio.get_writer = get_writer
+    runpy.run_path(render.__file__, run_name="__main__")
+
+
+class ParkedWanTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        root = cls.enterClassContext(tempfile.TemporaryDirectory())
+        cls.dirs = [f"{root}/{seed}" for seed in range(3)]
+        for seed, directory in enumerate(cls.dirs):
+            tiny_model.wan(seed=seed).save_pretrained(directory)
+
+    def finish(self, lane):
+        return hashlib.sha256(pathlib.Path(lane.expect("result")[0]["path"]).read_bytes()).hexdigest()
+
+    def video(self, lane, order=None):
+        lane.start(order, **PARAMS)
+        return self.finish(lane)
+
+    def hold(self, lane):
+        """Starts a run that waits after its first step. Returns the run, and the order that resumes from there."""
+        first, *_ = lane.ranks
+        os.kill(first.process.pid, signal.SIGSTOP)  # or the run might pass the step before the order arrives
+        run = lane.start(**PARAMS)
+        lane.send("checkpoint", **run, at_step=1, hold=True)
+        os.kill(first.process.pid, signal.SIGCONT)
+        shards = [{"rank": i, "path": rank.until("checkpoint")["path"]} for i, rank in enumerate(lane.ranks)]
+        return run, {"resume": {"step": 1, "shards": shards}}
+
+    def test_alternating_models_equal_fresh_processes(self):
+        want = []
+        for directory in self.dirs:
+            fresh = Lane(self, program, 2, GANGD_PARKING="", GANGD_MODEL_DIR=directory)
+            fresh.expect("ready")
+            want.append(self.video(fresh))
+        self.assertEqual(len(set(want)), 3)
+
+        lane = Lane(self, program, 2)
+        ids = [lane.load(f"m{i}", dir=self.dirs[i], version=f"v{i}") for i in range(2)]
+        lane.wake(ids[0])
+        run, resume = self.hold(lane)
+        ids.append(lane.load("m2", dir=self.dirs[2], version="v2", background=True))
+        lane.send("checkpoint", **run, at_step=1)
+        self.assertEqual(self.finish(lane), want[0])
+        for i in (1, 2, 0, 2, 1):
+            lane.wake(ids[i])
+            self.assertEqual(self.video(lane), want[i])
+            self.assertEqual(lane.mapped_files(), {f"{lane.shared}/{ids[i]}/model"})
+        self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs)
+        self.assertEqual(lane.log.count("woke m2 "), 2 * 2)
+
+        lane.start(resume, **PARAMS)
+        self.assertIn("bad_checkpoint", [error["class"] for error in lane.expect("error")])
+        lane.wake(ids[0])
+        self.assertEqual(self.video(lane, resume), want[0])
+
+    def test_unregistered_model_keeps_its_identity(self):
+        lane = Lane(self, program, WAN_MODEL=self.dirs[0])
+        self.assertEqual(lane.wake(lane.load(self.dirs[1]))["model_digest"], self.dirs[0])
+        self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs[:1])
