@@ -49,7 +49,7 @@ func (r *ranks) inContainer(c process.Command, checkpoints string) (process.Comm
 	}
 	argv = slices.Concat(argv, bindMount(string(r.dir), false), bindMount(r.cfg.TaskDir, false),
 		bindMount(r.cfg.Env["NOMAD_ALLOC_DIR"], false), bindMount(r.pinDir(gang.PinModel), true))
-	argv = append(argv, r.sharedPathMounts()...)
+	argv = slices.Concat(argv, r.models.dir.Load().containerMounts(), r.sharedPathMounts())
 	argv = append(argv, bindMount(r.isolationEnv()["TMPDIR"], false)...)
 	if r.usesUserNamespace() {
 		argv = append(argv, "--userns")

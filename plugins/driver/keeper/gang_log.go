@@ -94,13 +94,15 @@ func (g *gangLog) observe(ctx context.Context, a machine.Action) {
 	switch a := a.(type) {
 	case machine.Prepare:
 		g.switchTo(ctx, a.For)
+	case machine.BeginSwitch:
+		g.switchTo(ctx, a.Run)
 	case machine.Dispatch:
 		g.switchTo(ctx, a.Run)
 	case machine.Report:
 		if g.writer != nil {
 			g.recordFailure(a.KeeperReport)
 		}
-		if a.GetEnded() != nil || a.GetClosed() != nil {
+		if a.GetEnded() != nil || a.GetClosed() != nil || a.GetSwitchFailed() != nil && !a.GetSwitchFailed().GetClosing() {
 			g.switchTo(ctx, nil)
 		}
 	}
@@ -188,6 +190,8 @@ func (g *gangLog) recordFailure(r *linkpb.KeeperReport) {
 	case exit != nil:
 		kind, text := describeExit(exit)
 		g.writer.Event(int(exit.GetRank()), kind, text)
+	case r.GetSwitchFailed() != nil && !r.GetSwitchFailed().GetClosing(): // otherwise LaneClosed repeats it
+		g.writer.Event(int(g.run.GetFirstRank()), gang.LogFailed, r.GetSwitchFailed().GetMessage())
 	case r.GetClosed().GetRunnerFailed():
 		g.writer.Event(int(g.run.GetFirstRank()), gang.LogFailed, r.GetClosed().GetReason())
 	}

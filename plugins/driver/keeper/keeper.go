@@ -216,6 +216,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 			}
 			k.output.gangLog.observe(ctx, a)
 			k.perform(ctx, now, a)
+			k.ranks.performOnModels(ctx, a)
 		}
 		k.relay.flush(now, false)
 		timer.Reset(k.nextTick(now))
@@ -243,7 +244,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.journal.tell(now, a)
 		k.output.note(now, a.Message)
 	case machine.Prepare:
-		go func() { k.post(machine.Prepared{Err: k.ranks.prepare(ctx, a.For)}) }()
+		go func() { k.post(machine.Prepared{Err: k.ranks.prepare(ctx, a)}) }()
 	case machine.Prefetch:
 		k.ranks.prefetch(ctx, a)
 	case machine.DiscardPrefetch:
@@ -358,8 +359,11 @@ func (k *keeper) status() lane.Status {
 
 // part says the last words, to gangd first, and leaves the lane.
 func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Exit) error {
+	var freeing sync.WaitGroup
+	freeing.Go(k.ranks.closeModels)
 	k.awaitHeard()
 	k.output.gangLog.flush()
+	freeing.Wait() // Nomad gives the memory to the next task once this one has exited
 	flush, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	k.output.flush(flush)

@@ -66,6 +66,7 @@ type ranks struct {
 	cgroupView  atomic.Int32 // a gpuView
 	localities  atomic.Pointer[[]rankLocality]
 
+	models laneModels
 	spawns spawns
 	// mpi is nil unless a program with protocol "none" runs.
 	mpi          atomic.Pointer[mpiRun]
@@ -91,13 +92,15 @@ type ranks struct {
 }
 
 // prepare answers the action prepare.
-func (r *ranks) prepare(ctx context.Context, run *linkpb.Run) error {
+func (r *ranks) prepare(ctx context.Context, a machine.Prepare) error {
+	run := a.For
 	if err := r.acquirePins(run); err != nil {
 		return err
 	}
 	if len(run.GetPins()) > 0 {
 		go r.watchPins(ctx)
 	}
+	r.prepareModels(a)
 	if err := r.isolate(run); err != nil {
 		return err
 	}
@@ -292,13 +295,14 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 	r.mu.Lock()
 	r.conns[local] = conn
 	r.mu.Unlock()
+	r.post(machine.Said{Local: local, Message: hello})
 	for {
 		message, err := conn.Receive()
 		if err != nil {
 			return err
 		}
 		switch message.(type) {
-		case runner.Result, runner.Failure:
+		case runner.Result, runner.Failure, runner.Loaded, runner.ModelError, runner.Ready:
 			r.postDiscard()
 		}
 		r.post(machine.Said{Local: local, Message: message})
@@ -315,6 +319,7 @@ func (r *ranks) dispatch(ctx context.Context, a machine.Dispatch) (masterPort ui
 	if err := r.checkPins((*cache.Lease).CheckDiscards); err != nil {
 		return 0, err
 	}
+	r.postDamagedModels((*cache.Lease).CheckDiscards)
 	run := a.Run
 	address, port := run.GetMasterAddress(), run.GetMasterPort()
 	if run.GetMember() == 0 {
@@ -460,11 +465,15 @@ func (r *ranks) pids() []int {
 	return pids
 }
 
-// heldBytes is the memory that is resident in all ranks. One that has ended holds none.
+// heldBytes is the memory that is resident in all ranks. One that has ended holds none. In a lane
+// that parks, mapped files do not count, because they come and go with its models.
 func (r *ranks) heldBytes() uint64 {
 	sum := uint64(0)
 	for _, pid := range r.pids() {
-		if stat, err := process.Read(r.programPID(pid)); err == nil {
+		if r.models.accepted.Load() {
+			bytes, _ := process.AnonymousBytes(r.programPID(pid))
+			sum += bytes
+		} else if stat, err := process.Read(r.programPID(pid)); err == nil {
 			sum += stat.RSSBytes
 		}
 	}

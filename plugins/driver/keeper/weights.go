@@ -14,12 +14,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-const (
-	envModelDir     = "GANGD_MODEL_DIR"
-	envModelVersion = "GANGD_MODEL_VERSION"
-
-	discardPoll = time.Second
-)
+const discardPoll = time.Second
 
 // pinLeases hold a lane's versions in the node's cache until the keeper exits.
 type pinLeases map[gang.PinKind]*cache.Lease
@@ -71,6 +66,7 @@ func (r *ranks) watchPins(ctx context.Context) {
 // postDiscard reports whether it has posted PinDiscarded. It precedes every event that ends a run,
 // so that a missing file is not blamed on the gang, and no result comes from damaged weights.
 func (r *ranks) postDiscard() bool {
+	r.postDamagedModels((*cache.Lease).CheckDiscards)
 	err := r.checkPins((*cache.Lease).CheckDiscards)
 	if err != nil {
 		r.post(machine.PinDiscarded{Err: err})
@@ -93,10 +89,12 @@ func (r *ranks) pinDir(kind gang.PinKind) string {
 	return ""
 }
 
-func (r *ranks) modelEnv() map[string]string {
-	lease := r.pinLease(gang.PinModel)
-	if lease == nil {
-		return nil
+// releasePin ends a lease before the keeper exits.
+func (r *ranks) releasePin(kind gang.PinKind) {
+	if held := r.pins.Load(); held != nil && (*held)[kind] != nil {
+		rest := maps.Clone(*held)
+		delete(rest, kind)
+		r.pins.Store(&rest)
+		(*held)[kind].Close()
 	}
-	return map[string]string{envModelDir: r.pinDir(gang.PinModel), envModelVersion: lease.Digest}
 }

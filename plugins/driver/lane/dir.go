@@ -111,7 +111,7 @@ func (d Dir) Inherit(fd int) (*os.File, error) {
 // Prepare makes the directory of a locked lane new, with the configuration in it.
 func (d Dir) Prepare(c Config) error {
 	entries, err := os.ReadDir(string(d))
-	if err != nil {
+	if err := errors.Join(err, d.RemoveSharedMemory()); err != nil {
 		return fmt.Errorf("remove a previous keeper's files: %w", err)
 	}
 	for _, e := range entries {
@@ -169,8 +169,8 @@ func (d Dir) Exit() (Exit, error) {
 	return e, d.read("exit.json", &e)
 }
 
-// Remove deletes the directory.
-func (d Dir) Remove() error { return os.RemoveAll(string(d)) }
+// Remove deletes the directory, and the lane's shared memory.
+func (d Dir) Remove() error { return errors.Join(d.RemoveSharedMemory(), os.RemoveAll(string(d))) }
 
 // List returns the lanes below stateDir.
 func List(stateDir string) ([]Dir, error) {

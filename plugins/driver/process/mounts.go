@@ -13,16 +13,17 @@ import (
 // MountReadOnly makes a directory read-only for all later children, even those that run as
 // root. It needs CAP_SYS_ADMIN. The mount is private to them, and ends with them.
 func (s *Spawner) MountReadOnly(dir string) error {
-	err := s.inNewNamespace(func() error {
-		if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
-			return err
-		}
-		return unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|unix.MS_NOSUID|unix.MS_NODEV, "")
-	})
-	if err != nil {
+	if err := s.inNewNamespace(func() error { return bindReadOnly(dir) }); err != nil {
 		return fmt.Errorf("mount %s read-only: %w", dir, err)
 	}
 	return nil
+}
+
+func bindReadOnly(dir string) error {
+	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
+		return err
+	}
+	return unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|unix.MS_NOSUID|unix.MS_NODEV, "")
 }
 
 // Mount shows later children a directory at target, in place of what an earlier call put there.

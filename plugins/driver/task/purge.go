@@ -16,6 +16,9 @@ func (t *task) purge(log hclog.Logger) {
 	go func() {
 		defer close(done)
 		_ = t.allocDir.Restrict(nil) // Nomad may have removed the directory
+		if err := t.dir.RemoveSharedMemory(); err != nil {
+			log.Warn("failed to free a closed lane's shared memory", "error", err)
+		}
 		if err := t.allocDir.Purge(t.name); err != nil {
 			log.Warn("failed to delete a closed lane's files", "dir", t.allocDir, "error", err)
 		}

@@ -44,6 +44,12 @@ func Acquire(dir, digest string) (*Lease, error) {
 	return lease, nil
 }
 
+// VersionsDir returns the directory below which the Dir of every lease on the cache in dir lies.
+func VersionsDir(dir string) string { return layout(dir).path(versionsDir) }
+
+// Bytes is the size of the version's files.
+func (l *Lease) Bytes() int64 { return l.manifest.Bytes() }
+
 // CheckFiles fails if a file is missing or was modified.
 func (l *Lease) CheckFiles() error { return l.cache.checkData(l.Digest, l.manifest) }
 

@@ -1,0 +1,97 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+
+	"golang.org/x/sys/unix"
+)
+
+// Tmpfs is a file system in RAM that only a spawner's children see. The kernel frees it once they and
+// this process have ended. Mounts in it propagate to children that already run, as mount_namespaces(7) describes.
+type Tmpfs struct {
+	target    string
+	root      *os.File
+	namespace *os.File // in which it is a shared mount, and nothing is hidden
+}
+
+// MountTmpfs shows later children a new tmpfs at target. It needs CAP_SYS_ADMIN, and must precede Isolate.
+func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
+	t := &Tmpfs{target: target}
+	err := s.inNewNamespace(func() (err error) {
+		if err := unix.Mount("tmpfs", target, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, fmt.Sprintf("mode=711,size=%d", sizeBytes)); err != nil {
+			return err
+		}
+		if err := unix.Mount("", target, "", unix.MS_SHARED, ""); err != nil {
+			return err
+		}
+		if t.root, err = os.Open(target); err != nil {
+			return err
+		}
+		t.namespace, err = os.Open("/proc/thread-self/ns/mnt")
+		return err
+	})
+	if err == nil { // the children get a copy, which receives mounts and sends none
+		err = s.inNewNamespace(func() error { return nil })
+	}
+	if err != nil {
+		t.root.Close()
+		t.namespace.Close()
+		return nil, fmt.Errorf("mount a tmpfs at %s: %w", target, err)
+	}
+	return t, nil
+}
+
+// Path is where this process reaches the files.
+func (t *Tmpfs) Path() string { return descriptorPath(t.root) }
+
+// MountReadOnly shows all children a directory under a new name in the tmpfs.
+func (t *Tmpfs) MountReadOnly(dir, name string) error {
+	target := filepath.Join(t.target, name)
+	err := inNamespace(t.namespace, func() error {
+		// A remount does not propagate, so the source has to be read-only already.
+		if err := bindReadOnly(dir); err != nil {
+			return err
+		}
+		err := os.Mkdir(target, 0o755)
+		if err == nil {
+			err = unix.Mount(dir, target, "", unix.MS_BIND, "")
+		}
+		return errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH))
+	})
+	if err != nil {
+		return fmt.Errorf("mount %s read-only: %w", dir, err)
+	}
+	return nil
+}
+
+// inNamespace calls f on a thread that has joined a mount namespace, and that ends afterwards.
+func inNamespace(namespace *os.File, f func() error) error {
+	result := make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		if unix.Gettid() == os.Getpid() { // the first thread cannot end; while it is held, another one is used
+			defer runtime.UnlockOSThread()
+			result <- inNamespace(namespace, f)
+			return
+		}
+		err := unix.Unshare(unix.CLONE_FS)
+		if err == nil {
+			err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS)
+		}
+		if err == nil {
+			err = f()
+		}
+		result <- err
+	}()
+	return <-result
+}
+
+// Unmount undoes MountReadOnly.
+func (t *Tmpfs) Unmount(name string) error {
+	// Removing a mount point from another namespace detaches its mounts in all of them.
+	return os.Remove(filepath.Join(t.Path(), name))
+}
