@@ -46,6 +46,7 @@ type lab struct {
 	stateDir string
 	blobDir  string
 	faults   string
+	weights  string
 	server   *link.Server
 	uuids    []string
 
@@ -61,7 +62,7 @@ func newLab(t *testing.T) *lab {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(stateDir) })
-	l := &lab{t: t, stateDir: stateDir, blobDir: t.TempDir(), faults: filepath.Join(t.TempDir(), "faults")}
+	l := &lab{t: t, stateDir: stateDir, blobDir: t.TempDir(), weights: t.TempDir(), faults: filepath.Join(t.TempDir(), "faults")}
 	l.server = link.NewServer(hclog.NewNullLogger(), l.observe, link.Guard{})
 	l.server.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 5}})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -80,7 +81,8 @@ func newLab(t *testing.T) *lab {
 		nvml = "mock:dgxh100"
 		mock_node = "n1"
 		fault_file = %q
-	`, stateDir, listener.Addr(), l.faults))
+		weights_dir = %q
+	`, stateDir, listener.Addr(), l.faults, l.weights))
 	if err := l.driver.SetConfig(l.config); err != nil {
 		t.Fatal(err)
 	}

@@ -96,6 +96,8 @@ func runTestRunner(character string) int {
 	case "dies": // before it is ready
 		fmt.Fprintln(os.Stderr, "the weights are on the moon")
 		return 3
+	case "parking":
+		return serveParking()
 	case "newer": // speaks a protocol that this keeper does not know
 		return sayHello(runner.Protocol + 1)
 	case "plain": // speaks no protocol

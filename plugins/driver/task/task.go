@@ -76,7 +76,7 @@ func (t *task) wait(ctx context.Context) (lane.Exit, error) {
 		}
 		if exit, ok := t.exited(); ok {
 			if t.wasLost() {
-				return exit, t.clear()
+				return exit, errors.Join(t.clear(), t.dir.RemoveSharedMemory())
 			}
 			return exit, nil
 		}

@@ -1,0 +1,218 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/plugin"
+)
+
+const behindLauncher = `launcher = ["/usr/bin/env"]`
+
+// parkingLab has a lane with room for two of the models a, b and c.
+type parkingLab struct {
+	*lab
+	task  plugin.TaskConfig
+	cache *cache.Cache
+	runAs string
+	pins  map[string][]*linkpb.Pin
+}
+
+func newParkingLab(t *testing.T, config string) *parkingLab {
+	l := &parkingLab{lab: newLab(t), pins: make(map[string][]*linkpb.Pin)}
+	var err error
+	l.cache, err = cache.Open(l.weights, 0)
+	l.must(err)
+	t.Cleanup(func() { l.cache.Close() })
+	for _, model := range []string{"a", "b", "c"} {
+		l.pins[model] = []*linkpb.Pin{{Kind: string(gang.PinModel), Digest: l.publish("model", "weights of "+model)}}
+	}
+	if l.task = l.lab.task("parking", config); strings.Contains(config, runAsTenant) {
+		l.runAs = ids(acmeID)
+	}
+	return l
+}
+
+// publish adds a version with one file to the cache, and returns its digest.
+func (l *parkingLab) publish(name, content string) string {
+	h := weights.NewHasher()
+	h.Write([]byte(content))
+	manifest, digest := (&weights.Manifest{Format: weights.Format, Files: []weights.File{h.File(name)}}).Encode()
+	d, err := l.cache.Begin(l.t.Context(), manifest, nil)
+	l.must(err)
+	defer d.Close()
+	for piece := range d.Missing() {
+		l.must(d.Store(l.t.Context(), piece, strings.NewReader(content)))
+	}
+	l.must(d.Publish())
+	return digest
+}
+
+func (l *parkingLab) runOf(model string) *linkpb.Run {
+	run := l.tenantRun(l.runAs)
+	run.Gang, run.Model, run.Pins, run.ParkBytes = "gang-"+model, model, l.pins[model], 2*parkedBytes
+	return run
+}
+
+func (l *parkingLab) open() {
+	l.t.Helper()
+	l.openFor(l.task, l.runOf("a"))
+	l.awaitReady("a")
+}
+
+func (l *parkingLab) awaitReady(model string) *linkpb.LaneReady {
+	l.t.Helper()
+	r := l.await("that "+model+" is ready", func(r *linkpb.KeeperReport) bool { return isReady(r) || isClosed(r) })
+	if r.GetReady().GetModel() != model || r.GetReady().GetModelDigest() != "weights of "+model {
+		l.t.Fatalf("got %v, want model %s; the switch failed with %v", r, model, l.find(isSwitchFailed))
+	}
+	return r.GetReady()
+}
+
+func isSwitchFailed(r *linkpb.KeeperReport) bool { return r.GetSwitchFailed() != nil }
+
+func (l *parkingLab) forgetReports() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reports = nil
+}
+
+func (l *parkingLab) orderSwitch(model string) {
+	l.forgetReports()
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Switch{Switch: &linkpb.Switch{Run: l.runOf(model)}}})
+}
+
+func (l *parkingLab) switchTo(model string) *linkpb.LaneReady {
+	l.t.Helper()
+	l.orderSwitch(model)
+	return l.awaitReady(model)
+}
+
+// awaitParked waits for a report of exactly these models, each with its measured size.
+func (l *parkingLab) awaitParked(want string) {
+	l.t.Helper()
+	l.await(fmt.Sprintf("that %q is parked", want), func(r *linkpb.KeeperReport) bool {
+		var got string
+		for _, m := range r.GetParking().GetModels() {
+			if got += m.Model; m.Loading || m.Bytes != parkedBytes {
+				return false
+			}
+		}
+		return got == want && r.GetParking().GetActiveBytes() == parkedBytes
+	})
+}
+
+func (l *parkingLab) versionDir(model string) string {
+	return filepath.Join(cache.VersionsDir(l.weights), l.pins[model][0].Digest)
+}
+
+func (l *parkingLab) leased(model string) bool {
+	dir, err := os.Open(l.versionDir(model))
+	l.must(err)
+	defer dir.Close()
+	return syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil
+}
+
+func (l *parkingLab) sharedMemory() []string {
+	dirs, _ := filepath.Glob("/dev/shm/gangd-" + l.dir(l.task.ID).Name() + "-*")
+	return dirs
+}
+
+func TestParking_SwitchesAndEvicts(t *testing.T) {
+	for name, config := range map[string]string{"plain": "", "launcher": behindLauncher, "tenant": runAsTenant} {
+		t.Run(name, func(t *testing.T) {
+			l := newParkingLab(t, config)
+			l.open()
+			l.awaitOutput(l.task.ID, "opened for a", 2)
+			if loaded, woken := l.switchTo("b"), l.switchTo("a"); loaded.LoadMillis == 0 || woken.WakeMillis == 0 {
+				t.Errorf("after a load: %v; after a wake: %v", loaded, woken)
+			}
+			l.switchTo("b")
+			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Preload{Preload: &linkpb.Preload{Evict: []string{"a"}, Model: "c", Pins: l.pins["c"]}}})
+			l.awaitParked("c")
+			if l.leased("a") || !l.leased("b") || !l.leased("c") {
+				t.Errorf("leases: a %t, b %t, c %t", l.leased("a"), l.leased("b"), l.leased("c"))
+			}
+			want := "shared-2 shared-3 700 weights of b"
+			if config == runAsTenant {
+				want = "model-2 model-3 " + want
+			}
+			script := `cd $GANGD_PARKING_DIR; ls -d model-1 model-2 model-3 shared-1 shared-2 shared-3 2>/dev/null; stat -c %a shared-2; cat $GANGD_MODEL_DIR/model`
+			if got := strings.Join(strings.Fields(l.inLane(l.task, script)), " "); got != want {
+				t.Errorf("the lane sees %q, want %q", got, want)
+			}
+			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{}}})
+			l.wait(l.task.ID)
+			if left, kept := l.sharedMemory(), regularFiles(filepath.Join(l.versionDir("a"), "data")); len(left) > 0 || len(kept) != 1 {
+				t.Errorf("shared memory is left in %v, and the evicted model has the files %v", left, kept)
+			}
+		})
+	}
+}
+
+func TestParking_KilledKeeperLeavesNoMemory(t *testing.T) {
+	l := newParkingLab(t, behindLauncher)
+	l.open()
+	if files := regularFiles(l.sharedMemory()...); len(l.sharedMemory()) != 1 || len(files) != 1 {
+		t.Fatalf("/dev/shm has %v", l.sharedMemory())
+	}
+	requireUnreadable(t, globexID, globexID, regularFiles(l.sharedMemory()...))
+	k, err := l.dir(l.task.ID).Keeper()
+	l.must(err)
+	l.must(k.Signal(syscall.SIGKILL))
+	l.wait(l.task.ID)
+	if left := l.sharedMemory(); len(left) > 0 {
+		t.Errorf("left %v", left)
+	}
+}
+
+func TestParking_DamagedVersion(t *testing.T) {
+	l := newParkingLab(t, "")
+	l.open()
+	l.switchTo("b")
+	l.forgetReports()
+	damage := func(model string) {
+		l.must(os.WriteFile(filepath.Join(l.versionDir(model), "data/model"), []byte("damaged"), 0))
+		l.must(l.cache.Verify(t.Context(), l.pins[model][0].Digest))
+	}
+	damage("a")
+	l.awaitParked("")
+	l.orderSwitch("a")
+	l.awaitReady("b")
+	if failed := l.find(isSwitchFailed).GetSwitchFailed(); failed.GetClass() != weights.ErrorClass || failed.GetClosing() {
+		t.Errorf("the switch failed with %v", failed)
+	}
+	damage("b")
+	l.await("that the lane has closed", isClosed)
+}
+
+func TestParking_EvictsNearTheMemoryLimit(t *testing.T) {
+	l := newParkingLab(t, "")
+	l.task.Resources.MemoryMiB = 512
+	l.open()
+	l.switchTo("b")
+	l.awaitParked("a")
+	k, err := l.dir(l.task.ID).Keeper()
+	l.must(err)
+	used, err := k.Group.UnreclaimableBytes()
+	if err != nil || used < 2*parkedBytes {
+		t.Fatalf("the lane's cgroup is charged %d bytes: %v", used, err)
+	}
+	run := l.runOf("b")
+	run.Params = fmt.Appendf(nil, `{"mib":%d}`, 512-24-used>>20) // half of the reserve
+	l.forgetReports()
+	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
+	l.awaitParked("")
+	eventually(t, "the memory is freed", func() bool { return !l.leased("a") })
+	if state := l.state(l.task.ID); state != "busy" || k.Group.OOMKills() > 0 {
+		t.Errorf("the lane is %s after %d OOM kills", state, k.Group.OOMKills())
+	}
+}
