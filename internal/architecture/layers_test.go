@@ -94,6 +94,7 @@ var layers = []layer{
 		module + "internal/node/runner": {
 			"AllShards", "Attempt", "Checkpoint", "CheckpointOrder", "ClassBadCheckpoint", "ClassBadModel", "ClassCancelled", "ClassPeerLost", "ErrProtocol", "Error",
 			"ExitNotExecutable", "ExitNotFound", "Failure", "Message", "Ready", "Result", "ShardSelection", "Stage", "Step", "Warning",
+			"ClassLoad", "ClassTooLarge", "ClassUnsupported", "EnvParking", "Evict", "Evicted", "Hello", "Load", "Loaded", "Model", "ModelError", "Wake",
 		},
 		module + "internal/nomad/taskconfig": {"Checkpoint", "DefaultCheckpoint", "ProtocolNone"},
 		module + "internal/store/blob":       {"ErrDamaged", "ErrNotFound"},
