@@ -3,15 +3,16 @@
 import contextlib
 import functools
 import gc
+import itertools
 import os
 import pathlib
 import re
 import resource
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 import unittest
 
@@ -20,8 +21,10 @@ import torch
 
 import gangrun
 import gangrun_loader
+import gangrun_weights
 
 from .lane import MIB, Lane, descendants, is_running, wait_for
+from .test_ranks import PATIENCE
 
 LEAKED = []
 
@@ -261,19 +264,29 @@ class WithoutParkingTest(unittest.TestCase):
 
 class MemoryTest(unittest.TestCase):
     SIZE = 1024 * MIB if os.environ.get("GANGD_EVERYTHING") else 128 * MIB
+    PAUSES = 2
 
-    @staticmethod
-    def program():
+    def program(self):
+        chunks, discard = itertools.count(1), gangrun_weights._discard_pages
+
+        def pause_and_discard(address, size):
+            """Lets the test measure when memory is highest: a chunk is written, but not yet freed."""
+            if size == gangrun_weights.CHUNK and next(chunks) % (self.SIZE // size // self.PAUSES) == 0:
+                self.pause.send(b".")
+                self.pause.recv(1)
+            discard(address, size)
+
         def load(model):
             stored = safetensors.torch.load_file(model.dir + "/model.safetensors")
             return torch.nn.ParameterList(tensor.to(torch.float32) for tensor in stored.values())
 
+        gangrun_weights._discard_pages = pause_and_discard
         gangrun.serve(load, lambda model, _: str(int(sum(weight.sum() for weight in model))))
 
-    def used(self, lane, pids):
+    def used(self, lane):
         """Returns the processes' proportional anonymous memory, plus the shared files, whether they are mapped or not."""
         total = lane.shared_bytes()
-        for pid in pids:
+        for pid in (os.getpid(), *lane.processes()):  # each fork takes a share of this process's pages
             with contextlib.suppress(OSError, TypeError):  # it has exited
                 total += 1024 * int(re.search(r"Pss_Anon: +(\d+)", pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text())[1])
         return total
@@ -283,33 +296,25 @@ class MemoryTest(unittest.TestCase):
         for directory, elements in zip(directories, (self.SIZE // 4, 2), strict=True):
             weights = {name: torch.ones(elements // 2, dtype=torch.bfloat16) for name in "ab"}
             safetensors.torch.save_file(weights, directory + "/model.safetensors")
+        ours, self.pause = map(self.enterContext, socket.socketpair())
+        ours.settimeout(PATIENCE)
         lane = Lane(self, self.program, 4)
         small = lane.load("small", dir=directories[1])
         lane.wake(small)
         lane.run()
-        # This process counts, too: its share of the pages that the ranks inherit shrinks with each fork.
-        def measure():
-            return self.used(lane, [os.getpid(), *lane.processes()])
-
-        before, samples, done = measure(), [], threading.Event()
-
-        def sample():
-            while not done.wait(0.01):
-                samples.append(measure())
-
-        sampler = threading.Thread(target=sample)
-        sampler.start()
-        try:
-            large = lane.load("large", dir=directories[0], max_bytes=self.SIZE + MIB)
-            lane.wake(large)
-            self.assertEqual(lane.run(), [str(self.SIZE // 4)] * 4)
-            samples.append(measure())
-            lane.wake(small)
-        finally:
-            done.set()
-            sampler.join()
-        parked, peak = measure() - before, max(samples) - before
+        before, samples = self.used(lane), []
+        large = lane.order_load("large", dir=directories[0], max_bytes=self.SIZE + MIB)
+        for _ in range(self.PAUSES):
+            ours.recv(1)
+            samples.append(self.used(lane))
+            ours.send(b".")
+        lane.expect("loaded")
+        lane.wake(large)
+        self.assertEqual(lane.run(), [str(self.SIZE // 4)] * 4)
+        samples.append(self.used(lane))
+        lane.wake(small)
+        parked, peak = self.used(lane) - before, max(samples) - before
         lane.evict(large)
         print(f"4 ranks, {self.SIZE // MIB} MiB: {parked // MIB} MiB parked, {peak // MIB} MiB at the peak", file=sys.__stderr__)
         self.assertTrue(0.9 * self.SIZE < parked and max(parked, peak) < 1.5 * self.SIZE, (parked, peak))
-        self.assertLess(measure() - before, 0.25 * self.SIZE)
+        self.assertLess(self.used(lane) - before, 0.25 * self.SIZE)
