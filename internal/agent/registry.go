@@ -70,14 +70,14 @@ func (p registryPort) Usage(ctx context.Context, digest string) (u catalog.Usage
 	return u, err
 }
 
-// Warm implements registry.Cluster.
-func (p registryPort) Warm(ctx context.Context, spec gang.Spec, lanes int) (int, error) {
-	return p.agent.loop.Warm(ctx, spec, lanes)
+// Declare implements registry.Cluster.
+func (p registryPort) Declare(ctx context.Context, d catalog.Declaration) error {
+	return p.agent.loop.Declare(ctx, d)
 }
 
-// CancelWarmups implements registry.Cluster.
-func (p registryPort) CancelWarmups(ctx context.Context, model string) error {
-	return p.agent.loop.CancelWarmups(ctx, model)
+// Warmth implements registry.Cluster.
+func (p registryPort) Warmth(ctx context.Context, model string) (catalog.Warmth, error) {
+	return p.agent.loop.Warmth(ctx, model)
 }
 
 // CheckTemplate implements registry.Cluster.

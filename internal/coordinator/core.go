@@ -43,6 +43,7 @@ type Core struct {
 	reclaims    *reclaims
 	health      *healthChecks
 	checks      *requiredChecks
+	warmups     *warmups
 	outage      outageWatch
 	rates       submissionRates
 	telemetry   telemetry.Store
@@ -137,6 +138,7 @@ func NewCore(cfg Config) *Core {
 		env: e, gangs: c.gangs, lanes: c.lanes, nodes: c.nodes, ledger: c.ledger, quarantine: c.quarantine, view: c.View(),
 		unarchived: make(map[gang.ID]time.Time),
 	}
+	c.warmups = newWarmups(e, c.lanes, c.retention)
 	return c
 }
 
@@ -229,6 +231,10 @@ func (c *Core) dispatch(in Input) {
 		c.reconfigure(in)
 	case Forecasted:
 		c.forecasted(in)
+	case ModelsDeclared:
+		c.warmups.declare(in)
+	case WarmupsSubmitted:
+		c.warmups.submitted(in)
 	case Tick:
 		c.tick()
 	case KeeperAdmit:

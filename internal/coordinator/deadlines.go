@@ -29,6 +29,7 @@ func (c *Core) tick() {
 	c.strays.tick()
 	c.nodes.ExpireFaults()
 	c.nodes.ExpireWithheld()
+	c.reconcileWarmups()
 	c.deadlines()
 	c.blockedJobs.yield(c.closeIdle)
 	c.templateNodes.prune(c.gangs)

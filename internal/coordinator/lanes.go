@@ -284,16 +284,9 @@ func (c *Core) idleDeadline(l *lane) {
 	}
 	if why := c.lanes.outdated(l); why != "" {
 		c.closeIdle(l, why)
-	} else if !c.now.Before(l.idleUntil) && !c.lanes.withinMinWarm(l) {
+	} else if !c.now.Before(l.idleUntil) && !c.warmups.withinMinWarm(l) {
 		c.closeIdle(l, fmt.Sprintf("idle for %s (lane_idle)", c.cfg.LaneIdle))
 	}
-}
-
-// withinMinWarm reports whether closing a usable lane would leave its model below min_warm.
-func (p *lanePool) withinMinWarm(l *lane) bool {
-	least := p.model(l.rec.Model).MinWarm
-	reconnecting := !l.connected() && p.now.Sub(l.conn.since) < l.grace()
-	return least > 0 && (p.keeps(l) || reconnecting) && p.engine.Cluster().ModelLanes(gang.ModelName(l.rec.Model)) <= least
 }
 
 // cool tells the engine that the weights of a lane are gone.

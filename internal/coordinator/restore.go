@@ -67,6 +67,7 @@ func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 	}
 	c.gangs.insert(g)
 	c.checks.track(g)
+	c.warmups.track(g)
 	switch {
 	case g.rec.State.Terminal():
 		if g.eraseSecrets() {

@@ -207,6 +207,7 @@ func (c *Core) end(g *entry, outcome gang.State) {
 		c.checkpoints.gangEnded(g)
 		c.stats.ended(g)
 		c.retention.add(g)
+		c.warmups.ended(g)
 		c.gangs.retire(g)
 	}
 }

@@ -57,6 +57,7 @@ func (c *Core) accept(in SubmitRequest) ([]*entry, error) {
 	c.queue.add(accepted, in.Templates)
 	for _, g := range accepted {
 		c.checks.track(g)
+		c.warmups.track(g)
 	}
 	return accepted, nil
 }

@@ -1,41 +1,200 @@
 package coordinator
 
 import (
+	"maps"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-func TestWarmupGangsOpenLanesThatOtherGangsReuse(t *testing.T) {
-	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 3})
-	w.await(w.submit(simSpec(8, 8)), gang.Succeeded)
-	w.failOver()
-	warmup := w.core.View().MinWarm()["ddim"].Spec
-	for ready := 1; ready < 3; ready++ {
-		id := w.submit(warmup)
-		if got := w.core.View().Warmth("ddim"); got != (Warmth{Ready: ready, Pending: 1}) {
-			t.Fatalf("%+v, want %d ready and 1 pending", got, ready)
-		}
-		w.await(id, gang.Succeeded)
+var digestA, digestB = strings.Repeat("a", 64), strings.Repeat("b", 64)
+
+const versionA, versionB = "ddim@aaaaaaaaaaaa", "ddim@bbbbbbbbbbbb"
+
+func (w *world) submitWarmups(a SubmitWarmups) {
+	in := SubmitRequest{Templates: map[string]Template{a.Spec.Template: {Version: w.version}}}
+	for range a.Count {
+		in.Specs = append(in.Specs, a.Spec)
 	}
-	id := w.submit(simSpec(24, 8))
-	if got := w.core.View().Warmth("ddim"); got != (Warmth{Ready: 3}) || !w.state(id).Placed() {
-		t.Errorf("the gang is %s with lanes %+v, want it placed on 3 ready lanes", w.state(id), got)
-	}
-	w.await(id, gang.Succeeded)
+	w.post("warm-ups", in)
+	w.post("warm-ups", WarmupsSubmitted{Model: a.Spec.Model})
 }
 
-func TestMinWarmDoesNotKeepTheLanesOfEveryVersion(t *testing.T) {
-	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 1})
-	for _, version := range []string{"ddim@aaaa", "ddim@bbbb"} {
-		spec := simSpec(8, 8)
-		spec.Model = version
+// declare plays the registry. It has both versions of ddim, unless current is empty.
+func (w *world) declare(current string, warming ...catalog.WarmTarget) {
+	d := catalog.Declaration{Warming: warming}
+	if current != "" {
+		d.Models = []catalog.Model{{Name: "ddim", Current: current, Versions: []catalog.Version{{Digest: digestA}, {Digest: digestB}}}}
+	}
+	w.tell(ModelsDeclared{Declaration: d})
+}
+
+func minWarmWorld(t *testing.T, nodes, minWarm int) *world {
+	w := modelWorld(t, nodes, scheduler.Model{Name: "ddim", MinWarm: minWarm})
+	w.declare("")
+	return w
+}
+
+func (w *world) runAll(model string, specs ...gang.Spec) {
+	for _, spec := range specs {
+		spec.Model = model
 		w.await(w.submit(spec), gang.Succeeded)
 	}
-	end := w.now.Add(2 * w.laneIdle)
-	w.until(2, "lane_idle", func() bool { return w.now.After(end) })
-	if old, next := w.core.View().Warmth("ddim@aaaa"), w.core.View().Warmth("ddim@bbbb"); old.Ready != 0 || next.Ready != 1 {
-		t.Errorf("the old version has lanes %+v and the new one %+v, want only one of the new", old, next)
+}
+
+func (w *world) runFor(d time.Duration) {
+	end := w.now.Add(d)
+	w.until(2, d.String(), func() bool { return w.now.After(end) })
+}
+
+type laneKind struct {
+	model string
+	gpus  int
+}
+
+// settlesAt checks the lanes that outlast lane_idle.
+func (w *world) settlesAt(want map[laneKind]int) {
+	w.t.Helper()
+	w.runFor(w.laneIdle + 2*minWarmEvery)
+	got := make(map[laneKind]int)
+	for _, l := range w.core.lanes.all() {
+		if l.loaded() {
+			got[laneKind{l.rec.Model, len(l.rec.GPUs)}]++
+		}
 	}
+	if !maps.Equal(got, want) {
+		w.t.Fatalf("the lanes are %v, want %v", got, want)
+	}
+}
+
+func (w *world) warmupsIn(state gang.State) (ids []gang.ID) {
+	for _, g := range w.core.gangs.all() {
+		if g.spec.Warmup && g.rec.State == state {
+			ids = append(ids, g.rec.ID)
+		}
+	}
+	return ids
+}
+
+func rolloutOf(model string, lanes int) catalog.WarmTarget {
+	spec := simSpec(8, 8)
+	spec.Model = model
+	return catalog.WarmTarget{Spec: spec, Lanes: lanes}
+}
+
+func TestMinWarm_OpensLanesThatOtherGangsReuse(t *testing.T) {
+	w := modelWorld(t, 3, scheduler.Model{Name: "ddim", MinWarm: 3})
+	w.runAll("ddim", simSpec(8, 8))
+	w.failOver()
+	w.declare("")
+	w.settlesAt(map[laneKind]int{{"ddim", 8}: 3})
+	id := w.submit(simSpec(24, 8))
+	if opened := len(w.warmupsIn(gang.Succeeded)); opened != 2 || !w.state(id).Placed() || w.core.lanes.count() != 3 {
+		t.Errorf("after %d warm-ups the gang is %s, with %d lanes", opened, w.state(id), w.core.lanes.count())
+	}
+}
+
+func TestMinWarm_FollowsAReload(t *testing.T) {
+	w := minWarmWorld(t, 3, 0)
+	w.runAll("ddim", simSpec(8, 8))
+	for _, lanes := range []int{3, 1} {
+		rules := w.core.cfg.Rules
+		rules.Models = []scheduler.Model{{Name: "ddim", MinWarm: lanes}}
+		w.tell(Reconfigure{Rules: rules, MaxQueue: 10, ReadyTimeout: time.Minute})
+		w.settlesAt(map[laneKind]int{{"ddim", 8}: lanes})
+	}
+}
+
+func TestMinWarm_IgnoresAnOddGang(t *testing.T) {
+	w := minWarmWorld(t, 3, 2)
+	w.runAll("ddim", simSpec(8, 8), simSpec(8, 8), simSpec(1, 1))
+	w.settlesAt(map[laneKind]int{{"ddim", 8}: 2})
+}
+
+func TestMinWarm_KeepsItsLanesIfOnlyAnOddGangIsKnown(t *testing.T) {
+	w := minWarmWorld(t, 3, 2)
+	w.maxFinished = 1
+	w.runAll("ddim", simSpec(16, 8), simSpec(1, 1))
+	w.failOver()
+	w.until(2, "the archiving", func() bool { return len(w.core.gangs.all()) == 1 })
+	w.declare("")
+	if w.runFor(2 * minWarmEvery); len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.count() != 3 {
+		t.Errorf("%d lanes are open, want the 3 of the gangs", w.core.lanes.count())
+	}
+}
+
+func TestMinWarm_FollowsAPromotionAndExplicitVersions(t *testing.T) {
+	w := minWarmWorld(t, 2, 1)
+	w.declare(digestA)
+	w.runAll(versionA, simSpec(8, 8), simSpec(8, 8))
+	w.runAll(versionB, simSpec(8, 8))
+	w.settlesAt(map[laneKind]int{{versionA, 8}: 1})
+	w.declare(digestB)
+	w.settlesAt(map[laneKind]int{{versionB, 8}: 1})
+	for range versionStreak {
+		w.runAll(versionA, simSpec(8, 8))
+	}
+	w.settlesAt(map[laneKind]int{{versionA, 8}: 1})
+}
+
+func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
+	for name, c := range map[string]struct {
+		checkpoint *gang.Checkpoint
+		rollout    bool
+		lanes      int
+	}{
+		"min_warm":                    {new(gang.Checkpoint), false, 3},
+		"min_warm without checkpoint": {nil, false, 1},
+		"rollout":                     {new(gang.Checkpoint), true, 3},
+		"rollout without checkpoint":  {nil, true, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := minWarmWorld(t, 3, map[bool]int{false: 3}[c.rollout])
+			w.isSpot(w.nodes[1], nil)
+			w.isSpot(w.nodes[2], nil)
+			spec := simSpec(8, 8)
+			spec.Checkpoint = c.checkpoint
+			w.runAll("ddim", spec)
+			if c.rollout {
+				w.declare(digestA, rolloutOf(versionB, 3))
+			}
+			if w.runFor(3 * minWarmEvery); w.core.lanes.count() != c.lanes {
+				t.Errorf("%d lanes are open, want %d", w.core.lanes.count(), c.lanes)
+			}
+		})
+	}
+}
+
+func TestWarmups_EndWithTheirRolloutAcrossAFailover(t *testing.T) {
+	w := minWarmWorld(t, 1, 0)
+	w.declare(digestA, rolloutOf(versionB, 3))
+	want := catalog.Warmth{Ready: 1, Pending: 2}
+	w.until(2, "one lane", func() bool { return w.core.View().Warmth(versionB) == want })
+	w.failOver()
+	if w.runFor(2 * warmupEvery); len(w.warmupsIn(gang.Queued)) != 2 {
+		t.Fatal("the warm-ups did not wait for the registry")
+	}
+	w.declare(digestA)
+	w.until(2, "the cancellation", func() bool { return len(w.warmupsIn(gang.Cancelled)) == 2 })
+	w.declare(digestA, rolloutOf(versionB, 3))
+	if w.runFor(2 * warmupEvery); w.core.View().Warmth(versionB) != want {
+		t.Errorf("a new rollout has %+v, want %+v", w.core.View().Warmth(versionB), want)
+	}
+}
+
+func TestWarmups_BackOffAfterAUsersCancel(t *testing.T) {
+	w := minWarmWorld(t, 1, 0)
+	w.declare(digestA, rolloutOf(versionB, 2))
+	w.until(2, "a queued warm-up", func() bool { return len(w.warmupsIn(gang.Queued)) == 1 })
+	w.tell(CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
+	w.failOver()
+	w.declare(digestA, rolloutOf(versionB, 2))
+	if w.runFor(warmupBackoff / 2); len(w.warmupsIn(gang.Queued)) != 0 || w.core.View().Warmth(versionB).Failure == "" {
+		t.Errorf("during the back-off: %+v", w.core.View().Warmth(versionB))
+	}
+	w.until(2, "another warm-up", func() bool { return len(w.warmupsIn(gang.Queued)) == 1 })
 }

@@ -309,6 +309,8 @@ func (w *world) act(a Action) {
 		w.calls[key] = append(w.calls[key], a)
 	case CheckNode:
 		w.answerCheck(a)
+	case SubmitWarmups:
+		w.submitWarmups(a)
 	case ProbeTemplate:
 		w.post("probe", TemplateProbed{Name: a.Name, Version: w.version, Err: w.templateErr})
 	case Answer:

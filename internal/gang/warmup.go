@@ -13,12 +13,19 @@ func (s *Spec) SharesLanes() bool {
 	return s.Overrides == nil && (s.Reuse == "" || s.Reuse == ReuseAny)
 }
 
-// WarmupSpec returns a gang that opens one lane for a member of s.
+// LaneGPUs is the width of the gang's lanes, or all its GPUs if that is not resolved yet.
+func (s *Spec) LaneGPUs() int { return cmp.Or(s.GPUsPerNode, s.GPUs) }
+
+// WarmupSpec returns a gang that opens one lane for a member of s, on a node that s may use.
+// Its versions are pinned when it is submitted.
 func (s *Spec) WarmupSpec() Spec {
-	width := cmp.Or(s.GPUsPerNode, s.GPUs)
-	return Spec{
+	warmup := Spec{
 		Name: "warm-up", Warmup: true, Tenant: WarmupTenant, Tier: s.Tier, Estimate: time.Second, InfraRetries: 1,
-		Template: s.Template, Model: cmp.Or(s.Model, s.Template), Pins: s.Pins,
-		GPUs: width, GPUsPerNode: width, GPU: s.GPU, GPUMemoryMiB: s.GPUMemoryMiB,
+		Template: s.Template, Model: cmp.Or(s.Model, s.Template),
+		GPUs: s.LaneGPUs(), GPUsPerNode: s.LaneGPUs(), GPU: s.GPU, GPUMemoryMiB: s.GPUMemoryMiB, Nodes: s.Nodes,
 	}
+	if s.Checkpoint != nil { // it never saves, but spot nodes require one
+		warmup.Checkpoint = &Checkpoint{Retain: new(time.Duration)}
+	}
+	return warmup
 }

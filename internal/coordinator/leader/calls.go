@@ -59,6 +59,8 @@ func (w *writer) callFor(a coordinator.Action) {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
 			return coordinator.TemplateProbed{Name: a.Name, Version: t.Version, Err: err}
 		})
+	case coordinator.SubmitWarmups:
+		w.submitWarmups(a)
 	case coordinator.Publish:
 		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			key := fmt.Sprintf("gangs/%s.json", a.Run.Gang)

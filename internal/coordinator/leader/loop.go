@@ -278,7 +278,6 @@ func (l *Loop) lead(ctx context.Context, held Term, seen *sights) error {
 
 	effects := make(chan coordinator.Effects, maxEffects)
 	workers.Go(func() { newWriter(l, t, held).run(effects) })
-	workers.Go(func() { l.keepMinWarm(termCtx) })
 	workers.Go(func() { l.submitRequiredChecks(termCtx) })
 	t.forecasts = newForecaster(&l.cfg, t)
 	workers.Go(t.forecasts.run)

@@ -8,6 +8,14 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
+// fixedVersion resolves every model to one version.
+type fixedVersion string
+
+func (v fixedVersion) Pin(_ context.Context, spec *gang.Spec, _ string) (func(), error) {
+	spec.Model = string(v)
+	return func() {}, nil
+}
+
 func (v fixedVersion) Peek(_ context.Context, spec *gang.Spec, _ string) error {
 	spec.Model, spec.Pins = string(v), gang.Pins{{Digest: "aaaa"}}
 	return nil

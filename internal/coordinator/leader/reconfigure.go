@@ -1,12 +1,6 @@
 package leader
 
-import (
-	"maps"
-	"slices"
-
-	"github.com/gangd/gangd/internal/coordinator"
-	"github.com/gangd/gangd/internal/scheduler"
-)
+import "github.com/gangd/gangd/internal/coordinator"
 
 // Reconfigure changes the settings of the current term, if any, and of later ones. They
 // apply to every request made after it returns. Calls must not overlap.
@@ -29,16 +23,4 @@ func (l *Loop) coreConfig() coordinator.Config {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.cfg.Core
-}
-
-// refreshMinWarm updates remembered models to the configured min_warm.
-func refreshMinWarm(models map[string]coordinator.MinWarm, configured []scheduler.Model) {
-	for name, m := range models {
-		m.Lanes = 0
-		if i := slices.IndexFunc(configured, func(c scheduler.Model) bool { return c.Name == name }); i >= 0 {
-			m.Lanes = configured[i].MinWarm
-		}
-		models[name] = m
-	}
-	maps.DeleteFunc(models, func(_ string, m coordinator.MinWarm) bool { return m.Lanes == 0 })
 }

@@ -29,11 +29,3 @@ func TestReconfigureAppliesToThisTermAndTheNext(t *testing.T) {
 		}
 	})
 }
-
-func TestReconfiguredMinWarmReplacesTheRememberedOne(t *testing.T) {
-	models := map[string]coordinator.MinWarm{"lowered": {Lanes: 4}, "removed": {Lanes: 4}}
-	refreshMinWarm(models, []scheduler.Model{{Name: "lowered", MinWarm: 1}})
-	if len(models) != 1 || models["lowered"].Lanes != 1 {
-		t.Errorf("got %+v", models)
-	}
-}

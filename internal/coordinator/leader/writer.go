@@ -36,6 +36,8 @@ type writer struct {
 	blobs chan struct{}
 	// archive has its own slots, so that results do not queue behind a bulk cancellation.
 	archive chan struct{}
+	// warmups has its own too, because a submission may wait for an image's conversion.
+	warmups chan struct{}
 	calls   sync.WaitGroup
 	next    time.Time // when the next commit may begin
 
@@ -47,6 +49,7 @@ func newWriter(l *Loop, t *term, held Term) *writer {
 	return &writer{
 		loop: l, term: t, held: held, last: make(map[callKey]*call),
 		nomad: make(chan struct{}, maxCalls), blobs: make(chan struct{}, maxCalls), archive: make(chan struct{}, maxCalls),
+		warmups: make(chan struct{}, maxCalls),
 	}
 }
 

@@ -281,7 +281,7 @@ func (w *world) excused(run runner.Attempt) bool {
 // checkResult: what is published is what an undisturbed run gives.
 func (w *world) checkResult(m coordinator.Manifest) {
 	c := w.known[string(m.Gang)]
-	if c.mute && m.Artifact == nil {
+	if (strings.HasPrefix(string(m.Gang), "warm-up-") || c.mute) && m.Artifact == nil {
 		return
 	}
 	want := resultOf(string(m.Gang), c.steps).sum()

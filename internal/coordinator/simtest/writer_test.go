@@ -190,6 +190,8 @@ func (wr *writer) do(a coordinator.Action) {
 		wr.call("lane/"+string(a.Lane), &job{purges: a.Job, to: atNomad, do: func() (any, error) { return nil, w.nomad.purge(a.Job) }, done: func(_ any, err error) coordinator.Input {
 			return coordinator.LanePurged{Lane: a.Lane, Err: err}
 		}})
+	case coordinator.SubmitWarmups:
+		wr.submitWarmups(a)
 	case coordinator.ProbeTemplate:
 		wr.probeTemplate(a)
 	case coordinator.Publish:

@@ -84,3 +84,25 @@ func FuzzModelRecord(f *testing.F) {
 		}
 	})
 }
+
+func TestPromote_CurrentVersionEndsTheRollout(t *testing.T) {
+	m := twoVersions()
+	m.Previous, m.Rollout = two, Rollout{Digest: two, Percent: 100, Phase: Serving}
+	if err := m.Promote(one); err != nil || m.Rollout.Active() || m.Route(0) != one || m.Previous != two {
+		t.Errorf("error %v, model %+v", err, m)
+	}
+}
+
+func TestAdvance_IgnoresAChangedRollout(t *testing.T) {
+	m := twoVersions()
+	m.Rollout = Rollout{Digest: two, Percent: 60, Phase: Prefetching}
+	first := m.Rollout
+	for range 2 {
+		if m.Advance(first); m.Rollout.Phase != Warming || m.Main() != one {
+			t.Fatalf("got %+v, want it warming", m.Rollout)
+		}
+	}
+	if m.Advance(m.Rollout); m.Rollout.Phase != Serving || m.Main() != two {
+		t.Errorf("got %+v, want it serving most requests", m.Rollout)
+	}
+}

@@ -1,6 +1,11 @@
 package catalog
 
-import "github.com/gangd/gangd/internal/gang"
+import (
+	"fmt"
+
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+)
 
 // Phase is the progress of a rollout.
 type Phase string
@@ -12,7 +17,12 @@ const (
 	Serving     Phase = "serving"
 )
 
-const maxWarmLanes = 4096
+const (
+	maxWarmLanes = 4096
+	// prefetchQuorum is the percentage of downloads that a rollout waits for, so that a few slow
+	// or full disks do not stall it.
+	prefetchQuorum = 90
+)
 
 // Rollout sends a share of a name's requests to a candidate version. The zero value is no rollout.
 type Rollout struct {
@@ -66,6 +76,39 @@ func (m *Model) Start(r Rollout) error {
 	return nil
 }
 
+// CheckDownloads returns what the Prefetching phase still waits for, or nil.
+func (r Rollout) CheckDownloads(nodes []weights.NodeStatus) error {
+	ready, wanted, problem := 0, len(nodes), ""
+	if r.Nodes > 0 {
+		wanted = min(wanted, r.Nodes)
+	}
+	for _, n := range nodes {
+		if n.State == weights.Ready {
+			ready++
+		} else if n.Reason != "" {
+			problem = fmt.Sprintf("; %s: %s", n.Name, n.Reason)
+		}
+	}
+	if ready == 0 || ready*100 < wanted*prefetchQuorum {
+		return fmt.Errorf("%d of %d nodes have the files%s", ready, wanted, problem)
+	}
+	return nil
+}
+
+// NeedsLanes reports whether the rollout waits for warm lanes.
+func (r Rollout) NeedsLanes() bool { return r.Phase == Warming && r.Warm.Count > 0 }
+
+// Advance ends the phase of a rollout, unless an operator has changed that rollout meanwhile.
+func (m *Model) Advance(r Rollout) {
+	switch {
+	case m.Rollout != r:
+	case r.Phase == Prefetching:
+		m.Rollout.Phase = Warming
+	case r.Active():
+		m.Rollout.Phase = Serving
+	}
+}
+
 // Promote makes a version current and ends any rollout. An empty digest means the candidate,
 // which must be serving.
 func (m *Model) Promote(digest string) error {
@@ -78,8 +121,9 @@ func (m *Model) Promote(digest string) error {
 		}
 	}
 	if digest != m.Current {
-		m.Current, m.Previous, m.Rollout = digest, m.Current, Rollout{}
+		m.Current, m.Previous = digest, m.Current
 	}
+	m.Rollout = Rollout{}
 	return nil
 }
 
@@ -102,6 +146,14 @@ func (m *Model) RollBack() error {
 func (m Model) Route(n uint64) string {
 	percent := uint64(m.Rollout.Percent)
 	if m.Rollout.Active() && m.Rollout.Phase == Serving && n%100*percent%100 < percent {
+		return m.Rollout.Digest
+	}
+	return m.Current
+}
+
+// Main returns the digest that gets most requests.
+func (m Model) Main() string {
+	if m.Rollout.Active() && m.Rollout.Phase == Serving && m.Rollout.Percent > 50 {
 		return m.Rollout.Digest
 	}
 	return m.Current

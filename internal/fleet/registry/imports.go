@@ -163,6 +163,9 @@ func (im *imports) importImage(ctx context.Context, image string) error {
 		if _, err := m.Find(v.Digest); err != nil {
 			return err
 		}
+		if v.Digest == m.Current {
+			return nil // a tag that has not moved leaves a rollout alone
+		}
 		return m.Promote(v.Digest)
 	})
 }

@@ -30,10 +30,10 @@ type Cluster interface {
 	// Prefetch is idempotent.
 	Prefetch(ctx context.Context, p weights.Prefetch) error
 	Usage(ctx context.Context, digest string) (catalog.Usage, error)
-	// Warm opens lanes for gangs like spec until there are so many, and returns how many are ready.
-	Warm(ctx context.Context, spec gang.Spec, lanes int) (ready int, err error)
-	// CancelWarmups withdraws the lanes that Warm has queued for NAME@VERSION.
-	CancelWarmups(ctx context.Context, model string) error
+	// Declare replaces the models, and the warm lanes that rollouts need.
+	Declare(ctx context.Context, d catalog.Declaration) error
+	// Warmth counts the lanes of the declared rollout of a NAME@VERSION.
+	Warmth(ctx context.Context, model string) (catalog.Warmth, error)
 	// CheckTemplate refuses a template that is missing or invalid.
 	CheckTemplate(ctx context.Context, name string) error
 	// TypicalGang returns what is known about the gangs that use a model.

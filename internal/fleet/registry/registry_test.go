@@ -31,13 +31,13 @@ type fixture struct {
 	records     map[string][]byte
 	usage       catalog.Usage
 	warm        int
-	warming     map[string]bool // models with queued warm-up gangs
+	declared    catalog.Declaration
 	tag         string
 	conversions int
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, dir: t.TempDir(), records: map[string][]byte{}, warming: map[string]bool{}, resign: func() {}}
+	f := &fixture{t: t, dir: t.TempDir(), records: map[string][]byte{}, resign: func() {}}
 	f.failOver()
 	t.Cleanup(func() { f.resign() })
 	return f
@@ -85,14 +85,14 @@ func (f *fixture) Usage(context.Context, string) (u catalog.Usage, _ error) {
 	return u, nil
 }
 
-func (f *fixture) Warm(_ context.Context, spec gang.Spec, lanes int) (n int, _ error) {
-	f.locked(func() { n, f.warming[spec.Model] = f.warm, f.warm < lanes })
-	return n, nil
+func (f *fixture) Declare(_ context.Context, d catalog.Declaration) error {
+	f.locked(func() { f.declared = d })
+	return nil
 }
 
-func (f *fixture) CancelWarmups(_ context.Context, model string) error {
-	f.locked(func() { delete(f.warming, model) })
-	return nil
+func (f *fixture) Warmth(context.Context, string) (w catalog.Warmth, _ error) {
+	f.locked(func() { w.Ready = f.warm })
+	return w, nil
 }
 
 func (f *fixture) CheckTemplate(_ context.Context, name string) error {
@@ -296,19 +296,26 @@ func TestRolloutRefusesInvalidLanes(t *testing.T) {
 	}
 }
 
-func TestRollbackCancelsQueuedWarmups(t *testing.T) {
+func TestRollout_DeclaresItsLanesUntilItEnds(t *testing.T) {
 	f := newFixture(t)
-	f.push("wan", "a")
-	second := f.push("wan", "b")
-	queued := func() (is bool) {
-		f.locked(func() { is = f.warming[gang.Pin{Name: "wan", Digest: second}.String()] })
+	first, second := f.push("wan", "a"), f.push("wan", "b")
+	declared := func() (is bool) {
+		f.locked(func() {
+			d := f.declared
+			is = len(d.Models) == 1 && len(d.Warming) == 1 && d.Warming[0].Lanes == 2 && d.Warming[0].Spec.Model == d.Models[0].Pin(second).String()
+		})
 		return is
 	}
 	f.locked(func() { f.usage.Nodes = []weights.NodeStatus{{State: weights.Ready}} })
-	f.must(f.r.StartRollout(t.Context(), "wan", catalog.Rollout{Digest: second, Warm: catalog.Lanes{Count: 2, Template: "wan", GPUs: 8}}))
-	f.eventually("warm-up gangs are queued", queued)
-	f.must(f.r.RollBack(t.Context(), "wan"))
-	f.eventually("they are cancelled", func() bool { return !queued() })
+	for name, end := range map[string]func() error{
+		"a rollback":                         func() error { return f.r.RollBack(t.Context(), "wan") },
+		"a promotion of the current version": func() error { return f.r.Promote(t.Context(), "wan", first) },
+	} {
+		f.must(f.r.StartRollout(t.Context(), "wan", catalog.Rollout{Digest: second, Warm: catalog.Lanes{Count: 2, Template: "wan", GPUs: 8}}))
+		f.eventually("the lanes are declared", declared)
+		f.must(end())
+		f.eventually(name+" withdraws them", func() bool { return !declared() })
+	}
 }
 
 func TestImageIsConvertedOnceAndStaysPinned(t *testing.T) {

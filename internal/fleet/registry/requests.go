@@ -123,11 +123,11 @@ func (r *Registry) checkLanes(ctx context.Context, name string, rollout catalog.
 	if err != nil {
 		return err
 	}
-	spec, err := warmSpec(r.cfg.Cluster, pin, rollout.Warm)
+	target, err := warmTarget(r.cfg.Cluster, pin, rollout)
 	if err != nil {
 		return err
 	}
-	return r.cfg.Cluster.CheckTemplate(ctx, spec.Template)
+	return r.cfg.Cluster.CheckTemplate(ctx, target.Spec.Template)
 }
 
 // Promote makes a version current. An empty version means the rollout's candidate.

@@ -1,10 +1,9 @@
 package registry
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"maps"
+	"reflect"
 	"sync"
 	"time"
 
@@ -17,27 +16,25 @@ const (
 	reconcileInterval = time.Second
 	// prefetchInterval is how often nodes whose download failed try again.
 	prefetchInterval = time.Minute
-	// prefetchQuorum is the percentage of downloads that a rollout waits for, so that a few slow
-	// or full disks do not stall it.
-	prefetchQuorum = 90
 )
 
 // rollouts advances each rollout from its stored phase, so a new leader simply continues.
+// The coordinator opens and withdraws the warm lanes that it declares.
 type rollouts struct {
 	cfg     Config
 	table   *table
 	changed chan struct{}
 	// requested holds the recent prefetch requests. Only run uses it.
 	requested map[catalog.Rollout]time.Time
-	// warmed holds the candidates that may have queued warm-up gangs. Only run uses it.
-	warmed map[gang.Pin]bool
+	// declared is what the coordinator was last told, or nil. Only run uses it.
+	declared *catalog.Declaration
 
 	mu      sync.Mutex
 	waiting map[catalog.Rollout]string
 }
 
 func newRollouts(cfg Config, t *table) *rollouts {
-	return &rollouts{cfg: cfg, table: t, changed: make(chan struct{}, 1), requested: map[catalog.Rollout]time.Time{}, warmed: map[gang.Pin]bool{}}
+	return &rollouts{cfg: cfg, table: t, changed: make(chan struct{}, 1), requested: map[catalog.Rollout]time.Time{}}
 }
 
 func (r *rollouts) waitingFor(m catalog.Model) string {
@@ -60,56 +57,71 @@ func (r *rollouts) run(ctx context.Context) {
 
 func (r *rollouts) reconcile(ctx context.Context) {
 	maps.DeleteFunc(r.requested, func(_ catalog.Rollout, at time.Time) bool { return time.Since(at) > prefetchInterval })
-	waiting := make(map[catalog.Rollout]string)
-	for _, m := range r.table.list() {
-		if m.Rollout.Warm.Count > 0 {
-			r.warmed[m.Pin(m.Rollout.Digest)] = true
-		}
+	models, waiting := r.table.list(), make(map[catalog.Rollout]string)
+	undeclared := r.declare(ctx, models)
+	for _, m := range models {
 		if !m.Rollout.Active() || m.Rollout.Phase == catalog.Serving {
 			continue
 		}
-		if err := r.advance(ctx, m.Pin(m.Rollout.Digest), m.Rollout); err != nil {
+		err := undeclared // the coordinator may be counting the lanes of an earlier rollout
+		if err == nil {
+			err = r.advance(ctx, m.Pin(m.Rollout.Digest), m.Rollout)
+		}
+		if err != nil {
 			waiting[m.Rollout] = err.Error()
 		}
 	}
-	r.cancelWarmups(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.waiting = waiting
 }
 
-// cancelWarmups cleans up after candidates that were rolled back or replaced. It does so once,
-// because min_warm may keep warming a version that gangs name explicitly.
-func (r *rollouts) cancelWarmups(ctx context.Context) {
-	for pin := range r.warmed {
-		if m, _ := r.table.get(pin.Name); m.Current == pin.Digest || m.Rollout.Digest == pin.Digest {
+// declare tells the coordinator the models and the lanes that rollouts need, if they have changed.
+func (r *rollouts) declare(ctx context.Context, models []catalog.Model) error {
+	var d catalog.Declaration
+	for _, m := range models {
+		if m.Pin(m.Current).Kind == gang.PinModel {
+			d.Models = append(d.Models, m)
+		}
+		if !m.Rollout.NeedsLanes() {
 			continue
 		}
-		if err := r.cfg.Cluster.CancelWarmups(ctx, pin.String()); err == nil {
-			delete(r.warmed, pin)
-		} else if ctx.Err() == nil {
-			r.cfg.Log.Warn("failed to cancel warm-up gangs; will retry", "version", pin.String(), "error", err)
+		if target, err := warmTarget(r.cfg.Cluster, m.Pin(m.Rollout.Digest), m.Rollout); err == nil { // checkLanes reports it
+			d.Warming = append(d.Warming, target)
 		}
 	}
+	if reflect.DeepEqual(r.declared, &d) {
+		return nil
+	}
+	r.declared = nil // a call that fails may still have had its effect
+	err := r.cfg.Cluster.Declare(ctx, d)
+	if err == nil {
+		r.declared = &d
+	}
+	return err
+}
+
+func warmTarget(cluster Cluster, pin gang.Pin, rollout catalog.Rollout) (catalog.WarmTarget, error) {
+	return rollout.Warm.Target(pin, cluster.TypicalGang(pin.Name))
 }
 
 // advance moves a rollout to its next phase, or returns what it is waiting for.
 func (r *rollouts) advance(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
-	step, next := r.warm, catalog.Serving
+	check := r.checkLanes
 	if rollout.Phase == catalog.Prefetching {
-		step, next = r.prefetch, catalog.Warming
+		check = r.prefetch
 	}
-	if err := step(ctx, pin, rollout); err != nil {
+	if err := check(ctx, pin, rollout); err != nil {
 		return err
 	}
+	var phase catalog.Phase
 	err := r.table.update(pin.Name, func(m *catalog.Model) error {
-		if m.Rollout == rollout { // an operator may have changed it meanwhile
-			m.Rollout.Phase = next
-		}
+		m.Advance(rollout)
+		phase = m.Rollout.Phase
 		return nil
 	})
 	if err == nil {
-		r.cfg.Log.Info("rollout advanced", "version", pin.String(), "phase", next)
+		r.cfg.Log.Info("rollout advanced", "version", pin.String(), "phase", phase)
 		wake(r.changed)
 	}
 	return err
@@ -126,50 +138,19 @@ func (r *rollouts) prefetch(ctx context.Context, pin gang.Pin, rollout catalog.R
 	if err != nil {
 		return err
 	}
-	ready, wanted, problem := 0, len(usage.Nodes), ""
-	if rollout.Nodes > 0 {
-		wanted = min(wanted, rollout.Nodes)
-	}
-	for _, n := range usage.Nodes {
-		if n.State == weights.Ready {
-			ready++
-		} else if n.Reason != "" {
-			problem = fmt.Sprintf("; %s: %s", n.Name, n.Reason)
-		}
-	}
-	if ready == 0 || ready*100 < wanted*prefetchQuorum {
-		return fmt.Errorf("%d of %d nodes have the files%s", ready, wanted, problem)
-	}
-	return nil
+	return rollout.CheckDownloads(usage.Nodes)
 }
 
-func (r *rollouts) warm(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
-	if rollout.Warm.Count == 0 {
+func (r *rollouts) checkLanes(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
+	if !rollout.NeedsLanes() {
 		return nil
 	}
-	spec, err := warmSpec(r.cfg.Cluster, pin, rollout.Warm)
+	if _, err := warmTarget(r.cfg.Cluster, pin, rollout); err != nil { // a reload may have removed its video model
+		return err
+	}
+	warmth, err := r.cfg.Cluster.Warmth(ctx, pin.String())
 	if err != nil {
 		return err
 	}
-	ready, err := r.cfg.Cluster.Warm(ctx, spec, rollout.Warm.Count)
-	if err == nil && ready < rollout.Warm.Count {
-		err = fmt.Errorf("%d of %d lanes have loaded the model", ready, rollout.Warm.Count)
-	}
-	return err
-}
-
-// warmSpec describes the gangs that the warm lanes are for.
-func warmSpec(cluster Cluster, pin gang.Pin, lanes catalog.Lanes) (gang.Spec, error) {
-	spec := cluster.TypicalGang(pin.Name)
-	spec.Model, spec.Pins, spec.Template = pin.String(), gang.Pins{pin}, cmp.Or(lanes.Template, spec.Template)
-	if lanes.GPUs != 0 {
-		spec.GPUs, spec.GPUsPerNode, spec.Elastic = lanes.GPUs, lanes.GPUs, nil
-	}
-	switch {
-	case pin.Kind == gang.PinImage:
-		return spec, gang.RefuseField("warm_lanes", "lanes are warmed for models, not for images")
-	case !gang.IsLabel(spec.Template) || spec.GPUs < 1:
-		return spec, gang.RefuseField("warm_lanes", "specify the template and the GPUs of the lanes; only video models have defaults")
-	}
-	return spec, nil
+	return warmth.Check(rollout.Warm.Count)
 }

@@ -1,0 +1,130 @@
+package simtest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+func (wr *writer) submitWarmups(a coordinator.SubmitWarmups) {
+	wr.call("warmup/"+a.Spec.Model, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) coordinator.Input {
+		if version, _ := out.(uint64); err == nil {
+			wr.observe(coordinator.SubmitRequest{
+				Specs: slices.Repeat([]gang.Spec{a.Spec}, a.Count), Templates: map[string]coordinator.Template{a.Spec.Template: {Version: version}},
+			})
+		}
+		return coordinator.WarmupsSubmitted{Model: a.Spec.Model, Err: err}
+	}})
+}
+
+// playRegistry keeps telling whoever leads the current value of d.
+func (w *world) playRegistry(d *catalog.Declaration) {
+	w.after(2*time.Second, func() { w.playRegistry(d) })
+	if t := w.leader(); t != nil {
+		t.observe(coordinator.ModelsDeclared{Declaration: *d})
+	}
+}
+
+// stored counts the records below a prefix that have all the given pairs of field and value.
+func (w *world) stored(below string, pairs ...string) (n int) {
+	for key, pair := range w.store.pairs {
+		matches := strings.HasPrefix(key, prefix+below)
+		for i := 0; matches && i < len(pairs); i += 2 {
+			matches = field(pair.Value, pairs[i]) == pairs[i+1]
+		}
+		if matches {
+			n++
+		}
+	}
+	return n
+}
+
+func (w *world) eventually(what string, done func() bool) {
+	for limit := w.now.Add(30 * time.Minute); !done(); w.pass(time.Second) {
+		if w.now.After(limit) {
+			w.broken("never reached: %s", what)
+		}
+	}
+}
+
+// warmupWorlds plays a few seeds with a model "wan", and a gang of it.
+func warmupWorlds(t *testing.T, minWarm int, play func(*world, gang.Spec)) {
+	for seed := range uint64(6) {
+		w := newWorld(seed+1, planted{})
+		w.rules.LaneIdle, w.rules.MaxFinished = 10*time.Second, 1000
+		w.rules.Rules.Models = []scheduler.Model{{Name: "wan", MinWarm: minWarm}}
+		w.calm()
+		spec := gang.Spec{
+			Name: "g", Template: "ddim", Model: "wan", Tenant: "a", Tier: "production", GPUs: 8, GPUsPerNode: 8, InfraRetries: 100, Params: []byte(`{"steps":3}`),
+		}
+		if broken := w.breaks(func() { play(w, spec) }); broken != "" {
+			t.Fatalf("seed %d: %s\n%s", w.seed, broken, w.story.tail())
+		}
+	}
+}
+
+func (w *world) decidingLeader() (t *term) {
+	w.eventually("a leader decides", func() bool { t = w.leader(); return t != nil && t.core.View().Deciding() })
+	return t
+}
+
+func (w *world) runToSuccess(spec gang.Spec) {
+	succeeded := func() int { return w.stored("gangs/", "tenant", spec.Tenant, "state", string(gang.Succeeded)) }
+	before := succeeded()
+	w.decidingLeader().observe(coordinator.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]coordinator.Template{spec.Template: {Version: w.nomad.version}}})
+	w.eventually("a gang of "+spec.Model+" succeeds", func() bool { return succeeded() > before })
+}
+
+func TestMinWarm_IsReachedAndRestored(t *testing.T) {
+	const lanes = 3
+	warmupWorlds(t, lanes, func(w *world, spec gang.Spec) {
+		settles := func(when string) {
+			w.eventually(fmt.Sprint(lanes, " warm lanes ", when), func() bool {
+				return w.stored("lanes/", "model", "wan", "state", string(gang.LaneIdle), "gang", "") == lanes && w.stored("lanes/") == lanes &&
+					w.stored("gangs/", "state", string(gang.Queued)) == 0
+			})
+		}
+		w.playRegistry(new(catalog.Declaration))
+		w.runToSuccess(spec)
+		settles("after the first gang")
+
+		evictor := spec
+		evictor.Model, evictor.GPUs, evictor.Topology.Require = "other", 8*len(w.nodes), gang.RequireNone
+		w.runToSuccess(evictor)
+		w.decidingLeader().crash()
+		settles("after an eviction and a failover")
+
+		w.trouble(4, 10)
+		w.calm()
+		w.pass(2 * time.Minute)
+		settles("after faults")
+	})
+}
+
+func TestRollout_WarmupsEndWithIt(t *testing.T) {
+	warmupWorlds(t, 0, func(w *world, spec gang.Spec) {
+		spec.Model = "wan@aaaa"
+		declared := &catalog.Declaration{Warming: []catalog.WarmTarget{{Spec: spec, Lanes: len(w.nodes) + 2}}}
+		w.playRegistry(declared)
+		for range 2 {
+			w.eventually("every node is warm, and two warm-ups wait", func() bool {
+				t := w.leader()
+				return t != nil && t.core.View().Warmth(spec.Model) == catalog.Warmth{Ready: len(w.nodes), Pending: 2}
+			})
+			w.decidingLeader().crash()
+		}
+		declared.Warming = nil // rolled back, while no agent leads
+		w.rest(10 * time.Minute)
+		w.checkEnds()
+		if w.stored("gangs/", "tenant", gang.WarmupTenant, "state", string(gang.Cancelled)) == 0 {
+			w.broken("no warm-up was cancelled")
+		}
+	})
+}

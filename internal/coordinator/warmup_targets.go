@@ -1,0 +1,169 @@
+package coordinator
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// historyGangs is how many of a model's successful gangs decide the shape of its warm lanes.
+	historyGangs = 32
+	// versionStreak is how many of them in a row must use a version to override the registry's.
+	versionStreak = 8
+)
+
+// warmTarget is a number of lanes for gangs like spec. No two targets have the same Spec.Model.
+type warmTarget struct {
+	spec    gang.Spec
+	lanes   int
+	rollout bool
+	// tentative is set if the shape is that of a single gang, which must not displace lanes of another.
+	tentative bool
+}
+
+// counts reports whether a lane serves the target.
+func (t *warmTarget) counts(l *gang.Lane) bool {
+	// With run_as = "tenant", even a warm-up's lane is private. It counts, or lanes would be opened forever.
+	private := l.Reuse == gang.ReuseNever || l.Reuse == gang.ReuseTenant && l.Tenant != gang.WarmupTenant
+	return l.Model == t.spec.Model && !private && (t.tentative || l.Template == t.spec.Template && len(l.GPUs) == t.spec.LaneGPUs())
+}
+
+// submitted reports whether a warm-up gang is the target's.
+func (t *warmTarget) submitted(s *gang.Spec) bool {
+	return s.Model == t.spec.Model && s.Template == t.spec.Template && s.GPUs == t.spec.LaneGPUs()
+}
+
+// targets lists those of rollouts and of min_warm. It keeps the histories of exactly their models.
+func (w *warmups) targets() (out []warmTarget) {
+	used := make(map[string]bool)
+	history := func(name string) *modelHistory {
+		used[name] = true
+		return w.historyOf(name)
+	}
+	for _, declared := range w.declared.Warming {
+		spec := history(gang.ModelName(declared.Spec.Model)).complete(declared.Spec)
+		out = append(out, warmTarget{spec: spec, lanes: declared.Lanes, rollout: true})
+	}
+	for _, m := range w.cfg.Rules.Models {
+		if m.MinWarm == 0 {
+			continue
+		}
+		alike := history(m.Name).commonShape()
+		if len(alike) == 0 {
+			continue
+		}
+		t := warmTarget{spec: commonPlacement(alike), lanes: m.MinWarm, tentative: len(alike) == 1}
+		t.spec.Model = w.versionFor(m.Name, alike)
+		if !slices.ContainsFunc(out, func(o warmTarget) bool { return o.spec.Model == t.spec.Model }) {
+			out = append(out, t)
+		}
+	}
+	maps.DeleteFunc(w.histories, func(name string, _ *modelHistory) bool { return !used[name] })
+	return out
+}
+
+// versionFor returns the version that gets most requests, unless the latest gangs all chose the same other one.
+func (w *warmups) versionFor(name string, gangs []gang.Spec) string {
+	latest := gangs[max(0, len(gangs)-versionStreak):]
+	_, version := gang.SplitModel(latest[0].Model)
+	unanimous := !slices.ContainsFunc(latest, func(s gang.Spec) bool { return s.Model != latest[0].Model })
+	if m, registered := declaredModel(w.declared, name); registered && unanimous && version != "" {
+		if _, err := m.Find(version); err == nil {
+			return latest[0].Model
+		}
+	}
+	return mainVersion(w.declared, name)
+}
+
+func declaredModel(d *catalog.Declaration, name string) (catalog.Model, bool) {
+	if d != nil {
+		if i, found := slices.BinarySearchFunc(d.Models, name, func(m catalog.Model, name string) int { return cmp.Compare(m.Name, name) }); found {
+			return d.Models[i], true
+		}
+	}
+	return catalog.Model{}, false
+}
+
+// mainVersion is the Spec.Model that most requests for a name get.
+func mainVersion(d *catalog.Declaration, name string) string {
+	if m, registered := declaredModel(d, name); registered {
+		return m.Pin(m.Main()).String()
+	}
+	return name
+}
+
+// historyOf begins a model's history with the gangs that are not archived yet.
+func (w *warmups) historyOf(name string) *modelHistory {
+	if w.histories[name] == nil {
+		w.histories[name] = new(modelHistory)
+		for _, g := range w.retention.ended {
+			if gang.ModelName(g.spec.Model) == name {
+				w.ended(g)
+			}
+		}
+	}
+	return w.histories[name]
+}
+
+// ended adds a gang to its model's history, if that is kept and the gang left lanes for everybody.
+func (w *warmups) ended(g *entry) {
+	h := w.histories[gang.ModelName(g.spec.Model)]
+	if h != nil && g.rec.State == gang.Succeeded && !g.mute && !g.spec.Warmup && g.spec.SharesLanes() {
+		h.gangs = append(h.gangs[max(0, len(h.gangs)-historyGangs+1):], g.spec.WarmupSpec())
+	}
+}
+
+// modelHistory has the Spec.WarmupSpec of a model's latest successful gangs, oldest first. The configuration
+// names no template or lane width, and any tenant may name any model, so the most common ones are used.
+type modelHistory struct{ gangs []gang.Spec }
+
+// follow credits a newly promoted version with the gangs of the one before it.
+func (h *modelHistory) follow(from, to string) {
+	for i := range h.gangs {
+		if h.gangs[i].Model == from {
+			h.gangs[i].Model = to
+		}
+	}
+}
+
+// commonShape returns the gangs of the most common template and width.
+func (h *modelHistory) commonShape() []gang.Spec {
+	return largestGroup(h.gangs, func(s *gang.Spec) string { return fmt.Sprint(s.Template, " ", s.GPUs) })
+}
+
+// commonPlacement returns a gang with the most common tier and node requirements.
+func commonPlacement(gangs []gang.Spec) gang.Spec {
+	return largestGroup(gangs, func(s *gang.Spec) string {
+		return fmt.Sprintf("%q %q %d %t %q", s.Tier, s.GPU, s.GPUMemoryMiB, s.Checkpoint != nil, s.Nodes)
+	})[0]
+}
+
+// complete gives a rollout's gang the node requirements of the model's gangs on its template, where it has none.
+func (h *modelHistory) complete(spec gang.Spec) gang.Spec {
+	alike := slices.DeleteFunc(slices.Clone(h.gangs), func(s gang.Spec) bool { return s.Template != spec.Template })
+	if len(alike) == 0 {
+		return spec
+	}
+	usual := commonPlacement(alike)
+	spec.Checkpoint = cmp.Or(spec.Checkpoint, usual.Checkpoint)
+	spec.GPU, spec.GPUMemoryMiB = cmp.Or(spec.GPU, usual.GPU), cmp.Or(spec.GPUMemoryMiB, usual.GPUMemoryMiB)
+	spec.Nodes = usual.Nodes
+	return spec
+}
+
+// largestGroup returns the gangs with the most common key. Of equal groups, it takes the first to reach that size.
+func largestGroup(gangs []gang.Spec, key func(*gang.Spec) string) (largest []gang.Spec) {
+	groups := make(map[string][]gang.Spec)
+	for i := range gangs {
+		k := key(&gangs[i])
+		if groups[k] = append(groups[k], gangs[i]); len(groups[k]) > len(largest) {
+			largest = groups[k]
+		}
+	}
+	return largest
+}
