@@ -50,7 +50,7 @@ func (l *parkingLab) publish(name, content string) string {
 	l.must(err)
 	defer d.Close()
 	for piece := range d.Missing() {
-		l.must(d.Store(l.t.Context(), piece, strings.NewReader(content)))
+		l.must(d.Store(l.t.Context(), piece, strings.NewReader(content[piece.Offset:][:piece.Bytes])))
 	}
 	l.must(d.Publish())
 	return digest
