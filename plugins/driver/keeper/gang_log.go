@@ -39,6 +39,8 @@ type gangLog struct {
 	taps   map[*tap]logSource
 	run    *linkpb.Run     // nil between runs
 	writer *ranklog.Writer // nil unless the run is logged
+	// switched is true after a Switch. A rank's ModelError may then be that of a background load.
+	switched bool
 }
 
 type logSource struct {
@@ -95,6 +97,7 @@ func (g *gangLog) observe(ctx context.Context, a machine.Action) {
 	case machine.Prepare:
 		g.switchTo(ctx, a.For)
 	case machine.BeginSwitch:
+		g.switched = true
 		g.switchTo(ctx, a.Run)
 	case machine.Dispatch:
 		g.switchTo(ctx, a.Run)
@@ -120,7 +123,11 @@ func (g *gangLog) observeStartup(e machine.Event) {
 		kind, text := describeExit(machine.KilledBy(e))
 		g.writer.Event(int(g.run.GetFirstRank())+e.Local, kind, text)
 	case machine.Said:
-		if f, ok := e.Message.(runner.Failure); ok {
+		f, failed := e.Message.(runner.Failure)
+		if m, is := e.Message.(runner.ModelError); is && !g.switched && m.Class != runner.ClassTooLarge && m.Class != runner.ClassWake {
+			f.Class, f.Message, failed = m.Class, m.Message, true
+		}
+		if failed {
 			g.writer.Event(int(g.run.GetFirstRank())+e.Local, gang.LogFailed, machine.Clip(f.Class+": "+f.Message, machine.MaxMessageBytes))
 		}
 	}

@@ -65,3 +65,23 @@ func TestLastLineIsNeverAnEarlierGangs(t *testing.T) {
 		}
 	}
 }
+
+func TestGangLog_FollowsASwitch(t *testing.T) {
+	failed := func(closing bool) machine.Action {
+		return machine.Report{KeeperReport: &linkpb.KeeperReport{Report: &linkpb.KeeperReport_SwitchFailed{SwitchFailed: &linkpb.SwitchFailed{Closing: closing}}}}
+	}
+	g := newGangLog(hclog.NewNullLogger())
+	for i, step := range []struct {
+		action machine.Action
+		want   string
+	}{
+		{machine.BeginSwitch{Run: &linkpb.Run{Gang: "a", Attempt: 1}}, "a"},
+		{failed(false), ""},
+		{machine.BeginSwitch{Run: &linkpb.Run{Gang: "b", Attempt: 1}}, "b"},
+		{failed(true), "b"}, // the ranks' last lines are still to come
+	} {
+		if g.observe(t.Context(), step.action); g.run.GetGang() != step.want {
+			t.Errorf("after step %d the output goes to gang %q, want %q", i, g.run.GetGang(), step.want)
+		}
+	}
+}
