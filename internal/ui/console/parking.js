@@ -10,7 +10,7 @@ const held = (model, note) => h("div", {}, model, " ", muted(note));
 
 /** The lanes of a node that can switch models, if any. @param {API.LaneParking[]} [lanes] */
 export const laneParkingCard = (lanes) => lanes && card("Parking", table(lanes, (l) => l.lane, [
-  ["Lane", (l) => code(l.lane.slice(0, 8))],
+  ["Lane", (l) => code(l.lane)],
   ["GPUs", (l) => l.gpus.join(", ")],
   ["Host RAM", budget],
   ["Active", (l) => held(l.active_model, bytes(l.active_bytes))],
