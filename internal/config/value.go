@@ -123,13 +123,6 @@ func duration(into *time.Duration) func(cty.Value) error {
 	}
 }
 
-var sizeRule = regexp.MustCompile(`^([0-9]{1,9}(?:\.[0-9]{1,9})?) ?(MiB|GiB|TiB|MB|GB|TB)$`)
-
-var sizeUnits = map[string]float64{
-	"MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40,
-	"MB": 1e6, "GB": 1e9, "TB": 1e12,
-}
-
 // maxSizeMiB is 1 TiB: far more memory than a GPU has.
 const maxSizeMiB = 1 << 20
 
@@ -143,15 +136,10 @@ func sizeUpTo(intoMiB *int, maxMiB int) func(cty.Value) error {
 		if text(&s)(v) != nil {
 			return errors.New(`must be a size in quotes, such as "60GiB" or "80GB"`)
 		}
-		m := sizeRule.FindStringSubmatch(s)
-		if m == nil {
+		mib, ok := gang.ParseMiB(s)
+		if !ok {
 			return fmt.Errorf(`is %q, but must be a size, such as "60GiB" or "80GB"`, s)
 		}
-		n, err := strconv.ParseFloat(m[1], 64)
-		if err != nil {
-			return fmt.Errorf("is %q: %w", s, err)
-		}
-		mib := n * sizeUnits[m[2]] / (1 << 20)
 		if mib > float64(maxMiB) {
 			return fmt.Errorf("is %q, but must be at most %dTiB", s, maxMiB>>20)
 		}

@@ -75,6 +75,10 @@ type (
 		SingleUse bool
 		// Video is true if the gang generates a video.
 		Video bool
+		// Model is the gang's Spec.Model.
+		Model string
+		// ParkBytes is set in AdmitLane.OpenedFor, if the lane may park models.
+		ParkBytes int64
 	}
 	// SaveRun has the ranks save the state after one step, which lies ahead of them
 	// all, and with Hold wait there. A later one replaces it.

@@ -221,9 +221,10 @@ type (
 	}
 	KeeperRankExit struct {
 		Keeper
-		Run     Run
-		Rank    int
-		Message string
+		Run       Run
+		Rank      int
+		Message   string
+		OOMKilled bool
 	}
 	KeeperEnded struct {
 		Keeper

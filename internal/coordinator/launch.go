@@ -55,6 +55,7 @@ func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
 		Job: gang.LaneJobID(g.rec.Template, m.Node, m.Lane), RunAs: g.spec.RunAs,
 	}}
 	l.seat(g, member, c.now, c.lostAfter(g))
+	c.lanes.setParkBudget(l, g)
 	c.lanes.price(l)
 	c.lanes.add(l)
 	c.lanes.holds(l)
@@ -142,7 +143,9 @@ func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 	}
 	if in.State == KeeperNew {
 		l.load.began = c.now
+		c.lanes.setParkBudget(l, g)
 		admit.OpenedFor = new(g.memberRun(l, l.rec.Member))
+		admit.OpenedFor.ParkBytes = l.rec.ParkBytes
 	}
 	if in.State == KeeperBusy && !g.noSpec {
 		admit.MaxRun = new(g.runTimeLeft()) // it may have missed an update
@@ -210,7 +213,7 @@ func (g *entry) memberRun(l *lane, member int) StartRun {
 	return StartRun{
 		To: l.keeper(), Run: g.run(), Member: member, FirstRank: g.rec.Members[:member].GPUs(), World: g.rec.Members.GPUs(),
 		Tenant: g.rec.Tenant, Tier: g.rec.Tier, RunAs: g.spec.RunAs, Overrides: g.spec.Overrides, Pins: g.spec.Pins, Accepted: g.rec.Accepted,
-		SingleUse: g.spec.Reuse == gang.ReuseNever && g.spec.Video == "", Video: g.spec.Video != "",
+		SingleUse: g.spec.Reuse == gang.ReuseNever && g.spec.Video == "", Video: g.spec.Video != "", Model: g.spec.Model,
 	}
 }
 

@@ -106,7 +106,9 @@ func (q *gangQueue) add(accepted []*entry, templates map[string]Template) {
 			q.arrived(g)
 		}
 		q.gangs.insert(g)
-		q.gangs.seeTemplate(g.rec.Template, templates[g.rec.Template].Version)
+		t := templates[g.rec.Template]
+		q.gangs.seeTemplate(g.rec.Template, t.Version)
+		q.gangs.seeParkBudget(g.rec.Template, parkBudget{t.Version, t.ParkBytes})
 	}
 	q.create(accepted) // before anything is decided on them
 	if err := q.engine.tell(together); err != nil {

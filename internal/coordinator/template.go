@@ -36,6 +36,8 @@ type Template struct {
 	RunAsTenant bool
 	// User is the task's, or empty.
 	User string
+	// ParkBytes is its park_memory, or 0.
+	ParkBytes int64
 }
 
 // Fill gives a specification what its template says.
@@ -74,6 +76,7 @@ type known struct {
 	// gangs are of it, and have not ended.
 	gangs int
 	hold  templateHold
+	park  parkBudget
 }
 
 // needTemplate notes that one more gang is of a template: as long as there is

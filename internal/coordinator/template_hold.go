@@ -15,9 +15,10 @@ type ProbeTemplate struct{ Name string }
 
 // TemplateProbed has a template's version, or an error that wraps ErrTemplate if it is unusable.
 type TemplateProbed struct {
-	Name    string
-	Version uint64
-	Err     error
+	Name      string
+	Version   uint64
+	ParkBytes int64
+	Err       error
 }
 
 func (ProbeTemplate) action() {}
@@ -75,6 +76,9 @@ func (q *gangQueue) templateProbed(in TemplateProbed) {
 		return
 	}
 	k.hold.probing = false
+	if in.Err == nil {
+		q.gangs.seeParkBudget(in.Name, parkBudget{in.Version, in.ParkBytes})
+	}
 	switch {
 	case errors.Is(in.Err, ErrTemplate):
 		q.holdTemplate(in.Name, templateUnavailable(in.Name, in.Err))

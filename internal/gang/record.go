@@ -243,6 +243,11 @@ type Lane struct {
 	GPUHourPrice float64 `json:"gpu_hour_price,omitempty"`
 	// Pins is the Pins.Key of the versions that it holds.
 	Pins string `json:"pins,omitempty"`
+	// ParkBytes is the host RAM in which it may keep models.
+	ParkBytes int64 `json:"park_bytes,omitempty"`
+	// Switched is true once it has been ordered to switch models. From then on, Model and Pins are
+	// what it was last ordered to activate, and only its keeper knows whether that has happened.
+	Switched bool `json:"switched,omitempty"`
 	// Model is what its runner has loaded, and Reuse who may have the lane next, as
 	// its last gang wanted both.
 	Model string `json:"model,omitempty"`

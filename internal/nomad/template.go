@@ -61,6 +61,8 @@ type Template struct {
 	RunAsTenant bool
 	// User is the task's, or empty.
 	User string
+	// ParkBytes is its park_memory, or 0.
+	ParkBytes int64
 }
 
 // Fault is one thing that keeps a job from being a template.
@@ -104,7 +106,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	settings, _ := taskconfig.Review(job.TaskGroups[0].Tasks[0].Config)
 	t.ReadyTimeout, t.Overrides, t.Image = settings.ReadyTimeout, settings.Overrides, settings.Image
 	task := job.TaskGroups[0].Tasks[0]
-	t.RunAsTenant, t.User = settings.RunAsTenant, task.User
+	t.RunAsTenant, t.User, t.ParkBytes = settings.RunAsTenant, task.User, settings.ParkBytes
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
 	t.Need, t.Training = need(task.Resources), taskconfig.UsesTraining(task.Config, task.Env)
 	return t, nil
@@ -282,6 +284,9 @@ func (r *reviewer) task(group string, t *api.Task) {
 			r.fault(where, "user cannot be combined with run_as: remove one of them")
 		case !settings.RunAsTenant && settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0"):
 			r.fault(where, `allow_overrides requires an unprivileged user: set run_as = "tenant" in config, or set user to an account other than root`)
+		}
+		if park, memory := settings.ParkBytes>>20, need(t.Resources).MemoryMiB; park > 0 && park >= int64(memory) {
+			r.fault(where+" > config", "park_memory: %dMiB must be less than the task's memory of %dMiB, which includes it: raise resources.memory", park, memory)
 		}
 		for _, f := range faults {
 			r.fault(where+" > config", "%v", f)

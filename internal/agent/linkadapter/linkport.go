@@ -117,7 +117,9 @@ func keeperInput(from coordinator.Keeper, r *linkpb.KeeperReport) coordinator.In
 		return coordinator.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
 			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Capabilities: gang.ParseCapabilities(m.Capabilities), WritesVolume: m.WritesVolume, Ports: m.Ports}
 	case *linkpb.KeeperReport_Ready:
-		return coordinator.KeeperReady{Keeper: from}
+		return readyReport(from, r.Ready)
+	case *linkpb.KeeperReport_Parking:
+		return parkingReport(from, r.Parking)
 	case *linkpb.KeeperReport_Accepted:
 		m := r.Accepted
 		return coordinator.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute,
@@ -167,6 +169,8 @@ func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
 		m := r.Error
 		return coordinator.KeeperError{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Class: m.Class, Retryable: m.Retryable, Message: m.Message,
 			Culprit: culprit(m), GoodStep: int(m.GoodStep), Refusal: m.Refusal}
+	case *linkpb.KeeperReport_SwitchFailed:
+		return switchFailed(from, r.SwitchFailed)
 	case *linkpb.KeeperReport_Warning:
 		m := r.Warning
 		return coordinator.KeeperWarning{Keeper: from, Run: runOf(m.Gang, m.Attempt), Suspect: int(m.Suspect), Class: m.Class, Message: m.Message}
@@ -175,7 +179,7 @@ func keeperEnd(from coordinator.Keeper, report any) coordinator.Input {
 		return coordinator.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message}
 	case *linkpb.KeeperReport_RankExit:
 		m := r.RankExit
-		return coordinator.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m)}
+		return coordinator.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory}
 	case *linkpb.KeeperReport_Ended:
 		m := r.Ended
 		return coordinator.KeeperEnded{Keeper: from, Run: runOf(m.Gang, m.Attempt), Outcome: outcome(m.Outcome), Message: m.Message, Closing: m.Closing}
@@ -360,6 +364,10 @@ func Order(a coordinator.Action, blobURL string) (to link.Keeper, order *linkpb.
 			return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Prefetch{Prefetch: run}}
 		}
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}}
+	case coordinator.SwitchModel:
+		return link.Keeper(a.Run.To), switchOrder(a, blobURL)
+	case coordinator.PreloadModel:
+		return link.Keeper(a.To), preloadOrder(a)
 	case coordinator.SaveRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt), AtStep: uint32(a.Step), Hold: a.Hold,
@@ -391,9 +399,7 @@ func runOrder(a *coordinator.StartRun, blobURL string) *linkpb.Run {
 		MasterAddress: a.MasterAddress, MasterPort: uint32(a.MasterPort), Peers: a.Peers, Params: a.Params, BlobUrl: blobURL,
 		Tier: a.Tier, Inputs: inputs(a.Inputs), Resume: resumeKey(*a), LogPrefix: ranklog.Prefix(a.Run.Gang, a.Accepted, a.Run.Attempt),
 		LostAfterMillis: uint64(a.LostAfter.Milliseconds()), MaxRunMillis: uint64(a.MaxRun.Milliseconds()),
-	}
-	for _, pin := range a.Pins {
-		run.Pins = append(run.Pins, &linkpb.Pin{Kind: string(pin.Kind), Digest: pin.Digest})
+		Model: a.Model, Pins: pins(a.Pins), ParkBytes: uint64(a.ParkBytes),
 	}
 	if a.RshTicket != "" {
 		run.RshTicket = []byte(a.RshTicket)

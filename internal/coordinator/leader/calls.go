@@ -57,7 +57,7 @@ func (w *writer) callFor(a coordinator.Action) {
 	case coordinator.ProbeTemplate:
 		w.call(callKey("template/"+a.Name), &call{}, w.nomad, func(ctx context.Context) coordinator.Input {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
-			return coordinator.TemplateProbed{Name: a.Name, Version: t.Version, Err: err}
+			return coordinator.TemplateProbed{Name: a.Name, Version: t.Version, ParkBytes: t.ParkBytes, Err: err}
 		})
 	case coordinator.SubmitWarmups:
 		w.submitWarmups(a)

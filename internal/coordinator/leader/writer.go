@@ -133,7 +133,7 @@ func presses(e coordinator.Effects) bool {
 		switch a := a.(type) {
 		case coordinator.SaveRun:
 			return a.Hold
-		case coordinator.Answer, coordinator.QueryResult, coordinator.OpenLane, coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane:
+		case coordinator.Answer, coordinator.QueryResult, coordinator.OpenLane, coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.SwitchModel, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane:
 			return true
 		}
 		return false
@@ -222,7 +222,8 @@ func (w *writer) answer(group []coordinator.Effects, committed int) {
 func (w *writer) do(a coordinator.Action) {
 	log := w.loop.cfg.Log
 	switch a := a.(type) {
-	case coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.SaveRun, coordinator.CommitRun, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane:
+	case coordinator.AdmitLane, coordinator.RefuseLane, coordinator.StartRun, coordinator.SaveRun, coordinator.CommitRun, coordinator.YieldRun, coordinator.CancelRun, coordinator.CloseLane,
+		coordinator.SwitchModel, coordinator.PreloadModel:
 		if !w.loop.cfg.Nodes.Order(a) {
 			log.Debug("keeper is disconnected; its state will be reconciled on reconnect", "order", fmt.Sprintf("%T", a))
 		}

@@ -82,6 +82,7 @@ var Attributes = []Attribute{
 	{Name: "launcher", Kind: List},
 	{Name: "numa", Kind: Text},
 	{Name: "override_tenants", Kind: List},
+	{Name: ParkMemory, Kind: Text},
 	{Name: "processes", Kind: Text, Default: PerGPU},
 	{Name: "protocol", Kind: Text, Default: ProtocolGangd},
 	{Name: "ready_timeout", Kind: Text},
@@ -101,6 +102,7 @@ type Config struct {
 	KillGrace    string            `codec:"kill_grace"`
 	Launcher     []string          `codec:"launcher"`
 	ReadyTimeout string            `codec:"ready_timeout"`
+	ParkMemory   string            `codec:"park_memory"`
 
 	NUMA           string `codec:"numa"`
 	VisibleDevices string `codec:"visible_devices"`
@@ -150,6 +152,8 @@ func (c *Config) text(name string) *string {
 		return &c.StopSignal
 	case "numa":
 		return &c.NUMA
+	case ParkMemory:
+		return &c.ParkMemory
 	case "processes":
 		return &c.Processes
 	case "protocol":
@@ -200,6 +204,8 @@ type Settings struct {
 	Checkpoint   Checkpoint
 	Image        string
 	RunAsTenant  bool
+	// ParkBytes is 0 if lanes park no models.
+	ParkBytes int64
 }
 
 // Fault is what is wrong with one attribute, and what to write instead.
@@ -234,6 +240,8 @@ func (c Config) Settings() (Settings, []Fault) {
 	if c.NUMA != "" {
 		check("numa", oneOf(c.NUMA, NUMAAuto, NUMAOff))
 	}
+	s.ParkBytes, problem = c.parkBytes()
+	check(ParkMemory, problem)
 	check("processes", oneOf(c.Processes, PerGPU, PerNode))
 	check("protocol", oneOf(c.Protocol, ProtocolGangd, ProtocolNone))
 	if c.ReadyTimeout != "" {

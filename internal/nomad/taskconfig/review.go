@@ -77,6 +77,8 @@ func (c *Config) read(a Attribute, value any) (problem string) {
 		*c.text(a.Name) = text
 	case a.Name == "ready_timeout":
 		return fmt.Sprintf("%q contains a variable: use a literal duration, because gangd evaluates it rather than the node", text)
+	case a.Name == ParkMemory:
+		return fmt.Sprintf("%q contains a variable: use a literal size, because gangd evaluates it rather than the node", text)
 	case a.Name == "image":
 		return fmt.Sprintf("%q contains a variable: use a literal reference, because gangd pulls the image rather than the node", text)
 	case a.Required:

@@ -1,0 +1,68 @@
+package linkadapter
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// maxParkedBytes keeps sums over models and lanes from overflowing.
+const maxParkedBytes = 1 << 45
+
+func parkedBytes(n uint64) int64 { return int64(min(n, maxParkedBytes)) }
+
+// isModel reports whether a keeper's text could be a Spec.Model. It becomes part of lane keys and records.
+func isModel(model string) bool { return gang.IsLabel(gang.ModelName(model)) }
+
+// parkingReport returns nil if the report names no valid model for its lane.
+func parkingReport(from coordinator.Keeper, m *linkpb.Parking) coordinator.Input {
+	if !isModel(m.GetModel()) {
+		return nil
+	}
+	p := gang.Parking{BudgetBytes: parkedBytes(m.BudgetBytes), ActiveBytes: parkedBytes(m.ActiveBytes)}
+	for _, parked := range m.Models[:min(len(m.Models), gang.MaxParkedModels)] {
+		model := parked.GetModel()
+		listed := slices.ContainsFunc(p.Models, func(o gang.ParkedModel) bool { return o.Model == model })
+		if isModel(model) && model != m.Model && !listed {
+			p.Models = append(p.Models, gang.ParkedModel{Model: model, Bytes: parkedBytes(parked.Bytes), Loading: parked.Loading})
+		}
+	}
+	p.Slots = max(int(min(m.Slots, gang.MaxParkedModels)), len(p.Models))
+	return coordinator.KeeperParking{Keeper: from, Parking: p, Model: m.Model, NoPreload: m.NoPreload}
+}
+
+// readyReport returns nil if the report names an invalid model.
+func readyReport(from coordinator.Keeper, m *linkpb.LaneReady) coordinator.Input {
+	switch {
+	case m.GetModel() == "":
+		return coordinator.KeeperReady{Keeper: from}
+	case !isModel(m.Model):
+		return nil
+	}
+	return coordinator.KeeperModelReady{
+		Keeper: from, Model: m.Model,
+		Wake: time.Duration(m.WakeMillis) * time.Millisecond, Load: time.Duration(m.LoadMillis) * time.Millisecond,
+	}
+}
+
+func switchFailed(from coordinator.Keeper, m *linkpb.SwitchFailed) coordinator.KeeperSwitchFailed {
+	return coordinator.KeeperSwitchFailed{Keeper: from, Run: runOf(m.Gang, m.Attempt), Class: m.Class, Message: m.Message, Closing: m.Closing}
+}
+
+func switchOrder(a coordinator.SwitchModel, blobURL string) *linkpb.KeeperOrder {
+	return &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Switch{Switch: &linkpb.Switch{Run: runOrder(&a.Run, blobURL), Ranking: a.Ranking}}}
+}
+
+func preloadOrder(a coordinator.PreloadModel) *linkpb.KeeperOrder {
+	return &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Preload{Preload: &linkpb.Preload{Evict: a.Evict, Model: a.Model, Pins: pins(a.Pins)}}}
+}
+
+func pins(all gang.Pins) (out []*linkpb.Pin) {
+	for _, pin := range all {
+		out = append(out, &linkpb.Pin{Kind: string(pin.Kind), Digest: pin.Digest})
+	}
+	return out
+}

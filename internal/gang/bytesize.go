@@ -1,0 +1,23 @@
+package gang
+
+import (
+	"regexp"
+	"strconv"
+)
+
+var byteSizeRule = regexp.MustCompile(`^([0-9]{1,9}(?:\.[0-9]{1,9})?) ?(MiB|GiB|TiB|MB|GB|TB)$`)
+
+var byteSizeUnits = map[string]float64{
+	"MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40,
+	"MB": 1e6, "GB": 1e9, "TB": 1e12,
+}
+
+// ParseMiB reads a size such as "60GiB" or "1.5TB". The caller bounds and rounds it.
+func ParseMiB(text string) (mib float64, ok bool) {
+	m := byteSizeRule.FindStringSubmatch(text)
+	if m == nil {
+		return 0, false
+	}
+	n, err := strconv.ParseFloat(m[1], 64)
+	return n * byteSizeUnits[m[2]] / (1 << 20), err == nil
+}

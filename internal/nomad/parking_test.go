@@ -1,0 +1,36 @@
+package nomad
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+)
+
+func parkingTemplate(memoryMiB int) *api.Job {
+	job := gangTemplate()
+	task := job.TaskGroups[0].Tasks[0]
+	task.Config[taskconfig.ParkMemory], task.Resources = "1GiB", &api.Resources{MemoryMB: &memoryMiB}
+	return job
+}
+
+func TestCheckTemplate_ParkMemoryIsPartOfMemory(t *testing.T) {
+	if err := checkTemplate(parkingTemplate(1025), Driver); err != nil {
+		t.Error(err)
+	}
+	if err := checkTemplate(parkingTemplate(1024), Driver); err == nil || !strings.Contains(err.Error(), "park_memory: 1024MiB must be less") {
+		t.Errorf("a budget of all the task's memory: %v", err)
+	}
+}
+
+func TestPinned_RemovesParkMemory(t *testing.T) {
+	job, err := pinned(parkingTemplate(2048), LaneOrder{Lane: "0l", Template: "wan", Node: "4cf8a1b2-77", UUIDs: []string{"GPU-a"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if config := job.TaskGroups[0].Tasks[0].Config; config[taskconfig.ParkMemory] != nil {
+		t.Errorf("a released driver would reject %v", config)
+	}
+}
