@@ -46,6 +46,8 @@ type attempt struct {
 	cause     causeState
 	// failure is empty unless the attempt has failed.
 	failure failure.Kind
+	// badModel is true if a switch found the model missing or invalid.
+	badModel bool
 	// blamed are the nodes on which it failed.
 	blamed []string
 	// wrongFrom is the first step whose results were wrong.

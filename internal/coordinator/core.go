@@ -265,6 +265,8 @@ func (c *Core) carryOut(d scheduler.Decision) {
 		c.launch(d)
 	case scheduler.Stop:
 		c.obeyStop(d)
+	case scheduler.Preload:
+		c.lanes.preload(d)
 	case scheduler.Wait:
 		for _, id := range d.IDs {
 			c.act(Changed{id})

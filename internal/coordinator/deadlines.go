@@ -74,6 +74,7 @@ func (c *Core) laneDeadlines(l *lane) {
 	case l.rec.State == gang.LaneIdle && l.rec.Gang == "":
 		c.idleDeadline(l)
 	}
+	c.parkingDeadlines(l)
 	c.lanes.retryPurge(l)
 }
 
@@ -123,6 +124,9 @@ func (g *entry) runTimeLeft() time.Duration {
 
 // notReady ends the start barrier. The time that Nomad took to start a lane is not the gang's fault.
 func (c *Core) notReady(g *entry) {
+	if c.switchTimedOut(g) {
+		return
+	}
 	for _, l := range g.lanes {
 		if l.startedAt.IsZero() {
 			g.avoid(l.rec.Node)

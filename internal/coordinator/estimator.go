@@ -25,6 +25,7 @@ func (e *estimator) restore(records []*timings.Record) {
 func (e *estimator) reportLoads() {
 	for _, class := range e.history.LoadClasses() {
 		e.reportLoad(class)
+		e.reportWake(class)
 	}
 }
 
@@ -130,8 +131,13 @@ func (e *estimator) observe(g *entry, kind timings.Kind, took time.Duration) {
 	if kind == timings.Load {
 		class = timings.LoadClass(g.spec)
 	}
+	e.record(class, kind, took)
+}
+
+func (e *estimator) record(class timings.Class, kind timings.Kind, took time.Duration) {
 	if evicted := e.history.Observe(class, kind, took, e.env.now); evicted.Model != "" && evicted.Tenant == "" {
 		e.reportLoad(evicted)
+		e.reportWake(evicted)
 	}
 }
 

@@ -21,10 +21,11 @@ type gangTable struct {
 	byKey     submissions
 	pipelines pipelineIndex
 	kept      keptGangs
+	versions  requestedVersions
 }
 
 func newGangTable() *gangTable {
-	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known), ownSets: make(ownSets), byKey: make(submissions), pipelines: newPipelineIndex()}
+	return &gangTable{byID: make(map[gang.ID]*entry), live: make(map[string]int), templates: make(map[string]*known), ownSets: make(ownSets), byKey: make(submissions), pipelines: newPipelineIndex(), versions: make(requestedVersions)}
 }
 
 // get returns a gang, or nil.
@@ -73,6 +74,7 @@ func (t *gangTable) insert(g *entry) {
 	t.byID[g.rec.ID] = g
 	t.byKey.add(g)
 	t.pipelines.add(g)
+	t.versions.add(g)
 	t.bySeq = insertBySeq(t.bySeq, g)
 	if !g.rec.State.Terminal() {
 		t.liveTotal++

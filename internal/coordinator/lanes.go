@@ -77,7 +77,7 @@ type lane struct {
 	variable     variableWait
 }
 
-// part is how far a lane has come with its member; it never goes back.
+// part is how far a lane has come with its member. Only a model switch sets it back.
 type part int
 
 const (
@@ -161,8 +161,8 @@ func (p *lanePool) fitting(g *entry, m gang.Member) *lane {
 	case l == nil || l.rec.Gang != "" || l.rec.State != gang.LaneIdle || !l.connected() || l.doomed():
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.rec.Template || version == 0 || l.rec.TemplateVersion != version:
-	case l.rec.Pins != g.spec.Pins.Key() || l.rec.RunAs != g.spec.RunAs:
-	case l.rec.Model != g.spec.Model || g.spec.Reuse == gang.ReuseNever || len(l.lacks(g)) > 0:
+	case (l.rec.Model != g.spec.Model || l.rec.Pins != g.spec.Pins.Key()) && !l.canSwitchFor(g):
+	case l.rec.RunAs != g.spec.RunAs || g.spec.Reuse == gang.ReuseNever || len(l.lacks(g)) > 0 || g.shuns(l):
 	case l.rec.Reuse == gang.ReuseTenant && l.rec.Tenant != g.rec.Tenant:
 	case l.rec.Reuse != gang.ReuseTenant && g.spec.Reuse == gang.ReuseTenant: // it may have served others
 	default:
@@ -293,13 +293,14 @@ func (c *Core) idleDeadline(l *lane) {
 func (p *lanePool) cool(l *lane) { p.heat(l, "") }
 
 func (p *lanePool) heat(l *lane, model string) {
-	for _, u := range l.rec.UUIDs {
-		if p.holder(u) != l {
-			return // others run there by now, or will
-		}
+	if !p.newestHolder(l) {
+		return
 	}
-	warm := scheduler.Warm{Place: gang.Member{Node: l.rec.Node, GPUs: l.rec.GPUs}, Model: model}
+	warm := scheduler.Warm{Place: l.site(), Model: model}
 	if err := p.engine.tell(warm); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
 		p.fault("report warm state of lane %s to scheduler: %w", l.rec.ID, err)
+	}
+	if model != "" {
+		p.reportParked(l)
 	}
 }

@@ -35,7 +35,7 @@ func (c *Core) launch(d scheduler.Start) {
 	for i := range d.Placement {
 		m := &g.rec.Members[i]
 		if l := c.lanes.fitting(g, *m); l != nil {
-			c.lanes.take(l, g, i)
+			c.reuseLane(l, g, i, d)
 			m.Lane, g.lanes[i] = l.rec.ID, l
 			continue
 		}
@@ -59,6 +59,7 @@ func (c *Core) openLane(g *entry, member int, m gang.Member) *lane {
 	c.lanes.price(l)
 	c.lanes.add(l)
 	c.lanes.holds(l)
+	c.lanes.forgetParked(l)
 	c.touch(l)
 	c.openWhenFree(l)
 	return l
@@ -95,6 +96,7 @@ func (c *Core) admit(in KeeperAdmit) {
 		c.endLane(l, l.rec.Why)
 	case in.Run.Gang != "" && in.Run != l.laneRun() && (in.State == KeeperBusy || in.State == KeeperIdle && l.rec.State == gang.LaneBusy):
 		c.runsAnother(l, in)
+	case c.readmitSwitched(l, in):
 	case l.rec.Gang == "" && l.rec.State == gang.LaneIdle && in.State == KeeperIdle:
 		c.act(AdmitLane{To: l.keeper()})
 	case l.yielding():
@@ -164,7 +166,7 @@ func (c *Core) admitForGang(l *lane, in KeeperAdmit) {
 // ready: all ranks of a lane are up.
 func (c *Core) ready(l *lane) {
 	g := c.gangs.ofRun(l.laneRun())
-	if g == nil || g.rec.State != gang.Launching || l.reached >= partAccepted || !c.lanes.moveTo(l, gang.LaneIdle) {
+	if g == nil || g.rec.State != gang.Launching || l.reached >= partAccepted || l.switching() || !c.lanes.moveTo(l, gang.LaneIdle) {
 		return
 	}
 	c.lanes.reach(l, partReady)
@@ -245,6 +247,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	if g == nil || l.reached >= partAccepted || g.rec.State != gang.Launching || l.laneRun() != in.Run {
 		return
 	}
+	l.parking.change = nil // keepers accept runs only for their active model
 	c.estimator.loaded(g, l)
 	c.lanes.reach(l, partAccepted)
 	c.lanes.moveTo(l, gang.LaneIdle)

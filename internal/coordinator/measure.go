@@ -30,7 +30,7 @@ func (g *entry) queuedFor(now time.Time) time.Duration {
 	return max(0, now.Sub(time.UnixMilli(cmp.Or(g.rec.Times.Queued, g.rec.Accepted))))
 }
 
-// StartMeasured reports an attempt. It is warm if it opened no lane.
+// StartMeasured reports an attempt. It is warm if it neither opened a lane nor switched one's model.
 type StartMeasured struct {
 	measured
 	Workload

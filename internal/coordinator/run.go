@@ -30,6 +30,8 @@ func (c *Core) observeKeeper(in keeperWord) {
 	case KeeperReady:
 		l.load.stop(c.now)
 		c.ready(l)
+	case KeeperModelReady, KeeperParking, KeeperSwitchFailed:
+		c.observeParking(l, in)
 	case KeeperAccepted:
 		c.accepted(l, in)
 	case KeeperStage:
@@ -249,6 +251,9 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 // lost one: what is known of the one that is to blame goes before that.
 func (c *Core) rankExit(l *lane, in KeeperRankExit) {
 	l.doom()
+	if c.parkingOOM(l, in) {
+		return
+	}
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.rec.Node), in.Message)
 	if g := c.gangs.active(in.Run); g != nil {
 		c.fail(g, failure.RunnerFailed, why, l)

@@ -71,6 +71,14 @@ func (n *nodeCaches) host(uuids []string) *hostCache {
 	return nil
 }
 
+// copies lists what a node last reported of its cache.
+func (n *nodeCaches) copies(node string) []weights.Copy {
+	if h := n.byNode[node]; h != nil {
+		return h.Report.Copies
+	}
+	return nil
+}
+
 // store keeps a report, and returns the one that it replaces.
 func (n *nodeCaches) store(in CacheReported) (previous weights.Report) {
 	h := n.host(in.UUIDs)
@@ -147,6 +155,7 @@ func (c *Core) cacheReported(in CacheReported) {
 	}
 	h := c.caches.host(in.UUIDs)
 	c.caches.bind(h, c.nodeOfCache(h))
+	full := false
 	for _, cached := range in.Report.Copies {
 		known := func(p weights.Copy) bool {
 			return p.Assignment == cached.Assignment && p.Fault.Code == cached.Fault.Code
@@ -155,13 +164,22 @@ func (c *Core) cacheReported(in CacheReported) {
 			continue
 		}
 		c.note("download failed", "node", c.nodes.Name(h.node), "digest", cached.Digest, "source", c.nodes.Name(cached.Source), "error", cached.Fault.Message)
-		if cached.Fault.Code != weights.CacheFull || !c.caches.Tree().Prioritized(cached.Digest) {
-			continue
-		}
-		for _, l := range c.lanes.holding(in.UUIDs) {
-			if l.rec.Pins != "" {
-				c.closeIdle(l, "its weights must make room for those of a queued gang")
-			}
+		full = full || cached.Fault.Code == weights.CacheFull && c.caches.Tree().Prioritized(cached.Digest)
+	}
+	if full {
+		c.freeCache(c.lanes.holding(in.UUIDs))
+	}
+}
+
+// freeCache releases the versions that lanes keep in a full cache. Idle lanes close only if the
+// download fails again after parked models were evicted.
+func (c *Core) freeCache(lanes []*lane) {
+	if c.lanes.evictVersions(lanes) {
+		return
+	}
+	for _, l := range lanes {
+		if l.rec.Pins != "" || l.parking.evicting {
+			c.closeIdle(l, "its weights must make room for those of a queued gang")
 		}
 	}
 }
@@ -219,7 +237,7 @@ func (v View) Weights(digest string) weights.Status {
 		}
 	}
 	for _, l := range v.core.lanes.all() {
-		if l.rec.State != gang.LaneClosed && strings.Contains(l.rec.Pins, digest) {
+		if l.rec.State != gang.LaneClosed && l.holdsVersion(digest) {
 			s.Lanes++
 		} else if l.hasParkedVersion(digest) {
 			s.Parked++

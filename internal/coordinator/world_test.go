@@ -86,6 +86,11 @@ type world struct {
 	readOnly []string
 	// wasSetBack: Consul has forgotten something.
 	wasSetBack bool
+	// parkBytes is the template's park_memory.
+	parkBytes int64
+	// actions and events are the latest of the core and the engine.
+	actions []Action
+	events  []scheduler.Event
 }
 
 type simNode struct {
@@ -166,6 +171,9 @@ func (w *world) boot(perLeaf int) {
 		Rules: rules, Policy: w.policy,
 		Fence: w.term(), SealKey: "secret", ReadyTimeout: 20 * time.Second, Lease: simLease, MaxQueue: 1000, MaxFinished: cmp.Or(w.maxFinished, 1000),
 		LaneIdle: w.laneIdle, Retention: w.retention, Capacity: w.capacity, RequiredCheck: w.requiredCheck,
+		Applied: func(ev scheduler.Event, _ time.Time, _ []scheduler.Decision, _ error) {
+			w.events = appendRecent(w.events, ev)
+		},
 	})
 	var records []KV
 	for _, key := range slices.Sorted(maps.Keys(w.kv)) {
@@ -296,6 +304,9 @@ func (w *world) noteState(r *gang.Record) {
 }
 
 func (w *world) act(a Action) {
+	if _, frequent := a.(Changed); !frequent {
+		w.actions = appendRecent(w.actions, a)
+	}
 	switch a := a.(type) {
 	case OpenLane, PurgeLane, Publish, FindSaved, DropSaved, ArchiveGang, ExpireGangs:
 		key := fmt.Sprint(a)
@@ -312,7 +323,7 @@ func (w *world) act(a Action) {
 	case SubmitWarmups:
 		w.submitWarmups(a)
 	case ProbeTemplate:
-		w.post("probe", TemplateProbed{Name: a.Name, Version: w.version, Err: w.templateErr})
+		w.post("probe", TemplateProbed{Name: a.Name, Version: w.version, ParkBytes: w.parkBytes, Err: w.templateErr})
 	case Answer:
 		w.answers[a.Reply] = a
 	case Fault:
@@ -511,7 +522,7 @@ func (w *world) tail() string {
 func (w *world) submit(spec gang.Spec) gang.ID {
 	w.t.Helper()
 	reply := len(w.answers) + 1
-	w.tell(SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]Template{spec.Template: {Version: w.version}}, Reply: reply})
+	w.tell(SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]Template{spec.Template: {Version: w.version, ParkBytes: w.parkBytes}}, Reply: reply})
 	a := w.answers[reply]
 	w.must(a.Err)
 	return a.Statuses[0].ID

@@ -56,6 +56,12 @@ const (
 	ResultLost        Kind = "result_lost"        // the upload of the result was given up
 )
 
+// Failures of a lane that parks models. The coordinator keeps the next attempt from repeating them.
+const (
+	SwitchFailed Kind = "switch_failed" // it failed, crashed or timed out while switching models
+	ParkingOOM   Kind = "parking_oom"   // a rank was OOM-killed while it held other models
+)
+
 // Response is what happens to the gang.
 type Response int
 
@@ -120,6 +126,9 @@ var verdicts = map[Kind]Verdict{
 	// The store may be unreachable from this node only.
 	BlobUnavailable: {Party: gang.PartyService, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
 	ResultLost:      {Party: gang.PartyService, Response: Retry},
+
+	SwitchFailed: {Party: gang.PartyService, Response: Requeue},
+	ParkingOOM:   {Party: gang.PartyService, Response: Requeue},
 }
 
 // Verdict classifies a failure.

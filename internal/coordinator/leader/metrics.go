@@ -34,6 +34,7 @@ type Metrics struct {
 	workloads *workloadMetrics
 	downloads downloadMetrics
 	warnings  warningMetrics
+	switches  switchMetrics
 	state     *stateMetrics
 
 	// observed is when the gauges were read last. It belongs to the loop.
@@ -54,6 +55,7 @@ func NewMetrics() *Metrics {
 		workloads: workloads, downloads: newDownloadMetrics(), state: &stateMetrics{tenants: workloads.tenants},
 		goodput:   newGoodputMetrics(),
 		warnings:  newWarningMetrics(),
+		switches:  newSwitchMetrics(),
 		gpuModels: make(map[string]bool),
 		steps: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "gangd_step_seconds", Help: "Time to process a batch of inputs and make scheduling decisions.", Buckets: latency}),
@@ -81,6 +83,7 @@ func NewMetrics() *Metrics {
 func (m *Metrics) Register(r prometheus.Registerer) error {
 	parts := append(m.goodput.collectors(), m.workloads.collectors()...)
 	parts = append(parts, &m.pools, m.state, m.downloads.bytes, m.downloads.failures, m.warnings)
+	parts = append(parts, m.switches.collectors()...)
 	for _, c := range append(parts, m.steps, m.forecasts, m.inputs, m.commits, m.batches, m.faults, m.gangs, m.gpus, m.lanes, m.queues, m.broken, m.cut) {
 		if err := r.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
@@ -112,6 +115,10 @@ func (m *Metrics) record(a coordinator.Measurement) {
 		m.downloads.record(a)
 	case coordinator.WarningMeasured:
 		m.warnings.record(a)
+	case coordinator.SwitchMeasured:
+		m.switches.record(a)
+	case coordinator.PreloadMeasured:
+		m.switches.preloads.Inc()
 	}
 }
 

@@ -47,10 +47,10 @@ func (h *History) Restore(records []*Record) {
 	}
 }
 
-// LoadClasses lists the classes that have load times, sorted.
+// LoadClasses lists the classes that have load or wake times, sorted.
 func (h *History) LoadClasses() (classes []Class) {
 	for class, r := range h.current {
-		if len(r.Samples[Load]) > 0 {
+		if len(r.Samples[Load])+len(r.Samples[Wake]) > 0 {
 			classes = append(classes, class)
 		}
 	}
@@ -112,6 +112,12 @@ func Differs(before, after time.Duration) bool { return (after - before).Abs() >
 func (h *History) Load(class Class) time.Duration {
 	r := h.current[class]
 	return r.median(Load)
+}
+
+// Wake returns the median wake time of a class, or 0 if it is unknown.
+func (h *History) Wake(class Class) time.Duration {
+	r := h.current[class]
+	return r.median(Wake)
 }
 
 // Estimate returns the median run time of a class, or 0 if it has too few runs.

@@ -19,6 +19,7 @@ type Kind string
 // The kinds of samples.
 const (
 	Load    Kind = "load"    // from the start of a lane's ranks until all are ready
+	Wake    Kind = "wake"    // from host RAM to the GPUs; its class is that of a load
 	Run     Kind = "run"     // a successful gang, at its preferred size and speed 1
 	Step    Kind = "step"    // one step, including the wait for other ranks
 	Save    Kind = "save"    // from a step until its checkpoint is committed
