@@ -31,6 +31,7 @@ func (p *lanePool) connect(l *lane, in KeeperAdmit) {
 	l.conn = keeperConn{state: connUp, since: p.now, resumed: in.Run.Gang != "" && in.Run == l.laneRun()}
 	l.address, l.capabilities, l.ended = in.Address, in.Capabilities, Run{}
 	l.ports = in.Ports
+	l.parking.target, l.parking.unseen = "", nil // earlier orders have arrived or are lost
 	if in.State == KeeperIdle {
 		l.ended = in.Run
 	}

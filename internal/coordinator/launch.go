@@ -247,7 +247,7 @@ func (c *Core) accepted(l *lane, in KeeperAccepted) {
 	if g == nil || l.reached >= partAccepted || g.rec.State != gang.Launching || l.laneRun() != in.Run {
 		return
 	}
-	l.parking.change = nil // keepers accept runs only for their active model
+	l.parking.change, l.parking.unseen = nil, nil // keepers accept runs only for their active model
 	c.estimator.loaded(g, l)
 	c.lanes.reach(l, partAccepted)
 	c.lanes.moveTo(l, gang.LaneIdle)

@@ -12,13 +12,14 @@ import (
 // lane, the order is repeated whenever the keeper may have missed it. Without a gang, the record
 // follows the keeper. The lane stays in state idle throughout.
 
+// maxUnseenSwitches bounds the orders that a lane may be behind.
+const maxUnseenSwitches = 16
+
 // modelSwitch is a switch that has not finished.
 type modelSwitch struct {
 	// run is that of the latest order, or zero if this leader has sent none.
 	run     Run
 	ranking []string
-	// inFlight is true until the keeper's reports show that it has seen that order.
-	inFlight bool
 	// began is zero unless this leader changed the lane's model.
 	began      time.Time
 	fromParked bool
@@ -45,7 +46,7 @@ func (l *lane) switching() bool { return l.parking.change != nil }
 // canSwitchFor reports whether an idle lane of a gang's template differs from it only in the model.
 func (l *lane) canSwitchFor(g *entry) bool {
 	private := func(r gang.Reuse) bool { return r == gang.ReuseTenant }
-	return l.parking.report != nil && g.spec.Model != "" && g.spec.Model != l.rec.Model &&
+	return l.parking.report != nil && len(l.parking.unseen) < maxUnseenSwitches && g.spec.Model != "" && g.spec.Model != l.rec.Model &&
 		private(l.rec.Reuse) == private(g.spec.Reuse) &&
 		imageDigest(l.rec.Model, l.rec.Pins) == imageDigest(g.spec.Model, g.spec.Pins.Key())
 }
@@ -103,7 +104,8 @@ func (c *Core) orderSwitch(g *entry, l *lane, ranking []string) {
 	if ranking != nil {
 		s.ranking = ranking
 	}
-	s.run, s.inFlight, s.readyBy = g.run(), true, c.now.Add(c.readyTimeout(g))
+	s.run, s.readyBy = g.run(), c.now.Add(c.readyTimeout(g))
+	l.parking.expect(l.rec.Model)
 	l.reached, l.prefetch = partAdmitted, prefetchNone
 	if !l.rec.Switched {
 		l.rec.Switched = true
@@ -124,7 +126,6 @@ func (c *Core) readmitSwitched(l *lane, in KeeperAdmit) bool {
 		if !l.switching() {
 			l.parking.change = &modelSwitch{readyBy: c.now.Add(c.cfg.ReadyTimeout)}
 		}
-		l.parking.change.inFlight = false // it has arrived or is lost
 	case g == nil || len(l.lacks(g)) > 0:
 		return false
 	case !c.endedInPart(g):
@@ -142,9 +143,9 @@ func (c *Core) modelReady(l *lane, in KeeperModelReady) {
 	l.parking.active = in.Model
 	g := c.awaitedBy(l)
 	switch {
+	case len(l.parking.unseen) > 0:
+		return // even for the right model: the keeper is about to leave it
 	case in.Model == l.rec.Model:
-	case l.switching() && l.parking.change.inFlight:
-		return // it predates the order
 	case g != nil:
 		c.orderSwitch(g, l, nil)
 		return
@@ -156,8 +157,6 @@ func (c *Core) modelReady(l *lane, in KeeperModelReady) {
 	}
 	if l.switching() {
 		c.switched(l, in)
-	} else if l.rec.Switched {
-		l.prefetch = prefetchNone // an order that followed an earlier report may have met a later switch
 	}
 	l.load.stop(c.now)
 	c.ready(l)

@@ -19,7 +19,7 @@ func (c *Core) switchFailed(l *lane, in KeeperSwitchFailed) {
 	}
 	why := fmt.Sprintf("node %s could not switch to model %s: %s: %s", c.nodes.Name(l.rec.Node), l.rec.Model, in.Class, in.Message)
 	if l.switching() && l.parking.change.run == in.Run { // otherwise a later order gets its own answer
-		l.parking.change.inFlight = false
+		l.parking.unseen = nil
 		if digest := modelDigest(l.rec.Model, l.rec.Pins); digest != "" && in.Class == weights.ErrorClass {
 			c.caches.Tree().Suspect(c.now, l.rec.Node, digest)
 		}

@@ -221,6 +221,18 @@ func TestSwitch_OutlivesItsGang(t *testing.T) {
 	w.await(next.rec.ID, gang.Succeeded)
 }
 
+func TestSwitch_IgnoresReadyOfAnEarlierSwitchToTheSameModel(t *testing.T) {
+	w := newParkWorld(t, modelSpec("a"))
+	w.cancel(w.launch(modelSpec("b")))
+	w.cancel(w.launch(modelSpec("c")))
+	w.launch(modelSpec("b"))
+	w.finishSwitch(w.l, "b", "a")
+	w.report(w.l, "c", "a", "b")
+	w.expectStarted(false)
+	w.finishSwitch(w.l, "b", "a")
+	w.expectStarted(true)
+}
+
 func TestSwitch_HungLaneWithoutGangCloses(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	w.cancel(w.launch(modelSpec("b")))
@@ -396,6 +408,7 @@ func TestEstimator_LearnsFromSwitches(t *testing.T) {
 	for _, ready := range []KeeperModelReady{{Model: "b", Wake: 3 * time.Second}, {Model: "c", Load: 40 * time.Second}} {
 		g := w.launch(modelSpec(ready.Model))
 		ready.Keeper = w.l.keeper()
+		w.report(w.l, ready.Model)
 		w.tell(ready)
 		w.await(g.rec.ID, gang.Succeeded)
 	}

@@ -15,13 +15,27 @@ type laneParking struct {
 	// report is nil unless the lane can switch models.
 	report    *gang.Parking
 	noPreload bool
-	// active is the model that the keeper last reported as ready.
-	active string
+	// target is the model of the latest report, and active the one that was last reported as ready.
+	target, active string
+	// unseen are the models of the switches that no report has shown yet, oldest first.
+	// Until it is empty, reports predate the latest order.
+	unseen []string
 	// change is nil unless the lane is waiting to become ready for the model in its record.
 	change *modelSwitch
 	hold   preloadHold
 	// evicting is true from an order to evict all versions until a report shows fewer models.
 	evicting bool
+}
+
+// expect notes a switch order. The keeper reports only changes.
+func (p *laneParking) expect(model string) {
+	last := p.target
+	if n := len(p.unseen); n > 0 {
+		last = p.unseen[n-1]
+	}
+	if last != model {
+		p.unseen = append(p.unseen, model)
+	}
 }
 
 // holdsOtherModels reports whether models are parked or loading beside the active one.
@@ -56,15 +70,15 @@ func (c *Core) observeParking(l *lane, in keeperWord) {
 func (c *Core) parkingReported(l *lane, in KeeperParking) {
 	p := &l.parking
 	p.evicting = p.evicting && len(in.Parking.Models) >= len(l.parked())
-	p.report, p.noPreload = &in.Parking, in.NoPreload
+	p.report, p.noPreload, p.target = &in.Parking, in.NoPreload, in.Model
 	if slices.Contains(l.parked(), p.hold.unless) {
 		p.hold = preloadHold{}
 	}
-	if l.switching() && p.change.inFlight && in.Model != l.rec.Model {
-		return // it predates the order, which the engine has already accounted for
+	if len(p.unseen) > 0 && p.unseen[0] == in.Model {
+		p.unseen = p.unseen[1:]
 	}
-	if l.switching() {
-		p.change.inFlight = false
+	if len(p.unseen) > 0 {
+		return // the engine has already accounted for the later order
 	}
 	switch g := c.awaitedBy(l); {
 	case in.Model == l.rec.Model:
