@@ -296,9 +296,10 @@ func TestSwitchFailed_RestoresTheLane(t *testing.T) {
 	}{ClassBadModel: {failure.NotReady, 1}, weights.ErrorClass: {failure.WeightsUnusable, 0}} {
 		w := newParkWorld(t, modelSpec(version1))
 		g := w.launch(modelSpec(version2))
+		g.rec.Held = true // so that its next attempt does not take the lane
 		w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: class})
-		if g.failure != want.kind || g.rec.Failures != want.retries {
-			t.Errorf("%s: failure %q, %d retries", class, g.failure, g.rec.Failures)
+		if got := g.rec.Attempts[0].Failure; got != string(want.kind) || g.rec.Failures != want.retries {
+			t.Errorf("%s: failure %q, %d retries", class, got, g.rec.Failures)
 		}
 		if r := w.l.rec; r.State != gang.LaneIdle || r.Model != version1 || r.Pins != fullDigest(version1) {
 			t.Errorf("%s: lane %+v", class, r)
@@ -350,6 +351,7 @@ func TestSwitchFailed_OfAnEarlierGangIsIgnored(t *testing.T) {
 	first := w.launch(modelSpec("typo"))
 	w.cancel(first)
 	g := w.launch(modelSpec("b"))
+	w.report(w.l, "typo", "a")
 	w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: first.run(), Class: ClassBadModel})
 	w.finishSwitch(w.l, "a")
 	w.finishSwitch(w.l, "b", "a")
