@@ -188,7 +188,7 @@ func (k *keeper) perform(a real.Action) {
 		k.w.note("%s: %s", k, a.Message)
 	case real.Prepare:
 		k.w.checkAdmitted(k)
-		k.awaitGPUs(k.w.now.Add(freeTimeout), k.prepared)
+		k.awaitGPUs(k.w.now.Add(freeTimeout), func(err error) { k.prepared(err, a.Parking) })
 	case real.Prefetch:
 		awaitStore(k, a.Run, false, func() (checkpoint.Manifest, error) {
 			if a.Run.GetResume() == "" && !k.w.blobs.down {
@@ -225,7 +225,9 @@ func (k *keeper) perform(a real.Action) {
 	case real.Finish:
 		k.finish(a.Exit)
 	default:
-		k.w.broken("%s has no way to do %T", k, a)
+		if !k.performParking(a) {
+			k.w.broken("%s has no way to do %T", k, a)
+		}
 	}
 }
 
@@ -258,11 +260,15 @@ func (k *keeper) spawn(of runner.Attempt) {
 }
 
 // prepared has a runner that stays load its weights.
-func (k *keeper) prepared(err error) {
+func (k *keeper) prepared(err error, parking bool) {
 	if err == nil && !k.mute() {
 		k.spawn(runner.Attempt{})
 	}
 	k.handle(real.Prepared{Err: err})
+	if parking {
+		k.acceptParking()
+		return
+	}
 	load := k.w.between(20*time.Millisecond, 800*time.Millisecond)
 	for _, r := range k.ranks {
 		k.after(load+k.w.delay(), func() { r.say(runner.Ready{ModelDigest: "m"}) })
@@ -297,6 +303,7 @@ func (k *keeper) dispatch(a real.Dispatch) {
 		}
 		if err == nil && !k.ending {
 			k.w.checkStart(k, run)
+			k.w.checkModel(k, a.Run)
 			k.w.checkVolume(k, run)
 			k.w.checkInputs(a.Run)
 			k.w.checkResume(run, from.Step, at)

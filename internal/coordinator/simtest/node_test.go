@@ -116,6 +116,7 @@ func (n *node) start() {
 func (n *node) hello(st *stream) {
 	hello := &linkpb.NodeHello{GpuUuids: n.uuids, Spot: n.notice != nil, Notice: n.notice, Live: n.liveLanes(), Problem: n.problem}
 	n.driver.say(st, func() { st.server.hear(link.DriverHello{Hello: hello}) })
+	n.reportCache(st)
 }
 
 // inventory says what the device plugin says of the GPUs.

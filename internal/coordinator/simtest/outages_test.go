@@ -27,7 +27,7 @@ func (o *orchestrator) template() (uint64, error) {
 func (wr *writer) probeTemplate(a coordinator.ProbeTemplate) {
 	wr.call("template/"+a.Name, &job{to: atNomad, do: func() (any, error) { return wr.w.nomad.template() }, done: func(out any, err error) coordinator.Input {
 		version, _ := out.(uint64)
-		return coordinator.TemplateProbed{Name: a.Name, Version: version, Err: err}
+		return coordinator.TemplateProbed{Name: a.Name, Version: version, ParkBytes: wr.w.template(a.Name, version).ParkBytes, Err: err}
 	}})
 }
 

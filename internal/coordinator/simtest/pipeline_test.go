@@ -66,7 +66,7 @@ func (u *users) submitPipeline(p *pipeline) {
 	}
 	u.asks++
 	p.replies = append(p.replies, u.asks)
-	t.observe(coordinator.SubmitRequest{Specs: p.specs, Templates: map[string]coordinator.Template{"ddim": {Version: w.nomad.version}}, Reply: u.asks})
+	t.observe(coordinator.SubmitRequest{Specs: p.specs, Templates: map[string]coordinator.Template{"ddim": w.template("ddim", w.nomad.version)}, Reply: u.asks})
 }
 
 func (u *users) pipelineAnswered(a coordinator.Answer) {

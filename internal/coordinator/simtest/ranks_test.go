@@ -49,7 +49,8 @@ type rank struct {
 	// hung processes do nothing, and outlive any kill.
 	hung bool
 	// of is the run that it was started for, where it does not stay.
-	of runner.Attempt
+	of     runner.Attempt
+	models rankModels
 }
 
 func (r *rank) lives() bool { return slices.Contains(r.ranks, r) }

@@ -62,10 +62,11 @@ func (u *users) submit() bool {
 		return false
 	}
 	x := u.anyGang()
+	u.w.chooseModel(&x.spec)
 	u.asks++
 	u.asked[u.asks] = x
 	t.observe(coordinator.SubmitRequest{
-		Specs: []gang.Spec{x.spec}, Templates: map[string]coordinator.Template{x.spec.Template: {Version: u.w.nomad.version}}, Reply: u.asks,
+		Specs: []gang.Spec{x.spec}, Templates: map[string]coordinator.Template{x.spec.Template: u.w.template(x.spec.Template, u.w.nomad.version)}, Reply: u.asks,
 	})
 	return true
 }

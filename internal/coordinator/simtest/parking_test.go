@@ -1,0 +1,164 @@
+package simtest
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/fleet/weights"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	real "github.com/gangd/gangd/plugins/driver/keeper/machine"
+)
+
+// modelBytes is the size of every model. A lane has room for three.
+const modelBytes = 1 << 30
+
+// parkedModels share the template ddim. Two are versions of one name.
+var parkedModels = []runner.Model{
+	{Name: "small"}, {Name: "large"}, {Name: "wan", Version: strings.Repeat("1", 64)}, {Name: "wan", Version: strings.Repeat("2", 64)},
+}
+
+// parks reports whether the world's template ddim has park_memory. Other worlds draw no numbers for parking.
+func (w *world) parks() bool { return w.seed%5 >= 3 }
+
+func (w *world) template(name string, version uint64) coordinator.Template {
+	t := coordinator.Template{Version: version}
+	if w.parks() && name == "ddim" {
+		t.ParkBytes = 3 * modelBytes
+	}
+	return t
+}
+
+// chooseModel also writes the model into the params, which reach the ranks whatever the leader does.
+func (w *world) chooseModel(spec *gang.Spec) {
+	if !w.parks() || spec.Template != "ddim" {
+		return
+	}
+	m := parkedModels[w.rng.IntN(len(parkedModels))]
+	if spec.Model = m.Name; m.Version != "" {
+		spec.Pins = gang.Pins{{Kind: gang.PinModel, Name: m.Name, Digest: m.Version, Bytes: modelBytes}}
+		spec.Model = spec.Pins[0].String()
+	}
+	spec.Params = append(bytes.TrimSuffix(spec.Params, []byte("}")), ","+modelParam(m)+"}"...)
+}
+
+func modelParam(m runner.Model) string { return fmt.Sprintf(`"model":"%s@%s"`, m.Name, m.Version) }
+
+// reportCache says that the node has all versions on disk.
+func (n *node) reportCache(st *stream) {
+	if !n.w.parks() {
+		return
+	}
+	report := weights.Report{CapacityBytes: 1 << 40}
+	for _, m := range parkedModels {
+		if m.Version != "" {
+			report.Copies = append(report.Copies, weights.Copy{Digest: m.Version, State: weights.Ready, Bytes: modelBytes, Total: modelBytes})
+		}
+	}
+	n.driver.say(st, func() { st.server.hear(link.CacheReported{UUIDs: n.uuids, Report: report}) })
+}
+
+// rankModels are the models of a runner that parks.
+type rankModels struct {
+	// held is nil unless the runner parks. It includes the models that are loading.
+	held   map[int]runner.Model
+	active int
+	// freeAt keeps the answers to foreground orders in order.
+	freeAt time.Time
+}
+
+// checkModel: a gang runs only on its own model and version.
+func (w *world) checkModel(k *keeper, run *linkpb.Run) {
+	for _, r := range k.ranks {
+		active := r.models.held[r.models.active]
+		if r.models.held != nil && bytes.Contains(run.GetParams(), []byte(`"model"`)) && !bytes.Contains(run.GetParams(), []byte(modelParam(active))) {
+			w.broken("%s runs gang %s with the params %s on the model %+v", k, run.GetGang(), run.GetParams(), active)
+		}
+	}
+}
+
+// performParking reports whether the action is one of a lane that parks.
+func (k *keeper) performParking(a real.Action) bool {
+	switch a := a.(type) {
+	case real.OpenModel:
+		k.after(k.w.delay(), func() { k.handle(real.ModelOpened{ID: a.ID, SharedDir: "shm"}) })
+	case real.MeasureModel:
+		k.after(k.w.delay(), func() { k.handle(real.ModelMeasured{ID: a.ID, SharedBytes: modelBytes}) })
+	case real.CloseModel:
+		k.after(k.w.delay(), func() { k.handle(real.ModelClosed(a)) })
+	case real.BeginSwitch:
+		k.w.counts["model switches"]++
+	case real.Broadcast:
+		k.broadcast(a.Message)
+	default:
+		return false
+	}
+	return true
+}
+
+// acceptParking has the ranks say hello, and wait for orders.
+func (k *keeper) acceptParking() {
+	for _, r := range k.ranks {
+		r.models.held = make(map[int]runner.Model)
+		k.after(k.w.delay(), func() { r.say(runner.Hello{LocalRank: r.local, Parking: true}) })
+	}
+}
+
+// broadcast has the ranks carry out an order. One of them may fail, unless it is for the lane's
+// first model: that would be the gang's failure.
+func (k *keeper) broadcast(m runner.Message) {
+	failing, load := -1, k.w.between(20*time.Millisecond, 800*time.Millisecond)
+	if k.w.lane(k.lane).ready && k.w.oneIn(8) {
+		failing = 0
+	}
+	if order, is := m.(runner.Load); is && order.Background {
+		k.w.counts["background loads"]++
+	}
+	for _, r := range k.ranks {
+		switch m := m.(type) {
+		case runner.Load:
+			r.load(m, load, r.local == failing)
+		case runner.Wake:
+			r.inOrder(func() { r.wake(m.ID, r.local == failing) })
+		case runner.Evict:
+			r.inOrder(func() { delete(r.models.held, m.ID); r.say(runner.Evicted(m)) })
+		}
+	}
+}
+
+func (r *rank) inOrder(do func()) {
+	wait := max(0, r.models.freeAt.Sub(r.w.now)) + time.Microsecond + r.w.delay()
+	r.models.freeAt = r.w.now.Add(wait)
+	r.after(wait, do)
+}
+
+func (r *rank) load(m runner.Load, took time.Duration, fails bool) {
+	r.models.held[m.ID] = m.Model
+	r.after(took+r.w.delay(), func() {
+		switch _, wanted := r.models.held[m.ID]; {
+		case !wanted:
+		case fails:
+			r.w.counts["failed loads"]++
+			r.say(runner.ModelError{ID: m.ID, Class: runner.ClassLoad})
+		case m.MaxBytes > 0 && m.MaxBytes < modelBytes:
+			r.say(runner.ModelError{ID: m.ID, Class: runner.ClassTooLarge, Bytes: modelBytes})
+		default:
+			r.say(runner.Loaded{ID: m.ID})
+		}
+	})
+}
+
+func (r *rank) wake(id int, fails bool) {
+	if r.models.active = 0; fails {
+		r.w.counts["failed wakes"]++
+		r.say(runner.ModelError{ID: id, Class: runner.ClassWake})
+		return
+	}
+	r.models.active = id
+	r.say(runner.Ready{ID: id, ModelDigest: "m"})
+}
