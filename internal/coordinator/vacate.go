@@ -51,12 +51,10 @@ func (g *entry) kills(l *lane) bool {
 
 // vacate has a gang that stops leave one of its lanes, which stays where that can be.
 func (c *Core) vacate(g *entry, l *lane, why string) {
-	if l.laneRun() == g.run() && l.switching() && l.order == orderNone {
-		c.vacated(l) // it runs nothing, and finishes its switch for the next gang
-		return
-	}
 	switch {
 	case l.laneRun() != g.run(): // it has left
+	case l.switching() && l.order == orderNone:
+		c.vacated(l) // it runs nothing, and finishes its switch for the next gang
 	case g.kills(l) || l.reached < partReady || l.waitsForStore() && !l.prefetching() || !c.lanes.keeps(l):
 		c.endLane(l, why)
 	case l.reached == partDone || l.order == orderNone:
