@@ -107,8 +107,3 @@ func (p *lanePool) digestOf(node, model string) string {
 	}
 	return ""
 }
-
-// holdsVersion reports whether a version is a lane's image, or one of its active or parked models.
-func (l *lane) holdsVersion(digest string) bool {
-	return strings.Contains(l.rec.Pins, digest) || slices.ContainsFunc(l.parked(), func(model string) bool { return isVersion(model, digest) })
-}

@@ -110,7 +110,7 @@ func (v View) locateModel(spec *gang.Spec) *gang.ModelLocation {
 
 // loaded reports whether the lane has its model on its GPUs.
 func (l *lane) loaded() bool {
-	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.reached >= partReady
+	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.reached >= partReady && !l.switching()
 }
 
 // hasMembersOf reports whether the gang, at any of its sizes, has members of so many GPUs.

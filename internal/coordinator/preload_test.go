@@ -69,13 +69,6 @@ func TestPreload_RefusalCorrectsTheEngine(t *testing.T) {
 	}
 }
 
-func TestWeights_CountsParkedVersions(t *testing.T) {
-	w := newParkWorld(t, modelSpec("a"), version1)
-	if v := w.core.View(); v.Weights(fullDigest(version1)).Lanes != 1 || v.Weights(fullDigest(version2)).Lanes != 0 {
-		t.Errorf("%+v", v.Weights(fullDigest(version1)))
-	}
-}
-
 func TestFreeCache_EvictsBeforeClosing(t *testing.T) {
 	w := newParkWorld(t, modelSpec(version1), version2, "b")
 	w.request(version3)

@@ -237,7 +237,7 @@ func (v View) Weights(digest string) weights.Status {
 		}
 	}
 	for _, l := range v.core.lanes.all() {
-		if l.rec.State != gang.LaneClosed && l.holdsVersion(digest) {
+		if l.rec.State != gang.LaneClosed && strings.Contains(l.rec.Pins, digest) {
 			s.Lanes++
 		} else if l.hasParkedVersion(digest) {
 			s.Parked++
