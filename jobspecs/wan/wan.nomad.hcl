@@ -28,6 +28,18 @@ variable "env" {
   description = "More environment variables for the ranks, such as WAN_DEVICE, WAN_VERIFY, HF_HOME or NCCL_SOCKET_IFNAME."
 }
 
+variable "memory" {
+  type        = number
+  default     = 131072
+  description = "MiB of host RAM for all ranks of a lane together, park_memory included."
+}
+
+variable "park_memory" {
+  type        = string
+  default     = "72GiB"
+  description = "The part of memory that holds models, the active one included. A14B needs 65 GiB. Empty disables parking."
+}
+
 variable "datacenters" {
   type    = list(string)
   default = ["*"]
@@ -67,16 +79,17 @@ job "wan" {
         args          = ["-u", var.script]
         processes     = "gpu"
         ready_timeout = "15m" # A14B reads about 120 GB from disk
+        park_memory   = var.park_memory == "" ? null : var.park_memory
 
         env {
           WAN_MODEL = var.model
         }
       }
 
-      # For all ranks of a member together. The weights only pass through it on their way to the GPUs.
+      # For all ranks of a member together.
       resources {
         cpu    = 8000
-        memory = 131072
+        memory = var.memory
       }
     }
   }
