@@ -1,0 +1,152 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func init() { pytorchParts = append(pytorchParts, part{"parking", 0, parking}) }
+
+// parking leaves one GPU free on each node, so that all gangs must share the same two lanes.
+func parking(t *testing.T, c *testCluster) {
+	c.occupyGPUs(14, 7)
+	t.Run("eviction", func(t *testing.T) { c.with(t).evictsByValue() })
+	t.Run("three Wan models", func(t *testing.T) { c.with(t).alternatesWanModels() })
+}
+
+// sharedLanes runs gangs of one template, and requires all of them to use the first one's lanes.
+type sharedLanes struct {
+	*testCluster
+	templateName string
+	first        []gang.LaneID
+	gangs        []gang.ID
+}
+
+func (l *sharedLanes) start(model, params string, attributes ...string) gang.ID {
+	attributes = append(attributes, fmt.Sprintf("model = %q", model))
+	id := l.submitForTest(ofTemplate(l.templateName, gangFile("parked", shape(2, 1, attributes...), params)))
+	l.gangs = append(l.gangs, id)
+	return id
+}
+
+func (l *sharedLanes) finish(id gang.ID, attempt int) gang.Status {
+	l.t.Helper()
+	s := l.reaches(id, wanPatience, gang.Succeeded)
+	lanes := []gang.LaneID{s.Members[0].Lane, s.Members[1].Lane}
+	if slices.Sort(lanes); l.first == nil {
+		l.first = lanes
+	}
+	if s.Attempt != attempt || !slices.Equal(lanes, l.first) {
+		l.t.Fatalf("%s ended in attempt %d on %v, want attempt %d on %v: %+v", id, s.Attempt, lanes, attempt, l.first, s.Attempts)
+	}
+	return s
+}
+
+// hold waits until both lanes have these models in RAM, within their budgets.
+func (l *sharedLanes) hold(active string, parked ...string) {
+	l.t.Helper()
+	l.eventually(patience, fmt.Sprintf("%v are parked beside %s", parked, active), func() string {
+		var answer struct{ Nodes []client.NodeStatus }
+		l.getFromLeader("/v1/cluster", &answer)
+		for _, n := range answer.Nodes {
+			var names []string
+			for _, lane := range n.Parking {
+				if lane.UsedBytes > lane.BudgetBytes {
+					l.t.Fatalf("a lane exceeds its budget: %+v", lane)
+				}
+				for _, m := range lane.Parked {
+					names = append(names, gang.ModelName(m.Model))
+				}
+			}
+			if slices.Sort(names); len(n.Parking) != 1 || gang.ModelName(n.Parking[0].Active) != active || !slices.Equal(names, parked) {
+				return fmt.Sprintf("%s has %+v", n.Name, n.Parking)
+			}
+		}
+		return ""
+	})
+}
+
+// evictsByValue gives each lane a budget for two models, and a memory limit that three would exceed.
+func (c *testCluster) evictsByValue() {
+	c.template("two-of-three", []string{"-model-mib", "128", "-fail-wake", "unwakeable"},
+		`memory = 2048`, `memory = 380`, `processes = "gpu"`, `park_memory = "270MiB"`)
+	l := &sharedLanes{testCluster: c, templateName: "two-of-three"}
+	for _, model := range []string{"popular", "popular", "popular", "popular", "rare", "new"} {
+		l.finish(l.start(model, brief), 1)
+	}
+	l.hold("new", "popular") // although "rare" was used more recently
+	for _, model := range []string{"unwakeable", "popular", "unwakeable"} {
+		l.finish(l.start(model, brief, "infra_retries = 0"), 1)
+	}
+}
+
+var wanLoad = regexp.MustCompile(`loaded \S*/([0-9a-f]{64})\S* into RAM`)
+
+// alternatesWanModels runs the shipped runner and template at their default settings.
+func (c *testCluster) alternatesWanModels() {
+	models := c.pushWanModels("ant", "bee", "cat")
+	c.registerWan("/only/in/the/registry")
+	params := func(steps int) string { return fmt.Sprintf("width = 48\nheight = 48\nframes = 9\nsteps = %d", steps) }
+	l := &sharedLanes{testCluster: c, templateName: "wan"}
+	videos := make(map[string]string) // hash by model
+	check := func(model string, s gang.Status) {
+		if want, seen := videos[model]; seen && s.Artifact.SHA256 != want {
+			c.t.Errorf("gang %s made another video than the first of model %s", s.ID, model)
+		}
+		videos[model] = s.Artifact.SHA256
+	}
+	var firstStep []int64
+	for i := range 12 {
+		s := l.finish(l.start(models[i%3], params(2), `reuse = "any"`), 1)
+		check(models[i%3], s)
+		firstStep = append(firstStep, s.Times.Stepped-s.Accepted)
+	}
+	c.t.Logf("submission to first step: %v ms", firstStep)
+	if distinct := slices.Compact(slices.Sorted(maps.Values(videos))); len(distinct) != 3 {
+		c.t.Errorf("the models made the videos %v, want three different ones", videos)
+	}
+	l.hold("cat", "ant", "bee")
+	c.t.Log(c.run("gangd", "status"))
+
+	victim := l.start("ant", params(5000), `reuse = "any"`, `tier = "background"`, `estimate = "1h"`, "checkpoint {}")
+	c.wanSavedIn(victim, 1)
+	check("bee", l.finish(l.start("bee", params(2), `reuse = "any"`, `tier = "interactive"`), 1))
+	if s := c.wanSavedIn(victim, 2); s.Attempts[0].SavedStep == 0 {
+		c.t.Errorf("the victim did not resume: %+v", s.Attempts)
+	}
+	c.run("gangd", "cancel", string(victim))
+	c.reaches(victim, patience, gang.Cancelled)
+	check("cat", l.finish(l.start("cat", params(2), `reuse = "any"`), 1))
+
+	reads := make(map[string]int) // by version
+	for _, id := range l.gangs {
+		for _, match := range wanLoad.FindAllStringSubmatch(c.run("gangd", "logs", string(id)), -1) {
+			reads[match[1]]++
+		}
+	}
+	if !slices.Equal(slices.Collect(maps.Values(reads)), []int{2, 2, 2}) {
+		c.t.Errorf("the models were read %v times, want once in each of two lanes", reads)
+	}
+
+	// A process that does not park is the reference. Each costs the time to import PyTorch.
+	for _, model := range models[scaled(2, 0):] {
+		fresh := &sharedLanes{testCluster: c, templateName: "wan"}
+		check(model, fresh.finish(fresh.start(model, params(2), `reuse = "never"`), 1))
+	}
+}
+
+// pushWanModels pushes a tiny Wan model with other weights under each name.
+func (c *testCluster) pushWanModels(names ...string) []string {
+	dir := tinyWanModel(c.t.(*testing.T))
+	for _, name := range names {
+		c.run("gangd", "model", "push", name, dir)
+		retrainWan(c.t.(*testing.T), dir)
+	}
+	return names
+}
