@@ -2442,7 +2442,7 @@ type Parking struct {
 	// The runner cannot load in the background, or such a load has just failed.
 	NoPreload bool `protobuf:"varint,5,opt,name=no_preload,json=noPreload,proto3" json:"no_preload,omitempty"`
 	// The model of the latest Switch that the lane has accepted, or else the one it was opened for.
-	// After SwitchFailed, the model that stayed active.
+	// After SwitchFailed, the model that is active instead.
 	Model         string `protobuf:"bytes,6,opt,name=model,proto3" json:"model,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2580,8 +2580,8 @@ func (x *ParkedModel) GetLoading() bool {
 	return false
 }
 
-// SwitchFailed answers a Switch whose model could not be loaded. If the previous model is still active,
-// the lane is idle and LaneReady follows. Otherwise the lane closes.
+// SwitchFailed answers a Switch whose model could not be loaded. If another model is active,
+// the lane is idle, and Parking and LaneReady follow. Otherwise the lane closes.
 type SwitchFailed struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Gang    string                 `protobuf:"bytes,1,opt,name=gang,proto3" json:"gang,omitempty"`

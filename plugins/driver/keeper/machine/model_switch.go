@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
@@ -33,7 +34,9 @@ type modelSwitch struct {
 	// previousID is the model that the latest Wake parks.
 	previousID int
 	fellBack   bool
-	failure    *modelFailure
+	// substituted is true once another model has been woken in place of one that failed to load.
+	substituted bool
+	failure     *modelFailure
 }
 
 // beginSwitch replaces an unfinished switch.
@@ -84,6 +87,7 @@ func (s *modelSet) stepSwitch(w *modelSwitch) (ended bool) {
 	case w.failure != nil && w.failure.fatal:
 		return true
 	case s.in(modelWaking) != nil: // even that of a replaced switch, since a wake cannot be abandoned
+	case w.failure != nil && s.wakeSubstitute():
 	case w.failure != nil:
 		w.failure.fatal = s.in(modelActive) == nil
 		return w.failure.fatal || !s.awaitEvictions(isBlocking)
@@ -120,15 +124,47 @@ func (s *modelSet) evictionDeadline() time.Time {
 	return s.switching.waitingSince.Add(evictTimeout)
 }
 
-// loadTarget makes room and starts the load. The active model stays if it can, so that a
-// failed load leaves the lane warm: only a known size evicts it, never the size of the files.
+// wakeSubstitute activates the most valuable parked model after a failed load for which the active
+// one was evicted. It reports whether that is under way.
+func (s *modelSet) wakeSubstitute() bool {
+	w := s.switching
+	if w.fellBack || w.substituted || s.in(modelActive) != nil {
+		return false
+	}
+	for _, x := range slices.Backward(s.byValue()) {
+		if x.state != modelParked {
+			continue
+		}
+		if !s.awaitEvictions(isBlocking) {
+			w.substituted, w.previousID = true, 0
+			s.order(x, modelWaking, runner.Wake{ID: x.id})
+		}
+		return true
+	}
+	return false
+}
+
+// makeRoom evicts by value. The active model goes only if that saves a parked one, which can
+// then replace it.
+func (s *modelSet) makeRoom(need int64) {
+	fits := func(freed int64) bool { return min(s.freeBytes(), s.expectedHeadroom())+freed >= need }
+	for _, x := range s.byValue() {
+		spares := x.state == modelActive && slices.Contains(s.ranking, x.key.ref) && fits(x.bytes) && s.in(modelParked) != nil
+		if (x.state == modelParked || spares) && (!fits(0) || s.full()) {
+			s.evict(x)
+		}
+	}
+}
+
+// loadTarget makes room and starts the load. One model stays if it can, so that a failed load
+// leaves the lane warm: only a known size evicts the last, never the size of the files.
 func (s *modelSet) loadTarget(x *model) {
 	s.abandonPreload() // a gang is waiting, so its load gets the disk and the memory
 	if s.in(modelMeasuring) != nil {
 		return
 	}
-	need, known := s.estimate(x), s.history.bytes(x.key)
-	s.evictParked(func() bool { return min(s.freeBytes(), s.expectedHeadroom()) >= need && !s.full() })
+	known := s.history.bytes(x.key)
+	s.makeRoom(s.estimate(x))
 	if active := s.in(modelActive); active != nil && s.freeBytes() < max(known, 1) {
 		s.evict(active)
 	}

@@ -200,8 +200,8 @@ func (s *modelSet) close(x *model) {
 	s.do(CloseModel{x.id})
 }
 
-// evictParked evicts the least valuable parked models until enough holds, or none is left.
-func (s *modelSet) evictParked(enough func() bool) {
+// byValue lists the models from the least valuable.
+func (s *modelSet) byValue() []*model {
 	rank := func(x *model) int {
 		if i := slices.Index(s.ranking, x.key.ref); i >= 0 {
 			return i
@@ -210,7 +210,12 @@ func (s *modelSet) evictParked(enough func() bool) {
 	}
 	order := slices.Clone(s.models)
 	slices.SortStableFunc(order, func(a, b *model) int { return cmp.Or(rank(b)-rank(a), a.since.Compare(b.since)) })
-	for _, x := range order {
+	return order
+}
+
+// evictParked evicts the least valuable parked models until enough holds, or none is left.
+func (s *modelSet) evictParked(enough func() bool) {
+	for _, x := range s.byValue() {
 		if x.state == modelParked && !s.isTarget(x) && !enough() {
 			s.evict(x)
 		}

@@ -86,7 +86,7 @@ func TestParking_Invariants(t *testing.T) {
 		for range rapid.IntRange(0, 300).Draw(t, "steps") {
 			switch step := rapid.IntRange(0, 29).Draw(t, "step"); step {
 			case 20, 21:
-				l.orderSwitch(models.Draw(t, "model"), models.Draw(t, "ranking"))
+				l.orderSwitch(models.Draw(t, "model"), rapid.SliceOfN(models, 0, 4).Draw(t, "ranking")...)
 			case 22:
 				l.preload(models.Draw(t, "model"), models.Draw(t, "evict"))
 			case 23:

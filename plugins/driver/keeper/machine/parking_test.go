@@ -287,6 +287,21 @@ func TestSwitch_MakesRoom(t *testing.T) {
 	})
 }
 
+func TestSwitch_EvictsTheActiveModelByValue(t *testing.T) {
+	bc := []string{"b", "c"}
+	to := func(model string, wakeFailures int) func(*parkingLane) {
+		return func(l *parkingLane) {
+			l.fileBytes[model], l.wakeFailures["b"] = 30, wakeFailures
+			l.orderSwitch(model, "b", "a", "c")
+		}
+	}
+	runParkingCases(t, map[string]parkingCase{
+		"load succeeds":    {bc, to("d", 0), "evict:c load:d/40 wake:d Loaded:d", "d=30 a=30 b=30 slots=2"},
+		"load fails":       {bc, to("none", 0), "evict:c load:none/40 evict:none wake:b Failed:bad_model/false Ready:b", "b=30 a=30 slots=2"},
+		"substitute fails": {bc, to("none", 1), "evict:c load:none/40 evict:none wake:b evict:b Failed:bad_model/true end", ""},
+	})
+}
+
 func TestSwitch_Fails(t *testing.T) {
 	b := []string{"b"}
 	runParkingCases(t, map[string]parkingCase{
