@@ -575,8 +575,10 @@ class _KeptGroup:
 
     def keep(self, group: _ProcessGroup) -> None:
         """Takes the group of a run that has succeeded. Subgroups would accumulate, so a group that has any is destroyed."""
+        # get_pg_count omits the groups of split_group, which device meshes use with NCCL.
+        is_alone = group.dist.get_pg_count() == len(group.dist.distributed_c10d._world.pg_map) == 1
         with group.abort_lock:
-            if not group.aborted and group.dist.is_initialized() and group.dist.get_pg_count() == 1:
+            if not group.aborted and group.dist.is_initialized() and is_alone:
                 group.aborted = True  # a late cancel must not reach the next run
                 group.run._resumed = None
                 self.group, self.world, group.dist.group.WORLD = group, group.dist.group.WORLD, None
@@ -1007,9 +1009,12 @@ class _Server:
             kind, outcome = "error", self._judge(run, e)
         while run._afterwards:  # a kept group refers to the run, which must not keep the model alive
             run._afterwards.pop(0)()
+        # A cancel must be answered within 0.7 s, and a collection can take half of that. But garbage must not be the last
+        # owner of a gloo group, whose destructor may block.
+        collect_later = kind == "error" and run.cancelled and (not run._group or run._group.nccl)
         if kind == "error":
             self._with_group(run, _ProcessGroup.abort)  # freeing GPU memory waits for pending collectives
-            _free_memory()
+            _free_memory(collect=not collect_later)
         if kind == "result" and isinstance(self.keeper, _Keeper):
             self._with_group(run, self.kept.keep)
         else:
@@ -1024,6 +1029,8 @@ class _Server:
                 kind, outcome = "error", _error("cancelled", "cancelled by the keeper")
             self.current = None
             run._send(kind, **outcome)
+        if collect_later:
+            _free_memory()
         return kind == "result"
 
     def _note_leftover(self, run: Run) -> None:
@@ -1186,9 +1193,10 @@ def _flush_output() -> None:
     ctypes.CDLL(None).fflush(None)
 
 
-def _free_memory():
+def _free_memory(collect: bool = True) -> None:
     """Lets go of what a failed run held: its frames are in cycles with the error."""
-    gc.collect()
+    if collect:
+        gc.collect()
     torch = sys.modules.get("torch")
     if torch and torch.cuda.is_initialized():
         try:

@@ -97,6 +97,9 @@ def _fork(function: Callable[[], None], orphan_signal: int) -> int:
     if pid := os.fork():
         return pid
     try:
+        # LLVM's and Intel's OpenMP create this file at each fork, and remove it only in an exit handler.
+        with contextlib.suppress(OSError):
+            os.unlink(f"/dev/shm/__KMP_REGISTERED_LIB_{os.getpid()}_{os.getuid()}")
         ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, int(orphan_signal))
         if os.getppid() == parent:
             function()

@@ -1,6 +1,7 @@
 """What one run leaves behind in a process must not harm the next."""
 
 import contextlib
+import gc
 import io
 import os
 import pathlib
@@ -31,6 +32,8 @@ def serve(path):
             pathlib.Path(path + ".groups").write_text(str(len(set(groups))))
         if run.params["init"] == "gangrun with a subgroup":
             dist.new_group()
+        if run.params["init"] == "gangrun with an uncounted subgroup":  # named by a hash, like a device mesh's over NCCL
+            dist.new_group([0], use_local_synchronization=True)
         total = torch.tensor(os.getpid())
         dist.all_reduce(total)
         return f"/{total.item()}"
@@ -88,7 +91,8 @@ class LaneReuseTest(unittest.TestCase):
         b.process.kill()
         for ranks, init, groups in (
             ([a, c], "gangrun", 2), ([a, c], "gangrun", 2), ([c, a], "gangrun", 3), ([a], "gangrun", 4),
-            ([a], "gangrun with a subgroup", 4), ([a], "gangrun", 5),
+            ([a], "gangrun with a subgroup", 4), ([a], "gangrun", 5), ([a], "gangrun with an uncounted subgroup", 5),
+            ([a], "gangrun", 6),
         ):
             self.assert_reduces(ranks, init)
             self.assertEqual(a.groups(), groups)
@@ -97,6 +101,19 @@ class LaneReuseTest(unittest.TestCase):
         a, b = self.spawn(), self.spawn()
         for init in ("gangrun", "always", "gangrun", "gangrun", "if missing", "gangrun"):
             self.assert_reduces([a, b], init)
+
+    def test_cancel_is_answered_before_garbage_is_collected(self):
+        def render(_, run):
+            run.cancelled = True
+            raise gangrun.Cancelled
+
+        calls = mock.Mock()
+        server = gangrun._Server(calls, None, render, "", "all")
+        server.loaded = None
+        order = {"gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}
+        with mock.patch.object(gc, "collect", calls.collect):
+            server._carry_out(gangrun.Run(server, order))
+        self.assertEqual([name for name, *_ in calls.mock_calls], ["send", "collect"])
 
     def test_late_shard_writer_is_silent(self):
         order = {"gang": "ended", "attempt": 1, "rank": 0, "world": 1, "output_dir": "", "checkpoint_dir": ""}

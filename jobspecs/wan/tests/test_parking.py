@@ -230,6 +230,12 @@ class ParkingTest(unittest.TestCase):
         self.assertEqual(lane.ranks[0].process.exitcode, 0)
         wait_for(lambda: not any(map(is_running, processes)))
 
+    def test_forked_processes_leave_no_openmp_file(self):
+        lane = self.lane(1)
+        self.hanging_load(lane)
+        forked = descendants(lane.ranks[0].process.pid)[:3]  # fork server, supervisor and worker
+        self.assertEqual([path for pid in forked for path in pathlib.Path("/dev/shm").glob(f"__KMP_REGISTERED_LIB_{pid}_*")], [])
+
     def test_dead_fork_server_fails_loads_only(self):
         lane = self.lane(1)
         server = descendants(lane.ranks[0].process.pid)[0]
