@@ -572,6 +572,7 @@ class _KeptGroup:
     def __init__(self) -> None:
         self.group: _ProcessGroup | None = None
         self.world: Any = None  # torch's object
+        self.patches = contextlib.ExitStack()
 
     def keep(self, group: _ProcessGroup) -> None:
         """Takes the group of a run that has succeeded. Subgroups would accumulate, so a group that has any is destroyed."""
@@ -603,9 +604,21 @@ class _KeptGroup:
     def before(self, run: Run) -> None:
         if self.group and self.group.run._layout != run._layout:
             self.discard()
+        if not self.group:
+            return
+        # torch names groups by a counter, so a group that the program creates beside this one would not find new peers.
+        dist, init = vars(self.group.dist), self.group.dist.init_process_group
+
+        def discard_and_init(*args: Any, **kwargs: Any) -> Any:
+            self.discard()
+            return init(*args, **kwargs)
+
+        dist["init_process_group"] = discard_and_init
+        self.patches.callback(dist.update, init_process_group=init)
 
     def after_run(self) -> None:
         """Forgets the group if the program has created or destroyed one by itself: torch destroys all groups together."""
+        self.patches.close()
         if self.group and (_has_process_group() or self.group.dist.get_pg_count() != 1):
             self.group = self.world = None
 

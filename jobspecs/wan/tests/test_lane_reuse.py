@@ -101,6 +101,7 @@ class LaneReuseTest(unittest.TestCase):
         a, b = self.spawn(), self.spawn()
         for init in ("gangrun", "always", "gangrun", "gangrun", "if missing", "gangrun"):
             self.assert_reduces([a, b], init)
+        self.assert_reduces([a, self.spawn()], "always")
 
     def test_cancel_is_answered_before_garbage_is_collected(self):
         def render(_, run):
