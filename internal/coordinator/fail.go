@@ -45,6 +45,7 @@ func (c *Core) rootCause(g *entry, kind failure.Kind, why string, of *lane) (fai
 	kind, why, of = c.blameSilence(g, kind, why, of)
 	kind, why, of = c.blameUnresponsive(g, kind, why, of)
 	kind = c.blameSwitch(g, kind, of)
+	kind = g.blameRefusal(kind, of)
 	if verdict := kind.Verdict(); g.rec.State != gang.Launching || verdict.Party != gang.PartyGang || verdict.Response != failure.Retry {
 		return kind, why, of
 	}

@@ -23,6 +23,8 @@ type lane struct {
 	prefetch     prefetchState
 	parking      laneParking
 	storeWait    storeWait
+	// refused is the run that it refused last, until its runner has shown that it still serves.
+	refused Run
 	// since is when its gang had it, whatever the clock was set to meanwhile; zero
 	// where that was in an earlier term.
 	since time.Time

@@ -24,6 +24,7 @@ func (c *Core) observeKeeper(in keeperWord) {
 		c.note("ignoring keeper report for a gang outside its lane; the node may be compromised", "lane", l.rec.ID, "node", c.nodes.Name(l.rec.Node), "gang", r.Gang)
 		return
 	}
+	l.trackRefusal(in)
 	switch in := in.(type) {
 	case KeeperGone:
 		c.lanes.disconnect(l)

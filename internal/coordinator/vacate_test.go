@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -61,6 +62,23 @@ func TestVacate_RefusalKeepsLanesWarm(t *testing.T) {
 	w.await(id, gang.Failed)
 	if rec := w.core.gangs.get(id).rec; rec.Why != "rank 8: bad_params: too long" || rec.Attempt != 1 || !w.nextIsWarm(keepers) {
 		t.Errorf("wrong record, or the next gang opened new lanes: %+v", rec)
+	}
+}
+
+func TestVacate_ExitAfterRefusalSpendsNoRetry(t *testing.T) {
+	for retries, want := range []failure.Kind{failure.AfterRefusal, failure.RunnerFailed} {
+		w, id, keepers := runningPair(t)
+		k := keepers[0]
+		w.tell(refusalBy(k))
+		w.await(id, gang.Failed)
+		next, _ := w.running(2, simSpec(16, 8))
+		g := w.core.gangs.get(next)
+		if want == failure.RunnerFailed {
+			w.tell(KeeperStep{Keeper: k.id(), Run: k.run, N: 1000, RankStep: RankStep{Rank: k.first, I: 1}})
+		}
+		if w.tell(KeeperRankExit{Keeper: k.id(), Run: k.run, Rank: k.first}); g.failure != want || g.rec.Failures != retries {
+			t.Errorf("failure %q, %d retries; want %q", g.failure, g.rec.Failures, want)
+		}
 	}
 }
 

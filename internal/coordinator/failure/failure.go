@@ -62,6 +62,9 @@ const (
 	ParkingOOM   Kind = "parking_oom"   // a rank was OOM-killed while it held other models
 )
 
+// AfterRefusal is the failure of a lane that refused a run, before the first step of its next one.
+const AfterRefusal Kind = "after_refusal"
+
 // Response is what happens to the gang.
 type Response int
 
@@ -129,6 +132,7 @@ var verdicts = map[Kind]Verdict{
 
 	SwitchFailed: {Party: gang.PartyService, Response: Requeue},
 	ParkingOOM:   {Party: gang.PartyService, Response: Requeue},
+	AfterRefusal: {Party: gang.PartyService, Response: Requeue},
 }
 
 // Verdict classifies a failure.
