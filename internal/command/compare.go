@@ -94,6 +94,10 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 // startRows lists warm starts and time to first step by tier and policy.
 func startRows(reports []report.Report) [][]string {
 	rows := [][]string{{"Tier", "Policy", "Starts", "Warm", "First step mean", "p50", "p99", "Target met"}}
+	wakes := slices.ContainsFunc(reports, func(r report.Report) bool { return r.All.Wakes > 0 })
+	if wakes {
+		rows[0] = slices.Insert(rows[0], 4, "Woken")
+	}
 	for i := range reports[0].ByTier {
 		for n, r := range reports {
 			c := r.ByTier[i]
@@ -103,10 +107,14 @@ func startRows(reports []report.Report) [][]string {
 			if n > 0 {
 				c.Class = ""
 			}
-			rows = append(rows, []string{
+			row := []string{
 				c.Class, r.Policy, fmt.Sprint(c.Starts), percent(c.WarmShare), seconds(c.FirstStep.Mean), seconds(c.FirstStep.P50), seconds(c.FirstStep.P99),
 				targetMet(c),
-			})
+			}
+			if wakes {
+				row = slices.Insert(row, 4, percent(float64(c.Wakes)/float64(max(c.Starts, 1))))
+			}
+			rows = append(rows, row)
 		}
 	}
 	return rows

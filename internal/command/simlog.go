@@ -141,6 +141,9 @@ func startedText(f sim.Started) string {
 	if f.Warm > 0 {
 		fmt.Fprintf(&b, ", %d warm", f.Warm)
 	}
+	if f.Woken > 0 {
+		fmt.Fprintf(&b, ", %d woken", f.Woken)
+	}
 	if f.ResumedFrom > 0 {
 		fmt.Fprintf(&b, ", resuming from %s", clockText(time.Duration(f.ResumedFrom)))
 	}

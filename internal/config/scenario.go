@@ -35,6 +35,8 @@ type Scenario struct {
 	Capacity ScenarioCapacity
 	// LaneIdle is how long an idle lane stays open. If nil, lanes never time out.
 	LaneIdle *time.Duration
+	// ParkedModels is how many models a lane keeps in host RAM beside its active one; 0 disables parking.
+	ParkedModels int
 }
 
 // EngineRules are the rules with a block for the tenant of each gang. Tenants need
@@ -145,6 +147,8 @@ type scenarioReader struct {
 	// levelless: the levels could not be read, and no name can be held against
 	// them.
 	levelless bool
+	// templates holds those of the gang blocks, by line. Only parking uses them.
+	templates map[int]string
 }
 
 func (r *scenarioReader) file(body hcl.Body) {
@@ -158,6 +162,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 		r.poolBlocks(),
 		[]nested{
 			{kind: "start", read: r.start},
+			{kind: "parking", read: r.parking},
 			{kind: "weights", read: r.weights},
 			{kind: "gang", label: "name", read: r.arrival},
 			{kind: "event", many: true, read: r.event},
@@ -167,6 +172,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 			`A scenario requires a cluster, such as cluster { node "n" { count = 2 } }.`))
 	}
 	r.checkLater()
+	r.applyParking()
 }
 
 // claimEach gives a name to each of count things, which are told apart by

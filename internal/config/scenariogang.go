@@ -22,7 +22,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		{name: "at", set: duration(&g.At)},
 		{name: "duration", required: true, set: duration(&g.Duration)},
 		{name: "deadline", set: durationBetween(&g.Deadline, time.Millisecond, maxDuration)},
-		{name: "template", set: ignored}, {name: "params", set: ignored}, {name: "reuse", set: ignored},
+		{name: "template", set: r.templateAt(g.Line)}, {name: "params", set: ignored}, {name: "reuse", set: ignored},
 	}, nested{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }})
 	r.check(spec.ValidateDemand(), found, b.DefRange)
 	if spec.Estimate == 0 {

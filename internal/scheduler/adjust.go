@@ -54,7 +54,7 @@ func (c *chooser) avoidDisfavored(f *placement.Result) *placement.Result {
 		return f
 	}
 	size := f.Size
-	size.Warm = ""
+	size.Warm, size.Parked = "", false
 	avoided := c.e.placer.Relax(size.Request).Avoid
 	uses := func(f *placement.Result, nodes []string) bool {
 		return slices.ContainsFunc(f.Members, func(m gang.Member) bool { return slices.Contains(nodes, m.Node) })

@@ -236,7 +236,7 @@ func (c *cache) horizon(class *class) *horizon {
 	})
 }
 
-// longestRun bounds the run time with which a gang starts at a size, warm or cold.
+// longestRun bounds the run time with which a gang starts at a size, from any source.
 func (c *cache) longestRun(claim *laneClaim, z placement.Size) time.Duration {
 	e := c.e
 	if !e.placer.HasNodes(&z.Request) {
@@ -253,6 +253,9 @@ func (c *cache) longestRun(claim *laneClaim, z placement.Size) time.Duration {
 	}
 	defer e.cluster.Rollback(e.cluster.Mark())
 	claim.hideForbidden(&z)
+	if parked, possible := onParked.restrict(e.cluster, claim.shape, z); possible {
+		longest = max(longest, c.fitsFor(&parked)-claim.shape.wake)
+	}
 	return max(longest, c.fitsFor(&z)-claim.shape.load)
 }
 
@@ -262,7 +265,7 @@ func (c *cache) freeGPUs(claim *laneClaim, z *placement.Size) (own, others int) 
 	for lanes := c.idleLanes(); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; l.value.pool == claim.shape.pool(z) {
 			own, others = own+z.PerNode, others-z.PerNode
-		} else if claim.needs(l, true) > claim.access {
+		} else if claim.needs(l, true, z.PerNode) > claim.access {
 			others -= l.value.pool.Width
 		}
 	}

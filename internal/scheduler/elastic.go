@@ -51,12 +51,10 @@ func (p *pass) larger(r *run) (best *placement.Result) {
 		e.calendar.Fence(reservation.Never)
 		e.calendar.FenceWindows(e.shapes.latestEnd(timing, &z, save))
 		var f *placement.Result
-		if warm := z; r.shape.loadMatters {
-			warm.Warm = r.shape.lane
-			f = e.placer.Place(timing, warm)
-		}
-		if f == nil {
-			f = e.placer.Place(timing, z)
+		for _, from := range []source{onWarm, onParked, anywhere} {
+			if on, possible := from.restrict(e.cluster, r.shape, z); possible && f == nil {
+				f = e.placer.Place(timing, on)
+			}
 		}
 		if e.cluster.Rollback(mark); f == nil {
 			continue

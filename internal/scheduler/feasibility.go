@@ -18,7 +18,7 @@ type feasibility struct {
 // fits reports whether a size fits on the free GPUs.
 func (f feasibility) fits(z *placement.Size) bool {
 	return z.PerNode > 0 && f.placer.HasNodes(&z.Request) &&
-		(z.Warm == "" || f.hasFreeLanes(cluster.Pool{Model: z.Warm, Width: z.PerNode}, z.Members)) &&
+		(z.Warm == "" || f.hasFreeLanes(z.Lanes(), z.Members)) &&
 		f.placer.Fits(f.placer.Relax(z.Request), cluster.Free)
 }
 
@@ -43,7 +43,7 @@ func (f feasibility) hasNodes(sizes []placement.Size) bool {
 }
 
 // hasFreeLanes is false if a pool certainly lacks free lanes on so many nodes.
-func (f feasibility) hasFreeLanes(pool cluster.Pool, nodes int) bool {
+func (f feasibility) hasFreeLanes(pool cluster.Lanes, nodes int) bool {
 	for range f.cluster.PoolNodes(pool, cluster.Free) {
 		if nodes--; nodes <= 0 {
 			break

@@ -34,10 +34,12 @@ type laneClaim struct {
 	access access
 	// contended is set if the pending gangs request more GPUs than are free.
 	contended bool
+	// leading is how long a front gang has led its tier.
+	leading time.Duration
 }
 
 func newLaneClaim(e *Engine, t *tier, s *shape, a access) laneClaim {
-	return laneClaim{e, t, s, a, e.models.keepsWarm() && e.cache.contention().contended()}
+	return laneClaim{e: e, tier: t, shape: s, access: a, contended: e.models.keepsWarm() && e.cache.contention().contended()}
 }
 
 // backfillClaim is the claim of a gang that is not at the front of its tier.
@@ -59,8 +61,10 @@ type lane struct {
 
 // poolValue is what the lanes of a pool have in common.
 type poolValue struct {
-	pool cluster.Pool
-	load time.Duration
+	pool       cluster.Pool
+	load, wake time.Duration
+	// copyCost is the expected waste, in seconds, of dropping one copy from host RAM.
+	copyCost float64
 	// need is the probability that the pool's gangs need its last lane.
 	need float64
 	// surplus is set if its model has long had more lanes than its fair share.
@@ -74,6 +78,10 @@ type poolValue struct {
 func valuePool(e *Engine, pool cluster.Pool) *poolValue {
 	v := &poolValue{pool: pool, load: e.models.load(gang.LoadKeyOfLaneKey(pool.Model)), need: e.pools.Need(pool), aboveMinimum: e.pools.AboveMinimum(pool)}
 	v.surplus = e.pools.SurplusFor(pool) > tuning.lastingSurplus*v.load
+	if e.cluster.Parks() {
+		v.wake = e.models.wake(gang.LoadKeyOfLaneKey(pool.Model))
+		v.copyCost = e.pools.CopyNeed(pool) * (v.load - v.wake).Seconds()
+	}
 	for v.spareFor < len(e.tiers) && e.pools.Spare(pool, v.spareFor) {
 		v.spareFor++
 	}
@@ -109,30 +117,88 @@ func listIdleLanes(e *Engine, lanes []lane) []lane {
 	return lanes
 }
 
-// needs returns the access that evicting a lane requires.
-func (c *laneClaim) needs(l *lane, idle bool) access {
+// takeover is what it takes to evict a lane's model.
+type takeover struct {
+	// setup is the time until the gang's model is ready, and restart the time that the evicted
+	// model would need to return.
+	setup, restart time.Duration
+	// switches is set if the lane survives, and wakes if no model has to be read either.
+	switches, wakes bool
+}
+
+// takeover describes the eviction of a lane by a member of a width.
+func (c *laneClaim) takeover(l *lane, width int) takeover {
+	if l.RAM == nil || width != l.value.pool.Width || !l.Switches(c.shape.lane, l.GPUs) {
+		return takeover{setup: c.shape.load, restart: l.value.load}
+	}
+	t := takeover{setup: c.shape.switchTime(l.RAM, c.e.now), restart: l.value.load, switches: true, wakes: l.RAM.Has(c.shape.lane)}
+	if l.RAM.Slots > 0 {
+		t.restart = l.value.wake
+	}
+	return t
+}
+
+// ramCost is the expected waste, in seconds, of the parked models that a takeover drops.
+func (c *laneClaim) ramCost(l *lane, t takeover) (waste float64) {
+	if l.RAM == nil || t.switches && (t.wakes || l.RAM.Loading != "" || !l.RAM.Full()) {
+		return 0
+	}
+	least := l.value.copyCost
+	for _, key := range l.RAM.Parked {
+		cost := c.e.cache.poolValue(cluster.Pool{Model: key, Width: l.value.pool.Width}).copyCost
+		waste, least = waste+cost, min(least, cost)
+	}
+	if t.switches {
+		return least
+	}
+	return waste
+}
+
+// inTenure reports whether a lane keeps its model for gangs that are queued for it. The tenure
+// bounds the share of time that switching takes, so it scales with the time of the switch.
+func (c *laneClaim) inTenure(l *lane, t takeover, at int64) bool {
+	v := l.value
+	if v.queuedIn > c.tier.rank || c.shape.uses(v.pool) {
+		return false
+	}
+	if t.wakes {
+		return at-l.Loaded < int64(tuning.minTenure*t.restart) && c.leading < tuning.patience*t.setup
+	}
+	return c.e.now.UnixNano()-l.Loaded < int64(tuning.minTenure*v.load)
+}
+
+// needs returns the access that evicting a lane requires for a member of a width.
+func (c *laneClaim) needs(l *lane, idle bool, width int) access {
+	return c.needsAt(l, idle, c.takeover(l, width), c.e.now.UnixNano())
+}
+
+// needsAt is needs for a start at a later time.
+func (c *laneClaim) needsAt(l *lane, idle bool, t takeover, at int64) access {
+	// A lane that parks serves several models, so it is not spare for a load when one of them can spare it.
+	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
 	switch now, v := c.e.now.UnixNano(), l.value; {
 	case l.minimum && len(c.e.runs.byID) == 0: // no other lane will be freed
 		return unheldLanes
 	case l.minimum:
 		return allLanes
-	case v.surplus, idle && (now-l.Released >= int64(c.shape.load) || !c.contended):
+	case v.surplus && !shared, idle && (now-l.Released >= int64(t.setup) || !c.contended):
 		return spareLanes
-	case v.queuedIn <= c.tier.rank && !c.shape.uses(v.pool) && now-l.Loaded < int64(tuning.minTenure*v.load):
+	case c.inTenure(l, t, at):
 		return warmupLanes
-	case c.tier.rank < v.spareFor:
+	case c.tier.rank < v.spareFor && !shared:
 		return spareLanes
 	}
 	return unheldLanes
 }
 
-// evicted calls visit for each lane that a start on these GPUs would close.
-func (c *laneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool)) {
+// evicted calls visit for each lane that a start on these GPUs would close or switch.
+func (c *laneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
 	for _, h := range holds {
 		n := h.Timeline.Node
 		for _, s := range n.Loaded() {
 			if s.GPUs&h.GPUs != 0 && (s.GPUs != h.GPUs || s.Model != c.shape.lane) {
-				visit(&lane{node: n, WarmSet: s, value: c.e.cache.poolValue(s.Pool())}, n.Free().Has(s.GPUs))
+				l := &lane{node: n, WarmSet: s, value: c.e.cache.poolValue(s.Pool())}
+				visit(l, n.Free().Has(s.GPUs), c.takeover(l, h.GPUs.Count()*btoi(s.GPUs == h.GPUs)))
 			}
 		}
 	}
@@ -140,38 +206,38 @@ func (c *laneClaim) evicted(holds []reservation.Hold, visit func(l *lane, idle b
 
 func (c *laneClaim) evicts(holds []reservation.Hold) (any bool) {
 	if c.e.models.keepsWarm() {
-		c.evicted(holds, func(*lane, bool) { any = true })
+		c.evicted(holds, func(*lane, bool, takeover) { any = true })
 	}
 	return any
 }
 
-// allows reports whether the gang may evict the lanes on these GPUs.
-func (c *laneClaim) allows(holds []reservation.Hold) bool {
+// allows reports whether the gang may evict the lanes that it would reserve.
+func (c *laneClaim) allows(r *reservation.Reservation) bool {
 	allowed, count := true, make(map[string]int)
-	c.evicted(holds, func(l *lane, idle bool) {
+	c.evicted(r.Holds, func(l *lane, idle bool, t takeover) {
 		count[l.Model]++
-		allowed = allowed && (c.access == allLanes || c.needs(l, idle) <= c.access && count[l.Model] <= l.value.aboveMinimum)
+		allowed = allowed && (c.access == allLanes || c.needsAt(l, idle, t, r.Start) <= c.access && count[l.Model] <= l.value.aboveMinimum)
 	})
 	return allowed
 }
 
 // costPerGPU is the expected waste, in seconds, of evicting a lane that its model may need:
-// the gang's load, and the load that takes the lane back.
-func (c *laneClaim) costPerGPU(l *lane, idle bool, width int) float64 {
-	switch v := l.value; {
+// the gang's setup, and the one that takes the lane back. It includes the parked models that are lost.
+func (c *laneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float64 {
+	switch v, ram := l.value, c.ramCost(l, t); {
 	case c.shape.uses(v.pool): // an elastic gang changes the width of its own lanes
-		return v.need * c.shape.load.Seconds() * float64(width) / float64(v.pool.Width)
-	case c.needs(l, idle) == spareLanes:
-		return 0
+		return ram + v.need*c.shape.load.Seconds()*float64(width)/float64(v.pool.Width)
+	case c.needsAt(l, idle, t, c.e.now.UnixNano()) == spareLanes:
+		return ram
 	default:
-		return v.need * (c.shape.load + v.load).Seconds()
+		return ram + v.need*(t.setup+t.restart).Seconds()
 	}
 }
 
 // evictionCost is the waste of a start on these GPUs, in GPU-seconds.
 func (c *laneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
-	c.evicted(holds, func(l *lane, idle bool) {
-		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count())
+	c.evicted(holds, func(l *lane, idle bool, t takeover) {
+		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count(), t)
 	})
 	return waste
 }
@@ -181,7 +247,7 @@ func (c *laneClaim) leastEvictionCost(z *placement.Size) float64 {
 	missing, cheapest := z.GPUs()-c.e.cluster.GPUs(cluster.Free), math.MaxFloat64
 	for lanes := c.e.cache.idleLanes(); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; l.value.pool != c.shape.pool(z) {
-			if cost := c.costPerGPU(l, true, z.PerNode); cost > 0 {
+			if cost := c.costPerGPU(l, true, z.PerNode, c.takeover(l, z.PerNode)); cost > 0 {
 				missing, cheapest = missing+l.value.pool.Width, min(cheapest, cost)
 			}
 		}
@@ -194,7 +260,7 @@ func (c *laneClaim) leastEvictionCost(z *placement.Size) float64 {
 
 // forbids reports whether the gang may neither use nor evict an idle lane at a size.
 func (c *laneClaim) forbids(l *lane, z *placement.Size) bool {
-	return c.needs(l, true) > c.access && l.value.pool != c.shape.pool(z)
+	return c.needs(l, true, z.PerNode) > c.access && l.value.pool != c.shape.pool(z)
 }
 
 // hideForbidden hides, within a cluster trial, the idle lanes that the gang may not take.
@@ -210,9 +276,22 @@ func (c *laneClaim) hideForbidden(z *placement.Size) {
 	}
 }
 
+// rankedLane is an idle lane with what evicting it would cost one gang.
+type rankedLane struct {
+	*lane
+	needs access
+	setup time.Duration
+	loss  float64
+}
+
+func (c *laneClaim) rank(l *lane, width int) rankedLane {
+	t := c.takeover(l, width)
+	return rankedLane{l, c.needs(l, true, width), t.setup, l.value.need*float64(t.restart) + c.ramCost(l, t)*float64(time.Second)}
+}
+
 // compare orders idle lanes from the least valuable.
-func (c *laneClaim) compare(a, b *lane) int {
-	return cmp.Or(cmp.Compare(c.needs(a, true), c.needs(b, true)), cmp.Compare(a.value.need*float64(a.value.load), b.value.need*float64(b.value.load)))
+func (a rankedLane) compare(b rankedLane) int {
+	return cmp.Or(cmp.Compare(a.needs, b.needs), cmp.Compare(a.setup, b.setup), cmp.Compare(a.loss, b.loss))
 }
 
 // reveal calls try with more and more free GPUs visible, until it returns true: first those
@@ -220,22 +299,22 @@ func (c *laneClaim) compare(a, b *lane) int {
 func (c *laneClaim) reveal(z *placement.Size, try func() (done bool)) {
 	nodes, lanes := c.e.cluster, c.e.cache.idleLanes()
 	defer nodes.Rollback(nodes.Mark())
-	var hidden []*lane
+	var hidden []rankedLane
 	for i := range lanes {
 		l := &lanes[i]
 		if own := l.value.pool == c.shape.pool(z); !own || c.access == warmupLanes {
-			if nodes.Take(l.node, l.GPUs, gang.Need{}); !own && !c.forbids(l, z) {
-				hidden = append(hidden, l)
+			if nodes.Take(l.node, l.GPUs, gang.Need{}); !own && !c.forbids(l, z) && (!z.Parked || l.RAM.Has(z.Warm)) {
+				hidden = append(hidden, c.rank(l, z.PerNode))
 			}
 		}
 	}
 	if try() {
 		return
 	}
-	slices.SortStableFunc(hidden, c.compare)
+	slices.SortStableFunc(hidden, rankedLane.compare)
 	for i, l := range hidden {
 		nodes.Release(l.node, l.GPUs, gang.Need{})
-		if (i+1 == len(hidden) || c.compare(l, hidden[i+1]) != 0) && try() {
+		if (i+1 == len(hidden) || l.compare(hidden[i+1]) != 0) && try() {
 			return
 		}
 	}

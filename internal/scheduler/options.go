@@ -20,6 +20,25 @@ const (
 	wait
 )
 
+// source is the lanes that a search considers.
+type source int
+
+const (
+	anywhere source = iota
+	// onWarm lanes have the gang's model on their GPUs, and onParked lanes there or in host RAM.
+	onWarm
+	onParked
+)
+
+// restrict limits a size to the source. It reports false if such a search is pointless.
+func (from source) restrict(nodes *cluster.Cluster, s *shape, z placement.Size) (placement.Size, bool) {
+	if from == anywhere {
+		return z, true
+	}
+	z.Warm, z.Parked = s.lane, from == onParked
+	return z, s.loadMatters && (!z.Parked || s.parked(nodes, &z))
+}
+
 // option is one way for a gang to start.
 type option struct {
 	action action
@@ -65,6 +84,9 @@ func (p *pass) choices(w *pending, ph phase) *chooser {
 		c.front, c.insists = p.e.cfg.Policy.reservations() > 0, !p.e.now.Before(w.insistsAt())
 	}
 	c.lanes = newLaneClaim(p.e, w.tier, w.shape, c.access(w))
+	if c.front {
+		c.lanes.leading = w.leading
+	}
 	c.pricing = newPricing(p.e, w, &c.lanes)
 	return c
 }
@@ -84,8 +106,8 @@ func (c *chooser) access(w *pending) access {
 	return unheldLanes
 }
 
-// choose returns the cheapest option, or nil. It tries warm lanes and then any GPUs, and
-// skips the searches that cannot improve on the best option so far.
+// choose returns the cheapest option, or nil. It tries warm lanes, parked ones and then any GPUs,
+// and skips the searches that cannot improve on the best option so far.
 func (c *chooser) choose() *option {
 	w, e := c.gang, c.e
 	if w.Spec.Warmup {
@@ -95,7 +117,7 @@ func (c *chooser) choose() *option {
 	mayStart, mayPreempt := c.front || c.phase == byGuarantee || e.cache.mayStart(w), c.mayPreempt()
 	mayWait, warm := c.front && !e.cfg.Policy.NoBackfill, w.shape.loadMatters
 
-	c.eachSize(mayStart && warm, true, c.offerStart)
+	c.eachSize(mayStart, onWarm, c.offerStart)
 	warm = warm && !c.satisfied
 	if mayWait && warm && !c.insists && c.best == nil && c.keepWaiting() {
 		return c.best
@@ -107,14 +129,18 @@ func (c *chooser) choose() *option {
 	if late != nil && warm && late.Start <= e.now.UnixNano() {
 		late = nil // its GPUs are free, so it has nothing to wait for
 	}
+	c.eachSize(mayStart, onParked, c.offerStart)
 	if mayWait && warm && !c.insists {
 		c.offerWarmWait(late)
 	}
 	lightLoad := warm && mayPreempt && c.lightlyLoaded()
-	c.eachSize(mayStart && lightLoad, false, c.offerStart) // preempting would only pass the load on to the victim
-	c.eachSize(mayPreempt && warm && !c.satisfied, true, c.offerPreemption)
-	c.eachSize(mayStart && !lightLoad, false, c.offerStart)
-	c.eachSize(mayPreempt && !c.satisfied, false, c.offerPreemption)
+	c.eachSize(mayStart && lightLoad, anywhere, c.offerStart) // preempting would only pass the load on to the victim
+	if mayPreempt && warm && !c.satisfied {
+		c.eachSize(true, onWarm, c.offerPreemption)
+		c.eachSize(true, onParked, c.offerPreemption)
+	}
+	c.eachSize(mayStart && !lightLoad, anywhere, c.offerStart)
+	c.eachSize(mayPreempt && !c.satisfied, anywhere, c.offerPreemption)
 	if mayWait && (c.best == nil || c.best.action == wait && c.best.delay > w.shape.load && late == nil) {
 		c.offerColdWait(late)
 	}
@@ -138,17 +164,13 @@ func (w *pending) repriceAt() time.Time {
 	return w.pricedAt.Truncate(tuning.reprice).Add(tuning.reprice)
 }
 
-// eachSize calls offer for the sizes that might beat the best option, on warm lanes or anywhere.
-func (c *chooser) eachSize(enabled, warm bool, offer func(placement.Size)) {
+// eachSize calls offer for the sizes that might beat the best option from a source.
+func (c *chooser) eachSize(enabled bool, from source, offer func(placement.Size)) {
 	for i := 0; enabled && i < len(c.sizes); i++ {
-		z := c.sizes[i]
-		if z.PerNode == 0 || z.Missing != "" || c.best != nil && !c.improves(c.floor(&z, !warm && c.gang.shape.loadMatters, 0)) {
-			continue
+		z, possible := from.restrict(c.e.cluster, c.gang.shape, c.sizes[i])
+		if possible && z.PerNode > 0 && z.Missing == "" && (c.best == nil || c.improves(c.floor(&z, 0))) {
+			offer(z)
 		}
-		if warm {
-			z.Warm = c.gang.shape.lane
-		}
-		offer(z)
 	}
 }
 
@@ -180,7 +202,7 @@ func (c *chooser) offerStart(z placement.Size) {
 	if !e.shapes.fits(&z) {
 		return
 	}
-	if z.Warm == "" && c.best != nil && c.paysForEvictions() && !c.improves(c.floor(&z, true, c.lanes.leastEvictionCost(&z))) {
+	if z.Warm == "" && c.best != nil && c.paysForEvictions() && !c.improves(c.floor(&z, c.lanes.leastEvictionCost(&z))) {
 		return
 	}
 	best := c.fit(z)
@@ -252,7 +274,7 @@ func (e *Engine) obstacleTo(f *placement.Result) obstacle {
 	return obstacle{}
 }
 
-// offerWarmWait offers the earliest reservation on warm lanes. A late gang keeps the GPUs that it has.
+// offerWarmWait offers the earliest reservations on warm and on parked lanes. A late gang keeps the GPUs that it has.
 func (c *chooser) offerWarmWait(late *reservation.Reservation) {
 	e := c.e
 	if late != nil {
@@ -260,6 +282,12 @@ func (c *chooser) offerWarmWait(late *reservation.Reservation) {
 		return
 	}
 	if r := e.calendar.EarliestWarm(c.timing, c.sizes); r != nil && r.Start > e.now.UnixNano() {
+		c.offerWait(r)
+	}
+	if !c.gang.shape.anyParked(e.cluster) {
+		return
+	}
+	if r := e.calendar.EarliestParked(c.timing, c.sizes); r != nil && r.Start > e.now.UnixNano() && c.lanes.allows(r) {
 		c.offerWait(r)
 	}
 }
@@ -273,7 +301,7 @@ func (c *chooser) offerColdWait(late *reservation.Reservation) {
 		if r := e.calendar.Earliest(c.timing, c.sizes, w.reservation); r != nil {
 			c.offerWait(r)
 		}
-	} else if r := e.calendar.Earliest(c.timing, c.sizes, nil); r != nil && r.Start > e.now.UnixNano() && c.lanes.allows(r.Holds) {
+	} else if r := e.calendar.Earliest(c.timing, c.sizes, nil); r != nil && r.Start > e.now.UnixNano() && c.lanes.allows(r) {
 		c.offerWait(r)
 	}
 }

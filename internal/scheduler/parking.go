@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
@@ -46,6 +47,15 @@ func (ev Parked) apply(e *Engine) error {
 	n.SetRAM(gpus, ram)
 	e.preloader.restart()
 	return nil
+}
+
+// parked reports whether any lane of a size has the shape's model parked.
+func (s *shape) parked(nodes *cluster.Cluster, z *placement.Size) bool {
+	return nodes.Parks() && nodes.ParkedCopies(s.pool(z)) > 0
+}
+
+func (s *shape) anyParked(nodes *cluster.Cluster) bool {
+	return nodes.Parks() && slices.ContainsFunc(s.sizes, func(z placement.Size) bool { return s.parked(nodes, &z) })
 }
 
 // setupOn is the time to make one member's lane ready for a shape's model.

@@ -76,7 +76,7 @@ func (w *pending) shortestRun() time.Duration {
 
 // timing describes the remaining work for a start at now.
 func (w *pending) timing(now time.Time) placement.Timing {
-	t := placement.Timing{Now: now, Model: w.shape.lane, Load: w.shape.load, Work: w.estimate - w.Done, Speed: w.shape.speed}
+	t := placement.Timing{Now: now, Model: w.shape.lane, Load: w.shape.load, Wake: w.shape.wake, Work: w.estimate - w.Done, Speed: w.shape.speed}
 	if c := w.Spec.Checkpoint; c != nil && w.Done > 0 {
 		t.Restore = c.Restore
 	}

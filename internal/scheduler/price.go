@@ -71,9 +71,13 @@ func (p *pricing) paysForEvictions() bool {
 	return p.gang.shape.loadMatters && p.claim.access != allLanes
 }
 
-// floor is a lower bound on the price of any option at a size.
-func (p *pricing) floor(z *placement.Size, loads bool, waste float64) price {
-	return p.total(z, p.timing.Startup(!loads), p.gang.shortestAt(z), waste)
+// floor is a lower bound on the price of any option at a size that a narrower source has not offered.
+func (p *pricing) floor(z *placement.Size, waste float64) price {
+	startup := p.timing.Restore
+	if p.gang.shape.loadMatters {
+		startup = p.timing.StartupOn(&z.Request)
+	}
+	return p.total(z, startup, p.gang.shortestAt(z), waste)
 }
 
 func (p *pricing) total(z *placement.Size, toFirstStep, run time.Duration, waste float64) price {

@@ -111,7 +111,7 @@ func (x *restoration) sound(z SizeState) error {
 func (z SizeState) size(c *cluster.Cluster) placement.Size {
 	return placement.Size{Request: placement.Request{
 		Members: z.Members, PerNode: z.PerNode, GPU: z.Model, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Avoid: z.Avoid, Within: c.Subsets(z.Within), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
+		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: c.Subsets(z.Within), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing,
 	}, Slower: z.Slower}
 }
 

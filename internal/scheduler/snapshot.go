@@ -83,6 +83,7 @@ type SizeState struct {
 	Require   int       `json:"require"`
 	Narrowest int       `json:"narrowest"`
 	Warm      string    `json:"warm,omitempty"`
+	Parked    bool      `json:"parked,omitempty"`
 	Avoid     []string  `json:"avoid,omitempty"`
 	Within    []string  `json:"within,omitempty"`
 	Segment   int       `json:"segment,omitempty"`
@@ -362,6 +363,6 @@ func (x *capture) claim(c *reservation.Reservation) ClaimState {
 func sizeState(z placement.Size) SizeState {
 	return SizeState{
 		Members: z.Members, PerNode: z.PerNode, Model: z.GPU, MemoryMiB: z.MemoryMiB, Need: z.Need, Require: z.Require, Narrowest: z.Narrowest,
-		Warm: z.Warm, Avoid: z.Avoid, Within: z.Within.Names(), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
+		Warm: z.Warm, Parked: z.Parked, Avoid: z.Avoid, Within: z.Within.Names(), Segment: z.Segment, NoSpot: z.NoSpot, Missing: z.Missing, Slower: z.Slower,
 	}
 }

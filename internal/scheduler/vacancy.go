@@ -86,7 +86,7 @@ func (e *Engine) Vacancies(b *Backlog, r placement.Request, now time.Time) (out 
 	releases := b.releases(e, now)
 	for _, model := range e.placer.ModelsFor(r) {
 		for _, n := range e.placer.Eligible(e.cluster.Root(), r, model, cluster.Usable) {
-			free, warm, before := n.Free().Count(), len(n.WarmSets(b.shape.lane, r.PerNode)), len(out)
+			free, warm, before := n.Free().Count(), len(n.FreeLanes(cluster.Lanes{Pool: cluster.Pool{Model: b.shape.lane, Width: r.PerNode}})), len(out)
 			for ; free >= r.PerNode && n.Fits(cluster.Free, r.Need); free, warm = free-r.PerNode, warm-1 {
 				out = append(out, Vacancy{Node: n, Warm: warm > 0})
 			}

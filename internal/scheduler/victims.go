@@ -87,8 +87,22 @@ func (s *victimSearch) sameLanes(r *run) bool {
 	return s.gang.shape.loadMatters && r.shape.lane == s.gang.shape.lane && r.size.PerNode == s.size.PerNode
 }
 
+// parks reports whether a run's model would stay in host RAM if the gang took its lanes.
+func (s *victimSearch) parks(r *run) bool {
+	if !s.e.cluster.Parks() || !s.gang.shape.loadMatters || r.size.PerNode != s.size.PerNode {
+		return false
+	}
+	return !slices.ContainsFunc(r.seats, func(at *seat) bool {
+		if at == nil {
+			return false
+		}
+		l := at.Node.Lane(at.GPUs)
+		return l == nil || !l.Switches(s.gang.shape.lane, at.GPUs) || l.RAM.Slots == 0
+	})
+}
+
 func (s *victimSearch) protectedFor(r *run) time.Duration {
-	return max(0, r.protectedUntil(s.sameLanes(r)).Sub(s.e.now))
+	return max(0, r.protectedUntil(s.sameLanes(r) || s.parks(r)).Sub(s.e.now))
 }
 
 // loss is what stopping a run wastes, in GPU-seconds: lost run time, and its next startup.
@@ -97,6 +111,8 @@ func (s *victimSearch) loss(r *run, lost time.Duration) float64 {
 	switch {
 	case s.sameLanes(r):
 		restart = 0
+	case s.parks(r):
+		restart = r.shape.wake
 	case s.gang.shape.loadMatters && r.shape.lane != "":
 		restart = time.Duration(float64(restart) * (0.5 + s.e.cache.poolValue(r.shape.pool(&r.size)).need))
 	}
@@ -122,12 +138,12 @@ func lowerGroups(t *tier, tiers []*tier) iter.Seq[*runGroup] {
 	}
 }
 
-// reaches reports whether the claim's gang may preempt in a pool, on warm lanes or anywhere.
+// reaches reports whether the claim's gang may preempt in a pool, from a size's source.
 func (c *laneClaim) reaches(pool cluster.Pool, z *placement.Size) bool {
 	switch {
 	case pool == c.shape.pool(z):
 		return true
-	case z.Warm != "":
+	case z.Warm != "" && (!z.Parked || familyOf(pool) != familyOf(c.shape.pool(z))):
 		return false
 	case c.access == allLanes || pool.Model == "":
 		return true
@@ -142,6 +158,9 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, more b
 	w, e := s.gang, s.e
 	add := func(r *run) {
 		if r.stop != nil || r.protection.sameLanesUntil > e.now.UnixNano()+int64(s.patient) {
+			return
+		}
+		if s.size.Parked && !r.hasLane(s.size.Lanes()) {
 			return
 		}
 		protected := s.protectedFor(r)
@@ -249,7 +268,7 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, f *placement.Res
 func (s *victimSearch) search(candidates []preemption.Candidate, domains func(model string) []*cluster.Domain) ([]preemption.Candidate, *placement.Result) {
 	e, z := s.e, &s.size
 	defer e.cluster.Rollback(e.cluster.Mark())
-	if z.Warm == "" {
+	if z.Warm == "" || z.Parked {
 		s.lanes.hideForbidden(z)
 	}
 	chosen, f, truncated := e.selector.ChooseVictims(&preemption.Query{
@@ -270,9 +289,13 @@ func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 		}
 	}
 	if z.Warm != "" {
-		return gpus > 0 && s.e.shapes.hasFreeLanes(s.gang.shape.pool(z), z.Members-members)
+		return gpus > 0 && s.e.shapes.hasFreeLanes(z.Lanes(), z.Members-members)
 	}
 	return gpus > 0 && gpus+s.e.cluster.GPUs(cluster.Free) >= z.GPUs()
+}
+
+func (r *run) hasLane(lanes cluster.Lanes) bool {
+	return slices.ContainsFunc(r.seats, func(s *seat) bool { return s != nil && s.Node.IsLane(lanes, s.GPUs) })
 }
 
 func (r *run) unreservedGPUs(cal *reservation.Calendar) (gpus int) {

@@ -80,6 +80,9 @@ func (w *wakeup) addProtections(e *Engine, t *tier, reclaims bool, only *shape) 
 func (w *wakeup) addLanes(e *Engine, t *tier) {
 	if s := t.leader.shape; s.loadMatters {
 		w.add(e.now.Add(tuning.patience*s.load - t.leader.leading))
+		if s.anyParked(e.cluster) {
+			w.add(e.now.Add(tuning.patience*s.wake - t.leader.leading))
+		}
 	}
 	if e.cluster.GPUs(cluster.Free) == 0 {
 		return
@@ -88,6 +91,9 @@ func (w *wakeup) addLanes(e *Engine, t *tier) {
 	for _, c := range t.classes {
 		if s := c.shape; s.loadMatters && c.gpus > 0 && !slices.Contains(loads, s.load) {
 			loads = append(loads, s.load)
+		}
+		if s := c.shape; s.loadMatters && c.gpus > 0 && !slices.Contains(loads, s.wake) && s.anyParked(e.cluster) {
+			loads = append(loads, s.wake)
 		}
 	}
 	if len(loads) == 0 {

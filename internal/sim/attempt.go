@@ -43,28 +43,28 @@ func (w *world) start(j *job, d scheduler.Start) {
 	if d.Attempt == 1 {
 		j.began = w.now
 	}
+	setup, woken := w.lanes.setup(w, j.Spec, d)
 	a := &attempt{
 		job: j, number: d.Attempt, members: d.Placement, gpus: d.GPUs, began: w.now,
-		from: w.now + w.preparation(j, d), done: j.done, saved: j.done,
+		from: w.now + j.preparation(setup), done: j.done, saved: j.done,
 	}
 	j.attempt, a.ready = a, a.from
 	if d.Warm == len(d.Placement) || j.Spec.Model == "" {
 		j.warmStarts++
+	} else if d.Warm+woken == len(d.Placement) {
+		j.wakes++
 	}
 	w.move(j, running)
-	w.occupy(a)
-	w.tell(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done)})
+	w.occupy(a, d.Rankings)
+	w.tell(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.done), woken})
 	a.rate = w.rate(a)
 	w.foresee(a)
 }
 
 // preparation is the time until the run begins: members load the weights that
 // are not warm and the checkpoint side by side.
-func (w *world) preparation(j *job, d scheduler.Start) time.Duration {
-	var load, restore time.Duration
-	if d.Warm < len(d.Placement) {
-		load = w.coldStart(j.Spec.Model)
-	}
+func (j *job) preparation(load time.Duration) time.Duration {
+	var restore time.Duration
 	if j.done > 0 && j.Spec.Checkpoint != nil {
 		restore = j.Spec.Checkpoint.Restore
 	}

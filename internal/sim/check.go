@@ -250,22 +250,29 @@ func (c *Checker) completed(g *watched, run Started) error {
 	if slow || g.calledOff {
 		return nil
 	}
-	var load, prepared time.Duration
+	var load, wake, prepared, quickest time.Duration
 	speeds := map[string]float64{}
 	for _, m := range c.scenario.Rules.Models {
 		if m.Name == g.Spec.Model {
-			speeds, load = m.Speed, m.Load
+			speeds, load, wake = m.Speed, m.Load, scheduler.AssumedWake(m.Load, m.Wake)
 		}
 	}
-	if g.Spec.Model != "" && run.Warm < len(run.Members) {
-		prepared = c.scenario.Rules.Opening + load
+	switch cold := c.scenario.Rules.Opening + load; {
+	case g.Spec.Model == "" || run.Warm == len(run.Members):
+	case run.Warm+run.Woken == len(run.Members):
+		prepared, quickest = wake, wake
+	case c.scenario.ParkedModels > 0: // the records do not show background loads
+		prepared, quickest = cold, wake
+	default:
+		prepared, quickest = cold, cold
 	}
 	if run.ResumedFrom > 0 {
-		prepared = max(prepared, g.Spec.Checkpoint.Restore)
+		prepared, quickest = max(prepared, g.Spec.Checkpoint.Restore), max(quickest, g.Spec.Checkpoint.Restore)
 	}
 	speed := gang.GPUSpeed(speeds, c.ground.model(run.Members[0].Node))
-	did := float64(c.at-g.began-prepared) * speed * g.Spec.SpeedAt(run.GPUs)
-	if left := float64(g.Duration - time.Duration(run.ResumedFrom)); math.Abs(did-left) > float64(slack)*max(speed, 1) {
+	rate, left := speed*g.Spec.SpeedAt(run.GPUs), float64(g.Duration-time.Duration(run.ResumedFrom))
+	did := min(max(left, float64(c.at-g.began-prepared)*rate), float64(c.at-g.began-quickest)*rate)
+	if math.Abs(did-left) > float64(slack)*max(speed, 1) {
 		return fmt.Errorf("gang ran for %s, but had %s of work", time.Duration(did), time.Duration(left))
 	}
 	return nil

@@ -26,6 +26,7 @@ type ground struct {
 	// laneIdle is nil if lanes never time out. Models with a min_warm are exempt.
 	laneIdle *time.Duration
 	exempt   map[string]bool
+	parks    bool
 }
 
 // plot is a node.
@@ -41,9 +42,9 @@ type plot struct {
 }
 
 type use struct {
-	model string
-	gpus  cluster.Mask
-	ended time.Duration
+	model, template string
+	gpus            cluster.Mask
+	ended           time.Duration
 }
 
 type change struct {
@@ -59,7 +60,7 @@ const (
 )
 
 func newGround(s *config.Scenario) *ground {
-	g := &ground{levels: s.Rules.Levels, required: s.Rules.RequiredLevel, plots: make(map[string]*plot), laneIdle: s.LaneIdle, exempt: make(map[string]bool)}
+	g := &ground{levels: s.Rules.Levels, required: s.Rules.RequiredLevel, plots: make(map[string]*plot), laneIdle: s.LaneIdle, exempt: make(map[string]bool), parks: s.ParkedModels > 0}
 	for _, m := range s.Rules.Models {
 		g.exempt[m.Name] = m.MinWarm > 0
 	}
@@ -143,7 +144,7 @@ func (g *ground) model(node string) string { return g.plots[node].spec.GPUs[0].M
 // gang asked for.
 func (g *ground) take(s *gang.Spec, f Started) error {
 	first := g.plots[f.Members[0].Node]
-	warm := 0
+	warm, lanes := 0, 0
 	for _, m := range f.Members {
 		p, gpus := g.plots[m.Node], cluster.MaskOf(m.GPUs)
 		switch {
@@ -161,11 +162,17 @@ func (g *ground) take(s *gang.Spec, f Started) error {
 		if p.warm(s.Model, gpus) && !g.timedOut(p, s.Model, gpus) {
 			warm++
 		}
+		if last := p.lastUse(gpus); g.parks && last != nil && last.gpus == gpus && last.template == s.Template {
+			lanes++
+		}
 		p.held |= gpus
-		p.uses = append(p.uses, use{model: s.Model, gpus: gpus})
+		p.uses = append(p.uses, use{model: s.Model, template: s.Template, gpus: gpus})
 	}
 	if f.Warm > warm {
 		return fmt.Errorf("%d members are reported as warm, but %d can be", f.Warm, warm)
+	}
+	if f.Woken > lanes {
+		return fmt.Errorf("%d members are reported as woken, but %d reuse a lane that parks", f.Woken, lanes)
 	}
 	return g.near(s, f)
 }

@@ -39,8 +39,8 @@ type job struct {
 	queued, waited time.Duration
 	outcome        Outcome
 
-	warmStarts int
-	firstStep  *time.Duration // nil until an attempt that got past loading is charged
+	warmStarts, wakes int
+	firstStep         *time.Duration // nil until an attempt that got past loading is charged
 }
 
 // stage is where a job is in its life.

@@ -28,6 +28,8 @@ type lane struct {
 	node  *node
 	gpus  cluster.Mask
 	model string
+	key   string
+	ram   hostRAM
 	// loaded is when its weights are in memory.
 	loaded time.Duration
 	// version changes when the lane is taken or closed, which cancels its timer.
@@ -67,14 +69,19 @@ func (p *lanes) preload(n *node) {
 	})
 }
 
-// take reuses or opens the lane of a member that starts, and evicts the lanes in its way.
-func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt) {
+// take reuses, switches or opens the lane of a member that starts, and evicts the lanes in its way.
+func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt, ranking []string) {
 	if p == nil {
 		return
 	}
-	model := a.job.Spec.Model
-	if l := p.find(n, gpus); l != nil && l.model == model {
+	model, key := a.job.Spec.Model, a.job.Spec.LaneKey()
+	switch l := p.find(n, gpus); {
+	case l != nil && l.key == key:
 		l.version++
+		return
+	case p.switches(l, key):
+		p.switchTo(l, a.job.Spec, ranking)
+		p.activated(l)
 		return
 	}
 	for _, l := range slices.Clone(p.onNode[n]) {
@@ -86,7 +93,15 @@ func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt) {
 		return
 	}
 	loaded := min(a.ready, a.began+p.world.coldStart(model))
-	p.onNode[n] = append(p.onNode[n], &lane{node: n, gpus: gpus, model: model, loaded: loaded})
+	l := &lane{node: n, gpus: gpus, model: model, key: key, loaded: loaded}
+	p.onNode[n] = append(p.onNode[n], l)
+	p.activated(l)
+}
+
+// activated counts a lane for its new model, which may let other lanes of that model expire.
+func (p *lanes) activated(l *lane) {
+	model := l.model
+	p.announce(l)
 	p.count[model]++
 	if surplus := p.retained[model]; len(surplus) > 0 {
 		p.timers = slices.Concat(surplus, p.timers)

@@ -24,6 +24,8 @@ type Life struct {
 	Began, Ended time.Duration
 	// WarmStarts counts the starts in which no member had to load a model.
 	WarmStarts int
+	// Wakes counts the other starts in which every member had the model loaded or parked.
+	Wakes int
 	// FirstStep is when it first got past loading, or Ended if it never did.
 	FirstStep time.Duration
 	// Waited is the time in the queue, before its first start and after each
@@ -54,7 +56,7 @@ func (w *world) lives() []Life {
 		if j.stage == waiting {
 			l.Waited += w.now - j.queued
 		}
-		l.WarmStarts, l.FirstStep = j.warmStarts, l.Ended
+		l.WarmStarts, l.Wakes, l.FirstStep = j.warmStarts, j.wakes, l.Ended
 		if j.firstStep != nil {
 			l.FirstStep = *j.firstStep
 		}

@@ -75,7 +75,9 @@ func (n *node) indexes() []int {
 // changed tells the engine of a node, and the account.
 func (w *world) changed(n *node) {
 	w.downloads.nodeChanged(n)
-	w.inform(scheduler.NodeSet{Node: n.observed()})
+	spec := n.observed()
+	spec.Warm = w.warmKeys(spec.Warm)
+	w.inform(scheduler.NodeSet{Node: spec})
 	w.lanes.nodeChanged(n)
 	w.recount(n)
 }
@@ -93,12 +95,16 @@ func (w *world) recount(n *node) {
 }
 
 // occupy gives an attempt its GPUs, and vacate takes them back.
-func (w *world) occupy(a *attempt) {
-	for _, m := range a.members {
+func (w *world) occupy(a *attempt, rankings [][]string) {
+	for i, m := range a.members {
+		var ranking []string
+		if i < len(rankings) {
+			ranking = rankings[i]
+		}
 		n := w.nodes[m.Node]
 		n.held |= cluster.MaskOf(m.GPUs)
 		n.attempts, n.hasLanes = append(n.attempts, a), true
-		w.lanes.take(n, cluster.MaskOf(m.GPUs), a)
+		w.lanes.take(n, cluster.MaskOf(m.GPUs), a, ranking)
 		w.recount(n)
 	}
 }

@@ -37,6 +37,8 @@ func (w *world) carryOut(d scheduler.Decision) error {
 		for i, reason := range w.engine.Reasons(d.IDs) {
 			w.tell(d.IDs[i], w.downloads.explain(d.IDs[i], Pending{d.Code, reason}))
 		}
+	case scheduler.Preload:
+		return w.lanes.loadInBackground(d)
 	case scheduler.Reserve:
 		w.tell(d.ID, Reserved{Seconds(d.Start.Sub(epoch)), d.MovedBy})
 	default:

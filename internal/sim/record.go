@@ -74,6 +74,8 @@ type Started struct {
 	// Warm counts the members whose weights were in memory.
 	Warm        int     `json:"warm"`
 	ResumedFrom Seconds `json:"resumed_from"`
+	// Woken counts the members whose weights were parked in host RAM.
+	Woken int `json:"woken,omitempty"`
 }
 
 // Members are printed with their numbers.

@@ -20,6 +20,16 @@ func (p Pool) Compare(o Pool) int {
 	return cmp.Or(cmp.Compare(p.Model, o.Model), cmp.Compare(p.Width, o.Width))
 }
 
+// Lanes selects the lanes of a pool and, with OrParked, those of its width that have its model parked.
+type Lanes struct {
+	Pool
+	OrParked bool
+}
+
+func (l Lanes) includes(s *WarmSet) bool {
+	return s.GPUs.Count() == l.Width && (s.Model == l.Model || l.OrParked && s.RAM.Has(l.Model))
+}
+
 // Pool returns the pool of a lane.
 func (s WarmSet) Pool() Pool { return Pool{s.Model, s.GPUs.Count()} }
 
@@ -114,12 +124,16 @@ func (c *Cluster) ModelLanes(model string) int {
 	return n
 }
 
-// PoolNodes yields, in order, the indexes of nodes that may have a lane of a pool in a view.
-func (c *Cluster) PoolNodes(p Pool, v View) iter.Seq[int] {
+// PoolNodes yields, in order, the indexes of nodes that may have a selected lane in a view.
+func (c *Cluster) PoolNodes(p Lanes, v View) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		nodes := c.lanes.pools[p].nodes
+		var parked nodeSet
+		if p.OrParked {
+			parked = c.lanes.parked[p.Pool].nodes
+		}
+		nodes := c.lanes.pools[p.Pool].nodes
 		for i, free := range c.lanes.free {
-			word := nodes.word(i) | c.lanes.declared[i]
+			word := nodes.word(i) | parked.word(i) | c.lanes.declared[i]
 			if v == Free {
 				word &= free
 			}
@@ -148,10 +162,10 @@ func (c *Cluster) FreeNodes() iter.Seq[*Node] {
 // Loaded returns the lanes on which a model ran last. The caller must not change them.
 func (n *Node) Loaded() []WarmSet { return n.warm.ran }
 
-// AppendLanes appends the node's usable lanes of a pool, busy or free.
-func (n *Node) AppendLanes(lanes []Mask, p Pool) []Mask {
+// AppendLanes appends the node's selected lanes that are usable, busy or free.
+func (n *Node) AppendLanes(lanes []Mask, p Lanes) []Mask {
 	for _, s := range n.warm.ran {
-		if s.Pool() == p && n.Usable().Has(s.GPUs) {
+		if p.includes(&s) && n.Usable().Has(s.GPUs) {
 			lanes = append(lanes, s.GPUs)
 		}
 	}

@@ -17,27 +17,39 @@ func (n *Node) Warm(model string, gpus Mask) bool {
 		slices.ContainsFunc(n.warm.declared, func(s WarmSet) bool { return s.Model == model && s.GPUs.Has(gpus) })
 }
 
-// WarmSets lists the free sets of k GPUs on which a model is warm, those that
-// it ran on first.
-func (n *Node) WarmSets(model string, k int) []Mask {
+// IsLane reports whether exactly these GPUs are a selected lane.
+func (n *Node) IsLane(l Lanes, gpus Mask) bool {
+	if n.Warm(l.Model, gpus) {
+		return true
+	}
+	s := n.Lane(gpus)
+	return s != nil && l.includes(s)
+}
+
+// FreeLanes lists the selected lanes that are free, those on which a gang has run first.
+func (n *Node) FreeLanes(l Lanes) []Mask {
 	var out []Mask
-	for _, s := range n.warm.ran {
-		if s.Model == model && s.GPUs.Count() == k && n.Free().Has(s.GPUs) {
+	for i := range n.warm.ran {
+		if s := &n.warm.ran[i]; l.includes(s) && n.Free().Has(s.GPUs) {
 			out = append(out, s.GPUs)
 		}
 	}
 	for _, s := range n.warm.declared {
-		if s.Model == model {
-			out = append(out, (s.GPUs & n.Free()).blocks(k)...)
+		if s.Model == l.Model {
+			out = append(out, (s.GPUs & n.Free()).blocks(l.Width)...)
 		}
 	}
 	return out
 }
 
-// HasWarm reports whether there is a free set of k GPUs on which a model is warm.
-func (n *Node) HasWarm(model string, k int) bool {
-	return slices.ContainsFunc(n.warm.ran, func(s WarmSet) bool { return s.Model == model && s.GPUs.Count() == k && n.Free().Has(s.GPUs) }) ||
-		slices.ContainsFunc(n.warm.declared, func(s WarmSet) bool { return s.Model == model && k > 0 && (s.GPUs&n.Free()).Count() >= k })
+// HasFreeLane reports whether a selected lane is free.
+func (n *Node) HasFreeLane(l Lanes) bool {
+	for i := range n.warm.ran {
+		if s := &n.warm.ran[i]; l.includes(s) && n.Free().Has(s.GPUs) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(n.warm.declared, func(s WarmSet) bool { return s.Model == l.Model && l.Width > 0 && (s.GPUs&n.Free()).Count() >= l.Width })
 }
 
 // Heat records that some GPUs hold a model at a time, in Unix nanoseconds. The empty model

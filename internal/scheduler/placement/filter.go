@@ -32,7 +32,7 @@ func (pl *Placer) narrow(f *filter) int {
 	size, count := nodes[len(nodes)-1].Index()+1, 0
 	pl.pool = slices.Grow(pl.pool[:0], size)[:size]
 	clear(pl.pool)
-	for index := range pl.cluster.PoolNodes(cluster.Pool{Model: f.Warm, Width: f.PerNode}, cluster.Free) {
+	for index := range pl.cluster.PoolNodes(f.Lanes(), cluster.Free) {
 		pl.pool[index] = true
 		count++
 	}

@@ -88,7 +88,7 @@ func (c *choice) offer() offer {
 
 // warmOf offers what is warm.
 func (c *choice) warmOf(n *cluster.Node, k int, l cluster.Locality) []cluster.Mask {
-	return slices.DeleteFunc(n.WarmSets(c.warm, k), func(m cluster.Mask) bool { return !n.HasLocality(l, m) })
+	return slices.DeleteFunc(n.FreeLanes(c.selection(k)), func(m cluster.Mask) bool { return !n.HasLocality(l, m) })
 }
 
 // onOneRail looks for the set of GPU indexes among masks that enough nodes have
@@ -98,7 +98,7 @@ func (c *choice) onOneRail(r *Request, masks []cluster.Mask, l cluster.Locality)
 	var bestMask cluster.Mask
 	for _, mask := range masks {
 		fit := keepIf(c.nodes, func(n *cluster.Node) bool {
-			return n.Free().Has(mask) && n.HasLocality(l, mask) && (c.warm == "" || n.Warm(c.warm, mask))
+			return n.Free().Has(mask) && n.HasLocality(l, mask) && (c.warm == "" || n.IsLane(c.selection(r.PerNode), mask))
 		})
 		if r.Segment > 0 {
 			fit = wholeSegments(fit, r.Segment)

@@ -19,6 +19,7 @@ type Request struct {
 	Require   int       // level within one domain of which all must lie; -1: the cluster
 	Narrowest int       // the level at which the search begins
 	Warm      string    // a model that all members must find in memory
+	Parked    bool      // with Warm: members may also find it parked in host RAM
 	Avoid     []string
 	Within    cluster.Subsets // unlike Avoid, never relaxed
 	// Segment is a number of members that share a domain of the narrowest level;
@@ -44,6 +45,8 @@ type Timing struct {
 	Model string // whose weights it needs
 	// Load is the startup time on cold GPUs. A checkpoint restore runs in parallel.
 	Load, Restore time.Duration
+	// Wake replaces Load on lanes that have the model parked.
+	Wake time.Duration
 	// Work is the remaining run time at the preferred size and speed 1.
 	Work  time.Duration
 	Speed map[string]float64 // by GPU model; 1 if absent
@@ -54,6 +57,11 @@ type Timing struct {
 type Size struct {
 	Request
 	Slower float64
+}
+
+// Lanes selects the lanes to which Warm restricts the request.
+func (r *Request) Lanes() cluster.Lanes {
+	return cluster.Lanes{Pool: cluster.Pool{Model: r.Warm, Width: r.PerNode}, OrParked: r.Parked}
 }
 
 // anywhere is the request without anything that is to be avoided.
@@ -74,7 +82,7 @@ func (r Request) Accepts(n *cluster.Node, v cluster.View) bool { return r.accept
 
 // accepts saves loops a copy of the request for each node.
 func (r *Request) accepts(n *cluster.Node, v cluster.View) bool {
-	return r.Within.Has(n) && n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasWarm(r.Warm, r.PerNode))
+	return r.Within.Has(n) && n.Fits(v, r.Need) && (!r.NoSpot || !n.Spot) && !slices.Contains(r.Avoid, n.ID) && (r.Warm == "" || v != cluster.Free || n.HasFreeLane(r.Lanes()))
 }
 
 // Startup is the time from a start to the first step.
@@ -83,6 +91,14 @@ func (t Timing) Startup(warm bool) time.Duration {
 		return t.Restore
 	}
 	return max(t.Load, t.Restore)
+}
+
+// StartupOn is the longest time from a start to the first step on the lanes that a request allows.
+func (t Timing) StartupOn(r *Request) time.Duration {
+	if r.Parked {
+		return max(t.Wake, t.Restore)
+	}
+	return t.Startup(r.Warm != "")
 }
 
 // RunTime is the run time at a size on a GPU model, excluding startup.

@@ -27,7 +27,7 @@ func (pl *Placer) Place(t Timing, z Size) *Result {
 		pl.choices = pl.choices[:0]
 		for _, model := range pl.ModelsFor(z.Request) {
 			pl.addDomains(z.Request, pl.newChoice(&t, &z, model, z.Warm), level)
-			if warm := t.warmModel(); warm != z.Warm {
+			if warm := t.warmModel(); warm != z.Warm && !z.Parked {
 				pl.addDomains(z.Request, pl.newChoice(&t, &z, model, warm), level)
 			}
 		}
@@ -60,6 +60,10 @@ func (pl *Placer) addDomains(r Request, c choice, level int) {
 func (pl *Placer) placeSingle(t *Timing, z *Size) *Result {
 	var best choice
 	for _, model := range pl.ModelsFor(z.Request) {
+		if z.Parked {
+			pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, z.Warm))
+			continue
+		}
 		if warm := t.warmModel(); warm != "" { // usually ends first, which prunes the cold search
 			pl.bestNode(&best, z.Request, pl.newChoice(t, z, model, warm))
 		}
@@ -94,7 +98,7 @@ func (pl *Placer) bestNode(best *choice, r Request, c choice) {
 		}
 		return !improves() || f.inLeaf(leaf, func(n *cluster.Node) bool {
 			c.node, c.free, c.locality, c.faults, c.first = n, n.Free().Count(), cluster.SameIslandAndNUMA, n.Faults(), n.Index()
-			if !improves() || c.warm != "" && !n.HasWarm(c.warm, r.PerNode) {
+			if !improves() || c.warm != "" && !n.HasFreeLane(c.selection(r.PerNode)) {
 				return true
 			}
 			for c.locality < cluster.SameNode && !c.fits(n, r.PerNode) {
@@ -123,6 +127,7 @@ type choice struct {
 	first  int // the index of the node, or of the domain's first one
 	model  string
 	warm   string // the model that all its members find in memory
+	parked bool   // they may find it in host RAM
 	runner string // the model of which some may find a runner that is up; "" where that saves nothing
 	end    int64
 	opened int64 // the end, if all lanes were open
@@ -139,7 +144,10 @@ type choice struct {
 // fragmenting a domain, so it is left out of the end that choices are compared by.
 func (pl *Placer) newChoice(t *Timing, z *Size, model, warm string) choice {
 	start, left := t.Startup(warm != ""), t.RunTime(*z, model)
-	c := choice{model: model, warm: warm, end: t.Now.Add(start + left).UnixNano()}
+	if z.Parked {
+		start = t.StartupOn(&z.Request)
+	}
+	c := choice{model: model, warm: warm, parked: z.Parked, end: t.Now.Add(start + left).UnixNano()}
 	c.opened = c.end
 	if pl.options.LaneOpening > 0 {
 		c.runner = t.Model
@@ -148,12 +156,17 @@ func (pl *Placer) newChoice(t *Timing, z *Size, model, warm string) choice {
 	return c
 }
 
+// selection selects the choice's warm lanes of k GPUs.
+func (c *choice) selection(k int) cluster.Lanes {
+	return cluster.Lanes{Pool: cluster.Pool{Model: c.warm, Width: k}, OrParked: c.parked}
+}
+
 // result returns nil for a nil choice.
 func (c *choice) result(t *Timing, z *Size, p gang.Placement) *Result {
 	if c == nil {
 		return nil
 	}
-	return &Result{Members: p, Size: *z, GPU: c.model, Warm: c.warm != "" || t.Load == 0, End: c.end}
+	return &Result{Members: p, Size: *z, GPU: c.model, Warm: c.warm != "" && !c.parked || t.Load == 0, End: c.end}
 }
 
 // compare prefers the earlier end, then the better locality, then the tighter fit.

@@ -106,7 +106,7 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, from [
 		s.hostOf(l.seat.Node).occupants++
 	}
 	for i := range s.all {
-		if h := &s.all[i]; z.Warm != "" && !h.node.HasWarm(z.Warm, z.PerNode) {
+		if h := &s.all[i]; z.Warm != "" && !h.node.HasFreeLane(z.Lanes()) {
 			h.free = 0 // cold GPUs are of no use
 		}
 	}

@@ -171,7 +171,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 	for i := range all {
 		for member := range all[i].Run.Placement() {
 			s := all[i].Run.Holding(member)
-			if s == nil {
+			if s == nil || r.Parked && !s.Node.IsLane(r.Lanes(), s.GPUs) {
 				continue
 			}
 			n, d := s.Node, int32(0)

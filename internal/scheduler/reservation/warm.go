@@ -10,8 +10,18 @@ import (
 // EarliestWarm returns the earliest reservation on lanes that have the gang's model
 // loaded, or nil if there are too few of them.
 func (cal *Calendar) EarliestWarm(t placement.Timing, sizes []placement.Size) *Reservation {
-	cal.refresh()
 	t.Load = 0
+	return cal.earliestOnLanes(t, sizes, false)
+}
+
+// EarliestParked is EarliestWarm on the lanes that have the model loaded or parked.
+func (cal *Calendar) EarliestParked(t placement.Timing, sizes []placement.Size) *Reservation {
+	t.Load = t.Wake
+	return cal.earliestOnLanes(t, sizes, true)
+}
+
+func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size, orParked bool) *Reservation {
+	cal.refresh()
 	var best *Reservation
 	for o := range cal.options(t, sizes) {
 		by := Never - 1
@@ -21,7 +31,7 @@ func (cal *Calendar) EarliestWarm(t placement.Timing, sizes []placement.Size) *R
 		if by < cal.now.UnixNano() {
 			continue
 		}
-		lanes := cal.warmLanes(cluster.Pool{Model: t.Model, Width: o.PerNode}, &o, by)
+		lanes := cal.warmLanes(cluster.Lanes{Pool: cluster.Pool{Model: t.Model, Width: o.PerNode}, OrParked: orParked}, &o, by)
 		if len(lanes) == 0 {
 			continue
 		}
@@ -39,7 +49,7 @@ func (cal *Calendar) EarliestWarm(t placement.Timing, sizes []placement.Size) *R
 
 // warmLanes returns a lane for each member, the latest one last, or none if there are too
 // few by some time. Of equal lanes, it prefers those on nodes with lower indexes.
-func (cal *Calendar) warmLanes(pool cluster.Pool, o *option, by int64) []availability {
+func (cal *Calendar) warmLanes(pool cluster.Lanes, o *option, by int64) []availability {
 	cal.lanes = cal.lanes[:0]
 	if o.Require < 0 && o.Segment == 0 || o.Members == 1 {
 		// Usually the nodes that first have enough GPUs have their lanes at that time.
@@ -75,7 +85,7 @@ func (cal *Calendar) warmLanes(pool cluster.Pool, o *option, by int64) []availab
 }
 
 // firstNodes returns, in order, the count nodes of a pool that first have enough free GPUs.
-func (cal *Calendar) firstNodes(pool cluster.Pool, count int, by int64) []nodeTime {
+func (cal *Calendar) firstNodes(pool cluster.Lanes, count int, by int64) []nodeTime {
 	first, times, now := cal.nodeTimes[:0], cal.times[pool.Width-1], cal.now.UnixNano()
 	for index := range cal.cluster.PoolNodes(pool, cluster.Usable) {
 		if times[index] > by {
@@ -93,7 +103,7 @@ func (cal *Calendar) firstNodes(pool cluster.Pool, count int, by int64) []nodeTi
 
 // poolTimes returns, by node index, when a node has enough free GPUs for a lane of a pool.
 // The time is Never for nodes outside the pool.
-func (cal *Calendar) poolTimes(pool cluster.Pool) []int64 {
+func (cal *Calendar) poolTimes(pool cluster.Lanes) []int64 {
 	times, now := cal.times[pool.Width-1], cal.now.UnixNano()
 	bounds := slices.Grow(cal.firsts[:0], len(times))[:len(times)]
 	for i := range bounds {
@@ -118,7 +128,7 @@ func firstLanes(lanes []availability, o *option) []availability {
 }
 
 // firstLane returns a node's earliest lane of a pool; its time is Never if there is none.
-func (cal *Calendar) firstLane(index int, pool cluster.Pool, o *option) availability {
+func (cal *Calendar) firstLane(index int, pool cluster.Lanes, o *option) availability {
 	b, best := cal.timelines[index], availability{at: Never}
 	if !o.accepts(b.Node) {
 		return best

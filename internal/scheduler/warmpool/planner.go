@@ -158,6 +158,11 @@ func (p *Planner) Need(pool cluster.Pool) float64 {
 	return math.Erfc(surplus/math.Sqrt(2*(demand+negligible))) / 2
 }
 
+// CopyNeed estimates the probability that a pool's gangs need a given copy of its model in host RAM.
+func (p *Planner) CopyNeed(pool cluster.Pool) float64 {
+	return min(1, atRank(p.demand[pool].Lanes, math.MaxInt)/float64(max(1, p.cluster.Copies(pool))))
+}
+
 // AboveMinimum returns how many lanes the model of a pool has beyond its configured minimum.
 func (p *Planner) AboveMinimum(pool cluster.Pool) int {
 	model := gang.ModelName(gang.ModelOfLaneKey(pool.Model))

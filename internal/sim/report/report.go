@@ -67,6 +67,8 @@ type Row struct {
 	Starts     int     `json:"starts"`
 	WarmStarts int     `json:"warm_starts"`
 	WarmShare  float64 `json:"warm_start_share"`
+	// Wakes are the other Starts in which every member had the model loaded or parked.
+	Wakes int `json:"wakes,omitempty"`
 	// Slowdown is the bounded slowdown: the time from submission to the end,
 	// divided by that run time or 10 s, whichever is longer; at least 1.
 	Slowdown Spread `json:"bounded_slowdown"`
@@ -198,6 +200,7 @@ func rowOf(class string, fates []fate) Row {
 		r.Gangs++
 		r.Starts += f.Attempts
 		r.WarmStarts += f.WarmStarts
+		r.Wakes += f.Wakes
 		firstSteps = append(firstSteps, (f.FirstStep - f.Gang.At).Seconds())
 		waits = append(waits, f.wait)
 		r.WaitCounts[waitClass(f.Waited)]++

@@ -15,6 +15,7 @@ const (
 	ColumnTenant   = "tenant"
 	ColumnTier     = "tier"
 	ColumnModel    = "model"
+	ColumnTemplate = "template" // only matters with parking
 	ColumnElastic  = "elastic"
 	ColumnEstimate = "estimate"
 	ColumnDeadline = "deadline"
@@ -28,7 +29,7 @@ const (
 
 var (
 	required = []string{ColumnSubmit, ColumnGPUs, ColumnDuration}
-	optional = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnElastic, ColumnEstimate, ColumnDeadline}
+	optional = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnTemplate, ColumnElastic, ColumnEstimate, ColumnDeadline}
 	// auxiliary columns serve to compute the required ones.
 	auxiliary = []string{ColumnStart, ColumnEnd, ColumnWorkers}
 )

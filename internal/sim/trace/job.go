@@ -58,6 +58,7 @@ func (r *reader) job() (j Job, err error) {
 		r.adjusted.add("fewer fields than the header, the rest read as empty", r.line)
 	}
 	j.Tenant, j.Tier, j.Model = r.label(ColumnTenant), r.label(ColumnTier), r.label(ColumnModel)
+	j.Template = r.label(ColumnTemplate)
 	j.Elastic, err = r.sizes(j.GPUs)
 	return j, err
 }

@@ -30,7 +30,7 @@ type Job struct {
 	// Duration is its true run time.
 	Duration time.Duration
 	// What follows is empty where the trace does not say.
-	Tenant, Tier, Model string
+	Tenant, Tier, Model, Template string
 	// Elastic are the sizes at which it can run, ascending, GPUs among them.
 	Elastic []gang.Size
 	// Estimate is its user's.

@@ -32,7 +32,7 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 			return nil, 0, err
 		}
 	}
-	s = &config.Scenario{Rules: on.Rules, Nodes: on.Nodes, Capacity: on.Capacity, LaneIdle: on.LaneIdle, Gangs: make([]config.ScenarioGang, 0, len(w.Jobs))}
+	s = &config.Scenario{Rules: on.Rules, Nodes: on.Nodes, Capacity: on.Capacity, LaneIdle: on.LaneIdle, ParkedModels: on.ParkedModels, Gangs: make([]config.ScenarioGang, 0, len(w.Jobs))}
 	s.UseAgentDefaults()
 	s.Events = slices.DeleteFunc(slices.Clone(on.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
 	largest := 0
@@ -48,7 +48,7 @@ func (w *Workload) Scenario(on *config.Scenario) (s *config.Scenario, widened in
 		if err != nil {
 			return nil, 0, err
 		}
-		if g.Spec.GPUs > j.GPUs {
+		if g.Spec.Template = s.TemplateFor(j.Template); g.Spec.GPUs > j.GPUs {
 			widened++
 		}
 		s.Gangs = append(s.Gangs, g)

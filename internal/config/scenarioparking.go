@@ -1,0 +1,53 @@
+package config
+
+import (
+	"cmp"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// DefaultTemplate is that of simulated gangs that name none, so that lanes can switch between their models.
+const DefaultTemplate = "default"
+
+// TemplateFor returns the template of a simulated gang that names one, or none. Templates only
+// matter with parking.
+func (s *Scenario) TemplateFor(name string) string {
+	if s.ParkedModels == 0 {
+		return ""
+	}
+	return cmp.Or(name, DefaultTemplate)
+}
+
+func (r *scenarioReader) parking(b *hcl.Block) {
+	r.read(b.Body, []attribute{{name: "models", required: true, set: numberBetween(&r.scenario.ParkedModels, 0, gang.MaxParkedModels)}})
+}
+
+// templateAt notes the template of the gang block on a line. It accepts any value, as it does without parking.
+func (r *scenarioReader) templateAt(line int) func(cty.Value) error {
+	return func(v cty.Value) error {
+		if r.templates == nil {
+			r.templates = make(map[int]string)
+		}
+		if v.IsKnown() && !v.IsNull() && v.Type() == cty.String {
+			r.templates[line] = v.AsString()
+		}
+		return nil
+	}
+}
+
+// applyParking gives gangs their templates, and lanes the agent's default lane_idle unless it is set.
+func (r *scenarioReader) applyParking() {
+	s := r.scenario
+	if s.ParkedModels == 0 {
+		return
+	}
+	if s.LaneIdle == nil {
+		s.LaneIdle = new(defaultAgent().Start.LaneIdle)
+	}
+	for _, g := range s.Gangs {
+		g.Spec.Template = s.TemplateFor(r.templates[g.Line])
+	}
+}
