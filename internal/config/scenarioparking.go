@@ -38,15 +38,9 @@ func (r *scenarioReader) templateAt(line int) func(cty.Value) error {
 	}
 }
 
-// applyParking gives gangs their templates, and lanes the agent's default lane_idle unless it is set.
+// applyParking gives gangs their templates.
 func (r *scenarioReader) applyParking() {
 	s := r.scenario
-	if s.ParkedModels == 0 {
-		return
-	}
-	if s.LaneIdle == nil {
-		s.LaneIdle = new(defaultAgent().Start.LaneIdle)
-	}
 	for _, g := range s.Gangs {
 		g.Spec.Template = s.TemplateFor(r.templates[g.Line])
 	}

@@ -142,6 +142,19 @@ func (e *Engine) Decide() []Decision {
 	e.evacuate()
 	e.cache.eventApplied()
 
+	p := e.runPasses()
+	if e.preloader.run() { // background loads change what lanes cost
+		e.cache.allocationChanged()
+		p = e.runPasses()
+	}
+	e.publishReservations()
+	e.noteLeaders()
+	e.waits.update(p)
+	return e.finish()
+}
+
+// runPasses returns the last pass.
+func (e *Engine) runPasses() *pass {
 	p := newPass(e, 1)
 	for n := 2; p.run(); n++ {
 		if p.last {
@@ -150,11 +163,7 @@ func (e *Engine) Decide() []Decision {
 		}
 		p = newPass(e, n)
 	}
-	e.publishReservations()
-	e.noteLeaders()
-	e.waits.update(p)
-	e.preloader.run()
-	return e.finish()
+	return p
 }
 
 // finish ends a decision.

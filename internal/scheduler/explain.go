@@ -92,6 +92,7 @@ func (x *Explainer) reason(w *pending) gang.WaitReason {
 	case gang.CodeWarmLane:
 		r.Model, r.SavesMillis = w.shape.model, w.shape.load.Milliseconds()
 	}
+	x.addParking(w, &r)
 	if start := w.reservedStart(); !start.IsZero() {
 		r.StartsInMillis = max(1, start.Sub(x.now).Milliseconds())
 		next := wakeup{now: x.now}
@@ -101,6 +102,43 @@ func (x *Explainer) reason(w *pending) gang.WaitReason {
 	}
 	return r
 }
+
+// addParking amends a reason if the gang has reserved lanes that hold its model in host RAM, or are loading it there.
+func (x *Explainer) addParking(w *pending, r *gang.WaitReason) {
+	s := w.shape
+	if w.reservation == nil {
+		if r.Code == gang.CodeWarmLane && s.anyParked(x.e.cluster) {
+			r.Detail = fmt.Sprintf("waiting for a lane that has model %s loaded or parked in host RAM, which saves up to %s of loading", s.model, tenths(s.load))
+		}
+		return
+	}
+	var parked, loading int
+	for _, h := range w.reservation.Holds {
+		switch l := h.Timeline.Node.Lane(h.GPUs); {
+		case h.Timeline.Node.Warm(s.lane, h.GPUs):
+		case l != nil && l.RAM.Has(s.lane):
+			parked++
+		case l != nil && l.RAM != nil && l.RAM.Loading == s.lane:
+			loading++
+		default:
+			return
+		}
+	}
+	if parked+loading == 0 {
+		return
+	}
+	if r.Code == gang.CodeWarmLane {
+		saves := s.load - w.laneSetup(w.reservation.Holds, startOf(w.reservation, x.now))
+		r.Detail, r.SavesMillis = fmt.Sprintf("waiting to save %s of loading", tenths(saves)), saves.Milliseconds()
+	}
+	if loading > 0 {
+		r.Detail += fmt.Sprintf("; its reserved lanes are loading model %s into host RAM", s.model)
+	} else {
+		r.Detail += fmt.Sprintf("; its reserved lanes have model %s parked in host RAM, and wake it in %s", s.model, tenths(s.wake))
+	}
+}
+
+func tenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
 // blocker returns the gang whose reservation keeps a gang from the free GPUs, if there is one.
 func (x *Explainer) blocker(w *pending) gang.ID {
@@ -140,7 +178,7 @@ func (x *Explainer) detail(w *pending) string {
 		}
 		return "the free GPUs are reserved for a gang ahead in the queue"
 	case gang.CodeWarmLane:
-		return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.shape.model, w.shape.load.Round(100*time.Millisecond))
+		return fmt.Sprintf("waiting for a warm lane of model %s, which saves %s of loading", w.shape.model, tenths(w.shape.load))
 	case gang.CodeMaintenance:
 		return x.windowDetail(w)
 	case gang.CodeFairShare:

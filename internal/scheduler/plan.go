@@ -163,6 +163,7 @@ func (e *Engine) start(w *pending, f *placement.Result, ph phase) *run {
 	r.began, r.ready, r.unconfirmed = e.now, e.now.Add(w.startup(holds, e.now)), true
 	r.owed, r.slice = e.entitlements().grant(w, f.Size.GPUs(), ph)
 	r.end = r.expectedEnd()
+	e.preloader.restart()
 	e.preloader.note(w.shape, &f.Size, len(holds), 0)
 	lane, warm, rankings := w.shape.lane, 0, e.rankings(w.shape.lane, holds)
 	if w.Spec.Reuse == gang.ReuseNever && e.models.keepsWarm() {

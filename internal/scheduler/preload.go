@@ -67,14 +67,14 @@ func (p *preloader) value(pool cluster.Pool, more int) float64 {
 	return p.requests.Demand(pool, e.now) * saves.Seconds() / (copies * copies)
 }
 
-// run follows the last pass of a decision.
-func (p *preloader) run() {
+// run follows the last pass, and reports whether it ordered any load.
+func (p *preloader) run() bool {
 	e := p.e
-	if e.step.gainedCapacity || len(e.step.started) > 0 {
+	if e.step.gainedCapacity {
 		p.restart()
 	}
 	if p.sweep.Left <= 0 || !p.enabled() || e.now.Before(p.next()) {
-		return
+		return false
 	}
 	p.countQueued()
 	round, nodes := newPreloadRound(p), e.cluster.Nodes()
@@ -84,6 +84,7 @@ func (p *preloader) run() {
 		round.visit(nodes[(p.sweep.Next+i)%len(nodes)])
 	}
 	p.sweep = SweepState{At: e.now, Next: (p.sweep.Next + visits) % len(nodes), Left: min(p.sweep.Left, len(nodes)) - visits}
+	return round.ordered
 }
 
 // countQueued counts at most one pending member per node and class, so that a deep backlog does
@@ -106,6 +107,7 @@ type preloadRound struct {
 	wanted map[cluster.Pool][]candidateModel
 	// reserved are the models for which gangs have reserved lanes, which are not evicted.
 	reserved map[reservedModel]bool
+	ordered  bool
 }
 
 type candidateModel struct {
@@ -211,5 +213,6 @@ func (r *preloadRound) order(n *cluster.Node, l *cluster.WarmSet, key, evict str
 	load := e.models.load(gang.LoadKeyOfLaneKey(key))
 	ram.Loading, ram.LoadedBy, ram.RetryAt = key, e.now.Add(load).UnixNano(), e.now.Add(max(load, tuning.preloadRetry)).UnixNano()
 	n.SetRAM(l.GPUs, ram)
+	r.ordered = true
 	e.emit(Preload{Place: gang.Member{Node: n.ID, GPUs: l.GPUs.Indexes()}, Model: key, Evict: evict})
 }

@@ -103,6 +103,9 @@ func (d *drawer) nodeBlock(name string) {
 }
 
 func (d *drawer) rules() {
+	if d.chance("parking", 30) {
+		d.add("parking { models = %d }", d.number("parked models", 1, 2))
+	}
 	d.add("model \"ltx\" {\n load = \"20s\"\n min_warm = %d\n}", d.number("min_warm", 0, 2))
 	d.add("model \"wan\" {\n load = \"%ds\"\n speed = { \"L40S-48GB\" = 0.3 }\n}", d.number("load", 0, 30))
 	d.add("tier \"production\" {\n target_wait = \"30s\"\n protected = \"%ds\"\n}", d.number("protected", 0, 5))

@@ -10,10 +10,10 @@ import (
 )
 
 // lanes closes idle lanes as the coordinator does. It is nil for a scenario without an idle
-// timeout, and the methods that the world calls accept that.
+// timeout or parking, and the methods that the world calls accept that.
 type lanes struct {
 	world   *world
-	timeout time.Duration
+	timeout time.Duration // Forever if there is none
 	onNode  map[*node][]*lane
 	// count is the number of open lanes, by model.
 	count map[string]int
@@ -45,11 +45,14 @@ type idleTimer struct {
 func (t idleTimer) cancelled() bool { return t.version != t.lane.version }
 
 func newLanes(w *world) *lanes {
-	if w.scenario.LaneIdle == nil {
+	timeout := Forever
+	if w.scenario.LaneIdle != nil {
+		timeout = *w.scenario.LaneIdle
+	} else if w.scenario.ParkedModels == 0 {
 		return nil
 	}
 	return &lanes{
-		world: w, timeout: *w.scenario.LaneIdle,
+		world: w, timeout: timeout,
 		onNode: make(map[*node][]*lane), count: make(map[string]int), retained: make(map[string][]idleTimer),
 	}
 }
@@ -57,7 +60,7 @@ func newLanes(w *world) *lanes {
 // preload schedules the expiry of the weights that a node is declared to start with.
 func (p *lanes) preload(n *node) {
 	hasMinimum := func(model string) bool { return p.world.models[model].MinWarm > 0 }
-	if p == nil || len(n.spec.Warm) == 0 || p.timeout > 0 && slices.ContainsFunc(n.spec.Warm, hasMinimum) {
+	if p == nil || p.timeout == Forever || len(n.spec.Warm) == 0 || p.timeout > 0 && slices.ContainsFunc(n.spec.Warm, hasMinimum) {
 		return
 	}
 	p.world.agenda.note(p.timeout, 0, func() {
@@ -118,7 +121,7 @@ func (p *lanes) release(n *node, gpus cluster.Mask) {
 	case l == nil:
 	case p.timeout == 0 || now < l.loaded || !n.usable().Has(gpus):
 		p.close(l)
-	default:
+	case p.timeout != Forever:
 		p.timers = append(p.timers, idleTimer{now + p.timeout, l, l.version})
 	}
 }

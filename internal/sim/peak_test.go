@@ -143,12 +143,20 @@ func (e *timedEngine) threadTime() time.Duration {
 }
 
 // BenchmarkPeakHour uses the agent's defaults: lanes take a second to open, and wait codes are tracked.
-func BenchmarkPeakHour(b *testing.B) {
+func BenchmarkPeakHour(b *testing.B) { benchPeakHour(b, false) }
+
+// BenchmarkParking is the peak hour with parking.
+func BenchmarkParking(b *testing.B) { benchPeakHour(b, true) }
+
+func benchPeakHour(b *testing.B, parks bool) {
 	for _, nodes := range []int{10, 50, 200, 2000} {
 		b.Run(fmt.Sprint(nodes), func(b *testing.B) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			s := peakHour(b, nodes)
+			if parks {
+				withParking(s)
+			}
 			rules := peakRules(s)
 			for b.Loop() {
 				e := &timedEngine{Engine: scheduler.New(rules), tb: b}

@@ -47,7 +47,7 @@ type warmups struct {
 // learnWarmup records how to open a lane of the model of a gang that succeeded.
 func (w *world) learnWarmup(a *attempt) {
 	spec := *a.job.Spec
-	if w.lanes == nil || w.lanes.timeout == 0 || spec.Warmup || w.models[spec.Model].MinWarm == 0 {
+	if w.scenario.LaneIdle == nil || w.lanes.timeout == 0 || spec.Warmup || w.models[spec.Model].MinWarm == 0 {
 		return
 	}
 	if w.warmups.specs == nil {

@@ -42,7 +42,9 @@ type workload struct {
 	nodes int
 	// loads are the models' load times in seconds.
 	loads map[string]int
-	jobs  []job
+	// parked is the number of models that a lane parks, and wake their wake time in seconds.
+	parked, wake int
+	jobs         []job
 	// until ends the simulation early, unless it is 0.
 	until time.Duration
 	// edit, if not nil, changes each gang before the scheduler sees it.
@@ -65,8 +67,9 @@ func (w workload) clusterFile() string {
 }
 `, w.nodes)
 	for _, name := range slices.Sorted(maps.Keys(w.loads)) {
-		fmt.Fprintf(&b, "model %q { load = \"%ds\" }\n", name, w.loads[name])
+		fmt.Fprintf(&b, "model %q {\n load = \"%ds\"\n wake = \"%ds\"\n}\n", name, w.loads[name], w.wake)
 	}
+	fmt.Fprintf(&b, "parking { models = %d }\n", w.parked)
 	return b.String()
 }
 

@@ -1,0 +1,29 @@
+package targets
+
+import (
+	"fmt"
+	"testing"
+)
+
+func TestPeakHour_WithParking(t *testing.T) {
+	for _, c := range []struct {
+		nodes, seeds       int
+		goodput, firstStep float64
+	}{
+		{nodes: 10, seeds: 5, goodput: 0.73, firstStep: 6},
+		{nodes: 50, seeds: 2, goodput: 0.87, firstStep: 3},
+	} {
+		t.Run(fmt.Sprint("nodes=", c.nodes), func(t *testing.T) {
+			var goodput, firstStep float64
+			for seed := 1; seed <= c.seeds; seed++ {
+				w := peakHour(c.nodes, seed)
+				w.parked, w.wake = 3, 3
+				r := w.simulate(t)
+				goodput += r.Goodput / float64(c.seeds)
+				firstStep += r.tier(interactive).FirstStep.Mean / float64(c.seeds)
+			}
+			atLeast(t, "goodput", goodput, c.goodput)
+			atMost(t, "mean first step of drafts, s", firstStep, c.firstStep)
+		})
+	}
+}
