@@ -76,11 +76,12 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 	const kept, derived, passing = "kept", "derived", "passing"
 	fields := map[reflect.Type]map[string]string{
 		reflect.TypeFor[Engine](): {
-			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "cfg placer selector shapes waits cache", passing: "step",
+			kept: "now cluster calendar ledger pools tiers models queue runs plans windows preloader Counts", derived: "cfg placer selector shapes waits cache", passing: "step",
 		},
-		reflect.TypeFor[modelTable]():              {kept: "learned", derived: "policy opening configured anyLoad"},
+		reflect.TypeFor[modelTable]():              {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
 		reflect.TypeFor[pendingQueue]():            {kept: "byID", derived: "shapes backoff reserved orgLeaders unresolved", passing: "orderings"},
 		reflect.TypeFor[runTable]():                {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode elastic", passing: "preempted"},
+		reflect.TypeFor[preloader]():               {kept: "requests sweep", derived: "e omitted"},
 		reflect.TypeFor[planTable]():               {kept: "all preemptions"},
 		reflect.TypeFor[maintenance]():             {kept: "planned closed", derived: "cluster calendar nextChange"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle place"},
@@ -90,9 +91,9 @@ func TestNoFieldIsForgottenInASnapshot(t *testing.T) {
 		reflect.TypeFor[fairshare.Ledger]():        {kept: "tenants accounted", derived: "unconfigured organizations halfLife"},
 		reflect.TypeFor[class]():                   {derived: "shape tier Queue subqueues gpus wait"},
 		reflect.TypeFor[subqueue]():                {derived: "class tenant Queue gpus wait"},
-		reflect.TypeFor[shape]():                   {kept: "key loadMatters warmup sizes model lane", derived: "load speed queued users"},
+		reflect.TypeFor[shape]():                   {kept: "key loadMatters warmup sizes model lane", derived: "load read wake speed queued users"},
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
-		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Within Avoid Segment NoSpot Missing"},
+		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode GPU MemoryMiB Need Require Narrowest Warm Parked Within Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[pending](): {
 			kept: "Gang shape estimate setbacks leading orgLeaderSince passed reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue shortest", passing: "turn",
 		},
