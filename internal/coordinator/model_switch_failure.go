@@ -27,13 +27,19 @@ func (c *Core) switchFailed(l *lane, in KeeperSwitchFailed) {
 		if g := c.awaitedBy(l); g != nil {
 			c.failSwitch(g, l, in.Class, why)
 		}
-		if !in.Closing && l.parking.active != "" {
-			c.adoptModel(l, l.parking.active)
+		// If the previous model was evicted, the next report names the one that the keeper woke instead.
+		if p := &l.parking; !in.Closing && p.active != "" && (p.target == p.active || slices.Contains(l.parked(), p.active)) {
+			c.adoptModel(l, p.active)
 		}
 	}
-	if in.Closing {
-		c.closeIdle(l, why)
+	if !in.Closing {
+		return
 	}
+	// The keeper's text is about an earlier gang's model, which may be another tenant's.
+	if g := c.awaitedBy(l); g != nil && l.switching() {
+		c.fail(g, failure.SwitchFailed, fmt.Sprintf("the lane on %s closed because an earlier model switch failed", c.nodes.Name(l.rec.Node)), l)
+	}
+	c.closeIdle(l, why)
 }
 
 func (c *Core) failSwitch(g *entry, l *lane, class, why string) {

@@ -23,7 +23,7 @@ type (
 		Model      string
 		Wake, Load time.Duration
 	}
-	// KeeperSwitchFailed answers SwitchModel. Unless the lane is Closing, its previous model is active.
+	// KeeperSwitchFailed answers SwitchModel. Unless the lane is Closing, one of its other models is active.
 	KeeperSwitchFailed struct {
 		Keeper
 		Run            Run
