@@ -46,7 +46,7 @@ type attempt struct {
 	cause     causeState
 	// failure is empty unless the attempt has failed.
 	failure failure.Kind
-	// badModel is true if a switch found the model missing or invalid.
+	// badModel is true if a switch failed because of the model, and not of its lane.
 	badModel bool
 	// blamed are the nodes on which it failed.
 	blamed []string

@@ -25,7 +25,7 @@ func (c *Core) switchFailed(l *lane, in KeeperSwitchFailed) {
 		}
 		c.measureFailedSwitch(l)
 		if g := c.awaitedBy(l); g != nil {
-			c.failSwitch(g, l, in.Class, why)
+			c.failSwitch(g, l, in, why)
 		}
 		// If the previous model was evicted, the next report names the one that the keeper woke instead.
 		if p := &l.parking; !in.Closing && p.active != "" && (p.target == p.active || slices.Contains(l.parked(), p.active)) {
@@ -42,13 +42,15 @@ func (c *Core) switchFailed(l *lane, in KeeperSwitchFailed) {
 	c.closeIdle(l, why)
 }
 
-func (c *Core) failSwitch(g *entry, l *lane, class, why string) {
+func (c *Core) failSwitch(g *entry, l *lane, in KeeperSwitchFailed, why string) {
 	switch {
-	case class == weights.ErrorClass && l.rec.Pins != "":
+	case in.Class == weights.ErrorClass && l.rec.Pins != "":
 		c.fail(g, failure.WeightsUnusable, why, l)
-	case class == ClassBadModel: // a new lane would do no better
-		g.badModel = true
-		c.invalid(l, "could not start its program", why)
+	case in.Class == ClassBadModel || !in.Closing:
+		// A new lane would do no better, and would let any tenant evict the parked models.
+		if g.badModel = true; in.Class == ClassBadModel {
+			c.invalid(l, "could not load model "+l.rec.Model, why)
+		}
 		c.unfit(l, why)
 	default:
 		c.fail(g, failure.SwitchFailed, why, l)

@@ -293,7 +293,7 @@ func TestSwitchFailed_RestoresTheLane(t *testing.T) {
 	for class, want := range map[string]struct {
 		kind    failure.Kind
 		retries int
-	}{ClassBadModel: {failure.NotReady, 1}, weights.ErrorClass: {failure.WeightsUnusable, 0}} {
+	}{ClassBadModel: {failure.NotReady, 1}, "load": {failure.NotReady, 1}, weights.ErrorClass: {failure.WeightsUnusable, 0}} {
 		w := newParkWorld(t, modelSpec(version1))
 		g := w.launch(modelSpec(version2))
 		g.rec.Held = true // so that its next attempt does not take the lane
@@ -304,7 +304,7 @@ func TestSwitchFailed_RestoresTheLane(t *testing.T) {
 		if r := w.l.rec; r.State != gang.LaneIdle || r.Model != version1 || r.Pins != fullDigest(version1) {
 			t.Errorf("%s: lane %+v", class, r)
 		}
-		if state, _ := w.core.caches.Tree().State(w.now, w.l.rec.Node, fullDigest(version2)); (state == weights.Ready) != (class == ClassBadModel) {
+		if state, _ := w.core.caches.Tree().State(w.now, w.l.rec.Node, fullDigest(version2)); (state == weights.Ready) == (class == weights.ErrorClass) {
 			t.Errorf("%s: the copy is %s", class, state)
 		}
 	}
@@ -326,7 +326,7 @@ func TestSwitchFailed_RepeatedBadModelFailsTheGang(t *testing.T) {
 func TestSwitchFailed_FallsBackToANewLane(t *testing.T) {
 	for name, fault := range map[string]func(parkWorld, *entry){
 		"load": func(w parkWorld, g *entry) {
-			w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: "load"})
+			w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: "load", Closing: true})
 		},
 		"wake": func(w parkWorld, g *entry) {
 			w.tell(KeeperSwitchFailed{Keeper: w.l.keeper(), Run: g.run(), Class: "wake", Closing: true})
