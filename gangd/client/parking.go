@@ -5,7 +5,8 @@ type LaneParking struct {
 	Lane        string        `json:"lane"`
 	GPUs        []int         `json:"gpus" jsonschema:"GPU indexes"`
 	Active      string        `json:"active_model" jsonschema:"The model on the GPUs, or the one that the lane is switching to"`
-	ActiveBytes int64         `json:"active_bytes" jsonschema:"Size of the active model's copy in RAM"`
+	ActiveBytes int64         `json:"active_bytes" jsonschema:"Size of the active model's copy in RAM; 0 if it exceeds the budget"`
+	Switching   bool          `json:"switching,omitempty" jsonschema:"The active model is not on the GPUs yet"`
 	UsedBytes   int64         `json:"used_bytes" jsonschema:"RAM of the active and the parked models"`
 	BudgetBytes int64         `json:"budget_bytes" jsonschema:"The template's park_memory"`
 	Parked      []ParkedModel `json:"parked,omitempty" jsonschema:"The other models in RAM"`

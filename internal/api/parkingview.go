@@ -8,7 +8,8 @@ import (
 func laneParkingView(l gang.LaneParking) client.LaneParking {
 	return client.LaneParking{
 		Lane: string(l.Lane), GPUs: l.GPUs, Active: l.Active, ActiveBytes: l.ActiveBytes, UsedBytes: l.UsedBytes, BudgetBytes: l.BudgetBytes,
-		Parked: viewAll(l.Parked, func(m gang.ParkedModel) client.ParkedModel { return client.ParkedModel(m) }),
+		Switching: l.Switching,
+		Parked:    viewAll(l.Parked, func(m gang.ParkedModel) client.ParkedModel { return client.ParkedModel(m) }),
 	}
 }
 

@@ -53,9 +53,19 @@ func parkingTable(lanes []client.LaneParking) string {
 			}
 			parked = append(parked, fmt.Sprintf("%s (%s)", m.Model, size))
 		}
-		rows = append(rows, []string{short(l.Lane), ranges(l.GPUs), budgetText(l.UsedBytes, l.BudgetBytes), l.Active, strings.Join(parked, ", ")})
+		rows = append(rows, []string{short(l.Lane), ranges(l.GPUs), budgetText(l.UsedBytes, l.BudgetBytes), activeModelText(l), strings.Join(parked, ", ")})
 	}
 	return table(rows)
+}
+
+func activeModelText(l client.LaneParking) string {
+	switch {
+	case l.Switching:
+		return l.Active + " (switching)"
+	case l.UsedBytes == 0:
+		return l.Active + " (exceeds park_memory)"
+	}
+	return l.Active
 }
 
 // parkingOfGang selects the lanes that a placed gang holds, in the order of its members.

@@ -48,3 +48,14 @@ func TestModelLocationText_States(t *testing.T) {
 		}
 	}
 }
+
+func TestActiveModelText_SaysWhyItIsNotInRAM(t *testing.T) {
+	for want, lane := range map[string]client.LaneParking{
+		"wan (switching)":           {Active: "wan", Switching: true},
+		"wan (exceeds park_memory)": {Active: "wan"},
+	} {
+		if got := activeModelText(lane); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

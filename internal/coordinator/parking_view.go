@@ -37,7 +37,7 @@ func (v View) parkingByNode() map[string][]gang.LaneParking {
 		if p := l.shownParking(); p != nil {
 			out[l.rec.Node] = append(out[l.rec.Node], gang.LaneParking{
 				Lane: l.rec.ID, GPUs: slices.Clone(l.rec.GPUs), Active: l.rec.Model, Parked: slices.Clone(p.Models),
-				ActiveBytes: p.ActiveBytes, UsedBytes: p.UsedBytes(), BudgetBytes: p.BudgetBytes,
+				ActiveBytes: p.ActiveBytes, UsedBytes: p.UsedBytes(), BudgetBytes: p.BudgetBytes, Switching: l.switching(),
 			})
 		}
 	}

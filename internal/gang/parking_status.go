@@ -7,6 +7,8 @@ type LaneParking struct {
 	// Active is the model on the GPUs, or the one that the lane is switching to.
 	Active      string `json:"active_model"`
 	ActiveBytes int64  `json:"active_bytes"`
+	// Switching is true until Active is on the GPUs.
+	Switching bool `json:"switching,omitempty"`
 	// UsedBytes includes ActiveBytes.
 	UsedBytes   int64         `json:"used_bytes"`
 	BudgetBytes int64         `json:"budget_bytes"`

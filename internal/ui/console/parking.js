@@ -13,7 +13,7 @@ export const laneParkingCard = (lanes) => lanes && card("Parking", table(lanes, 
   ["Lane", (l) => code(l.lane)],
   ["GPUs", (l) => l.gpus.join(", ")],
   ["Host RAM", budget],
-  ["Active", (l) => held(l.active_model, bytes(l.active_bytes))],
+  ["Active", (l) => held(l.active_model, l.switching ? "switching" : bytes(l.active_bytes))],
   ["Parked", (l) => l.parked?.map((m) => held(m.model, m.loading ? "loading" : bytes(m.bytes))) ?? muted("–"), "wide"],
 ]));
 

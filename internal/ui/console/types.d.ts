@@ -32,7 +32,7 @@ declare namespace API {
   }
   interface LaneParking {
     lane: string; gpus: number[]; active_model: string; active_bytes: number; used_bytes: number; budget_bytes: number;
-    parked?: { model: string; bytes: number; loading?: boolean }[];
+    switching?: boolean; parked?: { model: string; bytes: number; loading?: boolean }[];
   }
   interface ParkingSummary {
     lanes: number; used_bytes: number; budget_bytes: number;
