@@ -30,6 +30,7 @@ type modelCluster struct{ registry.Cluster }
 
 func (modelCluster) Commit(_ context.Context, b []gang.Batch) (int, error) { return len(b), nil }
 func (modelCluster) Prefetch(context.Context, weights.Prefetch) error      { return nil }
+func (modelCluster) Declare(context.Context, catalog.Declaration) error    { return nil }
 func (modelCluster) TypicalGang(string) gang.Spec                          { return gang.Spec{} }
 
 func (modelCluster) Usage(context.Context, string) (u catalog.Usage, _ error) {
