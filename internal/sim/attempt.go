@@ -165,7 +165,7 @@ func (w *world) exit(a *attempt) {
 func (w *world) end(a *attempt, cause scheduler.Cause) {
 	a.settle(w.now)
 	w.close(a, cause, a.ran, 0)
-	if cause != CauseFinished {
+	if cause != CauseFinished && cause != CauseCancelled {
 		w.lanes.discard(a)
 	}
 }

@@ -126,7 +126,7 @@ func (p *lanes) release(n *node, gpus cluster.Mask) {
 	}
 }
 
-// discard closes the lanes of a gang that failed or was cancelled: the agent kills its runners.
+// discard closes the lanes of a gang that failed: the agent kills its runners.
 func (p *lanes) discard(a *attempt) {
 	if p == nil {
 		return
