@@ -203,6 +203,28 @@ func TestPreload_OnlyWithinTheFamilyAndWhereTheWeightsAre(t *testing.T) {
 	}
 }
 
+func TestPreload_IgnoresWhatATenantInvents(t *testing.T) {
+	b := warmBout(t, 3, 0)
+	b.apply(DefineSet{Name: "none", Nodes: []string{}})
+	b.park("n-0", 1, "b")
+	b.park("n-1", 1, "a")
+	b.submit(familyGang("g", "low", "b", time.Hour))
+	for _, model := range []string{"b", "invented"} {
+		g := familyGang("stuck-"+model, "low", model, time.Minute)
+		if g.Spec.GPUs = 24; model == "b" {
+			g.Within = []string{"none"}
+		}
+		b.submit(g)
+	}
+	b.pass(2 * time.Second)
+	if r := b.e.preloader.requests.All(); len(r) != 2 || len(r[0].Nodes.Within) > 0 {
+		t.Errorf("requests %+v, want b on any node", r)
+	}
+	if got := newPreloadRound(b.e.preloader).wanted[cluster.Pool{Model: "family", Width: 8}]; len(got) != 1 || got[0].Pool.Model != familyKey("b") {
+		t.Errorf("candidates %+v, want only b", got)
+	}
+}
+
 func TestWake_MeasuredConfiguredOrAssumed(t *testing.T) {
 	b := warmBout(t, 0, 0)
 	check := func(known, assumed time.Duration) {

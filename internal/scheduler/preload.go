@@ -129,6 +129,9 @@ func mostValuable(a, b candidateModel) int { return cmp.Compare(b.value, a.value
 func newPreloadRound(p *preloader) *preloadRound {
 	r := &preloadRound{preloader: p, wanted: make(map[cluster.Pool][]candidateModel), reserved: make(map[reservedModel]bool)}
 	for _, request := range p.requests.All() {
+		if p.e.models.load(gang.LoadKeyOfLaneKey(request.Pool.Model)) == 0 {
+			continue // tenants choose the names, and it may not even exist
+		}
 		family := familyOf(request.Pool)
 		r.wanted[family] = append(r.wanted[family], candidateModel{request, p.value(request.Pool, 1)})
 	}

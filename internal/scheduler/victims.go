@@ -97,7 +97,7 @@ func (s *victimSearch) parks(r *run) bool {
 			return false
 		}
 		l := at.Node.Lane(at.GPUs)
-		return l == nil || !l.Switches(s.gang.shape.lane, at.GPUs) || l.RAM.Slots == 0
+		return l == nil || !l.Switches(s.gang.shape.lane, at.GPUs) || l.RAM.Full() && !l.RAM.Has(s.gang.shape.lane)
 	})
 }
 

@@ -71,10 +71,13 @@ func (t *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now 
 		if len(t.byPool) >= MaxRequests {
 			return
 		}
-		r = &Request{Pool: pool}
+		r = &Request{Pool: pool, Nodes: nodes}
 		t.put(r)
 	}
-	r.Started, r.At, r.Queued, r.Nodes = r.started(now)+float64(started), now, r.Queued+queued, nodes
+	r.Started, r.At, r.Queued = r.started(now)+float64(started), now, r.Queued+queued
+	if started > 0 || len(nodes.Within) <= len(r.Nodes.Within) { // one restricted gang may be pending for long
+		r.Nodes = nodes
+	}
 }
 
 func (t *Requests) put(r *Request) {
