@@ -10,7 +10,7 @@ func TestPeakHour_WithParking(t *testing.T) {
 		nodes, seeds       int
 		goodput, firstStep float64
 	}{
-		// These seeds give 0.71. The traces of docs/performance.md, of the same distribution, give 0.73 to 0.75.
+		// These seeds give 0.72, and 0.64 without parking.
 		{nodes: 10, seeds: 20, goodput: 0.70, firstStep: 6},
 		{nodes: 50, seeds: 2, goodput: 0.87, firstStep: 3},
 	} {
