@@ -6,12 +6,14 @@ import (
 	"bytes"
 	"cmp"
 	_ "embed"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -56,6 +58,10 @@ func RunBenchmark(b *testing.B, body func(*Driver)) {
 
 func only(tb testing.TB) string { return "^" + regexp.QuoteMeta(tb.Name()) + "$" }
 
+// failed is false if the exit status is unknown because another test's process.Spawner, which reaps
+// every child, took it. Run still detects a failure, by the child's output.
+func failed(err error) bool { return err != nil && !errors.Is(err, syscall.ECHILD) }
+
 // rerun starts the test binary with the stand-in, and returns its output.
 func rerun(tb testing.TB, args ...string) string {
 	tb.Helper()
@@ -63,7 +69,7 @@ func rerun(tb testing.TB, args ...string) string {
 	child := exec.CommandContext(tb.Context(), os.Args[0], append(args, "-test.v", "-test.timeout=5m")...)
 	child.Env = append(os.Environ(), dirVariable+"="+dir, "LD_LIBRARY_PATH="+dir)
 	output, err := child.CombinedOutput()
-	if err != nil {
+	if failed(err) {
 		tb.Fatalf("with the stand-in library: %v\n%s", err, output)
 	}
 	return string(output)
@@ -74,14 +80,14 @@ func build(tb testing.TB) (dir string) {
 	tb.Helper()
 	dir = tb.TempDir()
 	module, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/NVIDIA/go-nvml").Output()
-	if err != nil {
+	if failed(err) {
 		tb.Fatalf("find go-nvml's nvml.h: %v", err)
 	}
 	cc := append(strings.Fields(cmp.Or(os.Getenv("CC"), "cc")), "-shared", "-fPIC", "-Wall", "-Werror", "-Wno-deprecated-declarations",
 		"-I", filepath.Join(strings.TrimSpace(string(module)), "pkg", "nvml"), "-o", filepath.Join(dir, "libnvidia-ml.so.1"), "-x", "c", "-")
 	compile := exec.Command(cc[0], cc[1:]...)
 	compile.Stdin = bytes.NewReader(source)
-	if output, err := compile.CombinedOutput(); err != nil {
+	if output, err := compile.CombinedOutput(); failed(err) {
 		tb.Fatalf("compile the stand-in for libnvidia-ml (install a C compiler, or set CC): %v\n%s", err, output)
 	}
 	return dir
