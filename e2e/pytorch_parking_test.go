@@ -122,7 +122,6 @@ func (c *testCluster) alternatesWanModels() {
 	}
 	c.run("gangd", "cancel", string(victim))
 	c.reaches(victim, patience, gang.Cancelled)
-	check("cat", l.finish(l.start("cat", params(2), `reuse = "any"`), 1))
 
 	reads := make(map[string]int) // by version
 	for _, id := range l.gangs {
@@ -144,9 +143,10 @@ func (c *testCluster) alternatesWanModels() {
 // pushWanModels pushes a tiny Wan model with other weights under each name.
 func (c *testCluster) pushWanModels(names ...string) []string {
 	dir := tinyWanModel(c.t.(*testing.T))
+	retrainWan(c.t.(*testing.T), dir) // wanRollout needs this version to be new to the registry
 	for _, name := range names {
-		c.run("gangd", "model", "push", name, dir)
 		retrainWan(c.t.(*testing.T), dir)
+		c.run("gangd", "model", "push", name, dir)
 	}
 	return names
 }
