@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/url"
 )
@@ -22,6 +23,39 @@ type Model struct {
 	Tiers          []string `json:"tiers"`
 	MaxPromptBytes int      `json:"max_prompt_bytes"`
 	TakesImage     bool     `json:"takes_image"`
+
+	RequiresImage bool         `json:"requires_image,omitempty" jsonschema:"A request must have an input_reference"`
+	AspectRatios  []string     `json:"aspect_ratios,omitempty" jsonschema:"Supported values of aspect_ratio, such as 16:9"`
+	FPS           []int        `json:"fps,omitempty" jsonschema:"Supported frame rates. The first is the default"`
+	FrameCounts   string       `json:"frame_counts,omitempty" jsonschema:"Frame counts that the model can render, such as 8n+1"`
+	Inputs        []ModelInput `json:"inputs,omitempty" jsonschema:"Additional request fields"`
+	Strict        bool         `json:"strict,omitempty" jsonschema:"Unknown request fields are refused instead of ignored"`
+}
+
+// InputType is the type of a model's input.
+type InputType string
+
+// The types. The value of an InputChoice is one of its Choices, and that of an InputImage is like VideoRequest.InputReference.
+const (
+	InputNumber  InputType = "number"
+	InputInteger InputType = "integer"
+	InputBoolean InputType = "boolean"
+	InputText    InputType = "text"
+	InputChoice  InputType = "choice"
+	InputImage   InputType = "image"
+)
+
+// ModelInput is a top-level request field that a model declares.
+type ModelInput struct {
+	Name         string          `json:"name"`
+	Type         InputType       `json:"type" jsonschema:"number, integer, boolean, text, choice or image"`
+	Description  string          `json:"description,omitempty"`
+	Required     bool            `json:"required,omitempty"`
+	Default      json.RawMessage `json:"default,omitempty"`
+	Min          *float64        `json:"min,omitempty"`
+	Max          *float64        `json:"max,omitempty"`
+	Choices      []string        `json:"choices,omitempty"`
+	AffectsPrice bool            `json:"affects_price,omitempty" jsonschema:"The value changes the run time and the cost"`
 }
 
 // ModelList is a list of models.

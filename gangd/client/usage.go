@@ -22,6 +22,17 @@ type Estimate struct {
 	GPUSeconds   float64 `json:"gpu_seconds"`
 	Cost         Amount  `json:"cost"`
 
+	Size    string `json:"size,omitempty" jsonschema:"The size that would be rendered"`
+	Seconds string `json:"seconds,omitempty"`
+	Frames  int    `json:"num_frames,omitempty"`
+	FPS     int    `json:"fps,omitempty"`
+
+	QueuePosition  int    `json:"queue_position,omitempty" jsonschema:"Position that the video would have in the queue, starting at 1"`
+	ExpectedStart  int64  `json:"expected_start_at,omitempty" jsonschema:"Unix seconds, if the video were created now"`
+	ExpectedEnd    int64  `json:"expected_end_at,omitempty"`
+	Reason         string `json:"reason,omitempty" jsonschema:"Why the video would wait, as human-readable text"`
+	DeadlineAtRisk bool   `json:"deadline_at_risk,omitempty" jsonschema:"The video is not expected to finish before its deadline"`
+
 	IgnoredFields []string `json:"ignored_fields,omitempty" jsonschema:"Unknown request fields"`
 }
 

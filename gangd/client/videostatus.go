@@ -1,5 +1,7 @@
 package client
 
+import "encoding/json"
+
 // VideoStatus is a video's state in OpenAI's API. The set is closed, because
 // OpenAI's SDKs stop polling at a status that they do not know.
 type VideoStatus string
@@ -71,6 +73,15 @@ type Video struct {
 	Metadata      map[string]string `json:"metadata,omitempty"`
 	Moderation    []Verdict         `json:"moderation,omitempty" jsonschema:"Moderation results for the input and output"`
 	Links         map[string]string `json:"links,omitempty" jsonschema:"Signed paths of the video, thumbnail and spritesheet; valid for one hour without a token"`
+
+	URLs           map[string]string          `json:"urls,omitempty" jsonschema:"Absolute URLs of the same files as links; they may lead to the blob store"`
+	URLsExpireAt   int64                      `json:"urls_expire_at,omitempty" jsonschema:"When the URLs stop working; retrieve the video again for new ones"`
+	SeedString     string                     `json:"seed_string,omitempty" jsonschema:"The seed in decimal, for languages that round large integers"`
+	Frames         int                        `json:"num_frames,omitempty"`
+	FPS            int                        `json:"fps,omitempty"`
+	Inputs         map[string]json.RawMessage `json:"inputs,omitempty" jsonschema:"Values of the model's inputs, including defaults; images are left out"`
+	DeadlineAt     int64                      `json:"deadline_at,omitempty" jsonschema:"When the video expires if it is unfinished"`
+	DeadlineAtRisk bool                       `json:"deadline_at_risk,omitempty" jsonschema:"The video is not expected to finish before deadline_at"`
 }
 
 // VideoError says why a video failed.
