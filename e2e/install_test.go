@@ -42,6 +42,7 @@ func TestInstall(t *testing.T) {
 	i.checkVideo("sea.mp4")
 	i.requestVideo("api.mp4")
 	i.checkVideo("api.mp4")
+	i.checkModeration()
 
 	out, err := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort)).CombinedOutput()
 	if err == nil || !bytes.Contains(out, []byte("-base-port")) {
@@ -136,7 +137,9 @@ func (i *installation) startDev() (*exec.Cmd, string) {
 	log, err := os.Create(i.dir + "/dev.log")
 	must(i.t, err)
 	defer log.Close()
-	dev := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort))
+	must(i.t, os.WriteFile(i.dir+"/home/videos.hcl", []byte(`videos { moderation = "policy.hcl" }`), 0o644))
+	must(i.t, os.WriteFile(i.dir+"/home/policy.hcl", []byte(`category "animals" { terms = ["walrus"] }`), 0o644))
+	dev := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort), "-config", "videos.hcl")
 	dev.Stdout, dev.Stderr = log, log
 	// Settings for another cluster must not reach this one.
 	dev.Env = append(dev.Env, "NOMAD_NAMESPACE=other", "NOMAD_REGION=other", "CONSUL_HTTP_SSL=true")
@@ -170,6 +173,17 @@ func (i *installation) requestVideo(name string) {
 	var content bytes.Buffer
 	must(i.t, api.DownloadVideo(i.ctx, video.ID, client.VariantVideo, &content))
 	must(i.t, os.WriteFile(i.dir+"/home/"+name, content.Bytes(), 0o644))
+}
+
+// checkModeration requires that the policy of startDev's -config file is in force.
+func (i *installation) checkModeration() {
+	api, err := client.New(client.Config{Address: i.address()})
+	must(i.t, err)
+	video, err := api.CreateVideo(i.ctx, client.VideoRequest{Prompt: "a walrus"}, "walrus")
+	must(i.t, err)
+	if video, err = api.WaitVideo(i.ctx, video.ID); err != nil || video.Status != client.VideoFailed || video.Error.Code != "moderation.input.text" {
+		i.t.Errorf("the policy did not reject the video: %v: %+v", err, video)
+	}
 }
 
 func (i *installation) checkVideo(name string) {

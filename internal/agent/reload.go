@@ -50,6 +50,9 @@ func CheckConfig(cfg *config.Agent) error {
 	return err
 }
 
+// ConfigLoader reads the agent's configuration files.
+type ConfigLoader func() (*config.Agent, error)
+
 // reloader holds the configuration in force, and replaces it completely or not at all.
 type reloader struct {
 	current atomic.Pointer[loadedConfig]
@@ -72,19 +75,19 @@ func newReloader(cfg *config.Agent, apply func(*loadedConfig), log hclog.Logger)
 // config returns the configuration in force.
 func (r *reloader) config() *loadedConfig { return r.current.Load() }
 
-func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, paths []string) error {
+func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, load ConfigLoader) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-signals:
-			r.reload(paths)
+			r.reload(load)
 		}
 	}
 }
 
-func (r *reloader) reload(paths []string) {
-	if err := r.replace(paths); err != nil {
+func (r *reloader) reload(load ConfigLoader) {
+	if err := r.replace(load); err != nil {
 		kept := *r.config()
 		summary, detail := describeReloadError(err)
 		kept.status.ReloadError = summary
@@ -97,8 +100,8 @@ func (r *reloader) reload(paths []string) {
 	}
 }
 
-func (r *reloader) replace(paths []string) error {
-	loaded, err := config.LoadAgent(paths...)
+func (r *reloader) replace(load ConfigLoader) error {
+	loaded, err := load()
 	if err != nil {
 		return err
 	}

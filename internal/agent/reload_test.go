@@ -49,7 +49,7 @@ func (f *reloadFixture) write(name, text string) {
 
 func (f *reloadFixture) change(name, text string) *loadedConfig {
 	f.write(name, text)
-	f.reload([]string{f.dir})
+	f.reload(func() (*config.Agent, error) { return config.LoadAgent(f.dir) })
 	return f.config()
 }
 

@@ -45,9 +45,9 @@ type Options struct {
 	Version string
 	// Recorder, if set, records the scheduler's events and decisions. The caller closes it.
 	Recorder *replay.Writer
-	// Each signal on Reload makes the agent reload its configuration from ConfigPaths.
-	Reload      <-chan os.Signal
-	ConfigPaths []string
+	// Each signal on Reload makes the agent reload its configuration with LoadConfig.
+	Reload     <-chan os.Signal
+	LoadConfig ConfigLoader
 }
 
 // Serve runs the agent until ctx ends: the coordinator's loop, the link for
@@ -91,7 +91,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	group.Go(func() error { return a.runCheckpointSweep(ctx, log.Named("checkpoints")) })
 	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
-	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.ConfigPaths) })
+	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.LoadConfig) })
 	group.Go(func() error { return a.publishConfigStatus(ctx, log) })
 	// The link ends last: this agent sends the nodes on to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))

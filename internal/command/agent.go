@@ -33,6 +33,7 @@ func agentCommand(t *terminal) *command {
 	var rec recordFlags
 	rec.declare(flags)
 	flags.Var(files, "config", "Path to an HCL configuration `FILE`, or to a directory of *.hcl files. May be\nrepeated.")
+	dev := flags.Bool("dev-config", false, "Merge the files' videos blocks instead of rejecting duplicates. Used by gangd dev.")
 	return &command{
 		name: "agent", flags: flags,
 		synopsis: "Run an agent",
@@ -50,7 +51,11 @@ func agentCommand(t *terminal) *command {
 			if err := rec.wrong(); err != nil {
 				return t.misuse("%v", err)
 			}
-			return t.runAgent(ctx, *files, rec)
+			load := config.LoadAgent
+			if *dev {
+				load = config.LoadDevAgent
+			}
+			return t.runAgent(ctx, func() (*config.Agent, error) { return load(*files...) }, rec)
 		},
 	}
 }
@@ -89,11 +94,11 @@ func (r *recordFlags) recorder(log hclog.Logger) *replay.Writer {
 
 // runAgent reads the configuration and serves until ctx ends, which is no
 // failure.
-func (t *terminal) runAgent(ctx context.Context, files []string, rec recordFlags) int {
+func (t *terminal) runAgent(ctx context.Context, load agent.ConfigLoader, rec recordFlags) int {
 	reload := make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGHUP)
 	defer signal.Stop(reload)
-	cfg, err := config.LoadAgent(files...)
+	cfg, err := load()
 	if err != nil {
 		fmt.Fprintln(t.err, err)
 		return exitUsage
@@ -101,7 +106,7 @@ func (t *terminal) runAgent(ctx context.Context, files []string, rec recordFlags
 	log := hclog.New(&hclog.LoggerOptions{
 		Name: "gangd", Level: hclog.LevelFromString(cfg.LogLevel), JSONFormat: cfg.LogJSON, Output: t.err,
 	})
-	opts := agent.Options{Version: version, Recorder: rec.recorder(log), Reload: reload, ConfigPaths: files}
+	opts := agent.Options{Version: version, Recorder: rec.recorder(log), Reload: reload, LoadConfig: load}
 	if opts.Recorder != nil {
 		defer opts.Recorder.Close()
 	}

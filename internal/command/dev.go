@@ -16,7 +16,7 @@ func devCommand(t *terminal) *command {
 	flags.IntVar(&o.Nodes, "nodes", devcluster.DefaultNodes, "Simulate `N` nodes with 8 GPUs each.")
 	flags.IntVar(&o.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")
 	flags.IntVar(&o.ParkMiB, "park-mib", 0, "Let each lane of the template \"ddim\" park models in `N` MiB of host RAM.")
-	flags.Var((*paths)(&o.Configs), "config", "An additional agent configuration `FILE`, with tenants for example. May be repeated.")
+	flags.Var((*paths)(&o.Configs), "config", "An additional agent configuration `FILE`, with tenants or a videos block for example.\nMay be repeated.")
 	return &command{
 		name: "dev", flags: flags,
 		synopsis: "Run a local cluster with simulated GPUs",

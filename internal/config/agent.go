@@ -177,7 +177,9 @@ func defaultAgent() *Agent {
 // LoadAgent reads the configuration from files, and from all *.hcl of
 // directories in the order of their names, as one. Whatever is wrong with it
 // makes an *UnreadableError.
-func LoadAgent(paths ...string) (*Agent, error) {
+func LoadAgent(paths ...string) (*Agent, error) { return loadAgent(paths, hcl.MergeFiles) }
+
+func loadAgent(paths []string, merge func([]*hcl.File) hcl.Body) (*Agent, error) {
 	files, err := expand(paths)
 	if err != nil {
 		return nil, err
@@ -201,7 +203,7 @@ func LoadAgent(paths ...string) (*Agent, error) {
 	r := &agentReader{agent: defaultAgent()}
 	r.rulesReader = newRulesReader(&r.bodyReader, &r.agent.Rules)
 	r.extend = r.policyOf
-	r.file(hcl.MergeFiles(parsed))
+	r.file(merge(parsed))
 	if err := unreadable(r.diags, sources); err != nil {
 		return nil, err
 	}

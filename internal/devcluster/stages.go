@@ -56,7 +56,7 @@ func (c *Cluster) stages() ([]stage, error) {
 	for i := range c.options.Nodes {
 		clients[clientName(i)] = nomad
 	}
-	gangd := []string{c.programs["gangd"], "agent", "-config", configName}
+	gangd := []string{c.programs["gangd"], "agent", "-dev-config", "-config", configName}
 	for _, path := range c.options.Configs {
 		if path, err = filepath.Abs(path); err != nil {
 			return nil, err

@@ -1,0 +1,120 @@
+package config
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty"
+)
+
+// LoadDevAgent is LoadAgent for `gangd dev`, whose first file is generated. Each file may have a
+// videos block, which overrides those before it, and whose paths are relative to that file.
+func LoadDevAgent(paths ...string) (*Agent, error) { return loadAgent(paths, mergeVideos) }
+
+// mergeVideos merges the syntax, so that it needs no knowledge of most settings, and errors keep
+// their positions. A second block in one file remains a duplicate.
+func mergeVideos(files []*hcl.File) hcl.Body {
+	var bodies []hcl.Body
+	var videos []*hclsyntax.Block
+	for _, file := range files {
+		body := *file.Body.(*hclsyntax.Body)
+		if i := slices.IndexFunc(body.Blocks, isBlock("videos")); i >= 0 {
+			videos = append(videos, body.Blocks[i])
+			body.Blocks = slices.Delete(slices.Clone(body.Blocks), i, i+1)
+		}
+		bodies = append(bodies, &body)
+	}
+	if len(videos) == 0 {
+		return hcl.MergeBodies(bodies)
+	}
+	merged := videos[0]
+	yieldToModels(merged.Body, videos[1:])
+	for _, block := range videos[1:] {
+		resolvePaths(block.Body)
+		merged = override(merged, block)
+	}
+	return hcl.MergeBodies(append([]hcl.Body{&hclsyntax.Body{Blocks: hclsyntax.Blocks{merged}}}, bodies...))
+}
+
+func isBlock(kind string, labels ...string) func(*hclsyntax.Block) bool {
+	return func(b *hclsyntax.Block) bool { return b.Type == kind && slices.Equal(b.Labels, labels) }
+}
+
+// override replaces attributes and labelled blocks, and merges objects and other blocks.
+func override(base, over *hclsyntax.Block) *hclsyntax.Block {
+	body := *over.Body
+	body.Attributes, body.Blocks = maps.Clone(base.Body.Attributes), nil
+	for name, a := range over.Body.Attributes {
+		if object, before := objectOf(a), objectOf(body.Attributes[name]); object != nil && before != nil {
+			object.Items = slices.Concat(before.Items, object.Items) // the last of equal keys counts
+		}
+		body.Attributes[name] = a
+	}
+	added := slices.Clone(over.Body.Blocks)
+	for _, b := range base.Body.Blocks {
+		if i := slices.IndexFunc(added, isBlock(b.Type, b.Labels...)); i < 0 {
+			body.Blocks = append(body.Blocks, b)
+		} else if len(b.Labels) == 0 {
+			added[i] = override(b, added[i])
+		}
+	}
+	body.Blocks = append(body.Blocks, added...)
+	merged := *over
+	merged.Body = &body
+	return &merged
+}
+
+// objectOf returns nil unless the attribute exists and is an object.
+func objectOf(a *hclsyntax.Attribute) *hclsyntax.ObjectConsExpr {
+	if a == nil {
+		return nil
+	}
+	object, _ := a.Expr.(*hclsyntax.ObjectConsExpr)
+	return object
+}
+
+// yieldToModels makes the user's first model the built-in default, and drops built-in aliases
+// that have the name of one of the user's models.
+func yieldToModels(builtIn *hclsyntax.Body, added []*hclsyntax.Block) {
+	var names []string
+	for _, videos := range added {
+		for _, b := range videos.Body.Blocks {
+			if b.Type == "model" && len(b.Labels) == 1 {
+				names = append(names, b.Labels[0])
+			}
+		}
+	}
+	if a := builtIn.Attributes["default"]; a != nil && len(names) > 0 {
+		setString(a, names[0])
+	}
+	if aliases := objectOf(builtIn.Attributes["aliases"]); aliases != nil {
+		aliases.Items = slices.DeleteFunc(aliases.Items, func(item hclsyntax.ObjectConsItem) bool {
+			return slices.Contains(names, hcl.ExprAsKeyword(item.KeyExpr))
+		})
+	}
+}
+
+// resolvePaths makes a videos block's paths relative to its file: the agent of `gangd dev` runs in
+// a temporary directory.
+func resolvePaths(videos *hclsyntax.Body) {
+	paths := []*hclsyntax.Attribute{videos.Attributes["moderation"]}
+	if i := slices.IndexFunc(videos.Blocks, isBlock("classifier")); i >= 0 {
+		paths = append(paths, videos.Blocks[i].Body.Attributes["token_file"])
+	}
+	for _, a := range paths {
+		if a == nil {
+			continue
+		}
+		var path string
+		if value, diags := a.Expr.Value(nil); !diags.HasErrors() && nameOf(&path)(value) == nil && !filepath.IsAbs(path) {
+			setString(a, filepath.Join(filepath.Dir(a.SrcRange.Filename), path))
+		}
+	}
+}
+
+func setString(a *hclsyntax.Attribute, value string) {
+	a.Expr = &hclsyntax.LiteralValueExpr{Val: cty.StringVal(value), SrcRange: a.Expr.Range()}
+}
