@@ -83,7 +83,7 @@ func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version 
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
 	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: publicBlobDir(cfg.Blob.URL)}
-	report.Warnings = append(report.Warnings, isolation.Warnings()...)
+	report.Warnings = slices.Concat(report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
 	report.Findings = append(report.Findings, checkModeration(cfg.Videos)...)
 	if fix {
 		mending, end := context.WithTimeout(ctx, mendLimit)

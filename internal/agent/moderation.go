@@ -60,3 +60,16 @@ func checkModeration(cfg *config.Videos) []doctor.Finding {
 	}
 	return []doctor.Finding{f}
 }
+
+// moderationWarnings reports a video service without a classifier. A policy's rules, including
+// those of tenants, apply only to text, and its image list finds only known images.
+func moderationWarnings(cfg *config.Videos) []doctor.Finding {
+	if cfg == nil || cfg.Classifier != nil {
+		return nil
+	}
+	return []doctor.Finding{{
+		Where:   "gangd",
+		Problem: "rendered frames are not classified: a moderation policy checks only text and known images, so a video is published whatever it shows",
+		Do:      `add classifier { url = "..." } to the videos block, and reload the agents; see docs/moderation.md`,
+	}}
+}

@@ -46,3 +46,30 @@ func TestIneffectiveModerationIsReported(t *testing.T) {
 		t.Errorf("doctor finds %+v", found)
 	}
 }
+
+func TestDoctor_WarnsOfUnclassifiedFrames(t *testing.T) {
+	const policy = "../video/moderation/testdata/policy.hcl" // has terms, an image list and a tenant
+	unavailable := httptest.NewServer(http.NotFoundHandler())
+	defer unavailable.Close()
+	for name, c := range map[string]struct {
+		videos *config.Videos
+		warns  bool
+	}{
+		"no video service": {nil, false},
+		"no moderation":    {&config.Videos{}, true},
+		"only a policy":    {&config.Videos{Moderation: policy}, true},
+		"a classifier":     {&config.Videos{Classifier: &config.Classifier{URL: unavailable.URL}}, false},
+	} {
+		report, err := Diagnose(t.Context(), &config.Agent{
+			Consul: config.Consul{Address: unavailable.URL, Prefix: "gangd"}, Nomad: config.Nomad{Address: unavailable.URL},
+			Blob: config.Blob{URL: "file://" + t.TempDir()}, Videos: c.videos,
+		}, "test", false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		const problem = "frames are not classified"
+		if strings.Contains(fmt.Sprint(report.Warnings), problem) != c.warns || strings.Contains(fmt.Sprint(report.Findings), problem) {
+			t.Errorf("%s: want a warning: %t, and no such finding; got %+v", name, c.warns, report)
+		}
+	}
+}

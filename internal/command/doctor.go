@@ -23,7 +23,7 @@ func doctorCommand(t *terminal) *command {
 		text: "Checks Consul, Nomad, the nodes and the blob store, and prints each problem with a\n" +
 			"recommended action. gangd reconciles most inconsistencies automatically within\n" +
 			"seconds. Exits with 0 if no problems remain. Warnings name the ways in which a tenant\n" +
-			"could still harm others, and do not affect the exit code.",
+			"could still harm others or publish unchecked videos. They do not affect the exit code.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("doctor takes no arguments")
