@@ -29,13 +29,13 @@ type videoService struct {
 	rules    webhook.Rules
 }
 
-// Currency implements api.Videos.
+// Currency implements videoapi.Service.
 func (v videoService) Currency() string { return v.currency }
 
-// CheckURL implements api.Webhooks.
+// CheckURL implements videoapi.Webhooks.
 func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, v.rules) }
 
-// NewSecret implements api.Webhooks.
+// NewSecret implements videoapi.Webhooks.
 func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newVideoService wires the video service to the parts of an agent.

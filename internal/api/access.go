@@ -10,67 +10,11 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/audit"
 )
-
-// access says which roles and which scope may use a route. Each route names one: a literal without
-// it does not compile, and its zero value lets nobody in.
-type access int
-
-const (
-	_ access = iota
-	// anybody needs no token: what load balancers ask, and what says that there is
-	// nothing.
-	anybody
-	// tenants may use it for their own gangs, and operators for all.
-	tenants
-	operators
-	// linked is for tenants, and for whoever has a link that one of them gave away: the handler
-	// checks its signature.
-	linked
-	// viewers is for viewers and operators. readers adds tenants, for their own gangs. Both
-	// are for GET routes that return no tenant content, such as logs, results or prompts.
-	viewers
-	readers
-	// videoTenants and videoReaders are tenants and readers for routes of the video API.
-	videoTenants
-	videoReaders
-)
-
-// scope is the API that a route belongs to.
-func (a access) scope() auth.Scope {
-	if a == videoTenants || a == videoReaders || a == linked {
-		return auth.ScopeVideos
-	}
-	return auth.ScopeGangs
-}
-
-// may reports whether a role is enough.
-func (a access) may(role auth.Role) bool {
-	switch role {
-	case auth.Operator:
-		return a != 0
-	case auth.Viewer:
-		return a == anybody || a == viewers || a == readers || a == videoReaders
-	case auth.Tenant:
-		return a == anybody || a == tenants || a == linked || a == readers || a == videoTenants || a == videoReaders
-	}
-	return a == anybody
-}
-
-// whose tells those who were refused whose token they need.
-func (a access) whose() string {
-	switch a {
-	case tenants, videoTenants, linked:
-		return "tenant or operator"
-	case viewers:
-		return "viewer or operator"
-	case readers, videoReaders:
-		return "tenant, viewer or operator"
-	}
-	return "operator"
-}
 
 // Gate knows who has which token. The errors of Enter wrap auth.ErrMissing,
 // auth.ErrUnknown or auth.ErrUnmapped, or say that it cannot tell now.
@@ -83,29 +27,14 @@ type Gate interface {
 // Auditor notes who did what.
 type Auditor interface{ Write(audit.Entry) }
 
-// visit is what is known of a request beside itself.
-type visit struct {
-	who auth.Token
-	// touched are the IDs of what it made.
-	touched []string
-	// forwarded: the leader answers it, and notes who it was.
-	forwarded bool
-	// exec is set for a request to run a command, which is audited although its method is GET.
-	exec *audit.Exec
-}
-
-type visitKey struct{}
-
-func visitOf(r *http.Request) *visit { return r.Context().Value(visitKey{}).(*visit) }
-
 // guarded lets in who may use a route, and has it noted who changed something, or was
 // refused.
-func (s *Server) guarded(rt route, next http.HandlerFunc) http.HandlerFunc {
+func (s *Server) guarded(rt rest.Route, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v := new(visit)
-		r = r.WithContext(context.WithValue(r.Context(), visitKey{}, v))
+		v := new(rest.Visit)
+		r = r.WithContext(rest.WithVisit(r.Context(), v))
 		defer func() { s.audited(w, r, v) }()
-		if err := s.enter(r, rt.access, v); err != nil {
+		if err := s.enter(r, rt.Access, v); err != nil {
 			s.fail(w, r, err)
 			return
 		}
@@ -113,33 +42,33 @@ func (s *Server) guarded(rt route, next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func (s *Server) enter(r *http.Request, to access, v *visit) (err error) {
+func (s *Server) enter(r *http.Request, to rest.Access, v *rest.Visit) (err error) {
 	local, isLocal := r.Context().Value(localCallerKey{}).(auth.Token)
 	switch {
 	case isLocal:
 	case s.gate == nil:
-		if v.who.Role = auth.Operator; to == anybody {
+		if v.Who.Role = auth.Operator; to == rest.Anybody {
 			return nil
 		}
 		return fromElsewhere(r)
-	case to == anybody:
+	case to == rest.Anybody:
 		return nil
-	case to == linked && isLink(r):
-		v.who.Role = auth.Operator // for the one file that the link names
+	case to == rest.Linked && videoapi.IsLink(r):
+		v.Who.Role = auth.Operator // for the one file that the link names
 		return nil
 	}
-	if v.who = local; !isLocal {
-		if v.who, err = s.gate.Enter(r.Context(), bearer(r)); err != nil {
+	if v.Who = local; !isLocal {
+		if v.Who, err = s.gate.Enter(r.Context(), bearer(r)); err != nil {
 			return err
 		}
 	}
-	if !to.may(v.who.Role) {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
-			message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.who.ID, v.who.Role, to.whose())}
+	if !to.May(v.Who.Role) {
+		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
+			Message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.Who.ID, v.Who.Role, to.Whose())}
 	}
-	if !v.who.Scope.Allows(to.scope()) {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
-			message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, v.who.ID, v.who.Scope, to.scope())}
+	if !v.Who.Scope.Allows(to.Scope()) {
+		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
+			Message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, v.Who.ID, v.Who.Scope, to.Scope())}
 	}
 	return nil
 }
@@ -151,14 +80,14 @@ var sameSite = http.NewCrossOriginProtection()
 // that a browser can reach would be open to each page that it shows. Another agent has seen to that already.
 func fromElsewhere(r *http.Request) error {
 	if host := domainOf(r); host != "" {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden,
-			message: fmt.Sprintf("host %s is not allowed while authentication is disabled (DNS rebinding protection): use an IP address or localhost, or enable authentication", host)}
+		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
+			Message: fmt.Sprintf("host %s is not allowed while authentication is disabled (DNS rebinding protection): use an IP address or localhost, or enable authentication", host)}
 	}
 	if r.Header.Get(forwardedHeader) != "" { // no page can send it without being asked first
 		return nil
 	}
 	if err := sameSite.Check(r); err != nil {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: fmt.Sprintf("cross-origin request rejected: %v", err)}
+		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: fmt.Sprintf("cross-origin request rejected: %v", err)}
 	}
 	return nil
 }
@@ -194,31 +123,31 @@ func bearer(r *http.Request) string {
 	return secret
 }
 
-func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *visit) {
+func (s *Server) audited(w http.ResponseWriter, r *http.Request, v *rest.Visit) {
 	status := 0
 	if out, is := w.(*response); is {
 		status = out.status
 	}
-	reads := v.exec == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
-	if s.audit == nil || v.forwarded || reads && status != http.StatusUnauthorized && status != http.StatusForbidden {
+	reads := v.Exec == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+	if s.audit == nil || v.Forwarded || reads && status != http.StatusUnauthorized && status != http.StatusForbidden {
 		return
 	}
 	s.audit.Write(audit.Entry{
 		Time: time.Now().UTC(), Request: r.Header.Get(requestIDHeader),
-		Token: v.who.ID, Name: v.who.Name, Role: string(v.who.Role), Tenant: v.who.Tenant, Node: v.who.Node,
+		Token: v.Who.ID, Name: v.Who.Name, Role: string(v.Who.Role), Tenant: v.Who.Tenant, Node: v.Who.Node,
 		Address: r.RemoteAddr, For: auth.Hide(r.Header.Get("X-Forwarded-For")),
-		Method: r.Method, Path: auth.Hide(r.URL.Path), Touched: v.touched, Status: status, Exec: v.exec,
+		Method: r.Method, Path: auth.Hide(r.URL.Path), Touched: v.Touched, Status: status, Exec: v.Exec,
 	})
 }
 
 // deniedProblem is the answer to who is not let in; nil for other errors.
-func deniedProblem(err error) *problem {
+func deniedProblem(err error) *rest.Problem {
 	if errors.Is(err, auth.ErrUnmapped) {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: err.Error()}
+		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: err.Error()}
 	}
 	if !errors.Is(err, auth.ErrMissing) && !errors.Is(err, auth.ErrUnknown) {
 		return nil
 	}
-	return &problem{status: http.StatusUnauthorized, code: client.CodeUnauthenticated,
-		message: err.Error() + `: send the header "Authorization: Bearer TOKEN", or set GANGD_TOKEN or GANGD_TOKEN_FILE for the CLI`}
+	return &rest.Problem{Status: http.StatusUnauthorized, Code: client.CodeUnauthenticated,
+		Message: err.Error() + `: send the header "Authorization: Bearer TOKEN", or set GANGD_TOKEN or GANGD_TOKEN_FILE for the CLI`}
 }

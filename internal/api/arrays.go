@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -16,14 +18,24 @@ type Arrays interface {
 	ChangeArray(ctx context.Context, id gang.ID, action gang.ArrayAction, by gang.Actor) error
 }
 
-func (s *Server) arrayRoutes(add func(func(route) http.HandlerFunc, ...route)) {
-	add(s.quick,
-		route{"GET", "/v1/arrays/{id}", s.getArray, readers},
-		route{"PATCH", "/v1/arrays/{id}", s.updateArray, tenants},
-		route{"POST", "/v1/arrays/{id}/cancel", s.changeArray(gang.CancelArray), tenants},
-		route{"POST", "/v1/arrays/{id}/hold", s.changeArray(gang.HoldArray), tenants},
-		route{"POST", "/v1/arrays/{id}/release", s.changeArray(gang.ReleaseArray), tenants},
-	)
+func (s *Server) arrayRoutes() []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/arrays/{id}", Serve: s.getArray, Access: rest.Readers, ID: "getArray",
+			Summary:   "Get a gang array with its elements",
+			Responses: rest.Responses{200: client.Array{}}, Errors: []int{400, 404}},
+		{Method: "PATCH", Path: "/v1/arrays/{id}", Serve: s.updateArray, Access: rest.Tenants, ID: "updateArray",
+			Summary: "Change the unfinished elements of an array",
+			Request: client.UpdateRequest{}, Responses: rest.Responses{200: client.Array{}}, Errors: []int{400, 404, 409, 422}},
+		{Method: "POST", Path: "/v1/arrays/{id}/cancel", Serve: s.changeArray(gang.CancelArray), Access: rest.Tenants, ID: "cancelArray",
+			Summary:   "Cancel the unfinished elements of an array",
+			Responses: rest.Responses{200: client.Array{}}, Errors: []int{400, 404}},
+		{Method: "POST", Path: "/v1/arrays/{id}/hold", Serve: s.changeArray(gang.HoldArray), Access: rest.Tenants, ID: "holdArray",
+			Summary:   "Hold the pending elements of an array",
+			Responses: rest.Responses{200: client.Array{}}, Errors: []int{400, 404}},
+		{Method: "POST", Path: "/v1/arrays/{id}/release", Serve: s.changeArray(gang.ReleaseArray), Access: rest.Tenants, ID: "releaseArray",
+			Summary:   "Release the held elements of an array",
+			Responses: rest.Responses{200: client.Array{}}, Errors: []int{400, 404}},
+	}
 }
 
 // elements returns those of the array that the path names, as the caller may see them.
@@ -45,11 +57,11 @@ func (s *Server) getArray(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, arrayView(elements))
+	rest.WriteJSON(w, http.StatusOK, arrayView(elements))
 	return nil
 }
 
-func (s *Server) changeArray(action gang.ArrayAction) handlerFunc {
+func (s *Server) changeArray(action gang.ArrayAction) rest.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		elements, err := s.elements(r)
 		if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/audit"
 	"github.com/gangd/gangd/internal/auth/connlimit"
@@ -129,8 +130,8 @@ func (a *guardedAgent) call(t *testing.T, secret, method, path, body string, hea
 }
 
 // bodyOf is one that a route can read.
-func bodyOf(rt route) string {
-	switch rt.path {
+func bodyOf(rt rest.Route) string {
+	switch rt.Path {
 	case "/v1/gangs":
 		return seaJSON
 	case "/v1/gangs/{id}/reorder":
@@ -157,22 +158,22 @@ func TestEveryRouteLetsInWhoMayUseIt(t *testing.T) {
 	}
 }
 
-func (a *guardedAgent) sendsAway(t *testing.T, rt route) {
-	path := strings.NewReplacer("{id}", string(fresh), "{name}", "n", "{gpu}", "g").Replace(rt.path)
+func (a *guardedAgent) sendsAway(t *testing.T, rt rest.Route) {
+	path := strings.NewReplacer("{id}", string(fresh), "{name}", "n", "{gpu}", "g").Replace(rt.Path)
 	for who, secret := range map[string]string{"nobody": "", "a wrong token": a.acme[:len(a.acme)-1] + "v", "a node": a.node, "a tenant": a.acme} {
 		want := http.StatusUnauthorized
 		switch {
-		case rt.access == anybody, rt.access != operators && rt.access != viewers && who == "a tenant":
+		case rt.Access == rest.Anybody, rt.Access != rest.Operators && rt.Access != rest.Viewers && who == "a tenant":
 			continue
 		case who == "a node", who == "a tenant":
 			want = http.StatusForbidden
 		}
-		status, body := a.call(t, secret, rt.method, path, bodyOf(rt))
+		status, body := a.call(t, secret, rt.Method, path, bodyOf(rt))
 		if status != want || detail(t, body).Message == "" {
-			t.Errorf("%s %s by %s: %d, want %d: %s", rt.method, rt.path, who, status, want, body)
+			t.Errorf("%s %s by %s: %d, want %d: %s", rt.Method, rt.Path, who, status, want, body)
 		}
 		if code := detail(t, body).Code; want == http.StatusForbidden && code != client.CodeForbidden {
-			t.Errorf("%s %s by %s: code %s", rt.method, rt.path, who, code)
+			t.Errorf("%s %s by %s: code %s", rt.Method, rt.Path, who, code)
 		}
 	}
 }
@@ -181,13 +182,13 @@ func (a *guardedAgent) sendsAway(t *testing.T, rt route) {
 func TestAnotherTenantsGangIsNotThere(t *testing.T) {
 	a := newGuarded(t)
 	for _, rt := range a.server.table {
-		if !strings.Contains(rt.path, "/gangs/{id}") {
+		if !strings.Contains(rt.Path, "/gangs/{id}") {
 			continue
 		}
-		t.Run(rt.method+" "+rt.path, func(t *testing.T) {
+		t.Run(rt.Method+" "+rt.Path, func(t *testing.T) {
 			a.watch = nil // else the test's scheduler watches whatever it is asked for
 			ask := func(id gang.ID) (int, string) {
-				status, body := a.call(t, a.acme, rt.method, strings.Replace(rt.path, "{id}", string(id), 1), bodyOf(rt))
+				status, body := a.call(t, a.acme, rt.Method, strings.Replace(rt.Path, "{id}", string(id), 1), bodyOf(rt))
 				return status, strings.ReplaceAll(body, string(id), "ID")
 			}
 			status, body := ask(theirs)

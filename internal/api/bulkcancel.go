@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -18,15 +19,15 @@ const (
 
 func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	var body client.CancelRequest
-	if err := readJSON(r, &body, `{"ids": ["ID", ...]}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"ids": ["ID", ...]}`); err != nil {
 		return err
 	}
 	if len(body.IDs) == 0 || len(body.IDs) > client.MaxCancelIDs {
-		return invalid("ids", "ids must list 1 to %d gangs, got %d", client.MaxCancelIDs, len(body.IDs))
+		return rest.Invalid("ids", "ids must list 1 to %d gangs, got %d", client.MaxCancelIDs, len(body.IDs))
 	}
 	for _, id := range body.IDs {
 		if _, err := gang.ParseID(id); err != nil {
-			return invalid("ids", "%v", err)
+			return rest.Invalid("ids", "%v", err)
 		}
 	}
 	results, queue := make([]client.CancelResult, len(body.IDs)), s.queue(r)
@@ -41,13 +42,13 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	err := group.Wait()
 	for _, result := range results {
 		if result.State != "" {
-			visitOf(r).touched = append(visitOf(r).touched, result.ID)
+			rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, result.ID)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, client.CancelResults{Results: results})
+	rest.WriteJSON(w, http.StatusOK, client.CancelResults{Results: results})
 	return nil
 }
 
@@ -64,8 +65,8 @@ func cancelOne(ctx context.Context, queue Queue, id string) (client.CancelResult
 	if err == nil {
 		return client.CancelResult{ID: id, State: client.State(g.State)}, nil
 	}
-	if p := problemOf(err); p.code == client.CodeEnded || p.code == client.CodeNotFound {
-		return client.CancelResult{ID: id, Code: p.code, Error: p.message}, nil
+	if p := problemOf(err); p.Code == client.CodeEnded || p.Code == client.CodeNotFound {
+		return client.CancelResult{ID: id, Code: p.Code, Error: p.Message}, nil
 	}
 	return client.CancelResult{}, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/console"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -64,32 +65,40 @@ type ConsoleGang struct {
 // consoleHandler answers from a snapshot. The tenant is empty for a caller who may see everything.
 type consoleHandler func(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error
 
-func (s *Server) consoleRoutes(add func(func(route) http.HandlerFunc, ...route)) {
+func (s *Server) consoleRoutes() []rest.Route {
 	cache := console.NewCache(s.scheduler)
-	cached := func(serve consoleHandler) handlerFunc {
+	cached := func(serve consoleHandler) rest.Handler {
 		return func(w http.ResponseWriter, r *http.Request) error {
 			snapshot, err := cache.Get(r.Context())
 			if err != nil {
 				return err
 			}
-			if who := visitOf(r).who; who.Role == auth.Tenant {
+			if who := rest.VisitOf(r).Who; who.Role == auth.Tenant {
 				return serve(w, r, snapshot, who.Tenant)
 			}
 			return serve(w, r, snapshot, "")
 		}
 	}
-	add(s.quick,
-		route{"GET", "/v1/console/summary", cached(s.consoleSummary), readers},
-		route{"GET", "/v1/console/map", cached(consoleMap), readers},
-		route{"GET", "/v1/console/gangs", cached(consoleGangs), readers},
-		route{"GET", "/v1/console/nodes/{name}", cached(consoleNode), viewers},
-	)
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/console/summary", Serve: cached(s.consoleSummary), Access: rest.Readers, ID: "getConsoleSummary",
+			Summary:   "Get cached totals for the console (unstable)",
+			Responses: rest.Responses{200: ConsoleSummary{}}},
+		{Method: "GET", Path: "/v1/console/map", Serve: cached(consoleMap), Access: rest.Readers, ID: "getConsoleMap",
+			Summary:   "Get the cached GPU map for the console (unstable)",
+			Responses: rest.Responses{200: console.GPUMap{}}},
+		{Method: "GET", Path: "/v1/console/gangs", Serve: cached(consoleGangs), Access: rest.Readers, ID: "listConsoleGangs",
+			Summary:   "List cached gangs for the console (unstable)",
+			Responses: rest.Responses{200: ConsoleGangs{}}, Params: "phase tenant tier code search page", Errors: []int{400}},
+		{Method: "GET", Path: "/v1/console/nodes/{name}", Serve: cached(consoleNode), Access: rest.Viewers, ID: "getConsoleNode",
+			Summary:   "Get a cached node for the console (unstable)",
+			Responses: rest.Responses{200: client.NodeStatus{}}, Errors: []int{404}},
+	}
 }
 
 func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
 	out := ConsoleSummary{
-		Role: string(visitOf(r).who.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
-		Videos: s.videos != nil && visitOf(r).who.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
+		Role: string(rest.VisitOf(r).Who.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
+		Videos: s.videos != nil && rest.VisitOf(r).Who.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
 	}
 	if tenant != "" {
 		out.Shares = sharesView(snapshot.Shares.Visible(tenant))
@@ -99,7 +108,7 @@ func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot
 			return client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy}
 		})
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
@@ -134,7 +143,7 @@ func consoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snap
 			Reason: redactLegacy(cmp.Or(g.Detail, g.Why), func(gang.ID) bool { return tenant != "" }),
 		}
 	})
-	writeJSON(w, http.StatusOK, ConsoleGangs{Gangs: rows, Page: page, PageSize: console.PageSize, Total: total})
+	rest.WriteJSON(w, http.StatusOK, ConsoleGangs{Gangs: rows, Page: page, PageSize: console.PageSize, Total: total})
 	return nil
 }
 
@@ -143,11 +152,11 @@ var consolePhases = map[string]console.Phase{"": console.AnyPhase, "placed": con
 func consoleFilter(q url.Values) (console.Filter, error) {
 	phase, known := consolePhases[q.Get("phase")]
 	if !known {
-		return console.Filter{}, invalid("phase", "phase must be one of placed, pending, finished")
+		return console.Filter{}, rest.Invalid("phase", "phase must be one of placed, pending, finished")
 	}
 	page, err := strconv.Atoi(cmp.Or(q.Get("page"), "1"))
 	if err != nil || page < 1 {
-		return console.Filter{}, invalid("page", "page must be a positive integer")
+		return console.Filter{}, rest.Invalid("page", "page must be a positive integer")
 	}
 	return console.Filter{
 		Phase: phase, Tenant: q.Get("tenant"), Tier: q.Get("tier"), Code: gang.Code(q.Get("code")), Search: strings.TrimSpace(q.Get("search")), Page: page,
@@ -157,8 +166,8 @@ func consoleFilter(q url.Values) (console.Filter, error) {
 func consoleNode(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, _ string) error {
 	node, found := snapshot.Node(r.PathValue("name"))
 	if !found {
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "name", message: fmt.Sprintf("node %q not found", r.PathValue("name"))}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "name", Message: fmt.Sprintf("node %q not found", r.PathValue("name"))}
 	}
-	writeJSON(w, http.StatusOK, nodeView(node))
+	rest.WriteJSON(w, http.StatusOK, nodeView(node))
 	return nil
 }

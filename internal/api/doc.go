@@ -17,7 +17,7 @@
 //	GET  /v1/tokens                who may do what; POST makes one, DELETE /v1/tokens/{id} revokes it
 //	GET  /v1/doctor                what is wrong, and what to do; POST mends what can be mended without harm
 //	GET  /healthz /readyz /metrics
-//	GET  /openapi.json             all of it, and the calls for videos, models and webhooks; openapi.go has a line for each
+//	GET  /openapi.json             all of it, and the calls for videos, models and webhooks; videoapi has those
 //
 // An agent that does not lead forwards everything below /v1 to the leader,
 // once; where none is known it looks for what is wrong itself. Errors are JSON, in the shape that OpenAI's clients read.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/internal/agent/doctor"
+	"github.com/gangd/gangd/internal/api/rest"
 )
 
 // Doctor looks for what is wrong, and with fix mends what can be mended without harm.
@@ -15,19 +16,19 @@ func (s *Server) examine(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, ReportView(report))
+	rest.WriteJSON(w, http.StatusOK, ReportView(report))
 	return nil
 }
 
 // anywhere serves on the leader, and where none is known, here.
-func (s *Server) anywhere(rt route) http.HandlerFunc {
+func (s *Server) anywhere(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		r = r.WithContext(ctx)
 		if address, _ := s.scheduler.Leader(); address != "" {
-			s.onLeader(w, r, rt.serve)
-		} else if err := rt.serve(w, r); err != nil {
+			s.onLeader(w, r, rt.Serve)
+		} else if err := rt.Serve(w, r); err != nil {
 			s.fail(w, r, err)
 		}
 	}

@@ -2,13 +2,12 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"reflect"
-	"strconv"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -26,14 +25,14 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	s.metrics.streams.Inc()
-	defer s.metrics.streams.Dec()
+	s.eventStreams.Count.Inc()
+	defer s.eventStreams.Count.Dec()
 
-	out := newEventWriter(w, r.Header.Get("Last-Event-ID"))
-	if err := out.open(); err != nil {
+	out := gangEvents{EventWriter: rest.NewEventWriter(w, r.Header.Get("Last-Event-ID"))}
+	if err := out.Open(); err != nil {
 		return nil // the client has left
 	}
-	ping := time.NewTicker(s.ping)
+	ping := time.NewTicker(s.eventStreams.Ping)
 	defer ping.Stop()
 	for {
 		select {
@@ -42,10 +41,10 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 				return nil
 			}
 		case <-ping.C:
-			if out.comment("ping") != nil {
+			if out.Comment("ping") != nil {
 				return nil
 			}
-		case <-s.closing:
+		case <-s.eventStreams.Closing:
 			return nil
 		case <-ctx.Done():
 			return nil
@@ -53,32 +52,14 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// eventWriter writes server-sent events.
-type eventWriter struct {
-	w          http.ResponseWriter
-	controller *http.ResponseController
-	id         uint64
-	last       *gang.Status
-}
-
-func newEventWriter(w http.ResponseWriter, lastID string) *eventWriter {
-	id, err := strconv.ParseUint(lastID, 10, 63)
-	if err != nil {
-		id = 0
-	}
-	return &eventWriter{w: w, controller: http.NewResponseController(w), id: id}
-}
-
-func (e *eventWriter) open() error {
-	e.w.Header().Set("Content-Type", "text/event-stream")
-	e.w.Header().Set("Cache-Control", "no-store")
-	e.w.Header().Set("X-Accel-Buffering", "no")
-	_, err := fmt.Fprint(e.w, "retry: 1000\n\n")
-	return flushed(e, err)
+// gangEvents writes the events of one gang.
+type gangEvents struct {
+	*rest.EventWriter
+	last *gang.Status
 }
 
 // status sends progress alone where nothing else has changed.
-func (e *eventWriter) status(g gang.Status) error {
+func (e *gangEvents) status(g gang.Status) error {
 	kind, data := client.EventStatus, any(GangView(g))
 	switch {
 	case g.State.Terminal():
@@ -87,30 +68,7 @@ func (e *eventWriter) status(g gang.Status) error {
 		kind, data = client.EventProgress, progressView(*g.Progress)
 	}
 	e.last = &g
-	return e.event(kind, data)
-}
-
-// event sends one, with the next ID.
-func (e *eventWriter) event(kind string, data any) error {
-	body, err := encode(data)
-	if err != nil {
-		return err
-	}
-	e.id++
-	_, err = fmt.Fprintf(e.w, "id: %d\nevent: %s\ndata: %s\n", e.id, kind, body) // body ends its line
-	return flushed(e, err)
-}
-
-func (e *eventWriter) comment(text string) error {
-	_, err := fmt.Fprintf(e.w, ": %s\n\n", text)
-	return flushed(e, err)
-}
-
-func flushed(e *eventWriter, err error) error {
-	if err != nil {
-		return err
-	}
-	return e.controller.Flush()
+	return e.Event(kind, data)
 }
 
 // sameButProgress also ignores GPU samples, which would turn most progress events of a wide gang

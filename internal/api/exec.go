@@ -15,6 +15,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/audit"
 	"github.com/gangd/gangd/internal/gang"
@@ -44,7 +45,7 @@ var (
 // an ordinary response, and nothing runs unrecorded.
 func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	entry := &audit.Exec{Event: audit.ExecDenied}
-	visitOf(r).exec = entry
+	rest.VisitOf(r).Exec = entry
 	g, req, err := s.checkExec(r, entry)
 	if err != nil {
 		return denyExec(entry, err)
@@ -68,14 +69,14 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer conn.CloseNow()
 	entry.Event, entry.Attempt = audit.ExecStarted, g.Attempt
-	s.audited(w, r, visitOf(r))
-	last := execRelay{conn, session, limiter}.run(ctx, cancel, s.closing, req)
-	visitOf(r).exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, ExitCode: last.ExitCode, Error: last.Error}
+	s.audited(w, r, rest.VisitOf(r))
+	last := execRelay{conn, session, limiter}.run(ctx, cancel, s.eventStreams.Closing, req)
+	rest.VisitOf(r).Exec = &audit.Exec{Event: audit.ExecEnded, Gang: entry.Gang, Attempt: g.Attempt, Member: req.Member, ExitCode: last.ExitCode, Error: last.Error}
 	return nil
 }
 
 func denyExec(entry *audit.Exec, err error) error {
-	entry.Error = auth.Hide(problemOf(err).message)
+	entry.Error = auth.Hide(problemOf(err).Message)
 	return err
 }
 
@@ -103,38 +104,38 @@ func (s *Server) checkExec(r *http.Request, entry *audit.Exec) (g gang.Status, r
 		err = malformed
 	// Browsers let any page open a WebSocket, and always name its origin. They cannot add a token.
 	case s.gate == nil && r.Header.Get("Origin") != "":
-		err = &problem{status: http.StatusForbidden, code: client.CodeForbidden, message: "exec accepts no Origin header while authentication is disabled: omit it, or enable authentication"}
+		err = &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: "exec accepts no Origin header while authentication is disabled: omit it, or enable authentication"}
 	case !strings.EqualFold(r.Header.Get("Upgrade"), "websocket"):
-		err = invalid("Upgrade", "exec requires a WebSocket connection; a proxy must forward the Upgrade header")
+		err = rest.Invalid("Upgrade", "exec requires a WebSocket connection; a proxy must forward the Upgrade header")
 	case g.State != gang.Running:
 		err = notRunning("gang %s is %s; exec requires a running gang", g.ID, g.State)
 	case req.Member >= len(g.Lanes):
-		err = invalid("member", "member must be an integer from 0 to %d for this gang", len(g.Lanes)-1)
+		err = rest.Invalid("member", "member must be an integer from 0 to %d for this gang", len(g.Lanes)-1)
 	case g.Lanes[req.Member].LaneState != gang.LaneBusy:
 		err = notRunning("member %d of %s is not running; choose another member", req.Member, g.ID)
 	}
 	return g, req, err
 }
 
-func notRunning(format string, args ...any) *problem {
-	return &problem{status: http.StatusConflict, code: client.CodeNotRunning, message: fmt.Sprintf(format, args...)}
+func notRunning(format string, args ...any) *rest.Problem {
+	return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotRunning, Message: fmt.Sprintf(format, args...)}
 }
 
 func execRequest(rawQuery string) (req client.ExecRequest, _ error) {
 	values, err := url.ParseQuery(rawQuery) // URL.Query would drop a malformed argument
 	if err != nil {
-		return req, invalid("command", "invalid query: %v", err)
+		return req, rest.Invalid("command", "invalid query: %v", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(execParameters, name) {
-			return req, invalid(name, "unknown parameter %.64q: expected %s", name, strings.Join(execParameters, ", "))
+			return req, rest.Invalid(name, "unknown parameter %.64q: expected %s", name, strings.Join(execParameters, ", "))
 		}
 	}
 	numbers := make(map[string]uint16)
 	for _, name := range []string{"member", "rows", "columns"} {
 		n, err := strconv.ParseUint(values.Get(name), 10, 16)
 		if err != nil && values.Has(name) {
-			return req, invalid(name, "%s must be an integer from 0 to %d", name, math.MaxUint16)
+			return req, rest.Invalid(name, "%s must be an integer from 0 to %d", name, math.MaxUint16)
 		}
 		numbers[name] = uint16(n)
 	}
@@ -144,13 +145,13 @@ func execRequest(rawQuery string) (req client.ExecRequest, _ error) {
 	}
 	switch all := strings.Join(req.Command, " "); {
 	case values.Get("command") == "" || all[0] == '-': // a launcher would take it for an option
-		return req, invalid("command", "command must begin with a program's name or path; repeat the parameter for each argument")
+		return req, rest.Invalid("command", "command must begin with a program's name or path; repeat the parameter for each argument")
 	case len(all) > gang.MaxOverrideBytes || strings.ContainsRune(all, 0):
-		return req, invalid("command", "command must have at most %d bytes, and no NUL; send a long script to stdin", gang.MaxOverrideBytes)
+		return req, rest.Invalid("command", "command must have at most %d bytes, and no NUL; send a long script to stdin", gang.MaxOverrideBytes)
 	case values.Has("tty") && !req.TTY && values.Get("tty") != "false":
-		return req, invalid("tty", "tty must be true or false")
+		return req, rest.Invalid("tty", "tty must be true or false")
 	case !termRule.MatchString(req.Term):
-		return req, invalid("term", "term must be a terminal type, such as xterm-256color")
+		return req, rest.Invalid("term", "term must be a terminal type, such as xterm-256color")
 	}
 	return req, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -30,7 +31,7 @@ const dialTimeout = 2 * time.Second
 type leaderKey struct{}
 
 // onLeader serves here if this agent leads, else at the leader.
-func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve handlerFunc) {
+func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve rest.Handler) {
 	address, self := s.scheduler.Leader()
 	if self {
 		if err := serve(w, r); err != nil {
@@ -49,7 +50,7 @@ func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve handlerF
 	case err != nil:
 		s.fail(w, r, fmt.Errorf("forward to the leader at %q: %w", address, err))
 	default:
-		visitOf(r).forwarded = true
+		rest.VisitOf(r).Forwarded = true
 		s.proxy.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), leaderKey{}, target)))
 	}
 }
@@ -110,15 +111,15 @@ func (s *Server) newProxy() http.Handler {
 // forwardProblem tells a leader that was not reached, where a retry is safe,
 // from one that did not answer.
 func forwardProblem(r *http.Request, err error) error {
-	if p := problemOf(err); p.code != client.CodeInternal || errors.Is(err, context.Canceled) {
+	if p := problemOf(err); p.Code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err
 	}
 	leader := r.Context().Value(leaderKey{}).(*url.URL).Host
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
-		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotLeading, cause: err, retryAfter: 1,
-			message: fmt.Sprintf("the leader at %s is unreachable; retry shortly", leader)}
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotLeading, Cause: err, RetryAfter: 1,
+			Message: fmt.Sprintf("the leader at %s is unreachable; retry shortly", leader)}
 	}
-	return &problem{status: http.StatusBadGateway, code: client.CodeNotLeading, cause: err, retryAfter: 1,
-		message: fmt.Sprintf("the leader at %s did not respond; the request may have taken effect", leader)}
+	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeNotLeading, Cause: err, RetryAfter: 1,
+		Message: fmt.Sprintf("the leader at %s did not respond; the request may have taken effect", leader)}
 }

@@ -22,16 +22,16 @@ import (
 func FuzzRequests(f *testing.F) {
 	a := newStudio(f)
 	a.server.doctor = func(context.Context, bool) (doctor.Report, error) { return doctor.Report{}, nil }
-	close(a.server.closing) // streams end
+	close(a.server.eventStreams.Closing) // streams end
 	gangs, films := slices.Clone(a.gangs), slices.Clone(a.all)
 	for _, rt := range a.server.table {
 		id := string(ours)
-		if strings.HasPrefix(rt.path, "/v1/videos") {
+		if strings.HasPrefix(rt.Path, "/v1/videos") {
 			id = string(a.mine)
 		}
-		path := strings.NewReplacer("{id}", id, "{name}", "night", "{gpu}", "GPU-0").Replace(rt.path)
+		path := strings.NewReplacer("{id}", id, "{name}", "night", "{gpu}", "GPU-0").Replace(rt.Path)
 		body := bodyOf(rt)
-		request := fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: g\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", rt.method, path, len(body), body)
+		request := fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: g\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", rt.Method, path, len(body), body)
 		f.Add(true, request)
 		f.Add(false, request)
 	}

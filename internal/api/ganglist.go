@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -26,7 +27,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
@@ -53,7 +54,7 @@ func onlyParameters(q url.Values, keys string) error {
 	known := viewAll(strings.Fields(keys), func(key string) string { return parameters[key]["name"].(string) })
 	for _, name := range slices.Sorted(maps.Keys(q)) {
 		if !slices.Contains(known, name) {
-			return invalid(name, "unknown filter %q: use %s", name, strings.Join(known, ", "))
+			return rest.Invalid(name, "unknown filter %q: use %s", name, strings.Join(known, ", "))
 		}
 	}
 	return nil
@@ -66,7 +67,7 @@ func listValues(q url.Values, name string) []string {
 
 func checkChoice(q url.Values, name string, choices ...string) error {
 	if value := q.Get(name); value != "" && !slices.Contains(choices, value) {
-		return invalid(name, "invalid %s %.40q: must be %s", name, value, strings.Join(choices, " or "))
+		return rest.Invalid(name, "invalid %s %.40q: must be %s", name, value, strings.Join(choices, " or "))
 	}
 	return nil
 }
@@ -77,7 +78,7 @@ func readInteger(q url.Values, name string, least, most int64, into *int64) (err
 		return nil
 	}
 	if *into, err = strconv.ParseInt(text, 10, 64); err != nil || *into < least || *into > most {
-		return invalid(name, "invalid %s %q: must be an integer between %d and %d", name, text, least, most)
+		return rest.Invalid(name, "invalid %s %q: must be an integer between %d and %d", name, text, least, most)
 	}
 	return nil
 }
@@ -108,7 +109,7 @@ func stateFilterNames() []string {
 func readStates(q url.Values, want *gang.Selection) error {
 	for _, name := range listValues(q, "state") {
 		if stateFilters[name] == nil {
-			return invalid("state", "invalid state %q: must be one of %s", name, strings.Join(stateFilterNames(), ", "))
+			return rest.Invalid("state", "invalid state %q: must be one of %s", name, strings.Join(stateFilterNames(), ", "))
 		}
 		want.States = append(want.States, stateFilters[name]...)
 	}
@@ -121,7 +122,7 @@ func readLabels(q url.Values, want *gang.Selection) error {
 	for _, text := range q["label"] {
 		key, value, ok := strings.Cut(text, "=")
 		if earlier, repeated := want.Labels[key]; !ok || repeated && earlier != value {
-			return invalid("label", "invalid label %.80q: use KEY=VALUE, once for each key", text)
+			return rest.Invalid("label", "invalid label %.80q: use KEY=VALUE, once for each key", text)
 		}
 		if want.Labels == nil {
 			want.Labels = make(map[string]string)
@@ -129,7 +130,7 @@ func readLabels(q url.Values, want *gang.Selection) error {
 		want.Labels[key] = value
 	}
 	if err := gang.CheckLabels(want.Labels); err != nil {
-		return invalid("label", "%v", err)
+		return rest.Invalid("label", "%v", err)
 	}
 	return nil
 }
@@ -137,17 +138,17 @@ func readLabels(q url.Values, want *gang.Selection) error {
 func readOrder(q url.Values, want *gang.Selection) error {
 	want.Order = cmp.Or(gang.ListOrder(q.Get("sort")), gang.ActiveFirst)
 	if !slices.Contains(gang.ListOrders(), want.Order) {
-		return invalid("sort", "invalid sort %q: must be active, queue, newest or oldest", want.Order)
+		return rest.Invalid("sort", "invalid sort %q: must be active, queue, newest or oldest", want.Order)
 	}
 	if q.Get("cursor") == "" {
 		return nil
 	}
 	order, after, err := gang.ParseCursor(q.Get("cursor"))
 	if err != nil {
-		return invalid("cursor", "%v", err)
+		return rest.Invalid("cursor", "%v", err)
 	}
 	if q.Get("sort") != "" && order != want.Order {
-		return invalid("cursor", "the cursor belongs to a list with sort %q", order)
+		return rest.Invalid("cursor", "the cursor belongs to a list with sort %q", order)
 	}
 	want.Order, want.After = order, &after
 	return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -30,7 +31,7 @@ const parsedWithin = 2 * time.Second
 func gangID(r *http.Request) (gang.ID, error) {
 	id, err := gang.ParseID(r.PathValue("id"))
 	if err != nil {
-		return "", invalid("id", "%v", err)
+		return "", rest.Invalid("id", "%v", err)
 	}
 	return id, nil
 }
@@ -45,7 +46,7 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 
 // submitSpecs submits gangs for the caller. They may use its uploads, and those of further owners.
 func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gang.Spec, owners ...string) error {
-	if err := own(specs, visitOf(r).who); err != nil {
+	if err := own(specs, rest.VisitOf(r).Who); err != nil {
 		return err
 	}
 	if err := bindKey(r, specs); err != nil {
@@ -53,7 +54,7 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 	}
 	accepted, err := s.replay(r, specs)
 	if err == nil && len(accepted) == 0 {
-		if err := s.bindUploads(r, specs, append(owners, visitOf(r).who.Tenant)); err != nil {
+		if err := s.bindUploads(r, specs, append(owners, rest.VisitOf(r).Who.Tenant)); err != nil {
 			return err
 		}
 		accepted, err = s.queue(r).Submit(r.Context(), specs)
@@ -66,7 +67,7 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 		if g.Array != nil {
 			id = g.Array.ID
 		}
-		visitOf(r).touched = slices.Compact(append(visitOf(r).touched, string(id)))
+		rest.VisitOf(r).Touched = slices.Compact(append(rest.VisitOf(r).Touched, string(id)))
 		if isReplay(g, specs[0].Submission) {
 			w.Header().Set("Idempotent-Replayed", "true")
 		}
@@ -74,7 +75,7 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 	if len(accepted) == 1 {
 		w.Header().Set("Location", "/v1/gangs/"+string(accepted[0].ID))
 	}
-	writeJSON(w, http.StatusCreated, client.Gangs{Gangs: viewAll(accepted, GangView), Total: len(accepted)})
+	rest.WriteJSON(w, http.StatusCreated, client.Gangs{Gangs: viewAll(accepted, GangView), Total: len(accepted)})
 	return nil
 }
 
@@ -90,8 +91,8 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 	case kind == "application/hcl", kind == "text/plain", kind == "text/x-hcl":
 		parse = config.ParseGangs
 	default:
-		return nil, &problem{status: http.StatusUnsupportedMediaType, code: client.CodeUnsupportedMediaType, param: "Content-Type",
-			message: fmt.Sprintf("unsupported Content-Type %q: use application/json or application/hcl", r.Header.Get("Content-Type"))}
+		return nil, &rest.Problem{Status: http.StatusUnsupportedMediaType, Code: client.CodeUnsupportedMediaType, Param: "Content-Type",
+			Message: fmt.Sprintf("unsupported Content-Type %q: use application/json or application/hcl", r.Header.Get("Content-Type"))}
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -115,7 +116,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, GangView(g))
+	rest.WriteJSON(w, http.StatusOK, GangView(g))
 	return nil
 }
 
@@ -143,9 +144,9 @@ func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	if g.State.Terminal() && g.State != gang.Cancelled {
-		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: fmt.Sprintf("%s has already %s", g.ID, g.State)}
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeEnded, Param: "id", Message: fmt.Sprintf("%s has already %s", g.ID, g.State)}
 	}
-	writeJSON(w, status, GangView(g))
+	rest.WriteJSON(w, status, GangView(g))
 	return nil
 }
 
@@ -165,7 +166,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request) error {
 			out.Nodes = append(out.Nodes, nodeView(n))
 		}
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
@@ -175,24 +176,24 @@ type Health struct {
 }
 
 func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) error {
-	writeJSON(w, http.StatusOK, Health{"ok"})
+	rest.WriteJSON(w, http.StatusOK, Health{"ok"})
 	return nil
 }
 
 func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 	if err := s.scheduler.Ready(); err != nil {
-		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotReady, message: err.Error(), retryAfter: 1}
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotReady, Message: err.Error(), RetryAfter: 1}
 	}
 	leader, self := s.scheduler.Leader()
-	writeJSON(w, http.StatusOK, client.Readiness{Status: "ready", Leading: self, Leader: leader})
+	rest.WriteJSON(w, http.StatusOK, client.Readiness{Status: "ready", Leading: self, Leader: leader})
 	return nil
 }
 
 // asBadRequest makes a fault of the sender out of a body that ends early, and
 // leaves what has an answer of its own.
 func asBadRequest(err error) error {
-	if p := problemOf(err); p.code != client.CodeInternal || errors.Is(err, context.Canceled) {
+	if p := problemOf(err); p.Code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err
 	}
-	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: "the request body is truncated", cause: err}
+	return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeUnreadable, Message: "the request body is truncated", Cause: err}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -30,19 +31,25 @@ type Reports interface {
 	Plan(ctx context.Context, specs []gang.Spec) (gang.Plan, error)
 }
 
-// reportRoutes adds the routes of Reports. Without one, they respond with 404.
-func (s *Server) reportRoutes(add func(func(route) http.HandlerFunc, ...route)) {
-	limited := func(limit int, serve handlerFunc) handlerFunc {
+// reportRoutes returns the routes of Reports. Without one, they respond with 404.
+func (s *Server) reportRoutes() []rest.Route {
+	limited := func(limit int, serve rest.Handler) rest.Handler {
 		if s.reports == nil {
 			return noSuchPath
 		}
 		return limitConcurrency(limit, serve)
 	}
-	add(s.quick,
-		route{"GET", "/v1/usage/gpu", limited(maxUsageReports, s.gpuUsage), readers},
-		route{"POST", "/v1/gangs/plan", limited(maxPlans, s.plan), tenants},
-	)
-	add(s.stream, route{"GET", "/v1/usage/trace", limited(maxTraces, s.trace), readers})
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/usage/gpu", Serve: limited(maxUsageReports, s.gpuUsage), Access: rest.Readers, ID: "getGPUUsage",
+			Summary:   "Report charged GPU time and cost",
+			Responses: rest.Responses{200: client.GPUUsage{}}, Params: usageParameters, Errors: []int{400, 422}},
+		{Method: "POST", Path: "/v1/gangs/plan", Serve: limited(maxPlans, s.plan), Access: rest.Tenants, ID: "planGangs",
+			Summary: "Predict where and when gangs would start, without submitting them",
+			Request: client.GangRequest{}, Responses: rest.Responses{200: client.Plan{}}, Errors: []int{400, 413, 415, 422}},
+		{Method: "GET", Path: "/v1/usage/trace", Serve: limited(maxTraces, s.trace), Access: rest.Readers, Mode: rest.Stream, ID: "getTrace",
+			Summary:   "Stream finished gangs as JSON lines with id, accepted, gpus, run_ms, estimate_ms, tenant, tier and model",
+			Responses: rest.Responses{200: rest.File{jsonLines}}, Params: traceParameters, Errors: []int{400}},
+	}
 }
 
 func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
@@ -64,7 +71,7 @@ func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
 		total.GPUMillis += row.GPUMillis
 		total.CostMicros += row.CostMicros
 	}
-	writeJSON(w, http.StatusOK, client.GPUUsage{
+	rest.WriteJSON(w, http.StatusOK, client.GPUUsage{
 		Rows: viewAll(report.Rows, usageRowView), Total: usageRowView(total),
 		UnchargedGPUMillis: report.UnchargedMillis, OmittedGPUMillis: report.OmittedMillis,
 	})
@@ -86,10 +93,10 @@ func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
 		Filter:       gang.UsageKey{Tenant: values.Get("tenant"), Tier: values.Get("tier"), Model: values.Get("model")},
 	}
 	if gang.ModelName(q.Filter.Model) != q.Filter.Model {
-		return q, invalid("model", "usage is not recorded by version: use the model's name")
+		return q, rest.Invalid("model", "usage is not recorded by version: use the model's name")
 	}
 	err := cmp.Or(onlyParameters(values, allowed), readDates(values, &q), readGrouping(values, &q))
-	if who := visitOf(r).who; who.Role == auth.Tenant {
+	if who := rest.VisitOf(r).Who; who.Role == auth.Tenant {
 		err = cmp.Or(confineUsage(&q, who.Tenant), err)
 	}
 	return q, err
@@ -98,7 +105,7 @@ func usageQuery(r *http.Request, allowed string) (gang.UsageQuery, error) {
 // confineUsage limits a query to a tenant's own usage, or to the totals of its organization.
 func confineUsage(q *gang.UsageQuery, tenant string) error {
 	forbidden := func(param, message string) error {
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, param: param, message: message}
+		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Param: param, Message: message}
 	}
 	switch {
 	case q.Filter.Tenant != "" && q.Filter.Tenant != tenant:
@@ -118,7 +125,7 @@ func readDates(values url.Values, q *gang.UsageQuery) (err error) {
 		return err
 	}
 	if _, q.Until, err = dateRange(values, "to"); !q.Until.IsZero() && !q.From.Before(q.Until) {
-		return invalid("to", "to must not be before from")
+		return rest.Invalid("to", "to must not be before from")
 	}
 	return err
 }
@@ -135,12 +142,12 @@ func dateRange(values url.Values, name string) (start, end time.Time, err error)
 	if start, err = time.Parse("2006-01", text); err == nil {
 		return start, start.AddDate(0, 1, 0), nil
 	}
-	return start, end, invalid(name, "invalid %s %q: expected a date such as 2026-03-14, or a month such as 2026-03", name, text)
+	return start, end, rest.Invalid(name, "invalid %s %q: expected a date such as 2026-03-14, or a month such as 2026-03", name, text)
 }
 
 func readGrouping(values url.Values, q *gang.UsageQuery) error {
 	if q.Period = cmp.Or(values.Get("period"), "month"); !slices.Contains(usagePeriods, q.Period) {
-		return invalid("period", "invalid period %q: must be day, week, month or all", q.Period)
+		return rest.Invalid("period", "invalid period %q: must be day, week, month or all", q.Period)
 	}
 	names := listValues(values, "by")
 	if len(names) == 0 {
@@ -149,7 +156,7 @@ func readGrouping(values url.Values, q *gang.UsageQuery) error {
 	columns := map[string]*bool{"organization": &q.ByOrganization, "tenant": &q.ByTenant, "tier": &q.ByTier, "model": &q.ByModel, "none": new(bool)}
 	for _, name := range names {
 		if columns[name] == nil {
-			return invalid("by", "cannot group by %q: use organization, tenant, tier, model or none", name)
+			return rest.Invalid("by", "cannot group by %q: use organization, tenant, tier, model or none", name)
 		}
 		*columns[name] = true
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -38,7 +39,7 @@ func (s *Server) page(r *http.Request, want gang.Selection, withArchive bool) (o
 		}
 		var added int
 		rows, added = order.Merge(rows, archived)
-		total, next, out.Incomplete = total+added, archived.Next, incomplete(err != nil, archived.Indexing)
+		total, next, out.Incomplete = total+added, archived.Next, rest.Incomplete(err != nil, archived.Indexing)
 		out.TotalIsMinimum = out.Incomplete != "" || want.After != nil || next != nil || len(rows) > limit
 	}
 	if len(rows) > limit {
@@ -75,16 +76,6 @@ func (s *Server) listArchived(r *http.Request, want gang.Selection, live []gang.
 		page.Gangs, err = q.redactAll(r.Context(), page.Gangs)
 	}
 	return page, err
-}
-
-func incomplete(unavailable, indexing bool) client.Incomplete {
-	switch {
-	case unavailable:
-		return client.ArchiveUnavailable
-	case indexing:
-		return client.ArchiveIndexing
-	}
-	return ""
 }
 
 func rowView(g gang.Status) client.Gang {

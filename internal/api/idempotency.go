@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"net/http"
 
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -15,11 +16,11 @@ func bindKey(r *http.Request, specs []gang.Spec) error {
 	if key == "" {
 		return nil
 	}
-	if len(key) > maxKeyBytes {
-		return invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", maxKeyBytes)
+	if len(key) > rest.MaxKeyBytes {
+		return rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
 	}
 	submission := &gang.Submission{
-		Key:    shortHash([]byte(visitOf(r).who.Tenant + "\x00" + key)),
+		Key:    shortHash([]byte(rest.VisitOf(r).Who.Tenant + "\x00" + key)),
 		Digest: shortHash(gang.Canonical(specs)),
 		Nonce:  rand.Text(),
 	}

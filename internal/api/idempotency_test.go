@@ -1,18 +1,18 @@
 package api
 
 import (
-	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
 
 func TestIdempotencyKeysAreScopedToTheTenant(t *testing.T) {
 	bind := func(tenant, name string) *gang.Submission {
-		ctx := context.WithValue(t.Context(), visitKey{}, &visit{who: auth.Token{Tenant: tenant}})
+		ctx := rest.WithVisit(t.Context(), &rest.Visit{Who: auth.Token{Tenant: tenant}})
 		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/gangs", nil)
 		r.Header.Set("Idempotency-Key", "k")
 		specs := []gang.Spec{{Name: name}}

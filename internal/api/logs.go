@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -37,7 +38,7 @@ func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
 	}
 	page, err := s.logs.Read(r.Context(), &g.Record, q)
 	if errors.Is(err, gang.ErrLogCursor) {
-		return invalid("cursor", "%v", err)
+		return rest.Invalid("cursor", "%v", err)
 	}
 	if err != nil {
 		return storeProblem("read logs", err)
@@ -46,7 +47,7 @@ func (s *Server) readLogs(w http.ResponseWriter, r *http.Request) error {
 	for i, l := range page.Lines {
 		out.Lines[i] = client.LogLine{Time: l.Time.UnixMilli(), Attempt: page.Attempt, Rank: l.Rank, Kind: string(l.Kind), Text: l.Text}
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
@@ -67,16 +68,16 @@ func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
 		return storeProblem("read logs", err)
 	}
 	if f == nil {
-		return &problem{status: http.StatusNotFound, code: client.CodeNoFailure, message: fmt.Sprintf("the logs of %s record no failed rank in this attempt", g.ID)}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoFailure, Message: fmt.Sprintf("the logs of %s record no failed rank in this attempt", g.ID)}
 	}
-	writeJSON(w, http.StatusOK, client.RankFailure{Attempt: q.Attempt, Rank: f.Rank, Time: f.Time.UnixMilli(), Message: f.Message, Traceback: f.Traceback})
+	rest.WriteJSON(w, http.StatusOK, client.RankFailure{Attempt: q.Attempt, Rank: f.Rank, Time: f.Time.UnixMilli(), Message: f.Message, Traceback: f.Traceback})
 	return nil
 }
 
 func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQuery, err error) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(allowed, name) {
-			return q, invalid(name, "unknown parameter %q: expected %s", name, strings.Join(allowed, ", "))
+			return q, rest.Invalid(name, "unknown parameter %q: expected %s", name, strings.Join(allowed, ", "))
 		}
 	}
 	q.Cursor = values.Get("cursor")
@@ -99,11 +100,11 @@ func logQuery(values url.Values, g gang.Status, allowed ...string) (q gang.LogQu
 func intParameter(values url.Values, name string, low, high int) (int, error) {
 	n, err := strconv.Atoi(values.Get(name))
 	if err != nil || n < low || n > high {
-		return 0, invalid(name, "%s must be an integer from %d to %d for this gang", name, low, high)
+		return 0, rest.Invalid(name, "%s must be an integer from %d to %d for this gang", name, low, high)
 	}
 	return n, nil
 }
 
-func storeProblem(action string, err error) *problem {
-	return &problem{status: http.StatusBadGateway, code: client.CodeBlobStore, cause: err, retryAfter: 1, message: action + ": the blob store is unavailable"}
+func storeProblem(action string, err error) *rest.Problem {
+	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1, Message: action + ": the blob store is unavailable"}
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 )
 
 func (s *Server) windows(w http.ResponseWriter, r *http.Request) error {
@@ -11,18 +12,18 @@ func (s *Server) windows(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, client.Maintenance{Windows: viewAll(windows, windowView)})
+	rest.WriteJSON(w, http.StatusOK, client.Maintenance{Windows: viewAll(windows, windowView)})
 	return nil
 }
 
 func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
 	var body client.Window
-	if err := readJSON(r, &body, `{"from_ms": N, "until_ms": N} with optional "nodes", or "level" and "domain"`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"from_ms": N, "until_ms": N} with optional "nodes", or "level" and "domain"`); err != nil {
 		return err
 	}
 	name := r.PathValue("name")
 	if body.Name != "" && body.Name != name {
-		return invalid("name", "name %q does not match the window name in the path", body.Name)
+		return rest.Invalid("name", "name %q does not match the window name in the path", body.Name)
 	}
 	body.Name = name
 	if err := s.scheduler.PlanWindow(r.Context(), windowRecord(body)); err != nil {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -54,7 +56,7 @@ func (s *Server) outermost(next http.Handler) http.Handler {
 // maxBody is larger where an image may come with the request.
 func maxBody(r *http.Request) int64 {
 	if strings.HasPrefix(r.URL.Path, "/v1/videos") {
-		return maxAskBytes
+		return videoapi.MaxBodyBytes
 	}
 	if strings.HasPrefix(r.URL.Path, registryPath) {
 		return weights.MaxManifestBytes
@@ -142,8 +144,8 @@ func newMetrics(registry prometheus.Registerer) (*metrics, error) {
 }
 
 // measured counts by route, not by path: a path has too many values.
-func (s *Server) measured(rt route, next http.HandlerFunc) http.Handler {
-	method := rt.method
+func (s *Server) measured(rt rest.Route, next http.HandlerFunc) http.Handler {
+	method := rt.Method
 	if method == "" {
 		method = "other"
 	}
@@ -154,8 +156,8 @@ func (s *Server) measured(rt route, next http.HandlerFunc) http.Handler {
 			if out, ok := w.(*response); ok {
 				status = out.status
 			}
-			s.metrics.requests.WithLabelValues(method, rt.path, strconv.Itoa(status)).Inc()
-			s.metrics.seconds.WithLabelValues(method, rt.path).Observe(time.Since(start).Seconds())
+			s.metrics.requests.WithLabelValues(method, rt.Path, strconv.Itoa(status)).Inc()
+			s.metrics.seconds.WithLabelValues(method, rt.Path).Observe(time.Since(start).Seconds())
 		}()
 		next(w, r)
 	})

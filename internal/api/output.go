@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -13,7 +14,7 @@ import (
 func (s *Server) memberOutput(w http.ResponseWriter, r *http.Request) error {
 	member, err := strconv.Atoi(r.URL.Query().Get("member"))
 	if err != nil || member < 0 {
-		return &problem{status: http.StatusBadRequest, code: client.CodeInvalidParameter, param: "member", message: "member must be a non-negative integer"}
+		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeInvalidParameter, Param: "member", Message: "member must be a non-negative integer"}
 	}
 	return s.object(w, r, fmt.Sprintf("output of member %d", member), func(g gang.Status) *gang.Artifact {
 		for _, o := range g.Outputs {

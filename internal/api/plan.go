@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -16,7 +17,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	who := visitOf(r).who
+	who := rest.VisitOf(r).Who
 	if err := own(specs, who); err != nil {
 		return err
 	}
@@ -24,7 +25,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, planView(plan, who))
+	rest.WriteJSON(w, http.StatusOK, planView(plan, who))
 	return nil
 }
 

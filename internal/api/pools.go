@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -12,7 +13,7 @@ func (s *Server) pools(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, poolsView(pools))
+	rest.WriteJSON(w, http.StatusOK, poolsView(pools))
 	return nil
 }
 

@@ -1,9 +1,7 @@
 package api
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,39 +10,21 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// problem is an error that knows its answer.
-type problem struct {
-	status  int
-	code    string
-	param   string
-	gang    string
-	refusal gang.RefusalCode
-	message string
-	// retryAfter is in seconds; 0 where a retry is of no use.
-	retryAfter int
-	cause      error
-}
-
-func (p *problem) Error() string { return p.message }
-func (p *problem) Unwrap() error { return p.cause }
-
-func invalid(param, format string, args ...any) *problem {
-	return &problem{status: http.StatusBadRequest, code: client.CodeInvalidParameter, param: param, message: fmt.Sprintf(format, args...)}
-}
-
-func internalProblem() *problem {
-	return &problem{status: http.StatusInternalServerError, code: client.CodeInternal, message: "internal server error; see the agent's log"}
+func internalProblem() *rest.Problem {
+	return &rest.Problem{Status: http.StatusInternalServerError, Code: client.CodeInternal, Message: "internal server error; see the agent's log"}
 }
 
 // problemOf decides the answer to an error.
-func problemOf(err error) *problem {
+func problemOf(err error) *rest.Problem {
 	var (
-		known      *problem
+		known      *rest.Problem
 		unreadable *config.UnreadableError
 		refused    *gang.RefusedError
 		limited    *gang.RateLimitError
@@ -54,48 +34,48 @@ func problemOf(err error) *problem {
 	case errors.As(err, &known):
 		return known
 	case errors.As(err, &unreadable):
-		return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, param: unreadable.Field(), message: err.Error()}
+		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeUnreadable, Param: unreadable.Field(), Message: err.Error()}
 	case errors.As(err, &refused):
-		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeRefused, param: refused.Field, gang: refused.Gang, refusal: refused.Code, message: err.Error()}
+		return &rest.Problem{Status: http.StatusUnprocessableEntity, Code: client.CodeRefused, Param: refused.Field, Gang: refused.Gang, Refusal: refused.Code, Message: err.Error()}
 	case errors.As(err, &limited):
-		return &problem{status: http.StatusTooManyRequests, code: client.CodeRateLimitExceeded, message: err.Error(), retryAfter: int(limited.RetryAfter/time.Second) + 1}
+		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: err.Error(), RetryAfter: int(limited.RetryAfter/time.Second) + 1}
 	case errors.Is(err, gang.ErrOperatorHold):
-		return &problem{status: http.StatusForbidden, code: client.CodeForbidden, param: "id", message: err.Error()}
+		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Param: "id", Message: err.Error()}
 	case errors.As(err, &tooLarge):
-		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
-			message: fmt.Sprintf("the request body exceeds %d bytes: put large inputs in the blob store, or split the submission", tooLarge.Limit)}
+		return &rest.Problem{Status: http.StatusRequestEntityTooLarge, Code: client.CodeTooLarge,
+			Message: fmt.Sprintf("the request body exceeds %d bytes: put large inputs in the blob store, or split the submission", tooLarge.Limit)}
 	case deniedProblem(err) != nil:
 		return deniedProblem(err)
 	case registryProblem(err) != nil:
 		return registryProblem(err)
 	case errors.Is(err, auth.ErrNoToken):
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: err.Error()}
 	case errors.Is(err, gang.ErrKeyReused):
-		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeIdempotencyKeyReused, param: "Idempotency-Key", message: err.Error()}
+		return &rest.Problem{Status: http.StatusUnprocessableEntity, Code: client.CodeIdempotencyKeyReused, Param: "Idempotency-Key", Message: err.Error()}
 	case errors.Is(err, gang.ErrNoQuarantine):
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "gpu", message: err.Error()}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "gpu", Message: err.Error()}
 	case errors.Is(err, gang.ErrNoWindow):
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "name", message: err.Error()}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "name", Message: err.Error()}
 	case errors.Is(err, gang.ErrNotFound): // a fixed message, so that hidden and missing gangs look alike
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: gang.ErrNotFound.Error()}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: gang.ErrNotFound.Error()}
 	case errors.Is(err, gang.ErrNotWaiting):
-		return &problem{status: http.StatusConflict, code: client.CodeNotWaiting, param: "id", message: err.Error()}
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotWaiting, Param: "id", Message: err.Error()}
 	case errors.Is(err, gang.ErrTerminal):
-		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: err.Error()}
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeEnded, Param: "id", Message: err.Error()}
 	case errors.Is(err, gang.ErrOverloaded):
-		return &problem{status: http.StatusTooManyRequests, code: client.CodeOverloaded, message: err.Error(), retryAfter: 1}
+		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeOverloaded, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, gang.ErrNotNow):
-		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotNow, message: err.Error(), retryAfter: 1}
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotNow, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, gang.ErrOutcomeUnknown):
-		return &problem{status: http.StatusBadGateway, code: client.CodeNotLeading, message: err.Error(), retryAfter: 1}
+		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeNotLeading, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, gang.ErrNotLeading):
-		return &problem{status: http.StatusServiceUnavailable, code: client.CodeNotLeading, message: err.Error(), retryAfter: 1}
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotLeading, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, context.DeadlineExceeded):
-		return &problem{status: http.StatusGatewayTimeout, code: client.CodeTimeout, cause: err, retryAfter: 1,
-			message: fmt.Sprintf("the request timed out after %s and may still take effect", requestTimeout)}
+		return &rest.Problem{Status: http.StatusGatewayTimeout, Code: client.CodeTimeout, Cause: err, RetryAfter: 1,
+			Message: fmt.Sprintf("the request timed out after %s and may still take effect", requestTimeout)}
 	}
 	p := internalProblem()
-	p.cause = err
+	p.Cause = err
 	return p
 }
 
@@ -105,80 +85,49 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 		return // the client has left
 	}
 	p := problemOf(err)
-	s.refusals.note(r, p)
-	if p.status >= http.StatusInternalServerError && p.cause != nil {
-		s.log.Error("request failed", "method", r.Method, "path", auth.Hide(r.URL.Path), "status", p.status,
-			"id", r.Header.Get(requestIDHeader), "error", p.cause)
+	s.refusals.Note(r, p)
+	if p.Status >= http.StatusInternalServerError && p.Cause != nil {
+		s.log.Error("request failed", "method", r.Method, "path", auth.Hide(r.URL.Path), "status", p.Status,
+			"id", r.Header.Get(requestIDHeader), "error", p.Cause)
 	}
 	writeProblem(w, p)
 }
 
-func writeProblem(w http.ResponseWriter, p *problem) {
-	detail := client.ErrorDetail{Message: p.message, Type: "invalid_request_error", Code: p.code, Gang: p.gang, Refusal: string(p.refusal)}
-	if p.status >= http.StatusInternalServerError {
+func writeProblem(w http.ResponseWriter, p *rest.Problem) {
+	detail := client.ErrorDetail{Message: p.Message, Type: "invalid_request_error", Code: p.Code, Gang: p.Gang, Refusal: string(p.Refusal)}
+	if p.Status >= http.StatusInternalServerError {
 		detail.Type = "server_error"
 	}
-	if p.param != "" {
-		detail.Param = &p.param
+	if p.Param != "" {
+		detail.Param = &p.Param
 	}
-	if p.retryAfter > 0 {
-		w.Header().Set("Retry-After", strconv.Itoa(p.retryAfter))
+	if p.RetryAfter > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(p.RetryAfter))
 	} else {
 		w.Header().Set("X-Should-Retry", "false")
 	}
-	if p.status == http.StatusUnauthorized {
+	if p.Status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="gangd"`)
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, p.status, client.ErrorBody{Error: detail})
+	rest.WriteJSON(w, p.Status, client.ErrorBody{Error: detail})
 }
 
-// writeJSON sends a value. That the client has left by then is nobody's fault.
-func writeJSON(w http.ResponseWriter, status int, value any) {
-	body, err := encode(value)
-	if err != nil {
-		status, body = http.StatusInternalServerError, []byte(`{"error":{"message":"cannot encode the response","type":"server_error","param":null,"code":"internal"}}`)
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	w.WriteHeader(status)
-	_, _ = w.Write(body)
-}
-
-// readJSON decodes a small body; shape tells who sent another one what it is to be.
-func readJSON(r *http.Request, into any, shape string) error {
-	in := json.NewDecoder(r.Body)
-	in.DisallowUnknownFields()
-	if err := in.Decode(into); err != nil {
-		return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, cause: asBadRequest(err),
-			message: fmt.Sprintf("invalid request body (expected %s): %v", shape, err)}
-	}
-	return nil
-}
-
-func encode(value any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(value)
-	return b.Bytes(), err
-}
-
-func methodNotAllowed(methods []string) handlerFunc {
+func methodNotAllowed(methods []string) rest.Handler {
 	allow := strings.Join(methods, ", ")
 	return func(w http.ResponseWriter, r *http.Request) error {
-		if err := unimplemented(r); err != nil {
+		if err := videoapi.Unimplemented(r); err != nil {
 			return err
 		}
 		w.Header().Set("Allow", allow)
-		return &problem{status: http.StatusMethodNotAllowed, code: "method_not_allowed",
-			message: fmt.Sprintf("method %s is not allowed for %s: use %s", r.Method, r.URL.Path, allow)}
+		return &rest.Problem{Status: http.StatusMethodNotAllowed, Code: "method_not_allowed",
+			Message: fmt.Sprintf("method %s is not allowed for %s: use %s", r.Method, r.URL.Path, allow)}
 	}
 }
 
 func noSuchPath(_ http.ResponseWriter, r *http.Request) error {
-	if err := unimplemented(r); err != nil {
+	if err := videoapi.Unimplemented(r); err != nil {
 		return err
 	}
-	return &problem{status: http.StatusNotFound, code: client.CodeNotFound, message: fmt.Sprintf("path %s not found", r.URL.Path)}
+	return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Message: fmt.Sprintf("path %s not found", r.URL.Path)}
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 )
 
 func (s *Server) quarantines(w http.ResponseWriter, r *http.Request) error {
@@ -11,13 +12,13 @@ func (s *Server) quarantines(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, client.Quarantine{GPUs: viewAll(gpus, quarantineView)})
+	rest.WriteJSON(w, http.StatusOK, client.Quarantine{GPUs: viewAll(gpus, quarantineView)})
 	return nil
 }
 
 func (s *Server) startQuarantine(w http.ResponseWriter, r *http.Request) error {
 	var body client.QuarantineRequest
-	if err := readJSON(r, &body, `{"why": "TEXT"}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"why": "TEXT"}`); err != nil {
 		return err
 	}
 	if err := s.scheduler.StartQuarantine(r.Context(), r.PathValue("gpu"), body.Why); err != nil {

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -17,7 +18,7 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, ExplanationView(out))
+	rest.WriteJSON(w, http.StatusOK, ExplanationView(out))
 	return nil
 }
 
@@ -25,7 +26,7 @@ func (s *Server) hold(w http.ResponseWriter, r *http.Request) error    { return 
 func (s *Server) release(w http.ResponseWriter, r *http.Request) error { return s.setHeld(w, r, false) }
 
 func actorOf(r *http.Request) gang.Actor {
-	if visitOf(r).who.Role == auth.Operator {
+	if rest.VisitOf(r).Who.Role == auth.Operator {
 		return gang.ByOperator
 	}
 	return gang.ByTenant
@@ -40,7 +41,7 @@ func (s *Server) setHeld(w http.ResponseWriter, r *http.Request, held bool) erro
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, GangView(g))
+	rest.WriteJSON(w, http.StatusOK, GangView(g))
 	return nil
 }
 
@@ -50,22 +51,22 @@ func (s *Server) reorder(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	var body client.Reorder
-	if err := readJSON(r, &body, `{"before": "ID"}, {"to": "first"} or {"to": "last"}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"before": "ID"}, {"to": "first"} or {"to": "last"}`); err != nil {
 		return err
 	}
 	switch {
 	case (body.Before == "") == (body.To == ""), body.To != "" && body.To != client.ToFirst && body.To != client.ToLast:
-		return invalid("to", `specify exactly one of {"before": "ID"}, {"to": "first"} and {"to": "last"}`)
+		return rest.Invalid("to", `specify exactly one of {"before": "ID"}, {"to": "first"} and {"to": "last"}`)
 	case body.Before != "":
 		if _, err := gang.ParseID(body.Before); err != nil {
-			return invalid("before", "%v", err)
+			return rest.Invalid("before", "%v", err)
 		}
 	}
 	g, err := s.queue(r).Reorder(r.Context(), id, gang.ID(body.Before), body.To == client.ToLast)
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, GangView(g))
+	rest.WriteJSON(w, http.StatusOK, GangView(g))
 	return nil
 }
 
@@ -74,6 +75,6 @@ func (s *Server) shares(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, sharesView(out))
+	rest.WriteJSON(w, http.StatusOK, sharesView(out))
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -39,37 +40,59 @@ type ModelRegistry interface {
 
 type registryAPI struct{ models ModelRegistry }
 
-func (s *Server) registryRoutes(add func(func(route) http.HandlerFunc, ...route)) {
+func (s *Server) registryRoutes() []rest.Route {
 	a := s.modelRegistry
-	add(s.quick,
-		route{"GET", "/v1/registry/models", a.list, readers},
-		route{"GET", "/v1/registry/models/{name}", a.status, viewers},
-		route{"DELETE", "/v1/registry/models/{name}", a.remove, operators},
-		route{"POST", "/v1/registry/models/{name}/versions", a.publish, operators},
-		route{"DELETE", "/v1/registry/models/{name}/versions/{version}", a.remove, operators},
-		route{"POST", "/v1/registry/models/{name}/prefetch", a.prefetch, operators},
-		route{"PUT", "/v1/registry/models/{name}/rollout", a.rollOut, operators},
-		route{"POST", "/v1/registry/models/{name}/promote", a.promote, operators},
-		route{"POST", "/v1/registry/models/{name}/rollback", a.rollBack, operators},
-		route{"POST", "/v1/registry/images", a.pull, operators},
-	)
-	add(s.own,
-		route{"GET", "/v1/registry/pieces/{sha256}", a.piece, operators},
-		route{"PUT", "/v1/registry/pieces/{sha256}", limitConcurrency(maxPieceUploads, a.putPiece), operators},
-	)
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/registry/models", Serve: a.list, Access: rest.Readers, ID: "listRegistry",
+			Summary:   "List pushed models and converted images",
+			Responses: rest.Responses{200: client.Registry{}}},
+		{Method: "GET", Path: "/v1/registry/models/{name}", Serve: a.status, Access: rest.Viewers, ID: "getRegistryModel",
+			Summary:   "Get a model's versions, downloads and rollout",
+			Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{404, 422}},
+		{Method: "DELETE", Path: "/v1/registry/models/{name}", Serve: a.remove, Access: rest.Operators, ID: "removeModel",
+			Summary:   "Remove a model with all its versions",
+			Responses: rest.Responses{200: client.Registry{}}, Errors: []int{404, 409, 422}},
+		{Method: "POST", Path: "/v1/registry/models/{name}/versions", Serve: a.publish, Access: rest.Operators, ID: "publishVersion",
+			Summary: "Create a version from uploaded pieces",
+			Request: client.Manifest{}, Responses: rest.Responses{201: client.ModelVersion{}}, Errors: []int{400, 409, 422}},
+		{Method: "DELETE", Path: "/v1/registry/models/{name}/versions/{version}", Serve: a.remove, Access: rest.Operators, ID: "removeVersion",
+			Summary:   "Remove a version that is not in use",
+			Responses: rest.Responses{200: client.Registry{}}, Errors: []int{404, 409, 422}},
+		{Method: "POST", Path: "/v1/registry/models/{name}/prefetch", Serve: a.prefetch, Access: rest.Operators, ID: "prefetchModel",
+			Summary: "Download a version to nodes",
+			Request: client.PrefetchRequest{}, Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{400, 404, 422}},
+		{Method: "PUT", Path: "/v1/registry/models/{name}/rollout", Serve: a.rollOut, Access: rest.Operators, ID: "rollOutModel",
+			Summary: "Start or adjust a rollout",
+			Request: client.RolloutRequest{}, Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{400, 404, 422}},
+		{Method: "POST", Path: "/v1/registry/models/{name}/promote", Serve: a.promote, Access: rest.Operators, ID: "promoteModel",
+			Summary: "Make a version current",
+			Request: client.PromoteRequest{}, Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{400, 404, 422}},
+		{Method: "POST", Path: "/v1/registry/models/{name}/rollback", Serve: a.rollBack, Access: rest.Operators, ID: "rollBackModel",
+			Summary:   "End a rollout, or undo the last promotion",
+			Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{404, 422}},
+		{Method: "POST", Path: "/v1/registry/images", Serve: a.pull, Access: rest.Operators, ID: "pullImage",
+			Summary: "Convert a container image; repeat while the error code is converting",
+			Request: client.PullRequest{}, Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{400, 422}},
+		{Method: "GET", Path: "/v1/registry/pieces/{sha256}", Serve: a.piece, Access: rest.Operators, Mode: rest.Local, ID: "getPiece",
+			Summary:   "Get the size of a stored piece",
+			Responses: rest.Responses{200: client.Piece{}}, Errors: []int{404}},
+		{Method: "PUT", Path: "/v1/registry/pieces/{sha256}", Serve: limitConcurrency(maxPieceUploads, a.putPiece), Access: rest.Operators, Mode: rest.Local, ID: "putPiece",
+			Summary: "Upload a piece of up to 4 MiB",
+			Request: rest.File{"application/octet-stream"}, Responses: rest.Responses{200: client.Piece{}}, Errors: []int{400, 413, 422}},
+	}
 }
 
 // registryProblem returns nil for errors that are not the registry's.
-func registryProblem(err error) *problem {
+func registryProblem(err error) *rest.Problem {
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, message: err.Error()}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Message: err.Error()}
 	case errors.Is(err, catalog.ErrInUse):
-		return &problem{status: http.StatusConflict, code: client.CodeInUse, message: err.Error()}
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeInUse, Message: err.Error()}
 	case errors.Is(err, catalog.ErrMissingPiece):
-		return &problem{status: http.StatusConflict, code: client.CodeMissingPiece, message: err.Error()}
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeMissingPiece, Message: err.Error()}
 	case errors.Is(err, catalog.ErrConverting):
-		return &problem{status: http.StatusServiceUnavailable, code: client.CodeConverting, message: err.Error(), retryAfter: 1}
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeConverting, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, catalog.ErrStore):
 		return storeProblem("access model files", err)
 	}
@@ -79,7 +102,7 @@ func registryProblem(err error) *problem {
 func (a registryAPI) piece(w http.ResponseWriter, r *http.Request) error {
 	size, err := a.models.PieceSize(r.Context(), r.PathValue("sha256"))
 	if err == nil {
-		writeJSON(w, http.StatusOK, client.Piece{Bytes: size})
+		rest.WriteJSON(w, http.StatusOK, client.Piece{Bytes: size})
 	}
 	return err
 }
@@ -92,14 +115,14 @@ func (a registryAPI) putPiece(w http.ResponseWriter, r *http.Request) error {
 		return asBadRequest(err)
 	}
 	if err = a.models.PutPiece(r.Context(), r.PathValue("sha256"), data); err == nil {
-		writeJSON(w, http.StatusOK, client.Piece{Bytes: int64(len(data))})
+		rest.WriteJSON(w, http.StatusOK, client.Piece{Bytes: int64(len(data))})
 	}
 	return err
 }
 
 func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 	var body client.Manifest
-	if err := readJSON(r, &body, `{"files": [{"path": PATH, "bytes": N, "pieces": [SHA256]}]}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"files": [{"path": PATH, "bytes": N, "pieces": [SHA256]}]}`); err != nil {
 		return err
 	}
 	files := viewAll(body.Files, func(f client.ManifestFile) weights.File { return weights.File(f) })
@@ -107,16 +130,16 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	visitOf(r).touched = append(visitOf(r).touched, v.Digest)
-	writeJSON(w, http.StatusCreated, modelVersionView(v))
+	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, v.Digest)
+	rest.WriteJSON(w, http.StatusCreated, modelVersionView(v))
 	return nil
 }
 
 func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
-	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(visitOf(r).who, m) })
+	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(rest.VisitOf(r).Who, m) })
 	if err == nil {
-		writeJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...)})
+		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...)})
 	}
 	return err
 }
@@ -127,12 +150,12 @@ func hiddenFrom(who auth.Token, m catalog.Model) bool {
 }
 
 func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {
-	if name := r.PathValue("name"); hiddenFrom(visitOf(r).who, catalog.Model{Name: name}) {
+	if name := r.PathValue("name"); hiddenFrom(rest.VisitOf(r).Who, catalog.Model{Name: name}) {
 		return fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound)
 	}
 	status, err := a.models.Status(r.Context(), r.PathValue("name"))
 	if err == nil {
-		writeJSON(w, http.StatusOK, registryStatusView(status))
+		rest.WriteJSON(w, http.StatusOK, registryStatusView(status))
 	}
 	return err
 }
@@ -144,7 +167,7 @@ func (a registryAPI) changed(w http.ResponseWriter, r *http.Request, err error) 
 	}
 	if err := a.status(w, r); err != nil {
 		// A 503 would make the client repeat the change, and so roll back twice.
-		return &problem{status: http.StatusBadGateway, code: client.CodeNotLeading, cause: err, message: "the change was applied, but the model's status is unavailable"}
+		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeNotLeading, Cause: err, Message: "the change was applied, but the model's status is unavailable"}
 	}
 	return nil
 }
@@ -158,7 +181,7 @@ func (a registryAPI) remove(w http.ResponseWriter, r *http.Request) error {
 
 func (a registryAPI) prefetch(w http.ResponseWriter, r *http.Request) error {
 	var body client.PrefetchRequest
-	if err := readJSON(r, &body, `an object with optional "version", and "nodes" or "count"`); err != nil {
+	if err := rest.ReadJSON(r, &body, `an object with optional "version", and "nodes" or "count"`); err != nil {
 		return err
 	}
 	return a.changed(w, r, a.models.Prefetch(r.Context(), r.PathValue("name"), body.Version, body.Nodes, body.Count))
@@ -166,7 +189,7 @@ func (a registryAPI) prefetch(w http.ResponseWriter, r *http.Request) error {
 
 func (a registryAPI) rollOut(w http.ResponseWriter, r *http.Request) error {
 	var body client.RolloutRequest
-	if err := readJSON(r, &body, `{"version": DIGEST, "percent": N}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"version": DIGEST, "percent": N}`); err != nil {
 		return err
 	}
 	return a.changed(w, r, a.models.StartRollout(r.Context(), r.PathValue("name"), catalog.Rollout{
@@ -177,7 +200,7 @@ func (a registryAPI) rollOut(w http.ResponseWriter, r *http.Request) error {
 
 func (a registryAPI) promote(w http.ResponseWriter, r *http.Request) error {
 	var body client.PromoteRequest
-	if err := readJSON(r, &body, `{} or {"version": DIGEST}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{} or {"version": DIGEST}`); err != nil {
 		return err
 	}
 	return a.changed(w, r, a.models.Promote(r.Context(), r.PathValue("name"), body.Version))
@@ -189,7 +212,7 @@ func (a registryAPI) rollBack(w http.ResponseWriter, r *http.Request) error {
 
 func (a registryAPI) pull(w http.ResponseWriter, r *http.Request) error {
 	var body client.PullRequest
-	if err := readJSON(r, &body, `{"image": REFERENCE}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"image": REFERENCE}`); err != nil {
 		return err
 	}
 	r.SetPathValue("name", catalog.ImagePrefix+body.Image)

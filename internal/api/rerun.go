@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 )
@@ -20,7 +21,7 @@ func (s *Server) rerun(w http.ResponseWriter, r *http.Request) error {
 	}
 	var body client.RerunRequest
 	if r.ContentLength != 0 {
-		if err := readJSON(r, &body, `{"resume": true, "tier": "NAME", "max_run": "48h", "estimate": "36h"}`); err != nil {
+		if err := rest.ReadJSON(r, &body, `{"resume": true, "tier": "NAME", "max_run": "48h", "estimate": "36h"}`); err != nil {
 			return err
 		}
 	}
@@ -36,8 +37,8 @@ func (s *Server) rerun(w http.ResponseWriter, r *http.Request) error {
 func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 	switch {
 	case !g.State.Terminal():
-		return gang.Spec{}, &problem{status: http.StatusConflict, code: client.CodeNotCompleted, param: "id",
-			message: fmt.Sprintf("%s is %s; cancel it or wait for it to finish", g.ID, g.State)}
+		return gang.Spec{}, &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id",
+			Message: fmt.Sprintf("%s is %s; cancel it or wait for it to finish", g.ID, g.State)}
 	case g.Spec == nil || !policy.Governs(g.Spec):
 		return gang.Spec{}, gang.Refuse("gangd submitted %s itself, so it cannot be rerun", g.ID)
 	case !slices.Equal(g.Spec.SecretNames(), gang.Secrets(body.SecretEnv).Names()):

@@ -12,6 +12,7 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -119,19 +120,19 @@ func withNull(p *jsonschema.Schema, required bool) *jsonschema.Schema {
 // content is a body by its media types.
 func (s *schemas) content(body any) object {
 	switch body := body.(type) {
-	case form:
-		out := s.json(body.of)
-		out["multipart/form-data"] = object{"schema": s.ofForm(reflect.TypeOf(body.of))}
+	case rest.Form:
+		out := s.json(body.Of)
+		out["multipart/form-data"] = object{"schema": s.ofForm(reflect.TypeOf(body.Of))}
 		return out
-	case file:
+	case rest.File:
 		out := make(object)
 		for _, kind := range body {
 			out[kind] = object{}
 		}
 		return out
-	case events:
-		s.of(reflect.TypeOf(body.of))
-		text := fmt.Sprintf("id: 1\nevent: status\ndata: {...}\n\nThe data of a status or done event is a %s object.", schemaName(reflect.TypeOf(body.of)))
+	case rest.Events:
+		s.of(reflect.TypeOf(body.Of))
+		text := fmt.Sprintf("id: 1\nevent: status\ndata: {...}\n\nThe data of a status or done event is a %s object.", schemaName(reflect.TypeOf(body.Of)))
 		return object{"text/event-stream": object{"schema": object{"type": "string", "description": text}}}
 	case client.GangRequest:
 		one := s.of(reflect.TypeOf(body))

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 )
 
@@ -16,15 +17,15 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 		record, secret := auth.New(auth.Token{Role: auth.Tenant, Tenant: "acme", Scope: scope}, [auth.RandomBytes]byte{byte(100 + i)})
 		a.gate.Set(append(a.records, record))
 		for _, rt := range a.server.table {
-			if rt.access == anybody {
+			if rt.Access == rest.Anybody {
 				continue
 			}
-			allowed := rt.access.may(auth.Tenant) && videoAPI.MatchString(rt.path) == (scope == auth.ScopeVideos)
-			r := httptest.NewRequest(rt.method, rt.path, nil)
+			allowed := rt.Access.May(auth.Tenant) && videoAPI.MatchString(rt.Path) == (scope == auth.ScopeVideos)
+			r := httptest.NewRequest(rt.Method, rt.Path, nil)
 			r.Header.Set("Authorization", "Bearer "+secret)
-			err := a.server.enter(r, rt.access, new(visit))
-			if allowed != (err == nil) || err != nil && problemOf(err).status != http.StatusForbidden {
-				t.Errorf("%s %s with scope %s: %v", rt.method, rt.path, scope, err)
+			err := a.server.enter(r, rt.Access, new(rest.Visit))
+			if allowed != (err == nil) || err != nil && problemOf(err).Status != http.StatusForbidden {
+				t.Errorf("%s %s with scope %s: %v", rt.Method, rt.Path, scope, err)
 			}
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"runtime"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,6 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/gangd/gangd/internal/api/console"
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/gang"
@@ -126,21 +127,21 @@ type Registry interface {
 
 // Server is the HTTP side of an agent.
 type Server struct {
-	scheduler Scheduler
-	blobs     Blobs
-	logs      Logs
-	uploads   Uploads
-	arrays    Arrays
-	log       hclog.Logger
-	levels    []string
-	doctor    Doctor
-	videos    Videos // nil without the video service
-	metrics   *metrics
-	proxy     http.Handler
-	handler   http.Handler
-	table     []route
-	document  []byte // describes the table
-	ping      time.Duration
+	scheduler    Scheduler
+	blobs        Blobs
+	logs         Logs
+	uploads      Uploads
+	arrays       Arrays
+	log          hclog.Logger
+	levels       []string
+	doctor       Doctor
+	videos       *videoapi.API // nil without the video service
+	metrics      *metrics
+	proxy        http.Handler
+	handler      http.Handler
+	table        []rest.Route
+	document     []byte // describes the table
+	eventStreams *rest.Streams
 	// headerTimeout and bodyTimeout are the package's, but in tests.
 	headerTimeout, bodyTimeout time.Duration
 	// gate is nil where everybody may do everything, audit where nobody notes it.
@@ -149,22 +150,18 @@ type Server struct {
 	tls     TLS
 	streams *connlimit.Tally // by the token
 	linked  *connlimit.Tally // streams of those who have a link instead, by the video
-	// bulky are requests with large images, bulkyOf those of each token.
-	bulky, bulkyOf *connlimit.Tally
 	// asked are the requests of tenants that are under way, askedBy those of each token.
 	asked, askedBy *connlimit.Tally
 	// parsing bounds how many bodies are parsed at once: a parser needs a
 	// hundred times the size of what it reads.
 	parsing chan struct{}
-	// closing ends streams, which a shutdown would otherwise wait for.
-	closing chan struct{}
 
 	modelRegistry registryAPI
 	reports       Reports
 	archive       Archive
 	history       History // nil limits lists and idempotency keys to Consul
 
-	refusals sdkRefusals
+	refusals videoapi.Refusals
 
 	execs      Execs
 	execLimits *execLimits
@@ -195,7 +192,7 @@ type Options struct {
 	Log      hclog.Logger
 	Doctor   Doctor
 	// Videos is nil where there is no video service, and Page nil without its page.
-	Videos Videos
+	Videos videoapi.Service
 	Page   http.Handler
 	// Levels are the names of a node's domains, widest first.
 	Levels []string
@@ -223,9 +220,9 @@ func New(o Options) (*Server, error) {
 		log:       o.Log,
 		levels:    o.Levels,
 		doctor:    o.Doctor,
-		videos:    o.Videos,
 		metrics:   m,
-		ping:      pingInterval,
+
+		eventStreams: &rest.Streams{Ping: pingInterval, Closing: make(chan struct{}), Count: m.streams},
 
 		headerTimeout: headerTimeout,
 		bodyTimeout:   bodyTimeout,
@@ -241,16 +238,17 @@ func New(o Options) (*Server, error) {
 		tls:     o.TLS,
 		streams: connlimit.New(maxStreams),
 		linked:  connlimit.New(maxLinked),
-		bulky:   connlimit.New(maxBulky),
-		bulkyOf: connlimit.New(maxBulkyOf),
 		asked:   connlimit.New(max(1, o.InFlight*3/4)),
 		askedBy: connlimit.New(max(1, o.InFlight/4)),
 		parsing: make(chan struct{}, runtime.GOMAXPROCS(0)),
-		closing: make(chan struct{}),
+	}
+	if o.Videos != nil {
+		s.videos = videoapi.New(o.Videos, func(r *http.Request) videoapi.Queue { return s.queue(r) }, s.eventStreams, o.Log)
 	}
 	s.proxy = s.newProxy()
 	exposition := promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{ErrorLog: o.Log.StandardLogger(nil), Timeout: requestTimeout})
-	s.handler = s.outermost(s.routes(exposition, o.Page))
+	s.table = s.routes(exposition, o.Page)
+	s.handler = s.outermost(s.router())
 	s.document, err = document(s.table)
 	return s, err
 }
@@ -279,7 +277,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		return fmt.Errorf("serve HTTP on %s: %w", l.Addr(), err)
 	case <-ctx.Done():
 	}
-	close(s.closing)
+	close(s.eventStreams.Closing)
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
 	if err := server.Shutdown(grace); errors.Is(err, context.DeadlineExceeded) {
@@ -287,187 +285,6 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		return server.Close()
 	} else if err != nil {
 		return fmt.Errorf("shut down HTTP on %s: %w", l.Addr(), err)
-	}
-	return nil
-}
-
-// handlerFunc answers a request, or returns why it did not.
-type handlerFunc func(w http.ResponseWriter, r *http.Request) error
-
-// route is one method of one path, and who may use it.
-type route struct {
-	method, path string
-	serve        handlerFunc
-	access       access
-}
-
-func (s *Server) routes(exposition, page http.Handler) http.Handler {
-	mux := http.NewServeMux()
-	allowed := map[string][]string{}
-	handle := func(pattern string, wrap func(route) http.HandlerFunc, rt route) {
-		mux.Handle(pattern, s.measured(rt, s.guarded(rt, wrap(rt))))
-	}
-	add := func(wrap func(route) http.HandlerFunc, routes ...route) {
-		for _, rt := range routes {
-			handle(rt.method+" "+rt.path, wrap, rt)
-			allowed[rt.path] = append(allowed[rt.path], rt.method)
-		}
-		s.table = append(s.table, routes...)
-	}
-	s.gangRoutes(add)
-	s.reportRoutes(add)
-	if s.arrays != nil {
-		s.arrayRoutes(add)
-	}
-	if s.modelRegistry.models != nil {
-		s.registryRoutes(add)
-	}
-	if s.videos != nil {
-		s.videoRoutes(add)
-	}
-	s.consoleRoutes(add)
-	if page != nil {
-		add(s.own, route{"GET", "/ui/", func(w http.ResponseWriter, r *http.Request) error {
-			page.ServeHTTP(w, r)
-			return nil
-		}, anybody})
-		handle("GET /{$}", s.own, route{"GET", "/", func(w http.ResponseWriter, r *http.Request) error {
-			http.Redirect(w, r, "/ui/", http.StatusFound)
-			return nil
-		}, anybody})
-	}
-	add(s.own,
-		route{"GET", "/healthz", s.healthz, anybody},
-		route{"GET", "/readyz", s.readyz, anybody},
-		route{"GET", "/openapi.json", s.describe, anybody},
-		route{"GET", "/metrics", func(w http.ResponseWriter, r *http.Request) error {
-			exposition.ServeHTTP(w, r)
-			return nil
-		}, viewers},
-	)
-	for path, methods := range allowed {
-		for _, method := range othersThan(methods) {
-			handle(method+" "+path, s.own, route{method, path, methodNotAllowed(methods), anybody})
-		}
-	}
-	handle("/", s.own, route{"", "/", noSuchPath, anybody})
-	return mux
-}
-
-// gangRoutes are those of gangs and of the cluster.
-func (s *Server) gangRoutes(add func(func(route) http.HandlerFunc, ...route)) {
-	add(s.quick,
-		route{"POST", "/v1/gangs", s.submit, tenants},
-		route{"GET", "/v1/gangs", s.list, readers},
-		route{"GET", "/v1/gangs/{id}", s.get, readers},
-		route{"POST", "/v1/gangs/cancel", limitConcurrency(maxBulkCancels, s.cancelMany), tenants},
-		route{"POST", "/v1/gangs/{id}/cancel", s.cancel, tenants},
-		route{"GET", "/v1/gangs/{id}/explain", s.explain, readers},
-		route{"GET", "/v1/gangs/{id}/logs", limitConcurrency(maxLogReads, s.readLogs), tenants},
-		route{"GET", "/v1/gangs/{id}/failure", limitConcurrency(maxLogReads, s.firstFailure), tenants},
-		route{"PATCH", "/v1/gangs/{id}", s.updateGang, tenants},
-		route{"POST", "/v1/gangs/{id}/rerun", s.rerun, tenants},
-		route{"POST", "/v1/gangs/{id}/hold", s.hold, tenants},
-		route{"POST", "/v1/gangs/{id}/release", s.release, tenants},
-		route{"POST", "/v1/gangs/{id}/reorder", s.reorder, tenants},
-		route{"GET", "/v1/cluster", s.cluster, viewers},
-		route{"GET", "/v1/pools", s.pools, viewers},
-		route{"GET", "/v1/shares", s.shares, readers},
-		route{"GET", "/v1/maintenance", s.windows, viewers},
-		route{"PUT", "/v1/maintenance/{name}", s.planWindow, operators},
-		route{"DELETE", "/v1/maintenance/{name}", s.callWindowOff, operators},
-		route{"GET", "/v1/quarantine", s.quarantines, viewers},
-		route{"PUT", "/v1/quarantine/{gpu}", s.startQuarantine, operators},
-		route{"DELETE", "/v1/quarantine/{gpu}", s.endQuarantine, operators},
-		route{"GET", "/v1/tokens", s.tokens, operators},
-		route{"POST", "/v1/tokens", s.makeToken, operators},
-		route{"DELETE", "/v1/tokens/{id}", s.revokeToken, operators},
-	)
-	add(s.stream,
-		route{"GET", "/v1/gangs/{id}/events", s.events, readers},
-		route{"GET", "/v1/gangs/{id}/artifact", s.artifact, tenants},
-		route{"GET", "/v1/gangs/{id}/thumbnail", s.thumbnail, tenants},
-		route{"GET", "/v1/gangs/{id}/exec", s.exec, tenants},
-	)
-	add(s.own, route{"POST", uploadsPath, limitConcurrency(maxUploads, s.upload), tenants})
-	add(s.anywhere,
-		route{"GET", "/v1/doctor", s.examine, operators},
-		route{"POST", "/v1/doctor", s.examine, operators},
-	)
-}
-
-// othersThan are the methods that a path does not have. They are named one by one, since a pattern
-// without a method would contradict one with a method and a wildcard. So would HEAD, which GET
-// stands for.
-func othersThan(methods []string) []string {
-	return slices.DeleteFunc([]string{"GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}, func(m string) bool {
-		return slices.Contains(methods, m)
-	})
-}
-
-// own serves what each agent answers for itself.
-func (s *Server) own(rt route) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if err := rt.serve(w, r); err != nil {
-			s.fail(w, r, err)
-		}
-	}
-}
-
-// stream serves what may last, on the leader, for as long as the token stands that it
-// came with.
-func (s *Server) stream(rt route) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		if who := visitOf(r).who; s.gate != nil {
-			open, by := s.streams, "token "+who.ID
-			if isLink(r) {
-				open, by = s.linked, "signed URLs of "+r.PathValue("id")
-			}
-			if !open.Take(by) {
-				s.fail(w, r, fmt.Errorf("concurrent stream limit reached for %s: %w", by, gang.ErrOverloaded))
-				return
-			}
-			defer open.Give(by)
-			if who.ID != "" {
-				ctx, leave := s.gate.Stay(r.Context(), who)
-				defer leave()
-				r = r.WithContext(ctx)
-			}
-		}
-		// There is no body to wait for, and a deadline that passes would end
-		// the stream.
-		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-		s.onLeader(w, r, rt.serve)
-	}
-}
-
-// quick serves what has to be done soon, on the leader.
-func (s *Server) quick(rt route) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		s.refusals.resetRetry(r)
-		if who := visitOf(r).who; who.Role != auth.Operator {
-			if err := s.roomForTenant(who); err != nil {
-				s.fail(w, r, err)
-				return
-			}
-			defer s.askedBy.Give(who.ID)
-			defer s.asked.Give("")
-		}
-		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-		defer cancel()
-		s.onLeader(w, r.WithContext(ctx), rt.serve)
-	}
-}
-
-// roomForTenant bounds the requests that wait for the leader, so that others find room beside one
-// tenant, and an operator beside all of them.
-func (s *Server) roomForTenant(who auth.Token) error {
-	if !s.askedBy.Take(who.ID) {
-		return fmt.Errorf("concurrent request limit reached for token %s: %w", who.ID, gang.ErrOverloaded)
-	}
-	if !s.asked.Take("") {
-		s.askedBy.Give(who.ID)
-		return fmt.Errorf("concurrent request limit reached across all tenants: %w", gang.ErrOverloaded)
 	}
 	return nil
 }

@@ -304,7 +304,7 @@ func TestClusterByNode(t *testing.T) {
 func TestEvents(t *testing.T) {
 	changes := make(chan gang.Status)
 	s := &scheduler{watch: changes}
-	url := serve(t, s, nil, func(s *Server) { s.ping = time.Millisecond }).URL
+	url := serve(t, s, nil, func(s *Server) { s.eventStreams.Ping = time.Millisecond }).URL
 	r, err := http.NewRequestWithContext(t.Context(), "GET", url+"/v1/gangs/"+string(sea)+"/events", nil)
 	if err != nil {
 		t.Fatal(err)

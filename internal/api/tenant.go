@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
@@ -16,7 +17,7 @@ import (
 // queue is what the one who asks may see and touch of the gangs. Handlers of routes
 // for tenants use no other way to them.
 func (s *Server) queue(r *http.Request) Queue {
-	switch who := visitOf(r).who; who.Role {
+	switch who := rest.VisitOf(r).Who; who.Role {
 	case auth.Tenant:
 		return tenantQueue{s.scheduler, who.Tenant}
 	case auth.Viewer:

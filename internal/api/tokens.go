@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -17,17 +18,17 @@ func (s *Server) tokens(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, client.Tokens{Tokens: viewAll(all, tokenView)})
+	rest.WriteJSON(w, http.StatusOK, client.Tokens{Tokens: viewAll(all, tokenView)})
 	return nil
 }
 
 func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
 	var body client.TokenRequest
-	if err := readJSON(r, &body, `{"role": "operator", "viewer", "tenant" or "node"} with optional "tenant", "scope", "node", "name" and "ttl_ms"`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"role": "operator", "viewer", "tenant" or "node"} with optional "tenant", "scope", "node", "name" and "ttl_ms"`); err != nil {
 		return err
 	}
 	if body.TTLMillis < 0 || body.TTLMillis > maxTokenTTL.Milliseconds() {
-		return invalid("ttl_ms", "invalid ttl_ms %d: must be between 0 and %d", body.TTLMillis, maxTokenTTL.Milliseconds())
+		return rest.Invalid("ttl_ms", "invalid ttl_ms %d: must be between 0 and %d", body.TTLMillis, maxTokenTTL.Milliseconds())
 	}
 	token := auth.Token{Name: body.Name, Role: auth.Role(body.Role), Tenant: body.Tenant, Scope: auth.Scope(body.Scope), Node: body.Node, Made: gang.Millis(time.Now())}
 	if body.TTLMillis > 0 {
@@ -40,9 +41,9 @@ func (s *Server) makeToken(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	visitOf(r).touched = []string{made.ID}
+	rest.VisitOf(r).Touched = []string{made.ID}
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, http.StatusCreated, client.CreatedToken{Token: tokenView(made), Secret: secret})
+	rest.WriteJSON(w, http.StatusCreated, client.CreatedToken{Token: tokenView(made), Secret: secret})
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -33,11 +34,11 @@ func (s *Server) updateArray(w http.ResponseWriter, r *http.Request) error {
 // update applies the request's body to a gang or array that the caller may change.
 func (s *Server) update(r *http.Request, id gang.ID) error {
 	var body client.UpdateRequest
-	if err := readJSON(r, &body, `{"tier": "NAME", "max_run": "48h", "estimate": "36h"}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"tier": "NAME", "max_run": "48h", "estimate": "36h"}`); err != nil {
 		return err
 	}
 	if body == (client.UpdateRequest{}) {
-		return invalid("", "specify at least one of tier, max_run and estimate")
+		return rest.Invalid("", "specify at least one of tier, max_run and estimate")
 	}
 	return s.scheduler.Update(r.Context(), id, updateOf(body))
 }

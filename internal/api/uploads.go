@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -40,18 +41,18 @@ func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), uploadTimeout)
 	defer cancel()
 	body := &uploadBody{Reader: r.Body}
-	a, err := s.uploads.Put(ctx, now, visitOf(r).who.Tenant, body)
+	a, err := s.uploads.Put(ctx, now, rest.VisitOf(r).Who.Tenant, body)
 	switch {
 	case body.err != nil:
 		return asBadRequest(body.err)
 	case errors.Is(err, gang.ErrUploadQuota):
-		return &problem{status: http.StatusTooManyRequests, code: client.CodeUploadQuota, message: err.Error()}
+		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeUploadQuota, Message: err.Error()}
 	case err != nil:
 		return storeProblem("store upload", err)
 	}
 	out := client.Upload{ID: "sha256:" + a.SHA256, Bytes: a.Bytes}
-	visitOf(r).touched = append(visitOf(r).touched, out.ID)
-	writeJSON(w, http.StatusCreated, out)
+	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, out.ID)
+	rest.WriteJSON(w, http.StatusCreated, out)
 	return nil
 }
 

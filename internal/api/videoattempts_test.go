@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
@@ -36,17 +37,17 @@ func TestAnotherTenantsVideosAndWebhooksAreNotThere(t *testing.T) {
 			"/v1/webhooks/deliveries/{id}": {"evt_1.wh_theirs", "evt_1.wh_nobodys"},
 		}
 		for begin, ids := range pairs {
-			if !strings.HasPrefix(rt.path, begin) {
+			if !strings.HasPrefix(rt.Path, begin) {
 				continue
 			}
 			tried++
 			said := [2]string{}
 			for i, id := range ids {
-				status, body := s.call(t, s.acme, rt.method, strings.Replace(rt.path, "{id}", id, 1), `{"prompt": "x"}`)
+				status, body := s.call(t, s.acme, rt.Method, strings.Replace(rt.Path, "{id}", id, 1), `{"prompt": "x"}`)
 				said[i] = fmt.Sprint(status, strings.ReplaceAll(body, id, "ID"))
 			}
 			if said[0] != said[1] || !strings.HasPrefix(said[0], "404") {
-				t.Errorf("%s %s:\ntheirs   %s\nnobody's %s", rt.method, rt.path, said[0], said[1])
+				t.Errorf("%s %s:\ntheirs   %s\nnobody's %s", rt.Method, rt.Path, said[0], said[1])
 			}
 		}
 	}
@@ -145,6 +146,7 @@ func TestLargeImagesWithoutNumber(t *testing.T) {
 	s := newStudio(t)
 	s.server.bodyTimeout = time.Hour
 	large := `{"prompt": "a boat", "input_reference": {"image_url": "data:image/png;base64,` + base64.StdEncoding.EncodeToString([]byte(pixel+strings.Repeat("a", 2*config.MaxFileBytes)))
+	const maxBulkyOf = 8
 	answers := make(chan string, maxBulkyOf+1)
 	for range maxBulkyOf + 1 {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(s.url, "http://"))
@@ -153,13 +155,26 @@ func TestLargeImagesWithoutNumber(t *testing.T) {
 		}
 		defer conn.Close()
 		go func() {
-			fmt.Fprintf(conn, "POST /v1/videos HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s", s.acme, maxAskBytes, large)
+			fmt.Fprintf(conn, "POST /v1/videos HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s", s.acme, videoapi.MaxBodyBytes, large)
 			line, _ := bufio.NewReader(conn).ReadString('\n')
 			answers <- line
 		}()
 	}
 	if first := <-answers; !strings.Contains(first, "429") { // the others wait for the rest
 		t.Errorf("one more is answered %q", first)
+	}
+	// A remix is a small request, but holds the first video's image in memory.
+	s.files["i"] = pixel
+	for token, c := range map[string]struct {
+		id   video.ID
+		want int
+	}{s.acme: {s.mine, 429}, s.other: {s.others, 200}} {
+		s.becomes(t, c.id, video.Succeeded, func(v *video.View) {
+			v.Request.Image = &gang.Artifact{Key: "i", Bytes: 2 * config.MaxFileBytes, ContentType: "image/png"}
+		})
+		if status, body := s.call(t, token, "POST", "/v1/videos/"+string(c.id)+"/remix", `{"prompt": "a red boat"}`); status != c.want {
+			t.Errorf("remix of a large image: got %d %s, want %d", status, body, c.want)
+		}
 	}
 	if status, body := s.call(t, s.other, "POST", "/v1/videos/estimate", large+`"}}`); status != 200 {
 		t.Errorf("another tenant's is answered %d %s", status, body)
@@ -169,36 +184,14 @@ func TestLargeImagesWithoutNumber(t *testing.T) {
 	}
 }
 
-// A remix is a small request, and has the image of the first video held in memory all the same.
-func TestRemixesOfALargeImage(t *testing.T) {
-	s := newStudio(t)
-	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) {
-		v.Request.Image = &gang.Artifact{Key: "i", Bytes: 2 * config.MaxFileBytes, ContentType: "image/png"}
-	})
-	s.files["i"] = pixel
-	remix := func() int {
-		status, _ := s.call(t, s.acme, "POST", "/v1/videos/"+string(s.mine)+"/remix", `{"prompt": "a red boat"}`)
-		return status
-	}
-	for range maxBulkyOf { // requests that are under way
-		s.server.bulkyOf.Take(s.records[0].ID)
-	}
-	if status := remix(); status != 429 {
-		t.Errorf("beside as many as may be: %d", status)
-	}
-	s.server.bulkyOf.Give(s.records[0].ID)
-	if status := remix(); status != 200 {
-		t.Errorf("beside one less: %d", status)
-	}
-}
-
 // Who has a link needs no token, and may not take all connections with it.
 func TestMoreDownloadsThanOneLinkAllows(t *testing.T) {
 	s := newStudio(t)
 	s.server.linked = connlimit.New(1)
 	s.files["v"] = strings.Repeat("a", 64<<20) // more than the kernel takes for a reader that waits
 	s.becomes(t, s.mine, video.Succeeded, nil)
-	link := s.url + s.server.link(s.mine, "video")
+	shown, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+	link := s.url + shown.Links["video"]
 	first, err := http.Get(link)
 	if err != nil {
 		t.Fatal(err)

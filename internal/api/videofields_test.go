@@ -1,22 +1,23 @@
 package api
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
-	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	maxImageBytes = 10 << 20
+	byteOrderMark = "\ufeff"
 )
 
 // postLenient is ask without the check against the OpenAPI document, which has only canonical spellings.
@@ -126,11 +127,6 @@ func TestUnknownVideoFieldsAreListed(t *testing.T) {
 			}
 		}
 	}
-	for field := range reflect.TypeFor[client.VideoRequest]().Fields() {
-		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !slices.Contains(createFields, name) {
-			t.Errorf("the client's field %s is ignored", name)
-		}
-	}
 }
 
 func TestUnimplementedSDKRoutesSaySo(t *testing.T) {
@@ -147,7 +143,7 @@ func TestARetryAfterOverloadOrFailover(t *testing.T) {
 		s := newStudio(t)
 		attempt := func(count string, fail error) string {
 			s.fail = fail
-			v, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a boat"}`, retryCountHeader, count)
+			v, _ := ask[client.Video](t, s, "POST", "/v1/videos", `{"prompt": "a boat"}`, "X-Stainless-Retry-Count", count)
 			return v.ID
 		}
 		attempt("0", cause)
@@ -156,30 +152,4 @@ func TestARetryAfterOverloadOrFailover(t *testing.T) {
 			t.Errorf("after %q, got video %q; the earlier one is %s", cause, id, s.mine)
 		}
 	}
-}
-
-func FuzzVideoBody(f *testing.F) {
-	for _, seed := range append(equivalentRequests, fileForm("image"), formOf(map[string]string{"metadata[a]": "b", "image[url]": dataURL(pixel)})) {
-		f.Add([]byte(seed))
-	}
-	catalog := newVideos().Catalog()
-	f.Fuzz(func(t *testing.T, src []byte) {
-		body := newVideoBody(createFields)
-		var err error
-		if bytes.HasPrefix(src, []byte("--")) {
-			err = body.readForm(multipart.NewReader(bytes.NewReader(src), "b"))
-		} else {
-			err = body.readJSON(bytes.NewReader(src))
-		}
-		var r video.Request
-		if err == nil {
-			r, _, err = body.request(catalog)
-		}
-		if p, ok := errors.AsType[*problem](err); err != nil && (!ok || p.status != http.StatusBadRequest) {
-			t.Errorf("not a 400: %v", err)
-		}
-		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed == randomSeed {
-			t.Errorf("read %+v", r)
-		}
-	})
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -295,7 +296,7 @@ func TestCancellingAVideo(t *testing.T) {
 func TestDeletingAVideo(t *testing.T) {
 	s := newStudio(t)
 	path := "/v1/videos/" + string(s.mine)
-	if said, answer := ask[Deleted](t, s, "DELETE", path, ""); answer.StatusCode != 200 || said != (Deleted{string(s.mine), "video.deleted", true}) {
+	if said, answer := ask[videoapi.Deleted](t, s, "DELETE", path, ""); answer.StatusCode != 200 || said != (videoapi.Deleted{ID: string(s.mine), Object: "video.deleted", Deleted: true}) {
 		t.Errorf("%s %+v", answer.Status, said)
 	}
 	for _, method := range []string{"GET", "DELETE"} {
@@ -463,7 +464,7 @@ func TestFollowingAVideo(t *testing.T) {
 }
 
 func TestVideoEvents_FollowTheExpectedStart(t *testing.T) {
-	s := newStudio(t, func(s *Server) { s.ping = time.Millisecond })
+	s := newStudio(t, func(s *Server) { s.eventStreams.Ping = time.Millisecond })
 	s.scheduler.gangs = append(s.scheduler.gangs, gang.Status{Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", State: gang.Queued}})
 	s.becomes(t, s.mine, video.Scheduled, nil)
 	_, next := s.follow(t, s.mine, "")
@@ -497,14 +498,14 @@ func TestWebhooks(t *testing.T) {
 		t.Errorf("%+v", sent)
 	}
 	path := "/v1/webhooks/deliveries/" + sent.Data[0].ID + "/resend"
-	if _, answer := ask[Resent](t, s, "POST", path, ""); answer.StatusCode != 202 {
+	if _, answer := ask[videoapi.Resent](t, s, "POST", path, ""); answer.StatusCode != 202 {
 		t.Errorf("sent again: %s", answer.Status)
 	}
 	s.endpoints[0].Disabled = "it answered that it is gone (410)"
 	if said, answer := ask[client.ErrorBody](t, s, "POST", path, ""); answer.StatusCode != 409 || !strings.Contains(said.Error.Message, "410") {
 		t.Errorf("sent to one that is disabled: %s %+v", answer.Status, said)
 	}
-	if _, answer := ask[Deleted](t, s, "DELETE", "/v1/webhooks/"+made.ID, ""); answer.StatusCode != 200 || len(s.endpoints) > 0 {
+	if _, answer := ask[videoapi.Deleted](t, s, "DELETE", "/v1/webhooks/"+made.ID, ""); answer.StatusCode != 200 || len(s.endpoints) > 0 {
 		t.Errorf("removed: %s, left is %v", answer.Status, s.endpoints)
 	}
 }

@@ -64,8 +64,6 @@ func TestViewsMapEveryField(t *testing.T) {
 	checkView(t, quarantineView)
 	checkView(t, tokenView)
 	checkView(t, ReportView)
-	checkView(t, failureView)
-	checkView(t, verdictView)
 }
 
 // checkView sets one field at a time, and expects its value at the same JSON path

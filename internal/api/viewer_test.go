@@ -22,11 +22,11 @@ func TestViewerCannotWriteOrReadContent(t *testing.T) {
 	secret := a.viewer()
 	private := regexp.MustCompile(`^/v1/(videos|webhooks|tokens|doctor)|/(logs|failure|artifact|thumbnail|exec)$`)
 	for _, rt := range a.server.table {
-		if rt.method == http.MethodGet && !private.MatchString(rt.path) {
+		if rt.Method == http.MethodGet && !private.MatchString(rt.Path) {
 			continue
 		}
-		if status, body := a.call(t, secret, rt.method, inPath.ReplaceAllString(rt.path, string(ours)), bodyOf(rt)); status != http.StatusForbidden {
-			t.Errorf("%s %s: %d %s", rt.method, rt.path, status, body)
+		if status, body := a.call(t, secret, rt.Method, inPath.ReplaceAllString(rt.Path, string(ours)), bodyOf(rt)); status != http.StatusForbidden {
+			t.Errorf("%s %s: %d %s", rt.Method, rt.Path, status, body)
 		}
 	}
 }

@@ -58,7 +58,7 @@ var layers = []layer{
 		"store/archive", "store/blob", "store/checkpoint", "store/ranklog", "store/upload",
 		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
-	{name: "api", uses: []string{"model", "video", "client", "base", "config", "doctor"}, packages: []string{"api", "api/console", "ui"}},
+	{name: "api", uses: []string{"model", "video", "client", "base", "config", "doctor"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
 
 	// I/O loops. The leader reaches the adapters through its own interfaces.
 	{name: "leader", uses: []string{"model", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},

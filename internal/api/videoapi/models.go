@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"maps"
@@ -8,26 +8,27 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/video"
 )
 
-func (s *Server) models(w http.ResponseWriter, _ *http.Request) error {
+func (s *API) models(w http.ResponseWriter, _ *http.Request) error {
 	catalog := s.videos.Catalog()
 	out := client.ModelList{Object: "list", Data: []client.Model{}}
 	for i := range catalog.Models {
 		out.Data = append(out.Data, showModel(catalog, &catalog.Models[i]))
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
-func (s *Server) model(w http.ResponseWriter, r *http.Request) error {
+func (s *API) model(w http.ResponseWriter, r *http.Request) error {
 	catalog := s.videos.Catalog()
 	found, err := catalog.Find(r.PathValue("id"))
 	if err != nil {
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: err.Error()}
 	}
-	writeJSON(w, http.StatusOK, showModel(catalog, found))
+	rest.WriteJSON(w, http.StatusOK, showModel(catalog, found))
 	return nil
 }
 
@@ -53,7 +54,7 @@ func showModel(c *video.Catalog, m *video.Model) client.Model {
 	return out
 }
 
-func (s *Server) usage(w http.ResponseWriter, r *http.Request) error {
+func (s *API) usage(w http.ResponseWriter, r *http.Request) error {
 	tenant, err := tenantOf(r, r.URL.Query().Get("tenant"))
 	if err != nil {
 		return videoProblem(err)
@@ -74,6 +75,6 @@ func (s *Server) usage(w http.ResponseWriter, r *http.Request) error {
 	if len(out.Days) > 0 && out.Days[0].Day == out.Day {
 		out.UsageDay = out.Days[0]
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }

@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"bufio"
@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -79,7 +80,7 @@ func (b *videoBody) readJSON(r io.Reader) error {
 			return err
 		}
 	}
-	return invalid("", "the request has more than %d fields", maxBodyFields)
+	return rest.Invalid("", "the request has more than %d fields", maxBodyFields)
 }
 
 func (b *videoBody) addJSON(name string, value json.RawMessage) error {
@@ -97,9 +98,9 @@ func (b *videoBody) addJSON(name string, value json.RawMessage) error {
 func checkText(name string, text []byte, limit int) error {
 	switch {
 	case len(text) > limit:
-		return invalid(name, "%s exceeds %d KiB", name, limit>>10)
+		return rest.Invalid(name, "%s exceeds %d KiB", name, limit>>10)
 	case !utf8.Valid(text):
-		return invalid(name, "%s is not UTF-8: convert the request to UTF-8", name)
+		return rest.Invalid(name, "%s is not UTF-8: convert the request to UTF-8", name)
 	}
 	return nil
 }
@@ -123,7 +124,7 @@ func (b *videoBody) readForm(form *multipart.Reader) error {
 			return err
 		}
 	}
-	return invalid("", "the form has more than %d fields", maxBodyFields)
+	return rest.Invalid("", "the form has more than %d fields", maxBodyFields)
 }
 
 func (b *videoBody) addPart(part *multipart.Part, objects map[string]map[string]string) error {

@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"cmp"
@@ -12,22 +12,22 @@ import (
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
 
 const (
-	// maxImageBytes bounds the image that a video begins with, and maxAskBytes what it travels in.
+	// maxImageBytes bounds the image that a video begins with, and MaxBodyBytes what it travels in.
 	maxImageBytes = 10 << 20
-	maxAskBytes   = 16 << 20
-	maxKeyBytes   = 255
+	MaxBodyBytes  = 16 << 20
 	// maxBulky requests of more than 1 MiB are under way at one time, and maxBulkyOf with one token.
 	maxBulky, maxBulkyOf = 24, 8
 )
 
 // readAsk reads a request for a video, and lists its unknown fields.
-func (s *Server) readAsk(r *http.Request) (ask video.Ask, ignored []string, err error) {
+func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err error) {
 	body := newVideoBody(createFields)
 	if ask, err = s.readVideoBody(r, body); err != nil {
 		return ask, nil, err
@@ -37,7 +37,7 @@ func (s *Server) readAsk(r *http.Request) (ask video.Ask, ignored []string, err 
 	}
 	if url := ask.Request.Webhook; url != "" {
 		if err := s.videos.CheckURL(url); err != nil {
-			return ask, nil, invalid("webhook_url", "%v", err)
+			return ask, nil, rest.Invalid("webhook_url", "%v", err)
 		}
 	}
 	ask.Image, ask.ImageType = body.image, imageType(body.image)
@@ -47,10 +47,10 @@ func (s *Server) readAsk(r *http.Request) (ask video.Ask, ignored []string, err 
 
 // readVideoBody decodes a body that is JSON or a form, and says what else the request tells: OpenAI's
 // clients send both, no key, and how often they have tried.
-func (s *Server) readVideoBody(r *http.Request, into *videoBody) (ask video.Ask, err error) {
+func (s *API) readVideoBody(r *http.Request, into *videoBody) (ask video.Ask, err error) {
 	ask.Key = r.Header.Get("Idempotency-Key")
-	if len(ask.Key) > maxKeyBytes {
-		return ask, invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", maxKeyBytes)
+	if len(ask.Key) > rest.MaxKeyBytes {
+		return ask, rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
 	}
 	retries, err := strconv.Atoi(r.Header.Get(retryCountHeader))
 	ask.Again = err == nil && retries > 0 && ask.Key == "" // a key says itself what is the same
@@ -63,8 +63,8 @@ func (s *Server) readVideoBody(r *http.Request, into *videoBody) (ask video.Ask,
 	case err == nil && kind == "application/json":
 		err = into.readJSON(body)
 	default:
-		err = &problem{status: http.StatusUnsupportedMediaType, code: client.CodeUnsupportedMediaType, param: "Content-Type",
-			message: fmt.Sprintf("unsupported Content-Type %.80q: use application/json or multipart/form-data", r.Header.Get("Content-Type"))}
+		err = &rest.Problem{Status: http.StatusUnsupportedMediaType, Code: client.CodeUnsupportedMediaType, Param: "Content-Type",
+			Message: fmt.Sprintf("unsupported Content-Type %.80q: use application/json or multipart/form-data", r.Header.Get("Content-Type"))}
 	}
 	return ask, err
 }
@@ -95,8 +95,8 @@ func (b *bulkyBody) Read(p []byte) (int, error) {
 }
 
 // roomForBulk is held until the request is answered.
-func (s *Server) roomForBulk(r *http.Request) error {
-	of := visitOf(r).who.ID
+func (s *API) roomForBulk(r *http.Request) error {
+	of := rest.VisitOf(r).Who.ID
 	if !s.bulkyOf.Take(of) {
 		return fmt.Errorf("limit of %d concurrent large uploads per token reached: %w", maxBulkyOf, gang.ErrOverloaded)
 	}
@@ -120,19 +120,19 @@ func bodyProblem(err error) error {
 	case errors.Is(err, gang.ErrOverloaded):
 		return err
 	case errors.As(err, &tooLarge):
-		return &problem{status: http.StatusRequestEntityTooLarge, code: client.CodeTooLarge,
-			message: fmt.Sprintf("the request body exceeds %d MiB: use a smaller image", tooLarge.Limit>>20)}
+		return &rest.Problem{Status: http.StatusRequestEntityTooLarge, Code: client.CodeTooLarge,
+			Message: fmt.Sprintf("the request body exceeds %d MiB: use a smaller image", tooLarge.Limit>>20)}
 	}
-	return &problem{status: http.StatusBadRequest, code: client.CodeUnreadable, message: fmt.Sprintf("invalid request body: %v", err)}
+	return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeUnreadable, Message: fmt.Sprintf("invalid request body: %v", err)}
 }
 
-func (s *Server) remixVideo(w http.ResponseWriter, r *http.Request) error {
+func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 	old, err := s.video(r)
 	if err != nil {
 		return err
 	}
 	if old.State != video.Succeeded {
-		return &problem{status: http.StatusConflict, code: client.CodeNotCompleted, param: "id", message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id", Message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
 	}
 	body := newVideoBody(remixFields)
 	ask, err := s.readVideoBody(r, body)
@@ -154,7 +154,7 @@ func (s *Server) remixVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 // imageOf is what a video began with, if with one.
-func (s *Server) imageOf(r *http.Request, v *video.View) ([]byte, string, error) {
+func (s *API) imageOf(r *http.Request, v *video.View) ([]byte, string, error) {
 	a := v.Request.Image
 	if a == nil {
 		return nil, "", nil

@@ -1,11 +1,9 @@
-package api
+package videoapi
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,66 +12,16 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Videos is the video service, as it is on the agent that leads. Its errors decide the answer, as
-// those of the scheduler do, and video.ErrNotFound, video.ErrKeyTaken, video.ErrEnded and
-// *video.LimitError.
-type Videos interface {
-	// Create returns once the video is durable.
-	Create(ctx context.Context, ask video.Ask) (video.View, video.Receipt, error)
-	// Cancel says whether that was ordered before.
-	Cancel(ctx context.Context, id video.ID) (v video.View, before bool, err error)
-	Delete(ctx context.Context, id video.ID) error
-	Video(ctx context.Context, id video.ID) (video.View, error)
-	List(ctx context.Context, want video.Selection) (video.Page, error)
-	// Watch returns a channel that has something whenever the video has changed.
-	Watch(id video.ID) (changed <-chan struct{}, forget func(), err error)
-	Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error)
-	SignLink(id video.ID, variant string, expires int64) (string, error)
-
-	Estimate(r *video.Request) (*video.Plan, error)
-	Catalog() *video.Catalog
-	// Currency is that of all amounts, such as "USD".
-	Currency() string
-	Usage(ctx context.Context, tenant string) (video.Statement, error)
-
-	Webhooks
-}
-
-func (s *Server) videoRoutes(add func(func(route) http.HandlerFunc, ...route)) {
-	add(s.quick,
-		route{"POST", "/v1/videos", s.createVideo, videoTenants},
-		route{"GET", "/v1/videos", s.listVideos, videoTenants},
-		route{"GET", "/v1/videos/{id}", s.getVideo, videoTenants},
-		route{"DELETE", "/v1/videos/{id}", s.deleteVideo, videoTenants},
-		route{"POST", "/v1/videos/{id}/cancel", s.cancelVideo, videoTenants},
-		route{"POST", "/v1/videos/{id}/remix", s.remixVideo, videoTenants},
-		route{"POST", "/v1/videos/estimate", s.estimateVideo, videoTenants},
-		route{"GET", "/v1/models", s.models, videoReaders},
-		route{"GET", "/v1/models/{id}", s.model, videoReaders},
-		route{"GET", "/v1/usage", s.usage, videoReaders},
-		route{"GET", "/v1/webhooks", s.listWebhooks, videoTenants},
-		route{"POST", "/v1/webhooks", s.addWebhook, videoTenants},
-		route{"GET", "/v1/webhooks/secret", s.webhookSecret, videoTenants},
-		route{"DELETE", "/v1/webhooks/{id}", s.removeWebhook, videoTenants},
-		route{"POST", "/v1/webhooks/{id}/rotate", s.rotateWebhook, videoTenants},
-		route{"GET", "/v1/webhooks/deliveries", s.listDeliveries, videoTenants},
-		route{"POST", "/v1/webhooks/deliveries/{id}/resend", s.resendDelivery, videoTenants},
-	)
-	add(s.stream,
-		route{"GET", "/v1/videos/{id}/content", s.videoContent, linked},
-		route{"GET", "/v1/videos/{id}/events", s.videoEvents, videoTenants},
-	)
-}
-
 // tenantOf is who pays for what is asked for: an operator may name anybody.
 func tenantOf(r *http.Request, named string) (string, error) {
-	who := visitOf(r).who
+	who := rest.VisitOf(r).Who
 	if who.Role == auth.Tenant && named != "" && named != who.Tenant {
 		return "", gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", named, who.ID, who.Tenant)
 	}
@@ -89,23 +37,23 @@ func videoProblem(err error) error {
 	var limit *video.LimitError
 	switch {
 	case errors.As(err, &refused):
-		return &problem{status: http.StatusBadRequest, code: client.CodeInvalidValue, param: refused.Field, message: err.Error()}
+		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeInvalidValue, Param: refused.Field, Message: err.Error()}
 	case errors.As(err, &limit) && limit.Quota:
 		// It is of no use to try again soon, as clients do after a 429.
-		return &problem{status: http.StatusTooManyRequests, code: client.CodeInsufficientQuota, message: limit.Reason}
+		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeInsufficientQuota, Message: limit.Reason}
 	case errors.As(err, &limit):
-		return &problem{status: http.StatusTooManyRequests, code: client.CodeRateLimitExceeded, message: limit.Reason, retryAfter: max(1, int(limit.After/time.Second))}
+		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: limit.Reason, RetryAfter: max(1, int(limit.After/time.Second))}
 	case errors.Is(err, video.ErrKeyTaken):
-		return &problem{status: http.StatusUnprocessableEntity, code: client.CodeIdempotencyKeyReused, param: "Idempotency-Key", message: err.Error()}
+		return &rest.Problem{Status: http.StatusUnprocessableEntity, Code: client.CodeIdempotencyKeyReused, Param: "Idempotency-Key", Message: err.Error()}
 	case errors.Is(err, video.ErrNotFound): // a fixed message, so that hidden and missing objects look alike
-		return &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: "no resource with this ID exists"}
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: "no resource with this ID exists"}
 	case errors.Is(err, video.ErrEnded):
-		return &problem{status: http.StatusConflict, code: client.CodeEnded, param: "id", message: err.Error()}
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeEnded, Param: "id", Message: err.Error()}
 	}
 	return err
 }
 
-func (s *Server) createVideo(w http.ResponseWriter, r *http.Request) error {
+func (s *API) createVideo(w http.ResponseWriter, r *http.Request) error {
 	ask, ignored, err := s.readAsk(r)
 	if err != nil {
 		return videoProblem(err)
@@ -113,8 +61,8 @@ func (s *Server) createVideo(w http.ResponseWriter, r *http.Request) error {
 	return s.create(w, r, ask, ignored)
 }
 
-func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask, ignored []string) error {
-	ask.Submitter = visitOf(r).who.Submitter()
+func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, ignored []string) error {
+	ask.Submitter = rest.VisitOf(r).Who.Submitter()
 	v, receipt, err := s.videos.Create(r.Context(), ask)
 	if err != nil {
 		return videoProblem(err)
@@ -127,7 +75,7 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask, i
 		w.Header().Set("X-Ratelimit-Remaining-Requests", strconv.Itoa(a.Left))
 		w.Header().Set("X-Ratelimit-Reset-Requests", a.Reset.String())
 	}
-	visitOf(r).touched = append(visitOf(r).touched, string(v.ID))
+	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
 	shown := s.show(&v, nil)
 	shown.IgnoredFields = ignored
@@ -136,22 +84,22 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request, ask video.Ask, i
 }
 
 // video returns the one that the path names, if it is there for the one who asks.
-func (s *Server) video(r *http.Request) (video.View, error) {
+func (s *API) video(r *http.Request) (video.View, error) {
 	id, err := video.ParseID(r.PathValue("id"))
 	if err != nil {
-		return video.View{}, &problem{status: http.StatusNotFound, code: client.CodeNotFound, param: "id", message: err.Error()}
+		return video.View{}, &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: err.Error()}
 	}
 	v, err := s.videos.Video(r.Context(), id)
 	if err != nil {
 		return v, videoProblem(err)
 	}
-	if who := visitOf(r).who; who.Role == auth.Tenant && who.Tenant != v.Tenant {
+	if who := rest.VisitOf(r).Who; who.Role == auth.Tenant && who.Tenant != v.Tenant {
 		return v, videoProblem(video.ErrNotFound)
 	}
 	return v, nil
 }
 
-func (s *Server) getVideo(w http.ResponseWriter, r *http.Request) error {
+func (s *API) getVideo(w http.ResponseWriter, r *http.Request) error {
 	v, err := s.video(r)
 	if err != nil {
 		return err
@@ -161,7 +109,7 @@ func (s *Server) getVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 // outlook says how the gang of a video stands; nil where it has none now.
-func (s *Server) outlook(r *http.Request, v *video.View) *gang.Outlook {
+func (s *API) outlook(r *http.Request, v *video.View) *gang.Outlook {
 	if v.State != video.Scheduled && v.State != video.Running {
 		return nil
 	}
@@ -179,28 +127,28 @@ func writeVideo(w http.ResponseWriter, status int, v client.Video) {
 	if !v.Status.Terminal() {
 		w.Header().Set("Openai-Poll-After-Ms", strconv.FormatInt(pollAfter.Milliseconds(), 10))
 	}
-	writeJSON(w, status, v)
+	rest.WriteJSON(w, status, v)
 }
 
 // Pages of a list.
 const (
-	defaultPage = 20
-	maxPage     = 100
+	DefaultPage = 20
+	MaxPage     = 100
 )
 
-func (s *Server) listVideos(w http.ResponseWriter, r *http.Request) error {
+func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 	want, err := videoSelection(r)
 	if err != nil {
 		return err
 	}
 	page, err := s.videos.List(r.Context(), want)
 	if errors.Is(err, video.ErrNotFound) {
-		return invalid("after", "video %s not found", want.After)
+		return rest.Invalid("after", "video %s not found", want.After)
 	}
 	if err != nil {
 		return videoProblem(err)
 	}
-	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More, Incomplete: incomplete(page.ArchiveUnavailable, page.Indexing)}
+	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More, Incomplete: rest.Incomplete(page.ArchiveUnavailable, page.Indexing)}
 	for i := range page.Videos {
 		out.Data = append(out.Data, s.show(&page.Videos[i], nil))
 	}
@@ -210,17 +158,17 @@ func (s *Server) listVideos(w http.ResponseWriter, r *http.Request) error {
 	if page.Last != "" {
 		out.LastID = new(string(page.Last))
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
 func videoSelection(r *http.Request) (video.Selection, error) {
 	q := r.URL.Query()
-	want := video.Selection{Limit: defaultPage, Tenant: cmp.Or(visitOf(r).who.Tenant, q.Get("tenant"))}
+	want := video.Selection{Limit: DefaultPage, Tenant: cmp.Or(rest.VisitOf(r).Who.Tenant, q.Get("tenant"))}
 	if text := q.Get("limit"); text != "" {
 		limit, err := strconv.Atoi(text)
-		if err != nil || limit < 1 || limit > maxPage {
-			return want, invalid("limit", "invalid limit %.20q: must be an integer between 1 and %d", text, maxPage)
+		if err != nil || limit < 1 || limit > MaxPage {
+			return want, rest.Invalid("limit", "invalid limit %.20q: must be an integer between 1 and %d", text, MaxPage)
 		}
 		want.Limit = limit
 	}
@@ -229,22 +177,22 @@ func videoSelection(r *http.Request) (video.Selection, error) {
 	case "asc":
 		want.Oldest = true
 	default:
-		return want, invalid("order", "invalid order %.20q: must be asc or desc", order)
+		return want, rest.Invalid("order", "invalid order %.20q: must be asc or desc", order)
 	}
 	if want.Status = video.Status(q.Get("status")); want.Status != "" && !slices.Contains(video.Statuses(), want.Status) {
-		return want, invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", want.Status)
+		return want, rest.Invalid("status", "invalid status %.20q: must be queued, in_progress, completed or failed", want.Status)
 	}
 	if after := q.Get("after"); after != "" {
 		id, err := video.ParseID(after)
 		if err != nil {
-			return want, invalid("after", "%v", err)
+			return want, rest.Invalid("after", "%v", err)
 		}
 		want.After = id
 	}
 	return want, nil
 }
 
-func (s *Server) deleteVideo(w http.ResponseWriter, r *http.Request) error {
+func (s *API) deleteVideo(w http.ResponseWriter, r *http.Request) error {
 	v, err := s.video(r)
 	if err != nil {
 		return err
@@ -252,13 +200,13 @@ func (s *Server) deleteVideo(w http.ResponseWriter, r *http.Request) error {
 	if err := s.videos.Delete(r.Context(), v.ID); err != nil {
 		return videoProblem(err)
 	}
-	writeJSON(w, http.StatusOK, Deleted{string(v.ID), "video.deleted", true})
+	rest.WriteJSON(w, http.StatusOK, Deleted{string(v.ID), "video.deleted", true})
 	return nil
 }
 
 // cancelVideo answers 202 when the order is given now, 200 when it was given before, and 409 when the
 // video has ended otherwise.
-func (s *Server) cancelVideo(w http.ResponseWriter, r *http.Request) error {
+func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	v, err := s.video(r)
 	if err != nil {
 		return err
@@ -282,7 +230,7 @@ func (s *Server) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *Server) estimateVideo(w http.ResponseWriter, r *http.Request) error {
+func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	ask, ignored, err := s.readAsk(r)
 	if err != nil {
 		return videoProblem(err)
@@ -294,7 +242,7 @@ func (s *Server) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
-	writeJSON(w, http.StatusOK, client.Estimate{
+	rest.WriteJSON(w, http.StatusOK, client.Estimate{
 		Object: "video.estimate", Model: cmp.Or(ask.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
 		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: ignored,
 	})
@@ -305,7 +253,7 @@ func (s *Server) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 const linkFor = time.Hour
 
 // link is one to a file of a video that needs no header.
-func (s *Server) link(id video.ID, variant string) string {
+func (s *API) link(id video.ID, variant string) string {
 	expires := time.Now().Add(linkFor).Unix()
 	signature, err := s.videos.SignLink(id, variant, expires)
 	if err != nil {
@@ -315,7 +263,7 @@ func (s *Server) link(id video.ID, variant string) string {
 	return "/v1/videos/" + string(id) + "/content?" + q.Encode()
 }
 
-// isLink reports whether a request comes with a signature instead of a token.
-func isLink(r *http.Request) bool {
+// IsLink reports whether a request comes with a signature instead of a token.
+func IsLink(r *http.Request) bool {
 	return strings.HasSuffix(r.URL.Path, "/content") && r.URL.Query().Has("signature")
 }

@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"cmp"
@@ -9,14 +9,6 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func failureView(f video.Failure) client.VideoError {
-	return client.VideoError{Code: f.Code, Message: f.Message}
-}
-
-func verdictView(v video.Verdict) client.Verdict {
-	return client.Verdict{Stage: v.Stage, At: v.At, Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Image: v.Image, Policy: v.Policy}
-}
-
 // Deleted says that something is no longer there.
 type Deleted struct {
 	ID      string `json:"id"`
@@ -24,24 +16,30 @@ type Deleted struct {
 	Deleted bool   `json:"deleted"`
 }
 
-func (s *Server) amount(m video.Money) client.Amount {
+func (s *API) amount(m video.Money) client.Amount {
 	return client.Amount{Amount: m.String(), Currency: s.videos.Currency()}
 }
 
 // show is a video as its user sees it, with what is known of its gang.
-func (s *Server) show(v *video.View, g *gang.Outlook) client.Video {
+func (s *API) show(v *video.View, g *gang.Outlook) client.Video {
 	out := client.Video{
 		ID: string(v.ID), Object: "video", Status: client.VideoStatus(v.Status()), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
 		Stage: client.VideoStage(v.State), Step: v.Step, Steps: v.Steps, Attempt: v.Attempt, GPUs: v.Plan.GPUs, GPUSeconds: float64(v.GPUMillis) / 1000,
-		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata, Moderation: viewAll(v.Verdicts, verdictView),
+		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata,
 		Weights: v.Plan.Gang.Pins.String(),
+	}
+	for _, verdict := range v.Verdicts {
+		out.Moderation = append(out.Moderation, client.Verdict(verdict))
 	}
 	if v.Request.Remixes != "" {
 		out.RemixedFrom = new(string(v.Request.Remixes))
 	}
 	if v.State.Terminal() {
-		out.Outcome, out.Error = new(out.Stage), viewOptional(v.Failure, failureView)
+		out.Outcome = new(out.Stage)
+		if v.Failure != nil {
+			out.Error = new(client.VideoError(*v.Failure))
+		}
 	}
 	if v.State == video.Succeeded {
 		out.CompletedAt, out.ExpiresAt = seconds(v.Ended), seconds(v.Expires)
@@ -70,7 +68,7 @@ func seconds(millis int64) *int64 {
 	return &millis
 }
 
-func (s *Server) links(v *video.View) map[string]string {
+func (s *API) links(v *video.View) map[string]string {
 	out := make(map[string]string)
 	for variant, a := range variants(v.Files) {
 		if a == nil {

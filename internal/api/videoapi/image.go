@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -19,7 +20,7 @@ var imageFields = []string{"input_reference", "image", "image_url"}
 
 // addImagePart reads a form field. key is the part of its name in brackets, if any.
 func (b *videoBody) addImagePart(name, key string, part *multipart.Part) error {
-	isFile, limit := part.FileName() != "", int64(maxAskBytes)
+	isFile, limit := part.FileName() != "", int64(MaxBodyBytes)
 	if isFile {
 		limit = maxImageBytes
 	}
@@ -71,23 +72,23 @@ func (b *videoBody) addImageURL(name, url string) error {
 	case !isDataURL && (err != nil || imageType(content) == ""):
 		return unsupportedImageSource(name)
 	case err != nil:
-		return invalid(name, "the data URL is not valid base64: %v", err)
+		return rest.Invalid(name, "the data URL is not valid base64: %v", err)
 	}
 	return b.setImage(name, content)
 }
 
 func unsupportedImageSource(name string) error {
-	return invalid(name, `send the image in input_reference, as a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs, paths and file IDs are not supported`)
+	return rest.Invalid(name, `send the image in input_reference, as a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs, paths and file IDs are not supported`)
 }
 
 func (b *videoBody) setImage(name string, content []byte) error {
 	switch {
 	case len(content) > maxImageBytes:
-		return invalid(name, "the image exceeds %d MiB", maxImageBytes>>20)
+		return rest.Invalid(name, "the image exceeds %d MiB", maxImageBytes>>20)
 	case imageType(content) == "":
-		return invalid(name, "the image must be JPEG, PNG, WebP, AVIF or HEIC")
+		return rest.Invalid(name, "the image must be JPEG, PNG, WebP, AVIF or HEIC")
 	case b.image != nil && !bytes.Equal(b.image, content):
-		return invalid("input_reference", "%s and %s hold different images: send one, in input_reference", b.imageField, name)
+		return rest.Invalid("input_reference", "%s and %s hold different images: send one, in input_reference", b.imageField, name)
 	}
 	b.image, b.imageField = content, name
 	return nil

@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -47,8 +48,8 @@ func showWebhook(e *video.Endpoint) client.Webhook {
 	return out
 }
 
-func (s *Server) listWebhooks(w http.ResponseWriter, r *http.Request) error {
-	mail, err := s.videos.Mail(r.Context(), visitOf(r).who.Tenant)
+func (s *API) listWebhooks(w http.ResponseWriter, r *http.Request) error {
+	mail, err := s.videos.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
 	if err != nil {
 		return err
 	}
@@ -56,21 +57,21 @@ func (s *Server) listWebhooks(w http.ResponseWriter, r *http.Request) error {
 	for i := range mail.Endpoints {
 		out.Data = append(out.Data, showWebhook(&mail.Endpoints[i]))
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
-func (s *Server) addWebhook(w http.ResponseWriter, r *http.Request) error {
+func (s *API) addWebhook(w http.ResponseWriter, r *http.Request) error {
 	var body client.WebhookRequest
-	if err := readJSON(r, &body, `{"url": "https://..", "events": ["video.completed"]}`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"url": "https://..", "events": ["video.completed"]}`); err != nil {
 		return err
 	}
 	if err := s.videos.CheckURL(body.URL); err != nil {
-		return invalid("url", "%v", err)
+		return rest.Invalid("url", "%v", err)
 	}
 	for _, event := range body.Events {
 		if !slices.Contains(video.Events, event) {
-			return invalid("events", "unknown event %.40q: must be one of %s", event, strings.Join(video.Events, ", "))
+			return rest.Invalid("events", "unknown event %.40q: must be one of %s", event, strings.Join(video.Events, ", "))
 		}
 	}
 	tenant, err := tenantOf(r, body.Tenant)
@@ -84,15 +85,15 @@ func (s *Server) addWebhook(w http.ResponseWriter, r *http.Request) error {
 	return s.putWebhook(w, r, e)
 }
 
-func (s *Server) putWebhook(w http.ResponseWriter, r *http.Request, e video.Endpoint) error {
+func (s *API) putWebhook(w http.ResponseWriter, r *http.Request, e video.Endpoint) error {
 	if err := s.videos.Register(r.Context(), e); err != nil {
 		return videoProblem(err)
 	}
-	visitOf(r).touched = append(visitOf(r).touched, e.ID)
+	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, e.ID)
 	out := showWebhook(&e)
 	out.Secret = e.Secrets[0]
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
@@ -103,16 +104,16 @@ func newWebhookID() string {
 }
 
 // webhook returns the one that the path names, if it is there for the one who asks.
-func (s *Server) webhook(r *http.Request) (video.Endpoint, error) {
+func (s *API) webhook(r *http.Request) (video.Endpoint, error) {
 	e, err := s.videos.Endpoint(r.Context(), r.PathValue("id"))
-	who := visitOf(r).who
+	who := rest.VisitOf(r).Who
 	if errors.Is(err, video.ErrNotFound) || err == nil && who.Role == auth.Tenant && who.Tenant != e.Tenant {
 		err = video.ErrNotFound
 	}
 	return e, videoProblem(err)
 }
 
-func (s *Server) removeWebhook(w http.ResponseWriter, r *http.Request) error {
+func (s *API) removeWebhook(w http.ResponseWriter, r *http.Request) error {
 	e, err := s.webhook(r)
 	if err != nil {
 		return err
@@ -120,13 +121,13 @@ func (s *Server) removeWebhook(w http.ResponseWriter, r *http.Request) error {
 	if err := s.videos.Unregister(r.Context(), e.ID); err != nil {
 		return videoProblem(err)
 	}
-	writeJSON(w, http.StatusOK, Deleted{e.ID, "webhook.deleted", true})
+	rest.WriteJSON(w, http.StatusOK, Deleted{e.ID, "webhook.deleted", true})
 	return nil
 }
 
 // rotateWebhook gives an endpoint a new secret. What is sent is signed with the old one too, until
 // the next time, so that no receiver misses anything.
-func (s *Server) rotateWebhook(w http.ResponseWriter, r *http.Request) error {
+func (s *API) rotateWebhook(w http.ResponseWriter, r *http.Request) error {
 	e, err := s.webhook(r)
 	if err != nil {
 		return err
@@ -136,7 +137,7 @@ func (s *Server) rotateWebhook(w http.ResponseWriter, r *http.Request) error {
 	return s.putWebhook(w, r, e)
 }
 
-func (s *Server) webhookSecret(w http.ResponseWriter, r *http.Request) error {
+func (s *API) webhookSecret(w http.ResponseWriter, r *http.Request) error {
 	tenant, err := tenantOf(r, r.URL.Query().Get("tenant"))
 	if err != nil {
 		return videoProblem(err)
@@ -146,12 +147,12 @@ func (s *Server) webhookSecret(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	writeJSON(w, http.StatusOK, client.WebhookSecret{Object: "webhook.secret", Tenant: tenant, Secret: secret})
+	rest.WriteJSON(w, http.StatusOK, client.WebhookSecret{Object: "webhook.secret", Tenant: tenant, Secret: secret})
 	return nil
 }
 
-func (s *Server) listDeliveries(w http.ResponseWriter, r *http.Request) error {
-	mail, err := s.videos.Mail(r.Context(), visitOf(r).who.Tenant)
+func (s *API) listDeliveries(w http.ResponseWriter, r *http.Request) error {
+	mail, err := s.videos.Mail(r.Context(), rest.VisitOf(r).Who.Tenant)
 	if err != nil {
 		return err
 	}
@@ -169,14 +170,14 @@ func (s *Server) listDeliveries(w http.ResponseWriter, r *http.Request) error {
 		}
 		out.Data = append(out.Data, shown)
 	}
-	writeJSON(w, http.StatusOK, out)
+	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
-func (s *Server) resendDelivery(w http.ResponseWriter, r *http.Request) error {
+func (s *API) resendDelivery(w http.ResponseWriter, r *http.Request) error {
 	id := r.PathValue("id")
 	tenant, err := s.videos.TenantOfDelivery(r.Context(), id)
-	who := visitOf(r).who
+	who := rest.VisitOf(r).Who
 	if errors.Is(err, video.ErrNotFound) || err == nil && who.Role == auth.Tenant && who.Tenant != tenant {
 		err = video.ErrNotFound
 	}
@@ -186,6 +187,6 @@ func (s *Server) resendDelivery(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
-	writeJSON(w, http.StatusAccepted, Resent{id, "webhook.delivery", true})
+	rest.WriteJSON(w, http.StatusAccepted, Resent{id, "webhook.delivery", true})
 	return nil
 }

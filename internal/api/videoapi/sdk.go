@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
 )
 
 const (
@@ -19,10 +20,10 @@ const (
 	refusalMemory = time.Minute
 )
 
-// sdkRefusals remembers the tenants whose video requests this agent recently refused because of
+// Refusals remembers the tenants whose video requests this agent recently refused because of
 // overload or failover, often without reading them. The retry of such a request must not be
 // matched to an earlier video. The video service tracks refusals by tenant limits itself.
-type sdkRefusals struct {
+type Refusals struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
@@ -32,9 +33,9 @@ func isKeylessCreate(r *http.Request) bool {
 		(r.URL.Path == "/v1/videos" || strings.HasSuffix(r.URL.Path, "/remix"))
 }
 
-// note records p if it refuses a first attempt. A later attempt may follow one that was accepted.
-func (s *sdkRefusals) note(r *http.Request, p *problem) {
-	refused := p.status == http.StatusServiceUnavailable || p.code == client.CodeOverloaded
+// Note records p if it refuses a first attempt. A later attempt may follow one that was accepted.
+func (s *Refusals) Note(r *http.Request, p *rest.Problem) {
+	refused := p.Status == http.StatusServiceUnavailable || p.Code == client.CodeOverloaded
 	if !refused || !isKeylessCreate(r) || r.Header.Get(retryCountHeader) != "0" {
 		return
 	}
@@ -44,17 +45,17 @@ func (s *sdkRefusals) note(r *http.Request, p *problem) {
 		s.last = make(map[string]time.Time)
 	}
 	maps.DeleteFunc(s.last, func(_ string, at time.Time) bool { return time.Since(at) > refusalMemory })
-	s.last[visitOf(r).who.Tenant] = time.Now()
+	s.last[rest.VisitOf(r).Who.Tenant] = time.Now()
 }
 
-// resetRetry turns a retry that may follow a refusal into a first attempt, also for the leader.
-func (s *sdkRefusals) resetRetry(r *http.Request) {
+// ResetRetry turns a retry that may follow a refusal into a first attempt, also for the leader.
+func (s *Refusals) ResetRetry(r *http.Request) {
 	if !isKeylessCreate(r) || r.Header.Get(retryCountHeader) == "" {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.last[visitOf(r).who.Tenant]) <= refusalMemory {
+	if time.Since(s.last[rest.VisitOf(r).Who.Tenant]) <= refusalMemory {
 		r.Header.Set(retryCountHeader, "0")
 	}
 }
@@ -62,12 +63,12 @@ func (s *sdkRefusals) resetRetry(r *http.Request) {
 // These paths cannot be registered as routes, because they overlap /v1/videos/{id}/content.
 var unimplementedRule = regexp.MustCompile(`^/v1/videos/(edits|extensions|characters)(/|$)`)
 
-// unimplemented returns an error for the routes of OpenAI's video API that gangd lacks, else nil.
-func unimplemented(r *http.Request) error {
+// Unimplemented returns an error for the routes of OpenAI's video API that gangd lacks, else nil.
+func Unimplemented(r *http.Request) error {
 	m := unimplementedRule.FindStringSubmatch(r.URL.Path)
 	if m == nil {
 		return nil
 	}
-	return &problem{status: http.StatusNotFound, code: client.CodeNotImplemented,
-		message: fmt.Sprintf("video %s are not implemented by gangd: remix a video, or create one with input_reference", m[1])}
+	return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotImplemented,
+		Message: fmt.Sprintf("video %s are not implemented by gangd: remix a video, or create one with input_reference", m[1])}
 }

@@ -1,4 +1,4 @@
-package api
+package videoapi
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -50,9 +51,9 @@ func (b *videoBody) decode(name string, into any) error {
 	err := json.Unmarshal(b.values[name], into)
 	if mistyped, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		if name == "metadata" {
-			return invalid(name, "metadata must be an object with string values, got %s", mistyped.Value)
+			return rest.Invalid(name, "metadata must be an object with string values, got %s", mistyped.Value)
 		}
-		return invalid(name, "%s must be a string, got %s", name, mistyped.Value)
+		return rest.Invalid(name, "%s must be a string, got %s", name, mistyped.Value)
 	}
 	return bodyProblem(err)
 }
@@ -73,13 +74,13 @@ func (b *videoBody) integer(name string, units ...string) (*int64, error) {
 		}
 		f, _ := strconv.ParseFloat(m[1], 64) // infinite on overflow
 		if math.Abs(f) >= 1<<53 {
-			return nil, invalid(name, "%s is out of range: %.40s", name, text)
+			return nil, rest.Invalid(name, "%s is out of range: %.40s", name, text)
 		}
 		if f == math.Trunc(f) {
 			return new(int64(f)), nil
 		}
 	}
-	return nil, invalid(name, "%s must be an integer, got %.40s", name, b.values[name])
+	return nil, rest.Invalid(name, "%s must be an integer, got %.40s", name, b.values[name])
 }
 
 // count reads an integer for which 0 means the default.
@@ -97,7 +98,7 @@ func (b *videoBody) seconds(r *video.Request) error {
 		return err
 	}
 	if r.Seconds = cmp.Or(r.Seconds, duration); duration != 0 && duration != r.Seconds {
-		return invalid("seconds", "seconds (%d) conflicts with duration (%d): send only seconds", r.Seconds, duration)
+		return rest.Invalid("seconds", "seconds (%d) conflicts with duration (%d): send only seconds", r.Seconds, duration)
 	}
 	return nil
 }
@@ -125,13 +126,13 @@ func (b *videoBody) size(r *video.Request, catalog *video.Catalog) error {
 	switch {
 	case edges == video.Size{}:
 	case r.Size == "" && (edges.Width == 0 || edges.Height == 0):
-		return invalid("size", "width and height must be sent together, or as size, such as 1280x720")
+		return rest.Invalid("size", "width and height must be sent together, or as size, such as 1280x720")
 	case r.Size == "":
 		r.Size = edges.String()
 	case edges.Width != 0 && edges.Width != size.Width:
-		return invalid("size", "size (%.40s) conflicts with width (%d): send only size", r.Size, edges.Width)
+		return rest.Invalid("size", "size (%.40s) conflicts with width (%d): send only size", r.Size, edges.Width)
 	case edges.Height != 0 && edges.Height != size.Height:
-		return invalid("size", "size (%.40s) conflicts with height (%d): send only size", r.Size, edges.Height)
+		return rest.Invalid("size", "size (%.40s) conflicts with height (%d): send only size", r.Size, edges.Height)
 	}
 	return nil
 }

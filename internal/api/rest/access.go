@@ -1,0 +1,63 @@
+package rest
+
+import (
+	"github.com/gangd/gangd/internal/auth"
+)
+
+// Access says which roles and which scope may use a route. The zero value admits nobody.
+type Access int
+
+// The access levels.
+const (
+	_ Access = iota
+	// Anybody needs no token: what load balancers ask, and what says that there is
+	// nothing.
+	Anybody
+	// Tenants may use it for their own gangs, and operators for all.
+	Tenants
+	Operators
+	// Linked is for tenants, and for whoever has a link that one of them gave away: the handler
+	// checks its signature.
+	Linked
+	// Viewers is for viewers and operators. Readers adds tenants, for their own gangs. Both
+	// are for GET routes that return no tenant content, such as logs, results or prompts.
+	Viewers
+	Readers
+	// VideoTenants and VideoReaders are Tenants and Readers for routes of the video API.
+	VideoTenants
+	VideoReaders
+)
+
+// Scope is the API that a route belongs to.
+func (a Access) Scope() auth.Scope {
+	if a == VideoTenants || a == VideoReaders || a == Linked {
+		return auth.ScopeVideos
+	}
+	return auth.ScopeGangs
+}
+
+// May reports whether a role is enough.
+func (a Access) May(role auth.Role) bool {
+	switch role {
+	case auth.Operator:
+		return a != 0
+	case auth.Viewer:
+		return a == Anybody || a == Viewers || a == Readers || a == VideoReaders
+	case auth.Tenant:
+		return a == Anybody || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders
+	}
+	return a == Anybody
+}
+
+// Whose tells those who were refused whose token they need.
+func (a Access) Whose() string {
+	switch a {
+	case Tenants, VideoTenants, Linked:
+		return "tenant or operator"
+	case Viewers:
+		return "viewer or operator"
+	case Readers, VideoReaders:
+		return "tenant, viewer or operator"
+	}
+	return "operator"
+}

@@ -1,0 +1,56 @@
+package rest
+
+import (
+	"net/http"
+)
+
+// Handler answers a request, or returns the error to answer with.
+type Handler func(w http.ResponseWriter, r *http.Request) error
+
+// Mode says which agent serves a route, and for how long.
+type Mode int
+
+// The modes.
+const (
+	// Quick routes are served by the leader, with a timeout.
+	Quick Mode = iota
+	// Stream routes are served by the leader, for as long as the caller's token is valid.
+	Stream
+	// Local routes are served by the agent that receives the request.
+	Local
+	// LeaderIfKnown routes are served by the leader, or locally if none is known.
+	LeaderIfKnown
+)
+
+// Route is one method of one path: its handler, who may call it, and its OpenAPI description.
+type Route struct {
+	Method, Path string
+	Serve        Handler
+	Access       Access
+	Mode         Mode
+
+	// ID is the OpenAPI operationId, after which generated clients name their methods.
+	ID, Summary string
+	// Request is a value of the type that the handler decodes, or nil for no body.
+	Request   any
+	Responses Responses
+	// Params names the query and header parameters, separated by spaces.
+	Params string
+	// Errors lists error statuses besides those of every route.
+	Errors []int
+}
+
+// Responses holds a value of each response's type, by status. Nil means no body.
+type Responses map[int]any
+
+// Form describes a body that is JSON or a multipart form with the fields of Of.
+type Form struct{ Of any }
+
+// File describes a body of one of these media types.
+type File []string
+
+// Events describes server-sent events whose data has the type of Of.
+type Events struct{ Of any }
+
+// MaxKeyBytes limits the Idempotency-Key header.
+const MaxKeyBytes = 255

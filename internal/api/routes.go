@@ -1,0 +1,168 @@
+package api
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+)
+
+// gangRoutes returns the routes of gangs.
+func (s *Server) gangRoutes() []rest.Route {
+	return []rest.Route{
+		{Method: "POST", Path: "/v1/gangs", Serve: s.submit, Access: rest.Tenants, ID: "submitGangs",
+			Summary: "Submit one or more gangs atomically",
+			Request: client.GangRequest{}, Responses: rest.Responses{201: client.Gangs{}}, Params: "Idempotency-Key new_key", Errors: []int{400, 409, 413, 415, 422}},
+		{Method: "GET", Path: "/v1/gangs", Serve: s.list, Access: rest.Readers, ID: "listGangs",
+			Summary:   "List gangs, active ones first",
+			Responses: rest.Responses{200: client.Gangs{}}, Params: listParameters, Errors: []int{400}},
+		{Method: "GET", Path: "/v1/gangs/{id}", Serve: s.get, Access: rest.Readers, ID: "getGang",
+			Summary:   "Get a gang",
+			Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404}},
+		{Method: "POST", Path: "/v1/gangs/cancel", Serve: limitConcurrency(maxBulkCancels, s.cancelMany), Access: rest.Tenants, ID: "cancelGangs",
+			Summary: "Cancel several gangs; safe to repeat after any error",
+			Request: client.CancelRequest{}, Responses: rest.Responses{200: client.CancelResults{}}, Errors: []int{400}},
+		{Method: "POST", Path: "/v1/gangs/{id}/cancel", Serve: s.cancel, Access: rest.Tenants, ID: "cancelGang",
+			Summary:   "Cancel a gang; returns 200 instead of 202 if it was already cancelled",
+			Responses: rest.Responses{200: client.Gang{}, 202: client.Gang{}}, Errors: []int{400, 404, 409}},
+		{Method: "GET", Path: "/v1/gangs/{id}/explain", Serve: s.explain, Access: rest.Readers, ID: "explainGang",
+			Summary:   "Explain why a gang is pending and when it should start or end",
+			Responses: rest.Responses{200: client.Explanation{}}, Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/logs", Serve: limitConcurrency(maxLogReads, s.readLogs), Access: rest.Tenants, ID: "getLogs",
+			Summary:   "Get a page of the output of a gang's ranks",
+			Responses: rest.Responses{200: client.LogPage{}}, Params: "attempt rank cursor", Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/failure", Serve: limitConcurrency(maxLogReads, s.firstFailure), Access: rest.Tenants, ID: "getFailure",
+			Summary:   "Get the traceback of the rank that failed first",
+			Responses: rest.Responses{200: client.RankFailure{}}, Params: "attempt", Errors: []int{400, 404}},
+		{Method: "PATCH", Path: "/v1/gangs/{id}", Serve: s.updateGang, Access: rest.Tenants, ID: "updateGang",
+			Summary: "Change an unfinished gang's tier, max_run or estimate",
+			Request: client.UpdateRequest{}, Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409, 422}},
+		{Method: "POST", Path: "/v1/gangs/{id}/rerun", Serve: s.rerun, Access: rest.Tenants, ID: "rerunGang",
+			Summary: "Submit a finished gang again, under a new ID",
+			Request: client.RerunRequest{}, Responses: rest.Responses{201: client.Gangs{}}, Params: "Idempotency-Key", Errors: []int{400, 404, 409, 422}},
+		{Method: "POST", Path: "/v1/gangs/{id}/hold", Serve: s.hold, Access: rest.Tenants, ID: "holdGang",
+			Summary:   "Hold a pending gang",
+			Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409}},
+		{Method: "POST", Path: "/v1/gangs/{id}/release", Serve: s.release, Access: rest.Tenants, ID: "releaseGang",
+			Summary:   "Release a held gang",
+			Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409}},
+		{Method: "POST", Path: "/v1/gangs/{id}/reorder", Serve: s.reorder, Access: rest.Tenants, ID: "reorderGang",
+			Summary: "Move a pending gang within its tenant and tier",
+			Request: client.Reorder{}, Responses: rest.Responses{200: client.Gang{}}, Errors: []int{400, 404, 409, 422}},
+		{Method: "GET", Path: "/v1/gangs/{id}/events", Serve: s.events, Access: rest.Readers, Mode: rest.Stream, ID: "followGang",
+			Summary:   "Stream a gang's status, progress and done events",
+			Responses: rest.Responses{200: rest.Events{Of: client.Gang{}}}, Params: "Last-Event-ID", Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/artifact", Serve: s.artifact, Access: rest.Tenants, Mode: rest.Stream, ID: "getArtifact",
+			Summary:   "Download a gang's artifact",
+			Responses: rest.Responses{200: anyFile, 206: anyFile, 304: nil, 416: nil}, Params: "member Range", Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/thumbnail", Serve: s.thumbnail, Access: rest.Tenants, Mode: rest.Stream, ID: "getThumbnail",
+			Summary:   "Download a gang's thumbnail",
+			Responses: rest.Responses{200: anyFile, 206: anyFile, 304: nil, 416: nil}, Params: "Range", Errors: []int{400, 404}},
+		{Method: "GET", Path: "/v1/gangs/{id}/exec", Serve: s.exec, Access: rest.Tenants, Mode: rest.Stream, ID: "execCommand",
+			Summary:   "Run a command in a member's lane, over a WebSocket",
+			Responses: rest.Responses{101: nil}, Params: "command exec_member tty term rows columns", Errors: []int{400, 404, 409, 422}},
+		{Method: "POST", Path: uploadsPath, Serve: limitConcurrency(maxUploads, s.upload), Access: rest.Tenants, Mode: rest.Local, ID: "createUpload",
+			Summary: "Upload a file of up to 64 MiB for a gang's files attribute",
+			Request: rest.File{"application/octet-stream"}, Responses: rest.Responses{201: client.Upload{}}, Errors: []int{400, 413}},
+	}
+}
+
+// clusterRoutes returns the routes that inspect and administer the cluster.
+func (s *Server) clusterRoutes() []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/cluster", Serve: s.cluster, Access: rest.Viewers, ID: "getCluster",
+			Summary:   "List nodes and their GPUs",
+			Responses: rest.Responses{200: client.Cluster{}}, Params: "node"},
+		{Method: "GET", Path: "/v1/pools", Serve: s.pools, Access: rest.Viewers, ID: "listPools",
+			Summary:   "List capacity pools and their wanted sizes",
+			Responses: rest.Responses{200: client.Pools{}}},
+		{Method: "GET", Path: "/v1/shares", Serve: s.shares, Access: rest.Readers, ID: "getShares",
+			Summary:   "Get GPU usage and fair share by tenant and tier",
+			Responses: rest.Responses{200: client.Shares{}}},
+		{Method: "GET", Path: "/v1/maintenance", Serve: s.windows, Access: rest.Viewers, ID: "listWindows",
+			Summary:   "List maintenance windows",
+			Responses: rest.Responses{200: client.Maintenance{}}},
+		{Method: "PUT", Path: "/v1/maintenance/{name}", Serve: s.planWindow, Access: rest.Operators, ID: "planWindow",
+			Summary: "Create or replace a maintenance window",
+			Request: client.Window{}, Responses: rest.Responses{200: client.Maintenance{}}, Errors: []int{400, 422}},
+		{Method: "DELETE", Path: "/v1/maintenance/{name}", Serve: s.callWindowOff, Access: rest.Operators, ID: "callWindowOff",
+			Summary:   "Delete a maintenance window",
+			Responses: rest.Responses{200: client.Maintenance{}}, Errors: []int{404}},
+		{Method: "GET", Path: "/v1/quarantine", Serve: s.quarantines, Access: rest.Viewers, ID: "listQuarantine",
+			Summary:   "List quarantined GPUs",
+			Responses: rest.Responses{200: client.Quarantine{}}},
+		{Method: "PUT", Path: "/v1/quarantine/{gpu}", Serve: s.startQuarantine, Access: rest.Operators, ID: "startQuarantine",
+			Summary: "Quarantine a GPU by UUID; a gang that is using it continues",
+			Request: client.QuarantineRequest{}, Responses: rest.Responses{200: client.Quarantine{}}, Errors: []int{400, 422}},
+		{Method: "DELETE", Path: "/v1/quarantine/{gpu}", Serve: s.endQuarantine, Access: rest.Operators, ID: "endQuarantine",
+			Summary:   "Release a quarantined GPU by UUID or UUID prefix",
+			Responses: rest.Responses{200: client.Quarantine{}}, Errors: []int{404, 422}},
+		{Method: "GET", Path: "/v1/tokens", Serve: s.tokens, Access: rest.Operators, ID: "listTokens",
+			Summary:   "List tokens",
+			Responses: rest.Responses{200: client.Tokens{}}},
+		{Method: "POST", Path: "/v1/tokens", Serve: s.makeToken, Access: rest.Operators, ID: "createToken",
+			Summary: "Create a token; its secret is returned only once",
+			Request: client.TokenRequest{}, Responses: rest.Responses{201: client.CreatedToken{}}, Errors: []int{400, 422}},
+		{Method: "DELETE", Path: "/v1/tokens/{id}", Serve: s.revokeToken, Access: rest.Operators, ID: "revokeToken",
+			Summary:   "Revoke a token",
+			Responses: rest.Responses{200: client.Tokens{}}, Errors: []int{404}},
+		{Method: "GET", Path: "/v1/doctor", Serve: s.examine, Access: rest.Operators, Mode: rest.LeaderIfKnown, ID: "examine",
+			Summary:   "Run cluster diagnostics",
+			Responses: rest.Responses{200: client.Report{}}},
+		{Method: "POST", Path: "/v1/doctor", Serve: s.examine, Access: rest.Operators, Mode: rest.LeaderIfKnown, ID: "mend",
+			Summary:   "Run cluster diagnostics and apply safe repairs",
+			Responses: rest.Responses{200: client.Report{}}},
+	}
+}
+
+// agentRoutes returns the routes that each agent answers itself.
+func (s *Server) agentRoutes(exposition http.Handler) []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/healthz", Serve: s.healthz, Access: rest.Anybody, Mode: rest.Local, ID: "getHealth",
+			Summary:   "Liveness check",
+			Responses: rest.Responses{200: Health{}}},
+		{Method: "GET", Path: "/readyz", Serve: s.readyz, Access: rest.Anybody, Mode: rest.Local, ID: "getReadiness",
+			Summary:   "Readiness check: the agent is the leader or knows the leader",
+			Responses: rest.Responses{200: client.Readiness{}}, Errors: []int{503}},
+		{Method: "GET", Path: "/openapi.json", Serve: s.describe, Access: rest.Anybody, Mode: rest.Local, ID: "getDocument",
+			Summary:   "Get this OpenAPI document",
+			Responses: rest.Responses{200: rest.File{"application/json"}}},
+		{Method: "GET", Path: "/metrics", Serve: serveWith(exposition), Access: rest.Viewers, Mode: rest.Local, ID: "getMetrics",
+			Summary:   "Get Prometheus metrics",
+			Responses: rest.Responses{200: rest.File{"text/plain"}}},
+	}
+}
+
+func pageRoutes(page http.Handler) []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/ui/", Serve: serveWith(page), Access: rest.Anybody, Mode: rest.Local, ID: "getPage",
+			Summary:   "Get the web UI",
+			Responses: rest.Responses{200: rest.File{"text/html"}}},
+	}
+}
+
+func serveWith(h http.Handler) rest.Handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		h.ServeHTTP(w, r)
+		return nil
+	}
+}
+
+// routes returns the table from which both the router and the OpenAPI document are built.
+func (s *Server) routes(exposition, page http.Handler) []rest.Route {
+	table := slices.Concat(s.gangRoutes(), s.clusterRoutes(), s.reportRoutes(), s.consoleRoutes(), s.agentRoutes(exposition))
+	if s.arrays != nil {
+		table = append(table, s.arrayRoutes()...)
+	}
+	if s.modelRegistry.models != nil {
+		table = append(table, s.registryRoutes()...)
+	}
+	if s.videos != nil {
+		table = append(table, s.videos.Routes()...)
+	}
+	if page != nil {
+		table = append(table, pageRoutes(page)...)
+	}
+	return table
+}

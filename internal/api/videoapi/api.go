@@ -1,0 +1,61 @@
+// Package videoapi serves the OpenAI-compatible routes for videos, models, usage and webhooks.
+// Package api mounts them, and provides access control, forwarding and metrics.
+package videoapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/auth/connlimit"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// Service is the video service, as it is on the agent that leads. Its errors decide the answer, as
+// those of the scheduler do, and video.ErrNotFound, video.ErrKeyTaken, video.ErrEnded and
+// *video.LimitError.
+type Service interface {
+	// Create returns once the video is durable.
+	Create(ctx context.Context, ask video.Ask) (video.View, video.Receipt, error)
+	// Cancel says whether that was ordered before.
+	Cancel(ctx context.Context, id video.ID) (v video.View, before bool, err error)
+	Delete(ctx context.Context, id video.ID) error
+	Video(ctx context.Context, id video.ID) (video.View, error)
+	List(ctx context.Context, want video.Selection) (video.Page, error)
+	// Watch returns a channel that has something whenever the video has changed.
+	Watch(id video.ID) (changed <-chan struct{}, forget func(), err error)
+	Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error)
+	SignLink(id video.ID, variant string, expires int64) (string, error)
+
+	Estimate(r *video.Request) (*video.Plan, error)
+	Catalog() *video.Catalog
+	// Currency is that of all amounts, such as "USD".
+	Currency() string
+	Usage(ctx context.Context, tenant string) (video.Statement, error)
+
+	Webhooks
+}
+
+// Queue is the scheduler's queue, as the caller of a request may see it.
+type Queue interface {
+	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
+}
+
+// API holds the handlers of the video routes.
+type API struct {
+	videos Service
+	queue  func(*http.Request) Queue
+	events *rest.Streams
+	log    hclog.Logger
+	// bulky counts requests with large images, and bulkyOf those of each token.
+	bulky, bulkyOf *connlimit.Tally
+}
+
+// New returns the API of a video service.
+func New(videos Service, queue func(*http.Request) Queue, events *rest.Streams, log hclog.Logger) *API {
+	return &API{videos: videos, queue: queue, events: events, log: log, bulky: connlimit.New(maxBulky), bulkyOf: connlimit.New(maxBulkyOf)}
+}

@@ -1,0 +1,44 @@
+package videoapi
+
+import (
+	"bytes"
+	"errors"
+	"mime/multipart"
+	"net/http"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/video"
+)
+
+func FuzzVideoBody(f *testing.F) {
+	for _, seed := range []string{
+		`{"prompt": "a boat", "duration": "8s", "width": 832.0, "height": "480px", "seed": -1, "metadata": {"order": "47"}}`,
+		`{"prompt": "a boat", "size": "480p", "input_reference": {"image_url": "data:image/png;base64,iVBORw0KGgo="}}`,
+		"--b\r\nContent-Disposition: form-data; name=\"image\"; filename=\"a\"\r\n\r\n\x89PNG\r\n\x1a\n\r\n--b--\r\n",
+		"--b\r\nContent-Disposition: form-data; name=\"metadata[a]\"\r\n\r\nb\r\n--b--\r\n",
+	} {
+		f.Add([]byte(seed))
+	}
+	catalog := &video.Catalog{Default: "wan", Models: []video.Model{{Name: "wan", Sizes: []video.Size{{Width: 832, Height: 480}}}}}
+	f.Fuzz(func(t *testing.T, src []byte) {
+		body := newVideoBody(createFields)
+		var err error
+		if bytes.HasPrefix(src, []byte("--")) {
+			err = body.readForm(multipart.NewReader(bytes.NewReader(src), "b"))
+		} else {
+			err = body.readJSON(bytes.NewReader(src))
+		}
+		var r video.Request
+		if err == nil {
+			r, _, err = body.request(catalog)
+		}
+		if p, ok := errors.AsType[*rest.Problem](err); err != nil && (!ok || p.Status != http.StatusBadRequest) {
+			t.Errorf("not a 400: %v", err)
+		}
+		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed == randomSeed {
+			t.Errorf("read %+v", r)
+		}
+	})
+}

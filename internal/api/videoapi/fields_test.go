@@ -1,0 +1,18 @@
+package videoapi
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+)
+
+func TestCreateFields_CoverTheClientRequest(t *testing.T) {
+	for field := range reflect.TypeFor[client.VideoRequest]().Fields() {
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "-" && !slices.Contains(createFields, name) {
+			t.Errorf("the client's field %s is ignored", name)
+		}
+	}
+}

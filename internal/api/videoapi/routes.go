@@ -1,0 +1,78 @@
+package videoapi
+
+import (
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+)
+
+var videoFile = rest.File{"video/mp4", "image/gif", "image/jpeg", "image/png", "image/webp"}
+
+// Routes returns all routes of the video API.
+func (s *API) Routes() []rest.Route { return append(s.videoRoutes(), s.webhookRoutes()...) }
+
+func (s *API) videoRoutes() []rest.Route {
+	return []rest.Route{
+		{Method: "POST", Path: "/v1/videos", Serve: s.createVideo, Access: rest.VideoTenants, ID: "createVideo",
+			Summary: "Create a video",
+			Request: rest.Form{Of: client.VideoRequest{}}, Responses: rest.Responses{200: client.Video{}}, Params: "Idempotency-Key", Errors: []int{400, 413, 415, 422}},
+		{Method: "GET", Path: "/v1/videos", Serve: s.listVideos, Access: rest.VideoTenants, ID: "listVideos",
+			Summary:   "List videos, newest first",
+			Responses: rest.Responses{200: client.VideoList{}}, Params: "after limit order tenant video_status", Errors: []int{400}},
+		{Method: "GET", Path: "/v1/videos/{id}", Serve: s.getVideo, Access: rest.VideoTenants, ID: "getVideo",
+			Summary:   "Get a video",
+			Responses: rest.Responses{200: client.Video{}}, Errors: []int{404}},
+		{Method: "DELETE", Path: "/v1/videos/{id}", Serve: s.deleteVideo, Access: rest.VideoTenants, ID: "deleteVideo",
+			Summary:   "Delete a video and its files, cancelling it if necessary",
+			Responses: rest.Responses{200: Deleted{}}, Errors: []int{404}},
+		{Method: "POST", Path: "/v1/videos/{id}/cancel", Serve: s.cancelVideo, Access: rest.VideoTenants, ID: "cancelVideo",
+			Summary:   "Cancel a video; returns 200 instead of 202 if it was already cancelled",
+			Responses: rest.Responses{200: client.Video{}, 202: client.Video{}}, Errors: []int{404, 409}},
+		{Method: "POST", Path: "/v1/videos/{id}/remix", Serve: s.remixVideo, Access: rest.VideoTenants, ID: "remixVideo",
+			Summary: "Remix a video with a new prompt",
+			Request: rest.Form{Of: client.RemixRequest{}}, Responses: rest.Responses{200: client.Video{}}, Params: "Idempotency-Key", Errors: []int{400, 404, 409, 413, 415, 422}},
+		{Method: "POST", Path: "/v1/videos/estimate", Serve: s.estimateVideo, Access: rest.VideoTenants, ID: "estimateVideo",
+			Summary: "Estimate the run time and cost of a video",
+			Request: rest.Form{Of: client.VideoRequest{}}, Responses: rest.Responses{200: client.Estimate{}}, Errors: []int{400, 413, 415}},
+		{Method: "GET", Path: "/v1/models", Serve: s.models, Access: rest.VideoReaders, ID: "listModels",
+			Summary:   "List models and their capabilities",
+			Responses: rest.Responses{200: client.ModelList{}}},
+		{Method: "GET", Path: "/v1/models/{id}", Serve: s.model, Access: rest.VideoReaders, ID: "getModel",
+			Summary:   "Get a model by name or alias",
+			Responses: rest.Responses{200: client.Model{}}, Errors: []int{404}},
+		{Method: "GET", Path: "/v1/usage", Serve: s.usage, Access: rest.VideoReaders, ID: "getUsage",
+			Summary:   "Get daily usage",
+			Responses: rest.Responses{200: client.Usage{}}, Params: "tenant", Errors: []int{400}},
+		{Method: "GET", Path: "/v1/videos/{id}/content", Serve: s.videoContent, Access: rest.Linked, Mode: rest.Stream, ID: "getVideoContent",
+			Summary:   "Download a video, thumbnail or spritesheet",
+			Responses: rest.Responses{200: videoFile, 206: videoFile, 304: nil, 416: nil}, Params: "variant expires signature Range", Errors: []int{404}},
+		{Method: "GET", Path: "/v1/videos/{id}/events", Serve: s.videoEvents, Access: rest.VideoTenants, Mode: rest.Stream, ID: "followVideo",
+			Summary:   "Stream a video's status, progress and done events",
+			Responses: rest.Responses{200: rest.Events{Of: client.Video{}}, 204: nil}, Params: "Last-Event-ID", Errors: []int{404}},
+	}
+}
+
+func (s *API) webhookRoutes() []rest.Route {
+	return []rest.Route{
+		{Method: "GET", Path: "/v1/webhooks", Serve: s.listWebhooks, Access: rest.VideoTenants, ID: "listWebhooks",
+			Summary:   "List webhooks",
+			Responses: rest.Responses{200: client.WebhookList{}}},
+		{Method: "POST", Path: "/v1/webhooks", Serve: s.addWebhook, Access: rest.VideoTenants, ID: "createWebhook",
+			Summary: "Create a webhook; its secret is returned only once",
+			Request: client.WebhookRequest{}, Responses: rest.Responses{200: client.Webhook{}}, Errors: []int{400, 413}},
+		{Method: "GET", Path: "/v1/webhooks/secret", Serve: s.webhookSecret, Access: rest.VideoTenants, ID: "getWebhookSecret",
+			Summary:   "Get the signing secret for per-request webhook_url events",
+			Responses: rest.Responses{200: client.WebhookSecret{}}, Params: "tenant", Errors: []int{400}},
+		{Method: "DELETE", Path: "/v1/webhooks/{id}", Serve: s.removeWebhook, Access: rest.VideoTenants, ID: "deleteWebhook",
+			Summary:   "Delete a webhook and its pending deliveries",
+			Responses: rest.Responses{200: Deleted{}}, Errors: []int{404}},
+		{Method: "POST", Path: "/v1/webhooks/{id}/rotate", Serve: s.rotateWebhook, Access: rest.VideoTenants, ID: "rotateWebhook",
+			Summary:   "Rotate a webhook's secret; the previous one stays valid until the next rotation",
+			Responses: rest.Responses{200: client.Webhook{}}, Errors: []int{404}},
+		{Method: "GET", Path: "/v1/webhooks/deliveries", Serve: s.listDeliveries, Access: rest.VideoTenants, ID: "listDeliveries",
+			Summary:   "List pending and recent webhook deliveries",
+			Responses: rest.Responses{200: client.DeliveryList{}}},
+		{Method: "POST", Path: "/v1/webhooks/deliveries/{id}/resend", Serve: s.resendDelivery, Access: rest.VideoTenants, ID: "resendDelivery",
+			Summary:   "Resend a webhook delivery",
+			Responses: rest.Responses{202: Resent{}}, Errors: []int{404, 409}},
+	}
+}
