@@ -61,6 +61,7 @@ func TestDoctor_WarnsOfUnclassifiedFrames(t *testing.T) {
 		"a classifier":     {&config.Videos{Classifier: &config.Classifier{URL: unavailable.URL}}, false},
 	} {
 		report, err := Diagnose(t.Context(), &config.Agent{
+			Name: "a", HTTP: config.HTTP{Advertise: "127.0.0.1:1"}, Link: config.Link{Advertise: "127.0.0.1:1"},
 			Consul: config.Consul{Address: unavailable.URL, Prefix: "gangd"}, Nomad: config.Nomad{Address: unavailable.URL},
 			Blob: config.Blob{URL: "file://" + t.TempDir()}, Videos: c.videos,
 		}, "test", false)
