@@ -148,7 +148,7 @@ func (editor) Examine(ctx context.Context, path string, p *video.Plan) (service.
 	if err != nil {
 		return service.Look{}, nil, err
 	}
-	if faults := found.Check(media.Want{Width: size.Width, Height: size.Height, Seconds: float64(p.Seconds), Frames: p.Frames}); len(faults) > 0 {
+	if faults := found.Check(media.Want{Width: size.Width, Height: size.Height, Seconds: p.PlaySeconds(), Frames: p.Frames}); len(faults) > 0 {
 		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: faults[0].Text}, nil
 	}
 	look := service.Look{Thumbnail: found.Thumbnail(), Spritesheet: found.Spritesheet(sheetColumns)}

@@ -38,10 +38,13 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 		{name: "seconds", required: true, set: listOf(&m.Seconds, `[5, 10]`, func(into *int) func(cty.Value) error {
 			return numberBetween(into, 1, maxVideoSeconds)
 		})},
-		{name: "fps", required: true, set: numberBetween(&m.FramesPerSecond, 1, 240)},
-		{name: "steps", required: true, set: numberBetween(&m.Steps, 1, 10_000)},
+		{name: "fps", required: true, set: frameRates(&m)},
+		{name: "frame_counts", set: frameCounts(&m.FrameCounts)},
+		{name: "steps", required: true, set: numberBetween(&m.Steps, 1, maxVideoSteps)},
 		{name: "max_prompt", set: numberBetween(&m.MaxPromptBytes, 1, video.MaxPromptBytes)},
 		{name: "takes_image", set: boolean(&m.TakesImage)},
+		{name: "requires_image", set: boolean(&m.RequiresImage)},
+		{name: "strict", set: boolean(&m.Strict)},
 		{name: "gpus_per_node", set: numberBetween(&m.GPUsPerNode, 1, cluster.MaxGPUsPerNode)},
 		{name: "gpu", set: nameOf(&m.GPU)},
 		{name: "gpu_memory", set: size(&m.GPUMemoryMiB)},
@@ -58,8 +61,13 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 		}},
 		nested{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) }},
 		nested{kind: "tier", label: "name", read: func(b *hcl.Block) { r.videoTier(&m, b) }},
+		nested{kind: "input", label: "name", read: func(b *hcl.Block) { r.videoInput(&m, b) }},
 	)
 	m.Reuse = gang.Reuse(reuse)
+	if at, given := found.at["takes_image"]; given && m.RequiresImage && !m.TakesImage {
+		r.fault("takes_image", at, "A model with requires_image takes an image: remove takes_image.")
+	}
+	m.TakesImage = m.TakesImage || m.RequiresImage
 	if at, given := found.at["require"]; given {
 		r.later = append(r.later, func() { r.checkRequired(m.Require, at) })
 	}

@@ -60,7 +60,12 @@ func checkOffered(t *testing.T, c *video.Catalog) {
 		names = append(names, c.Models[i].Name)
 	}
 	for _, name := range names {
-		plan, err := c.Plan(&video.Request{Model: name, Prompt: "x"})
+		m, err := c.Find(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request, _ := m.ExampleRequest() // Check has reported its error
+		plan, err := c.Plan(&request)
 		if err != nil {
 			t.Fatalf("%q is offered, and refused: %v", name, err)
 		}

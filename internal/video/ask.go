@@ -22,6 +22,32 @@ type Ask struct {
 	// Image is what the video is to begin with, of a type such as "image/png"; empty for none.
 	Image     []byte
 	ImageType string
+	// Images are the files of the model's image inputs, by name.
+	Images map[string]Upload
+}
+
+// Upload is an image as the client sent it.
+type Upload struct {
+	Content     []byte
+	ContentType string
+}
+
+func (u Upload) artifact() gang.Artifact {
+	sum := sha256.Sum256(u.Content)
+	return gang.Artifact{SHA256: hex.EncodeToString(sum[:]), Bytes: int64(len(u.Content)), ContentType: u.ContentType}
+}
+
+// WithImages returns the request with the digests of the uploaded images, which have no keys yet.
+func (a *Ask) WithImages() Request {
+	r := a.Request
+	if len(a.Image) > 0 {
+		r.Image = new(Upload{a.Image, a.ImageType}.artifact())
+	}
+	r.Images = nil
+	for name, upload := range a.Images {
+		put(&r.Images, name, upload.artifact())
+	}
+	return r
 }
 
 // Receipt is what a client is told beside the video.

@@ -51,8 +51,8 @@ func (d *Desk) leave(v *entry) {
 		delete(d.bySum, r.Sum)
 	}
 	r.Sum, r.Failure = "", r.Failure.redacted() // the sum would confirm a guessed prompt
-	r.Request = Request{Image: r.Request.Image}
-	r.Plan.Gang.Params, r.Verdicts, r.WebhookSecret, r.Erased = nil, nil, "", false
+	r.Request = Request{Image: r.Request.Image, Images: r.Request.Images}
+	r.Plan.Gang.Params, r.Plan.Inputs, r.Verdicts, r.WebhookSecret, r.Erased = nil, nil, nil, "", false
 }
 
 // keyFree is when the key of a video that was deleted can be used again; 0 where it was not.
@@ -68,7 +68,7 @@ func (d *Desk) clearUp(v *entry) {
 	r := &v.rec
 	switch {
 	case r.State == Succeeded && !r.Deleted && (r.Expires == 0 || d.millis() < r.Expires):
-	case !r.Erased && (r.Deleted || r.Submitted || r.Request.Image != nil):
+	case !r.Erased && (r.Deleted || r.Submitted || len(r.Request.StoredImages()) > 0):
 		v.erasingDeleted = r.Deleted
 		d.do(v, Erase{r.ID, r.logsToRemove()})
 	case !r.Erased:
@@ -95,7 +95,7 @@ func (d *Desk) erased(in Erased) {
 	}
 	v.rec.Erased, v.rec.Files = true, nil
 	if v.rec.Deleted {
-		v.rec.Request.Image = nil
+		v.rec.Request.Image, v.rec.Request.Images = nil, nil
 	}
 	d.touch(v)
 	d.changed(v)

@@ -23,7 +23,7 @@ type Model struct {
 	// Sizes and Seconds are what may be asked for; the first of each is what is made otherwise.
 	Sizes   []Size
 	Seconds []int
-	// FramesPerSecond and Steps of each video.
+	// FramesPerSecond and Steps are the defaults, at which Measured applies.
 	FramesPerSecond, Steps int
 	// Measured has the run times that gang sizes, expected times and prices follow from.
 	Measured Table
@@ -46,6 +46,16 @@ type Model struct {
 	MaxPromptBytes int
 	// TakesImage: a video may begin with one.
 	TakesImage bool
+
+	// The remaining fields are omitted if unset, so that older agents compute the same configuration digest.
+
+	// FrameRates starts with FramesPerSecond. It is nil if fps is a single number.
+	FrameRates    []int       `json:",omitempty"`
+	FrameCounts   FrameCounts `json:",omitzero"`
+	RequiresImage bool        `json:",omitempty"`
+	// Strict refuses unknown request fields.
+	Strict bool         `json:",omitempty"`
+	Inputs []ModelInput `json:",omitempty"`
 }
 
 // Tier is what a model's videos are like in one of the scheduler's tiers.
@@ -161,10 +171,15 @@ func (m *Model) check() error {
 // try sees whether there is a gang for all that may be asked for.
 func (m *Model) try() error {
 	alone := Catalog{Models: []Model{*m}}
+	r, err := m.ExampleRequest()
+	if err != nil {
+		return fmt.Errorf("model %q: %w", m.Name, err)
+	}
 	for _, size := range m.Sizes {
 		for _, seconds := range m.Seconds {
 			for _, tier := range m.Tiers {
-				p, err := alone.Plan(&Request{Model: m.Name, Prompt: "a", Size: size.String(), Seconds: seconds, Tier: tier.Name})
+				r.Size, r.Seconds, r.Tier = size.String(), seconds, tier.Name
+				p, err := alone.Plan(&r)
 				if err == nil {
 					spec := p.Gang
 					spec.Name = "video"

@@ -23,6 +23,11 @@ type Plan struct {
 	Tier    string `json:"tier"`
 	Frames  int    `json:"frames"`
 	Steps   int    `json:"steps"`
+	// FPS is 0 in older records: use FrameRate.
+	FPS int `json:"fps,omitempty"`
+	// Inputs holds the scalar inputs and the defaults by name. Renamed maps names to params where they differ.
+	Inputs  map[string]json.RawMessage `json:"inputs,omitempty"`
+	Renamed map[string]string          `json:"renamed,omitempty"`
 	// GPUs is the number that is preferred, and RunMillis what they should take.
 	GPUs      int   `json:"gpus"`
 	RunMillis int64 `json:"run_ms"`
@@ -39,6 +44,9 @@ func (p *Plan) GPUSeconds() float64 { return float64(p.gpuMillis()) / 1000 }
 
 func (p *Plan) gpuMillis() int64 { return int64(p.GPUs) * p.RunMillis }
 
+// param is the runner's name for an input.
+func (p *Plan) param(input string) string { return cmp.Or(p.Renamed[input], input) }
+
 // Plan says what a request comes to. Its errors are refusals, with the field at fault.
 func (c *Catalog) Plan(r *Request) (*Plan, error) {
 	if err := r.check(); err != nil {
@@ -52,57 +60,61 @@ func (c *Catalog) Plan(r *Request) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	size, seconds, err := m.picture(r)
+	size, err := m.size(r)
 	if err != nil {
 		return nil, err
 	}
-	switch {
-	case len(r.Prompt)+len(r.Negative) > m.MaxPromptBytes:
-		return nil, gang.RefuseField("prompt", "has %d bytes; the limit for %s is %d", len(r.Prompt)+len(r.Negative), m.Name, m.MaxPromptBytes)
-	case r.Image != nil && !m.TakesImage:
-		return nil, gang.RefuseField("input_reference", "%s supports only text-to-video", m.Name)
+	l, err := m.length(r)
+	if err != nil {
+		return nil, err
 	}
-	expected := m.Measured.Expect(size, float64(seconds))
-	gpus := fewest(expected, tier.Within)
+	if n := len(r.Prompt) + len(r.Negative); n > m.MaxPromptBytes {
+		return nil, gang.RefuseField("prompt", "has %d bytes; the limit for %s is %d", n, m.Name, m.MaxPromptBytes)
+	}
+	if err := m.checkInputs(r); err != nil {
+		return nil, err
+	}
 	p := &Plan{
-		Model: m.Name, Size: size.String(), Seconds: seconds, Tier: tier.Name,
-		Frames: seconds * m.FramesPerSecond, Steps: m.Steps, GPUs: gpus, RunMillis: expected[gpus].Milliseconds(),
-		DeadlineSeconds: int(tier.Deadline / time.Second),
+		Model: m.Name, Size: size.String(), Seconds: l.seconds, Tier: tier.Name, Frames: l.frames, FPS: l.fps, Steps: m.Steps,
+		DeadlineSeconds: cmp.Or(r.DeadlineSeconds, int(tier.Deadline/time.Second)),
 	}
-	if r.DeadlineSeconds > 0 {
-		p.DeadlineSeconds = r.DeadlineSeconds
+	work, err := m.planInputs(p, r)
+	if err != nil {
+		return nil, err
 	}
+	// Run times were measured at the default frame rate.
+	expected := scaled(m.Measured.Expect(size, float64(l.frames)/float64(m.FramesPerSecond)), work)
+	p.GPUs = fewest(expected, tier.Within)
+	p.RunMillis = expected[p.GPUs].Milliseconds()
 	p.Cost = tier.Price.times(p.GPUSeconds())
 	if p.Gang, err = m.gang(p, size, expected); err != nil {
 		return nil, err
 	}
-	if n := len(gang.Encode(r)) + len(p.Gang.Params); n > maxEncoded {
+	if n := p.encodedBytes(r); n > maxEncoded {
 		return nil, gang.RefuseField("prompt", "the encoded request has %d bytes of JSON; the limit is %d (control characters, <, > and & count as six each)", n, maxEncoded)
 	}
 	return p, nil
+}
+
+// encodedBytes is the size of the parts of a record that the request controls.
+func (p *Plan) encodedBytes(r *Request) int {
+	const imageKeyBytes = 160 // images get their keys after planning
+	n := len(gang.Encode(r)) + len(p.Gang.Params) + len(r.Images)*imageKeyBytes
+	if len(p.Inputs)+len(p.Renamed) > 0 {
+		n += len(gang.Encode(p.Inputs)) + len(gang.Encode(p.Renamed))
+	}
+	return n
 }
 
 // maxEncoded leaves room for the names of the params that Spec adds, and in a transaction for what
 // else is written with a video.
 const maxEncoded = gang.MaxParamsSize - 128
 
-// picture is the size and length that a request asks for, or the model's own.
-func (m *Model) picture(r *Request) (Size, int, error) {
-	size, seconds := m.Sizes[0], m.Seconds[0]
-	if r.Size != "" {
-		asked, err := ParseSize(r.Size)
-		if err != nil || !slices.Contains(m.Sizes, asked) {
-			return size, 0, gang.RefuseField("size", "%s does not support size %.40q; available: %s", m.Name, r.Size, join(m.Sizes, Size.String))
-		}
-		size = asked
-	}
-	if r.Seconds != 0 {
-		if !slices.Contains(m.Seconds, r.Seconds) {
-			return size, 0, gang.RefuseField("seconds", "%s does not support a duration of %d s; available: %s", m.Name, r.Seconds, join(m.Seconds, strconv.Itoa))
-		}
-		seconds = r.Seconds
-	}
-	return size, seconds, nil
+// Offers reports whether the model supports the size, aspect ratio, duration, frame count and frame rate of a request.
+func (m *Model) Offers(r *Request) bool {
+	_, sizeErr := m.size(r)
+	_, lengthErr := m.length(r)
+	return sizeErr == nil && lengthErr == nil
 }
 
 func join[T any](all []T, text func(T) string) string {
@@ -125,8 +137,11 @@ func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.S
 	if params == nil {
 		params = make(map[string]json.RawMessage)
 	}
+	for name, value := range p.Inputs {
+		params[p.param(name)] = value
+	}
 	for name, value := range map[string]int{
-		"width": size.Width, "height": size.Height, "frames": p.Frames, "fps": m.FramesPerSecond, "steps": p.Steps,
+		"width": size.Width, "height": size.Height, "frames": p.Frames, "fps": p.FPS, "steps": p.Steps,
 	} {
 		params[name] = json.RawMessage(strconv.Itoa(value))
 	}
@@ -162,8 +177,14 @@ func (r *Record) Spec() (gang.Spec, error) {
 	if r.Request.Negative != "" {
 		params["negative_prompt"] = gang.Encode(r.Request.Negative)
 	}
+	for name, text := range r.Request.Texts {
+		params[r.Plan.param(name)] = gang.Encode(text)
+	}
 	if r.Request.Image != nil {
 		spec.Inputs = map[string]gang.Artifact{"image": *r.Request.Image}
+	}
+	for name, image := range r.Request.Images {
+		put(&spec.Inputs, r.Plan.param(name), image)
 	}
 	encoded, err := json.Marshal(params)
 	if err != nil {

@@ -45,6 +45,18 @@ type Request struct {
 	Metadata        map[string]string `json:"metadata,omitempty"`
 	// Webhook is told of this video, beside the endpoints that its tenant has registered.
 	Webhook string `json:"webhook,omitempty"`
+
+	AspectRatio string `json:"aspect_ratio,omitempty"`
+	Frames      int    `json:"frames,omitempty"`
+	FPS         int    `json:"fps,omitempty"`
+	// UnsignedSeed is set if the seed was at least 2^63, so that Seed holds it minus 2^64.
+	UnsignedSeed bool `json:"unsigned_seed,omitempty"`
+	// Texts and Images are the model's inputs that are moderated, and Inputs the others, all by name.
+	Inputs map[string]json.RawMessage `json:"inputs,omitempty"`
+	Texts  map[string]string          `json:"texts,omitempty"`
+	Images map[string]gang.Artifact   `json:"images,omitempty"`
+	// ImageSize is the upright size of Image, if known. Only planning uses it, and it is not part of Sum.
+	ImageSize Size `json:"-"`
 }
 
 // maxDeadline is a month.

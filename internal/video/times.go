@@ -77,10 +77,22 @@ func (t Table) Expect(s Size, seconds float64) map[int]time.Duration {
 	}
 	out := make(map[int]time.Duration)
 	for gpus, known := range points {
-		at := math.Exp(through(known, math.Log(work(s, seconds)))) * float64(time.Second)
-		out[gpus] = max(time.Millisecond, time.Duration(min(at, float64(gang.MaxDuration))).Round(time.Millisecond))
+		out[gpus] = runTime(math.Exp(through(known, math.Log(work(s, seconds)))) * float64(time.Second))
 	}
 	return out
+}
+
+// runTime rounds nanoseconds to a valid estimate.
+func runTime(nanos float64) time.Duration {
+	return max(time.Millisecond, time.Duration(min(nanos, float64(gang.MaxDuration))).Round(time.Millisecond))
+}
+
+// scaled multiplies run times by a factor, in place.
+func scaled(expected map[int]time.Duration, factor float64) map[int]time.Duration {
+	for gpus, took := range expected {
+		expected[gpus] = runTime(float64(took) * factor)
+	}
+	return expected
 }
 
 // point is work and time, as logarithms: between two points both grow by a constant power.

@@ -41,7 +41,7 @@ func (c Clip) Check(want Want) []Fault {
 		add(WrongSize, "The video is %dx%d pixels, but %dx%d was requested.", c.Width, c.Height, want.Width, want.Height)
 	}
 	if want.Seconds != 0 && math.Abs(c.Duration.Seconds()-want.Seconds) > c.tolerance(want.Seconds) {
-		add(WrongLength, "The video lasts %.2f s, but %g s was requested.", c.Duration.Seconds(), want.Seconds)
+		add(WrongLength, "The video lasts %.2f s, but %.4g s was requested.", c.Duration.Seconds(), want.Seconds)
 	}
 	if c.Frames < want.Frames {
 		add(TooFewFrames, "The video has %d frames, but at least %d were requested.", c.Frames, want.Frames)

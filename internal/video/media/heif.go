@@ -19,7 +19,7 @@ const maxPadding = 64
 // DecodeHEIF decodes a HEIC or AVIF image with ffmpeg, and returns its stored pixels with their
 // orientation as an EXIF value. The error wraps ErrUnreadable if ffmpeg is missing or cannot decode it.
 func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Image, orientation int, err error) {
-	size, orientation := heifProperties(src)
+	size, orientation := HEIFProperties(src)
 	switch {
 	case size.X < 1 || size.Y < 1:
 		return nil, 0, unreadable("the image has no size")
@@ -58,9 +58,9 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 // by the counterclockwise quarter turns that precede it.
 var heifOrientations = [3][4]int{{1, 8, 3, 6}, {4, 5, 2, 7}, {2, 7, 4, 5}}
 
-// heifProperties reads the size of the largest image and the orientation, which thumbnails share
+// HEIFProperties reads the size of the largest image and the orientation, which thumbnails share
 // with it. Older versions of ffmpeg report neither.
-func heifProperties(src []byte) (size image.Point, orientation int) {
+func HEIFProperties(src []byte) (size image.Point, orientation int) {
 	var turns, mirror byte
 	for kind, body := range boxes(propertyBoxes(src)) {
 		switch {

@@ -15,10 +15,10 @@ func TestHEIFProperties(t *testing.T) {
 		1: "", 6: box("irot", "\x03"), 2: box("imir", "\x01"), 5: box("irot", "\x01") + box("imir", "\x00"),
 	} {
 		src := box("ftyp", "heic") + box("meta", number(0)+box("iprp", box("ipco", sizes+transform)))
-		if size, got := heifProperties([]byte(src)); size != image.Pt(4032, 3024) || got != want {
+		if size, got := HEIFProperties([]byte(src)); size != image.Pt(4032, 3024) || got != want {
 			t.Errorf("size %v and orientation %d, want %d", size, got, want)
 		}
-		if _, got := heifProperties(withoutOrientation([]byte(src))); got != 1 {
+		if _, got := HEIFProperties(withoutOrientation([]byte(src))); got != 1 {
 			t.Errorf("ffmpeg would still see orientation %d", got)
 		}
 	}

@@ -5,6 +5,9 @@ import (
 	"image"
 
 	"github.com/bep/imagemeta"
+
+	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/media"
 )
 
 var exifFormats = map[string]imagemeta.ImageFormat{"image/jpeg": imagemeta.JPEG, "image/png": imagemeta.PNG, "image/webp": imagemeta.WebP}
@@ -36,6 +39,22 @@ var orientations = map[int]struct{ flipX, flipY, transpose bool }{
 	6: {flipY: true, transpose: true},
 	7: {flipX: true, flipY: true, transpose: true},
 	8: {flipX: true, transpose: true},
+}
+
+// UprightSize returns the size of an image after its orientation is applied, from the header alone.
+// It returns the zero size for an image that Normalize refuses by its header.
+func UprightSize(src []byte) video.Size {
+	var size image.Point
+	var orientation int
+	if video.IsHEIF(src) {
+		size, orientation = media.HEIFProperties(src)
+	} else if header, _, err := examine(src); err == nil {
+		size, orientation = image.Pt(header.Width, header.Height), exifOrientation(src, header.ContentType)
+	}
+	if orientations[orientation].transpose {
+		size.X, size.Y = size.Y, size.X
+	}
+	return video.Size{Width: size.X, Height: size.Y}
 }
 
 // upright applies an EXIF orientation to an image whose origin is zero.

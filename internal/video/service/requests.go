@@ -1,16 +1,12 @@
 package service
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -53,7 +49,8 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 		return v, receipt, err
 	}
 	defer release()
-	if err := s.storeImage(ctx, r, ask); err != nil {
+	if err := s.storeImages(ctx, r, ask); err != nil {
+		s.dropImages(ctx, r)
 		return v, receipt, err
 	}
 	a, err := s.request(ctx, t, func(reply int) video.Input {
@@ -63,21 +60,19 @@ func (s *Studio) Create(ctx context.Context, ask video.Ask) (v video.View, recei
 	case err == nil && !a.Replayed:
 		s.cfg.Metrics.accepted.Inc()
 	case !errors.Is(err, gang.ErrOutcomeUnknown) && ctx.Err() == nil: // else there may be a video
-		s.dropImage(ctx, r)
+		s.dropImages(ctx, r)
 	}
 	return a.Video, video.Receipt{Replayed: a.Replayed, Allowance: a.Allowance}, err
 }
 
 // record is a video as far as it depends on the request alone.
 func (s *Studio) record(t *term, ask video.Ask) (*video.Record, error) {
-	r := &video.Record{Tenant: ask.Tenant, Request: ask.Request}
-	if len(ask.Image) > 0 {
-		r.Request.Image = &gang.Artifact{SHA256: sum(ask.Image), Bytes: int64(len(ask.Image)), ContentType: ask.ImageType}
-	}
+	r := &video.Record{Tenant: ask.Tenant, Request: ask.WithImages()}
 	plan, err := s.Catalog().Plan(&r.Request)
 	if err != nil {
 		return nil, err
 	}
+	r.Request.ImageSize = video.Size{} // not stored
 	var lot [24]byte
 	_, _ = rand.Read(lot[:]) // never fails
 	key := ask.Key
@@ -127,40 +122,6 @@ func (s *Studio) archived(ctx context.Context, id video.ID) (video.Record, error
 		err = fmt.Errorf("%w: %w", err, gang.ErrNotNow)
 	}
 	return r, err
-}
-
-// storeImage puts it where the video's runner finds it, before there is a video. Each request has a
-// place of its own: what it leaves can be removed, whoever asks under the same key.
-func (s *Studio) storeImage(ctx context.Context, r *video.Record, ask video.Ask) error {
-	if len(ask.Image) == 0 {
-		return nil
-	}
-	size, err := video.ParseSize(r.Plan.Size)
-	if err != nil {
-		return err
-	}
-	content, contentType, err := s.settings.Load().Review.NormalizeImage(ctx, ask.Image, size)
-	if err != nil {
-		return err
-	}
-	stored, err := s.cfg.Blobs.PutContent(ctx, video.InputPrefix(r.ID)+strings.ToLower(rand.Text())+"/", bytes.NewReader(content), "", contentType)
-	if err != nil {
-		return fmt.Errorf("store the image: %w: %w", err, gang.ErrNotNow)
-	}
-	r.Request.Image = &stored
-	return nil
-}
-
-// dropImage removes the image of a request that no video came of.
-func (s *Studio) dropImage(ctx context.Context, r *video.Record) {
-	if r.Request.Image == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), findWithin)
-	defer cancel()
-	if err := s.cfg.Blobs.Remove(ctx, r.Request.Image.Key); err != nil {
-		s.cfg.Log.Warn("failed to delete the image of a rejected request", "key", r.Request.Image.Key, "error", err)
-	}
 }
 
 // Cancel ends a video. Replayed: that was ordered before. The error wraps video.ErrNotFound, or
@@ -311,9 +272,4 @@ func ask[T any](ctx context.Context, t *term, look func(*video.Desk) T) (T, erro
 	case <-t.ctx.Done():
 		return zero, gang.ErrNotLeading
 	}
-}
-
-func sum(content []byte) string {
-	sum := sha256.Sum256(content)
-	return hex.EncodeToString(sum[:])
 }

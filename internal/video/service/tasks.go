@@ -96,21 +96,6 @@ func (s *Studio) do(t *term, a video.Action) {
 	}
 }
 
-// review has moderation look at the prompt, and at the image if there is one.
-func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, error) {
-	var image bytes.Buffer
-	if a.Request.Image != nil {
-		if err := s.cfg.Blobs.Fetch(ctx, *a.Request.Image, &image); err != nil {
-			return video.Verdict{}, fmt.Errorf("fetch the image of %s: %w", a.ID, err)
-		}
-	}
-	review := s.settings.Load().Review
-	text := review.PromptText(a.Tenant, a.Request.Prompt, a.Request.Negative)
-	verdict, err := review.Prompt(ctx, a.Tenant, text, image.Bytes())
-	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
-	return verdict, err
-}
-
 // start submits the gang of a video, unless there was one: it may be in the archive already.
 func (s *Studio) start(ctx context.Context, a video.StartGang) error {
 	there, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())

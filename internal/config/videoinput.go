@@ -1,0 +1,264 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	maxVideoSteps  = 10_000
+	maxVideoInputs = 64
+	maxChoices     = 1024
+	// maxImageInputs leaves one of a gang's inputs for the first frame.
+	maxImageInputs = gang.MaxInputs - 1
+)
+
+var inputNameRule = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
+
+const inputNameHint = `up to 63 lowercase letters, digits and "_", starting with a letter`
+
+// inputBlock is an input block that has been read, but not yet validated.
+type inputBlock struct {
+	video.ModelInput
+	block *hcl.Block
+	at    map[string]hcl.Range
+}
+
+// place returns the position of an attribute, or of the label if the attribute is omitted.
+func (in *inputBlock) place(attribute string) hcl.Range {
+	if at, given := in.at[attribute]; given {
+		return at
+	}
+	return in.block.LabelRanges[0]
+}
+
+// videoInput reads an input block. The model's attributes must have been read.
+func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
+	in := inputBlock{ModelInput: video.ModelInput{Name: b.Labels[0], Param: b.Labels[0]}, block: b}
+	if !r.claim(fmt.Sprintf("input of %q", m.Name), in.Name, b.LabelRanges[0]) {
+		return
+	}
+	before := len(r.diags)
+	in.at = r.read(b.Body, []attribute{
+		{name: "type", required: true, set: oneOf((*string)(&in.Type), "number", "integer", "boolean", "text", "choice", "image")},
+		{name: "description", set: text(&in.Description)},
+		{name: "required", set: boolean(&in.Required)},
+		{name: "default", set: in.setDefault},
+		{name: "min", set: in.bound(&in.Min)},
+		{name: "max", set: in.bound(&in.Max)},
+		{name: "choices", set: in.setChoices},
+		{name: "param", set: text(&in.Param)},
+		{name: "work", set: in.setWork},
+	}).at
+	for _, check := range []func(*video.Model) (string, error){in.checkNames, in.checkType, in.adoptSteps, in.checkValues, in.checkWork} {
+		if len(r.diags) > before {
+			return
+		}
+		if attribute, err := check(m); err != nil {
+			r.fault("input", in.place(attribute), "Input %q: %v.", in.Name, err)
+		}
+	}
+	m.Inputs = append(m.Inputs, in.ModelInput)
+}
+
+func (in *inputBlock) setDefault(v cty.Value) error {
+	if v.IsNull() || !v.Type().IsPrimitiveType() {
+		return errors.New("must be a number, a boolean or a string")
+	}
+	var b bytes.Buffer
+	err := writeJSON(&b, v, 0)
+	in.Default = b.Bytes()
+	return err
+}
+
+func (in *inputBlock) bound(into **float64) func(cty.Value) error {
+	return func(v cty.Value) error {
+		*into = new(float64)
+		if err := fraction(*into, -video.MaxInputNumber, video.MaxInputNumber)(v); err != nil {
+			return err
+		}
+		if in.Type == video.InputInteger && **into != math.Trunc(**into) {
+			return errors.New("must be a whole number")
+		}
+		return nil
+	}
+}
+
+func (in *inputBlock) setChoices(v cty.Value) error {
+	if texts(&in.Choices)(v) != nil || len(in.Choices) == 0 || len(in.Choices) > maxChoices {
+		return fmt.Errorf(`must be a list of 1 to %d strings, such as ["anime", "film"]`, maxChoices)
+	}
+	for i, choice := range in.Choices {
+		switch {
+		case choice == "" || len(choice) > 255:
+			return errors.New("must contain strings of 1 to 255 bytes")
+		case slices.Contains(in.Choices[:i], choice):
+			return fmt.Errorf("contains %q twice", choice)
+		}
+	}
+	return nil
+}
+
+func (in *inputBlock) setWork(v cty.Value) error {
+	if in.numeric() {
+		in.Proportional = true
+		return oneOf(new(string), "proportional")(v)
+	}
+	in.Factors = make(map[string]float64)
+	return entries(`{ "hd" = 2 }`, func(key string, value cty.Value) error {
+		var f float64
+		err := factor(&f)(value)
+		in.Factors[key] = f
+		return err
+	})(v)
+}
+
+func (in *inputBlock) numeric() bool {
+	return in.Type == video.InputNumber || in.Type == video.InputInteger
+}
+
+// checkNames, like the other checks, returns the attribute at fault with the error.
+func (in *inputBlock) checkNames(m *video.Model) (string, error) {
+	images := 0
+	for _, other := range m.Inputs {
+		if other.Param == in.Param {
+			return "param", fmt.Errorf("input %q already sets the param %q", other.Name, in.Param)
+		}
+		if other.Type == video.InputImage {
+			images++
+		}
+	}
+	switch {
+	case !inputNameRule.MatchString(in.Name):
+		return "", errors.New("the name must have " + inputNameHint)
+	case slices.Contains(video.RequestFields, in.Name):
+		return "", errors.New("the name is a built-in request field: choose another")
+	case !inputNameRule.MatchString(in.Param):
+		return "param", errors.New("param must have " + inputNameHint)
+	case in.Param != video.StepsParam && slices.Contains(ownParams, in.Param), in.Param == "negative_prompt", in.Param == "image":
+		return "param", fmt.Errorf("the param %q is reserved, because gangd sets it: choose another with param", in.Param)
+	case m.Params[in.Param] != nil:
+		return "param", fmt.Errorf("the model's params also set %q: move that value to default", in.Param)
+	case len(m.Inputs) == maxVideoInputs || in.Type == video.InputImage && images == maxImageInputs:
+		return "", fmt.Errorf("a model can have at most %d inputs, of which %d may be images", maxVideoInputs, maxImageInputs)
+	}
+	return "", nil
+}
+
+func (in *inputBlock) checkType(*video.Model) (string, error) {
+	for _, a := range []struct {
+		name    string
+		applies bool
+	}{
+		{"min", in.numeric()}, {"max", in.numeric()}, {"choices", in.Type == video.InputChoice},
+		{"default", in.Type != video.InputImage}, {"work", in.Type != video.InputImage && in.Type != video.InputText},
+	} {
+		if _, given := in.at[a.name]; given && !a.applies {
+			return a.name, fmt.Errorf("%s does not apply to type %q", a.name, in.Type)
+		}
+	}
+	if in.Type == video.InputChoice && len(in.Choices) == 0 {
+		return "type", errors.New("a choice requires choices")
+	}
+	return "", nil
+}
+
+// adoptSteps makes the model's steps the default of an input that replaces them.
+func (in *inputBlock) adoptSteps(m *video.Model) (string, error) {
+	if in.Param != video.StepsParam {
+		return "", nil
+	}
+	steps := gang.Encode(max(1, m.Steps)) // invalid steps have been reported
+	if in.Min == nil {
+		in.Min = new(1.0)
+	}
+	if in.Max == nil {
+		in.Max = new(float64(maxVideoSteps))
+	}
+	switch {
+	case in.Type != video.InputInteger:
+		return "type", errors.New(`the param "steps" requires type "integer"`)
+	case in.Required:
+		return "required", errors.New("it cannot be required, because the model's steps are its default")
+	case in.Default != nil && !bytes.Equal(in.Default, steps):
+		return "default", fmt.Errorf("its default is the model's steps, %s: change those instead", steps)
+	case *in.Min < 1 || *in.Max > maxVideoSteps:
+		return "", fmt.Errorf("min and max must be between 1 and %d", maxVideoSteps)
+	}
+	in.Default, in.Proportional = steps, true
+	return "", nil
+}
+
+func (in *inputBlock) checkValues(*video.Model) (_ string, err error) {
+	switch {
+	case in.Min != nil && in.Max != nil && *in.Min > *in.Max:
+		return "min", fmt.Errorf("min (%g) exceeds max (%g)", *in.Min, *in.Max)
+	case in.Default == nil:
+		return "", nil
+	case in.Required:
+		return "default", errors.New("a required input cannot have a default")
+	}
+	if in.Default, err = in.Parse(in.Default); err != nil {
+		return "default", fmt.Errorf("the default %w", err)
+	}
+	return "", nil
+}
+
+func (in *inputBlock) checkWork(*video.Model) (string, error) {
+	if in.Proportional && (in.Default == nil || in.Min == nil || in.Max == nil || *in.Min <= 0) {
+		return "work", errors.New("proportional work requires a positive min, a max, and the default at which run times were measured")
+	}
+	values, matched := in.Choices, 0
+	if in.Type == video.InputBoolean {
+		values = []string{"true", "false"}
+	}
+	for _, value := range values {
+		if _, listed := in.Factors[value]; listed {
+			matched++
+		}
+	}
+	if matched < len(in.Factors) {
+		return "work", fmt.Errorf("the keys of work must be among %s", strings.Join(values, ", "))
+	}
+	return "", nil
+}
+
+// frameRates takes one frame rate, or a list whose first entry is the default.
+func frameRates(m *video.Model) func(cty.Value) error {
+	rate := func(into *int) func(cty.Value) error { return numberBetween(into, 1, 240) }
+	return func(v cty.Value) error {
+		if v.IsNull() || !v.Type().IsTupleType() {
+			return rate(&m.FramesPerSecond)(v)
+		}
+		err := listOf(&m.FrameRates, `[24, 16]`, rate)(v)
+		if err == nil {
+			m.FramesPerSecond = m.FrameRates[0]
+		}
+		return err
+	}
+}
+
+func frameCounts(into *video.FrameCounts) func(cty.Value) error {
+	return func(v cty.Value) error {
+		var formula string
+		valid := text(&formula)(v) == nil
+		if valid {
+			*into, valid = video.ParseFrameCounts(formula)
+		}
+		if !valid {
+			return errors.New(`must be a formula in quotes, such as "8n+1" or "4n"`)
+		}
+		return nil
+	}
+}

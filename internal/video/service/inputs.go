@@ -1,0 +1,111 @@
+package service
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// storeImages normalizes and stores a request's images before the video exists. After an error,
+// the caller must drop those that were stored.
+func (s *Studio) storeImages(ctx context.Context, r *video.Record, ask video.Ask) error {
+	if len(ask.Image) > 0 {
+		stored, err := s.storeImage(ctx, r, "input_reference", ask.Image)
+		if err != nil {
+			return err
+		}
+		r.Request.Image = &stored
+	}
+	for _, name := range slices.Sorted(maps.Keys(ask.Images)) {
+		stored, err := s.storeImage(ctx, r, name, ask.Images[name].Content)
+		if err != nil {
+			return err
+		}
+		r.Request.Images[name] = stored
+	}
+	return nil
+}
+
+// storeImage uses a new prefix each time, so that a refused request can remove its images without
+// affecting another request with the same idempotency key.
+func (s *Studio) storeImage(ctx context.Context, r *video.Record, field string, content []byte) (gang.Artifact, error) {
+	size, err := video.ParseSize(r.Plan.Size)
+	if err != nil {
+		return gang.Artifact{}, err
+	}
+	content, contentType, err := s.settings.Load().Review.NormalizeImage(ctx, content, size)
+	if refused, ok := errors.AsType[*gang.RefusedError](err); ok {
+		refused.Field = field
+	}
+	if err != nil {
+		return gang.Artifact{}, err
+	}
+	stored, err := s.cfg.Blobs.PutContent(ctx, video.InputPrefix(r.ID)+strings.ToLower(rand.Text())+"/", bytes.NewReader(content), "", contentType)
+	if err != nil {
+		return gang.Artifact{}, fmt.Errorf("store the image: %w: %w", err, gang.ErrNotNow)
+	}
+	return stored, nil
+}
+
+// dropImages removes the stored images of a request that created no video.
+func (s *Studio) dropImages(ctx context.Context, r *video.Record) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), findWithin)
+	defer cancel()
+	for _, image := range r.Request.StoredImages() {
+		if image.Key == "" {
+			continue
+		}
+		if err := s.cfg.Blobs.Remove(ctx, image.Key); err != nil {
+			s.cfg.Log.Warn("failed to delete the image of a rejected request", "key", image.Key, "error", err)
+		}
+	}
+}
+
+// review moderates the prompt together with the text inputs and the first frame, then each image input.
+func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, error) {
+	review := s.settings.Load().Review
+	text := review.PromptText(a.Tenant, a.Request.Prompt, a.Request.Negative)
+	for _, name := range slices.Sorted(maps.Keys(a.Request.Texts)) {
+		text += "\n" + a.Request.Texts[name]
+	}
+	reviewPair := func(text string, image *gang.Artifact) (video.Verdict, error) {
+		var content bytes.Buffer
+		if image != nil {
+			if err := s.cfg.Blobs.Fetch(ctx, *image, &content); err != nil {
+				return video.Verdict{}, fmt.Errorf("fetch an image of %s: %w", a.ID, err)
+			}
+		}
+		return review.Prompt(ctx, a.Tenant, text, content.Bytes())
+	}
+	verdict, err := reviewPair(text, a.Request.Image)
+	for _, name := range slices.Sorted(maps.Keys(a.Request.Images)) {
+		if err != nil || verdict.Flagged {
+			break
+		}
+		scores := verdict.Scores
+		verdict, err = reviewPair("", new(a.Request.Images[name]))
+		verdict.Image, verdict.Scores = verdict.Flagged, highest(scores, verdict.Scores)
+	}
+	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
+	return verdict, err
+}
+
+// highest merges b into a, keeping the higher score of each category.
+func highest(a, b map[string]float64) map[string]float64 {
+	if a == nil {
+		return b
+	}
+	for category, score := range b {
+		a[category] = max(a[category], score)
+	}
+	return a
+}
