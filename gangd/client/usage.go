@@ -63,7 +63,11 @@ type UsageBudget struct {
 
 // EstimateVideo prices a request without creating a video.
 func (c *Client) EstimateVideo(ctx context.Context, req VideoRequest) (Estimate, error) {
-	return call[Estimate](ctx, c, http.MethodPost, "/v1/videos/estimate", req)
+	body, err := req.body()
+	if err != nil {
+		return Estimate{}, err
+	}
+	return call[Estimate](ctx, c, http.MethodPost, "/v1/videos/estimate", body)
 }
 
 // Usage returns a tenant's video usage. An empty tenant means the token's own.

@@ -26,6 +26,38 @@ type VideoRequest struct {
 	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"Up to 16 key-value pairs stored with the video"`
 	WebhookURL      string            `json:"webhook_url,omitempty" jsonschema:"URL to notify when this video finishes, in addition to registered webhooks"`
 	Tenant          string            `json:"tenant,omitempty" jsonschema:"Default: the token's tenant; operators may name any tenant"`
+
+	AspectRatio string `json:"aspect_ratio,omitempty" jsonschema:"Selects the model's first size of this shape, such as 9:16"`
+	NumFrames   int    `json:"num_frames,omitempty" jsonschema:"Selects the duration and frame rate that give this many frames"`
+	FPS         int    `json:"fps,omitempty" jsonschema:"Frame rate; must be supported by the model"`
+	// Inputs are values for the model's Inputs; an image is an *ImageReference. CreateVideo and
+	// EstimateVideo send them as top-level fields.
+	Inputs map[string]any `json:"-"`
+}
+
+// body adds the inputs to the request's fields. It is not MarshalJSON, which would hide the fields
+// of structs that embed a VideoRequest.
+func (r VideoRequest) body() (any, error) {
+	if len(r.Inputs) == 0 {
+		return r, nil
+	}
+	var fields map[string]json.RawMessage
+	encoded, err := json.Marshal(r)
+	if err == nil {
+		err = json.Unmarshal(encoded, &fields)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("encode video request: %w", err)
+	}
+	for name, value := range r.Inputs {
+		if fields[name] != nil {
+			return nil, fmt.Errorf("input %q is also set as a field of the request", name)
+		}
+		if fields[name], err = json.Marshal(value); err != nil {
+			return nil, fmt.Errorf("encode input %q: %w", name, err)
+		}
+	}
+	return fields, nil
 }
 
 // ImageReference is an inline image.

@@ -18,10 +18,14 @@ func videoPath(id string) string { return "/v1/videos/" + url.PathEscape(id) }
 // CreateVideo returns once the request is durable. Repeating a request with the
 // same idempotency key returns the same video; the key may be empty.
 func (c *Client) CreateVideo(ctx context.Context, req VideoRequest, idempotencyKey string) (Video, error) {
-	return c.createVideo(ctx, "/v1/videos", req, idempotencyKey)
+	body, err := req.body()
+	if err != nil {
+		return Video{}, err
+	}
+	return c.createVideo(ctx, "/v1/videos", body, idempotencyKey)
 }
 
-// RemixVideo is like CreateVideo, with the seed, size and image of a completed video.
+// RemixVideo is like CreateVideo, with the seed, size, image and inputs of a completed video.
 func (c *Client) RemixVideo(ctx context.Context, id string, req RemixRequest, idempotencyKey string) (Video, error) {
 	return c.createVideo(ctx, videoPath(id)+"/remix", req, idempotencyKey)
 }

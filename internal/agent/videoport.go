@@ -32,6 +32,9 @@ type videoService struct {
 // Currency implements videoapi.Service.
 func (v videoService) Currency() string { return v.currency }
 
+// ImageSize implements videoapi.Service.
+func (videoService) ImageSize(content []byte) video.Size { return moderation.UprightSize(content) }
+
 // CheckURL implements videoapi.Webhooks.
 func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, v.rules) }
 

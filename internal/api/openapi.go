@@ -247,9 +247,14 @@ func tagOf(rt rest.Route) string {
 	}
 }
 
-func (s *Server) describe(w http.ResponseWriter, _ *http.Request) error {
+func (s *Server) describe(w http.ResponseWriter, r *http.Request) error {
+	doc, err := s.documentFor(r)
+	if err != nil {
+		return err
+	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(s.document)
+	w.Header().Add("Vary", "Authorization")
+	_, _ = w.Write(doc)
 	return nil
 }
 

@@ -17,9 +17,10 @@ import (
 // videos is a service in memory, with a real catalog. Nothing becomes of its videos but what a test does.
 type videos struct {
 	mu         sync.Mutex
-	all        []video.View // the oldest first
-	fail       error        // of the next request for a video
-	asked      video.Ask    // the last one
+	all        []video.View   // the oldest first
+	fail       error          // of the next request for a video
+	asked      video.Ask      // the last one
+	catalog    *video.Catalog // replaces the default
 	files      map[string]string
 	changed    chan struct{}
 	endpoints  []video.Endpoint
@@ -35,7 +36,16 @@ func newVideos() *videos {
 // pixel is what a client takes for a PNG.
 const pixel = "\x89PNG\r\n\x1a\n and so on"
 
+// ImageSize reads a size that follows the pixel, as in pixel + "720x1280".
+func (s *videos) ImageSize(content []byte) video.Size {
+	size, _ := video.ParseSize(string(bytes.TrimPrefix(content, []byte(pixel))))
+	return size
+}
+
 func (s *videos) Catalog() *video.Catalog {
+	if s.catalog != nil {
+		return s.catalog
+	}
 	return &video.Catalog{
 		Models: []video.Model{{
 			Name: "wan-2.2", Description: "short films", Template: "wan", Sizes: []video.Size{{Width: 1280, Height: 720}, {Width: 832, Height: 480}}, Seconds: []int{4, 8},
@@ -55,6 +65,11 @@ func (s *videos) Create(_ context.Context, ask video.Ask) (video.View, video.Rec
 	s.asked = ask
 	if len(ask.Image) > 0 {
 		ask.Request.Image = &gang.Artifact{Key: "i", ContentType: ask.ImageType}
+	}
+	ask.Request.Images = ask.WithImages().Images
+	for name, a := range ask.Request.Images {
+		a.Key, s.files[name] = name, string(ask.Images[name].Content)
+		ask.Request.Images[name] = a
 	}
 	plan, err := s.Estimate(&ask.Request)
 	if err = errors.Join(s.fail, err); err != nil {

@@ -99,7 +99,7 @@ func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
 		{with(`"seconds": 4, "duration": 8`), "seconds (4) conflicts with duration"},
 		{with(`"seconds": 4.05`), "must be an integer"},
 		{with(`"duration": "4m"`), "must be an integer"},
-		{with(`"seed": 18446744073709551615`), "out of range"},
+		{with(`"seed": 18446744073709551616`), "out of range"},
 		{with(`"image": "boat.png"`), "input_reference"},
 		{with(`"image": "` + dataURL(pixel) + `", "image_url": "` + dataURL(pixel+"2") + `"`), "different images"},
 		{with(`"image": "` + dataURL(pixel+strings.Repeat(" ", maxImageBytes)) + `"`), "exceeds 10 MiB"},

@@ -3,6 +3,7 @@ package video
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -121,6 +122,14 @@ func (r *Record) Expiry() int64 {
 		return 0
 	}
 	return r.Accepted + int64(r.Plan.DeadlineSeconds)*1000
+}
+
+// SeedString is the seed in decimal, with the sign that the request gave it.
+func (r *Record) SeedString() string {
+	if r.Request.UnsignedSeed {
+		return strconv.FormatUint(uint64(r.Seed), 10)
+	}
+	return strconv.FormatInt(r.Seed, 10)
 }
 
 // Decode reads a video's record.

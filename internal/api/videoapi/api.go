@@ -33,6 +33,8 @@ type Service interface {
 
 	Estimate(r *video.Request) (*video.Plan, error)
 	Catalog() *video.Catalog
+	// ImageSize returns the upright size of an image, or the zero size if its header is invalid.
+	ImageSize(content []byte) video.Size
 	// Currency is that of all amounts, such as "USD".
 	Currency() string
 	Usage(ctx context.Context, tenant string) (video.Statement, error)

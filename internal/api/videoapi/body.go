@@ -13,6 +13,7 @@ import (
 
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
 )
 
 const (
@@ -26,30 +27,34 @@ const (
 
 // videoBody is a JSON or multipart request body, split into fields.
 type videoBody struct {
-	known []string
-	// values holds the known fields except images, as JSON.
+	// catalog is nil for a remix, whose only field is the prompt.
+	catalog *video.Catalog
+	// values holds the built-in fields except images, as JSON.
 	values map[string]json.RawMessage
-	// image is nil if the request has none. imageField is where it came from.
-	image      []byte
+	// images are by input name, or firstFrame. imageField is where the first frame came from.
+	images     map[string]video.Upload
 	imageField string
-	// ignored lists the unknown fields in request order.
+	// deferred holds the fields that depend on the model. The limit of the body bounds their size.
+	deferred []rawField
+	// ignored lists the unknown fields in request order. It includes deferred fields until the model adopts them.
 	ignored []string
 }
 
-func newVideoBody(known []string) *videoBody {
-	return &videoBody{known: known, values: make(map[string]json.RawMessage)}
+func newVideoBody(catalog *video.Catalog) *videoBody {
+	return &videoBody{catalog: catalog, values: make(map[string]json.RawMessage), images: make(map[string]video.Upload)}
 }
 
-// recognize returns the canonical name of a field, or records it as ignored.
-func (b *videoBody) recognize(name string) (canonical string, ok bool) {
+// recognize returns the canonical name of a field. Unless it means the same for all models, it is recorded as ignored.
+func (b *videoBody) recognize(name string) (canonical string, common bool) {
 	name = name[:min(len(name), maxFieldNameBytes)]
-	if canonical = strings.ToLower(name); slices.Contains(b.known, canonical) {
+	canonical = strings.ToLower(name)
+	if canonical == "prompt" || b.catalog != nil && slices.Contains(video.RequestFields, canonical) && !slices.Contains(formatFields, canonical) {
 		return canonical, true
 	}
 	if !slices.Contains(b.ignored, name) {
 		b.ignored = append(b.ignored, name)
 	}
-	return "", false
+	return canonical, false
 }
 
 func (b *videoBody) readJSON(r io.Reader) error {
@@ -84,9 +89,12 @@ func (b *videoBody) readJSON(r io.Reader) error {
 }
 
 func (b *videoBody) addJSON(name string, value json.RawMessage) error {
-	name, ok := b.recognize(name)
+	name, common := b.recognize(name)
 	switch {
-	case !ok:
+	case !common && b.dependsOnModel(name):
+		b.deferred = append(b.deferred, rawField{name: name, content: value})
+		return nil
+	case !common:
 		return nil
 	case slices.Contains(imageFields, name):
 		return b.addImageJSON(name, value)
@@ -129,12 +137,20 @@ func (b *videoBody) readForm(form *multipart.Reader) error {
 
 func (b *videoBody) addPart(part *multipart.Part, objects map[string]map[string]string) error {
 	name, key, nested := strings.Cut(strings.TrimSuffix(part.FormName(), "]"), "[")
-	name, ok := b.recognize(name)
+	name, common := b.recognize(name)
 	switch {
-	case !ok:
+	case !common && b.dependsOnModel(name):
+		f, err := readPart(name, key, part)
+		b.deferred = append(b.deferred, f)
+		return err
+	case !common:
 		return nil
 	case slices.Contains(imageFields, name):
-		return b.addImagePart(name, key, part)
+		f, err := readPart(name, key, part)
+		if err != nil {
+			return err
+		}
+		return b.addImage(f)
 	}
 	limit := maxFormFieldBytes
 	if nested {

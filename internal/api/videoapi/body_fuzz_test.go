@@ -18,12 +18,19 @@ func FuzzVideoBody(f *testing.F) {
 		`{"prompt": "a boat", "size": "480p", "input_reference": {"image_url": "data:image/png;base64,iVBORw0KGgo="}}`,
 		"--b\r\nContent-Disposition: form-data; name=\"image\"; filename=\"a\"\r\n\r\n\x89PNG\r\n\x1a\n\r\n--b--\r\n",
 		"--b\r\nContent-Disposition: form-data; name=\"metadata[a]\"\r\n\r\nb\r\n--b--\r\n",
+		`{"aspect_ratio": "16:9", "fps": 16, "num_frames": "80", "my_number": 1.5, "my_text": "a", "my_image": "iVBORw0KGgo=", "model": "ltx"}`,
 	} {
 		f.Add([]byte(seed))
 	}
-	catalog := &video.Catalog{Default: "wan", Models: []video.Model{{Name: "wan", Sizes: []video.Size{{Width: 832, Height: 480}}}}}
+	catalog := &video.Catalog{Default: "wan", Models: []video.Model{{Name: "wan", Sizes: []video.Size{{Width: 832, Height: 480}}, Seconds: []int{5}, FramesPerSecond: 16}}}
+	ltx := catalog.Models[0]
+	ltx.Name = "ltx"
+	for _, kind := range []video.InputType{video.InputNumber, video.InputInteger, video.InputBoolean, video.InputText, video.InputChoice, video.InputImage} {
+		ltx.Inputs = append(ltx.Inputs, video.ModelInput{Name: "my_" + string(kind), Type: kind})
+	}
+	catalog.Models = append(catalog.Models, ltx)
 	f.Fuzz(func(t *testing.T, src []byte) {
-		body := newVideoBody(createFields)
+		body := newVideoBody(catalog)
 		var err error
 		if bytes.HasPrefix(src, []byte("--")) {
 			err = body.readForm(multipart.NewReader(bytes.NewReader(src), "b"))
@@ -32,12 +39,12 @@ func FuzzVideoBody(f *testing.F) {
 		}
 		var r video.Request
 		if err == nil {
-			r, _, err = body.request(catalog)
+			r, _, err = body.request()
 		}
 		if p, ok := errors.AsType[*rest.Problem](err); err != nil && (!ok || p.Status != http.StatusBadRequest) {
 			t.Errorf("not a 400: %v", err)
 		}
-		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed == randomSeed {
+		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed == randomSeed && !r.UnsignedSeed {
 			t.Errorf("read %+v", r)
 		}
 	})

@@ -1,7 +1,6 @@
 package videoapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,11 +27,11 @@ const (
 
 // readAsk reads a request for a video, and lists its unknown fields.
 func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err error) {
-	body := newVideoBody(createFields)
+	body := newVideoBody(s.videos.Catalog())
 	if ask, err = s.readVideoBody(r, body); err != nil {
 		return ask, nil, err
 	}
-	if ask.Request, ask.Tenant, err = body.request(s.videos.Catalog()); err != nil {
+	if ask.Request, ask.Tenant, err = body.request(); err != nil {
 		return ask, nil, err
 	}
 	if url := ask.Request.Webhook; url != "" {
@@ -40,7 +39,12 @@ func (s *API) readAsk(r *http.Request) (ask video.Ask, ignored []string, err err
 			return ask, nil, rest.Invalid("webhook_url", "%v", err)
 		}
 	}
-	ask.Image, ask.ImageType = body.image, imageType(body.image)
+	first := body.images[firstFrame]
+	delete(body.images, firstFrame)
+	ask.Image, ask.ImageType, ask.Images = first.Content, first.ContentType, body.images
+	if len(ask.Image) > 0 && ask.Request.Size == "" {
+		ask.Request.ImageSize = s.videos.ImageSize(ask.Image)
+	}
 	ask.Tenant, err = tenantOf(r, ask.Tenant)
 	return ask, body.ignored, err
 }
@@ -124,54 +128,4 @@ func bodyProblem(err error) error {
 			Message: fmt.Sprintf("the request body exceeds %d MiB: use a smaller image", tooLarge.Limit>>20)}
 	}
 	return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeUnreadable, Message: fmt.Sprintf("invalid request body: %v", err)}
-}
-
-func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
-	old, err := s.video(r)
-	if err != nil {
-		return err
-	}
-	if old.State != video.Succeeded {
-		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id", Message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
-	}
-	body := newVideoBody(remixFields)
-	ask, err := s.readVideoBody(r, body)
-	if err != nil {
-		return err
-	}
-	// What changes is the prompt alone: the same noise and first image, in the same tier and size.
-	ask.Tenant, ask.Request = old.Tenant, old.Request
-	ask.Request.Prompt, ask.Request.Remixes = "", old.ID
-	if err := body.decode("prompt", &ask.Request.Prompt); err != nil {
-		return err
-	}
-	ask.Request.Seed, ask.Request.Model = &old.Seed, cmp.Or(old.Plan.Model, old.Request.Model)
-	if ask.Image, ask.ImageType, err = s.imageOf(r, &old); err != nil {
-		return err
-	}
-	ask.Request.Image = nil
-	return s.create(w, r, ask, body.ignored)
-}
-
-// imageOf is what a video began with, if with one.
-func (s *API) imageOf(r *http.Request, v *video.View) ([]byte, string, error) {
-	a := v.Request.Image
-	if a == nil {
-		return nil, "", nil
-	}
-	if a.Bytes > config.MaxFileBytes {
-		if err := s.roomForBulk(r); err != nil {
-			return nil, "", err
-		}
-	}
-	body, err := s.videos.Open(r.Context(), *a)
-	if err != nil {
-		return nil, "", fileProblem(v.ID, "image", err)
-	}
-	defer body.Close()
-	content, err := io.ReadAll(io.LimitReader(body, maxImageBytes))
-	if err != nil {
-		return nil, "", fileProblem(v.ID, "image", err)
-	}
-	return content, a.ContentType, nil
 }

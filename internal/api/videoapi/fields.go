@@ -16,12 +16,6 @@ import (
 )
 
 var (
-	createFields = append([]string{
-		"prompt", "negative_prompt", "model", "tier", "tenant", "metadata", "webhook_url",
-		"size", "width", "height", "seconds", "duration", "seed", "deadline_seconds",
-	}, imageFields...)
-	remixFields = []string{"prompt"}
-
 	secondUnits = []string{"s", "sec", "secs", "second", "seconds"}
 	// numberRule captures the whole number, its integer part, a fraction without its leading
 	// zeros together with any exponent, and the unit.
@@ -33,13 +27,16 @@ var (
 const randomSeed = -1
 
 // request interprets the fields of a request to create a video.
-func (b *videoBody) request(catalog *video.Catalog) (r video.Request, tenant string, err error) {
+func (b *videoBody) request() (r video.Request, tenant string, err error) {
 	err = cmp.Or(
 		b.decode("prompt", &r.Prompt), b.decode("negative_prompt", &r.Negative), b.decode("model", &r.Model),
 		b.decode("tier", &r.Tier), b.decode("tenant", &tenant), b.decode("metadata", &r.Metadata),
 		b.decode("webhook_url", &r.Webhook), b.count("deadline_seconds", &r.DeadlineSeconds, secondUnits...),
-		b.seconds(&r), b.seed(&r), b.size(&r, catalog),
+		b.seconds(&r), b.seed(&r), b.size(&r),
 	)
+	if err == nil {
+		err = b.modelFields(&r)
+	}
 	return r, tenant, err
 }
 
@@ -58,14 +55,20 @@ func (b *videoBody) decode(name string, into any) error {
 	return bodyProblem(err)
 }
 
-// integer reads a whole number written as 4, 4.0, "4" or with one of the units. It returns nil if
-// the field is absent, null or empty.
-func (b *videoBody) integer(name string, units ...string) (*int64, error) {
+// text returns a field without quotes or surrounding space, in lowercase.
+func (b *videoBody) text(name string) string {
 	var text string
 	if json.Unmarshal(b.values[name], &text) != nil {
 		text = string(b.values[name])
 	}
-	if text = strings.ToLower(strings.TrimSpace(text)); text == "" || text == "null" {
+	return strings.ToLower(strings.TrimSpace(text))
+}
+
+// integer reads a whole number written as 4, 4.0, "4" or with one of the units. It returns nil if
+// the field is absent, null or empty.
+func (b *videoBody) integer(name string, units ...string) (*int64, error) {
+	text := b.text(name)
+	if text == "" || text == "null" {
 		return nil, nil
 	}
 	if m := numberRule.FindStringSubmatch(text); m != nil && (m[4] == "" || slices.Contains(units, m[4])) {
@@ -103,7 +106,14 @@ func (b *videoBody) seconds(r *video.Request) error {
 	return nil
 }
 
+// seed takes any signed or unsigned 64-bit integer.
 func (b *videoBody) seed(r *video.Request) error {
+	if m := numberRule.FindStringSubmatch(b.text("seed")); m != nil && m[3]+m[4] == "" {
+		if n, err := strconv.ParseUint(strings.TrimPrefix(m[2], "+"), 10, 64); err == nil && n > math.MaxInt64 {
+			r.Seed, r.UnsignedSeed = new(int64(n)), true
+			return nil
+		}
+	}
 	seed, err := b.integer("seed")
 	if seed != nil && *seed != randomSeed {
 		r.Seed = seed
@@ -112,13 +122,13 @@ func (b *videoBody) seed(r *video.Request) error {
 }
 
 // size reconciles size, width and height. r.Model must be set.
-func (b *videoBody) size(r *video.Request, catalog *video.Catalog) error {
+func (b *videoBody) size(r *video.Request) error {
 	var edges video.Size
 	if err := cmp.Or(b.decode("size", &r.Size), b.count("width", &edges.Width, "px"), b.count("height", &edges.Height, "px")); err != nil {
 		return err
 	}
 	var offered []video.Size
-	if model, err := catalog.Find(r.Model); err == nil { // planning reports an unknown model or size
+	if model, err := b.catalog.Find(r.Model); err == nil { // planning reports an unknown model or size
 		offered = model.Sizes
 	}
 	r.Size = canonicalSize(r.Size, offered)

@@ -15,27 +15,39 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// imageFields are OpenAI's name for the first frame, and those of other video APIs.
-var imageFields = []string{"input_reference", "image", "image_url"}
+const firstFrame = "input_reference"
 
-// addImagePart reads a form field. key is the part of its name in brackets, if any.
-func (b *videoBody) addImagePart(name, key string, part *multipart.Part) error {
+// imageFields are OpenAI's name for the first frame, and those of other video APIs.
+var imageFields = []string{firstFrame, "image", "image_url"}
+
+// readPart reads a form field that may be an image. It reads one byte more than an image may have.
+func readPart(name, key string, part *multipart.Part) (rawField, error) {
 	isFile, limit := part.FileName() != "", int64(MaxBodyBytes)
 	if isFile {
 		limit = maxImageBytes
 	}
 	content, err := io.ReadAll(io.LimitReader(part, limit+1))
+	return rawField{name: name, key: key, content: content, isForm: true, isFile: isFile}, bodyProblem(err)
+}
+
+func (b *videoBody) addImage(f rawField) error {
 	switch {
-	case err != nil:
-		return bodyProblem(err)
-	case isFile:
-		return b.setImage(name, content)
-	case key == "detail" || key == "type": // hints that accompany a URL in OpenAI's other APIs
+	case f.isFile:
+		return b.setImage(f.name, f.content)
+	case f.key == "detail" || f.key == "type": // hints that accompany a URL in OpenAI's other APIs
 		return nil
-	case json.Valid(content):
-		return b.addImageJSON(name, content)
+	case json.Valid(f.content):
+		return b.addImageJSON(f.name, f.content)
 	}
-	return b.addImageURL(name, string(content))
+	return b.addImageURL(f.name, string(f.content))
+}
+
+// imageInput returns the name under which the image of a field is kept.
+func imageInput(field string) string {
+	if slices.Contains(imageFields, field) {
+		return firstFrame
+	}
+	return field
 }
 
 // addImageJSON reads a URL, or an object that contains one.
@@ -78,19 +90,27 @@ func (b *videoBody) addImageURL(name, url string) error {
 }
 
 func unsupportedImageSource(name string) error {
-	return rest.Invalid(name, `send the image in input_reference, as a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs, paths and file IDs are not supported`)
+	return rest.Invalid(name, `send the image in %s, as a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs, paths and file IDs are not supported`, imageInput(name))
 }
 
 func (b *videoBody) setImage(name string, content []byte) error {
+	input := imageInput(name)
+	before, repeated := b.images[input]
 	switch {
 	case len(content) > maxImageBytes:
 		return rest.Invalid(name, "the image exceeds %d MiB", maxImageBytes>>20)
 	case imageType(content) == "":
 		return rest.Invalid(name, "the image must be JPEG, PNG, WebP, AVIF or HEIC")
-	case b.image != nil && !bytes.Equal(b.image, content):
+	case !repeated || bytes.Equal(before.Content, content):
+	case input != firstFrame:
+		return rest.Invalid(name, "%s takes one image", name)
+	default:
 		return rest.Invalid("input_reference", "%s and %s hold different images: send one, in input_reference", b.imageField, name)
 	}
-	b.image, b.imageField = content, name
+	b.images[input] = video.Upload{Content: content, ContentType: imageType(content)}
+	if input == firstFrame {
+		b.imageField = name
+	}
 	return nil
 }
 

@@ -36,6 +36,13 @@ func showModel(c *video.Catalog, m *video.Model) client.Model {
 	out := client.Model{
 		ID: m.Name, Object: "model", OwnedBy: "gangd", Description: m.Description, Version: m.Name, Aliases: []string{},
 		Default: c.Default == m.Name || c.Aliases[c.Default] == m.Name, MaxPromptBytes: m.MaxPromptBytes, TakesImage: m.TakesImage,
+		RequiresImage: m.RequiresImage, AspectRatios: m.AspectRatios(), FPS: m.OfferedFPS(), FrameCounts: m.FrameCounts.String(), Strict: m.Strict,
+	}
+	for _, in := range m.Inputs {
+		out.Inputs = append(out.Inputs, client.ModelInput{
+			Name: in.Name, Type: client.InputType(in.Type), Description: in.Description, Required: in.Required,
+			Default: in.Default, Min: in.Min, Max: in.Max, Choices: in.Choices, AffectsPrice: in.AffectsPrice(),
+		})
 	}
 	for _, alias := range slices.Sorted(maps.Keys(c.Aliases)) {
 		if c.Aliases[alias] == m.Name {

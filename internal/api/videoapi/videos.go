@@ -235,9 +235,7 @@ func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
-	if len(ask.Image) > 0 {
-		ask.Request.Image = new(gang.Artifact)
-	}
+	ask.Request = ask.WithImages()
 	p, err := s.videos.Estimate(&ask.Request)
 	if err != nil {
 		return videoProblem(err)
@@ -245,6 +243,7 @@ func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	rest.WriteJSON(w, http.StatusOK, client.Estimate{
 		Object: "video.estimate", Model: cmp.Or(ask.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
 		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: ignored,
+		Size: p.Size, Seconds: strconv.Itoa(p.Seconds), Frames: p.Frames, FPS: p.FPS,
 	})
 	return nil
 }

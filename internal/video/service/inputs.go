@@ -91,21 +91,13 @@ func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, err
 		if err != nil || verdict.Flagged {
 			break
 		}
-		scores := verdict.Scores
+		earlier := verdict.Scores
 		verdict, err = reviewPair("", new(a.Request.Images[name]))
-		verdict.Image, verdict.Scores = verdict.Flagged, highest(scores, verdict.Scores)
+		verdict.Image = verdict.Flagged
+		for category, score := range verdict.Scores { // no categories are added, because their number bounds the record
+			verdict.Scores[category] = max(score, earlier[category])
+		}
 	}
 	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
 	return verdict, err
-}
-
-// highest merges b into a, keeping the higher score of each category.
-func highest(a, b map[string]float64) map[string]float64 {
-	if a == nil {
-		return b
-	}
-	for category, score := range b {
-		a[category] = max(a[category], score)
-	}
-	return a
 }

@@ -1,0 +1,74 @@
+package videoapi
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/google/jsonschema-go/jsonschema"
+
+	"github.com/gangd/gangd/internal/video"
+)
+
+// ModelSchemas describes the requests for each configured model, by the name of its OpenAPI component.
+func (s *API) ModelSchemas() map[string]*jsonschema.Schema {
+	catalog, out := s.videos.Catalog(), make(map[string]*jsonschema.Schema)
+	for i := range catalog.Models {
+		name := "VideoRequest." + strings.ReplaceAll(catalog.Models[i].Name, "/", "_") // component names have no slashes
+		for out[name] != nil {
+			name += "_"
+		}
+		out[name] = modelSchema(catalog, &catalog.Models[i])
+	}
+	return out
+}
+
+func component(name string) *jsonschema.Schema {
+	return &jsonschema.Schema{Ref: "#/components/schemas/" + name}
+}
+
+func enum[T any](values []T) *jsonschema.Schema {
+	out := new(jsonschema.Schema)
+	for _, value := range values {
+		out.Enum = append(out.Enum, value)
+	}
+	return out
+}
+
+func modelSchema(c *video.Catalog, m *video.Model) *jsonschema.Schema {
+	shown, seconds := showModel(c, m), enum(m.Seconds)
+	for _, n := range m.Seconds {
+		seconds.Enum = append(seconds.Enum, strconv.Itoa(n))
+	}
+	out := &jsonschema.Schema{
+		Title: m.Name, Description: m.Description, Type: "object", AllOf: []*jsonschema.Schema{component("VideoRequest")},
+		Properties: map[string]*jsonschema.Schema{
+			"model": enum(append([]string{m.Name}, shown.Aliases...)), "tier": enum(shown.Tiers),
+			"size": enum(shown.Sizes), "aspect_ratio": enum(shown.AspectRatios), "seconds": seconds, "fps": enum(shown.FPS),
+		},
+	}
+	if m.RequiresImage {
+		out.Required = []string{"input_reference"}
+	}
+	for i := range m.Inputs {
+		in := &m.Inputs[i]
+		out.Properties[in.Name] = inputSchema(in)
+		if in.Required {
+			out.Required = append(out.Required, in.Name)
+		}
+	}
+	return out
+}
+
+func inputSchema(in *video.ModelInput) *jsonschema.Schema {
+	out := enum(in.Choices)
+	switch in.Type {
+	case video.InputImage:
+		out = component("ImageReference")
+	case video.InputText, video.InputChoice:
+		out.Type = "string"
+	default:
+		out.Type = string(in.Type)
+	}
+	out.Description, out.Default, out.Minimum, out.Maximum = in.Description, in.Default, in.Min, in.Max
+	return out
+}

@@ -1,0 +1,89 @@
+package videoapi
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// remixVideo creates a video that differs from a completed one only in its prompt.
+func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
+	old, err := s.video(r)
+	if err != nil {
+		return err
+	}
+	if old.State != video.Succeeded {
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id", Message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
+	}
+	body := newVideoBody(nil)
+	ask, err := s.readVideoBody(r, body)
+	if err != nil {
+		return err
+	}
+	ask.Tenant, ask.Request = old.Tenant, old.Request
+	ask.Request.Prompt, ask.Request.Remixes = "", old.ID
+	if err := body.decode("prompt", &ask.Request.Prompt); err != nil {
+		return err
+	}
+	ask.Request.Seed, ask.Request.Model = &old.Seed, cmp.Or(old.Plan.Model, old.Request.Model)
+	if m, err := s.videos.Catalog().Find(ask.Request.Model); err == nil { // planning reports an unknown model
+		if err := body.checkStrict(m); err != nil {
+			return err
+		}
+		if old.Request.Image != nil && old.Plan.Size != m.Sizes[0].String() { // the image may have chosen it
+			ask.Request.Size = old.Plan.Size
+		}
+	}
+	if err := s.loadImages(r, &old, &ask); err != nil {
+		return err
+	}
+	return s.create(w, r, ask, body.ignored)
+}
+
+// loadImages reads a video's images into a new request, which stores its own copies.
+func (s *API) loadImages(r *http.Request, v *video.View, into *video.Ask) (err error) {
+	var total int64
+	for _, a := range v.Request.StoredImages() {
+		total += a.Bytes
+	}
+	if total > config.MaxFileBytes {
+		if err := s.roomForBulk(r); err != nil {
+			return err
+		}
+	}
+	into.Request.Image, into.Request.Images, into.Images = nil, nil, make(map[string]video.Upload)
+	if a := v.Request.Image; a != nil {
+		if into.Image, err = s.loadImage(r, v.ID, *a); err != nil {
+			return err
+		}
+		into.ImageType = a.ContentType
+	}
+	for name, a := range v.Request.Images {
+		content, err := s.loadImage(r, v.ID, a)
+		if err != nil {
+			return err
+		}
+		into.Images[name] = video.Upload{Content: content, ContentType: a.ContentType}
+	}
+	return nil
+}
+
+func (s *API) loadImage(r *http.Request, id video.ID, a gang.Artifact) ([]byte, error) {
+	body, err := s.videos.Open(r.Context(), a)
+	if err != nil {
+		return nil, fileProblem(id, "image", err)
+	}
+	defer body.Close()
+	content, err := io.ReadAll(io.LimitReader(body, maxImageBytes))
+	if err != nil {
+		return nil, fileProblem(id, "image", err)
+	}
+	return content, nil
+}
