@@ -13,12 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// gangsNamed returns the gang that an argument means, or the elements of the array.
-func gangsNamed(ctx context.Context, c *client.Client, arg string, purpose intent) ([]client.Gang, error) {
-	found, err := lookup(ctx, c, arg, purpose)
-	if err != nil {
-		return nil, err
-	} else if found.array != nil {
+// gangsOf returns the target's gang, or the elements of its array.
+func gangsOf(ctx context.Context, c *client.Client, found target) ([]client.Gang, error) {
+	if found.array != nil {
 		return found.array.Gangs, nil
 	}
 	id, err := found.gang()

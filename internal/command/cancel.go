@@ -23,7 +23,7 @@ func cancelCommand(t *terminal) *command {
 		synopsis: "Cancel gangs",
 		text: "Removes gangs from the queue or stops their processes. Does not wait for the\n" +
 			"processes to exit. An ID may be the name of one active gang, or else a prefix that\n" +
-			"matches one gang, or one active gang.\n" +
+			"matches one gang, or one active gang. A video's ID cancels the video.\n" +
 			"Without IDs, cancels the active gangs that match all filters.",
 		action: func(ctx context.Context, args []string) int {
 			if err := checkTargets(args, *filter, *all); err != nil {
@@ -39,20 +39,32 @@ func cancelCommand(t *terminal) *command {
 				}
 			}
 			filter.State = cmp.Or(filter.State, client.AnyActive)
-			gangs, err := t.selectGangs(ctx, c, args, *filter, toChange)
+			selected, err := t.selectTargets(ctx, c, args, *filter, toChange)
+			gangs, videos := selected.Gangs.Gangs, selected.Videos
 			switch {
 			case err != nil:
 				return t.failQuery(ctx, err)
 			case *dryRun && *asJSON:
-				return t.printJSON(client.Gangs{Gangs: gangs, Total: len(gangs)})
-			case *dryRun, len(gangs) == 0 && !*asJSON:
-				t.printGangs(gangs)
+				return t.printJSON(selected)
+			case *dryRun, len(gangs)+len(videos) == 0 && !*asJSON:
+				t.printSelection(selected)
 				return exitOK
+			case len(args) == 1 && len(videos) == 1:
+				return t.cancelVideo(ctx, c, videos[0].ID, *asJSON)
 			case len(args) == 1 && len(gangs) == 1:
 				return t.cancelOne(ctx, c, gangs[0].ID, *asJSON)
 			}
-			return t.cancelMany(ctx, c, gangs, *asJSON)
+			return t.cancelMany(ctx, c, gangs, videos, *asJSON)
 		},
+	}
+}
+
+func (t *terminal) printSelection(s selection) {
+	if s.Total > 0 || len(s.Videos) == 0 {
+		t.printGangs(s.Gangs.Gangs)
+	}
+	for _, v := range s.Videos {
+		t.printVideoLine(v)
 	}
 }
 
@@ -70,7 +82,7 @@ func (t *terminal) cancelOne(ctx context.Context, c *client.Client, id string, a
 
 // cancelMany takes pending gangs first, so that they do not start on the GPUs of the others.
 // A gang that has already finished is not an error.
-func (t *terminal) cancelMany(ctx context.Context, c *client.Client, gangs []client.Gang, asJSON bool) int {
+func (t *terminal) cancelMany(ctx context.Context, c *client.Client, gangs []client.Gang, videos []client.Video, asJSON bool) int {
 	var pending, placed []string
 	for _, g := range slices.Backward(gangs) {
 		if g.State.Placed() {
@@ -80,10 +92,14 @@ func (t *terminal) cancelMany(ctx context.Context, c *client.Client, gangs []cli
 		}
 	}
 	done, err := c.CancelMany(ctx, pending...)
+	add := func(more client.CancelResults, failure error) {
+		done.Results, err = append(done.Results, more.Results...), failure
+	}
 	if err == nil {
-		var more client.CancelResults
-		more, err = c.CancelMany(ctx, placed...)
-		done.Results = append(done.Results, more.Results...)
+		add(cancelVideos(ctx, c, videos))
+	}
+	if err == nil {
+		add(c.CancelMany(ctx, placed...))
 	}
 	if asJSON {
 		t.printJSON(done)
@@ -96,7 +112,7 @@ func (t *terminal) cancelMany(ctx context.Context, c *client.Client, gangs []cli
 		return t.fail(ctx, err)
 	}
 	if err != nil {
-		return t.fail(ctx, fmt.Errorf("%d of %d cancellations are confirmed, so repeat the command: %w", len(done.Results), len(gangs), err))
+		return t.fail(ctx, fmt.Errorf("%d of %d cancellations are confirmed, so repeat the command: %w", len(done.Results), len(gangs)+len(videos), err))
 	}
 	return exitOK
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -18,13 +19,24 @@ func download(ctx context.Context, c *client.Client, g client.Gang, path string)
 	if g.Artifact == nil {
 		return fmt.Errorf("%s succeeded but produced no artifact; %s was not written", g.ID, path)
 	}
+	return writeAtomically(path, func(w io.Writer) error { return c.DownloadArtifact(ctx, g, w) })
+}
+
+func downloadVideo(ctx context.Context, c *client.Client, v client.Video, path string) error {
+	if v.Status != client.VideoCompleted {
+		return fmt.Errorf("%s has no file; its stage is %s", v.ID, videoOutcome(v))
+	}
+	return writeAtomically(path, func(w io.Writer) error { return c.DownloadVideo(ctx, v.ID, client.VariantVideo, w) })
+}
+
+func writeAtomically(path string, fetch func(io.Writer) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), ".gangd-*")
 	if err != nil {
 		return fmt.Errorf("write artifact to %s: %w", path, err)
 	}
 	defer os.Remove(f.Name()) // already renamed on success
 	defer f.Close()
-	if err := c.DownloadArtifact(ctx, g, f); err != nil {
+	if err := fetch(f); err != nil {
 		return err
 	}
 	if err := errors.Join(f.Chmod(0o644), f.Close()); err != nil {

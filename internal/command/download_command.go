@@ -45,6 +45,8 @@ func downloadByID(ctx context.Context, c *client.Client, prefix, path string) er
 		return err
 	} else if found.array != nil {
 		return downloadArray(ctx, c, *found.array, path)
+	} else if found.video != nil {
+		return downloadVideo(ctx, c, *found.video, path)
 	}
 	id, err := found.gang()
 	if err != nil {

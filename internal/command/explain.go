@@ -38,21 +38,34 @@ func explainCommand(t *terminal) *command {
 				t.showArray(found.array, *asJSON)
 				return exitOK
 			}
-			var o client.Explanation
-			id, err := found.gang()
-			if err == nil {
-				o, err = c.Explain(ctx, id)
+			if found.video != nil && !*asJSON {
+				err = t.showVideo(found, false, func() error { return t.explainGang(ctx, c, found, false) })
+			} else {
+				err = t.explainGang(ctx, c, found, *asJSON)
 			}
 			if err != nil {
 				return t.fail(ctx, err)
 			}
-			if *asJSON {
-				return t.printJSON(o)
-			}
-			t.showOutlook(o)
 			return exitOK
 		},
 	}
+}
+
+func (t *terminal) explainGang(ctx context.Context, c *client.Client, found target, asJSON bool) error {
+	id, err := found.gang()
+	if err != nil {
+		return err
+	}
+	o, err := c.Explain(ctx, id)
+	switch {
+	case err != nil:
+		return err
+	case asJSON:
+		t.printJSON(o)
+	default:
+		t.showOutlook(o)
+	}
+	return nil
 }
 
 func (t *terminal) showOutlook(o client.Explanation) {

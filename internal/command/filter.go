@@ -94,20 +94,37 @@ func (t *terminal) collectGangs(ctx context.Context, c *client.Client, filter cl
 	return gangs, nil
 }
 
-// selectGangs returns the gangs with the ID prefixes or, without any, those that match the filter.
-func (t *terminal) selectGangs(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter, purpose intent) ([]client.Gang, error) {
-	if len(prefixes) == 0 {
+// selection is what a command's arguments or filters select. Videos are selected only by ID.
+type selection struct {
+	client.Gangs
+	Videos []client.Video `json:"videos,omitempty"`
+}
+
+// selectTargets returns what the arguments name or, without any, the gangs that match the filter.
+func (t *terminal) selectTargets(ctx context.Context, c *client.Client, args []string, filter client.GangFilter, purpose intent) (selection, error) {
+	if len(args) == 0 {
 		filter.Sort = client.SortNewest // later submissions cannot extend the list
 		gangs, err := t.collectGangs(ctx, c, filter)
 		slices.Reverse(gangs)
-		return gangs, err
+		return selection{Gangs: client.Gangs{Gangs: gangs, Total: len(gangs)}}, err
 	}
-	var gangs []client.Gang
+	gangs := []client.Gang{}
+	var videos []client.Video
 	seen := make(map[string]bool)
-	for _, prefix := range prefixes {
-		named, err := gangsNamed(ctx, c, prefix, purpose)
+	for _, arg := range args {
+		found, err := lookup(ctx, c, arg, purpose)
 		if err != nil {
-			return nil, err
+			return selection{}, err
+		}
+		if v := found.video; v != nil {
+			if !seen[v.ID] {
+				videos, seen[v.ID] = append(videos, *v), true
+			}
+			continue
+		}
+		named, err := gangsOf(ctx, c, found)
+		if err != nil {
+			return selection{}, err
 		}
 		for _, g := range named {
 			if !seen[g.ID] {
@@ -115,5 +132,5 @@ func (t *terminal) selectGangs(ctx context.Context, c *client.Client, prefixes [
 			}
 		}
 	}
-	return gangs, nil
+	return selection{client.Gangs{Gangs: gangs, Total: len(gangs)}, videos}, nil
 }

@@ -49,10 +49,11 @@ func (e *ambiguousError) Error() string {
 	return fmt.Sprintf("%s %q matches %d %s:\n  %s%s", kind, e.prefix, e.total, e.what, strings.Join(e.candidates, "\n  "), more)
 }
 
-// target is what an argument means: a gang, an array, or an array whose only active element is the gang.
+// target is what an argument means: a gang, an array, an array whose only active element is the gang, or a video and its gang.
 type target struct {
 	id    string
 	array *client.Array
+	video *client.Video
 	// unclear is set if the argument selects no single gang.
 	unclear error
 }
@@ -78,8 +79,11 @@ func findArray(ctx context.Context, c *client.Client, arg string) (*client.Array
 	return found.array, err
 }
 
-// lookup reads an argument as a full ID, else as a name, else as the prefix of an ID.
+// lookup reads an argument as the full ID of a video, gang or array, else as a name, else as the prefix of an ID.
 func lookup(ctx context.Context, c *client.Client, arg string, purpose intent) (target, error) {
+	if isVideoArgument(arg) {
+		return lookupVideo(ctx, c, arg)
+	}
 	filter := client.GangFilter{Prefix: arg, Limit: gang.MaxArraySize + 1, SkipArchive: true}
 	recent, err := c.Gangs(ctx, filter)
 	if filter.SkipArchive = false; rejectsFilter(err) { // an earlier agent lists no archive anyway

@@ -65,11 +65,17 @@ func (t *terminal) showGang(ctx context.Context, c *client.Client, prefix string
 	} else if found.array != nil {
 		t.showArray(found.array, asJSON)
 		return nil
+	} else if found.video != nil {
+		return t.showVideo(found, asJSON, func() error { return t.showGangByID(ctx, c, found.id, false) })
 	}
 	id, err := found.gang()
 	if err != nil {
 		return err
 	}
+	return t.showGangByID(ctx, c, id, asJSON)
+}
+
+func (t *terminal) showGangByID(ctx context.Context, c *client.Client, id string, asJSON bool) error {
 	g, err := c.Gang(ctx, id)
 	if err != nil {
 		return err
@@ -119,7 +125,7 @@ func (t *terminal) facts(g client.Gang) [][2]string {
 	}
 	if s := g.Spec; s != nil {
 		pairs = append(pairs, [][2]string{
-			{"Submitter", s.Submitter}, {"Labels", labelsText(s.Labels)},
+			{"Video", s.Video}, {"Submitter", s.Submitter}, {"Labels", labelsText(s.Labels)},
 			{"GPU", s.GPU}, {"GPU memory", atLeast(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer}, {"Only on", strings.Join(s.Nodes, ", ")},
 			{"Estimate", set(s.Estimate)}, {"Max run", set(s.MaxRun)}, {"Idle timeout", set(s.IdleTimeout)}, {"Lost after", set(s.LostAfter)},
 			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)},

@@ -98,7 +98,11 @@ func rerunCommand(t *terminal) *command {
 }
 
 func rerunNamed(ctx context.Context, c *client.Client, name string, rerun client.RerunRequest) (client.Gangs, error) {
-	gangs, err := gangsNamed(ctx, c, name, toChange)
+	found, err := lookup(ctx, c, name, toChange)
+	if err != nil {
+		return client.Gangs{}, err
+	}
+	gangs, err := gangsOf(ctx, c, found)
 	if err != nil {
 		return client.Gangs{}, err
 	}

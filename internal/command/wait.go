@@ -59,11 +59,12 @@ func waitCommand(t *terminal) *command {
 
 // waitFor follows one gang at a time, so that any number of them needs one connection.
 func (t *terminal) waitFor(ctx context.Context, c *client.Client, prefixes []string, filter client.GangFilter, asJSON bool) int {
-	gangs, err := t.selectGangs(ctx, c, prefixes, filter, toRead)
+	selected, err := t.selectTargets(ctx, c, prefixes, filter, toRead)
 	if err != nil {
 		return t.failQuery(ctx, err)
 	}
-	if len(gangs) == 0 && filter.State == "" {
+	gangs, videos := selected.Gangs.Gangs, selected.Videos
+	if len(gangs)+len(videos) == 0 && filter.State == "" {
 		return t.fail(ctx, errors.New("no gang matches the filters"))
 	}
 	code := exitOK
@@ -80,8 +81,22 @@ func (t *terminal) waitFor(ctx context.Context, c *client.Client, prefixes []str
 			fmt.Fprintln(t.out, outcomeLine(g))
 		}
 	}
+	// A video can still fail after its gang has succeeded.
+	for i, v := range videos {
+		if !v.Status.Terminal() {
+			if v, err = c.WaitVideo(ctx, v.ID); err != nil {
+				return t.fail(ctx, err)
+			}
+		}
+		if videos[i] = v; v.Status != client.VideoCompleted {
+			code = exitRefused
+		}
+		if !asJSON {
+			t.printVideoLine(v)
+		}
+	}
 	if asJSON {
-		return max(code, t.printJSON(client.Gangs{Gangs: gangs, Total: len(gangs)}))
+		return max(code, t.printJSON(selected))
 	}
 	return code
 }
