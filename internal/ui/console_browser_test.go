@@ -20,7 +20,15 @@ import (
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/api/console"
 	"github.com/gangd/gangd/internal/ui/uitest"
+	"github.com/gangd/gangd/internal/video"
 )
+
+const (
+	rejectedVideo = "video_3o0im9bc6v1k2f8q0a5r7t4s9e"
+	queuedVideo   = "video_0123456789abcdefghijklmnop"
+)
+
+var queuedGang = string(video.ID(queuedVideo).GangID())
 
 // consoleResponses describe a cluster with 120 nodes, 12 tenants, a pool and a rollout.
 func consoleResponses() map[string]any {
@@ -36,7 +44,7 @@ func consoleResponses() map[string]any {
 		"/v1/console/summary": api.ConsoleSummary{
 			Role: "operator", Levels: []string{"spine", "leaf"},
 			Gangs: console.GangCounts{Reasons: map[string]int{}}, Shares: client.Shares{
-				Capacity: 480, Running: 480,
+				Capacity: 480, Running: 480, Tiers: []client.TierShare{},
 				Parking: &client.ParkingSummary{Lanes: 12, UsedBytes: 1300 << 30, BudgetBytes: 6144 << 30, Models: []client.ModelParking{
 					{Model: "ltx", ActiveLanes: 4, ParkedLanes: 7, LoadingLanes: 1, Bytes: 460 << 30},
 					{Model: "wan@3f9c0a1b77de", ActiveLanes: 8, ParkedLanes: 4, Bytes: 840 << 30},
@@ -56,7 +64,18 @@ func consoleResponses() map[string]any {
 				Parked: []client.ParkedModel{{Model: "ltx", Bytes: 38 << 30}, {Model: "mochi", Bytes: 20 << 30, Loading: true}},
 			}},
 		},
-		"/v1/usage/gpu": json.RawMessage(`{"rows": [], "total": {"gpu_ms": 0, "cost": 0}}`),
+		"/v1/videos/" + rejectedVideo: client.Video{
+			ID: rejectedVideo, Stage: client.StageRejected, Outcome: new(client.StageRejected), Tenant: "film", ModelVersion: "wan", Size: "1280x720", Seconds: "4",
+			Error:      &client.VideoError{Code: "moderation.input.text", Message: "the prompt was rejected by moderation"},
+			Moderation: []client.Verdict{{Flagged: true, Categories: []string{"violence"}}},
+		},
+		"/v1/videos/" + queuedVideo: client.Video{
+			ID: queuedVideo, Stage: client.StageScheduled, Tenant: "film", ModelVersion: "wan", Size: "1280x720", Seconds: "4", QueuePosition: 3, DeadlineAtRisk: true,
+		},
+		"/v1/gangs/" + queuedGang + "/explain":   client.Explanation{Gang: client.Gang{ID: queuedGang, State: client.Queued, Tenant: "film", Spec: &client.Spec{Video: queuedVideo}}},
+		"/v1/console/gangs":                      json.RawMessage(`{"gangs": [], "page": 1, "page_size": 50, "total": 0}`),
+		"/v1/console/gangs?search=" + queuedGang: json.RawMessage(`{"gangs": [{"id": "` + queuedGang + `", "state": "queued", "gpus": 8}], "page": 1, "page_size": 50, "total": 1}`),
+		"/v1/usage/gpu":                          json.RawMessage(`{"rows": [], "total": {"gpu_ms": 0, "cost": 0}}`),
 		"/v1/pools": client.Pools{HourlyCost: 1179.6, MaxHourlyCost: 2000, Pools: []client.PoolStatus{
 			{Name: "h100", GPU: "H100-80GB", GPUsPerNode: 8, Spot: true, Max: 20, Ready: 10, Pending: 2, Wanted: 12, HourlyCost: 1179.6, Reason: "2 gangs are queued"},
 		}},
@@ -72,7 +91,10 @@ func TestConsole(t *testing.T) {
 	var failWith atomic.Int32
 	responses, pages := consoleResponses(), ConsoleHandler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		response, isAPI := responses[r.URL.Path]
+		response, isAPI := responses[r.URL.RequestURI()]
+		if !isAPI {
+			response, isAPI = responses[r.URL.Path]
+		}
 		if !isAPI {
 			pages.ServeHTTP(w, r)
 			return
@@ -112,5 +134,9 @@ func TestConsole(t *testing.T) {
 	step("rollout", 0, uitest.Click("nav", "Models"), uitest.Shows("[data-key=Rollouts]", "25%"), uitest.Shows("[data-key=Registry]", "3 GiB"))
 	step("model-parking", 0, uitest.Shows("[data-key=Parking]", "12 lanes"), uitest.Shows("[data-key=ltx]", "460 GiB"))
 	step("pools", 0, uitest.Click("nav", "Cost"), uitest.Shows("[data-key=h100]", "10 / 20"), uitest.Shows("[data-key=Pools]", "1,179.60 per hour"))
+	step("video-search", 0, uitest.Click("nav", "Gangs"), uitest.Type("[type=search]", queuedVideo), uitest.Click("tbody", queuedGang))
+	step("video", 0, uitest.Click(".facts", queuedVideo), uitest.Shows("h1", queuedVideo), uitest.Shows("h1", queuedGang), uitest.Shows(".notice", "deadline"))
+	step("video-without-gang", 0, uitest.Click("nav", "Gangs"), uitest.Type("[type=search]", rejectedVideo), uitest.Click("main", "Open the video"),
+		uitest.Shows(".notice", "rejected by moderation"), uitest.Shows(".facts", "violence"), uitest.Shows("main", "No gang"))
 	step("revoked", 401, uitest.Shows("h1", "Sign in"), uitest.Absent("table"))
 }

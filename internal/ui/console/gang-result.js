@@ -32,7 +32,7 @@ export class ResultView {
       this.#downloads.append(button(`Download (${bytes(size)})`, () => this.#download(path, id + (key.match(/\.\w+$/)?.[0] ?? ""))));
     }
     const title = outputs.length > 1 ? `Output of ${outputs.length} members` : `${type}, ${bytes(size)}`;
-    this.#body.append(empty(title, "Fetch it with ", code(`gangd download ${id} PATH`), "."));
+    this.#body.append(empty(title, "Fetch it with ", code(`gangd download ${spec?.video ?? id} PATH`), "."));
     if (previewTypes.includes(type) && size <= maxPreviewBytes) this.#preview(path, type);
   }
 

@@ -52,6 +52,7 @@ const notices = (gang) => [
 const gangFacts = (gang, { now_ms: now }) => facts({
   Tenant: link(gang.tenant, ["gangs"], { tenant: gang.tenant }),
   Tier: gang.tier,
+  Video: gang.spec?.video && gangLink(gang.spec.video),
   Template: gang.tmpl,
   Model: gang.spec?.model,
   GPUs: gang.lanes?.flatMap((m) => m.gpus).length ?? gang.gpus,

@@ -5,6 +5,7 @@ import { count, duration, number, words } from "./format.js";
 import { parameters } from "./location.js";
 import { historyReader, historyTable } from "./page-history.js";
 import { meanUtilization, readings } from "./telemetry.js";
+import { isVideoID, toGangID } from "./video-id.js";
 import { choice, code, empty, gangBadge, gangLink, heading, link, menu, muted, pager, progress, relative, searchBox, table, tabs } from "./widgets.js";
 
 /** @returns {Page} */
@@ -17,13 +18,13 @@ export function gangsPage() {
       const phase = choice("phase", ["", "pending", "placed", "finished", "history"]);
       if (phase === "history") {
         const history = await readHistory(signal);
-        render(element, heading("Gangs"), h("section", { class: "card" }, filters(summary, phase), historyTable(history, summary)));
+        render(element, heading("Gangs"), h("section", { class: "card" }, filters(summary, phase), (!history.gangs.length && videoLink()) || historyTable(history, summary)));
         return;
       }
       /** @type {API.GangPage} */
-      const list = await get("/v1/console/gangs", signal, { ...parameters(), phase });
+      const list = await get("/v1/console/gangs", signal, { ...parameters(), phase, search: toGangID(parameters().search ?? "") });
       render(element, heading("Gangs", muted(count(list.total, "gang"))), h("section", { class: "card" },
-        filters(summary, phase), gangTable(list.gangs, phase, summary) ?? noGangs(phase), pager(list.page, list.page_size, list.total)));
+        filters(summary, phase), gangTable(list.gangs, phase, summary) ?? videoLink() ?? noGangs(phase), pager(list.page, list.page_size, list.total)));
     },
   };
 }
@@ -66,6 +67,12 @@ function gangTable(gangs, phase, summary) {
 const utilization = (gang) => (gang.idle_ms
   ? h("span", { class: "alarm" }, `idle ${duration(gang.idle_ms)}`)
   : readings(gang.telemetry).Utilization || meanUtilization(gang.utilization));
+
+/** Leads to a video that was searched for, since it may have no gang. */
+function videoLink() {
+  const id = parameters().search?.trim() ?? "";
+  return isVideoID(id) ? empty("No gang of this video is listed here", link("Open the video", ["gangs", id])) : null;
+}
 
 /** @param {string} phase */
 function noGangs(phase) {

@@ -4,6 +4,7 @@ import { get } from "./api.js";
 import { h } from "./dom.js";
 import { number } from "./format.js";
 import { parameters, setParameters } from "./location.js";
+import { toGangID } from "./video-id.js";
 import { empty, gangBadge, gangLink, link, muted, relative, table } from "./widgets.js";
 
 const pageSize = 50;
@@ -25,7 +26,7 @@ export function historyReader() {
 /** Follows the short pages of a sparse filter. @param {AbortSignal} signal @returns {Promise<API.History>} */
 async function fetchHistory(signal) {
   const { search = "", tenant = "", tier = "", cursor = "" } = parameters();
-  const text = search.trim();
+  const text = toGangID(search);
   const filter = /^[\w./-]+=/.test(text) ? "label" : "prefix";
   /** @type {API.History} */
   const list = { gangs: [], next: cursor };

@@ -5,6 +5,7 @@ import { parameters, setParameters } from "./location.js";
 import { GPUMap } from "./map.js";
 import { categorize, isFaulty } from "./map-colors.js";
 import { domainOf } from "./map-layout.js";
+import { toGangID } from "./video-id.js";
 import { bar, button, card, choice, code, empty, figures, link, muted, searchBox, table, tabs } from "./widgets.js";
 
 const maxRows = 8;
@@ -25,7 +26,8 @@ export function overviewPage() {
       const mode = choice("color", Object.keys(modes));
       const categories = categorize(map, mode);
       const selected = categories.legend.find((c) => c.key === only);
-      const found = map.uses.map((use) => [use.gang, use.tenant, use.model].some((text) => text?.includes(search)));
+      const gangSearch = toGangID(search);
+      const found = map.uses.map((use) => [use.gang, use.tenant, use.model].some((text) => text?.includes(gangSearch)));
 
       render(top, headline(summary, whole), conditions(summary));
       render(controls, domain && button(`Zoom out of ${domain}`, () => setParameters({ domain: "" })),

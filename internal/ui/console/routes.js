@@ -7,7 +7,9 @@ import { modelsPage } from "./page-models.js";
 import { nodePage, nodesPage } from "./page-nodes.js";
 import { overviewPage } from "./page-overview.js";
 import { sharesPage } from "./page-shares.js";
+import { videoPage } from "./page-video.js";
 import { root } from "./location.js";
+import { isVideoID } from "./video-id.js";
 import { empty, link } from "./widgets.js";
 
 const sections = [
@@ -20,7 +22,10 @@ const sections = [
   { path: "maintenance", title: "Maintenance", key: "w", create: maintenancePage, clusterWide: true },
 ];
 
-const details = new Map([["gangs", gangPage], ["nodes", nodePage], ["arrays", arrayPage]]);
+/** @param {string} id */
+const gangOrVideoPage = (id) => (isVideoID(id) ? videoPage(id) : gangPage(id));
+
+const details = new Map([["gangs", gangOrVideoPage], ["nodes", nodePage], ["arrays", arrayPage]]);
 
 /** @param {API.Summary} summary */
 export const sectionsFor = (summary) => sections.filter((section) => !(section.clusterWide && summary.tenant));
