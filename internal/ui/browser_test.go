@@ -282,14 +282,14 @@ func TestWords(t *testing.T) {
 		`sentence("")`:       "",
 		`sentence("it is")`:  "It is.",
 		`sentence("Is it?")`: "Is it?",
-		`stage({stage: "queued", queue_position: 1})`:                                        "Next in the queue",
-		`stage({stage: "thinking", status: "in_progress"})`:                                  "In progress",
-		`note({stage: "cancelled", status: "failed", error: {message: "it was cancelled"}})`: "",
-		`fileName({prompt: "Ein Käfer, ../../läuft!"})`:                                      "ein-käfer-läuft.mp4",
-		`fileName({prompt: "…", id: "video_1"})`:                                             "video_1.mp4",
+		`stage({stage: "queued", queue_position: 1})`:                                           "Next in the queue",
+		`stage({stage: "thinking", status: "in_progress"})`:                                     "In progress",
+		`failure({stage: "cancelled", status: "failed", error: {message: "it was cancelled"}})`: "",
+		`fileName({prompt: "Ein Käfer, ../../läuft!"})`:                                         "ein-käfer-läuft.mp4",
+		`fileName({prompt: "…", id: "video_1"})`:                                                "video_1.mp4",
 	} {
 		do(chromedp.Func(func(ctx context.Context, page *chromedp.Target) error {
-			in := `import("/ui/words.js").then(({ duration, money, note, sentence, stage, fileName }) => ` + expression + `)`
+			in := `import("/ui/words.js").then(({ duration, money, failure, sentence, stage, fileName }) => ` + expression + `)`
 			got, err := chromedp.Evaluate[string](in, chromedp.EvalAwaitPromise)(ctx, page)
 			if got != want {
 				t.Errorf("%s: %q, want %q", expression, got, want)

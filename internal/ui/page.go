@@ -18,7 +18,7 @@ const prefix = "/ui/"
 // consolePath and all paths below it serve the console, which routes them itself.
 const consolePath = prefix + "cluster"
 
-//go:embed site console/*.html console/*.css console/*.js
+//go:embed site/*.html site/*.css site/*.js site/*.svg console/*.html console/*.css console/*.js
 var site embed.FS
 
 // contentTypes are told by name: what the system has for them differs, and a browser runs no

@@ -18,6 +18,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/gangd/gangd/gangd/client"
 )
 
 // standIn answers as gangd does on /v1, from memory, and plays the life of a video in beats.
@@ -36,6 +38,8 @@ type standIn struct {
 	lose                        int                // so many answers to create get lost
 	signature                   int                // of links that are good
 	lists, streams, mostStreams int
+	extraModels                 []client.Model // listed first
+	estimate                    func(request object) client.Estimate
 }
 
 type refusal struct {
@@ -97,11 +101,15 @@ func (s *standIn) object(v *take) object {
 func newStandIn(t *testing.T, beat time.Duration) *standIn {
 	s := &standIn{beat: beat, keys: make(map[string]*take), refuse: make(map[string]refusal)}
 	s.footage, s.still = film(t)
+	s.estimate = func(object) client.Estimate {
+		return client.Estimate{RunSeconds: 155.1, GPUs: 8, GPUSeconds: 1240.8, Cost: client.Amount{Amount: "0.1200", Currency: "USD"}}
+	}
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", Handler())
 	mux.HandleFunc("GET /v1/models", s.models)
 	mux.HandleFunc("POST /v1/videos/estimate", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, 200, object{"run_seconds": 155.1, "gpus": 8, "gpu_seconds": 1240.8, "cost": object{"amount": "0.1200", "currency": "USD"}})
+		request := requestFields(r)
+		s.set(func() { answer(w, 200, s.estimate(request)) })
 	})
 	mux.HandleFunc("GET /v1/videos", s.list)
 	mux.HandleFunc("POST /v1/videos", s.create)
@@ -158,7 +166,7 @@ func (s *standIn) guard(next http.Handler) http.Handler {
 	})
 }
 
-func answer(w http.ResponseWriter, status int, body object) {
+func answer(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	json.NewEncoder(w).Encode(body)
@@ -169,12 +177,18 @@ func refuse(w http.ResponseWriter, r refusal) {
 }
 
 func (s *standIn) models(w http.ResponseWriter, r *http.Request) {
-	answer(w, 200, object{"data": []object{
-		{"id": "wan-2.2", "description": "Calm camera, natural light", "sizes": []string{"1280x720", "832x480"}, "seconds": []string{"4", "8"},
+	var models []any
+	s.set(func() {
+		for _, m := range s.extraModels {
+			models = append(models, m)
+		}
+	})
+	answer(w, 200, object{"data": append(models,
+		object{"id": "wan-2.2", "description": "Calm camera, natural light", "sizes": []string{"1280x720", "832x480"}, "seconds": []string{"4", "8"},
 			"tiers": []string{"interactive", "production"}, "max_prompt_bytes": 4096, "takes_image": true},
-		{"id": "hunyuan-1.5", "description": "People and faces", "sizes": []string{"1280x720"}, "seconds": []string{"5"},
+		object{"id": "hunyuan-1.5", "description": "People and faces", "sizes": []string{"1280x720"}, "seconds": []string{"5"},
 			"tiers": []string{"production"}, "max_prompt_bytes": 200},
-	}})
+	)})
 }
 
 func (s *standIn) list(w http.ResponseWriter, r *http.Request) {
@@ -193,7 +207,8 @@ func (s *standIn) list(w http.ResponseWriter, r *http.Request) {
 	answer(w, 200, object{"data": append([]object{}, found[:min(limit, len(found))]...), "has_more": len(found) > limit})
 }
 
-func (s *standIn) create(w http.ResponseWriter, r *http.Request) {
+// requestFields reads JSON or a form. A file is represented by its name.
+func requestFields(r *http.Request) object {
 	fields := object{}
 	if r.Header.Get("Content-Type") == "application/json" {
 		json.NewDecoder(r.Body).Decode(&fields)
@@ -205,6 +220,11 @@ func (s *standIn) create(w http.ResponseWriter, r *http.Request) {
 			fields[name] = files[0].Filename
 		}
 	}
+	return fields
+}
+
+func (s *standIn) create(w http.ResponseWriter, r *http.Request) {
+	fields := requestFields(r)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := r.Header.Get("Idempotency-Key")

@@ -1,7 +1,9 @@
 // One video, as the page shows it.
 
-import { ask, insist } from "./server.js";
+import { inputLabel, inputText } from "./inputs.js";
+import { ask, insist, serverNow } from "./server.js";
 import { show, submits } from "./submission.js";
+import { deadlineWarning, waitNote } from "./waiting.js";
 import * as words from "./words.js";
 
 const linkMillis = 50 * 60_000; // links are good for an hour
@@ -60,22 +62,31 @@ export class Card {
     }
   }
 
+  /** tick updates what depends on the time. */
+  tick() {
+    show(this.find(".note"), this.ended ? words.failure(this.video) : waitNote(this.video, serverNow()));
+    show(this.find(".risk"), this.ended ? "" : deadlineWarning(this.video, serverNow()));
+  }
+
   #line() {
     const { created_at, seconds, size, cost } = this.video;
     return [words.clock(created_at, Date.now()), `${seconds} s`, words.size(size), this.ended && cost && words.money(cost)].filter(Boolean).join(" · ");
   }
 
   #facts() {
-    const { id, model, model_version, tier, gpus, gpu_seconds, attempt } = this.video;
+    const { id, model, model_version, tier, gpus, gpu_seconds, attempt, fps, num_frames, inputs = {}, seed, seed_string } = this.video;
     const facts = {
       Model: [...new Set([model, model_version])].filter(Boolean).join(" "), // an alias, and what it stood for
       Tier: tier,
+      Frames: num_frames && fps && `${num_frames} at ${fps} fps`,
+      Seed: seed_string ?? (Number.isSafeInteger(seed) && String(seed)), // JSON.parse rounds larger ones
       GPUs: gpus,
       "GPU time": gpu_seconds && words.duration(gpu_seconds),
       Attempt: attempt > 1 && attempt,
       ID: id,
     };
-    const known = Object.entries(facts).filter(([, value]) => value);
+    const given = Object.entries(inputs).map(([name, value]) => [inputLabel(name), inputText(value)]);
+    const known = [...given, ...Object.entries(facts)].filter(([, value]) => value);
     const text = known.flat().join("\n");
     const list = this.find("dl");
     if (list.dataset.text === text) {
@@ -100,7 +111,7 @@ export class Card {
     }
     this.find(".now").hidden = there;
     show(this.find(".stage"), words.stage(this.video));
-    show(this.find(".note"), words.note(this.video, Date.now()));
+    this.tick();
 
     const bar = this.find(".steps");
     bar.hidden = there || stage !== "running" || !steps;

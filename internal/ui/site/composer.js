@@ -1,10 +1,11 @@
 // The form for a new video.
 
-import { ask, insist, pause } from "./server.js";
+import { Estimate } from "./estimate.js";
+import { encode, InputFields } from "./inputs.js";
+import { ask, insist } from "./server.js";
 import { show, submits } from "./submission.js";
 import * as words from "./words.js";
 
-const typingMillis = 400;
 const nearlyFull = 0.8;
 
 const form = document.getElementById("composer");
@@ -12,9 +13,13 @@ const fields = form.elements;
 const button = form.querySelector("button.main");
 const picture = document.getElementById("picture");
 const encoder = new TextEncoder();
+const inputs = new InputFields(document.getElementById("inputs"));
+const estimate = new Estimate(document.getElementById("estimate"));
 let models = [];
+let pickedSize = "";
 
 const model = () => models.find((m) => m.id === fields.model.value);
+const firstFrame = () => !picture.hidden && fields.input_reference.files[0];
 
 /** compose brings the form to life. Each video that comes of it is handed to `made`. */
 export async function compose(made) {
@@ -23,6 +28,7 @@ export async function compose(made) {
     refused,
     made(video) {
       fields.prompt.value = "";
+      inputs.clearImages();
       dropPicture();
       if (matchMedia("(pointer: fine)").matches) { // elsewhere it would open a keyboard over the new video
         fields.prompt.focus();
@@ -32,7 +38,8 @@ export async function compose(made) {
   });
   form.addEventListener("input", changed);
   fields.model.addEventListener("change", offer);
-  fields.input_reference.addEventListener("change", showPicture);
+  fields.size.addEventListener("input", () => { pickedSize = fields.size.value; });
+  fields.input_reference.addEventListener("input", showPicture);
   picture.querySelector("button").addEventListener("click", dropPicture);
 
   button.disabled = true;
@@ -60,32 +67,35 @@ function fill(select, values, name) {
 
 /** offer fits the form to the chosen model. */
 function offer() {
-  const { description = "", sizes = [], seconds = [], tiers = [], takes_image } = model();
+  const { description = "", seconds = [], tiers = [], fps = [], inputs: declared = [], takes_image, requires_image = false } = model();
   show(document.getElementById("model-about"), description);
-  fill(fields.size, sizes, words.size);
   fill(fields.seconds, seconds, (s) => `${s} s`);
   fill(fields.tier, tiers, (tier) => tier);
-  picture.hidden = !takes_image;
+  fill(fields.fps, fps.length > 1 ? fps.map(String) : [], (rate) => `${rate} fps`);
+  picture.hidden = !takes_image && !requires_image;
+  picture.querySelector("label .hint").hidden = requires_image;
+  fields.input_reference.required = requires_image;
+  inputs.offer(declared);
+  offerSizes();
   changed();
 }
 
-/** wish is what is asked for, without the picture. */
-function wish() {
-  const names = ["prompt", "model", "size", "seconds", "tier"];
-  return Object.fromEntries(names.map((name) => [name, fields[name].value]).filter(([, value]) => value));
+/** offerSizes lets the server choose the size for a first frame, unless the user has picked one. */
+function offerSizes() {
+  const sizes = model()?.sizes ?? [];
+  const values = firstFrame() && sizes.length > 1 ? ["", ...sizes] : sizes;
+  fill(fields.size, values, (size) => (size ? words.size(size) : "Match the image"));
+  fields.size.selectedIndex = Math.max(0, values.indexOf(pickedSize));
 }
 
-function request() {
-  const file = !picture.hidden && fields.input_reference.files[0];
-  let body = wish();
-  if (file) {
-    const parts = new FormData();
-    Object.entries(body).forEach(([name, value]) => parts.set(name, value));
-    parts.set("input_reference", file);
-    body = parts;
-  }
-  return { path: "/v1/videos", body };
+/** wish is the request: the fields that have a value. */
+function wish() {
+  const names = ["prompt", "model", "size", "seconds", "tier", "fps"];
+  const values = [...names.map((name) => [name, fields[name].value]), ["input_reference", firstFrame()]];
+  return { ...inputs.values(), ...Object.fromEntries(values.filter(([, value]) => value)) };
 }
+
+const request = () => ({ path: "/v1/videos", body: encode(wish()) });
 
 /** refused shows an error at the field that it is about, or takes all errors away. */
 function refused(err) {
@@ -111,39 +121,7 @@ function changed() {
   const room = model()?.max_prompt_bytes;
   const length = encoder.encode(fields.prompt.value).length;
   show(document.getElementById("prompt-room"), length > room * nearlyFull ? `${length} of ${room} bytes` : "");
-  estimate();
-}
-
-let estimating = new AbortController();
-let estimated = "";
-
-/** estimate asks what the video would take, once typing pauses. What is in the prompt changes nothing in it. */
-async function estimate() {
-  const body = wish();
-  const wanted = body.prompt && body.model ? JSON.stringify({ ...body, prompt: "" }) : "";
-  if (wanted === estimated) {
-    return;
-  }
-  estimated = wanted;
-  estimating.abort();
-  estimating = new AbortController();
-  const { signal } = estimating;
-  const place = document.getElementById("estimate");
-  if (!wanted) {
-    place.textContent = "";
-    return;
-  }
-  await pause(typingMillis, signal);
-  try {
-    signal.throwIfAborted();
-    place.textContent = words.estimate(await ask("POST", "/v1/videos/estimate", { body, signal }));
-  } catch {
-    // What is wrong with the wish is said when it is submitted; until then an estimate is merely missing.
-    if (!signal.aborted) {
-      place.textContent = "";
-      estimated = "";
-    }
-  }
+  estimate.update(wish());
 }
 
 function showPicture() {
@@ -156,6 +134,7 @@ function showPicture() {
   }
   shown.hidden = !file;
   picture.querySelector("button").hidden = !file;
+  offerSizes();
 }
 
 function dropPicture() {

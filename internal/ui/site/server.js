@@ -4,6 +4,7 @@ const answerMillis = 30_000;
 const uploadMillis = 120_000;
 const silenceMillis = 45_000; // the server pings streams each 15 s
 const longestPauseMillis = 30_000;
+const maxClockErrorMillis = 3_000; // the Date header has whole seconds, and takes time to arrive
 const maxEventLength = 1 << 20;
 const tokenKey = "gangd-token";
 
@@ -47,6 +48,18 @@ async function newToken(refused) {
   await asking;
 }
 
+let skewMillis = 0;
+
+/** serverNow is the time by the server's clock, so that a wrong local clock does not distort a countdown. */
+export const serverNow = () => Date.now() + skewMillis;
+
+function adjustClock(answer) {
+  const error = Date.parse(answer.headers.get("Date")) - serverNow();
+  if (Math.abs(error) > maxClockErrorMillis) {
+    skewMillis += error;
+  }
+}
+
 async function reach(path, { headers = {}, millis = answerMillis, signal, ...request }) {
   for (;;) {
     const token = sessionStorage.getItem(tokenKey);
@@ -61,6 +74,7 @@ async function reach(path, { headers = {}, millis = answerMillis, signal, ...req
       throw new Refusal("The server is not responding.");
     });
     if (answer.ok) {
+      adjustClock(answer);
       return answer;
     }
     const refused = await refusal(answer);
@@ -72,7 +86,10 @@ async function reach(path, { headers = {}, millis = answerMillis, signal, ...req
   }
 }
 
-/** ask makes one request and returns the object that is answered. The body is an object, or a FormData with a file. */
+/**
+ * ask makes one request and returns the object that is answered. The body is an object, or a FormData with a file.
+ * @param {string} method @param {string} path @param {{body?: object, key?: string, signal?: AbortSignal}} options
+ */
 export async function ask(method, path, { body, key, signal } = {}) {
   const headers = key ? { "Idempotency-Key": key } : {};
   const upload = body instanceof FormData;

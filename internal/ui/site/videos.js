@@ -11,6 +11,7 @@ const maxStreams = 4; // a browser has six connections for a server on HTTP/1.1
 const maxSingleLooks = 4;
 const liveMillis = 3_000;
 const idleMillis = 30_000;
+const tickMillis = 1_000;
 const streamAgainMillis = 10_000;
 
 const list = document.getElementById("videos");
@@ -76,6 +77,7 @@ export async function follow() {
     // Pages in the background would take the connections of the one that is looked at.
     document.hidden ? streams.forEach((stream) => stream.abort()) : hurry();
   });
+  setInterval(() => document.hidden || live().forEach((card) => card.tick()), tickMillis);
   for (;;) {
     let millis = idleMillis;
     if (!document.hidden) {
@@ -177,10 +179,14 @@ async function showEarlier({ target: button }) {
   }
 }
 
+/** A video behind others in the queue gets no stream: it would hold a connection for minutes, and the list has its position. */
+const isBehindOthers = (card) => card.video.queue_position > 1;
+
 /** openStreams follows some live videos closely: first those that run. */
 function openStreams() {
+  live().filter(isBehindOthers).forEach((card) => streams.get(card.video.id)?.abort());
   const running = (card) => Number(card.video.status === "in_progress");
-  const free = live().filter((card) => !streams.has(card.video.id) && !(card.streamAfter > Date.now()));
+  const free = live().filter((card) => !streams.has(card.video.id) && !isBehindOthers(card) && !(card.streamAfter > Date.now()));
   free.sort((a, b) => running(b) - running(a));
   free.slice(0, Math.max(0, maxStreams - streams.size)).forEach(stream);
 }

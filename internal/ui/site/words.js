@@ -3,7 +3,7 @@
 const stages = {
   queued: "Queued",
   moderating: "Checking the prompt",
-  scheduled: "Preparing GPUs",
+  scheduled: "Loading the model",
   running: "Starting",
   validating: "Checking the video",
   publishing: "Storing the video",
@@ -24,7 +24,7 @@ export function stage(video) {
   if (video.status === "completed" && !video.links?.video) {
     return "Files expired";
   }
-  if (video.stage === "queued" && video.queue_position > 0) {
+  if (!ended(video) && video.queue_position > 0) {
     return video.queue_position === 1 ? "Next in the queue" : `Position ${video.queue_position} in the queue`;
   }
   if (video.stage === "running" && video.step > 0) {
@@ -33,17 +33,8 @@ export function stage(video) {
   return stages[video.stage] ?? statuses[video.status] ?? "Unknown";
 }
 
-/** note is what else there is to know of it: why it failed, or until when it waits, and for what. */
-export function note(video, now) {
-  if (ended(video)) {
-    return video.stage === "cancelled" ? "" : sentence(video.error?.message ?? ""); // the stage says it already
-  }
-  const [what, at] = video.expected_start_at > now / 1000
-    ? ["Starts", video.expected_start_at]
-    : ["Ready", video.expected_end_at];
-  const when = at > now / 1000 ? `${what} at about ${clock(at, now)}.` : "";
-  return [when, sentence(video.reason ?? "")].filter(Boolean).join(" ");
-}
+/** failure is why a video that has ended failed. For a cancelled one, the stage says it already. */
+export const failure = (video) => (video.stage === "cancelled" ? "" : sentence(video.error?.message ?? ""));
 
 /** sentence begins and ends as one: the server's words stand alone here. */
 export function sentence(text) {

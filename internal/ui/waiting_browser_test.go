@@ -1,0 +1,60 @@
+//go:build browser
+
+package ui
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/ui/uitest"
+)
+
+func cardMatches(prompt, pattern string) uitest.Action {
+	return uitest.Until(fmt.Sprintf(`new RegExp(%q).test(%s?.querySelector(".now").textContent.replace(/\s+/g, " ").trim())`, pattern, uitest.Card(prompt)))
+}
+
+func TestWaiting_LongQueue(t *testing.T) {
+	s := newStandIn(t, time.Hour)
+	start := time.Now().Add(20 * time.Minute).Unix()
+	queue := func(prompt string, position int, start int64) *take {
+		v := s.add(object{"prompt": prompt, "status": "queued", "stage": "scheduled", "queue_position": position, "expected_start_at": start})
+		v.fixed = true
+		return v
+	}
+	for i := range 30 {
+		queue(fmt.Sprint("Kite ", i+2), i+2, start)
+	}
+	queue("Loading", 0, 0)
+	queue("No forecast", 32, 0)
+	queue("Soon", 33, start-15*60)
+	late := queue("Late", 34, start)
+	late.fields["deadline_at_risk"] = true
+	s.estimate = func(object) client.Estimate {
+		return client.Estimate{RunSeconds: 30, Cost: client.Amount{Amount: "0.1200", Currency: "USD"}, QueuePosition: 35, ExpectedStart: start}
+	}
+	do := open(t, s)
+	do(cardMatches("Kite 31", `^Position 31 in the queue Starts in about (19|20) min\.$`),
+		cardMatches("Loading", `^Loading the model$`),
+		cardMatches("No forecast", `^Position 32 in the queue No start time is known yet\.$`),
+		cardMatches("Late", `before its deadline`),
+		uitest.Write("A boat"), says("estimate", "from position 35 in the queue"), uitest.Shot(shots("states"), "queue"))
+
+	// The countdown needs no news from the server.
+	s.set(func() { s.refuse["GET /v1/videos"] = refusal{503, "no leader is known", ""} })
+	note := uitest.Card("Soon") + `.querySelector(".note").textContent`
+	do(chromedp.Evaluate[chromedp.Void](`void (window.before = `+note+`)`), uitest.Until(note+` !== before`))
+
+	// A wrong local clock is corrected by the next response, which also moves the queue.
+	do(chromedp.Evaluate[chromedp.Void](`{ const now = Date.now; Date.now = () => now() + 3600e3; }`))
+	s.set(func() { clear(s.refuse); late.fields["queue_position"] = 3 })
+	do(chromedp.Evaluate[chromedp.Void](`void dispatchEvent(new Event("online"))`), cardMatches("Late", `^Position 3 in the queue Starts in about (19|20) min`))
+	s.set(func() {
+		if s.mostStreams != 1 {
+			t.Errorf("%d streams were open at once, want one, for the video that is loading", s.mostStreams)
+		}
+	})
+}
