@@ -78,7 +78,7 @@ var layers = []layer{
 		"consul", "nomad", "link", "blob", "api", "leader", "registry", "handle service", "video service",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{
-		"durations", "text", "model", "scheduler", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
+		"durations", "text", "model", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 	}},
 	{name: "main", uses: []string{"command"}, packages: []string{"gangd"}},
 	{name: "plugin protocol", uses: []string{"durations", "base"}, packages: []string{
