@@ -13,11 +13,24 @@ videos {
   model "ddim-1" {
     description = "Shapes that move through simple scenes: gangd's reference runner"
     template    = "ddim"
-    sizes       = ["640x360", "1280x720", "320x180"]
+    sizes       = ["640x360", "1280x720", "320x180", "360x640"]
     seconds     = [2, 4, 8]
-    fps         = 20
+    fps         = [20, 16]
     steps       = 30
     takes_image = true
+
+    input "num_inference_steps" {
+      description = "Denoising steps"
+      type        = "integer"
+      min         = 4
+      max         = 100
+      param       = "steps"
+    }
+    input "sampler" {
+      description = "The solver; the SDE variant adds noise at each step"
+      type        = "choice"
+      choices     = ["dpmpp_2m", "dpmpp_2m_sde"]
+    }
 
     checkpoint {}
 

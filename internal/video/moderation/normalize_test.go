@@ -203,3 +203,16 @@ func FuzzNormalize(f *testing.F) {
 		}
 	})
 }
+
+func TestUprightSize_AppliesOrientation(t *testing.T) {
+	img, _ := normalized(t, sampleImage(t, "upright.jpg"))
+	want := video.Size{Width: img.Bounds().Dx(), Height: img.Bounds().Dy()}
+	for _, name := range []string{"upright.jpg", "exif3.jpg", "exif6.jpg", "lossy.webp", "54kb.png", "photo.avif", "rotated.avif", "photo.heic", "rotated-grid.avif"} {
+		if got := UprightSize(sampleImage(t, name)); got != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+	if got := UprightSize([]byte("\x89PNG\r\n\x1a\n")); got != (video.Size{}) {
+		t.Errorf("a truncated image has the size %s", got)
+	}
+}
