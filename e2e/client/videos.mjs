@@ -72,6 +72,7 @@ step('400, 401, 404 are the errors that they should be');
 const largest = Buffer.concat([readFileSync(process.argv[2])], 10 << 20);
 const inline = await client.videos.create({ prompt: 'a boat', input_reference: { image_url: `data:image/png;base64,${largest.toString('base64')}` } });
 assert.equal(inline.ignored_fields, undefined);
+assert.equal(inline.seed_string, String(inline.seed));
 await client.videos.delete(inline.id);
 await assert.rejects(client.videos.extend({ prompt: 'more', seconds: '4', video: { id: first.id } }), { code: 'not_implemented' });
 step('a 10 MiB data URL, and an unimplemented route');

@@ -58,6 +58,15 @@ def photos() -> None:
     print(f"ok: a sideways photo in a 10 MiB data URL differs from the upright file by {difference:.1f} of 255")
 
 
+def format_fields() -> None:
+    seed = str(2**64 - 1)
+    video = client.videos.create(prompt="x", extra_body={"aspect_ratio": "16:9", "num_frames": 40, "seed": seed})
+    shown = video.to_dict()
+    client.videos.delete(video.id)
+    assert (video.seconds, shown["num_frames"], shown["seed_string"]) == ("4", 40, seed), video
+    assert "ignored_fields" not in shown, video
+
+
 def unimplemented() -> None:
     code = None
     try:
@@ -69,4 +78,5 @@ def unimplemented() -> None:
 
 five_takes()
 photos()
+format_fields()
 unimplemented()
