@@ -1,0 +1,77 @@
+package blob
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"mime"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	gocloud "gocloud.dev/blob"
+	"gocloud.dev/blob/s3blob"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// CanPresign reports whether Presign supports the store at a URL.
+func CanPresign(storeURL string) bool {
+	u, err := url.Parse(storeURL)
+	if err != nil {
+		return false
+	}
+	anonymous, _ := strconv.ParseBool(u.Query().Get("anonymous"))
+	return u.Scheme == s3blob.Scheme && !anonymous
+}
+
+// Presign returns a URL from which a browser can download an artifact as filename, and its expiry. That is
+// no later than until, and earlier if the credentials expire first. It sends no request to the store.
+func (s *Store) Presign(ctx context.Context, a gang.Artifact, filename string, until time.Time) (string, time.Time, error) {
+	if err := checkKey(a.Key); err != nil {
+		return "", time.Time{}, err
+	}
+	until, err := s.limitToCredentials(ctx, until)
+	if err != nil {
+		return "", time.Time{}, s.failed("presign", a.Key, err)
+	}
+	now := time.Now()
+	lifetime := until.Sub(now).Truncate(time.Second)
+	if lifetime <= 0 { // gocloud would use its default of an hour
+		return "", time.Time{}, fmt.Errorf("presign %s: the URL would expire within a second", a.Key)
+	}
+	signed, err := s.bucket.SignedURL(ctx, a.Key, &gocloud.SignedURLOptions{Expiry: lifetime, BeforeSign: responseHeaders(a, filename)})
+	if err != nil {
+		return "", time.Time{}, s.failed("presign", a.Key, err)
+	}
+	return signed, now.Truncate(time.Second).Add(lifetime), nil // S3 counts from the whole second
+}
+
+// limitToCredentials is needed because S3 rejects a URL once the temporary credentials that signed it expire.
+func (s *Store) limitToCredentials(ctx context.Context, until time.Time) (time.Time, error) {
+	var client *s3.Client
+	if !s.bucket.As(&client) || client.Options().Credentials == nil {
+		return until, errors.New("only S3 with credentials supports presigned URLs")
+	}
+	credentials, err := client.Options().Credentials.Retrieve(ctx) // cached by the SDK
+	if err == nil && credentials.CanExpire && credentials.Expires.Before(until) {
+		until = credentials.Expires
+	}
+	return until, err
+}
+
+func responseHeaders(a gang.Artifact, filename string) func(as func(any) bool) error {
+	return func(as func(any) bool) error {
+		var in *s3.GetObjectInput
+		if !as(&in) {
+			return errors.New("not an S3 request")
+		}
+		if a.ContentType != "" {
+			in.ResponseContentType = &a.ContentType
+		}
+		in.ResponseContentDisposition = new(mime.FormatMediaType("inline", map[string]string{"filename": filename}))
+		in.ResponseCacheControl = new("private, no-cache") // a max-age would start at the download, and outlive the URL
+		return nil
+	}
+}

@@ -1,0 +1,96 @@
+package blob
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"gocloud.dev/blob/s3blob"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+)
+
+// signedExpiry returns when S3 stops accepting a URL.
+func signedExpiry(t *testing.T, signed string) (time.Time, url.Values) {
+	t.Helper()
+	u, err := url.Parse(signed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	from, err := time.Parse("20060102T150405Z", u.Query().Get("X-Amz-Date"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	seconds, _ := strconv.Atoi(u.Query().Get("X-Amz-Expires"))
+	return from.Add(time.Duration(seconds) * time.Second), u.Query()
+}
+
+func TestPresign_Downloads(t *testing.T) {
+	server := blobtest.NewS3(t)
+	s, err := Open(t.Context(), server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	a, err := s.PutContent(t.Context(), "results/g/", strings.NewReader("a movie"), ".mp4", "video/mp4")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server.Plan("GET", nil)
+	server.Plan("HEAD", nil)
+	until := time.Now().Add(5 * time.Minute).Truncate(time.Second)
+	signed, expires, err := s.Presign(t.Context(), a, "boat.mp4", until)
+	if err != nil || server.Planned("GET")+server.Planned("HEAD") != 2 {
+		t.Fatalf("signing failed, or sent a request: %v", err)
+	}
+	actual, query := signedExpiry(t, signed)
+	if actual.Before(expires) || until.Sub(expires) > time.Second || expires.After(until) {
+		t.Errorf("asked for %v, was told %v, and it expires at %v", until, expires, actual)
+	}
+	if query.Get("response-content-type") != "video/mp4" || query.Get("response-content-disposition") != "inline; filename=boat.mp4" || query.Get("response-cache-control") != "private, no-cache" {
+		t.Errorf("query: %v", query)
+	}
+	response, err := http.Get(signed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if body, _ := io.ReadAll(response.Body); string(body) != "a movie" || response.Header.Get("Content-Type") != "video/mp4" {
+		t.Errorf("%s %v %q", response.Status, response.Header, body)
+	}
+	if signed, _, err := s.Presign(t.Context(), a, "boat.mp4", time.Now().Add(time.Second/2)); err == nil {
+		t.Errorf("signed for less than a second: %s", signed)
+	}
+}
+
+func TestPresign_EndsWithTemporaryCredentials(t *testing.T) {
+	end := time.Now().Add(10 * time.Minute)
+	client := s3.New(s3.Options{Region: "us-east-1", BaseEndpoint: new("http://127.0.0.1:1"), Credentials: aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
+		return aws.Credentials{AccessKeyID: "test", SecretAccessKey: "test", CanExpire: true, Expires: end}, nil
+	})})
+	bucket, err := s3blob.OpenBucket(t.Context(), client, "videos", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bucket.Close()
+	_, expires, err := (&Store{bucket: bucket}).Presign(t.Context(), gang.Artifact{Key: "a.mp4"}, "a.mp4", end.Add(time.Hour))
+	if err != nil || expires.After(end) || end.Sub(expires) > 2*time.Second {
+		t.Errorf("the credentials end at %v, and the URL at %v: %v", end, expires, err)
+	}
+}
+
+func TestCanPresign_OnlyS3WithCredentials(t *testing.T) {
+	for storeURL, want := range map[string]bool{"s3://videos?region=x": true, "s3://videos?anonymous=true": false, "file:///blobs": false} {
+		if CanPresign(storeURL) != want {
+			t.Errorf("%s: want %t", storeURL, want)
+		}
+	}
+}
