@@ -61,6 +61,8 @@ type Result struct {
 	Status int
 	// RetryAfter is how long the receiver asked to be left alone.
 	RetryAfter time.Duration
+	// Redirect is the DisplayURL of the response's Location.
+	Redirect string
 	// Err says why the message was not delivered. It is for operators: it may tell which
 	// addresses a name has inside the house.
 	Err error
@@ -199,7 +201,9 @@ func (s *Sender) attempt(ctx context.Context, request *http.Request, host string
 	}
 	defer answer.Body.Close()
 	_, _ = io.CopyN(io.Discard, answer.Body, maxAnswerBytes)
-	return judge(answer.StatusCode, answer.Header.Get("Retry-After"), now)
+	result := judge(answer.StatusCode, answer.Header.Get("Retry-After"), now)
+	result.Redirect = redirectTarget(answer)
+	return result
 }
 
 // judge says what an answer means.

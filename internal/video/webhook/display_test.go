@@ -1,0 +1,32 @@
+package webhook
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestResult_Summary(t *testing.T) {
+	for _, c := range []struct {
+		status         int
+		location, want string
+	}{
+		{308, "/hook/?token=secret", "redirects are not followed: redirected to SERVER/hook/"},
+		{302, "https://user:secret@login.example/sso?next=secret#secret", "redirects are not followed: redirected to https://login.example/sso"},
+		{301, "", "redirects are not followed"},
+		{307, "mailto:secret@example.com", "redirects are not followed"},
+		{500, "/elsewhere", "refused"},
+	} {
+		server := receiver(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Location", c.location)
+			w.WriteHeader(c.status)
+		})
+		got := NewSender(inHouse, nil).Send(t.Context(), at(server.URL+"/hook?token=secret"), event, noon)
+		if want := strings.Replace(c.want, "SERVER", server.URL, 1); got.Status != c.status || got.Summary() != want {
+			t.Errorf("%d to %q: got %d %q, want %q", c.status, c.location, got.Status, got.Summary(), want)
+		}
+	}
+	if got := (Result{Outcome: Again}).Summary(); got != "no response" {
+		t.Errorf("without a response: %q", got)
+	}
+}
