@@ -87,7 +87,8 @@ type Video struct {
 // VideoError says why a video failed.
 type VideoError struct {
 	Code    string `json:"code"`
-	Message string `json:"message"`
+	Message string `json:"message" jsonschema:"A fixed sentence for each code, safe to show to customers"`
+	Cause   string `json:"cause,omitempty" jsonschema:"Only for operators. It can name nodes, paths and addresses"`
 }
 
 // Verdict is the result of one moderation check.

@@ -38,7 +38,7 @@ type Delivery struct {
 	Type      string `json:"type"`
 	Video     string `json:"video"`
 	Webhook   string `json:"webhook"`
-	URL       string `json:"url,omitempty" jsonschema:"Where the event is sent"`
+	URL       string `json:"url,omitempty" jsonschema:"Where the event is sent, without the query"`
 	State     string `json:"state" jsonschema:"waiting, delivered or given_up"`
 	Attempts  int    `json:"attempts"`
 	Status    int    `json:"status,omitempty" jsonschema:"HTTP status of the last attempt"`

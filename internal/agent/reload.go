@@ -36,6 +36,9 @@ func prepareConfig(cfg *config.Agent, log hclog.Logger) (_ *loadedConfig, err er
 		return nil, err
 	}
 	if cfg.Videos != nil {
+		if err := checkServing(cfg); err != nil {
+			return nil, err
+		}
 		if out.review, err = newReviewer(cfg.Videos, log.Named("videos")); err != nil {
 			return nil, err
 		}
@@ -44,7 +47,7 @@ func prepareConfig(cfg *config.Agent, log hclog.Logger) (_ *loadedConfig, err er
 	return out, nil
 }
 
-// CheckConfig validates the moderation files that a configuration names, offline.
+// CheckConfig validates the video settings and the moderation files that a configuration names, offline.
 func CheckConfig(cfg *config.Agent) error {
 	_, err := prepareConfig(cfg, hclog.NewNullLogger())
 	return err

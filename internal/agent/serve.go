@@ -209,7 +209,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	}
 	if cfg.Videos != nil {
 		shown := service.NewMetrics()
-		a.videos = newVideoService(a.reloader.config(), a.loop, models, a.store, a.blobs, shown, log.Named("videos"))
+		a.videos = newVideoService(a.reloader, a.loop, models, a.store, a.blobs, shown, log.Named("videos"))
 		if err := shown.Register(registry); err != nil {
 			return nil, err
 		}

@@ -27,6 +27,8 @@ type videoService struct {
 	*service.Studio
 	currency string
 	rules    webhook.Rules
+	settings *reloader
+	blobs    *blob.Store
 }
 
 // Currency implements videoapi.Service.
@@ -42,7 +44,8 @@ func (v videoService) CheckURL(url string) error { return webhook.CheckURL(url, 
 func (v videoService) NewSecret() string { return webhook.NewSecret().Reveal() }
 
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(loaded *loadedConfig, gangs service.Gangs, pinner service.Pinner, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
+func newVideoService(reloader *reloader, gangs service.Gangs, pinner service.Pinner, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
+	loaded := reloader.config()
 	cfg, settings := loaded.Videos, videoSettings(loaded)
 	if err := media.CheckDecoder(); err != nil {
 		log.Warn("no video decoder: only GIFs can be published", "error", err)
@@ -55,7 +58,7 @@ func newVideoService(loaded *loadedConfig, gangs service.Gangs, pinner service.P
 			Records: recordsPort{store}, Gangs: gangs, Pinner: pinner, Editor: editor{},
 			Mailer: mailer{webhook.NewSender(rules, net.DefaultResolver), log}, Archive: archived, Index: archived, Blobs: blobs, Log: log, Metrics: metrics,
 		}),
-		currency: cfg.Currency, rules: rules,
+		currency: cfg.Currency, rules: rules, settings: reloader, blobs: blobs,
 	}
 }
 
@@ -185,9 +188,7 @@ func (m mailer) Send(ctx context.Context, s video.Send) video.SendResult {
 	}
 	if !out.Delivered && !out.Busy {
 		m.log.Debug("webhook delivery failed", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
-		if out.Err = "no response"; r.Status != 0 {
-			out.Err = "refused"
-		}
+		out.Err = r.Summary()
 	}
 	return out
 }

@@ -31,7 +31,7 @@ type Auditor interface{ Write(audit.Entry) }
 // refused.
 func (s *Server) guarded(rt rest.Route, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v := new(rest.Visit)
+		v := &rest.Visit{Scope: rt.Access.Scope(), BaseURL: baseURL(r), AllowedOrigin: s.fromAllowedOrigin(r, rt)}
 		r = r.WithContext(rest.WithVisit(r.Context(), v))
 		defer func() { s.audited(w, r, v) }()
 		if err := s.enter(r, rt.Access, v); err != nil {
@@ -50,11 +50,11 @@ func (s *Server) enter(r *http.Request, to rest.Access, v *rest.Visit) (err erro
 		if v.Who.Role = auth.Operator; to == rest.Anybody {
 			return nil
 		}
-		return fromElsewhere(r)
+		return fromElsewhere(r, v.AllowedOrigin)
 	case to == rest.Anybody:
 		return nil
 	case to == rest.Linked && videoapi.IsLink(r):
-		v.Who.Role = auth.Operator // for the one file that the link names
+		v.Who.Role, v.ByLink = auth.Operator, true
 		return nil
 	}
 	if v.Who = local; !isLocal {
@@ -78,12 +78,12 @@ var sameSite = http.NewCrossOriginProtection()
 
 // fromElsewhere refuses what changes something and comes from a page of another site: without tokens all
 // that a browser can reach would be open to each page that it shows. Another agent has seen to that already.
-func fromElsewhere(r *http.Request) error {
+func fromElsewhere(r *http.Request, allowedOrigin bool) error {
 	if host := domainOf(r); host != "" {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
 			Message: fmt.Sprintf("host %s is not allowed while authentication is disabled (DNS rebinding protection): use an IP address or localhost, or enable authentication", host)}
 	}
-	if r.Header.Get(forwardedHeader) != "" { // no page can send it without being asked first
+	if allowedOrigin || r.Header.Get(forwardedHeader) != "" { // no page can send it without being asked first
 		return nil
 	}
 	if err := sameSite.Check(r); err != nil {

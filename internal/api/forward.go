@@ -66,6 +66,18 @@ func (s *Server) leaderURL(address string) (*url.URL, error) {
 	return url.Parse(address)
 }
 
+// baseURL returns the scheme and host by which the client reached the first agent. A client that
+// forges the forwarding headers changes only its own response.
+func baseURL(r *http.Request) string {
+	if host := r.Header.Get("X-Forwarded-Host"); host != "" && r.Header.Get(forwardedHeader) != "" {
+		return r.Header.Get("X-Forwarded-Proto") + "://" + host
+	}
+	if r.TLS != nil {
+		return "https://" + r.Host
+	}
+	return "http://" + r.Host
+}
+
 // dialTLS connects to the leader, with the certificates that there are now.
 func (s *Server) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
 	name, _, err := net.SplitHostPort(address)

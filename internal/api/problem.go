@@ -84,7 +84,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.Is(err, context.Canceled) && r.Context().Err() != nil {
 		return // the client has left
 	}
-	p := problemOf(err)
+	p := videoapi.ForCaller(r, problemOf(err))
 	s.refusals.Note(r, p)
 	if p.Status >= http.StatusInternalServerError && p.Cause != nil {
 		s.log.Error("request failed", "method", r.Method, "path", auth.Hide(r.URL.Path), "status", p.Status,

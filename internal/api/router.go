@@ -17,14 +17,20 @@ import (
 func (s *Server) router() http.Handler {
 	mux := http.NewServeMux()
 	modes := map[rest.Mode]func(rest.Route) http.HandlerFunc{rest.Quick: s.quick, rest.Stream: s.stream, rest.Local: s.own, rest.LeaderIfKnown: s.anywhere}
+	crossOrigin := map[string]bool{} // by path, to cover OPTIONS
 	handle := func(pattern string, rt rest.Route) {
-		mux.Handle(pattern, s.measured(rt, s.guarded(rt, modes[rt.Mode](rt))))
+		serve := s.guarded(rt, modes[rt.Mode](rt))
+		if crossOrigin[rt.Path] {
+			serve = s.withCORS(serve)
+		}
+		mux.Handle(pattern, s.measured(rt, serve))
 	}
 	public := func(pattern, method, path string, serve rest.Handler) {
 		handle(pattern, rest.Route{Method: method, Path: path, Serve: serve, Access: rest.Anybody, Mode: rest.Local})
 	}
 	allowed := map[string][]string{}
 	for _, rt := range s.table {
+		crossOrigin[rt.Path] = rt.CrossOrigin
 		handle(rt.Method+" "+rt.Path, rt)
 		allowed[rt.Path] = append(allowed[rt.Path], rt.Method)
 	}

@@ -25,6 +25,8 @@ type videos struct {
 	changed    chan struct{}
 	endpoints  []video.Endpoint
 	deliveries []video.Delivery
+	serving    video.Serving
+	presign    func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error)
 }
 
 const seal = gang.SealKey("0123456789abcdef")
@@ -159,6 +161,22 @@ func (s *videos) SignLink(id video.ID, variant string, expires int64) (string, e
 	return video.SignLink(seal, id, variant, expires), nil
 }
 
+func (s *videos) Presign(ctx context.Context, a gang.Artifact, filename string, until time.Time) (string, time.Time, error) {
+	return s.presign(ctx, a, filename, until)
+}
+
+func (s *videos) Serving() video.Serving {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.serving
+}
+
+func (s *videos) configure(serving video.Serving) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.serving = serving
+}
+
 func (s *videos) Usage(_ context.Context, tenant string) (video.Statement, error) {
 	return video.Statement{
 		Days:   []video.Usage{{Tenant: tenant, Day: video.DayOf(time.Now()), Videos: 3, Others: 1, GPUMillis: 1500, Cost: 120_000}},
@@ -182,7 +200,7 @@ func (s *videos) SecretOf(tenant string) (string, error) { return "whsec_of_" + 
 func (s *videos) Register(_ context.Context, e video.Endpoint) error {
 	_ = s.Unregister(context.Background(), e.ID)
 	s.endpoints = append(s.endpoints, e)
-	s.deliveries = append(s.deliveries, video.Delivery{ID: "evt_1." + e.ID, Endpoint: e.ID, Video: exampleID, Type: video.EventCompleted, Event: "evt_1", Attempts: 1, Status: 500, Next: 1796085397000})
+	s.deliveries = append(s.deliveries, video.Delivery{ID: "evt_1." + e.ID, Endpoint: e.ID, URL: e.URL, Video: exampleID, Type: video.EventCompleted, Event: "evt_1", Attempts: 1, Status: 500, Next: 1796085397000})
 	return nil
 }
 

@@ -117,7 +117,7 @@ func (t *terminal) listSent(ctx context.Context, c *client.Client, asJSON bool) 
 		fmt.Fprintln(t.out, "No deliveries in the last 24 hours")
 		return exitOK
 	}
-	rows := [][]string{{"ID", "Event", "State", "Attempts", "Response", "Created", "Next"}}
+	rows := [][]string{{"ID", "Event", "State", "Attempts", "Response", "Created", "Next", "URL"}}
 	for _, d := range all.Data {
 		answer, next := d.Error, ""
 		if d.Status != 0 {
@@ -126,8 +126,8 @@ func (t *terminal) listSent(ctx context.Context, c *client.Client, asJSON bool) 
 		if d.State == "waiting" && d.NextAt != 0 {
 			next = "in " + duration(millis(d.NextAt*1000).Sub(t.now()))
 		}
-		rows = append(rows, []string{d.ID, d.Type, d.State, strconv.Itoa(d.Attempts), answer, duration(t.now().Sub(millis(d.CreatedAt*1000))) + " ago", next})
+		rows = append(rows, []string{d.ID, d.Type, d.State, strconv.Itoa(d.Attempts), answer, duration(t.now().Sub(millis(d.CreatedAt*1000))) + " ago", next, d.URL})
 	}
-	fmt.Fprintln(t.out, t.fit(table(rows)))
+	fmt.Fprintln(t.out, table(rows)) // not cut to the terminal's width, which would hide the URLs
 	return exitOK
 }

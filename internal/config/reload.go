@@ -75,6 +75,9 @@ var agentSettings = []agentSetting{
 	{"videos.moderation", "Videos.Moderation", reloadable, perAgent}, // agents compare its content
 	{"videos.moderation_wait", "Videos.ModerationWait", reloadable, clusterWide},
 	{"videos.classifier", "Videos.Classifier", reloadable, perAgent},
+	{"videos.cors", "Videos.Serving.Origins", reloadable, clusterWide},
+	{"videos.public_url", "Videos.Serving.PublicURL", reloadable, clusterWide},
+	{"videos.presigned_urls", "Videos.Serving.PresignFor", reloadable, clusterWide},
 
 	{"name", "Name", needsRestart, perAgent},
 	{"log_json", "LogJSON", needsRestart, perAgent},

@@ -38,6 +38,7 @@ type Videos struct {
 	// have.
 	MaxLive, MaxEnded int
 	Webhooks          Webhooks
+	Serving           video.Serving
 }
 
 // Classifier is a service that moderates, as OpenAI's POST /v1/moderations does.
@@ -89,7 +90,10 @@ func (r *agentReader) videos(b *hcl.Block) {
 		{name: "charge_cancelled", set: boolean(&v.ChargeCancelled)},
 		{name: "max_live", set: numberBetween(&v.MaxLive, 1, maxCount)},
 		{name: "max_ended", set: numberBetween(&v.MaxEnded, 1, 100_000)},
+		{name: "public_url", set: optional(baseURL(&v.Serving.PublicURL))},
+		{name: "presigned_urls", set: durationBetween(&v.Serving.PresignFor, 10*time.Second, 7*24*time.Hour)}, // S3's maximum
 	},
+		nested{kind: "cors", read: r.cors},
 		nested{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) }},
 		nested{kind: "webhooks", read: func(b *hcl.Block) {
 			r.read(b.Body, []attribute{

@@ -25,6 +25,7 @@ func TestVideosAreReadAsTheyAreWritten(t *testing.T) {
 		URL: "https://api.openai.com/v1/moderations", TokenFile: "/etc/gangd/classifier.token", Model: "omni-moderation-latest", Timeout: 20 * time.Second, AtOnce: 64,
 		Thresholds: map[string]float64{"violence": 0.8},
 	}
+	want.Serving = video.Serving{Origins: []string{"https://app.example"}, PublicURL: "https://videos.example.com"}
 	want.Limits = map[string]video.Limits{
 		"":     {PerMinute: 60, Live: 1000, Spend: 100_000_000},
 		"acme": {PerMinute: 60, Live: 5000, Active: 50, GPUSeconds: 500_000, Spend: 250_000_000},

@@ -145,7 +145,7 @@ func (d *Desk) reviewed(in Reviewed) {
 
 func (d *Desk) notModerated(v *entry, err error) {
 	if !d.failedTask(v, "moderation is unavailable", d.cfg.ModerationWait, err) {
-		d.finish(v, Failed, &Failure{CodeNotModerated, "moderation is unavailable: try again later"})
+		d.finish(v, Failed, &Failure{CodeNotModerated, fmt.Sprintf("moderation did not respond within %s (moderation_wait): %v", d.cfg.ModerationWait, err)})
 	}
 }
 
@@ -343,7 +343,7 @@ func (d *Desk) inspected(in Inspected) {
 
 func (d *Desk) notStored(v *entry, what string, err error) {
 	if !d.failedTask(v, what, storageWait, err) {
-		d.finish(v, Failed, &Failure{CodeStorage, "failed to store the video"})
+		d.finish(v, Failed, &Failure{CodeStorage, fmt.Sprintf("%s: %v", what, err)})
 	}
 }
 
@@ -367,6 +367,7 @@ func (d *Desk) finish(v *entry, to State, why *Failure) {
 	if why != nil {
 		r.Failure = &Failure{why.Code, bounded(why.Message)}
 	}
+	d.logFailure(r)
 	event := EventFailed
 	if to == Succeeded {
 		event = EventCompleted

@@ -83,6 +83,8 @@ type Delivery struct {
 	Next      int64 `json:"next,omitempty"`
 	Over      int64 `json:"over,omitempty"`
 	Delivered bool  `json:"delivered,omitempty"`
+	// URL is the endpoint's. It is set only in lists.
+	URL string `json:"-"`
 }
 
 // endpointKey and deliveryKey are where their records lie.
@@ -343,7 +345,7 @@ func (d *Desk) sendNext(e *endpoint) {
 		}
 		s.sending = true
 		e.line.sending++
-		d.act(Send{s.rec, s.endpoint.rec.URL, s.endpoint.rec.Secrets})
+		d.act(Send{s.rec.outgoing(), s.endpoint.rec.URL, s.endpoint.rec.Secrets})
 	}
 }
 

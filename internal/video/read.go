@@ -135,6 +135,7 @@ func (d *Desk) Mail(name string) ([]Endpoint, []Delivery) {
 		few := 0 // of the very many that there can be
 		t.deliveries.Reverse(func(_ uint64, s *delivery) bool {
 			out = append(out, s.rec)
+			out[len(out)-1].URL = s.endpoint.rec.URL
 			few++
 			return few < maxListed
 		})

@@ -18,7 +18,7 @@ const (
 // Key is where a video's record lies.
 func Key(id ID) string { return Prefix + string(id) }
 
-// Failure says why a video did not come to be.
+// Failure says why a video did not come to be. Message is for operators; customers get PublicMessage.
 type Failure struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`

@@ -28,6 +28,8 @@ type Route struct {
 	Serve        Handler
 	Access       Access
 	Mode         Mode
+	// CrossOrigin opens the path to the web origins that the videos block lists.
+	CrossOrigin bool
 
 	// ID is the OpenAPI operationId, after which generated clients name their methods.
 	ID, Summary string

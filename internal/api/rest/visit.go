@@ -11,6 +11,14 @@ import (
 // Visit is what the server knows about a request, for handlers and the audit log.
 type Visit struct {
 	Who auth.Token
+	// ByLink is set if a signed link admitted the request. Who then has the operator's role, for that file only.
+	ByLink bool
+	// Scope is the API that the route belongs to.
+	Scope auth.Scope
+	// BaseURL is the scheme and host by which the client reached the first agent.
+	BaseURL string
+	// AllowedOrigin is set if CORS opens the route to the page that sent the request.
+	AllowedOrigin bool
 	// Touched lists the IDs of what the request created or changed.
 	Touched []string
 	// Forwarded is set if the leader answers and audits the request.
@@ -18,6 +26,9 @@ type Visit struct {
 	// Exec is set for a request to run a command, which is audited although its method is GET.
 	Exec *audit.Exec
 }
+
+// IsOperator reports whether the caller may see the causes of failures.
+func (v *Visit) IsOperator() bool { return v.Who.Role == auth.Operator && !v.ByLink }
 
 type visitKey struct{}
 

@@ -6,6 +6,8 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -30,6 +32,10 @@ type Service interface {
 	Watch(id video.ID) (changed <-chan struct{}, forget func(), err error)
 	Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error)
 	SignLink(id video.ID, variant string, expires int64) (string, error)
+	// Presign returns a URL that leads to a file in the blob store, and its expiry, which is until at the latest.
+	Presign(ctx context.Context, a gang.Artifact, filename string, until time.Time) (string, time.Time, error)
+	// Serving returns the settings in force. It also works on a follower.
+	Serving() video.Serving
 
 	Estimate(r *video.Request) (*video.Plan, error)
 	Catalog() *video.Catalog
@@ -55,6 +61,8 @@ type API struct {
 	log    hclog.Logger
 	// bulky counts requests with large images, and bulkyOf those of each token.
 	bulky, bulkyOf *connlimit.Tally
+	// presignResumes is when presigning is tried again after a failure, in Unix milliseconds.
+	presignResumes atomic.Int64
 }
 
 // New returns the API of a video service.

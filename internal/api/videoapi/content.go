@@ -20,13 +20,18 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 	if variant == "" {
 		variant = "video"
 	}
-	if IsLink(r) {
-		if err := s.checkLink(r, variant); err != nil {
-			return err
-		}
+	lapsed, err := s.checkLink(r, variant)
+	if err != nil {
+		return err
 	}
 	v, err := s.video(r)
-	if err != nil {
+	now := time.Now()
+	switch {
+	case err == nil && v.FilesExpired(now): // rather than errLink, which suggests that a new link would work
+		return fileProblem(v.ID, "content", video.ErrNotFound)
+	case lapsed:
+		return errLink
+	case err != nil:
 		return err
 	}
 	a, err := s.fileOf(&v, variant)
@@ -38,7 +43,8 @@ func (s *API) videoContent(w http.ResponseWriter, r *http.Request) error {
 		return fileProblem(v.ID, variant, err)
 	}
 	defer body.Close()
-	w.Header().Set("Cache-Control", "private, max-age=3600")
+	maxAge := max(0, time.Until(v.ServedUntil(now, linkFor)))
+	w.Header().Set("Cache-Control", fmt.Sprintf("private, max-age=%d", maxAge/time.Second))
 	rest.SendFile(w, r, s.log, string(v.ID), a, body)
 	return nil
 }
@@ -60,23 +66,30 @@ func (s *API) fileOf(v *video.View, variant string) (*gang.Artifact, error) {
 		return nil, p
 	}
 	a, known := variants(v.Files)[variant]
-	if !known || a == nil {
+	if !known {
 		return nil, &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "variant", Message: fmt.Sprintf("%s has no variant %.40q: use video, thumbnail or spritesheet", v.ID, variant)}
 	}
 	return a, nil
 }
 
-func (s *API) checkLink(r *http.Request, variant string) error {
+var errLink = &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: "the signed URL is invalid or has expired: retrieve the video again for new links"}
+
+// checkLink verifies a request's signature, if it has one, and reports whether its time has passed.
+func (s *API) checkLink(r *http.Request, variant string) (lapsed bool, err error) {
+	if !IsLink(r) {
+		return false, nil
+	}
 	q := r.URL.Query()
 	expires, err := strconv.ParseInt(q.Get("expires"), 10, 64)
-	want := ""
-	if err == nil {
-		if want, err = s.videos.SignLink(video.ID(r.PathValue("id")), variant, expires); err != nil {
-			return err
-		}
+	if err != nil {
+		return false, errLink
 	}
-	if err != nil || subtle.ConstantTimeCompare([]byte(want), []byte(q.Get("signature"))) != 1 || time.Now().Unix() > expires {
-		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: "the signed URL is invalid or has expired: retrieve the video again for new links"}
+	want, err := s.videos.SignLink(video.ID(r.PathValue("id")), variant, expires)
+	if err != nil {
+		return false, err
 	}
-	return nil
+	if subtle.ConstantTimeCompare([]byte(want), []byte(q.Get("signature"))) != 1 {
+		return false, errLink
+	}
+	return time.Now().Unix() > expires, nil
 }

@@ -72,7 +72,7 @@ func (s *API) videoEvent(out *rest.EventWriter, r *http.Request, v *video.View, 
 	if heard && v.State != video.Scheduled {
 		return nil
 	}
-	shown := s.show(v, s.outlook(r, v))
+	shown := s.show(r, v, s.outlook(r, v))
 	if heard && !last.startMoved(shown.ExpectedStart) {
 		return nil
 	}

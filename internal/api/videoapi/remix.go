@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
@@ -60,13 +61,13 @@ func (s *API) loadImages(r *http.Request, v *video.View, into *video.Ask) (err e
 	}
 	into.Request.Image, into.Request.Images, into.Images = nil, nil, make(map[string]video.Upload)
 	if a := v.Request.Image; a != nil {
-		if into.Image, err = s.loadImage(r, v.ID, *a); err != nil {
+		if into.Image, err = s.loadImage(r, v, *a); err != nil {
 			return err
 		}
 		into.ImageType = a.ContentType
 	}
 	for name, a := range v.Request.Images {
-		content, err := s.loadImage(r, v.ID, a)
+		content, err := s.loadImage(r, v, a)
 		if err != nil {
 			return err
 		}
@@ -75,15 +76,18 @@ func (s *API) loadImages(r *http.Request, v *video.View, into *video.Ask) (err e
 	return nil
 }
 
-func (s *API) loadImage(r *http.Request, id video.ID, a gang.Artifact) ([]byte, error) {
+func (s *API) loadImage(r *http.Request, v *video.View, a gang.Artifact) ([]byte, error) {
+	if v.FilesExpired(time.Now()) {
+		return nil, fileProblem(v.ID, "image", video.ErrNotFound)
+	}
 	body, err := s.videos.Open(r.Context(), a)
 	if err != nil {
-		return nil, fileProblem(id, "image", err)
+		return nil, fileProblem(v.ID, "image", err)
 	}
 	defer body.Close()
 	content, err := io.ReadAll(io.LimitReader(body, maxImageBytes))
 	if err != nil {
-		return nil, fileProblem(id, "image", err)
+		return nil, fileProblem(v.ID, "image", err)
 	}
 	return content, nil
 }

@@ -8,7 +8,16 @@ import (
 var videoFile = rest.File{"video/mp4", "image/gif", "image/jpeg", "image/png", "image/webp"}
 
 // Routes returns all routes of the video API.
-func (s *API) Routes() []rest.Route { return append(s.videoRoutes(), s.webhookRoutes()...) }
+func (s *API) Routes() []rest.Route {
+	routes := s.videoRoutes()
+	for i := range routes {
+		routes[i].CrossOrigin = true // but not the webhooks, whose secrets do not belong in a page
+	}
+	return append(routes, s.webhookRoutes()...)
+}
+
+// Origins returns the web origins that may use the CrossOrigin routes.
+func (s *API) Origins() []string { return s.videos.Serving().Origins }
 
 func (s *API) videoRoutes() []rest.Route {
 	return []rest.Route{

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -77,7 +75,7 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, igno
 	}
 	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
-	shown := s.show(&v, nil)
+	shown := s.show(r, &v, nil)
 	shown.IgnoredFields = ignored
 	writeVideo(w, http.StatusOK, shown)
 	return nil
@@ -104,7 +102,7 @@ func (s *API) getVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeVideo(w, http.StatusOK, s.show(&v, s.outlook(r, &v)))
+	writeVideo(w, http.StatusOK, s.show(r, &v, s.outlook(r, &v)))
 	return nil
 }
 
@@ -150,7 +148,7 @@ func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 	}
 	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More, Incomplete: rest.Incomplete(page.ArchiveUnavailable, page.Indexing)}
 	for i := range page.Videos {
-		out.Data = append(out.Data, s.show(&page.Videos[i], nil))
+		out.Data = append(out.Data, s.show(r, &page.Videos[i], nil))
 	}
 	if n := len(out.Data); n > 0 {
 		out.FirstID, out.LastID = &out.Data[0].ID, &out.Data[n-1].ID
@@ -226,7 +224,7 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	if before {
 		status = http.StatusOK
 	}
-	writeVideo(w, status, s.show(&v, nil))
+	writeVideo(w, status, s.show(r, &v, nil))
 	return nil
 }
 
@@ -246,23 +244,4 @@ func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 		Size: p.Size, Seconds: strconv.Itoa(p.Seconds), Frames: p.Frames, FPS: p.FPS,
 	})
 	return nil
-}
-
-// linkFor is how long a link to a file is good.
-const linkFor = time.Hour
-
-// link is one to a file of a video that needs no header.
-func (s *API) link(id video.ID, variant string) string {
-	expires := time.Now().Add(linkFor).Unix()
-	signature, err := s.videos.SignLink(id, variant, expires)
-	if err != nil {
-		return ""
-	}
-	q := url.Values{"variant": {variant}, "expires": {strconv.FormatInt(expires, 10)}, "signature": {signature}}
-	return "/v1/videos/" + string(id) + "/content?" + q.Encode()
-}
-
-// IsLink reports whether a request comes with a signature instead of a token.
-func IsLink(r *http.Request) bool {
-	return strings.HasSuffix(r.URL.Path, "/content") && r.URL.Query().Has("signature")
 }

@@ -2,6 +2,7 @@ package videoapi
 
 import (
 	"cmp"
+	"net/http"
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -21,7 +22,7 @@ func (s *API) amount(m video.Money) client.Amount {
 }
 
 // show is a video as its user sees it, with what is known of its gang.
-func (s *API) show(v *video.View, g *gang.Outlook) client.Video {
+func (s *API) show(r *http.Request, v *video.View, g *gang.Outlook) client.Video {
 	out := client.Video{
 		ID: string(v.ID), Object: "video", Status: client.VideoStatus(v.Status()), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
@@ -37,16 +38,11 @@ func (s *API) show(v *video.View, g *gang.Outlook) client.Video {
 		out.RemixedFrom = new(string(v.Request.Remixes))
 	}
 	if v.State.Terminal() {
-		out.Outcome = new(out.Stage)
-		if v.Failure != nil {
-			out.Error = new(client.VideoError(*v.Failure))
-		}
+		out.Outcome, out.Error = new(out.Stage), showFailure(r, v.Failure)
 	}
 	if v.State == video.Succeeded {
 		out.CompletedAt, out.ExpiresAt = seconds(v.Ended), seconds(v.Expires)
-		if v.Files != nil {
-			out.Links = s.links(v)
-		}
+		s.addLinks(r, v, &out)
 	}
 	if v.Submitted {
 		out.Gang = string(v.ID.GangID())
@@ -67,22 +63,4 @@ func seconds(millis int64) *int64 {
 	}
 	millis /= 1000
 	return &millis
-}
-
-func (s *API) links(v *video.View) map[string]string {
-	out := make(map[string]string)
-	for variant, a := range variants(v.Files) {
-		if a == nil {
-			continue
-		}
-		if link := s.link(v.ID, variant); link != "" {
-			out[variant] = link
-		}
-	}
-	return out
-}
-
-// variants are the files of a video by the names that clients ask for them.
-func variants(f *video.Files) map[string]*gang.Artifact {
-	return map[string]*gang.Artifact{"video": &f.Video, "thumbnail": f.Thumbnail, "spritesheet": f.Spritesheet}
 }

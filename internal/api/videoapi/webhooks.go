@@ -159,7 +159,7 @@ func (s *API) listDeliveries(w http.ResponseWriter, r *http.Request) error {
 	out := client.DeliveryList{Object: "list", Data: []client.Delivery{}}
 	for _, d := range mail.Deliveries {
 		shown := client.Delivery{
-			ID: d.ID, Event: d.Event, Type: d.Type, Video: string(d.Video), Webhook: d.Endpoint, State: "waiting", Attempts: d.Attempts,
+			ID: d.ID, Event: d.Event, Type: d.Type, Video: string(d.Video), Webhook: d.Endpoint, URL: d.URL, State: "waiting", Attempts: d.Attempts,
 			Status: d.Status, Error: d.Error, CreatedAt: d.Made / 1000, NextAt: d.Next / 1000,
 		}
 		switch {

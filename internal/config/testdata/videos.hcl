@@ -23,6 +23,14 @@ videos {
   max_live         = 100000 # default
   max_ended        = 10000  # default
 
+  public_url = "https://videos.example.com" # the base of urls; default: the address of each request
+  # With an s3:// blob store, presigned_urls = "15m" makes urls lead to S3 instead.
+
+  # Web pages that may call the video API; default: CORS is disabled.
+  cors {
+    origins = ["https://app.example"]
+  }
+
   webhooks {
     private_addresses = false # default
     plain_http        = false # default

@@ -42,6 +42,9 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 		"-max_pixels", strconv.Itoa(pixelLimit), "-threads", "1", "-noautorotate", "-f", "mov", "-i", "file:"+file.Name(),
 		"-filter_threads", "1", "-filter_complex_threads", "1", "-frames:v", "1", "-threads", "1",
 		"-c:v", "png", "-compression_level", "1", "-pix_fmt", "rgb24", "-f", "image2pipe", "pipe:1")
+	if errors.Is(err, ErrUnreadable) { // the sender reads this error, and ffmpeg's own can name the temporary file
+		return nil, 0, unreadable("ffmpeg failed to decode it")
+	}
 	if err != nil {
 		return nil, 0, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
+	"github.com/gangd/gangd/internal/video/webhook"
 )
 
 // RequestSecret signs what is sent to addresses that requests name themselves. It follows from the
@@ -49,10 +50,14 @@ func (s *Studio) Resend(ctx context.Context, id string) error {
 // Mail lists endpoints without their secrets, and deliveries, the latest first; of all tenants where
 // the name is empty.
 func (s *Studio) Mail(ctx context.Context, tenant string) (video.Mail, error) {
-	return read(ctx, s, func(d *video.Desk) (video.Mail, error) {
+	mail, err := read(ctx, s, func(d *video.Desk) (video.Mail, error) {
 		ends, sent := d.Mail(tenant)
 		return video.Mail{Endpoints: ends, Deliveries: sent}, nil
 	})
+	for i := range mail.Deliveries {
+		mail.Deliveries[i].URL = webhook.DisplayURL(mail.Deliveries[i].URL)
+	}
+	return mail, err
 }
 
 // Endpoint returns one with its secrets.

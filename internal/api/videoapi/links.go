@@ -1,0 +1,87 @@
+package videoapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"net/url"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	// linkFor is the lifetime of a link, and of a file in a client's cache.
+	linkFor = time.Hour
+	// Presigning is local unless the store's credentials need renewal. If that fails or is slow,
+	// presignPause keeps a list from waiting once for each video.
+	presignTimeout = time.Second
+	presignPause   = 10 * time.Second
+)
+
+// IsLink reports whether a request comes with a signature instead of a token.
+func IsLink(r *http.Request) bool {
+	return strings.HasSuffix(r.URL.Path, "/content") && r.URL.Query().Has("signature")
+}
+
+// addLinks sets the links and URLs of a completed video. URLs lead to an agent unless they can be presigned.
+func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
+	now := time.Now()
+	if v.Files == nil || v.FilesExpired(now) {
+		return
+	}
+	serving, expires := s.videos.Serving(), v.ServedUntil(now, linkFor)
+	base := cmp.Or(serving.PublicURL, rest.VisitOf(r).BaseURL)
+	links, urls := make(map[string]string), make(map[string]string)
+	for variant := range variants(v.Files) {
+		signature, err := s.videos.SignLink(v.ID, variant, expires.Unix())
+		if err != nil {
+			return // this agent has lost leadership
+		}
+		q := url.Values{"variant": {variant}, "expires": {strconv.FormatInt(expires.Unix(), 10)}, "signature": {signature}}
+		links[variant] = "/v1/videos/" + string(v.ID) + "/content?" + q.Encode()
+		urls[variant] = base + links[variant]
+	}
+	if serving.PresignFor > 0 {
+		if presigned, until := s.presign(r.Context(), v, v.ServedUntil(now, serving.PresignFor)); presigned != nil {
+			urls, expires = presigned, until
+		}
+	}
+	out.Links, out.URLs, out.URLsExpireAt = links, urls, expires.Unix()
+}
+
+// presign returns blob store URLs for all files and their earliest expiry, or nil.
+func (s *API) presign(ctx context.Context, v *video.View, until time.Time) (urls map[string]string, expires time.Time) {
+	if time.Until(until) < presignTimeout+time.Second || time.Now().UnixMilli() < s.presignResumes.Load() {
+		return nil, expires
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client that leaves must not cause a pause
+	defer cancel()
+	urls, expires = make(map[string]string), until
+	for variant, a := range variants(v.Files) {
+		signed, end, err := s.videos.Presign(ctx, *a, string(v.ID)+path.Ext(a.Key), until)
+		if err != nil {
+			s.presignResumes.Store(time.Now().Add(presignPause).UnixMilli())
+			s.log.Warn("failed to presign a URL; serving files through the agents meanwhile", "pause", presignPause, "error", err)
+			return nil, expires
+		}
+		if urls[variant] = signed; end.Before(expires) {
+			expires = end
+		}
+	}
+	return urls, expires
+}
+
+// variants returns the files that a video has, by the names that clients use.
+func variants(f *video.Files) map[string]*gang.Artifact {
+	all := map[string]*gang.Artifact{"video": &f.Video, "thumbnail": f.Thumbnail, "spritesheet": f.Spritesheet}
+	maps.DeleteFunc(all, func(_ string, a *gang.Artifact) bool { return a == nil })
+	return all
+}

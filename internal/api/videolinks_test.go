@@ -1,0 +1,155 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
+	"github.com/gangd/gangd/internal/video"
+)
+
+func (s *studio) retrieve(t *testing.T) client.Video {
+	t.Helper()
+	v, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+string(s.mine), "")
+	return v
+}
+
+func expiresIn(d time.Duration) func(*video.View) {
+	return func(v *video.View) { v.Expires = time.Now().Add(d).UnixMilli() }
+}
+
+func TestURLs_LeadToTheFirstAgent(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Succeeded, nil)
+	for _, s.url = range []string{s.url, serveVideos(t, s.videos, s.gate, s.url)} {
+		v := s.retrieve(t)
+		if len(v.URLs) != 2 || v.URLs["thumbnail"] != s.url+v.Links["thumbnail"] || !strings.Contains(v.Links["video"], fmt.Sprint("expires=", v.URLsExpireAt)) {
+			t.Errorf("through %s: %v until %d", s.url, v.URLs, v.URLsExpireAt)
+		}
+		if _, body := call(t, "GET", v.URLs["video"], "", ""); body != "a movie" {
+			t.Errorf("downloaded %q", body)
+		}
+	}
+	s.configure(video.Serving{PublicURL: "https://videos.example/api"})
+	if v := s.retrieve(t); v.URLs["video"] != "https://videos.example/api"+v.Links["video"] {
+		t.Errorf("with public_url: %v", v.URLs)
+	}
+}
+
+func TestBaseURL_TrustsOnlyAForwardingAgent(t *testing.T) {
+	r := httptest.NewRequest("GET", "https://agent.example:4750/v1/videos", nil)
+	r.Header.Set("X-Forwarded-Host", "first.example")
+	r.Header.Set("X-Forwarded-Proto", "http")
+	direct := baseURL(r)
+	r.Header.Set(forwardedHeader, "1")
+	if direct != "https://agent.example:4750" || baseURL(r) != "http://first.example" {
+		t.Errorf("direct: %s; forwarded: %s", direct, baseURL(r))
+	}
+}
+
+func TestURLs_PresignedLeadToS3(t *testing.T) {
+	store, err := blob.Open(t.Context(), blobtest.NewS3(t).URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	file, err := store.PutContent(t.Context(), "results/g/", strings.NewReader("from S3"), ".mp4", "video/mp4")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newStudio(t)
+	s.presign = store.Presign
+	s.configure(video.Serving{PresignFor: 10 * time.Minute})
+	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Files.Video = file })
+
+	before := time.Now().Unix()
+	v := s.retrieve(t)
+	if v.URLsExpireAt < before+599 || v.URLsExpireAt > time.Now().Unix()+600 || len(v.URLs) != 2 || !strings.HasPrefix(v.Links["video"], "/v1/videos/") {
+		t.Errorf("%v and %v, for %d s", v.URLs, v.Links, v.URLsExpireAt-before)
+	}
+	if got, body := call(t, "GET", v.URLs["video"], "", "", "Range", "bytes=5-"); body != "S3" || got.Header.Get("Content-Type") != "video/mp4" {
+		t.Errorf("downloaded %q, %v", body, got.Header)
+	}
+	s.becomes(t, s.mine, video.Succeeded, expiresIn(5*time.Minute))
+	if v = s.retrieve(t); v.URLsExpireAt > *v.ExpiresAt || !strings.Contains(v.URLs["video"], "X-Amz-Expires=2") {
+		t.Errorf("%s outlives the files", v.URLs["video"])
+	}
+}
+
+func TestURLs_FallBackWhenPresigningFails(t *testing.T) {
+	s := newStudio(t)
+	var attempts atomic.Int32
+	s.presign = func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error) {
+		attempts.Add(1)
+		return "", time.Time{}, errors.New("no credentials")
+	}
+	s.configure(video.Serving{PresignFor: time.Hour})
+	s.becomes(t, s.mine, video.Succeeded, nil)
+	s.becomes(t, s.others, video.Succeeded, func(v *video.View) { v.Tenant = "acme" })
+	list, _ := ask[client.VideoList](t, s, "GET", "/v1/videos", "")
+	if len(list.Data) != 2 || attempts.Load() != 1 {
+		t.Fatalf("%d attempts for %d videos", attempts.Load(), len(list.Data))
+	}
+	for _, v := range list.Data {
+		if v.URLs["video"] != s.url+v.Links["video"] {
+			t.Errorf("%v", v.URLs)
+		}
+	}
+}
+
+func TestContent_NothingOutlivesTheFiles(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Succeeded, expiresIn(10*time.Minute))
+	v := s.retrieve(t)
+	if v.URLsExpireAt != *v.ExpiresAt || !strings.Contains(v.Links["video"], fmt.Sprint("expires=", *v.ExpiresAt)) {
+		t.Errorf("the files expire at %d: %v", *v.ExpiresAt, v.Links)
+	}
+	got, _ := call(t, "GET", v.URLs["video"], "", "")
+	if maxAge, _ := strconv.Atoi(strings.TrimPrefix(got.Header.Get("Cache-Control"), "private, max-age=")); maxAge < 1 || maxAge >= 600 {
+		t.Errorf("Cache-Control: %s", got.Header.Get("Cache-Control"))
+	}
+}
+
+func TestContent_ExpiredFilesAreNotServed(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Succeeded, nil)
+	content := "/v1/videos/" + string(s.mine) + "/content"
+	valid, lapsed := s.retrieve(t).Links["video"], content+"?expires=1&signature="+video.SignLink(seal, s.mine, "video", 1)
+	for name, files := range map[string]*video.Files{"stored": {Video: gang.Artifact{Key: "v"}}, "removed": nil} {
+		s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Expires, v.Files = time.Now().UnixMilli(), files })
+		if v := s.retrieve(t); v.Status != client.VideoCompleted || v.Links != nil || v.URLs != nil || v.URLsExpireAt != 0 {
+			t.Errorf("%s: %+v", name, v)
+		}
+		for path, token := range map[string]string{content: s.acme, content + "?variant=thumbnail": s.acme, valid: "", lapsed: ""} {
+			if status, body := s.call(t, token, "GET", path, ""); status != 404 || detail(t, body).Code != client.CodeExpired {
+				t.Errorf("%s, %s: %d %s", name, path, status, body)
+			}
+		}
+	}
+	if status, _ := s.call(t, "", "GET", content+"?expires=1&signature=wrong", ""); status != 403 {
+		t.Errorf("with a wrong signature: %d", status)
+	}
+}
+
+func TestRemix_AfterTheFilesExpired(t *testing.T) {
+	s := newStudio(t)
+	remix := "/v1/videos/" + string(s.mine) + "/remix"
+	s.becomes(t, s.mine, video.Succeeded, expiresIn(0))
+	if v, got := ask[client.Video](t, s, "POST", remix, `{"prompt": "a ship"}`); got.StatusCode != 200 || v.Prompt != "a ship" {
+		t.Errorf("from text: %s", got.Status)
+	}
+	s.becomes(t, s.mine, video.Succeeded, func(v *video.View) { v.Request.Image = &gang.Artifact{Key: "i", ContentType: "image/png"} })
+	if body, got := ask[client.ErrorBody](t, s, "POST", remix, `{"prompt": "a ship"}`); got.StatusCode != 404 || body.Error.Code != client.CodeExpired {
+		t.Errorf("from an image that is still stored: %s %+v", got.Status, body)
+	}
+}

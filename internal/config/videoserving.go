@@ -1,0 +1,59 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/video"
+)
+
+const maxOrigins = 1000
+
+func (r *agentReader) cors(b *hcl.Block) {
+	r.read(b.Body, []attribute{{name: "origins", required: true, set: origins(&r.agent.Videos.Serving.Origins)}})
+}
+
+func origins(into *[]string) func(cty.Value) error {
+	return func(v cty.Value) error {
+		if texts(into)(v) != nil || len(*into) > maxOrigins {
+			return fmt.Errorf(`must be a list of up to %d origins, such as ["https://app.example"]`, maxOrigins)
+		}
+		for i, text := range *into {
+			origin, valid := normalizeOrigin(text)
+			if !valid {
+				return fmt.Errorf(`has %q, but an origin is "*", or a scheme and an ASCII host without a path or wildcard, such as "https://app.example"`, text)
+			}
+			(*into)[i] = origin
+		}
+		return nil
+	}
+}
+
+// normalizeOrigin returns an origin as browsers send it: in lower case, and without the default port.
+func normalizeOrigin(text string) (origin string, valid bool) {
+	if text == video.AnyOrigin {
+		return text, true
+	}
+	origin = strings.TrimSuffix(strings.ToLower(text), "/")
+	u, err := url.Parse(origin)
+	if err != nil || u.Hostname() == "" || origin != u.Scheme+"://"+u.Host || strings.ContainsFunc(origin, func(c rune) bool { return c == '*' || c > '~' }) {
+		return "", false
+	}
+	return strings.TrimSuffix(origin, ":"+map[string]string{"http": "80", "https": "443"}[u.Scheme]), true
+}
+
+// baseURL takes an absolute URL to which paths can be appended.
+func baseURL(into *string) func(cty.Value) error {
+	return func(v cty.Value) error {
+		if endpoint(into)(v) != nil || strings.ContainsAny(*into, "?#") {
+			return errors.New(`must be a URL without a password, query or fragment, such as "https://videos.example.com"`)
+		}
+		*into = strings.TrimRight(*into, "/")
+		return nil
+	}
+}
