@@ -257,7 +257,7 @@ func (c *testCluster) missingWanModel() {
 	c.registerWan(model)
 	s := c.reaches(c.submitForTest(ofTemplate("wan", gangFile("missing", shape(1, 1), ""))), wanPatience, gang.Failed)
 	c.t.Log(s.Why)
-	if s.Attempt != 2 || !strings.Contains(s.Why, runner.ClassBadModel) || !strings.Contains(s.Why, model) {
-		c.t.Errorf("the gang failed in attempt %d, want attempt 2 with %s and the model's path", s.Attempt, runner.ClassBadModel)
+	if s.Attempt != 2 || !strings.Contains(s.Why, runner.ClassBadModel) || strings.Contains(s.Why, model) {
+		c.t.Errorf("the gang failed in attempt %d, want attempt 2 with %s and without the node's path", s.Attempt, runner.ClassBadModel)
 	}
 }

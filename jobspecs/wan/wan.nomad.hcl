@@ -1,4 +1,4 @@
-# The template of the Wan runner. Put render.py, sequence_parallel.py, verification.py and gangrun*.py into one directory, at the
+# The template of the runner for Wan and other diffusers video models. Copy this directory's *.py into one directory, at the
 # same path on every GPU node, beside a virtual environment with the packages of requirements.txt, and register the template once:
 #
 #   nomad job run -var model=/models/Wan2.2-T2V-A14B-Diffusers jobspecs/wan/wan.nomad.hcl
@@ -25,7 +25,7 @@ variable "model" {
 variable "env" {
   type        = map(string)
   default     = {}
-  description = "More environment variables for the ranks, such as WAN_DEVICE, WAN_VERIFY, HF_HOME or NCCL_SOCKET_IFNAME."
+  description = "More environment variables for the ranks, such as WAN_DEVICE, WAN_VERIFY, WAN_LORA_DIR, HF_HOME or NCCL_SOCKET_IFNAME."
 }
 
 variable "memory" {

@@ -37,13 +37,13 @@ class ParkedWanTest(unittest.TestCase):
         root = cls.enterClassContext(tempfile.TemporaryDirectory())
         cls.dirs = [f"{root}/{seed}" for seed in range(3)]
         for seed, directory in enumerate(cls.dirs):
-            tiny_model.wan(seed=seed).save_pretrained(directory)
+            tiny_model.save("wan-lora", directory, seed)
 
     def finish(self, lane):
         return hashlib.sha256(pathlib.Path(lane.expect("result")[0]["path"]).read_bytes()).hexdigest()
 
-    def video(self, lane, order=None):
-        lane.start(order, **PARAMS)
+    def video(self, lane, order=None, **params):
+        lane.start(order, **PARAMS, **params)
         return self.finish(lane)
 
     def hold(self, lane):
@@ -55,6 +55,22 @@ class ParkedWanTest(unittest.TestCase):
         os.kill(first.process.pid, signal.SIGCONT)
         shards = [{"rank": i, "path": rank.until("checkpoint")["path"]} for i, rank in enumerate(lane.ranks)]
         return run, {"resume": {"step": 1, "shards": shards}}
+
+    def test_lora_stays_out_of_the_shared_weights(self):
+        lane = Lane(self, program, ranks=2)
+        model = lane.load("wan", dir=self.dirs[0])
+        lane.wake(model)
+
+        def stored():
+            return [hashlib.sha256(path.read_bytes()).digest() for path in sorted(lane.shared.glob(f"{model}/*"))]
+
+        weights, plain, anime = stored(), self.video(lane), self.video(lane, lora="anime")
+        self.assertNotEqual(anime, plain)
+        self.assertEqual(self.video(lane), plain)
+        self.assertEqual(self.video(lane, lora="anime"), anime)
+        lane.wake(lane.load("other", dir=self.dirs[1]))
+        lane.wake(model)
+        self.assertEqual((self.video(lane), stored()), (plain, weights))
 
     def test_alternating_models_equal_fresh_processes(self):
         want = []

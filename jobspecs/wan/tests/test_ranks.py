@@ -31,6 +31,7 @@ def serve(path):
         if run.params.pop("unreachable", False):
             with mock.patch.dict(os.environ, GLOO_SOCKET_IFNAME="missing"):
                 run.init_process_group("gloo")
+        render.LORA_DIR = run.params.pop("lora_dirs", [""] * run.world)[run.rank]
         if run.params.pop("blocking", False):
             run.wait = lambda work: work.wait()
         tokens = []  # the first call has this rank's share; some later ones have the verification's sample
@@ -79,7 +80,7 @@ class RanksTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.dir = cls.enterClassContext(tempfile.TemporaryDirectory())
-        tiny_model.wan().save_pretrained(cls.dir)
+        tiny_model.save("wan-lora", cls.dir)
         cls.ranks = [cls.spawn() for _ in range(RANKS)]
 
     @classmethod
@@ -123,6 +124,17 @@ class RanksTest(unittest.TestCase):
         for result in results:
             self.assertTrue(torch.equal(result["latents"], results[0]["latents"]))
         return [result["tokens"] for result in results]
+
+    def test_lora_on_several_ranks(self):
+        self.assertEqual(self.assert_equal_to_one_rank(self.ranks[:3], lora="anime", steps=2), [9, 9, 9])
+
+    def test_lora_that_differs_between_nodes_blames_no_gpu(self):
+        directories = [f"{self.dir}/node{i}" for i in range(2)]
+        for directory, name in zip(directories, ("anime", "film"), strict=True):
+            os.mkdir(directory)
+            os.link(f"{self.dir}/loras/{name}.safetensors", f"{directory}/style.safetensors")
+        self.start(self.ranks[:2], lora="style", lora_dirs=directories)
+        self.assertEqual([rank.until("error")["class"] for rank in self.ranks[:2]], ["bad_params"] * 2)
 
     def test_ranks_share_the_tokens(self):
         a, b, c, d, e = self.ranks

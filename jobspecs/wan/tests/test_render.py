@@ -46,6 +46,7 @@ class RenderTest(unittest.TestCase):
             with self.assertRaises(gangrun.Error) as raised:
                 function(*args, **kwargs)
             self.assertEqual((raised.exception.kind, raised.exception.retryable), (kind, False))
+            self.assertNotIn(str(self.dir), str(raised.exception))
 
     def test_video_has_the_requested_shape(self):
         for frames, height, width in ((6, 18, 40), (1, 17, 33)):
@@ -71,10 +72,11 @@ class RenderTest(unittest.TestCase):
         self.assertIs(json.loads((encoder / "config.json").read_text())["tie_word_embeddings"], False)
         self.assertTrue(torch.equal(self.from_text[0].text_encoder.encoder.embed_tokens.weight, stored["shared.weight"]))
 
-        pipe = render.load_pipeline(str(self.dir / "text"), in_ram=False)
+        pipe = render.load_pipeline(str(self.dir / "text"), "cpu", in_ram=False)
         pipe.text_encoder.encoder.embed_tokens = torch.nn.Embedding(*stored["shared.weight"].shape)  # as in transformers 5.2
         with mock.patch("render.load_pipeline", return_value=pipe):
-            self.assertTrue(torch.equal(load("")[0].text_encoder.encoder.embed_tokens.weight, stored["shared.weight"]))
+            table = load(self.dir / "text")[0].text_encoder.encoder.embed_tokens
+        self.assertTrue(torch.equal(table.weight, stored["shared.weight"]))
 
     def test_verification_only_reports_on_cuda_by_default(self):
         for device, given, want in (("cuda", "", "report"), ("cpu", "", "enforce"), ("cuda", "enforce", "enforce")):
@@ -85,8 +87,8 @@ class RenderTest(unittest.TestCase):
 
     def test_weights_go_straight_to_the_gpu_unless_they_are_parked(self):
         for in_ram, device_map in ((False, "cuda"), (True, None)):
-            with mock.patch("render.DEVICE", "cuda"), mock.patch("render.DiffusionPipeline") as pipeline:
-                render.load_pipeline(render.MODEL, in_ram)
+            with mock.patch("pipelines.DiffusionPipeline") as pipeline:
+                render.load_pipeline(str(self.dir / "text"), "cuda", in_ram)
             pipeline.from_pretrained.assert_called_once()
             self.assertEqual(pipeline.from_pretrained.call_args.kwargs.get("device_map"), device_map)
 

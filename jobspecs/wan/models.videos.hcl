@@ -1,0 +1,165 @@
+# Agent configuration that offers the kinds of tiny_model.py at /v1/videos. Push each directory under the name of its kind.
+# The times are nominal.
+videos {
+  model "wan-lora" {
+    description  = "Tiny Wan with two LoRAs"
+    template     = "wan"
+    weights      = "wan-lora"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "4n+1"
+    steps        = 8
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 1000
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+    input "lora" {
+      type    = "choice"
+      choices = ["anime", "film"]
+    }
+    input "lora_scale" {
+      type = "number"
+      min  = 0
+      max  = 2
+    }
+
+    measured "64x64" {
+      seconds = 2
+      took    = { "1" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+
+  model "ltx" {
+    description  = "Tiny LTX-Video"
+    template     = "wan"
+    weights      = "ltx"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "8n+1"
+    steps        = 8
+    takes_image  = true
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 1000
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+
+    measured "64x64" {
+      seconds = 2
+      took    = { "1" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+
+  model "hunyuan" {
+    description  = "Tiny HunyuanVideo"
+    template     = "wan"
+    weights      = "hunyuan"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "4n+1"
+    steps        = 8
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 1000
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+
+    measured "64x64" {
+      seconds = 2
+      took    = { "1" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+
+  model "cogvideox" {
+    description  = "Tiny CogVideoX"
+    template     = "wan"
+    weights      = "cogvideox"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "8n+1"
+    steps        = 8
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 1000
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+
+    measured "64x64" {
+      seconds = 2
+      took    = { "1" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+}

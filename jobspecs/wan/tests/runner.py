@@ -1,0 +1,62 @@
+"""Calls render.py in the test's process, on one rank."""
+
+import pathlib
+import tempfile
+import unittest
+from typing import Any
+from unittest import mock
+
+import numpy
+
+import gangrun
+import render
+
+PARAMS = {"prompt": "a cat", "width": 32, "height": 32, "frames": 9, "steps": 2}
+
+
+def load(directory: pathlib.Path) -> render.Loaded:
+    with mock.patch("render.gc"):  # a collection takes longer than the load
+        return render.load(gangrun.Model(directory.name, dir=str(directory)))
+
+
+class RunnerTest(unittest.TestCase):
+    dir: pathlib.Path
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.dir = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+
+    def frames(self, loaded: render.Loaded, order: dict[str, Any] | None = None, checkpoint_at: int = 0,
+               **params: Any) -> numpy.ndarray:
+        """Returns the frames before they are encoded. A param that is ... is left out."""
+        self.server = mock.MagicMock(model="test")
+        self.current = gangrun.Run(self.server, {
+            "gang": "test", "attempt": 1, "rank": 0, "world": 1, "output_dir": str(self.dir), "checkpoint_dir": str(self.dir),
+            "params": {name: value for name, value in (PARAMS | params).items() if value is not ...}, **(order or {}),
+        })
+        self.server.current, self.current._ordered = self.current, (checkpoint_at, False)
+        gangrun._seed("test")
+        with mock.patch("render.write_video") as write:
+            render.render(loaded, self.current)
+        self.current._await_writer()
+        return write.call_args.args[1]
+
+    def sent(self, kind: str) -> list[dict[str, Any]]:
+        """Returns the last run's messages of a type."""
+        return [call.kwargs for call in self.server.send.call_args_list if call.args[0] == kind]
+
+    def assert_resumes(self, loaded: render.Loaded, step: int, order: dict[str, Any] | None = None,
+                       **params: Any) -> numpy.ndarray:
+        whole = self.frames(loaded, order, step, **params)
+        steps = [message["i"] for message in self.sent("step")]
+        resume = {"step": step, "shards": [{"rank": 0, "path": self.sent("checkpoint")[0]["path"]}]}
+        numpy.testing.assert_array_equal(self.frames(loaded, {**(order or {}), "resume": resume}, **params), whole)
+        self.assertEqual([message["i"] for message in self.sent("step")], steps[step:])
+        return whole
+
+    def assert_refused(self, text: str, loaded: render.Loaded, order: dict[str, Any] | None = None, **params: Any) -> None:
+        with self.subTest(order=order, params=params):
+            with self.assertRaisesRegex(gangrun.Error, text) as raised:
+                self.frames(loaded, order, **params)
+            self.assertEqual((raised.exception.kind, raised.exception.retryable), ("bad_params", False))
+            self.assertNotIn(str(self.dir), str(raised.exception))
