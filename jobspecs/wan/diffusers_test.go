@@ -61,6 +61,6 @@ func TestPipInstallsGangrunAndAcceptsTheRequirements(t *testing.T) {
 	t.Parallel()
 	sources, target := copySources(t), t.TempDir()
 	runPython(t, sources, "-m", "pip", "install", "--no-index", "--no-build-isolation", "--target", target, ".")
-	runPython(t, target, "-S", "-c", "import gangrun, gangrun_parking") // -S: with the standard library alone
+	runPython(t, target, "-S", "-c", "import gangrun, gangrun_parking, gangrun_stages") // -S: with the standard library alone
 	runPython(t, sources, "-m", "pip", "install", "--no-index", "--no-deps", "--dry-run", "--requirement", "requirements.txt")
 }

@@ -16,7 +16,8 @@ step, and begins with what Run.resumed holds. A cancelled run ends by the except
 thread is. Started by hand, the program renders one gang for the flags that it is given; -h lists them.
 Run.init_process_group connects the ranks of one run through torch.distributed.
 
-A program whose load takes a Model can serve several models, and needs the gangrun_*.py files beside this one.
+A program whose load takes a Model can serve several models. It needs the gangrun_*.py files beside this one, as does a
+program that denoises in several stages or chunks: see Run.call.
 
 The protocol is in gangd's internal/node/runner: JSON objects, one a line, over the Unix socket GANGD_RUNNER_SOCKET.
 """
@@ -31,6 +32,7 @@ import ctypes
 import datetime
 import gc
 import hashlib
+import importlib.util
 import inspect
 import json
 import math
@@ -184,7 +186,8 @@ class Run:
         self._timer = _StepTimer()
         self._sends_warnings = bool(order.get("warnings"))  # an older keeper would reject the message
         self._spoiled = False  # the last step left numbers that are not finite
-        self._afterwards = []  # what is to be called when the run is over
+        self._afterwards = []  # what is to be called when the run is over, last first
+        self._stages = None  # the gangrun_stages.Stages, once a pipeline is used
         self._group = None  # the _ProcessGroup, once the program has asked for one
         self._layout = (self.rank, self.world, order.get("peers"))
 
@@ -282,12 +285,38 @@ class Run:
     def diffusers(self, pipe, generator=None):
         """The arguments with which a diffusers pipeline reports its steps, writes checkpoints and resumes.
 
-        generator is the torch.Generator that the pipeline draws from, or a list of them.
+        generator is the torch.Generator that the pipeline draws from, or a list of them. Use it for each call of a pipeline:
+        steps are numbered through all calls, and a resumed run repeats the completed calls without their denoising.
         """
-        if self._afterwards:
-            raise RuntimeError("run.diffusers supports one pipeline call per run: the steps of a second call would be "
-                               "confused with those of the first")
+        # A state that the program gave to run.step after the pipeline is the program's to restore. The pipeline only skips.
+        resumes_own_state = not self._afterwards and self.resumed and {"solver", "gangrun_loops"}.isdisjoint(self.resumed)
+        if self._afterwards or (importlib.util.find_spec("gangrun_stages") and not resumes_own_state):
+            return self._get_stages().arguments(pipe, generator)
         return _Sampling(self, pipe, generator).arguments()
+
+    def call(self, pipe: Any, generator: Any = None, **kwargs: Any) -> Any:
+        """Returns pipe(**kwargs, **run.diffusers(pipe, generator)). A callback_on_step_end in kwargs runs before gangrun's.
+
+        A resumed run returns the saved output of a completed call if it can, and else repeats the call without its denoising.
+        The pipeline may also be one without a scheduler, such as an upsampler.
+        """
+        return self._get_stages().call(pipe, generator, kwargs)
+
+    def expect_steps(self, total: int) -> None:
+        """Declares the number of steps of all stages and chunks together. Otherwise the total grows with each call."""
+        if not isinstance(total, int) or total < 1:
+            raise ValueError(f"total must be a positive integer, not {total!r}")
+        self._get_stages().expected = total
+
+    def _get_stages(self) -> Any:
+        if self._stages is None:
+            if not importlib.util.find_spec("gangrun_stages"):
+                raise RuntimeError("run.call, run.expect_steps and a second run.diffusers need gangrun_stages.py beside gangrun.py")
+            import gangrun_stages
+
+            self._stages = gangrun_stages.Stages(self)
+            self._afterwards.append(vars(self._stages).clear)
+        return self._stages
 
     def _read(self, shard):
         header, state = _read_shard(shard)
@@ -663,7 +692,7 @@ def _is_listening(host: str, port: int) -> bool:
 
 
 class _Sampling:
-    """Leads one call of a diffusers pipeline.
+    """Leads one denoising loop of a diffusers pipeline.
 
     A pipeline asks itself before each step whether it was interrupted, and then leaves the step out (`if self.interrupt:
     continue`). So the steps that a checkpoint has are left out, and all indexes stay as they are in an undisturbed run. The
@@ -679,38 +708,41 @@ class _Sampling:
         self.locals = self.attributes = None  # _Variables, as they were before the first step
         self.latents_only = False  # the shard is from a gangrun that saved no other variable of the loop
         self.unverified = None  # _Variables, before the first step after such a shard
-        # The solver works on a copy, so that the next gang finds it as it was loaded.
-        original, pipe.scheduler = pipe.scheduler, copy.deepcopy(pipe.scheduler)
-        run._afterwards.append(lambda: setattr(pipe, "scheduler", original))
-        run._afterwards.append(lambda: pipe.__dict__.pop("_gangrun", None))
-        _let_ask(pipe)
-        pipe.__dict__["_gangrun"] = self
+        self.skipped = run.resumed_step  # steps of this loop
 
     def arguments(self):
+        _copy_scheduler(self.run, self.pipe)
+        _attach(self.run, self.pipe, self)
+        self.run._afterwards.append(vars(self).clear)  # the frame refers back to this object, and holds GPU memory
         arguments = {"callback_on_step_end": self.after_step}
         if self.generator is not None:
             arguments["generator"] = self.generator
         self.run.stage("encode_text")
         if self.run.resumed:  # reading it here refuses a bad shard before any work is done
             self.latents_only = "locals" not in self.run.resumed
+            if "gangrun_loops" in self.run.resumed:
+                raise Error("bad_checkpoint", "the checkpoint has several stages, which need gangrun_stages.py beside gangrun.py")
         return arguments
 
     def leave_out(self, frame):
         self.run._go_on()
         if self.asked == 0:
-            self.frame = frame
-            self.run._afterwards.append(vars(self).clear)  # the frame refers back to this object, and holds GPU memory
-            self.locals, self.attributes = self.track(frame.f_locals), self.track(vars(self.pipe))
-            self.run.stage("denoise")
+            self.begin(frame, frame.f_locals)
         self.asked += 1
-        if self.asked == self.run.resumed_step:
-            self.restore()
-        elif self.latents_only and self.asked == self.run.resumed_step + 1:
+        if self.asked == self.skipped:
+            self.resume()
+        elif self.latents_only and self.asked == self.skipped + 1:
             self.unverified = self.track(frame.f_locals)
-        return self.asked <= self.run.resumed_step
+        return self.asked <= self.skipped
+
+    def begin(self, frame: Any, variables: Any) -> None:
+        self.frame = frame
+        self.steps = getattr(self.pipe, "_num_timesteps", None) or len(self.pipe.scheduler.timesteps)
+        self.locals, self.attributes = self.track(variables), self.track(vars(self.pipe))
+        self.run.stage("denoise")
 
     def track(self, variables: Any) -> _Variables:
-        return _Variables(variables, ignored=[self, self.run, self.pipe, self.pipe.scheduler, *self.generators()])
+        return _Variables(variables, ignored=[self.pipe._gangrun, self.run, self.pipe, self.pipe.scheduler, *self.generators()])
 
     def verify_latents_only(self) -> None:
         """Refuses the shard if the step after it shows that the loop has more state than the shard held."""
@@ -719,20 +751,22 @@ class _Sampling:
         if missing:
             raise Error("bad_checkpoint", f"the checkpoint is from an older gangrun and lacks {', '.join(sorted(missing))}")
 
-    def after_step(self, pipe, index, timestep, tensors):
+    def verify_step(self, index: int) -> None:
         if index + 1 != self.asked:
-            raise RuntimeError(f"step {index + 1} of {type(pipe).__name__} finished after {self.asked} reads of interrupt: "
-                               "unsupported denoising loop; call run.step directly")
+            raise RuntimeError(f"step {index + 1} of {type(self.pipe).__name__} finished after {self.asked} reads of interrupt: "
+                               "unsupported denoising loop; call run.step directly, or for chunks install gangrun_stages.py")
         if self.unverified:
             self.verify_latents_only()
-        steps = len(pipe.scheduler.timesteps)
-        self.run.step(index + 1, steps, lambda: self.state(tensors["latents"]), check=tensors["latents"])
-        if index + 1 == steps:
+
+    def after_step(self, pipe, index, timestep, tensors):
+        self.verify_step(index)
+        self.run.step(self.asked, self.steps, lambda: self.state(tensors["latents"]), check=tensors["latents"])
+        if self.asked == self.steps:
             self.run.stage("decode")
         return {}
 
-    def state(self, latents):
-        variables = dict(self.frame.f_locals)
+    def state(self, latents, replaced=None):
+        variables = {**self.frame.f_locals, **(replaced or {})}
         if not any(value is latents for value in variables.values()):
             raise TypeError(f"{type(self.pipe).__name__} does not keep its latents in the function that reads self.interrupt")
         _refuse_step_caches(self.pipe)
@@ -744,13 +778,18 @@ class _Sampling:
             "locals": self.locals.save(variables), "attributes": self.attributes.save(vars(self.pipe)),
         }
 
-    def restore(self):
-        saved = self.run.resumed
+    def resume(self) -> None:
+        self.restore(self.run.resumed)
+        self.run._resumed = None  # so that its memory is free during the run
+        if self.asked == self.steps:
+            self.run.stage("decode")
+
+    def restore(self, saved):
         variables = self.frame.f_locals
         state = dict(saved.get("locals", {}))
         if saved["latents"] is not None:
             state["latents"] = ("value", saved["latents"])
-        unknown = sorted(name for name in state if name not in variables)
+        unknown = sorted(name for name in state if name not in variables and name not in self.frame.f_code.co_varnames)
         if unknown:
             raise Error("bad_checkpoint", f"the checkpoint is from a different denoising loop: this one has no {', '.join(unknown)}")
         _Variables.restore(variables, state)
@@ -761,9 +800,6 @@ class _Sampling:
         set_rng_state(saved["rng"])
         for generator, state in zip(self.generators(), saved["generators"]):
             generator.set_state(state)
-        self.run._resumed = None  # so that its memory is free during the run
-        if self.asked == len(self.pipe.scheduler.timesteps):
-            self.run.stage("decode")
 
     def generators(self):
         if self.generator is None:
@@ -815,14 +851,26 @@ class _Variables:
         return {name: value for name, value in variables.items() if self.fingerprint(value, []) != self.before.get(name)}
 
     def save(self, variables: Any) -> dict[str, tuple[str, Any]]:
-        return {name: ("solver", _solver_state(value)) if hasattr(value, "set_timesteps") else ("value", value)
-                for name, value in self.changed(variables).items()}
+        return {name: self.tagged(value) for name, value in self.changed(variables).items()}
+
+    @staticmethod
+    def tagged(value: Any) -> tuple[str, Any]:
+        if hasattr(value, "set_timesteps"):
+            return "solver", _solver_state(value)
+        if type(value) is list and value and all(hasattr(member, "set_timesteps") for member in value):  # one for each frame
+            return "solvers", [_solver_state(member) for member in value]
+        return "value", value
 
     @staticmethod
     def restore(variables: Any, saved: dict[str, tuple[str, Any]]) -> None:
         for name, (kind, value) in saved.items():
             if kind == "solver":
                 vars(variables[name]).update(value)
+            elif kind == "solvers":
+                if len(variables[name]) != len(value):
+                    raise Error("bad_checkpoint", f"the checkpoint has {len(value)} {name}, not {len(variables[name])}")
+                for solver, state in zip(variables[name], value):
+                    vars(solver).update(state)
             else:
                 variables[name] = value
 
@@ -840,6 +888,20 @@ def _refuse_step_caches(pipe: Any) -> None:
             for name, hook in registry.hooks.items() if registry else ():
                 if hook._is_stateful:
                     raise TypeError(f"the step cache {name} of {component} cannot be saved")
+
+
+def _copy_scheduler(run: Run, pipe: Any) -> None:
+    """The solver works on a copy, so that the next gang finds it as it was loaded."""
+    original, pipe.scheduler = pipe.scheduler, copy.deepcopy(pipe.scheduler)
+    run._afterwards.append(lambda: setattr(pipe, "scheduler", original))
+
+
+def _attach(run: Run, pipe: Any, sampling: Any) -> None:
+    """Has the pipeline call sampling.leave_out before each step, until the run ends."""
+    _let_ask(pipe)
+    if "_gangrun" not in vars(pipe):
+        run._afterwards.append(lambda: vars(pipe).pop("_gangrun", None))
+    vars(pipe)["_gangrun"] = sampling
 
 
 def _let_ask(pipe):
@@ -1021,7 +1083,7 @@ class _Server:
         except Exception as e:
             kind, outcome = "error", self._judge(run, e)
         while run._afterwards:  # a kept group refers to the run, which must not keep the model alive
-            run._afterwards.pop(0)()
+            run._afterwards.pop()()
         # A cancel must be answered within 0.7 s, and a collection can take half of that. But garbage must not be the last
         # owner of a gloo group, whose destructor may block.
         collect_later = kind == "error" and run.cancelled and (not run._group or run._group.nccl)
@@ -1280,6 +1342,7 @@ class _Trial(_Terminal):
     def __init__(self, server: _Server, order: dict[str, Any], name: str, **overrides: Any) -> None:
         self.crcs: dict[int, int] = {}  # by step
         self.shard = self.output_digest = None
+        self.last_loop = 0  # the steps before the last denoising loop
         directory = os.path.join(order["output_dir"], name)
         os.makedirs(directory, exist_ok=True)
         server.keeper = self
@@ -1289,6 +1352,8 @@ class _Trial(_Terminal):
         super().send(kind, **fields)
         if kind == "step":
             self.crcs[fields["i"]] = fields["crc"]
+        elif kind == "stage" and fields["stage"] == "denoise":
+            self.last_loop = max(self.crcs, default=0)
         elif kind == "checkpoint":
             self.shard = fields.get("path")
         elif kind == "result" and os.path.isfile(fields.get("path", "")):
@@ -1318,6 +1383,14 @@ def _verify_resume(server: _Server, order: dict[str, Any]) -> tuple[str, str]:
     step = order["checkpoint_at"] or steps[len(steps) // 2 - 1]
     if step not in steps:
         return "failed", f"--checkpoint-at must be a step of the run, from {steps[0]} to {steps[-1]}"
+    verdict, detail = _verify_step(server, order, reference, step)
+    later = reference.last_loop + 1  # only a checkpoint of the last stage or chunk has all earlier ones
+    if verdict != "exact" or order["checkpoint_at"] or step >= later or later not in steps:
+        return verdict, detail
+    return _verify_step(server, order, reference, later)
+
+
+def _verify_step(server: _Server, order: dict[str, Any], reference: _Trial, step: int) -> tuple[str, str]:
     control = _Trial(server, order, "checkpointed", checkpoint_at=step)
     if not control.succeeded:
         return "failed", "the second run in the same process failed"
@@ -1331,7 +1404,7 @@ def _verify_resume(server: _Server, order: dict[str, Any]) -> tuple[str, str]:
         return "failed", f"the run resumed after step {step} failed"
     if where := resumed.difference(reference, step):
         return "differs", f"the run resumed after step {step} differs {where}: some state is missing from the checkpoint"
-    return "exact", f"the run resumed after step {step} of {steps[-1]} equals the undisturbed run"
+    return "exact", f"the run resumed after step {step} of {max(reference.crcs)} equals the undisturbed run"
 
 
 def _order_by_hand():
