@@ -23,6 +23,9 @@ const (
 	ColumnEnd      = "end"
 	ColumnWorkers  = "workers" // multiplies gpus
 
+	// noWorkers, as the title of ColumnWorkers, says that the GPU column holds totals.
+	noWorkers = "none"
+
 	// columnJobID identifies job steps in sacct output.
 	columnJobID = "id"
 )
@@ -83,11 +86,19 @@ func newHeader(titles []string, mapped map[string]string) (*header, error) {
 	if !h.has(required...) {
 		h.inferAll()
 	}
+	if _, ok := mapped[ColumnWorkers]; !ok && h.perNode() {
+		h.infer(ColumnWorkers, nodeCountTitles...)
+	}
 	if h.slurm() && !h.find(columnJobID, "jobid") {
 		h.find(columnJobID, "jobidraw")
 	}
 	for _, name := range Columns() {
 		title, ok := mapped[name]
+		if name == ColumnWorkers && title == noWorkers && !slices.Contains(h.folded, noWorkers) {
+			delete(h.index, name)
+			h.inferred = slices.DeleteFunc(h.inferred, func(n string) bool { return n == name })
+			continue
+		}
 		derived := name == ColumnDuration && h.has(ColumnStart, ColumnEnd)
 		if !ok {
 			title = name
@@ -101,7 +112,7 @@ func newHeader(titles []string, mapped map[string]string) (*header, error) {
 
 func (h *header) advice(name string) string {
 	if slices.Contains(h.titles, "JobID") {
-		return "export with sacct -P -o JobID,Account,Submit,Elapsed,Timelimit,AllocTRES"
+		return "export with " + sacctCommand
 	}
 	return "map it with -column " + name + "=TITLE, or add a header row"
 }

@@ -101,6 +101,9 @@ func detect(file, head string, mapped map[string]string) (format, error) {
 			break
 		}
 	}
+	if first, _, _ := strings.Cut(strings.TrimSpace(head), "\n"); best[0] < len(required) && sacctRecord.MatchString(first) {
+		closest.Line, closest.Problem = 1, "this looks like sacct output without its header: omit -n (--noheader), as in "+sacctCommand
+	}
 	return f, closest
 }
 

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -66,6 +67,8 @@ func (r *reader) job() (j Job, err error) {
 // checkRow filters out rows that do not describe a job.
 func (r *reader) checkRow() error {
 	switch {
+	case r.unaligned:
+		return skipUnaligned
 	case r.isText():
 		return skipText
 	case len(r.row) > len(r.titles) && filled(r.row[len(r.titles):]) > 0, r.swf && len(r.row) != len(r.titles):
@@ -102,20 +105,25 @@ func (r *reader) gpus() (float64, error) {
 	if missing(text) {
 		return 0, skipNoGPUs
 	}
-	parse := r.locale.number
+	n, err := r.locale.number(text)
+	perJob, parseWorkers := false, r.locale.number
 	if r.slurm() {
-		parse = slurmGPUs
+		if n, perJob, err = slurmGPUs(text); errors.Is(err, skipPerTask) {
+			return 0, err
+		}
+		parseWorkers = slurmNodes
 	}
-	n, err := parse(text)
 	if err != nil || n > 1 && n != math.Trunc(n) {
 		return 0, r.fault(ColumnGPUs, "%s", explain(err, "must be a whole number from 1 to "+strconv.Itoa(gang.MaxGPUs)))
 	}
-	if text := r.text(ColumnWorkers); !missing(text) {
-		workers, err := r.locale.number(text)
+	if text := r.text(ColumnWorkers); !missing(text) && !perJob {
+		workers, err := parseWorkers(text)
 		if err != nil || workers != math.Trunc(workers) {
 			return 0, r.fault(ColumnWorkers, "%s", explain(err, "must be a whole number"))
 		}
 		n *= workers
+	} else if r.has(ColumnWorkers) && !perJob && n > 0 && r.perNode() {
+		r.adjusted.add("no node count, read as one node", r.line)
 	}
 	if r.titled(ColumnGPUs, "plangpu") { // percent
 		n /= 100
@@ -127,24 +135,6 @@ func (r *reader) gpus() (float64, error) {
 		return 0, skipTooWide
 	}
 	return n, nil
-}
-
-// slurmGPUs counts the GPUs in a TRES list ("cpu=8,gres/gpu:a100=2,gres/gpu=2") or a GRES list ("gpu:a100:2").
-func slurmGPUs(list string) (float64, error) {
-	typed := 0.0
-	for entry := range strings.SplitSeq(list, ",") {
-		entry = strings.TrimPrefix(strings.ToLower(strings.TrimSpace(entry)), "gres/")
-		if !strings.HasPrefix(entry, "gpu=") && !strings.HasPrefix(entry, "gpu:") {
-			continue
-		}
-		i := strings.LastIndexAny(entry, "=:")
-		n, err := strconv.ParseUint(entry[i+1:], 10, 31)
-		if err != nil || entry[:i] == "gpu" { // the untyped entry is the total
-			return float64(n), err
-		}
-		typed += float64(n)
-	}
-	return typed, nil
 }
 
 func (r *reader) runTime(submit time.Duration) (time.Duration, error) {

@@ -61,6 +61,12 @@ func (r *reader) notes(jobs []Job) []string {
 	if serialDates(jobs) {
 		notes = append(notes, "Warning: times are read as seconds, but look like a spreadsheet's day numbers. If they are, format them as dates.")
 	}
+	switch {
+	case r.perNode() && r.has(ColumnWorkers):
+		notes = append(notes, "ReqGRES is read as GPUs per node. Some Slurm versions record the job's total: if yours does, pass -column workers="+noWorkers+".")
+	case r.perNode() && !slices.ContainsFunc(r.folded, func(title string) bool { return slices.Contains(nodeCountTitles, title) }):
+		notes = append(notes, "Warning: ReqGRES is read as the job's total. If it counts GPUs per node, add NNodes to the export.")
+	}
 	for _, name := range r.inferred {
 		inferred = append(inferred, name+"="+r.titles[r.index[name]])
 	}

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"bufio"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -35,13 +36,21 @@ type rows struct {
 	format
 	file  string
 	input *boundedReader
+	// Either csv or plain reads the input.
 	csv   *csv.Reader
+	plain *bufio.Reader
 	line  int
 	row   []string
+	// unaligned means that the cells of row could not be matched with the columns.
+	unaligned bool
 }
 
 func newRows(file string, in io.Reader, f format, maxBytes int64) *rows {
 	r := &rows{format: f, file: file, input: &boundedReader{in: in, max: maxBytes}, line: f.lines}
+	if f.sacct() {
+		r.plain = bufio.NewReader(r.input)
+		return r
+	}
 	r.csv = newCSV(r.input, f.separator)
 	if f.swf {
 		r.csv.LazyQuotes = true // for comments
@@ -60,6 +69,9 @@ func (r *rows) next() error {
 
 func (r *rows) read() (err error) {
 	r.input.record = 0
+	if r.plain != nil {
+		return r.readSacct()
+	}
 	before := r.csv.InputOffset()
 	if r.row, err = r.csv.Read(); err != nil {
 		return r.locate(err)
@@ -74,6 +86,26 @@ func (r *rows) read() (err error) {
 	case r.swf:
 		r.row = swfFields(r.row[0])
 	}
+	return nil
+}
+
+// readSacct reads one line, or several if free text contains line breaks.
+func (r *rows) readSacct() error {
+	var record strings.Builder
+	for column, more := 0, true; more; {
+		line, err := r.plain.ReadString('\n')
+		if err != nil && (line == "" && record.Len() == 0 || !errors.Is(err, io.EOF)) {
+			return r.locate(err)
+		}
+		record.WriteString(line)
+		if r.line++; record.Len() > MaxLineBytes {
+			return r.whole("%v", errLongLine)
+		}
+		column += strings.Count(line, "|")
+		more = err == nil && column > 0 && r.continues(column)
+	}
+	row, aligned := r.splitSacct(strings.TrimRight(record.String(), "\r\n"))
+	r.row, r.unaligned = row, !aligned
 	return nil
 }
 
@@ -130,7 +162,11 @@ func (r *rows) whole(problem string, args ...any) error {
 func (r *rows) fault(column, problem string, args ...any) error {
 	i := r.index[column]
 	e := &Error{File: r.file, Line: r.line, Column: 1, Field: r.titles[i], Text: r.text(column), Problem: fmt.Sprintf(problem, args...)}
-	if !r.swf && i < len(r.row) {
+	switch {
+	case r.swf || i >= len(r.row):
+	case r.plain != nil:
+		e.Column += i + len(strings.Join(r.row[:i], ""))
+	default:
 		_, e.Column = r.csv.FieldPos(i)
 	}
 	return e
