@@ -31,8 +31,8 @@ func IsGangFile(src []byte) bool {
 }
 
 // ExpandVariables evaluates the variables, locals and functions of a gang file. The result has
-// only literal values, and the same line numbers. Evaluation reads local files and has no cost
-// limit, so an agent must never apply it to a request.
+// only literal values, and the same line numbers. Evaluation reads local files and can take
+// minutes, so an agent must never apply it to a request.
 func ExpandVariables(filename string, src []byte, in VariableInputs) ([]byte, error) {
 	if IsJSON(src) {
 		if len(in.Files)+len(in.Assignments) > 0 {
@@ -48,11 +48,14 @@ func ExpandVariables(filename string, src []byte, in VariableInputs) ([]byte, er
 	if !x.check(diags) {
 		return nil, x.err()
 	}
-	x.readDeclarations(file.Body)
+	body := file.Body.(*hclsyntax.Body)
+	x.limitLoops(body)
+	x.readDeclarations(body)
+	x.limitOutputLoops(body)
 	if err := x.assignAll(in); err != nil {
 		return nil, err
 	}
-	for _, stage := range []func(){x.bindVariables, x.bindLocals, func() { x.rewriteFile(file.Body.(*hclsyntax.Body)) }} {
+	for _, stage := range []func(){x.bindVariables, x.bindLocals, func() { x.rewriteFile(body) }} {
 		if stage(); x.diags.HasErrors() {
 			return nil, x.err()
 		}
@@ -68,6 +71,8 @@ type evaluator struct {
 	locals    map[string]*hcl.Attribute // not yet evaluated
 	scope     *hcl.EvalContext
 	edits     []sourceEdit
+	written   int  // bytes in edits
+	tooLarge  bool // a loop or a result exceeded its limit
 }
 
 type sourceEdit struct {
@@ -151,7 +156,7 @@ func (x *evaluator) evaluate(expr hcl.Expression) (cty.Value, bool) {
 		}
 	}
 	value, diags := expr.Value(x.scope)
-	return value, x.check(diags)
+	return value, x.check(diags) && !x.tooLarge
 }
 
 func (x *evaluator) rewriteFile(body *hclsyntax.Body) {
@@ -165,7 +170,8 @@ func (x *evaluator) rewriteFile(body *hclsyntax.Body) {
 }
 
 func (x *evaluator) rewriteBody(body *hclsyntax.Body) {
-	for _, a := range body.Attributes {
+	for _, name := range slices.Sorted(maps.Keys(body.Attributes)) {
+		a := body.Attributes[name]
 		found := hclsyntax.VisitAll(a.Expr, plainValue)
 		duplicates := slices.DeleteFunc(slices.Clone(found), func(d *hcl.Diagnostic) bool { return d.Summary != duplicateKey })
 		if found.HasErrors() && x.check(duplicates) {
@@ -186,11 +192,16 @@ func (x *evaluator) rewriteAttribute(a *hclsyntax.Attribute) {
 		x.edits = append(x.edits, sourceEdit{at: a.SrcRange})
 		return
 	}
+	if !x.fits(a, minJSONBytes(value, MaxFileBytes)) {
+		return
+	}
 	literal, err := ctyjson.SimpleJSONValue{Value: value}.MarshalJSON()
 	if err != nil {
 		x.fail(a.Expr.Range(), "Invalid "+a.Name, "%s: %v.", a.Name, err)
 	}
-	x.edits = append(x.edits, sourceEdit{a.SrcRange, a.Name + " = " + jsonToHCL.Replace(string(literal))})
+	if text := a.Name + " = " + jsonToHCL.Replace(string(literal)); x.fits(a, len(text)) {
+		x.edits, x.written = append(x.edits, sourceEdit{a.SrcRange, text}), x.written+len(text)
+	}
 }
 
 // applyEdits keeps the newlines of the text that it replaces.

@@ -113,6 +113,9 @@ func (x *evaluator) assignFile(path string, src []byte) {
 	if x.sources[path] = file; !x.check(diags) {
 		return
 	}
+	if body, ok := file.Body.(*hclsyntax.Body); ok {
+		x.limitLoops(body)
+	}
 	for _, a := range x.attributes(file.Body) {
 		x.assignExpression(a.Name, a.Expr, nil)
 	}
@@ -123,6 +126,7 @@ func (x *evaluator) assignText(source, name, value string) {
 	if v := x.variables[name]; v == nil || !v.structured {
 		x.assign(name, cty.StringVal(value), document{filename: source, src: []byte(value)}.at(0, len(value)))
 	} else if expr, diags := hclsyntax.ParseExpression([]byte(value), source, hcl.InitialPos); x.check(diags) {
+		x.limitLoops(expr)
 		x.assignExpression(name, expr, nil)
 	}
 }
