@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-// parkWorld is a world whose tests play the parking reports of its keepers.
+// parkWorld is a world whose tests simulate the parking reports of its keepers.
 type parkWorld struct {
 	*world
 	l *lane // the first lane

@@ -24,7 +24,7 @@ func (w *world) submitWarmups(a SubmitWarmups) {
 	w.post("warm-ups", WarmupsSubmitted{Model: a.Spec.Model})
 }
 
-// declare plays the registry. It has both versions of ddim, unless current is empty.
+// declare simulates the registry. It has both versions of ddim, unless current is empty.
 func (w *world) declare(current string, warming ...catalog.WarmTarget) {
 	d := catalog.Declaration{Warming: warming}
 	if current != "" {

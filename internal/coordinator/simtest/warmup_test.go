@@ -54,7 +54,7 @@ func (w *world) eventually(what string, done func() bool) {
 	}
 }
 
-// warmupWorlds plays a few seeds with a model "wan", and a gang of it.
+// warmupWorlds simulates a few seeds with a model "wan", and a gang of it.
 func warmupWorlds(t *testing.T, minWarm int, play func(*world, gang.Spec)) {
 	for seed := range uint64(6) {
 		w := newWorld(seed+1, planted{})
