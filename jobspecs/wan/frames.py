@@ -28,7 +28,7 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
     config = transformers_of(pipe)[0].config
     patch = config.get("patch_size") or 1
     patch_height, patch_width = (patch, patch) if isinstance(patch, int) else patch[-2:]
-    pixels = compression(pipe, "spatial")
+    pixels = compression(pipe, "spatial") * (2 if params["two_stage"] else 1)  # the first stage has half the size
     shape = {}
     for name, stride, offset in (
         ("num_frames", compression(pipe, "temporal"), 1),  # the first frame is encoded alone

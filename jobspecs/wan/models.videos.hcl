@@ -1,4 +1,4 @@
-# Agent configuration that offers the kinds of tiny_model.py at /v1/videos. Push each directory under the name of its kind.
+# Agent configuration that offers each kind of tiny_model.py at /v1/videos. Push each directory under the name of its kind.
 # The times are nominal.
 videos {
   model "wan-lora" {
@@ -87,6 +87,49 @@ videos {
     }
   }
 
+  model "ltx-two-stage" {
+    description  = "Tiny LTX-Video, refined after upsampling"
+    template     = "wan"
+    weights      = "ltx-two-stage"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "8n+1"
+    steps        = 8
+    takes_image  = true
+    params       = { two_stage = true }
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 1000
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+    input "last_frame" {
+      type = "image"
+    }
+
+    measured "64x64" {
+      seconds = 2
+      took    = { "1" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+
   model "hunyuan" {
     description  = "Tiny HunyuanVideo"
     template     = "wan"
@@ -134,6 +177,45 @@ videos {
     fps          = 8
     frame_counts = "8n+1"
     steps        = 8
+
+    checkpoint {}
+
+    input "num_inference_steps" {
+      type  = "integer"
+      min   = 2
+      max   = 1000
+      param = "steps"
+    }
+    input "guidance_scale" {
+      type = "number"
+      min  = 1
+      max  = 10
+    }
+
+    measured "64x64" {
+      seconds = 2
+      took    = { "1" = "3s" }
+    }
+    tier "production" {
+      within = "5m"
+      price  = "0.0005"
+    }
+    tier "interactive" {
+      within = "1m"
+      price  = "0.001"
+    }
+  }
+
+  model "skyreels" {
+    description  = "Tiny SkyReels V2, generated in chunks"
+    template     = "wan"
+    weights      = "skyreels"
+    sizes        = ["64x64", "128x64"]
+    seconds      = [2, 1]
+    fps          = 8
+    frame_counts = "4n+1"
+    steps        = 8
+    params       = { base_num_frames = 9, overlap_history = 5 }
 
     checkpoint {}
 

@@ -11,7 +11,7 @@ from pipelines import arguments_of
 
 ALIASES = {"frames": "num_frames", "steps": "num_inference_steps"}  # the names that the video service uses
 # The params that the runner interprets, and their defaults. The others are arguments of the pipeline.
-OWN = {"seed": 0, "fps": 16, "lora": "", "lora_scale": 1.0}
+OWN = {"seed": 0, "fps": 16, "lora": "", "lora_scale": 1.0, "two_stage": False, "refine_steps": 10, "refine_strength": 0.4}
 FPS_ARGUMENTS = ("fps", "frame_rate")
 # Arguments that the runner sets, or that would break its assumption of one video from noise.
 CONTROLLED = {
@@ -20,7 +20,8 @@ CONTROLLED = {
 }
 RANGES = {
     "seed": (-2**63, 2**64 - 1), "width": (1, 8192), "height": (1, 8192), "num_frames": (1, 100_000), "fps": (1, 240),
-    "num_inference_steps": (1, 10_000), "guidance_scale": (0, 1000), "lora_scale": (-100, 100),
+    "num_inference_steps": (1, 10_000), "guidance_scale": (0, 1000), "lora_scale": (-100, 100), "refine_steps": (1, 10_000),
+    "refine_strength": (0, 1),
 }
 PLAIN = {bool: "true or false", int: "an integer", float: "a number", str: "a string"}
 

@@ -16,6 +16,7 @@ from lora import apply_lora, find_lora, require_same_file
 from params import pipeline_arguments, read_params
 from pipelines import copy_for_run, load_pipeline, locate, prepare, transformers_of
 from sequence_parallel import SequenceParallel
+from two_stage import generate_in_two_stages, load_upsampler, refining_pipeline
 from verification import MODES, Verifier
 
 # A Hub name or a directory, for models that are not in gangd's registry.
@@ -32,6 +33,7 @@ BACKENDS = {"cuda": "nccl", "cpu": "gloo"}
 class Loaded(NamedTuple):
     pipe: DiffusionPipeline
     parallel: SequenceParallel | None  # None if the model runs on one rank only
+    upsampler: torch.nn.Module | None
     name: str
     directory: str
 
@@ -47,18 +49,20 @@ def load(model: gangrun.Model) -> Loaded:
     directory = locate(source)
     pipe = load_pipeline(directory, DEVICE, model.in_ram)
     prepare(pipe)
+    upsampler = load_upsampler(directory, pipe)
     parallel = SequenceParallel(transformers_of(pipe)) if family_of(type(pipe).__name__).sequence_parallel else None
     # A stopped run ends with a garbage collection, which then skips the libraries and the model.
     gc.collect()
     gc.freeze()
     print(f"loaded {source} " + ("into RAM" if model.in_ram else f"on {DEVICE}"), flush=True)
-    return Loaded(pipe, parallel, model.name or source, directory)
+    return Loaded(pipe, parallel, upsampler, model.name or source, directory)
 
 
 def wake(loaded: Loaded) -> None:
     require_device()
-    if loaded.pipe.device.type != DEVICE:
-        loaded.pipe.to(DEVICE)
+    for part in (loaded.pipe, loaded.upsampler):
+        if part is not None and part.device.type != DEVICE:
+            part.to(DEVICE)
     print(f"woke {loaded.name} on {DEVICE}", flush=True)
 
 
@@ -73,26 +77,32 @@ def pipeline_for(loaded: Loaded, run: gangrun.Run) -> type:
     if run.world > 1 and not loaded.parallel:
         raise gangrun.Error("bad_params", f"{own.__name__} runs on one GPU, but the gang has {run.world}: request one, "
                                           "and list only one in the video model's measured block")
+    if run.params.get("two_stage") is True:
+        return refining_pipeline(loaded.upsampler)
     image_pipeline = family_of(own.__name__).image_pipeline
     return getattr(diffusers, image_pipeline) if image_pipeline and run.inputs.get("image") else own
 
 
-def generate(pipe: DiffusionPipeline, run: gangrun.Run, params: dict[str, Any], arguments: dict[str, Any],
+def generate(pipe: DiffusionPipeline, loaded: Loaded, run: gangrun.Run, params: dict[str, Any], arguments: dict[str, Any],
              verifier: Verifier | None) -> Any:
     generator = torch.Generator().manual_seed(params["seed"])  # on the CPU, for the same noise on every GPU
-    reporting = run.diffusers(pipe, generator)
-    report_step = reporting.pop("callback_on_step_end")
     has_stepped = False
 
-    def after_step(*args: Any) -> dict[str, Any]:
+    def after_step(*_: Any) -> dict[str, Any]:
         nonlocal has_stepped
         has_stepped = True
         if verifier:
             verifier.verify_step()
-        return report_step(*args)
+        return {}
+
+    def call(**stage: Any) -> Any:
+        return run.call(pipe, generator, **stage, callback_on_step_end=after_step)
 
     try:
-        return pipe(**arguments, **reporting, callback_on_step_end=after_step)
+        if params["two_stage"]:
+            upsample = diffusers.LTXLatentUpsamplePipeline(pipe.vae, loaded.upsampler)
+            return generate_in_two_stages(call, upsample, run, params, arguments)
+        return call(**arguments)
     except ValueError as e:
         if has_stepped or run.resumed_step:
             raise
@@ -119,7 +129,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
                 require_same_file(lora, parallel, pipe.device)
             verifier = Verifier(parallel, run, VERIFY, transformers_of(loaded.pipe)[0].patch_embedding.weight.dtype)
             verifier.agree_on_decoder(pipe.vae, *(shape[side] // compression(pipe, "spatial") for side in ("height", "width")))
-        video = generate(pipe, run, params, arguments, verifier)
+        video = generate(pipe, loaded, run, params, arguments, verifier)
     finally:
         if parallel:
             parallel.observer = None  # an interrupted step's sample would hold GPU memory

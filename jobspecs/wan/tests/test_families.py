@@ -15,7 +15,10 @@ import tiny_model
 from .runner import RunnerTest, load
 
 EVERYTHING = bool(os.environ.get("GANGD_EVERYTHING"))
-KINDS = {"ltx": {}, "hunyuan": {}, "cogvideox": {}}
+KINDS = {
+    "ltx": {}, "ltx-two-stage": {"two_stage": True, "refine_steps": 5}, "hunyuan": {}, "cogvideox": {},
+    "skyreels": {"base_num_frames": 9, "overlap_history": 5},
+}
 
 
 def mochi():
@@ -33,10 +36,9 @@ class FamiliesTest(RunnerTest):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        kinds = [*KINDS, "skyreels"]  # gangrun cannot checkpoint its list of schedulers
-        for kind in kinds:
+        for kind in KINDS:
             tiny_model.save(kind, str(cls.dir / kind))
-        cls.models = {kind: load(cls.dir / kind) for kind in kinds}
+        cls.models = {kind: load(cls.dir / kind) for kind in KINDS}
         for colour in ("red", "blue"):
             Image.new("RGB", (50, 20), colour).save(cls.dir / f"{colour}.png")
 
@@ -49,7 +51,7 @@ class FamiliesTest(RunnerTest):
 
     def test_shape_and_resume(self):
         for kind, params in KINDS.items():
-            for step in range(1, 4) if EVERYTHING else (3,):
+            for step in range(1, 4) if EVERYTHING else (3,):  # step 3 is in the second stage or chunk, if there is one
                 with self.subTest(kind, step=step):
                     steps = 2 if params else 4
                     video = self.assert_resumes(self.models[kind], step, width=40, height=18, frames=12, steps=steps, **params)
@@ -86,15 +88,15 @@ class FamiliesTest(RunnerTest):
         from_image = self.saved("i2v", diffusers.CogVideoXImageToVideoPipeline(**components))
         self.assert_refused("needs an input image", from_image)
         wan = self.saved("wan", tiny_model.wan(image_to_video=True))
-        keyframes = self.saved("keyframes", diffusers.LTXConditionPipeline(**tiny_model.ltx().components))
         for model, name, params in (
             (self.models["ltx"], "image", {}), (from_image, "image", {}), (self.models["skyreels"], "image", {}),
-            (keyframes, "last_frame", {}), (wan, "last_frame", {}),
+            (self.models["ltx-two-stage"], "last_frame", KINDS["ltx-two-stage"]), (wan, "last_frame", {}),
         ):
             with self.subTest(model.name):
                 red = self.frames(model, self.inputs(**{"image": "red", name: "red"}), frames=4, **params)
                 blue = self.inputs(**{"image": "red", name: "blue"})
-                video = self.frames(model, blue, frames=4, **params)
+                video = self.assert_resumes(model, 1, blue, frames=4, **params) if EVERYTHING else self.frames(
+                    model, blue, frames=4, **params)
                 self.assertEqual(video.shape, (4, 32, 32, 3))
                 self.assertFalse(numpy.array_equal(video, red))
 
@@ -109,15 +111,17 @@ class FamiliesTest(RunnerTest):
         for value in ("1", True, [1]):
             self.assert_refused("must be a number", ltx, guidance_rescale=value)
         self.assert_refused("runs on one GPU", ltx, {"world": 2})
+        self.assert_refused("latent_upsampler", ltx, two_stage=True)
         self.assert_refused("takes no last_frame", ltx, self.inputs(image="red", last_frame="red"))
         self.assert_refused("cannot be read", ltx, self.inputs(image="missing"))
         self.assert_refused("takes no image", self.models["hunyuan"], self.inputs(image="red"))
+        self.assert_refused("at least 1", self.models["ltx-two-stage"], two_stage=True, refine_steps=1)
         self.assert_refused("overlap_history", self.models["skyreels"], base_num_frames=5)
 
     def test_unsupported_pipeline(self):
         with self.assertRaisesRegex(gangrun.Error, "does not support LTXLatentUpsamplePipeline"):
-            upsampler = tiny_model.LTXLatentUpsamplerModel(mid_channels=32, num_blocks_per_stage=1)
-            self.saved("upsampler", diffusers.LTXLatentUpsamplePipeline(self.models["ltx"].pipe.vae, upsampler))
+            model = self.models["ltx-two-stage"]
+            self.saved("upsampler", diffusers.LTXLatentUpsamplePipeline(model.pipe.vae, model.upsampler))
 
     def test_cuda_dtypes(self):
         for kind, vae in (("ltx", torch.bfloat16), ("hunyuan", torch.float16), ("skyreels", torch.float32)):
