@@ -20,6 +20,8 @@ const (
 type forecasts struct {
 	arrivals forecast.Arrivals
 	latest   Forecasted
+	// occupancy is by tier.
+	occupancy map[string]occupancy
 }
 
 // Forecasted delivers the result of a ForecastJob.

@@ -76,6 +76,8 @@ type Loop struct {
 	checks   *checks
 	planning chan struct{} // held by the plan in progress
 
+	recentTemplates *mailbox.Memo[string, coordinator.Template]
+
 	// prepared: this agent has the records, and could take over at once.
 	prepared atomic.Bool
 	waiting  atomic.Pointer[error] // why it declines to lead
@@ -99,7 +101,10 @@ func NewLoop(cfg LoopConfig) *Loop {
 	if cfg.MaxRequests == 0 {
 		cfg.MaxRequests = 1024
 	}
-	return &Loop{cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad), planning: make(chan struct{}, 1)}
+	return &Loop{
+		cfg: cfg, watchers: mailbox.NewWatchers[gang.ID](maxWatchers), checks: newChecks(cfg.Nomad), planning: make(chan struct{}, 1),
+		recentTemplates: mailbox.NewMemo[string, coordinator.Template](maxRecentTemplates, recentTemplateLasts),
+	}
 }
 
 // term is one time of leading.

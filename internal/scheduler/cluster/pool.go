@@ -146,6 +146,18 @@ func (c *Cluster) PoolNodes(p Lanes, v View) iter.Seq[int] {
 	}
 }
 
+// HasFreeLanes reports whether at least so many nodes have a selected lane that is free.
+func (c *Cluster) HasFreeLanes(p Lanes, nodes int) bool {
+	for index := range c.PoolNodes(p, Free) {
+		if c.lanes.nodes[index].HasFreeLane(p) {
+			if nodes--; nodes <= 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // FreeNodes yields, in order, the nodes that have a free GPU.
 func (c *Cluster) FreeNodes() iter.Seq[*Node] {
 	return func(yield func(*Node) bool) {

@@ -92,6 +92,9 @@ func (c *Cluster) Subsets(names []string) (all Subsets) {
 	return all
 }
 
+// HasSubset reports whether a named set exists.
+func (c *Cluster) HasSubset(name string) bool { return c.subsets[name] != nil }
+
 // InSubset reports whether a node is in a named set, without creating the set.
 func (c *Cluster) InSubset(name string, n *Node) bool {
 	s := c.subsets[name]

@@ -43,7 +43,7 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 			quota.hold(gpus, start.Add(run))
 		}
 		if start.Sub(q.result.at) <= horizon {
-			q.result.gangs[p.ID] = Times{p.Attempt, start, start.Add(run)}
+			q.result.gangs[p.ID] = Times{Attempt: p.Attempt, Start: start, End: start.Add(run)}
 			q.result.Extrapolated++
 		}
 	}

@@ -27,6 +27,8 @@ type Times struct {
 	Attempt int
 	// Start is when it is placed. End assumes that it is not preempted.
 	Start, End time.Time
+	// Startup is the time from Start to its first step, such as a model load.
+	Startup time.Duration
 }
 
 // Result is the forecast for a queue. It is immutable. A nil Result knows no gang.
@@ -87,14 +89,14 @@ func (r *Result) Provisional(tier string, position int, reason gang.WaitReason) 
 	return waits[min(i, len(waits)-1)].length
 }
 
-// startable reports whether the scheduler alone can end a wait.
-func startable(r gang.WaitReason) bool {
+// Startable reports whether the scheduler alone can end a wait.
+func Startable(r gang.WaitReason) bool {
 	return r.Code != gang.CodeHeld && r.Code != gang.CodeConstraint && !strings.Contains(r.Detail, scheduler.AwaitsRecovery)
 }
 
 // predictable reports whether the length of a wait follows from the queue position.
 func predictable(r gang.WaitReason) bool {
-	return startable(r) && (r.StartsInMillis > 0 || r.Code != gang.CodeGPUModel && r.Code != gang.CodeMaintenance)
+	return Startable(r) && (r.StartsInMillis > 0 || r.Code != gang.CodeGPUModel && r.Code != gang.CodeMaintenance)
 }
 
 // Traffic is what joins the queue after the snapshot.
@@ -158,7 +160,7 @@ func (q *queueForecast) list(snapshot scheduler.Snapshot, retries []scheduler.Ga
 	for i := range snapshot.Waiting {
 		w := &snapshot.Waiting[i]
 		q.lastSeq = max(q.lastSeq, w.Gang.Seq)
-		if reason, position, _ := reasons.Reason(w.Gang.ID); startable(reason) {
+		if reason, position, _ := reasons.Reason(w.Gang.ID); Startable(reason) {
 			q.pending = append(q.pending, pending{&w.Gang, position, w.Estimate - w.Gang.Done, predictable(reason)})
 		}
 	}
@@ -204,7 +206,7 @@ func (q *queueForecast) record(decisions []scheduler.Decision) {
 	for _, d := range decisions {
 		if start, ok := d.(scheduler.Start); ok && q.unstarted[start.ID] {
 			delete(q.unstarted, start.ID)
-			q.result.gangs[start.ID] = Times{start.Attempt, q.now, q.runs[start.ID].end}
+			q.result.gangs[start.ID] = Times{start.Attempt, q.now, q.runs[start.ID].end, max(0, q.engine.FirstStep(start.ID).Sub(q.now))}
 			q.result.Simulated++
 		}
 	}

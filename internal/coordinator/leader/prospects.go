@@ -1,0 +1,53 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+const (
+	// Inquiries share their reads of at most maxRecentTemplates templates for recentTemplateLasts.
+	maxRecentTemplates  = 256
+	recentTemplateLasts = 5 * time.Second
+	// completeWithin is how long an inquiry waits for templates and model versions before it does without.
+	completeWithin = 100 * time.Millisecond
+)
+
+// Prospects says when gangs should run. The loop only copies, in proportion to the inquiry's size.
+func (l *Loop) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error) {
+	in.Specs = slices.Clone(in.Specs)
+	refused := l.completeSpecs(ctx, in.Specs)
+	job, err := ask(ctx, l, func(v coordinator.View) *coordinator.ProspectJob { return v.Prospects(in) })
+	if err != nil {
+		return gang.Prospects{}, err
+	}
+	out := job.Run()
+	for _, i := range refused {
+		out.Openings[i] = gang.Opening{Code: gang.CodeTemplateUnavailable, Position: out.Openings[i].Position}
+	}
+	return out, nil
+}
+
+// completeSpecs adds what a submission would: the template's defaults, and the model version, which
+// decides whether lanes are warm. It returns the indexes of the specs whose template or model is missing.
+func (l *Loop) completeSpecs(ctx context.Context, specs []gang.Spec) (refused []int) {
+	ctx, cancel := context.WithTimeout(ctx, completeWithin)
+	defer cancel()
+	for i := range specs {
+		name := specs[i].Template
+		template, err := l.recentTemplates.Get(ctx, name, func(ctx context.Context) (coordinator.Template, error) { return l.CheckTemplate(ctx, name) })
+		if err == nil {
+			template.Fill(&specs[i])
+			err = l.peek(ctx, &specs[i], "")
+		}
+		if errors.As(err, new(*gang.RefusedError)) {
+			refused = append(refused, i)
+		}
+	}
+	return refused
+}

@@ -1,0 +1,27 @@
+package leader
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestProspects_NewcomerFollowsTheQueue(t *testing.T) {
+	inBubble(t, func(t *testing.T, ctx context.Context, b *bench) {
+		accepted, err := b.loop.Submit(ctx, slices.Repeat([]gang.Spec{simSpec(8, 8)}, 40))
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := accepted[39].ID
+		got, err := b.loop.Prospects(ctx, gang.Inquiry{Gangs: []gang.ID{id, "unknown"}, Specs: []gang.Spec{simSpec(8, 8)}})
+		if err != nil || len(got.Gangs) != 1 || len(got.Openings) != 1 {
+			t.Fatalf("%+v, %v", got, err)
+		}
+		last, next := got.Gangs[id], got.Openings[0]
+		if last.Ready == 0 || next.Position != last.Position+1 || len(next.Ready) == 0 || next.Ready[0] < last.Ready {
+			t.Errorf("%+v follows %+v", next, last)
+		}
+	})
+}

@@ -1,0 +1,160 @@
+package coordinator
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// inquire also checks that the scheduler is not affected.
+func (w *world) inquire(in gang.Inquiry) gang.Prospects {
+	w.t.Helper()
+	before := gang.Encode(w.core.engine.Snapshot())
+	out := w.core.View().Prospects(in).Run()
+	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) {
+		w.t.Error("the inquiry changed the scheduler")
+	}
+	return out
+}
+
+func (w *world) prospect(id gang.ID) gang.Prospect {
+	return w.inquire(gang.Inquiry{Gangs: []gang.ID{id}}).Gangs[id]
+}
+
+func (w *world) opening(spec gang.Spec) gang.Opening {
+	return w.inquire(gang.Inquiry{Specs: []gang.Spec{spec}}).Openings[0]
+}
+
+// near reports whether a time is so far ahead, to within 10 s.
+func (w *world) near(millis int64, in time.Duration) bool {
+	return time.UnixMilli(millis).Sub(w.now.Add(in)).Abs() <= 10*time.Second
+}
+
+// wantOpening checks the estimate for a gang, and then that the simulation agrees once it is submitted.
+func (w *world) wantOpening(spec gang.Spec, position int, in time.Duration) {
+	w.t.Helper()
+	o := w.opening(spec)
+	if o.Position != position || len(o.Ready) == 0 || !w.near(o.Ready[0], in) {
+		w.t.Errorf("at %d: %+v; want position %d and a start in %s", gang.Millis(w.now), o, position, in)
+	}
+	id := w.submit(spec)
+	w.forecast()
+	if p := w.prospect(id); p.State == gang.Queued && p.Position != position || !w.near(p.Ready, in) || !w.near(p.Ends, in+spec.Estimate) {
+		w.t.Errorf("submitted at %d: %+v; want position %d and a start in %s", gang.Millis(w.now), p, position, in)
+	}
+}
+
+func TestOpening_FollowsTheQueue(t *testing.T) {
+	w := ready(t, 60, 4, 2)
+	if o := w.opening(hourLong("video", 8)); o.Code != "" || o.Parallel != 4 {
+		t.Errorf("idle cluster: %+v", o)
+	}
+	for i := range 13 {
+		w.wantOpening(hourLong("video", 8), max(1, i-3), time.Duration(i/4)*time.Hour)
+	}
+	second := hourLong("video", 8)
+	second.Tenant = "second"
+	w.wantOpening(second, 1, time.Hour)
+}
+
+func TestOpening_Preempts(t *testing.T) {
+	w := ready(t, 61, 1, 1)
+	w.setTiers(func(tier *scheduler.Tier) { tier.Protected, tier.MinShare = 65*time.Second, 0 })
+	w.running(1, tiered("background", 8, 8))
+	w.pass(20 * time.Second)
+	spec := hourLong("video", 8)
+	spec.Tier = "interactive"
+	w.wantOpening(spec, 1, 45*time.Second)
+}
+
+func TestOpening_Backfills(t *testing.T) {
+	w := ready(t, 62, 2, 2)
+	w.running(2, hourLong("running", 8))
+	w.submit(hourLong("wide", 16))
+	short := hourLong("short", 8)
+	short.Estimate = time.Minute
+	long := short
+	long.Estimate = 90 * time.Minute
+	if o := w.opening(long); len(o.Ready) == 0 || !w.near(o.Ready[0], 2*time.Hour) {
+		t.Errorf("too long to backfill: %+v", o)
+	}
+	w.wantOpening(short, 2, 0)
+}
+
+func TestOpening_WaitsForItsQuota(t *testing.T) {
+	w := ready(t, 63, 2, 2)
+	w.core.cfg.Rules.Tenants = []scheduler.Tenant{{Name: "default", Weight: 1, MaxGPUs: 8}}
+	w.must(w.core.engine.tell(scheduler.Reconfigure{Rules: w.core.cfg.Rules}))
+	w.running(2, hourLong("running", 8))
+	if o := w.opening(hourLong("video", 8)); o.Code != gang.CodeQuota || o.Parallel != 1 {
+		t.Errorf("%+v", o)
+	}
+	w.wantOpening(hourLong("video", 8), 1, time.Hour)
+	w.wantOpening(hourLong("video", 8), 2, 2*time.Hour)
+}
+
+func TestOpening_ExtrapolatesALongQueue(t *testing.T) {
+	w := ready(t, 64, 1, 1)
+	for range 300 {
+		w.submit(hourLong("queued", 8))
+	}
+	if o := w.opening(hourLong("video", 8)); o.Position != 300 || !w.near(o.Ready[0], 300*time.Hour) {
+		t.Errorf("at %d: %+v", gang.Millis(w.now), o)
+	}
+}
+
+func TestProspect_IncludesTheLoad(t *testing.T) {
+	w := modelWorld(t, 1, scheduler.Model{Name: "ddim", Load: 5 * time.Minute}, scheduler.Model{Name: "other", Load: 10 * time.Minute})
+	w.wantOpening(hourLong("video", 8), 1, 5*time.Minute)
+	if p := w.prospect(w.core.gangs.all()[0].rec.ID); p.State != gang.Launching || p.Position != 0 {
+		t.Errorf("%+v", p)
+	}
+	other := hourLong("video", 8)
+	other.Model = "other"
+	w.wantOpening(other, 1, 75*time.Minute)
+}
+
+func TestProspect_BeforeTheFirstForecast(t *testing.T) {
+	w := ready(t, 65, 1, 1)
+	var last gang.ID
+	for range 41 {
+		last = w.submit(hourLong("queued", 8))
+	}
+	if p := w.prospect(last); p.Position != 40 || !w.near(p.Ready, 40*time.Hour) || !w.near(p.Ends, 41*time.Hour) {
+		t.Errorf("at %d: %+v", gang.Millis(w.now), p)
+	}
+}
+
+func TestProspect_KeepsItsPositionWhileBackingOff(t *testing.T) {
+	w := ready(t, 53, 2, 2)
+	id, keepers := w.running(2, hourLong("video", 8))
+	k := keepers[0]
+	w.tell(LaneJobChanged{LaneJob{Job: k.job, Lane: k.lane, Allocation: k.alloc, Preempted: true}})
+	w.await(id, gang.Queued)
+	w.forecast()
+	if p := w.prospect(id); p.Code != gang.CodeBackoff || p.Position != 1 || p.Ready < gang.Millis(w.core.gangs.get(id).notBefore) {
+		t.Errorf("%+v", p)
+	}
+}
+
+func TestProspect_HasNoTimeIfItCannotStart(t *testing.T) {
+	w := ready(t, 1, 1, 2)
+	if o := w.opening(simSpec(16, 8)); o.Code != gang.CodeConstraint || o.Position != 1 || len(o.Ready) > 0 {
+		t.Errorf("too large: %+v", o)
+	}
+	first, second := w.submit(simSpec(8, 8)), w.submit(simSpec(8, 8))
+	w.templateErr = fmt.Errorf("job was stopped: %w", ErrTemplate)
+	w.tell(LaneOpened{Lane: w.core.gangs.get(first).rec.Members[0].Lane, Err: w.templateErr})
+	w.await(first, gang.Queued)
+	w.await(second, gang.Queued)
+	if p := w.prospect(second); p.Code != gang.CodeTemplateUnavailable || p.Position != 2 || p.Ready != 0 {
+		t.Errorf("stopped template: %+v", p)
+	}
+	if o := w.opening(simSpec(8, 8)); o.Code != gang.CodeTemplateUnavailable || o.Position != 3 || len(o.Ready) > 0 {
+		t.Errorf("stopped template: %+v", o)
+	}
+}

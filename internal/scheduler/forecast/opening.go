@@ -1,0 +1,97 @@
+package forecast
+
+import (
+	"cmp"
+	"container/heap"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+// Opening estimates when gangs that have not been submitted would run, without a simulation. It counts
+// GPUs as interchangeable, so it ignores topology. The occupants are those of the gang's tier.
+func Opening(spec *gang.Spec, n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) gang.Opening {
+	out := gang.Opening{Code: n.Code, Position: n.Position}
+	cluster, quota := occupy(n, occupants, now)
+	if n.GPUs == 0 || n.GPUs > min(cluster.size, quota.size) {
+		out.Code = cmp.Or(n.Code, gang.CodeConstraint)
+		return out
+	}
+	out.Parallel, out.Slowdown = min(cluster.size, quota.size)/n.GPUs, 1/spec.SpeedAt(n.GPUs)
+	slots := min(out.Parallel, gang.MaxOpenings)
+	serveRivals(n, scale(spec.Estimate, out.Slowdown), cluster, quota)
+	backlog := scale(time.Second, max(n.Backlog/float64(cluster.size), n.QuotaBacklog/float64(quota.size)))
+	for i := range slots {
+		byCluster, byQuota := cluster.await(n.GPUs), quota.await(n.GPUs)
+		cluster.free, quota.free = cluster.free-n.GPUs, quota.free-n.GPUs
+		start := latest(byCluster, byQuota).Add(backlog)
+		waits := start.After(now)
+		if i == 0 && waits {
+			if out.Code = gang.CodeCapacity; byQuota.After(byCluster) {
+				out.Code = gang.CodeQuota
+			}
+		}
+		if !n.Warm || !waits && !n.IdleWarm {
+			start = start.Add(n.Load)
+		}
+		out.Ready = append(out.Ready, gang.Millis(start))
+	}
+	slices.Sort(out.Ready)
+	return out
+}
+
+// occupy returns the GPUs that a newcomer may use, and its quota, which is as large as that if it has none.
+func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time) (cluster, quota *pool) {
+	cluster, quota = newPool(now, n.Free), newPool(now, n.Quota)
+	for _, o := range occupants {
+		if slices.Contains(n.Models, o.Model) {
+			cluster.size += o.GPUs
+			cluster.held = append(cluster.held, hold{o.GPUs, o.Until}) // in order, and so a heap
+		}
+		if n.Quota > 0 && (o.Tenant == n.QuotaOf || o.Top == n.QuotaOf) {
+			quota.hold(o.GPUs, o.Until)
+		}
+	}
+	if n.Quota == 0 {
+		quota = newPool(now, cluster.size)
+	}
+	return cluster, quota
+}
+
+// serveRivals starts the gangs ahead, the narrower ones first. It stops if the newcomer can be
+// backfilled while a wider one waits.
+func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) {
+	for _, wider := range []bool{false, true} {
+		for _, r := range n.Rivals {
+			limited := r.SharesQuota && n.Quota > 0
+			if (r.GPUs > n.GPUs) != wider || r.GPUs > cluster.size || limited && r.GPUs > quota.size {
+				continue
+			}
+			if wider && cluster.leavesGap(n.GPUs, run, r.GPUs) {
+				return
+			}
+			start := cluster.await(r.GPUs)
+			if limited {
+				start = latest(start, quota.await(r.GPUs))
+				quota.hold(r.GPUs, start.Add(r.Run))
+			}
+			cluster.hold(r.GPUs, start.Add(r.Run))
+		}
+	}
+}
+
+// leavesGap advances the clock until so many GPUs are free, and reports whether a run on them would end before a wider gang can start.
+func (p *pool) leavesGap(gpus int, run time.Duration, wider int) bool {
+	end, free := p.await(gpus).Add(run), p.free
+	var early []hold
+	for free < wider && len(p.held) > 0 && p.held[0].until.Before(end) {
+		early = append(early, heap.Pop(&p.held).(hold))
+		free += early[len(early)-1].gpus
+	}
+	for _, h := range early {
+		heap.Push(&p.held, h)
+	}
+	return free < wider
+}

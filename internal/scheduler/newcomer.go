@@ -1,0 +1,207 @@
+package scheduler
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+)
+
+// maxRivals bounds the pending gangs that a Newcomer lists.
+const maxRivals = 256
+
+// Newcomer is what a gang would find if it joined the queue. It shares nothing with the engine.
+type Newcomer struct {
+	Position int
+	// GPUs is the size at which it would run. If that is 0, it cannot start, and Code says why.
+	GPUs int
+	Code gang.Code
+	// Models are the GPU models that it may use, and Free counts their free GPUs.
+	Models []string
+	Free   int
+	// Quota is the tighter max_gpus of its tenant and organization, or 0. QuotaOf is that account.
+	Quota   int
+	QuotaOf AccountName
+	// Load is its startup time on a cold lane. Warm is set if lanes have its model, and IdleWarm if they are free.
+	Load           time.Duration
+	Warm, IdleWarm bool
+	// Rivals would start before it. Backlog is the GPU time of any further ones, of which
+	// QuotaBacklog counts against its quota, both in GPU-seconds.
+	Rivals                []Rival
+	Backlog, QuotaBacklog float64
+}
+
+// AccountName identifies a tenant or an organization.
+type AccountName struct {
+	Name         string
+	Organization bool
+}
+
+func nameOf(a, tenant *fairshare.Account) AccountName { return AccountName{a.Name, a != tenant} }
+
+// Rival is a pending gang that precedes a Newcomer.
+type Rival struct {
+	GPUs        int
+	Run         time.Duration
+	SharesQuota bool
+}
+
+// Occupant is a run, as seen by the pending gangs of one tier.
+type Occupant struct {
+	GPUs  int
+	Model string
+	// Until is when it ends, or can be preempted.
+	Until       time.Time
+	Tenant, Top AccountName
+}
+
+// Occupants lists the runs by the time at which a tier can have their GPUs.
+func (x *Explainer) Occupants(tier string) []Occupant {
+	t, out := x.e.tier(tier), make([]Occupant, len(x.e.runs.byEnd))
+	for i, r := range x.e.runs.byEnd {
+		out[i] = Occupant{r.heldGPUs(), r.gpu, r.end, nameOf(r.tenant, r.tenant), nameOf(r.tenant.Top(), r.tenant)}
+		if t == nil || !t.outranks(r) || r.spec.Pinned || r.stop != nil {
+			continue
+		}
+		at := slices.MaxFunc([]time.Time{x.now, r.protectedUntil(false)}, time.Time.Compare)
+		if cost, mode := r.stopCost(at, t.Grace, x.e.cfg.Policy); mode == Graceful {
+			at = at.Add(cost)
+		}
+		if at.Before(r.end) {
+			out[i].Until = at
+		}
+	}
+	slices.SortFunc(out, func(a, b Occupant) int { return a.Until.Compare(b.Until) })
+	return out
+}
+
+// FirstStep is when a placed gang took, or should take, its first step; the zero time for other gangs.
+func (e *Engine) FirstStep(id gang.ID) time.Time {
+	if r := e.runs.byID[id]; r != nil {
+		return r.ready
+	}
+	return time.Time{}
+}
+
+// Newcomer describes a gang that is not pending, in time proportional to the tenants. It changes nothing.
+func (x *Explainer) Newcomer(g Gang) Newcomer {
+	e, t := x.e, x.e.tier(g.Spec.Tier)
+	n := Newcomer{Position: x.PositionFor(g), Code: gang.CodeConstraint}
+	g.Accepted, g.Within = true, slices.DeleteFunc(slices.Clone(g.Within), func(name string) bool { return !e.cluster.HasSubset(name) })
+	s, err := e.shapes.of(g)
+	if t == nil || err != nil || s.unresolved() {
+		return n
+	}
+	tenant := e.ledger.Accounts()[g.Spec.Tenant]
+	quota := tightestQuota(tenant)
+	if quota != nil {
+		n.Quota, n.QuotaOf = quota.MaxGPUs, nameOf(quota, tenant)
+	}
+	for i := range s.sizes {
+		switch z := &s.sizes[i]; {
+		case !e.placer.CouldRun(z.Request):
+		case quota != nil && z.GPUs() > quota.MaxGPUs:
+			n.Code = gang.CodeQuota
+		default:
+			n.GPUs, n.Code = z.GPUs(), ""
+			x.addLanes(&n, s, z)
+			x.addRivals(&n, t, g, quota)
+			return n
+		}
+	}
+	return n
+}
+
+// tightestQuota returns the capped account with the fewest GPUs left, or nil. The tenant may be nil.
+func tightestQuota(tenant *fairshare.Account) (tightest *fairshare.Account) {
+	for a := tenant; a != nil; a = a.Parent() {
+		if a.MaxGPUs > 0 && (tightest == nil || a.MaxGPUs-a.Running < tightest.MaxGPUs-tightest.Running) {
+			tightest = a
+		}
+	}
+	return tightest
+}
+
+func (x *Explainer) addLanes(n *Newcomer, s *shape, z *placement.Size) {
+	c := x.e.cluster
+	n.Models = slices.Clone(x.e.placer.ModelsFor(z.Request))
+	for _, model := range n.Models {
+		n.Free += c.Root().GPUs(cluster.Free, model)
+	}
+	n.Load, n.Warm = s.load, c.PoolSize(s.pool(z)) >= z.Members
+	n.IdleWarm = n.Warm && c.HasFreeLanes(cluster.Lanes{Pool: s.pool(z)}, z.Members)
+}
+
+// PositionFor is the position that a gang that is not pending would have in the queue.
+func (x *Explainer) PositionFor(g Gang) int {
+	position := 1
+	for _, t := range x.e.tiers {
+		if t.Name != g.Spec.Tier {
+			position += t.queued
+			continue
+		}
+		for _, l := range t.lines {
+			switch order := x.compareShares(l.tenant, g.Spec.Tenant); {
+			case order < 0:
+				position += len(l.All())
+			case order == 0:
+				position += l.olderThan(g.Seq)
+			}
+		}
+		break
+	}
+	return position
+}
+
+func (l *line) olderThan(seq uint64) int {
+	return sort.Search(len(l.All()), func(i int) bool { return l.All()[i].Seq >= seq })
+}
+
+// compareShares orders an account and a tenant, which may have none yet, by fair share.
+func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
+	o, other := ordering{entitlements: x.e.entitlements()}, rank{}
+	if b := x.e.ledger.Accounts()[tenant]; b != nil {
+		other = o.rankAt(b, 0, 0)
+	}
+	return o.rankAt(a, 0, 0).compare(other)
+}
+
+// addRivals takes all gangs of higher tiers. Within the tier, each start changes the shares, so tenants are assumed to take turns.
+func (x *Explainer) addRivals(n *Newcomer, own *tier, g Gang, quota *fairshare.Account) {
+	turns := 0
+	if at, found := own.findLine(g.Spec.Tenant); found {
+		turns = own.lines[at].olderThan(g.Seq)
+	}
+	for _, t := range x.e.tiers[:slices.Index(x.e.tiers, own)+1] {
+		for _, l := range t.lines {
+			ahead := l.All()
+			if t == own && !x.e.cfg.Policy.Arrival {
+				first := l.tenant.Name != g.Spec.Tenant && x.compareShares(l.tenant, g.Spec.Tenant) <= 0
+				ahead = ahead[:min(len(ahead), turns+btoi(first))]
+			}
+			x.addLine(n, ahead, l.tenant == quota || l.tenant.Top() == quota)
+		}
+	}
+}
+
+// addLine lists gangs until Rivals is full, and takes the next one as typical of the rest.
+func (x *Explainer) addLine(n *Newcomer, gangs []*pending, sharesQuota bool) {
+	for i, w := range gangs[:min(len(gangs), maxRivals+1)] {
+		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gang.GPUMatches(w.Spec.GPU, model) })
+		if w.Held || w.Spec.Warmup || !competes || !sharesQuota && w.overQuota() || x.e.cache.stuck(w.shape) {
+			continue
+		}
+		rival := Rival{w.sizes[0].GPUs(), w.estimate - w.Done, sharesQuota}
+		if len(n.Rivals) < maxRivals && i < maxRivals {
+			n.Rivals = append(n.Rivals, rival)
+			continue
+		}
+		work := float64(len(gangs)-i) * float64(rival.GPUs) * rival.Run.Seconds()
+		n.Backlog, n.QuotaBacklog = n.Backlog+work, n.QuotaBacklog+work*float64(btoi(sharesQuota))
+		return
+	}
+}
