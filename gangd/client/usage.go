@@ -31,6 +31,7 @@ type Estimate struct {
 	ExpectedStart  int64  `json:"expected_start_at,omitempty" jsonschema:"Unix seconds, if the video were created now"`
 	ExpectedEnd    int64  `json:"expected_end_at,omitempty"`
 	Reason         string `json:"reason,omitempty" jsonschema:"Why the video would wait, as human-readable text"`
+	DeadlineAt     int64  `json:"deadline_at,omitempty" jsonschema:"When the video would expire if it were unfinished"`
 	DeadlineAtRisk bool   `json:"deadline_at_risk,omitempty" jsonschema:"The video is not expected to finish before its deadline"`
 
 	IgnoredFields []string `json:"ignored_fields,omitempty" jsonschema:"Unknown request fields"`

@@ -55,7 +55,7 @@ type Video struct {
 	Outcome       *VideoStage       `json:"outcome" jsonschema:"Terminal stage; null until the video finishes"`
 	Reason        string            `json:"reason,omitempty" jsonschema:"Why the video is pending, as human-readable text"`
 	QueuePosition int               `json:"queue_position,omitempty" jsonschema:"Position in the GPU queue, starting at 1"`
-	ExpectedStart int64             `json:"expected_start_at,omitempty"`
+	ExpectedStart int64             `json:"expected_start_at,omitempty" jsonschema:"When rendering should begin or continue, after any model load"`
 	ExpectedEnd   int64             `json:"expected_end_at,omitempty"`
 	Step          int               `json:"step,omitempty" jsonschema:"Denoising steps completed"`
 	Steps         int               `json:"steps,omitempty"`

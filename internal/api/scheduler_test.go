@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,7 +36,6 @@ type scheduler struct {
 	fail    error
 	leader  string
 	follow  bool
-	starts  atomic.Int64 // of every outlook
 	// Submit sends on arrived and waits until hold is closed, where they are
 	// set.
 	arrived, hold chan struct{}
@@ -112,7 +110,7 @@ func (s *scheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (g
 
 func (s *scheduler) Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error) {
 	g, err := s.Gang(ctx, id)
-	return gang.Outlook{Status: g, Waiting: 7, Starts: s.starts.Load()}, err
+	return gang.Outlook{Status: g, Waiting: 7}, err
 }
 
 func (s *scheduler) Shares(context.Context) (gang.Shares, error) {

@@ -243,7 +243,7 @@ func New(o Options) (*Server, error) {
 		parsing: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 	if o.Videos != nil {
-		s.videos = videoapi.New(o.Videos, func(r *http.Request) videoapi.Queue { return s.queue(r) }, s.eventStreams, o.Log)
+		s.videos = videoapi.New(o.Videos, s.eventStreams, o.Log)
 	}
 	s.proxy = s.newProxy()
 	exposition := promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{ErrorLog: o.Log.StandardLogger(nil), Timeout: requestTimeout})

@@ -27,6 +27,8 @@ type videos struct {
 	deliveries []video.Delivery
 	serving    video.Serving
 	presign    func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error)
+	wait       video.Wait // of every awaited video, and of previews
+	surveys    int        // calls of Waits
 }
 
 const seal = gang.SealKey("0123456789abcdef")
@@ -141,6 +143,25 @@ func (s *videos) List(_ context.Context, want video.Selection) (page video.Page,
 		mine = mine[i+1:]
 	}
 	return video.Page{Videos: mine[:min(want.Limit, len(mine))], More: len(mine) > want.Limit}, nil
+}
+
+func (s *videos) Waits(_ context.Context, all []video.View) []video.Wait {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.surveys++
+	out := make([]video.Wait, len(all))
+	for i := range all {
+		if all[i].Awaited() {
+			out[i] = s.wait
+		}
+	}
+	return out
+}
+
+func (s *videos) Preview(context.Context, string, *video.Plan) video.Wait {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.wait
 }
 
 func (s *videos) Watch(video.ID) (<-chan struct{}, func(), error) { return s.changed, func() {}, nil }

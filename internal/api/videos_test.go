@@ -221,7 +221,7 @@ func TestStagesAndStatuses(t *testing.T) {
 		video.Publishing: client.VideoInProgress, video.Succeeded: client.VideoCompleted, video.Failed: client.VideoFailed, video.Cancelled: client.VideoFailed, video.Rejected: client.VideoFailed, video.Expired: client.VideoFailed,
 	} {
 		s := newStudio(t)
-		s.scheduler.gangs = append(s.scheduler.gangs, gang.Status{Reason: "needs 8 GPUs", Position: 4, Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", GPUs: 8}})
+		s.setWait(video.Wait{Cause: video.CauseGPUs, Position: 4})
 		s.becomes(t, s.mine, state, func(v *video.View) {
 			if want == client.VideoInProgress {
 				v.Started = 1
@@ -237,7 +237,7 @@ func TestStagesAndStatuses(t *testing.T) {
 		if polls := answer.Header.Get("Openai-Poll-After-Ms") != ""; polls == state.Terminal() {
 			t.Errorf("%s: is to be asked for again: %v", state, polls)
 		}
-		if waits := state == video.Scheduled; waits != (v.QueuePosition == 4 && v.Reason == "needs 8 GPUs") && state != video.Running {
+		if waits := want == client.VideoQueued; waits != (v.QueuePosition == 4 && v.Reason == "waiting for GPUs") && state != video.Running {
 			t.Errorf("%s: %q at position %d", state, v.Reason, v.QueuePosition)
 		}
 		if (len(v.Links) == 2) != (state == video.Succeeded) {
@@ -460,21 +460,6 @@ func TestFollowingAVideo(t *testing.T) {
 	_, next = s.follow(t, s.mine, "3")
 	if e := next(); e.kind != client.EventDone || e.id != "1796085460000" {
 		t.Errorf("from the archive comes %+v", e)
-	}
-}
-
-func TestVideoEvents_FollowTheExpectedStart(t *testing.T) {
-	s := newStudio(t, func(s *Server) { s.eventStreams.Ping = time.Millisecond })
-	s.scheduler.gangs = append(s.scheduler.gangs, gang.Status{Record: gang.Record{ID: s.mine.GangID(), Tenant: "acme", State: gang.Queued}})
-	s.becomes(t, s.mine, video.Scheduled, nil)
-	_, next := s.follow(t, s.mine, "")
-	first := next()
-	for _, wait := range []time.Duration{580 * time.Second, 45 * time.Second} {
-		start := time.Now().Add(wait)
-		s.scheduler.starts.Store(start.UnixMilli())
-		if e := next(); e.kind != client.EventStatus || e.id != first.id || !strings.Contains(e.data, fmt.Sprint(`"expected_start_at":`, start.Unix())) {
-			t.Errorf("after %+v came %+v", first, e)
-		}
 	}
 }
 

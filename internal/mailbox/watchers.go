@@ -1,6 +1,8 @@
 package mailbox
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -55,6 +57,13 @@ func (w *Watchers[K]) Poke(id K) {
 		default:
 		}
 	}
+}
+
+// Keys lists the things that are watched, in no order.
+func (w *Watchers[K]) Keys() []K {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Collect(maps.Keys(w.of))
 }
 
 // Len counts those who watch anything.

@@ -280,6 +280,7 @@ func (d *Desk) insert(v *entry) {
 	}
 	d.bySeq.Set(r.Seq, v)
 	v.tenant.videos.Set(r.Seq, v)
+	v.index()
 	d.wake(v, d.millis())
 	switch {
 	case r.State.Terminal() && r.Deleted:
@@ -329,6 +330,7 @@ func (d *Desk) move(v *entry, to State) bool {
 	v.rec.State, v.rec.Entered = next, d.millis()
 	v.rec.StepsDone, v.rec.StepsTotal = v.step, v.steps
 	v.task, v.tries, v.again = false, 0, 0
+	v.index()
 	if next.Terminal() {
 		d.freed = append(d.freed, v.tenant)
 	} else {

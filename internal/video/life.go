@@ -157,7 +157,7 @@ func (d *Desk) started(in Started) {
 	var refused *gang.RefusedError
 	switch {
 	case in.Err == nil:
-		v.there = true
+		v.setThere(true)
 		d.pursue(v) // it may have been cancelled
 	case errors.As(in.Err, &refused):
 		d.stoppedAs(v, Failed, CodeRefused, refused.Error())
@@ -193,7 +193,7 @@ func (d *Desk) gangSeen(in GangSeen) {
 	if v.rec.State != Scheduled && v.rec.State != Running {
 		return
 	}
-	v.there = true
+	v.setThere(true)
 	if v.rec.Attempt != g.Attempt {
 		v.rec.Attempt = g.Attempt
 		d.touch(v)
@@ -233,7 +233,8 @@ func (d *Desk) gangGone(in GangGone) {
 	if v.rec.State == Running && !d.move(v, Scheduled) {
 		return
 	}
-	v.there, v.task = false, false
+	v.setThere(false)
+	v.task = false
 	d.pursue(v)
 }
 

@@ -90,6 +90,9 @@ func (c *Catalog) Plan(r *Request) (*Plan, error) {
 	if p.Gang, err = m.gang(p, size, expected); err != nil {
 		return nil, err
 	}
+	if err := m.checkDeadline(r, p); err != nil {
+		return nil, err
+	}
 	if n := p.encodedBytes(r); n > maxEncoded {
 		return nil, gang.RefuseField("prompt", "the encoded request has %d bytes of JSON; the limit is %d (control characters, <, > and & count as six each)", n, maxEncoded)
 	}

@@ -71,6 +71,8 @@ type tenant struct {
 	// ended, and active are in the works.
 	videos, waiting btree.Map[uint64, *entry]
 	live, active    int
+	// gangless and submitted divide the live videos by whether the scheduler has their gang.
+	gangless, submitted btree.Map[uint64, *entry]
 	// promised is what the live ones will cost, and will take beyond what they took.
 	promised   Money
 	promisedMs int64

@@ -5,7 +5,6 @@ package videoapi
 import (
 	"context"
 	"io"
-	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -28,7 +27,9 @@ type Service interface {
 	Delete(ctx context.Context, id video.ID) error
 	Video(ctx context.Context, id video.ID) (video.View, error)
 	List(ctx context.Context, want video.Selection) (video.Page, error)
-	// Watch returns a channel that has something whenever the video has changed.
+	// Waits returns what each of the videos can expect.
+	Waits(ctx context.Context, videos []video.View) []video.Wait
+	// Watch returns a channel that has something whenever the video or its wait has changed.
 	Watch(id video.ID) (changed <-chan struct{}, forget func(), err error)
 	Open(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error)
 	SignLink(id video.ID, variant string, expires int64) (string, error)
@@ -38,6 +39,8 @@ type Service interface {
 	Serving() video.Serving
 
 	Estimate(r *video.Request) (*video.Plan, error)
+	// Preview returns the wait of a video if it were created now.
+	Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait
 	Catalog() *video.Catalog
 	// ImageSize returns the upright size of an image, or the zero size if its header is invalid.
 	ImageSize(content []byte) video.Size
@@ -48,15 +51,9 @@ type Service interface {
 	Webhooks
 }
 
-// Queue is the scheduler's queue, as the caller of a request may see it.
-type Queue interface {
-	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
-}
-
 // API holds the handlers of the video routes.
 type API struct {
 	videos Service
-	queue  func(*http.Request) Queue
 	events *rest.Streams
 	log    hclog.Logger
 	// bulky counts requests with large images, and bulkyOf those of each token.
@@ -66,6 +63,6 @@ type API struct {
 }
 
 // New returns the API of a video service.
-func New(videos Service, queue func(*http.Request) Queue, events *rest.Streams, log hclog.Logger) *API {
-	return &API{videos: videos, queue: queue, events: events, log: log, bulky: connlimit.New(maxBulky), bulkyOf: connlimit.New(maxBulkyOf)}
+func New(videos Service, events *rest.Streams, log hclog.Logger) *API {
+	return &API{videos: videos, events: events, log: log, bulky: connlimit.New(maxBulky), bulkyOf: connlimit.New(maxBulkyOf)}
 }

@@ -35,18 +35,14 @@ func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
 	ping := time.NewTicker(s.events.Ping)
 	defer ping.Stop()
 	var last sentVideo
-	for opened := time.Now(); ; {
+	for {
 		if v, err = s.video(r); err != nil { // it was deleted, or another agent leads
 			return nil
 		}
 		if err := s.videoEvent(out, r, &v, &last); err != nil || v.State.Terminal() {
 			return nil
 		}
-		var recheck <-chan time.Time // a new forecast does not change the video
-		if v.State == video.Scheduled {
-			recheck = time.After(min(s.events.Ping, max(pollAfter, time.Since(opened))))
-		}
-		if !s.nextEvent(r, out, changed, ping.C, recheck) {
+		if !s.nextEvent(r, out, changed, ping.C) {
 			return nil
 		}
 	}
@@ -58,47 +54,38 @@ func changedAt(v *video.View) uint64 { return uint64(max(v.Updated, v.Ended)) }
 // sentVideo is what a stream's last event said.
 type sentVideo struct {
 	video.View
-	expectedStart int64 // Unix seconds
-}
-
-// startMoved reports whether an expected start is new, gone, or off by more than 5 s and a tenth of the wait.
-func (last *sentVideo) startMoved(start int64) bool {
-	return max(start-last.expectedStart, last.expectedStart-start) > max(5, (start-time.Now().Unix())/10)
+	wait video.Wait
 }
 
 // videoEvent tells of a video what the client has not heard.
 func (s *API) videoEvent(out *rest.EventWriter, r *http.Request, v *video.View, last *sentVideo) error {
 	heard := changedAt(v) <= out.ID && !v.State.Terminal()
-	if heard && v.State != video.Scheduled {
-		return nil
-	}
-	shown := s.show(r, v, s.outlook(r, v))
-	if heard && !last.startMoved(shown.ExpectedStart) {
+	wait := s.waitOf(r, v)
+	moved := wait.Differs(last.wait, time.Now())
+	if heard && !moved {
 		return nil
 	}
 	kind := client.EventStatus
 	switch {
 	case v.State.Terminal():
 		kind = client.EventDone
-	case !heard && last.State == v.State && last.Target == v.Target:
+	case !moved && last.State == v.State && last.Target == v.Target:
 		kind = client.EventProgress
 	}
-	*last = sentVideo{*v, shown.ExpectedStart}
+	*last = sentVideo{*v, wait}
 	if heard {
 		out.ID-- // the video has not changed, so the event repeats its ID
 	} else {
 		out.ID = max(out.ID+1, changedAt(v)) - 1 // the event has the next one
 	}
-	return out.Event(kind, shown)
+	return out.Event(kind, s.show(r, v, wait))
 }
 
 // nextEvent waits for a change; it reports false where the stream is to end.
-func (s *API) nextEvent(r *http.Request, out *rest.EventWriter, changed <-chan struct{}, ping, recheck <-chan time.Time) bool {
+func (s *API) nextEvent(r *http.Request, out *rest.EventWriter, changed <-chan struct{}, ping <-chan time.Time) bool {
 	for {
 		select {
 		case <-changed:
-			return true
-		case <-recheck:
 			return true
 		case <-ping:
 			if out.Comment("ping") != nil {

@@ -75,7 +75,7 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, ask video.Ask, igno
 	}
 	rest.VisitOf(r).Touched = append(rest.VisitOf(r).Touched, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
-	shown := s.show(r, &v, nil)
+	shown := s.show(r, &v, s.waitOf(r, &v))
 	shown.IgnoredFields = ignored
 	writeVideo(w, http.StatusOK, shown)
 	return nil
@@ -102,20 +102,8 @@ func (s *API) getVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	writeVideo(w, http.StatusOK, s.show(r, &v, s.outlook(r, &v)))
+	writeVideo(w, http.StatusOK, s.show(r, &v, s.waitOf(r, &v)))
 	return nil
-}
-
-// outlook says how the gang of a video stands; nil where it has none now.
-func (s *API) outlook(r *http.Request, v *video.View) *gang.Outlook {
-	if v.State != video.Scheduled && v.State != video.Running {
-		return nil
-	}
-	out, err := s.queue(r).Outlook(r.Context(), v.ID.GangID())
-	if err != nil {
-		return nil // it is not submitted yet
-	}
-	return &out
 }
 
 // pollAfter is how long a client is to wait before it asks again.
@@ -147,8 +135,8 @@ func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 		return videoProblem(err)
 	}
 	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More, Incomplete: rest.Incomplete(page.ArchiveUnavailable, page.Indexing)}
-	for i := range page.Videos {
-		out.Data = append(out.Data, s.show(r, &page.Videos[i], nil))
+	for i, wait := range s.videos.Waits(r.Context(), page.Videos) {
+		out.Data = append(out.Data, s.show(r, &page.Videos[i], wait))
 	}
 	if n := len(out.Data); n > 0 {
 		out.FirstID, out.LastID = &out.Data[0].ID, &out.Data[n-1].ID
@@ -224,7 +212,7 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	if before {
 		status = http.StatusOK
 	}
-	writeVideo(w, status, s.show(r, &v, nil))
+	writeVideo(w, status, s.show(r, &v, s.waitOf(r, &v)))
 	return nil
 }
 
@@ -238,10 +226,13 @@ func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return videoProblem(err)
 	}
+	wait := s.videos.Preview(r.Context(), ask.Tenant, p)
 	rest.WriteJSON(w, http.StatusOK, client.Estimate{
 		Object: "video.estimate", Model: cmp.Or(ask.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
 		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: ignored,
 		Size: p.Size, Seconds: strconv.Itoa(p.Seconds), Frames: p.Frames, FPS: p.FPS,
+		DeadlineAt:    (&video.Record{Accepted: time.Now().UnixMilli(), Plan: *p}).Expiry() / 1000,
+		QueuePosition: wait.Position, ExpectedStart: wait.Start / 1000, ExpectedEnd: wait.End / 1000, Reason: string(wait.Cause), DeadlineAtRisk: wait.AtRisk,
 	})
 	return nil
 }

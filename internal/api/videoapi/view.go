@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -21,8 +20,8 @@ func (s *API) amount(m video.Money) client.Amount {
 	return client.Amount{Amount: m.String(), Currency: s.videos.Currency()}
 }
 
-// show is a video as its user sees it, with what is known of its gang.
-func (s *API) show(r *http.Request, v *video.View, g *gang.Outlook) client.Video {
+// show is a video as its user sees it, with its wait.
+func (s *API) show(r *http.Request, v *video.View, w video.Wait) client.Video {
 	out := client.Video{
 		ID: string(v.ID), Object: "video", Status: client.VideoStatus(v.Status()), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
@@ -50,10 +49,7 @@ func (s *API) show(r *http.Request, v *video.View, g *gang.Outlook) client.Video
 	if v.Target != "" {
 		out.Reason = "stopping (" + string(v.Target) + "): waiting for its processes to exit"
 	}
-	if g != nil && !v.State.Terminal() {
-		out.QueuePosition, out.ExpectedStart, out.ExpectedEnd = g.Position, g.Starts/1000, g.Ends/1000
-		out.Reason, out.GPUs = cmp.Or(out.Reason, g.Reason), g.Size()
-	}
+	showWait(&out, v, w)
 	return out
 }
 

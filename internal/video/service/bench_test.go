@@ -55,6 +55,9 @@ type bench struct {
 	archive map[video.ID]video.Record
 	old     int      // looks that the archive takes until all is gone that is to go
 	heard   []string // events, as they were delivered
+
+	prospect gang.Prospect // of every gang
+	opening  gang.Opening
 }
 
 func newBench(t *testing.T) *bench {
@@ -339,7 +342,20 @@ func (b *bench) Statuses(ctx context.Context, ids []gang.ID) (out []gang.Status,
 	return out, err
 }
 
-func (b *bench) Outlook(context.Context, gang.ID) (gang.Outlook, error) { return gang.Outlook{}, nil }
+func (b *bench) Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error) {
+	if err := b.call(ctx, "prospects"); err != nil {
+		return gang.Prospects{}, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	out := gang.Prospects{Gangs: make(map[gang.ID]gang.Prospect), Openings: slices.Repeat([]gang.Opening{b.opening}, len(in.Specs))}
+	for _, id := range in.Gangs {
+		if b.gangs[id] != nil {
+			out.Gangs[id] = b.prospect
+		}
+	}
+	return out, nil
+}
 
 func (b *bench) Redact(ctx context.Context, id gang.ID) error {
 	err := b.call(ctx, "redact")

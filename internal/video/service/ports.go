@@ -41,7 +41,7 @@ type Gangs interface {
 	// Gang finds one wherever it is kept; Statuses those that live, or ended lately.
 	Gang(ctx context.Context, id gang.ID) (gang.Status, error)
 	Statuses(ctx context.Context, ids []gang.ID) ([]gang.Status, error)
-	Outlook(ctx context.Context, id gang.ID) (gang.Outlook, error)
+	Prospects(ctx context.Context, in gang.Inquiry) (gang.Prospects, error)
 }
 
 // Reviewer moderates. Its errors that wrap video.ErrNotModerated say that it cannot tell now.

@@ -59,6 +59,7 @@ type Studio struct {
 	settings atomic.Pointer[Settings] // supersedes their initial values in cfg
 	watchers *mailbox.Watchers[video.ID]
 	news     *news
+	waits    waits
 	decoding chan struct{} // has room for maxDecoding
 
 	mu   sync.Mutex
@@ -133,6 +134,7 @@ func (s *Studio) run(parent context.Context, held Term) error {
 	var followers sync.WaitGroup
 	followers.Go(func() { s.follow(t) })
 	followers.Go(func() { s.expire(t) })
+	followers.Go(func() { s.surveyWatched(t) })
 	s.set(t)
 	defer func() {
 		s.set(nil)

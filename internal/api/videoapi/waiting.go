@@ -1,0 +1,20 @@
+package videoapi
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/video"
+)
+
+func (s *API) waitOf(r *http.Request, v *video.View) video.Wait {
+	return s.videos.Waits(r.Context(), []video.View{*v})[0]
+}
+
+// showWait adds what an unfinished video can expect.
+func showWait(out *client.Video, v *video.View, w video.Wait) {
+	out.QueuePosition, out.ExpectedStart, out.ExpectedEnd = w.Position, w.Start/1000, w.End/1000
+	out.Reason, out.GPUs = cmp.Or(out.Reason, string(w.Cause)), cmp.Or(w.GPUs, out.GPUs)
+	out.DeadlineAt, out.DeadlineAtRisk = v.Expiry()/1000, w.AtRisk
+}

@@ -1,0 +1,68 @@
+package api
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/video"
+)
+
+// setWait changes the wait of all videos, and wakes a stream.
+func (s *videos) setWait(w video.Wait) {
+	s.mu.Lock()
+	s.wait = w
+	s.mu.Unlock()
+	select {
+	case s.changed <- struct{}{}:
+	default:
+	}
+}
+
+func TestVideoWait_InEveryResponse(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Succeeded, nil)
+	s.setWait(video.Wait{Cause: video.CauseGPUs, Position: 3, Start: 1_796_086_000_000, End: 1_796_086_050_000, AtRisk: true})
+	const body = `{"prompt": "a boat", "deadline_seconds": 60}`
+	created, _ := ask[client.Video](t, s, "POST", "/v1/videos", body)
+	remixed, _ := ask[client.Video](t, s, "POST", "/v1/videos/"+string(s.mine)+"/remix", `{"prompt": "a ship"}`)
+	got, _ := ask[client.Video](t, s, "GET", "/v1/videos/"+created.ID, "")
+	estimate, _ := ask[client.Video](t, s, "POST", "/v1/videos/estimate", `{"prompt": "a boat", "deadline_seconds": 60}`)
+	before := s.surveys
+	list, _ := ask[client.VideoList](t, s, "GET", "/v1/videos", "")
+	if len(list.Data) != 3 || s.surveys != before+1 || list.Data[2].QueuePosition != 0 {
+		t.Fatalf("%d queries for %+v", s.surveys-before, list)
+	}
+	for name, v := range map[string]client.Video{"create": created, "remix": remixed, "get": got, "estimate": estimate, "list": list.Data[1]} {
+		if v.QueuePosition != 3 || v.ExpectedStart != 1_796_086_000 || v.ExpectedEnd != 1_796_086_050 || !v.DeadlineAtRisk ||
+			v.Reason != "waiting for GPUs" || v.DeadlineAt == 0 && name != "remix" {
+			t.Errorf("%s: %+v", name, v)
+		}
+	}
+	if created.DeadlineAt != created.CreatedAt+60 {
+		t.Errorf("created at %d, deadline at %d", created.CreatedAt, created.DeadlineAt)
+	}
+}
+
+func TestVideoEvents_FollowTheWait(t *testing.T) {
+	s := newStudio(t)
+	wait := video.Wait{Cause: video.CauseActiveLimit, Position: 6, Start: time.Now().Add(time.Hour).UnixMilli()}
+	s.setWait(wait)
+	_, next := s.follow(t, s.mine, "")
+	first := next()
+	for name, change := range map[string]func(){
+		"position": func() { wait.Position = 2 },
+		"cause":    func() { wait.Cause = video.CauseQuota },
+		"start":    func() { wait.Start -= 30 * 60_000 },
+		"risk":     func() { wait.AtRisk = true },
+	} {
+		change()
+		s.setWait(wait)
+		e, v := next(), client.Video{}
+		if err := json.Unmarshal([]byte(e.data), &v); err != nil || e.kind != client.EventStatus || e.id != first.id ||
+			v.QueuePosition != wait.Position || v.Reason != string(wait.Cause) || v.ExpectedStart != wait.Start/1000 || v.DeadlineAtRisk != wait.AtRisk {
+			t.Errorf("new %s: %+v, %v", name, e, err)
+		}
+	}
+}

@@ -1,0 +1,163 @@
+package video
+
+import (
+	"math"
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// maxBacklog bounds the videos of a tenant whose turns are computed one by one. Later ones are extrapolated.
+const maxBacklog = gang.MaxOpenings
+
+// never is the end of a video that has no expected end.
+const never = math.MaxInt64
+
+// lacksGang reports whether the video has yet to be given to the scheduler.
+func (v *entry) lacksGang() bool {
+	return v.rec.State == Queued || v.rec.State == Moderating || v.rec.State == Scheduled && !v.there
+}
+
+// index files a video with its tenant. It must follow each change of its state or of there.
+func (v *entry) index() {
+	t, seq := v.tenant, v.rec.Seq
+	t.gangless.Delete(seq)
+	t.submitted.Delete(seq)
+	switch {
+	case v.lacksGang():
+		t.gangless.Set(seq, v)
+	case !v.rec.State.Terminal():
+		t.submitted.Set(seq, v)
+	}
+}
+
+func (v *entry) setThere(there bool) {
+	if v.there != there {
+		v.there = there
+		v.index()
+	}
+}
+
+// backlog is a copy of a tenant's oldest unfinished videos.
+type backlog struct {
+	// limit is how many of those listed may be active at once; 0 is unlimited. tenantLimit is Limits.Active.
+	limit, tenantLimit int
+	// submitted are the gangs of active videos. They matter only under a limit.
+	submitted []gang.ID
+	gangless  []queuedVideo
+}
+
+type queuedVideo struct {
+	// gang is empty while the video is held by the limit.
+	gang      gang.ID
+	runMillis int64
+}
+
+func newBacklog(t *tenant) *backlog {
+	b := &backlog{tenantLimit: t.limits.Active}
+	t.gangless.Scan(func(_ uint64, v *entry) bool {
+		q := queuedVideo{runMillis: v.rec.Plan.RunMillis}
+		if v.rec.State != Queued {
+			q.gang = v.rec.ID.GangID()
+		}
+		b.gangless = append(b.gangless, q)
+		return len(b.gangless) < maxBacklog
+	})
+	if b.tenantLimit > 0 {
+		t.submitted.Scan(func(_ uint64, v *entry) bool {
+			b.submitted = append(b.submitted, v.rec.ID.GangID())
+			return len(b.submitted) < maxBacklog
+		})
+		b.limit = max(1, b.tenantLimit-(t.submitted.Len()-len(b.submitted)))
+	}
+	return b
+}
+
+// gangs include those that may have been submitted since, so that no video is counted twice.
+func (b *backlog) gangs() []gang.ID {
+	out := slices.Clone(b.submitted)
+	for _, q := range b.gangless {
+		if q.gang != "" {
+			out = append(out, q.gang)
+		}
+	}
+	return out
+}
+
+// turns has the position and start of each video in a backlog, and of one more.
+type turns struct {
+	opening   gang.Opening
+	positions []int
+	starts    []int64 // 0 if unknown
+	// interval is the mean time between two starts after those, in milliseconds.
+	interval float64
+}
+
+func (t *turns) scaled(runMillis int64) int64 { return int64(t.opening.Slowdown * float64(runMillis)) }
+
+// of returns the position and start of the video that follows so many.
+func (t *turns) of(ahead int) (position int, start int64) {
+	i := min(ahead, len(t.starts)-1)
+	if start = t.starts[i]; start != 0 {
+		start += int64(float64(ahead-i) * t.interval)
+	}
+	return t.positions[i] + ahead - i, start
+}
+
+// play starts the backlog in order, as GPUs and places under the limit become free. It assumes that
+// all of its videos have the same opening.
+func (b *backlog) play(gangs map[gang.ID]gang.Prospect, o gang.Opening, now int64) *turns {
+	t := &turns{opening: o}
+	gpus, active := timeQueue(slices.Clone(o.Ready)), timeQueue(nil)
+	for _, id := range b.submitted {
+		active.add(endOf(gangs, id, now))
+	}
+	position, admitted, total := o.Position, now, int64(0)
+	for _, q := range append(slices.Clip(b.gangless), queuedVideo{}) {
+		t.positions, t.starts = append(t.positions, position), append(t.starts, 0)
+		total += t.scaled(q.runMillis)
+		if _, submitted := gangs[q.gang]; submitted {
+			active.add(endOf(gangs, q.gang, now))
+			continue
+		}
+		position++
+		for q.gang == "" && b.limit > 0 && len(active) >= b.limit {
+			admitted = max(admitted, active.take())
+		}
+		if len(gpus) == 0 || admitted == never {
+			continue
+		}
+		start := max(admitted, gpus.take())
+		t.starts[len(t.starts)-1] = start
+		gpus.add(start + t.scaled(q.runMillis))
+		active.add(start + t.scaled(q.runMillis))
+	}
+	parallel := o.Parallel
+	if b.tenantLimit > 0 {
+		parallel = min(parallel, b.tenantLimit)
+	}
+	t.interval = float64(total) / float64(max(1, len(b.gangless)*parallel))
+	return t
+}
+
+// endOf is when an active video frees its place. One whose gang has ended only needs publishing.
+func endOf(gangs map[gang.ID]gang.Prospect, id gang.ID, now int64) int64 {
+	if g := gangs[id]; g.Ends == 0 && g.Position > 0 {
+		return never
+	}
+	return max(now, gangs[id].Ends)
+}
+
+// timeQueue is a sorted list of times.
+type timeQueue []int64
+
+func (q *timeQueue) add(at int64) {
+	i, _ := slices.BinarySearch(*q, at)
+	*q = slices.Insert(*q, i, at)
+}
+
+func (q *timeQueue) take() int64 {
+	first := (*q)[0]
+	*q = (*q)[1:]
+	return first
+}

@@ -1,0 +1,128 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	// surveyWithin is how long a response waits for the scheduler before it does without times.
+	surveyWithin = 2 * time.Second
+	// surveyEvery is the pause between two surveys of the watched videos.
+	surveyEvery = time.Second
+)
+
+// waits has the latest survey of the videos that have a stream, so that streams share their queries
+// to the scheduler. The map is immutable.
+type waits struct {
+	watched atomic.Pointer[map[video.ID]watchedWait]
+}
+
+type watchedWait struct {
+	video.Wait
+	// state is the video's at the time of the survey.
+	state video.State
+	// announced is the wait for which its watchers were last woken.
+	announced video.Wait
+}
+
+func (w *waits) of(id video.ID) (last watchedWait, known bool) {
+	if all := w.watched.Load(); all != nil {
+		last, known = (*all)[id]
+	}
+	return last, known
+}
+
+// Waits returns the wait of each video, with at most one query to the scheduler. If that fails, times are unknown.
+func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
+	out := make([]video.Wait, len(videos))
+	var ids []video.ID
+	var indexes []int
+	for i := range videos {
+		v := &videos[i]
+		switch last, known := s.waits.of(v.ID); {
+		case !v.Awaited():
+		case known && last.state == v.State:
+			out[i] = last.At(time.Now())
+		default:
+			ids, indexes = append(ids, v.ID), append(indexes, i)
+		}
+	}
+	if len(ids) > 0 {
+		found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.Survey(ids) })
+		for n, w := range found {
+			out[indexes[n]] = w
+		}
+	}
+	return out
+}
+
+// Preview returns the wait of a video if it were created now.
+func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait {
+	found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.SurveyPlan(tenant, p) })
+	if len(found) == 0 {
+		return video.Wait{}
+	}
+	return found[0]
+}
+
+// survey asks the desk, and then the scheduler. If only the latter fails, it returns waits without times, and the error.
+func (s *Studio) survey(ctx context.Context, prepare func(*video.Desk) *video.Survey) ([]video.Wait, error) {
+	ctx, cancel := context.WithTimeout(ctx, surveyWithin)
+	defer cancel()
+	survey, err := read(ctx, s, func(d *video.Desk) (*video.Survey, error) { return prepare(d), nil })
+	if err != nil {
+		return nil, err
+	}
+	prospects, err := s.cfg.Gangs.Prospects(ctx, survey.Inquiry)
+	return survey.Waits(prospects, time.Now()), err
+}
+
+// surveyWatched wakes the streams whose waits have changed, until the term ends.
+func (s *Studio) surveyWatched(t *term) {
+	defer s.waits.watched.Store(nil)
+	for {
+		select {
+		case <-time.After(surveyEvery):
+		case <-t.ctx.Done():
+			return
+		}
+		next := make(map[video.ID]watchedWait)
+		var changed []video.ID
+		for ids := range slices.Chunk(s.watchers.Keys(), maxLook) {
+			changed = append(changed, s.refresh(t.ctx, ids, next)...)
+		}
+		s.waits.watched.Store(&next)
+		for _, id := range changed {
+			s.watchers.Poke(id)
+		}
+	}
+}
+
+// refresh adds the waits of some videos to next, and returns those that differ from what was announced.
+func (s *Studio) refresh(ctx context.Context, ids []video.ID, next map[video.ID]watchedWait) (changed []video.ID) {
+	var survey *video.Survey
+	found, err := s.survey(ctx, func(d *video.Desk) *video.Survey {
+		survey = d.Survey(ids)
+		return survey
+	})
+	for i, id := range ids {
+		last, known := s.waits.of(id)
+		moved := !known // a stream then has a wait from another query
+		if err == nil {
+			moved = moved || last.state != survey.State(i)
+			last.Wait, last.state = found[i], survey.State(i)
+		} else if !known { // the others keep theirs, so that a busy scheduler causes no events
+			continue
+		}
+		if moved || last.Differs(last.announced, time.Now()) {
+			last.announced, changed = last.Wait, append(changed, id)
+		}
+		next[id] = last
+	}
+	return changed
+}

@@ -1,0 +1,193 @@
+package video
+
+import (
+	"cmp"
+	"math"
+	"sort"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Survey is the desk's part of the answer to how long some videos wait. The scheduler's part is the
+// response to Inquiry. It shares nothing mutable with the Desk.
+type Survey struct {
+	Inquiry  gang.Inquiry
+	subjects []subject
+	backlogs map[string]*backlog // by tenant
+	classes  map[class]int       // index in Inquiry.Specs
+}
+
+// class is the videos whose gangs would fare alike in the queue.
+type class struct {
+	tenant, tier, model, weights string
+	gpus                         int
+	runMillis                    int64
+}
+
+// subject is a video in a survey. The zero value expects nothing.
+type subject struct {
+	gang    gang.ID
+	state   State
+	started bool
+	// expiry and runMillis are as in its record. fastest is its least run time.
+	expiry, runMillis int64
+	fastest           time.Duration
+	// deadline replaces expiry for a video that has not been accepted.
+	deadline time.Duration
+
+	// The rest is set if it has no gang. ahead counts the videos before it in the backlog.
+	backlog     *backlog
+	ahead, spec int
+	cause       Cause
+}
+
+func newSurvey() *Survey {
+	return &Survey{backlogs: make(map[string]*backlog), classes: make(map[class]int)}
+}
+
+// Survey prepares the waits of videos.
+func (d *Desk) Survey(ids []ID) *Survey {
+	s := newSurvey()
+	for _, id := range ids {
+		v := d.videos[id]
+		if v == nil || !v.rec.Awaited() {
+			s.subjects = append(s.subjects, subject{})
+			continue
+		}
+		sub := newSubject(&v.rec)
+		sub.gang = id.GangID()
+		s.Inquiry.Gangs = append(s.Inquiry.Gangs, sub.gang)
+		if v.lacksGang() {
+			sub.cause = v.delay()
+			s.addToBacklog(&sub, v.tenant, &v.rec)
+		}
+		s.subjects = append(s.subjects, sub)
+	}
+	return s
+}
+
+// SurveyPlan prepares the wait of a video that would be accepted now.
+func (d *Desk) SurveyPlan(tenant string, p *Plan) *Survey {
+	s, t := newSurvey(), d.known(tenant)
+	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p}
+	sub := newSubject(r)
+	if t.limits.Active > 0 && t.active >= t.limits.Active {
+		sub.cause = CauseActiveLimit
+	}
+	sub.deadline = time.Duration(p.DeadlineSeconds) * time.Second
+	s.addToBacklog(&sub, t, r)
+	s.subjects = append(s.subjects, sub)
+	return s
+}
+
+// Awaited reports whether the video has a Wait: it has yet to be rendered, and is not being stopped.
+func (r *Record) Awaited() bool {
+	return r.Target == "" && (r.State == Queued || r.State == Moderating || r.State == Scheduled || r.State == Running)
+}
+
+func newSubject(r *Record) subject {
+	return subject{state: r.State, started: r.Started > 0, expiry: r.Expiry(), runMillis: r.Plan.RunMillis, fastest: r.Plan.fastest()}
+}
+
+// delay is what keeps a video from having a gang.
+func (v *entry) delay() Cause {
+	switch {
+	case v.rec.State == Queued:
+		return CauseActiveLimit
+	case v.rec.State == Moderating && v.tries > 0:
+		return CauseNotModerated
+	case v.rec.State == Moderating:
+		return CauseModeration
+	case v.tries > 0:
+		return CauseRecovering
+	}
+	return CauseGPUs
+}
+
+func (s *Survey) addToBacklog(sub *subject, t *tenant, r *Record) {
+	if s.backlogs[t.name] == nil {
+		s.backlogs[t.name] = newBacklog(t)
+		s.Inquiry.Gangs = append(s.Inquiry.Gangs, s.backlogs[t.name].gangs()...)
+	}
+	c := class{t.name, r.Plan.Tier, r.Plan.Model, r.Plan.Gang.Model, r.Plan.GPUs, r.Plan.RunMillis}
+	if _, known := s.classes[c]; !known {
+		spec := r.Plan.Gang
+		spec.Tenant, spec.Params = t.name, nil
+		s.classes[c], s.Inquiry.Specs = len(s.Inquiry.Specs), append(s.Inquiry.Specs, spec)
+	}
+	sub.backlog, sub.spec = s.backlogs[t.name], s.classes[c]
+	sub.ahead = sort.Search(t.gangless.Len(), func(i int) bool {
+		seq, _, _ := t.gangless.GetAt(i)
+		return seq >= r.Seq
+	})
+}
+
+// State is the state in which the survey found its i-th video, or "" if that is not Awaited.
+func (s *Survey) State(i int) State { return s.subjects[i].state }
+
+// Waits returns one wait for each video. If the scheduler did not answer, pass the zero Prospects.
+func (s *Survey) Waits(p gang.Prospects, now time.Time) []Wait {
+	out, turns := make([]Wait, len(s.subjects)), make(map[int]*turns)
+	for i, sub := range s.subjects {
+		var w Wait
+		switch g, found := p.Gangs[sub.gang]; {
+		case found && !g.State.Terminal():
+			w = sub.ofGang(g, now)
+		case sub.backlog != nil && len(p.Openings) == 0:
+			w = Wait{Cause: sub.cause, Position: sub.ahead + 1}
+		case sub.backlog != nil:
+			if turns[sub.spec] == nil {
+				turns[sub.spec] = sub.backlog.play(p.Gangs, p.Openings[sub.spec], now.UnixMilli())
+			}
+			w = sub.ofTurn(turns[sub.spec])
+		}
+		out[i] = w.At(now)
+		out[i].AtRisk = sub.atRisk(w, now)
+	}
+	return out
+}
+
+func (sub *subject) ofGang(g gang.Prospect, now time.Time) Wait {
+	w := Wait{Cause: causes[g.Code], Position: g.Position, Start: g.Ready, End: g.Ends, GPUs: g.GPUs}
+	switch {
+	case g.Position > 0 && sub.started:
+		w.Cause = cmp.Or(w.Cause, CauseInterrupted)
+	case g.Position > 0:
+		w.Cause = cmp.Or(w.Cause, CauseGPUs)
+	case g.State == gang.Launching:
+		w.Cause = cmp.Or(w.Cause, CauseLoading)
+	case sub.state != Running && g.Ends != 0: // the desk has yet to see that it runs
+		w.Cause, w.Start = CauseLoading, now.UnixMilli()
+	}
+	return w
+}
+
+func (sub *subject) ofTurn(t *turns) Wait {
+	w := Wait{Cause: sub.cause}
+	w.Position, w.Start = t.of(sub.ahead)
+	switch code := t.opening.Code; {
+	case len(t.opening.Ready) == 0:
+		w.Cause = cmp.Or(causes[code], CauseNoCapacity)
+	case w.Cause == CauseNotModerated || w.Cause == CauseRecovering:
+		w.Start = 0
+	case code != "" && (w.Cause == "" || w.Cause == CauseGPUs):
+		w.Cause = cmp.Or(causes[code], CauseGPUs)
+	case w.Cause == "" && w.Position-t.opening.Position >= t.opening.Parallel:
+		w.Cause = CauseGPUs
+	}
+	if w.Start != 0 {
+		w.End = w.Start + t.scaled(sub.runMillis)
+	}
+	return w
+}
+
+// atRisk is true if the run time alone exceeds the time left, or the expected end is clearly too late.
+func (sub *subject) atRisk(w Wait, now time.Time) bool {
+	expiry := sub.expiry
+	if sub.deadline > 0 {
+		expiry = now.Add(sub.deadline).UnixMilli()
+	}
+	tooLong := !sub.started && now.Add(sub.fastest).UnixMilli() > expiry
+	return expiry != 0 && (tooLong || w.At(now).End > expiry+drift(w.End, now))
+}

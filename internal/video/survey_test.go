@@ -1,0 +1,182 @@
+package video
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// queueDesk has videos of tenant "a" that take 10 s, or 6 s at best.
+type queueDesk struct {
+	*Desk
+	ids   []ID
+	plan  Plan
+	gangs map[gang.ID]gang.Prospect
+}
+
+func afterNoon(seconds int) int64 { return noon.UnixMilli() + int64(seconds)*1000 }
+
+func newQueueDesk(active, videos, deadline int) *queueDesk {
+	q := &queueDesk{
+		Desk:  NewDesk(Config{MaxLive: 10_000, Limits: map[string]Limits{"": {Active: active}}}, noon, Found{}),
+		plan:  Plan{GPUs: 2, RunMillis: 10_000, DeadlineSeconds: deadline, Gang: gang.Spec{Params: []byte("{}"), Elastic: []gang.Size{{GPUs: 1, Run: 6 * time.Second}}}},
+		gangs: make(map[gang.ID]gang.Prospect),
+	}
+	for i := range videos {
+		q.ids = append(q.ids, NewID("secret", "a", fmt.Sprint(i)))
+		q.Step(noon, Create{Record: Record{ID: q.ids[i], Tenant: "a", Plan: q.plan}})
+	}
+	return q
+}
+
+func (q *queueDesk) submit(i int, p gang.Prospect) {
+	q.Step(noon, Reviewed{ID: q.ids[i]}, Started{ID: q.ids[i]})
+	q.gangs[q.ids[i].GangID()] = p
+}
+
+// answer responds to exactly what a survey asks.
+func (q *queueDesk) answer(s *Survey, o gang.Opening) []Wait {
+	p := gang.Prospects{Gangs: make(map[gang.ID]gang.Prospect), Openings: slices.Repeat([]gang.Opening{o}, len(s.Inquiry.Specs))}
+	for _, id := range s.Inquiry.Gangs {
+		if g, known := q.gangs[id]; known {
+			p.Gangs[id] = g
+		}
+	}
+	return s.Waits(p, noon)
+}
+
+// all returns the waits of all videos, and that of one more.
+func (q *queueDesk) all(o gang.Opening) []Wait {
+	return append(q.answer(q.Survey(q.ids), o), q.answer(q.SurveyPlan("a", &q.plan), o)...)
+}
+
+func openingAt(position int, seconds ...int) gang.Opening {
+	o := gang.Opening{Code: gang.CodeCapacity, Position: position, Parallel: len(seconds), Slowdown: 1}
+	for _, s := range seconds {
+		o.Ready = append(o.Ready, afterNoon(s))
+	}
+	return o
+}
+
+func waitAt(cause Cause, position, start int) Wait {
+	return Wait{Cause: cause, Position: position, Start: afterNoon(start), End: afterNoon(start + 10)}
+}
+
+func wantWaits(t *testing.T, got []Wait, want ...Wait) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+}
+
+func TestSurvey_VideosInModerationTakeTurns(t *testing.T) {
+	wantWaits(t, newQueueDesk(0, 3, 0).all(openingAt(5, 30, 32)),
+		waitAt(CauseModeration, 5, 30), waitAt(CauseModeration, 6, 32), waitAt(CauseModeration, 7, 40), waitAt(CauseGPUs, 8, 42))
+}
+
+func TestSurvey_CountsAFreshlySubmittedGangOnce(t *testing.T) {
+	q := newQueueDesk(0, 2, 0)
+	q.gangs[q.ids[0].GangID()] = gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(20), Ends: afterNoon(30)}
+	wantWaits(t, q.all(openingAt(2, 30)), waitAt(CauseGPUs, 1, 20), waitAt(CauseModeration, 2, 30), waitAt(CauseGPUs, 3, 40))
+}
+
+func TestSurvey_ActiveLimitFollowsTheEndsAhead(t *testing.T) {
+	q := newQueueDesk(2, 4, 0)
+	q.submit(0, gang.Prospect{State: gang.Launching, Ready: afterNoon(50), Ends: afterNoon(60)})
+	q.submit(1, gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
+	wantWaits(t, q.all(openingAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
+		waitAt(CauseActiveLimit, 2, 35), waitAt(CauseActiveLimit, 3, 45), waitAt(CauseActiveLimit, 4, 55))
+	other := q.answer(q.SurveyPlan("b", &q.plan), openingAt(2, 5))
+	wantWaits(t, other, waitAt(CauseGPUs, 2, 5))
+}
+
+func TestSurvey_ExtrapolatesALongBacklog(t *testing.T) {
+	q := newQueueDesk(1, 1000, 0)
+	q.Step(noon, Cancel{ID: q.ids[500]})
+	wantWaits(t, q.answer(q.Survey(q.ids[999:]), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
+}
+
+func TestSurvey_InventsNoTime(t *testing.T) {
+	q := newQueueDesk(1, 2, 0)
+	wantWaits(t, q.all(gang.Opening{Code: gang.CodeConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
+	wantWaits(t, q.Survey(q.ids).Waits(gang.Prospects{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+
+	q.submit(0, gang.Prospect{State: gang.Queued, Code: gang.CodeHeld, Position: 1})
+	wantWaits(t, q.all(openingAt(2, 5))[:2], Wait{Cause: CauseHeld, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+
+	q = newQueueDesk(0, 1, 0)
+	q.Step(noon, Reviewed{ID: q.ids[0], Err: ErrNotModerated})
+	wantWaits(t, q.all(openingAt(1, 5))[:1], Wait{Cause: CauseNotModerated, Position: 1})
+}
+
+func TestSurvey_StartIsNeverInThePast(t *testing.T) {
+	q := newQueueDesk(0, 1, 0)
+	q.submit(0, gang.Prospect{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
+	wantWaits(t, q.answer(q.Survey(q.ids), gang.Opening{}), waitAt(CauseLoading, 0, 1))
+}
+
+func TestSurvey_PreemptedVideoHasAPosition(t *testing.T) {
+	q := newQueueDesk(0, 1, 0)
+	q.submit(0, gang.Prospect{State: gang.Queued, Code: gang.CodeCapacity, Position: 4, Ready: afterNoon(20), Ends: afterNoon(30)})
+	for _, state := range []gang.State{gang.Running, gang.Queued} {
+		q.Step(noon, GangSeen{ID: q.ids[0], Status: gang.Status{Record: gang.Record{State: state}}})
+	}
+	wantWaits(t, q.answer(q.Survey(q.ids), gang.Opening{}), waitAt(CauseInterrupted, 4, 20))
+}
+
+func TestSurvey_DeadlineAtRisk(t *testing.T) {
+	blocked := gang.Opening{Code: gang.CodeConstraint, Position: 1}
+	for name, c := range map[string]struct {
+		deadline int
+		opening  gang.Opening
+		want     bool
+	}{
+		"no deadline":          {0, openingAt(1, 900), false},
+		"in time":              {60, openingAt(1, 30), false},
+		"within the tolerance": {60, openingAt(1, 52), false},
+		"clearly late":         {60, openingAt(1, 70), true},
+		"shorter than the run": {5, blocked, true},
+		"fits the fastest run": {6, blocked, false},
+	} {
+		created, estimated := newQueueDesk(0, 1, c.deadline).all(c.opening)[0], newQueueDesk(0, 0, c.deadline).all(c.opening)[0]
+		if created.AtRisk != c.want || estimated.AtRisk != c.want {
+			t.Errorf("%s: created %+v, estimated %+v", name, created, estimated)
+		}
+	}
+}
+
+func TestWait_IgnoresDrift(t *testing.T) {
+	for _, c := range []struct {
+		from, to int
+		want     bool
+	}{{10, 12, false}, {10, 13, true}, {1000, 1040, false}, {1000, 900, true}} {
+		if got := waitAt(CauseGPUs, 1, c.to).Differs(waitAt(CauseGPUs, 1, c.from), noon); got != c.want {
+			t.Errorf("from %d s to %d s: %t", c.from, c.to, got)
+		}
+	}
+}
+
+func TestPlan_RefusesAnImpossibleDeadline(t *testing.T) {
+	for name, c := range map[string]struct {
+		declares bool
+		deadline int
+		refused  bool
+	}{"too short": {true, 20, true}, "the minimum": {true, 21, false}, "the tier's": {true, 0, false}, "no declared inputs": {false, 20, false}} {
+		size := Size{160, 90}
+		catalog := Catalog{Default: "m", Models: []Model{{
+			Name: "m", Template: "t", Sizes: []Size{size}, Seconds: []int{2}, FramesPerSecond: 10, Steps: 2, MaxPromptBytes: 100, Strict: c.declares,
+			Measured: Table{{Size: size, Seconds: 2, Took: map[int]time.Duration{1: time.Minute, 4: 20500 * time.Millisecond}}},
+			Tiers:    []Tier{{Name: "production", Deadline: time.Second}},
+		}}}
+		_, err := catalog.Plan(&Request{Prompt: "x", DeadlineSeconds: c.deadline})
+		var refused *gang.RefusedError
+		if (err != nil) != c.refused || c.refused && (!errors.As(err, &refused) || refused.Field != "deadline_seconds" || !strings.HasSuffix(refused.Reason, " 21")) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package video
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// Cause says why a video waits. Its text is for customers, so it is fixed: the scheduler's own reasons
+// name gangs, nodes and domains.
+type Cause string
+
+// The causes.
+const (
+	CauseModeration    Cause = "checking the request"
+	CauseNotModerated  Cause = "waiting for moderation, which is unavailable"
+	CauseActiveLimit   Cause = "waiting for your earlier videos: your account runs a limited number at once"
+	CauseGPUs          Cause = "waiting for GPUs"
+	CauseInterrupted   Cause = "interrupted; waiting for GPUs to continue"
+	CauseQuota         Cause = "waiting for GPUs within your account's quota"
+	CauseBudget        Cause = "your account's GPU budget is used up"
+	CauseHeld          Cause = "on hold"
+	CauseNoCapacity    Cause = "no available GPUs can run this model"
+	CauseProvisioning  Cause = "waiting for additional GPUs to start"
+	CauseMaintenance   Cause = "waiting for maintenance to end"
+	CauseModelMissing  Cause = "the model is unavailable"
+	CauseModelDownload Cause = "downloading the model"
+	CauseLoading       Cause = "loading the model"
+	CauseRecovering    Cause = "the service is recovering from a fault"
+)
+
+// causes has the codes that do not simply mean a wait for GPUs.
+var causes = map[gang.Code]Cause{
+	gang.CodeQuota: CauseQuota, gang.CodeBudget: CauseBudget, gang.CodeHeld: CauseHeld, gang.CodeConstraint: CauseNoCapacity,
+	gang.CodeProvisioning: CauseProvisioning, gang.CodeMaintenance: CauseMaintenance, gang.CodeBackoff: CauseInterrupted,
+	gang.CodeTemplateUnavailable: CauseModelMissing, gang.CodeWeights: CauseModelDownload,
+	gang.CodeNotReconciled: CauseRecovering, gang.CodeBlobStore: CauseRecovering, gang.CodeNodeSuspect: CauseRecovering,
+}
+
+// Wait is what an unfinished video can expect. The zero value says nothing.
+type Wait struct {
+	Cause Cause
+	// Position is from 1, and 0 once the video has GPUs.
+	Position int
+	// Start is when it should begin or continue to render, after any model load, and 0 while it renders.
+	// Start and End are Unix milliseconds, or 0 if unknown.
+	Start, End int64
+	// GPUs is the size of its gang, or 0 if it has none.
+	GPUs int
+	// AtRisk is set if it is not expected to finish before its deadline.
+	AtRisk bool
+}
+
+// At postpones times that have passed, or would in whole seconds.
+func (w Wait) At(now time.Time) Wait {
+	soon := now.Add(time.Second).UnixMilli()
+	if w.Start != 0 && w.Start < soon {
+		w.Start, w.End = soon, w.End+soon-w.Start
+	}
+	if w.End != 0 {
+		w.End = max(w.End, soon)
+	}
+	return w
+}
+
+// A forecast is uncertain by 1/driftPart of the time that it looks ahead, and at least minDrift.
+const (
+	minDrift  = 2 * time.Second
+	driftPart = 20
+)
+
+func drift(at int64, now time.Time) int64 {
+	return max(minDrift.Milliseconds(), (at-now.UnixMilli())/driftPart)
+}
+
+// Differs reports whether a client that knows an earlier wait should be told this one.
+func (w Wait) Differs(earlier Wait, now time.Time) bool {
+	return w.Cause != earlier.Cause || w.Position != earlier.Position || w.AtRisk != earlier.AtRisk ||
+		max(w.Start-earlier.Start, earlier.Start-w.Start) > drift(w.Start, now)
+}
+
+// fastest is the run time at the best GPU count that the plan's gang may have.
+func (p *Plan) fastest() time.Duration {
+	least := time.Duration(p.RunMillis) * time.Millisecond
+	for _, size := range p.Gang.Elastic {
+		least = min(least, size.Run)
+	}
+	return least
+}
+
+// checkDeadline refuses a requested deadline that even an idle cluster would miss.
+func (m *Model) checkDeadline(r *Request, p *Plan) error {
+	least := int((p.fastest() + time.Second - 1) / time.Second)
+	if m.DeclaresInputs() && r.DeadlineSeconds > 0 && r.DeadlineSeconds < least {
+		return gang.RefuseField("deadline_seconds", "%d is shorter than the time to render this video; the minimum is %d", r.DeadlineSeconds, least)
+	}
+	return nil
+}
