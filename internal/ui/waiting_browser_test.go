@@ -28,9 +28,9 @@ func TestWaiting_LongQueue(t *testing.T) {
 	for i := range 30 {
 		queue(fmt.Sprint("Kite ", i+2), i+2, start)
 	}
-	queue("Loading", 0, 0)
+	queue("Loading", 0, 0).fields["reason"] = "loading the model"
 	queue("No forecast", 32, 0)
-	queue("Soon", 33, start-15*60)
+	queue("Soon", 33, start-15*60).fields["reason"] = "waiting for GPUs"
 	late := queue("Late", 34, start)
 	late.fields["deadline_at_risk"] = true
 	s.estimate = func(object) client.Estimate {
@@ -40,6 +40,7 @@ func TestWaiting_LongQueue(t *testing.T) {
 	do(cardMatches("Kite 31", `^Position 31 in the queue Starts in about (19|20) min\.$`),
 		cardMatches("Loading", `^Loading the model$`),
 		cardMatches("No forecast", `^Position 32 in the queue No start time is known yet\.$`),
+		cardMatches("Soon", `s\. Waiting for GPUs\.$`),
 		cardMatches("Late", `before its deadline`),
 		uitest.Write("A boat"), says("estimate", "from position 35 in the queue"), uitest.Shot(shots("states"), "queue"))
 

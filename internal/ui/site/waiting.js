@@ -1,7 +1,7 @@
 // @ts-check
 // Describes a wait from the server's forecast. Without a forecast, it names no time. `now` is in milliseconds.
 
-import { clock, duration, sentence } from "./words.js";
+import { clock, duration, sentence, stage } from "./words.js";
 
 /** A shorter wait is not worth mentioning in an estimate. */
 const promptStartSeconds = 5;
@@ -13,11 +13,13 @@ function countdown(seconds) {
 }
 
 /** Says when an unfinished video should start or be ready, and what it waits for. @param {API.Video} video @param {number} now */
-export function waitNote({ queue_position: position, expected_start_at: start, expected_end_at: end = 0, reason = "" }, now) {
+export function waitNote(video, now) {
+  const { queue_position: position, expected_start_at: start, expected_end_at: end = 0, reason = "" } = video;
   const left = (start ?? 0) - now / 1000;
   const ready = end > now / 1000 ? `Ready at about ${clock(end, now)}.` : "";
-  if (left > 0) return `Starts in about ${countdown(left)}. ${ready}`.trim(); // the reason would repeat an older forecast
-  return [position && !start && "No start time is known yet.", ready, sentence(reason)].filter(Boolean).join(" ");
+  const starts = left > 0 ? `Starts in about ${countdown(left)}.` : position && !start && "No start time is known yet.";
+  const why = sentence(reason) === sentence(stage(video)) ? "" : sentence(reason); // the card already shows the stage
+  return [starts, ready, why].filter(Boolean).join(" ");
 }
 
 /** @param {API.Video} video @param {number} now */
