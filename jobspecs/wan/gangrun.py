@@ -1468,11 +1468,12 @@ class _Packer:
             return {"kind": "bytes", **self._blob(None, bytes(value), len(value))}
         torch, numpy = sys.modules.get("torch"), sys.modules.get("numpy")
         if torch and isinstance(value, torch.Tensor) and value.layout is torch.strided:
-            copied = value.detach().to("cpu", copy=True).contiguous()
+            dense = value.detach().to("cpu", copy=True)  # keeps the order of the axes in memory
+            copied = dense.contiguous()
             size = copied.numel() * copied.element_size()
             data = (ctypes.c_char * size).from_address(copied.data_ptr()) if size else b""
             return {"kind": "tensor", "dtype": str(value.dtype).split(".")[1], "shape": list(value.shape),
-                    "device": value.device.type, **self._blob(copied, data, size)}
+                    "device": value.device.type, "strides": list(dense.stride()), **self._blob(copied, data, size)}
         if torch and isinstance(value, torch.dtype):
             return {"kind": "dtype", "name": str(value).split(".")[1]}
         if torch and isinstance(value, torch.device):
@@ -1592,9 +1593,18 @@ def _unpack(value, data):
     if kind == "tensor":
         torch, dtype = _library("torch"), _torch_dtype(value["dtype"])
         tensor = torch.frombuffer(data, dtype=dtype) if size else torch.empty(0, dtype=dtype)
-        return tensor.reshape(value["shape"]).to(value["device"], copy=True)
+        return _with_strides(tensor.reshape(value["shape"]), value.get("strides"), value["device"])
     array = _library("numpy").frombuffer(data, dtype=value["dtype"]).reshape(value["shape"]).copy()
     return array if kind == "array" else array[()]
+
+
+def _with_strides(tensor: Any, strides: list[int] | None, device: str) -> Any:
+    """Copies a tensor into its original memory layout, on which randn_like and the rounding of many kernels depend."""
+    if strides is None or tensor.numel() == 0:  # older shards have no strides
+        return tensor.to(device, copy=True)
+    if sum((size - 1) * stride for size, stride in zip(tensor.shape, strides)) + 1 != tensor.numel():
+        raise ValueError(f"the strides {strides} do not fit the shape {list(tensor.shape)}")
+    return tensor.new_empty_strided(tensor.shape, strides, device=device).copy_(tensor)
 
 
 def _library(name):

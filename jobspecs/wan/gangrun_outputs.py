@@ -20,9 +20,10 @@ class Encoder:
         if type(value) in (list, tuple):
             return type(value).__name__, [self.encode(member) for member in value]
         if type(value) is _find("torch", "Tensor"):
-            return self.encode_array(value, value.stride())
+            self.reserve(value.nbytes)
+            return "value", value
         if type(value) is _find("numpy", "ndarray"):
-            return self.encode_array(value, value.strides)
+            return self.encode_array(value)
         if type(value) is _find("PIL.Image", "Image") and value.mode in IMAGE_MODES:
             self.reserve(value.width * value.height * len(value.mode))
             return "image", value.mode, value.size, value.tobytes()
@@ -31,11 +32,11 @@ class Encoder:
             return "output", type(value).__module__, type(value).__qualname__, fields
         raise TypeError(f"cannot save a {type(value).__qualname__}")
 
-    def encode_array(self, value: Any, strides: tuple[int, ...]) -> tuple[Any, ...]:
+    def encode_array(self, value: Any) -> tuple[Any, ...]:
         """Keeps the order of the axes in memory, because the next stage's kernels, and so its rounding, depend on it."""
         self.reserve(value.nbytes)
-        order = sorted(range(len(strides)), key=lambda axis: -strides[axis])
-        return "array", _permute(value, order), [order.index(axis) for axis in range(len(order))]
+        order = sorted(range(value.ndim), key=lambda axis: -value.strides[axis])
+        return "array", value.transpose(order), [order.index(axis) for axis in range(len(order))]
 
     def reserve(self, size: int) -> None:
         self.free_bytes -= size
@@ -52,16 +53,12 @@ def decode(encoded: tuple[Any, ...]) -> Any:
         members = [decode(member) for member in parts[0]]
         return members if kind == "list" else tuple(members)
     if kind == "array":
-        return _permute(*parts)
+        return parts[0].transpose(parts[1])
     if kind == "image" and (from_bytes := _find("PIL.Image", "frombytes")):
         return from_bytes(*parts)
     if kind == "output" and _is_output_class(output_class := _find(parts[0], parts[1])):
         return output_class(**{name: decode(member) for name, member in parts[2].items()})
     raise TypeError(f"cannot restore the {kind}")
-
-
-def _permute(array: Any, axes: list[int]) -> Any:
-    return array.permute(axes) if hasattr(array, "permute") else array.transpose(axes)
 
 
 def _find(module: str, name: str) -> Any:

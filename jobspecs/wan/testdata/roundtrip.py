@@ -25,6 +25,7 @@ if hasattr(torch, "arange"):  # the imitation has no tensors
     for name in ("bfloat16", "float16", "float32", "float64", "int8", "uint8", "int64", "bool", "complex64"):
         values[name] = numbers.to(getattr(torch, name))
     values.update(transposed=numbers.t(), part=numbers[1:, ::2], empty=torch.empty(0, 3), single=torch.tensor(7))
+    values.update(expanded=numbers[:1].expand(3, 4), channels_last=torch.rand(1, 2, 3, 4).to(memory_format=torch.channels_last))
     values.update(type=torch.bfloat16, device=torch.device("cpu"), generator=torch.Generator().get_state())
 if numpy:
     values.update(array=numpy.arange(6.0).reshape(2, 3).T, scalar=numpy.float32(0.1), words=numpy.array(["a", "bc"]))
@@ -38,7 +39,7 @@ def same(a, b):
     if isinstance(a, dict):
         return list(a) == list(b) and all(same(a[k], b[k]) for k in a)
     if isinstance(a, torch.Tensor):
-        return a.dtype == b.dtype and a.shape == b.shape and torch.equal(a, b)
+        return a.dtype == b.dtype and a.shape == b.shape and torch.equal(a, b) and a.clone().stride() == b.stride()
     if numpy and isinstance(a, numpy.ndarray):
         return a.dtype == b.dtype and a.shape == b.shape and (a == b).all()
     return a == b and repr(a) == repr(b)

@@ -31,11 +31,11 @@ def cogvideo(scheduler):
     )
 
 
-def ltx(pipeline):
+def ltx(pipeline, **scheduler):
     torch.manual_seed(0)
     return pipeline(
         **tiny_model.text_components(),
-        scheduler=diffusers.FlowMatchEulerDiscreteScheduler(),
+        scheduler=diffusers.FlowMatchEulerDiscreteScheduler(**scheduler),
         vae=diffusers.AutoencoderKLLTXVideo(
             latent_channels=4, patch_size=1, block_out_channels=[4] * 4, decoder_block_out_channels=[4] * 4,
             layers_per_block=[1] * 5, decoder_layers_per_block=[1] * 5,
@@ -90,6 +90,7 @@ class ResumeTest(unittest.TestCase):
             "CogVideoX, DDIM": sampler(cogvideo(diffusers.CogVideoXDDIMScheduler)),
             "CogVideoX, DPM": sampler(cogvideo(diffusers.CogVideoXDPMScheduler), use_dynamic_cfg=True),
             "LTX": sampler(ltx(diffusers.LTXPipeline)),
+            "LTX, stochastic Euler on permuted latents": sampler(ltx(diffusers.LTXPipeline, stochastic_sampling=True)),
             "LTX, image": sampler(ltx(diffusers.LTXImageToVideoPipeline), image=IMAGE),
             "LTX, condition": sampler(ltx(diffusers.LTXConditionPipeline), image=IMAGE),
         }.items():

@@ -185,7 +185,7 @@ class StagesTest(unittest.TestCase):
                         self.assertIs(attempt.pipe.scheduler, attempt.scheduler)
 
     def test_upsample_and_refine(self):
-        self.assert_resumes(ltx, upsample_and_refine, [5] * 5, (3, 4), expect=5)
+        self.assert_resumes(ltx, upsample_and_refine, [5] * 5, (1, 3, 4), expect=5)
 
     def test_chunk_per_call(self):
         self.assert_resumes(wan, chunk_per_call, [3] * 3 + [6] * 3 + [9] * 3, (2, 4, 6, 9))
