@@ -84,7 +84,10 @@ videos {
     private_addresses = true
     plain_http        = true
   }
-`, alias, classifier)
+  cors {
+    origins = ["http://%s"]
+  }
+`, alias, classifier, listedOrigin)
 	for _, model := range models {
 		fmt.Fprintf(&b, `
   model %q {
@@ -204,7 +207,7 @@ func videoParts(moderation *classifier) []part {
 		{"through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.openAI(t) }},
 		{"through the Python SDK", 0, func(t *testing.T, c *testCluster) { c.pythonSDK(t) }},
 		{"are deleted everywhere", 0, func(t *testing.T, c *testCluster) { c.deletionRemovesThePrompt(t) }},
-		{"on the page", 0, func(t *testing.T, c *testCluster) { c.onThePage(t) }},
+		{"on the page", 0, func(t *testing.T, c *testCluster) { c.onThePage(t); c.fromOtherOrigins(t) }},
 		{"in a burst with faults", 0, func(_ *testing.T, c *testCluster) { c.bursts(moderation) }},
 		{"over a change of models", 0, func(_ *testing.T, c *testCluster) { c.changesModels(moderation) }},
 	}
