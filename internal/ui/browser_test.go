@@ -179,8 +179,8 @@ func TestAHundredVideosAreFollowedOverFewConnections(t *testing.T) {
 
 func TestAgainAndDelete(t *testing.T) {
 	s := newStandIn(t, time.Hour)
-	first := s.add(object{"prompt": "A kite"})
-	first.ended = "failed"
+	first := s.add(object{"prompt": "A kite", "status": "completed", "stage": "succeeded"})
+	first.fixed = true
 	do := open(t, s)
 	do(uitest.Press("A kite", "again"), chromedp.Evaluate[chromedp.Void](`document.activeElement.select()`), chromedp.KeyEvent("A red kite"), uitest.Shot(shots("states"), "again"), uitest.Submit(),
 		uitest.Until(uitest.Card("A red kite")),
@@ -283,6 +283,7 @@ func TestWords(t *testing.T) {
 		`sentence("it is")`:  "It is.",
 		`sentence("Is it?")`: "Is it?",
 		`stage({stage: "queued", queue_position: 1})`:                                           "Next in the queue",
+		`stage({stage: "scheduled"})`:                                                           "Scheduled",
 		`stage({stage: "thinking", status: "in_progress"})`:                                     "In progress",
 		`failure({stage: "cancelled", status: "failed", error: {message: "it was cancelled"}})`: "",
 		`fileName({prompt: "Ein Käfer, ../../läuft!"})`:                                         "ein-käfer-läuft.mp4",

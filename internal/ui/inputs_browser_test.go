@@ -21,7 +21,8 @@ import (
 func standInWithInputs(t *testing.T, requiresImage bool) *standIn {
 	s := newStandIn(t, time.Hour)
 	s.extraModels = []client.Model{{
-		ID: "ltx", Sizes: []string{"1280x720", "720x1280"}, Seconds: []string{"2"}, Tiers: []string{"production"}, FPS: []int{24, 16}, TakesImage: true, RequiresImage: requiresImage,
+		ID: "ltx", Sizes: []string{"1280x720", "720x1280"}, Seconds: []string{"2"}, Tiers: []string{"production"}, FPS: []int{24, 16}, MaxPromptBytes: 4096,
+		TakesImage: true, RequiresImage: requiresImage,
 		Inputs: []client.ModelInput{
 			{Name: "guidance_scale", Type: client.InputNumber, Min: new(0.0), Max: new(10.0), Default: json.RawMessage("4")},
 			{Name: "num_inference_steps", Type: client.InputInteger, Min: new(4.0), Max: new(60.0), Default: json.RawMessage("30"), AffectsPrice: true},

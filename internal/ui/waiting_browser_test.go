@@ -28,7 +28,8 @@ func TestWaiting_LongQueue(t *testing.T) {
 	for i := range 30 {
 		queue(fmt.Sprint("Kite ", i+2), i+2, start)
 	}
-	queue("Loading", 0, 0).fields["reason"] = "loading the model"
+	loading := queue("Loading", 0, 0)
+	loading.fields["reason"], loading.fields["expected_end_at"] = "loading the model", start
 	queue("No forecast", 32, 0)
 	queue("Soon", 33, start-15*60).fields["reason"] = "waiting for GPUs"
 	late := queue("Late", 34, start)
@@ -38,11 +39,11 @@ func TestWaiting_LongQueue(t *testing.T) {
 	}
 	do := open(t, s)
 	do(cardMatches("Kite 31", `^Position 31 in the queue Starts in about (19|20) min\.$`),
-		cardMatches("Loading", `^Loading the model$`),
+		cardMatches("Loading", `^Loading the model Ready at about`),
 		cardMatches("No forecast", `^Position 32 in the queue No start time is known yet\.$`),
 		cardMatches("Soon", `s\. Waiting for GPUs\.$`),
 		cardMatches("Late", `before its deadline`),
-		uitest.Write("A boat"), says("estimate", "from position 35 in the queue"), uitest.Shot(shots("states"), "queue"))
+		uitest.Write("A boat"), says("estimate", "(position 35)"), uitest.Shot(shots("states"), "queue"))
 
 	// The countdown needs no news from the server.
 	s.set(func() { s.refuse["GET /v1/videos"] = refusal{503, "no leader is known", ""} })

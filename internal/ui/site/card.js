@@ -132,6 +132,7 @@ export class Card {
       download.href = links.video;
       download.download = words.fileName(this.video);
     }
+    this.find("[data-deed=again]").hidden = this.video.status !== "completed";
     this.find("[data-deed=cancel]").hidden = this.ended;
     this.find("[data-deed=delete]").hidden = !this.ended;
   }

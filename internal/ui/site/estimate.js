@@ -67,7 +67,7 @@ export class Estimate {
     const estimate = await ask("POST", "/v1/videos/estimate", { body: encode(fields), signal }).catch(() => null); // errors are shown on submission
     if (signal.aborted) return;
     const size = !fields.size && estimate?.size ? `, at ${words.size(estimate.size).replaceAll(" ", "\u00a0")}` : "";
-    const text = estimate ? `${words.estimate(estimate)}${size}. ${expectedWait(estimate, serverNow())}`.trim() : "";
+    const text = estimate ? `${words.estimate(estimate)}${size}.\n${expectedWait(estimate, serverNow())}`.trim() : "";
     if (this.#element.textContent !== text) this.#element.textContent = text; // screen readers announce every change
   }
 }

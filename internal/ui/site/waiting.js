@@ -31,5 +31,5 @@ export function expectedWait({ queue_position: position, expected_start_at: star
   if (!start) return position ? `Position ${position} in the queue; no start time is known.` : sentence(reason);
   const left = start - now / 1000;
   if (left <= promptStartSeconds) return "No wait expected.";
-  return `Starts in about ${duration(left)}${position ? `, from position ${position} in the queue` : ""}.`;
+  return `Starts in about ${duration(left)}${position ? ` (position ${position})` : ""}.`;
 }

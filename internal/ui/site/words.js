@@ -3,7 +3,7 @@
 const stages = {
   queued: "Queued",
   moderating: "Checking the prompt",
-  scheduled: "Loading the model",
+  scheduled: "Scheduled",
   running: "Starting",
   validating: "Checking the video",
   publishing: "Storing the video",
@@ -26,6 +26,9 @@ export function stage(video) {
   }
   if (!ended(video) && video.queue_position > 0) {
     return video.queue_position === 1 ? "Next in the queue" : `Position ${video.queue_position} in the queue`;
+  }
+  if (video.stage === "scheduled" && video.expected_end_at) { // forecast, but in no queue: it has its GPUs
+    return "Loading the model";
   }
   if (video.stage === "running" && video.step > 0) {
     return `Step ${video.step} of ${video.steps}`;
