@@ -32,6 +32,19 @@ func (c *testCluster) metric(agent int, series string) (value float64) {
 	return value
 }
 
+// currentMetric reads a gauge of the first agent after its next periodic update, which needs an idle GPU.
+func (c *testCluster) currentMetric(series string) float64 {
+	const clock = `gangd_gpu_seconds_total{use="idle"}`
+	// The first change may belong to an update that is still in progress.
+	for range 2 {
+		before := c.metric(0, clock)
+		c.eventually(patience, "the leader updates its metrics", func() string {
+			return missingUnless(c.metric(0, clock) != before, "%s is still %g", clock, before)
+		})
+	}
+	return c.metric(0, series)
+}
+
 // promServer is a Prometheus that scrapes a cluster with the shipped configuration.
 type promServer struct {
 	c       *testCluster

@@ -125,9 +125,9 @@ func privateLanesAndLoadTimes(t *testing.T, c *testCluster) {
 	}
 	owner, other := c.tenant("owner"), c.tenant("other")
 	private := run(owner, "slow", "tenant")
-	learned := c.metric(0, `gangd_model_load_seconds{model="large"}`)
+	learned := c.currentMetric(`gangd_model_load_seconds{model="large"}`)
 	run(other, "ddim", "never")
-	if now := c.metric(0, `gangd_model_load_seconds{model="large"}`); learned < 2 || now != learned {
+	if now := c.currentMetric(`gangd_model_load_seconds{model="large"}`); learned < 2 || now != learned {
 		t.Errorf("another template changed the load time from %gs to %gs", learned, now)
 	}
 	run(owner, "slow", "any")
