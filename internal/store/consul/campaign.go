@@ -45,7 +45,7 @@ type candidacy struct {
 	checkID string
 	session string
 	refused int // times in a row, though the lock was free
-	// stopCheck stops refreshing the health check.
+	// stopCheck stops refreshing the health check and the session.
 	stopCheck context.CancelFunc
 }
 
@@ -65,8 +65,10 @@ func (s *Store) stand(ctx context.Context) (*Term, error) {
 	if err := s.registerCheck(ctx, c.checkID); err != nil {
 		return nil, err
 	}
-	c.stopCheck = s.keepPassing(c.checkID)
-	term, err := c.win(ctx)
+	alive, stop := context.WithCancel(context.WithoutCancel(ctx))
+	c.stopCheck = stop
+	go s.keepPassing(alive, c.checkID)
+	term, err := c.win(ctx, alive)
 	if err != nil {
 		c.stopCheck()
 		c.destroySession(context.WithoutCancel(ctx))
@@ -75,13 +77,15 @@ func (s *Store) stand(ctx context.Context) (*Term, error) {
 	return term, nil
 }
 
-func (c *candidacy) win(ctx context.Context) (*Term, error) {
+// win waits for the lock until ctx ends, and renews the session until alive ends.
+func (c *candidacy) win(ctx, alive context.Context) (*Term, error) {
 	if err := c.store.waitPassing(ctx, c.checkID); err != nil {
 		return nil, err
 	}
 	if err := c.createSession(ctx); err != nil {
 		return nil, err
 	}
+	go c.renewSession(alive)
 	for {
 		term, err := c.tryLock(ctx)
 		if term != nil || err != nil {
@@ -90,35 +94,6 @@ func (c *candidacy) win(ctx context.Context) (*Term, error) {
 		if err := c.waitFree(ctx); err != nil {
 			return nil, err
 		}
-	}
-}
-
-func (c *candidacy) createSession(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	entry := &api.SessionEntry{
-		Name:          "gangd leader " + c.store.identity.Name,
-		LockDelay:     lockDelay,
-		Behavior:      api.SessionBehaviorRelease,
-		NodeChecks:    []string{"serfHealth"},
-		ServiceChecks: []api.ServiceCheck{{ID: c.checkID}},
-	}
-	id, _, err := c.store.client.Session().Create(entry, new(api.WriteOptions).WithContext(ctx))
-	if err != nil {
-		return fmt.Errorf("create a session in Consul: %w", err)
-	}
-	c.session = id
-	return nil
-}
-
-func (c *candidacy) destroySession(ctx context.Context) {
-	if c.session == "" {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	if _, err := c.store.client.Session().Destroy(c.session, new(api.WriteOptions).WithContext(ctx)); err != nil {
-		c.store.log.Warn("failed to destroy a session; it will expire with its health check", "session", c.session, "error", err)
 	}
 }
 

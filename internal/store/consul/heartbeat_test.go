@@ -58,7 +58,7 @@ func TestHeartbeat_FrozenLeaderIsReplaced(t *testing.T) {
 	case <-time.After(checkTTL + time.Second):
 	}
 	old.finish()
-	defer first.keepPassing(old.checkID)() // as if its Consul agent could not report the expiry
+	go first.keepPassing(t.Context(), old.checkID) // as if its Consul agent could not report the expiry
 	if next := await(t, "next leader", won); !old.Fence().Before(next.Fence()) {
 		t.Errorf("fence %s does not follow %s", next.Fence(), old.Fence())
 	}

@@ -101,21 +101,17 @@ func (s *Store) pass(ctx context.Context, checkID string) error {
 	return nil
 }
 
-// keepPassing refreshes a check until the returned function is called.
-func (s *Store) keepPassing(checkID string) context.CancelFunc {
-	ctx, stop := context.WithCancel(context.Background())
-	go func() {
-		for retry.Sleep(ctx, passEvery) == nil {
-			err := s.pass(ctx, checkID)
-			if hasStatus(err, http.StatusNotFound) {
-				err = s.registerCheck(ctx, checkID) // the service was removed, but nodes need it
-			}
-			if err != nil && ctx.Err() == nil {
-				s.log.Warn("failed to refresh the agent's health check", "error", err)
-			}
+// keepPassing refreshes a check until ctx ends.
+func (s *Store) keepPassing(ctx context.Context, checkID string) {
+	for retry.Sleep(ctx, passEvery) == nil {
+		err := s.pass(ctx, checkID)
+		if hasStatus(err, http.StatusNotFound) {
+			err = s.registerCheck(ctx, checkID) // the service was removed, but nodes need it
 		}
-	}()
-	return stop
+		if err != nil && ctx.Err() == nil {
+			s.log.Warn("failed to refresh the agent's health check", "error", err)
+		}
+	}
 }
 
 // waitPassing waits until the servers know that the check passes: a session

@@ -1,0 +1,63 @@
+package consul
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+
+	"github.com/gangd/gangd/internal/retry"
+)
+
+const (
+	// sessionTTL ends the session of an agent whose host has died, within twice this time.
+	// Candidates release its lock sooner, except those of releases without heartbeats.
+	sessionTTL        = 10 * time.Second
+	sessionRenewEvery = 2 * time.Second
+)
+
+// createSession does not use serfHealth: nodes that cannot reach the leader's host
+// can convince Consul's gossip that it has failed, which would depose a healthy leader.
+func (c *candidacy) createSession(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	// Session().Create omits an empty NodeChecks, which Consul reads as serfHealth.
+	request := map[string]any{
+		"Name":          "gangd leader " + c.store.identity.Name,
+		"LockDelay":     lockDelay.String(),
+		"Behavior":      api.SessionBehaviorRelease,
+		"TTL":           sessionTTL.String(),
+		"NodeChecks":    []string{},
+		"ServiceChecks": []api.ServiceCheck{{ID: c.checkID}},
+	}
+	var created struct{ ID string }
+	if _, err := c.store.client.Raw().Write("/v1/session/create", request, &created, new(api.WriteOptions).WithContext(ctx)); err != nil {
+		return fmt.Errorf("create a session in Consul: %w", err)
+	}
+	c.session = created.ID
+	return nil
+}
+
+// renewSession runs until ctx ends. Unlike Session().RenewPeriodic, it never gives up.
+func (c *candidacy) renewSession(ctx context.Context) {
+	for retry.Sleep(ctx, sessionRenewEvery) == nil {
+		request, cancel := context.WithTimeout(ctx, sessionRenewEvery)
+		_, _, err := c.store.client.Session().Renew(c.session, new(api.WriteOptions).WithContext(request))
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			c.store.log.Debug("failed to renew a session", "session", c.session, "error", err)
+		}
+	}
+}
+
+func (c *candidacy) destroySession(ctx context.Context) {
+	if c.session == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if _, err := c.store.client.Session().Destroy(c.session, new(api.WriteOptions).WithContext(ctx)); err != nil {
+		c.store.log.Warn("failed to destroy a session; it will expire with its health check", "session", c.session, "error", err)
+	}
+}
