@@ -30,10 +30,12 @@ const (
 // With -everything, the files come from the .deb.
 func TestInstall(t *testing.T) {
 	computeSlots.run(t)
-	i := newInstallation(t)
+	i := newInstallation(t, installPort)
 	i.checkFiles()
 
-	dev, banner := i.startDev()
+	must(t, os.WriteFile(i.dir+"/home/videos.hcl", []byte(`videos { moderation = "policy.hcl" }`), 0o644))
+	must(t, os.WriteFile(i.dir+"/home/policy.hcl", []byte(`category "animals" { terms = ["walrus"] }`), 0o644))
+	dev, banner := i.startDev("-config", "videos.hcl")
 	example := regexp.MustCompile(`gangd submit -o sea.mp4 (\S+)`).FindStringSubmatch(banner)
 	if example == nil {
 		t.Fatalf("gangd dev suggests no gang:\n%s", banner)
@@ -65,15 +67,17 @@ type installation struct {
 	t   *testing.T
 	ctx context.Context
 	dir string
+	// port is the first of its cluster.
+	port int
 }
 
-func newInstallation(t *testing.T) *installation {
+func newInstallation(t *testing.T, port int) *installation {
 	dir, err := os.MkdirTemp("/tmp", "gangd-install-") // the user cannot enter t.TempDir
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	ctx, cancel := context.WithTimeout(t.Context(), installTimeout)
 	t.Cleanup(cancel)
-	i := &installation{t: t, ctx: ctx, dir: dir}
+	i := &installation{t: t, ctx: ctx, dir: dir, port: port}
 	must(t, errors.Join(os.Chmod(dir, 0o755), os.Mkdir(dir+"/home", 0o700)))
 	if os.Geteuid() == 0 {
 		must(t, os.Chown(dir+"/home", nobodyID, nobodyID))
@@ -103,7 +107,7 @@ func (i *installation) run(cmd *exec.Cmd) string {
 	return string(out)
 }
 
-func (i *installation) address() string { return fmt.Sprint("http://127.0.0.1:", installPort+150) }
+func (i *installation) address() string { return fmt.Sprint("http://127.0.0.1:", i.port+150) }
 
 func (i *installation) asUser(argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(i.ctx, "env", argv...) // env searches the user's PATH
@@ -133,13 +137,11 @@ func (i *installation) checkFiles() {
 }
 
 // startDev returns `gangd dev` when it is ready, and what it printed.
-func (i *installation) startDev() (*exec.Cmd, string) {
+func (i *installation) startDev(flags ...string) (*exec.Cmd, string) {
 	log, err := os.Create(i.dir + "/dev.log")
 	must(i.t, err)
 	defer log.Close()
-	must(i.t, os.WriteFile(i.dir+"/home/videos.hcl", []byte(`videos { moderation = "policy.hcl" }`), 0o644))
-	must(i.t, os.WriteFile(i.dir+"/home/policy.hcl", []byte(`category "animals" { terms = ["walrus"] }`), 0o644))
-	dev := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort), "-config", "videos.hcl")
+	dev := i.asUser(append([]string{"gangd", "dev", "-base-port", fmt.Sprint(i.port)}, flags...)...)
 	dev.Stdout, dev.Stderr = log, log
 	// Settings for another cluster must not reach this one.
 	dev.Env = append(dev.Env, "NOMAD_NAMESPACE=other", "NOMAD_REGION=other", "CONSUL_HTTP_SSL=true")
@@ -175,7 +177,7 @@ func (i *installation) requestVideo(name string) {
 	must(i.t, os.WriteFile(i.dir+"/home/"+name, content.Bytes(), 0o644))
 }
 
-// checkModeration requires that the policy of startDev's -config file is in force.
+// checkModeration requires that the policy of the -config file is in force.
 func (i *installation) checkModeration() {
 	api, err := client.New(client.Config{Address: i.address()})
 	must(i.t, err)

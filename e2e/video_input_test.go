@@ -19,14 +19,19 @@ import (
 
 const sampleImages = "../internal/video/moderation/testdata/images"
 
-func (c *testCluster) pythonSDK(t *testing.T) {
+// openAIPython returns the path of an interpreter with the OpenAI SDK.
+func openAIPython(t *testing.T) string {
 	provide := exec.Command("../.tools/python/provide", "openai")
 	provide.Stderr = os.Stderr
 	python, err := provide.Output()
 	must(t, err)
+	return strings.TrimSpace(string(python))
+}
+
+func (c *testCluster) pythonSDK(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, strings.TrimSpace(string(python)), "client/videos.py", sampleImages)
+	cmd := exec.CommandContext(ctx, openAIPython(t), "client/videos.py", sampleImages)
 	cmd.Env = append(os.Environ(), "OPENAI_BASE_URL="+c.gangd+"/v1", "OPENAI_API_KEY="+c.user("takes").token)
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)

@@ -1,0 +1,219 @@
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/video"
+)
+
+const (
+	videoModelsPort = 21600
+	// longSeed is too large for a JavaScript number.
+	longSeed int64 = 1234567890123456789
+)
+
+// videoRequest is the body of POST /v1/videos.
+type videoRequest map[string]any
+
+func (r videoRequest) with(name string, value any) videoRequest {
+	out := maps.Clone(r)
+	out[name] = value
+	return out
+}
+
+// TestVideoModels serves tiny models of each kind from `gangd dev`, without root and at its defaults, and
+// preempts each once. One SDK renders the undisturbed video, and the other the preempted one.
+func TestVideoModels(t *testing.T) {
+	computeSlots.run(t)
+	kinds := []string{"wan-lora", "ltx", "ltx-two-stage", "skyreels"}
+	m := startModelServer(t, kinds)
+	sdks := []sdk{pythonRenderer(t), nodeRenderer(t)}
+	for n, kind := range kinds {
+		t.Run(kind, func(t *testing.T) {
+			m := m.with(t)
+			request := videoRequest{"model": kind, "prompt": "a cat", "seed": fmt.Sprint(longSeed), "tier": "production"}
+			draft := request.with("tier", "interactive")
+			if kind != "wan-lora" {
+				m.checkPreemption(sdks[n%2], sdks[1-n%2], request, draft)
+				return
+			}
+			plain := m.render(sdks[0], draft).wait()
+			// The preempting video has no LoRA, and runs in the same process.
+			between := m.checkPreemption(sdks[0], sdks[1], request.with("lora", "anime"), draft)
+			styled := m.render(sdks[1], draft.with("lora", "anime")).wait()
+			if !bytes.Equal(between.content, plain.content) || bytes.Equal(styled.content, plain.content) {
+				t.Error("want the LoRA to change its own video, and no other")
+			}
+			if lane := plain.gang.Members[0].Lane; between.gang.Members[0].Lane != lane || styled.gang.Members[0].Lane != lane {
+				t.Errorf("want all videos in lane %s: %+v, %+v", lane, between.gang.Members, styled.gang.Members)
+			}
+		})
+	}
+}
+
+// modelServer is a `gangd dev` cluster with one free GPU.
+type modelServer struct {
+	*installation
+	api *client.Client
+}
+
+func (m modelServer) with(t *testing.T) modelServer {
+	i := *m.installation
+	i.t = t
+	return modelServer{&i, m.api}
+}
+
+// startModelServer follows docs/video-models.md.
+func startModelServer(t *testing.T, kinds []string) modelServer {
+	i := newInstallation(t, videoModelsPort)
+	python, shipped := torchPython(t), i.dir+"/usr/share/gangd/jobspecs/wan/"
+	build := []string{python, shipped + "tiny_model.py"}
+	for _, kind := range kinds {
+		build = append(build, "--kind", kind)
+	}
+	i.run(i.asUser(append(build, "models")...))
+	dev, _ := i.startDev("-nodes", "1", "-config", shipped+"models.videos.hcl")
+	t.Cleanup(func() { must(t, dev.Process.Signal(syscall.SIGTERM)) })
+	i.run(i.asUser("nomad", "job", "run", fmt.Sprint("-address=http://127.0.0.1:", videoModelsPort+10),
+		"-var", "python="+python, "-var", "script="+shipped+"render.py", "-var", `env={OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`, shipped+"wan.nomad.hcl"))
+	for _, kind := range kinds {
+		i.run(i.asUser("gangd", "model", "push", kind, "models/"+kind))
+	}
+	api, err := client.New(client.Config{Address: i.address()})
+	must(t, err)
+	m := modelServer{i, api}
+	occupant := gangFile("occupant", shape(7, 7, `tier = "interactive"`, `estimate = "2h"`), small+"steps = 1000\nstep_ms = 5000")
+	made, err := api.SubmitFile(i.ctx, []byte(occupant))
+	must(t, err)
+	m.await(made.Gangs[0].ID, "the occupant runs", func(g client.Gang) bool { return g.Progress != nil })
+	return m
+}
+
+func (m modelServer) await(id, what string, done func(client.Gang) bool) {
+	m.t.Helper()
+	(&testCluster{t: m.t}).eventually(wanPatience, what, func() string {
+		g, err := m.api.Gang(m.ctx, id)
+		switch {
+		case err != nil: // a video's gang is submitted after moderation
+			return err.Error()
+		case done(g):
+			return ""
+		case g.State.Terminal():
+			m.t.Fatalf("%s: gang %s is %s: %s", what, id, g.State, g.Why)
+		}
+		return fmt.Sprintf("it is %s: %s", g.State, g.Why)
+	})
+}
+
+// checkPreemption lets draft preempt request halfway, and compares the result with an undisturbed
+// video. It returns the draft.
+func (m modelServer) checkPreemption(first, second sdk, request, draft videoRequest) rendered {
+	var want rendered
+	for steps := 30; ; steps = min(1000, steps*int(1+minWanRun.Milliseconds()/max(1, want.gang.RunMillis))) {
+		request = request.with("num_inference_steps", steps)
+		if want = m.render(first, request).wait(); want.gang.RunMillis >= minWanRun.Milliseconds() || steps == 1000 {
+			break
+		}
+	}
+	victim := m.render(second, request)
+	// In a pipeline with stages or chunks, this is after the first one.
+	m.await(victim.gangID(), "the video is half done", func(g client.Gang) bool {
+		return g.Progress != nil && g.Progress.Step*2 > g.Progress.Steps
+	})
+	preemptor := m.create(draft)
+	got := victim.wait()
+	if got.gang.Attempt != 2 || got.gang.Attempts[0].SavedStep == 0 {
+		m.t.Fatalf("the attempts are %+v, want one resume from a checkpoint", got.gang.Attempts)
+	}
+	m.t.Logf("%v steps, %d ms; resumed after step %d: %s", request["num_inference_steps"], want.gang.RunMillis, got.gang.Attempts[0].SavedStep, got.gang.Attempts[0].Why)
+	if !bytes.Equal(got.content, want.content) {
+		m.t.Error("the resumed video differs from the undisturbed one")
+	}
+	return preemptor.wait()
+}
+
+// sdk returns the command that renders a request into a file.
+type sdk func(request, output string) *exec.Cmd
+
+func pythonRenderer(t *testing.T) sdk {
+	python := openAIPython(t)
+	return func(request, output string) *exec.Cmd {
+		return exec.CommandContext(t.Context(), python, "client/render.py", request, output)
+	}
+}
+
+func nodeRenderer(t *testing.T) sdk {
+	return func(request, output string) *exec.Cmd {
+		return exec.CommandContext(t.Context(), "../.bin/client/node", "../.bin/client/render.mjs", request, output)
+	}
+}
+
+// rendering is a video that has been created.
+type rendering struct {
+	modelServer
+	id string
+	// download waits for the video, and returns its content.
+	download func() []byte
+}
+
+type rendered struct {
+	gang    client.Gang
+	content []byte
+}
+
+func (m modelServer) render(with sdk, request videoRequest) rendering {
+	body, err := json.Marshal(request)
+	must(m.t, err)
+	output := filepath.Join(m.t.TempDir(), "video.mp4")
+	var stderr bytes.Buffer
+	cmd := with(string(body), output)
+	cmd.Env, cmd.Stderr = append(os.Environ(), "OPENAI_BASE_URL="+m.address()+"/v1", "OPENAI_API_KEY=any"), &stderr
+	stdout, err := cmd.StdoutPipe()
+	must(m.t, err)
+	must(m.t, cmd.Start())
+	id, err := bufio.NewReader(stdout).ReadString('\n')
+	if err != nil {
+		m.t.Fatalf("%s: %v\n%s", cmd, cmd.Wait(), &stderr)
+	}
+	return rendering{m, strings.TrimSpace(id), func() []byte {
+		if err := cmd.Wait(); err != nil {
+			m.t.Fatalf("%s: %v\n%s", cmd, err, &stderr)
+		}
+		content, err := os.ReadFile(output)
+		must(m.t, err)
+		return content
+	}}
+}
+
+// create uses the Go client, because an SDK takes seconds to start.
+func (m modelServer) create(request videoRequest) rendering {
+	v, err := m.api.CreateVideo(m.ctx, client.VideoRequest{Model: request["model"].(string), Prompt: request["prompt"].(string), Tier: request["tier"].(string), Seed: new(longSeed)}, "")
+	must(m.t, err)
+	return rendering{m, v.ID, func() []byte {
+		var content bytes.Buffer
+		_, err := m.api.WaitVideo(m.ctx, v.ID)
+		must(m.t, err)
+		must(m.t, m.api.DownloadVideo(m.ctx, v.ID, client.VariantVideo, &content))
+		return content.Bytes()
+	}}
+}
+
+func (r rendering) gangID() string { return string(video.ID(r.id).GangID()) }
+
+func (r rendering) wait() rendered {
+	content := r.download()
+	g, err := r.api.Gang(r.ctx, r.gangID())
+	must(r.t, err)
+	return rendered{g, content}
+}
