@@ -57,7 +57,7 @@ func lookupVideo(ctx context.Context, c *client.Client, arg string) (target, err
 func videoOutcome(v client.Video) string {
 	why := v.Reason
 	if v.Error != nil && v.Stage != client.StageCancelled {
-		why = v.Error.Message
+		why = cmp.Or(v.Error.Cause, v.Error.Message)
 	}
 	if why == "" {
 		return string(v.Stage)
@@ -98,7 +98,7 @@ func (t *terminal) videoFacts(v client.Video) [][2]string {
 		deadline += " (at risk)"
 	}
 	return [][2]string{
-		{"Video", v.ID}, {"Stage", string(v.Stage)}, {"Error code", failure.Code}, {"Error", failure.Message}, {"Reason", v.Reason},
+		{"Video", v.ID}, {"Stage", string(v.Stage)}, {"Error code", failure.Code}, {"Error", failure.Message}, {"Cause", failure.Cause}, {"Reason", v.Reason},
 		{"Position", positionText(client.Gang{Position: v.QueuePosition})},
 		{"Expected start", t.ahead(v.ExpectedStart * 1000)}, {"Expected end", t.ahead(v.ExpectedEnd * 1000)}, {"Deadline", deadline},
 		{"Tenant", v.Tenant}, {"Tier", v.Tier}, {"Model", v.ModelVersion}, {"Size", v.Size}, {"Seconds", v.Seconds},

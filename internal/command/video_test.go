@@ -31,6 +31,8 @@ func testVideos() (map[string]client.Video, []gang.Status) {
 		"running": {Status: client.VideoInProgress, Stage: client.StageRunning},
 		"done":    {Status: client.VideoCompleted, Stage: client.StageSucceeded},
 		"failed":  {Status: client.VideoFailed, Stage: client.StageFailed, Error: &client.VideoError{Code: "generation_failed", Message: "the model failed"}},
+		"unchecked": {Status: client.VideoFailed, Stage: client.StageFailed,
+			Error: &client.VideoError{Code: "moderation.unavailable", Message: "moderation is unavailable", Cause: "dial tcp 10.0.0.9:443: connection refused"}},
 		"rejected": {Status: client.VideoFailed, Stage: client.StageRejected, Error: &client.VideoError{Code: "moderation.input.text", Message: "the prompt was rejected by moderation"},
 			Moderation: []client.Verdict{{Stage: "input", Flagged: true, Categories: []string{"violence"}, Scores: map[string]float64{"violence": 0.93}, Policy: "7c1d"}}},
 	} {
@@ -111,7 +113,7 @@ func TestLookupVideo_Commands(t *testing.T) {
 		"status @queued", "status @rejected", "status @failed", "status @deleted", "status @missing", "status video_12",
 		"explain @rejected", "explain @running", "logs @rejected", "logs @failed", "hold @queued", "hold @running",
 		"cancel @queued", "cancel @running", "cancel @done", "cancel @running @done @queued @queued", "cancel -dry-run @queued",
-		"wait @queued", "wait @done @rejected", "download @rejected out.mp4")...)
+		"wait @queued", "wait @done @rejected", "download @rejected out.mp4", "status @unchecked", "wait @unchecked")...)
 }
 
 func TestLookupVideo_TokenCannotReadVideos(t *testing.T) {

@@ -66,7 +66,7 @@ func consoleResponses() map[string]any {
 		},
 		"/v1/videos/" + rejectedVideo: client.Video{
 			ID: rejectedVideo, Stage: client.StageRejected, Outcome: new(client.StageRejected), Tenant: "film", ModelVersion: "wan", Size: "1280x720", Seconds: "4",
-			Error:      &client.VideoError{Code: "moderation.input.text", Message: "the prompt was rejected by moderation"},
+			Error:      &client.VideoError{Code: "moderation.input.text", Message: "the prompt was rejected by moderation", Cause: "a rule matched"},
 			Moderation: []client.Verdict{{Flagged: true, Categories: []string{"violence"}}},
 		},
 		"/v1/videos/" + queuedVideo: client.Video{
@@ -137,6 +137,6 @@ func TestConsole(t *testing.T) {
 	step("video-search", 0, uitest.Click("nav", "Gangs"), uitest.Type("[type=search]", queuedVideo), uitest.Click("tbody", queuedGang))
 	step("video", 0, uitest.Click(".facts", queuedVideo), uitest.Shows("h1", queuedVideo), uitest.Shows("h1", queuedGang), uitest.Shows(".notice", "deadline"))
 	step("video-without-gang", 0, uitest.Click("nav", "Gangs"), uitest.Type("[type=search]", rejectedVideo), uitest.Click("main", "Open the video"),
-		uitest.Shows(".notice", "rejected by moderation"), uitest.Shows(".facts", "violence"), uitest.Shows("main", "No gang"))
+		uitest.Shows(".notice", "rejected by moderation"), uitest.Shows(".facts", "violence"), uitest.Shows(".facts", "a rule matched"), uitest.Shows("main", "No gang"))
 	step("revoked", 401, uitest.Shows("h1", "Sign in"), uitest.Absent("table"))
 }

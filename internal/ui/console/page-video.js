@@ -44,6 +44,7 @@ const videoDetails = (video, { now_ms: now }) => [
   video.error && h("p", { class: video.stage === "cancelled" ? "notice" : "notice bad" }, h("strong", {}, `${video.error.code}: `), video.error.message),
   video.deadline_at_risk && h("p", { class: "notice warn" }, "The video is not expected to finish before its deadline."),
   facts({
+    Cause: video.error?.cause,
     Tenant: video.tenant,
     Model: video.model_version,
     Format: `${video.size}, ${video.seconds} s`,

@@ -67,7 +67,7 @@ declare namespace API {
   interface Video {
     id: string; stage: string; outcome: string | null; tenant: string; model_version: string; size: string; seconds: string; created_at: number;
     reason?: string; queue_position?: number; expected_start_at?: number; deadline_at?: number; deadline_at_risk?: boolean;
-    error: { code: string; message: string } | null; moderation?: { flagged: boolean; categories?: string[] }[];
+    error: { code: string; message: string; cause?: string } | null; moderation?: { flagged: boolean; categories?: string[] }[];
   }
   interface Attempt {
     n: number; decided: number; started?: number; ended: number; why?: string; failure?: string; cause?: string; for?: string; lost_gpu_ms?: number;
