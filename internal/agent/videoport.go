@@ -145,7 +145,7 @@ const (
 func (editor) Examine(ctx context.Context, path string, p *video.Plan) (service.Look, *video.Failure, error) {
 	found, err := media.Examine(ctx, path, samples)
 	if errors.Is(err, media.ErrUnreadable) {
-		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "the model's output is not a playable video"}, nil
+		return service.Look{}, &video.Failure{Code: video.CodeInvalidOutput, Message: "the model's output is not a playable video: " + err.Error()}, nil
 	}
 	if err != nil {
 		return service.Look{}, nil, err

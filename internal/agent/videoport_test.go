@@ -7,6 +7,7 @@ import (
 	"image/gif"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/gangd/gangd/internal/video"
@@ -35,5 +36,16 @@ func TestEditor_AcceptsPaddedFrameCounts(t *testing.T) {
 		if err != nil || (failure == nil) != c.valid {
 			t.Errorf("%+v: %+v, %v", c, failure, err)
 		}
+	}
+}
+
+func TestEditor_SaysWhyTheOutputIsUnplayable(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "out.mp4")
+	if err := os.WriteFile(path, []byte("not a video"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, failure, err := editor{}.Examine(t.Context(), path, &video.Plan{Size: "8x8", Seconds: 2})
+	if err != nil || failure == nil || !strings.Contains(failure.Message, "text/plain") || strings.Contains(failure.PublicMessage(), "text/plain") {
+		t.Errorf("got %+v, %v", failure, err)
 	}
 }

@@ -33,6 +33,16 @@ func TestVideoError_CauseIsOnlyForOperators(t *testing.T) {
 	}
 }
 
+func TestVideoError_CauseDoesNotRepeatTheMessage(t *testing.T) {
+	s := newStudio(t)
+	s.becomes(t, s.mine, video.Cancelled, func(v *video.View) {
+		v.Failure = &video.Failure{Code: video.CodeCancelled, Message: "the video was cancelled"}
+	})
+	if _, body := s.call(t, s.operator, "GET", "/v1/videos/"+string(s.mine), ""); !strings.Contains(body, `"message":"the video was cancelled"}`) {
+		t.Error(body)
+	}
+}
+
 func TestServerError_DetailIsOnlyForOperators(t *testing.T) {
 	s := newStudio(t)
 	for _, kind := range []error{gang.ErrNotNow, gang.ErrNotLeading, gang.ErrOutcomeUnknown} {

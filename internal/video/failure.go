@@ -23,14 +23,8 @@ var publicMessages = map[string]string{
 }
 
 // PublicMessage returns what a customer may read. Message is the cause, and can hold a runner's
-// traceback, node names or addresses. It is kept for an invalid output, which only gangd's own checks describe.
-func (f *Failure) PublicMessage() string {
-	message := cmp.Or(publicMessages[f.Code], "the video failed")
-	if f.Code == CodeInvalidOutput && f.Message != "" {
-		return message + ": " + f.Message
-	}
-	return message
-}
+// traceback, node names or addresses.
+func (f *Failure) PublicMessage() string { return cmp.Or(publicMessages[f.Code], "the video failed") }
 
 // outgoing returns a delivery as it is sent. The cause is replaced here rather than when the event
 // is stored, to cover the events of earlier releases too.

@@ -14,16 +14,12 @@ const traceback = `rank 0 on gpu-17: File "/var/lib/gangd/lanes/7/wan.py", line 
 func TestFailure_PublicMessage(t *testing.T) {
 	for _, code := range []string{
 		CodeCancelled, CodeExpired, CodeInputText, CodeInputImage, CodeOutputFrames, CodeNotModerated,
-		CodeRefused, CodeGeneration, CodeInfrastructure, CodeStorage, "of_a_later_release",
+		CodeRefused, CodeGeneration, CodeInfrastructure, CodeInvalidOutput, CodeStorage, "of_a_later_release",
 	} {
 		got := (&Failure{code, traceback}).PublicMessage()
 		if got == "" || got != (&Failure{code, "another cause"}).PublicMessage() {
 			t.Errorf("%s: %q depends on the cause", code, got)
 		}
-	}
-	const wrongLength = "The video lasts 1.00 s, but 2 s was requested."
-	if got := (&Failure{CodeInvalidOutput, wrongLength}).PublicMessage(); got != "the model's output is invalid: "+wrongLength {
-		t.Errorf("invalid output: %q", got)
 	}
 }
 

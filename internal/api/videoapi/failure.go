@@ -14,7 +14,7 @@ func showFailure(r *http.Request, f *video.Failure) *client.VideoError {
 		return nil
 	}
 	out := &client.VideoError{Code: f.Code, Message: f.PublicMessage()}
-	if rest.VisitOf(r).IsOperator() {
+	if rest.VisitOf(r).IsOperator() && f.Message != out.Message {
 		out.Cause = f.Message
 	}
 	return out
