@@ -32,7 +32,7 @@ func (d *Desk) create(in Create) {
 			in.Record.NoReplay = d.othersMayRetry(in)
 			a.Video = d.accept(in.Record).view()
 		} else if in.Keyless {
-			d.noteRefusal(&in.Record)
+			d.noteRefusal(&in)
 		}
 	}
 	a.Allowance = d.known(in.Record.Tenant).allowance(d.now)
@@ -55,8 +55,8 @@ func (d *Desk) accept(r Record) *entry {
 // before finds the video that a request repeats.
 func (d *Desk) before(in Create) (*entry, error) {
 	v := d.videos[in.Record.ID]
-	if same := d.lastIdentical(&in.Record); v == nil && in.Again && same != nil && !same.rec.NoReplay {
-		v = same
+	if v == nil && in.Again {
+		v = d.retried(&in)
 	}
 	switch {
 	case v == nil && d.left[in.Record.ID] != 0:
@@ -65,7 +65,7 @@ func (d *Desk) before(in Create) (*entry, error) {
 		return nil, nil
 	case v.rec.Deleted:
 		return nil, fmt.Errorf("%w by a deleted video: use a new key for each video", ErrKeyTaken)
-	case v.rec.Sum != in.Record.Sum:
+	case v.rec.Sum != in.Record.Sum && !v.rec.MatchesLegacy(in.LegacySum):
 		return nil, fmt.Errorf("%w by another request: use a new key for each video", ErrKeyTaken)
 	}
 	return v, nil

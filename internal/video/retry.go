@@ -33,17 +33,33 @@ func (r *refusals) recent(sum string, now int64) bool {
 }
 
 // lastIdentical returns the latest video of the same request, if that may still be retried.
-func (d *Desk) lastIdentical(r *Record) *entry {
-	if v := d.bySum[r.Sum]; v != nil && !v.rec.Deleted && d.millis()-v.rec.Accepted < sameWithin.Milliseconds() {
+func (d *Desk) lastIdentical(sum string) *entry {
+	if v := d.bySum[sum]; v != nil && !v.rec.Deleted && d.millis()-v.rec.Accepted < sameWithin.Milliseconds() {
 		return v
 	}
 	return nil
 }
 
+// MatchesLegacy reports whether an earlier release created the video for a request with this Ask.LegacySum.
+// Retries are most likely during an upgrade, when the leader changes.
+func (r *Record) MatchesLegacy(sum string) bool { return r.Plan.FPS == 0 && r.Sum == sum }
+
+// retried returns the video that a retry without a key repeats, or nil.
+func (d *Desk) retried(in *Create) *entry {
+	v := d.lastIdentical(in.Record.Sum)
+	if old := d.lastIdentical(in.LegacySum); v == nil && old != nil && old.rec.MatchesLegacy(in.LegacySum) {
+		v = old
+	}
+	if v == nil || v.rec.NoReplay {
+		return nil
+	}
+	return v
+}
+
 // noteRefusal keeps the retry of a refused request from being replayed, also after a failover.
-func (d *Desk) noteRefusal(r *Record) {
-	d.tenant(r.Tenant).refusals.add(r.Sum, d.millis())
-	if v := d.lastIdentical(r); v != nil && !v.rec.NoReplay {
+func (d *Desk) noteRefusal(in *Create) {
+	d.tenant(in.Record.Tenant).refusals.add(in.Record.Sum, d.millis())
+	if v := d.retried(in); v != nil {
 		v.rec.NoReplay = true
 		d.touch(v)
 	}
