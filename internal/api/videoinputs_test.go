@@ -147,6 +147,22 @@ func TestCreateVideo_InputsReachTheRunnerAndARemix(t *testing.T) {
 	}
 }
 
+func TestRemixVideo_KeepsDefaultsAcrossAReload(t *testing.T) {
+	s := newInputStudio(t)
+	first, _ := postLenient[client.Video](t, s, "/v1/videos", `{"prompt": "x", "model": "ltx"}`)
+	s.becomes(t, video.ID(first.ID), video.Succeeded, nil)
+	m, err := s.videos.catalog.Find("ltx")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Input("guidance_scale").Default = json.RawMessage("9")
+	m.FramesPerSecond, m.FrameRates = 16, []int{16, 24}
+	remix, _ := ask[client.Video](t, s, "POST", "/v1/videos/"+first.ID+"/remix", `{"prompt": "x"}`)
+	if got, want := s.specOf(t, remix.ID).Params, s.specOf(t, first.ID).Params; string(got) != string(want) {
+		t.Errorf("the remix has the params %s, want %s", got, want)
+	}
+}
+
 func TestCreateVideo_ImageInputAsAFormField(t *testing.T) {
 	s := newInputStudio(t)
 	s.videos.catalog.Default = "ltx"

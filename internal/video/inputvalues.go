@@ -56,6 +56,23 @@ func (r *Record) InputValues() map[string]json.RawMessage {
 	return values
 }
 
+// KeepResolved adds to a remix what the original request left to its image and to the model's defaults,
+// which a reload may have changed since. It does not modify the maps that r shares with the original.
+func (m *Model) KeepResolved(r *Request, original *Plan) {
+	if r.Image != nil && original.Size != m.Sizes[0].String() {
+		r.Size = original.Size
+	}
+	if len(m.FrameRates) > 0 {
+		r.FPS = original.FPS
+	}
+	r.Inputs = maps.Clone(r.Inputs)
+	for name, value := range original.Inputs {
+		if in := m.Input(name); in != nil && in.Type != InputText {
+			put(&r.Inputs, name, value)
+		}
+	}
+}
+
 // checkInputs refuses values that are missing, too long, or not of a declared input. The last
 // happens if the configuration changed since the request was parsed, as it may before a remix.
 func (m *Model) checkInputs(r *Request) error {

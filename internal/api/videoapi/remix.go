@@ -38,9 +38,7 @@ func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 		if err := body.checkStrict(m); err != nil {
 			return err
 		}
-		if old.Request.Image != nil && old.Plan.Size != m.Sizes[0].String() { // the image may have chosen it
-			ask.Request.Size = old.Plan.Size
-		}
+		m.KeepResolved(&ask.Request, &old.Plan)
 	}
 	if err := s.loadImages(r, &old, &ask); err != nil {
 		return err
