@@ -44,20 +44,20 @@ func sample[T any](n int, cases []T) []T { return scaled(cases[:n], cases) }
 func (c *testCluster) only(nodes int) {
 	c.t.Helper()
 	all := len(c.nodes())
+	excluded := make(map[string]bool)
 	for i := nodes; i < all; i++ {
-		id := c.nomadNode(fmt.Sprint("client-", i)).ID
+		name := fmt.Sprint("client-", i)
+		excluded[name] = true
+		id := c.nomadNode(name).ID
 		c.run("nomad", "node", "eligibility", "-disable", id)
 		c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", id) })
 	}
 	c.eventually(patience, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
-		ready := 0
+		// Counting is not enough: the previous part's node may return after this one's have left.
 		for _, n := range c.nodes() {
-			if n.State == cluster.NodeReady {
-				ready++
+			if (n.State == cluster.NodeReady) == excluded[n.Name] {
+				return fmt.Sprintf("%s is %s", n.Name, n.State)
 			}
-		}
-		if ready != nodes {
-			return fmt.Sprintf("%d are ready", ready)
 		}
 		return ""
 	})
