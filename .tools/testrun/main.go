@@ -3,7 +3,7 @@
 //	testrun DIR [-FLAG[=VALUE]...] PACKAGE...
 //
 // It appends to two files in DIR: "times" has the seconds that each part took, and "failed" the
-// command that reproduces each failure. A test's attribute "queued", set with T.Attr, is a
+// last message of each failure and the command that reproduces it. A test's attribute "queued", set with T.Attr, is a
 // duration that does not count as its time.
 package main
 
@@ -46,7 +46,8 @@ func run(out io.Writer, dir string, args []string) error {
 	}
 	var errs []error
 	for _, p := range failed {
-		errs = append(errs, fmt.Errorf("%s failed", p), appendLines(dir, "failed", command(slices.Concat(flags, p.arguments()))))
+		lines := append(lastMessage(result, p), command(slices.Concat(flags, p.arguments())))
+		errs = append(errs, fmt.Errorf("%s failed", p), appendLines(dir, "failed", lines...))
 	}
 	return errors.Join(errs...)
 }

@@ -34,6 +34,13 @@ func TestRun_ListsTheFailedPartAndRunsItOnce(t *testing.T) {
 	}
 }
 
+func TestRun_QuotesTheLastMessage(t *testing.T) {
+	read, _ := runSample(t, "message")
+	if want := regexp.MustCompile(`^# sample_test.go:\d+: planted\n` + regexp.QuoteMeta(secondPart) + `$`); !want.MatchString(read("failed")) {
+		t.Errorf("failed is %q, want a match of %s", read("failed"), want)
+	}
+}
+
 func TestRun_PrintedCommandReproducesTheFailure(t *testing.T) {
 	read, _ := runSample(t, "fail")
 	out, err := exec.Command("sh", "-c", read("failed")).CombinedOutput()

@@ -69,3 +69,22 @@ func times(result *testjson.Execution) (lines []string) {
 	}
 	return lines
 }
+
+// messageStart matches the first line of a test's message.
+var messageStart = regexp.MustCompile(`^\s+\w+\.go:\d+: `)
+
+// lastMessage returns, as a shell comment, the last message of the first test that failed in a part.
+// Logs that a cluster prints afterwards would otherwise bury it.
+func lastMessage(result *testjson.Execution, p part) []string {
+	for _, test := range result.Failed() {
+		if partOf(test) != p {
+			continue
+		}
+		for _, line := range slices.Backward(result.OutputLines(test)) {
+			if messageStart.MatchString(line) {
+				return []string{fmt.Sprintf("# %.300s", strings.TrimSpace(line))}
+			}
+		}
+	}
+	return nil
+}

@@ -27,6 +27,9 @@ func TestCluster(t *testing.T) {
 			switch os.Getenv("FAULT") {
 			case "fail":
 				t.Fail()
+			case "message":
+				t.Log("earlier")
+				t.Error("planted\nsecond line")
 			case "panic":
 				panic("planted")
 			case "crash":
