@@ -354,7 +354,7 @@ class Run:
             finite = bool(torch.isfinite(value).all())
         else:
             finite = _is_finite(value)
-        packer = _Packer()
+        packer = _Packer(with_strides=False)  # a peer may have another memory layout, or an older gangrun
         tree = packer.pack(value)
         crc = zlib.crc32(json.dumps(tree).encode())
         for _, data in packer.blobs:
@@ -1451,7 +1451,8 @@ ALIGN = 64
 class _Packer:
     """Makes JSON of a value, and copies of its data."""
 
-    def __init__(self):
+    def __init__(self, with_strides: bool = True) -> None:
+        self.with_strides = with_strides
         self.blobs = []  # (who owns the memory, the memory)
         self.size = 0
 
@@ -1472,8 +1473,9 @@ class _Packer:
             copied = dense.contiguous()
             size = copied.numel() * copied.element_size()
             data = (ctypes.c_char * size).from_address(copied.data_ptr()) if size else b""
+            layout = {"strides": list(dense.stride())} if self.with_strides else {}
             return {"kind": "tensor", "dtype": str(value.dtype).split(".")[1], "shape": list(value.shape),
-                    "device": value.device.type, "strides": list(dense.stride()), **self._blob(copied, data, size)}
+                    "device": value.device.type, **layout, **self._blob(copied, data, size)}
         if torch and isinstance(value, torch.dtype):
             return {"kind": "dtype", "name": str(value).split(".")[1]}
         if torch and isinstance(value, torch.device):
