@@ -15,10 +15,9 @@ from collections.abc import Sequence
 import safetensors
 import torch
 from diffusers import DiffusionPipeline
-from diffusers.utils import USE_PEFT_BACKEND
+from diffusers.utils import USE_PEFT_BACKEND, set_weights_and_activate_adapters
 
 import gangrun
-from pipelines import transformers_of
 from sequence_parallel import SequenceParallel
 
 if USE_PEFT_BACKEND:
@@ -87,6 +86,10 @@ def _load(pipe: DiffusionPipeline, path: str, scale: float) -> None:
     pipe.load_lora_weights(os.path.dirname(path), **options)
     if getattr(pipe, "transformer_2", None) is not None:
         pipe.load_lora_weights(os.path.dirname(path), **options, load_into_transformer_2=True)
-    pipe.set_adapters(ADAPTER, float(scale))  # it fails if no layer matched, which loading only logs
-    for transformer in transformers_of(pipe):
-        transformer.eval()  # new layers would apply the dropout of their training
+    components = [name for name, adapters in pipe.get_list_adapters().items() if ADAPTER in adapters]
+    if not components:  # loading only logs it
+        raise ValueError("no layer matches")
+    for model in (getattr(pipe, name) for name in components):
+        # pipe.set_adapters knows only some classes of model, and not SkyReels'.
+        set_weights_and_activate_adapters(model, [ADAPTER], [float(scale)])
+        model.eval()  # new layers would apply the dropout of their training

@@ -81,11 +81,14 @@ class LoraTest(RunnerTest):
         with mock.patch("render.LORA_DIR", str(self.dir)):
             numpy.testing.assert_array_equal(self.video(lora="shared"), self.video(lora="film"))
 
-    def test_other_family(self):
-        pipe = tiny_model.ltx()
-        tiny_model.save_lora(pipe, str(self.dir / "ltx"), "film")
-        pipe.save_pretrained(self.dir / "ltx")
-        self.model = load(self.dir / "ltx")
-        self.plain = self.video()
-        self.assertGreater(abs(self.video(lora="film") - self.plain).max(), 0.02)
-        self.assert_no_trace()
+    def test_other_families(self):
+        for kind in ("ltx", "skyreels"):
+            with self.subTest(kind):
+                pipe = tiny_model.KINDS[kind]()
+                tiny_model.save_lora(pipe, str(self.dir / kind), "film")
+                pipe.save_pretrained(self.dir / kind)
+                self.model = load(self.dir / kind)
+                self.plain = self.video()
+                self.assertGreater(abs(self.video(lora="film", lora_scale=4) - self.plain).max(), 0.02)
+                numpy.testing.assert_allclose(self.video(lora="film", lora_scale=0), self.plain, atol=1e-4)
+                self.assert_no_trace()
