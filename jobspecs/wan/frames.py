@@ -43,17 +43,18 @@ def padded_shape(pipe: DiffusionPipeline, params: dict[str, Any]) -> dict[str, i
     return shape
 
 
-def image_arguments(pipeline: type, inputs: dict[str, str], shape: dict[str, int]) -> dict[str, Any]:
+def image_arguments(pipe: DiffusionPipeline, inputs: dict[str, str], shape: dict[str, int]) -> dict[str, Any]:
     """Returns the pipeline's arguments for the inputs image and last_frame."""
-    arguments = arguments_of(pipeline)
+    arguments = arguments_of(type(pipe))
     first, last = inputs.get("image"), inputs.get("last_frame")
     has_keyframes = "frame_index" in arguments  # it takes a list of images, and their positions
+    takes_last = "last_image" in arguments and not pipe.config.get("expand_timesteps")  # Wan 2.2 TI2V ignores the argument
     if first and "image" not in arguments:
         raise gangrun.Error("bad_params", "the model takes no image")
-    if last and not has_keyframes and "last_image" not in arguments:
+    if last and not has_keyframes and not takes_last:
         raise gangrun.Error("bad_params", "the model takes no last_frame")
     if not first and "image" in arguments:
-        if arguments["image"].default is not None or "ImageToVideo" in pipeline.__name__:
+        if arguments["image"].default is not None or "ImageToVideo" in type(pipe).__name__:
             raise gangrun.Error("bad_params", "the model needs an input image")
     images = {name: _read_image(path, shape) for name, path in (("image", first), ("last_image", last)) if path}
     if last and has_keyframes:

@@ -115,7 +115,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
     params = read_params(run.params, pipeline, family_of(pipeline.__name__))
     pipe = copy_for_run(loaded.pipe, pipeline)
     shape = padded_shape(pipe, params)
-    arguments = pipeline_arguments(params, pipeline) | shape | image_arguments(pipeline, run.inputs, shape)
+    arguments = pipeline_arguments(params, pipeline) | shape | image_arguments(pipe, run.inputs, shape)
     arguments["output_type"] = "np" if run.rank == 0 else "latent"  # only rank 0 decodes
     lora = params["lora"] and find_lora(params["lora"], [os.path.join(loaded.directory, "loras"), LORA_DIR])
     if run.world > 1:

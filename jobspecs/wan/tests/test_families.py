@@ -100,6 +100,10 @@ class FamiliesTest(RunnerTest):
                 self.assertEqual(video.shape, (4, 32, 32, 3))
                 self.assertFalse(numpy.array_equal(video, red))
 
+    def test_last_frame_that_the_pipeline_would_ignore(self):
+        ti2v = self.saved("ti2v", tiny_model.wan(image_to_video=True, expand_timesteps=True))
+        self.assert_refused("takes no last_frame", ti2v, self.inputs(image="red", last_frame="blue"))
+
     def test_trimming_keeps_a_given_last_frame(self):
         numbered = numpy.arange(9).reshape(9, 1, 1, 1)
         self.assertEqual(render.trim(numbered, {"num_frames": 5}, keep_last=True).ravel().tolist(), [0, 2, 4, 6, 8])
