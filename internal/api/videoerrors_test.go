@@ -45,7 +45,7 @@ func TestVideoError_CauseDoesNotRepeatTheMessage(t *testing.T) {
 
 func TestServerError_DetailIsOnlyForOperators(t *testing.T) {
 	s := newStudio(t)
-	for _, kind := range []error{gang.ErrNotNow, gang.ErrNotLeading, gang.ErrOutcomeUnknown} {
+	for _, kind := range []error{gang.ErrNotNow, gang.ErrNotLeading, gang.ErrOutcomeUnknown, gang.ErrOverloaded} {
 		s.videos.fail = fmt.Errorf("%s: %w", internalCause, kind)
 		create := func(token string) (int, client.ErrorDetail) {
 			got, body := call(t, "POST", s.url+"/v1/videos", "application/json", `{"prompt": "a boat"}`, "Authorization", "Bearer "+token)

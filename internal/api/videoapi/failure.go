@@ -20,15 +20,18 @@ func showFailure(r *http.Request, f *video.Failure) *client.VideoError {
 	return out
 }
 
-// ForCaller replaces the message of a server error on a video route, unless the caller is an operator.
-// The original can name agents, Consul or the blob store, and becomes the logged cause.
+// ForCaller replaces the message of a server error or overload on a video route, unless the caller is an operator.
+// The original can name agents, Consul, the blob store or the cluster's load, and becomes the cause.
 func ForCaller(r *http.Request, p *rest.Problem) *rest.Problem {
 	visit := rest.VisitOf(r)
-	if p.Status < http.StatusInternalServerError || visit.Scope != auth.ScopeVideos || visit.IsOperator() {
+	overloaded := p.Code == client.CodeOverloaded
+	if p.Status < http.StatusInternalServerError && !overloaded || visit.Scope != auth.ScopeVideos || visit.IsOperator() {
 		return p
 	}
 	public := *p
 	switch {
+	case overloaded:
+		public.Message = "too many requests or videos are in progress; retry shortly"
 	case p.Code == client.CodeBlobStore:
 		public.Message = "the file is temporarily unavailable; retry shortly"
 	case p.Status == http.StatusServiceUnavailable:
