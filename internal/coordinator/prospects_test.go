@@ -158,3 +158,14 @@ func TestProspect_HasNoTimeIfItCannotStart(t *testing.T) {
 		t.Errorf("stopped template: %+v", o)
 	}
 }
+
+func TestOpening_NarrowGangAtTheTailOpensNoGap(t *testing.T) {
+	w := ready(t, 66, 1, 1)
+	for range 4 {
+		w.submit(hourLong("wide", 8))
+	}
+	w.submit(hourLong("narrow", 1))
+	short := hourLong("short", 4)
+	short.Estimate = time.Minute
+	w.wantOpening(short, 5, 4*time.Hour)
+}

@@ -60,25 +60,29 @@ func occupy(n scheduler.Newcomer, occupants []scheduler.Occupant, now time.Time)
 	return cluster, quota
 }
 
-// serveRivals starts the gangs ahead, the narrower ones first. It stops if the newcomer can be
-// backfilled while a wider one waits.
+// serveRivals starts the gangs ahead in order. A gap before a wider gang is backfilled by the
+// rivals that are no wider than the newcomer, and then by the newcomer.
 func serveRivals(n scheduler.Newcomer, run time.Duration, cluster, quota *pool) {
-	for _, wider := range []bool{false, true} {
-		for _, r := range n.Rivals {
-			limited := r.SharesQuota && n.Quota > 0
-			if (r.GPUs > n.GPUs) != wider || r.GPUs > cluster.size || limited && r.GPUs > quota.size {
-				continue
-			}
-			if wider && cluster.leavesGap(n.GPUs, run, r.GPUs) {
+	limited := func(r scheduler.Rival) bool { return r.SharesQuota && n.Quota > 0 }
+	narrow := func(r scheduler.Rival) bool { return r.GPUs <= n.GPUs }
+	rivals := slices.DeleteFunc(slices.Clone(n.Rivals), func(r scheduler.Rival) bool {
+		return r.GPUs > cluster.size || limited(r) && r.GPUs > quota.size
+	})
+	for len(rivals) > 0 {
+		next := 0
+		if !narrow(rivals[0]) && cluster.leavesGap(n.GPUs, run, rivals[0].GPUs) {
+			if next = slices.IndexFunc(rivals, narrow); next < 0 {
 				return
 			}
-			start := cluster.await(r.GPUs)
-			if limited {
-				start = latest(start, quota.await(r.GPUs))
-				quota.hold(r.GPUs, start.Add(r.Run))
-			}
-			cluster.hold(r.GPUs, start.Add(r.Run))
 		}
+		r := rivals[next]
+		rivals = slices.Delete(rivals, next, next+1)
+		start := cluster.await(r.GPUs)
+		if limited(r) {
+			start = latest(start, quota.await(r.GPUs))
+			quota.hold(r.GPUs, start.Add(r.Run))
+		}
+		cluster.hold(r.GPUs, start.Add(r.Run))
 	}
 }
 
