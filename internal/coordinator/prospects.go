@@ -105,6 +105,7 @@ type prospectBuilder struct {
 type prospectClass struct {
 	tenant, tier, lane string
 	gpus               int
+	hasDeadline        bool
 }
 
 func (b *prospectBuilder) prospect(g *entry) gang.Prospect {
@@ -142,7 +143,7 @@ func (b *prospectBuilder) waiting(g *entry, wait *gang.WaitReason, p *gang.Prosp
 	case ends != 0:
 		p.Ready, p.Ends = starts+times.Startup.Milliseconds(), ends
 	case starts != 0 || !covered || !times.Start.IsZero():
-		class := prospectClass{g.rec.Tenant, g.rec.Tier, g.spec.LaneKey(), g.spec.GPUs}
+		class := prospectClass{g.rec.Tenant, g.rec.Tier, g.spec.LaneKey(), g.spec.GPUs, g.spec.DeadlineMillis != 0}
 		if b.classes[class] == nil {
 			b.classes[class] = b.opening(g)
 		}

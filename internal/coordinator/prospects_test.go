@@ -169,3 +169,18 @@ func TestOpening_NarrowGangAtTheTailOpensNoGap(t *testing.T) {
 	short.Estimate = time.Minute
 	w.wantOpening(short, 5, 4*time.Hour)
 }
+
+func TestOpening_UrgentDeadlinePassesOwnGangs(t *testing.T) {
+	w := ready(t, 67, 1, 1)
+	spec := hourLong("video", 8)
+	spec.Estimate = time.Minute
+	for range 6 {
+		w.submit(spec)
+	}
+	spec.DeadlineMillis = gang.Millis(w.now.Add(3 * time.Minute))
+	w.wantOpening(spec, 1, time.Minute)
+	spec.DeadlineMillis = gang.Millis(w.now.Add(4 * time.Minute))
+	w.wantOpening(spec, 2, 2*time.Minute)
+	spec.DeadlineMillis = gang.Millis(w.now.Add(24 * time.Hour))
+	w.wantOpening(spec, 8, 8*time.Minute)
+}

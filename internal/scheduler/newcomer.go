@@ -149,7 +149,7 @@ func (x *Explainer) PositionFor(g Gang) int {
 			case order < 0:
 				position += len(l.All())
 			case order == 0:
-				position += l.olderThan(g.Seq)
+				position += len(x.aheadIn(l, g))
 			}
 		}
 		break
@@ -157,8 +157,25 @@ func (x *Explainer) PositionFor(g Gang) int {
 	return position
 }
 
-func (l *line) olderThan(seq uint64) int {
-	return sort.Search(len(l.All()), func(i int) bool { return l.All()[i].Seq >= seq })
+// aheadIn lists the gangs of a line that precede a gang: the older ones, or the more urgent ones if its deadline is near.
+func (x *Explainer) aheadIn(l *line, g Gang) []*pending {
+	older := l.All()[:sort.Search(len(l.All()), func(i int) bool { return l.All()[i].Seq >= g.Seq })]
+	latest := deadlineOf(g.Spec).Add(g.Done - g.Spec.Estimate)
+	if x.e.cfg.Policy.Arrival || latest.Before(x.now) || latest.Sub(x.now) > tuning.urgentWithin {
+		return older
+	}
+	var urgent []*pending
+	for _, s := range l.deadlines.from(x.now) {
+		switch {
+		case s.at > latest.UnixNano():
+			return urgent
+		case len(urgent) == tuning.maxUrgent: // so many deadlines leave little advantage
+			return older
+		case s.gang.ID != g.ID && !slices.Contains(urgent, s.gang):
+			urgent = append(urgent, s.gang)
+		}
+	}
+	return urgent
 }
 
 // compareShares orders an account and a tenant, which may have none yet, by fair share.
@@ -172,16 +189,20 @@ func (x *Explainer) compareShares(a *fairshare.Account, tenant string) int {
 
 // addRivals takes all gangs of higher tiers. Within the tier, each start changes the shares, so tenants are assumed to take turns.
 func (x *Explainer) addRivals(n *Newcomer, own *tier, g Gang, quota *fairshare.Account) {
-	turns := 0
+	var turns []*pending
 	if at, found := own.findLine(g.Spec.Tenant); found {
-		turns = own.lines[at].olderThan(g.Seq)
+		turns = x.aheadIn(own.lines[at], g)
 	}
 	for _, t := range x.e.tiers[:slices.Index(x.e.tiers, own)+1] {
 		for _, l := range t.lines {
 			ahead := l.All()
-			if t == own && !x.e.cfg.Policy.Arrival {
-				first := l.tenant.Name != g.Spec.Tenant && x.compareShares(l.tenant, g.Spec.Tenant) <= 0
-				ahead = ahead[:min(len(ahead), turns+btoi(first))]
+			switch {
+			case t != own || x.e.cfg.Policy.Arrival:
+			case l.tenant.Name == g.Spec.Tenant:
+				ahead = turns
+			default:
+				first := x.compareShares(l.tenant, g.Spec.Tenant) <= 0
+				ahead = ahead[:min(len(ahead), len(turns)+btoi(first))]
 			}
 			x.addLine(n, ahead, l.tenant == quota || l.tenant.Top() == quota)
 		}

@@ -21,7 +21,7 @@ type Survey struct {
 // class is the videos whose gangs would fare alike in the queue.
 type class struct {
 	tenant, tier, model, weights string
-	gpus                         int
+	gpus, deadlineSeconds        int
 	runMillis                    int64
 }
 
@@ -33,8 +33,6 @@ type subject struct {
 	// expiry and runMillis are as in its record. fastest is its least run time.
 	expiry, runMillis int64
 	fastest           time.Duration
-	// deadline replaces expiry for a video that has not been accepted.
-	deadline time.Duration
 
 	// The rest is set if it has no gang. ahead counts the videos before it in the backlog.
 	backlog     *backlog
@@ -68,14 +66,13 @@ func (d *Desk) Survey(ids []ID) *Survey {
 }
 
 // SurveyPlan prepares the wait of a video that would be accepted now.
-func (d *Desk) SurveyPlan(tenant string, p *Plan) *Survey {
+func (d *Desk) SurveyPlan(tenant string, p *Plan, now time.Time) *Survey {
 	s, t := newSurvey(), d.known(tenant)
-	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p}
+	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p, Accepted: now.UnixMilli()}
 	sub := newSubject(r)
 	if t.limits.Active > 0 && t.active >= t.limits.Active {
 		sub.cause = CauseActiveLimit
 	}
-	sub.deadline = time.Duration(p.DeadlineSeconds) * time.Second
 	s.addToBacklog(&sub, t, r)
 	s.subjects = append(s.subjects, sub)
 	return s
@@ -110,10 +107,10 @@ func (s *Survey) addToBacklog(sub *subject, t *tenant, r *Record) {
 		s.backlogs[t.name] = newBacklog(t)
 		s.Inquiry.Gangs = append(s.Inquiry.Gangs, s.backlogs[t.name].gangs()...)
 	}
-	c := class{t.name, r.Plan.Tier, r.Plan.Model, r.Plan.Gang.Model, r.Plan.GPUs, r.Plan.RunMillis}
+	c := class{t.name, r.Plan.Tier, r.Plan.Model, r.Plan.Gang.Model, r.Plan.GPUs, r.Plan.DeadlineSeconds, r.Plan.RunMillis}
 	if _, known := s.classes[c]; !known {
 		spec := r.Plan.Gang
-		spec.Tenant, spec.Params = t.name, nil
+		spec.Tenant, spec.Params, spec.DeadlineMillis = t.name, nil, r.Expiry()
 		s.classes[c], s.Inquiry.Specs = len(s.Inquiry.Specs), append(s.Inquiry.Specs, spec)
 	}
 	sub.backlog, sub.spec = s.backlogs[t.name], s.classes[c]
@@ -184,10 +181,6 @@ func (sub *subject) ofTurn(t *turns) Wait {
 
 // atRisk is true if the run time alone exceeds the time left, or the expected end is clearly too late.
 func (sub *subject) atRisk(w Wait, now time.Time) bool {
-	expiry := sub.expiry
-	if sub.deadline > 0 {
-		expiry = now.Add(sub.deadline).UnixMilli()
-	}
-	tooLong := !sub.started && now.Add(sub.fastest).UnixMilli() > expiry
-	return expiry != 0 && (tooLong || w.At(now).End > expiry+drift(w.End, now))
+	tooLong := !sub.started && now.Add(sub.fastest).UnixMilli() > sub.expiry
+	return sub.expiry != 0 && (tooLong || w.At(now).End > sub.expiry+drift(w.End, now))
 }

@@ -52,7 +52,7 @@ func (q *queueDesk) answer(s *Survey, o gang.Opening) []Wait {
 
 // all returns the waits of all videos, and that of one more.
 func (q *queueDesk) all(o gang.Opening) []Wait {
-	return append(q.answer(q.Survey(q.ids), o), q.answer(q.SurveyPlan("a", &q.plan), o)...)
+	return append(q.answer(q.Survey(q.ids), o), q.answer(q.SurveyPlan("a", &q.plan, noon), o)...)
 }
 
 func openingAt(position int, seconds ...int) gang.Opening {
@@ -91,7 +91,7 @@ func TestSurvey_ActiveLimitFollowsTheEndsAhead(t *testing.T) {
 	q.submit(1, gang.Prospect{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
 	wantWaits(t, q.all(openingAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
 		waitAt(CauseActiveLimit, 2, 35), waitAt(CauseActiveLimit, 3, 45), waitAt(CauseActiveLimit, 4, 55))
-	other := q.answer(q.SurveyPlan("b", &q.plan), openingAt(2, 5))
+	other := q.answer(q.SurveyPlan("b", &q.plan, noon), openingAt(2, 5))
 	wantWaits(t, other, waitAt(CauseGPUs, 2, 5))
 }
 

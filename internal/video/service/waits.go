@@ -63,7 +63,7 @@ func (s *Studio) Waits(ctx context.Context, videos []video.View) []video.Wait {
 
 // Preview returns the wait of a video if it were created now.
 func (s *Studio) Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait {
-	found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.SurveyPlan(tenant, p) })
+	found, _ := s.survey(ctx, func(d *video.Desk) *video.Survey { return d.SurveyPlan(tenant, p, time.Now()) })
 	if len(found) == 0 {
 		return video.Wait{}
 	}
