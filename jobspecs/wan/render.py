@@ -46,6 +46,8 @@ def load(model: gangrun.Model) -> Loaded:
     if not model.in_ram:
         require_device()
     source = model.dir or MODEL
+    if not model.dir:
+        print(f"no weights from gangd's registry for model {model.name!r}: using WAN_MODEL={MODEL}", flush=True)
     directory = locate(source)
     pipe = load_pipeline(directory, DEVICE, model.in_ram)
     prepare(pipe)

@@ -103,3 +103,4 @@ class ParkedWanTest(unittest.TestCase):
         lane = Lane(self, program, WAN_MODEL=self.dirs[0])
         self.assertEqual(lane.wake(lane.load(self.dirs[1]))["model_digest"], self.dirs[0])
         self.assertEqual(re.findall(r"^loaded (\S+)", lane.log, re.MULTILINE), self.dirs[:1])
+        self.assertIn(f"using WAN_MODEL={self.dirs[0]}", lane.log)
