@@ -74,7 +74,7 @@ func (m modelServer) with(t *testing.T) modelServer {
 	return modelServer{&i, m.api}
 }
 
-// startModelServer follows docs/video-models.md.
+// startModelServer follows docs/guides/video-model.md.
 func startModelServer(t *testing.T, kinds []string) modelServer {
 	i := newInstallation(t, videoModelsPort)
 	python, shipped := torchPython(t), i.dir+"/usr/share/gangd/jobspecs/wan/"

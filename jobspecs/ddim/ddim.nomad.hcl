@@ -3,6 +3,40 @@
 #   nomad job run jobspecs/ddim/ddim.nomad.hcl
 #
 # gangd derives a job from it for each lane, pinned to a node and to GPUs, and dispatches that. This one never runs.
+#
+# Rank 0 writes thumbnail.png and video.mp4 (H.264), or video.gif without ffmpeg and libx264. `gangd-ddim -h` lists the flags.
+#
+#   param                    default     meaning
+#   prompt, negative_prompt  ""          Up to 4096 bytes each. Known words select the shape, color, motion, scene and light.
+#   seed, steps              0, 30       1 to 1000 steps.
+#   sampler, eta             dpmpp_2m, 1 Or dpmpp_2m_sde, whose added noise eta scales, from 0 to 4.
+#   width, height            640, 360    Even, from 64 to 1920.
+#   frames, fps              40, 20      From one frame per rank to 512; from 1 to 60.
+#   clips                    16          How many of the likeliest clips to use. Fewer start faster.
+#   step_ms                  0           The minimum duration of a step.
+#   verify_every             0           Each rank repeats every Nth step of its predecessor, and the last, and compares all bits.
+#                                        A third rank decides a mismatch (corrupt). Two ranks report disputed; one cannot verify.
+#
+# The input "image" is a JPEG, PNG, WebP or GIF of up to 25 megapixels, whose center becomes the first frame. An unknown param
+# or an invalid image is bad_params. The retryable error classes are peer_lost, corrupt, disputed and write_failed.
+#
+# A fault is a param such as exit = { rank = 3, step = 5, code = 9 }. It selects a rank, a gpu UUID or all = true, and begins
+# after `step` completed steps (default 0), in the given `attempt` (default: all).
+#
+#   fault   the rank
+#   fail    reports an error with `class`, `retryable` and `message`
+#   exit    exits with `code`
+#   hang    stops, and ignores cancellation
+#   leak    keeps `mb` MiB more
+#   fork    leaves a detached process for 10 minutes
+#   flood   logs `mb` MiB a second
+#   babble  floods its keeper with messages
+#   slow    takes `ms` longer per step
+#   nan     has non-finite latents, reports them at each step, and fails with not_finite at the end
+#   wrong   flips a bit per step, which only verify_every finds; with reduced = true, its CRC differs
+#   lie     reports being `steps` ahead
+#
+# With park_memory in the task's config, the runner parks simulated models. It accepts any name, and all give the same videos.
 
 variable "command" {
   type        = string

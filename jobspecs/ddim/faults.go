@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-// faults let tests of the scheduler break a run as they want. See docs/reference-runner.md.
+// faults let tests of the scheduler break a run as they want. The header of ddim.nomad.hcl describes them.
 type faults struct {
 	// Between two steps, once.
 	Fail   *fault `json:"fail"`

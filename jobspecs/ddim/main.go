@@ -1,5 +1,9 @@
 // Command gangd-ddim is gangd's reference runner: a diffusion sampler with the exact denoiser of a procedural bank of clips.
-// It needs no GPU. Under a keeper it speaks the runner protocol; by itself it makes a video for the flags that it is given.
+// It needs no GPU. Under a keeper it speaks the runner protocol; by itself it makes a video for the flags that it is given:
+//
+//	gangd-ddim -prompt "a red ball bounces over a blue sea" -world 4 -params '{"steps": 50}' -out /tmp/sea
+//
+// The header of ddim.nomad.hcl describes its params and faults, and package sampler its method.
 package main
 
 import (

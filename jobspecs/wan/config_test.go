@@ -41,11 +41,11 @@ func TestModelsConfig_OffersEveryKind(t *testing.T) {
 }
 
 func TestModelsGuide_ExampleLoads(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/video-models.md")
+	guide, err := os.ReadFile("../../docs/guides/video-model.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	example := regexp.MustCompile("(?s)```hcl\n\\s*(videos \\{.*?)```").FindSubmatch(guide)
+	example := regexp.MustCompile("(?s)```hcl[^\n]*\n(videos \\{.*?)```").FindSubmatch(guide)
 	if example == nil {
 		t.Fatal("the guide has no videos block")
 	}

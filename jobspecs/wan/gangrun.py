@@ -1,25 +1,39 @@
-"""gangrun makes a Python program a runner of gangd: one file, no dependencies, Python 3.9 or newer.
+"""gangrun turns a Python program into a gangd runner, which loads its weights once and then serves one gang after another.
 
     import gangrun
 
-    def load():                  # once: the weights
-        return WanPipeline.from_pretrained(...).to("cuda")
+    def load():  # once per process
+        return WanPipeline.from_pretrained(MODEL, torch_dtype=torch.bfloat16, device_map="cuda")
 
-    def render(pipe, run):       # once a gang, each time from the start; gives the path of what it made
-        frames = pipe(run.params["prompt"], **run.diffusers(pipe)).frames[0]
-        ...
+    def render(pipe, run):  # once per gang
+        generator = torch.Generator().manual_seed(run.params.get("seed", 0))
+        frames = pipe(run.params["prompt"], **run.diffusers(pipe, generator)).frames[0]
+        return export_to_video(frames, os.path.join(run.output_dir, "video.mp4"))
 
-    gangrun.serve(load, render)
+    gangrun.serve(load, render, model=MODEL)
 
-Run.diffusers leads a diffusers pipeline: progress, checkpoints, resuming. A loop of one's own calls Run.step after each
-step, and begins with what Run.resumed holds. A cancelled run ends by the exception Cancelled, raised wherever the main
-thread is. Started by hand, the program renders one gang for the flags that it is given; -h lists them.
-Run.init_process_group connects the ranks of one run through torch.distributed.
+`"cuda"` is the rank's own GPU if torch is imported before `serve` is called. `Run.diffusers` adds progress, checkpoints and
+cancellation to a diffusers pipeline, and `Run.step` adds them to a loop of your own. The CUDA and NCCL code has never run on a
+GPU.
 
-A program whose load takes a Model can serve several models. It needs the gangrun_*.py files beside this one, as does a
-program that denoises in several stages or chunks: see Run.call.
+gangrun needs only the standard library of CPython 3.9 or newer. Install this directory (`share/gangd/jobspecs/wan`) with pip,
+or copy `gangrun*.py` beside your script. `gangrun.py` alone is enough unless `load` takes a `Model`, or a run has several
+stages or chunks.
 
-The protocol is in gangd's internal/node/runner: JSON objects, one a line, over the Unix socket GANGD_RUNNER_SOCKET.
+When you start the program without a cluster, directly or under `torchrun`, it renders one gang and prints what it would report.
+`-h` lists the flags. One of them finds state that is missing from checkpoints:
+
+    python runner.py --params '{"prompt": "a cat", "steps": 20}' --out /tmp/check --verify-resume
+
+This renders three times on one rank: undisturbed, with a checkpoint halfway (or at `--checkpoint-at STEP`), and resumed. If the
+last stage or chunk begins after the halfway point, it also resumes there. It compares each step's CRC and the output file, and
+prints one of these verdicts:
+
+- `exact`: the resumed run equals the undisturbed run. Only this verdict exits with 0.
+- `refused`: no checkpoint can be written.
+- `differs`: state is missing from the checkpoint. Do not give such gangs a `checkpoint` block.
+- `nondeterministic`: two uninterrupted runs already differ.
+- `failed`: a run failed, or produced nothing to compare.
 """
 
 from __future__ import annotations
@@ -70,10 +84,17 @@ FINGERPRINT_DEPTH = 4  # levels of containers and objects that are searched for 
 
 
 class Error(Exception):
-    """Ends a run with what the scheduler has to know: a word for machines, and whether another attempt may succeed.
+    """Ends a run with an error class (`kind`) and a message. The gang fails, unless `retryable` is true.
 
-    For the kinds "corrupt" and "disputed", culprit is the other rank that is or may be wrong, and good_step the last step that
-    is known to be right. gangd discards the checkpoints of later steps.
+    - A class that begins with `bad_`, such as `bad_params`, blames the request and keeps the lane warm.
+    - `bad_model`, raised by `load`, means that the model is missing or invalid. The gang fails as soon as a second node or
+      attempt reports the same.
+    - `corrupt`, with `retryable=True`, quarantines the GPU of the rank `culprit`. `disputed` means that either this rank or
+      `culprit` is wrong. For both, gangd discards the attempt's checkpoints after `good_step`, the last step known to be correct.
+
+    gangrun itself reports `cancelled`, `out_of_memory` (retryable if another gang has run in the process), `peer_lost`
+    (retryable), `device_failed` (retryable, and the process exits), `not_finite`, `bad_checkpoint`, `load`, `draining`, `busy`
+    and `internal`.
     """
 
     _blame: dict[str, int] = {}
@@ -85,7 +106,12 @@ class Error(Exception):
 
 
 class Cancelled(BaseException):
-    """Ends a cancelled run. It is no Exception, so that `except Exception` lets it pass."""
+    """Raised in the main thread when gangd stops the run. It is not an `Exception`, so `except Exception` does not catch it.
+
+    A thread that is blocked in native code cannot raise it, and queued CUDA kernels still finish. If a rank does not stop in
+    time, which is 0.7 s after a cancellation, its lane closes and the next gang loads the weights again. gangrun therefore polls
+    while it waits for a GPU or a rendezvous.
+    """
 
 
 class ProtocolError(Exception):
@@ -93,7 +119,39 @@ class ProtocolError(Exception):
 
 
 class Model(NamedTuple):
-    """The weights that load(model) is to read."""
+    """The weights to load. If `load` takes this argument, a lane whose template sets `park_memory` can park models in host RAM.
+
+        def load(model):  # once per model and lane
+            return WanPipeline.from_pretrained(model.dir, torch_dtype=torch.bfloat16, device_map=model.device_map)
+
+    - `name` is the gang's model, without a version. Tenants choose it, so never use it as a path or a Hub name.
+    - `dir` and `version` are the files and their digest. Both are empty unless the model is in gangd's registry.
+    - `in_ram` means that the weights must stay in host RAM. If it is false, as in a lane that does not park, each rank calls
+      `load` and may use its GPU.
+
+    Without a cluster, these come from `GANGD_MODEL`, `GANGD_MODEL_DIR` and `GANGD_MODEL_VERSION`.
+
+    With `in_ram`, `load` runs once for all ranks, in a process that was forked when `serve` began and that has one torch thread
+    and no GPU. **Only its result reaches the ranks**, so set global state, such as `torch.backends` flags, before `serve` or in
+    `wake`. The model then goes through these steps:
+
+    1. Load. gangrun moves the result's tensors into one file in shared memory, and pickles the rest. Tied weights, buffers,
+       hooks, strides and alignment are preserved.
+    2. Wake. Each rank unpickles a new instance on a private mapping of that file, and copies the parameters and buffers of all
+       torch modules to its GPU. On the CPU, it computes on the mapping.
+    3. Park. The instance is dropped with all changes that runs made to it, and CUDA's cache is emptied. A rank that still maps an
+       evicted model exits after its current run.
+
+    A background load has a lower priority, and cannot affect a run's results. The last 16 KiB of its output are printed when the
+    model is first woken, which keeps them out of an unrelated gang's log.
+
+    A model that exceeds the free part of `park_memory` is refused before it is read, if its safetensors headers show that.
+    Otherwise the loading process is killed once it uses 512 MiB more, so leave that much of the task's `memory` free.
+
+    If the result cannot be pickled, for example because it holds a lambda, gangrun logs the cause and each rank calls `load`
+    itself. Every copy then counts towards `park_memory`, and the model cannot be loaded in the background. Apply `torch.compile`
+    and similar wrappers in `wake`.
+    """
 
     name: str  # chosen by the tenant: never use it as a path
     version: str = ""  # version and dir are empty unless gangd provides the files
@@ -102,24 +160,25 @@ class Model(NamedTuple):
 
     @property
     def device_map(self) -> str | None:
-        """The argument of from_pretrained that puts the weights where they belong."""
+        """The `device_map` for `from_pretrained`: `"cuda"` if the weights may go straight to a GPU, or else `None`."""
         torch = sys.modules.get("torch")
         return "cuda" if not self.in_ram and torch and torch.cuda.is_available() else None
 
 
 def serve(load, render, model="", resume_shards="all", *, park=None, wake=None):
-    """Calls load() once, and then render(what load gave, run) for each gang, until the keeper ends the lane.
+    """Calls `load()` once, and then `render(loaded, run)` for each gang until the lane closes. Call it from the main thread.
 
-    render gives the path of the file that it made below run.output_dir, or a dict with path, thumbnail and content_type,
-    or None on ranks that made none. model names the weights, exactly: a checkpoint is only resumed with the same ones.
-    Both are called in the main thread, which has to be the caller's.
+    `render` returns the path of a result inside `run.output_dir`, a dict with `path`, `thumbnail` and `content_type`, or `None`
+    on a rank without a result. The global random generators are seeded from the gang's ID before each run.
 
-    resume_shards says which shards a node downloads to resume: "all", those of its "own" ranks, or "any" single one, if all
-    ranks save the same state.
+    `model` identifies the weights. A checkpoint records them and the params, and a run with others refuses it. If `load` takes a
+    `Model`, the checkpoint records its version, or else `model`, or else its name.
 
-    If load requires an argument, it gets a Model, and the lane can park models in host RAM. It may then run in another process,
-    so only its result counts. wake(loaded) moves that result to the GPU: by default, all torch modules in it. park(loaded) is
-    called before gangrun takes it off the GPU again. Checkpoints name the Model's version, or else model, or else its name.
+    `resume_shards` selects what a node downloads to resume: `"all"` shards, those of its `"own"` ranks (all of them if the world
+    size has changed), or `"any"` single shard, if every rank saves the same state.
+
+    `wake` and `park` require a `load` that takes a `Model`. `wake(loaded)` replaces the default copy to the GPU, also in a lane
+    that does not park. `park(loaded)` is called before the model is dropped, and must release the program's references to it.
     """
     if resume_shards not in ("all", "own", "any"):
         raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
@@ -166,7 +225,14 @@ def _load_failure(error: Exception) -> tuple[str, str]:
 
 
 class Run:
-    """One attempt of a gang, as one of its ranks."""
+    """One attempt of a gang, as seen by one rank.
+
+    - `params` holds the gang's params, as a dict.
+    - `inputs` maps the names of the gang's input files, such as `image`, to their paths.
+    - `gang`, `attempt`, `rank` and `world` identify the rank. `RANK`, `MASTER_ADDR` and torchrun's other variables are in the
+      environment.
+    - `output_dir` is the directory for results.
+    """
 
     def __init__(self, server, order):
         self.gang, self.attempt = order["gang"], order["attempt"]
@@ -192,12 +258,12 @@ class Run:
         self._layout = (self.rank, self.world, order.get("peers"))
 
     def stage(self, name):
-        """Says which part of the run begins: load, encode_text, denoise, decode, write, or another word."""
+        """Reports that a stage begins: `load`, `encode_text`, `denoise`, `decode`, `write`, or a name of your own."""
         self._timer.restart()
         self._send("stage", stage=name)
 
     def warn(self, kind: str, message: str, culprit: int | None = None) -> None:
-        """Reports a problem that does not end the run, in the gang's log and to gangd's operators. The arguments are Error's."""
+        """Reports a problem to the gang's log and to operators, and continues. The arguments are those of `Error`."""
         self._go_on()  # an aborted collective leaves garbage
         print(f"gangrun: warning: {kind}: {message}", file=sys.stderr, flush=True)
         if self._sends_warnings:
@@ -205,11 +271,18 @@ class Run:
             self._send("warning", **{"class": kind}, message=message[:MAX_MESSAGE], **blame)
 
     def step(self, i, n, state, check=None):
-        """Says that step i of n is complete (i from 1), and writes a checkpoint if one is due.
+        """Reports that step `i` of `n` is complete, counting from 1, and writes a checkpoint if gangd has ordered one.
 
-        state is a dict, or a function that makes it, of all that the next steps depend on: tensors, arrays, bytes, and
-        lists, tuples and dicts of them, numbers and strings. It is copied before the call returns. check is what must be
-        finite, and equal on all ranks: mostly the latents.
+            x = run.resumed["x"] if run.resumed else noise(run.params["seed"])
+            for i in range(run.resumed_step, 40):
+                x = model(x, i)
+                run.step(i + 1, 40, {"x": x}, check=x)
+
+        `state` is a dict of everything that later steps depend on, or a function that returns one. It may hold tensors, arrays,
+        bytes, numbers and strings, and lists, tuples and dicts of them. It is copied before the call returns, and written in the
+        background. Reading a checkpoint executes no code from it.
+
+        `check`, usually the latents, must be finite and equal on all ranks.
         """
         finite, crc = self._examine(check)
         self._go_on()  # an aborted collective leaves garbage, which must not be reported as a wrong result
@@ -232,10 +305,11 @@ class Run:
 
     @contextlib.contextmanager
     def waiting(self, fraction: float = 1.0) -> Iterator[None]:
-        """Around what waits for other ranks within a step, as a barrier before a reduction. A collective takes as long on all
-        ranks: who is slow shows only in the time that each works itself.
+        """A context manager that excludes a block, such as a barrier before a reduction, from the rank's step time.
 
-        fraction is the part of the block's time that is excluded, for a rank that has more of the work than its peers.
+        A collective takes equally long on all ranks, so straggler detection depends on this. A `fraction` below 1 excludes only
+        that part of the time, for a rank that has more work than its peers. With CUDA, the block is timed by events on the
+        current stream, which adds no synchronization.
         """
         if not 0 <= fraction <= 1:
             raise ValueError(f"fraction must be from 0 to 1, not {fraction!r}")
@@ -245,8 +319,27 @@ class Run:
     def init_process_group(self, backend: str | None = None, timeout: datetime.timedelta = GROUP_TIMEOUT) -> None:
         """Creates torch.distributed's default process group from the ranks of this run. Every rank must call it.
 
-        The group is valid only during this run. After a success it is reused if the next run has the same processes as the
-        same ranks. The default backend is "nccl" if CUDA is available, else "gloo". Further calls in the same run do nothing.
+        The default backend is `"nccl"` if CUDA is available, or else `"gloo"`, and the default timeout is 30 minutes. Further
+        calls in the same run do nothing.
+
+        The next gang may have other peers and another world size, so keep nothing that refers to the group, such as a DDP wrapper
+        or a device mesh, after `render` returns. Connecting NCCL takes seconds, so gangrun reuses the group after a success if the
+        next gang has the same processes as the same ranks. It destroys the group after a stop or an error, and if the run has
+        created subgroups.
+
+        A group that `render` creates directly through torch.distributed is destroyed before the next run. Between gangs that fit
+        in one lane, it stays until the program creates another. In such a process an uncaught exception is retryable, because the
+        model may still refer to the old group. If a program cannot undo its parallelism, give its gangs `reuse = "never"`.
+
+        With NCCL:
+
+        - Connecting cannot be interrupted, so a stop before the first step may take 17 s.
+        - The main thread aborts the communicator of a stopped run. If it is blocked, another thread does so after 0.25 s, or after
+          1.5 s if it is blocked inside torch.distributed. NCCL does not guarantee that the latter is safe. If it hangs or crashes,
+          the lane closes.
+        - gangrun sets `TORCH_NCCL_ASYNC_ERROR_HANDLING=0`, because the watchdog would kill ranks that lose a peer.
+        - `TORCH_NCCL_WAIT_TIMEOUT_DUMP_MILSEC` defaults to 100, because the watchdog otherwise sleeps for a minute after an error.
+          Raise it if you need flight recorder dumps.
         """
         if self._group is None:
             if _has_process_group():
@@ -255,8 +348,10 @@ class Run:
             self._group.open()
 
     def wait(self, work: Any) -> None:
-        """Waits for a collective that was started with async_op=True. Unlike a blocking gloo call, the wait can be cancelled
-        while a peer is unresponsive, which keeps the lane warm. It does not count as this rank's step time."""
+        """Waits for a collective that was started with `async_op=True`. The wait does not count as step time.
+
+        Unlike a blocking gloo call, it can be cancelled while a peer is unresponsive, which keeps the lane warm.
+        """
         if self._group is None:
             raise RuntimeError("call run.init_process_group before run.wait")
         with self.waiting():
@@ -264,8 +359,11 @@ class Run:
 
     @property
     def resumed(self):
-        """The state to go on from, as it was given to step, or None. It is of this rank, or, if another number of ranks
-        wrote the checkpoint, of any: programs whose ranks hold different parts put them together from shards()."""
+        """The state that was passed to `step` for the checkpoint from which this run resumes, or `None`.
+
+        It is this rank's state if the node has that shard, or else another rank's. If the ranks hold different parts and the world
+        size may change, assemble the state from `shards()`.
+        """
         if self._resume and self._resumed is None:
             shards = self._resume["shards"]
             own = [s for s in shards if s["rank"] == self.rank] or [shards[self.rank % len(shards)]]
@@ -274,19 +372,34 @@ class Run:
 
     @property
     def resumed_step(self):
-        """How many steps are complete when the run begins."""
+        """The number of steps that were complete when the run began."""
         return self._resume["step"] if self._resume else 0
 
     def shards(self):
-        """The states of all ranks that wrote the checkpoint, in their order, one at a time."""
+        """Yields the downloaded states of the checkpoint, in rank order."""
         for shard in sorted(self._resume["shards"] if self._resume else [], key=lambda s: s["rank"]):
             yield self._read(shard)
 
     def diffusers(self, pipe, generator=None):
-        """The arguments with which a diffusers pipeline reports its steps, writes checkpoints and resumes.
+        """Returns the arguments with which a diffusers pipeline reports progress, writes checkpoints, resumes and stops.
 
-        generator is the torch.Generator that the pipeline draws from, or a list of them. Use it for each call of a pipeline:
-        steps are numbered through all calls, and a resumed run repeats the completed calls without their denoising.
+        The pipeline needs `callback_on_step_end` and an `interrupt` property. `generator` is the `torch.Generator` that it draws
+        from, or a list of them. Each run gets its own copy of the scheduler.
+
+        A resumed pipeline prepares as usual and skips the completed steps. gangrun then restores the scheduler, the random
+        generators, and the loop variables and pipeline attributes that those steps changed. At the same world size on the same
+        hardware, the result is identical. This is tested on the CPU with Wan, CogVideoX, LTX, SkyReels V2 and FramePack.
+
+        If some state cannot be saved, gangrun logs the cause and writes no checkpoint, so a stopped gang starts over. That
+        applies to:
+
+        - step caches, such as FirstBlockCache and MagCache, and public attributes of a model that change between steps;
+        - schedulers that hold objects, such as the noise tree of `DPMSolverSDEScheduler`;
+        - a generator that the loop draws from and that was not passed here;
+        - a callback object whose attributes change between steps;
+        - completed stages or chunks whose states, which are kept in host RAM, exceed `GANGRUN_MAX_HISTORY_MIB` (default 4096).
+
+        gangrun cannot see state in globals, closures or a model's submodules. Use `--verify-resume` to find it.
         """
         # A state that the program gave to run.step after the pipeline is the program's to restore. The pipeline only skips.
         resumes_own_state = not self._afterwards and self.resumed and {"solver", "gangrun_loops"}.isdisjoint(self.resumed)
@@ -295,15 +408,31 @@ class Run:
         return _Sampling(self, pipe, generator).arguments()
 
     def call(self, pipe: Any, generator: Any = None, **kwargs: Any) -> Any:
-        """Returns pipe(**kwargs, **run.diffusers(pipe, generator)). A callback_on_step_end in kwargs runs before gangrun's.
+        """Returns `pipe(**kwargs, **run.diffusers(pipe, generator))`, for runs that have several stages or chunks.
 
-        A resumed run returns the saved output of a completed call if it can, and else repeats the call without its denoising.
-        The pipeline may also be one without a scheduler, such as an upsampler.
+            run.expect_steps(30 + 4)
+            draft = run.call(pipe, generator, prompt=prompt, width=384, height=256, num_inference_steps=30,
+                             output_type="latent").frames
+            latents = run.call(upsampler, generator, latents=draft, output_type="latent").frames
+            frames = run.call(pipe, generator, prompt=prompt, width=768, height=512, latents=latents,
+                              num_inference_steps=10, denoise_strength=0.4).frames[0]
+
+        Steps are numbered through all calls, so do not call `step` before or between them. A `callback_on_step_end` in `kwargs`
+        runs before gangrun's. The pipeline may be one without a scheduler, such as an upsampler. A pipeline that loops over chunks
+        itself needs only one call.
+
+        A resumed `render` runs from its start, and completed denoising loops skip all their steps. The code between them,
+        including text encoding and decoding, is repeated and must be deterministic. On one rank, a completed call is not repeated
+        if its output could be saved, up to 256 MiB for the run.
         """
         return self._get_stages().call(pipe, generator, kwargs)
 
     def expect_steps(self, total: int) -> None:
-        """Declares the number of steps of all stages and chunks together. Otherwise the total grows with each call."""
+        """Declares the number of steps of all stages and chunks together.
+
+        Otherwise each call looks like the last: progress falls back when the next begins, and gangd cannot order a checkpoint in
+        between. For SkyReels V2 Diffusion Forcing and FramePack, gangrun estimates the total from the number of chunks.
+        """
         if not isinstance(total, int) or total < 1:
             raise ValueError(f"total must be a positive integer, not {total!r}")
         self._get_stages().expected = total
@@ -923,7 +1052,10 @@ def _let_ask(pipe):
 
 
 def get_rng_state():
-    """The states of the process's own random numbers: Python's, and those of numpy and torch if they are imported."""
+    """Returns the states of the global random generators: Python's, and those of numpy and torch if they are imported.
+
+    Add it to the state of a loop that draws from them.
+    """
     state = {"python": random.getstate()}
     numpy, torch = sys.modules.get("numpy"), sys.modules.get("torch")
     if numpy:
@@ -936,7 +1068,7 @@ def get_rng_state():
 
 
 def set_rng_state(state):
-    """Takes what get_rng_state gave."""
+    """Restores the states that `get_rng_state` returned."""
     random.setstate(state["python"])
     if "numpy" in state:
         sys.modules["numpy"].random.set_state(state["numpy"])

@@ -1,4 +1,40 @@
-"""A gangd runner for diffusers video pipelines, on CUDA with NCCL or on the CPU with gloo. See docs/video-models.md."""
+"""A gangd runner for diffusers video pipelines, on CUDA with NCCL or on the CPU with gloo. See docs/guides/video-model.md.
+
+The model's model_index.json names the pipeline. It must have a transformer, an interrupt property and the arguments in
+pipelines.REQUIRED_ARGUMENTS, or else the runner reports bad_model. On CUDA, weights are bfloat16, except as families.py says.
+
+Params, whose defaults are the pipeline's unless stated:
+
+    prompt, seed                Empty, and 0.
+    width, height               Rendered at the next size that the model supports, then cropped. Odd sizes are encoded as
+                                4:4:4, which some players lack.
+    num_frames, frames          Rendered at the next count that the model supports, then trimmed.
+    num_inference_steps, steps  The number of denoising steps.
+    fps                         The file's frame rate, and the pipeline's fps or frame_rate. 16 if the pipeline has neither.
+    lora, lora_scale            A LoRA's name, and its weight (1).
+    two_stage                   Generate at half the size, upsample, and refine in refine_steps (10) x refine_strength (0.4)
+                                more steps. For LTX-Video 0.9.7 or newer: copy latent_upsampler/ from Lightricks' spatial
+                                upscaler into the model's directory.
+
+Any other param, such as negative_prompt or guidance_scale, is passed on if __call__ has such a number, boolean or string
+argument. Otherwise it is bad_params, as are the arguments in params.CONTROLLED. Some pipelines, such as EasyAnimate, fail unless
+negative_prompt is set, if only to "". SkyReels V2 Diffusion Forcing renders in chunks of `steps` steps each if you set, for
+example, base_num_frames = 97 and overlap_history = 17.
+
+Inputs, which are cropped to the video's shape:
+
+    image       The first frame, for pipelines with an image argument. LTXPipeline and SkyReelsV2DiffusionForcingPipeline
+                switch to their image-to-video class. In a video model, set takes_image or requires_image.
+    last_frame  For pipelines with a last_image argument, except Wan 2.2 TI2V, and for LTXConditionPipeline. Padding is then
+                trimmed evenly. In a video model, declare input "last_frame" { type = "image" }.
+
+A LoRA is loras/NAME.safetensors in the model's directory, or else NAME.safetensors in WAN_LORA_DIR. gangd does not distribute or
+version the latter: keep it equal on all nodes, and give a changed file a new name. Wan 2.2 applies a LoRA to both experts. An
+unknown name, or a file that does not fit the model, is bad_params.
+
+Wan defaults to 1280x720, 81 frames at 16 fps, 40 steps and a guidance_scale of 4. It renders 4n + 1 frames, and multiples of 16
+pixels (32 for TI2V). Only Wan runs on several ranks: see sequence_parallel.py. Only rank 0 decodes, in 256-pixel tiles.
+"""
 
 import gc
 import os

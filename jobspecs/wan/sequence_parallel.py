@@ -3,6 +3,12 @@
 Each rank runs the transformer blocks on its share of the tokens. Self-attention needs every token, so around it the ranks
 trade their share of the tokens for a share of the heads. Shares may be unequal or empty: any video works at any world size.
 
+The load is even if the world size divides the number of heads, which is 40 for the 14B models. Otherwise some ranks have one
+more head. They leave its time out of their step time, so that they are not taken for stragglers.
+
+Rounding may depend on the world size. The tests allow 1e-4 in float32 latents, and require a PSNR of 35 dB in the video of a
+gang that shrank from 4 to 2 ranks. Expect larger differences in bfloat16.
+
 diffusers' own context parallelism is not used, because it binds a loaded model to one process group.
 """
 

@@ -4,7 +4,28 @@ After each step, every rank sends a sample of its last forward pass to the next 
 more than rounding, all ranks recompute that sample, and the majority decides which of the two is wrong. A fault that began
 earlier in the step still affects its last forward pass, so one pass is enough.
 
-The sample's positions depend only on the step and the shapes. It draws no random numbers, and changes no result.
+The sample's positions depend only on the step and the shapes. It draws no random numbers, and changes no result. It covers:
+
+- 16 tokens in every transformer block, and 16 queries of one self-attention head in as many blocks as fit in ATTENTION_BYTES;
+- the text encoder, image encoders and embeddings, in each forward pass;
+- one tile of the VAE decoder, on all ranks before the first step, and on rank 0 after it has decoded the video.
+
+The output layer and the solver run on every rank, so the step's checksum covers them. Earlier samples may have missed a fault,
+so a mismatch discards all checkpoints of the attempt. At 720p, by calculation, each rank sends about 160 MB a step and needs
+about 1 GB of GPU memory. The host waits for the GPU once a step.
+
+It does not detect:
+
+- anything in a gang of one rank;
+- an error below TOLERANCES, even if it accumulates over blocks and steps;
+- a large error in a sublayer with a small output. A block's error is relative to the token's whole residual stream, so in
+  bfloat16 a sublayer that contributes a tenth of it can be 30% wrong. Only self-attention is measured against its own norms;
+- a transient fault, such as one flipped bit. A fault that affects few tokens or heads is found late, or never;
+- a fault in only the self-attention kernel that begins after the last step's sample of it;
+- a decoder fault that the test tile does not trigger, or a fault in blending tiles or encoding the video;
+- data that is damaged on its way between GPUs;
+- an error that all ranks make alike, as from a damaged model file or a library bug;
+- a fault that an earlier attempt missed and saved in a checkpoint.
 """
 
 import functools

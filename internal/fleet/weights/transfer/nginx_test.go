@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"syscall"
 	"testing"
 
@@ -35,16 +36,16 @@ http {
   }
 }`
 
-// cachingLocation is the one that docs/weights.md recommends.
-const cachingLocation = `
-  proxy_pass %s;
-  proxy_set_header Host $http_host;
-  proxy_cache weights;
-  proxy_cache_key $uri;
-  proxy_cache_valid 200 30d;
-  proxy_cache_lock on;
-  proxy_cache_lock_age 60s;
-  proxy_cache_lock_timeout 60s;`
+// cachingLocation returns the location of the shipped example, in front of the given store.
+func cachingLocation(t *testing.T, store string) string {
+	example, err := os.ReadFile("../../../../gangd/packaging/examples/weights-cache.nginx.conf")
+	must(t, err)
+	location := regexp.MustCompile(`location / \{([^}]*)\}`).FindSubmatch(example)
+	if location == nil {
+		t.Fatal("the example has no location")
+	}
+	return regexp.MustCompile(`proxy_pass \S+;`).ReplaceAllLiteralString(string(location[1]), "proxy_pass "+store+";")
+}
 
 // startNginx hands nginx a socket that already listens, so there is no race for a port.
 func startNginx(t *testing.T, location string) string {
@@ -80,7 +81,7 @@ func TestNginxCachesTheOrigin(t *testing.T) {
 			bucket, err := url.Parse(s3.URL)
 			must(t, err)
 			endpoint := bucket.Query().Get("endpoint")
-			f := newFleet(t, s3.URL, settings(startNginx(t, fmt.Sprintf(cachingLocation, endpoint))), nodes...)
+			f := newFleet(t, s3.URL, settings(startNginx(t, cachingLocation(t, endpoint))), nodes...)
 			digest, file := f.push("model", twoPieces)
 			reads := countReads(s3, func(r *http.Request) {
 				if "http://"+r.Host != endpoint || r.URL.Query().Get("X-Amz-SignedHeaders") != "host" {
