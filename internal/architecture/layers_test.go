@@ -117,6 +117,7 @@ var layers = []layer{
 	{name: "tests", uses: []string{"model", "plugin protocol"}, packages: []string{
 		"architecture",
 		"auth/tlsconfig/tlstest",
+		"config/configtest",
 		"coordinator/simtest",
 		"docs",
 		"e2e",

@@ -1,13 +1,10 @@
 package config
 
 import (
-	"cmp"
-	"fmt"
 	"io"
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
@@ -16,7 +13,6 @@ import (
 	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/fleet/weights"
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -200,9 +196,7 @@ func loadAgent(paths []string, merge func([]*hcl.File) hcl.Body) (*Agent, error)
 	if diags.HasErrors() {
 		return nil, unreadable(diags, sources)
 	}
-	r := &agentReader{agent: defaultAgent()}
-	r.rulesReader = newRulesReader(&r.bodyReader, &r.agent.Rules)
-	r.extend = r.policyOf
+	r := newAgentReader()
 	r.file(merge(parsed))
 	if err := unreadable(r.diags, sources); err != nil {
 		return nil, err
@@ -250,125 +244,4 @@ func readFile(name string) ([]byte, error) {
 		return nil, unreadableFile("Cannot read the configuration", "%v", err)
 	}
 	return src, nil
-}
-
-// agentReader reads the schema of an agent's configuration.
-type agentReader struct {
-	bodyReader
-	rulesReader
-	agent *Agent
-}
-
-func (r *agentReader) file(body hcl.Body) {
-	a := r.agent
-	pools := newPoolsReader(&r.rulesReader, &a.Capacity, &a.Topology.Levels, maxAgentPoolNodes)
-	one := func(kind string, attributes ...attribute) nested {
-		return nested{kind: kind, read: func(b *hcl.Block) { r.read(b.Body, attributes) }}
-	}
-	r.read(body,
-		[]attribute{
-			{name: "name", set: nameOf(&a.Name)},
-			{name: "log_level", set: oneOf(&a.LogLevel, "trace", "debug", "info", "warn", "error")},
-			{name: "log_json", set: boolean(&a.LogJSON)},
-		},
-		slices.Concat([]nested{
-			{kind: "http", read: r.listener(&a.HTTP.Address, &a.HTTP.Advertise,
-				"Other agents cannot forward to %s: set advertise to the address at which they reach this agent.",
-				attribute{name: "public_url", set: optional(server(&a.HTTP.PublicURL))})},
-			{kind: "link", read: r.listener(&a.Link.Address, &a.Link.Advertise,
-				"Nodes cannot connect to %s: set advertise to the address at which they reach this agent.")},
-			one("consul",
-				attribute{name: "address", set: server(&a.Consul.Address)},
-				attribute{name: "token", set: optional(text(&a.Consul.Token))},
-				attribute{name: "prefix", set: keyPrefix(&a.Consul.Prefix)}),
-			one("nomad",
-				attribute{name: "address", set: server(&a.Nomad.Address)},
-				attribute{name: "token", set: optional(text(&a.Nomad.Token))},
-				attribute{name: "namespace", set: nameOf(&a.Nomad.Namespace)},
-				attribute{name: "node_pool", set: nameOf(&a.Nomad.NodePool)}),
-			one("blob",
-				attribute{name: "url", required: true, set: blobURL(&a.Blob.URL)},
-				attribute{name: "outage_timeout", set: timeout(&a.Blob.OutageTimeout)}),
-			{kind: "topology", read: r.topology},
-			{kind: "videos", read: r.videos}, // before tenants, which have limits of their own
-			{kind: "tenant_defaults", read: r.tenantDefaults},
-		}, r.ruleBlocks(), pools.blocks(), []nested{
-			one("images", attribute{name: "work_dir", set: absolutePath(&a.ImageWorkDir)}),
-			one("start",
-				attribute{name: "ready_timeout", set: timeout(&a.Start.ReadyTimeout)},
-				attribute{name: "lane_idle", set: duration(&a.Start.LaneIdle)}),
-			one("retention",
-				attribute{name: "gangs", set: duration(&a.Retention.Gangs)},
-				attribute{name: "logs", set: duration(&a.Retention.Logs)},
-				attribute{name: "artifacts", set: boolean(&a.Retention.Artifacts)}),
-			one("limits",
-				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000)},
-				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB)},
-				attribute{name: "node_timeout", set: durationBetween(&a.Limits.NodeTimeout, 900*time.Millisecond, gang.MaxLostAfter)},
-				attribute{name: "lanes_opening", set: numberBetween(&a.Limits.LanesOpening, 1, 65_536)},
-				attribute{name: "submissions_in_flight", set: numberBetween(&a.Limits.SubmissionsInFlight, 1, 65_536)}),
-			one("auth",
-				attribute{name: "operator_token_file", required: true, set: nameOf(&a.Auth.OperatorTokenFile)},
-				attribute{name: "node_tokens", set: boolean(&a.Auth.NodeTokens)}),
-			{kind: "nomad_login", read: r.nomadLogin},
-			{kind: "nomad_namespace", label: "name", read: r.nomadNamespace},
-			one("tls",
-				attribute{name: "cert_file", required: true, set: nameOf(&a.TLS.CertFile)},
-				attribute{name: "key_file", required: true, set: nameOf(&a.TLS.KeyFile)},
-				attribute{name: "ca_file", set: nameOf(&a.TLS.CAFile)},
-				attribute{name: "server_name", set: nameOf(&a.TLS.ServerName)},
-				attribute{name: "node_ca_file", set: nameOf(&a.TLS.NodeCAFile)}),
-			{kind: "health_check", read: r.healthCheck},
-			{kind: "required_check", read: r.requiredCheck},
-			{kind: "weights", read: r.weights},
-			one("audit", attribute{name: "path", required: true, set: nameOf(&a.Audit.Path)}),
-		})...)
-	r.checkLater()
-	r.finish(body)
-}
-
-func (r *agentReader) healthCheck(b *hcl.Block) {
-	check := &r.agent.HealthCheck
-	check.Interval = time.Hour
-	r.read(b.Body, []attribute{
-		{name: "template", required: true, set: nameOf(&check.Template)},
-		{name: "interval", set: timeout(&check.Interval)},
-	})
-}
-
-// listener reads an address to listen at, and the one that others are told,
-// which is needed where the first is no address of one interface.
-func (r *agentReader) listener(address, advertise *string, problem string, more ...attribute) func(*hcl.Block) {
-	return func(b *hcl.Block) {
-		found := r.read(b.Body, append([]attribute{
-			{name: "address", set: hostPort(address)},
-			{name: "advertise", set: optional(hostPort(advertise))},
-		}, more...))
-		if found.faulty["address"] || found.faulty["advertise"] || *advertise != "" || !unspecified(*address) {
-			return
-		}
-		r.diags = append(r.diags, fault("advertise", found.at["address"], "Missing advertise", fmt.Sprintf(problem, *address)))
-	}
-}
-
-// finish fills in what follows from the rest, and says what is missing from
-// it.
-func (r *agentReader) finish(body hcl.Body) {
-	a := r.agent
-	if a.Blob.URL == "" && !r.diags.HasErrors() {
-		r.diags = append(r.diags, fault("blob", body.MissingItemRange(), "Missing blob block",
-			`Configure artifact storage: blob { url = "file:///var/lib/gangd/blobs" }, or "s3://BUCKET?region=REGION".`+
-				" If this is only part of a configuration, pass all of its files or their directory."))
-	}
-	if !a.Auth.NodeTokens && a.TLS.NodeCAFile == "" && !r.diags.HasErrors() {
-		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Missing node authentication",
-			"With auth.node_tokens = false, nodes need client certificates: set tls.node_ca_file to the CA that signs them."))
-	}
-	if a.HTTP.Advertise == "" {
-		a.HTTP.Advertise = a.HTTP.Address
-	}
-	if a.Link.Advertise == "" {
-		a.Link.Advertise = a.Link.Address
-	}
-	a.Rules.Levels, a.Rules.Require = a.Topology.AllLevels(), cmp.Or(a.Rules.Require, gang.LevelDatacenter)
 }

@@ -17,6 +17,9 @@ type attribute struct {
 	required bool
 	refused  bool
 	set      func(cty.Value) error
+	// def and doc are for docs/reference, in Markdown. A def that is an HCL literal is tested against the parser.
+	// The type and range are not repeated here: schema_test.go learns them from set.
+	def, doc string
 }
 
 // nested is a kind of block that a body may have.
@@ -28,10 +31,16 @@ type nested struct {
 	label string
 	many  bool
 	read  func(*hcl.Block)
+	// doc is for docs/reference, in Markdown.
+	doc string
 }
 
 // bodyReader decodes bodies and collects what is wrong with them.
-type bodyReader struct{ diags hcl.Diagnostics }
+type bodyReader struct {
+	diags hcl.Diagnostics
+	// observe, unless nil, is given the schema of each body. A schema exists only while its body is read.
+	observe func(hcl.Body, []attribute, []nested)
+}
 
 // places says where the attributes of a body were read, and which of them
 // were faulty or are missing.
@@ -59,6 +68,9 @@ func (p places) add(block string, inner places) {
 // read decodes one body. Attributes are set in the order in which they are
 // given here, so that faults are told in the same order each time.
 func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...nested) places {
+	if r.observe != nil {
+		r.observe(body, attributes, blocks)
+	}
 	schema := &hcl.BodySchema{Attributes: make([]hcl.AttributeSchema, 0, len(attributes)), Blocks: make([]hcl.BlockHeaderSchema, 0, len(blocks))}
 	for _, a := range attributes {
 		schema.Attributes = append(schema.Attributes, hcl.AttributeSchema{Name: a.name, Required: a.required})

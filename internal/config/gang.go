@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
@@ -35,17 +36,26 @@ func readGangs(filename string, src []byte) (*gangReader, error) {
 	if diags.HasErrors() {
 		return nil, unreadable(diags, r.sources)
 	}
-	r.read(file.Body, nil, nested{kind: "gang", label: "name", read: func(b *hcl.Block) {
-		spec := newSpec("")
-		spec.Name = b.Labels[0]
-		r.gang(b.Body, &spec, b.DefRange, b.LabelRanges[0])
-		r.specs = append(r.specs, spec)
-	}})
+	r.file(file.Body)
 	if len(r.specs) == 0 && !r.diags.HasErrors() {
 		at := hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 		r.diags = append(r.diags, fault("", at, "No gang", `The file must contain at least one gang "NAME" { ... } block.`))
 	}
 	return r, nil
+}
+
+func (r *gangReader) file(body hcl.Body) {
+	r.read(body, nil, nested{kind: "gang", label: "name",
+		doc: "Describes one gang. Its name has up to 40 of `a-z`, `0-9` and `-`, and neither starts nor ends with `-`. Its ID is the " +
+			"name followed by 8 unique characters. An attribute that is marked as an override needs that entry in the template's " +
+			"[`allow_overrides`](template.md#task-configuration). A gang with any override gets new lanes that close when it ends, " +
+			"so it always starts cold.",
+		read: func(b *hcl.Block) {
+			spec := newSpec("")
+			spec.Name = b.Labels[0]
+			r.gang(b.Body, &spec, b.DefRange, b.LabelRanges[0])
+			r.specs = append(r.specs, spec)
+		}})
 }
 
 // newSpec has the defaults. A gang that is submitted has no tenant of its own: who
@@ -80,19 +90,32 @@ func (r *gangReader) verdict() error {
 func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range, more ...attribute) {
 	var reuse string
 	var overrides overrideReader
-	more = append(more, overrides.attributes()...)
+	more = append(slices.Grow(more, gangAttributes), overrides.attributes()...)
 	more = append(more, pipelineAttributes(spec)...)
 	found := r.demand(body, spec, append(more,
-		attribute{name: "template", required: true, set: text(&spec.Template)},
-		attribute{name: "reuse", set: text(&reuse)},
-		attribute{name: "params", set: object(&spec.Params)},
-		attribute{name: "labels", set: stringMap(&spec.Labels, `{ project = "search" }`)},
-		attribute{name: "nodes", set: texts(&spec.Nodes)},
-		attribute{name: "lost_after", set: durationBetween(&spec.LostAfter, gang.MinLostAfter, gang.MaxLostAfter)},
-		hangTimeout("start_timeout", &spec.Timeouts.Start),
-		hangTimeout("step_timeout", &spec.Timeouts.Step),
-		hangTimeout("finish_timeout", &spec.Timeouts.Finish),
-		idleTimeout(&spec.IdleTimeout),
+		attribute{name: "template", required: true, set: text(&spec.Template),
+			doc: "The ID of the Nomad job that is the [template](template.md) of each member."},
+		attribute{name: "reuse", set: text(&reuse), def: "`any`",
+			doc: "Whose gangs may reuse its [lanes](../start/concepts.md#warm-lanes): `any`, `tenant` or `never`. With `tenant`, it gets " +
+				"only lanes that no other tenant has used or ever will."},
+		attribute{name: "params", set: object(&spec.Params),
+			doc: "Passed unchanged to the runner, or in `GANGD_PARAMS` to a program with `protocol = \"none\"`. It can have 64 KiB as " +
+				"JSON."},
+		attribute{name: "labels", set: stringMap(&spec.Labels, `{ project = "search" }`),
+			doc: "Up to 16 labels for filtering, such as `{ project = \"search\" }`, which viewer tokens can read too. A key has up to 63 " +
+				"letters, digits and `._-/`, and a value up to 128 bytes of printable text. `gangd submit -label` adds or replaces one."},
+		attribute{name: "nodes", set: texts(&spec.Nodes),
+			doc: "Restricts the gang to up to 256 nodes, by name, and needs an operator's token. The gang runs there even on spot nodes " +
+				"without a checkpoint, and autoscaling orders no nodes for it."},
+		attribute{name: "lost_after", set: durationBetween(&spec.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "the tier's",
+			doc: "How long the gang keeps running on a [silent node](../operate/recovery.md#silent-nodes)."},
+		startTimeout(&spec.Timeouts.Start),
+		stepTimeout(&spec.Timeouts.Step),
+		finishTimeout(&spec.Timeouts.Finish),
+		attribute{name: "idle_timeout", set: idleTimeout(&spec.IdleTimeout), def: "the operator's limit, if any",
+			doc: "Fails the gang when its GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is at least " +
+				"`30s`, and cannot exceed the limit of the tier or tenant. Keep it longer than `step_timeout`, or a hung gang fails " +
+				"instead of being retried."},
 		refused("count", ofScenarios),
 		refused("at", ofScenarios),
 		refused("every", ofScenarios),
@@ -106,6 +129,9 @@ func (r *gangReader) gang(body hcl.Body, spec *gang.Spec, whole, name hcl.Range,
 	r.gangs = append(r.gangs, located{spec.Name, whole, found.at, overrides.sources})
 }
 
+// gangAttributes is about how many a gang has, so that their list is allocated once.
+const gangAttributes = 50
+
 const ofScenarios = "is only valid in scenarios"
 
 // demand reads what a gang asks of a cluster, which is the same for those that
@@ -114,24 +140,42 @@ func (r *gangReader) demand(body hcl.Body, spec *gang.Spec, more []attribute, bl
 	inner := places{at: map[string]hcl.Range{}, faulty: map[string]bool{}}
 	preemptible := true
 	found := r.read(body, append(more,
-		attribute{name: "gpus", required: true, set: number(&spec.GPUs)},
-		attribute{name: "gpus_per_node", set: number(&spec.GPUsPerNode)},
-		attribute{name: "gpu", set: text(&spec.GPU)},
-		attribute{name: "gpu_memory", set: size(&spec.GPUMemoryMiB)},
-		attribute{name: "tenant", set: nameOf(&spec.Tenant)},
-		attribute{name: "tier", set: nameOf(&spec.Tier)},
-		attribute{name: "estimate", set: duration(&spec.Estimate)},
-		attribute{name: "max_run", set: duration(&spec.MaxRun)},
-		attribute{name: "infra_retries", set: number(&spec.InfraRetries)},
-		attribute{name: "elastic", set: sizes(&spec.Elastic)},
-		attribute{name: "model", set: nameOf(&spec.Model)},
-		attribute{name: "preemptible", set: boolean(&preemptible)},
+		attribute{name: "gpus", required: true, set: number(&spec.GPUs),
+			doc: "The total number of GPUs. A submitted gang has 1 to 1,024."},
+		attribute{name: "gpus_per_node", set: number(&spec.GPUsPerNode), def: "the largest divisor of `gpus` that fits a node",
+			doc: "The number of GPUs of each member. It must divide `gpus`."},
+		attribute{name: "gpu", set: text(&spec.GPU), def: "any one model", doc: "The [GPU model](#gpu-models), such as `H100-80GB`."},
+		attribute{name: "gpu_memory", set: size(&spec.GPUMemoryMiB),
+			doc: "The least memory that each GPU must have. A GPU's memory is rounded up to a whole GiB, so an H100 with 81,559 MiB " +
+				"meets `80GiB`."},
+		attribute{name: "tenant", set: nameOf(&spec.Tenant), def: "the token's tenant, or else `default`",
+			doc: "The tenant that the gang belongs to."},
+		attribute{name: "tier", set: nameOf(&spec.Tier), def: `"production"`, doc: "The priority [tier](configuration.md#tier)."},
+		attribute{name: "estimate", set: duration(&spec.Estimate), def: "the template's `gangd_estimate`, else learned, else 10 minutes",
+			doc: "The expected run time, which [reservations and backfill](../internals/scheduling.md#reservations-and-backfill) rely " +
+				"on."},
+		attribute{name: "max_run", set: duration(&spec.MaxRun), def: "the tier's `default_max_run`, or else unlimited",
+			doc: "Fails the gang when its run time, summed over all attempts, reaches this limit."},
+		attribute{name: "infra_retries", set: number(&spec.InfraRetries), def: "3",
+			doc: "The maximum number of consecutive restarts without progress, 0 to 100, after the loss of a node or the failure of a " +
+				"process. Preemptions, drains and spot reclaims do not count."},
+		attribute{name: "elastic", set: sizes(&spec.Elastic),
+			doc: "The run time at each of up to 64 sizes, such as `{ \"8\" = \"110s\", \"16\" = \"60s\" }`. It must include `gpus`, which is the " +
+				"preferred size. Under load, the gang may start at a more efficient size."},
+		attribute{name: "model", set: nameOf(&spec.Model), def: "the template's name",
+			doc: "`NAME` or `NAME@VERSION` in the [model registry](../guides/models.md), or any other name. Only gangs with the same " +
+				"model share warm lanes."},
+		attribute{name: "preemptible", set: boolean(&preemptible), def: "true", doc: "Whether other gangs may preempt this one."},
 	), append(blocks,
-		nested{kind: "topology", read: func(b *hcl.Block) { inner.add("topology", r.topology(b.Body, &spec.Topology)) }},
-		nested{kind: "checkpoint", read: func(b *hcl.Block) {
-			spec.Checkpoint = new(gang.Checkpoint)
-			inner.add("checkpoint", r.checkpoint(b.Body, spec.Checkpoint, gangCheckpointAttributes(spec.Checkpoint)...))
-		}},
+		nested{kind: "topology", read: func(b *hcl.Block) { inner.add("topology", r.topology(b.Body, &spec.Topology)) },
+			doc: "Constrains the [placement](../internals/scheduling.md#placement) of the members in the network."},
+		nested{kind: "checkpoint",
+			doc: "Makes the gang resume from its newest [checkpoint](../guides/training.md#checkpoints) after a preemption, a drain, a " +
+				"resize or a failure. The block may be empty. Without it, the gang starts over, and is not placed on spot nodes.",
+			read: func(b *hcl.Block) {
+				spec.Checkpoint = new(gang.Checkpoint)
+				inner.add("checkpoint", r.checkpoint(b.Body, spec.Checkpoint, gangCheckpointAttributes(spec.Checkpoint)...))
+			}},
 	)...)
 	spec.Pinned = !preemptible
 	found.add("", inner)
@@ -148,9 +192,13 @@ type located struct {
 
 func (r *gangReader) topology(body hcl.Body, into *gang.Topology) places {
 	return r.read(body, []attribute{
-		{name: "require", set: nameOf(&into.Require)},
-		{name: "prefer", set: nameOf(&into.Prefer)},
-		{name: "segment", set: numberBetween(&into.Segment, 1, maxCount)},
+		{name: "require", set: nameOf(&into.Require), def: "the agent's `topology.require`",
+			doc: "The gang waits until all its members fit in one domain of this level, such as `leaf`. `none` lets it span datacenters."},
+		{name: "prefer", set: nameOf(&into.Prefer), def: "the narrowest level",
+			doc: "The level at which the search for a placement begins."},
+		{name: "segment", set: numberBetween(&into.Segment, 1, maxCount),
+			doc: "Keeps each group of this many consecutive members in one domain of the narrowest level. It must divide the number of " +
+				"members."},
 	})
 }
 

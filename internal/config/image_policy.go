@@ -22,23 +22,31 @@ var registryPattern = regexp.MustCompile(`^(localhost|[a-z0-9.:\[\]*-]*[.:*][a-z
 
 func imagePolicy(p *policy.Images) []attribute {
 	return []attribute{
-		{name: "image_registries", set: func(v cty.Value) error {
-			var patterns []string
-			err := texts(&patterns)(v)
-			for _, pattern := range patterns {
-				if !registryPattern.MatchString(pattern) {
-					return fmt.Errorf(`must list lowercase patterns without tags, such as "ghcr.io" or "docker.io/pytorch/*", but has %q`, pattern)
+		{name: "image_registries", def: "none",
+			doc: "The registries from which a gang may name its own `image`, as patterns of the form `HOST` or `HOST/PATH`, such as " +
+				"`ghcr.io`, `docker.io/pytorch/*` or `*`. References are normalized first, so `python` is `docker.io/library/python`.",
+			set: func(v cty.Value) error {
+				var patterns []string
+				err := texts(&patterns)(v)
+				for _, pattern := range patterns {
+					if !registryPattern.MatchString(pattern) {
+						return fmt.Errorf(`must list lowercase patterns without tags, such as "ghcr.io" or "docker.io/pytorch/*", but has %q`, pattern)
+					}
 				}
-			}
-			p.Registries = patterns
-			return err
-		}},
-		{name: "max_image_size", set: func(v cty.Value) error {
-			if err := sizeUpTo(&p.MaxMiB, maxImageMiB)(v); err != nil || p.MaxMiB > 0 {
+				p.Registries = patterns
 				return err
-			}
-			return errors.New("must be at least 1MiB")
-		}},
-		{name: "max_images", set: numberBetween(&p.MaxCount, 1, maxImages)},
+			}},
+		{name: "max_image_size", def: fmt.Sprintf("%d GiB", policy.Images{}.Bytes()>>30),
+			doc: "Limits an image's compressed layers before the download, and their files before unpacking. Each entry counts 4 KiB " +
+				"extra, as does each parent directory that it does not share with the previous entry.",
+			set: func(v cty.Value) error {
+				if err := sizeUpTo(&p.MaxMiB, maxImageMiB)(v); err != nil || p.MaxMiB > 0 {
+					return err
+				}
+				return errors.New("must be at least 1MiB")
+			}},
+		{name: "max_images", set: numberBetween(&p.MaxCount, 1, maxImages), def: fmt.Sprintf("`%d`", policy.Images{}.Count()),
+			doc: "The maximum number of images stored for the tenant. A new image replaces the least recently used one that no " +
+				"unfinished gang needs."},
 	}
 }

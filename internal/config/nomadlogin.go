@@ -15,8 +15,12 @@ func (r *agentReader) nomadLogin(b *hcl.Block) {
 	login := &r.agent.NomadLogin
 	login.CacheTTL = defaultLoginCacheTTL
 	r.read(b.Body,
-		[]attribute{{name: "cache_ttl", set: durationBetween(&login.CacheTTL, time.Second, 10*time.Minute)}},
-		nested{kind: "mapping", many: true, read: func(b *hcl.Block) { login.Mappings = append(login.Mappings, r.loginMapping(b)) }})
+		[]attribute{{name: "cache_ttl", set: durationBetween(&login.CacheTTL, time.Second, 10*time.Minute), def: `"15s"`,
+			doc: "How long an agent relies on Nomad's answer about a token. Changes to a token, policy or role take effect within this " +
+				"time."}},
+		nested{kind: "mapping", many: true, read: func(b *hcl.Block) { login.Mappings = append(login.Mappings, r.loginMapping(b)) },
+			doc: "Gives a gangd role to the Nomad tokens that match. Set exactly one of `nomad_policy`, `nomad_role` and `management`. " +
+				"The first matching block applies, and a valid token that matches none gets status 403."})
 	if r.agent.Auth.OperatorTokenFile == "" {
 		r.diags = append(r.diags, fault("nomad_login", b.DefRange, "Missing auth block", "nomad_login has no effect while authentication is disabled: add an auth block."))
 	}
@@ -25,12 +29,15 @@ func (r *agentReader) nomadLogin(b *hcl.Block) {
 func (r *agentReader) loginMapping(b *hcl.Block) (m auth.Mapping) {
 	role, scope, faults := string(auth.Tenant), "", len(r.diags)
 	r.read(b.Body, []attribute{
-		{name: "nomad_policy", set: nameOf(&m.NomadPolicy)},
-		{name: "nomad_role", set: nameOf(&m.NomadRole)},
-		{name: "management", set: boolean(&m.Management)},
-		{name: "role", set: oneOf(&role, string(auth.Tenant), string(auth.Viewer), string(auth.Operator))},
-		{name: "tenant", set: nameOf(&m.Tenant)},
-		{name: "scope", set: oneOf(&scope, string(auth.ScopeVideos), string(auth.ScopeGangs))},
+		{name: "nomad_policy", set: nameOf(&m.NomadPolicy),
+			doc: "Matches tokens that have this ACL policy, directly or through a role. The policy must exist, but needs no capability."},
+		{name: "nomad_role", set: nameOf(&m.NomadRole), doc: "Matches tokens that have this ACL role."},
+		{name: "management", set: boolean(&m.Management), def: "false", doc: "Matches management tokens, which match no other mapping."},
+		{name: "role", set: oneOf(&role, string(auth.Tenant), string(auth.Viewer), string(auth.Operator)), def: `"tenant"`,
+			doc: "The role that matching tokens get."},
+		{name: "tenant", set: nameOf(&m.Tenant), doc: "The tenant that matching tokens act as. The role `tenant` requires it."},
+		{name: "scope", set: oneOf(&scope, string(auth.ScopeVideos), string(auth.ScopeGangs)), def: "both APIs",
+			doc: "Restricts a tenant's tokens to the video API or to the gang API."},
 	})
 	m.Role, m.Scope = auth.Role(role), auth.Scope(scope)
 	selectors := 0

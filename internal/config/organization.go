@@ -16,9 +16,13 @@ func (r *rulesReader) organization(b *hcl.Block) {
 		return
 	}
 	found := r.readRules(b, []attribute{
-		{name: "weight", set: factor(&o.Weight)},
-		{name: "guaranteed", set: numberBetween(&o.Guaranteed, 0, maxCount)},
-		{name: "max_gpus", set: numberBetween(&o.MaxGPUs, 1, maxCount)},
+		{name: "weight", set: factor(&o.Weight), def: "1",
+			doc: "The fair-share weight among organizations and the tenants that belong to none."},
+		{name: "guaranteed", set: numberBetween(&o.Guaranteed, 0, maxCount), def: "the total of its tenants",
+			doc: "The number of GPUs that its tenants together can reclaim from others. It includes their own guarantees, so it cannot " +
+				"be less than their total, and it cannot exceed `max_gpus`."},
+		{name: "max_gpus", set: numberBetween(&o.MaxGPUs, 1, maxCount), def: "unlimited",
+			doc: "The quota of GPUs that all its tenants use at once."},
 	})
 	r.rules.Organizations = append(r.rules.Organizations, o)
 	if at, given := found.at["guaranteed"]; given {

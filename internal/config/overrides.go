@@ -32,23 +32,56 @@ type overrideReader struct {
 
 func (o *overrideReader) attributes() []attribute {
 	return []attribute{
-		{name: gang.OverrideCommand, set: nameOf(&o.Command)},
-		{name: gang.OverrideArgs, set: o.setArgs},
-		{name: gang.OverrideEnv, set: stringMap(&o.Env, `{ NCCL_DEBUG = "INFO" }`)},
-		{name: gang.FieldSecretEnv, set: stringMap((*map[string]string)(&o.SecretEnv), `{ HF_TOKEN = var.token }`)},
-		{name: gang.OverrideFiles, set: o.setFiles},
-		{name: gang.FieldWorkDir, set: nameOf(&o.WorkDir)},
-		{name: gang.FieldJobspec, set: structured(&o.Jobspec, "that `gangd submit` derives from a Nomad job")},
-		{name: gang.OverrideImage, set: nameOf(&o.Image)},
-		{name: gang.FieldImageAuth, set: structured(&o.ImageAuth, `{ username = "ci", password = var.password }`)},
-		{name: gang.OverrideCPU, set: numberBetween(&o.Resources.CPUMHz, 1, maxCount)},
-		{name: "cores", set: numberBetween(&o.Resources.Cores, 1, maxCount)},
-		{name: gang.OverrideMemory, set: memberMemory(&o.Resources.MemoryMiB)},
-		{name: "memory_max", set: memberMemory(&o.MemoryMaxMiB)},
-		{name: gang.OverrideProcesses, set: oneOf(&o.Processes, "gpu", "node")},
-		{name: gang.OverrideConstraints, set: structured(&o.Constraints, `[{ attribute = "$${meta.rack}", operator = "=", value = "r1" }]`)},
-		{name: gang.OverrideVolumes, set: structured(&o.Volumes, `[{ source = "datasets", destination = "/data", read_only = true }]`)},
-		{name: gang.OverridePorts, set: structured(&o.Ports, `{ tensorboard = 6006 }`)},
+		{name: gang.OverrideCommand, set: nameOf(&o.Command), def: "the template's",
+			doc: "Replaces the template's command and arguments. It is a name in `PATH`, an absolute path, or an uploaded file such as " +
+				"`./run.sh`, of up to 255 bytes; no shell is involved. Override: `command`."},
+		{name: gang.OverrideArgs, set: o.setArgs, def: "the template's",
+			doc: "Replaces the template's arguments, with up to 16 KiB. With `protocol = \"none\"`, they can refer to [run " +
+				"variables](template.md#environment-variables), as in `$${MASTER_PORT}`. Override: `args`."},
+		{name: gang.OverrideEnv, set: stringMap(&o.Env, `{ NCCL_DEBUG = "INFO" }`),
+			doc: "Up to 16 KiB of variables that are merged into the template's environment, and stored unencrypted with the gang. They " +
+				"cannot be `GANGD_*`, `NOMAD_*`, `CUDA_VISIBLE_DEVICES`, `NVIDIA_VISIBLE_DEVICES`, or the rank, world size and master " +
+				"variables. Override: `env`."},
+		{name: gang.FieldSecretEnv, set: stringMap((*map[string]string)(&o.SecretEnv), `{ HF_TOKEN = var.token }`),
+			doc: "Like `env`, whose limit it shares, but gangd never shows the [secret](#secrets) values. A value cannot be empty. " +
+				"Override: `env`."},
+		{name: gang.OverrideFiles, set: o.setFiles,
+			doc: "Up to 128 files of 64 MiB each, which every node gets in `$GANGD_FILES_DIR`: a list of paths relative to the gang " +
+				"file, or an object that maps new names to paths or upload IDs. Directories are uploaded recursively, without hidden " +
+				"entries and `__pycache__`, and cannot contain symbolic links. Override: `files`."},
+		{name: gang.FieldWorkDir, set: nameOf(&o.WorkDir), def: "the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`",
+			doc: "The ranks' working directory, absolute or relative to the task's directory, of up to 1 KiB. It cannot be set if the " +
+				"template has a `launcher`. Override: `command`."},
+		{name: gang.FieldJobspec, set: structured(&o.Jobspec, "that `gangd submit` derives from a Nomad job"),
+			doc: "`gangd submit` derives this from a [Nomad job](#nomad-jobs). Do not write it yourself."},
+		{name: gang.OverrideImage, set: nameOf(&o.Image), def: "the template's",
+			doc: "A [container image](../guides/models.md#container-images) for the ranks, from a registry in the tenant's " +
+				"`image_registries`. `command` then replaces its `ENTRYPOINT` and `CMD`, and `args` replaces its `CMD`. Override: " +
+				"`image`."},
+		{name: gang.FieldImageAuth, set: structured(&o.ImageAuth, `{ username = "ci", password = var.password }`), def: "anonymous access",
+			doc: "The credentials for the image's registry, as `{ username = \"ci\", password = var.password }`. They are used for the " +
+				"submission, and never stored. Override: `image`."},
+		{name: gang.OverrideCPU, set: numberBetween(&o.Resources.CPUMHz, 1, maxCount), def: "the template's",
+			doc: "The CPU of each member, in MHz. It replaces both `cpu` and `cores` of the template. Override: `cpu`."},
+		{name: "cores", set: numberBetween(&o.Resources.Cores, 1, maxCount), def: "the template's",
+			doc: "The number of CPU cores reserved for each member. It replaces both `cpu` and `cores` of the template. Override: `cpu`."},
+		{name: gang.OverrideMemory, set: memberMemory(&o.Resources.MemoryMiB), def: "the template's",
+			doc: "The memory of each member. It replaces both `memory` and `memory_max` of the template. Override: `memory`."},
+		{name: "memory_max", set: memberMemory(&o.MemoryMaxMiB),
+			doc: "The hard memory limit of each member, if Nomad's memory oversubscription is enabled. Override: `memory`."},
+		{name: gang.OverrideProcesses, set: oneOf(&o.Processes, "gpu", "node"), def: "the template's",
+			doc: "Runs the command once per GPU, or once per member. The template needs `protocol = \"none\"`. Override: `processes`."},
+		{name: gang.OverrideConstraints, set: structured(&o.Constraints, `[{ attribute = "$${meta.rack}", operator = "=", value = "r1" }]`),
+			doc: "Up to 16 node constraints, of 4 KiB in total, in addition to the template's: `[{ attribute = \"$${meta.rack}\", operator " +
+				"= \"=\", value = \"r1\" }]`. All of Nomad's operators work except `distinct_property`. Override: `constraints`."},
+		{name: gang.OverrideVolumes, set: structured(&o.Volumes, `[{ source = "datasets", destination = "/data", read_only = true }]`),
+			doc: "Up to 16 host volumes from the template's `allow_volumes`: `[{ source = \"datasets\", destination = \"/data\", read_only = " +
+				"true }]`. Ranks find each at `/run/gangd-volumes/SOURCE`. Another `destination` needs an image, and must be absolute " +
+				"and outside `/proc`, `/sys` and `/dev`. Override: `volumes`."},
+		{name: gang.OverridePorts, set: structured(&o.Ports, `{ tensorboard = 6006 }`),
+			doc: "Up to 16 ports to reserve on each member's node, such as `{ tensorboard = 0 }`: a number from 1024, or 0 for a free " +
+				"port, which ranks find in `GANGD_PORT_label`. Prefer 0, because the scheduler does not know about ports, and a gang " +
+				"fails after finding a fixed one taken five times in a row. Override: `ports`."},
 	}
 }
 

@@ -73,10 +73,16 @@ func (r *agentReader) tierPolicy(name string) blockExtension {
 	var tier policy.Tier
 	return blockExtension{
 		attributes: []attribute{
-			{name: "default_max_run", set: durationBetween(&tier.DefaultMaxRun, time.Second, maxDuration)},
-			{name: "max_run", set: durationBetween(&tier.MaxRun, time.Second, maxDuration)},
-			{name: "max_gpus", set: numberBetween(&tier.MaxGPUs, 1, maxCount)},
-			idleTimeout(&tier.IdleTimeout),
+			{name: "default_max_run", set: durationBetween(&tier.DefaultMaxRun, time.Second, maxDuration), def: "`max_run`",
+				doc: "The `max_run` of gangs that set none. It cannot exceed `max_run`."},
+			{name: "max_run", set: durationBetween(&tier.MaxRun, time.Second, maxDuration), def: "unlimited",
+				doc: "The highest `max_run` and `checkpoint.cost` that a gang may set. A gang's last checkpoint may take up to 15 minutes " +
+					"more."},
+			{name: "max_gpus", set: numberBetween(&tier.MaxGPUs, 1, maxCount), def: "unlimited",
+				doc: "The largest gang that the tier accepts, at its largest elastic size."},
+			{name: "idle_timeout", set: idleTimeout(&tier.IdleTimeout), def: "unlimited",
+				doc: "Fails the tier's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is at " +
+					"least `30s`, and does not apply to videos. The shortest of the gang's, the tier's and the tenant's timeouts applies."},
 		},
 		done: func(found places) {
 			if tier.MaxRun > 0 && tier.DefaultMaxRun > tier.MaxRun {
@@ -95,29 +101,45 @@ func (r *agentReader) tenantDefaults(b *hcl.Block) {
 
 func tenantPolicy(t *policy.Tenant) []attribute {
 	return []attribute{
-		{name: "tiers", set: allowlist(&t.Tiers)},
-		{name: "templates", set: allowlist(&t.Templates)},
-		{name: "models", set: allowlist(&t.Models)},
-		{name: "submissions_per_minute", set: numberBetween(&t.SubmissionsPerMinute, 0, maxCount)},
-		idleTimeout(&t.IdleTimeout),
-		{name: "max_constraint_sets", set: numberBetween(&t.MaxConstraintSets, 1, maxCount)},
-		{name: "max_cpu_per_gpu", set: numberBetween(&t.MaxCPUPerGPU, 0, maxCount)},
-		{name: "max_memory_per_gpu", set: sizeUpTo(&t.MaxMemoryPerGPU, maxMemberMiB)},
-		{name: "max_non_preemptible_gpus", set: func(v cty.Value) error {
-			t.MaxNonPreemptibleGPUs = new(int) // not the one of the defaults
-			return numberBetween(t.MaxNonPreemptibleGPUs, 0, maxCount)(v)
-		}},
+		{name: "tiers", set: allowlist(&t.Tiers), def: "all",
+			doc: "The tiers that the tenant may use. In a name, `*` matches any text. An empty list allows none."},
+		{name: "templates", set: allowlist(&t.Templates), def: "all",
+			doc: "The templates that the tenant may use, matched as `tiers` are. Do not allow the templates of video models, because a " +
+				"prompt that is submitted in a gang is neither moderated nor billed."},
+		{name: "models", set: allowlist(&t.Models), def: "all",
+			doc: "The models that the tenant may name, matched as `tiers` are. A gang that names no model needs only its template."},
+		{name: "submissions_per_minute", set: numberBetween(&t.SubmissionsPerMinute, 0, maxCount), def: "0",
+			doc: "The maximum rate of accepted submissions and updates, which is also the burst size. A file counts once, and a failover " +
+				"resets the count. 0 is unlimited."},
+		{name: "idle_timeout", set: idleTimeout(&t.IdleTimeout), def: "unlimited",
+			doc: "Fails the tenant's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is " +
+				"at least `30s`. In a `tenant` block, `0s` lifts the limit of `tenant_defaults`, but not that of a tier."},
+		{name: "max_constraint_sets", set: numberBetween(&t.MaxConstraintSets, 1, maxCount), def: fmt.Sprintf("`%d`", policy.DefaultMaxConstraintSets),
+			doc: "The maximum number of different combinations of `constraints` and `volumes` among the tenant's unfinished gangs."},
+		{name: "max_cpu_per_gpu", set: numberBetween(&t.MaxCPUPerGPU, 0, maxCount), def: "0",
+			doc: "The MHz per GPU that a gang may request with `cpu` or `cores`. A core counts as the cluster's fastest, or as 3,000 MHz " +
+				"while there is no node. 0 is unlimited."},
+		{name: "max_memory_per_gpu", set: sizeUpTo(&t.MaxMemoryPerGPU, maxMemberMiB), def: `"0MiB"`,
+			doc: "The memory per GPU that a gang may request with `memory` or `memory_max`; `0MiB` is unlimited. Set this and " +
+				"`max_cpu_per_gpu` to a node's total divided by its GPUs, so that a small gang cannot strand the node's other GPUs."},
+		{name: "max_non_preemptible_gpus", def: "unlimited",
+			doc: "Limits the GPUs of the tenant's queued and running gangs with `preemptible = false`. An array counts the elements that " +
+				"can run at once.",
+			set: func(v cty.Value) error {
+				t.MaxNonPreemptibleGPUs = new(int) // not the one of the defaults
+				return numberBetween(t.MaxNonPreemptibleGPUs, 0, maxCount)(v)
+			}},
 	}
 }
 
 // idleTimeout accepts 0s, with which a tenant block lifts the limit of tenant_defaults.
-func idleTimeout(into *time.Duration) attribute {
-	return attribute{name: "idle_timeout", set: func(v cty.Value) error {
+func idleTimeout(into *time.Duration) func(cty.Value) error {
+	return func(v cty.Value) error {
 		if err := duration(into)(v); err != nil || *into == 0 {
 			return err
 		}
 		return durationInRange(into, gang.MinIdleTimeout, gang.MaxDuration)(v)
-	}}
+	}
 }
 
 // referTiers catches a mistyped tier, which would otherwise lock tenants out.
@@ -146,15 +168,24 @@ func allowlist(into *policy.Allowlist) func(cty.Value) error {
 // budget replaces the whole budget, so an empty block lifts that of the defaults.
 func (r *agentReader) budget(into *policy.Budget) nested {
 	const least, most = 1e-6, math.MaxInt32
-	return nested{kind: "budget", read: func(b *hcl.Block) {
-		var limit policy.Amount
-		period, stop := string(policy.Month), true
-		r.read(b.Body, []attribute{
-			{name: "period", set: oneOf(&period, string(policy.Day), string(policy.Week), string(policy.Month))},
-			{name: "gpu_hours", set: fraction(&limit.GPUHours, least, most)},
-			{name: "cost", set: fraction(&limit.Cost, least, most)},
-			{name: "stop_running", set: boolean(&stop)},
-		})
-		*into = policy.Budget{Period: policy.Period(period), Limit: limit, KeepRunning: !stop}
-	}}
+	return nested{kind: "budget",
+		doc: "Limits the GPU time that [`gangd usage`](../operate/security.md#usage) reports, including videos and running attempts. " +
+			"When it is used up, new gangs and videos are refused, and queued gangs wait with the code `budget`. The budget in " +
+			"`tenant_defaults` applies to each tenant separately. A tenant's own block replaces it entirely, so an empty block " +
+			"lifts it.",
+		read: func(b *hcl.Block) {
+			var limit policy.Amount
+			period, stop := string(policy.Month), true
+			r.read(b.Body, []attribute{
+				{name: "period", set: oneOf(&period, string(policy.Day), string(policy.Week), string(policy.Month)), def: `"month"`,
+					doc: "The calendar period, in UTC, after which the budget starts anew. A week begins on Monday."},
+				{name: "gpu_hours", set: fraction(&limit.GPUHours, least, most), def: "unlimited", doc: "The GPU time per period."},
+				{name: "cost", set: fraction(&limit.Cost, least, most), def: "unlimited",
+					doc: "The cost per period. Only the nodes of a `pool` have a price."},
+				{name: "stop_running", set: boolean(&stop), def: "true",
+					doc: "Also stops running gangs, even non-preemptible ones, when the budget is used up. They get up to 15 minutes to " +
+						"checkpoint, and are queued again. Accepted videos always finish."},
+			})
+			*into = policy.Budget{Period: policy.Period(period), Limit: limit, KeepRunning: !stop}
+		}}
 }

@@ -41,28 +41,19 @@ func newPoolsReader(rules *rulesReader, into *capacity.Config, levels *[]string,
 }
 
 func (r *poolsReader) blocks() []nested {
-	return []nested{{kind: "pool", label: "name", read: r.pool}, {kind: "autoscaling", read: r.limits}}
+	return []nested{
+		{kind: "pool", label: "name", read: r.pool,
+			doc: "Declares a group of identical nodes that gangd [scales](../operate/autoscaling.md), such as a cloud instance group. " +
+				"There can be 64 pools. Nodes outside all pools are fixed capacity, which gangd uses but never removes. Renaming a pool " +
+				"discards its orders and learned times."},
+		{kind: "autoscaling", read: r.limits, doc: "Sets the limits that span all pools."},
+	}
 }
 
 func (r *poolsReader) pool(b *hcl.Block) {
 	p := capacity.Pool{Name: b.Labels[0], NodeClass: b.Labels[0], GPUs: 8, Boot: 10 * time.Minute}
 	var parts map[string]int
-	attributes := []attribute{
-		{name: "node_class", set: nameOf(&p.NodeClass)},
-		{name: "datacenter", set: nameOf(&p.Datacenter)},
-		{name: "gpu", required: true, set: nameOf(&p.GPU)},
-		{name: "gpus", set: numberBetween(&p.GPUs, 1, cluster.MaxGPUsPerNode)},
-		{name: "gpu_memory", set: size(&p.GPUMemoryMiB)},
-		{name: "cpu", set: numberBetween(&p.Room.CPUMHz, 1, 100*maxCount)},
-		{name: "memory", set: sizeUpTo(&p.Room.MemoryMiB, maxHostMemoryMiB)},
-		{name: "fanout", set: fanout(&parts)},
-		{name: "min", set: numberBetween(&p.Min, 0, r.maxNodes)},
-		{name: "max", required: true, set: numberBetween(&p.Max, 0, r.maxNodes)},
-		{name: "hourly_price", required: true, set: fraction(&p.Price, minHourlyPrice, maxHourlyCost)},
-		{name: "spot", set: boolean(&p.Spot)},
-		{name: "boot_time", set: durationBetween(&p.Boot, time.Second, maxScalingDelay)},
-		{name: "boot_timeout", set: durationBetween(&p.OrderTimeout, time.Second, maxScalingDelay)},
-	}
+	attributes := r.attributes(&p, &parts)
 	if r.extra != nil {
 		attributes = append(attributes, r.extra(p.Name)...)
 	}
@@ -83,6 +74,43 @@ func (r *poolsReader) pool(b *hcl.Block) {
 	p.DomainSize = r.domainSizes(parts, at("fanout"))
 	r.check(p, at)
 	r.config.Pools = append(r.config.Pools, p)
+}
+
+func (r *poolsReader) attributes(p *capacity.Pool, parts *map[string]int) []attribute {
+	return []attribute{
+		{name: "node_class", set: nameOf(&p.NodeClass), def: "the pool's name",
+			doc: "The Nomad node class that identifies the pool's nodes. It must be unique among the pools."},
+		{name: "datacenter", set: nameOf(&p.Datacenter), def: "that of its nodes",
+			doc: "The datacenter that its nodes will join. Set it if pools are in different zones. Without it, an empty pool is expected " +
+				"in the cluster's only datacenter, or else in one of its own."},
+		{name: "gpu", required: true, set: nameOf(&p.GPU), doc: "The GPU model, as `gangd nodes` shows it."},
+		{name: "gpus", set: numberBetween(&p.GPUs, 1, cluster.MaxGPUsPerNode), def: "8", doc: "The number of GPUs in each node."},
+		{name: "gpu_memory", set: size(&p.GPUMemoryMiB), def: "the size in `gpu`, such as `80GB`",
+			doc: "The memory of one GPU, required if the model's name has no size. GB are decimal, so set `80GiB` for an H100 pool whose " +
+				"gangs request that much."},
+		{name: "cpu", set: numberBetween(&p.Room.CPUMHz, 1, 100*maxCount), def: "unlimited",
+			doc: "The allocatable CPU of each node, in MHz."},
+		{name: "memory", set: sizeUpTo(&p.Room.MemoryMiB, maxHostMemoryMiB), def: "unlimited",
+			doc: "The allocatable memory of each node."},
+		{name: "fanout", set: fanout(parts), def: "one domain",
+			doc: "The expected topology: `{ leaf = 16, spine = 8 }` means 16 nodes per leaf and 8 leaves per spine. Pools share no " +
+				"domain below the datacenter."},
+		{name: "min", set: numberBetween(&p.Min, 0, r.maxNodes), def: "0",
+			doc: "The number of nodes to keep without demand. It cannot exceed `max`."},
+		{name: "max", required: true, set: numberBetween(&p.Max, 0, r.maxNodes),
+			doc: "The largest number of nodes, including unfilled orders. To retire a pool, set it to 0, and delete the block once the " +
+				"pool is empty."},
+		{name: "hourly_price", required: true, set: fraction(&p.Price, minHourlyPrice, maxHourlyCost),
+			doc: "The price of one node for one hour. Use one currency for all pools."},
+		{name: "spot", set: boolean(&p.Spot), def: "false",
+			doc: "Marks the nodes as reclaimable, so that they take only gangs with a `checkpoint` block. To receive termination " +
+				"notices, also set the driver's [`spot`](template.md#driver-plugin)."},
+		{name: "boot_time", set: durationBetween(&p.Boot, time.Second, maxScalingDelay), def: `"10m"`,
+			doc: "The expected time from an order to a ready node, until gangd has measured it."},
+		{name: "boot_timeout", set: durationBetween(&p.OrderTimeout, time.Second, maxScalingDelay), def: "1.5 boot times plus 30 seconds",
+			doc: "The time after which an order is overdue, and its demand falls back to other pools. A node that is unhealthy or " +
+				"disconnected for this long is drained. It must exceed `boot_time`."},
+	}
 }
 
 var gigabytesInName = regexp.MustCompile(`[0-9]+GB`)
@@ -137,9 +165,13 @@ func (r *poolsReader) domainSizes(parts map[string]int, at hcl.Range) map[string
 func (r *poolsReader) limits(b *hcl.Block) {
 	c := r.config
 	found := r.in.read(b.Body, []attribute{
-		{name: "max_hourly_cost", set: fraction(&c.MaxHourlyCost, 0, maxHourlyCost)},
-		{name: "max_spot_share", set: fraction(&c.MaxSpotShare, 0, 1)},
-		{name: "scale_down_delay", set: durationBetween(&c.ScaleDownAfter, time.Second, maxScalingDelay)},
+		{name: "max_hourly_cost", set: fraction(&c.MaxHourlyCost, 0, maxHourlyCost), def: "0",
+			doc: "Limits the total price of all pool nodes and unfilled orders. It must cover the `min` of every pool. 0 is unlimited."},
+		{name: "max_spot_share", set: fraction(&c.MaxSpotShare, 0, 1), def: "1",
+			doc: "The largest share of GPUs on spot nodes. It limits orders and evicts nothing. Gangs that no on-demand pool can run are " +
+				"exempt."},
+		{name: "scale_down_delay", set: durationBetween(&c.ScaleDownAfter, time.Second, maxScalingDelay), def: `"2m"`,
+			doc: "How long nodes must be surplus before they are drained."},
 	})
 	least := 0.0
 	for _, p := range c.Pools {

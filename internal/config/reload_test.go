@@ -28,25 +28,11 @@ func TestReloadClassifiesEveryField(t *testing.T) {
 				walk(strings.TrimPrefix(path+"."+f.Name, "."), f.Type)
 			}
 		default:
-			t.Errorf("add Agent.%s to agentSettings and docs/reload.md", path)
+			t.Errorf("add Agent.%s to agentSettings", path)
 		}
 	}
 	if walk("", reflect.TypeFor[Agent]()); len(unseen) > 0 {
 		t.Errorf("unknown or overlapping fields: %v", unseen)
-	}
-}
-
-func TestReloadManualListsEverySetting(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reload.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := map[onChange]string{reloadable: "| applied |", needsRestart: "| needs a restart |", rejectsReload: "| rejects the reload |"}
-	for _, s := range agentSettings {
-		_, row, _ := strings.Cut(string(page), rows[s.onChange])
-		if row, _, _ = strings.Cut(row, "\n"); !strings.Contains(row, "`"+s.name+"`") {
-			t.Errorf("the row %s lacks %s", rows[s.onChange], s.name)
-		}
 	}
 }
 

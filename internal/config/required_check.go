@@ -15,9 +15,13 @@ func (r *agentReader) requiredCheck(b *hcl.Block) {
 	c := &r.agent.RequiredCheck
 	*c = check.Requirement{On: check.Triggers(), Template: check.Template, Interval: 10 * time.Minute}
 	r.read(b.Body, []attribute{
-		{name: "on", set: listOf(&c.On, `["join", "fault"]`, trigger)},
-		{name: "template", set: nameOf(&c.Template)},
-		{name: "interval", set: timeout(&c.Interval)},
+		{name: "on", set: listOf(&c.On, `["join", "fault"]`, trigger), def: `["join", "fault", "quarantine"]`,
+			doc: "The events after which GPUs must pass: `join` of a new node or a replaced GPU, recovery from a `fault` that was fatal " +
+				"to running work, and the end of a `quarantine`. When you enable `join`, all GPUs without a lane count as new. Removing " +
+				"an event releases the GPUs that it held, unchecked."},
+		{name: "template", set: nameOf(&c.Template), def: `"gangd-check"`, doc: "The template that runs the check."},
+		{name: "interval", set: timeout(&c.Interval), def: `"10m"`,
+			doc: "The longest delay before a failed check repeats. The delay doubles from 15 seconds."},
 	})
 }
 

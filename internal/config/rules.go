@@ -47,11 +47,17 @@ func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 // ruleBlocks are those in which rules are told.
 func (r *rulesReader) ruleBlocks() []nested {
 	return []nested{
-		{kind: "tier", label: "name", read: r.tier},
-		{kind: "organization", label: "name", read: r.organization},
-		{kind: "tenant", label: "name", read: r.tenant},
-		{kind: "fairness", read: r.fairness},
-		{kind: "model", label: "name", read: r.model},
+		{kind: "tier", label: "name", read: r.tier,
+			doc: "Adds a [priority tier](../internals/scheduling.md), or changes one of the built-in tiers `interactive`, `production` " +
+				"and `background`. A built-in tier keeps the settings that the block omits."},
+		{kind: "organization", label: "name", read: r.organization,
+			doc: "Groups tenants, which then [share](../internals/scheduling.md#fair-share) a weight, a guarantee and a quota."},
+		{kind: "tenant", label: "name", read: r.tenant,
+			doc: "Configures one tenant. Tenants need no block, but at most 1,000 tenants without one can have gangs or past usage at " +
+				"once."},
+		{kind: "fairness", read: r.fairness, doc: "Tunes [fair share](../internals/scheduling.md#fair-share) and preemption."},
+		{kind: "model", label: "name", read: r.model,
+			doc: "Tells the scheduler about the model that gangs name in `model`, and video models in `weights`."},
 	}
 }
 
@@ -87,13 +93,24 @@ func (r *rulesReader) tier(b *hcl.Block) {
 	known := r.knowsTier(name)
 	t := r.tierNamed(name)
 	found := r.readRules(b, []attribute{
-		{name: "priority", required: !known, set: numberBetween(&t.Priority, 0, maxCount)},
-		{name: "preempts", set: texts(&t.Preempts)},
-		{name: "grace", set: duration(&t.Grace)},
-		{name: "min_share", set: fraction(&t.MinShare, 0, 1)},
-		{name: "target_wait", set: duration(&t.TargetWait)},
-		{name: "protected", set: duration(&t.Protected)},
-		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter)},
+		{name: "priority", required: !known, set: numberBetween(&t.Priority, 0, maxCount), def: "300 for `interactive`, 200 for `production`, 100 for `background`",
+			doc: "Tiers with a higher priority are served first. A new tier must set it."},
+		{name: "preempts", set: texts(&t.Preempts), def: "for a built-in tier, the built-in tiers below it",
+			doc: "The tiers whose gangs this tier may [preempt](../internals/scheduling.md#preemption)."},
+		{name: "grace", set: duration(&t.Grace), def: `"10s"`,
+			doc: "The time that gangs preempted by this tier get to save and upload a checkpoint."},
+		{name: "min_share", set: fraction(&t.MinShare, 0, 1), def: "0.05 for `background`, otherwise 0",
+			doc: "The fraction of the healthy GPUs that the tier gets when it has demand, although higher tiers are waiting. A wider " +
+				"gang waits until the unused share has added up to enough credit. Without a share, only `fairness.flood_limit` keeps a " +
+				"lower tier from starving."},
+		{name: "target_wait", set: duration(&t.TargetWait),
+			doc: "The target time from submission to the first step. It steers queue order, elastic size and preemption, and is the goal " +
+				"of autoscaling. `gangd shares` reports how often it is met."},
+		{name: "protected", set: duration(&t.Protected), def: "twice the gang's restart cost",
+			doc: "The run time, from the first step, before a gang of this tier can be preempted. The default doubles after each " +
+				"preempted attempt that saved no progress. A value that you set is fixed."},
+		{name: "lost_after", set: durationBetween(&t.LostAfter, gang.MinLostAfter, gang.MaxLostAfter), def: "15 seconds for `interactive`, 10 minutes for `background`, otherwise 2 minutes",
+			doc: "How long the tier's gangs keep running on a [silent node](../operate/recovery.md#silent-nodes)."},
 	})
 	if _, given := found.at["protected"]; given {
 		t.ScaledProtection = false
@@ -116,10 +133,13 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 		return
 	}
 	found := r.readRules(b, []attribute{
-		{name: "organization", set: nameOf(&t.Organization)},
-		{name: "weight", set: factor(&t.Weight)},
-		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount)},
-		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount)},
+		{name: "organization", set: nameOf(&t.Organization),
+			doc: "The name of an `organization` block. A tenant without one competes as an organization of its own."},
+		{name: "weight", set: factor(&t.Weight), def: "1", doc: "The tenant's fair-share weight, within its organization if it has one."},
+		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount), def: "0",
+			doc: "The number of GPUs that the tenant can reclaim from others by preemption."},
+		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount), def: "unlimited",
+			doc: "The quota of GPUs that the tenant's gangs use at once. Further gangs wait with the code `quota`."},
 	})
 	r.rules.Tenants = append(r.rules.Tenants, t)
 	if t.Organization != "" {
@@ -129,9 +149,12 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 
 func (r *rulesReader) fairness(b *hcl.Block) {
 	r.in.read(b.Body, []attribute{
-		{name: "half_life", set: duration(&r.rules.HalfLife)},
-		{name: "flood_limit", set: duration(&r.rules.FloodLimit)},
-		{name: "preemption_plans_per_minute", set: numberBetween(&r.rules.PlansPerMinute, 0, maxCount)},
+		{name: "half_life", set: duration(&r.rules.HalfLife), def: `"1h"`, doc: "The time after which past usage counts half."},
+		{name: "flood_limit", set: duration(&r.rules.FloodLimit), def: `"5m"`,
+			doc: "How long one tenant's backlog may block other tenants in a lower tier that has no `min_share`. `0s` disables the " +
+				"limit."},
+		{name: "preemption_plans_per_minute", set: numberBetween(&r.rules.PlansPerMinute, 0, maxCount), def: "0",
+			doc: "The maximum number of preemptions that may begin per minute. 0 is unlimited."},
 	})
 }
 
@@ -141,10 +164,16 @@ func (r *rulesReader) model(b *hcl.Block) {
 		return
 	}
 	r.in.read(b.Body, []attribute{
-		{name: "load", set: duration(&m.Load)},
-		{name: "wake", set: duration(&m.Wake)},
-		{name: "min_warm", set: numberBetween(&m.MinWarm, 0, maxCount)},
-		{name: "speed", set: speeds(&m.Speed)},
+		{name: "load", set: duration(&m.Load), def: "learned", doc: "The time to load the weights onto the GPUs."},
+		{name: "wake", set: duration(&m.Wake), def: "learned, and until then a tenth of `load`",
+			doc: "The time to move [parked](../guides/models.md#parking) weights from host RAM to the GPUs. A value above `load` counts " +
+				"as `load`."},
+		{name: "min_warm", set: numberBetween(&m.MinWarm, 0, maxCount), def: "0",
+			doc: "The number of this model's lanes that outlast `start.lane_idle`, and that other models evict only as a last resort. " +
+				"gangd opens the missing ones once a gang of the model has succeeded."},
+		{name: "speed", set: speeds(&m.Speed), def: "1 on every GPU",
+			doc: "The relative speed by GPU model, such as `{ \"A100-80GB\" = 0.4 }`. Keys match as a gang's " +
+				"[`gpu`](gang-file.md#gpu-models) does, but must include the memory size. The most specific key applies."},
 	})
 	r.rules.Models = append(r.rules.Models, m)
 }

@@ -130,8 +130,7 @@ func ParseScenario(filename string, src []byte) (*Scenario, error) {
 	if diags.HasErrors() {
 		return nil, unreadable(diags, sources)
 	}
-	r := &scenarioReader{scenario: &Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}}}}
-	r.rulesReader = newRulesReader(&r.bodyReader, &r.scenario.Rules)
+	r := newScenarioReader()
 	r.file(file.Body)
 	if err := unreadable(append(r.diags, r.refusals...), sources); err != nil {
 		return nil, err
@@ -151,21 +150,40 @@ type scenarioReader struct {
 	templates map[int]string
 }
 
+func newScenarioReader() *scenarioReader {
+	r := &scenarioReader{scenario: &Scenario{Rules: scheduler.Config{Levels: []string{"leaf"}}}}
+	r.rulesReader = newRulesReader(&r.bodyReader, &r.scenario.Rules)
+	return r
+}
+
 func (r *scenarioReader) file(body hcl.Body) {
 	clustered := false
 	r.read(body, nil, slices.Concat(
-		[]nested{{kind: "cluster", read: func(b *hcl.Block) {
-			clustered = true
-			r.cluster(b)
-		}}},
+		[]nested{{kind: "cluster",
+			doc: "Declares the fixed nodes. It is required unless the scenario has a `pool`.",
+			read: func(b *hcl.Block) {
+				clustered = true
+				r.cluster(b)
+			}}},
 		r.ruleBlocks(),
 		r.poolBlocks(),
 		[]nested{
-			{kind: "start", read: r.start},
-			{kind: "parking", read: r.parking},
-			{kind: "weights", read: r.weights},
-			{kind: "gang", label: "name", read: r.arrival},
-			{kind: "event", many: true, read: r.event},
+			{kind: "start", read: r.start,
+				doc: "Makes idle lanes close as they do in an agent. Without this block, lanes stay open in `gangd sim`, and close after 5 " +
+					"minutes in `gangd trace`."},
+			{kind: "parking", read: r.parking,
+				doc: "Lets each lane keep models in host RAM, and switch between the models of its template. An agent has no such block, " +
+					"because its lanes report what fits their template's `park_memory`."},
+			{kind: "weights", read: r.weights,
+				doc: "Simulates the distribution of weights over links and disks. Without this block, every model is on every disk. " +
+					"Simulated downloads do not slow running gangs, and versions share no files."},
+			{kind: "gang", label: "name", read: r.arrival,
+				doc: "Submits a gang, or a series of them. The scheduler sees only its `estimate`, which defaults to `duration`. A gang " +
+					"without a `model` starts at once. One with a `checkpoint` block saves when it is asked to stop, but periodically only " +
+					"if it sets `every`. The simulation uses only `every`, `cost` and `restore` of that block."},
+			{kind: "event", many: true, read: r.event,
+				doc: "Changes a node, a GPU or a gang at a given time. Arrivals and events of the same moment happen in the order of their " +
+					"lines."},
 		})...)
 	if !clustered && len(r.scenario.Capacity.Pools) == 0 && !r.diags.HasErrors() {
 		r.diags = append(r.diags, fault("cluster", body.MissingItemRange(), "Missing cluster block",

@@ -20,12 +20,20 @@ func (r *scenarioReader) cluster(b *hcl.Block) {
 	// Attributes are read before blocks: nodes know the levels.
 	rules := &r.scenario.Rules
 	found := r.read(b.Body,
-		[]attribute{{name: "levels", set: func(v cty.Value) error {
-			err := levels(&rules.Levels)(v)
-			r.levelless = err != nil
-			return err
-		}}, {name: "require", set: nameOf(&rules.Require)}},
-		nested{kind: "node", label: "name", read: r.node})
+		[]attribute{
+			{name: "levels", def: `["leaf"]`,
+				doc: "The names of 1 to 8 network levels above the node, widest first.",
+				set: func(v cty.Value) error {
+					err := levels(&rules.Levels)(v)
+					r.levelless = err != nil
+					return err
+				}},
+			{name: "require", set: nameOf(&rules.Require), def: "`datacenter` if that is a level, otherwise `none`",
+				doc: "The `topology.require` of gangs that set none."},
+		},
+		nested{kind: "node", label: "name", read: r.node,
+			doc: "Declares a node, or a series of identical nodes. Nodes without `at` or `fanout` share one domain. A cluster can have " +
+				"20,000 nodes."})
 	if rules.Require != "" {
 		r.checkLevel("require", rules.Require, found.at["require"])
 	} else if slices.Contains(rules.Levels, gang.LevelDatacenter) {
@@ -51,16 +59,23 @@ type nodeBlock struct {
 func (r *scenarioReader) node(b *hcl.Block) {
 	n := nodeBlock{name: b.Labels[0], gpus: 8, numaNodes: 1, model: "H100-80GB", memoryMiB: 80 << 10}
 	found := r.read(b.Body, []attribute{
-		{name: "count", set: numberBetween(&n.count, 1, maxNodes)},
-		{name: "gpus", set: numberBetween(&n.gpus, 1, cluster.MaxGPUsPerNode)},
-		{name: "gpu", set: nameOf(&n.model)},
-		{name: "gpu_memory", set: size(&n.memoryMiB)},
-		{name: "nvlink", set: islands(&n.islands)},
-		{name: "numa_nodes", set: numberBetween(&n.numaNodes, 1, cluster.MaxGPUsPerNode)},
-		{name: "at", set: domains(&n.at)},
-		{name: "fanout", set: fanout(&n.fanout)},
-		{name: "spot", set: boolean(&n.spot)},
-		{name: "warm", set: texts(&n.warm)},
+		{name: "count", set: numberBetween(&n.count, 1, maxNodes), def: "one node with the block's name",
+			doc: "The number of nodes, which are named `NAME-0`, `NAME-1` and so on."},
+		{name: "gpus", set: numberBetween(&n.gpus, 1, cluster.MaxGPUsPerNode), def: "8", doc: "The number of GPUs in the node."},
+		{name: "gpu", set: nameOf(&n.model), def: `"H100-80GB"`, doc: "The GPU model."},
+		{name: "gpu_memory", set: size(&n.memoryMiB), def: `"80GiB"`, doc: "The memory of each GPU."},
+		{name: "nvlink", set: islands(&n.islands), def: "one island",
+			doc: "The NVLink islands, as lists of GPU indexes, such as `[[0, 1], [2, 3]]`. A GPU that is not listed is an island of its " +
+				"own."},
+		{name: "numa_nodes", set: numberBetween(&n.numaNodes, 1, cluster.MaxGPUsPerNode), def: "1",
+			doc: "The number of NUMA nodes, among which the GPUs are split evenly."},
+		{name: "at", set: domains(&n.at), doc: "The node's domain at each level, such as `{ leaf = \"l0\" }`."},
+		{name: "fanout", set: fanout(&n.fanout),
+			doc: "Spreads the nodes over domains: `{ leaf = 4, spine = 2 }` means 4 nodes per leaf and 2 leaves per spine. A level " +
+				"cannot also be in `at`."},
+		{name: "spot", set: boolean(&n.spot), def: "false",
+			doc: "Makes it a spot node, which takes only gangs with a `checkpoint` block."},
+		{name: "warm", set: texts(&n.warm), doc: "The models that are already loaded on the node's GPUs."},
 	})
 	r.checkNode(n, found)
 	if len(r.scenario.Nodes)+max(n.count, 1) > maxNodes {

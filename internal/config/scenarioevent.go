@@ -34,13 +34,14 @@ func (r *scenarioReader) event(b *hcl.Block) {
 		kinds = append(kinds, string(k.kind))
 	}
 	found := r.read(b.Body, []attribute{
-		{name: "at", required: true, set: duration(&e.At)},
-		{name: "kind", required: true, set: oneOf(&kind, kinds...)},
-		{name: "node", set: nameOf(&e.Node)},
-		{name: "gpu", set: numberBetween(&e.GPU, 0, maxCount)},
-		{name: "gang", set: nameOf(&id)},
-		{name: "notice", set: duration(&e.Notice)},
-		{name: "factor", set: factor(&e.Factor)},
+		{name: "at", required: true, set: duration(&e.At), doc: "The time of the event, from the start of the simulation."},
+		{name: "kind", required: true, set: oneOf(&kind, kinds...),
+			doc: "What happens. `node_down` is a confirmed loss, so gangs restart without waiting for `lost_after`."},
+		{name: "node", set: nameOf(&e.Node), doc: "The node concerned, which every kind but `cancel` requires."},
+		{name: "gpu", set: numberBetween(&e.GPU, 0, maxCount), doc: "The index of the GPU, for `gpu_bad` and `gpu_ok`."},
+		{name: "gang", set: nameOf(&id), doc: "The gang to cancel, for `cancel`."},
+		{name: "notice", set: duration(&e.Notice), doc: "The time until the node is gone, for `spot_notice`."},
+		{name: "factor", set: factor(&e.Factor), doc: "How many times longer members take on the node, for `slow`."},
 	})
 	e.Kind, e.Gang = EventKind(kind), gang.ID(id)
 	r.checkNeeds(e.Kind, found, b.DefRange)

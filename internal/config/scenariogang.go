@@ -17,13 +17,21 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 	count, every := 1, time.Duration(0)
 	var exits places
 	found := r.demand(b.Body, &spec, []attribute{
-		{name: "count", set: numberBetween(&count, 1, maxGangs)},
-		{name: "every", set: duration(&every)},
-		{name: "at", set: duration(&g.At)},
-		{name: "duration", required: true, set: duration(&g.Duration)},
-		{name: "deadline", set: durationBetween(&g.Deadline, time.Millisecond, maxDuration)},
-		{name: "template", set: r.templateAt(g.Line)}, {name: "params", set: ignored}, {name: "reuse", set: ignored},
-	}, nested{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }})
+		{name: "count", set: numberBetween(&count, 1, maxGangs), def: "1",
+			doc: "The number of gangs. If there are several, they are named `NAME-0`, `NAME-1` and so on. A scenario can have 200,000 " +
+				"gangs."},
+		{name: "every", set: duration(&every), def: `"0s"`, doc: "The time between their arrivals."},
+		{name: "at", set: duration(&g.At), def: `"0s"`, doc: "The time of the first arrival, from the start of the simulation."},
+		{name: "duration", required: true, set: duration(&g.Duration), doc: "The true run time, on `gpus` GPUs at speed 1."},
+		{name: "deadline", set: durationBetween(&g.Deadline, time.Millisecond, maxDuration), def: "none",
+			doc: "The time after its arrival by which a gang should have finished. The scheduler sees it, but a late gang is not " +
+				"cancelled."},
+		{name: "template", set: r.templateAt(g.Line),
+			doc: "Matters only with `parking`, where a lane switches between the models of one template. Gangs that name none share a " +
+				"template with the nodes' `warm` models."},
+		{name: "params", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
+		{name: "reuse", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
+	}, nested{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }, doc: "Makes the gang's program fail once."})
 	r.check(spec.ValidateDemand(), found, b.DefRange)
 	if spec.Estimate == 0 {
 		spec.Estimate = g.Duration
@@ -67,9 +75,9 @@ func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, nam
 func (r *scenarioReader) exit(b *hcl.Block) (*Exit, places) {
 	e := new(Exit)
 	return e, r.read(b.Body, []attribute{
-		{name: "member", set: numberBetween(&e.Member, 0, maxCount)},
-		{name: "after", required: true, set: duration(&e.After)},
-		{name: "retryable", set: boolean(&e.Retryable)},
+		{name: "member", set: numberBetween(&e.Member, 0, maxCount), def: "0", doc: "The index of the member that fails."},
+		{name: "after", required: true, set: duration(&e.After), doc: "The run time at which it fails."},
+		{name: "retryable", set: boolean(&e.Retryable), def: "false", doc: "Whether the gang is retried, within its `infra_retries`."},
 	})
 }
 

@@ -35,11 +35,16 @@ func (r *scenarioReader) poolBlocks() []nested {
 		c.Markets[pool] = m
 		const year = 365 * 24 * time.Hour
 		return []attribute{
-			{name: "actual_boot_time", set: durationBetween(&m.Boot, time.Second, maxScalingDelay)},
-			{name: "reclaim_mtbf", set: durationBetween(&m.ReclaimMean, time.Minute, year)},
-			{name: "reclaim_notice", set: durationBetween(&m.Notice, 0, maxScalingDelay)},
-			{name: "stockout_mtbf", set: durationBetween(&m.StockoutMean, time.Minute, year)},
-			{name: "stockout_time", set: durationBetween(&m.Stockout, 0, year)},
+			{name: "actual_boot_time", set: durationBetween(&m.Boot, time.Second, maxScalingDelay), def: "`boot_time`",
+				doc: "The true mean boot time, which the planner does not know. Each boot varies by up to 10%."},
+			{name: "reclaim_mtbf", set: durationBetween(&m.ReclaimMean, time.Minute, year), def: "never",
+				doc: "The mean time between reclaims of a whole spot pool."},
+			{name: "reclaim_notice", set: durationBetween(&m.Notice, 0, maxScalingDelay), def: `"2m"`,
+				doc: "The time from a reclaim's notice to termination."},
+			{name: "stockout_mtbf", set: durationBetween(&m.StockoutMean, time.Minute, year), def: "never",
+				doc: "The mean time between stock-outs without a reclaim."},
+			{name: "stockout_time", set: durationBetween(&m.Stockout, 0, year), def: `"30m"`,
+				doc: "How long orders go unfilled after a reclaim or a stock-out."},
 		}
 	}
 	return pools.blocks()

@@ -12,8 +12,9 @@ import (
 func (r *scenarioReader) start(b *hcl.Block) {
 	start := defaultAgent().Start
 	r.read(b.Body, []attribute{
-		{name: "ready_timeout", set: timeout(&start.ReadyTimeout)},
-		{name: "lane_idle", set: duration(&start.LaneIdle)},
+		{name: "ready_timeout", set: timeout(&start.ReadyTimeout), doc: "Has no effect, because simulated launches never time out."},
+		{name: "lane_idle", set: duration(&start.LaneIdle), def: `"5m"`,
+			doc: "How long an idle lane stays open and keeps its weights. `0s` disables warm lanes."},
 	})
 	r.scenario.LaneIdle = new(start.LaneIdle)
 }

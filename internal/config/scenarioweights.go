@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
+	"github.com/zclconf/go-cty/cty"
 
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
@@ -43,14 +44,18 @@ type StoredModel struct {
 func (r *scenarioReader) weights(b *hcl.Block) {
 	w := &ScenarioWeights{Settings: weights.DefaultSettings(), Hardware: DefaultHardware()}
 	r.scenario.Weights = w
-	rate := func(name string, into *int) attribute {
-		return attribute{name: name, set: numberBetween(into, minBandwidthMbit, maxBandwidthMbit)}
-	}
+	rate := func(into *int) func(cty.Value) error { return numberBetween(into, minBandwidthMbit, maxBandwidthMbit) }
 	h := &w.Hardware
 	r.read(b.Body, append(treeAttributes(&w.Settings),
-		rate("link_mbit", &h.LinkMbit), rate("uplink_mbit", &h.UplinkMbit), rate("disk_mbit", &h.DiskMbit), rate("origin_mbit", &h.OriginMbit),
-		attribute{name: "cache", set: size(&h.CacheMiB)},
-	), nested{kind: "model", label: "name", read: r.storedModel})
+		attribute{name: "link_mbit", set: rate(&h.LinkMbit), def: "25000",
+			doc: "The bandwidth of each node's network link in each direction, in Mbit/s."},
+		attribute{name: "uplink_mbit", set: rate(&h.UplinkMbit), def: "100000",
+			doc: "The bandwidth that the nodes of one domain of the narrowest level share, in Mbit/s."},
+		attribute{name: "disk_mbit", set: rate(&h.DiskMbit), def: "16000", doc: "The bandwidth of each node's disk, in Mbit/s."},
+		attribute{name: "origin_mbit", set: rate(&h.OriginMbit), def: "100000", doc: "The bandwidth of the blob store, in Mbit/s."},
+		attribute{name: "cache", set: size(&h.CacheMiB), def: `"1024GiB"`, doc: "The size of each node's weights cache."},
+	), nested{kind: "model", label: "name", read: r.storedModel,
+		doc: "Registers a model that nodes must have on disk. Unless it is cached or prefetched, they download it on demand."})
 }
 
 func (r *scenarioReader) storedModel(b *hcl.Block) {
@@ -60,9 +65,9 @@ func (r *scenarioReader) storedModel(b *hcl.Block) {
 	}
 	var at time.Duration
 	found := r.read(b.Body, []attribute{
-		{name: "size", required: true, set: size(&m.SizeMiB)},
-		{name: "cached", set: boolean(&m.Cached)},
-		{name: "prefetch_at", set: duration(&at)},
+		{name: "size", required: true, set: size(&m.SizeMiB), doc: "The size of its files, which must fit the cache."},
+		{name: "cached", set: boolean(&m.Cached), def: "false", doc: "Puts it on the disks of the initial nodes."},
+		{name: "prefetch_at", set: duration(&at), doc: "The time at which all nodes start to download it."},
 	})
 	if _, given := found.at["prefetch_at"]; given {
 		m.PrefetchAt = &at

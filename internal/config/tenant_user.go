@@ -11,12 +11,16 @@ import (
 
 // tenantUser reads a tenant's Unix user. tenant_defaults has none, since tenants must not share one.
 func tenantUser(into *gang.UnixUser) attribute {
-	return attribute{name: "user", set: func(v cty.Value) error {
-		if err := text((*string)(into))(v); err != nil {
-			return err
-		}
-		return into.Validate()
-	}}
+	return attribute{name: "user", def: "an ID that gangd assigns",
+		doc: "The [Unix user](../operate/templates.md#tenant-users) of the tenant's ranks in templates with `run_as = \"tenant\"`: an " +
+			"account that exists on every node, or `UID:GID`. It cannot be root or another tenant's user. A gang keeps the user " +
+			"that it was accepted with.",
+		set: func(v cty.Value) error {
+			if err := text((*string)(into))(v); err != nil {
+				return err
+			}
+			return into.Validate()
+		}}
 }
 
 // checkOwnUser refuses a user that an earlier tenant has.

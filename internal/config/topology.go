@@ -27,9 +27,14 @@ func (t Topology) AllLevels() []string {
 func (r *agentReader) topology(b *hcl.Block) {
 	a := r.agent
 	found := r.read(b.Body, []attribute{
-		{name: "levels", set: levels(&a.Topology.Levels)},
-		{name: "meta_prefix", set: nameOf(&a.Topology.MetaPrefix)},
-		{name: "require", set: nameOf(&a.Rules.Require)},
+		{name: "levels", set: levels(&a.Topology.Levels), def: `["spine", "leaf"]`,
+			doc: "The names of 1 to 8 network levels above the node, widest first. The level `datacenter` is added above them unless it " +
+				"is listed. A name has up to 40 of `a-z`, `0-9`, `_` and `-`, starts with a letter, and cannot be `node`."},
+		{name: "meta_prefix", set: nameOf(&a.Topology.MetaPrefix), def: `"gangd_"`,
+			doc: "This prefix, followed by a level's name, is the key of the Nomad node metadata that names the node's domain, such as " +
+				"`gangd_leaf`."},
+		{name: "require", set: nameOf(&a.Rules.Require), def: `"datacenter"`,
+			doc: "The `topology.require` of gangs that set none. `none` lets them span datacenters."},
 	})
 	if a.Rules.Require != "" && !found.faulty["levels"] {
 		r.checkRequired(a.Rules.Require, found.at["require"])

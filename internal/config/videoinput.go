@@ -51,15 +51,23 @@ func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 	}
 	before := len(r.diags)
 	in.at = r.read(b.Body, []attribute{
-		{name: "type", required: true, set: oneOf((*string)(&in.Type), "number", "integer", "boolean", "text", "choice", "image")},
-		{name: "description", set: text(&in.Description)},
-		{name: "required", set: boolean(&in.Required)},
-		{name: "default", set: in.setDefault},
-		{name: "min", set: in.bound(&in.Min)},
-		{name: "max", set: in.bound(&in.Max)},
-		{name: "choices", set: in.setChoices},
-		{name: "param", set: text(&in.Param)},
-		{name: "work", set: in.setWork},
+		{name: "type", required: true, set: oneOf((*string)(&in.Type), "number", "integer", "boolean", "text", "choice", "image"),
+			doc: "The type of the value. Text is limited by the model's `max_prompt`. Text and images are moderated."},
+		{name: "description", set: text(&in.Description), doc: "Explains the input to users."},
+		{name: "required", set: boolean(&in.Required), def: "false", doc: "Refuses requests that omit the input. It excludes `default`."},
+		{name: "default", set: in.setDefault,
+			doc: "The value for requests that omit the input. Without it, the runner gets no value. An image cannot have one."},
+		{name: "min", set: in.bound(&in.Min), doc: "The lowest value of a number or an integer."},
+		{name: "max", set: in.bound(&in.Max), doc: "The highest value of a number or an integer."},
+		{name: "choices", set: in.setChoices, doc: "The 1 to 1,024 values of a choice, each up to 255 bytes long."},
+		{name: "param", set: text(&in.Param), def: "the input's name",
+			doc: "The name under which the runner gets the value, in its `params` or, for an image, in its `inputs`. With `steps`, an " +
+				"integer replaces the model's `steps`, which become its default, and is proportional work. Other params that gangd or " +
+				"the model's `params` set are not allowed."},
+		{name: "work", set: in.setWork,
+			doc: "Multiplies the expected run time, and so the price. For a choice or a boolean, it has factors by value, such as `{ hd " +
+				"= 2 }`. For a number or an integer, it is the string `proportional`: the value divided by `default`, which needs a " +
+				"positive `min` and a `max`."},
 	}).at
 	for _, check := range []func(*video.Model) (string, error){in.checkNames, in.checkType, in.adoptSteps, in.checkValues, in.checkWork} {
 		if len(r.diags) > before {

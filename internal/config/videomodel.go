@@ -24,46 +24,29 @@ const (
 
 // videoModel reads a model, and checks it as a whole where each part of it is sound.
 func (r *agentReader) videoModel(b *hcl.Block) {
-	m := video.Model{Name: b.Labels[0], MaxPromptBytes: 4096}
+	m := video.Model{Name: b.Labels[0], MaxPromptBytes: 4096, Reuse: gang.ReuseAny}
 	if !r.claim("video model", m.Name, b.LabelRanges[0]) {
 		return
 	}
 	before := len(r.diags)
-	reuse := string(gang.ReuseAny)
-	found := r.read(b.Body, []attribute{
-		{name: "description", set: text(&m.Description)},
-		{name: "template", required: true, set: label(&m.Template)},
-		{name: "weights", set: modelReference(&m.Weights)},
-		{name: "sizes", required: true, set: listOf(&m.Sizes, `["1280x720"]`, pictureSize)},
-		{name: "seconds", required: true, set: listOf(&m.Seconds, `[5, 10]`, func(into *int) func(cty.Value) error {
-			return numberBetween(into, 1, maxVideoSeconds)
-		})},
-		{name: "fps", required: true, set: frameRates(&m)},
-		{name: "frame_counts", set: frameCounts(&m.FrameCounts)},
-		{name: "steps", required: true, set: numberBetween(&m.Steps, 1, maxVideoSteps)},
-		{name: "max_prompt", set: numberBetween(&m.MaxPromptBytes, 1, video.MaxPromptBytes)},
-		{name: "takes_image", set: boolean(&m.TakesImage)},
-		{name: "requires_image", set: boolean(&m.RequiresImage)},
-		{name: "strict", set: boolean(&m.Strict)},
-		{name: "gpus_per_node", set: numberBetween(&m.GPUsPerNode, 1, cluster.MaxGPUsPerNode)},
-		{name: "gpu", set: nameOf(&m.GPU)},
-		{name: "gpu_memory", set: size(&m.GPUMemoryMiB)},
-		{name: "require", set: nameOf(&m.Require)},
-		{name: "reuse", set: oneOf(&reuse, string(gang.ReuseAny), string(gang.ReuseTenant), string(gang.ReuseNever))},
-		{name: "params", set: runnerParams(&m.Params)},
-		hangTimeout("start_timeout", &m.Timeouts.Start),
-		hangTimeout("step_timeout", &m.Timeouts.Step),
-		hangTimeout("finish_timeout", &m.Timeouts.Finish),
-	},
-		nested{kind: "checkpoint", read: func(b *hcl.Block) {
-			m.Checkpoint = new(gang.Checkpoint)
-			r.checkpoint(b.Body, m.Checkpoint)
-		}},
-		nested{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) }},
-		nested{kind: "tier", label: "name", read: func(b *hcl.Block) { r.videoTier(&m, b) }},
-		nested{kind: "input", label: "name", read: func(b *hcl.Block) { r.videoInput(&m, b) }},
+	found := r.read(b.Body, modelAttributes(&m),
+		nested{kind: "checkpoint",
+			doc: "Lets an interrupted video resume from its last checkpoint, and lets it run on spot nodes. Its checkpoints are deleted " +
+				"when it ends.",
+			read: func(b *hcl.Block) {
+				m.Checkpoint = new(gang.Checkpoint)
+				r.checkpoint(b.Body, m.Checkpoint)
+			}},
+		nested{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) },
+			doc: "Gives the run times of videos of one size and length, measured with the model's `steps` and with inputs whose `work` " +
+				"is 1. With one block, the time of other videos scales with their pixels and seconds. With several, it is interpolated " +
+				"or extrapolated from the nearest two."},
+		nested{kind: "tier", label: "name", read: func(b *hcl.Block) { r.videoTier(&m, b) },
+			doc: "Offers the model in a scheduling tier. The first block is the default."},
+		nested{kind: "input", label: "name", read: func(b *hcl.Block) { r.videoInput(&m, b) },
+			doc: "Declares an additional request field. Its name has up to 63 lowercase letters, digits and `_`, starts with a letter, " +
+				"and cannot be a built-in field. A model has up to 64 inputs, of which 7 may be images."},
 	)
-	m.Reuse = gang.Reuse(reuse)
 	if at, given := found.at["takes_image"]; given && m.RequiresImage && !m.TakesImage {
 		r.fault("takes_image", at, "A model with requires_image takes an image: remove takes_image.")
 	}
@@ -78,6 +61,51 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 	r.agent.Videos.Catalog.Models = append(r.agent.Videos.Catalog.Models, m)
 }
 
+func modelAttributes(m *video.Model) []attribute {
+	return []attribute{
+		{name: "description", set: text(&m.Description), doc: "Explains the model to users."},
+		{name: "template", required: true, set: label(&m.Template),
+			doc: "The [template](template.md) that renders the videos. It cannot have `run_as = \"tenant\"`."},
+		{name: "weights", set: modelReference(&m.Weights), def: "the template's name",
+			doc: "The `model` of the videos' gangs: `NAME` or `NAME@VERSION`. The top-level `model` block of that name applies to it. " +
+				"Video models with the same template and weights share warm lanes."},
+		{name: "sizes", required: true, set: listOf(&m.Sizes, `["1280x720"]`, pictureSize),
+			doc: "Up to 32 sizes that clients may request, such as `1280x720`. The first is the default."},
+		{name: "seconds", required: true,
+			doc: "Up to 32 lengths that clients may request, each 1 to 3,600 whole seconds. The first is the default.",
+			set: listOf(&m.Seconds, `[5, 10]`, func(into *int) func(cty.Value) error {
+				return numberBetween(into, 1, maxVideoSeconds)
+			})},
+		{name: "fps", required: true, set: frameRates(m),
+			doc: "The frame rate, or a list of those that clients may request, of which the first is the default."},
+		{name: "frame_counts", set: frameCounts(&m.FrameCounts), def: "any",
+			doc: "The frame counts that the model can render, as a formula such as `8n+1`. Seconds times frame rate is rounded up to the " +
+				"next such count."},
+		{name: "steps", required: true, set: numberBetween(&m.Steps, 1, maxVideoSteps), doc: "The number of denoising steps."},
+		{name: "max_prompt", set: numberBetween(&m.MaxPromptBytes, 1, video.MaxPromptBytes), def: "4096",
+			doc: "The limit, in bytes, of the prompt and the negative prompt together, and of each text input."},
+		{name: "takes_image", set: boolean(&m.TakesImage), def: "false",
+			doc: "Accepts a first frame in the request's `input_reference`."},
+		{name: "requires_image", set: boolean(&m.RequiresImage), def: "false", doc: "Requires a first frame. It implies `takes_image`."},
+		{name: "strict", set: boolean(&m.Strict), def: "false", doc: "Refuses unknown request fields instead of ignoring them."},
+		{name: "gpus_per_node", set: numberBetween(&m.GPUsPerNode, 1, cluster.MaxGPUsPerNode), def: "a whole node",
+			doc: "The largest member, so that videos of different GPU counts can share lanes. It must divide the measured GPU counts " +
+				"that exceed it."},
+		{name: "gpu", set: nameOf(&m.GPU), def: "any one model", doc: "The [GPU model](gang-file.md#gpu-models) that the videos need."},
+		{name: "gpu_memory", set: size(&m.GPUMemoryMiB), doc: "The least memory that each GPU must have."},
+		{name: "require", set: nameOf(&m.Require), def: "`topology.require`",
+			doc: "The topology level within which all GPUs of a video must lie."},
+		{name: "reuse", set: oneOf((*string)(&m.Reuse), string(gang.ReuseAny), string(gang.ReuseTenant), string(gang.ReuseNever)), def: `"any"`,
+			doc: "Whose gangs may reuse the lanes of a video, as in a [gang file](gang-file.md#gang)."},
+		{name: "params", set: runnerParams(&m.Params),
+			doc: "Fixed parameters for the runner. They cannot include those that gangd sets for each video: `prompt`, `seed`, `width`, " +
+				"`height`, `frames`, `fps` and `steps`."},
+		startTimeout(&m.Timeouts.Start),
+		stepTimeout(&m.Timeouts.Step),
+		finishTimeout(&m.Timeouts.Finish),
+	}
+}
+
 // measured reads how long videos of one size and length took.
 func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 	var one video.Measured
@@ -87,8 +115,11 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 		r.fault("measured", b.LabelRanges[0], `Invalid size %q: use width and height in pixels, such as "1280x720".`, b.Labels[0])
 	}
 	r.read(b.Body, []attribute{
-		{name: "seconds", required: true, set: fraction(&one.Seconds, 0.1, maxVideoSeconds)},
-		{name: "took", required: true, set: sizes(&took)},
+		{name: "seconds", required: true, set: fraction(&one.Seconds, 0.1, maxVideoSeconds),
+			doc: "The measured length: the rendered frames divided by the default `fps`. For 49 frames at 24 fps, write 2.04."},
+		{name: "took", required: true, set: sizes(&took),
+			doc: "The run time by GPU count, such as `{ \"1\" = \"1041s\", \"8\" = \"155s\" }`. A video may run elastically at any of these " +
+				"counts."},
 	})
 	if slices.ContainsFunc(m.Measured, func(o video.Measured) bool { return o.Size == one.Size && o.Seconds == one.Seconds }) {
 		r.fault("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", one.Size, one.Seconds)
@@ -109,9 +140,15 @@ func (r *agentReader) videoTier(m *video.Model, b *hcl.Block) {
 	}
 	r.referTier("tier", t.Name, b.LabelRanges[0])
 	found := r.read(b.Body, []attribute{
-		{name: "within", required: true, set: timeout(&t.Within)},
-		{name: "price", set: money(&t.Price)},
-		{name: "deadline", set: durationBetween(&t.Deadline, time.Second, maxDeadline)},
+		{name: "within", required: true, set: timeout(&t.Within),
+			doc: "The target run time. A video requests the fewest GPUs that meet it, or else the fastest count. Under load it may run " +
+				"at a more efficient count, and take longer."},
+		{name: "price", set: money(&t.Price), def: `"0"`,
+			doc: "The price of one GPU-second, with up to 6 decimals. A video costs its requested GPUs times its expected run time times " +
+				"this price, whatever its actual run time. Failed videos are free."},
+		{name: "deadline", set: durationBetween(&t.Deadline, time.Second, maxDeadline), def: "none",
+			doc: "The time after acceptance at which an unfinished video expires. It also steers the video's queue position and size, " +
+				"and cannot be shorter than `within`."},
 	})
 	if t.Deadline > 0 && t.Deadline < t.Within {
 		r.fault("deadline", found.at["deadline"], "Videos could expire before they finish, because within allows %s.", t.Within)

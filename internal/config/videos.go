@@ -81,28 +81,48 @@ func (r *agentReader) videos(b *hcl.Block) {
 	before := len(r.diags)
 	var limits video.Limits
 	found := r.read(b.Body, []attribute{
-		{name: "default", set: nameOf(&v.Catalog.Default)},
-		{name: "aliases", set: aliases(&v.Catalog.Aliases)},
-		{name: "currency", set: currency(&v.Currency)},
-		{name: "moderation", set: nameOf(&v.Moderation)},
-		{name: "moderation_wait", set: timeout(&v.ModerationWait)},
-		{name: "keep", set: duration(&v.Keep)},
-		{name: "charge_cancelled", set: boolean(&v.ChargeCancelled)},
-		{name: "max_live", set: numberBetween(&v.MaxLive, 1, maxCount)},
-		{name: "max_ended", set: numberBetween(&v.MaxEnded, 1, 100_000)},
-		{name: "public_url", set: optional(baseURL(&v.Serving.PublicURL))},
-		{name: "presigned_urls", set: durationBetween(&v.Serving.PresignFor, 10*time.Second, 7*24*time.Hour)}, // S3's maximum
+		{name: "default", set: nameOf(&v.Catalog.Default), def: "the first model", doc: "The model or alias of requests that name none."},
+		{name: "aliases", set: aliases(&v.Catalog.Aliases),
+			doc: "Up to 1,000 alternative names for models, such as `{ wan = \"wan-2.2.1\" }`."},
+		{name: "currency", set: currency(&v.Currency), def: `"USD"`, doc: "The ISO 4217 code of the currency of all prices."},
+		{name: "moderation", set: nameOf(&v.Moderation),
+			doc: "The path of the [moderation policy](../operate/security.md#moderation). A reload reads the file again."},
+		{name: "moderation_wait", set: timeout(&v.ModerationWait), def: `"15m"`,
+			doc: "A video fails if moderation is unavailable for this long."},
+		{name: "keep", set: duration(&v.Keep), def: `"30d"`,
+			doc: "How long the files of an ended video are kept and served. `0s` keeps them forever."},
+		{name: "charge_cancelled", set: boolean(&v.ChargeCancelled), def: "false",
+			doc: "Charges for the completed part of a cancelled video."},
+		{name: "max_live", set: numberBetween(&v.MaxLive, 1, maxCount), def: "100000",
+			doc: "The maximum number of unfinished videos, over all tenants."},
+		{name: "max_ended", set: numberBetween(&v.MaxEnded, 1, 100_000), def: "10000",
+			doc: "The maximum number of ended videos that stay in Consul. Older ones are archived in the blob store."},
+		{name: "public_url", set: optional(baseURL(&v.Serving.PublicURL)), def: "the request's scheme and `Host`",
+			doc: "The base of a video's `urls`, which may have a path. Set it behind a proxy that terminates TLS or changes `Host`, " +
+				"because gangd ignores `X-Forwarded-*` headers."},
+		{name: "presigned_urls", set: durationBetween(&v.Serving.PresignFor, 10*time.Second, 7*24*time.Hour), def: "disabled",
+			doc: "Makes a video's `urls` lead directly to S3, and sets their lifetime. `blob.url` must be an `s3://` URL with " +
+				"credentials, whose endpoint clients can reach. Such downloads bypass the agents' limits, and only deleting the video " +
+				"revokes a URL."}, // S3's maximum
 	},
-		nested{kind: "cors", read: r.cors},
-		nested{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) }},
-		nested{kind: "webhooks", read: func(b *hcl.Block) {
-			r.read(b.Body, []attribute{
-				{name: "private_addresses", set: boolean(&v.Webhooks.PrivateAddresses)},
-				{name: "plain_http", set: boolean(&v.Webhooks.PlainHTTP)},
-			})
-		}},
-		nested{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, limitsOf(&limits)) }},
-		nested{kind: "model", label: "name", read: r.videoModel},
+		nested{kind: "cors", read: r.cors, doc: "Lets web pages on other origins use the video API."},
+		nested{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) },
+			doc: "Sends prompts, input images and frames to a moderation service that is compatible with OpenAI's `/v1/moderations`."},
+		nested{kind: "webhooks",
+			doc: "Relaxes the rule that [webhooks](../guides/video-api.md#webhooks) go only to public addresses over HTTPS.",
+			read: func(b *hcl.Block) {
+				r.read(b.Body, []attribute{
+					{name: "private_addresses", set: boolean(&v.Webhooks.PrivateAddresses), def: "false",
+						doc: "Allows receivers at private and loopback addresses."},
+					{name: "plain_http", set: boolean(&v.Webhooks.PlainHTTP), def: "false", doc: "Allows receivers without TLS."},
+				})
+			}},
+		nested{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, limitsOf(&limits)) },
+			doc: "Limits each tenant's use of the video API. A limit of 0 is unlimited. The expected cost of unfinished videos counts " +
+				"toward the daily quotas."},
+		nested{kind: "model", label: "name", read: r.videoModel,
+			doc: "Offers a [video model](../guides/video-model.md) to clients. There must be 1 to 100 models, each with at least one " +
+				"`measured` and one `tier` block."},
 	)
 	v.Limits[""] = limits
 	if len(r.diags) == before {
@@ -113,12 +133,16 @@ func (r *agentReader) videos(b *hcl.Block) {
 func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 	c := &Classifier{Timeout: 20 * time.Second, AtOnce: 64}
 	r.read(b.Body, []attribute{
-		{name: "url", required: true, set: endpoint(&c.URL)},
-		{name: "token_file", set: nameOf(&c.TokenFile)},
-		{name: "model", set: nameOf(&c.Model)},
-		{name: "timeout", set: timeout(&c.Timeout)},
-		{name: "at_once", set: numberBetween(&c.AtOnce, 1, 1024)},
-		{name: "thresholds", set: entries("{ violence = 0.8 }", c.setThreshold)},
+		{name: "url", required: true, set: endpoint(&c.URL),
+			doc: "The service's full URL, such as `https://api.openai.com/v1/moderations`."},
+		{name: "token_file", set: nameOf(&c.TokenFile), doc: "A file that holds the bearer token for the service."},
+		{name: "model", set: nameOf(&c.Model), doc: "The `model` to request from the service."},
+		{name: "timeout", set: timeout(&c.Timeout), def: `"20s"`, doc: "The time limit of one request."},
+		{name: "at_once", set: numberBetween(&c.AtOnce, 1, 1024), def: "64",
+			doc: "The maximum number of concurrent requests. Each frame is one request."},
+		{name: "thresholds", set: entries("{ violence = 0.8 }", c.setThreshold),
+			doc: "The scores, from 0.001 to 1, at which categories reject, such as `{ violence = 0.8 }`. They replace the service's own " +
+				"decision for those categories."},
 	})
 	return c
 }
@@ -166,29 +190,36 @@ func (r *agentReader) findings(field string, at hcl.Range, err error) {
 
 // videosOf reads what a tenant may have of videos. What it does not say is as it is for all.
 func (r *agentReader) videosOf(tenant string) nested {
-	return nested{kind: "videos", read: func(b *hcl.Block) {
-		if r.agent.Videos == nil {
-			r.fault("videos", b.DefRange, "The video service is disabled: add a top-level videos { } block.")
-			return
-		}
-		limits := r.agent.Videos.Limits[""]
-		r.read(b.Body, limitsOf(&limits))
-		r.agent.Videos.Limits[tenant] = limits
-	}}
+	return nested{kind: "videos",
+		doc: "Overrides `videos.limits` for this tenant, which inherits the limits that the block omits.",
+		read: func(b *hcl.Block) {
+			if r.agent.Videos == nil {
+				r.fault("videos", b.DefRange, "The video service is disabled: add a top-level videos { } block.")
+				return
+			}
+			limits := r.agent.Videos.Limits[""]
+			r.read(b.Body, limitsOf(&limits))
+			r.agent.Videos.Limits[tenant] = limits
+		}}
 }
 
 func limitsOf(l *video.Limits) []attribute {
 	return []attribute{
-		{name: "per_minute", set: numberBetween(&l.PerMinute, 0, maxCount)},
-		{name: "live", set: numberBetween(&l.Live, 0, maxCount)},
-		{name: "active", set: numberBetween(&l.Active, 0, maxCount)},
-		{name: "gpu_seconds_per_day", set: func(v cty.Value) error {
-			var n int
-			err := numberBetween(&n, 0, math.MaxInt32)(v)
-			l.GPUSeconds = int64(n)
-			return err
-		}},
-		{name: "spend_per_day", set: money(&l.Spend)},
+		{name: "per_minute", set: numberBetween(&l.PerMinute, 0, maxCount), def: "0",
+			doc: "The maximum rate of requests for videos, which is also the burst size."},
+		{name: "live", set: numberBetween(&l.Live, 0, maxCount), def: "0", doc: "The maximum number of unfinished videos."},
+		{name: "active", set: numberBetween(&l.Active, 0, maxCount), def: "0",
+			doc: "The maximum number of videos in progress. Further videos wait."},
+		{name: "gpu_seconds_per_day", def: "0",
+			doc: "The maximum GPU time per UTC day.",
+			set: func(v cty.Value) error {
+				var n int
+				err := numberBetween(&n, 0, math.MaxInt32)(v)
+				l.GPUSeconds = int64(n)
+				return err
+			}},
+		{name: "spend_per_day", set: money(&l.Spend), def: `"0"`,
+			doc: "The maximum amount per UTC day, in the service's `currency`, with up to 6 decimals."},
 	}
 }
 

@@ -15,7 +15,9 @@ import (
 const maxOrigins = 1000
 
 func (r *agentReader) cors(b *hcl.Block) {
-	r.read(b.Body, []attribute{{name: "origins", required: true, set: origins(&r.agent.Videos.Serving.Origins)}})
+	r.read(b.Body, []attribute{{name: "origins", required: true, set: origins(&r.agent.Videos.Serving.Origins),
+		doc: "Up to 1,000 origins, each a scheme, a host and an optional port, such as `https://app.example`. The only wildcard is a " +
+			"lone `*`, which allows every origin and requires an `auth` block."}})
 }
 
 func origins(into *[]string) func(cty.Value) error {

@@ -19,8 +19,12 @@ const (
 func (r *agentReader) weights(b *hcl.Block) {
 	s := &r.agent.Weights
 	found := r.read(b.Body, append(treeAttributes(s),
-		attribute{name: "proxy", set: server(&s.Proxy)},
-		attribute{name: "mirror", set: server(&s.Mirror)},
+		attribute{name: "proxy", set: server(&s.Proxy),
+			doc: "The URL of a forward proxy through which every node requests presigned blob store URLs, instead of reading from peers. " +
+				"It can cache an HTTPS store only by intercepting TLS. It excludes `mirror` and a `file://` store."},
+		attribute{name: "mirror", set: server(&s.Mirror),
+			doc: "The URL of a caching reverse proxy that every node reads instead of its peers. It must pass on the `Host` header. For " +
+				"a `file://` store, it is any web server for that directory."},
 	))
 	switch {
 	case s.Proxy != "" && s.Mirror != "":
@@ -34,10 +38,13 @@ func (r *agentReader) weights(b *hcl.Block) {
 // treeAttributes are common to agents and scenarios.
 func treeAttributes(s *weights.Settings) []attribute {
 	return []attribute{
-		{name: "origin_readers", set: numberBetween(&s.OriginReaders, 1, 65_536)},
-		{name: "fanout", set: numberBetween(&s.Fanout, 1, 16)},
-		{name: "bandwidth_mbit", set: bandwidthCap(&s.BandwidthMbit)},
-		{name: "busy_bandwidth_mbit", set: bandwidthCap(&s.BusyBandwidthMbit)},
+		{name: "origin_readers", set: numberBetween(&s.OriginReaders, 1, 65_536), def: "4",
+			doc: "The maximum number of downloads that read the blob store at once, over all versions."},
+		{name: "fanout", set: numberBetween(&s.Fanout, 1, 16), def: "2", doc: "The maximum number of peers to which a node sends one version."},
+		{name: "bandwidth_mbit", set: bandwidthCap(&s.BandwidthMbit), def: "0",
+			doc: "The cap on each node's transfers in each direction, in Mbit/s. It is at least 10, or 0 for no cap."},
+		{name: "busy_bandwidth_mbit", set: bandwidthCap(&s.BusyBandwidthMbit), def: "10000",
+			doc: "A further cap that applies while the node runs a gang, in Mbit/s. It is at least 10, or 0 for none."},
 	}
 }
 

@@ -125,10 +125,10 @@ func (b block) finish() {
 		name := hclName(field)
 		switch {
 		case isUnset(b.fields[field]):
-		case substitutes[name] != "":
-			b.note(field, "not used: %s", substitutes[name])
-		case alternatives[name] != "":
-			b.refuse(field, "not supported: %s", alternatives[name])
+		case Substitutes[name] != "":
+			b.note(field, "not used: %s", Substitutes[name])
+		case Alternatives[name] != "":
+			b.refuse(field, "not supported: %s", Alternatives[name])
 		default:
 			b.refuse(field, "misspelled, or not supported in a gang: remove it, or ask an operator for a template that has it")
 		}

@@ -23,8 +23,8 @@ const (
 	metaList // separated by commas
 )
 
-// metaKeys are the attributes that meta can set. BLOCK_NAME is the attribute NAME of a nested block.
-var metaKeys = map[string]metaKind{
+// MetaKeys are the attributes that meta can set. BLOCK_NAME is the attribute NAME of a nested block.
+var MetaKeys = map[string]metaKind{
 	"after": metaList, "after_any": metaList, "array": metaText, "estimate": metaText, "files": metaList,
 	"gpu": metaText, "gpu_memory": metaText, "idle_timeout": metaText, "infra_retries": metaNumber, "lost_after": metaText,
 	"max_run": metaText, "model": metaText, "preemptible": metaBool, "processes": metaText, "secret_env": metaList,
@@ -70,7 +70,7 @@ func dispatchMeta(job block, o Options) map[string]string {
 	var allowed []string
 	for _, p := range job.children("ParameterizedJob", "") {
 		if p.text("Payload") == "required" {
-			p.refuse("Payload", "not supported: %s", alternatives["dispatch_payload"])
+			p.refuse("Payload", "not supported: %s", Alternatives["dispatch_payload"])
 		}
 		required := p.texts("MetaRequired")
 		allowed = append(p.texts("MetaOptional"), required...)
@@ -117,7 +117,7 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 	key := metaPrefix + attribute
 	var value any
 	var err error
-	switch metaKeys[attribute] {
+	switch MetaKeys[attribute] {
 	case metaText:
 		value = v.text
 	case metaNumber:
@@ -131,7 +131,7 @@ func (t *translation) metaAttribute(attribute string, v metaValue) {
 	case metaList:
 		value = strings.FieldsFunc(v.text, func(r rune) bool { return r == ',' || r == ' ' })
 	default:
-		v.in.refuse(key, "unknown key: after %s, use one of %s", metaPrefix, strings.Join(slices.Sorted(maps.Keys(metaKeys)), ", "))
+		v.in.refuse(key, "unknown key: after %s, use one of %s", metaPrefix, strings.Join(slices.Sorted(maps.Keys(MetaKeys)), ", "))
 		return
 	}
 	switch nested, name, _ := strings.Cut(attribute, "_"); {

@@ -21,7 +21,7 @@ func (t *translation) placement(job, group, task block) {
 		switch c := readConstraint(b); c.Operator {
 		case "distinct_hosts": // members always have them
 		case "distinct_property":
-			b.refuse("", "distinct_property is not supported: %s", alternatives["spread"])
+			b.refuse("", "distinct_property is not supported: %s", Alternatives["spread"])
 		default:
 			t.constrain(c, b.at(""))
 		}

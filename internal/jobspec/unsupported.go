@@ -9,8 +9,8 @@ const (
 	useHostNetwork = "remove it; a gang uses the node's network"
 )
 
-// alternatives say what to write instead of a block or attribute that a gang cannot have.
-var alternatives = map[string]string{
+// Alternatives say what to write instead of a block or attribute that a gang cannot have.
+var Alternatives = map[string]string{
 	"action":                       "remove it, and use `gangd exec`",
 	"artifact":                     "list local files in the meta key gangd_files, or download in the command",
 	"cap_add":                      noPrivileges,
@@ -32,7 +32,7 @@ var alternatives = map[string]string{
 	"migrate":                      "remove it, and set the meta key gangd_checkpoint to keep state across nodes",
 	"multiregion":                  "submit a gang in each region",
 	"numa":                         "remove it; gangd binds ranks to the NUMA nodes of their GPUs",
-	"periodic":                     "submit the gang from a periodic job with the gang driver (docs/nomad-cli.md)",
+	"periodic":                     "submit the gang from a periodic job with the gang driver (docs/guides/gangs.md)",
 	"priority":                     "set the meta key gangd_tier",
 	"privileged":                   noPrivileges,
 	"scaling":                      "remove it; count is the size of the gang",
@@ -44,8 +44,8 @@ var alternatives = map[string]string{
 	"vault":                        "a gang has no Vault identity; " + useSecretEnv,
 }
 
-// substitutes say how gangd serves the purpose of a setting without it.
-var substitutes = map[string]string{
+// Substitutes say how gangd serves the purpose of a setting without it.
+var Substitutes = map[string]string{
 	"affinity":           "gangd chooses nodes by topology; a constraint is binding",
 	"auth_soft_fail":     "an image without an auth block is pulled anonymously",
 	"cap_drop":           "a gang has no capabilities",

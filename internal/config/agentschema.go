@@ -1,0 +1,261 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// agentReader reads the schema of an agent's configuration.
+type agentReader struct {
+	bodyReader
+	rulesReader
+	agent *Agent
+}
+
+func newAgentReader() *agentReader {
+	r := &agentReader{agent: defaultAgent()}
+	r.rulesReader = newRulesReader(&r.bodyReader, &r.agent.Rules)
+	r.extend = r.policyOf
+	return r
+}
+
+func (r *agentReader) file(body hcl.Body) {
+	a := r.agent
+	pools := newPoolsReader(&r.rulesReader, &a.Capacity, &a.Topology.Levels, maxAgentPoolNodes)
+	r.read(body,
+		[]attribute{
+			{name: "name", set: nameOf(&a.Name), def: "the host name",
+				doc: "The agent's name in logs and in the leader's record. It must be unique among the agents."},
+			{name: "log_level", set: oneOf(&a.LogLevel, "trace", "debug", "info", "warn", "error"), def: `"info"`,
+				doc: "The least severe level that is logged. Logs go to standard error."},
+			{name: "log_json", set: boolean(&a.LogJSON), def: "false", doc: "Writes the log as JSON lines."},
+		},
+		slices.Concat(r.connectionBlocks(), []nested{
+			{kind: "topology", read: r.topology,
+				doc: "Describes the network that [placement](../internals/scheduling.md#placement) takes into account."},
+			// Before tenants, which have limits of their own.
+			{kind: "videos", read: r.videos,
+				doc: "Enables the [video API](../guides/video-api.md) and the page `/ui/`. Give every agent the same block, and `ffmpeg` and " +
+					"`ffprobe` on its `PATH`. Adding or removing the block rejects a reload."},
+			{kind: "tenant_defaults", read: r.tenantDefaults,
+				doc: "Sets the [limits](../operate/security.md#tenant-limits) of tenants without a `tenant` block, and those that a `tenant` " +
+					"block omits. They follow the gang's tenant, so they also apply to what operators submit. Only the budget applies to " +
+					"videos."},
+		}, r.ruleBlocks(), pools.blocks(), r.resourceBlocks(), r.accessBlocks(), []nested{
+			{kind: "health_check", read: r.healthCheck,
+				doc: "Releases [quarantined GPUs](../operate/nodes.md#gpu-health) that pass a test. Without this block, only an operator " +
+					"releases a GPU that has computed wrong results."},
+			{kind: "required_check", read: r.requiredCheck,
+				doc: "Keeps GPUs out of service until they pass the single-node tests of [`gangd " +
+					"check`](../operate/nodes.md#check-a-cluster)."},
+			{kind: "weights", read: r.weights,
+				doc: "Tunes the [distribution of weights and images](../guides/models.md#weight-distribution) to the nodes."},
+			{kind: "audit",
+				doc: "Writes the audit log, one JSON line for each change and each denied request, to a file instead of the agent's log.",
+				read: r.only(
+					attribute{name: "path", required: true, set: nameOf(&a.Audit.Path),
+						doc: "The file to write. It is rotated at 64 MiB, and at most 9 files are kept."},
+				)},
+		})...)
+	r.checkLater()
+	r.finish(body)
+}
+
+// only reads a block that has nothing but attributes.
+func (r *agentReader) only(attributes ...attribute) func(*hcl.Block) {
+	return func(b *hcl.Block) { r.read(b.Body, attributes) }
+}
+
+func (r *agentReader) connectionBlocks() []nested {
+	a := r.agent
+	return []nested{
+		{kind: "http",
+			doc: "The listener for the API, the console and metrics.",
+			read: r.listener(&a.HTTP.Address, &a.HTTP.Advertise,
+				"Other agents cannot forward to %s: set advertise to the address at which they reach this agent.",
+				attribute{name: "public_url", set: optional(server(&a.HTTP.PublicURL)), def: "the leader's `advertise` address",
+					doc: "The URL at which browsers reach the agents, such as `https://gangd.example.com`. Lanes link to the console there from " +
+						"Nomad's UI."},
+			)},
+		{kind: "link",
+			doc: "The listener to which the nodes' plugins and keepers connect.",
+			read: r.listener(&a.Link.Address, &a.Link.Advertise,
+				"Nodes cannot connect to %s: set advertise to the address at which they reach this agent.")},
+		{kind: "consul",
+			doc: "The Consul agent through which gangd stores its state and elects a leader. For TLS, use an `https://` address, and set " +
+				"`CONSUL_CACERT`, `CONSUL_CLIENT_CERT` and `CONSUL_CLIENT_KEY` in the agent's environment.",
+			read: r.only(
+				attribute{name: "address", set: server(&a.Consul.Address), def: `"http://127.0.0.1:8500"`,
+					doc: "The URL of Consul's HTTP API, or `HOST:PORT`."},
+				attribute{name: "token", set: optional(text(&a.Consul.Token)), def: "`CONSUL_HTTP_TOKEN`",
+					doc: "The Consul [ACL token](../operate/security.md#consul-and-nomad-acls)."},
+				attribute{name: "prefix", set: keyPrefix(&a.Consul.Prefix), def: `"gangd"`,
+					doc: "The KV path under which gangd keeps all its keys."},
+			)},
+		{kind: "nomad",
+			doc: "The Nomad cluster that runs the lanes. For TLS, use an `https://` address, and set `NOMAD_CACERT`, `NOMAD_CLIENT_CERT` " +
+				"and `NOMAD_CLIENT_KEY` in the agent's environment.",
+			read: r.only(
+				attribute{name: "address", set: server(&a.Nomad.Address), def: `"http://127.0.0.1:4646"`,
+					doc: "The URL of Nomad's HTTP API, or `HOST:PORT`."},
+				attribute{name: "token", set: optional(text(&a.Nomad.Token)), def: "`NOMAD_TOKEN`",
+					doc: "The Nomad [ACL token](../operate/security.md#consul-and-nomad-acls)."},
+				attribute{name: "namespace", set: nameOf(&a.Nomad.Namespace), def: `"default"`, doc: "The namespace of templates and lanes."},
+				attribute{name: "node_pool", set: nameOf(&a.Nomad.NodePool), def: `"default"`,
+					doc: "The node pool in which lanes run; `all` uses every node. Templates need no `node_pool`, and one that names another " +
+						"pool is invalid. Give each gangd installation a pool of its own."},
+			)},
+		{kind: "blob",
+			doc: "The [blob store](../operate/install.md#blob-store) for results, checkpoints, logs and weights. This is the only " +
+				"required block.",
+			read: r.only(
+				attribute{name: "url", required: true, set: blobURL(&a.Blob.URL),
+					doc: "A `file://` or `s3://` URL in the syntax of gocloud.dev/blob, such as `s3://BUCKET?region=REGION`. All agents and " +
+						"nodes must reach the same store through it."},
+				attribute{name: "outage_timeout", set: timeout(&a.Blob.OutageTimeout), def: "1 hour",
+					doc: "How long a finished gang's result waits on its node while the store is unavailable."},
+			)},
+	}
+}
+
+func (r *agentReader) resourceBlocks() []nested {
+	a := r.agent
+	return []nested{
+		{kind: "images",
+			doc: "Configures the conversion of [container images](../guides/models.md#container-images).",
+			read: r.only(
+				attribute{name: "work_dir", set: absolutePath(&a.ImageWorkDir), def: "`TMPDIR`, or else `/var/tmp`, or `/tmp` if that is not writable",
+					doc: "The absolute path of the directory in which the leader converts images. A conversion starts only if six times the size " +
+						"of the compressed layers is free. Avoid a tmpfs, whose files are held in memory."},
+			)},
+		{kind: "start",
+			doc: "Configures how lanes open and close.",
+			read: r.only(
+				attribute{name: "ready_timeout", set: timeout(&a.Start.ReadyTimeout), def: `"60s"`,
+					doc: "The `ready_timeout` of [templates](template.md#task-configuration) that set none."},
+				attribute{name: "lane_idle", set: duration(&a.Start.LaneIdle), def: `"5m"`,
+					doc: "How long an idle lane stays [warm](../start/concepts.md#warm-lanes). `0s` disables warm lanes."},
+			)},
+		{kind: "retention",
+			doc: "Sets how long the data of ended gangs is [kept](../internals/storage.md#retention).",
+			read: r.only(
+				attribute{name: "gangs", set: duration(&a.Retention.Gangs), def: `"90d"`,
+					doc: "How long the record of an ended gang is kept. `0s` keeps it forever."},
+				attribute{name: "logs", set: duration(&a.Retention.Logs), def: `"7d"`,
+					doc: "How long the logs of an ended gang are kept. `0s` keeps them forever."},
+				attribute{name: "artifacts", set: boolean(&a.Retention.Artifacts), def: "false",
+					doc: "Deletes a gang's results together with its record. It does not affect gangs that have already expired."},
+			)},
+		{kind: "limits",
+			doc: "Bounds the load that the cluster accepts.",
+			read: r.only(
+				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000), def: "100000",
+					doc: "The maximum number of unfinished gangs. One organization may fill 90% of what the others leave, and one tenant 90% of " +
+						"what is left for it."},
+				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB), def: `"4GiB"`,
+					doc: "The total size of the files that one tenant may upload per UTC day. A tenant can also upload at most 10,000 files a " +
+						"day."},
+				attribute{name: "node_timeout", set: durationBetween(&a.Limits.NodeTimeout, 900*time.Millisecond, gang.MaxLostAfter),
+					doc: "The `lost_after` of every tier that does not set its own. Values under 3 seconds count as 3 seconds."},
+				attribute{name: "lanes_opening", set: numberBetween(&a.Limits.LanesOpening, 1, 65_536), def: "32",
+					doc: "The maximum number of lanes that Nomad has yet to place. Further lanes wait in tier order, and that wait does not " +
+						"count against `ready_timeout`."},
+				attribute{name: "submissions_in_flight", set: numberBetween(&a.Limits.SubmissionsInFlight, 1, 65_536), def: "1024",
+					doc: "The maximum number of requests that may wait for the leader. Further requests, and those that have waited 2 seconds, " +
+						"get status 429."},
+			)},
+	}
+}
+
+func (r *agentReader) accessBlocks() []nested {
+	a := r.agent
+	return []nested{
+		{kind: "auth",
+			doc: "Enables [authentication](../operate/security.md#enable-authentication). Without this block, every client has full " +
+				"access.",
+			read: r.only(
+				attribute{name: "operator_token_file", required: true, set: nameOf(&a.Auth.OperatorTokenFile),
+					doc: "A file that holds the first operator token. It must be the same on every agent, have mode 0600, and belong to the " +
+						"agent's user. A replaced file takes effect without a reload."},
+				attribute{name: "node_tokens", set: boolean(&a.Auth.NodeTokens), def: "true",
+					doc: "Requires a token from each node. If false, client certificates identify the nodes, and `tls.node_ca_file` is required."},
+			)},
+		{kind: "nomad_login", read: r.nomadLogin,
+			doc: "Accepts Nomad ACL tokens as credentials. It requires an `auth` block, and ACLs in Nomad."},
+		{kind: "nomad_namespace", label: "name", read: r.nomadNamespace,
+			doc: "Lets the jobs of one Nomad namespace submit gangs with [the `nomad` " +
+				"command](../guides/gangs.md#use-the-nomad-command). It cannot be gangd's own `nomad.namespace`."},
+		{kind: "tls",
+			doc: "Enables [TLS](../operate/security.md#enable-tls) for both HTTP and the link. All files are in PEM format. A replaced " +
+				"certificate or key takes effect without a reload.",
+			read: r.only(
+				attribute{name: "cert_file", required: true, set: nameOf(&a.TLS.CertFile),
+					doc: "The agent's certificate. It must be valid for server and client use, and for the hosts of the `advertise` addresses or " +
+						"for `server_name`."},
+				attribute{name: "key_file", required: true, set: nameOf(&a.TLS.KeyFile), doc: "The private key of the certificate."},
+				attribute{name: "ca_file", set: nameOf(&a.TLS.CAFile), def: "the system's roots", doc: "The CA that verifies other agents."},
+				attribute{name: "server_name", set: nameOf(&a.TLS.ServerName), def: "the host of their `advertise` address",
+					doc: "The name to expect in other agents' certificates."},
+				attribute{name: "node_ca_file", set: nameOf(&a.TLS.NodeCAFile),
+					doc: "The CA of the nodes' client certificates. If it is set, the link requires mutual TLS."},
+			)},
+	}
+}
+
+func (r *agentReader) healthCheck(b *hcl.Block) {
+	check := &r.agent.HealthCheck
+	check.Interval = time.Hour
+	r.read(b.Body, []attribute{
+		{name: "template", required: true, set: nameOf(&check.Template),
+			doc: "The ID of a parameterized Nomad batch job with one task and an ordinary driver. The leader runs a copy with the GPU " +
+				"reserved and its UUID in `GANGD_GPU_UUID`. Exit code 0 ends the quarantine."},
+		{name: "interval", set: timeout(&check.Interval), def: `"1h"`,
+			doc: "The time after which a check that has not passed starts again."},
+	})
+}
+
+// listener reads an address to listen at, and the one that others are told,
+// which is needed where the first is no address of one interface.
+func (r *agentReader) listener(address, advertise *string, problem string, more ...attribute) func(*hcl.Block) {
+	return func(b *hcl.Block) {
+		found := r.read(b.Body, append([]attribute{
+			{name: "address", set: hostPort(address), def: strconv.Quote(*address), doc: "The `HOST:PORT` to listen on."},
+			{name: "advertise", set: optional(hostPort(advertise)), def: "`address`",
+				doc: "The `HOST:PORT` that this listener's peers are told to connect to: other agents for `http`, and nodes for `link`. It " +
+					"is required if `address` covers all interfaces, as `0.0.0.0` does."},
+		}, more...))
+		if found.faulty["address"] || found.faulty["advertise"] || *advertise != "" || !unspecified(*address) {
+			return
+		}
+		r.diags = append(r.diags, fault("advertise", found.at["address"], "Missing advertise", fmt.Sprintf(problem, *address)))
+	}
+}
+
+// finish fills in what follows from the rest, and says what is missing from
+// it.
+func (r *agentReader) finish(body hcl.Body) {
+	a := r.agent
+	if a.Blob.URL == "" && !r.diags.HasErrors() {
+		r.diags = append(r.diags, fault("blob", body.MissingItemRange(), "Missing blob block",
+			`Configure artifact storage: blob { url = "file:///var/lib/gangd/blobs" }, or "s3://BUCKET?region=REGION".`+
+				" If this is only part of a configuration, pass all of its files or their directory."))
+	}
+	if !a.Auth.NodeTokens && a.TLS.NodeCAFile == "" && !r.diags.HasErrors() {
+		r.diags = append(r.diags, fault("node_tokens", body.MissingItemRange(), "Missing node authentication",
+			"With auth.node_tokens = false, nodes need client certificates: set tls.node_ca_file to the CA that signs them."))
+	}
+	if a.HTTP.Advertise == "" {
+		a.HTTP.Advertise = a.HTTP.Address
+	}
+	if a.Link.Advertise == "" {
+		a.Link.Advertise = a.Link.Address
+	}
+	a.Rules.Levels, a.Rules.Require = a.Topology.AllLevels(), cmp.Or(a.Rules.Require, gang.LevelDatacenter)
+}
