@@ -3,6 +3,7 @@ package compat
 import (
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	pluginsettings "github.com/gangd/gangd/plugins/settings"
 )
 
 // releasedNames is the content of interface.json.
@@ -108,7 +110,8 @@ func TestSources_DeclareReleasedNames(t *testing.T) {
 		requireNames(t, "metric", names.Metrics, `"NAME"`, code)
 		requireNames(t, "make target", names.Targets, `^NAME:`, read(t, root, "Makefile"))
 		for plugin, attributes := range names.Plugins {
-			requireNames(t, plugin+" plugin attribute", attributes, `Attr\("NAME"`, sources(t, "plugins/"+plugin))
+			own := map[string][]pluginsettings.Setting{"driver": pluginsettings.Driver, "device": pluginsettings.Device}[plugin]
+			requireAll(t, attributes, slices.Collect(maps.Keys(pluginsettings.Schema(own).GetObject().GetAttributes())))
 		}
 	})
 }

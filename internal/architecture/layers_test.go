@@ -107,6 +107,7 @@ var layers = []layer{
 	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
+		"plugins/settings",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},
 	{name: "runners", uses: []string{"base"}, packages: []string{

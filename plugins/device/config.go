@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
+	"github.com/gangd/gangd/plugins/settings"
 )
 
 // How GPUs are grouped for Nomad.
@@ -53,30 +54,11 @@ type config struct {
 	KeyFile    string `codec:"gangd_key_file"`
 }
 
-func configSchema() *schema.Spec {
-	quoted := func(s string) *schema.Spec { return schema.Literal(fmt.Sprintf("%q", s)) }
-	return schema.Object(schema.Fields{
-		"nvml":             schema.Default(schema.Attr("nvml", schema.String, false), quoted(gpu.NVMLReal)),
-		"mock_node":        schema.Attr("mock_node", schema.String, false),
-		"mock_gpus":        schema.Attr("mock_gpus", schema.Number, false),
-		"mock_island_gpus": schema.Attr("mock_island_gpus", schema.Number, false),
-		"fault_file":       schema.Attr("fault_file", schema.String, false),
-		"grouping":         schema.Default(schema.Attr("grouping", schema.String, false), quoted(groupingGPU)),
-		"gangd_addrs":      schema.Attr("gangd_addrs", "list(string)", false),
-		"consul_addr":      schema.Attr("consul_addr", schema.String, false),
-		"consul_token":     schema.Attr("consul_token", schema.String, false),
-
-		"gangd_token_file":  schema.Attr("gangd_token_file", schema.String, false),
-		"gangd_ca_file":     schema.Attr("gangd_ca_file", schema.String, false),
-		"gangd_server_name": schema.Attr("gangd_server_name", schema.String, false),
-		"gangd_cert_file":   schema.Attr("gangd_cert_file", schema.String, false),
-		"gangd_key_file":    schema.Attr("gangd_key_file", schema.String, false),
-	})
-}
+func configSchema() *schema.Spec { return settings.Schema(settings.Device) }
 
 // decodeConfig reads the plugin block. Its errors name the field.
 func decodeConfig(encoded plugin.Config) (config, error) {
-	c := config{NVML: gpu.NVMLReal, Grouping: groupingGPU}
+	c := config{NVML: gpu.NVMLReal, Grouping: settings.Grouping}
 	if err := encoded.Decode(&c); err != nil {
 		return config{}, fmt.Errorf("plugin gangd-device: %w", err)
 	}

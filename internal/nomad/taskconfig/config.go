@@ -45,52 +45,6 @@ const (
 	MaxReadyTimeout = 24 * time.Hour
 )
 
-// Kind is what an attribute of the block holds.
-type Kind int
-
-const (
-	Text Kind = iota
-	// List is one of texts.
-	List
-	// Variables is a block with attributes of any names, each a text.
-	Variables
-)
-
-// Attribute is one of the block's.
-type Attribute struct {
-	Name     string
-	Kind     Kind
-	Required bool
-	// Default stands for a text that is not given; "" for none.
-	Default string
-}
-
-// Attributes are all that the block may have, by name.
-var Attributes = []Attribute{
-	{Name: "allow_overrides", Kind: List},
-	{Name: "allow_volumes", Kind: List},
-	{Name: "args", Kind: List},
-	{Name: "checkpoint_dir", Kind: Text},
-	{Name: "checkpoint_keep", Kind: Text},
-	{Name: "checkpoint_layout", Kind: Text},
-	{Name: "checkpoint_settle", Kind: Text},
-	{Name: "checkpoint_signal", Kind: Text},
-	{Name: "command", Kind: Text, Required: true},
-	{Name: "env", Kind: Variables},
-	{Name: "image", Kind: Text},
-	{Name: "kill_grace", Kind: Text, Default: "5s"},
-	{Name: "launcher", Kind: List},
-	{Name: "numa", Kind: Text},
-	{Name: "override_tenants", Kind: List},
-	{Name: ParkMemory, Kind: Text},
-	{Name: "processes", Kind: Text, Default: PerGPU},
-	{Name: "protocol", Kind: Text, Default: ProtocolGangd},
-	{Name: "ready_timeout", Kind: Text},
-	{Name: "run_as", Kind: Text},
-	{Name: "stop_signal", Kind: Text},
-	{Name: "visible_devices", Kind: Text},
-}
-
 // Config is the block as it is written.
 type Config struct {
 	Command      string            `codec:"command"`

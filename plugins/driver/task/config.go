@@ -5,16 +5,15 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/nomad/plugin"
-	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spot"
+	"github.com/gangd/gangd/plugins/settings"
 )
 
 // Bounds of beat_millis: gangd suspects a node of which it hears nothing for 0.9 s.
@@ -54,35 +53,9 @@ type nodeConfig struct {
 }
 
 // nodeDefaults is the block with nothing in it.
-var nodeDefaults = nodeConfig{StateDir: "/run/gangd", WeightsDir: defaultWeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal}
+var nodeDefaults = nodeConfig{StateDir: settings.StateDir, WeightsDir: settings.WeightsDir, BeatMillis: int(link.BeatInterval.Milliseconds()), NVML: gpu.NVMLReal}
 
-var nodeSchema = schema.Object(schema.Fields{
-	"state_dir":    schema.Default(schema.Attr("state_dir", schema.String, false), schema.Literal(strconv.Quote(nodeDefaults.StateDir))),
-	"gangd_addrs":  schema.Attr("gangd_addrs", "list(string)", false),
-	"consul_addr":  schema.Attr("consul_addr", schema.String, false),
-	"consul_token": schema.Attr("consul_token", schema.String, false),
-
-	"gangd_token_file":  schema.Attr("gangd_token_file", schema.String, false),
-	"gangd_ca_file":     schema.Attr("gangd_ca_file", schema.String, false),
-	"gangd_server_name": schema.Attr("gangd_server_name", schema.String, false),
-	"gangd_cert_file":   schema.Attr("gangd_cert_file", schema.String, false),
-	"gangd_key_file":    schema.Attr("gangd_key_file", schema.String, false),
-
-	"weights_dir":     schema.Default(schema.Attr("weights_dir", schema.String, false), schema.Literal(strconv.Quote(defaultWeightsDir))),
-	"weights_max_mib": schema.Attr("weights_max_mib", schema.Number, false),
-	"weights_port":    schema.Attr("weights_port", schema.Number, false),
-
-	"advertise_addr": schema.Attr("advertise_addr", schema.String, false),
-	"beat_millis":    schema.Default(schema.Attr("beat_millis", schema.Number, false), schema.Literal(strconv.Itoa(nodeDefaults.BeatMillis))),
-	"nvml":           schema.Default(schema.Attr("nvml", schema.String, false), schema.Literal(strconv.Quote(nodeDefaults.NVML))),
-	"mock_node":      schema.Attr("mock_node", schema.String, false),
-	"mock_gpus":      schema.Attr("mock_gpus", schema.Number, false),
-	"fault_file":     schema.Attr("fault_file", schema.String, false),
-	"devices":        schema.Attr("devices", "list(string)", false),
-	"rails":          schema.Attr("rails", "list(string)", false),
-	"lane_namespace": schema.Attr("lane_namespace", schema.String, false),
-	"spot":           schema.Attr("spot", schema.String, false),
-})
+var nodeSchema = settings.Schema(settings.Driver)
 
 // decodeNodeConfig reads the plugin block. Its errors name the field.
 func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {

@@ -201,7 +201,7 @@ func TestKeepersAreToldHowToFindGangd(t *testing.T) {
 		consul_token   = "secret"
 		advertise_addr = "10.0.0.3"
 	`))
-	want := lane.Node{WeightsDir: defaultWeightsDir, GangdAddresses: []string{"10.0.0.1:4751"}, ConsulAddress: "10.0.0.2:8500", ConsulToken: "secret", AdvertiseAddress: "10.0.0.3", NVML: "real"}
+	want := lane.Node{WeightsDir: nodeDefaults.WeightsDir, GangdAddresses: []string{"10.0.0.1:4751"}, ConsulAddress: "10.0.0.2:8500", ConsulToken: "secret", AdvertiseAddress: "10.0.0.3", NVML: "real"}
 	if err != nil || !reflect.DeepEqual(c.keeper(), want) {
 		t.Errorf("keepers are told %+v, %v", c.keeper(), err)
 	}

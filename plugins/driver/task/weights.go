@@ -10,10 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights/transfer"
 )
 
-const (
-	defaultWeightsDir = "/var/lib/gangd-weights"
-	maxWeightsMiB     = 1 << 30
-)
+const maxWeightsMiB = 1 << 30
 
 func (c nodeConfig) checkWeights() error {
 	switch {

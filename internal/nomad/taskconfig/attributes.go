@@ -1,0 +1,92 @@
+package taskconfig
+
+// Kind is what an attribute of the block holds.
+type Kind int
+
+const (
+	Text Kind = iota
+	// List is one of texts.
+	List
+	// Variables is a block with attributes of any names, each a text.
+	Variables
+)
+
+// Attribute is one of the block's.
+type Attribute struct {
+	Name     string
+	Kind     Kind
+	Required bool
+	// Default stands for a text that is not given; "" for none.
+	Default string
+	// Implied and Doc are for docs/reference, in Markdown. Implied is what applies without a Default; a quoted one is tested.
+	Implied, Doc string
+}
+
+// Attributes are all that the block may have, by name.
+var Attributes = []Attribute{
+	{Name: "allow_overrides", Kind: List, Implied: "none",
+		Doc: "The [overrides](gang-file.md#gang) that gangs may set. It needs `run_as` or a task `user` other than root. `processes` " +
+			"also needs `protocol = \"none\"`, and `image` excludes `launcher`."},
+	{Name: "allow_volumes", Kind: List, Implied: "none",
+		Doc: "The host volumes that gangs may mount with the override `volumes`, such as `[\"datasets\", \"scratch:rw\"]`. The suffix " +
+			"`:rw` permits writing."},
+	{Name: "args", Kind: List,
+		Doc: "The command's arguments."},
+	{Name: "checkpoint_dir", Kind: Text, Implied: "the blob store",
+		Doc: "The absolute path of a shared file system that holds the checkpoints, for `protocol = \"none\"`. All ranks of a gang share " +
+			"`GANG/checkpoint` below it, so `checkpoint_layout` and `checkpoint_keep` do not apply. Root must be able to write there " +
+			"on every node, and gangd deletes nothing from it."},
+	{Name: "checkpoint_keep", Kind: Text, Implied: `"all"`,
+		Doc: "Which files a checkpoint includes, for `protocol = \"none\"`. `newest` leaves out older entries whose name differs from a " +
+			"new one only in its numbers, such as `step-100` beside `step-200`. With it, if one worker answers a signal with a single " +
+			"top-level file, only that file is saved."},
+	{Name: "checkpoint_layout", Kind: Text, Implied: `"auto"`,
+		Doc: "Which ranks [share a checkpoint directory](#checkpoint-layouts), for `protocol = \"none\"`. Use `merged` for frameworks " +
+			"such as Lightning and Hugging Face Trainer."},
+	{Name: "checkpoint_settle", Kind: Text, Implied: `"1s"`,
+		Doc: "How long the files must be unchanged before a save counts as complete, from `10ms` to `1m`. Choose it longer than any " +
+			"pause within a save, and shorter than the time between saves."},
+	{Name: "checkpoint_signal", Kind: Text, Implied: `"SIGUSR1"`,
+		Doc: "The signal that requests a periodic save from a program that handles it: `SIGUSR1`, `SIGUSR2`, `SIGHUP`, `SIGINT`, " +
+			"`SIGTERM` or `none`."},
+	{Name: "command", Kind: Text, Required: true,
+		Doc: "The program of each rank: a path, or a name in the node's `PATH`. With `image` or `launcher`, it is resolved inside the " +
+			"container."},
+	{Name: "env", Kind: Variables,
+		Doc: "Additional environment variables of the ranks."},
+	{Name: "image", Kind: Text,
+		Doc: "The OCI reference of a [container image](../guides/models.md#container-images) that gangd distributes, and runs the " +
+			"ranks in. It excludes `launcher`."},
+	{Name: "kill_grace", Kind: Text, Default: "5s",
+		Doc: "The time from SIGTERM to SIGKILL when Nomad stops the task, or gangd stops a program with `protocol = \"none\"`. It is " +
+			"at most `10m`. In the first case, the task's `kill_timeout` also limits it."},
+	{Name: "launcher", Kind: List,
+		Doc: "A prefix of each rank's command, such as `[\"apptainer\", \"exec\", \"--nv\", \"/images/wan.sif\"]`. It must pass on the rank's " +
+			"environment, and mount `state_dir`, `weights_dir` and `NOMAD_TASK_DIR` at their host paths."},
+	{Name: "numa", Kind: Text, Implied: `"auto"`,
+		Doc: "With `auto`, each rank is bound to its GPU's NUMA node, and gets the nearest [RDMA " +
+			"adapters](../operate/templates.md#gpus-and-rdma). `off` disables both."},
+	{Name: "override_tenants", Kind: List, Implied: "every tenant",
+		Doc: "The tenants that may use `allow_overrides`."},
+	{Name: ParkMemory, Kind: Text, Implied: "no parking",
+		Doc: "The part of the task's `memory` in which a lane [parks models](../guides/models.md#parking), such as `200GiB`. It must " +
+			"be a literal size below `memory`, and needs `protocol = \"gangd\"`. The active model's copy counts too, and a lane parks " +
+			"at most 16 others."},
+	{Name: "processes", Kind: Text, Default: PerGPU,
+		Doc: "`gpu` starts one rank for each GPU. `node` starts one rank for each member, with all its GPUs, as launchers such as " +
+			"torchrun and mpirun need."},
+	{Name: "protocol", Kind: Text, Default: ProtocolGangd,
+		Doc: "`gangd` is for programs that speak the [runner protocol](runner-protocol.md). `none` runs an [unmodified " +
+			"program](../guides/training.md) once for each gang."},
+	{Name: "ready_timeout", Kind: Text, Implied: "the agent's `start.ready_timeout`",
+		Doc: "The time from placement until all members must be ready, including Nomad's artifacts and the loading of weights. It is a " +
+			"literal from `1s` to `24h`, and is read at submission. A late gang is queued again."},
+	{Name: "run_as", Kind: Text, Implied: "the task's `user`",
+		Doc: "The only value, `tenant`, runs ranks as [their tenant's Unix user](../operate/templates.md#tenant-users), and keeps each " +
+			"lane to one tenant. It excludes the task's `user`, and needs Linux 5.8 and a Nomad client that runs as root."},
+	{Name: "stop_signal", Kind: Text, Implied: "`checkpoint_signal`",
+		Doc: "The signal that requests the last save of an attempt. If it is unset, a program that handles only SIGTERM gets that " +
+			"instead, provided that the stop has a deadline."},
+	{Name: "visible_devices", Kind: Text, Implied: "indexes where gangd can tell them, otherwise UUIDs",
+		Doc: "The [format of `CUDA_VISIBLE_DEVICES`](../operate/templates.md#gpus-and-rdma): `index` or `uuid`."},
+}

@@ -1,0 +1,112 @@
+// Package settings declares the config blocks of the driver and device plugins, for Nomad and for the manual.
+package settings
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/nomad/plugin/schema"
+)
+
+// Defaults that the plugins also apply when Nomad sends no block.
+const (
+	StateDir   = "/run/gangd"
+	WeightsDir = "/var/lib/gangd-weights"
+	Grouping   = "gpu"
+)
+
+const stringList = "list(string)"
+
+// Setting is an optional attribute of a plugin's config block.
+type Setting struct {
+	Name, Type string
+	// Default is a string or an integer that Nomad fills in, or nil.
+	Default any
+	// Implied and Doc are for docs/reference, in Markdown. Implied is what applies without a Default.
+	Implied, Doc string
+}
+
+// Schema describes to Nomad a block with a plugin's own settings and the common ones.
+func Schema(own []Setting) *schema.Spec {
+	fields := make(schema.Fields)
+	for _, s := range slices.Concat(common, own) {
+		fields[s.Name] = schema.Attr(s.Name, s.Type, false)
+		if s.Default != nil {
+			fields[s.Name] = schema.Default(fields[s.Name], schema.Literal(s.literal()))
+		}
+	}
+	return schema.Object(fields)
+}
+
+func (s Setting) literal() string { return fmt.Sprintf("%#v", s.Default) }
+
+var common = []Setting{
+	{Name: "gangd_addrs", Type: stringList, Implied: "discovery through Consul",
+		Doc: "The `HOST:PORT` addresses of the agents' link listeners."},
+	{Name: "consul_addr", Type: schema.String, Implied: "`127.0.0.1:8500`, unless `gangd_addrs` is set",
+		Doc: "The Consul agent through which the plugin discovers gangd. It inherits Consul's TLS variables from the Nomad client's " +
+			"environment."},
+	{Name: "consul_token", Type: schema.String, Implied: "`CONSUL_HTTP_TOKEN`",
+		Doc: "The Consul ACL token for discovery."},
+	{Name: "gangd_token_file", Type: schema.String,
+		Doc: "A file that holds the [node's token](../operate/security.md#enable-authentication). It must belong to root, and have " +
+			"mode 0600."},
+	{Name: "gangd_ca_file", Type: schema.String,
+		Doc: "The CA that verifies the agents. Without it, neither the link nor transfers of weights between nodes use TLS."},
+	{Name: "gangd_server_name", Type: schema.String, Implied: "the host of the agent's address",
+		Doc: "The name to expect in the agents' certificates. It needs `gangd_ca_file`."},
+	{Name: "gangd_cert_file", Type: schema.String,
+		Doc: "A client certificate for mutual TLS, whose common name is the Nomad node's name. It needs `gangd_key_file` and " +
+			"`gangd_ca_file`."},
+	{Name: "gangd_key_file", Type: schema.String,
+		Doc: "The private key of the client certificate."},
+	{Name: "nvml", Type: schema.String, Default: gpu.NVMLReal,
+		Doc: "`real` uses the NVIDIA driver. `mock:dgxa100`, `mock:dgxh100`, `mock:dgxh200` and `mock:dgxb200` simulate a server, and " +
+			"only they take the `mock_` settings and `fault_file`."},
+	{Name: "mock_node", Type: schema.String,
+		Doc: "A unique name from which the UUIDs of simulated GPUs derive. A simulated server requires it."},
+	{Name: "mock_gpus", Type: schema.Number, Implied: "`8`",
+		Doc: "The number of simulated GPUs, from 1 to 8."},
+	{Name: "fault_file", Type: schema.String,
+		Doc: "A file from which simulated GPUs read [faults](../../internal/node/gpu/doc.go)."},
+}
+
+// Driver has the settings that only gangd-driver takes.
+var Driver = []Setting{
+	{Name: "state_dir", Type: schema.String, Default: StateDir,
+		Doc: "The absolute path of the lanes' directories, which hold sockets and logs. It must be short enough for Unix socket paths."},
+	{Name: "advertise_addr", Type: schema.String, Implied: "the source address of the link",
+		Doc: "The address at which other nodes reach this node's ranks and weights cache."},
+	{Name: "lane_namespace", Type: schema.String, Implied: "any",
+		Doc: "gangd's `nomad.namespace`. For jobs in other namespaces, the driver then starts nothing but [handles](#handles). Set it " +
+			"before you let tenants submit Nomad jobs."},
+	{Name: "weights_dir", Type: schema.String, Default: WeightsDir,
+		Doc: "The absolute path of the [weights cache](../guides/models.md#weight-distribution), which is created on first use. It " +
+			"must be local, support hard links, and serve only one Nomad client."},
+	{Name: "weights_max_mib", Type: schema.Number, Implied: "half of the file system",
+		Doc: "The size of the cache, in MiB. It also holds at most 256 versions."},
+	{Name: "weights_port", Type: schema.Number, Implied: "any free port",
+		Doc: "The port on which other nodes read the cache. Set it if nodes have a firewall."},
+	{Name: "rails", Type: stringList, Implied: "derived from sysfs",
+		Doc: "The RDMA adapter of each GPU, by index, such as `[\"mlx5_0\", \"mlx5_3\"]`. It sets a lane's `NCCL_IB_HCA`, unless the " +
+			"template does."},
+	{Name: "devices", Type: stringList,
+		Doc: "Further device files that ranks may open, as patterns such as `/dev/dri/*`."},
+	{Name: "spot", Type: schema.String,
+		Doc: "Marks a spot node, which takes only gangs with a `checkpoint` block, and names its [source of termination " +
+			"notices](#spot-notices)."},
+	{Name: "beat_millis", Type: schema.Number, Default: link.BeatInterval.Milliseconds(),
+		Doc: "The interval of the node's heartbeats, from 50 to 400 ms."},
+}
+
+// Device has the settings that only gangd-device takes.
+var Device = []Setting{
+	{Name: "grouping", Type: schema.String, Default: Grouping,
+		Doc: "How [GPUs are offered to Nomad](../operate/nodes.md#share-nodes). With `gpu`, each is a device group of its own, so an " +
+			"ordinary job can request only one. With `shared`, ordinary jobs can request any number from the group " +
+			"`nvidia/gpu/MODEL`, and gangs need Nomad 1.6.2 or later. `model` has the same groups, but runs no gangs."},
+	{Name: "mock_island_gpus", Type: schema.Number, Implied: "all",
+		Doc: "The number of simulated GPUs in each NVLink island."},
+}
