@@ -9,56 +9,51 @@ import (
 // State is where a gang stands in its life.
 type State string
 
+// These comments are the descriptions in docs/reference/states.md.
 const (
-	// Queued: accepted and durable, waits for a decision. Exits: Reserved,
-	// Launching, Stopping, and, as no process lives, Failed and Cancelled.
+	// Queued: It is accepted and pending, held, or waiting for a dependency.
 	Queued State = "queued"
-	// Reserved: holds a claim on a future start. Exits: Queued, Launching,
-	// Stopping, Failed, Cancelled.
+	// Reserved: Unused, because reservations change too often to store.
 	Reserved State = "reserved"
-	// Launching: placed; its lanes are opening or its members are not all
-	// ready. Exits: Running, Preempting, Recovering, Stopping.
+	// Launching: It is placed. Its lanes are opening, or its ranks are loading.
 	Launching State = "launching"
-	// Running: every member was told to run. Exits: Finishing, Preempting,
-	// Recovering, Stopping.
+	// Running: Every member has been told to run.
 	Running State = "running"
-	// Finishing: the result is durable, its members are ending. Exits:
-	// Succeeded, Stopping.
+	// Finishing: The result is being published.
 	Finishing State = "finishing"
-	// Preempting: its members are stopping for another gang, or at an
-	// operator's wish. Exits: Queued, Stopping.
+	// Preempting: It is stopping without using a retry, as after a preemption, an operator's stop, or a
+	// template change during launch.
 	Preempting State = "preempting"
-	// Recovering: a member was lost; the others are stopping. Exits: Queued,
-	// Stopping, Failed.
+	// Recovering: It is stopping after the loss of a member. The retry is counted once all processes are gone,
+	// because peers may report a loss before Nomad reports an operator's stop.
 	Recovering State = "recovering"
-	// Stopping: the order to end for good is given, processes live. Exits:
-	// Cancelled, Failed.
+	// Stopping: It is waiting for its processes to exit before it is cancelled or fails.
 	Stopping State = "stopping"
-	// Succeeded, Failed and Cancelled are terminal: nothing follows.
+	// Succeeded: The work is done, and any result is published.
 	Succeeded State = "succeeded"
-	Failed    State = "failed"
+	// Failed: It ended with an error, and will not be retried.
+	Failed State = "failed"
+	// Cancelled: It was ended on request.
 	Cancelled State = "cancelled"
 )
 
 // LaneState is where a lane stands in its life.
 type LaneState string
 
+// These comments are the descriptions in docs/reference/states.md.
 const (
-	// LaneOpening: written down, being dispatched through Nomad, not yet ready.
-	// Exits: LaneIdle, LaneClosing, LaneLost, LaneClosed.
+	// LaneOpening: Its Nomad job is being dispatched, or its runner is not ready yet.
 	LaneOpening LaneState = "opening"
-	// LaneIdle: its runner is up and no gang is in it. Exits: LaneBusy,
-	// LaneClosing, LaneLost, LaneClosed.
+	// LaneIdle: Its runner is ready, and it has no gang.
 	LaneIdle LaneState = "idle"
-	// LaneBusy: it runs a member. Exits: LaneIdle, LaneClosing, LaneLost,
-	// LaneClosed.
+	// LaneBusy: It runs a member.
 	LaneBusy LaneState = "busy"
-	// LaneClosing: its keeper was told to end. Exits: LaneClosed, LaneLost.
+	// LaneClosing: Its keeper has been told to exit.
 	LaneClosing LaneState = "closing"
-	// LaneLost: its keeper has been silent for too long; its GPUs are held until
-	// they are known to be free. Exits: LaneClosed.
+	// LaneLost: Its keeper has been silent for too long. Its GPUs are withheld until its processes are known
+	// to be gone.
 	LaneLost LaneState = "lost"
-	// LaneClosed is terminal: its processes are gone, and its GPUs free.
+	// LaneClosed: Its processes are gone, and its GPUs are free.
 	LaneClosed LaneState = "closed"
 )
 
@@ -66,7 +61,7 @@ const (
 var ErrIllegalTransition = errors.New("illegal transition")
 
 // transitions is the only place where the life of a gang is laid down. The
-// chart in docs/states.md is made from it.
+// chart in docs/reference/states.md is made from it.
 var transitions = Table[State]{
 	{Queued, []State{Reserved, Launching, Stopping, Failed, Cancelled}},
 	{Reserved, []State{Queued, Launching, Stopping, Failed, Cancelled}},

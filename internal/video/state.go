@@ -5,30 +5,34 @@ import "github.com/gangd/gangd/internal/gang"
 // State is where a video stands in its life.
 type State string
 
+// These comments are the descriptions in docs/reference/states.md.
 const (
-	// Queued: accepted and durable; its tenant has as many others in the works as it may.
+	// Queued: It is accepted, and waits while its tenant is at the `active` limit.
 	Queued State = "queued"
-	// Moderating: what it was asked for with is looked at.
+	// Moderating: Its prompt and input image are being moderated.
 	Moderating State = "moderating"
-	// Scheduled: its gang waits for GPUs, for the first time or again.
+	// Scheduled: Its gang is pending, for the first time or again.
 	Scheduled State = "scheduled"
-	// Running: its gang runs.
+	// Running: Its gang is running.
 	Running State = "running"
-	// Validating: what the gang made is looked at, before anybody else can.
+	// Validating: The result is being decoded, checked and moderated.
 	Validating State = "validating"
-	// Publishing: it is good, and is being published.
+	// Publishing: The result has passed, and is being published.
 	Publishing State = "publishing"
-	// The others are terminal: nothing follows. Rejected is by moderation, Expired by its
-	// deadline.
+	// Succeeded: Its files can be downloaded.
 	Succeeded State = "succeeded"
-	Failed    State = "failed"
+	// Failed: It ended with an error.
+	Failed State = "failed"
+	// Cancelled: It was cancelled or deleted. This takes effect once its gang has ended.
 	Cancelled State = "cancelled"
-	Rejected  State = "rejected"
-	Expired   State = "expired"
+	// Rejected: Moderation refused the request or the result.
+	Rejected State = "rejected"
+	// Expired: Its deadline passed. This takes effect once its gang has ended.
+	Expired State = "expired"
 )
 
 // transitions is the only place where the life of a video is laid down. The chart in
-// docs/states.md is made from it.
+// docs/reference/states.md is made from it.
 var transitions = gang.Table[State]{
 	{From: Queued, To: []State{Moderating, Failed, Cancelled, Expired}},
 	{From: Moderating, To: []State{Scheduled, Failed, Cancelled, Rejected, Expired}},
