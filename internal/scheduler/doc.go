@@ -1,7 +1,7 @@
 // Package scheduler decides which gangs run, when and where, and which are preempted.
 // It is a deterministic state machine: Apply takes an event and the time, and returns
 // decisions. The agent, the simulator and the benchmarks run the same code.
-// docs/scheduling.md states the rules.
+// docs/internals/scheduling.md states the rules that users rely on, with an example.
 //
 // A decision completes the preemption plans, evacuates nodes, and then repeats one
 // pipeline (pass.go) until nothing changes:

@@ -11,8 +11,15 @@ import (
 
 // An organization's leader is its first blocked gang within a guarantee. Leaders take their turns
 // before all other gangs, the longest waiting first, and always reserve GPUs. The time until one
-// starts therefore depends on no estimate, tier or share of another gang. docs/scheduling.md
-// derives the bound.
+// starts therefore depends on no estimate, tier or share of another gang.
+//
+// docs/internals/scheduling.md states the bound, (n+1)*H, where H is the longest that a gang can
+// hold GPUs. After one H, the runs that preceded the leader have ended, so backfill on its GPUs
+// stops (mustClose). After another, those GPUs are free. Each of the other n-1 organizations may
+// have waited longer, and take them first for one more H. Every way for a run to keep its GPUs
+// ends with max_run: a higher tier, preemptible = false, protection, a slice or a false estimate.
+// H includes the startup and the saves for a resize and at the end, each up to checkpoint.cost,
+// which policy limits to max_run.
 
 // serveOrganizations gives each organization's guaranteed gangs their turns, until one is blocked.
 func (p *pass) serveOrganizations() {

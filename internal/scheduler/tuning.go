@@ -2,10 +2,12 @@ package scheduler
 
 import "time"
 
-// tuning holds the constants of the scheduling rules. docs/scheduling.md explains them.
+// tuning holds the constants of the scheduling rules. docs/internals/scheduling.md quotes those
+// that users need, so change it with them.
 var tuning = struct {
 	// reservations is the number of blocked gangs per tier that may reserve GPUs. Up to
-	// extraReservations more may reserve the GPUs of their own tenant.
+	// extraReservations more may reserve the GPUs of their own tenant, so that a tenant with
+	// short gangs can still gain its share (gainsNoShare).
 	reservations, extraReservations int
 	// keepPosition is how long a gang must lead its tier to keep that position.
 	keepPosition time.Duration
@@ -16,15 +18,18 @@ var tuning = struct {
 	overtakenTargets time.Duration
 	// missedDeadline is the run time that a victim is taken to lose if it would miss its deadline.
 	missedDeadline time.Duration
-	// creditCap limits a tier's credit to this much time at its min_share.
+	// creditCap limits a tier's credit to this much time at its min_share, or to what its
+	// next gang needs. A tier of wide gangs can therefore average less than its share.
 	creditCap time.Duration
 	// floodShare is the share of the cluster up to which a tier may pass a flood above it.
 	floodShare float64
 
 	// A second of wasted GPU time is priced at wasteBase seconds of delay, plus
-	// wastePerBacklog for each cluster's worth of queued GPUs, up to wasteMax.
+	// wastePerBacklog for each cluster's worth of queued GPUs, up to wasteMax. A lone gang on
+	// a busy cluster thus gets its quickest option, and one in a deep backlog its most efficient.
 	wasteBase, wastePerBacklog, wasteMax float64
 	// spanSlowdown is the assumed slowdown for each topology level beyond the preferred one.
+	// Short gangs therefore spread out to stay warm, and long ones do not.
 	spanSlowdown float64
 	// briefWait is a wait for warm lanes that is not worth a preemption.
 	briefWait time.Duration
@@ -38,6 +43,8 @@ var tuning = struct {
 	// The next three are in load times. A lane keeps its model for minTenure while gangs
 	// are queued for it. A gang leads its tier for at most patience before it may evict
 	// any lane. Lanes that exceed their model's demand for lastingSurplus are spare.
+	// The tenure limits switching under a backlog to 5 to 10 % of GPU time, and the last rule
+	// preserves long-run fair shares.
 	minTenure, patience, lastingSurplus time.Duration
 
 	// wakesPerLoad gives the wake time of a model for which none is known.

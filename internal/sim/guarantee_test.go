@@ -22,7 +22,7 @@ var builtInTiers = []string{"interactive", "production", "background"}
 
 // While an organization has a pending gang within its guarantee, one of its gangs starts at least
 // every (n + 1) × H, plus ten load times and the grace period. n counts the organizations with a
-// guarantee, and H is the longest that policy lets a gang hold GPUs. See docs/scheduling.md.
+// guarantee, and H is the longest that policy lets a gang hold GPUs. See docs/internals/scheduling.md.
 func TestOrganization_GetsItsGuaranteeWhateverPolicyAllows(t *testing.T) {
 	soak.Check(t, 20_000, func(t *rapid.T) int {
 		s := newSiege(t)
