@@ -17,8 +17,6 @@ apm "gangd" {
   driver = "gangd-autoscaler"
 
   config = {
-    # If one agent fails, the plugin tries the next. It reads token_file, which must have mode 0600, for each query.
-    # The other settings are token, tls_server_name, and timeout, which is "5s" for each agent by default.
     address    = "https://gangd-0.example.com:4750,https://gangd-1.example.com:4750"
     ca_cert    = "/etc/nomad-autoscaler/gangd-ca.pem"
     token_file = "/etc/nomad-autoscaler/gangd.token"
