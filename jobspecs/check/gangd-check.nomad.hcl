@@ -1,4 +1,4 @@
-# The template of `gangd check`. It carries its program, so nodes need only PyTorch. See docs/check.md.
+# The template of `gangd check`. It carries its program, so nodes need only PyTorch. See docs/operate/nodes.md.
 #
 #   gangd check -print-template | nomad job run -var python=/opt/venv/bin/python -
 #

@@ -1,5 +1,5 @@
 # A template for gangs that bring their own command. Each tenant runs as its own Unix user.
-# See docs/custom-commands.md.
+# It needs Nomad clients that run as root. `gangd dev` registers it. See docs/operate/templates.md.
 #
 #   nomad job run jobspecs/custom/custom.nomad.hcl
 

@@ -1,6 +1,9 @@
-# A template for an unmodified PyTorch training script. See docs/training.md.
+# A template for an unmodified PyTorch training script. See docs/guides/training.md.
+# train.py uses DDP or FSDP, and saves on a signal. Under torchrun or accelerate, a rank in gangd's logs
+# is a node's launcher with all of its workers. On `gangd dev`, add -var interface=lo.
 #
 #   nomad job run -var python=/opt/venv/bin/python -var script=/opt/train.py jobspecs/finetune/finetune.nomad.hcl
+#   gangd submit -o model jobspecs/finetune/finetune.gang.hcl
 
 variable "python" {
   type        = string

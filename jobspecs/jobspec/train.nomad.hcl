@@ -1,7 +1,7 @@
-# An ordinary batch job that trains on two nodes. See docs/jobspecs.md. On the development cluster:
+# An ordinary batch job that trains on two nodes. See docs/guides/gangs.md. On `gangd dev`, run as root:
 #
-#   python=$(.tools/python/provide torch)
-#   nomad job run -var program="$python" jobspecs/jobspec/jobspec.nomad.hcl # makes it visible to jobs
+#   python=$(command -v python3) # with PyTorch, and readable by all users
+#   nomad job run -var program="$python" jobspecs/jobspec/jobspec.nomad.hcl # if it is below /tmp or /var/tmp
 #   gangd submit -var python="$python" -var interface=lo -o model jobspecs/jobspec/train.nomad.hcl
 
 variable "python" {

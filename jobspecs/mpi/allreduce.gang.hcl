@@ -1,4 +1,4 @@
-# An all-reduce over two nodes. See docs/mpi.md.
+# An all-reduce over two nodes. See docs/guides/training.md#mpi. In a writable copy of jobspecs:
 #
 #   mpicc -o jobspecs/mpi/allreduce jobspecs/mpi/allreduce.c
 #   gangd submit jobspecs/mpi/allreduce.gang.hcl

@@ -1,4 +1,10 @@
-# A template for MPI programs. See docs/mpi.md.
+# A template for MPI programs. It needs Nomad clients that run as root. See docs/guides/training.md#mpi.
+#
+# Member 0 gets defaults for Open MPI and MPICH, which a gang's env overrides: one slot for each GPU,
+# mapping by slot, and no CPU binding. More ranks than GPUs need --map-by :oversubscribe.
+# Every member's allocation directory is at /run/gangd-alloc, so a path that mpirun sends to another
+# member means that member's own file. Behind a launcher paths differ, so use a volume or the image.
+# Open MPI 5 needs an interface other than lo, even when all members share a host.
 #
 #   nomad job run -var prefix=/opt/openmpi jobspecs/mpi/mpi.nomad.hcl
 

@@ -1,5 +1,5 @@
 # A plain command that joins the videos of its input "clips" and enlarges them. It stands in for
-# a super-resolution model, and needs ffmpeg on the nodes. See docs/pipelines.md.
+# a super-resolution model, and needs ffmpeg on the nodes. See docs/guides/pipelines.md.
 
 job "upscale" {
   type        = "batch"

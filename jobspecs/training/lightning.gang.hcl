@@ -1,3 +1,7 @@
+# Register training.nomad.hcl with a Python that has Lightning, then:
+#
+#   gangd submit -o model jobspecs/training/lightning.gang.hcl
+
 gang "lightning" {
   template      = "training"
   tier          = "background"

@@ -1,3 +1,7 @@
+# Register training.nomad.hcl with a Python that has Transformers and Accelerate, then:
+#
+#   gangd submit -o model jobspecs/training/trainer.gang.hcl
+
 gang "trainer" {
   template      = "training"
   tier          = "background"

@@ -1,5 +1,6 @@
 # A template for gangs that bring their own training script, such as a Lightning or Hugging Face Trainer one.
-# See docs/training.md.
+# Gangs share one Unix user; if tenants do not trust each other, replace user with run_as = "tenant".
+# It needs Nomad clients that run as root. See docs/guides/training.md.
 #
 #   nomad job run -var python=/opt/venv/bin/python jobspecs/training/training.nomad.hcl
 

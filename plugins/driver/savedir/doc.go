@@ -3,4 +3,7 @@
 // A checkpoint is the content of a gang's directories at a moment when none is changing. The
 // leader picks that moment from the Status of each Dir. A Snapshot then uploads what has changed,
 // and a Plan merges the result into the directories of the next attempt.
+//
+// In the merged layout, a checkpoint has the latest version of each path from any node, without what
+// any node has deleted. The other nodes delete their copies after the next checkpoint.
 package savedir
