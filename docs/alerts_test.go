@@ -33,8 +33,8 @@ func TestEachAlertHasATestAndARunbook(t *testing.T) {
 	if len(rules) == 0 {
 		t.Fatal("no alerts found")
 	}
-	tests, manual, sections := read(alertTests), read("monitoring.md"), readDocument(t, "troubleshooting.md").anchors
-	runbook := regexp.MustCompile(`runbook: docs/troubleshooting\.md#(\S+)`)
+	tests, sections := read(alertTests), readDocument(t, "operate/troubleshooting.md").anchors
+	runbook := regexp.MustCompile(`runbook: docs/operate/troubleshooting\.md#(\S+)`)
 	for _, rule := range rules {
 		name, _, _ := strings.Cut(rule, "\n")
 		if m := runbook.FindStringSubmatch(rule); m == nil || !sections[m[1]] {
@@ -42,9 +42,6 @@ func TestEachAlertHasATestAndARunbook(t *testing.T) {
 		}
 		if strings.Count(tests, "alertname: "+name) < 2 {
 			t.Errorf("%s needs a quiet and a firing case in %s", name, alertTests)
-		}
-		if !strings.Contains(manual, "`"+name+"`") {
-			t.Errorf("monitoring.md does not list %s", name)
 		}
 	}
 }

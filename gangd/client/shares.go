@@ -15,7 +15,7 @@ type Shares struct {
 
 	Organizations []TenantShare `json:"organizations,omitempty" jsonschema:"Totals of the configured organizations, sorted by name"`
 
-	Goodput       float64 `json:"goodput,omitempty" jsonschema:"Share of GPU time spent running, less work that must be repeated"`
+	Goodput       float64 `json:"goodput,omitempty" jsonschema:"GPU time that gangs spend running, less work that must be repeated, as a share of all usable GPU time"`
 	GoodputMillis int64   `json:"goodput_window_ms,omitempty" jsonschema:"Period that goodput covers, at most an hour"`
 
 	Activity GPUActivity `json:"activity,omitzero" jsonschema:"Current use of all allocated GPUs; hidden from tenants"`

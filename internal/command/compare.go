@@ -36,7 +36,7 @@ func (t *terminal) showReports(reports []report.Report) {
 func legend(reports []report.Report) string {
 	var b strings.Builder
 	b.WriteString("Utilization: share of healthy GPU time allocated to gangs.\n" +
-		"Goodput: utilization minus the time spent loading, restoring and repeating work.\n" +
+		"Goodput: GPU time spent running, less work that must be repeated, as a share of all healthy GPU time.\n" +
 		"Work/GPU-h: GPU-hours of work done per GPU-hour allocated, with each gang's progress valued at its most efficient size.\n" +
 		"Warm: share of starts in which no member had to load a model.\n" +
 		"First step: time from submission until the run begins, including loading.\n" +

@@ -111,7 +111,7 @@ func (t *terminal) showFleets(results []*fleets.Result) {
 	fmt.Fprintln(t.out, table(totals))
 	t.section("Time to first step", table(tiers))
 	t.section("By pool", table(pools))
-	fmt.Fprint(t.out, "\nGoodput, Booting, Loading: shares of the paid GPU time. Redone: share of the work.\n"+
+	fmt.Fprint(t.out, "\nGoodput, Booting, Loading: shares of all GPU time, boots included. Redone: share of the work.\n"+
 		"Target: the tier's target_wait or, without one, the planned fleet's p95.\n")
 	if len(results) > 1 {
 		fmt.Fprint(t.out, "Fixed, threshold: the fewest nodes, and the highest target utilization, at which 95 % of\n"+

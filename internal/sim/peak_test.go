@@ -77,13 +77,17 @@ func weighted(rng *rand.Rand, weights ...float64) int {
 
 // runPeakHour returns the goodput, and the mean delay of interactive gangs in seconds.
 func runPeakHour(tb testing.TB, s *config.Scenario, e Engine) (goodput, delay float64) {
-	lives, err := Run(s, e, Options{Until: time.Hour, Brief: true}, func(Record) error { return nil })
+	lives, err := Run(s, e, Options{Until: time.Hour, Brief: true}, func(r Record) error {
+		if summary, ok := r.Fact.(*Summary); ok {
+			goodput = summary.GPUSeconds.Goodput() / float64(summary.GPUSeconds.Capacity)
+		}
+		return nil
+	})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	interactive := 0.0
 	for _, l := range lives {
-		goodput += (l.Held - l.Loading - l.Lost) / (8 * float64(len(s.Nodes)) * time.Hour.Seconds())
 		if l.Gang.Spec.Tier == "interactive" {
 			delay += max(0, l.Ended-l.Gang.At-l.Gang.Duration).Seconds()
 			interactive++

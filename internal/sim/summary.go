@@ -50,6 +50,10 @@ type GPUSeconds struct {
 	IdleWhilePending Amount `json:"idle_while_pending"`
 }
 
+// Goodput is the time that gangs spent running, less work that must be repeated. As in an agent's
+// gauge, the run time of failed gangs counts, and the last save of a stopping gang does not.
+func (g GPUSeconds) Goodput() float64 { return float64(g.Useful + g.Wasted) }
+
 // waits are from submission to the first start, of the gangs that had one; nil
 // where none had.
 type waits struct {

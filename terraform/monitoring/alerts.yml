@@ -9,7 +9,7 @@ groups:
           severity: critical
         annotations:
           summary: The cluster has no leader, so no gang can start.
-          runbook: docs/troubleshooting.md#no-leader
+          runbook: docs/operate/troubleshooting.md#no-leader
 
       - alert: GangdAgentDown
         expr: up{job=~"gangd.*"} == 0
@@ -18,7 +18,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} cannot be scraped.
-          runbook: docs/troubleshooting.md#an-agent-is-down
+          runbook: docs/operate/troubleshooting.md#an-agent-is-down
 
       - alert: GangdLeaderFlapping
         expr: sum by (job) (resets(gangd_leader[30m])) > 3
@@ -26,7 +26,7 @@ groups:
           severity: warning
         annotations:
           summary: Leadership was lost more than 3 times in 30 minutes.
-          runbook: docs/troubleshooting.md#no-leader
+          runbook: docs/operate/troubleshooting.md#no-leader
 
       - alert: GangdInternalErrors
         expr: increase(gangd_faults_total[15m]) > 0 or increase(gangd_video_faults_total[15m]) > 0
@@ -34,7 +34,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} logged an internal error or a corrupt record.
-          runbook: docs/troubleshooting.md#internal-errors
+          runbook: docs/operate/troubleshooting.md#internal-errors
 
       - alert: GangdSlowCommits
         expr: histogram_quantile(0.99, sum by (job, le) (rate(gangd_commit_seconds_bucket[5m]))) > 0.5
@@ -43,7 +43,7 @@ groups:
           severity: warning
         annotations:
           summary: The p99 latency of Consul commits is above 500 ms.
-          runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+          runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
 
       - alert: GangdAPIErrors
         expr: |
@@ -54,7 +54,7 @@ groups:
           severity: critical
         annotations:
           summary: More than 5% of API requests fail with a server error.
-          runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+          runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
 
       - alert: GangdReloadFailed
         expr: gangd_config_last_reload_successful == 0
@@ -63,7 +63,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} rejected its configuration files.
-          runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+          runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
 
       - alert: GangdRestartPending
         expr: gangd_config_pending_restart_settings > 0
@@ -72,7 +72,7 @@ groups:
           severity: info
         annotations:
           summary: Agent {{ $labels.instance }} has changed settings that need a restart.
-          runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+          runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
 
       - alert: GangdConfigurationDiffers
         expr: max by (job) (gangd_config_hash) != min by (job) (gangd_config_hash)
@@ -81,7 +81,7 @@ groups:
           severity: warning
         annotations:
           summary: Agents have different settings, so a failover would change them.
-          runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+          runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
 
       - alert: GangdWaitAboveTarget
         expr: |
@@ -92,7 +92,7 @@ groups:
           severity: warning
         annotations:
           summary: Gangs of tier {{ $labels.tier }} wait longer than its target_wait.
-          runbook: docs/troubleshooting.md#why-a-gang-is-pending
+          runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
 
       - alert: GangdIdleGPUsWithQueue
         expr: |
@@ -103,7 +103,7 @@ groups:
           severity: warning
         annotations:
           summary: Gangs have waited for an hour while most GPUs are free.
-          runbook: docs/troubleshooting.md#why-a-gang-is-pending
+          runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
 
       - alert: GangdGangsFailing
         expr: |
@@ -113,19 +113,21 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 20% of gangs fail.
-          runbook: docs/troubleshooting.md#a-gang-fails-or-restarts
+          summary: More than 5 gangs, and over 20% of those that finished, failed in 30 minutes.
+          runbook: docs/operate/troubleshooting.md#a-gang-fails-or-restarts
 
+      # A healthy, busy cluster of four to ten nodes reaches about 65%. Raise the threshold for a larger one.
+      # The second condition tests allocation, not the queue, in which gangs also wait for a quota on an idle cluster.
       - alert: GangdLowGoodput
         expr: |
-          (sum by (job) (rate(gangd_gpu_seconds_total{use="running"}[1h])) - sum by (job) (rate(gangd_lost_gpu_seconds_total[1h])))
-          / (sum by (job) (rate(gangd_gpu_seconds_total{use!="idle"}[1h])) > 8) < 0.7
+          max by (job) (gangd_goodput_ratio) < 0.5
+          and sum by (job) (rate(gangd_gpu_seconds_total{use="idle"}[1h])) / sum by (job) (rate(gangd_gpu_seconds_total[1h])) < 0.25
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: Less than 70% of allocated GPU time does useful work.
-          runbook: docs/troubleshooting.md#goodput-is-low
+          summary: Goodput is below 50% although over 75% of the GPU time is allocated.
+          runbook: docs/operate/troubleshooting.md#goodput-is-low
 
       - alert: GangdNodesUnavailable
         expr: sum by (job) (gangd_nodes{state=~"silent|unhealthy|unknown|down"}) / sum by (job) (gangd_nodes) > 0.05
@@ -134,7 +136,7 @@ groups:
           severity: warning
         annotations:
           summary: More than 5% of nodes are silent, unhealthy, unknown or down.
-          runbook: docs/troubleshooting.md#a-node-accepts-no-gangs
+          runbook: docs/operate/troubleshooting.md#a-node-accepts-no-gangs
 
       - alert: GangdNodeUnhealthy
         expr: sum by (job, check) (gangd_unhealthy_nodes{check!="blob_store"}) > 0
@@ -143,7 +145,7 @@ groups:
           severity: warning
         annotations:
           summary: Some nodes fail the {{ $labels.check }} check and take no gangs.
-          runbook: docs/troubleshooting.md#a-node-is-unhealthy
+          runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
 
       - alert: GangdNodeCannotWriteBlobs
         expr: sum by (job) (gangd_blob_unwritable_nodes) > 0
@@ -152,7 +154,7 @@ groups:
           severity: warning
         annotations:
           summary: Some nodes cannot write to the blob store.
-          runbook: docs/troubleshooting.md#a-node-is-unhealthy
+          runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
 
       - alert: GangdCredentialExpiring
         expr: gangd_credentials_expiring > 0
@@ -161,7 +163,7 @@ groups:
           severity: warning
         annotations:
           summary: Agent {{ $labels.instance }} reports an expiring {{ $labels.kind }}.
-          runbook: docs/troubleshooting.md#a-certificate-or-token-expires
+          runbook: docs/operate/troubleshooting.md#a-certificate-or-token-expires
 
       - alert: GangdGPUsOutOfService
         expr: sum by (job, state) (gangd_gpu_states{state=~"unhealthy|quarantined"}) > 0
@@ -170,7 +172,7 @@ groups:
           severity: info
         annotations:
           summary: Some GPUs are {{ $labels.state }}.
-          runbook: docs/troubleshooting.md#a-gpu-is-out-of-service
+          runbook: docs/operate/troubleshooting.md#a-gpu-is-out-of-service
 
       - alert: GangdWeightDownloadsFailing
         expr: sum by (job, code) (increase(gangd_weights_download_failures_total[10m])) > 0
@@ -179,7 +181,7 @@ groups:
           severity: warning
         annotations:
           summary: Weight downloads keep failing with {{ $labels.code }}.
-          runbook: docs/troubleshooting.md#weight-downloads-fail
+          runbook: docs/operate/troubleshooting.md#weight-downloads-fail
 
       - alert: GangdPoolNodesOverdue
         expr: max by (job, pool) (gangd_pool_overdue_nodes) > 0
@@ -188,4 +190,4 @@ groups:
           severity: warning
         annotations:
           summary: Nodes of pool {{ $labels.pool }} have not joined within boot_timeout.
-          runbook: docs/troubleshooting.md#a-pool-does-not-grow
+          runbook: docs/operate/troubleshooting.md#a-pool-does-not-grow

@@ -31,7 +31,7 @@ func newGoodputMetrics() *goodputMetrics {
 		lost: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "gangd_lost_gpu_seconds_total", Help: "Running GPU time that has to be repeated after a preemption or failure."}),
 		ratio: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "gangd_goodput_ratio", Help: "Running minus lost GPU time, as a share of all GPU time, over the leader's last hour."}, nil),
+			Name: "gangd_goodput_ratio", Help: "GPU time that gangs spend running, less work that must be repeated, as a share of all usable GPU time, over the leader's last hour."}, nil),
 		lanes: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "gangd_warm_lanes", Help: "Idle or busy lanes that have a model loaded."}, []string{"model"}),
 		loads: prometheus.NewGaugeVec(prometheus.GaugeOpts{

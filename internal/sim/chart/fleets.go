@@ -15,7 +15,7 @@ func WriteFleets(out io.Writer, title string, results []*fleets.Result) error {
 	f := fleetCharts{results: results}
 	p := page{
 		Title: title, Classes: classes(),
-		Words: "Goodput is useful work as a share of the paid GPU time, which includes boots. " +
+		Words: "Goodput is the GPU time that gangs spend running, less work that must be repeated, as a share of all GPU time, boots included. " +
 			"A fixed or threshold-based fleet is the leanest of its kind that gives the planned fleet's service.",
 	}
 	for i, r := range results {

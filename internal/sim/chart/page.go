@@ -50,7 +50,7 @@ func (r *Recorder) Write(out io.Writer, title string, played report.Report, all 
 		Subtitle: fmt.Sprintf("%s of virtual time on %s GPUs in %s nodes, under the policy %s", span(r.at), number(float64(gpus)),
 			number(float64(len(r.scenario.Nodes))), played.Policy),
 		Tiles: r.tiles(played), Classes: classes(),
-		Words: "Goodput is GPU time held, less loading, restoring and repeated work. " +
+		Words: "Goodput is the GPU time that gangs spend running, less work that must be repeated, as a share of all GPU time. " +
 			"Delay is the time from submission to completion, minus the run time on an idle cluster. Slowdown is the time from submission " +
 			"to completion, divided by that run time or 10 s, whichever is longer.",
 	}

@@ -58,7 +58,7 @@ func (m *meter) close(r *Result, s *sim.Summary) {
 		paid, booting = paid+use.NodeHours*gpuSeconds, booting+bootHours*gpuSeconds
 	}
 	if g := s.GPUSeconds; paid > 0 {
-		r.Goodput, r.Booting, r.Loading = float64(g.Useful)/paid, booting/paid, float64(g.Loading)/paid
+		r.Goodput, r.Booting, r.Loading = g.Goodput()/paid, booting/paid, float64(g.Loading)/paid
 		r.Redone = float64(g.Lost / max(g.Useful, 1))
 	}
 }

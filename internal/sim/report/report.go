@@ -16,7 +16,7 @@ type Report struct {
 	// Utilization is the share of the capacity that gangs held, until the end of
 	// the play.
 	Utilization float64 `json:"utilization"`
-	// Goodput is Utilization less the time spent loading, restoring and repeating work.
+	// Goodput is sim.GPUSeconds.Goodput as a share of the capacity.
 	Goodput float64 `json:"goodput"`
 	// WorkPerGPUHour is the work done (see sim.Life.Work) divided by the GPU time held. Unlike
 	// Goodput, it falls when an elastic gang runs at an inefficient size, and ignores idle GPUs.
@@ -112,7 +112,7 @@ func New(policy string, s *config.Scenario, lives []sim.Life, sum *sim.Summary, 
 		MakespanSeconds: time.Duration(sum.Makespan).Seconds(), TookSeconds: took.Seconds(),
 	}
 	if g := sum.GPUSeconds; g.Capacity > 0 {
-		r.Goodput = float64((g.Useful + g.Wasted + g.Saving) / g.Capacity)
+		r.Goodput = g.Goodput() / float64(g.Capacity)
 	}
 	fates := fatesOf(s, lives)
 	r.All = rowOf("all", fates)

@@ -21,7 +21,7 @@ tests:
           - exp_labels: {job: gangd, severity: critical}
             exp_annotations:
               summary: The cluster has no leader, so no gang can start.
-              runbook: docs/troubleshooting.md#no-leader
+              runbook: docs/operate/troubleshooting.md#no-leader
 
   - interval: 1m
     input_series:
@@ -37,7 +37,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: warning}
             exp_annotations:
               summary: Agent a cannot be scraped.
-              runbook: docs/troubleshooting.md#an-agent-is-down
+              runbook: docs/operate/troubleshooting.md#an-agent-is-down
 
   - interval: 1m
     input_series:
@@ -53,7 +53,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Leadership was lost more than 3 times in 30 minutes.
-              runbook: docs/troubleshooting.md#no-leader
+              runbook: docs/operate/troubleshooting.md#no-leader
 
   - interval: 1m
     input_series:
@@ -67,7 +67,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: warning}
             exp_annotations:
               summary: Agent a logged an internal error or a corrupt record.
-              runbook: docs/troubleshooting.md#internal-errors
+              runbook: docs/operate/troubleshooting.md#internal-errors
 
   - interval: 1m
     input_series:
@@ -85,7 +85,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: The p99 latency of Consul commits is above 500 ms.
-              runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+              runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
 
   - interval: 1m
     input_series:
@@ -103,7 +103,7 @@ tests:
           - exp_labels: {job: gangd, severity: critical}
             exp_annotations:
               summary: More than 5% of API requests fail with a server error.
-              runbook: docs/troubleshooting.md#the-api-is-slow-or-failing
+              runbook: docs/operate/troubleshooting.md#the-api-is-slow-or-failing
 
   - interval: 1m
     input_series:
@@ -117,7 +117,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: warning}
             exp_annotations:
               summary: Agent a rejected its configuration files.
-              runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+              runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
 
   - interval: 1m
     input_series:
@@ -131,7 +131,7 @@ tests:
           - exp_labels: {job: gangd, instance: a, severity: info}
             exp_annotations:
               summary: Agent a has changed settings that need a restart.
-              runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+              runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
 
   - interval: 1m
     input_series:
@@ -147,7 +147,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Agents have different settings, so a failover would change them.
-              runbook: docs/troubleshooting.md#a-configuration-change-has-no-effect
+              runbook: docs/operate/troubleshooting.md#a-configuration-change-has-no-effect
 
   - interval: 1m
     input_series:
@@ -167,7 +167,7 @@ tests:
           - exp_labels: {job: gangd, tier: production, severity: warning}
             exp_annotations:
               summary: Gangs of tier production wait longer than its target_wait.
-              runbook: docs/troubleshooting.md#why-a-gang-is-pending
+              runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
 
   - interval: 1m
     input_series:
@@ -185,7 +185,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Gangs have waited for an hour while most GPUs are free.
-              runbook: docs/troubleshooting.md#why-a-gang-is-pending
+              runbook: docs/operate/troubleshooting.md#why-a-gang-is-pending
 
   - interval: 1m
     input_series:
@@ -200,19 +200,29 @@ tests:
         exp_alerts:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
-              summary: More than 20% of gangs fail.
-              runbook: docs/troubleshooting.md#a-gang-fails-or-restarts
+              summary: More than 5 gangs, and over 20% of those that finished, failed in 30 minutes.
+              runbook: docs/operate/troubleshooting.md#a-gang-fails-or-restarts
 
   - interval: 1m
     input_series:
+      # Healthy for an hour, and then it repeats much of its work.
+      - series: gangd_goodput_ratio{job="gangd",instance="a"}
+        values: 0.65+0x60 0.4+0x120
       - series: gangd_gpu_seconds_total{job="gangd",instance="a",use="running"}
-        values: 0+900x180
+        values: 0+700x180
       - series: gangd_gpu_seconds_total{job="gangd",instance="a",use="overhead"}
-        values: 0+100x180
+        values: 0+200x180
       - series: gangd_gpu_seconds_total{job="gangd",instance="a",use="idle"}
-        values: 0+9000x180
-      - series: gangd_lost_gpu_seconds_total{job="gangd",instance="a"}
-        values: 0+0x60 0+400x120
+        values: 0+100x180
+      # Mostly idle.
+      - series: gangd_goodput_ratio{job="gangd-idle",instance="a"}
+        values: 0.2+0x180
+      - series: gangd_gpu_seconds_total{job="gangd-idle",instance="a",use="running"}
+        values: 0+200x180
+      - series: gangd_gpu_seconds_total{job="gangd-idle",instance="a",use="overhead"}
+        values: 0+50x180
+      - series: gangd_gpu_seconds_total{job="gangd-idle",instance="a",use="idle"}
+        values: 0+750x180
     alert_rule_test:
       - {alertname: GangdLowGoodput, eval_time: 60m, exp_alerts: []}
       - alertname: GangdLowGoodput
@@ -220,8 +230,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
-              summary: Less than 70% of allocated GPU time does useful work.
-              runbook: docs/troubleshooting.md#goodput-is-low
+              summary: Goodput is below 50% although over 75% of the GPU time is allocated.
+              runbook: docs/operate/troubleshooting.md#goodput-is-low
 
   - interval: 1m
     input_series:
@@ -239,7 +249,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: More than 5% of nodes are silent, unhealthy, unknown or down.
-              runbook: docs/troubleshooting.md#a-node-accepts-no-gangs
+              runbook: docs/operate/troubleshooting.md#a-node-accepts-no-gangs
 
   - interval: 1m
     input_series:
@@ -255,7 +265,7 @@ tests:
           - exp_labels: {job: gangd, state: quarantined, severity: info}
             exp_annotations:
               summary: Some GPUs are quarantined.
-              runbook: docs/troubleshooting.md#a-gpu-is-out-of-service
+              runbook: docs/operate/troubleshooting.md#a-gpu-is-out-of-service
 
   - interval: 1m
     input_series:
@@ -269,7 +279,7 @@ tests:
           - exp_labels: {job: gangd, code: disk_full, severity: warning}
             exp_annotations:
               summary: Weight downloads keep failing with disk_full.
-              runbook: docs/troubleshooting.md#weight-downloads-fail
+              runbook: docs/operate/troubleshooting.md#weight-downloads-fail
 
   - interval: 1m
     input_series:
@@ -283,7 +293,7 @@ tests:
           - exp_labels: {job: gangd, pool: h100, severity: warning}
             exp_annotations:
               summary: Nodes of pool h100 have not joined within boot_timeout.
-              runbook: docs/troubleshooting.md#a-pool-does-not-grow
+              runbook: docs/operate/troubleshooting.md#a-pool-does-not-grow
 
   - interval: 1m
     input_series:
@@ -299,7 +309,7 @@ tests:
           - exp_labels: {job: gangd, check: network, severity: warning}
             exp_annotations:
               summary: Some nodes fail the network check and take no gangs.
-              runbook: docs/troubleshooting.md#a-node-is-unhealthy
+              runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
 
   - interval: 1m
     input_series:
@@ -313,7 +323,7 @@ tests:
           - exp_labels: {job: gangd, severity: warning}
             exp_annotations:
               summary: Some nodes cannot write to the blob store.
-              runbook: docs/troubleshooting.md#a-node-is-unhealthy
+              runbook: docs/operate/troubleshooting.md#a-node-is-unhealthy
 
   - interval: 1m
     input_series:
@@ -327,4 +337,4 @@ tests:
           - exp_labels: {job: gangd, instance: a, kind: node_token, severity: warning}
             exp_annotations:
               summary: Agent a reports an expiring node_token.
-              runbook: docs/troubleshooting.md#a-certificate-or-token-expires
+              runbook: docs/operate/troubleshooting.md#a-certificate-or-token-expires
