@@ -12,9 +12,9 @@ import (
 
 // Artifact is an object in the blob store.
 type Artifact struct {
-	Key         string `json:"key"`
-	SHA256      string `json:"sha256"`
-	Bytes       int64  `json:"bytes"`
+	Key         string `json:"key" jsonschema:"Key in the blob store"`
+	SHA256      string `json:"sha256" jsonschema:"SHA-256 digest in hexadecimal"`
+	Bytes       int64  `json:"bytes" jsonschema:"Size in bytes"`
 	ContentType string `json:"type,omitempty" jsonschema:"Media type"`
 }
 

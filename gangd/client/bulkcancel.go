@@ -16,15 +16,15 @@ type CancelRequest struct {
 
 // CancelResults has one result for each requested gang, in the same order.
 type CancelResults struct {
-	Results []CancelResult `json:"results"`
+	Results []CancelResult `json:"results" jsonschema:"One result for each requested gang, in the same order"`
 }
 
 // CancelResult has either a State, or a Code and an Error.
 type CancelResult struct {
-	ID    string `json:"id"`
+	ID    string `json:"id" jsonschema:"Gang ID"`
 	State State  `json:"state,omitempty" jsonschema:"State after the cancellation"`
 	Code  string `json:"code,omitempty" jsonschema:"Error code, if the gang is unknown or has already finished"`
-	Error string `json:"error,omitempty"`
+	Error string `json:"error,omitempty" jsonschema:"Human-readable error, with code"`
 }
 
 // CancelMany cancels any number of gangs. It is idempotent but not atomic. With an error, it

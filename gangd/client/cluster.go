@@ -9,20 +9,20 @@ import (
 // Cluster is the node inventory.
 type Cluster struct {
 	Levels []string     `json:"levels" jsonschema:"Topology levels, widest first"`
-	Nodes  []NodeStatus `json:"nodes"`
+	Nodes  []NodeStatus `json:"nodes" jsonschema:"The nodes"`
 }
 
 // NodeStatus is the status of a node.
 type NodeStatus struct {
 	ID                 string         `json:"id" jsonschema:"Nomad node ID"`
-	Name               string         `json:"name"`
+	Name               string         `json:"name" jsonschema:"Nomad node name"`
 	Datacenter         string         `json:"datacenter,omitempty" jsonschema:"The domain above all topology levels. Omitted if datacenter is one of the levels"`
 	Fabric             string         `json:"fabric,omitempty" jsonschema:"Path of the domain that a gang on this node stays within by default. Omitted if gangs may span the cluster"`
 	Domains            []string       `json:"domains" jsonschema:"The node's domain at each topology level"`
-	State              string         `json:"state" jsonschema:"ready, draining, ineligible, down, maintenance, silent, leaving, full or unknown"`
+	State              string         `json:"state" jsonschema:"ready, draining, ineligible, down, maintenance, silent, leaving, unhealthy, full or unknown"`
 	Why                string         `json:"why,omitempty" jsonschema:"Why the node is not ready"`
 	FailedCheck        string         `json:"failed_check,omitempty" jsonschema:"For an unhealthy node: state_dir, network, blob_store or gang_failures"`
-	GPUs               []GPUStatus    `json:"gpus"`
+	GPUs               []GPUStatus    `json:"gpus" jsonschema:"The node's GPUs"`
 	Free               int            `json:"free" jsonschema:"Number of free GPUs"`
 	Resources          *NodeResources `json:"room,omitempty" jsonschema:"CPU and memory, if Nomad reports them"`
 	HeartbeatAgeMillis int64          `json:"heard_ms" jsonschema:"Time since the last heartbeat; -1 if there was none"`
@@ -41,19 +41,19 @@ type NodeResources struct {
 
 // Resources is an amount of CPU and memory.
 type Resources struct {
-	CPUMHz    int `json:"cpu_mhz"`
-	MemoryMiB int `json:"memory_mib"`
+	CPUMHz    int `json:"cpu_mhz" jsonschema:"CPU in MHz"`
+	MemoryMiB int `json:"memory_mib" jsonschema:"Memory in MiB"`
 }
 
 // GPUStatus is the status of a GPU.
 type GPUStatus struct {
-	Index       int    `json:"index"`
-	UUID        string `json:"uuid"`
-	Model       string `json:"model"`
-	MemoryMiB   int    `json:"memory_mib"`
+	Index       int    `json:"index" jsonschema:"Index on the node"`
+	UUID        string `json:"uuid" jsonschema:"GPU UUID"`
+	Model       string `json:"model" jsonschema:"GPU model"`
+	MemoryMiB   int    `json:"memory_mib" jsonschema:"Memory in MiB"`
 	Island      int    `json:"island" jsonschema:"Group of directly interconnected GPUs"`
-	NUMA        int    `json:"numa"`
-	Healthy     bool   `json:"healthy"`
+	NUMA        int    `json:"numa" jsonschema:"NUMA node"`
+	Healthy     bool   `json:"healthy" jsonschema:"Whether the GPU is healthy; see reason"`
 	Reason      string `json:"reason,omitempty" jsonschema:"Why the GPU is unavailable"`
 	AwaitsCheck bool   `json:"awaits_check,omitempty" jsonschema:"Only a required check keeps the GPU out of service"`
 	Faults      int    `json:"faults_24h,omitempty" jsonschema:"Faults in the last 24 hours"`

@@ -54,7 +54,7 @@ const (
 
 // ErrorBody is the body of every error response.
 type ErrorBody struct {
-	Error ErrorDetail `json:"error"`
+	Error ErrorDetail `json:"error" jsonschema:"The error"`
 }
 
 // ErrorDetail describes an error in the format of the OpenAI API.
@@ -64,7 +64,7 @@ type ErrorDetail struct {
 	Param   *string `json:"param" jsonschema:"The invalid field or parameter, if any"`
 	Code    string  `json:"code" jsonschema:"Stable machine-readable code"`
 	Gang    string  `json:"gang,omitempty" jsonschema:"Name of the rejected gang in a submission"`
-	Refusal string  `json:"refusal,omitempty" jsonschema:"With code refused, if the scheduler or policy rejected the gang: unknown_tier, unknown_level, unschedulable, over_quota, too_many_tenants, forbidden_override, not_allowed, over_limit or over_budget"`
+	Refusal string  `json:"refusal,omitempty" jsonschema:"With code refused: the refusal code, if the scheduler or policy rejected the gang"`
 }
 
 // Error is an error response from an agent.

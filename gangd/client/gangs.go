@@ -8,8 +8,8 @@ import (
 
 // Gangs is a list of gangs.
 type Gangs struct {
-	Gangs          []Gang     `json:"gangs"`
-	Total          int        `json:"total" jsonschema:"Number of matching gangs, including those beyond the limit. See total_is_minimum"`
+	Gangs          []Gang     `json:"gangs" jsonschema:"The gangs"`
+	Total          int        `json:"total" jsonschema:"Number of matching gangs in Consul, plus the archived ones that this request found. See total_is_minimum"`
 	Next           string     `json:"next,omitempty" jsonschema:"Cursor of the next page; absent on the last"`
 	TotalIsMinimum bool       `json:"total_is_minimum,omitempty" jsonschema:"Total may lack the archived gangs of other pages"`
 	Incomplete     Incomplete `json:"incomplete,omitempty" jsonschema:"Why archived gangs may be missing: archive_unavailable or archive_indexing"`

@@ -32,8 +32,8 @@ func (q GPUUsageQuery) path(route string) string {
 
 // GPUUsage is a report of charged GPU time.
 type GPUUsage struct {
-	Rows               []GPUUsageRow `json:"rows"`
-	Total              GPUUsageRow   `json:"total"`
+	Rows               []GPUUsageRow `json:"rows" jsonschema:"One row for each period and group"`
+	Total              GPUUsageRow   `json:"total" jsonschema:"Sum of all rows"`
 	UnchargedGPUMillis int64         `json:"uncharged_gpu_ms" jsonschema:"GPU time of running attempts, which is added when they release their GPUs"`
 	OmittedGPUMillis   int64         `json:"omitted_gpu_ms,omitempty" jsonschema:"Undated GPU time that was left out because of a filter by date, tier or model"`
 }
@@ -41,11 +41,11 @@ type GPUUsage struct {
 // GPUUsageRow is one group of a report.
 type GPUUsageRow struct {
 	Period    string  `json:"period,omitempty" jsonschema:"Such as 2026-03-14, 2026-W11 or 2026-03; undated if only the tenant is known"`
-	Tenant    string  `json:"tenant,omitempty"`
-	Tier      string  `json:"tier,omitempty"`
-	Model     string  `json:"model,omitempty"`
-	GPUMillis int64   `json:"gpu_ms"`
-	GPUHours  float64 `json:"gpu_hours"`
+	Tenant    string  `json:"tenant,omitempty" jsonschema:"Tenant name"`
+	Tier      string  `json:"tier,omitempty" jsonschema:"Priority tier"`
+	Model     string  `json:"model,omitempty" jsonschema:"Model name, without its version"`
+	GPUMillis int64   `json:"gpu_ms" jsonschema:"Charged GPU time in milliseconds"`
+	GPUHours  float64 `json:"gpu_hours" jsonschema:"The same in hours"`
 	Cost      float64 `json:"cost" jsonschema:"At the hourly_price of the nodes' pools; other nodes add nothing"`
 
 	Organization string       `json:"organization,omitempty" jsonschema:"Current organization of the row's tenants"`

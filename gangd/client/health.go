@@ -7,7 +7,7 @@ import (
 
 // Readiness is the status of an agent that can serve requests.
 type Readiness struct {
-	Status  string `json:"status"`
+	Status  string `json:"status" jsonschema:"Always ready"`
 	Leading bool   `json:"leading" jsonschema:"Whether this agent is the leader"`
 	Leader  string `json:"leader" jsonschema:"HTTP address of the leader"`
 }
@@ -15,14 +15,14 @@ type Readiness struct {
 // Report is the result of the cluster diagnostics.
 type Report struct {
 	By       string    `json:"by,omitempty" jsonschema:"Agent that ran the checks"`
-	Findings []Finding `json:"findings"`
+	Findings []Finding `json:"findings" jsonschema:"Problems that were found"`
 	Warnings []Finding `json:"warnings,omitempty" jsonschema:"Ways in which a tenant could harm others; not faults"`
 }
 
 // Finding is a problem that the diagnostics found.
 type Finding struct {
 	Where       string `json:"where" jsonschema:"consul, nomad, blob, gangd, policy or a node name"`
-	Problem     string `json:"problem"`
+	Problem     string `json:"problem" jsonschema:"Human-readable description"`
 	Advice      string `json:"do" jsonschema:"Recommended action"`
 	Repaired    string `json:"mended,omitempty" jsonschema:"Repair that was applied"`
 	Job         string `json:"job,omitempty" jsonschema:"Orphaned Nomad job"`

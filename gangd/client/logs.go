@@ -23,15 +23,15 @@ const (
 // LogLine is one line of a rank's output, or a notice about the rank.
 type LogLine struct {
 	Time    int64  `json:"time_ms" jsonschema:"When the line was read, in Unix milliseconds by the node's clock"`
-	Attempt int    `json:"attempt"`
-	Rank    int    `json:"rank"`
+	Attempt int    `json:"attempt" jsonschema:"Attempt number, starting at 1"`
+	Rank    int    `json:"rank" jsonschema:"Rank, starting at 0"`
 	Kind    string `json:"kind" jsonschema:"stdout or stderr, or a notice from gangd: failed, killed, peer_lost or dropped"`
-	Text    string `json:"text"`
+	Text    string `json:"text" jsonschema:"The line, or the text of the notice"`
 }
 
 // LogPage is a part of a gang's logs, ordered by time.
 type LogPage struct {
-	Lines    []LogLine `json:"lines"`
+	Lines    []LogLine `json:"lines" jsonschema:"Lines in time order"`
 	Cursor   string    `json:"cursor" jsonschema:"Pass it with the same rank and attempt to get the next page"`
 	More     bool      `json:"more" jsonschema:"Request the next page at once, even if this one is empty"`
 	Complete bool      `json:"complete" jsonschema:"No more lines will follow. To follow a gang, poll until this is true"`
@@ -63,8 +63,8 @@ func (q LogQuery) path(id, resource string) string {
 
 // RankFailure describes the rank that failed first in an attempt.
 type RankFailure struct {
-	Attempt   int      `json:"attempt"`
-	Rank      int      `json:"rank"`
+	Attempt   int      `json:"attempt" jsonschema:"Attempt number, starting at 1"`
+	Rank      int      `json:"rank" jsonschema:"Rank, starting at 0"`
 	Time      int64    `json:"time_ms" jsonschema:"In Unix milliseconds by the node's clock"`
 	Message   string   `json:"message,omitempty" jsonschema:"How the rank ended; absent if gangd stopped it before it could exit"`
 	Traceback []string `json:"traceback" jsonschema:"The rank's traceback, or else the end of its stderr"`

@@ -10,7 +10,7 @@ import (
 // and Domain, or else the whole cluster.
 type Window struct {
 	Version int      `json:"v,omitempty" jsonschema:"Schema version; set by the server"`
-	Name    string   `json:"name"`
+	Name    string   `json:"name" jsonschema:"Name of the window"`
 	From    int64    `json:"from_ms" jsonschema:"Start in Unix milliseconds"`
 	Until   int64    `json:"until_ms" jsonschema:"End in Unix milliseconds"`
 	Nodes   []string `json:"nodes,omitempty" jsonschema:"Nomad node IDs; requests may also use node names"`
@@ -21,12 +21,12 @@ type Window struct {
 // WindowStatus is a scheduled maintenance window.
 type WindowStatus struct {
 	Window
-	NodeNames []string `json:"node_names,omitempty"`
+	NodeNames []string `json:"node_names,omitempty" jsonschema:"Names of the nodes in nodes"`
 }
 
 // Maintenance lists maintenance windows by start time.
 type Maintenance struct {
-	Windows []WindowStatus `json:"windows"`
+	Windows []WindowStatus `json:"windows" jsonschema:"Windows by start time"`
 }
 
 // Maintenance lists the windows. Like the calls that change them, it requires an

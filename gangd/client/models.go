@@ -9,20 +9,20 @@ import (
 
 // Model is a video model and the requests that it supports.
 type Model struct {
-	ID      string `json:"id"`
-	Object  string `json:"object"`
-	Created int64  `json:"created"`
-	OwnedBy string `json:"owned_by"`
+	ID      string `json:"id" jsonschema:"Model name"`
+	Object  string `json:"object" jsonschema:"Always model"`
+	Created int64  `json:"created" jsonschema:"Always 0; present for OpenAI compatibility"`
+	OwnedBy string `json:"owned_by" jsonschema:"Always gangd"`
 
-	Description    string   `json:"description,omitempty"`
-	Version        string   `json:"version"`
-	Aliases        []string `json:"aliases"`
-	Default        bool     `json:"default,omitempty"`
+	Description    string   `json:"description,omitempty" jsonschema:"Description from the configuration"`
+	Version        string   `json:"version" jsonschema:"Name that the aliases resolve to"`
+	Aliases        []string `json:"aliases" jsonschema:"Other names of the model"`
+	Default        bool     `json:"default,omitempty" jsonschema:"Requests that name no model use this one"`
 	Sizes          []string `json:"sizes" jsonschema:"Supported sizes. The first entry of sizes, seconds and tiers is the default"`
-	Seconds        []string `json:"seconds"`
-	Tiers          []string `json:"tiers"`
-	MaxPromptBytes int      `json:"max_prompt_bytes"`
-	TakesImage     bool     `json:"takes_image"`
+	Seconds        []string `json:"seconds" jsonschema:"Supported durations in seconds"`
+	Tiers          []string `json:"tiers" jsonschema:"Supported service tiers"`
+	MaxPromptBytes int      `json:"max_prompt_bytes" jsonschema:"Maximum length of a prompt"`
+	TakesImage     bool     `json:"takes_image" jsonschema:"A request may have an input_reference"`
 
 	RequiresImage bool         `json:"requires_image,omitempty" jsonschema:"A request must have an input_reference"`
 	AspectRatios  []string     `json:"aspect_ratios,omitempty" jsonschema:"Supported values of aspect_ratio, such as 16:9"`
@@ -47,21 +47,21 @@ const (
 
 // ModelInput is a top-level request field that a model declares.
 type ModelInput struct {
-	Name         string          `json:"name"`
+	Name         string          `json:"name" jsonschema:"Name of the top-level request field. Null or an empty string selects the default"`
 	Type         InputType       `json:"type" jsonschema:"number, integer, boolean, text, choice or image"`
-	Description  string          `json:"description,omitempty"`
-	Required     bool            `json:"required,omitempty"`
-	Default      json.RawMessage `json:"default,omitempty"`
-	Min          *float64        `json:"min,omitempty"`
-	Max          *float64        `json:"max,omitempty"`
-	Choices      []string        `json:"choices,omitempty"`
+	Description  string          `json:"description,omitempty" jsonschema:"Description from the configuration"`
+	Required     bool            `json:"required,omitempty" jsonschema:"A request must set it"`
+	Default      json.RawMessage `json:"default,omitempty" jsonschema:"Value if it is omitted"`
+	Min          *float64        `json:"min,omitempty" jsonschema:"Minimum of a number or integer"`
+	Max          *float64        `json:"max,omitempty" jsonschema:"Maximum of a number or integer"`
+	Choices      []string        `json:"choices,omitempty" jsonschema:"Allowed values of a choice"`
 	AffectsPrice bool            `json:"affects_price,omitempty" jsonschema:"The value changes the run time and the cost"`
 }
 
 // ModelList is a list of models.
 type ModelList struct {
-	Object string  `json:"object"`
-	Data   []Model `json:"data"`
+	Object string  `json:"object" jsonschema:"Always list"`
+	Data   []Model `json:"data" jsonschema:"The models"`
 }
 
 // Models lists the video models.

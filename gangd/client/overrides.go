@@ -2,22 +2,22 @@ package client
 
 // RegistryAuth holds the credentials for a gang's image. They are never stored or returned.
 type RegistryAuth struct {
-	Username string `json:"username"`
-	Password string `json:"password"`
+	Username string `json:"username" jsonschema:"User name"`
+	Password string `json:"password" jsonschema:"Password or access token"`
 }
 
 // Constraint restricts a gang's nodes, like a constraint block of a Nomad job.
 type Constraint struct {
 	Attribute string `json:"attribute" jsonschema:"A node variable, such as ${meta.rack}"`
 	Operator  string `json:"operator,omitempty" jsonschema:"One of Nomad's operators. Default: ="`
-	Value     string `json:"value,omitempty"`
+	Value     string `json:"value,omitempty" jsonschema:"Value to compare the attribute with"`
 }
 
 // Volume mounts one of Nomad's host volumes.
 type Volume struct {
 	Source      string `json:"source" jsonschema:"Name of the host volume"`
-	Destination string `json:"destination"`
-	ReadOnly    bool   `json:"read_only,omitempty"`
+	Destination string `json:"destination" jsonschema:"Mount point"`
+	ReadOnly    bool   `json:"read_only,omitempty" jsonschema:"Mount it read-only"`
 }
 
 // Jobspec makes a member look like the task of the Nomad job that the gang was translated from.
@@ -30,7 +30,7 @@ type Jobspec struct {
 
 // JobspecFile is a file in the task directory.
 type JobspecFile struct {
-	Destination string `json:"destination"`
+	Destination string `json:"destination" jsonschema:"Path of the file"`
 	Mode        uint32 `json:"mode" jsonschema:"Unix permissions"`
-	Data        string `json:"data"`
+	Data        string `json:"data" jsonschema:"Content of the file"`
 }

@@ -2,7 +2,7 @@ package client
 
 // LaneParking is the host RAM of a lane that can switch models.
 type LaneParking struct {
-	Lane        string        `json:"lane"`
+	Lane        string        `json:"lane" jsonschema:"Lane ID"`
 	GPUs        []int         `json:"gpus" jsonschema:"GPU indexes"`
 	Active      string        `json:"active_model" jsonschema:"The model on the GPUs, or the one that the lane is switching to"`
 	ActiveBytes int64         `json:"active_bytes" jsonschema:"Size of the active model's copy in RAM; 0 if it exceeds the budget"`
@@ -21,9 +21,9 @@ type ParkedModel struct {
 
 // ParkingSummary totals the lanes that can switch models.
 type ParkingSummary struct {
-	Lanes       int            `json:"lanes"`
-	UsedBytes   int64          `json:"used_bytes"`
-	BudgetBytes int64          `json:"budget_bytes"`
+	Lanes       int            `json:"lanes" jsonschema:"Number of lanes that can switch models"`
+	UsedBytes   int64          `json:"used_bytes" jsonschema:"Host RAM of the active and the parked models"`
+	BudgetBytes int64          `json:"budget_bytes" jsonschema:"Sum of the lanes' park_memory"`
 	Models      []ModelParking `json:"models,omitempty" jsonschema:"Sorted by name"`
 }
 
@@ -31,7 +31,7 @@ type ParkingSummary struct {
 type ModelParking struct {
 	Model        string `json:"model" jsonschema:"NAME or NAME@VERSION"`
 	ActiveLanes  int    `json:"active_lanes" jsonschema:"Lanes that have it on their GPUs"`
-	ParkedLanes  int    `json:"parked_lanes"`
+	ParkedLanes  int    `json:"parked_lanes" jsonschema:"Lanes that have it in host RAM"`
 	LoadingLanes int    `json:"loading_lanes" jsonschema:"Lanes that are loading it in the background"`
 	Bytes        int64  `json:"bytes" jsonschema:"Host RAM of all those copies"`
 }

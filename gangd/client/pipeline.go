@@ -15,7 +15,7 @@ const (
 // ArrayElement is a gang's place in an array.
 type ArrayElement struct {
 	ID          string `json:"id" jsonschema:"ID of the array"`
-	Index       int    `json:"index"`
+	Index       int    `json:"index" jsonschema:"Index of this element"`
 	Size        int    `json:"size" jsonschema:"Number of elements"`
 	MaxParallel int    `json:"max_parallel,omitempty" jsonschema:"Limit on the elements that are scheduled at once"`
 }
@@ -37,7 +37,7 @@ type DependencyStatus struct {
 
 // Array is the status of a gang array.
 type Array struct {
-	ID          string         `json:"id"`
+	ID          string         `json:"id" jsonschema:"Array ID"`
 	State       State          `json:"state" jsonschema:"running if any element is placed; else the first of queued, failed, cancelled and succeeded that any element has"`
 	Size        int            `json:"size" jsonschema:"Number of elements"`
 	MaxParallel int            `json:"max_parallel,omitempty" jsonschema:"Limit on the elements that are scheduled at once"`

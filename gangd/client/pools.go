@@ -14,13 +14,13 @@ type Pools struct {
 
 // PoolStatus is the state of one capacity pool. Counts are in nodes.
 type PoolStatus struct {
-	Name        string  `json:"name"`
+	Name        string  `json:"name" jsonschema:"Pool name"`
 	NodeClass   string  `json:"node_class" jsonschema:"Nomad node class of the pool's nodes"`
 	GPU         string  `json:"gpu" jsonschema:"GPU model"`
-	GPUsPerNode int     `json:"gpus_per_node"`
-	Spot        bool    `json:"spot"`
-	Min         int     `json:"min"`
-	Max         int     `json:"max"`
+	GPUsPerNode int     `json:"gpus_per_node" jsonschema:"GPUs of one node"`
+	Spot        bool    `json:"spot" jsonschema:"The cloud can reclaim its nodes"`
+	Min         int     `json:"min" jsonschema:"Minimum number of nodes"`
+	Max         int     `json:"max" jsonschema:"Maximum number of nodes"`
 	Ready       int     `json:"ready" jsonschema:"Nodes that have joined and are not draining"`
 	Pending     int     `json:"pending" jsonschema:"Nodes that are ordered or booting"`
 	Draining    int     `json:"draining" jsonschema:"Nodes that take no new work and are about to be removed"`

@@ -22,20 +22,20 @@ const (
 
 // Manifest describes a version whose pieces have been uploaded.
 type Manifest struct {
-	Files  []ManifestFile `json:"files"`
+	Files  []ManifestFile `json:"files" jsonschema:"The files of the version"`
 	Source string         `json:"source,omitempty" jsonschema:"Where the files came from; not part of the digest"`
 }
 
 // ManifestFile is one file of a Manifest.
 type ManifestFile struct {
 	Path   string   `json:"path" jsonschema:"Relative and slash-separated"`
-	Bytes  int64    `json:"bytes"`
+	Bytes  int64    `json:"bytes" jsonschema:"Size in bytes"`
 	Pieces []string `json:"pieces,omitempty" jsonschema:"Hexadecimal SHA-256 of every 4 MiB"`
 }
 
 // Piece describes a stored piece.
 type Piece struct {
-	Bytes int64 `json:"bytes"`
+	Bytes int64 `json:"bytes" jsonschema:"Size in bytes"`
 }
 
 // PushOptions are optional settings of PushModel.

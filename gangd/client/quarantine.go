@@ -8,21 +8,21 @@ import (
 
 // Quarantine lists quarantined GPUs.
 type Quarantine struct {
-	GPUs []QuarantineStatus `json:"gpus"`
+	GPUs []QuarantineStatus `json:"gpus" jsonschema:"The quarantined GPUs"`
 }
 
 // QuarantineStatus is a GPU that is excluded from scheduling.
 type QuarantineStatus struct {
 	Version int    `json:"v,omitempty" jsonschema:"Schema version"`
-	UUID    string `json:"uuid"`
+	UUID    string `json:"uuid" jsonschema:"GPU UUID"`
 	Since   int64  `json:"since_ms" jsonschema:"Unix milliseconds"`
-	Why     string `json:"why"`
+	Why     string `json:"why" jsonschema:"Why the GPU was quarantined"`
 	Manual  bool   `json:"manual,omitempty" jsonschema:"An operator started the quarantine, so no health check ends it"`
 	Gang    string `json:"gang,omitempty" jsonschema:"Gang that was using the GPU"`
-	Attempt int    `json:"attempt,omitempty"`
+	Attempt int    `json:"attempt,omitempty" jsonschema:"Attempt of that gang"`
 	Lane    string `json:"lane,omitempty" jsonschema:"Lane with unkillable processes; the quarantine ends when they exit"`
 	Node    string `json:"node,omitempty" jsonschema:"Absent if no node reports the GPU"`
-	Index   int    `json:"index"`
+	Index   int    `json:"index" jsonschema:"Index of the GPU on its node"`
 }
 
 // Quarantine lists quarantined GPUs. It requires an operator token.
@@ -32,7 +32,7 @@ func (c *Client) Quarantine(ctx context.Context) (Quarantine, error) {
 
 // QuarantineRequest starts a quarantine.
 type QuarantineRequest struct {
-	Why string `json:"why,omitempty"`
+	Why string `json:"why,omitempty" jsonschema:"Reason to record"`
 }
 
 // QuarantineGPU excludes a GPU from scheduling, and returns all quarantined GPUs. A gang

@@ -18,7 +18,7 @@ const RolloutServing = "serving"
 
 // Registry lists the pushed models and converted images.
 type Registry struct {
-	Models []RegistryModel `json:"models"`
+	Models []RegistryModel `json:"models" jsonschema:"Models and images"`
 }
 
 // RegistryModel is a name and its versions.
@@ -26,15 +26,15 @@ type RegistryModel struct {
 	Name     string         `json:"name" jsonschema:"For a container image, image: and its OCI reference"`
 	Current  string         `json:"current" jsonschema:"Digest that the name resolves to"`
 	Previous string         `json:"previous,omitempty" jsonschema:"Digest that a rollback returns to"`
-	Rollout  *Rollout       `json:"rollout,omitempty"`
+	Rollout  *Rollout       `json:"rollout,omitempty" jsonschema:"The rollout in progress, if any"`
 	Versions []ModelVersion `json:"versions" jsonschema:"Oldest first"`
 }
 
 // ModelVersion is an immutable set of files.
 type ModelVersion struct {
 	Digest string        `json:"digest" jsonschema:"SHA-256 of the manifest"`
-	Bytes  int64         `json:"bytes"`
-	Files  int           `json:"files"`
+	Bytes  int64         `json:"bytes" jsonschema:"Size in bytes"`
+	Files  int           `json:"files" jsonschema:"Number of files"`
 	Pushed int64         `json:"pushed_ms" jsonschema:"Unix milliseconds"`
 	Source string        `json:"source,omitempty" jsonschema:"Hugging Face commit or OCI digest"`
 	Usage  *VersionUsage `json:"usage,omitempty" jsonschema:"Omitted from lists"`
@@ -44,27 +44,27 @@ type ModelVersion struct {
 type VersionUsage struct {
 	Gangs  int           `json:"gangs" jsonschema:"Unfinished gangs"`
 	Videos int           `json:"videos" jsonschema:"Unfinished videos"`
-	Lanes  int           `json:"lanes"`
+	Lanes  int           `json:"lanes" jsonschema:"Lanes that have it loaded"`
 	Parked int           `json:"parked_lanes,omitempty" jsonschema:"Other lanes that have it in host RAM"`
-	Nodes  []VersionCopy `json:"nodes,omitempty"`
+	Nodes  []VersionCopy `json:"nodes,omitempty" jsonschema:"Its copies on nodes"`
 }
 
 // VersionCopy is the state of a version on one node.
 type VersionCopy struct {
-	Node   string `json:"node"`
-	Name   string `json:"name"`
+	Node   string `json:"node" jsonschema:"Nomad node ID"`
+	Name   string `json:"name" jsonschema:"Nomad node name"`
 	State  string `json:"state" jsonschema:"ready, downloading or failed"`
 	Bytes  int64  `json:"bytes" jsonschema:"Verified bytes on disk"`
-	Source string `json:"source,omitempty"`
-	Reason string `json:"reason,omitempty"`
+	Source string `json:"source,omitempty" jsonschema:"Where the node downloads from"`
+	Reason string `json:"reason,omitempty" jsonschema:"Why the download failed"`
 }
 
 // Pin is a version that a gang was accepted with.
 type Pin struct {
 	Kind   string `json:"kind" jsonschema:"model or image"`
-	Name   string `json:"name"`
-	Digest string `json:"digest"`
-	Bytes  int64  `json:"bytes"`
+	Name   string `json:"name" jsonschema:"Name in the registry"`
+	Digest string `json:"digest" jsonschema:"SHA-256 of the manifest"`
+	Bytes  int64  `json:"bytes" jsonschema:"Size in bytes"`
 }
 
 // RolloutRequest starts or adjusts a rollout.

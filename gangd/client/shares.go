@@ -9,7 +9,7 @@ import (
 type Shares struct {
 	Capacity int           `json:"capacity" jsonschema:"Usable GPUs"`
 	Running  int           `json:"running" jsonschema:"GPUs held by gangs"`
-	Free     int           `json:"free"`
+	Free     int           `json:"free" jsonschema:"Usable GPUs that no gang holds"`
 	Tenants  []TenantShare `json:"tenants" jsonschema:"Sorted by name"`
 	Tiers    []TierShare   `json:"tiers" jsonschema:"Highest priority first"`
 
@@ -25,8 +25,8 @@ type Shares struct {
 
 // TenantShare is the usage, demand and fair share of one tenant or organization.
 type TenantShare struct {
-	Name       string  `json:"name"`
-	Weight     float64 `json:"weight"`
+	Name       string  `json:"name" jsonschema:"Name of the tenant or organization"`
+	Weight     float64 `json:"weight" jsonschema:"Fair-share weight"`
 	Guaranteed int     `json:"guaranteed,omitempty" jsonschema:"Guaranteed GPUs"`
 	MaxGPUs    int     `json:"max_gpus,omitempty" jsonschema:"GPU quota"`
 	Running    int     `json:"running" jsonschema:"GPUs in use"`
@@ -43,8 +43,8 @@ type TenantShare struct {
 
 // TierShare is one tier's usage, demand and queue times.
 type TierShare struct {
-	Name             string  `json:"name"`
-	Priority         int     `json:"priority"`
+	Name             string  `json:"name" jsonschema:"Tier name"`
+	Priority         int     `json:"priority" jsonschema:"Higher tiers are scheduled first"`
 	MinShare         float64 `json:"min_share,omitempty" jsonschema:"Minimum fraction of the cluster"`
 	CreditGPUSeconds float64 `json:"credit_gpu_s,omitempty" jsonschema:"Unused min_share accumulated"`
 	Running          int     `json:"running" jsonschema:"GPUs in use"`

@@ -59,7 +59,7 @@ const (
 // WaitReason explains why a gang is pending. For a tenant token, it omits the
 // gangs of other tenants.
 type WaitReason struct {
-	Code             WaitCode `json:"code"`
+	Code             WaitCode `json:"code" jsonschema:"Wait code"`
 	Detail           string   `json:"detail" jsonschema:"Human-readable cause"`
 	BlockedBy        string   `json:"blocked_by,omitempty" jsonschema:"Gang ahead in the queue that an immediate start would delay; hidden from other tenants"`
 	Victims          []string `json:"victims,omitempty" jsonschema:"Gangs being preempted for this one; hidden from other tenants"`

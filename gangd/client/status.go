@@ -4,21 +4,21 @@ package client
 type Gang struct {
 	Version           int               `json:"v" jsonschema:"Schema version"`
 	ID                string            `json:"id" jsonschema:"The gang's name and a unique suffix, such as sea-k3v9qd2m"`
-	State             State             `json:"state"`
+	State             State             `json:"state" jsonschema:"Lifecycle state"`
 	Seq               uint64            `json:"seq" jsonschema:"Unique number that increases in order of acceptance"`
 	Order             uint64            `json:"order,omitempty" jsonschema:"Replaces seq in the queue order after a reorder"`
 	Held              bool              `json:"held,omitempty" jsonschema:"The gang will not start until it is released"`
 	OperatorHold      bool              `json:"operator_hold,omitempty" jsonschema:"Only an operator can release it"`
-	Tenant            string            `json:"tenant"`
-	Tier              string            `json:"tier"`
-	Template          string            `json:"tmpl"`
+	Tenant            string            `json:"tenant" jsonschema:"Tenant name"`
+	Tier              string            `json:"tier" jsonschema:"Priority tier"`
+	Template          string            `json:"tmpl" jsonschema:"Template ID"`
 	GPUs              int               `json:"gpus" jsonschema:"Requested GPUs; an elastic gang may run at another size"`
 	PerNode           int               `json:"per_node" jsonschema:"GPUs per member"`
 	Accepted          int64             `json:"accepted" jsonschema:"Time of acceptance in Unix milliseconds"`
 	Attempt           int               `json:"attempt,omitempty" jsonschema:"Current attempt, starting at 1"`
 	Fence             Fence             `json:"fence,omitzero" jsonschema:"Leader term that placed the current attempt"`
 	Members           []Member          `json:"members,omitempty" jsonschema:"Placement in rank order"`
-	Avoid             []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes on which recent attempts failed"`
+	Avoid             []string          `json:"avoid,omitempty" jsonschema:"IDs of nodes that the gang avoids because recent attempts failed there"`
 	BackoffUntil      int64             `json:"rest_until_ms,omitempty" jsonschema:"End of the retry backoff in Unix milliseconds"`
 	Failures          int               `json:"failures,omitempty" jsonschema:"Consecutive failures without progress, which count against infra_retries"`
 	RunMillis         int64             `json:"run_ms,omitempty" jsonschema:"Total run time of finished attempts"`
@@ -26,7 +26,7 @@ type Gang struct {
 	FixedSize         bool              `json:"rigid,omitempty" jsonschema:"The runner can resume only at the size of its checkpoint"`
 	Guaranteed        bool              `json:"owed,omitempty" jsonschema:"The attempt started within a tenant guarantee or a tier's min_share"`
 	Why               string            `json:"why,omitempty" jsonschema:"Why the gang or its last attempt was stopped"`
-	Times             Times             `json:"times,omitzero"`
+	Times             Times             `json:"times,omitzero" jsonschema:"Start phases of the latest attempt"`
 	Checkpoints       []SavedCheckpoint `json:"saved,omitempty" jsonschema:"Committed checkpoints, newest first"`
 	HasCheckpointData bool              `json:"saves,omitempty" jsonschema:"The blob store may hold checkpoint data of this gang"`
 	RetainedUntil     int64             `json:"retained_until_ms,omitempty" jsonschema:"When the checkpoints of an ended gang expire, in Unix milliseconds"`
@@ -34,15 +34,15 @@ type Gang struct {
 	CheckpointWarning string            `json:"checkpoint_warning,omitempty" jsonschema:"Why a resume may be incomplete although saves succeed"`
 	Attempts          []Attempt         `json:"attempts,omitempty" jsonschema:"Most recent finished attempts, oldest first"`
 	Artifact          *Artifact         `json:"artifact,omitempty" jsonschema:"The result, once it is stored"`
-	Thumbnail         *Artifact         `json:"thumbnail,omitempty"`
+	Thumbnail         *Artifact         `json:"thumbnail,omitempty" jsonschema:"The result's thumbnail, if any"`
 	Outputs           []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
 	Target            State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
-	Spec              *Spec             `json:"spec,omitempty"`
-	Code              WaitCode          `json:"code,omitempty" jsonschema:"Why the gang is pending, as a stable code"`
+	Spec              *Spec             `json:"spec,omitempty" jsonschema:"The submission with defaults; omitted from lists"`
+	Code              WaitCode          `json:"code,omitempty" jsonschema:"Wait code that says why the gang is pending"`
 	Reason            string            `json:"reason,omitempty" jsonschema:"Why the gang is pending, as human-readable text"`
 	Wait              *WaitReason       `json:"wait,omitempty" jsonschema:"Why the gang is pending, in structured form"`
 	Position          int               `json:"position,omitempty" jsonschema:"Queue position, starting at 1"`
-	Progress          *Progress         `json:"progress,omitempty"`
+	Progress          *Progress         `json:"progress,omitempty" jsonschema:"Latest progress of the ranks"`
 	Lanes             []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`
 	AvoidNames        []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
 
@@ -89,25 +89,25 @@ func (g Gang) LatestCheckpoint() *SavedCheckpoint {
 
 // Fence identifies a leader's term.
 type Fence struct {
-	Epoch uint64 `json:"epoch"`
-	Index uint64 `json:"index"`
+	Epoch uint64 `json:"epoch" jsonschema:"The cluster's epoch; it takes precedence over index"`
+	Index uint64 `json:"index" jsonschema:"Consul index at which the leader took its lock"`
 }
 
 // Member is the part of a gang on one node.
 type Member struct {
 	Node string `json:"node" jsonschema:"Nomad node ID"`
 	GPUs []int  `json:"gpus" jsonschema:"GPU indexes in rank order"`
-	Lane string `json:"lane,omitempty"`
+	Lane string `json:"lane,omitempty" jsonschema:"Lane ID"`
 }
 
 // MemberStatus is the status of a member and its lane.
 type MemberStatus struct {
-	Member     int      `json:"member"`
+	Member     int      `json:"member" jsonschema:"Member index, starting at 0"`
 	Node       string   `json:"node" jsonschema:"Nomad node ID"`
-	NodeName   string   `json:"node_name"`
+	NodeName   string   `json:"node_name" jsonschema:"Nomad node name"`
 	GPUs       []int    `json:"gpus" jsonschema:"GPU indexes in rank order"`
 	UUIDs      []string `json:"uuids,omitempty" jsonschema:"GPU UUIDs in rank order"`
-	Lane       string   `json:"lane,omitempty"`
+	Lane       string   `json:"lane,omitempty" jsonschema:"Lane ID"`
 	LaneState  string   `json:"lane_state,omitempty" jsonschema:"opening, idle, busy, closing, lost or closed"`
 	Job        string   `json:"job,omitempty" jsonschema:"Nomad job ID"`
 	Allocation string   `json:"allocation,omitempty" jsonschema:"Nomad allocation ID"`
@@ -126,12 +126,12 @@ type Times struct {
 	Ready      int64 `json:"ready,omitempty" jsonschema:"Runners ready"`
 	Started    int64 `json:"started,omitempty" jsonschema:"Members started"`
 	Stepped    int64 `json:"stepped,omitempty" jsonschema:"First step reported"`
-	Ended      int64 `json:"ended,omitempty"`
+	Ended      int64 `json:"ended,omitempty" jsonschema:"Attempt ended"`
 }
 
 // Progress is the latest progress that a gang's ranks reported.
 type Progress struct {
-	Stage      string  `json:"stage,omitempty"`
+	Stage      string  `json:"stage,omitempty" jsonschema:"Stage that the runner reported"`
 	Step       int     `json:"step" jsonschema:"Steps completed by the slowest rank"`
 	Steps      int     `json:"steps" jsonschema:"Total steps"`
 	StepMillis float64 `json:"step_ms,omitempty" jsonschema:"Duration of one step"`
@@ -140,7 +140,7 @@ type Progress struct {
 // SavedCheckpoint is a checkpoint that was committed to the blob store.
 type SavedCheckpoint struct {
 	Attempt   int   `json:"n" jsonschema:"Attempt that wrote the checkpoint"`
-	Step      int   `json:"step"`
+	Step      int   `json:"step" jsonschema:"Steps completed"`
 	Steps     int   `json:"steps" jsonschema:"Total steps; 0 if the program reports none"`
 	RunMillis int64 `json:"run_ms" jsonschema:"Run time preserved, at the preferred size"`
 	At        int64 `json:"at" jsonschema:"Unix milliseconds"`
@@ -154,13 +154,13 @@ type SavedCheckpoint struct {
 type Attempt struct {
 	N             int             `json:"n" jsonschema:"Attempt number, starting at 1"`
 	Decided       int64           `json:"decided" jsonschema:"Time of placement. All times are Unix milliseconds"`
-	Started       int64           `json:"started,omitempty"`
-	Ended         int64           `json:"ended"`
+	Started       int64           `json:"started,omitempty" jsonschema:"When the members started"`
+	Ended         int64           `json:"ended" jsonschema:"When the attempt ended"`
 	Why           string          `json:"why,omitempty" jsonschema:"Why the attempt was stopped; absent if it completed"`
-	Failure       string          `json:"failure,omitempty" jsonschema:"Kind of failure that ended the attempt, such as runner_failed or node_lost"`
+	Failure       string          `json:"failure,omitempty" jsonschema:"Failure code, such as runner_failed or node_lost"`
 	Party         string          `json:"party,omitempty" jsonschema:"What the failure is attributed to: gang, template, node or service"`
 	WrongFrom     int             `json:"wrong_from,omitempty" jsonschema:"First step known to have incorrect results"`
-	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, resized or drained"`
+	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, resized, drained, maintenance, spot or budget"`
 	For           string          `json:"for,omitempty" jsonschema:"ID of the preempting gang; hidden from other tenants"`
 	Mode          string          `json:"mode,omitempty" jsonschema:"graceful (checkpointed first) or hard"`
 	SavedStep     int             `json:"saved_step,omitempty" jsonschema:"Step that the next attempt resumes from"`
@@ -171,9 +171,9 @@ type Attempt struct {
 
 // AttemptMember says where one member of a finished attempt ran.
 type AttemptMember struct {
-	Member     int    `json:"member"`
+	Member     int    `json:"member" jsonschema:"Member index, starting at 0"`
 	Node       string `json:"node" jsonschema:"Nomad node ID"`
-	NodeName   string `json:"node_name,omitempty"`
+	NodeName   string `json:"node_name,omitempty" jsonschema:"Nomad node name"`
 	Allocation string `json:"allocation,omitempty" jsonschema:"Nomad allocation ID"`
 }
 
@@ -184,7 +184,7 @@ type Explanation struct {
 	Ahead     []Ahead `json:"ahead,omitempty" jsonschema:"The first five gangs ahead of this one"`
 	Starts    int64   `json:"starts,omitempty" jsonschema:"Expected start in Unix milliseconds"`
 	Ends      int64   `json:"ends,omitempty" jsonschema:"Expected end in Unix milliseconds"`
-	Protected int64   `json:"protected,omitempty" jsonschema:"End of preemption protection in Unix milliseconds"`
+	Protected int64   `json:"protected,omitempty" jsonschema:"End of preemption protection in Unix milliseconds. A gang that can reuse this one's lanes may preempt it earlier"`
 
 	ModelLocation *ModelLocation `json:"model_location,omitempty" jsonschema:"Where the model of a queued gang is"`
 }
@@ -192,8 +192,8 @@ type Explanation struct {
 // Ahead is a gang that precedes another in the queue.
 type Ahead struct {
 	ID     string   `json:"id" jsonschema:"Empty for another tenant's gang"`
-	Tier   string   `json:"tier"`
+	Tier   string   `json:"tier" jsonschema:"Priority tier"`
 	Tenant string   `json:"tenant" jsonschema:"Empty for another tenant's gang"`
-	GPUs   int      `json:"gpus"`
-	Code   WaitCode `json:"code,omitempty"`
+	GPUs   int      `json:"gpus" jsonschema:"Number of GPUs"`
+	Code   WaitCode `json:"code,omitempty" jsonschema:"Wait code of that gang"`
 }

@@ -29,9 +29,9 @@ const (
 // Token describes an access token, without its secret.
 type Token struct {
 	ID      string `json:"id" jsonschema:"Public identifier, used in logs"`
-	Name    string `json:"name,omitempty"`
-	Role    Role   `json:"role"`
-	Tenant  string `json:"tenant,omitempty"`
+	Name    string `json:"name,omitempty" jsonschema:"Descriptive name"`
+	Role    Role   `json:"role" jsonschema:"Role of the token"`
+	Tenant  string `json:"tenant,omitempty" jsonschema:"Tenant of a tenant token"`
 	Scope   Scope  `json:"scope,omitempty" jsonschema:"API that a tenant token is restricted to: videos or gangs"`
 	Node    string `json:"node,omitempty" jsonschema:"Node that a node token is restricted to"`
 	Created int64  `json:"made_ms,omitempty" jsonschema:"Unix milliseconds"`
@@ -40,13 +40,13 @@ type Token struct {
 
 // Tokens is a list of tokens.
 type Tokens struct {
-	Tokens []Token `json:"tokens"`
+	Tokens []Token `json:"tokens" jsonschema:"The tokens"`
 }
 
 // TokenRequest is a token to create.
 type TokenRequest struct {
 	Name      string `json:"name,omitempty" jsonschema:"Descriptive name"`
-	Role      Role   `json:"role"`
+	Role      Role   `json:"role" jsonschema:"Role of the token"`
 	Tenant    string `json:"tenant,omitempty" jsonschema:"Required for the tenant role"`
 	Scope     Scope  `json:"scope,omitempty" jsonschema:"Restricts a tenant token to one API: videos or gangs. Default: both"`
 	Node      string `json:"node,omitempty" jsonschema:"Restricts a node token to this Nomad node name or ID"`

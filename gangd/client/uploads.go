@@ -8,7 +8,7 @@ import (
 // Upload is a file that gangs can name in GangRequest.Files.
 type Upload struct {
 	ID    string `json:"id" jsonschema:"sha256: and the content's digest in hexadecimal; valid in the uploader's submissions for at least 24 hours"`
-	Bytes int64  `json:"bytes"`
+	Bytes int64  `json:"bytes" jsonschema:"Size in bytes"`
 }
 
 // Upload stores a file of up to 64 MiB. It is idempotent.

@@ -15,20 +15,20 @@ import (
 type VideoRequest struct {
 	Prompt         string          `json:"prompt" jsonschema:"Description of the video"`
 	Model          string          `json:"model,omitempty" jsonschema:"Model name or alias from /v1/models. If omitted, the default model is used"`
-	Seconds        Seconds         `json:"seconds,omitempty" jsonschema:"Duration in seconds, as a string or number; must be supported by the model. Alias: duration"`
-	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720; must be supported by the model. Alias: width and height"`
-	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"Image to use as the first frame. Aliases: image, image_url"`
+	Seconds        Seconds         `json:"seconds,omitempty" jsonschema:"Duration in seconds, such as 4 or 4s; must be supported by the model. Alias: duration"`
+	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720, 1280*720, auto, or 720p if the model has one size of that height; must be supported by the model. Alias: width and height"`
+	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"First frame: a file, an object, or a data URL or base64 string. Without size and aspect_ratio, it selects the size of the nearest shape. Aliases: image, image_url"`
 
-	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier; must be supported by the model"`
-	Seed            *int64            `json:"seed,omitempty" jsonschema:"The same request and seed produce the same video. If omitted or -1, it is random"`
+	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier, which sets priority and price; must be supported by the model"`
+	Seed            *int64            `json:"seed,omitempty" jsonschema:"Signed or unsigned 64-bit integer, also as a string. The same request and seed produce the same video. If omitted or -1, it is random. The runner receives it modulo 2^64"`
 	NegativePrompt  string            `json:"negative_prompt,omitempty" jsonschema:"Content to avoid"`
-	DeadlineSeconds Seconds           `json:"deadline_seconds,omitempty" jsonschema:"The video expires if it is not finished this long after acceptance"`
+	DeadlineSeconds Seconds           `json:"deadline_seconds,omitempty" jsonschema:"The video expires if it is not finished this long after acceptance. A model that declares inputs refuses a deadline shorter than the run time"`
 	Metadata        map[string]string `json:"metadata,omitempty" jsonschema:"Up to 16 key-value pairs stored with the video"`
 	WebhookURL      string            `json:"webhook_url,omitempty" jsonschema:"URL to notify when this video finishes, in addition to registered webhooks"`
 	Tenant          string            `json:"tenant,omitempty" jsonschema:"Default: the token's tenant; operators may name any tenant"`
 
-	AspectRatio string `json:"aspect_ratio,omitempty" jsonschema:"Selects the model's first size of this shape, such as 9:16"`
-	NumFrames   int    `json:"num_frames,omitempty" jsonschema:"Selects the duration and frame rate that give this many frames"`
+	AspectRatio string `json:"aspect_ratio,omitempty" jsonschema:"Selects the model's first size within 5% of this shape, such as 9:16"`
+	NumFrames   int    `json:"num_frames,omitempty" jsonschema:"Selects the duration and frame rate that give this many frames, before or after rounding up to the model's frame_counts"`
 	FPS         int    `json:"fps,omitempty" jsonschema:"Frame rate; must be supported by the model"`
 	// Inputs are values for the model's Inputs; an image is an *ImageReference. CreateVideo and
 	// EstimateVideo send them as top-level fields.

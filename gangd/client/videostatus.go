@@ -37,48 +37,48 @@ const (
 
 // Video is a video in OpenAI's format. The fields after Error are extensions.
 type Video struct {
-	ID          string      `json:"id"`
+	ID          string      `json:"id" jsonschema:"Video ID"`
 	Object      string      `json:"object" jsonschema:"Always video"`
-	Status      VideoStatus `json:"status" jsonschema:"OpenAI-compatible status; see stage for more detail"`
+	Status      VideoStatus `json:"status" jsonschema:"OpenAI-compatible status, which is failed for every outcome except success; see stage for more detail"`
 	Progress    int         `json:"progress" jsonschema:"Percent complete; never decreases"`
 	CreatedAt   int64       `json:"created_at" jsonschema:"Unix seconds, like the other top-level timestamps"`
-	CompletedAt *int64      `json:"completed_at"`
-	ExpiresAt   *int64      `json:"expires_at" jsonschema:"When the files will be deleted; null if they do not expire"`
+	CompletedAt *int64      `json:"completed_at" jsonschema:"When the video succeeded; otherwise null"`
+	ExpiresAt   *int64      `json:"expires_at" jsonschema:"When the files will be deleted; null if they do not expire. Afterwards the video stays completed, without urls or links"`
 	Model       string      `json:"model" jsonschema:"Requested model or alias"`
-	Prompt      string      `json:"prompt"`
-	Seconds     string      `json:"seconds"`
-	Size        string      `json:"size"`
-	RemixedFrom *string     `json:"remixed_from_video_id"`
+	Prompt      string      `json:"prompt" jsonschema:"The prompt"`
+	Seconds     string      `json:"seconds" jsonschema:"Duration in seconds"`
+	Size        string      `json:"size" jsonschema:"Resolution, such as 1280x720"`
+	RemixedFrom *string     `json:"remixed_from_video_id" jsonschema:"The original of a remix"`
 	Error       *VideoError `json:"error" jsonschema:"Why the video failed"`
 
 	Stage         VideoStage        `json:"stage" jsonschema:"Current lifecycle stage"`
 	Outcome       *VideoStage       `json:"outcome" jsonschema:"Terminal stage; null until the video finishes"`
-	Reason        string            `json:"reason,omitempty" jsonschema:"Why the video is pending, as human-readable text"`
-	QueuePosition int               `json:"queue_position,omitempty" jsonschema:"Position in the GPU queue, starting at 1"`
-	ExpectedStart int64             `json:"expected_start_at,omitempty" jsonschema:"When rendering should begin or continue, after any model load"`
-	ExpectedEnd   int64             `json:"expected_end_at,omitempty"`
+	Reason        string            `json:"reason,omitempty" jsonschema:"Why the video is pending, as fixed text for end users that names no other tenant, gang or node"`
+	QueuePosition int               `json:"queue_position,omitempty" jsonschema:"Position in the GPU queue, starting at 1. It can rise, and is absent once the video has GPUs"`
+	ExpectedStart int64             `json:"expected_start_at,omitempty" jsonschema:"When rendering should begin or continue, after any model load. Absent while it renders, or if the wait has no known end"`
+	ExpectedEnd   int64             `json:"expected_end_at,omitempty" jsonschema:"When rendering should end. Validation and storage follow"`
 	Step          int               `json:"step,omitempty" jsonschema:"Denoising steps completed"`
-	Steps         int               `json:"steps,omitempty"`
+	Steps         int               `json:"steps,omitempty" jsonschema:"Total steps"`
 	Attempt       int               `json:"attempt,omitempty" jsonschema:"Attempt number, starting at 1. A retry resumes from the last checkpoint"`
-	GPUs          int               `json:"gpus"`
+	GPUs          int               `json:"gpus" jsonschema:"Number of GPUs"`
 	GPUSeconds    float64           `json:"gpu_seconds" jsonschema:"GPU time used so far"`
 	Cost          Amount            `json:"cost" jsonschema:"Amount charged; zero for a failed video"`
 	ModelVersion  string            `json:"model_version" jsonschema:"Model that the requested name resolved to on acceptance"`
 	Weights       string            `json:"weights,omitempty" jsonschema:"NAME@VERSION in the model registry, fixed on acceptance"`
-	Seed          int64             `json:"seed" jsonschema:"The requested seed, or the random one that was chosen"`
-	IgnoredFields []string          `json:"ignored_fields,omitempty" jsonschema:"Unknown request fields; only in the response to a create or remix request"`
-	Tier          string            `json:"tier"`
-	Tenant        string            `json:"tenant"`
+	Seed          int64             `json:"seed" jsonschema:"The requested seed, or the random one that was chosen. Negative from 2^63 on; prefer seed_string"`
+	IgnoredFields []string          `json:"ignored_fields,omitempty" jsonschema:"Unknown or unsupported request fields; only in the response to a create or remix request"`
+	Tier          string            `json:"tier" jsonschema:"Service tier"`
+	Tenant        string            `json:"tenant" jsonschema:"Tenant name"`
 	Gang          string            `json:"gang,omitempty" jsonschema:"ID of the gang that generates the video"`
-	Metadata      map[string]string `json:"metadata,omitempty"`
+	Metadata      map[string]string `json:"metadata,omitempty" jsonschema:"Key-value pairs from the request"`
 	Moderation    []Verdict         `json:"moderation,omitempty" jsonschema:"Moderation results for the input and output"`
 	Links         map[string]string `json:"links,omitempty" jsonschema:"Signed paths of the video, thumbnail and spritesheet; valid for one hour without a token"`
 
 	URLs           map[string]string          `json:"urls,omitempty" jsonschema:"Absolute URLs of the same files as links; they may lead to the blob store"`
 	URLsExpireAt   int64                      `json:"urls_expire_at,omitempty" jsonschema:"When the URLs stop working; retrieve the video again for new ones"`
 	SeedString     string                     `json:"seed_string,omitempty" jsonschema:"The seed in decimal, for languages that round large integers"`
-	Frames         int                        `json:"num_frames,omitempty"`
-	FPS            int                        `json:"fps,omitempty"`
+	Frames         int                        `json:"num_frames,omitempty" jsonschema:"Number of frames"`
+	FPS            int                        `json:"fps,omitempty" jsonschema:"Frames per second"`
 	Inputs         map[string]json.RawMessage `json:"inputs,omitempty" jsonschema:"Values of the model's inputs, including defaults; images are left out"`
 	DeadlineAt     int64                      `json:"deadline_at,omitempty" jsonschema:"When the video expires if it is unfinished"`
 	DeadlineAtRisk bool                       `json:"deadline_at_risk,omitempty" jsonschema:"The video is not expected to finish before deadline_at"`
@@ -86,7 +86,7 @@ type Video struct {
 
 // VideoError says why a video failed.
 type VideoError struct {
-	Code    string `json:"code"`
+	Code    string `json:"code" jsonschema:"Video error code"`
 	Message string `json:"message" jsonschema:"A fixed sentence for each code, safe to show to customers"`
 	Cause   string `json:"cause,omitempty" jsonschema:"Only for operators. It can name nodes, paths and addresses"`
 }
@@ -95,19 +95,19 @@ type VideoError struct {
 type Verdict struct {
 	Stage      string             `json:"stage" jsonschema:"input or output"`
 	At         int64              `json:"at" jsonschema:"Unix milliseconds"`
-	Flagged    bool               `json:"flagged"`
-	Categories []string           `json:"categories,omitempty"`
-	Scores     map[string]float64 `json:"scores,omitempty"`
+	Flagged    bool               `json:"flagged" jsonschema:"The content was rejected"`
+	Categories []string           `json:"categories,omitempty" jsonschema:"Categories for which it was flagged"`
+	Scores     map[string]float64 `json:"scores,omitempty" jsonschema:"The classifier's score for each category"`
 	Image      bool               `json:"image,omitempty" jsonschema:"The image was flagged, not the text"`
 	Policy     string             `json:"policy,omitempty" jsonschema:"Version of the moderation policy"`
 }
 
 // VideoList is a page of videos.
 type VideoList struct {
-	Object     string     `json:"object"`
-	Data       []Video    `json:"data"`
-	FirstID    *string    `json:"first_id"`
-	LastID     *string    `json:"last_id"`
+	Object     string     `json:"object" jsonschema:"Always list"`
+	Data       []Video    `json:"data" jsonschema:"The videos"`
+	FirstID    *string    `json:"first_id" jsonschema:"ID of the first video of the page"`
+	LastID     *string    `json:"last_id" jsonschema:"ID of the last video of the page"`
 	HasMore    bool       `json:"has_more" jsonschema:"If true, pass last_id as after to get the next page"`
 	Incomplete Incomplete `json:"incomplete,omitempty" jsonschema:"Why archived videos may be missing: archive_unavailable or archive_indexing"`
 }

@@ -8,11 +8,11 @@ import (
 
 // Webhook is an endpoint that receives video events.
 type Webhook struct {
-	ID       string   `json:"id"`
-	Object   string   `json:"object"`
-	Tenant   string   `json:"tenant"`
-	URL      string   `json:"url"`
-	Events   []string `json:"events"`
+	ID       string   `json:"id" jsonschema:"Webhook ID"`
+	Object   string   `json:"object" jsonschema:"Always webhook"`
+	Tenant   string   `json:"tenant" jsonschema:"Tenant name"`
+	URL      string   `json:"url" jsonschema:"Where events are sent"`
+	Events   []string `json:"events" jsonschema:"Event types that it receives"`
 	Created  int64    `json:"created_at" jsonschema:"Unix seconds"`
 	Disabled string   `json:"disabled,omitempty" jsonschema:"Why the webhook is disabled"`
 	Secret   string   `json:"secret,omitempty" jsonschema:"Signing secret; returned only on creation and rotation"`
@@ -20,37 +20,37 @@ type Webhook struct {
 
 // WebhookList is a list of webhooks.
 type WebhookList struct {
-	Object string    `json:"object"`
-	Data   []Webhook `json:"data"`
+	Object string    `json:"object" jsonschema:"Always list"`
+	Data   []Webhook `json:"data" jsonschema:"The webhooks"`
 }
 
 // WebhookRequest is a webhook to create.
 type WebhookRequest struct {
-	URL    string   `json:"url"`
+	URL    string   `json:"url" jsonschema:"Where to send events. Must be public HTTPS unless the operator allows other URLs"`
 	Events []string `json:"events,omitempty" jsonschema:"Any of video.in_progress, video.completed and video.failed. Default: the last two"`
 	Tenant string   `json:"tenant,omitempty" jsonschema:"Default: the token's tenant; operators may name any tenant"`
 }
 
 // Delivery is one event for one webhook.
 type Delivery struct {
-	ID        string `json:"id"`
+	ID        string `json:"id" jsonschema:"Delivery ID"`
 	Event     string `json:"event" jsonschema:"Value of the webhook-id header; the same for every attempt"`
-	Type      string `json:"type"`
-	Video     string `json:"video"`
-	Webhook   string `json:"webhook"`
+	Type      string `json:"type" jsonschema:"Event type"`
+	Video     string `json:"video" jsonschema:"Video ID"`
+	Webhook   string `json:"webhook" jsonschema:"Webhook ID"`
 	URL       string `json:"url,omitempty" jsonschema:"Where the event is sent, without the query"`
 	State     string `json:"state" jsonschema:"waiting, delivered or given_up"`
-	Attempts  int    `json:"attempts"`
+	Attempts  int    `json:"attempts" jsonschema:"Number of attempts so far"`
 	Status    int    `json:"status,omitempty" jsonschema:"HTTP status of the last attempt"`
-	Error     string `json:"error,omitempty"`
+	Error     string `json:"error,omitempty" jsonschema:"Why the last attempt failed"`
 	CreatedAt int64  `json:"created_at" jsonschema:"Unix seconds"`
 	NextAt    int64  `json:"next_attempt_at,omitempty" jsonschema:"Unix seconds"`
 }
 
 // DeliveryList is a list of deliveries.
 type DeliveryList struct {
-	Object string     `json:"object"`
-	Data   []Delivery `json:"data"`
+	Object string     `json:"object" jsonschema:"Always list"`
+	Data   []Delivery `json:"data" jsonschema:"The deliveries"`
 }
 
 // Webhooks lists the webhooks.
@@ -88,9 +88,9 @@ func (c *Client) ResendDelivery(ctx context.Context, id string) error {
 
 // WebhookSecret signs the events that are sent to VideoRequest.WebhookURL.
 type WebhookSecret struct {
-	Object string `json:"object"`
-	Tenant string `json:"tenant"`
-	Secret string `json:"secret"`
+	Object string `json:"object" jsonschema:"Always webhook.secret"`
+	Tenant string `json:"tenant" jsonschema:"Tenant name"`
+	Secret string `json:"secret" jsonschema:"Signing secret"`
 }
 
 // WebhookSecret returns a tenant's secret. An empty tenant means the token's own.

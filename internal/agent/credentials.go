@@ -24,7 +24,7 @@ var (
 	expiryDesc = prometheus.NewDesc("gangd_credential_expiry_timestamp_seconds",
 		"Earliest expiry of the certificates or tokens of a kind.", []string{"kind"}, nil)
 	expiringDesc = prometheus.NewDesc("gangd_credentials_expiring",
-		"Certificates or tokens that are due for renewal.", []string{"kind"}, nil)
+		"Certificates or tokens that are due for renewal, usually 14 days before they expire. Sampled every minute.", []string{"kind"}, nil)
 )
 
 // credentialWatch finds out when certificates and tokens expire, and exports that as metrics.

@@ -183,9 +183,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	registry := prometheus.NewRegistry()
 	if recorder != nil { // a nil *Writer in an interface is not nil
 		loop.Recorder = recorder
-		registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "gangd_record_lost_total", Help: "Events dropped from the recording because the disk was slow or failed.",
-		}, func() float64 { return float64(recorder.Lost()) }))
+		registry.MustRegister(recordingLoss(recorder.Lost))
 	}
 	if cfg.Videos != nil {
 		// It is made below, of the loop, which runs later.

@@ -172,7 +172,7 @@ func (s *Server) cluster(w http.ResponseWriter, r *http.Request) error {
 
 // Health is the response of /healthz.
 type Health struct {
-	Status string `json:"status"`
+	Status string `json:"status" jsonschema:"Always ok"`
 }
 
 func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) error {

@@ -29,15 +29,15 @@ var parameters = map[string]object{
 	"variant":         query("variant", "File to download", object{"type": "string", "enum": []string{"video", "thumbnail", "spritesheet"}, "default": "video"}),
 	"expires":         query("expires", "Expiry of a signed URL in Unix seconds", object{"type": "integer", "format": "int64"}),
 	"signature":       query("signature", "Signature of a signed URL; replaces the bearer token", object{"type": "string"}),
-	"state":           {"name": "state", "in": "query", "description": "Filter by states", "explode": false, "schema": object{"type": "array", "items": object{"type": "string", "enum": stateFilterNames()}}},
+	"state":           {"name": "state", "in": "query", "description": "Filter by comma-separated states", "explode": false, "schema": object{"type": "array", "items": object{"type": "string", "enum": stateFilterNames()}}},
 	"tier":            query("tier", "Filter by tier", object{"type": "string"}),
 	"template":        query("template", "Filter by template", object{"type": "string"}),
 	"model":           query("model", "Filter by model", object{"type": "string"}),
 	"name":            query("name", "Filter by gang name", object{"type": "string"}),
 	"submitter":       query("submitter", "Filter by submitter", object{"type": "string"}),
 	"label":           query("label", "Filter by labels, each as KEY=VALUE; all must match", object{"type": "array", "items": object{"type": "string"}}),
-	"archived":        query("archived", "If false, list only the gangs in Consul", object{"type": "boolean", "default": true}),
-	"group":           query("group", "List each array as one gang, with array_counts", object{"type": "string", "enum": []string{"arrays"}}),
+	"archived":        query("archived", "If false, list only the gangs in Consul: the active ones, and about the last 1,000 finished", object{"type": "boolean", "default": true}),
+	"group":           query("group", "List each array as its first matching element, with array_counts", object{"type": "string", "enum": []string{"arrays"}}),
 	"video_status":    query("status", "Filter by status", object{"type": "string", "enum": video.Statuses()}),
 	"code":            query("code", "Filter by wait code", object{"type": "string"}),
 	"array":           query("array", "Filter by array ID", object{"type": "string"}),
@@ -45,24 +45,24 @@ var parameters = map[string]object{
 	"to":              query("to", "Last UTC date or month, inclusive", object{"type": "string"}),
 	"period":          query("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),
 	"organization":    query("organization", "Only the tenants that are now in this organization", object{"type": "string"}),
-	"by":              query("by", "Comma-separated columns to group by, or none", object{"type": "string", "default": "tenant,tier,model"}),
+	"by":              query("by", "Comma-separated columns to group by (organization, tenant, tier and model), or none", object{"type": "string", "default": "tenant,tier,model"}),
 	"since_ms":        query("since_ms", "Accepted at or after this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
 	"until_ms":        query("until_ms", "Accepted before this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
-	"sort":            query("sort", "Default: that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": gang.ListOrders()}),
+	"sort":            query("sort", "Sort order; by default that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": gang.ListOrders()}),
 	"tenant":          query("tenant", "Tenant name. A tenant token can access only its own tenant", object{"type": "string"}),
 	"prefix":          query("prefix", "Filter by ID prefix", object{"type": "string"}),
 	"most":            query("limit", "Maximum number of results. A shorter page is the last only if it has no next", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
 	"node":            query("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
-	"attempt":         query("attempt", "Default: the latest attempt", object{"type": "integer", "minimum": 1}),
-	"rank":            query("rank", "Default: all ranks", object{"type": "integer", "minimum": 0}),
-	"cursor":          query("cursor", "The cursor of the previous page", object{"type": "string"}),
+	"attempt":         query("attempt", "Attempt number, starting at 1. Default: the latest", object{"type": "integer", "minimum": 1}),
+	"rank":            query("rank", "Filter by rank", object{"type": "integer", "minimum": 0}),
+	"cursor":          query("cursor", "Continue from the cursor that the previous page returned", object{"type": "string"}),
 	"command":         query("command", "The program, repeated for each argument", object{"type": "array", "items": object{"type": "string"}}),
 	"exec_member":     query("member", "The member in whose lane the command runs", object{"type": "integer", "minimum": 0, "default": 0}),
 	"tty":             query("tty", "Allocate a terminal", object{"type": "boolean"}),
 	"term":            query("term", "The terminal's TERM", object{"type": "string"}),
 	"rows":            query("rows", "The terminal's height", object{"type": "integer", "minimum": 0}),
 	"columns":         query("columns", "The terminal's width", object{"type": "integer", "minimum": 0}),
-	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key. Repeating a request with the same key returns the original video while it is retained, and for at least 24 hours; or the original gangs for at least 24 hours", object{"type": "string", "maxLength": rest.MaxKeyBytes}),
+	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key of up to 255 bytes. For at least 24 hours, repeating a request with the same key returns the original gangs or video", object{"type": "string", "maxLength": rest.MaxKeyBytes}),
 	"new_key":         header(client.NewKeyHeader, "Declares that no earlier request had this Idempotency-Key, so that the archive is not searched for it", object{"type": "boolean"}),
 	"Last-Event-ID":   header("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),
 	"Range":           header("Range", "Byte range, such as bytes=0-1023", object{"type": "string"}),
@@ -151,7 +151,7 @@ func document(routes []rest.Route) ([]byte, error) {
 		"openapi": "3.1.0",
 		"info": object{
 			"title": "gangd", "version": "1",
-			"description": "GPU gang scheduling and video generation. The video endpoints are OpenAI-compatible: set the SDK's base URL to this server's address followed by /v1.",
+			"description": overview,
 			"license":     object{"name": "MPL-2.0", "identifier": "MPL-2.0"},
 		},
 		"servers": []object{{"url": "/"}},
@@ -160,6 +160,7 @@ func document(routes []rest.Route) ([]byte, error) {
 			{"name": "models", "description": "Available video models"},
 			{"name": "webhooks", "description": "Video event notifications"},
 			{"name": "gangs", "description": "Gang-scheduled GPU workloads"},
+			{"name": "arrays", "description": "Arrays of gangs"},
 			{"name": "registry", "description": "Model weights, container images and rollouts"},
 			{"name": "operators", "description": "Cluster administration and agent health"},
 		},
@@ -203,6 +204,9 @@ func describeRoute(rt rest.Route, types *schemas) object {
 		responses[strconv.Itoa(status)] = reference("responses", name)
 	}
 	out := object{"operationId": rt.ID, "summary": rt.Summary, "tags": []string{tagOf(rt)}, "responses": responses, "security": security}
+	if details := routeDetails[rt.ID]; details != "" {
+		out["description"] = details
+	}
 	if len(with) > 0 {
 		out["parameters"] = with
 	}

@@ -17,9 +17,13 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
+func serverWithAllRoutes() (*Server, error) {
+	return New(Options{Arrays: new(acmeArrays), Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
+}
+
 // served is the document of a server that has all routes, as clients read it.
 var served = sync.OnceValues(func() (*openapi3.T, error) {
-	s, err := New(Options{Arrays: new(acmeArrays), Scheduler: &scheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
+	s, err := serverWithAllRoutes()
 	if err != nil {
 		return nil, err
 	}

@@ -21,10 +21,12 @@ func cancelCommand(t *terminal) *command {
 	return &command{
 		name: "cancel", arguments: " [ID...]", flags: flags,
 		synopsis: "Cancel gangs",
-		text: "Removes gangs from the queue or stops their processes. Does not wait for the\n" +
-			"processes to exit. An ID may be the name of one active gang, or else a prefix that\n" +
-			"matches one gang, or one active gang. A video's ID cancels the video.\n" +
-			"Without IDs, cancels the active gangs that match all filters.",
+		text: "Removes gangs from the queue or stops their processes. Does not ask for confirmation\n" +
+			"or wait for the processes to exit, and is safe to repeat. See \"gangd help ids\" for the\n" +
+			"forms of ID.\n\n" +
+			"Without IDs, cancels the active gangs that match all filters, pending ones first.\n" +
+			"Filters and arrays skip finished gangs. Naming a gang that has succeeded or failed\n" +
+			"exits with 1.",
 		action: func(ctx context.Context, args []string) int {
 			if err := checkTargets(args, *filter, *all); err != nil {
 				return t.misuse("%v", err)

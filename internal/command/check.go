@@ -29,9 +29,9 @@ func (o *checkOptions) declare(flags *flag.FlagSet) {
 	flags.StringVar(&o.domain, "domain", "", "Check the nodes of the topology domain `LEVEL=NAME`.")
 	flags.StringVar(&o.report, "report", "gangd-check.json", "Write the report to this `FILE`, unless it is \"\".")
 	flags.StringVar(&o.template, "template", check.Template, "The Nomad job `ID` of the template.")
-	flags.StringVar(&o.tenant, "tenant", check.Template, "Run the gangs as the tenant with this `NAME`.")
-	flags.StringVar(&o.tier, "tier", "background", "Run the gangs in the tier with this `NAME`. A higher one preempts.")
-	timespan.Var(flags, &o.wait, "wait", 10*time.Minute, "Give up on a gang that has been queued for this `DURATION`.")
+	flags.StringVar(&o.tenant, "tenant", check.Template, "Run the gangs as the tenant with this `NAME`. Policy must allow it the template and\nthe tier.")
+	flags.StringVar(&o.tier, "tier", "background", "Run the gangs in the tier with this `NAME`. A higher tier preempts other gangs.")
+	timespan.Var(flags, &o.wait, "wait", 10*time.Minute, "Give up on a gang that has been queued for this `DURATION`. A node that stays busy is\na finding.")
 	flags.BoolVar(&o.asJSON, "json", false, "Print the report as JSON.")
 	flags.BoolVar(&o.printTemplate, "print-template", false, "Print the template as a Nomad job, and exit.")
 }

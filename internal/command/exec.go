@@ -28,16 +28,19 @@ func execCommand(t *terminal) *command {
 	var o execOptions
 	flags.IntVar(&o.member, "member", 0, "Run in the lane of member `N`, counting from 0.")
 	flags.BoolVar(&o.stdin, "i", true, "Pass stdin to the command. Disable it with -i=false.")
-	flags.BoolVar(&o.tty, "t", false, "Allocate a terminal. This is the default if stdin and stdout are terminals;\ndisable it with -t=false.")
+	flags.BoolVar(&o.tty, "t", false, "Allocate a terminal. This is the default if stdin and stdout are terminals;\ndisable it with -t=false. Without one, control characters are escaped when they are\nwritten to a terminal.")
 	flags.StringVar(&o.escape, "e", "~", "The escape `CHARACTER` of a terminal, or \"none\". Typed at the start of a line and\nfollowed by a dot, it disconnects.")
 	return &command{
 		name: "exec", arguments: " ID -- COMMAND [ARG...]", flags: flags, verbatim: true,
 		synopsis: "Run a command beside a running gang's ranks",
-		text: "Runs a command in a member's lane, with the user, environment and GPUs of its\n" +
-			"ranks, and exits with its exit code. The command is killed when you disconnect\n" +
-			"or the attempt ends. The ID may be a name or a unique prefix.\n\n" +
-			"The template must allow the override \"command\", and the gang needs an override\n" +
-			"or reuse = \"never\". Sessions are recorded in the audit log.",
+		text: "Runs a command in a member's lane, with the user, cgroup, GPUs, environment, directory\n" +
+			"and image of its first rank. Exits with the command's exit code, or with 1 if the\n" +
+			"session is refused or broken. See \"gangd help ids\" for the forms of ID.\n\n" +
+			"After a disconnect, the command gets SIGHUP, and SIGKILL 2 s later. The session also\n" +
+			"ends with the attempt, a change of leader, or the revocation of its token.\n\n" +
+			"The template must allow the override \"command\", and the gang needs an override or\n" +
+			"reuse = \"never\". Requests are recorded in the audit log, but their input and output\n" +
+			"are not.",
 		action: func(ctx context.Context, args []string) int {
 			if !isSet(flags, "t") {
 				o.tty = o.stdin && terminalFile(t.in) != nil && t.live

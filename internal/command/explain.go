@@ -17,12 +17,15 @@ func explainCommand(t *terminal) *command {
 	return &command{
 		name: "explain", arguments: " ID", flags: flags,
 		synopsis: "Explain why a gang is pending or was stopped",
-		text: "For a pending gang, shows the reason, the gangs ahead of it and its expected start.\n" +
+		text: "For a pending gang, shows the reason, the gangs ahead of it and its expected start. It\n" +
+			"also shows where the gang's model is: on the GPUs of lanes that the gang could use,\n" +
+			"parked in their host RAM, or on the disks of nodes.\n\n" +
 			"For a running gang, shows its expected end. For each finished attempt, shows why it\n" +
 			"stopped, which gang preempted it, and the GPU time lost. A graceful stop takes a\n" +
 			"checkpoint first; a hard stop does not.\n\n" +
-			"Expected times are based on each gang's estimate, which defaults to 10 minutes. ID\n" +
-			"may be a prefix.",
+			"Expected times are based on each gang's estimate, which defaults to the run time\n" +
+			"learned from similar gangs, or else 10 minutes.\n\n" +
+			"See \"gangd help ids\" for the forms of ID.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) != 1 {
 				return t.misuse("explain takes one ID")

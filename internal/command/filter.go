@@ -38,7 +38,7 @@ func (t *terminal) filterFlags(flags *flag.FlagSet) *client.GangFilter {
 	filterFlag(flags, &f.Name, "name", "Select gangs with exactly this `NAME`.")
 	filterFlag(flags, &f.Array, "array", "Select the elements of the `ARRAY` with this full ID.")
 	filterFlag(flags, &f.Prefix, "prefix", "Select gangs whose ID starts with `TEXT`.")
-	filterFlag(flags, &f.Code, "code", "Select gangs that wait with this `CODE`, such as quota or held.")
+	filterFlag(flags, &f.Code, "code", "Select gangs with this wait `CODE`, such as quota or held.")
 	filterFlag(flags, &f.Submitter, "submitter", "Select the gangs that `SUBMITTER` submitted.")
 	flags.Func("label", "Select gangs with the label `KEY=VALUE`. May be repeated.", func(text string) error {
 		key, value, _ := strings.Cut(text, "=")

@@ -25,7 +25,7 @@ func logsCommand(t *terminal) *command {
 	flags.BoolVar(&o.timestamps, "t", false, "Print the time of each line.")
 	flags.BoolVar(&o.asJSON, "json", false, "Print one JSON object per line.")
 	flags.IntVar(&o.query.Attempt, "attempt", 0, "Show attempt `N`, counting from 1, instead of the latest.")
-	flags.Func("rank", "Show only rank `N`.", func(value string) error {
+	flags.Func("rank", "Show only rank `N`. With processes = \"node\", a rank is a node's launcher with all of\nits workers.", func(value string) error {
 		rank, err := strconv.Atoi(value)
 		if err != nil || rank < 0 {
 			return errors.New("must be a non-negative integer")
@@ -36,8 +36,8 @@ func logsCommand(t *terminal) *command {
 	return &command{
 		name: "logs", arguments: " ID", flags: flags,
 		synopsis: "Show the output of a gang's ranks",
-		text: "Prints the stdout and stderr of all ranks in time order, during the run and after\n" +
-			"it. The ID may be a unique prefix.",
+		text: "Prints the stdout and stderr of all ranks in time order, during the run and after it.\n" +
+			"See \"gangd help ids\" for the forms of ID.",
 		action: func(ctx context.Context, args []string) int {
 			switch {
 			case len(args) != 1:

@@ -18,8 +18,9 @@ func nodesCommand(t *terminal) *command {
 	return &command{
 		name: "nodes", arguments: " [NAME|ID]", flags: flags,
 		synopsis: "Show nodes and their GPUs",
-		text: "Lists the nodes. Given a node name, ID or ID prefix, shows that node's GPUs and the\n" +
-			"gangs that use them.",
+		text: "Lists the nodes with their state and GPU load. Given a node name, ID or ID prefix,\n" +
+			"shows that node's GPUs, the gangs that use them, and the models that its lanes have\n" +
+			"parked in host RAM.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 1 {
 				return t.misuse("nodes takes one name or ID")

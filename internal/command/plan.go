@@ -22,8 +22,13 @@ func planCommand(t *terminal) *command {
 		name: "plan", arguments: " FILE", flags: flags,
 		synopsis: "Predict where and when gangs would start",
 		text: "Runs the scheduler on a copy of the cluster, and shows each gang's start, placement\n" +
-			"and the gangs that it would preempt. Submits, uploads and reserves nothing. Assumes\n" +
-			"that gangs run for their estimates, and that no other gangs or nodes arrive.\n\n" +
+			"and the gangs that it would preempt. Refuses what submit would refuse, but submits,\n" +
+			"uploads and reserves nothing.\n\n" +
+			"Assumes that every gang succeeds after its estimate. Leaves out later submissions,\n" +
+			"nodes that autoscaling would add, downloads of weights, and existing gangs that wait\n" +
+			"for a dependency, an array limit or a retry. A gang that needs such a node or gang has\n" +
+			"the start \"unknown\". The simulation stops after 3 s, and gangs that have not started\n" +
+			"by then show their reservation or a lower bound.\n\n" +
 			"Exits with 0 if the file would be accepted, 1 if not, and 2 if it cannot be read.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) != 1 {

@@ -57,6 +57,10 @@ func standardTerminal() *terminal {
 // run executes one command line.
 func run(ctx context.Context, t *terminal, args []string) int {
 	t.out, t.err = safetext.NewWriter(t.out), safetext.NewWriter(t.err)
+	if len(args) == 2 && args[0] == "help" && topic(args[1]) != "" {
+		fmt.Fprint(t.out, topic(args[1]))
+		return exitOK
+	}
 	if len(args) > 0 && args[0] == "help" {
 		args = append(slices.Clone(args[1:]), "-h")
 	}
@@ -83,6 +87,7 @@ func run(ctx context.Context, t *terminal, args []string) int {
 // help lists the commands, and says where to read on.
 func help(commands map[string]cli.CommandFactory) string {
 	return strings.TrimRight(cli.BasicHelpFunc("gangd")(commands), "\n") + "\n\n" +
+		"Topics for \"gangd help TOPIC\":\n" + topicList() + "\n" +
 		"Run \"gangd COMMAND -h\" for help on a command. Set the agent address with -address or\n" +
 		"GANGD_ADDR. The default is " + client.DefaultAddress + ".\n" +
 		"Run \"gangd -autocomplete-install\" to set up shell completion."

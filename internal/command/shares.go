@@ -18,15 +18,16 @@ func sharesCommand(t *terminal) *command {
 	return &command{
 		name: "shares", flags: flags,
 		synopsis: "Show GPU usage and fair share by tenant and tier",
-		text: "For each tenant, shows GPUs in use (Running), pending gangs and the GPUs they\n" +
-			"request, its weighted max-min fair share of the healthy GPUs, its decayed past\n" +
-			"usage, and the total GPU time charged. The totals of an organization precede\n" +
-			"its tenants.\n\n" +
-			"For each tier, shows usage, demand, the wait before the first start, the share of\n" +
-			"warm starts and the median time to first step, over the last 256 starts under the\n" +
-			"current leader.\n\n" +
-			"Goodput is the share of GPU time spent running, less work that must be repeated.\n" +
-			"Utilization is how busy the allocated GPUs are now.",
+		text: "For each tenant, shows GPUs in use (Running), pending gangs and the GPUs they request,\n" +
+			"its weighted max-min fair share of the healthy GPUs, its decayed past usage in GPUs,\n" +
+			"and the total GPU time charged. The totals of an organization precede its tenants. A\n" +
+			"tenant token sees its own tenant and its organization's total.\n\n" +
+			"For each tier, shows usage, demand and the longest current wait (Oldest). The median\n" +
+			"wait, the share of warm starts and the median time to first step cover the last 256\n" +
+			"starts under the current leader. Met counts the gangs whose first step, loading\n" +
+			"included, came within the tier's target_wait.\n\n" +
+			"Goodput is the GPU time that gangs spend running, less work that must be repeated, as\n" +
+			"a share of all healthy GPU time. Utilization is how busy the allocated GPUs are now.",
 		action: func(ctx context.Context, args []string) int {
 			if len(args) > 0 {
 				return t.misuse("shares takes no arguments")

@@ -16,7 +16,7 @@ func simCommand(t *terminal) *command {
 	flags := newFlags("sim")
 	o.declare(flags)
 	replay.declare(flags)
-	flags.BoolVar(&o.asJSON, "json", false, "Print JSON Lines, ending with the summary. With -compare, print a JSON array with\none report per policy.")
+	flags.BoolVar(&o.asJSON, "json", false, "Print JSON Lines, ending with the summary. With -compare, print a JSON array with\none report per policy. See \"gangd help reports\".")
 	return &command{
 		name: "sim", arguments: " FILE", flags: flags,
 		synopsis: "Simulate a scenario or replay a recording",

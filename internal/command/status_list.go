@@ -25,10 +25,13 @@ func statusCommand(t *terminal) *command {
 	return &command{
 		name: "status", arguments: " [ID]", flags: flags,
 		synopsis: "List gangs or show the status of one",
-		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs, including\n" +
-			"archived ones. An array takes one line, except with -array, -quiet or -json.\n\n" +
-			"Given an ID, shows that gang or array in detail. ID may be a name, which means its\n" +
-			"newest gang, or else a prefix that matches one gang, or one active gang.",
+		text: "Lists placed gangs, then pending gangs in queue order, then finished gangs until\n" +
+			"retention.gangs expires them. An array takes one line, except with -array, -quiet or\n" +
+			"-json. A gang that changes state or position can move between pages, except with -sort\n" +
+			"newest or -sort oldest.\n\n" +
+			"Given an ID, shows that gang or array in detail, with its placement, start phases and\n" +
+			"last 8 attempts. See \"gangd help ids\" for the forms of ID.\n\n" +
+			"Operators and viewers also see the models that lanes have parked in host RAM.",
 		action: func(ctx context.Context, args []string) int {
 			switch {
 			case len(args) > 1:

@@ -33,7 +33,7 @@ type traceFlags struct {
 
 func (o *traceFlags) declare(f *flag.FlagSet) {
 	o.playFlags.declare(f)
-	f.BoolVar(&o.asJSON, "json", false, "Print a JSON array with one report per policy.")
+	f.BoolVar(&o.asJSON, "json", false, "Print a JSON array with one report per policy. See \"gangd help reports\".")
 	f.BoolVar(&o.check, "check", false, "Check the scheduler's invariants after every event. Slows the simulation.")
 	f.StringVar(&o.cluster, "cluster", "", "Scenario `FILE` that defines the cluster and, optionally, tiers, tenants, models and\n"+
 		"node events. Its gangs are ignored. Required.")
@@ -109,11 +109,8 @@ func traceCommand(t *terminal) *command {
 		text: "Runs the jobs in a trace through the agent's scheduler in simulated time, and prints\n" +
 			"the results by tier and size. Time starts at the first job. Does not require an agent.\n\n" +
 			"Reads CSV, the output of sacct -P, and Standard Workload Format. CSV needs the columns\n" +
-			"submit_s, gpus, and duration_s or start and end. Optional columns are tenant, tier,\n" +
-			"model, estimate (seconds), deadline (seconds after submission) and elastic\n" +
-			"(GPUS:SECONDS pairs, such as 4:120;8:70). The headers of the Alibaba, Acme and Helios\n" +
-			"traces are recognized. Skipped rows, unused columns and progress are reported on\n" +
-			"standard error.\n\n" +
+			"submit_s, gpus, and duration_s or start and end. See \"gangd help trace-formats\" for the\n" +
+			"others. Skipped rows, unused columns and progress are reported on standard error.\n\n" +
 			"Lanes open and close as in an agent with default settings. To change the idle timeout,\n" +
 			"set lane_idle in a start block of the cluster file.\n\n" +
 			"If the cluster file has pool blocks, compares the cost and waits of a fixed, a\n" +

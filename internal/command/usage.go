@@ -20,19 +20,21 @@ func usageCommand(t *terminal) *command {
 	filterFlag(flags, &q.Organization, "organization", "Report only the tenants of `ORGANIZATION`.")
 	filterFlag(flags, &q.Tenant, "tenant", "Report only `TENANT`.")
 	filterFlag(flags, &q.Tier, "tier", "Report only `TIER`.")
-	filterFlag(flags, &q.Model, "model", "Report only `MODEL`.")
-	filterFlag(flags, &q.Period, "period", "Sum by `day|week|month|all`. Default: month.")
+	filterFlag(flags, &q.Model, "model", "Report only `MODEL`, without a version.")
+	filterFlag(flags, &q.Period, "period", "Sum by `day|week|month|all`. Weeks are ISO weeks. Default: month.")
 	filterFlag(flags, &q.By, "by", "Group by a comma-separated list of `organization|tenant|tier|model|none`. Default: tenant,tier,model.")
 	asJSON := flags.Bool("json", false, "Print the API response as JSON.")
-	asCSV := flags.Bool("csv", false, "Print CSV, without a total row.")
+	asCSV := flags.Bool("csv", false, "Print CSV, without a total row. An apostrophe precedes a name that a spreadsheet\nwould take for a formula, number or date.")
 	withUtilization := flags.Bool("utilization", false, "With -csv, add the columns utilization_percent and measured_gpu_ms.")
-	asTrace := flags.Bool("trace", false, "Print the gangs that finished on these days, as CSV for gangd trace.")
+	asTrace := flags.Bool("trace", false, "Print the gangs that finished on these days, as CSV for gangd trace. It has no\ndependencies, topology or elastic sizes. The export fails after an hour.")
 	return &command{
 		name: "usage", flags: flags,
 		synopsis: "Report GPU-hours and cost",
 		text: "Reports the GPU time charged to tenants. Each member is charged when it releases its\n" +
-			"GPUs, to the days on which it held them. Cost uses the hourly_price of node pools.\n" +
-			"Utilization is the mean over the share of that time that was measured.",
+			"GPUs, to the days on which it held them. Cost uses the hourly_price of capacity pools.\n" +
+			"Utilization is the mean over the share of that time that was measured.\n\n" +
+			"A tenant token sees its own usage. With -by organization it sees its organization's\n" +
+			"totals, but not by tier or model.",
 		action: func(ctx context.Context, args []string) int {
 			switch {
 			case len(args) > 0:

@@ -26,7 +26,7 @@ func waitCommand(t *terminal) *command {
 		name: "wait", arguments: " [ID...]", flags: flags,
 		synopsis: "Wait for gangs to finish",
 		text: "Waits for the given gangs, or for those that match all filters when it starts.\n" +
-			"Filters also match finished gangs, unless you add -state active.\n\n" +
+			"Filters also match finished gangs, unless you add -state active or -since.\n\n" +
 			"Exits with 0 if all succeed; 1 if any fails or is cancelled, or if filters without\n" +
 			"-state match nothing; and 124 after -timeout.",
 		action: func(ctx context.Context, args []string) int {

@@ -11,9 +11,9 @@ import (
 
 // Deleted says that something is no longer there.
 type Deleted struct {
-	ID      string `json:"id"`
-	Object  string `json:"object"`
-	Deleted bool   `json:"deleted"`
+	ID      string `json:"id" jsonschema:"ID of the deleted object"`
+	Object  string `json:"object" jsonschema:"video.deleted or webhook.deleted"`
+	Deleted bool   `json:"deleted" jsonschema:"Always true"`
 }
 
 func (s *API) amount(m video.Money) client.Amount {

@@ -35,9 +35,9 @@ type Webhooks interface {
 
 // Resent says that a delivery is on its way again.
 type Resent struct {
-	ID     string `json:"id"`
-	Object string `json:"object"`
-	Resent bool   `json:"resent"`
+	ID     string `json:"id" jsonschema:"Delivery ID"`
+	Object string `json:"object" jsonschema:"Always webhook.delivery"`
+	Resent bool   `json:"resent" jsonschema:"Always true"`
 }
 
 func showWebhook(e *video.Endpoint) client.Webhook {

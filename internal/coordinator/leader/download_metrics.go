@@ -23,9 +23,9 @@ type downloadMetrics struct{ bytes, failures *prometheus.CounterVec }
 func newDownloadMetrics() downloadMetrics {
 	m := downloadMetrics{
 		bytes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "gangd_weights_downloaded_bytes_total", Help: "Bytes that nodes downloaded, by source: origin or peer."}, []string{"source"}),
+			Name: "gangd_weights_downloaded_bytes_total", Help: "Bytes of weights and images that nodes downloaded, by source: origin or peer."}, []string{"source"}),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "gangd_weights_download_failures_total", Help: "Download errors, including those that a retry overcame."}, []string{"code"}),
+			Name: "gangd_weights_download_failures_total", Help: "Errors in downloads of weights and images, including those that a retry overcame."}, []string{"code"}),
 	}
 	m.bytes.WithLabelValues("origin")
 	m.bytes.WithLabelValues("peer")

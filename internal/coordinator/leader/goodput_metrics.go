@@ -25,7 +25,7 @@ type goodputMetrics struct {
 func newGoodputMetrics() *goodputMetrics {
 	return &goodputMetrics{
 		starts: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "gangd_starts_total", Help: "Attempts started, by tier and whether all their lanes were warm."}, []string{"tier", "warm"}),
+			Name: "gangd_starts_total", Help: "Attempts started. A warm one opened no lane and switched no model."}, []string{"tier", "warm"}),
 		gpuTime: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "gangd_gpu_seconds_total", Help: "GPU time by use: idle, overhead (loading, restoring or stopping) or running."}, []string{"use"}),
 		lost: prometheus.NewCounter(prometheus.CounterOpts{

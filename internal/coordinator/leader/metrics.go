@@ -67,7 +67,7 @@ func NewMetrics() *Metrics {
 			Name: "gangd_commit_seconds", Help: "Time to commit a group of batches to Consul.", Buckets: latency}),
 		batches: prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_batches_total", Help: "Batches committed to Consul."}),
 		faults:  prometheus.NewCounter(prometheus.CounterOpts{Name: "gangd_faults_total", Help: "Internal errors and corrupt records. See the log for details."}),
-		gangs:   prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gangs", Help: "Gangs by state, excluding archived gangs. Reported by the leader only."}, []string{"state"}),
+		gangs:   prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gangs", Help: "Gangs by state, excluding archived gangs."}, []string{"state"}),
 		gpus:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "gangd_gpus", Help: "GPUs by model and kind (total, usable or free)."}, []string{"model", "kind"}),
 		queues: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "gangd_queue_full_total", Help: "Times an internal queue was full. The inputs, effects and calls queues block; requests, followers and gangs reject; samples drops."}, []string{"queue"}),

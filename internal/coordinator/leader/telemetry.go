@@ -31,11 +31,11 @@ func (t *term) tickInputs() []coordinator.Input {
 
 var (
 	nodeTelemetry = newTelemetryDescs("node", "a node", "node")
-	gangTelemetry = newTelemetryDescs("gang", "one of the largest long-running gangs", "gang", "tier", "tenant")
+	gangTelemetry = newTelemetryDescs("gang", "a gang, for the 100 largest that were placed at least 5 minutes ago", "gang", "tier", "tenant")
 
 	measuredGPUsDesc = gaugeDesc("gangd_measured_gpus", "Allocated GPUs whose utilization is known.", "tier", "tenant")
-	busyGPUsDesc     = gaugeDesc("gangd_busy_gpus", "Sum of the utilization of those GPUs, in GPUs.", "tier", "tenant")
-	idleGPUsDesc     = gaugeDesc("gangd_idle_allocated_gpus", "GPUs of running gangs that have used none of them for 30 s.", "tier", "tenant")
+	busyGPUsDesc     = gaugeDesc("gangd_busy_gpus", "Sum of the utilization of allocated GPUs, in GPUs. Divide by gangd_measured_gpus for the mean.", "tier", "tenant")
+	idleGPUsDesc     = gaugeDesc("gangd_idle_allocated_gpus", "GPUs of running gangs that have been idle for 30 s.", "tier", "tenant")
 )
 
 type telemetryDescs struct{ utilization, memory, temperature, power *prometheus.Desc }

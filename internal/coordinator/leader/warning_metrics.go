@@ -18,7 +18,7 @@ type warningMetrics struct{ *prometheus.CounterVec }
 
 func newWarningMetrics() warningMetrics {
 	counter := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "gangd_runner_warnings_total", Help: "Problems that runners reported without failing, by class. See the log for details.",
+		Name: "gangd_runner_warnings_total", Help: "Problems that runners reported without failing, by class: corrupt, disputed or other. The first two mean that a result may be wrong. See the log for details.",
 	}, []string{"class"})
 	for _, class := range warningClasses {
 		counter.WithLabelValues(class) // increase() misses the increment that creates a series

@@ -1,0 +1,45 @@
+package api
+
+import _ "embed" // for overview
+
+// overview is the document's description, in Markdown.
+//
+//go:embed overview.md
+var overview string
+
+// routeDetails add to the summaries of routes, by operation ID.
+var routeDetails = map[string]string{
+	"submitGangs": "The body is a gang file in HCL, or one or more gangs in JSON. The response is sent once the submission is durable.",
+	"listGangs":   "All filters must match. Listed gangs omit `spec` and `attempts`.",
+	"getGang":     "A finished gang is available until `retention.gangs` expires it.",
+	"cancelGangs": "The request is not atomic, so even after a 429 some of the gangs may be cancelled.",
+	"cancelGang":  "A gang that has succeeded or failed gets 409.",
+	"holdGang":    "Repeating the request has no effect. A gang that is not pending gets 409 `not_waiting`.",
+	"releaseGang": "Repeating the request has no effect. A tenant that releases an operator's hold gets 403.",
+	"followGang":  "Reconnect if the stream ends without `done`.",
+	"getLogs": "Repeat the request with the returned `cursor` while `more` is true. To follow a gang, poll once a second until `complete` is true. " +
+		"A cursor stays valid across a failover.",
+	"execCommand": "Messages are JSON, with data in base64. The client sends `{\"stdin\": DATA}`, `{\"close_stdin\": true}` and " +
+		"`{\"size\": {\"rows\": 24, \"columns\": 80}}`, each up to 64 KiB. The agent sends `{\"stdout\": DATA}`, `{\"stderr\": DATA}`, and `{}` as a heartbeat. " +
+		"Its last message is `{\"exit_code\": 0}` or `{\"error\": TEXT}`, after which the client closes the connection. " +
+		"While authentication is disabled, a request with an `Origin` header gets 403.",
+	"createUpload": "The returned ID is valid only in submissions of the same tenant.",
+	"getTrace":     "An incomplete trace ends with a broken connection.",
+	"listPools":    "The status is 503 until a new leader has a plan.",
+	"planWindow":   "A window covers `nodes`, or `level` and `domain`, or else the whole cluster.",
+	"getReadiness": "A follower is ready only if it could take over at once.",
+
+	"getRegistryModel": "In this and the other registry routes, escape `/` in a name as `%2F`.",
+	"publishVersion":   "Upload the pieces first. The Go client's `PushModel` performs a whole push.",
+
+	"listVideos":    "With `status`, a page can be short although `has_more` is true.",
+	"cancelVideo":   "A video that has ended in another way gets 409.",
+	"remixVideo":    "The new video has the seed, size, images, inputs and metadata of the original, which must be completed.",
+	"estimateVideo": "The body is that of a new video. The response also has the expected wait.",
+	"deleteVideo": "Deletion also removes the prompts, inputs, metadata, images, checkpoints and logs, and continues in the background. " +
+		"For an archived video it finishes before the response, so repeat the request after an error.",
+	"followVideo": "Each event has the whole video. Reconnect with `Last-Event-ID` until `done`. A `status` event is also sent, with the previous ID, " +
+		"when the queue position, reason or deadline risk changes, or the expected start moves by more than 2 s and 5% of the wait.",
+	"listDeliveries": "Deliveries to a request's `webhook_url` are removed when they succeed.",
+	"resendDelivery": "A delivery can be resent for a day after its retries end.",
+}
