@@ -1,4 +1,4 @@
-# Limits that keep tenants from harming each other. See docs/tenants.md. SIGHUP reloads them,
+# Limits that keep tenants from harming each other. See docs/operate/security.md. SIGHUP reloads them,
 # and "gangd doctor" warns of what they leave open.
 
 # A tenant block inherits these, and can replace each one.
