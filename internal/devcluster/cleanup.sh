@@ -5,7 +5,14 @@ trap '' HUP INT TERM PIPE
 dir=${1:?}
 read -r keep_logs || keep_logs=false
 
-# A driver plugin can start another keeper during the first pass.
+# The agents' data is about to be deleted, so a graceful exit would save nothing.
+for launch in "$dir"/*/launch; do
+	agent=${launch%/launch}
+	bash "$dir/agent.sh" kill "$dir" "${agent##*/}" 2>/dev/null &
+done
+wait
+
+# A driver plugin can start another keeper during the first pass, and agent.sh another agent.
 bash "$dir/cluster.sh" remove "$dir" true 2>/dev/null || true
 bash "$dir/cluster.sh" remove "$dir" true
 

@@ -4,50 +4,94 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
 
-// startScript runs a shell script as the only agent. The context ends when it exits.
-func startScript(t *testing.T, script string) (context.Context, *workdir) {
+const stubName = "stub"
+
+// withStub returns a cluster directory in which a shell script stands in for Nomad, and an agent that runs it.
+func withStub(t *testing.T, script string) (*workdir, agent) {
 	dir, err := newWorkdir()
 	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(dir.path) })
-	limited, cancel := context.WithTimeout(t.Context(), cleanupTimeout+time.Minute)
-	t.Cleanup(cancel)
-	ctx, fail := context.WithCancelCause(limited)
-	agents := &supervisor{dir: dir.path, fail: fail}
-	t.Cleanup(agents.stop)
-	must(t, os.Mkdir(filepath.Join(dir.path, "script"), 0o700))
-	must(t, agents.start("script", []string{"sh", "-c", script}))
-	return ctx, dir
+	t.Cleanup(func() {
+		_ = dir.remove(false) // the test may have done so
+		os.RemoveAll(dir.path)
+	})
+	writeProgram(t, filepath.Join(dir.bin(), "nomad"), script)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	must(t, listener.Close())
+	return dir, agent{name: stubName, kind: "nomad", address: listener.Addr().String(), config: "unused"}
+}
+
+// startStub starts an agent that sleeps, answers its readiness check, and returns its process ID.
+func startStub(t *testing.T) (*workdir, int) {
+	dir, stub := withStub(t, "echo last words; exec sleep 600")
+	started := make(chan error, 1)
+	go func() { started <- dir.start(t.Context(), stub) }()
+	// agent.sh refuses an address that is in use before the agent runs.
+	for log := []byte(nil); !strings.Contains(string(log), "last words"); {
+		select {
+		case err := <-started:
+			t.Fatalf("the stub did not start: %v", err)
+		case <-time.After(10 * time.Millisecond):
+			log, _ = os.ReadFile(filepath.Join(dir.path, "logs", stubName+".log"))
+		}
+	}
+	server := http.Server{Addr: stub.address, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
+	go server.ListenAndServe()
+	defer server.Close()
+	must(t, <-started)
+	pid, err := strconv.Atoi(output(t, dir.script(t.Context(), "agent.sh", "pid", stubName)))
+	must(t, err)
+	return dir, pid
 }
 
 func TestAFailedAgentLeavesOnlyItsLog(t *testing.T) {
-	t.Setenv("NOMAD_TOKEN", "secret")
-	ctx, dir := startScript(t, `echo "token=${NOMAD_TOKEN:-none}"; exit 3`)
-	<-ctx.Done()
-	requireMentions(t, context.Cause(ctx), "script stopped", "exit status 3", "token=none")
+	t.Setenv("NOMAD_REGION", "other")
+	t.Setenv("VAULT_TOKEN", "secret")
+	dir, stub := withStub(t, `echo "inherited=$NOMAD_REGION$VAULT_TOKEN$AGENT_CONFIG, last=$3."; exit 3`)
+	stub.arguments = []string{"a b"}
+	requireMentions(t, dir.start(t.Context(), stub), "stub exited", "inherited=, last=a b.")
 	must(t, dir.remove(true))
 	left, err := os.ReadDir(dir.path)
 	if err != nil || len(left) != 1 {
 		t.Errorf("left %v (%v), want only logs", left, err)
 	}
-	_, err = os.Stat(filepath.Join(dir.path, "logs/script.log"))
+	_, err = os.Stat(filepath.Join(dir.path, "logs/stub.log"))
 	must(t, err)
 }
 
+func TestWatch_ReportsOnlyUnexpectedExits(t *testing.T) {
+	dir, pid := startStub(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	// A second agent, which the watcher looks at first, is killed through agent.sh.
+	other, _ := startStub(t)
+	must(t, os.Symlink(filepath.Join(other.path, stubName), filepath.Join(dir.path, "earlier")))
+	output(t, dir.script(ctx, "agent.sh", "kill", "earlier"))
+
+	must(t, syscall.Kill(pid, syscall.SIGKILL))
+	requireMentions(t, dir.watch(ctx), "stub exited", "last words")
+}
+
 func TestTheClusterIsRemovedWhenItsOwnerDies(t *testing.T) {
-	ctx, dir := startScript(t, "exec sleep 600")
+	dir, pid := startStub(t)
 	must(t, dir.pipe.Close()) // as the kernel does after SIGKILL
-	<-ctx.Done()
-	requireMentions(t, context.Cause(ctx), "script stopped (signal")
 	must(t, dir.cleaner.Wait())
 	if _, err := os.Stat(dir.path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%s remains: %v", dir.path, err)
+	}
+	if program, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/exe"); err == nil {
+		t.Errorf("the agent still runs %s", program)
 	}
 }
 

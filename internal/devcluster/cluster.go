@@ -10,8 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-
-	"github.com/gangd/gangd/jobspecs"
+	"sync"
 )
 
 // Defaults and limits of Options, as in terraform/dev.
@@ -91,34 +90,17 @@ func (c *Cluster) Run(ctx context.Context, reloads io.Writer, ready func(Info)) 
 	}
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	agents := &supervisor{dir: dir.path, fail: fail}
-	info, err := c.start(running, dir.path, agents)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { fail(dir.watch(running)) })
+	info, err := c.start(running, dir)
 	if err == nil {
 		ready(info)
 		err = followReloads(running, filepath.Join(info.Logs, gangdName+".log"), reloads)
 	}
-	agents.stop()
+	fail(err)
+	watcher.Wait()
 	if ctx.Err() != nil {
 		return dir.remove(false)
 	}
-	return errors.Join(fmt.Errorf("%w\nThe logs remain in %s", err, info.Logs), dir.remove(true))
-}
-
-func (c *Cluster) start(ctx context.Context, dir string, agents *supervisor) (Info, error) {
-	info := Info{Logs: filepath.Join(dir, "logs"), ExampleGang: filepath.Join(dir, "sea.gang.hcl")}
-	stages, err := c.stages()
-	if err != nil {
-		return info, err
-	}
-	err = errors.Join(c.programs.link(dir), writeConfigs(dir, c.options), os.WriteFile(info.ExampleGang, []byte(jobspecs.ExampleGang), 0o644))
-	if err != nil {
-		return info, err
-	}
-	for _, s := range stages {
-		if err := s.run(ctx, agents); err != nil {
-			return info, err
-		}
-	}
-	info.AgentPID = agents.pid(gangdName)
-	return info, nil
+	return errors.Join(fmt.Errorf("%w\nThe logs remain in %s", context.Cause(running), info.Logs), dir.remove(true))
 }

@@ -3,9 +3,7 @@ package devcluster
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -21,12 +19,9 @@ const (
 	consulName = "consul"
 	serverName = "server-0"
 	gangdName  = "gangd-0"
-	configName = "agent.hcl"
-
-	clientPrefix = "client-"
 )
 
-func clientName(i int) string { return fmt.Sprint(clientPrefix, i) }
+func clientName(i int) string { return fmt.Sprint("client-", i) }
 
 const (
 	nodesPerLeaf   = 2
@@ -133,24 +128,4 @@ func renderConfigs(dir string, o Options) (map[string]string, error) {
 	videos, err := dev.Files.ReadFile("videos.hcl")
 	configs[gangdName] += string(videos)
 	return configs, err
-}
-
-func writeConfigs(dir string, o Options) error {
-	configs, err := renderConfigs(dir, o)
-	if err != nil {
-		return err
-	}
-	for name, text := range configs {
-		mode := os.FileMode(0o700)
-		if strings.HasPrefix(name, clientPrefix) {
-			mode = 0o711 // a task may run as another user
-		}
-		if err := os.MkdirAll(filepath.Join(dir, name, "data"), mode); err != nil {
-			return err
-		}
-		if err := os.WriteFile(filepath.Join(dir, name, configName), []byte(text), 0o600); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-version"
@@ -21,8 +22,11 @@ type programs map[string]string
 // dependencies are the programs that users install themselves.
 var dependencies = []struct{ name, minimum string }{{"nomad", "1.6"}, {"consul", "1.14"}}
 
-// companions are installed with gangd. Each is linked into a directory of the cluster.
-var companions = []struct{ name, dir string }{{"gangd-device", "plugins"}, {"gangd-driver", "plugins"}, {"gangd-ddim", "bin"}}
+// These programs are installed with gangd.
+var (
+	plugins    = []string{"gangd-device", "gangd-driver"}
+	companions = append([]string{"gangd-ddim"}, plugins...)
+)
 
 var versionLine = regexp.MustCompile(`(?m)^\w+ v(\d+\.\d+\.\d+)`)
 
@@ -37,11 +41,11 @@ func findPrograms(ctx context.Context, self string) (programs, error) {
 		}
 		found[d.name] = path
 	}
-	plugins := filepath.Join(bin, "../lib/gangd/plugins")
-	for _, c := range companions {
-		found[c.name] = firstExecutable(filepath.Join(plugins, c.name), filepath.Join(bin, c.name), c.name)
-		if found[c.name] == "" {
-			errs = append(errs, fmt.Errorf("%s is not in %s, %s or PATH: install the complete gangd package", c.name, plugins, bin))
+	lib := filepath.Join(bin, "../lib/gangd/plugins")
+	for _, name := range companions {
+		found[name] = firstExecutable(filepath.Join(lib, name), filepath.Join(bin, name), name)
+		if found[name] == "" {
+			errs = append(errs, fmt.Errorf("%s is not in %s, %s or PATH: install the complete gangd package", name, lib, bin))
 		}
 	}
 	return found, errors.Join(errs...)
@@ -78,10 +82,15 @@ func firstExecutable(candidates ...string) string {
 	return ""
 }
 
-// link gives the plugins a directory of their own, because Nomad runs everything in plugin_dir.
+// link puts the programs in the cluster's bin. The plugins get a directory of their own, because
+// Nomad runs everything in plugin_dir.
 func (p programs) link(dir string) error {
-	for _, c := range companions {
-		if err := os.Symlink(p[c.name], filepath.Join(dir, c.dir, c.name)); err != nil {
+	for name, path := range p {
+		subdir := "bin"
+		if slices.Contains(plugins, name) {
+			subdir = "plugins"
+		}
+		if err := os.Symlink(path, filepath.Join(dir, subdir, name)); err != nil {
 			return err
 		}
 	}

@@ -12,8 +12,6 @@ import (
 	"regexp"
 	"syscall"
 	"time"
-
-	"github.com/gangd/gangd/terraform/dev"
 )
 
 const cleanupTimeout = 2 * time.Minute
@@ -61,11 +59,7 @@ func (w *workdir) populate() error {
 	if os.Geteuid() == 0 {
 		errs = append(errs, os.Chmod(filepath.Join(w.path, "tmp"), os.ModeSticky|0o777))
 	}
-	for _, name := range []string{"cluster.sh", "process.sh"} {
-		script, err := dev.Files.ReadFile(name)
-		errs = append(errs, err, os.WriteFile(filepath.Join(w.path, name), script, 0o600))
-	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, w.installScripts())...)
 }
 
 func (w *workdir) startCleaner() (err error) {
@@ -79,7 +73,7 @@ func (w *workdir) startCleaner() (err error) {
 	return w.cleaner.Start()
 }
 
-// remove ends the plugins, keepers and ranks, and deletes mounts, cgroups and files.
+// remove ends the agents, plugins, keepers and ranks, and deletes mounts, cgroups and files.
 func (w *workdir) remove(keepLogs bool) error {
 	fmt.Fprintln(w.pipe, keepLogs) // Wait reports a cleaner that has gone
 	limit := time.AfterFunc(cleanupTimeout, func() { w.cleaner.Process.Kill() })

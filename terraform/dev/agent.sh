@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# One agent of a dev cluster, as a daemon.
+# Runs the agents of a dev cluster as daemons, for Terraform and for `gangd dev`.
 #
 #   agent.sh create DATA_DIR NAME KIND BIN_DIR ADDRESS   records how to start NAME, with the configuration
-#                   [USER]                               $AGENT_CONFIG and $AGENT_ENVIRONMENT, and starts it
+#                   [USER [ARGUMENT...]]                 $AGENT_CONFIG and $AGENT_ENVIRONMENT, and starts it
 #   agent.sh start  DATA_DIR NAME                        starts it and waits until it answers
 #   agent.sh stop   DATA_DIR NAME                        ends it; a Nomad client's tasks live on
 #   agent.sh kill   DATA_DIR NAME                        kill -9, of the agent alone
 #   agent.sh pid    DATA_DIR NAME                        prints its process ID; fails if it does not run
 #   agent.sh status DATA_DIR                             one line an agent; fails unless all of them run
+#   agent.sh watch  DATA_DIR                             fails when an agent exits, other than by stop or kill
 #
 # KIND is consul, nomad, nomad-autoscaler, gangd or weed, which is also the binary's name in BIN_DIR; ADDRESS is its HTTP address.
 # In DATA_DIR: NAME/ (configuration, state, pid), logs/NAME.log.
@@ -24,12 +25,12 @@ die() {
 	exit 1
 }
 
-# Sets kind, bin_dir, address and user as they were defined.
+# Sets kind, bin_dir, address, user and arguments as they were defined.
 recall() {
 	local -a defined
 	[[ -f $dir/launch ]] || die "$name is not defined in $data"
 	mapfile -t defined <"$dir/launch"
-	kind=${defined[0]} bin_dir=${defined[1]} address=${defined[2]} user=${defined[3]:-}
+	kind=${defined[0]} bin_dir=${defined[1]} address=${defined[2]} user=${defined[3]:-} arguments=("${defined[@]:4}")
 }
 
 # Sets pid and started to those of the last start; empty before the first.
@@ -59,11 +60,11 @@ create() {
 	printf '%s' "${AGENT_ENVIRONMENT:-}" >"$dir/env"
 	if [[ -n $user ]]; then
 		# Sticky, so that the user cannot replace the files that root reads here.
-		touch "$dir/launch" "$dir/pid"
+		touch "$dir/launch" "$dir/pid" "$dir/stopped"
 		chgrp "$(id -g "$user")" "$dir" "$dir/agent.hcl"
 		chmod 1770 "$dir"
 	fi
-	printf '%s\n' "$kind" "$bin_dir" "$address" "$user" >"$dir/launch"
+	printf '%s\n' "$kind" "$bin_dir" "$address" "$user" "${@:5}" >"$dir/launch"
 	start
 }
 
@@ -90,6 +91,7 @@ launch() {
 	gangd) command=(gangd agent -config "$dir/agent.hcl" -record "$dir/record.jsonl" -record-mib 16) ;;
 	weed) command=(weed -logtostderr server "-options=$dir/agent.hcl") ;;
 	esac
+	command+=("${arguments[@]}")
 	[[ -z $user ]] || as_user=(setpriv --reuid "$user" --regid "$(id -g "$user")" --clear-groups env "HOME=$dir" "TMPDIR=$dir")
 	began=$(stat -c %s "$log" 2>/dev/null || echo 0)
 	echo "--- $(date -u +%FT%TZ) starting ${command[*]}" >>"$log"
@@ -103,6 +105,7 @@ launch() {
 		cd "$dir"
 		# The caller may have loaded the operator's credentials, of this cluster or of an earlier one.
 		unset {CONSUL,NOMAD}_{CACERT,CLIENT_CERT,CLIENT_KEY} CONSUL_HTTP_{ADDR,TOKEN} NOMAD_{TOKEN,NAMESPACE}
+		unset AGENT_CONFIG AGENT_ENVIRONMENT
 		[[ ! -f env ]] || source ./env
 		PATH=$bin_dir:$PATH exec setsid "${as_user[@]}" "$bin_dir/${command[0]}" "${command[@]:1}" </dev/null >>"$log" 2>&1
 	) &
@@ -113,7 +116,7 @@ launch() {
 
 # What it said since it was started, and not before.
 failed() {
-	echo "agent.sh: $name $*; its log is $log and ends with:" >&2
+	echo "$name $*; its log is $log and ends with:" >&2
 	tail -c "+$((began + 1))" "$log" | tail -n 15 >&2
 	exit 1
 }
@@ -129,7 +132,7 @@ start() {
 	launch
 	until=$((SECONDS + start_limit_s))
 	until ready; do
-		alive "$pid" "$started" || failed "ended while it was starting"
+		alive "$pid" "$started" || failed "exited during startup"
 		if ((SECONDS > until)); then
 			end "$stop_limit_s" "$pid" "$started"
 			failed "did not answer on $address within $start_limit_s s"
@@ -138,13 +141,19 @@ start() {
 	done
 }
 
-stop() {
+# Like recall_process, and tells watch that this process is about to exit.
+expect_exit() {
 	recall_process
+	[[ -z $pid ]] || echo "$pid $started" >"$dir/stopped"
+}
+
+stop() {
+	expect_exit
 	end "$stop_limit_s" "$pid" "$started" || die "$name: process $pid did not exit"
 }
 
 stop_at_once() {
-	recall_process
+	expect_exit
 	alive "$pid" "$started" || return 0
 	kill -KILL "$pid"
 	gone "$stop_limit_s" "$pid" "$started" || die "$name: process $pid did not exit"
@@ -165,11 +174,24 @@ status() {
 	return "$all"
 }
 
-(($# >= 2)) || die "usage: agent.sh create|start|stop|kill|pid|status DATA_DIR [NAME ...]"
+watch() {
+	while sleep 0.5; do
+		for dir in "$data"/*/; do
+			dir=${dir%/}
+			recall_process
+			if [[ -n $pid ]] && ! alive "$pid" "$started" && ! grep -qsxF "$pid $started" "$dir/stopped"; then
+				name=${dir##*/} log=$data/logs/${dir##*/}.log began=0
+				failed exited
+			fi
+		done
+	done
+}
+
+(($# >= 2)) || die "usage: agent.sh create|start|stop|kill|pid|status|watch DATA_DIR [NAME ...]"
 verb=$1 name=${3:-}
 data=$(realpath -m "$2") # an agent starts in its own directory, and is found by absolute paths
 dir=$data/$name log=$data/logs/$name.log
-[[ $verb == status || -n $name ]] || die "which agent? usage: agent.sh $verb DATA_DIR NAME"
+[[ $verb == status || $verb == watch || -n $name ]] || die "which agent? usage: agent.sh $verb DATA_DIR NAME"
 case $verb in
 create) create "${@:4}" ;;
 start) start ;;
@@ -181,5 +203,6 @@ pid)
 	echo "$pid"
 	;;
 status) status ;;
+watch) watch ;;
 *) die "unknown command: $verb" ;;
 esac

@@ -3,7 +3,7 @@ package dev
 
 import "embed"
 
-// Files has the agents' configuration templates and the teardown scripts.
+// Files has the agents' configuration templates and the scripts that start and stop them.
 //
-//go:embed templates/*.tftpl videos.hcl cluster.sh process.sh
+//go:embed templates/*.tftpl videos.hcl agent.sh cluster.sh process.sh
 var Files embed.FS

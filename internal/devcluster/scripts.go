@@ -1,0 +1,82 @@
+package devcluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/terraform/dev"
+)
+
+// installScripts writes the scripts of terraform/dev, and the environment file that they source.
+func (w *workdir) installScripts() error {
+	errs := []error{os.WriteFile(filepath.Join(w.path, "env"), []byte(w.environment()), 0o600)}
+	for _, name := range []string{"agent.sh", "cluster.sh", "process.sh"} {
+		script, err := dev.Files.ReadFile(name)
+		errs = append(errs, err, os.WriteFile(filepath.Join(w.path, name), script, 0o700))
+	}
+	return errors.Join(errs...)
+}
+
+// environment is shell code that withholds the addresses and credentials of the user's other clusters.
+func (w *workdir) environment() string {
+	return `unset "${!CONSUL_@}" "${!GANGD_@}" "${!HCP_@}" "${!NOMAD_@}" "${!VAULT_@}"` + "\nexport TMPDIR=" + w.path + "/tmp\n"
+}
+
+// script returns the command `NAME VERB DIRECTORY ARGS...`. It runs in the cluster's directory and
+// without a terminal, so that Ctrl-C does not reach it and the cleaner finds it.
+func (w *workdir) script(ctx context.Context, name, verb string, args ...string) *exec.Cmd {
+	// Through bash, because the temporary directory may be mounted noexec.
+	cmd := exec.CommandContext(ctx, "bash", append([]string{filepath.Join(w.path, name), verb, w.path}, args...)...)
+	cmd.Dir, cmd.WaitDelay = w.path, time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	return cmd
+}
+
+// run returns a script's output. If the script fails, the error is its message.
+func run(script *exec.Cmd) (string, error) {
+	out, err := script.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
+		return "", errors.New(strings.TrimSpace(string(exit.Stderr)))
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", script, err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// agent is what agent.sh needs to start a daemon.
+type agent struct {
+	name, kind, address, config string
+	arguments                   []string
+}
+
+// start starts an agent, and waits until it answers.
+func (w *workdir) start(ctx context.Context, a agent) error {
+	const sameUser = ""
+	cmd := w.script(ctx, "agent.sh", "create", append([]string{a.name, a.kind, w.bin(), a.address, sameUser}, a.arguments...)...)
+	cmd.Env = append(cmd.Environ(), "AGENT_CONFIG="+a.config, "AGENT_ENVIRONMENT="+w.environment())
+	_, err := run(cmd)
+	return err
+}
+
+// await waits for one of cluster.sh's conditions.
+func (w *workdir) await(ctx context.Context, condition string, args ...string) error {
+	_, err := run(w.script(ctx, "cluster.sh", condition, args...))
+	return err
+}
+
+// watch returns an error when ctx ends, or when an agent exits other than through agent.sh.
+func (w *workdir) watch(ctx context.Context) error {
+	_, err := run(w.script(ctx, "agent.sh", "watch"))
+	return cmp.Or(err, errors.New("agent.sh watch was interrupted"))
+}
+
+func (w *workdir) bin() string { return filepath.Join(w.path, "bin") }

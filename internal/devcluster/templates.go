@@ -1,0 +1,42 @@
+package devcluster
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	nomadapi "github.com/hashicorp/nomad/api"
+
+	"github.com/gangd/gangd/jobspecs"
+)
+
+const requestTimeout = time.Minute
+
+// registerTemplates registers the shipped templates, and the namespace for gangs that are Nomad jobs.
+func registerTemplates(ctx context.Context, o Options) error {
+	nomad, err := nomadapi.NewClient(&nomadapi.Config{Address: o.Ports.NomadURL(), HttpClient: &http.Client{Timeout: requestTimeout}})
+	if err != nil {
+		return err
+	}
+	if _, err := nomad.Namespaces().Register(&nomadapi.Namespace{Name: jobsNamespace}, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
+		return err
+	}
+	for _, template := range []nomadapi.JobsParseRequest{
+		{JobHCL: jobspecs.ReferenceTemplate},
+		{JobHCL: jobspecs.CustomTemplate},
+		{JobHCL: jobspecs.JobspecTemplate},
+		{JobHCL: jobspecs.CheckTemplate(), Variables: `user = ""`}, // the user whose PATH has the interpreter
+	} {
+		job, err := nomad.Jobs().ParseHCLOpts(&template)
+		if err != nil {
+			return err
+		}
+		if template.JobHCL == jobspecs.ReferenceTemplate && o.ParkMiB > 0 {
+			enableParking(job, o.ParkMiB)
+		}
+		if _, _, err = nomad.Jobs().Register(job, new(nomadapi.WriteOptions).WithContext(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
