@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	hostFault  = flag.Duration("hosts.fault", 20*time.Second, "how long each network fault and agent outage of TestHosts lasts")
+	hostFault  = flag.Duration("hosts.fault", 20*time.Second, "how long each network fault and agent outage of TestHosts lasts; keep it below lost_after")
 	hostOutage = flag.Duration("hosts.outage", 0, "add TestHosts/long_outage, which stops all agents for this long")
 )
 

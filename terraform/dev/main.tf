@@ -1,5 +1,19 @@
 # A whole cluster on loopback: Consul, Nomad servers, Nomad clients that simulate DGX H100 servers, and gangd.
 # Everything depends on what must be up before it; so destroy ends it in the opposite order.
+#
+# `make dev` applies this module, which downloads no provider. Each further cluster needs its own state, directories and
+# ports, and `make down` does not stop it. In the repository's root, after `make tools build`:
+#
+#   export PATH=$PWD/.bin:$PATH TF_DATA_DIR=/tmp/b/tf
+#   cd terraform/dev
+#   terraform init -backend-config=path=/tmp/b/state
+#   terraform apply -var base_port=4800 -var data_dir=/tmp/b/cluster -var blob_dir=/tmp/b/blob
+#   source <(terraform output -raw env)
+#   nomad job run ../../jobspecs/ddim/ddim.nomad.hcl
+#   terraform destroy
+#
+# A changed variable restarts the affected agents with their data, and a changed port or directory restarts all of them.
+# Restarting a client ends its tasks, like a reboot.
 
 locals {
   root      = abspath("${path.module}/../..")

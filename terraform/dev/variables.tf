@@ -1,3 +1,5 @@
+# With `make dev`, set these as TF_VAR_NAME. It sets data_dir itself, and PARK_MIB=64 has the effect of `gangd dev -park-mib 64`.
+
 variable "servers" {
   description = "Nomad servers: 1, or 3 for a quorum that survives the loss of one."
   type        = number
@@ -27,7 +29,7 @@ variable "spot" {
 }
 
 variable "autoscaling" {
-  description = "Adds a spot and an on-demand pool, whose nodes the Nomad Autoscaler starts and stops. Requires make autoscaler."
+  description = "Adds a spot and an on-demand pool of up to four nodes each, which the Nomad Autoscaler starts and stops. Requires make autoscaler."
   type        = bool
   default     = false
 }
@@ -50,7 +52,7 @@ variable "agents" {
 }
 
 variable "auth" {
-  description = "Enables token authentication for users and nodes. The initial operator token is written to operator.token and env in data_dir."
+  description = "Enables token authentication for users and nodes. The initial operator token is written to operator.token in data_dir, which env loads."
   type        = bool
   default     = false
 }
@@ -67,6 +69,10 @@ variable "tenant_images" {
   default     = false
 }
 
+# The namespace is ml and the node pool gpu. gangd runs as daemon, who must be able to enter data_dir, with the policies of
+# terraform/policies. Certificates are in data_dir/tls and tokens in data_dir/secrets; data_dir/env loads the operator's.
+# It needs curl and OpenSSL 3. It remains a test cluster: SeaweedFS's internal ports are open to local users, S3 requests
+# are signed but not encrypted, and destroy deletes the bucket.
 variable "production" {
   description = "Enables ACLs, mutual TLS and auth, with a namespace, a node pool, three Consul servers, a non-root gangd, an S3 server and a current Nomad."
   type        = bool
@@ -184,8 +190,18 @@ variable "node_memory_mib" {
   default     = 1048576
 }
 
+# Offsets from base_port:
+#   0 to 2     Consul: HTTP, Serf, RPC
+#   10 + 3N    server-N: HTTP, RPC, Serf
+#   20 + 3N    with production, consul-server-N: HTTPS, Serf, RPC
+#   30 to 37   with production, S3 and SeaweedFS's internal ports
+#   39 to 47   with autoscaling, the Autoscaler and the pools' nodes
+#   50 + N     client-N: HTTP
+#   150 + 2N   gangd-N: HTTP, link
+#   170 + 2N   with production, consul-gangd-N: HTTPS, Serf
+# Tasks of the Nth client get 120 dynamic ports from 20000 + 120N, whatever the base.
 variable "base_port" {
-  description = "First port of the cluster's 200-port range (see docs/dev-cluster.md). Clusters on one host need base ports at least 200 apart."
+  description = "First port of the cluster's 200-port range. Clusters on one host need base ports at least 200 apart."
   type        = number
   default     = 4600
 
@@ -226,7 +242,7 @@ variable "bin_dir" {
 }
 
 variable "videos" {
-  description = "Video service configuration file. Defaults to videos.hcl in this module."
+  description = "Absolute path of the video service configuration file. Defaults to videos.hcl in this module."
   type        = string
   default     = null
 }

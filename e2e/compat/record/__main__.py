@@ -4,7 +4,10 @@ Usage: python3 e2e/compat/record NAME CHECKOUT
 
 Writes testdata/NAME. CHECKOUT is a disposable checkout of the release after `make tools build`, at a short path that the
 user nobody can enter. A release is recorded once: a failing compatibility test is fixed in the product. The tokens and
-secrets in the fixtures belong to the temporary cluster alone.
+secrets in the fixtures belong to the temporary cluster alone. Run it as root; it uses ports 11200 to 11399.
+
+First add the release's new stored formats to state.py, and its new settings to describe_test.go. Nothing in the fixtures may
+expire. Afterwards, set the commit in .tools/release-binaries, and newestRelease in e2e/release_test.go.
 """
 
 import shutil
