@@ -79,6 +79,9 @@ var Driver = []Setting{
 		Doc: "The absolute path of the lanes' directories, which hold sockets and logs. It must be short enough for Unix socket paths."},
 	{Name: "advertise_addr", Type: schema.String, Implied: "the source address of the link",
 		Doc: "The address at which other nodes reach this node's ranks and weights cache."},
+	{Name: "port_range", Type: schema.String, Implied: "ephemeral ports",
+		Doc: "The TCP ports that gangd chooses on this node, such as `\"61000-61099\"`: `MASTER_PORT`, the listeners for `mpirun` and " +
+			"weights, and the last one for network probes. It does not confine NCCL, gloo or MPI."},
 	{Name: "lane_namespace", Type: schema.String, Implied: "any",
 		Doc: "gangd's `nomad.namespace`. For jobs in other namespaces, the driver then starts nothing but [handles](#handles). Set it " +
 			"before you let tenants submit Nomad jobs."},
@@ -87,8 +90,8 @@ var Driver = []Setting{
 			"must be local, support hard links, and serve only one Nomad client."},
 	{Name: "weights_max_mib", Type: schema.Number, Implied: "half of the file system",
 		Doc: "The size of the cache, in MiB. It also holds at most 256 versions."},
-	{Name: "weights_port", Type: schema.Number, Implied: "any free port",
-		Doc: "The port on which other nodes read the cache. Set it if nodes have a firewall."},
+	{Name: "weights_port", Type: schema.Number, Implied: "a free port of `port_range`",
+		Doc: "The port on which other nodes read the cache. It must be outside `port_range`."},
 	{Name: "rails", Type: stringList, Implied: "derived from sysfs",
 		Doc: "The RDMA adapter of each GPU, by index, such as `[\"mlx5_0\", \"mlx5_3\"]`. It sets a lane's `NCCL_IB_HCA`, unless the " +
 			"template does."},

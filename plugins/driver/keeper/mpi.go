@@ -120,7 +120,7 @@ func (r *ranks) hostMembers(ctx context.Context, m *mpiRun, run *linkpb.Run, hos
 	if !slices.ContainsFunc(hosts, func(host string) bool { return !net.ParseIP(host).IsLoopback() }) {
 		m.env["OMPI_MCA_btl_tcp_if_include"] = "lo" // Open MPI 5 refuses the same for its daemons
 	}
-	hub, err := rsh.Listen(ctx, r.cfg.Node.AdvertiseAddress, hosts, cmp.Or(r.cfg.ReadyTimeout, defaultJoinTimeout))
+	hub, err := rsh.Listen(ctx, r.cfg.Node.AdvertiseAddress, r.cfg.Node.Ports, hosts, cmp.Or(r.cfg.ReadyTimeout, defaultJoinTimeout))
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
@@ -71,6 +72,7 @@ type ranks struct {
 	// mpi is nil unless a program with protocol "none" runs.
 	mpi          atomic.Pointer[mpiRun]
 	allocMounted atomic.Bool
+	masterPort   atomic.Pointer[portrange.Reservation] // of the latest run as member 0
 
 	uploads, commits transfers
 	// committing keeps a commit from overlapping the pruning that follows the previous one.
@@ -323,7 +325,7 @@ func (r *ranks) dispatch(ctx context.Context, a machine.Dispatch) (masterPort ui
 	run := a.Run
 	address, port := run.GetMasterAddress(), run.GetMasterPort()
 	if run.GetMember() == 0 {
-		if port, err = reservePort(); err != nil {
+		if port, err = r.reserveMasterPort(ctx); err != nil {
 			return 0, err
 		}
 		address, masterPort = r.cfg.Node.AdvertiseAddress, port
@@ -424,20 +426,6 @@ func (r *ranks) tell(m runner.Message) {
 			r.log.Warn("failed to send a message to a rank", "rank", local, "message", m.Type(), "error", err)
 		}
 	}
-}
-
-// reservePort finds a port for the first rank to listen on. It is free now, and
-// another process may take it before the rank does, or connect from it: then the
-// rank fails to listen and its peers lose it. Both are errors that gangd retries,
-// with another port: an exit of a program without protocol always is, a runner
-// that speaks it says so.
-func reservePort() (uint32, error) {
-	l, err := net.Listen("tcp", ":0")
-	if err != nil {
-		return 0, fmt.Errorf("reserve the master port: %w", err)
-	}
-	defer l.Close()
-	return uint32(l.Addr().(*net.TCPAddr).Port), nil
 }
 
 // signal sends a signal to all ranks and what is in their process groups.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/plugins/driver/allocdir"
 )
@@ -122,6 +123,8 @@ type Node struct {
 	WeightsDir string `json:"weights_dir,omitempty"`
 	// Rails are the names of the RDMA adapters next to the GPUs, by index.
 	Rails []string `json:"rails,omitempty"`
+	// Ports is zero without port_range, and if an older driver plugin wrote the config.
+	Ports portrange.Range `json:"ports,omitzero"`
 }
 
 // Ranks returns how many processes the lane's runner has.

@@ -14,6 +14,8 @@ import (
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/net/netutil"
+
+	"github.com/gangd/gangd/internal/node/portrange"
 )
 
 const (
@@ -42,13 +44,13 @@ type member struct {
 	client *ssh.Client
 }
 
-// Listen opens a Hub on a free port, until all members have joined or ctx ends. hosts names the members
+// Listen opens a Hub on a free one of ports, until all members have joined or ctx ends. hosts names the members
 // in order. The end of ctx also disconnects them, which tells them that member 0 has ended.
-func Listen(ctx context.Context, address string, hosts []string, joinTimeout time.Duration) (*Hub, error) {
+func Listen(ctx context.Context, address string, ports portrange.Range, hosts []string, joinTimeout time.Duration) (*Hub, error) {
 	config := net.ListenConfig{KeepAliveConfig: dialer.KeepAliveConfig}
-	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(address, "0"))
+	listener, err := ports.Listen(ctx, config, address)
 	if err != nil { // the address may be translated
-		if listener, err = config.Listen(ctx, "tcp", ":0"); err != nil {
+		if listener, err = ports.Listen(ctx, config, ""); err != nil {
 			return nil, fmt.Errorf("listen for the other members: %w", err)
 		}
 	}

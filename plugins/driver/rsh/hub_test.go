@@ -10,13 +10,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gangd/gangd/internal/node/portrange"
 )
 
 // startHub returns a hub of three members, its socket, and a function that ends member 0.
 func startHub(t *testing.T, joinTimeout time.Duration) (*Hub, string, context.CancelFunc) {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
-	hub, err := Listen(ctx, "127.0.0.1", []string{"10.0.0.1", "b.example", "10.0.0.3"}, joinTimeout)
+	hub, err := Listen(ctx, "127.0.0.1", portrange.Range{}, []string{"10.0.0.1", "b.example", "10.0.0.3"}, joinTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}

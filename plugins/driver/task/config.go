@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/nomad/plugin"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/spot"
@@ -37,6 +38,7 @@ type nodeConfig struct {
 	CertFile      string   `codec:"gangd_cert_file"`
 	KeyFile       string   `codec:"gangd_key_file"`
 	AdvertiseAddr string   `codec:"advertise_addr"`
+	PortRange     string   `codec:"port_range"`
 	BeatMillis    int      `codec:"beat_millis"`
 	NVML          string   `codec:"nvml"`
 	MockNode      string   `codec:"mock_node"`
@@ -64,7 +66,7 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 		return c, err
 	}
 	errs := []error{lane.CheckStateDir(c.StateDir), c.gpus().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
-	errs = append(errs, c.checkWeights())
+	errs = append(errs, c.checkWeights(), c.checkPorts())
 	for _, address := range c.GangdAddrs {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			errs = append(errs, fmt.Errorf("gangd_addrs: %q is not host:port: %w", address, err))
@@ -77,6 +79,19 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 		c.ConsulAddr = usualConsul
 	}
 	return c, errors.Join(errs...)
+}
+
+func (c nodeConfig) checkPorts() error {
+	ports, err := portrange.Parse(c.PortRange)
+	if ports.Contains(c.WeightsPort) {
+		return fmt.Errorf("weights_port: %d is in port_range, where a lane could take it: remove weights_port, or choose another port", c.WeightsPort)
+	}
+	return err
+}
+
+func (c nodeConfig) ports() portrange.Range {
+	ports, _ := portrange.Parse(c.PortRange) // decodeNodeConfig has checked it
+	return ports
 }
 
 func checkSpot(source string) error {
@@ -113,6 +128,6 @@ func (c nodeConfig) keeper() lane.Node {
 		GangdAddresses: c.GangdAddrs, ConsulAddress: c.ConsulAddr, ConsulToken: c.ConsulToken, AdvertiseAddress: c.AdvertiseAddr,
 		Credentials: c.credentials(),
 		NVML:        c.NVML, MockNode: c.MockNode, MockGPUs: c.MockGPUs, FaultFile: c.FaultFile,
-		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir,
+		Devices: c.Devices, Rails: c.Rails, WeightsDir: c.WeightsDir, Ports: c.ports(),
 	}
 }

@@ -169,20 +169,23 @@ func TestNodeConfig(t *testing.T) {
 	for hcl, want := range map[string]string{
 		``:                  "",
 		`state_dir = "run"`: "state_dir: ",
-		`state_dir = "/` + strings.Repeat("x", 90) + `"`: "state_dir: ",
-		`gangd_addrs = ["gangd"]`:                        "gangd_addrs: ",
-		`beat_millis = 5000`:                             "beat_millis: ",
-		`rails = ["mlx5_0,mlx5_1"]`:                      `rails: "mlx5_0,mlx5_1", of GPU 0, is not the name of one`,
-		`rails = ["mlx5_0", ""]`:                         `rails: "", of GPU 1, is not`,
-		`rails = ["mlx5_0:1", "mlx5_0:1"]`:               "",
-		`devices = ["gdrdrv"]`:                           `devices: "gdrdrv"`,
-		`devices = ["/dev/[x"]`:                          `devices: "/dev/[x"`,
-		`devices = ["/dev/dri/*"]`:                       "",
-		`spot = "file:notice"`:                           `spot: "file:notice"`,
-		`spot = "gcp"`:                                   "",
-		`nvml = "fake"`:                                  "nvml",
-		`nvml = "mock:dgxh100"`:                          "mock_node",
-		"nvml = \"mock:dgxh100\"\nmock_node = \"n\"":     "",
+		`state_dir = "/` + strings.Repeat("x", 90) + `"`:     "state_dir: ",
+		`gangd_addrs = ["gangd"]`:                            "gangd_addrs: ",
+		`beat_millis = 5000`:                                 "beat_millis: ",
+		`rails = ["mlx5_0,mlx5_1"]`:                          `rails: "mlx5_0,mlx5_1", of GPU 0, is not the name of one`,
+		`rails = ["mlx5_0", ""]`:                             `rails: "", of GPU 1, is not`,
+		`rails = ["mlx5_0:1", "mlx5_0:1"]`:                   "",
+		`devices = ["gdrdrv"]`:                               `devices: "gdrdrv"`,
+		`devices = ["/dev/[x"]`:                              `devices: "/dev/[x"`,
+		`devices = ["/dev/dri/*"]`:                           "",
+		`spot = "file:notice"`:                               `spot: "file:notice"`,
+		`port_range = "61000"`:                               `port_range: "61000"`,
+		"port_range = \"61000-61099\"\nweights_port = 61000": "weights_port: 61000 is in port_range",
+		"port_range = \"61000-61099\"\nweights_port = 61100": "",
+		`spot = "gcp"`:                                       "",
+		`nvml = "fake"`:                                      "nvml",
+		`nvml = "mock:dgxh100"`:                              "mock_node",
+		"nvml = \"mock:dgxh100\"\nmock_node = \"n\"":         "",
 	} {
 		c, err := decodeNodeConfig(plugintest.Config(t, nodeSchema, hcl))
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
@@ -200,8 +203,10 @@ func TestKeepersAreToldHowToFindGangd(t *testing.T) {
 		consul_addr    = "10.0.0.2:8500"
 		consul_token   = "secret"
 		advertise_addr = "10.0.0.3"
+		port_range     = "61000-61099"
 	`))
 	want := lane.Node{WeightsDir: nodeDefaults.WeightsDir, GangdAddresses: []string{"10.0.0.1:4751"}, ConsulAddress: "10.0.0.2:8500", ConsulToken: "secret", AdvertiseAddress: "10.0.0.3", NVML: "real"}
+	want.Ports.First, want.Ports.Last = 61000, 61099
 	if err != nil || !reflect.DeepEqual(c.keeper(), want) {
 		t.Errorf("keepers are told %+v, %v", c.keeper(), err)
 	}

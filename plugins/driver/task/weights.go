@@ -29,7 +29,7 @@ func (d *Driver) startCache(ctx context.Context, c nodeConfig) *transfer.Node {
 	node := transfer.New(transfer.Config{
 		Dir: c.WeightsDir, LimitBytes: int64(c.WeightsMaxMiB) << 20,
 		Host: func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
-		Port: c.WeightsPort, TLS: c.CAFile != "", Log: d.log.Named("weights"),
+		Port: c.WeightsPort, Ports: c.ports(), TLS: c.CAFile != "", Log: d.log.Named("weights"),
 	})
 	go node.Run(ctx)
 	return node

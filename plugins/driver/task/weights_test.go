@@ -18,11 +18,11 @@ func TestPeersGetTheDefaultAddress(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	node := d.startCache(ctx, nodeConfig{WeightsDir: dir, GangdAddrs: []string{"127.0.0.1:4751"}})
+	node := d.startCache(ctx, nodeConfig{WeightsDir: dir, GangdAddrs: []string{"127.0.0.1:4751"}, PortRange: "64120-64121"})
 	for range node.Changed() {
 		if address := node.Report().Address; address != "" {
-			if host, _, _ := net.SplitHostPort(address); host != d.address.last {
-				t.Errorf("peers are sent to %s, want %s", address, d.address.last)
+			if want := net.JoinHostPort(d.address.last, "64120"); address != want {
+				t.Errorf("peers are sent to %s, want %s", address, want)
 			}
 			return
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/gangd/gangd/internal/auth/connlimit"
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
+	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/retry"
 )
 
@@ -37,9 +38,10 @@ type Config struct {
 	Dir        string
 	LimitBytes int64
 	// Host returns where peers reach the node. It is called when there is something to serve,
-	// and again after an error. A Port of 0 selects a free one.
-	Host func(context.Context) (string, error)
-	Port int
+	// and again after an error. A Port of 0 selects a free one of Ports.
+	Host  func(context.Context) (string, error)
+	Port  int
+	Ports portrange.Range
 	// TLS encrypts transfers between peers.
 	TLS bool
 	Log hclog.Logger
@@ -233,7 +235,12 @@ func (n *Node) listen(ctx context.Context) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	listener, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(n.cfg.Port)))
+	var listener net.Listener
+	if n.cfg.Port == 0 {
+		listener, err = n.cfg.Ports.Listen(ctx, net.ListenConfig{}, host)
+	} else {
+		listener, err = net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(n.cfg.Port)))
+	}
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,143 @@
+// Package portrange chooses the TCP ports at which a node's processes listen for other nodes, within
+// the range that its firewall admits.
+package portrange
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+const (
+	// lowest is the first port that a rank can bind without privileges.
+	lowest = 1024
+	// defaultProbePort is in Linux's default ephemeral range, like the ports of ranks, so that the
+	// same firewall rules apply. It is even, because listeners on port 0 get odd ones first.
+	defaultProbePort = 60998
+	// kernelTries bounds how often the kernel is asked for an ephemeral port that is not reserved.
+	kernelTries = 64
+)
+
+// ErrExhausted is wrapped if no port is free.
+var ErrExhausted = errors.New("no free port")
+
+// Range is the driver plugin's port_range. It includes both ends, and keeps Last for network probes.
+// The zero value leaves the choice to the kernel.
+type Range struct {
+	First uint16 `json:"first"`
+	Last  uint16 `json:"last"`
+}
+
+// Parse reads "FIRST-LAST". The empty string is the zero Range.
+func Parse(text string) (Range, error) {
+	if text == "" {
+		return Range{}, nil
+	}
+	from, to, _ := strings.Cut(text, "-")
+	first, errFirst := strconv.ParseUint(from, 10, 16)
+	last, errLast := strconv.ParseUint(to, 10, 16)
+	if errFirst != nil || errLast != nil || first < lowest || last <= first {
+		return Range{}, fmt.Errorf(`port_range: %q is not a range of at least two ports from %d to 65535, such as "61000-61099"`, text, lowest)
+	}
+	return Range{uint16(first), uint16(last)}, nil
+}
+
+// IsZero reports whether the kernel chooses the ports.
+func (r Range) IsZero() bool { return r == Range{} }
+
+// Contains reports whether port is in a range that is set.
+func (r Range) Contains(port int) bool {
+	return !r.IsZero() && int(r.First) <= port && port <= int(r.Last)
+}
+
+// ProbePort is where other nodes probe this one. Nothing listens there, so a probe disturbs no rank.
+func (r Range) ProbePort() int {
+	if r.IsZero() {
+		return defaultProbePort
+	}
+	return int(r.Last)
+}
+
+// Listen listens on host at a port that is neither in use nor reserved.
+func (r Range) Listen(ctx context.Context, config net.ListenConfig, host string) (net.Listener, error) {
+	l, reservation, err := r.take(ctx, config, host)
+	if err == nil {
+		reservation.Close() // the listener now keeps others away
+	}
+	return l, err
+}
+
+// Reservation keeps the Listen and Reserve of every process on the host away from a port, until it is
+// closed or its process ends. Other programs can still take the port.
+type Reservation struct {
+	Port int
+	io.Closer
+}
+
+// Reserve finds a port that is free on all addresses, for another process to listen on.
+func (r Range) Reserve(ctx context.Context) (*Reservation, error) {
+	l, reservation, err := r.take(ctx, net.ListenConfig{}, "")
+	if err == nil {
+		l.Close()
+	}
+	return reservation, err
+}
+
+func (r Range) take(ctx context.Context, config net.ListenConfig, host string) (net.Listener, *Reservation, error) {
+	listen := func(port int) (net.Listener, error) {
+		return config.Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	}
+	if r.IsZero() {
+		return takeEphemeral(listen)
+	}
+	// A random start makes it unlikely that the ranks of an earlier attempt still dial the port.
+	count := int(r.Last - r.First)
+	for i, start := 0, rand.IntN(count); i < count; i++ {
+		// The reservation comes first: even a brief listener would fail the rank that the port is for.
+		reservation, err := reserve(int(r.First) + (start+i)%count)
+		if err == nil {
+			var l net.Listener
+			if l, err = listen(reservation.Port); err == nil {
+				return l, reservation, nil
+			}
+			reservation.Close()
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			return nil, nil, err
+		}
+	}
+	return nil, nil, fmt.Errorf("%w in port_range %d-%d: widen it in this node's gangd-driver plugin block", ErrExhausted, r.First, r.Last)
+}
+
+func takeEphemeral(listen func(port int) (net.Listener, error)) (net.Listener, *Reservation, error) {
+	for range kernelTries {
+		l, err := listen(0)
+		if err == nil {
+			var reservation *Reservation
+			if reservation, err = reserve(l.Addr().(*net.TCPAddr).Port); err == nil {
+				return l, reservation, nil
+			}
+			l.Close()
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			return nil, nil, err
+		}
+	}
+	return nil, nil, fmt.Errorf("%w in net.ipv4.ip_local_port_range: widen it, or set port_range in this node's gangd-driver plugin block", ErrExhausted)
+}
+
+// reserve binds an abstract Unix socket. Like a port, its name belongs to the network namespace,
+// and the kernel frees it when a keeper crashes.
+func reserve(port int) (*Reservation, error) {
+	socket, err := net.ListenPacket("unixgram", fmt.Sprint("@gangd/port/", port))
+	if err != nil {
+		return nil, fmt.Errorf("reserve port %d: %w", port, err)
+	}
+	return &Reservation{port, socket}, nil
+}
