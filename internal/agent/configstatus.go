@@ -32,7 +32,7 @@ type statusRecord struct {
 func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error {
 	for {
 		record := statusRecord{gang.SchemaVersion, gang.Millis(time.Now()), a.reloader.config().status}
-		record.Version, record.Credentials = a.version, a.sampleCredentials(ctx)
+		record.Version, record.Credentials, record.StoreID = a.version, a.sampleCredentials(ctx), a.storeID.get()
 		wait, err := statusInterval, a.store.PutStatus(ctx, gang.Encode(record))
 		if err == nil && a.loop.Leading() {
 			err = pruneStatuses(ctx, a.store)

@@ -32,7 +32,7 @@ func (p nodesPort) Order(a coordinator.Action) bool {
 		return p.server.OrderDownloads(d.UUID, d.Order)
 	}
 	if c, ok := a.(coordinator.CheckNode); ok {
-		return p.server.OrderCheck(c.UUID, linkadapter.Check(c, p.blobURL))
+		return p.server.OrderCheck(c.UUID, linkadapter.Check(c, p.blobURL, p.agent.storeID.get()))
 	}
 	to, order := linkadapter.Order(a, p.blobURL)
 	return order != nil && p.server.Send(to, order)

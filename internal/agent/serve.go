@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -70,6 +69,8 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	a.version = opts.Version
 	defer a.blobs.Close()
 	defer a.guards.audit.Close()
+	a.storeID = &storeID{store: a.blobs, log: log}
+	a.storeID.refresh(ctx)
 	httpListener, err := net.Listen("tcp", cfg.HTTP.Address)
 	if err != nil {
 		return fmt.Errorf("listen for HTTP: %w: change http.address, or stop the process that uses it", err)
@@ -93,6 +94,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.LoadConfig) })
 	group.Go(func() error { return a.publishConfigStatus(ctx, log) })
+	group.Go(func() error { return a.storeID.run(ctx) })
 	// The link ends last: this agent sends the nodes on to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })
@@ -123,6 +125,7 @@ type agent struct {
 	guards  *guards
 	store   *consul.Store
 	blobs   *blob.Store
+	storeID *storeID
 	loop    *leader.Loop
 	link    *link.Server
 	http    *api.Server
@@ -378,21 +381,4 @@ func (c checkpoints) Find(ctx context.Context, run coordinator.Run) ([]gang.Save
 // Drop implements leader.Checkpoints.
 func (c checkpoints) Drop(ctx context.Context, id gang.ID) error {
 	return checkpoint.Drop(ctx, c.store, id)
-}
-
-// publisher writes manifests for the coordinator.
-type publisher struct{ store *blob.Store }
-
-// Publish implements leader.Publisher.
-func (p publisher) Publish(ctx context.Context, key string, m coordinator.Manifest) (coordinator.Manifest, error) {
-	err := p.store.Publish(ctx, key, m)
-	var there *blob.PublishedError
-	if !errors.As(err, &there) {
-		return m, err
-	}
-	var before coordinator.Manifest
-	if json.Unmarshal(there.Existing, &before) != nil || before.Gang != m.Gang {
-		return before, fmt.Errorf("%w: %w", coordinator.ErrPublished, err)
-	}
-	return before, nil
 }

@@ -1,8 +1,10 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/failure"
@@ -12,7 +14,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-const strikeReviewEvery = time.Second
+const (
+	strikeReviewEvery = time.Second
+	// maxNamedNodes bounds the nodes that one condition lists.
+	maxNamedNodes = 20
+)
 
 // CheckNode goes to a driver plugin, which may answer with NodeChecked.
 type CheckNode nodehealth.Check
@@ -200,7 +206,7 @@ func (c *Core) nodeChecked(in NodeChecked) {
 	case len(in.UUIDs) > 0:
 		problem := h.store.Answer(c.now, in.UUIDs[0], in.ID, in.BlobError)
 		if problem != "" {
-			problem = "cannot write to the blob store: " + problem
+			problem = "cannot use the blob store: " + problem
 		}
 		h.exclude(in.UUIDs[0], cluster.CheckBlobStore, problem)
 	}
@@ -247,12 +253,22 @@ func (h *healthChecks) conditions() (out []gang.Condition) {
 	}
 	failures := slices.DeleteFunc(h.store.Failures(), func(f nodehealth.StoreFailure) bool { return f.Excluded })
 	if len(failures) > 0 {
-		_, name, _ := h.nodes.Locate(failures[0].UUID)
-		if len(failures) > 1 {
-			name += fmt.Sprintf(" and %d more", len(failures)-1)
-		}
-		out = append(out, gang.Condition{Where: "blob", Problem: fmt.Sprintf("node %s cannot write to the blob store: %s", name, failures[0].Err),
-			Remedy: "restore the store, or the nodes' access to it; they stay in service while no other node can write either"})
+		out = append(out, gang.Condition{Where: "blob", Problem: fmt.Sprintf("%s cannot use the blob store: %s", h.nameHosts(failures), failures[0].Err),
+			Remedy: "restore the store, or the nodes' access to it: a file:// store must be one file system, mounted at the same path on all nodes and agents; " +
+				"the nodes stay in service while no other node can use it either"})
 	}
 	return out
+}
+
+func (h *healthChecks) nameHosts(failures []nodehealth.StoreFailure) string {
+	names := make([]string, len(failures))
+	for i, f := range failures {
+		_, name, _ := h.nodes.Locate(f.UUID)
+		names[i] = cmp.Or(name, "the host of "+f.UUID)
+	}
+	slices.Sort(names)
+	if more := len(names) - maxNamedNodes; more > 0 {
+		return fmt.Sprintf("%s and %d more nodes", strings.Join(names[:maxNamedNodes], ", "), more)
+	}
+	return strings.Join(names, ", ")
 }

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -105,6 +106,11 @@ func TestHealth_BlobStore(t *testing.T) {
 	w.until(4, "both report it", func() bool { return len(w.core.health.store.Failures()) == 2 })
 	if w.failedCheck("node-0")+w.failedCheck("node-1") != "" || len(w.core.View().Conditions()) != 1 {
 		t.Fatalf("in an outage: nodes %+v, conditions %+v", w.core.View().Nodes(), w.core.View().Conditions())
+	}
+	for _, id := range w.readOnly {
+		if problem := w.core.View().Conditions()[0].Problem; !strings.Contains(problem, w.core.nodes.Name(id)) {
+			t.Errorf("%q does not name %s", problem, id)
+		}
 	}
 	w.readOnly = w.readOnly[:1]
 	w.until(4, "one is excluded", func() bool { return w.failedCheck("node-0") == cluster.CheckBlobStore })

@@ -20,6 +20,8 @@ type ConfigStatus struct {
 	NeedRestart []string `json:"need_restart,omitempty"`
 	// Credentials are the agent's own certificates and ACL tokens that expire.
 	Credentials []auth.Credential `json:"credentials,omitempty"`
+	// StoreID identifies the directory of its file:// blob store. It is empty if that is unknown.
+	StoreID string `json:"store_id,omitempty"`
 }
 
 func (f Facts) configuration() (out []Finding) {
@@ -32,6 +34,10 @@ func (f Facts) configuration() (out []Finding) {
 		}
 		if len(status.NeedRestart) > 0 {
 			add("changed settings need a restart: "+strings.Join(status.NeedRestart, ", "), "restart the agent, or revert them and send SIGHUP")
+		}
+		if leader.StoreID != "" && status.StoreID != "" && status.StoreID != leader.StoreID {
+			add("its file:// blob store is not shared with the leader "+f.Consul.Leader,
+				"mount one shared file system at that path on all agents and nodes, or use an s3:// store, and restart the agent; otherwise a failover hides all results")
 		}
 		// Digests are not comparable across versions.
 		if differ := differing(leader.Digests, status.Digests); leader.Digests != nil && status.Version == leader.Version && len(differ) > 0 {

@@ -5,6 +5,16 @@ import (
 	"testing"
 )
 
+func TestConfiguration_UnsharedStore(t *testing.T) {
+	f := Facts{Consul: Consul{Leader: "a", Configs: map[string]ConfigStatus{"a": {StoreID: "1"}, "b": {StoreID: "1"}, "c": {StoreID: "2"}, "older": {}}}}
+	if got := f.configuration(); len(got) != 1 || got[0].Where != "c" {
+		t.Errorf("got %+v", got)
+	}
+	if f.Consul.Leader = "older"; len(f.configuration()) != 0 {
+		t.Errorf("with an older leader: %+v", f.configuration())
+	}
+}
+
 func TestConfigurationFindings(t *testing.T) {
 	same := map[string]string{"tier": "1", "tenant": "1"}
 	f := Facts{Consul: Consul{Leader: "a", Configs: map[string]ConfigStatus{

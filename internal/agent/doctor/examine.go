@@ -130,8 +130,8 @@ func (f Facts) blob() (out []Finding) {
 
 var remedies = map[cluster.HealthCheck]string{
 	cluster.CheckStateDir:     "free space or repair the file system; the node is probed every 5s and returns by itself",
-	cluster.CheckNetwork:      "check its network, firewall and advertise_addr: ranks need TCP on ephemeral ports; the node is probed every 10s and returns by itself",
-	cluster.CheckBlobStore:    "check the mount, or the credentials in its Nomad client's environment; the node is probed every 10s and returns by itself",
+	cluster.CheckNetwork:      "check its network, firewall and advertise_addr: ranks need TCP on ephemeral ports and in port_range; the node is probed every 10s and returns by itself",
+	cluster.CheckBlobStore:    "mount the shared file system of a file:// store at the same path as on the agents, or check the credentials in its Nomad client's environment; the node is probed every 10s and returns by itself",
 	cluster.CheckGangFailures: "read the logs of the failed attempts; to keep the node out of service, run `nomad node eligibility -disable`",
 }
 

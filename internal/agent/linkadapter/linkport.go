@@ -65,11 +65,11 @@ func took(millis float64) float64 {
 const maxHostName = 253
 
 // Check translates an order to a driver plugin.
-func Check(c coordinator.CheckNode, blobURL string) *linkpb.Check {
+func Check(c coordinator.CheckNode, blobURL, storeID string) *linkpb.Check {
 	if len(c.Peers) > 0 {
 		return &linkpb.Check{Id: c.ID, Peers: c.Peers}
 	}
-	return &linkpb.Check{Id: c.ID, BlobUrl: blobURL}
+	return &linkpb.Check{Id: c.ID, BlobUrl: blobURL, StoreId: storeID}
 }
 
 func validity(m *linkpb.Validity) auth.Validity {

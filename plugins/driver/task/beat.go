@@ -41,7 +41,7 @@ func (d *Driver) beat(ctx context.Context, c nodeConfig) {
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.present(time.Now()), ClockMillis: time.Now().UnixMilli(),
-			Problem: d.check.result(), Live: liveLanes(c.StateDir), Checks: true, Address: checks.rankAddress(),
+			Problem: d.check.result(), Live: liveLanes(c.StateDir), Checks: true, Address: checks.probeAddress(),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)),
 		}
 	}

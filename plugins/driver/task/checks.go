@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,14 +14,12 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/portrange"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
 const (
-	// probePort is in Linux's default ephemeral range, like the ports of ranks, so that the same
-	// firewall rules apply. It is even, because listeners on port 0 get odd ones first.
-	probePort = "60998"
 	// probeTimeout allows for one lost SYN.
 	probeTimeout = 2 * time.Second
 
@@ -34,6 +33,7 @@ type checker struct {
 	find    func(context.Context) (string, error)
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
 	changed chan<- struct{}
+	ports   portrange.Range
 
 	address atomic.Value // string
 	writing atomic.Bool
@@ -42,7 +42,7 @@ type checker struct {
 func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
 	k := &checker{
 		find: func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
-		dial: new(net.Dialer).DialContext, changed: d.changed,
+		dial: new(net.Dialer).DialContext, changed: d.changed, ports: c.ports(),
 	}
 	k.address.Store(c.AdvertiseAddr)
 	go func() {
@@ -53,10 +53,14 @@ func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
 	return k
 }
 
-// rankAddress is empty until the address is known.
-func (k *checker) rankAddress() string {
-	address, _ := k.address.Load().(string)
-	return address
+// probeAddress is where other nodes probe this one: a host, with a port if port_range is set. It is
+// empty until the host is known.
+func (k *checker) probeAddress() string {
+	host, _ := k.address.Load().(string)
+	if host == "" || k.ports.IsZero() {
+		return host
+	}
+	return net.JoinHostPort(host, strconv.Itoa(k.ports.ProbePort()))
 }
 
 func (k *checker) refreshAddress(ctx context.Context) bool {
@@ -74,23 +78,26 @@ func (k *checker) run(ctx context.Context, check *linkpb.Check) *linkpb.CheckRes
 	result := &linkpb.CheckResult{Reached: make([]bool, len(check.Peers))}
 	go k.refreshAddress(ctx) // a stale address would fail every probe
 	if check.BlobUrl != "" {
-		if err := k.checkStore(ctx, check.BlobUrl); err != nil {
+		if err := k.checkStore(ctx, check.BlobUrl, check.StoreId); err != nil {
 			result.BlobError = err.Error()
 		}
 	}
 	var dials sync.WaitGroup
-	for i, host := range check.Peers {
-		dials.Go(func() { result.Reached[i] = k.reaches(ctx, host) })
+	for i, peer := range check.Peers {
+		dials.Go(func() { result.Reached[i] = k.reaches(ctx, peer) })
 	}
 	dials.Wait()
 	return result
 }
 
 // reaches needs no listener: a refusal also shows that packets travel both ways.
-func (k *checker) reaches(ctx context.Context, host string) bool {
+func (k *checker) reaches(ctx context.Context, peer string) bool {
+	if _, _, err := net.SplitHostPort(peer); err != nil { // the peer has no port_range
+		peer = net.JoinHostPort(peer, strconv.Itoa(portrange.Range{}.ProbePort()))
+	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := k.dial(ctx, "tcp", net.JoinHostPort(host, probePort))
+	conn, err := k.dial(ctx, "tcp", peer)
 	if err == nil {
 		conn.Close()
 	}
@@ -98,7 +105,7 @@ func (k *checker) reaches(ctx context.Context, host string) bool {
 }
 
 // checkStore returns in time even if a hung mount blocks the write, and then starts no other.
-func (k *checker) checkStore(ctx context.Context, url string) error {
+func (k *checker) checkStore(ctx context.Context, url, id string) error {
 	if !k.writing.CompareAndSwap(false, true) {
 		return errors.New("the previous write has not returned")
 	}
@@ -107,7 +114,7 @@ func (k *checker) checkStore(ctx context.Context, url string) error {
 		// It outlives the stream, so that it deletes what it wrote.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeCheckTimeout-time.Second)
 		defer cancel()
-		err := writeAndDelete(ctx, url)
+		err := useStore(ctx, url, id)
 		k.writing.Store(false)
 		done <- err
 	}()
@@ -119,12 +126,20 @@ func (k *checker) checkStore(ctx context.Context, url string) error {
 	}
 }
 
-func writeAndDelete(ctx context.Context, url string) error {
+// useStore compares the store with that of the leader, unless its ID is empty, and writes and deletes an object.
+func useStore(ctx context.Context, url, leaderID string) error {
 	store, err := blob.Open(ctx, url)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
+	if leaderID != "" {
+		if id, err := store.ID(ctx); err != nil {
+			return err
+		} else if id != leaderID {
+			return fmt.Errorf("%s is not shared with the leader", url)
+		}
+	}
 	key := storeCheckPrefix + rand.Text()
 	if err := store.Replace(ctx, key, []byte("ok\n"), "text/plain"); err != nil {
 		return err

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/portrange"
+	"github.com/gangd/gangd/internal/store/blob"
 )
 
 func testChecker(changed chan struct{}) *checker {
@@ -33,8 +35,55 @@ func TestChecker_RefusalCountsAsReached(t *testing.T) {
 	if !slices.Equal(got.Reached, []bool{true, true, false, false}) {
 		t.Errorf("reached %v", got.Reached)
 	}
-	if <-changed; k.rankAddress() != "127.0.0.1" {
-		t.Errorf("its address is %q", k.rankAddress())
+	if <-changed; k.probeAddress() != "127.0.0.1" {
+		t.Errorf("its address is %q", k.probeAddress())
+	}
+}
+
+func TestChecker_ProbesThePeersOwnPort(t *testing.T) {
+	k := testChecker(nil)
+	k.ports = portrange.Range{First: 61000, Last: 61099}
+	k.refreshAddress(t.Context())
+	for peer, want := range map[string]string{k.probeAddress(): "127.0.0.1:61099", "plain": "plain:60998", "::1": "[::1]:60998"} {
+		got := ""
+		k.dial = func(_ context.Context, _, address string) (net.Conn, error) {
+			got = address
+			return nil, syscall.ECONNREFUSED
+		}
+		if k.reaches(t.Context(), peer); got != want {
+			t.Errorf("%s is probed at %s, want %s", peer, got, want)
+		}
+	}
+}
+
+func TestChecker_UnsharedStore(t *testing.T) {
+	named := func() (url, id string) {
+		url = "file://" + t.TempDir()
+		store, err := blob.Open(t.Context(), url)
+		if err == nil {
+			defer store.Close()
+			id, err = store.EnsureID(t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return url, id
+	}
+	leaders, id := named()
+	followers, _ := named()
+	for name, c := range map[string]struct {
+		url, id  string
+		unshared bool
+	}{
+		"the leader's directory":    {leaders, id, false},
+		"another agent's directory": {followers, id, true},
+		"an empty directory":        {"file://" + t.TempDir(), id, true},
+		"a leader without an ID":    {followers, "", false},
+	} {
+		got := testChecker(nil).run(t.Context(), &linkpb.Check{BlobUrl: c.url, StoreId: c.id}).BlobError
+		if c.unshared != strings.Contains(got, "not shared") || !c.unshared && got != "" {
+			t.Errorf("%s: the error is %q", name, got)
+		}
 	}
 }
 

@@ -524,6 +524,7 @@ type NodeHello struct {
 	// Whether the plugin answers Check.
 	Checks bool `protobuf:"varint,90,opt,name=checks,proto3" json:"checks,omitempty"`
 	// The host at which ranks on other nodes reach this one; empty while it is unknown.
+	// It has a port for probes if the node sets port_range.
 	Address string `protobuf:"bytes,91,opt,name=address,proto3" json:"address,omitempty"`
 	// Those of the node's client certificate and of its CA file.
 	Certificate   *Validity `protobuf:"bytes,92,opt,name=certificate,proto3" json:"certificate,omitempty"`
@@ -923,10 +924,12 @@ func (*NodeOrder_Check) isNodeOrder_Order() {}
 type Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Hosts to open a TCP connection to.
+	// Addresses of NodeHello to open a TCP connection to.
 	Peers []string `protobuf:"bytes,2,rep,name=peers,proto3" json:"peers,omitempty"`
 	// If set, a small object is written to this store and deleted.
-	BlobUrl       string `protobuf:"bytes,3,opt,name=blob_url,json=blobUrl,proto3" json:"blob_url,omitempty"`
+	BlobUrl string `protobuf:"bytes,3,opt,name=blob_url,json=blobUrl,proto3" json:"blob_url,omitempty"`
+	// If set, the ID that the leader reads in that store. The check fails if the node reads another.
+	StoreId       string `protobuf:"bytes,4,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -982,13 +985,20 @@ func (x *Check) GetBlobUrl() string {
 	return ""
 }
 
+func (x *Check) GetStoreId() string {
+	if x != nil {
+		return x.StoreId
+	}
+	return ""
+}
+
 // CheckResult answers Check.
 type CheckResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// For each peer, whether it accepted or refused the connection.
 	Reached []bool `protobuf:"varint,2,rep,packed,name=reached,proto3" json:"reached,omitempty"`
-	// Why the blob store could not be written; empty if it could.
+	// Why the blob store could not be used; empty if it could.
 	BlobError     string `protobuf:"bytes,3,opt,name=blob_error,json=blobError,proto3" json:"blob_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6597,11 +6607,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x06leader\x18\x01 \x01(\v2\x15.gangd.link.v1.LeaderH\x00R\x06leader\x128\n" +
 	"\tdownloads\x18F \x01(\v2\x18.gangd.link.v1.DownloadsH\x00R\tdownloads\x12,\n" +
 	"\x05check\x18P \x01(\v2\x14.gangd.link.v1.CheckH\x00R\x05checkB\a\n" +
-	"\x05orderJ\x04\b\x02\x10\x03\"H\n" +
+	"\x05orderJ\x04\b\x02\x10\x03\"c\n" +
 	"\x05Check\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05peers\x18\x02 \x03(\tR\x05peers\x12\x19\n" +
-	"\bblob_url\x18\x03 \x01(\tR\ablobUrl\"V\n" +
+	"\bblob_url\x18\x03 \x01(\tR\ablobUrl\x12\x19\n" +
+	"\bstore_id\x18\x04 \x01(\tR\astoreId\"V\n" +
 	"\vCheckResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\areached\x18\x02 \x03(\bR\areached\x12\x1d\n" +

@@ -1,0 +1,58 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/coordinator"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
+)
+
+// maxResultLookups bounds the concurrent requests for one gang's files.
+const maxResultLookups = 16
+
+// publisher writes manifests for the coordinator.
+type publisher struct{ store *blob.Store }
+
+// Publish implements leader.Publisher.
+func (p publisher) Publish(ctx context.Context, key string, m coordinator.Manifest) (coordinator.Manifest, error) {
+	if err := p.findFiles(ctx, m); err != nil {
+		return m, err
+	}
+	err := p.store.Publish(ctx, key, m)
+	var there *blob.PublishedError
+	if !errors.As(err, &there) {
+		return m, err
+	}
+	var before coordinator.Manifest
+	if json.Unmarshal(there.Existing, &before) != nil || before.Gang != m.Gang {
+		return before, fmt.Errorf("%w: %w", coordinator.ErrPublished, err)
+	}
+	return before, p.findFiles(ctx, before)
+}
+
+// findFiles keeps a gang from succeeding with a result that only its nodes can read. The error is
+// retried like an outage, because this agent's mount may be the one at fault.
+func (p publisher) findFiles(ctx context.Context, m coordinator.Manifest) error {
+	files := []*gang.Artifact{m.Artifact, m.Thumbnail}
+	for _, o := range m.Outputs {
+		files = append(files, o.Artifact(m.Gang))
+	}
+	lookups, ctx := errgroup.WithContext(ctx)
+	lookups.SetLimit(maxResultLookups)
+	for _, f := range files {
+		if f != nil {
+			lookups.Go(func() error { _, err := p.store.Stat(ctx, f.Key); return err })
+		}
+	}
+	err := lookups.Wait()
+	if errors.Is(err, blob.ErrNotFound) {
+		return fmt.Errorf("the leader cannot see what the node stored: share one store between nodes and agents, and copy the node's files into it: %w", err)
+	}
+	return err
+}
