@@ -23,8 +23,8 @@ func (c hostCluster) unsharedStore() {
 	}
 	func() {
 		for _, h := range []*host{node, follower} {
-			h.run(c.t, "", "--mount", "mount", "-t", "tmpfs", "local", store)
-			defer h.run(c.t, "", "--mount", "umount", "--lazy", store)
+			h.run(c.t, "", "--pid", "--mount", "mount", "-t", "tmpfs", "local", store)
+			defer h.run(c.t, "", "--pid", "--mount", "umount", "--lazy", store)
 		}
 
 		// The node passed its check when it connected, so it still gets gangs.
