@@ -114,9 +114,6 @@ func (d *Desk) UsageOf(name string) ([]Usage, Limits) {
 	return out, t.limits
 }
 
-// AllowanceOf is what is left of a tenant's limit of requests.
-func (d *Desk) AllowanceOf(name string) Allowance { return d.known(name).allowance(d.now) }
-
 // Mail lists the endpoints that a tenant has registered, and what is or was sent for it, the latest
 // first; of all where the name is empty. Secrets are left out.
 func (d *Desk) Mail(name string) ([]Endpoint, []Delivery) {

@@ -644,7 +644,6 @@ func TestWhatNobodyNeedsIsForgotten(t *testing.T) {
 		t.Errorf("%d records and %d tenants are left", len(w.kv), len(w.desk.tenants))
 	}
 	w.desk.UsageOf("nobody")
-	w.desk.AllowanceOf("nobody")
 	if len(w.desk.tenants) > 0 {
 		t.Error("to ask for a tenant makes one")
 	}

@@ -8,7 +8,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -26,7 +25,6 @@ type Source interface {
 
 // Snapshot is the cluster's state. Viewers share it and must not modify it.
 type Snapshot struct {
-	Taken       time.Time
 	Shares      gang.Shares
 	Windows     []gang.WindowStatus
 	Quarantines []gang.QuarantineStatus
@@ -45,7 +43,7 @@ type Snapshot struct {
 
 // take reads each part in its own turn of the leader's loop, so that submissions pass in between.
 func take(ctx context.Context, source Source) (*Snapshot, error) {
-	s := &Snapshot{Taken: time.Now()}
+	s := &Snapshot{}
 	var err error
 	if s.nodes, err = source.Nodes(ctx); err != nil {
 		return nil, err

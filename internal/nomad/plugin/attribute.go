@@ -57,11 +57,6 @@ func IntAttribute(value int64, unit string) Attribute {
 	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_IntVal{IntVal: value}, Unit: unit}}
 }
 
-// FloatAttribute is a number in a unit of this package, or in none ("").
-func FloatAttribute(value float64, unit string) Attribute {
-	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_FloatVal{FloatVal: value}, Unit: unit}}
-}
-
 // BoolAttribute is a truth value.
 func BoolAttribute(value bool) Attribute {
 	return Attribute{&structspb.Attribute{Value: &structspb.Attribute_BoolVal{BoolVal: value}}}

@@ -100,17 +100,7 @@ func IntRatioStat(value, of int64, unit, description string) Stat {
 	}}
 }
 
-// FloatStat is a number.
-func FloatStat(value float64, unit, description string) Stat {
-	return Stat{&structspb.StatValue{FloatNumeratorVal: wrapperspb.Double(value), Unit: unit, Desc: description}}
-}
-
 // StringStat is a text.
 func StringStat(value, description string) Stat {
 	return Stat{&structspb.StatValue{StringVal: wrapperspb.String(value), Desc: description}}
-}
-
-// BoolStat is a truth value.
-func BoolStat(value bool, description string) Stat {
-	return Stat{&structspb.StatValue{BoolVal: wrapperspb.Bool(value), Desc: description}}
 }

@@ -29,8 +29,6 @@ type Cluster struct {
 	tight    map[string]int
 	journal  []undo
 	marks    int
-	// version is that of the present state, last the last one that was given.
-	version, last uint64
 }
 
 // New makes an empty cluster with the given levels, widest first; the node is
@@ -44,8 +42,6 @@ func New(levels []string) *Cluster {
 		tight:    make(map[string]int),
 		expected: make(map[gang.Need]int),
 		root:     newDomain(nil, "", new(kinds)),
-		// no state has the version 0
-		version: 1, last: 1,
 	}
 }
 
@@ -148,21 +144,8 @@ func (c *Cluster) Set(spec Spec) error {
 	c.findTight(n)
 	c.join(n)
 	c.count(n, +1)
-	c.changed()
 	return nil
 }
-
-// changed gives the state that the cluster is in now a version that none had
-// before.
-func (c *Cluster) changed() {
-	c.last++
-	c.version = c.last
-}
-
-// Version tells states of the cluster apart: while it is the same, so is all
-// that is held, and all that is known of nodes and expected of members. It is
-// never 0.
-func (c *Cluster) Version() uint64 { return c.version }
 
 func spot(s Spec) int {
 	if s.Spot {
@@ -192,7 +175,6 @@ func (c *Cluster) Remove(id string) error {
 	delete(c.byID, id)
 	c.nodes = slices.DeleteFunc(c.nodes, func(m *Node) bool { return m == n })
 	c.findModels()
-	c.changed()
 	return nil
 }
 
@@ -216,12 +198,11 @@ func (c *Cluster) Release(n *Node, gpus Mask, need gang.Need) {
 
 func (c *Cluster) setUsed(n *Node, used Mask, held gang.Need) {
 	if c.marks > 0 {
-		c.journal = append(c.journal, undo{n, n.used, n.held, c.version})
+		c.journal = append(c.journal, undo{n, n.used, n.held})
 	}
 	before := n.Free().Count()
 	n.used, n.held = used, held
 	c.recount(n, before)
-	c.changed()
 }
 
 // undo restores what members held of a node.
@@ -229,8 +210,6 @@ type undo struct {
 	node *Node
 	used Mask
 	held gang.Need
-	// version is that of the state before.
-	version uint64
 }
 
 // Mark begins a trial and returns where to roll back to. Trials nest.
@@ -246,7 +225,6 @@ func (c *Cluster) Rollback(mark int) {
 		before := u.node.Free().Count()
 		u.node.used, u.node.held = u.used, u.held
 		c.recount(u.node, before)
-		c.version = u.version
 	}
 	c.journal = c.journal[:mark]
 	c.marks--

@@ -188,6 +188,3 @@ func (n *Node) AppendLanes(lanes []Mask, p Lanes) []Mask {
 	}
 	return lanes
 }
-
-// DeclaredWarm reports whether the node came with loaded models.
-func (n *Node) DeclaredWarm() bool { return len(n.warm.declared) > 0 }

@@ -110,7 +110,6 @@ func (c *Cluster) setMost(most gang.Need) {
 	for _, n := range c.nodes {
 		c.findTight(n)
 	}
-	c.changed()
 }
 
 // Expects reports whether a need for so many GPUs is no greater than those that are

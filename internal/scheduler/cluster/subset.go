@@ -125,7 +125,6 @@ func (c *Cluster) DefineSubset(spec SubsetSpec) {
 		s.listed[id] = true
 	}
 	c.reindex(s)
-	c.changed()
 }
 
 // UpdateSubset edits a set's list of nodes. It reports false if the set is not defined.
@@ -145,7 +144,6 @@ func (c *Cluster) UpdateSubset(name string, add, remove []string) bool {
 			s.index(n)
 		}
 	}
-	c.changed()
 	return true
 }
 

@@ -359,15 +359,3 @@ func (c *Reservation) Overlaps(p gang.Placement) bool {
 		})
 	})
 }
-
-// FirstBooked returns the GPUs that r reserves and no reservation added before it does.
-func (b *Timeline) FirstBooked(r *Reservation) cluster.Mask {
-	var earlier cluster.Mask
-	for _, o := range b.bookings {
-		if o.by == r {
-			return o.gpus &^ earlier
-		}
-		earlier |= o.gpus
-	}
-	return 0
-}

@@ -96,11 +96,9 @@ func (s *Store) Close() error { return s.bucket.Close() }
 
 // Object describes what lies at a key.
 type Object struct {
-	Key   string
-	Bytes int64
-	// ContentType is what the store kept; a directory keeps none.
-	ContentType string
-	Modified    time.Time
+	Key      string
+	Bytes    int64
+	Modified time.Time
 }
 
 // Stat describes the object at key; the error wraps ErrNotFound if there is
@@ -115,7 +113,7 @@ func (s *Store) Stat(ctx context.Context, key string) (Object, error) {
 		if err != nil {
 			return err
 		}
-		o = Object{Key: key, Bytes: attrs.Size, ContentType: attrs.ContentType, Modified: attrs.ModTime}
+		o = Object{Key: key, Bytes: attrs.Size, Modified: attrs.ModTime}
 		return nil
 	})
 	if err != nil {

@@ -69,16 +69,6 @@ func decoderSpec(spec *schema.Spec) (hcldec.Spec, error) {
 			object[name] = nested
 		}
 		return object, nil
-	case *hclspecpb.Spec_Array:
-		tuple := hcldec.TupleSpec{}
-		for i, element := range block.Array.GetValues() {
-			nested, err := decoderSpec(element)
-			if err != nil {
-				return nil, fmt.Errorf("[%d]: %w", i, err)
-			}
-			tuple = append(tuple, nested)
-		}
-		return tuple, nil
 	case *hclspecpb.Spec_Default:
 		primary, err := decoderSpec(block.Default.GetPrimary())
 		if err != nil {
@@ -146,8 +136,6 @@ func blockSpec(spec *schema.Spec) (hcldec.Spec, error) {
 		block = typed.BlockValue
 	case *hclspecpb.Spec_BlockList:
 		block = typed.BlockList
-	case *hclspecpb.Spec_BlockSet:
-		block = typed.BlockSet
 	case *hclspecpb.Spec_BlockMap:
 		block = typed.BlockMap
 	default:
@@ -162,10 +150,6 @@ func blockSpec(spec *schema.Spec) (hcldec.Spec, error) {
 		return &hcldec.BlockSpec{TypeName: typed.Name, Required: typed.Required, Nested: nested}, nil
 	case *hclspecpb.BlockList:
 		return &hcldec.BlockListSpec{
-			TypeName: typed.Name, MinItems: int(typed.MinItems), MaxItems: int(typed.MaxItems), Nested: nested,
-		}, nil
-	case *hclspecpb.BlockSet:
-		return &hcldec.BlockSetSpec{
 			TypeName: typed.Name, MinItems: int(typed.MinItems), MaxItems: int(typed.MaxItems), Nested: nested,
 		}, nil
 	}

@@ -26,12 +26,10 @@ func TestSpecifications(t *testing.T) {
 		{schema.Literal(`"x"`), ``, "x"},
 		{schema.Default(schema.Attr("a", schema.Number, false), schema.Literal("7")), ``, int64(7)},
 		{schema.Default(schema.Attr("a", schema.Number, false), schema.Literal("7")), `a = 8`, int64(8)},
-		{schema.Array(schema.Attr("a", schema.String, true), schema.Literal("true")), `a = "x"`, []any{"x", true}},
 		{schema.Block("b", true, name), `b { name = "one" }`, one},
 		{schema.Block("b", false, name), ``, nil},
 		{schema.BlockAttrs("b", schema.Number, false), `b { x = 1 }`, map[string]any{"x": int64(1)}},
 		{schema.BlockList("b", name), "b { name = \"two\" }\nb { name = \"one\" }", []any{two, one}},
-		{schema.BlockSet("b", name), "b { name = \"one\" }\nb { name = \"one\" }", []any{one}},
 		{schema.BlockMap("b", []string{"label"}, name), `b "x" { name = "one" }`, map[string]any{"x": one}},
 	} {
 		config := plugintest.Config(t, schema.Object(schema.Fields{"value": test.spec}), test.hcl)

@@ -30,11 +30,6 @@ func Object(fields Fields) *Spec {
 	return &Spec{Block: &hclspecpb.Spec_Object{Object: &hclspecpb.Object{Attributes: fields}}}
 }
 
-// Array is a value with parts in order.
-func Array(values ...*Spec) *Spec {
-	return &Spec{Block: &hclspecpb.Spec_Array{Array: &hclspecpb.Array{Values: values}}}
-}
-
 // Attr is the attribute called name, of an HCL type.
 func Attr(name, hclType string, required bool) *Spec {
 	return &Spec{Block: &hclspecpb.Spec_Attr{Attr: &hclspecpb.Attr{Name: name, Type: hclType, Required: required}}}
@@ -76,11 +71,6 @@ func BlockListN(name string, least, most uint64, nested *Spec) *Spec {
 	return &Spec{Block: &hclspecpb.Spec_BlockList{
 		BlockList: &hclspecpb.BlockList{Name: name, MinItems: least, MaxItems: most, Nested: nested},
 	}}
-}
-
-// BlockSet is all blocks called name, without order and without doubles.
-func BlockSet(name string, nested *Spec) *Spec {
-	return &Spec{Block: &hclspecpb.Spec_BlockSet{BlockSet: &hclspecpb.BlockSet{Name: name, Nested: nested}}}
 }
 
 // BlockMap is all blocks called name as maps by their labels, outermost
