@@ -30,11 +30,7 @@ func (c *Cluster) start(ctx context.Context, dir *workdir) (Info, error) {
 	if err := c.startNodesAndGangd(ctx, dir, configs); err != nil {
 		return info, err
 	}
-	ports, nodes := c.options.Ports, strconv.Itoa(c.options.Nodes)
-	if err := dir.await(ctx, "nodes", dir.bin(), ports.address(nomadHTTP), nodes, strconv.Itoa(GPUsPerNode)); err != nil {
-		return info, err
-	}
-	if err := dir.await(ctx, "serving", dir.bin(), ports.address(gangdHTTP), nodes); err != nil {
+	if err := c.awaitNodes(ctx, dir); err != nil {
 		return info, err
 	}
 	pid, err := run(dir.script(ctx, "agent.sh", "pid", gangdName))
@@ -83,5 +79,16 @@ func (c *Cluster) startNodesAndGangd(ctx context.Context, dir *workdir, configs 
 		client := agent{name: clientName(i), kind: "nomad", address: ports.address(firstClientHTTP + i), config: configs[clientName(i)]}
 		group.Go(func() error { return dir.start(ctx, client) })
 	}
+	return group.Wait()
+}
+
+// awaitNodes waits until Nomad has every node's GPUs, and gangd has every node.
+func (c *Cluster) awaitNodes(ctx context.Context, dir *workdir) error {
+	ports, nodes := c.options.Ports, strconv.Itoa(c.options.Nodes)
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error {
+		return dir.await(ctx, "nodes", dir.bin(), ports.address(nomadHTTP), nodes, strconv.Itoa(GPUsPerNode))
+	})
+	group.Go(func() error { return dir.await(ctx, "serving", dir.bin(), ports.address(gangdHTTP), nodes) })
 	return group.Wait()
 }
