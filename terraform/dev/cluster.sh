@@ -75,6 +75,8 @@ nodes() {
 	for ((i = 0; i < count; i++)); do
 		name=client-$i
 		while true; do
+			# A new client is ready after its first heartbeat, which it delays by up to 10 s unless one of its RPCs succeeds.
+			api_get "$(sed -n 3p "$data/$name/launch")" /v1/status/leader >/dev/null || true
 			id=$("$nomad" node status -t "{{range .}}{{if and (eq .Name \"$name\") (ne .Status \"down\")}}{{.ID}}{{end}}{{end}}" 2>/dev/null) || id=''
 			why=$([[ -n $id ]] && lacking "$id" "$gpus" || echo "it has not registered")
 			[[ -n $why ]] || break
