@@ -1,5 +1,5 @@
 # A template for gangs that bring their own training script, such as a Lightning or Hugging Face Trainer one.
-# Gangs share one Unix user; if tenants do not trust each other, replace user with run_as = "tenant".
+# With -var user="" each tenant has its own Unix user. Otherwise gangs can read each other's files.
 # It needs Nomad clients that run as root. See docs/guides/training.md.
 #
 #   nomad job run -var python=/opt/venv/bin/python jobspecs/training/training.nomad.hcl
@@ -12,7 +12,7 @@ variable "python" {
 variable "user" {
   type        = string
   default     = "nobody"
-  description = "The unprivileged user that runs the scripts."
+  description = "The unprivileged user that runs the scripts. If empty, each tenant has its own."
 }
 
 variable "interface" {
@@ -53,6 +53,7 @@ job "training" {
       config {
         protocol        = "none"
         processes       = "gpu"
+        run_as          = var.user == "" ? "tenant" : ""
         command         = var.python
         allow_overrides = ["args", "env", "files"]
 
