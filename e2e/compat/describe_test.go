@@ -103,7 +103,7 @@ func ifSet[T comparable](value T) any {
 	return value
 }
 
-// releasedDefaultProtection is what an omitted `protected` meant in the releases. docs/upgrades.md
+// releasedDefaultProtection is what an omitted `protected` meant in the releases. docs/operate/upgrade.md
 // announces the new default; explicit values must still be kept.
 const releasedDefaultProtection = time.Minute
 

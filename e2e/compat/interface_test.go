@@ -122,7 +122,7 @@ func TestTerraform_KeepsVariablesAndDefaults(t *testing.T) {
 		requireNames(t, "variable", names.Variables, `^variable "NAME"`, variables)
 		for name, value := range names.Defaults {
 			if name == "protected" {
-				value = `""` // it follows the agent's default, whose change docs/upgrades.md announces
+				value = `""` // it follows the agent's default, whose change docs/operate/upgrade.md announces
 			}
 			requireNames(t, "default of "+name+",", []string{value}, `^variable "`+name+`" \{\n(  .*\n)*  default += NAME$`, variables)
 		}

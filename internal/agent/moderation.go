@@ -70,6 +70,6 @@ func moderationWarnings(cfg *config.Videos) []doctor.Finding {
 	return []doctor.Finding{{
 		Where:   "gangd",
 		Problem: "rendered frames are not classified: a moderation policy checks only text and known images, so a video is published whatever it shows",
-		Do:      `add classifier { url = "..." } to the videos block, and reload the agents; see docs/moderation.md`,
+		Do:      `add classifier { url = "..." } to the videos block, and reload the agents; see docs/operate/security.md#moderation`,
 	}}
 }

@@ -75,7 +75,7 @@ type nomadBench struct {
 }
 
 // TestLoadWithNomad starts cold with a backlog, submits at the specified rate, and kills the leader
-// halfway. docs/performance.md has the flags of the full-size run.
+// halfway. docs/reference/performance.md has the flags of the full-size run.
 func TestLoadWithNomad(t *testing.T) {
 	if rpc := os.Getenv("GANGD_LOAD_NOMAD_RPC"); rpc != "" {
 		runNomadClients(t, rpc, strings.Fields(os.Getenv("GANGD_LOAD_LINK")))

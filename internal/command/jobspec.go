@@ -75,7 +75,7 @@ func (t *terminal) refuseJobspec(path string, job jobspec.Gang, err error) bool 
 	case "gpus", "gpus_per_node":
 		fmt.Fprintln(t.err, "In a Nomad job, gpus_per_node is the device's count, and gpus is that times the group's count.")
 	case "template":
-		fmt.Fprintln(t.err, "To run Nomad jobs, an operator must register a template for them, and allow it for your tenant. See docs/jobspecs.md.")
+		fmt.Fprintln(t.err, "To run Nomad jobs, an operator must register a template for them, and allow it for your tenant. See docs/operate/templates.md#allow-nomad-jobs")
 	}
 	return true
 }

@@ -18,7 +18,7 @@ const (
 	// templateFaultTTL is how long the doctor reports a fault that nothing has disproved.
 	templateFaultTTL = 15 * time.Minute
 
-	variableRemedy = `lanes lack the template's workload identity: use the path nomad/jobs, or grant the path with "nomad acl policy apply -namespace"; see Secrets in docs/templates.md`
+	variableRemedy = `lanes lack the template's workload identity: use the path nomad/jobs, or grant the path with "nomad acl policy apply -namespace"; see docs/operate/templates.md#secrets`
 )
 
 // ErrTemplateDenied is an ErrTemplate that only an attempt to open a lane reveals.

@@ -319,7 +319,7 @@ def describe_exit(status: int) -> str:
 
 
 class Keeper:
-    """The connection to gangd's keeper. docs/runners.md has the protocol."""
+    """The connection to gangd's keeper. docs/reference/runner-protocol.md has the protocol."""
 
     def __init__(self) -> None:
         self.socket = socket.socket(socket.AF_UNIX)

@@ -1,4 +1,4 @@
-# A gang as a Nomad job; see docs/nomad-cli.md. The development cluster maps this namespace to a tenant.
+# A gang as a Nomad job; see docs/guides/gangs.md. The development cluster maps this namespace to a tenant.
 #
 #   nomad job run jobspecs/ddim/sea.nomad.hcl
 

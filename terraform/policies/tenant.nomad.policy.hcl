@@ -1,5 +1,5 @@
 # Nomad, for a tenant that submits gangs with the nomad CLI. Each tenant needs its own namespace.
-# submit-job allows any job that the namespace allows: read docs/nomad-cli.md first.
+# submit-job allows any job that the namespace allows: read docs/operate/templates.md first.
 #
 #   nomad acl policy apply gangs tenant.nomad.policy.hcl
 

@@ -145,7 +145,7 @@ func (f Facts) nodes() (out []Finding) {
 		case cluster.NodeUnhealthy:
 			add("node is unhealthy: "+n.Why, remedies[cmp.Or(n.FailedCheck, cluster.CheckStateDir)])
 		case cluster.NodeUnknown, cluster.NodeSilent, cluster.NodeDown, cluster.NodeFull:
-			add(fmt.Sprintf("node is %s: %s", n.State, n.Why), "see the node states in docs/troubleshooting.md")
+			add(fmt.Sprintf("node is %s: %s", n.State, n.Why), "see docs/operate/troubleshooting.md#a-node-accepts-no-gangs")
 		}
 		if n.Plugin != "" && n.Plugin != f.Version {
 			add(fmt.Sprintf("plugin version %s differs from gangd version %s", n.Plugin, f.Version), "install the plugins that match gangd's version and restart Nomad; running gangs are not affected")

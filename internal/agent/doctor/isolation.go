@@ -29,7 +29,7 @@ func (i Isolation) Warnings() (out []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(i.Templates)) {
 		if t := i.Templates[name]; t.Overrides != nil && t.User != "" {
 			out = append(out, Finding{Where: "nomad", Problem: fmt.Sprintf("template %s runs tenants' code as the user %s: %s", name, t.User, i.exposure(name)),
-				Do: `replace its user with run_as = "tenant"; see docs/custom-commands.md`})
+				Do: `replace its user with run_as = "tenant"; see docs/operate/templates.md#tenant-users`})
 		}
 	}
 	if i.PublicBlobDir != "" {

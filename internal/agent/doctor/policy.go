@@ -23,7 +23,7 @@ type Access struct {
 func (a Access) Warnings() (out []Finding) {
 	if !a.Authenticated {
 		return []Finding{{Where: "gangd", Problem: "authentication is disabled, so any client can act as any tenant, or as an operator",
-			Do: "add an auth block before tenants share the cluster; see docs/security.md"}}
+			Do: "add an auth block before tenants share the cluster; see docs/operate/security.md#enable-authentication"}}
 	}
 	warn := func(open func(policy.Tenant) bool, problem, do string) {
 		if who := a.tenantsWhere(open); who != "" {
