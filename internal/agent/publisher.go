@@ -52,7 +52,7 @@ func (p publisher) findFiles(ctx context.Context, m coordinator.Manifest) error 
 	}
 	err := lookups.Wait()
 	if errors.Is(err, blob.ErrNotFound) {
-		return fmt.Errorf("the leader cannot see what the node stored: share one store between nodes and agents, and copy the node's files into it: %w", err)
+		return fmt.Errorf("%w: share one store between nodes and agents, and copy the node's files into it: %w", coordinator.ErrResultMissing, err)
 	}
 	return err
 }

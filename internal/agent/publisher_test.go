@@ -22,7 +22,7 @@ func TestPublisher_WaitsForEveryFile(t *testing.T) {
 		Outputs: []gang.Output{{Member: 1, SHA256: strings.Repeat("0", 64)}},
 	}
 	for _, file := range []*gang.Artifact{m.Artifact, m.Thumbnail, m.Outputs[0].Artifact(id)} {
-		if _, err := (publisher{store}).Publish(t.Context(), key, m); !errors.Is(err, blob.ErrNotFound) {
+		if _, err := (publisher{store}).Publish(t.Context(), key, m); !errors.Is(err, coordinator.ErrResultMissing) {
 			t.Fatalf("without %s: %v", file.Key, err)
 		}
 		if _, err := store.Stat(t.Context(), key); !errors.Is(err, blob.ErrNotFound) {

@@ -94,7 +94,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts 
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.LoadConfig) })
 	group.Go(func() error { return a.publishConfigStatus(ctx, log) })
-	group.Go(func() error { return a.storeID.run(ctx) })
+	go a.storeID.run(ctx) // outside the group, so that a hung mount cannot block the shutdown
 	// The link ends last: this agent sends the nodes on to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })

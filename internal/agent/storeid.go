@@ -36,11 +36,11 @@ func (s *storeID) refresh(ctx context.Context) {
 	s.id.Store(id)
 }
 
-func (s *storeID) run(ctx context.Context) error {
+func (s *storeID) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-			return ctx.Err()
+			return
 		case <-time.After(storeIDInterval):
 			s.refresh(ctx)
 		}

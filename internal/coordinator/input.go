@@ -425,3 +425,6 @@ func (Tick) input()            {}
 // ErrPublished is wrapped where a manifest cannot be published because something
 // lies at its key that is none of the gang.
 var ErrPublished = errors.New("a conflicting manifest is already published")
+
+// ErrResultMissing means that the leader's blob store lacks a file that a node has uploaded.
+var ErrResultMissing = errors.New("the leader cannot see what the node stored")

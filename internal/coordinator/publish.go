@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"errors"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -16,6 +17,7 @@ type publisher struct {
 // publication is the publisher's state for one attempt.
 type publication struct {
 	done              bool
+	missing           bool   // the latest failure was ErrResultMissing
 	cause             string // of the latest failure
 	retryAt, deadline time.Time
 	pause             time.Duration // before the next retry
@@ -28,10 +30,15 @@ func (p *publisher) complete(g *entry) {
 
 func (p *publisher) abandon(g *entry) { delete(p.unpublished, g.rec.ID) }
 
+// awaitsResult reports that the gang's files are missing, and that no call in flight can still publish them.
+func (p *publisher) awaitsResult(g *entry) bool {
+	return g.publication.missing && p.unpublished[g.rec.ID] != nil
+}
+
 func (p *publisher) retryLater(g *entry, err error) {
 	s := &g.publication
 	s.retryAt, s.pause = p.now.Add(s.pause), min(2*s.pause, publishMost)
-	s.cause = elide(err.Error(), maxCause)
+	s.cause, s.missing = elide(err.Error(), maxCause), errors.Is(err, ErrResultMissing)
 	p.act(Changed{g.rec.ID})
 	p.unpublished[g.rec.ID] = g
 	p.note("failed to publish gang result; will retry", "gang", g.rec.ID, "at", s.retryAt, "error", err)

@@ -382,6 +382,11 @@ func (c *Core) published(in Published) {
 		c.results.abandon(g)
 		c.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
 	default:
+		if errors.Is(in.Err, ErrResultMissing) && !g.publication.missing {
+			for _, m := range g.rec.Members { // one of them may have lost its mount
+				c.health.suspectStore(m.Node)
+			}
+		}
 		c.results.retryLater(g, in.Err)
 	}
 }

@@ -208,6 +208,8 @@ func (c *Core) cancelEntry(g *entry) error {
 	case g.rec.State == gang.Stopping:
 		c.hasten(g) // it fails already
 		return nil
+	case g.rec.State == gang.Finishing && c.results.awaitsResult(g):
+		c.results.abandon(g)
 	case g.rec.State == gang.Finishing:
 		return fmt.Errorf("cancel gang %s: its result is already stored: %w", g.rec.ID, gang.ErrTerminal)
 	}

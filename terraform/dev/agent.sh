@@ -178,6 +178,7 @@ watch() {
 	while sleep 0.5; do
 		for dir in "$data"/*/; do
 			dir=${dir%/}
+			[[ -f $dir/launch ]] || continue
 			recall_process
 			if [[ -n $pid ]] && ! alive "$pid" "$started" && ! grep -qsxF "$pid $started" "$dir/stopped"; then
 				name=${dir##*/} log=$data/logs/${dir##*/}.log began=0
