@@ -61,11 +61,11 @@ func newManualReader(t *testing.T) manualReader {
 	sdk := i.run(exec.Command(openAIPython(t), "-c", "import sysconfig; print(sysconfig.get_path('purelib'), end='')"))
 	h := &host{name: "localhost", number: 1, dir: i.dir, env: []string{
 		fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[1]s/python/bin:%[2]s:/usr/sbin", manualRoot, os.Getenv("PATH")),
-		"PYTHONPATH=" + sdk, "TMPDIR=" + t.TempDir(), "LANG=C.UTF-8", "OMP_NUM_THREADS=1",
+		"PYTHONPATH=" + sdk, "TMPDIR=" + manualRoot + "/tmp", "LANG=C.UTF-8", "OMP_NUM_THREADS=1",
 	}}
 	t.Cleanup(h.halt)
 	h.powerOn(t)
-	i.run(h.nsenter("--pid", "--mount", "--wd", "sh", "-ec", `mkdir python; mount --bind "$0" python; mount --rbind . `+manualRoot,
+	i.run(h.nsenter("--pid", "--mount", "--wd", "sh", "-ec", `mkdir -m 1777 tmp; mkdir python; mount --bind "$0" python; mount --rbind . `+manualRoot,
 		filepath.Dir(filepath.Dir(torchPython(t)))))
 	return manualReader{i, h}
 }
