@@ -10,7 +10,7 @@ import (
 
 // pageBlock is a fenced code block of the manual. Its info string says what TestManual does with it:
 //
-//	sh               runs it. A block that is only `gangd dev` runs in the background.
+//	sh               runs it. A block that is only `gangd dev` runs in the background, unprivileged unless it has sudo.
 //	hcl title="NAME" writes it to the file NAME, in any language.
 //	text output      requires its lines in the output of the last block that ran.
 //
@@ -22,7 +22,7 @@ type pageBlock struct {
 
 var (
 	fileTitle  = regexp.MustCompile(`title="([^"]+)"`)
-	devCommand = regexp.MustCompile(`^gangd dev( .*)?\n$`)
+	devCommand = regexp.MustCompile(`^(sudo env "PATH=\$PATH" )?(gangd dev(?: .*)?)\n$`)
 	// varying matches what differs between runs: an elision, the random part of an ID, a number with its unit, or padding.
 	varying = regexp.MustCompile(`\s*\.\.\.\s*|[-_][0-9a-z]{8,}\b|\d[\d.,]*(?:ms|s| ?[KMG]?i?B)?|\s+`)
 )
@@ -52,7 +52,11 @@ func (b pageBlock) script() string {
 	case title != nil:
 		return fmt.Sprintf("install -D -m 644 /dev/stdin '%s' <<'END_OF_BLOCK'\n%sEND_OF_BLOCK", title[1], b.text)
 	case b.startsCluster():
-		return "other_terminal " + b.text
+		command, user := devCommand.FindStringSubmatch(b.text), nobodyID
+		if command[1] != "" {
+			user = 0
+		}
+		return fmt.Sprint("other_terminal ", user, " ", command[2])
 	case b.info == "sh":
 		return b.text
 	}

@@ -13,18 +13,18 @@ import (
 // manualRoot is where the reader's files are mounted. Tenants' programs cannot see /tmp or /var/tmp.
 const manualRoot = "/mnt"
 
-// pagePrelude defines other_terminal, which runs `gangd dev` until a page asks for another cluster.
+// pagePrelude defines other_terminal, which runs `gangd dev` as a user ID until a page asks for another cluster.
 const pagePrelude = `set -euo pipefail
 other_terminal() {
 	local wanted="$*" running='' pid=''
-	(($# == 2)) || wanted+=" in $PWD" # flags may name the page's files
+	(($# == 3)) || wanted+=" in $PWD" # flags may name the page's files
 	[[ ! -f /mnt/dev.pid ]] || read -r pid running </mnt/dev.pid
 	[[ $running != "$wanted" ]] || return 0
 	if [[ -n $pid ]] && kill "$pid"; then
 		while kill -0 "$pid" 2>/dev/null; do sleep 0.1; done
 	fi
 	: >/mnt/dev.log
-	env -u PYTHONPATH setsid "$@" >>/mnt/dev.log 2>&1 </dev/null &
+	env -u PYTHONPATH setsid setpriv --reuid "$1" --regid "$1" --clear-groups "${@:2}" >>/mnt/dev.log 2>&1 </dev/null &
 	pid=$!
 	until grep -q '^==> Ready' /mnt/dev.log; do
 		kill -0 "$pid" || { cat /mnt/dev.log; return 1; }
@@ -81,6 +81,7 @@ func (r manualReader) follow(t *testing.T, page, name string) {
 	results := filepath.Join(r.dir, name+".out")
 	must(t, os.MkdirAll(results, 0o755))
 	must(t, os.MkdirAll(filepath.Join(r.dir, name), 0o755))
+	must(t, os.Chown(filepath.Join(r.dir, name), nobodyID, nobodyID))
 	script := pagePrelude + fmt.Sprintf("export HOME=%s/%s; cd\n", manualRoot, name)
 	for _, b := range blocks {
 		if commands := b.script(); commands != "" {
