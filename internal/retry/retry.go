@@ -25,6 +25,11 @@ func Jittered(first, limit time.Duration) *backoff.ExponentialBackOff {
 
 // Sleep waits for delay. It returns ctx's error if ctx ends first.
 func Sleep(ctx context.Context, delay time.Duration) error {
+	// An expired timer runs on its caller's thread. Under synctest, that can crash the race
+	// detector, because all timers of a bubble share one race context.
+	if delay <= 0 {
+		return ctx.Err()
+	}
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
