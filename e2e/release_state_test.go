@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/gangd/gangd/e2e/compat"
 	"github.com/gangd/gangd/gangd/client"
@@ -68,7 +69,7 @@ func (c *testCluster) respondsAsReleased(e recordedExchange) {
 		c.t.Errorf("%s: status was %d, is %d: %v", e.Request, e.Status, status, response)
 		return
 	}
-	volatile := append([]string{"message", "why", "reason", "links", "node_name"}, e.Volatile...)
+	volatile := append([]string{"message", "why", "reason", "links", "urls", "urls_expire_at", "node_name"}, e.Volatile...)
 	for _, lost := range compat.Missing(e.Response, response, volatile...) {
 		c.t.Errorf("%s: %s", e.Request, lost)
 	}
@@ -83,20 +84,19 @@ func (c *testCluster) registerTemplates(release string) {
 }
 
 // restoreReleasedState continues from the Consul export and blob store in a release's directory of
-// fixtures, as after the loss of all nodes. The release's cluster.hcl is appended to baseConfig.
+// fixtures, as after the loss of all nodes. The release's configuration is appended to baseConfig.
 func (c *testCluster) restoreReleasedState(release, baseConfig string) {
 	for _, node := range releaseNodes {
 		c.upgradeNode(node)
 	}
 	c.registerTemplates(release)
+	nodeID := c.nomadNode(releaseNodes[0]).ID
 	c.agent("stop", "gangd-0")
-	must(c.t, os.WriteFile(filepath.Join(c.dir, "gangd-0/agent.hcl"), []byte(baseConfig+c.readText(release, "cluster.hcl")), 0o600))
-	c.run("consul", "kv", "delete", "-recurse", "gangd/")
-	c.run("consul", "kv", "import", "@"+filepath.Join(release, "consul.json"))
+	config := baseConfig + c.readText(release, "cluster.hcl") + string(c.optionalFile(release, "checks.hcl"))
+	must(c.t, os.WriteFile(filepath.Join(c.dir, "gangd-0/agent.hcl"), []byte(config), 0o600))
+	c.restoreConsul(release, nodeID)
+	blobs := c.restoreBlobs(release)
 	restored, _ := c.accounts()
-	blobs := filepath.Join(c.dir, "../blob")
-	must(c.t, os.RemoveAll(blobs))
-	must(c.t, os.CopyFS(blobs, os.DirFS(filepath.Join(release, "blob"))))
 	c.startCurrentAgent()
 	c.eventually(patience, "the agent has read the records", func() string {
 		err := c.get("/v1/videos", new(any))
@@ -124,8 +124,56 @@ func (c *testCluster) restoreReleasedState(release, baseConfig string) {
 	}
 	c.idle(patience)
 	c.requireUsageSince(restored)
+	c.requireReleasedHealth(release)
+	if id := c.optionalFile(release, "blob/store-id"); id != nil && string(id) != c.readText(blobs, "store-id") {
+		c.t.Errorf("the store's ID was %s, and is %s", id, c.readText(blobs, "store-id"))
+	}
 	_, metrics := c.resend(recordedExchange{Request: "GET /metrics"})
 	c.contains(string(metrics), "\ngangd_faults_total 0\n", "\ngangd_video_faults_total 0\n")
+}
+
+// recordedNode is the node of the fixtures. The first of releaseNodes has the same GPUs, but another ID.
+type recordedNode struct {
+	ID      string
+	Healthy []bool // by GPU index
+}
+
+// restoreConsul also moves the record of the node's passed check to nodeID, whose GPUs would otherwise count as new.
+func (c *testCluster) restoreConsul(release, nodeID string) {
+	c.run("consul", "kv", "delete", "-recurse", "gangd/")
+	c.run("consul", "kv", "import", "@"+filepath.Join(release, "consul.json"))
+	var recorded recordedNode
+	if c.optionalFixture(release, "node.json", &recorded); recorded.ID != "" {
+		const prefix = "gangd/checks/nodes/"
+		c.run("consul", "kv", "put", prefix+nodeID, strings.ReplaceAll(c.run("consul", "kv", "get", prefix+recorded.ID), recorded.ID, nodeID))
+	}
+}
+
+// restoreBlobs returns the store's directory. Index entries that last only a day are moved to today.
+func (c *testCluster) restoreBlobs(release string) string {
+	blobs := filepath.Join(c.dir, "../blob")
+	must(c.t, os.RemoveAll(blobs))
+	must(c.t, os.CopyFS(blobs, os.DirFS(filepath.Join(release, "blob"))))
+	days, err := filepath.Glob(filepath.Join(blobs, "index/*/????-??-??"))
+	must(c.t, err)
+	for _, day := range days {
+		if today := filepath.Join(filepath.Dir(day), time.Now().UTC().Format(time.DateOnly)); day != today {
+			must(c.t, os.Rename(day, today))
+		}
+	}
+	return blobs
+}
+
+// requireReleasedHealth checks that the GPUs that were quarantined or had failed a required check are still out of service.
+func (c *testCluster) requireReleasedHealth(release string) {
+	var recorded recordedNode
+	c.optionalFixture(release, "node.json", &recorded)
+	gpus := c.node(releaseNodes[0]).GPUs
+	for i, healthy := range recorded.Healthy {
+		if gpus[i].Healthy != healthy {
+			c.t.Errorf("GPU %d had healthy = %t, and is %+v", i, healthy, gpus[i])
+		}
+	}
 }
 
 // requireUsageSince checks that each tenant's reported usage equals its account, which includes
@@ -172,6 +220,12 @@ func (c *testCluster) finishReleasedWork(release string) {
 	}
 	c.compareExitCodes(release)
 	c.run("gangd", "cancel", "occupant") // it kept the others waiting
+	// This Nomad has no job of the release. That cancels the gangs of handles, except the detached one, which is held until then.
+	var attached []gang.ID
+	c.optionalFixture(release, "handles.json", &attached)
+	for _, id := range attached {
+		c.reaches(id, patience, gang.Cancelled)
+	}
 	for _, g := range gangs {
 		if g.Held {
 			c.run("gangd", "release", string(g.ID))
@@ -195,10 +249,18 @@ func (c *testCluster) finishReleasedWork(release string) {
 	}
 }
 
-// optionalFixture decodes a fixture that the first release lacks.
+// optionalFile returns nil for a fixture that an older release lacks.
+func (c *testCluster) optionalFile(release, name string) []byte {
+	text, err := os.ReadFile(filepath.Join(release, name))
+	if !errors.Is(err, fs.ErrNotExist) || filepath.Base(release) == newestRelease {
+		must(c.t, err)
+	}
+	return text
+}
+
 func (c *testCluster) optionalFixture(release, name string, into any) {
-	if text, err := os.ReadFile(filepath.Join(release, name)); !errors.Is(err, fs.ErrNotExist) || filepath.Base(release) == newestRelease {
-		must(c.t, errors.Join(err, json.Unmarshal(text, into)))
+	if text := c.optionalFile(release, name); text != nil {
+		must(c.t, json.Unmarshal(text, into))
 	}
 }
 
@@ -221,15 +283,17 @@ func (c *testCluster) compareExitCodes(release string) {
 // compareReleasedResults expects the output files that the release itself made from the same state.
 func (c *testCluster) compareReleasedResults(release string) {
 	var results []struct {
-		// Gang is a live gang, or else Submit is the specification of a new one.
-		Gang   gang.ID
-		Submit json.RawMessage
-		Files  map[string]string
+		// Gang is a live gang. Otherwise Rerun is an ended one, or Submit the specification of a new one.
+		Gang, Rerun gang.ID
+		Submit      json.RawMessage
+		Files       map[string]string
 	}
 	c.optionalFixture(release, "results.json", &results)
 	for i, r := range results {
 		if r.Submit != nil {
 			results[i].Gang = c.submit(string(r.Submit))
+		} else if r.Rerun != "" {
+			results[i].Gang = gang.ID(strings.TrimSpace(c.run("gangd", "rerun", "-detach", string(r.Rerun))))
 		}
 	}
 	for _, r := range results {

@@ -15,10 +15,7 @@ import (
 )
 
 // newestRelease names the fixtures of the release that .tools/release-binaries builds.
-const newestRelease = "2957c51d"
-
-// releasedNodeTimeout is only for the released agent, which restarts a node's gangs after one late heartbeat.
-const releasedNodeTimeout = "5s"
+const newestRelease = "3bb55ab6"
 
 var releaseNodes = []string{"client-0", "client-1"}
 
@@ -38,10 +35,14 @@ func TestRelease(t *testing.T) {
 	must(t, err)
 	c := start(t, options{base: 11200, clients: len(releaseNodes), vars: map[string]string{
 		"bin_dir": binaries, "gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s",
-		"videos": filepath.Join(newest, "cluster.hcl"), "node_timeout": releasedNodeTimeout,
+		"videos": filepath.Join(newest, "cluster.hcl"),
 	}})
 	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the user of the script template
-	baseConfig := strings.TrimSuffix(withoutNodeTimeout(c.readText(c.dir, "gangd-0/agent.hcl")), c.readText(newest, "cluster.hcl"))
+	for _, node := range releaseNodes { // read when the node is upgraded
+		c.write(filepath.Join(node, "env"), fmt.Sprintf("PATH=$PATH:%q\n", apptainerDir(t)))
+	}
+	c.run("nomad", "namespace", "apply", "gangs")
+	baseConfig := strings.TrimSuffix(c.readText(c.dir, "gangd-0/agent.hcl"), c.readText(newest, "cluster.hcl"))
 
 	// Each subtest also passes alone.
 	run := func(name string, test func(*testCluster)) {
@@ -77,13 +78,43 @@ func upgradeGang(name string, steps int, step time.Duration) string {
 		fmt.Sprintf("steps = %d\nstep_ms = %d\nframes = 2\nclips = 2\nwidth = 64\nheight = 64", steps, step.Milliseconds()))
 }
 
-// upgradeUnderRunningGangs upgrades the agent and then each node, while one gang keeps its processes.
+const survivorJob = `job "survivor" {
+  type      = "batch"
+  namespace = "gangs"
+  group "gang" {
+    task "gang" {
+      driver = "gang"
+      config {
+        template      = "ddim"
+        gpus          = 2
+        gpus_per_node = 1
+        preemptible   = false
+        params        = { prompt = "a red ball", steps = 1000, step_ms = 400, frames = 2, clips = 2, width = 64, height = 64 }
+        checkpoint { every = "1s" }
+      }
+    }
+  }
+}`
+
+// survivorGang waits until survivorJob has one gang, and one handle that runs and has never restarted.
+func (c *testCluster) survivorGang() gang.ID {
+	var gangs []string
+	c.eventually(patience, "the job has its first handle and gang", func() string {
+		const states = "{{range .}}{{range .TaskStates}}{{.State}} after {{.Restarts}} restarts;{{end}}{{end}}"
+		handles := strings.TrimSpace(c.run("nomad", "job", "allocs", "-namespace=gangs", "-t", states, "survivor"))
+		gangs = strings.Fields(c.run("gangd", "status", "-quiet", "-name", "survivor"))
+		return missingUnless(handles == "running after 0 restarts;" && len(gangs) == 1, "handles %q, gangs %v", handles, gangs)
+	})
+	return gang.ID(gangs[0])
+}
+
+// upgradeUnderRunningGangs upgrades the agent and then each node, while one gang keeps its processes and handle.
 // The nodes' PATH keeps the released gangd-ddim, which checks the runner protocol.
 func (c *testCluster) upgradeUnderRunningGangs() {
 	const steps = 20
-	survivorFile := strings.Replace(upgradeGang("survivor", 1000, 400*time.Millisecond), "gpus = 2", "gpus = 2\npreemptible = false", 1)
-	id := c.submit(survivorFile)
+	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
 	want := film{sha256: c.reaches(c.submit(upgradeGang("undisturbed", steps, 0)), patience, gang.Succeeded).Artifact.SHA256}
+	id := c.survivorGang()
 	survivor := c.onTheWay(id)
 	ranks, released := c.ranks(survivor), c.servedInterface()
 	survives := func() {
@@ -112,13 +143,15 @@ func (c *testCluster) upgradeUnderRunningGangs() {
 
 	c.resumesMixedCheckpoint(func() { c.upgradeNode(members[0].NodeName) })
 	survives()
-	c.run("gangd", "cancel", string(id))
+	c.survivorGang()
+	c.run("nomad", "job", "stop", "-namespace=gangs", "-detach", "survivor")
+	c.reaches(id, patience, gang.Cancelled)
 	c.idle(patience)
 	c.stillServes(released)
 }
 
 // resumesMixedCheckpoint runs a script on a released and a current keeper. The released one commits
-// and prunes checkpoints that refer to a file which the current one has uploaded only once.
+// checkpoints that refer to a file which the current one has uploaded only once.
 func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 	const script = `cd $GANGD_CHECKPOINT_DIR
 		[ $GANGD_ATTEMPT = 1 ] || exec test "$(cat fixed/rank)" = $RANK -a -s saves/state
@@ -131,9 +164,7 @@ func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
   args          = ["-c", %q]
   checkpoint { every = "1s" }
 }`, script))
-	for step, saves := 0, 0; saves <= gang.MaxSaved; saves++ {
-		step = c.awaitCheckpointAfter(id, step)
-	}
+	c.awaitCheckpointAfter(id, 0)
 	if first := c.status(id).Lanes[0].NodeName; !strings.Contains(c.node(first).Plugin, "-release+") {
 		c.t.Errorf("member 0 is on %s, which runs the current driver", first)
 	}
@@ -160,18 +191,8 @@ func (c *testCluster) preemptUntil(meanwhile func()) {
 	c.run("gangd", "cancel", string(id))
 }
 
-func withoutNodeTimeout(config string) string {
-	return strings.Replace(config, fmt.Sprintf("limits {\n  node_timeout = %q\n}\n", releasedNodeTimeout), "", 1)
-}
-
-// startCurrentAgent starts the stopped agent from the binary of `make build`, with the default limits.
+// startCurrentAgent starts the stopped agent from the binary of `make build`.
 func (c *testCluster) startCurrentAgent() {
-	config := filepath.Join(c.dir, "gangd-0", "agent.hcl")
-	current := withoutNodeTimeout(c.readText(config))
-	if strings.Contains(current, "node_timeout") {
-		c.t.Fatalf("the agent's configuration still sets node_timeout:\n%s", current)
-	}
-	must(c.t, os.WriteFile(config, []byte(current), 0o600))
 	launch := filepath.Join(c.dir, "gangd-0", "launch")
 	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), ".bin/release", ".bin", 1)), 0o644))
 	c.agent("start", "gangd-0")

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/tools/go/packages"
 
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/policy"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -85,8 +86,15 @@ func agentSettings(paths ...string) (settings, error) {
 		"retention.gangs":        a.Retention.Gangs, "retention.logs": a.Retention.Logs, "retention.artifacts": a.Retention.Artifacts,
 		"weights.origin_readers": a.Weights.OriginReaders, "weights.fanout": a.Weights.Fanout, "weights.mirror": a.Weights.Mirror,
 		"weights.bandwidth_mbit": a.Weights.BandwidthMbit, "weights.busy_bandwidth_mbit": a.Weights.BusyBandwidthMbit,
+		"weights.proxy": a.Weights.Proxy, "http.public_url": a.HTTP.PublicURL, "images.work_dir": ifSet(a.ImageWorkDir),
+		"topology.require": a.Rules.Require, "fairness.flood_limit": a.Rules.FloodLimit,
+	}
+	if c := a.RequiredCheck; len(c.On) > 0 {
+		s["required_check"] = settings{"on": c.On, "template": c.Template, "interval": c.Interval}
 	}
 	s.addPolicy(a)
+	s.addLimits(a.Policy)
+	s.addNomadAccess(a)
 	s.addPools(a)
 	if a.Videos != nil {
 		s.addVideos(a.Videos)
@@ -103,11 +111,11 @@ func ifSet[T comparable](value T) any {
 	return value
 }
 
-// releasedDefaultProtection is what an omitted `protected` meant in the releases. docs/operate/upgrade.md
+// releasedDefaultProtection is what an omitted `protected` meant up to 2957c51d. docs/operate/upgrade.md
 // announces the new default; explicit values must still be kept.
 const releasedDefaultProtection = time.Minute
 
-// addPolicy uses the JSON of recordings for tiers, tenants and models.
+// addPolicy uses the JSON of recordings for tiers, organizations, tenants and models.
 func (s settings) addPolicy(a *config.Agent) {
 	s["fairness.half_life"], s["fairness.preemption_plans_per_minute"] = a.Rules.HalfLife, a.Rules.PlansPerMinute
 	for _, tier := range a.Rules.Tiers {
@@ -115,6 +123,9 @@ func (s settings) addPolicy(a *config.Agent) {
 			tier.Protected = releasedDefaultProtection
 		}
 		s["tier."+tier.Name] = tier
+	}
+	for _, organization := range a.Rules.Organizations {
+		s["organization."+organization.Name] = organization
 	}
 	for _, tenant := range a.Rules.Tenants {
 		s["tenant."+tenant.Name] = tenant
@@ -124,13 +135,56 @@ func (s settings) addPolicy(a *config.Agent) {
 	}
 }
 
+func (s settings) addLimits(rules policy.Rules) {
+	for name, t := range rules.Tiers {
+		s["tier."+name+".limits"] = settings{
+			"default_max_run": t.DefaultMaxRun, "max_run": t.MaxRun, "max_gpus": t.MaxGPUs, "idle_timeout": t.IdleTimeout,
+		}
+	}
+	for name, budget := range rules.Organizations {
+		s["organization."+name+".budget"] = budgetSettings(budget)
+	}
+	s["tenant_defaults"] = tenantSettings(rules.Defaults)
+	for name := range rules.Tenants {
+		s["tenant."+name+".limits"] = tenantSettings(rules.Tenant(name))
+	}
+}
+
+func tenantSettings(t policy.Tenant) settings {
+	return settings{
+		"tiers": t.Tiers, "templates": t.Templates, "models": t.Models, "user": t.User, "budget": budgetSettings(t.Budget),
+		"max_non_preemptible_gpus": t.MaxNonPreemptibleGPUs, "submissions_per_minute": t.SubmissionsPerMinute, "idle_timeout": t.IdleTimeout,
+		"max_cpu_per_gpu": t.MaxCPUPerGPU, "max_memory_per_gpu": t.MaxMemoryPerGPU, "max_constraint_sets": ifSet(t.MaxConstraintSets),
+		"image_registries": t.Images.Registries, "max_image_size": t.Images.Bytes(), "max_images": t.Images.Count(),
+	}
+}
+
+func budgetSettings(b policy.Budget) any {
+	if !b.IsSet() {
+		return nil
+	}
+	return settings{"period": b.Period, "gpu_hours": b.Limit.GPUHours, "cost": b.Limit.Cost, "stop_running": !b.KeepRunning}
+}
+
+func (s settings) addNomadAccess(a *config.Agent) {
+	s["nomad_login.cache_ttl"] = ifSet(a.NomadLogin.CacheTTL)
+	for i, m := range a.NomadLogin.Mappings {
+		s[fmt.Sprint("nomad_login.mapping.", i)] = settings{
+			"nomad_policy": m.NomadPolicy, "nomad_role": m.NomadRole, "management": m.Management, "role": m.Role, "tenant": m.Tenant, "scope": m.Scope,
+		}
+	}
+	for namespace, tenant := range a.NomadNamespaces {
+		s["nomad_namespace."+namespace+".tenant"] = tenant
+	}
+}
+
 func (s settings) addPools(a *config.Agent) {
 	c := a.Capacity
 	s["autoscaling"] = settings{"max_hourly_cost": c.MaxHourlyCost, "max_spot_share": c.MaxSpotShare, "scale_down_delay": c.ScaleDownAfter}
 	for _, p := range c.Pools {
 		s["pool."+p.Name] = settings{
 			"node_class": p.NodeClass, "gpu": p.GPU, "gpus": p.GPUs, "gpu_memory": p.GPUMemoryMiB, "cpu": p.Room.CPUMHz, "memory": p.Room.MemoryMiB,
-			"min": p.Min, "max": p.Max, "hourly_price": p.Price, "spot": p.Spot, "boot_time": p.Boot,
+			"min": p.Min, "max": p.Max, "hourly_price": p.Price, "spot": p.Spot, "boot_time": p.Boot, "datacenter": p.Datacenter,
 		}
 		s["pool."+p.Name+".boot_timeout"] = ifSet(p.OrderTimeout)
 		for level, nodes := range p.DomainSize {
@@ -144,12 +198,14 @@ func (s settings) addVideos(v *config.Videos) {
 		"default": v.Catalog.Default, "currency": v.Currency, "moderation": v.Moderation, "moderation_wait": v.ModerationWait,
 		"keep": v.Keep, "charge_cancelled": v.ChargeCancelled, "max_live": v.MaxLive, "max_ended": v.MaxEnded,
 		"webhooks.private_addresses": v.Webhooks.PrivateAddresses, "webhooks.plain_http": v.Webhooks.PlainHTTP,
+		"cors.origins": v.Serving.Origins, "public_url": v.Serving.PublicURL, "presigned_urls": v.Serving.PresignFor,
 	}
 	for alias, model := range v.Catalog.Aliases {
 		s["videos.aliases."+alias] = model
 	}
 	if c := v.Classifier; c != nil {
 		s["videos.classifier"] = settings{"url": c.URL, "token_file": c.TokenFile, "model": c.Model, "timeout": c.Timeout, "at_once": c.AtOnce}
+		s["videos.classifier.thresholds"] = c.Thresholds
 	}
 	for tenant, l := range v.Limits {
 		s["videos.limits."+tenant] = settings{
@@ -165,7 +221,15 @@ func videoModelSettings(m video.Model) settings {
 	s := settings{
 		"template": m.Template, "weights": m.Weights, "sizes": fmt.Sprint(m.Sizes), "seconds": m.Seconds, "fps": m.FramesPerSecond, "steps": m.Steps,
 		"gpu": m.GPU, "gpu_memory": m.GPUMemoryMiB, "require": m.Require, "reuse": m.Reuse, "checkpoint": m.Checkpoint,
-		"max_prompt": m.MaxPromptBytes, "takes_image": m.TakesImage,
+		"max_prompt": m.MaxPromptBytes, "takes_image": m.TakesImage, "requires_image": m.RequiresImage, "strict": m.Strict,
+		"description": m.Description, "gpus_per_node": m.GPUsPerNode, "fps.list": m.FrameRates, "frame_counts": m.FrameCounts.String(),
+		"start_timeout": m.Timeouts.Start, "step_timeout": m.Timeouts.Step, "finish_timeout": m.Timeouts.Finish,
+	}
+	for _, in := range m.Inputs {
+		s["input."+in.Name] = settings{
+			"type": in.Type, "param": in.Param, "required": in.Required, "default": in.Default, "min": in.Min, "max": in.Max,
+			"choices": in.Choices, "work": in.Factors, "work.proportional": in.Proportional,
+		}
 	}
 	for name, value := range m.Params {
 		s["params."+name] = value

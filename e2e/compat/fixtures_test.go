@@ -16,13 +16,18 @@ const root = "../.."
 // An older release lacks the fixtures that were introduced after it.
 func eachRelease(t *testing.T, fixture string, check func(t *testing.T, dir string)) {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join("testdata", "*", fixture))
+	eachFixture(t, fixture, func(t *testing.T, path string) { check(t, filepath.Dir(path)) })
+}
+
+// eachFixture runs check on each file of any release that matches the pattern.
+func eachFixture(t *testing.T, pattern string, check func(t *testing.T, path string)) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join("testdata", "*", pattern))
 	if len(paths) == 0 {
-		t.Fatalf("no release has %s: %v", fixture, err)
+		t.Fatalf("no release has %s: %v", pattern, err)
 	}
 	for _, path := range paths {
-		dir := filepath.Dir(path)
-		t.Run(filepath.Base(dir), func(t *testing.T) { check(t, dir) })
+		t.Run(strings.TrimPrefix(path, "testdata/"), func(t *testing.T) { check(t, path) })
 	}
 }
 
@@ -58,6 +63,19 @@ func requireValues(t *testing.T, what, released string, current any) {
 	for _, lost := range Missing(decode[any](t, released), decode[any](t, string(encoded))) {
 		t.Errorf("%s: %s", what, lost)
 	}
+}
+
+// output returns the standard output of a program that must succeed.
+func output(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s %v: %v\n%s", program, args, err, &stderr)
+	}
+	return strings.TrimSpace(string(out))
 }
 
 // runGangd runs the binary of `make build` in a directory.

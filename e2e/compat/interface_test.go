@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,8 +18,8 @@ import (
 
 // releasedNames is the content of interface.json.
 type releasedNames struct {
-	Commands, HCL, Plugins                   map[string][]string
-	Task, Codes, Metrics, Targets, Variables []string
+	Commands, HCL, Plugins, Reference                map[string][]string
+	Task, Handle, Codes, Metrics, Targets, Variables []string
 	// Defaults are the HCL expressions of Terraform variables.
 	Defaults map[string]string
 }
@@ -101,13 +100,12 @@ func TestCLI_KeepsExitCodesAndJSONOutput(t *testing.T) {
 	})
 }
 
-// TestRelease sees most codes and metrics on a running agent. This also covers
+// TestRelease sees most codes on a running agent. This also covers
 // those that appear only after a rare fault.
 func TestSources_DeclareReleasedNames(t *testing.T) {
 	code := sources(t, "internal", "gangd")
 	eachInterface(t, func(t *testing.T, names releasedNames) {
 		requireNames(t, "code", names.Codes, `"NAME"`, code)
-		requireNames(t, "metric", names.Metrics, `"NAME"`, code)
 		requireNames(t, "make target", names.Targets, `^NAME:`, read(t, root, "Makefile"))
 		for plugin, attributes := range names.Plugins {
 			own := map[string][]pluginsettings.Setting{"driver": pluginsettings.Driver, "device": pluginsettings.Device}[plugin]
@@ -134,7 +132,24 @@ func TestTaskConfig_KeepsAttributes(t *testing.T) {
 	for _, attribute := range taskconfig.Attributes {
 		current = append(current, attribute.Name)
 	}
-	eachInterface(t, func(t *testing.T, names releasedNames) { requireAll(t, names.Task, current) })
+	eachInterface(t, func(t *testing.T, names releasedNames) {
+		requireAll(t, names.Task, current)
+		requireAll(t, names.Handle, taskconfig.HandleAttributes)
+	})
+}
+
+// The reference is generated from the code, and other tests fail when it is stale.
+func TestReference_KeepsReleasedNames(t *testing.T) {
+	var reference string
+	for _, page := range []string{"cli.md", "gang-file.md", "template.md"} {
+		reference += read(t, root, "docs/reference", page)
+	}
+	eachInterface(t, func(t *testing.T, names releasedNames) {
+		requireNames(t, "metric", names.Metrics, "^\\| `NAME`", read(t, root, "docs/reference/metrics.md"))
+		for kind, listed := range names.Reference {
+			requireNames(t, kind, listed, "(^|`)NAME(`|  )", reference)
+		}
+	})
 }
 
 func parse(t *testing.T, kind, text string) (err error) {
@@ -191,11 +206,8 @@ func TestGoClient_KeepsExportedAPI(t *testing.T) {
 }
 
 func TestGangrun_KeepsPublicAPI(t *testing.T) {
-	current, err := exec.CommandContext(t.Context(), "python3", "record/gangrun_api.py", root+"/jobspecs/wan/gangrun.py").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %s", err, current)
-	}
+	current := output(t, "python3", "record/gangrun_api.py", root+"/jobspecs/wan")
 	eachRelease(t, "gangrun.txt", func(t *testing.T, dir string) {
-		requireAll(t, lines(read(t, dir, "gangrun.txt")), lines(string(current)))
+		requireAll(t, lines(read(t, dir, "gangrun.txt")), lines(current))
 	})
 }

@@ -3,7 +3,6 @@ package compat
 import (
 	"crypto/sha256"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -22,6 +21,8 @@ import (
 func decodeRecord(key string, value []byte) (any, error) {
 	switch kind, _, _ := strings.Cut(key, "/"); kind {
 	case "leader", "epoch", "seal", "heartbeat", "agents", "log":
+		return nil, nil
+	case "detached": // not JSON; TestRelease checks its effect
 		return nil, nil
 	case "models":
 		return catalog.Decode(key, value)
@@ -62,9 +63,7 @@ func TestConsulRecords_KeepEveryValue(t *testing.T) {
 func TestWeightsCache_OpensWithEveryVersionReady(t *testing.T) {
 	eachRelease(t, "weights-cache.tar", func(t *testing.T, dir string) {
 		cacheDir := t.TempDir()
-		if out, err := exec.Command("tar", "-xf", filepath.Join(dir, "weights-cache.tar"), "-C", cacheDir).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
+		output(t, "tar", "-xf", filepath.Join(dir, "weights-cache.tar"), "-C", cacheDir)
 		opened, err := cache.Open(cacheDir, 1<<20)
 		must(t, err)
 		defer opened.Close()
@@ -84,9 +83,19 @@ func TestWeightsCache_OpensWithEveryVersionReady(t *testing.T) {
 	})
 }
 
+// Each resumed run must give the result of the release's undisturbed run, and compute only the remaining steps.
+func TestGangrun_ResumesStagesAndChunks(t *testing.T) {
+	python := output(t, root+"/.tools/python/provide", "torch")
+	t.Setenv("PYTHONPATH", root+"/jobspecs/wan")
+	eachRelease(t, "shards", func(t *testing.T, dir string) {
+		resumed := output(t, python, filepath.Join(dir, "runner.py"), "resume", filepath.Join(dir, "shards"))
+		requireValues(t, "resumed runs", read(t, dir, "shards/resumed.json"), decode[any](t, resumed))
+	})
+}
+
+// A replay also fails if the scheduling rules have changed since a release, but replay.Revision has not.
 func TestRecording_PrintsEveryValue(t *testing.T) {
-	eachRelease(t, "recording.jsonl", func(t *testing.T, dir string) {
-		path := filepath.Join(dir, "recording.jsonl")
+	eachFixture(t, "recording*.jsonl", func(t *testing.T, path string) {
 		recorded := lines(read(t, path))[1:] // after the header
 		printed := lines(gangd(t, "sim", "-replay", path, "-json"))
 		if len(printed) != len(recorded) {

@@ -6,8 +6,9 @@ Writes testdata/NAME. CHECKOUT is a disposable checkout of the release after `ma
 user nobody can enter. A release is recorded once: a failing compatibility test is fixed in the product. The tokens and
 secrets in the fixtures belong to the temporary cluster alone. Run it as root; it uses ports 11200 to 11399.
 
-First add the release's new stored formats to state.py, and its new settings to describe_test.go. Nothing in the fixtures may
-expire. Afterwards, set the commit in .tools/release-binaries, and newestRelease in e2e/release_test.go.
+First add the release's new stored formats to state.py and inputs/runner.py, and its new settings to inputs/config and
+describe_test.go. Nothing in the fixtures may expire. Afterwards, set the commit in .tools/release-binaries, and newestRelease
+in e2e/release_test.go.
 """
 
 import shutil
@@ -16,7 +17,9 @@ from pathlib import Path
 
 from export import export_state, reject_machine_paths
 from interface import record_interface
+from recordings import record_recordings
 from release import HERE, Release
+from shards import record_shards
 from state import Workload
 
 
@@ -28,10 +31,14 @@ def main() -> None:
         sys.exit(f"{release.out} exists: a release is recorded once")
     shutil.copytree(HERE / "inputs", release.out)
     shutil.rmtree(release.blobs, ignore_errors=True)
+    shutil.copy(release.checkout / "jobspecs/jobspec/jobspec.nomad.hcl", release.out)
     record_interface(release)
+    record_recordings(release)
+    record_shards(release)
     try:
         release.run(".tools/cluster", "up", "dev")
         release.env["GANGD_TOKEN_FILE"] = str(release.data / "operator.token")
+        release.run("nomad", "namespace", "apply", "gangs")
         for template in (release.checkout / "jobspecs/ddim/ddim.nomad.hcl", *release.out.glob("*.nomad.hcl")):
             release.run("nomad", "job", "run", str(template))
         workload = Workload(release)

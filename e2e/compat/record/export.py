@@ -2,8 +2,10 @@
 
 import base64
 import json
+import os
 import re
 import shutil
+import signal
 import sys
 
 from release import Release, wait
@@ -30,10 +32,13 @@ def export_blobs(release: Release) -> None:
 
 
 def export_lane(release: Release) -> None:
-    """Exports the lane of the script template, which has the most settings."""
+    """Exports the lane with overrides, which has the most settings. Ends all lanes, because they outlive the agent."""
     lanes = [file.parent for file in (release.data / "client-0/state").glob("*/config.json")]
     lane = next(lane for lane in lanes if '"overrides"' in (lane / "config.json").read_text())
-    wait("the keepers' leases to expire", lambda: all((lane / "exit.json").exists() for lane in lanes))
+    for running in lanes:
+        if not (running / "exit.json").exists():
+            os.kill(json.loads((running / "keeper.json").read_text())["pid"], signal.SIGTERM)
+    wait("the keepers to exit", lambda: all((lane / "exit.json").exists() for lane in lanes))
     for file in lane.glob("*.json"):
         release.write("lane/" + file.name, file.read_text())
     database = next((release.data / "client-0").rglob("state.db")).read_bytes()
@@ -45,6 +50,7 @@ def reject_machine_paths(release: Release) -> None:
     """Blobs and Consul values are stored unchanged, so a path in them has to be avoided at its source."""
     contents = {str(file): file.read_bytes() for file in release.out.rglob("*") if file.is_file()}
     contents |= {p["key"]: base64.b64decode(p["value"]) for p in json.loads((release.out / "consul.json").read_text())}
-    found = [name for name, data in contents.items() if bytes(release.checkout) in data or bytes(release.out) in data]
+    paths = [bytes(path) for path in (release.checkout, release.out, release.apptainer.parent)]
+    found = [name for name, data in contents.items() if any(path in data for path in paths)]
     if found:
         sys.exit(f"paths of this machine are in {found}")

@@ -1,9 +1,12 @@
-"""Prints the public API of gangrun.py, one fact per line. A compatible change only adds lines.
+"""Prints the public API of gangrun, one fact per line. A compatible change only adds lines.
 
-Usage: python3 gangrun_api.py PATH
+Usage: python3 gangrun_api.py DIRECTORY
+
+Programs import only gangrun.py. Its other modules count for their flags and environment variables.
 """
 
 import ast
+import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,6 +28,10 @@ def function_facts(name: str, node: ast.FunctionDef) -> Iterator[str]:
 
 def class_facts(node: ast.ClassDef) -> Iterator[str]:
     yield from (f"{node.name} extends {ast.unparse(base)}" for base in node.bases)
+    fields = [field for field in node.body if isinstance(field, ast.AnnAssign) and ast.unparse(field.target)[0] != "_"]
+    for position, field in enumerate(fields):
+        default = "=" + ast.unparse(field.value) if field.value else ""
+        yield f"{node.name} field {position} is {ast.unparse(field.target)}{default}"
     for method in node.body:
         # Programs construct exceptions, but receive the other objects.
         if isinstance(method, ast.FunctionDef) and (method.name[0] != "_" or method.name == "__init__" and node.bases):
@@ -46,5 +53,12 @@ def facts(module: ast.Module) -> Iterator[str]:
             yield from class_facts(node)
 
 
+def main(directory: Path) -> None:
+    found = set(facts(ast.parse((directory / "gangrun.py").read_text())))
+    for module in directory.glob("gangrun*.py"):
+        found.update(re.findall(r'"(--[a-z-]+|GANG(?:RUN|D)_[A-Z_]+)"', module.read_text()))
+    print("\n".join(sorted(found)))
+
+
 if __name__ == "__main__":
-    print("\n".join(sorted(set(facts(ast.parse(Path(sys.argv[1]).read_text()))))))
+    main(Path(sys.argv[1]))

@@ -26,6 +26,7 @@ EXAMPLES = [
 COMMAND_LINES = [
     "validate sea.gang.hcl film.gang.hcl",
     "validate minimal.agent.hcl",
+    "validate tenants.agent.hcl overrides.gang.hcl",
     "validate refused.hcl",
     "validate -var gpus=4 variables.gang.hcl",
     "validate -var gpus=many variables.gang.hcl",
@@ -35,6 +36,8 @@ COMMAND_LINES = [
     "submit missing.gang.hcl",
     "submit -unknown sea.gang.hcl",
     "logs",
+    "rerun",
+    "update",
     "model push toy",
     "unknown",
     "sim missing.hcl",
@@ -83,16 +86,30 @@ def record_names(release: Release) -> None:
         files = [file for glob in globs for file in release.checkout.glob(glob) if not file.name.endswith("_test.go")]
         return sorted({name for file in files for name in re.findall(pattern, file.read_text(), re.MULTILINE)})
 
+    def section(file: str, start: str, end: str, pattern: str) -> list[str]:
+        return sorted(set(re.findall(pattern, (release.checkout / file).read_text().split(start)[1].split(end)[0])))
+
+    def settings(name: str) -> list[str]:
+        return section("plugins/settings/settings.go", f"var {name} =", "\n}", r'\{Name: "(\w+)"')
+
+    gang_file, template, cli = (f"docs/reference/{page}.md" for page in ("gang-file", "template", "cli"))
     readers = {"agent": ["agent", "-config"], "gang": ["submit"], "scenario": ["sim"]}
     code_files = ["gangd/client/*.go", *(f"internal/{package}/*.go" for package in ("api", "video", "gang"))]
     variables = "terraform/dev/variables.tf"
     names = {
         "commands": dict(commands(release, [])),
         "hcl": {kind: list(hcl_names(release, command, [])) for kind, command in readers.items()},
-        "plugins": {name: find(r'schema\.Attr\("(\w+)"', f"plugins/{name}/**/*.go") for name in ("device", "driver")},
-        "task": find(r'\{Name: "(\w+)", Kind', "internal/nomad/taskconfig/config.go"),
+        "plugins": {name: settings("common") + settings(name.title()) for name in ("device", "driver")},
+        "task": find(r'\{Name: "(\w+)", Kind', "internal/nomad/taskconfig/*.go"),
+        "handle": section("internal/nomad/taskconfig/handle.go", "var HandleAttributes", "}", r'"(\w+)"'),
+        "reference": {
+            "rank variable": section(template, "## Environment variables", "\n## ", r"`(?!PCI_BUS_ID)([A-Z]{2}\w+)`"),
+            "CLI variable": section(cli, "## Environment variables", "\n## ", r"\n([A-Z]+_\w+)"),
+            "meta key": section(gang_file, "can follow `gangd_`:\n\n", "\n\n", r"`(\w+)`"),
+            "function": section(gang_file, "### Functions", "\n## ", r"`(\w+)`"),
+        },
         "codes": find(r'\b[cC]ode(?:\w* +(?:Code )?= |: +)"([\w.]+)"', *code_files),
-        "metrics": find(r'"(gangd_\w+)",\s+(?:Help: +)?"[^"]* ', "internal/**/*.go"),
+        "metrics": find(r"^\| `(gangd_\w+)`", "docs/reference/metrics.md"),
         "targets": find(r"^([\w-]+):.*## ", "Makefile"),
         "variables": find(r'^variable "(\w+)"', variables),
         "defaults": dict(find(r'^variable "(\w+)" \{\n(?:  .*\n)*?  default += (.*)', variables)),
@@ -117,5 +134,5 @@ def record_interface(release: Release) -> None:
         shutil.copy(release.checkout / example, release.out / "config" / Path(example).name)
     record_names(release)
     release.write_list("commands.json", [release.invocation(line) for line in COMMAND_LINES])
-    release.write("gangrun.txt", release.run(sys.executable, str(HERE / "gangrun_api.py"), "jobspecs/wan/gangrun.py"))
+    release.write("gangrun.txt", release.run(sys.executable, str(HERE / "gangrun_api.py"), "jobspecs/wan"))
     record_go_values(release)

@@ -34,8 +34,9 @@ class Release:
     def __init__(self, checkout: Path, out: Path) -> None:
         self.checkout, self.out = checkout, out
         self.data, self.blobs = checkout / ".dev/dev/cluster", checkout / ".dev/blob"
+        self.apptainer = self.provide("conda", "apptainer").parent
         self.env = {
-            "PATH": f"{checkout}/.bin:/usr/sbin:/usr/bin:/bin",
+            "PATH": f"{checkout}/.bin:/usr/sbin:/usr/bin:/bin:{self.apptainer}",
             "HOME": str(checkout),
             "GANGD_ADDR": ADDRESS,
             "NOMAD_ADDR": f"http://127.0.0.1:{PORT + 10}",
@@ -45,10 +46,13 @@ class Release:
             "TF_VAR_gpus_per_node": "4",
             "TF_VAR_auth": "true",
             "TF_VAR_lane_idle": "0s",
-            "TF_VAR_node_timeout": "5s",
             "TF_VAR_heartbeat_grace": "60s",
             "TF_VAR_videos": str(out / "cluster.hcl"),
         }
+
+    def provide(self, tool: str, name: str) -> Path:
+        """Returns the path of a program that the release has pinned."""
+        return Path(subprocess.check_output([self.checkout / ".tools" / tool, name], text=True).strip())
 
     def run(self, *args: str, check: bool = True) -> str:
         done = subprocess.run(
@@ -74,6 +78,7 @@ class Release:
         """Writes a fixture, with neutral paths in place of this machine's."""
         (self.out / name).parent.mkdir(exist_ok=True)
         text = text.replace(str(self.out), "/etc/gangd").replace(str(self.checkout), "/opt/gangd")
+        text = text.replace(str(self.apptainer), "/opt/apptainer/bin")
         (self.out / name).write_text(re.sub(r'(/sys/fs/cgroup(?:/\w+)?)/[^"]*/gangd/', r"\1/gangd/", text))
 
     def write_list(self, name: str, items: list[Any]) -> None:
@@ -112,6 +117,12 @@ class Release:
 
         wait(f"{path} to be {state}", reached)
         return path
+
+    def keys(self, prefix: str) -> str:
+        return self.run("consul", "kv", "get", "-keys", "gangd/" + prefix).strip()
+
+    def node(self) -> Object:
+        return next(node for node in self.call("GET /v1/cluster")["nodes"] if node["state"] == "ready")
 
     def await_node(self) -> None:
         def ready() -> bool:

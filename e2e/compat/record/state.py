@@ -8,9 +8,12 @@ import time
 from pathlib import Path
 from typing import Any
 
+from image import served_image
 from release import ADDRESS, Headers, Object, Release, wait
 
 YEAR_2100_MS = 4102444800000
+# The names hash to the same user ID, so only its stored record gives the second tenant its own again.
+COLLIDING_TENANTS = ("team-14898", "team-29304")
 
 PRODUCE = """
 echo "part $GANGD_ARRAY_INDEX of rank $RANK"; sleep 0.1; echo "a warning, in UTF-8: é" >&2
@@ -20,11 +23,21 @@ cat "$GANGD_MODEL_DIR/weights/shard.bin" >"$GANGD_OUTPUT_DIR/weights.txt"
 """
 MERGE = 'cp -RL "$GANGD_INPUT_DIR/." conf "$GANGD_OUTPUT_DIR"'
 FAIL = r"""printf 'Traceback (most recent call last):\n  File "train.py", line 1\nValueError: no data\n' >&2; exit 3"""
-# It ends only after a resume, with the restored checkpoint as its output.
-TRAIN = """
+IDENTIFY = 'echo "$(id -u):$(id -g) $TOKEN" >"$GANGD_OUTPUT_DIR/user"'
+# It ends only after a resume, with the restored checkpoint as its output. Its saves share the files in model.
+TRAIN = r"""
 cd "$GANGD_CHECKPOINT_DIR"
-if [ -e model/layer.bin ]; then exec cp -RL . "$GANGD_OUTPUT_DIR"; fi
-trap 'mkdir -p model; echo "saved by $GANGD_GANG_ID" >model/layer.bin; echo momentum >optimizer.bin' USR1
+if [ -e "optimizer_$RANK.bin" ]; then
+  [ model/layer.bin -ef model/tied.bin ]
+  [ "$RANK" != 0 ] || [ -d empty ]
+  { find latest model -printf '%p %y %m %l\n'; stat -c %Y model/layer.bin; } | LC_ALL=C sort >"$GANGD_OUTPUT_DIR/tree-$RANK"
+  exec cp -RL . "$GANGD_OUTPUT_DIR/rank-$RANK"
+fi
+if [ "$RANK" = 0 ]; then
+  mkdir model empty; echo "saved by $GANGD_GANG_ID" >model/layer.bin; chmod 750 model/layer.bin
+  touch -d @1700000000 model/layer.bin; ln model/layer.bin model/tied.bin; ln -s model/layer.bin latest
+fi
+trap 'saves=$((saves + 1)); echo "save $saves of rank $RANK" >"optimizer_$RANK.bin"' USR1
 while :; do sleep 0.1 || true; done
 """
 
@@ -36,6 +49,18 @@ def ddim(name: str, gpus: int = 1, **params: Any) -> Object:
 
 def script(name: str, text: str, **attributes: Any) -> Object:
     return {"name": name, "template": "script", "tenant": "acme", "gpus": 1, "args": ["-ec", text]} | attributes
+
+
+def as_tenant(name: str, text: str, **attributes: Any) -> Object:
+    return script(name, text, template="jobspec", command="/bin/sh", **attributes)
+
+
+def archived_specs() -> list[Object]:
+    billed = {"tenant": "billed", "model": "toy"}
+    return [
+        script("archived", PRODUCE, tier="background", labels={"project": "search"}, **billed),
+        script("archived-array", PRODUCE, array="1,3", **billed),
+    ]
 
 
 def id_of(path: str) -> str:
@@ -58,6 +83,11 @@ class Workload:
         self.call, self.exchange, self.reach = release.call, release.exchange, release.reach
         self.tenant = bearer(self.call("POST /v1/tokens", {"role": "tenant", "tenant": "acme"}))
         self.viewer = bearer(self.call("POST /v1/tokens", {"role": "viewer", "name": "dashboard"}))
+        self.billed = bearer(self.call("POST /v1/tokens", {"role": "tenant", "tenant": "billed", "name": "ci"}))
+        self.scoped = [
+            bearer(self.call("POST /v1/tokens", {"role": "tenant", "tenant": "acme", "scope": scope}))
+            for scope in ("gangs", "videos")
+        ]
         revoked = self.call("POST /v1/tokens", {"role": "operator"})
         self.call(f"DELETE /v1/tokens/{revoked['id']}")
         self.revoked = bearer(revoked)
@@ -66,6 +96,7 @@ class Workload:
         self.arrays: list[str] = []
         self.videos: list[str] = []
         self.live: list[str] = []
+        self.deleted_video = ""
         self.versions: dict[str, dict[str, str]] = {}
 
     def submit_all(self, specs: list[Object], headers: Headers | None = None) -> list[str]:
@@ -94,15 +125,51 @@ class Workload:
         return digest
 
     def create(self) -> None:
+        self.create_detached()
         self.deliver_pool_node()
+        self.require_checks()
         self.push("first weights\n")
         self.create_archived()
         self.release.run("gangd", "model", "promote", "toy@" + self.push("second weights\n"))
         self.create_ended()
-        self.postpone_expiry()
+        self.create_retained()
+        self.create_tenant_gangs()
+        self.create_videos()
         self.create_quarantine()
+        self.postpone_expiry()
         self.create_live()
         self.release.write("weights.json", json.dumps(self.versions, indent=1) + "\n")
+
+    def dispatch(self, word: str) -> tuple[str, str]:
+        """Returns a new handle's job, and its gang, which is held."""
+        job = self.release.run("nomad", "job", "dispatch", "-namespace=gangs", "-detach", "-meta", "word=" + word, "handle")
+        request = "GET /v1/gangs?label=nomad/job=" + job.split()[4]
+        wait("the handle's gang", lambda: self.call(request)["gangs"])
+        path = "/v1/gangs/" + self.call(request)["gangs"][0]["id"]
+        self.call(f"POST {path}/hold")
+        return job.split()[4], path
+
+    def create_detached(self) -> None:
+        """Leaves a detached gang: its job dies in a forced drain, and is purged as by Nomad's garbage collection."""
+        self.release.await_node()
+        node, now = self.release.node()["id"], int(time.time() * 1000)
+        self.call("PUT /v1/maintenance/handles", {"from_ms": now, "until_ms": now + 3_600_000})
+        self.release.run("nomad", "job", "run", str(self.release.out / "config/handle.nomad.hcl"))
+        job, path = self.dispatch("detached")
+        self.release.run("nomad", "node", "drain", "-enable", "-force", "-detach", node)
+        wait("a detached gang", lambda: self.release.keys("detached/"))
+        self.release.run("nomad", "job", "stop", "-namespace=gangs", "-purge", "-detach", job)
+        self.release.run("nomad", "node", "drain", "-disable", node)
+        self.call("DELETE /v1/maintenance/handles")
+        self.live.append(path)
+
+    def require_checks(self) -> None:
+        self.release.agent("stop", "gangd-0")
+        config = self.release.data / "gangd-0/agent.hcl"
+        config.write_text(config.read_text() + (self.release.out / "checks.hcl").read_text())
+        self.release.agent("start", "gangd-0")
+        self.release.await_node()
+        wait("a passed check", lambda: self.call("GET /v1/gangs?template=check&state=succeeded")["gangs"])
 
     def deliver_pool_node(self) -> None:
         """Replaces the node by one of the pool that has ordered it, which gives a learned boot time and a price."""
@@ -118,18 +185,16 @@ class Workload:
 
     def create_archived(self) -> None:
         """Consul keeps the last 1,000 ended gangs. The filler gangs that push others out are not exported."""
-        billed = {"tenant": "billed", "model": "toy"}
-        paths = self.submit_all(
-            [script("archived", PRODUCE, tier="background", **billed), script("archived-array", PRODUCE, array="1,3", **billed)]
-        )
+        paths = self.submit_all(archived_specs(), self.billed | {"Idempotency-Key": "order-2"})
         for path in paths:
             self.ended[id_of(path)[:-9]] = self.reach(path, "succeeded")
         self.arrays.append(self.array_of(paths[1]))
+        wait("closed lanes", lambda: not self.release.keys("lanes/"))  # an open one delays archiving by a minute
         now = int(time.time() * 1000)
         self.call("PUT /v1/maintenance/filler", {"from_ms": now, "until_ms": now + 3_600_000})
         self.call(f"POST {self.array_of(self.submit(script('filler', 'true', array='0-1023%1')))}/cancel")
         self.call("DELETE /v1/maintenance/filler")
-        wait("the archive", lambda: "archived" not in self.release.run("consul", "kv", "get", "-keys", "gangd/gangs/"))
+        wait("the archive", lambda: "archived" not in self.release.keys("gangs/"))
 
     def create_ended(self) -> None:
         self.ended["succeeded"] = self.reach(self.submit(ddim("succeeded", 3), self.keyed), "succeeded")
@@ -140,44 +205,69 @@ class Workload:
         for path in paths:
             self.ended[id_of(path)[:-9]] = self.reach(path, "succeeded")
         self.arrays.append(self.array_of(paths[0]))
-        retained = self.submit(script("retained", TRAIN, checkpoint={"every": "1s", "retain": "720h"}))
-        wait("a directory checkpoint", lambda: self.call("GET " + retained).get("saved"))
-        self.call(f"POST {retained}/cancel")
-        self.ended["retained"] = self.reach(retained, "cancelled")
+
+    def create_retained(self) -> None:
+        for layout in ("auto", "merged"):
+            checkpoint = {"every": "1s", "retain": "720h", "layout": layout}
+            path = self.submit(script("retained-" + layout, TRAIN, gpus=2, checkpoint=checkpoint))
+            wait("two directory checkpoints", lambda path=path: len(self.call("GET " + path).get("saved", [])) == 2)
+            self.call(f"POST {path}/cancel")
+            self.ended["retained-" + layout] = self.reach(path, "cancelled")
+
+    def create_tenant_gangs(self) -> None:
+        """Assigns user IDs, and converts a tenant's image. Its registry is gone afterwards."""
+        for tenant in COLLIDING_TENANTS:
+            self.ended[tenant] = self.reach(self.submit(as_tenant("user", IDENTIFY, tenant=tenant)), "succeeded")
+        with served_image() as image:
+            self.release.run("gangd", "submit", "-var", "image=" + image, str(self.release.out / "config/container.nomad.hcl"))
+        self.ended["container"] = "/v1/gangs/" + self.call("GET /v1/gangs?name=container")["gangs"][0]["id"]
+
+    def create_videos(self) -> None:
         # The receiver is the agent itself, which refuses deliveries, so that they stay pending.
         self.call("POST /v1/webhooks", {"url": ADDRESS + "/receiver"}, self.tenant)
-        self.videos += [self.reach(self.video(headers), "succeeded") for headers in (self.tenant, self.keyed)]
-        wait("idle GPUs", lambda: not self.release.run("consul", "kv", "get", "-keys", "gangd/lanes/").strip())
+        self.videos.append(self.reach(self.video(self.tenant), "succeeded"))
+        self.deleted_video = self.reach(self.video(self.tenant), "succeeded")  # once it is archived
+        self.videos.append(self.reach(self.video(self.keyed, clips=3), "succeeded"))
 
     def postpone_expiry(self) -> None:
-        """Moves to 2100 what no setting can keep: a retained checkpoint (30 days), and itemized usage (13 months).
+        """Moves to 2100 what no setting can keep: retained checkpoints, itemized usage, a tenant's image and a failed check.
 
         The restarted agent reads the changed records, so its responses agree with them. It also starts a new recording.
         """
+        wait("idle GPUs", lambda: not self.release.keys("lanes/"))
         self.release.agent("stop", "gangd-0")
+        expiring = {"gangs/": "retained_until_ms", "checks/gpus/": "since_ms|retry_at_ms", "models/tenant-image": "pushed_ms"}
         for pair in json.loads(self.release.run("consul", "kv", "export", "gangd/")):
             key, value = pair["key"], base64.b64decode(pair["value"]).decode()
             if key.startswith("gangd/charges/") and '"billed"' in value:
                 self.release.run("consul", "kv", "delete", key)
                 month = key.split("/")[2]
                 self.release.run("consul", "kv", "put", key.replace(month, "2100-01"), value.replace(month, "2100-01"))
-            elif "retained_until_ms" in value:
-                self.release.run("consul", "kv", "put", key, re.sub(r'(?<="retained_until_ms":)\d+', str(YEAR_2100_MS), value))
+            for prefix, fields in expiring.items():
+                postponed = re.sub(rf'"({fields})":\d+', rf'"\1":{YEAR_2100_MS}', value)
+                if key.startswith("gangd/" + prefix) and postponed != value:
+                    self.release.run("consul", "kv", "put", key, postponed)
         self.release.agent("start", "gangd-0")
         self.release.await_node()
 
     def create_quarantine(self) -> None:
+        """Takes two GPUs out of service: one is quarantined, and one fails the required check after its quarantine."""
         path = self.submit(ddim("cancelled", 4, step_ms=300, nan={"rank": 3, "step": 4}) | {"checkpoint": None})
         wait("a quarantine", lambda: "GPU-" in json.dumps(self.call("GET /v1/quarantine")))
         self.call(f"POST {path}/cancel")
         self.ended["cancelled"] = self.reach(path, "cancelled")
+        gpu = "/v1/quarantine/" + self.release.node()["gpus"][2]["uuid"]
+        self.call("PUT " + gpu, {"why": "fan noise"})
+        self.call("DELETE " + gpu)
+        wait("a failed check", lambda: "did not pass" in self.release.node()["gpus"][2].get("reason", ""))
         self.call("PUT /v1/maintenance/future", {"from_ms": YEAR_2100_MS, "until_ms": YEAR_2100_MS + 3_600_000})
 
-    def resume_spec(self, name: str) -> Object:
-        return script(name, TRAIN, checkpoint={"resume_from": id_of(self.ended["retained"])})
+    def resume_spec(self, layout: str) -> Object:
+        checkpoint = {"resume_from": id_of(self.ended["retained-" + layout]), "layout": layout}
+        return script("resumed-" + layout, TRAIN, gpus=2, checkpoint=checkpoint)
 
     def create_live(self) -> None:
-        """Leaves gangs in each live state. Two running gangs fill the three healthy GPUs, so the others wait."""
+        """Leaves gangs in each live state. Two running gangs fill the two healthy GPUs, so the others wait."""
         upload = self.call("POST /v1/uploads", "rate: 0.1\n", self.tenant | {"Content-Type": "application/octet-stream"})
         files = {"conf/train.yaml": upload["id"]}
         inputs = {"parts": "sweep", "draft": id_of(self.ended["draft-1"])}
@@ -193,43 +283,69 @@ class Workload:
         self.ended["sweep-0"] = self.reach(first, "succeeded")
         candidate = self.push("third weights\n")
         self.release.run("gangd", "model", "rollout", "toy@" + candidate, "-percent", "50")
-        occupant = script("occupant", "exec sleep 3600", gpus=2, model="toy", files=files, env={"MODE": "idle"})
+        occupant = as_tenant("occupant", "exec sleep 3600", model="toy", files=files, env={"MODE": "idle"})
         self.reach(self.submit(occupant, self.tenant), "running")
         running = self.reach(self.submit(ddim("running", step_ms=300)), "running")
-        self.live += [running, self.submit(ddim("queued")), self.submit(ddim("held")), *pipeline]
-        self.call(f"POST {self.live[2]}/hold")
-        self.live += self.submit_all([script("canary", PRODUCE, model="toy@" + candidate), self.resume_spec("resumed")])
+        queued, held = self.submit(ddim("queued")), self.submit(ddim("held"))
+        self.call(f"POST {held}/hold")
+        self.call("PATCH " + queued, {"estimate": "90s", "max_run": "1d"})
+        self.live += [running, queued, held, *pipeline]
+        secret = as_tenant("secret", IDENTIFY, secret_env={"TOKEN": "example"})
+        self.live += self.submit_all([script("canary", PRODUCE, model="toy@" + candidate), self.resume_spec("auto"), secret])
+        self.release.write_list("handles.json", [id_of(self.dispatch("attached")[1])])
         self.videos.append(self.video(self.tenant))
         self.call(f"POST {self.videos[-1]}/cancel")
         self.reach(self.videos[-1], "cancelled")
+        wait("an archived video", lambda: id_of(self.deleted_video) not in self.release.keys("videos/"))
+        self.call("DELETE " + self.deleted_video)
         image = base64.b64encode(min(self.release.blobs.glob("artifacts/succeeded-*/*.png")).read_bytes()).decode()
         self.live.append(self.reach(self.video(self.tenant, image="data:image/png;base64," + image), "scheduled"))
-        wait("a checkpoint", lambda: any(saved["step"] >= 12 for saved in self.call("GET " + running).get("saved", [])))
+        wait("a checkpoint", lambda: any(saved["step"] >= 18 for saved in self.call("GET " + running).get("saved", [])))
 
     def record_responses(self) -> None:
         """responses.json has what stays the same when the live gangs continue, and live.json has those gangs."""
         live = [self.exchange("GET " + path, None, self.tenant) for path in self.live]
         self.release.write_list("live.json", live)
-        self.release.write_list("responses.json", self.gang_reads() + self.other_reads() + self.writes())
+        reads = self.gang_reads() + self.archive_reads() + self.tenant_reads() + self.other_reads()
+        self.release.write_list("responses.json", reads + self.writes())
+        node = self.release.node()
+        self.release.write("node.json", json.dumps({"id": node["id"], "healthy": [g["healthy"] for g in node["gpus"]]}) + "\n")
         lines = ["wait succeeded", "wait failed", "wait -timeout 100ms held", "status none", "hold succeeded"]
+        lines += ["wait archived", "rerun held", "update -estimate 1m succeeded"]
         self.release.write_list("cluster-commands.json", [self.release.invocation(line) for line in lines])
 
     def gang_reads(self) -> list[Object]:
         paths = [*self.ended.values(), *self.arrays]
         for name in ("archived", "archived-array-3", "succeeded", "failed", "draft-1"):
             paths += [self.ended[name] + part for part in ("/artifact", "/thumbnail", "/explain", "/failure")]
-        paths += [self.ended["draft-0"] + "/artifact?member=0", self.ended["retained"] + "/explain"]
+        paths += [self.ended["draft-0"] + "/artifact?member=0", self.ended["retained-auto"] + "/explain"]
         logs = [self.ended[name] + "/logs" for name in ("archived", "archived-array-3", "failed", "draft-1", "sweep-0")]
         logs += [self.ended["succeeded"] + "/logs?rank=1", logs[0] + "?cursor=" + self.call("GET " + logs[0])["cursor"]]
         return [self.exchange("GET " + path) for path in paths] + [
             self.exchange("GET " + path) | {"volatile": ["cursor"]} for path in logs
         ]
 
+    def archive_reads(self) -> list[Object]:
+        """Lists that use each part of the archive's index."""
+        page = "tenant=billed&sort=oldest&limit=2"
+        queries = ["name=archived", "label=project=search", "array=" + id_of(self.arrays[0]), "prefix=archived&tier=background"]
+        queries.append(f"{page}&cursor={self.call('GET /v1/gangs?' + page)['next']}")
+        reads = [self.exchange("GET /v1/gangs?" + query) for query in queries]
+        paths = [self.deleted_video, "/v1/videos?after=" + id_of(self.deleted_video)]
+        return reads + [self.exchange("GET " + path, None, self.tenant) for path in paths]
+
+    def tenant_reads(self) -> list[Object]:
+        """What scopes, organizations and private images allow."""
+        paths = [self.ended["failed"] + "/failure", self.videos[0] + "/content"]
+        reads = [self.exchange("GET " + path, None, token) for path in paths for token in self.scoped]
+        paths = ["/v1/registry/models", "/v1/usage/gpu?organization=studio&by=organization&period=all"]
+        return reads + [self.exchange("GET " + path, None, self.billed) for path in paths]
+
     def other_reads(self) -> list[Object]:
         variants = ("video", "thumbnail", "spritesheet")
         paths = self.videos + [f"{video}/content?variant={variant}" for video in self.videos for variant in variants]
-        paths += ["/v1/webhooks", "/v1/models", "/v1/registry/models", "/v1/tokens", self.ended["archived"]]
-        paths += ["/v1/gangs?state=failed", "/v1/gangs?limit=x", "/v1/gangs/none-00000000"]
+        paths += ["/v1/webhooks/secret", "/v1/webhooks", "/v1/models", "/v1/registry/models", "/v1/tokens"]
+        paths += [self.ended["archived"], "/v1/gangs?state=failed", "/v1/gangs?limit=x", "/v1/gangs/none-00000000"]
         reads = [self.exchange("GET " + path, None, self.tenant) for path in paths]
         paths = ["/v1/quarantine", "/v1/maintenance", self.ended["archived"], self.ended["archived"] + "/logs"]
         paths += ["/v1/usage/gpu?tenant=billed&period=day", "/v1/usage/gpu?tenant=billed&period=all&by=none"]
@@ -248,6 +364,9 @@ class Workload:
             self.exchange("PATCH /v1/gangs"),
             self.exchange("POST /v1/gangs", [ddim("succeeded", 3)], self.keyed),
             self.exchange("POST /v1/gangs", ddim("other"), self.keyed),
+            self.exchange("POST /v1/gangs", archived_specs(), self.billed | {"Idempotency-Key": "order-2"}),
+            self.exchange("POST /v1/gangs", script("over-quota", "true", tenant="billed", gpus=4)),
+            self.exchange("POST /v1/gangs", ddim("not-allowed") | {"tenant": "billed"}),
             self.exchange("POST /v1/gangs", ddim("viewed"), self.viewer),
             self.exchange("POST /v1/gangs", {"name": "x", "template": "ddim", "gpus": "many"}),
             self.exchange("POST /v1/gangs", ddim("wide", 4096)),
@@ -265,10 +384,13 @@ class Workload:
         self.release.await_node()
         self.release.run("gangd", "cancel", "occupant")
         self.release.run("gangd", "release", "sweep")
-        scripts = [path for path in self.live if self.call("GET " + path).get("tmpl") == "script"]
-        results = [{"gang": id_of(path), "files": self.output(path)} for path in scripts]
-        spec = self.resume_spec("resumed-later")
-        self.release.write_list("results.json", [*results, {"submit": spec, "files": self.output(self.submit(spec))}])
+        self.call(f"POST {self.live[0]}/release")
+        scripts = [path for path in self.live if self.call("GET " + path).get("tmpl") in ("script", "jobspec")]
+        results: list[Object] = [{"gang": id_of(path), "files": self.output(path)} for path in scripts]
+        for spec in (self.resume_spec("merged"), as_tenant("user", IDENTIFY, tenant=COLLIDING_TENANTS[1])):
+            results.append({"submit": spec, "files": self.output(self.submit(spec))})
+        results.append({"rerun": id_of(self.ended["container"]), "files": self.output(self.ended["container"])})
+        self.release.write_list("results.json", results)
 
     def output(self, path: str) -> dict[str, str]:
         target = self.release.data / id_of(self.reach(path, "succeeded"))

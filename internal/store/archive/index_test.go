@@ -202,6 +202,28 @@ func TestIndexer_IndexesReleasedArchives(t *testing.T) {
 	}
 }
 
+// No indexer runs, because it would replace entries that are no longer understood.
+func TestIndex_ListsReleasedEntries(t *testing.T) {
+	dir := t.TempDir()
+	check(t, os.CopyFS(dir, os.DirFS("../../../e2e/compat/testdata/3bb55ab6/blob")))
+	a := openAt(t, "file://"+dir)
+	for want, selection := range map[string]gang.Selection{
+		"archived-array archived-array archived": {Tenant: "billed"},
+		"archived-array archived-array":          {Name: "archived-array"},
+		"archived":                               {Tier: "background", Labels: map[string]string{"project": "search"}},
+	} {
+		if got := a.names(t, selection); got != want {
+			t.Errorf("%+v: listed %q, want %q", selection, got, want)
+		}
+	}
+	for _, tenant := range []string{"", "acme"} {
+		page := must((&Videos{Store: a.Store}).List(t.Context(), video.Selection{Tenant: tenant, Limit: 10}, 0))
+		if len(page.Videos) != 1 || page.Indexing {
+			t.Errorf("tenant %q: listed %+v", tenant, page)
+		}
+	}
+}
+
 func TestIndexer_CatchesUpWithAReleasedLeader(t *testing.T) {
 	dir := t.TempDir()
 	a, weekAgo := openAt(t, "file://"+dir), time.Now().Add(-7*day).Truncate(time.Hour)

@@ -4,6 +4,21 @@ retention {
   logs  = "0s"
 }
 
+organization "studio" {
+  weight   = 2
+  max_gpus = 2
+}
+tenant "billed" {
+  organization = "studio"
+  templates    = ["script"]
+}
+tenant "acme" {
+  image_registries = ["127.0.0.1:11390"]
+}
+nomad_namespace "gangs" {
+  tenant = "acme"
+}
+
 # The recorded node joins this pool.
 pool "h100" {
   gpu          = "H100-80GB"
@@ -40,10 +55,13 @@ videos {
     seconds  = [1]
     fps      = 8
     steps    = 10
-    params   = { clips = 2 }
 
     takes_image = true
 
+    input "clips" {
+      type    = "integer"
+      default = 2
+    }
     measured "64x64" {
       seconds = 1
       took    = { "1" = "2s" }

@@ -43,6 +43,7 @@ health_check {
 topology {
   levels      = ["pod", "rack"]
   meta_prefix = "net_"
+  require     = "pod"
 }
 start {
   ready_timeout = "3m"
@@ -69,6 +70,7 @@ weights {
 }
 fairness {
   half_life                   = "6h"
+  flood_limit                 = "8m"
   preemption_plans_per_minute = 12
 }
 tier "batch" {
@@ -86,11 +88,13 @@ tenant "acme" {
 }
 model "wan" {
   load     = "40s"
+  wake     = "3s"
   min_warm = 2
   speed    = { "A100-80GB" = 0.4 }
 }
 pool "spot" {
   node_class   = "gpu-spot"
+  datacenter   = "east"
   gpu          = "L40S"
   gpu_memory   = "48GB"
   gpus         = 4

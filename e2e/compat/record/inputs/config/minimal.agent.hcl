@@ -7,6 +7,10 @@ blob {
 
 tenant "acme" {}
 
+organization "research" {}
+
+required_check {}
+
 pool "h100" {
   gpu          = "H100-80GB"
   max          = 16
