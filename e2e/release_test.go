@@ -38,8 +38,8 @@ func TestRelease(t *testing.T) {
 		"videos": filepath.Join(newest, "cluster.hcl"),
 	}})
 	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the user of the script template
-	for _, node := range releaseNodes { // read when the node is upgraded
-		c.write(filepath.Join(node, "env"), fmt.Sprintf("PATH=$PATH:%q\n", apptainerDir(t)))
+	for _, node := range releaseNodes {
+		c.write(filepath.Join(node, "env"), fmt.Sprintf("PATH=$PATH:%q\n", apptainerDir(t))) // read when the node is upgraded
 	}
 	c.run("nomad", "namespace", "apply", "gangs")
 	baseConfig := strings.TrimSuffix(c.readText(c.dir, "gangd-0/agent.hcl"), c.readText(newest, "cluster.hcl"))
@@ -151,7 +151,7 @@ func (c *testCluster) upgradeUnderRunningGangs() {
 }
 
 // resumesMixedCheckpoint runs a script on a released and a current keeper. The released one commits
-// checkpoints that refer to a file which the current one has uploaded only once.
+// and prunes checkpoints that refer to a file which the current one has uploaded only once.
 func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 	const script = `cd $GANGD_CHECKPOINT_DIR
 		[ $GANGD_ATTEMPT = 1 ] || exec test "$(cat fixed/rank)" = $RANK -a -s saves/state
@@ -164,7 +164,9 @@ func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
   args          = ["-c", %q]
   checkpoint { every = "1s" }
 }`, script))
-	c.awaitCheckpointAfter(id, 0)
+	for step, saves := 0, 0; saves <= gang.MaxSaved; saves++ {
+		step = c.awaitCheckpointAfter(id, step)
+	}
 	if first := c.status(id).Lanes[0].NodeName; !strings.Contains(c.node(first).Plugin, "-release+") {
 		c.t.Errorf("member 0 is on %s, which runs the current driver", first)
 	}
