@@ -41,6 +41,8 @@ type Store struct {
 	bucket  *gocloud.Bucket
 	creator creator
 	retry   backoff
+	// disconnect is nil for a directory.
+	disconnect func()
 }
 
 // Open opens the store at a URL: file:///dir, which is created if it is
@@ -87,12 +89,17 @@ func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
 	if err != nil {
 		return fmt.Errorf("use file:///dir or s3://bucket?region=NAME: %w", err)
 	}
-	s.bucket, s.creator = bucket, bucketCreator{bucket}
+	s.bucket, s.creator, s.disconnect = bucket, bucketCreator{bucket}, trackConnections(bucket)
 	return nil
 }
 
-// Close releases the store's connections.
-func (s *Store) Close() error { return s.bucket.Close() }
+// Close releases the store's connections, including those of open readers.
+func (s *Store) Close() error {
+	if s.disconnect != nil {
+		defer s.disconnect()
+	}
+	return s.bucket.Close()
+}
 
 // Object describes what lies at a key.
 type Object struct {
