@@ -49,6 +49,7 @@ type ClassifierConfig struct {
 
 // Limits of asking.
 const (
+	maxAtOnce      = 1000
 	maxAnswerBytes = 256 << 10
 	// firstWait is that before the second attempt; it doubles with each.
 	firstWait = 250 * time.Millisecond
@@ -58,6 +59,13 @@ const (
 	faultsToOpen = 5
 	openFor      = 10 * time.Second
 )
+
+// classifierTransport is shared, because each reload of the configuration makes a new Classifier.
+var classifierTransport = func() *http.Transport {
+	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.MaxIdleConnsPerHost = maxAtOnce
+	return t
+}()
 
 // Classifier asks a service what it thinks of texts and pictures. It may be used by many at once.
 type Classifier struct {
@@ -85,20 +93,18 @@ func NewClassifier(c ClassifierConfig) (*Classifier, error) {
 	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Host == "" || at.User != nil {
 		return nil, fmt.Errorf("classifier: the URL must have a form like https://api.openai.com/v1/moderations, without a password")
 	}
-	if c.Timeout < 0 || c.Attempts < 1 || c.Attempts > 10 || c.AtOnce < 1 || c.AtOnce > 1000 {
-		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, concurrency %d: want a positive timeout, 1 to 10 attempts and a concurrency of 1 to 1000", c.Timeout, c.Attempts, c.AtOnce)
+	if c.Timeout < 0 || c.Attempts < 1 || c.Attempts > 10 || c.AtOnce < 1 || c.AtOnce > maxAtOnce {
+		return nil, fmt.Errorf("classifier: timeout %s, %d attempts, concurrency %d: want a positive timeout, 1 to 10 attempts and a concurrency of 1 to %d", c.Timeout, c.Attempts, c.AtOnce, maxAtOnce)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Thresholds)) {
 		if t := c.Thresholds[name]; !(t > 0 && t <= 1) {
 			return nil, fmt.Errorf("classifier: threshold %g of %q: want more than 0, up to 1", t, name)
 		}
 	}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.MaxIdleConnsPerHost = c.AtOnce
 	return &Classifier{
 		config: c, host: at.Host, wait: firstWait, slots: make(chan struct{}, c.AtOnce),
 		client: &http.Client{
-			Transport: transport,
+			Transport: classifierTransport,
 			// Where a redirect leads is not who was to see texts, pictures and the token.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},

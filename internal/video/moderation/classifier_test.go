@@ -194,7 +194,8 @@ func inVirtualTime(t *testing.T, c ClassifierConfig, answer func(n int, w http.R
 		go server.Serve(pipes)
 		c.URL = "http://classifier.test/v1/moderations"
 		made := classifier(t, c)
-		transport := made.client.Transport.(*http.Transport)
+		transport := classifierTransport.Clone()
+		made.client.Transport = transport
 		transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
 			here, there := net.Pipe()
 			pipes <- there
@@ -358,4 +359,23 @@ func FuzzAnswer(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestClassifier_ReloadReusesConnections(t *testing.T) {
+	const reloads = 20
+	peers := make(chan string, reloads)
+	first, _ := service(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) {
+		peers <- r.RemoteAddr
+		io.WriteString(w, harmless)
+	})
+	connections := make(map[string]bool)
+	for range reloads {
+		if _, err := classifier(t, first.config).ask(t.Context(), "a red ball", nil); err != nil {
+			t.Fatal(err)
+		}
+		connections[<-peers] = true
+	}
+	if len(connections) > reloads/2 {
+		t.Errorf("%d connections after %d reloads", len(connections), reloads)
+	}
 }
