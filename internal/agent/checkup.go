@@ -42,6 +42,8 @@ const maxReadinessBytes = 64 << 10
 const (
 	lookLimit = 20 * time.Second
 	mendLimit = 5 * time.Second
+	// cleanupLimit is for the removal of the test object.
+	cleanupLimit = 4 * time.Second
 	// agentsLimit is for the questions to the other agents.
 	agentsLimit = 3 * time.Second
 )
@@ -59,27 +61,16 @@ type checkup struct {
 	templates map[string]doctor.TemplateAccess
 }
 
-// checkUp looks at everything, and with fix mends what can be mended safely.
-func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version string, fix bool) (doctor.Report, error) {
-	log := hclog.NewNullLogger()
-	c := &checkup{cfg: cfg, loop: loop, facts: doctor.Facts{Version: version, Now: time.Now(), Agent: cfg.Name, Autoscaled: len(cfg.Capacity.Pools) > 0}}
+// run looks at everything, and with fix mends what can be mended safely.
+func (c *checkup) run(ctx context.Context, version string, fix bool) (doctor.Report, error) {
+	cfg := c.cfg
+	c.facts.Version, c.facts.Now, c.facts.Agent, c.facts.Autoscaled = version, time.Now(), cfg.Name, len(cfg.Capacity.Pools) > 0
 	for _, level := range cfg.Topology.Levels {
 		if level != gang.LevelDatacenter { // defaults to Nomad's
 			c.facts.Keys = append(c.facts.Keys, cfg.Topology.MetaPrefix+level)
 		}
 	}
-	var err error
-	if c.consul, err = openConsul(cfg, log); err != nil {
-		return doctor.Report{}, err
-	}
-	if c.nomad, err = openNomad(cfg, log); err != nil {
-		return doctor.Report{}, err
-	}
-	c.blobs, c.facts.Blob.Err = blob.Open(ctx, cfg.Blob.URL)
 	c.facts.Blob.URL = cfg.Blob.Shown()
-	if c.blobs != nil {
-		defer c.blobs.Close()
-	}
 	c.look(ctx)
 	report := doctor.Report{Findings: doctor.Examine(c.facts), Warnings: accessOf(cfg).Warnings()}
 	isolation := doctor.Isolation{Templates: c.templates, PublicBlobDir: publicBlobDir(cfg.Blob.URL)}
@@ -97,7 +88,8 @@ func checkUp(ctx context.Context, cfg *config.Agent, loop *leader.Loop, version 
 
 // checkUp implements api.Doctor.
 func (a *agent) checkUp(ctx context.Context, fix bool) (doctor.Report, error) {
-	report, err := checkUp(ctx, a.reloader.config().Agent, a.loop, a.version, fix)
+	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs}
+	report, err := c.run(ctx, a.version, fix)
 	report.By = a.cfg.Name
 	return report, err
 }
@@ -316,20 +308,24 @@ func (c *checkup) lookAtBlobs(ctx context.Context, census *coordinator.Census) {
 }
 
 // probeBlobs writes an object, reads it and removes it.
-func (c *checkup) probeBlobs(ctx context.Context) error {
+func (c *checkup) probeBlobs(ctx context.Context) (err error) {
 	key, wrote, read := "doctor/"+rand.Text(), rand.Text(), ""
+	defer func() { // also after a cancelled write, which may have arrived
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
+		defer cancel()
+		err = cmp.Or(err, c.blobs.Remove(ctx, key))
+	}()
 	if err := c.blobs.Publish(ctx, key, wrote); err != nil {
 		return err
 	}
 	// Not every server that speaks S3 knows the condition under which results are published once.
 	if err := c.blobs.Publish(ctx, key, wrote+" again"); !errors.Is(err, blob.ErrAlreadyPublished) {
-		return errors.Join(fmt.Errorf("%s allowed an object to be overwritten, so results could be published twice: the store must honour If-None-Match: * (%w)", key, cmp.Or(err, errOverwritten)), c.blobs.Remove(ctx, key))
+		return fmt.Errorf("%s allowed an object to be overwritten, so results could be published twice: the store must honour If-None-Match: * (%w)", key, cmp.Or(err, errOverwritten))
 	}
-	err := c.blobs.ReadManifest(ctx, key, &read)
-	if err == nil && read != wrote {
+	if err = c.blobs.ReadManifest(ctx, key, &read); err == nil && read != wrote {
 		err = fmt.Errorf("data read from %s differs from what was written", key)
 	}
-	return errors.Join(err, c.blobs.Remove(ctx, key))
+	return err
 }
 
 var errOverwritten = errors.New("the second write was accepted")
@@ -360,5 +356,16 @@ func (c *checkup) mend(ctx context.Context, f *doctor.Finding) {
 
 // Diagnose runs the doctor's checks from this process, without a running agent.
 func Diagnose(ctx context.Context, cfg *config.Agent, version string, fix bool) (doctor.Report, error) {
-	return checkUp(ctx, cfg, nil, version, fix)
+	c, log := &checkup{cfg: cfg}, hclog.NewNullLogger()
+	var err error
+	if c.consul, err = openConsul(cfg, log); err != nil {
+		return doctor.Report{}, err
+	}
+	if c.nomad, err = openNomad(cfg, log); err != nil {
+		return doctor.Report{}, err
+	}
+	if c.blobs, c.facts.Blob.Err = blob.Open(ctx, cfg.Blob.URL); c.blobs != nil {
+		defer c.blobs.Close()
+	}
+	return c.run(ctx, version, fix)
 }

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/gangd/gangd/internal/agent/doctor"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/blob/blobtest"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -45,5 +49,28 @@ func TestDoctorFindsDuplicateGPUsAndModelsWithoutATemplate(t *testing.T) {
 		if got := slices.ContainsFunc(findings, func(f doctor.Finding) bool { return strings.Contains(f.Problem, name) }); got != want {
 			t.Errorf("%s reported: %t; findings: %+v", name, got, findings)
 		}
+	}
+}
+
+func TestCheckup_CancelledProbeLeavesNoObject(t *testing.T) {
+	s3 := blobtest.NewS3(t)
+	store, err := blob.Open(t.Context(), s3.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	written := make(chan string, 1)
+	s3.Plan(http.MethodPut, func(server http.Handler, w http.ResponseWriter, r *http.Request) {
+		server.ServeHTTP(w, r)
+		written <- strings.TrimPrefix(r.URL.Path, "/"+blobtest.Bucket+"/")
+		cancel()
+	})
+	if err := (&checkup{blobs: store}).probeBlobs(ctx); !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want a cancellation", err)
+	}
+	if object, err := store.Stat(t.Context(), <-written); !errors.Is(err, blob.ErrNotFound) {
+		t.Errorf("got %+v, %v; want no object", object, err)
 	}
 }

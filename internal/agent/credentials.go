@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gangd/gangd/internal/auth"
@@ -48,14 +47,6 @@ func newCredentialWatch(cfg *config.Agent, store *consul.Store, client *nomad.Cl
 		w.unread = append(w.unread, client.Token)
 	}
 	return w
-}
-
-func watchCredentials(cfg *config.Agent, store *consul.Store, log hclog.Logger) (*credentialWatch, error) {
-	client, err := openNomad(cfg, log)
-	if err != nil {
-		return nil, err
-	}
-	return newCredentialWatch(cfg, store, client), nil
 }
 
 // own lists the agent's credentials that expire. Calls must not overlap.

@@ -18,6 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link"
+	"github.com/gangd/gangd/internal/nomad"
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
@@ -82,15 +83,10 @@ func agentFiles(cfg config.TLS) tlsconfig.Files {
 }
 
 // useNomadLogin sets the gate for HTTP. The link keeps the gate that knows no Nomad tokens.
-func (g *guards) useNomadLogin(settings *reloader, log hclog.Logger) error {
-	if g.gate == nil {
-		return nil
-	}
-	client, err := openNomad(settings.config().Agent, log)
-	if err == nil {
+func (g *guards) useNomadLogin(settings *reloader, client *nomad.Client) {
+	if g.gate != nil {
 		g.httpGate = g.gate.WithNomad(client.Identify, func() auth.NomadLogin { return settings.config().NomadLogin })
 	}
-	return err
 }
 
 // refused notes a node that was sent away.

@@ -17,15 +17,11 @@ import (
 )
 
 // newHandleService returns the service for the gangs of Nomad jobs. It uses the loop and the API only once they run.
-func (a *agent) newHandleService(log hclog.Logger) (*handles.Service, error) {
-	client, err := openNomad(a.cfg, log)
-	if err != nil {
-		return nil, err
-	}
+func (a *agent) newHandleService(log hclog.Logger) *handles.Service {
 	return handles.New(handles.Config{
-		Nomad: client.Handles(), Tenants: a.namespaceTenants, IdleNodes: a.idleNodes, Load: registryPort{a}.load, Log: log,
+		Nomad: a.nomad.Handles(), Tenants: a.namespaceTenants, IdleNodes: a.idleNodes, Load: registryPort{a}.load, Log: log,
 		API: func(who auth.Token, key string) handles.Gangs { return a.http.LocalClient(who, key) },
-	}), nil
+	})
 }
 
 // namespaceTenants omits gangd's own namespace, which a reload cannot change.

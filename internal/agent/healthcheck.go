@@ -36,11 +36,7 @@ func (a *agent) runHealthChecks(ctx context.Context, log hclog.Logger) error {
 	if a.cfg.HealthCheck.Template == "" {
 		return nil
 	}
-	client, err := openNomad(a.cfg, log)
-	if err != nil {
-		return err
-	}
-	checker := healthChecker{a.cfg.HealthCheck, client, a.loop}
+	checker := healthChecker{a.cfg.HealthCheck, a.nomad, a.loop}
 	for failing := false; retry.Sleep(ctx, healthCheckPoll) == nil; {
 		if !a.loop.Leading() {
 			continue

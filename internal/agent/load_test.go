@@ -83,7 +83,11 @@ func TestAgentOfALoadRun(t *testing.T) {
 	if nomad == "" {
 		err = Serve(ctx, cfg, Options{}, log)
 	} else {
-		err = serveWith(ctx, cfg, remoteYard{nomad}, Options{}, log)
+		client, openErr := openNomad(cfg, log)
+		if openErr != nil {
+			t.Fatal(openErr)
+		}
+		err = serveWith(ctx, cfg, client, remoteYard{nomad}, Options{}, log)
 	}
 	if !errors.Is(err, context.Canceled) {
 		t.Error(err)

@@ -56,13 +56,13 @@ func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logge
 	if err != nil {
 		return err
 	}
-	return serveWith(ctx, cfg, &nomadPort{client: client, topology: cfg.Topology, pool: cfg.Nomad.NodePool, log: log.Named("nomad")}, opts, log)
+	return serveWith(ctx, cfg, client, &nomadPort{client: client, topology: cfg.Topology, pool: cfg.Nomad.NodePool, log: log.Named("nomad")}, opts, log)
 }
 
 // serveWith serves with what opens lanes.
-func serveWith(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, opts Options, log hclog.Logger) error {
+func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lanes leader.Nomad, opts Options, log hclog.Logger) error {
 	setGCDefaults()
-	a, err := newAgent(ctx, cfg, lanes, opts.Recorder, log)
+	a, err := newAgent(ctx, cfg, client, lanes, opts.Recorder, log)
 	if err != nil {
 		return err
 	}
@@ -123,6 +123,7 @@ type agent struct {
 	version string
 	cfg     *config.Agent
 	guards  *guards
+	nomad   *nomad.Client
 	store   *consul.Store
 	blobs   *blob.Store
 	storeID *storeID
@@ -151,8 +152,8 @@ func openNomad(cfg *config.Agent, log hclog.Logger) (*nomad.Client, error) {
 	return nomad.Open(nomad.Config{Address: cfg.Nomad.Address, Namespace: cfg.Nomad.Namespace, Token: cfg.Nomad.Token, NodePool: cfg.Nomad.NodePool, AgentURL: cfg.PublicURL(), Log: log})
 }
 
-func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
-	a := &agent{cfg: cfg}
+func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lanes leader.Nomad, recorder *replay.Writer, log hclog.Logger) (*agent, error) {
+	a := &agent{cfg: cfg, nomad: client}
 	var err error
 	if a.reloader, err = newReloader(cfg, a.applyConfig, log); err != nil {
 		return nil, err
@@ -160,15 +161,11 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 	if a.guards, err = newGuards(cfg, log); err != nil {
 		return nil, err
 	}
-	if err = a.guards.useNomadLogin(a.reloader, log.Named("nomad")); err != nil {
-		return nil, err
-	}
+	a.guards.useNomadLogin(a.reloader, a.nomad)
 	if a.store, err = openConsul(cfg, log.Named("consul")); err != nil {
 		return nil, err
 	}
-	if a.credentials, err = watchCredentials(cfg, a.store, log); err != nil {
-		return nil, err
-	}
+	a.credentials = newCredentialWatch(cfg, a.store, a.nomad)
 	if a.blobs, err = blob.Open(ctx, cfg.Blob.URL); err != nil {
 		return nil, err
 	}
@@ -176,10 +173,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, lanes leader.Nomad, record
 		return a.loop.Owns(ctx, node, lane, uuids)
 	}
 	a.guards.link.Foreign = func(ctx context.Context, lane gang.LaneID) bool { return a.loop.ForeignLane(ctx, lane) }
-	handles, err := a.newHandleService(log.Named("handles"))
-	if err != nil {
-		return nil, err
-	}
+	handles := a.newHandleService(log.Named("handles"))
 	a.guards.link.Namespace, a.guards.link.Handle = cfg.Nomad.Namespace, answerHandles(handles)
 	a.link = link.NewServer(log.Named("link"), a.observe, a.guards.link)
 	loop := a.loopConfig(lanes, log.Named("coordinator"))

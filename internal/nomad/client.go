@@ -34,8 +34,8 @@ type Config struct {
 	AgentURL string
 }
 
-// Client speaks to one Nomad agent. It is safe for use by many goroutines; how
-// many calls are under way at once is for the caller to bound.
+// Client speaks to one Nomad agent. It is safe for use by many goroutines.
+// A process should open only one, because each has its own pool of up to maxConnections.
 type Client struct {
 	api *api.Client
 	log hclog.Logger
@@ -62,6 +62,10 @@ func Open(cfg Config) (*Client, error) {
 	override(&conf.Address, cfg.Address)
 	override(&conf.Namespace, cfg.Namespace)
 	override(&conf.SecretID, cfg.Token)
+	var err error
+	if conf.HttpClient, err = newHTTPClient(conf); err != nil {
+		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
+	}
 	client, err := api.NewClient(conf)
 	if err != nil {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
@@ -72,6 +76,14 @@ func Open(cfg Config) (*Client, error) {
 		c.log = hclog.NewNullLogger()
 	}
 	return c, nil
+}
+
+// Uncached returns a client that shares c's connections, but not its caches or its log.
+func (c *Client) Uncached() *Client {
+	return &Client{
+		api: c.api, log: hclog.NewNullLogger(), driver: c.driver, namespace: c.namespace,
+		pool: c.pool, agentURL: c.agentURL, reconcileEvery: c.reconcileEvery,
+	}
 }
 
 func override(field *string, value string) {

@@ -1,0 +1,35 @@
+package nomad
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"net/url"
+
+	"github.com/hashicorp/go-cleanhttp"
+	"github.com/hashicorp/nomad/api"
+)
+
+// maxConnections stays below Nomad's default limits.http_max_conns_per_client of 100, beyond which
+// it answers 429, and leaves some for other programs on the host. Further requests wait.
+const maxConnections = 80
+
+// newHTTPClient adds that limit to the defaults of api.NewClient, which does not expose its transport.
+func newHTTPClient(conf *api.Config) (*http.Client, error) {
+	address, err := url.Parse(conf.Address)
+	if err != nil {
+		return nil, err
+	}
+	transport := cleanhttp.DefaultPooledTransport()
+	transport.MaxConnsPerHost = maxConnections
+	transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+	transport.ForceAttemptHTTP2 = false
+	if address.Scheme == "unix" {
+		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", address.EscapedPath())
+		}
+	}
+	client := &http.Client{Transport: transport}
+	return client, api.ConfigureTLS(client, conf.TLSConfig)
+}

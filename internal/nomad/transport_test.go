@@ -1,0 +1,79 @@
+package nomad
+
+import (
+	"context"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httptrace"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+func TestClient_ConnectionLimit(t *testing.T) {
+	const requests, nomadLimit = 300, 100
+	for _, scheme := range []string{"http", "https", "unix"} {
+		t.Run(scheme, func(t *testing.T) {
+			// No request is answered until all have asked for a connection.
+			var waiting, done sync.WaitGroup
+			waiting.Add(requests)
+			var opened atomic.Int32
+			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				waiting.Wait()
+				fmt.Fprint(w, "{}")
+			}))
+			server.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+				opened.Add(1)
+				return ctx
+			}
+			c, err := Open(Config{Address: startWithScheme(t, server, scheme)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for range requests {
+				done.Go(func() {
+					asked := sync.OnceFunc(waiting.Done)
+					defer asked()
+					ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GetConn: func(string) { asked() }})
+					if _, err := c.Uncached().Token(ctx); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			done.Wait()
+			if n := opened.Load(); n > nomadLimit {
+				t.Errorf("%d connections; Nomad accepts %d", n, nomadLimit)
+			}
+		})
+	}
+}
+
+func startWithScheme(t *testing.T, server *httptest.Server, scheme string) (address string) {
+	t.Cleanup(server.Close)
+	file := filepath.Join(t.TempDir(), "f")
+	switch scheme {
+	case "https":
+		server.StartTLS()
+		t.Setenv("NOMAD_CACERT", file)
+		if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	case "unix":
+		listener, err := net.Listen("unix", file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		server.Listener.Close()
+		server.Listener = listener
+		server.Start()
+		return "unix://" + file
+	default:
+		server.Start()
+	}
+	return server.URL
+}
