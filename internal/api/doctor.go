@@ -8,6 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
+// maxDoctors limits concurrent runs. Each reads every record in Consul and every node in Nomad, over
+// the connections that scheduling needs.
+const maxDoctors = 4
+
 // Doctor looks for what is wrong, and with fix mends what can be mended without harm.
 type Doctor func(ctx context.Context, fix bool) (doctor.Report, error)
 

@@ -70,6 +70,7 @@ func (s *Server) gangRoutes() []rest.Route {
 
 // clusterRoutes returns the routes that inspect and administer the cluster.
 func (s *Server) clusterRoutes() []rest.Route {
+	examine := limitConcurrency(maxDoctors, s.examine)
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/cluster", Serve: s.cluster, Access: rest.Viewers, ID: "getCluster",
 			Summary:   "List nodes and their GPUs",
@@ -107,10 +108,10 @@ func (s *Server) clusterRoutes() []rest.Route {
 		{Method: "DELETE", Path: "/v1/tokens/{id}", Serve: s.revokeToken, Access: rest.Operators, ID: "revokeToken",
 			Summary:   "Revoke a token",
 			Responses: rest.Responses{200: client.Tokens{}}, Errors: []int{404}},
-		{Method: "GET", Path: "/v1/doctor", Serve: s.examine, Access: rest.Operators, Mode: rest.LeaderIfKnown, ID: "examine",
+		{Method: "GET", Path: "/v1/doctor", Serve: examine, Access: rest.Operators, Mode: rest.LeaderIfKnown, ID: "examine",
 			Summary:   "Run cluster diagnostics",
 			Responses: rest.Responses{200: client.Report{}}},
-		{Method: "POST", Path: "/v1/doctor", Serve: s.examine, Access: rest.Operators, Mode: rest.LeaderIfKnown, ID: "mend",
+		{Method: "POST", Path: "/v1/doctor", Serve: examine, Access: rest.Operators, Mode: rest.LeaderIfKnown, ID: "mend",
 			Summary:   "Run cluster diagnostics and apply safe repairs",
 			Responses: rest.Responses{200: client.Report{}}},
 	}
