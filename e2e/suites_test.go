@@ -54,6 +54,7 @@ func TestLanes(t *testing.T) {
 	}
 	c.tell(t, videoParts(moderation)...)
 	c.tell(t,
+		part{"requests leak nothing", 1, requestsLeakNothing},
 		part{"reload videos", 0, reloadVideos},
 		part{"reload min_warm", 0, reloadMinWarm})
 }
