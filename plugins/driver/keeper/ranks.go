@@ -214,11 +214,12 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	r.mu.Lock()
 	unasked := r.ending == nil || r.dead[local]
 	r.mu.Unlock()
-	timeout := time.After(drainTimeout)
+	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
 	for _, o := range outputs {
 		select {
 		case <-o.done:
-		case <-timeout:
+		case <-drain.Done():
 		}
 	}
 	exit := child.Exit()
