@@ -119,13 +119,13 @@ test: ## Install what is missing, then run unit, race and end-to-end tests, lint
 	@$(MAKE) --no-print-directory setup
 	@RAPID_SEED='$(SEED)' .tools/test
 
-# Two jobs, so that downloads and compilation overlap.
+# The programs come first, since only micromamba can install them. Then two jobs, so that downloads and compilation overlap.
 .PHONY: setup setup-packaged setup-compiled
 setup: cc
+	@.tools/conda >/dev/null
 	@$(MAKE) --no-print-directory --jobs 2 setup-packaged setup-compiled
 setup-packaged:
 	@.tools/python/provide torch >/dev/null
-	@.tools/conda >/dev/null
 	@.tools/clients
 setup-compiled:
 	@MAKEFLAGS= $(MAKE) --no-print-directory VERSION='$(VERSION)' build tools autoscaler release-binaries
