@@ -5,45 +5,66 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// unsharedStore gives a node and the follower a directory of their own at the store's path.
-func (c hostCluster) unsharedStore() {
+// unmountStore leaves a host with an empty mount point, until the returned function is called.
+// Nothing may be written there meanwhile.
+func (c hostCluster) unmountStore(h *host) (mount func()) {
 	store := strings.TrimPrefix(c.blobURL, "file://")
+	h.run(c.t, "", "--pid", "--mount", "mount", "-t", "tmpfs", "local", store)
+	return sync.OnceFunc(func() {
+		if entries, err := os.ReadDir(fmt.Sprintf("/proc/%d/root%s", h.init.Process.Pid, store)); err != nil || len(entries) > 0 {
+			c.t.Errorf("the mount point on %s holds %v: %v", h.name, entries, err)
+		}
+		h.run(c.t, "", "--pid", "--mount", "umount", "--lazy", store)
+	})
+}
+
+// unmountedStore takes the store from a node with a gang that has to resume, and from a follower that restarts.
+func (c hostCluster) unmountedStore() {
 	leader, follower := c.roles()
 	c.asked.Store(leader)
 	node := c.workers[3]
-	restart := func(h *host, program string) {
-		h.stop(c.t, program, syscall.SIGTERM)
-		h.start(c.t, program)
+	id := c.submit(hostGang("resumes", c.ddimOn(node), "gpus = 1\ncheckpoint { every = \"1s\" }", 1000, 500*time.Millisecond))
+	running := c.watch(c.await(id, "a checkpoint", func(s gang.Status) bool { return len(s.Saved) > 0 }))
+
+	mountNode, mountFollower := c.unmountStore(node), c.unmountStore(follower)
+	defer mountNode()
+	defer mountFollower()
+	must(c.t, syscall.Kill(running.ranks[0], syscall.SIGKILL))
+	c.awaitWaitCode(id, gang.CodeBlobStore, "not mounted")
+	waiting := c.status(id)
+	manifests, _ := filepath.Glob(filepath.Join(c.dir, "../blob/checkpoints", string(id), "*/manifest.json"))
+	if len(waiting.Saved) == 0 || len(manifests) < len(waiting.Saved) {
+		c.t.Fatalf("%s; the store has %v", describe(waiting), manifests)
 	}
-	func() {
-		for _, h := range []*host{node, follower} {
-			h.run(c.t, "", "--pid", "--mount", "mount", "-t", "tmpfs", "local", store)
-			defer h.run(c.t, "", "--pid", "--mount", "umount", "--lazy", store)
+
+	follower.stop(c.t, "gangd", syscall.SIGTERM)
+	follower.start(c.t, "gangd")
+	c.awaitNodeState(node, cluster.NodeUnhealthy)
+	c.poll(patience, "doctor names both hosts, and no other", func() string {
+		report, _ := c.doctor()
+		found := strings.Join(containing(strings.Split(report, "\n"), "not mounted"), "\n")
+		for _, h := range c.hosts() {
+			if strings.Contains(found, h.name) != (h == node || h == follower) {
+				return report
+			}
 		}
+		return ""
+	})
 
-		// The node passed its check when it connected, so it still gets gangs.
-		id := c.submit(hostGang("hidden", c.templateOn("hidden", []*host{node}, []string{}), "gpus = 1", 2, 0))
-		c.awaitWaitCode(id, gang.CodeBlobStore, "the leader cannot see what the node stored")
-		results := filepath.Join(store, gang.ResultPrefix(id))
-		must(c.t, os.CopyFS(results, os.DirFS(fmt.Sprintf("/proc/%d/root%s", node.init.Process.Pid, results))))
-		c.await(id, "success", hasSucceeded)
-
-		restart(node, "nomad")
-		restart(follower, "gangd")
-		c.awaitNodeState(node, cluster.NodeUnhealthy)
-		c.poll(patience, "doctor names both hosts, and no other", func() string {
-			report, _ := c.doctor()
-			found := containing(strings.Split(report, "\n"), "not shared with the leader")
-			return missingUnless(len(found) == 2 && strings.Contains(found[0], node.name) && strings.Contains(found[1], follower.name), "it prints %s", report)
-		})
-	}()
-	restart(follower, "gangd")
+	mountNode()
+	mountFollower()
+	resumed := c.await(id, "a new checkpoint", func(s gang.Status) bool { return len(s.Saved) == 0 || s.Saved[0].Attempt > 1 })
+	if resumed.Attempt != 2 || c.progress(resumed) <= c.progress(waiting) {
+		c.t.Errorf("after step %d was saved: %s", c.progress(waiting), describe(resumed))
+	}
 	c.awaitNodeState(node, cluster.NodeReady)
-	c.awaitFindings(false, "not shared")
+	c.awaitFindings(false, "not mounted")
 }

@@ -33,7 +33,7 @@ func TestHosts(t *testing.T) {
 	run("empty Consul", hostCluster.emptyConsul)
 	run("lost nodes", hostCluster.lostNodes)
 	run("broken node", hostCluster.brokenNode)
-	run("unshared store", hostCluster.unsharedStore)
+	run("unmounted store", hostCluster.unmountedStore)
 	if *hostOutage > 0 {
 		run("long outage", hostCluster.longOutage)
 	}

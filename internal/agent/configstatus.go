@@ -32,7 +32,8 @@ type statusRecord struct {
 func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error {
 	for {
 		record := statusRecord{gang.SchemaVersion, gang.Millis(time.Now()), a.reloader.config().status}
-		record.Version, record.Credentials, record.StoreID = a.version, a.sampleCredentials(ctx), a.storeID.get()
+		record.Version, record.Credentials = a.version, a.sampleCredentials(ctx)
+		record.StoreID, record.StoreError = a.storeID.get(), a.storeID.mountProblem()
 		wait, err := statusInterval, a.store.PutStatus(ctx, gang.Encode(record))
 		if err == nil && a.loop.Leading() {
 			err = pruneStatuses(ctx, a.store)
@@ -45,6 +46,7 @@ func (a *agent) publishConfigStatus(ctx context.Context, log hclog.Logger) error
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-a.reloader.attempted:
+		case <-a.storeID.changed:
 		case <-time.After(wait):
 		}
 	}

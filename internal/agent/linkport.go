@@ -11,9 +11,8 @@ import (
 
 // nodesPort makes the link what the coordinator's orders travel on.
 type nodesPort struct {
-	agent   *agent
-	server  *link.Server
-	blobURL string
+	agent  *agent
+	server *link.Server
 }
 
 // Lead implements leader.Nodes.
@@ -28,12 +27,12 @@ func (p nodesPort) Heard(uuid string) (time.Duration, bool) {
 // Order implements leader.Nodes.
 func (p nodesPort) Order(a coordinator.Action) bool {
 	if d, ok := a.(coordinator.OrderDownloads); ok {
-		d.Order.BlobURL = p.blobURL
+		d.Order.BlobURL = p.agent.storeID.boundURL()
 		return p.server.OrderDownloads(d.UUID, d.Order)
 	}
 	if c, ok := a.(coordinator.CheckNode); ok {
-		return p.server.OrderCheck(c.UUID, linkadapter.Check(c, p.blobURL, p.agent.storeID.get()))
+		return p.server.OrderCheck(c.UUID, linkadapter.Check(c, p.agent.cfg.Blob.URL, p.agent.storeID.get()))
 	}
-	to, order := linkadapter.Order(a, p.blobURL)
+	to, order := linkadapter.Order(a, p.agent.storeID.boundURL())
 	return order != nil && p.server.Send(to, order)
 }

@@ -254,7 +254,8 @@ func (k *idler) step() {
 	if k.done == k.pace.Steps {
 		artifact := &linkpb.Artifact{Key: gang.ResultPrefix(gang.ID(k.run.Gang)) + strings.Repeat("0", 64) + ".mp4", Sha256: strings.Repeat("0", 64), Bytes: 1, ContentType: "video/mp4"}
 		// The leader looks for the file. Without it the gang never succeeds, which fails the run.
-		file := filepath.Join(strings.TrimPrefix(k.run.BlobUrl, "file://"), artifact.Key)
+		store, _, _ := strings.Cut(k.run.BlobUrl, "#")
+		file := filepath.Join(strings.TrimPrefix(store, "file://"), artifact.Key)
 		_ = errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte{0}, 0o600))
 		k.say(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{Gang: k.run.Gang, Attempt: k.run.Attempt, Artifact: artifact}}})
 		k.end(linkpb.Outcome_OUTCOME_SUCCEEDED)

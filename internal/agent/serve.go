@@ -69,8 +69,6 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 	a.version = opts.Version
 	defer a.blobs.Close()
 	defer a.guards.audit.Close()
-	a.storeID = &storeID{store: a.blobs, log: log}
-	a.storeID.refresh(ctx)
 	httpListener, err := net.Listen("tcp", cfg.HTTP.Address)
 	if err != nil {
 		return fmt.Errorf("listen for HTTP: %w: change http.address, or stop the process that uses it", err)
@@ -86,15 +84,20 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 
 	defer a.deregister(ctx, log)
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return a.loop.Run(ctx) })
+	group.Go(func() error {
+		if err := a.storeID.establish(ctx); err != nil { // orders to nodes and the status carry it
+			return err
+		}
+		go a.storeID.watch(ctx, a.blobs) // outside the group, so that a hung mount cannot block the shutdown
+		group.Go(func() error { return a.publishConfigStatus(ctx, log) })
+		return a.loop.Run(ctx)
+	})
 	group.Go(func() error { return a.http.Serve(ctx, httpListener) })
 	group.Go(func() error { return a.followLeader(ctx) })
 	group.Go(func() error { return a.runCheckpointSweep(ctx, log.Named("checkpoints")) })
 	group.Go(func() error { return a.runExpiry(ctx, log.Named("expiry")) })
 	group.Go(func() error { return a.runHealthChecks(ctx, log.Named("health_check")) })
 	group.Go(func() error { return a.reloader.run(ctx, opts.Reload, opts.LoadConfig) })
-	group.Go(func() error { return a.publishConfigStatus(ctx, log) })
-	go a.storeID.run(ctx) // outside the group, so that a hung mount cannot block the shutdown
 	// The link ends last: this agent sends the nodes on to the next leader.
 	linkCtx, endLink := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error { return a.link.Serve(linkCtx, linkListener) })
@@ -166,7 +169,8 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		return nil, err
 	}
 	a.credentials = newCredentialWatch(cfg, a.store, a.nomad)
-	if a.blobs, err = blob.Open(ctx, cfg.Blob.URL); err != nil {
+	a.storeID = newStoreID(cfg.Blob.URL, a.store, log)
+	if a.blobs, err = blob.OpenBound(ctx, cfg.Blob.URL, a.storeID.get); err != nil {
 		return nil, err
 	}
 	a.guards.link.Owns = func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
@@ -227,7 +231,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 		Store:       consulPort{a.store},
 		Follower:    mirrorPort{consul.NewMirror(a.store, coordinator.ReadAhead, coordinator.Prefixes()...)},
 		Nomad:       lanes,
-		Nodes:       nodesPort{agent: a, server: a.link, blobURL: cfg.Blob.URL},
+		Nodes:       nodesPort{agent: a, server: a.link},
 		Blobs:       publisher{a.blobs},
 		Saved:       checkpoints{a.blobs},
 		Archive:     &archive.Archive{Store: a.blobs, Results: cfg.Retention.Artifacts},
@@ -370,6 +374,15 @@ type checkpoints struct{ store *blob.Store }
 // Find implements leader.Checkpoints.
 func (c checkpoints) Find(ctx context.Context, run coordinator.Run) ([]gang.Saved, error) {
 	return checkpoint.Committed(ctx, c.store, run.Gang, run.Attempt)
+}
+
+// Verify implements leader.Checkpoints.
+func (c checkpoints) Verify(ctx context.Context, id gang.ID, s gang.Saved) error {
+	err := checkpoint.Verify(ctx, c.store, checkpoint.Locate(id, s))
+	if errors.Is(err, checkpoint.ErrUnusable) {
+		return fmt.Errorf("%w: %w", coordinator.ErrCheckpointDamaged, err)
+	}
+	return err
 }
 
 // Drop implements leader.Checkpoints.

@@ -1,48 +1,164 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// storeIDInterval is how soon an agent notices that a file system was mounted over its store.
+// storeIDInterval is how soon an agent notices a change of the ID in Consul, or of its mount.
 const storeIDInterval = 5 * time.Second
 
-// storeID caches the ID of this agent's file:// store, so that a hung mount blocks no order to a node.
+var errStoreUnidentified = errors.New("cannot identify the blob store")
+
+// storeID is the ID of the installation's file:// store. Consul holds it, so that no host can take
+// another directory for the store, such as the mount point of a missing file system.
 type storeID struct {
-	store *blob.Store
-	log   hclog.Logger
-	id    atomic.Value // string
+	url    string
+	consul *consul.Store
+	log    hclog.Logger
+
+	id, problem atomic.Value // string
+	// changed is signalled when problem changes.
+	changed chan struct{}
 }
 
-// get is empty for a bucket, and while the store cannot be read. Nothing is compared then.
+func newStoreID(url string, store *consul.Store, log hclog.Logger) *storeID {
+	return &storeID{url: url, consul: store, log: log, changed: make(chan struct{}, 1)}
+}
+
+// get is empty for a bucket, and until establish has returned.
 func (s *storeID) get() string {
 	id, _ := s.id.Load().(string)
 	return id
 }
 
-func (s *storeID) refresh(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, storeIDInterval)
-	defer cancel()
-	id, err := s.store.EnsureID(ctx)
-	if err != nil {
-		s.log.Debug("failed to read the ID of the blob store; will retry", "error", err)
-	}
-	s.id.Store(id)
+// boundURL is the URL with which nodes open this store and no other.
+func (s *storeID) boundURL() string { return blob.WithID(s.url, s.get()) }
+
+// mountProblem says why this agent does not see the store, or is empty.
+func (s *storeID) mountProblem() string {
+	problem, _ := s.problem.Load().(string)
+	return problem
 }
 
-func (s *storeID) run(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(storeIDInterval):
-			s.refresh(ctx)
+// establish waits for Consul. It needs the store only if Consul does not know its ID yet.
+func (s *storeID) establish(ctx context.Context) error {
+	for pauses := retry.Exponential(100*time.Millisecond, time.Second); blob.HasID(s.url); {
+		err := s.refresh(ctx)
+		if err == nil || errors.Is(err, errStoreUnidentified) {
+			return err
+		}
+		s.log.Warn("failed to read the ID of the blob store from Consul; will retry", "error", err)
+		if err := retry.Sleep(ctx, pauses.NextBackOff()); err != nil {
+			return err
 		}
 	}
+	return nil
+}
+
+// watch follows the ID in Consul, and compares this agent's directory with it, until ctx ends.
+func (s *storeID) watch(ctx context.Context, store *blob.Store) {
+	for blob.HasID(s.url) {
+		s.report(store.CheckID())
+		if retry.Sleep(ctx, storeIDInterval) != nil {
+			return
+		}
+		if err := s.refresh(ctx); err != nil && ctx.Err() == nil {
+			s.log.Warn("failed to read the ID of the blob store from Consul; keeping the last one", "error", err)
+		}
+	}
+}
+
+func (s *storeID) report(err error) {
+	switch previous := s.mountProblem(); {
+	case err != nil && err.Error() != previous:
+		s.problem.Store(err.Error())
+		s.log.Error("the blob store is unavailable", "error", err)
+	case err == nil && previous != "":
+		s.problem.Store("")
+		s.log.Info("the blob store is available again")
+	default:
+		return
+	}
+	select {
+	case s.changed <- struct{}{}:
+	default:
+	}
+}
+
+// refresh reads the ID from Consul, and records it first if it is not there.
+func (s *storeID) refresh(ctx context.Context) error {
+	kv, found, err := s.consul.Get(ctx, blob.IDKey)
+	id := s.get() // it outlives the restore of an older snapshot
+	if err == nil && !found && id == "" {
+		id, err = s.discover(ctx)
+	}
+	if err == nil && !found {
+		kv.Value, err = s.consul.Create(ctx, blob.IDKey, gang.Encode(id))
+	}
+	if err != nil {
+		return err
+	}
+	if id, err = blob.ParseID(kv.Value); err != nil {
+		return fmt.Errorf("%w: in Consul, %w", errStoreUnidentified, err)
+	}
+	s.id.Store(id)
+	return nil
+}
+
+// discover finds the ID at a first start or an upgrade. Only an installation without gangs gets a new store.
+func (s *storeID) discover(ctx context.Context) (string, error) {
+	if id, err := s.reportedID(ctx); id != "" || err != nil {
+		return id, err
+	}
+	gangs, err := s.consul.Load(ctx, gang.RecordKey(""))
+	if err != nil {
+		return "", err
+	}
+	id, err := blob.Identify(ctx, s.url, len(gangs) == 0)
+	if errors.Is(err, blob.ErrNoStore) {
+		err = fmt.Errorf("%w, although Consul has gangs: mount the store, correct blob.url, or see \"Replace the store\" in docs/operate/recovery.md", err)
+	}
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", errStoreUnidentified, err)
+	}
+	return id, nil
+}
+
+// reportedID returns the ID in the status of the leader, or else the one on which all statuses
+// agree. Release 3bb55ab6 recorded it only there.
+func (s *storeID) reportedID(ctx context.Context) (string, error) {
+	leader, leaderErr := s.consul.Leader(ctx)
+	statuses, err := s.consul.Load(ctx, consul.StatusPrefix)
+	if err = cmp.Or(leaderErr, err); err != nil {
+		return "", err
+	}
+	var ids []string
+	for _, kv := range statuses {
+		var status statusRecord
+		if json.Unmarshal(kv.Value, &status) != nil || status.StoreID == "" {
+			continue
+		}
+		if kv.Key == consul.StatusPrefix+leader.Name {
+			return status.StoreID, nil
+		}
+		ids = append(ids, status.StoreID)
+	}
+	if ids = slices.Compact(ids); len(ids) == 1 {
+		return ids[0], nil
+	}
+	return "", nil
 }

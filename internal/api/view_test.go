@@ -26,6 +26,7 @@ var omitted = map[string]string{
 
 	"gang.Spec.Submission":     "only detects retries",
 	"gang.Record.FailedAtStep": "only resets failures",
+	"gang.Record.Rejected":     "shown by the attempts that refused them",
 	"gang.Window.Names":        "resolved to nodes",
 
 	"gang.Status.Elements":  "counted in array_counts",

@@ -14,7 +14,7 @@ type KeeperPrefetched struct {
 	Run Run
 	// Err is empty if the checkpoint is on the node.
 	Err string
-	// Unusable means that this attempt cannot use the checkpoint; Damaged, that none can.
+	// Unusable means that this attempt cannot use the checkpoint; Damaged, that this node finds it missing or corrupt.
 	Unusable, Damaged bool
 	// BadInput means that the output of a dependency is missing or corrupt.
 	BadInput bool
@@ -69,9 +69,9 @@ func (c *Core) prefetched(l *lane, in KeeperPrefetched) {
 	case in.BadInput:
 		c.fail(g, failure.Fatal, why, l)
 	case in.Damaged && g.resumed != nil:
-		c.discardCheckpoint(g, l, why)
+		c.damageReported(g, l, why)
 	case in.Unusable && g.resumed != nil:
-		c.unusable(g, l, why)
+		c.checkpointRejected(g, l, why)
 	default:
 		c.fail(g, failure.NotReady, c.downloadError(g, "failed: %s", why), l)
 	}
@@ -85,34 +85,4 @@ func (c *Core) prefetchStalled(g *entry) {
 		g.avoid(l.rec.Node)
 	}
 	c.fail(g, failure.RanksStalled, c.downloadError(g, "on %s made no progress for %s (stall_timeout)", c.nodes.Name(l.rec.Node), g.spec.StallTimeout()), l)
-}
-
-// unusable ends an attempt that cannot resume from its checkpoint. If a change of size may be
-// the cause, the gang returns to the size at which it saved.
-func (c *Core) unusable(g *entry, l *lane, why string) {
-	saved, current := g.resumed.GPUs, g.rec.Members.GPUs()
-	if saved == current || !slices.ContainsFunc(g.spec.Elastic, func(s gang.Size) bool { return s.GPUs == saved }) {
-		c.discardCheckpoint(g, l, why)
-		return
-	}
-	g.rec.Rigid = true
-	why = c.checkpoints.noteError(g, "checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s", saved, current, why)
-	c.stop(g, gang.Preempting, "", why, l)
-}
-
-// discardCheckpoint falls back to the previous checkpoint, without counting a failure. If there
-// is none, the gang starts over, unless its user asked to continue another gang's work.
-func (c *Core) discardCheckpoint(g *entry, l *lane, why string) {
-	s := *g.resumed
-	g.rec.Rigid = false
-	g.rec.Unsave(s.Attempt, s.Step)
-	next := "restarting from the beginning"
-	if previous := g.rec.Newest(); previous != nil {
-		next = fmt.Sprintf("resuming from step %d", previous.Step)
-	} else if g.resumeFrom() != "" {
-		why = c.checkpoints.noteError(g, "checkpoint at step %d is unusable, and a gang with resume_from does not start over: %s", s.Step, why)
-		c.fail(g, failure.Fatal, why, l)
-		return
-	}
-	c.stop(g, gang.Preempting, "", c.checkpoints.noteError(g, "checkpoint at step %d is unusable, %s: %s", s.Step, next, why), l)
 }

@@ -14,7 +14,7 @@ func (w *world) failedWithCheckpoints() *entry {
 	g := w.core.gangs.get(w.submit(saver("production", 16, 8)))
 	w.until(2, "two checkpoints", func() bool { return len(g.rec.Saved) == gang.MaxSaved })
 	w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: "internal"})
-	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && !g.listingCheckpoints })
+	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && !g.listing.pending })
 	return g
 }
 
@@ -77,6 +77,7 @@ func TestStalledRestoreKeepsCheckpoints(t *testing.T) {
 func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 	w := ready(t, 3, 2, 2)
 	g := w.downloading()
+	w.verifyErr = ErrCheckpointDamaged
 	for _, want := range g.rec.Saved {
 		if w.awaitPrefetch(g); *g.resumed != want {
 			t.Fatalf("resuming from %+v, want %+v", g.resumed, want)

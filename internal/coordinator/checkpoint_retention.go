@@ -17,7 +17,8 @@ const (
 
 // gangEnded retains or deletes the checkpoints of a gang that has just ended.
 func (k *checkpointer) gangEnded(g *entry) {
-	mayHaveSaved := len(g.rec.Saved) > 0 || len(g.writing) > 0 || g.listingCheckpoints
+	g.rec.ReinstateRejected()
+	mayHaveSaved := len(g.rec.Saved) > 0 || len(g.writing) > 0 || g.listing.pending
 	if retention := g.spec.CheckpointRetention(g.rec.State); retention > 0 && mayHaveSaved {
 		g.rec.RetainedUntil = gang.Millis(k.now.Add(retention))
 		k.touch(g)

@@ -132,7 +132,7 @@ func NewCore(cfg Config) *Core {
 	c.reclaims = &reclaims{env: e, nodes: c.nodes, recent: make(map[gang.ID]recentFailure)}
 	c.blockedJobs, c.templateFaults = &blockedJobs{env: e, lanes: c.lanes}, make(templateFaults)
 	c.stats = newStats(e, c.gangs, c.lanes)
-	c.checkpoints = &checkpointer{env: e, gangs: c.gangs, endGrace: c.endGrace, undropped: make(map[gang.ID]time.Time)}
+	c.checkpoints = &checkpointer{env: e, gangs: c.gangs, endGrace: c.endGrace, undropped: make(map[gang.ID]time.Time), unlisted: make(map[gang.ID]time.Time)}
 	c.maintenance = &maintenance{env: e, nodes: c.nodes, windows: writeset.NewTable[gang.Window](&e.writes, writeset.Window, gang.WindowKey)}
 	c.retention = &retention{
 		env: e, gangs: c.gangs, lanes: c.lanes, nodes: c.nodes, ledger: c.ledger, quarantine: c.quarantine, view: c.View(),
@@ -218,7 +218,9 @@ func (c *Core) dispatch(in Input) {
 	case Published:
 		c.published(in)
 	case SavedFound:
-		c.checkpoints.savedFound(in)
+		c.savedFound(in)
+	case SavedVerified:
+		c.savedVerified(in)
 	case CheckpointsListed:
 		c.checkpoints.sweep(in)
 	case SavedDropped:

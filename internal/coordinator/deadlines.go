@@ -21,6 +21,7 @@ func (c *Core) tick() {
 	c.runRequiredChecks()
 	c.queue.probeDueTemplates()
 	c.results.publishAgain()
+	c.checkpoints.retryListings()
 	c.checkpoints.dropLeft()
 	c.checkpoints.expireRetained(c.nodes.ClockError)
 	c.retention.archiveOld()

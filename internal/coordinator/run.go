@@ -226,7 +226,7 @@ func (c *Core) runnerError(l *lane, in KeeperError) {
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
 	switch {
 	case in.Class == ClassBadCheckpoint && g.resumed != nil:
-		c.unusable(g, l, why)
+		c.checkpointRejected(g, l, why)
 	case in.Class == ClassCorrupt || in.Class == ClassDisputed || in.Class == ClassNotFinite:
 		c.wrongResult(g, l, in, why)
 	case in.Class == ClassPeerLost && g.cause == causeGuessed:

@@ -38,6 +38,8 @@ type checkpointer struct {
 
 	// undropped says when to retry deleting the checkpoints of ended gangs.
 	undropped map[gang.ID]time.Time
+	// unlisted says when to retry a failed listing.
+	unlisted map[gang.ID]time.Time
 	// retained are the ended gangs that keep their checkpoints; expireAt is their next check.
 	retained []*entry
 	expireAt time.Time
@@ -54,8 +56,8 @@ type checkpointState struct {
 	passiveAt time.Time
 	// startupStep is a checkpoint that may hold only what the program writes at every start, or 0.
 	startupStep int
-	// listingCheckpoints: the blob store may hold checkpoints that the record lacks.
-	listingCheckpoints bool
+	listing     checkpointListing
+	damage      *damageReport // nil unless the leader is verifying the checkpoint
 	// interruption is set once a rank has exited in response to a checkpoint signal.
 	interruption string
 }
@@ -257,7 +259,7 @@ func (k *checkpointer) shardsSaved(l *lane, in KeeperSaved) {
 	g.writing = append(g.writing[max(0, len(g.writing)-gang.MaxSaved+1):], s.of)
 	k.act(CommitRun{
 		To: g.lanes[0].keeper(), Run: in.Run, Fence: k.cfg.Fence, Saved: s.of, Model: s.model,
-		Shards: all, AddOwn: len(s.shards[0]) == 0, Keep: g.rec.Saved[:min(len(g.rec.Saved), gang.MaxSaved-1)],
+		Shards: all, AddOwn: len(s.shards[0]) == 0, Keep: g.rec.Kept(),
 	})
 }
 
@@ -344,28 +346,6 @@ func (k *checkpointer) deadlines(g *entry) {
 	if g.rec.State == gang.Running && !k.restartInterrupted(g) {
 		k.saveInTurn(g)
 	}
-}
-
-// lookForSaved: whether a checkpoint was committed is not known where the attempt
-// ended, or the last term did, before the word of it came.
-func (k *checkpointer) lookForSaved(g *entry) {
-	g.listingCheckpoints = true
-	k.act(FindSaved{g.run()})
-}
-
-// savedFound takes in what was looked for. By then the next attempt may be on its
-// way: it goes on from there if none of its members was told to run.
-func (k *checkpointer) savedFound(in SavedFound) {
-	g := k.gangs.get(in.Run.Gang)
-	if g == nil || g.rec.State.Terminal() && g.rec.RetainedUntil == 0 {
-		return
-	}
-	g.listingCheckpoints = false
-	if in.Err != nil {
-		k.note("failed to list checkpoints; using those in the gang record", "gang", in.Run.Gang, "error", in.Err)
-		return
-	}
-	k.noteCommitted(g, in.Saved...)
 }
 
 // dropSaved removes the checkpoints of a gang that has ended, now or when their retention ends.

@@ -110,33 +110,6 @@ func TestALostRankCostsSteps(t *testing.T) {
 	}
 }
 
-// A checkpoint that cannot be read costs the steps since the one before it, and is
-// told; that is no failure of the gang or of a node.
-func TestADamagedCheckpointMakesTheOneBeforeItCount(t *testing.T) {
-	w := ready(t, 44, 2, 2)
-	w.runSteps = 30
-	id := w.submit(saver("production", 16, 8))
-	g := w.core.gangs.get(id)
-	w.until(2, "two checkpoints", func() bool { return len(g.rec.Saved) == gang.MaxSaved })
-	before := g.rec.Saved[1]
-	k := w.keepers[g.rec.Members[1].Lane]
-	w.tell(LaneJobRemoved{k.lane})
-	w.until(2, "the second attempt", func() bool { return g.rec.Attempt == 2 && w.state(id) == gang.Launching })
-	bad := *g.resumed
-	w.until(2, "its first member runs", func() bool { return g.lanes[0].reached >= partAccepted })
-	k = w.keepers[g.rec.Members[0].Lane]
-	w.tell(KeeperError{Keeper: k.id(), Run: k.run, Class: ClassBadCheckpoint, Retryable: true, Message: "shard 3 is damaged"})
-	w.endKeeper(k, KeeperClosed{Keeper: k.id(), Reason: "its run failed"})
-	if !mentions(g.rec.Why, ClassBadCheckpoint) || len(g.rec.Avoid) != 0 || g.rec.Failures != 0 {
-		t.Errorf("failures %d, avoided %v, why: %s", g.rec.Failures, g.rec.Avoid, g.rec.Why)
-	}
-	w.until(2, "the third attempt", func() bool { return g.rec.Attempt == 3 })
-	if g.resumed == nil || *g.resumed == bad || g.resumed.Step < before.Step {
-		t.Errorf("it goes on from %+v; that of %+v was bad, and %+v the one before", g.resumed, bad, before)
-	}
-	w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
-}
-
 // A gang that had to make room is cancelled while it waits to go on.
 func TestWhatAGangSavedGoesWhenItIsCancelledWhileItWaits(t *testing.T) {
 	w := ready(t, 45, 2, 2)

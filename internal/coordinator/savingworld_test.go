@@ -113,6 +113,10 @@ func (w *world) goesOn(k *simKeeper, a StartRun) {
 
 // find and drop are calls to the blob store.
 func (w *world) find(a FindSaved) {
+	if w.storeDown {
+		w.post("call "+string(a.Run.Gang), SavedFound{Run: a.Run, Err: errors.New("the store does not answer")})
+		return
+	}
 	var found []gang.Saved
 	for _, s := range w.saved[a.Run.Gang] {
 		if s.Attempt == a.Run.Attempt {

@@ -123,6 +123,9 @@ func (v View) storeWaitDetail(g *entry) string {
 	if g.rec.State == gang.Finishing && g.publication.cause != "" {
 		return "waiting to publish the result in the blob store: " + g.publication.cause
 	}
+	if g.rec.State == gang.Preempting || g.rec.State == gang.Recovering {
+		return g.checkpointWait()
+	}
 	if l := g.waitingForStore(); l != nil && v.core.gangs.active(g.run()) != nil {
 		return v.core.describeStoreWait(l)
 	}

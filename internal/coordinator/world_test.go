@@ -69,6 +69,7 @@ type world struct {
 	rigid bool
 	// storeDown: nothing can be written to the blob store, or removed.
 	storeDown bool
+	verifyErr error // what the leader finds when it reads a checkpoint
 	// editRules, if set, changes the rules of the following terms.
 	editRules func(*scheduler.Config)
 	// templateErr is the result of template probes.
@@ -308,7 +309,7 @@ func (w *world) act(a Action) {
 		w.actions = appendRecent(w.actions, a)
 	}
 	switch a := a.(type) {
-	case OpenLane, PurgeLane, Publish, FindSaved, DropSaved, ArchiveGang, ExpireGangs:
+	case OpenLane, PurgeLane, Publish, FindSaved, VerifySaved, DropSaved, ArchiveGang, ExpireGangs:
 		key := fmt.Sprint(a)
 		switch a := a.(type) {
 		case OpenLane:
@@ -368,6 +369,8 @@ func (w *world) call(key string) {
 		w.post("archive", GangsExpired{})
 	case FindSaved:
 		w.find(a)
+	case VerifySaved:
+		w.post("verify", SavedVerified{Run: a.Run, Err: w.verifyErr})
 	case DropSaved:
 		w.drop(a)
 	case Publish:

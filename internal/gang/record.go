@@ -163,6 +163,8 @@ type Record struct {
 	// as the gang runs, and are written with what else changes: when it stops, at
 	// the latest.
 	Saved []Saved `json:"saved,omitempty"`
+	// Rejected are intact checkpoints that an attempt refused. They stay in the blob store.
+	Rejected []Saved `json:"rejected,omitempty"`
 	// Saves: something of its checkpoints may lie in the blob store.
 	Saves bool `json:"saves,omitempty"`
 	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds.

@@ -22,7 +22,11 @@ type ConfigStatus struct {
 	Credentials []auth.Credential `json:"credentials,omitempty"`
 	// StoreID identifies the directory of its file:// blob store. It is empty if that is unknown.
 	StoreID string `json:"store_id,omitempty"`
+	// StoreError says why it does not find that store.
+	StoreError string `json:"store_error,omitempty"`
 }
+
+const mountRemedy = "mount the store's file system at that path, or correct blob.url; if the store is lost, see \"Replace the store\" in docs/operate/recovery.md"
 
 func (f Facts) configuration() (out []Finding) {
 	leader := f.Consul.Configs[f.Consul.Leader]
@@ -35,7 +39,9 @@ func (f Facts) configuration() (out []Finding) {
 		if len(status.NeedRestart) > 0 {
 			add("changed settings need a restart: "+strings.Join(status.NeedRestart, ", "), "restart the agent, or revert them and send SIGHUP")
 		}
-		if leader.StoreID != "" && status.StoreID != "" && status.StoreID != leader.StoreID {
+		if status.StoreError != "" {
+			add(status.StoreError, mountRemedy)
+		} else if leader.StoreID != "" && status.StoreID != "" && status.StoreID != leader.StoreID {
 			add("its file:// blob store is not shared with the leader "+f.Consul.Leader,
 				"mount one shared file system at that path on all agents and nodes, or use an s3:// store, and restart the agent; otherwise a failover hides all results")
 		}

@@ -328,10 +328,7 @@ func resumeKey(a coordinator.StartRun) string {
 	if a.Resume == nil {
 		return ""
 	}
-	if s := a.Resume; s.FromGang != "" {
-		return checkpoint.Point{Gang: s.FromGang, Attempt: s.FromAttempt, Step: s.Step}.Key()
-	}
-	return checkpoint.Point{Gang: a.Run.Gang, Attempt: a.Resume.Attempt, Step: a.Resume.Step}.Key()
+	return checkpoint.Locate(a.Run.Gang, *a.Resume).Key()
 }
 
 func commit(a coordinator.CommitRun) *linkpb.Commit {

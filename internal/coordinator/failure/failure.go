@@ -46,6 +46,9 @@ const (
 	GPUUnresponsive Kind = "gpu_unresponsive"    // it crashed or stalled while NVML timed out for a GPU
 	NodeReclaimed   Kind = "node_reclaimed"      // the cloud or the autoscaler took it from its pool
 	NodeUnreachable Kind = "node_unreachable"    // a probe found it cut off from other nodes
+
+	CheckpointUnreadable Kind = "checkpoint_unreadable" // it found damage that the leader did not
+	CheckpointRejected   Kind = "checkpoint_rejected"   // it was the first to refuse an intact checkpoint
 )
 
 // Failures of a shared service.
@@ -123,6 +126,9 @@ var verdicts = map[Kind]Verdict{
 	WeightsUnusable: {Party: gang.PartyNode, Response: BackOff},
 	GPUUnresponsive: {Party: gang.PartyNode, Response: Requeue, AvoidNode: true},
 	GPUsNotFree:     {Party: gang.PartyNode, Response: BackOff},
+
+	CheckpointUnreadable: {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
+	CheckpointRejected:   {Party: gang.PartyNode, Response: Requeue, AvoidNode: true, Suspicion: gang.Blamed},
 
 	NomadUnavailable:  {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
 	LeaderUnavailable: {Party: gang.PartyService, Response: Requeue},

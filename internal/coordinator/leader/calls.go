@@ -20,6 +20,8 @@ const (
 	// and the gangs there are, of which up to maxLeaving wait for the archive.
 	maxCalls = 32
 	callTime = 30 * time.Second
+	// maxVerifies bounds the checkpoints that are read at once.
+	maxVerifies = 4
 	// Calls are tried a few times before the core hears of a failure.
 	callTries = 4
 	callPause = 250 * time.Millisecond
@@ -71,6 +73,11 @@ func (w *writer) callFor(a coordinator.Action) {
 		w.call(gangCalls(a.Run.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {
 			found, err := withRetries(ctx, func() ([]gang.Saved, error) { return cfg.Saved.Find(ctx, a.Run) })
 			return coordinator.SavedFound{Run: a.Run, Saved: found, Err: err}
+		})
+	case coordinator.VerifySaved:
+		w.call(callKey("verify/"+a.Run.Gang), &call{}, w.verifies, func(context.Context) coordinator.Input {
+			// A large checkpoint takes longer than callTime. The store ends a read that stalls.
+			return coordinator.SavedVerified{Run: a.Run, Err: cfg.Saved.Verify(w.term.ctx, a.Run.Gang, a.Saved)}
 		})
 	case coordinator.DropSaved:
 		w.call(gangCalls(a.Gang), &call{}, w.blobs, func(ctx context.Context) coordinator.Input {

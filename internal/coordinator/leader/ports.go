@@ -79,6 +79,8 @@ type Publisher interface {
 type Checkpoints interface {
 	// Find lists those of one run, the newest first, at most gang.MaxSaved.
 	Find(ctx context.Context, run coordinator.Run) ([]gang.Saved, error)
+	// Verify reads all of one. The error wraps coordinator.ErrCheckpointDamaged if it is missing or corrupt.
+	Verify(ctx context.Context, id gang.ID, s gang.Saved) error
 	// Drop removes all of a gang.
 	Drop(ctx context.Context, id gang.ID) error
 }

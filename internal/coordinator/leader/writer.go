@@ -38,8 +38,10 @@ type writer struct {
 	archive chan struct{}
 	// warmups has its own too, because a submission may wait for an image's conversion.
 	warmups chan struct{}
-	calls   sync.WaitGroup
-	next    time.Time // when the next commit may begin
+	// verifies has few slots, because each call reads a whole checkpoint.
+	verifies chan struct{}
+	calls    sync.WaitGroup
+	next     time.Time // when the next commit may begin
 
 	mu   sync.Mutex
 	last map[callKey]*call
@@ -49,7 +51,7 @@ func newWriter(l *Loop, t *term, held Term) *writer {
 	return &writer{
 		loop: l, term: t, held: held, last: make(map[callKey]*call),
 		nomad: make(chan struct{}, maxCalls), blobs: make(chan struct{}, maxCalls), archive: make(chan struct{}, maxCalls),
-		warmups: make(chan struct{}, maxCalls),
+		warmups: make(chan struct{}, maxCalls), verifies: make(chan struct{}, maxVerifies),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
@@ -185,17 +186,31 @@ func (b *blobs) fetch(key string, ranks int) (checkpoint.Manifest, state, error)
 	}
 	m, has := b.checkpoints[key]
 	if !has {
-		return m, 0, fmt.Errorf("fetch %s: %w: it is not there", key, checkpoint.ErrUnusable)
+		return m, 0, fmt.Errorf("fetch %s: %w: %w", key, checkpoint.ErrUnusable, blob.ErrNotFound)
 	}
 	var all state
 	for i, s := range m.Shards {
 		part, has := b.shards[s.Key]
 		if !has || part.sum() != s.SHA256 {
-			return m, 0, fmt.Errorf("fetch %s: %w: shard %d is gone or damaged", key, checkpoint.ErrUnusable, i)
+			return m, 0, fmt.Errorf("fetch %s: %w: shard %d: %w", key, checkpoint.ErrUnusable, i, blob.ErrDamaged)
 		}
 		all = part.state
 	}
 	return m, all, nil
+}
+
+// misread is what a faulty node reports about any checkpoint.
+func (b *blobs) misread() error {
+	b.w.counts["checkpoints misread"]++
+	return fmt.Errorf("%w: %w", checkpoint.ErrUnusable, blob.ErrNotFound)
+}
+
+func (b *blobs) verify(a coordinator.VerifySaved) error {
+	_, _, err := b.fetch(checkpoint.Locate(a.Run.Gang, a.Saved).Key(), a.Saved.GPUs)
+	if errors.Is(err, checkpoint.ErrUnusable) {
+		return coordinator.ErrCheckpointDamaged
+	}
+	return err
 }
 
 // gather takes what shards there are, and what is missing for nothing.

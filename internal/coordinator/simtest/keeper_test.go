@@ -195,6 +195,9 @@ func (k *keeper) perform(a real.Action) {
 				return checkpoint.Manifest{}, nil // only inputs
 			}
 			m, _, err := k.w.blobs.fetch(a.Run.GetResume(), int(a.Run.GetWorld()))
+			if err == nil && k.w.oneIn(k.w.troubles.unsaved) {
+				err = k.w.blobs.misread()
+			}
 			return m, err
 		}, func(_ checkpoint.Manifest, err error) { k.handle(real.Prefetched{Run: a.Run, Err: err}) })
 	case real.DiscardPrefetch:

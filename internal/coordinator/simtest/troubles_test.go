@@ -19,7 +19,7 @@ type troubles struct {
 	eventsLost  int // Nomad's stream breaks at an event
 	eventsTwice int
 	replaced    int // Nomad places a lane's job anew when its allocation has ended
-	unsaved     int // a rank cannot write its shard
+	unsaved     int // a rank cannot write its shard, or a node misreads a checkpoint
 	// setBack: Consul may be restored from a snapshot.
 	setBack bool
 }

@@ -204,6 +204,10 @@ func (wr *writer) do(a coordinator.Action) {
 			saved, _ := out.([]gang.Saved)
 			return coordinator.SavedFound{Run: a.Run, Saved: saved, Err: err}
 		}})
+	case coordinator.VerifySaved:
+		wr.call("verify/"+string(a.Run.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.verify(a) }, done: func(_ any, err error) coordinator.Input {
+			return coordinator.SavedVerified{Run: a.Run, Err: err}
+		}})
 	case coordinator.DropSaved:
 		wr.call("gang/"+string(a.Gang), &job{to: atBlobs, do: func() (any, error) { return nil, w.blobs.drop(a.Gang) }, done: func(_ any, err error) coordinator.Input {
 			return coordinator.SavedDropped{Gang: a.Gang, Err: err}

@@ -51,7 +51,7 @@ func (s *Store) PutContent(ctx context.Context, prefix string, content io.ReadSe
 	if there, err := s.holds(ctx, a); there || err != nil {
 		return a, err
 	}
-	err = s.retry.mutate(ctx, 0, func(ctx context.Context) error {
+	err = s.mutate(ctx, 0, func(ctx context.Context) error {
 		if _, err := content.Seek(0, io.SeekStart); err != nil {
 			return permanent(err)
 		}

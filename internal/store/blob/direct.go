@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,13 +17,16 @@ func (s *Store) OpenOnce(ctx context.Context, key string) (io.ReadCloser, error)
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
+	if err := s.CheckID(); err != nil {
+		return nil, err
+	}
 	r, err := s.bucket.NewReader(ctx, key, nil)
 	var answer smithy.APIError
 	if errors.As(err, &answer) { // without the SDK's request details, which would bury the cause
 		return nil, fmt.Errorf("open %s: %w", key, answer)
 	}
 	if err != nil {
-		return nil, s.failed("open", key, err)
+		return nil, s.failed("open", key, cmp.Or(s.CheckID(), err))
 	}
 	return r, nil
 }

@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -25,32 +26,32 @@ const (
 // directory creates objects as files. gocloud's own conditional write of a
 // file holds only within one process and is not synced; a hard link to a
 // synced file is refused by the kernel where the name exists, whoever asks.
-type directory struct{ root string }
-
-func openDirectory(root string) (directory, error) {
-	d := directory{root: root}
-	if err := d.mkdirAll(filepath.Join(root, partialDir)); err != nil {
-		return d, err
-	}
-	return d, d.sweep(time.Now())
+type directory struct {
+	root       string
+	expectedID func() string // nil accepts any directory
 }
 
-// sweep removes what dead writers left.
-func (d directory) sweep(now time.Time) error {
-	entries, err := os.ReadDir(filepath.Join(d.root, partialDir))
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		info, err := e.Info()
-		if err != nil || now.Sub(info.ModTime()) < partialAge {
-			continue // gone meanwhile, or in use
-		}
-		if err := os.Remove(filepath.Join(d.root, partialDir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// prepare creates a store that is not bound to an ID, and removes what dead writers left.
+func (d directory) prepare() error {
+	if d.expectedID == nil {
+		if err := cmp.Or(createRoot(d.root), d.mkdirAll(filepath.Join(d.root, partialDir))); err != nil {
 			return err
 		}
 	}
+	if d.checkID() == nil {
+		d.sweep(time.Now())
+	}
 	return nil
+}
+
+// sweep leaves what it cannot remove to the next one.
+func (d directory) sweep(now time.Time) {
+	entries, _ := os.ReadDir(filepath.Join(d.root, partialDir))
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && now.Sub(info.ModTime()) >= partialAge {
+			_ = os.Remove(filepath.Join(d.root, partialDir, e.Name()))
+		}
+	}
 }
 
 func (d directory) create(ctx context.Context, key string, content io.Reader, _ string) error {
@@ -85,7 +86,7 @@ func (d directory) readSmall(key string) (content []byte, ok bool) {
 	}
 	content = make([]byte, info.Size())
 	_, err = io.ReadFull(f, content)
-	return content, err == nil
+	return content, err == nil && d.checkID() == nil
 }
 
 // link gives a file its name. The folder may be taken for one that was left, and
@@ -105,7 +106,13 @@ func (d directory) link(partial, name string) (err error) {
 // writePartial writes content to a new synced file and returns its path. No
 // file remains if it fails.
 func (d directory) writePartial(ctx context.Context, content io.Reader) (name string, err error) {
-	f, err := os.CreateTemp(filepath.Join(d.root, partialDir), "")
+	dir := filepath.Join(d.root, partialDir)
+	f, err := os.CreateTemp(dir, "")
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = d.mkdirAll(dir); err == nil {
+			f, err = os.CreateTemp(dir, "")
+		}
+	}
 	if err != nil {
 		return "", err
 	}
@@ -125,7 +132,7 @@ func (d directory) writePartial(ctx context.Context, content io.Reader) (name st
 	if _, err := io.Copy(f, source); err != nil {
 		return "", err
 	}
-	return f.Name(), f.Sync()
+	return f.Name(), cmp.Or(f.Sync(), d.checkID()) // the mount may have gone during a long write
 }
 
 // syncUp makes the names from dir up to the root durable.

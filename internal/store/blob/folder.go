@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
-	gocloud "gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 )
 
@@ -34,26 +32,13 @@ func (s *Store) First(ctx context.Context, prefix string, n int) ([]string, erro
 
 // list has keys end after the delimiter, if there is one.
 func (s *Store) list(ctx context.Context, prefix, delimiter string, n int) ([]string, error) {
-	if err := checkKey(strings.TrimSuffix(prefix, "/")); err != nil || !strings.HasSuffix(prefix, "/") {
-		return nil, errors.Join(fmt.Errorf("list %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url), err)
-	}
 	var keys []string
-	objects := s.bucket.List(&gocloud.ListOptions{Prefix: prefix, Delimiter: delimiter})
-	for len(keys) < n {
-		var o *gocloud.ListObject
-		err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) (err error) {
-			if o, err = objects.Next(ctx); err == io.EOF {
-				return nil
-			}
-			return err
-		})
-		if err != nil {
-			return nil, s.failed("list", prefix, err)
-		}
-		if o == nil {
-			break
-		}
+	err := s.walk(ctx, prefix, delimiter, n, func(o Object) error {
 		keys = append(keys, o.Key)
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return keys, nil
 }
@@ -70,7 +55,7 @@ func (s *Store) Remove(ctx context.Context, keys ...string) error {
 		if err := checkKey(key); err != nil {
 			return err
 		}
-		err := s.retry.mutate(ctx, s.retry.patience, func(ctx context.Context) error { return s.bucket.Delete(ctx, key) })
+		err := s.mutate(ctx, s.retry.patience, func(ctx context.Context) error { return s.bucket.Delete(ctx, key) })
 		if err != nil && gcerrors.Code(err) != gcerrors.NotFound {
 			return s.failed("remove", key, err)
 		}
@@ -88,6 +73,9 @@ func (s *Store) Tidy(prefix string) error {
 		return errors.Join(fmt.Errorf("clean up %q in %s: the prefix must be a valid key followed by '/'", prefix, s.url), err)
 	}
 	if d, is := s.creator.(directory); is {
+		if err := d.checkID(); err != nil {
+			return err
+		}
 		d.tidyBelow(prefix)
 	}
 	return nil

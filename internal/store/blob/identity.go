@@ -1,35 +1,145 @@
 package blob
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"gocloud.dev/blob/fileblob"
 )
 
-// idKey holds a random name for a file:// store. The same URL can lead to a different directory
-// on each host, so hosts compare these names instead.
-const idKey = "store-id"
+// IDKey holds the random ID of a file:// store, as a JSON string. The same path can lead to a
+// different directory on each host, and to an empty one where a mount is missing.
+const IDKey = "store-id"
 
-// ID returns the name of a file:// store. It is empty until EnsureID has been called there, and for
-// a bucket, which its URL identifies.
-func (s *Store) ID(ctx context.Context) (id string, err error) {
-	if _, local := s.creator.(directory); !local {
-		return "", nil
-	}
-	if err = s.ReadManifest(ctx, idKey, &id); errors.Is(err, ErrNotFound) {
-		err = nil
-	}
-	return id, err
+const idFragment = IDKey + "="
+
+var (
+	// ErrWrongStore is wrapped if a directory does not have the expected ID. That is an outage: it
+	// says nothing about any object.
+	ErrWrongStore = errors.New("the blob store is not mounted, or not shared with this host")
+	// ErrNoStore is wrapped if a directory has never been used as a store.
+	ErrNoStore = errors.New("the directory is not a blob store")
+)
+
+// HasID reports whether the store at a URL has an ID. A bucket is identified by its URL instead.
+func HasID(storeURL string) bool {
+	u, err := url.Parse(storeURL)
+	return err == nil && u.Scheme == fileblob.Scheme
 }
 
-// EnsureID is like ID, but first names a file:// store that has no name. Concurrent callers get the same one.
-func (s *Store) EnsureID(ctx context.Context) (string, error) {
-	id, err := s.ID(ctx)
-	if _, local := s.creator.(directory); !local || id != "" || err != nil {
-		return id, err
+// WithID returns a URL that Open binds to the store with this ID, unless the ID is empty. It is the
+// URL's fragment, which released nodes ignore.
+func WithID(storeURL, id string) string {
+	if id == "" {
+		return storeURL
 	}
-	if err := s.Publish(ctx, idKey, rand.Text()); err != nil && !errors.Is(err, ErrAlreadyPublished) {
+	base, _, _ := strings.Cut(storeURL, "#")
+	return base + "#" + idFragment + url.PathEscape(id)
+}
+
+// ParseID decodes the content of IDKey.
+func ParseID(content []byte) (id string, err error) {
+	if json.Unmarshal(content, &id) != nil || id == "" {
+		return "", fmt.Errorf("%s must hold a non-empty string in double quotes", IDKey)
+	}
+	return id, nil
+}
+
+// Identify returns the ID of a file:// store, and gives one to a store that predates IDs. Concurrent
+// callers get the same ID. If there is no store and create is false, the error wraps ErrNoStore.
+func Identify(ctx context.Context, storeURL string, create bool) (string, error) {
+	s, err := OpenBound(ctx, storeURL, nil)
+	if err != nil {
 		return "", err
 	}
-	return s.ID(ctx)
+	defer s.Close()
+	d, local := s.creator.(directory)
+	if !local {
+		return "", nil
+	}
+	if id, err := d.readID(); !errors.Is(err, fs.ErrNotExist) {
+		return id, err
+	}
+	if !create && !d.wasUsed() {
+		return "", fmt.Errorf("%s: %w", s.url, ErrNoStore)
+	}
+	if err := createRoot(d.root); err != nil {
+		return "", err
+	}
+	if err := s.Publish(ctx, IDKey, rand.Text()); err != nil && !errors.Is(err, ErrAlreadyPublished) {
+		return "", err
+	}
+	return d.readID()
+}
+
+// wasUsed tells a store from a mount point. Every release creates partialDir, but a copy may lack it.
+func (d directory) wasUsed() bool {
+	for _, name := range []string{partialDir, "gangs", "checkpoints", "weights"} {
+		if _, err := os.Stat(filepath.Join(d.root, name)); err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// CheckID returns an error that wraps ErrWrongStore unless the store is the one that it is bound to.
+func (s *Store) CheckID() error {
+	if d, local := s.creator.(directory); local {
+		return d.checkID()
+	}
+	return nil
+}
+
+func (d directory) checkID() error {
+	if d.expectedID == nil {
+		return nil
+	}
+	id, err := d.readID()
+	if expected := d.expectedID(); err == nil && id != expected {
+		err = fmt.Errorf("%s is %q, expected %q", filepath.Join(d.root, IDKey), id, expected)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %v", ErrWrongStore, err) // not wrapped, or it would pass for a missing object
+	}
+	return nil
+}
+
+func (d directory) readID() (string, error) {
+	content, err := os.ReadFile(filepath.Join(d.root, IDKey))
+	if err != nil {
+		return "", err
+	}
+	return ParseID(content)
+}
+
+// do makes a request, with retries.
+func (s *Store) do(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
+	return s.retry.do(ctx, timeout, s.guarded(try))
+}
+
+// mutate is do for a request that changes the store.
+func (s *Store) mutate(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
+	return s.retry.mutate(ctx, timeout, s.guarded(try))
+}
+
+// guarded checks the ID before and after a request, because a mount can come or go during it. A
+// request that succeeded may therefore be repeated.
+func (s *Store) guarded(try func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if err := s.CheckID(); err != nil {
+			return err
+		}
+		err := try(ctx)
+		return cmp.Or(s.CheckID(), err)
+	}
 }

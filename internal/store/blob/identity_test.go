@@ -1,24 +1,55 @@
 package blob
 
 import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 )
 
-func TestStore_IDTellsDirectoriesApart(t *testing.T) {
-	shared := t.TempDir()
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func second[T any](_ T, err error) error { return err }
+
+func tree(root string) (paths []string) {
+	_ = filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
+		if err == nil {
+			paths = append(paths, path)
+		}
+		return nil
+	})
+	return paths
+}
+
+// newBound creates a store with the object a/b, and returns its bound URL.
+func newBound(t *testing.T, root string) string {
+	id, err := Identify(t.Context(), "file://"+root, true)
+	check(t, err)
+	url := WithID("file://"+root, id)
+	check(t, openStore(t, url).Publish(t.Context(), "a/b", id))
+	return url
+}
+
+func TestIdentify_TellsDirectoriesApart(t *testing.T) {
+	shared := filepath.Join(t.TempDir(), "new")
 	dirs := []string{shared, shared, shared, t.TempDir()}
 	ids := make([]string, len(dirs))
 	var agents sync.WaitGroup
 	for i, dir := range dirs {
-		s, err := Open(t.Context(), "file://"+dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close()
 		agents.Go(func() {
 			var err error
-			if ids[i], err = s.EnsureID(t.Context()); err != nil {
+			if ids[i], err = Identify(t.Context(), "file://"+dir, true); err != nil {
 				t.Error(err)
 			}
 		})
@@ -26,5 +57,86 @@ func TestStore_IDTellsDirectoriesApart(t *testing.T) {
 	agents.Wait()
 	if ids[0] == "" || ids[1] != ids[0] || ids[2] != ids[0] || ids[3] == ids[0] {
 		t.Errorf("three agents that share a directory, and one that does not, got %q", ids)
+	}
+}
+
+func TestStore_WrongDirectoryIsAnOutage(t *testing.T) {
+	ctx := t.Context()
+	requests := map[string]func(*Store) error{
+		"Stat":         func(s *Store) error { return second(s.Stat(ctx, "a/b")) },
+		"Open":         func(s *Store) error { return second(s.Open(ctx, "a/b")) },
+		"OpenOnce":     func(s *Store) error { return second(s.OpenOnce(ctx, "a/b")) },
+		"ReadRange":    func(s *Store) error { return second(s.ReadRange(ctx, "a/b", 0, 1)) },
+		"ReadManifest": func(s *Store) error { return s.ReadManifest(ctx, "a/b", new(string)) },
+		"Keys":         func(s *Store) error { return second(s.Keys(ctx, "a/")) },
+		"Folders":      func(s *Store) error { return second(s.Folders(ctx, "a/")) },
+		"Subfolders":   func(s *Store) error { return second(s.Subfolders(ctx, "a/")) },
+		"Objects":      func(s *Store) error { return second(s.Objects(ctx, "a/")) },
+		"Range":        func(s *Store) error { return second(s.Range(ctx, Range{Folder: "a/", Limit: 1})) },
+		"Publish":      func(s *Store) error { return s.Publish(ctx, "c/published", 1) },
+		"PutContent":   func(s *Store) error { return second(s.PutContent(ctx, "c/", strings.NewReader("x"), "", "text/plain")) },
+		"Replace":      func(s *Store) error { return s.Replace(ctx, "c/replaced", nil, "text/plain") },
+		"Mark":         func(s *Store) error { return s.Mark(ctx, "c/marked") },
+		"Remove":       func(s *Store) error { return s.Remove(ctx, "a/c") },
+		"Tidy":         func(s *Store) error { return s.Tidy("a/") },
+	}
+	for name, replace := range map[string]func(root string){
+		"no directory":      func(string) {},
+		"empty mount point": func(root string) { check(t, os.Mkdir(root, 0o700)) },
+		"another store":     func(root string) { newBound(t, root) },
+	} {
+		root := filepath.Join(t.TempDir(), "store")
+		url := newBound(t, root)
+		early := openStore(t, url)
+		check(t, os.Rename(root, root+".away"))
+		replace(root)
+		before := tree(root)
+		late := openStore(t, url)
+		for request, do := range requests {
+			for _, s := range []*Store{early, late} {
+				if err := do(s); !errors.Is(err, ErrWrongStore) || errors.Is(err, ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+					t.Errorf("%s: %s: %v", name, request, err)
+				}
+			}
+		}
+		if after := tree(root); !slices.Equal(before, after) {
+			t.Errorf("%s: %v became %v", name, before, after)
+		}
+		check(t, errors.Join(os.RemoveAll(root), os.Rename(root+".away", root)))
+		for request, do := range requests {
+			if err := do(late); err != nil {
+				t.Errorf("%s: %s after the mount: %v", name, request, err)
+			}
+		}
+	}
+}
+
+func TestStore_UnmountedDuringUpload(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "store")
+	s := openStore(t, newBound(t, root))
+	gates, outages := 0, 0
+	ctx := WithWriteGate(t.Context(), func(context.Context) error {
+		if gates++; gates == 2 { // after the last byte
+			return errors.Join(os.Rename(root, root+".away"), os.Mkdir(root, 0o700))
+		}
+		return nil
+	})
+	ctx = WithOutageWait(ctx, func(err error) {
+		if err != nil {
+			outages++
+			check(t, errors.Join(os.Remove(root), os.Rename(root+".away", root))) // fails unless the mount point is empty
+		}
+	})
+	a, err := s.PutContent(ctx, "c/", strings.NewReader("result"), "", "text/plain")
+	if check(t, errors.Join(err, s.Fetch(ctx, a, io.Discard))); outages != 1 {
+		t.Errorf("%d outages, want 1", outages)
+	}
+}
+
+func TestWalk_UnreadableDirectoryIsNotEmpty(t *testing.T) {
+	root := t.TempDir()
+	check(t, os.Symlink("a", filepath.Join(root, "a"))) // a loop, which even root cannot read
+	if keys, err := openStore(t, "file://"+root).Keys(t.Context(), "a/b/"); err == nil {
+		t.Errorf("listed %v", keys)
 	}
 }

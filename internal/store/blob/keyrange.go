@@ -52,7 +52,10 @@ func (s *Store) Range(ctx context.Context, r Range) (keys []string, err error) {
 	}
 	switch d, local := s.creator.(directory); {
 	case local:
-		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return d.children(r.Folder + sub) })
+		err = s.do(ctx, 0, func(ctx context.Context) (err error) {
+			keys, err = d.keys(ctx, r)
+			return err
+		})
 	case r.Reverse:
 		keys, err = r.walk(ctx, "", nil, func(sub string) ([]string, error) { return s.reversible(ctx, r.Folder+sub) })
 	default:
@@ -71,7 +74,11 @@ func (s *Store) Subfolders(ctx context.Context, prefix string) ([]string, error)
 	if !local || !isFolder(prefix) || checkKey(strings.TrimSuffix(prefix, "/")) != nil {
 		return s.Folders(ctx, prefix)
 	}
-	names, err := d.children(prefix)
+	var names []string
+	err := s.do(ctx, 0, func(context.Context) (err error) {
+		names, err = d.children(prefix)
+		return err
+	})
 	if err != nil {
 		return nil, s.failed("list", prefix, err)
 	}
@@ -100,6 +107,10 @@ func (r Range) walk(ctx context.Context, sub string, keys []string, list func(su
 		}
 	}
 	return keys, err
+}
+
+func (d directory) keys(ctx context.Context, r Range) ([]string, error) {
+	return r.walk(ctx, "", nil, func(sub string) ([]string, error) { return d.children(r.Folder + sub) })
 }
 
 // children reads one directory, whereas fileblob would stat every file below it.

@@ -24,7 +24,7 @@ func (s *Store) Mark(ctx context.Context, keys ...string) error {
 	var writes errgroup.Group
 	write := func(key string, try func(context.Context) error) {
 		writes.Go(func() error {
-			if err := s.retry.mutate(ctx, s.retry.patience, try); err != nil {
+			if err := s.mutate(ctx, s.retry.patience, try); err != nil {
 				return s.failed("write", key, err)
 			}
 			return nil

@@ -56,8 +56,8 @@ func (o *outage) update(waiting int, cause error) {
 	}
 }
 
-// fileSystemOutages are the errors of a shared file system that is full or disconnected.
-var fileSystemOutages = []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT}
+// fileSystemOutages are the errors of a shared file system that is unmounted, full or disconnected.
+var fileSystemOutages = []error{ErrWrongStore, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ESTALE, syscall.ENOTCONN, syscall.ETIMEDOUT}
 
 // unavailable reports whether a request can succeed once the store or its credentials are repaired.
 func unavailable(err error) bool {

@@ -8,14 +8,11 @@ import (
 	"syscall"
 )
 
-// mkdirAll creates dir, which is below the root, and its missing parents.
+// mkdirAll creates dir, which is below the root, and its missing parents except the root.
 func (d directory) mkdirAll(dir string) error {
 	rel, err := filepath.Rel(d.root, dir)
-	if err != nil {
+	if err != nil || rel == "." {
 		return err
-	}
-	if rel == "." {
-		return createRoot(dir)
 	}
 	if err = os.Mkdir(dir, 0o777); errors.Is(err, fs.ErrNotExist) {
 		if err = d.mkdirAll(filepath.Dir(dir)); err == nil {

@@ -55,7 +55,7 @@ func (s *Store) Publish(ctx context.Context, key string, manifest any) error {
 	if len(content) > maxManifestBytes {
 		return fmt.Errorf("publish %s: the manifest has %d bytes; the limit is %d: store large data as an artifact", key, len(content), maxManifestBytes)
 	}
-	err = s.retry.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
+	err = s.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
 		return s.creator.create(ctx, key, bytes.NewReader(content), "application/json")
 	})
 	if !errors.Is(err, errExists) {
@@ -98,7 +98,7 @@ func (s *Store) manifest(ctx context.Context, key string) ([]byte, error) {
 		}
 	}
 	var content []byte
-	err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+	err := s.do(ctx, s.retry.patience, func(ctx context.Context) error {
 		r, err := s.bucket.NewReader(ctx, key, nil)
 		if err != nil {
 			return err

@@ -81,10 +81,10 @@ func (r fetchedRange) Read(p []byte) (int, error) {
 func (s *Store) fetchRange(key string, part fetchedRange, to io.WriterAt) error {
 	_, offset, length := part.section.Outer()
 	r := &reader{store: s, ctx: part.ctx, key: key, offset: offset, end: offset + length}
+	defer r.Close()
 	if err := r.open(); err != nil {
 		return err
 	}
-	defer r.Close()
 	if _, err := io.CopyN(io.NewOffsetWriter(to, offset), Metered(part.ctx, r), length); err != nil {
 		return err
 	}

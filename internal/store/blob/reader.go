@@ -30,7 +30,7 @@ type reader struct {
 
 // open has the body begin at the offset.
 func (r *reader) open() error {
-	return r.store.retry.do(r.ctx, 0, func(ctx context.Context) error {
+	return r.store.do(r.ctx, 0, func(ctx context.Context) error {
 		ctx, stop := context.WithCancel(ctx) // the body needs it for as long as it is read
 		var body *gocloud.Reader
 		err := r.inTime(stop, func() (err error) {

@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	gocloud "gocloud.dev/blob"
 )
@@ -20,7 +18,7 @@ func (s *Store) Replace(ctx context.Context, key string, content []byte, content
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	err := s.retry.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
+	err := s.mutate(ctx, s.retry.patience, func(ctx context.Context) error {
 		if d, ok := s.creator.(directory); ok {
 			return d.replace(ctx, key, content)
 		}
@@ -52,7 +50,7 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 		return nil, err
 	}
 	var content []byte
-	err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+	err := s.do(ctx, s.retry.patience, func(ctx context.Context) error {
 		r, err := s.bucket.NewRangeReader(ctx, key, offset, length, nil)
 		if err != nil {
 			return err
@@ -65,31 +63,4 @@ func (s *Store) ReadRange(ctx context.Context, key string, offset, length int64)
 		return nil, s.failed("read", key, err)
 	}
 	return content, nil
-}
-
-// Objects lists the first 100,000 objects below a prefix, in key order, with their sizes and
-// modification times.
-func (s *Store) Objects(ctx context.Context, prefix string) ([]Object, error) {
-	if folder, ok := strings.CutSuffix(prefix, "/"); !ok || checkKey(folder) != nil {
-		return nil, fmt.Errorf("list %q: the prefix must be a valid key followed by '/'", prefix)
-	}
-	const pageSize = 1000
-	var objects []Object
-	for token := gocloud.FirstPageToken; len(token) > 0 && len(objects) < maxListed; {
-		err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
-			page, next, err := s.bucket.ListPage(ctx, token, pageSize, &gocloud.ListOptions{Prefix: prefix})
-			if err != nil {
-				return err
-			}
-			for _, o := range page {
-				objects = append(objects, Object{Key: o.Key, Bytes: o.Size, Modified: o.ModTime})
-			}
-			token = next
-			return nil
-		})
-		if err != nil {
-			return nil, s.failed("list", prefix, err)
-		}
-	}
-	return objects, nil
 }

@@ -56,7 +56,7 @@ func attempt(ctx context.Context, timeout time.Duration, try func(context.Contex
 func transient(err error) bool {
 	var never permanentError
 	switch {
-	case errors.As(err, &never), errors.Is(err, errExists), errors.Is(err, ErrDamaged):
+	case errors.As(err, &never), errors.Is(err, errExists), errors.Is(err, ErrDamaged), errors.Is(err, ErrWrongStore):
 		return false
 	}
 	var path *fs.PathError

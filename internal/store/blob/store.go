@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"path"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/aws/smithy-go"
@@ -45,17 +47,37 @@ type Store struct {
 	disconnect func()
 }
 
-// Open opens the store at a URL: file:///dir, which is created if it is
-// absent, or s3://bucket with the parameters of gocloud.dev/blob/s3blob (and
-// any other scheme that the program links in).
+// Open opens the store at a URL: file:///dir, or s3://bucket with the parameters of
+// gocloud.dev/blob/s3blob (and any other scheme that the program links in). A URL from WithID is
+// opened as by OpenBound. Any other directory is created if it is absent.
 func Open(ctx context.Context, storeURL string) (*Store, error) {
+	var id func() string
+	if u, err := url.Parse(storeURL); err == nil && strings.HasPrefix(u.Fragment, idFragment) {
+		id = func() string { return u.Fragment[len(idFragment):] }
+	}
+	s, err := OpenBound(ctx, storeURL, id)
+	if err != nil {
+		return nil, err
+	}
+	if d, local := s.creator.(directory); local {
+		if err := d.prepare(); err != nil {
+			return nil, errors.Join(fmt.Errorf("open blob store %s: %w", s.url, err), s.Close())
+		}
+	}
+	return s, nil
+}
+
+// OpenBound opens a store without accessing it. Requests to a directory fail with ErrWrongStore
+// while it lacks the ID that id returns, unless id is nil.
+func OpenBound(ctx context.Context, storeURL string, id func() string) (*Store, error) {
 	u, err := url.Parse(storeURL)
 	if err != nil {
 		return nil, fmt.Errorf("open blob store: %w", err)
 	}
+	u.Fragment = ""
 	s := &Store{url: u.Redacted(), retry: defaultBackoff}
 	if u.Scheme == fileblob.Scheme {
-		err = s.openDir(u)
+		err = s.openDir(u, id)
 	} else {
 		err = s.openBucket(ctx, u)
 	}
@@ -65,17 +87,18 @@ func Open(ctx context.Context, storeURL string) (*Store, error) {
 	return s, nil
 }
 
-func (s *Store) openDir(u *url.URL) error {
-	if u.Host != "" || u.Path == "" || u.RawQuery != "" {
+func (s *Store) openDir(u *url.URL, id func() string) error {
+	root := path.Clean(u.Path)
+	if u.Host != "" || len(root) < 2 || u.RawQuery != "" {
 		return errors.New("want an absolute directory and no parameters, as in file:///var/lib/gangd/blobs")
 	}
-	dir, err := openDirectory(u.Path)
+	// fileblob opens only an existing directory, and the store may be mounted later.
+	all, err := fileblob.OpenBucket("/", &fileblob.Options{Metadata: fileblob.MetadataDontWrite})
 	if err != nil {
 		return err
 	}
-	s.bucket, err = fileblob.OpenBucket(u.Path, &fileblob.Options{Metadata: fileblob.MetadataDontWrite})
-	s.creator = dir
-	return err
+	s.bucket, s.creator = gocloud.PrefixedBucket(all, root[1:]+"/"), directory{root, id}
+	return nil
 }
 
 func (s *Store) openBucket(ctx context.Context, u *url.URL) error {
@@ -115,7 +138,7 @@ func (s *Store) Stat(ctx context.Context, key string) (Object, error) {
 		return Object{}, err
 	}
 	var o Object
-	err := s.retry.do(ctx, s.retry.patience, func(ctx context.Context) error {
+	err := s.do(ctx, s.retry.patience, func(ctx context.Context) error {
 		attrs, err := s.bucket.Attributes(ctx, key)
 		if err != nil {
 			return err
@@ -138,6 +161,7 @@ func (s *Store) Open(ctx context.Context, key string) (io.ReadSeekCloser, error)
 	}
 	r := &reader{store: s, ctx: ctx, key: key}
 	if err := r.open(); err != nil {
+		r.Close()
 		return nil, s.failed("open", key, err)
 	}
 	return r, nil
@@ -146,6 +170,9 @@ func (s *Store) Open(ctx context.Context, key string) (io.ReadSeekCloser, error)
 // failed names the attempt in an error of the store, and wraps ErrNotFound
 // where that is the reason. Where there is no bucket nothing is known of its objects.
 func (s *Store) failed(action, key string, err error) error {
+	if errors.Is(err, ErrWrongStore) {
+		return err // the key is irrelevant, and users see a truncated message
+	}
 	var answer smithy.APIError
 	if errors.As(err, &answer) && answer.ErrorCode() == "NoSuchBucket" {
 		return fmt.Errorf("%s %s: bucket %s does not exist: create it, or change the URL", action, key, s.url)

@@ -35,6 +35,14 @@ type Point struct {
 	Step    int
 }
 
+// Locate returns where a gang's checkpoint is stored, which another gang may have saved.
+func Locate(id gang.ID, s gang.Saved) Point {
+	if s.FromGang != "" {
+		return Point{s.FromGang, s.FromAttempt, s.Step}
+	}
+	return Point{id, s.Attempt, s.Step}
+}
+
 // folder is the prefix of all that belongs to it.
 func (p Point) folder() string {
 	return fmt.Sprintf("%s%04d-%06d/", home(p.Gang), p.Attempt, p.Step)
@@ -165,7 +173,9 @@ func Committed(ctx context.Context, in *blob.Store, id gang.ID, attempt int) ([]
 	saved := make([]gang.Saved, 0, gang.MaxSaved)
 	for _, p := range found[:min(len(found), gang.MaxSaved)] {
 		var m Manifest
-		if err := in.ReadManifest(ctx, p.Key(), &m); err != nil {
+		if err := in.ReadManifest(ctx, p.Key(), &m); errors.Is(err, blob.ErrDamaged) {
+			continue // no retry can help, and a gang waits for this list
+		} else if err != nil {
 			return nil, fmt.Errorf("list checkpoints of gang %s: %w", id, err)
 		}
 		m.Saved.Trees = slices.ContainsFunc(m.Shards, Shard.isTree) // a released keeper drops the field

@@ -31,7 +31,7 @@ func Load(ctx context.Context, from *blob.Store, key string) (m Manifest, err er
 	default:
 		return m, nil
 	}
-	return m, fmt.Errorf("%w: %s: %w", ErrUnusable, key, err)
+	return m, fmt.Errorf("%w: %w: %s: %w", ErrUnusable, blob.ErrDamaged, key, err)
 }
 
 // Download writes regular files of the checkpoint to their paths below into, and verifies them. The

@@ -12,6 +12,7 @@
 //	epoch           raised by a leader whom nodes outrank, since Consul was set back;
 //	                a term is of one epoch
 //	seal            a secret with which leaders prove to later ones that their terms were
+//	store-id        the ID of a file:// blob store, created by the first agent
 //	log/head        {n, fence} of the newest transaction
 //	log/<n mod 4096> {n, fence, keys}: what transaction n changed
 package consul

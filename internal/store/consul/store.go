@@ -136,6 +136,18 @@ func (s *Store) Get(ctx context.Context, key string) (kv KV, found bool, err err
 	return s.kv(pair), true, nil
 }
 
+// Create sets a key unless it exists, outside any term, and returns the value that it then has.
+func (s *Store) Create(ctx context.Context, key string, value []byte) ([]byte, error) {
+	if err := s.ensure(ctx, key, string(value)); err != nil {
+		return nil, err
+	}
+	kv, found, err := s.Get(ctx, key)
+	if err == nil && !found {
+		err = fmt.Errorf("create %s in Consul: the write was refused: check gangd's token", s.prefix+key)
+	}
+	return kv.Value, err
+}
+
 // Load reads all keys that begin with prefix, as they are now. It holds the
 // whole answer in memory.
 func (s *Store) Load(ctx context.Context, prefix string) ([]KV, error) {

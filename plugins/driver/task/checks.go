@@ -128,18 +128,11 @@ func (k *checker) checkStore(ctx context.Context, url, id string) error {
 
 // useStore compares the store with that of the leader, unless its ID is empty, and writes and deletes an object.
 func useStore(ctx context.Context, url, leaderID string) error {
-	store, err := blob.Open(ctx, url)
+	store, err := blob.Open(ctx, blob.WithID(url, leaderID))
 	if err != nil {
 		return err
 	}
 	defer store.Close()
-	if leaderID != "" {
-		if id, err := store.ID(ctx); err != nil {
-			return err
-		} else if id != leaderID {
-			return fmt.Errorf("%s is not shared with the leader", url)
-		}
-	}
 	key := storeCheckPrefix + rand.Text()
 	if err := store.Replace(ctx, key, []byte("ok\n"), "text/plain"); err != nil {
 		return err

@@ -59,11 +59,7 @@ func TestChecker_ProbesThePeersOwnPort(t *testing.T) {
 func TestChecker_UnsharedStore(t *testing.T) {
 	named := func() (url, id string) {
 		url = "file://" + t.TempDir()
-		store, err := blob.Open(t.Context(), url)
-		if err == nil {
-			defer store.Close()
-			id, err = store.EnsureID(t.Context())
-		}
+		id, err := blob.Identify(t.Context(), url, true)
 		if err != nil {
 			t.Fatal(err)
 		}
