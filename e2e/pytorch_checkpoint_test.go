@@ -48,7 +48,7 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 		must(t, os.Truncate(shard, 1))
 	}
 	refused := c.reaches(submit(resume), timeout, gang.Failed)
-	if refused.Attempt != len(failed.Saved) || refused.Failures != 0 {
+	if refused.Attempt != len(failed.Saved)+1 || refused.Failures != 0 { // the last attempt finds none left
 		t.Errorf("%d damaged checkpoints took %d attempts and %d retries", len(failed.Saved), refused.Attempt, refused.Failures)
 	}
 	out, err := c.as("owner", "explain", string(refused.ID))

@@ -128,14 +128,31 @@ func (s *storeID) discover(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	id, err := blob.Identify(ctx, s.url, len(gangs) == 0)
+	id, err := blob.Identify(ctx, s.url, expectedObjects(gangs)...)
 	if errors.Is(err, blob.ErrNoStore) {
-		err = fmt.Errorf("%w, although Consul has gangs: mount the store, correct blob.url, or see \"Replace the store\" in docs/operate/recovery.md", err)
+		err = fmt.Errorf("%w: mount the store, correct blob.url, or see \"Replace the store\" in docs/operate/recovery.md", err)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", errStoreUnidentified, err)
 	}
 	return id, nil
+}
+
+// expectedObjects returns what tells the store of these gangs from a bare mount point.
+func expectedObjects(gangs []consul.KV) (keys []string) {
+	for _, kv := range gangs {
+		switch r, err := gang.DecodeRecord(kv.Key, kv.Value); {
+		case err != nil: // the leader reports it
+		case r.Artifact != nil || len(r.Outputs) > 0:
+			keys = append(keys, gang.ResultPrefix(r.ID))
+		case len(r.Saved) > 0:
+			keys = append(keys, "checkpoints/"+string(r.ID))
+		}
+	}
+	if len(keys) == 0 && len(gangs) > 0 {
+		return []string{blob.OpenedMarker}
+	}
+	return keys
 }
 
 // reportedID returns the ID in the status of the leader, or else the one on which all statuses

@@ -27,6 +27,7 @@ var omitted = map[string]string{
 	"gang.Spec.Submission":     "only detects retries",
 	"gang.Record.FailedAtStep": "only resets failures",
 	"gang.Record.Rejected":     "shown by the attempts that refused them",
+	"gang.Record.Unlisted":     "shown as the reason for waiting",
 	"gang.Window.Names":        "resolved to nodes",
 
 	"gang.Status.Elements":  "counted in array_counts",

@@ -48,6 +48,8 @@ type attempt struct {
 	failure failure.Kind
 	// badModel is true if a switch failed because of the model, and not of its lane.
 	badModel bool
+	// refusedNodes are those on which it is placed only if no other can run it.
+	refusedNodes []string
 	// blamed are the nodes on which it failed.
 	blamed []string
 	// wrongFrom is the first step whose results were wrong.
@@ -71,6 +73,7 @@ const (
 // begin has the next attempt begin.
 func (g *entry) begin() {
 	g.attempt = attempt{ranks: make(map[int]int)}
+	g.refusedNodes, _ = g.rec.NodePreferences()
 	g.resume()
 }
 

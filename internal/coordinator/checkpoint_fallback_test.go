@@ -41,11 +41,10 @@ func TestRestore_DamageNeedsConfirmation(t *testing.T) {
 	for name, c := range map[string]struct {
 		leader        error
 		reports, from int
-		failure       failure.Kind
 	}{
-		"intact":       {nil, 3, 0, failure.CheckpointUnreadable},
-		"unverifiable": {errors.New("connection refused"), 3, 0, failure.CheckpointUnreadable},
-		"damaged":      {ErrCheckpointDamaged, 1, 1, ""},
+		"intact":       {nil, 3, 0},
+		"unverifiable": {errors.New("connection refused"), 3, 0},
+		"damaged":      {ErrCheckpointDamaged, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := ready(t, 44, 2, 2)
@@ -56,7 +55,7 @@ func TestRestore_DamageNeedsConfirmation(t *testing.T) {
 			}
 			w.awaitRotation(g)
 			last := g.rec.Attempts[len(g.rec.Attempts)-1]
-			if *g.resumed != saved[c.from] || last.Failure != string(c.failure) || (len(g.rec.Avoid) > 0) != (c.failure != "") {
+			if *g.resumed != saved[c.from] || last.Failure != string(failure.CheckpointUnreadable) {
 				t.Errorf("resumed from %+v of %+v: %+v", g.resumed, saved, g.rec)
 			}
 		})
@@ -82,58 +81,82 @@ func TestRestore_RejectedOnce(t *testing.T) {
 	}
 }
 
-func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
-	w := ready(t, 44, 2, 2)
+func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
+	w := ready(t, 44, 3, 3)
 	g, saved := w.restarted()
-	for _, s := range saved {
-		w.failPrefetch(g, s, false)
-		w.failPrefetch(g, s, false)
+	w.runSteps = 100_000
+	other, _ := w.running(3, simSpec(8, 8)) // on the only other node
+	faulty := g.lanes[0].rec.Node
+	for range 3 {
+		w.awaitPrefetch(g)
+		l := g.lanes[slices.IndexFunc(g.lanes, func(l *lane) bool { return l.rec.Node == faulty })]
+		w.tell(KeeperPrefetched{Keeper: l.keeper(), Run: g.run(), Err: "another model", Unusable: true})
 	}
-	w.awaitRotation(g)
-	if stored := w.saved[g.rec.ID]; g.resumed != nil || !slices.Equal(stored[gang.MaxSaved:], saved) {
-		t.Errorf("resumed from %+v; stored: %+v, want also %+v", g.resumed, stored, saved)
+	w.tell(CancelRequest{ID: other, Reply: 900})
+	if w.awaitRotation(g); *g.resumed != saved[0] || slices.Contains(nodesOf(g.rec.Members), faulty) {
+		t.Errorf("resumed from %+v of %+v on %v", g.resumed, saved, g.rec.Members)
 	}
-	w.tell(CancelRequest{ID: g.rec.ID, Reply: 900})
-	w.until(2, "all are deleted", func() bool { return len(w.saved) == 0 })
 }
 
-func TestRestore_FailedGangRetainsRejectedCheckpoints(t *testing.T) {
+func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
+	for _, nodes := range []int{2, 3} { // without and with a spare one
+		w := ready(t, 44, nodes, nodes)
+		g, saved := w.restarted()
+		for _, s := range saved {
+			w.failPrefetch(g, s, false)
+			w.failPrefetch(g, s, false)
+		}
+		w.slowPrefetch = false
+		w.until(2, "a new checkpoint", func() bool { return len(g.rec.Saved) > 0 })
+		if stored := w.saved[g.rec.ID]; g.resumed != nil || !slices.Equal(stored[1:], saved) {
+			t.Errorf("resumed from %+v; stored: %+v, want also %+v", g.resumed, stored, saved)
+		}
+		w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: "internal"})
+		w.until(2, "failure", func() bool { return g.rec.State == gang.Failed })
+		if g.rec.RetainedUntil == 0 || g.rec.Saved[0] != saved[0] {
+			t.Errorf("retained %+v until %d, want %+v first", g.rec.Saved, g.rec.RetainedUntil, saved[0])
+		}
+	}
+}
+
+func TestRestore_KeepsItsPlaceWhileVerified(t *testing.T) {
 	w := ready(t, 44, 2, 2)
 	g, saved := w.restarted()
-	for _, s := range saved {
-		w.failPrefetch(g, s, false)
-		w.failPrefetch(g, s, false)
-	}
-	w.until(2, "a fresh start", func() bool { return g.rec.State == gang.Launching && g.lanes[0].reached >= partAccepted })
-	w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: "internal"})
-	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed })
-	if g.rec.RetainedUntil == 0 || !slices.Equal(g.rec.Saved, saved) {
-		t.Errorf("retained %+v until %d, want %+v", g.rec.Saved, g.rec.RetainedUntil, saved)
+	younger := w.submit(saver("production", 16, 8))
+	w.failPrefetch(g, saved[0], true)
+	if w.awaitRotation(g); w.core.gangs.get(younger).rec.Attempt != 0 {
+		t.Error("a younger gang took its GPUs")
 	}
 }
 
 // The stored record of a running gang lacks its latest checkpoints.
-func TestRestore_WaitsForListingAfterFailover(t *testing.T) {
-	w := ready(t, 44, 2, 2)
-	w.runSteps = 1000
-	id, keepers := w.running(2, saver("production", 16, 8))
-	w.until(2, "two checkpoints", func() bool { return len(w.saved[id]) == gang.MaxSaved })
-	w.storeDown = true
-	for failovers := range 2 {
-		w.restart(2)
-		w.until(2, "a new leader", w.core.deciding)
-		if failovers == 0 {
-			w.tell(LaneJobRemoved{keepers[1].lane})
+func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
+	for _, retryable := range []bool{true, false} {
+		w := ready(t, 44, 2, 2)
+		w.runSteps = 1000
+		id, keepers := w.running(2, saver("production", 16, 8))
+		w.until(2, "two checkpoints", func() bool { return len(w.saved[id]) == gang.MaxSaved })
+		w.storeDown = true
+		for failovers := range 2 {
+			w.restart(2)
+			w.until(2, "a new leader", w.core.deciding)
+			if failovers == 0 {
+				w.tell(KeeperError{Keeper: keepers[1].id(), Run: keepers[1].run, Class: "internal", Retryable: retryable})
+			}
+			later := w.now.Add(downloadOutageTimeout + time.Minute)
+			w.until(2, "the outage has outlasted an attempt", func() bool { return w.now.After(later) })
 		}
-		later := w.now.Add(time.Minute)
-		w.until(2, "a minute has passed", func() bool { return w.now.After(later) })
-		if g := w.core.gangs.get(id); g.rec.Attempt != 1 || w.core.View().storeWaitDetail(g) == "" {
-			t.Fatalf("record = %+v", g.rec)
+		g, newest := w.core.gangs.get(id), w.saved[id][0]
+		if retryable && (g.rec.Failures != 1 || w.core.View().storeWaitDetail(g) == "") {
+			t.Errorf("record = %+v", g.rec)
 		}
-	}
-	g, newest := w.core.gangs.get(id), w.saved[id][0]
-	w.storeDown = false
-	if w.awaitRotation(g); g.resumed == nil || *g.resumed != newest {
-		t.Errorf("resumed from %+v, want %+v", g.resumed, newest)
+		w.storeDown = false
+		w.until(2, "the record has the newest checkpoint", func() bool { return slices.Contains(g.rec.Saved, newest) })
+		if !retryable {
+			continue
+		}
+		if w.awaitRotation(g); g.resumed == nil || *g.resumed != newest {
+			t.Errorf("resumed from %+v, want %+v", g.resumed, newest)
+		}
 	}
 }

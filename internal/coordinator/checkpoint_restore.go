@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -32,6 +33,38 @@ const (
 )
 
 func (l *lane) prefetching() bool { return l.prefetch == prefetchOrdered && l.reached < partAccepted }
+
+// awaitsCheckpoint reports whether a launching attempt does not know yet which checkpoint to resume
+// from. If it took too old a one, its first commit would delete the newer ones.
+func (g *entry) awaitsCheckpoint() bool {
+	return g.rec.State == gang.Launching && (g.verification.report != "" || g.rec.Unlisted != 0 && g.rec.Unlisted < g.rec.Attempt)
+}
+
+func (g *entry) checkpointWait() string {
+	if g.verification.report != "" {
+		return "waiting for the leader to verify its checkpoint"
+	}
+	return "waiting to list its checkpoints in the blob store: " + cmp.Or(g.listing.cause, "no response")
+}
+
+// checkpointSettled reports whether the members may start. It fails a gang that was to continue
+// another's work, and has no checkpoint left.
+func (c *Core) checkpointSettled(g *entry) bool {
+	if g.awaitsCheckpoint() {
+		return false
+	}
+	if g.resumeFrom() != "" && g.rec.Newest() == nil {
+		c.fail(g, failure.Fatal, cmp.Or(g.rec.CheckpointError, "no usable checkpoint is left, and "+noFreshStart), nil)
+		return false
+	}
+	return true
+}
+
+// continueStart follows an answer that a launching attempt awaited.
+func (c *Core) continueStart(g *entry) {
+	postpone(&g.readyBy, c.now.Add(c.readyTimeout(g)))
+	c.startMembers(g)
+}
 
 // prefetchAll has all members download the checkpoint and inputs at the same time, so that no rank waits
 // for a peer's download in its rendezvous. It reports whether the members can start. A keeper

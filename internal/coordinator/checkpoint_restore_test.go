@@ -14,7 +14,7 @@ func (w *world) failedWithCheckpoints() *entry {
 	g := w.core.gangs.get(w.submit(saver("production", 16, 8)))
 	w.until(2, "two checkpoints", func() bool { return len(g.rec.Saved) == gang.MaxSaved })
 	w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: "internal"})
-	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && !g.listing.pending })
+	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && g.rec.Unlisted == 0 })
 	return g
 }
 
@@ -88,7 +88,7 @@ func TestEachDamagedCheckpointIsTriedOnce(t *testing.T) {
 		}
 	}
 	w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && !g.rec.Saves })
-	if r := g.rec; r.Attempt != gang.MaxSaved || r.Failures != 0 || !mentions(r.CheckpointError, "bad sum") || len(w.saved[g.resumeFrom()]) != gang.MaxSaved {
+	if r := g.rec; r.Attempt != gang.MaxSaved+1 || r.Failures != 0 || !mentions(r.CheckpointError, "bad sum") || len(w.saved[g.resumeFrom()]) != gang.MaxSaved {
 		t.Errorf("record = %+v; stored: %v", r, w.saved)
 	}
 }

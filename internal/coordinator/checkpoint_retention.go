@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -18,7 +19,7 @@ const (
 // gangEnded retains or deletes the checkpoints of a gang that has just ended.
 func (k *checkpointer) gangEnded(g *entry) {
 	g.rec.ReinstateRejected()
-	mayHaveSaved := len(g.rec.Saved) > 0 || len(g.writing) > 0 || g.listing.pending
+	mayHaveSaved := len(g.rec.Saved) > 0 || len(g.writing) > 0 || g.rec.Unlisted != 0
 	if retention := g.spec.CheckpointRetention(g.rec.State); retention > 0 && mayHaveSaved {
 		g.rec.RetainedUntil = gang.Millis(k.now.Add(retention))
 		k.touch(g)
@@ -48,6 +49,8 @@ func (k *checkpointer) inherit(g *entry) error {
 	switch {
 	case owned && !source.rec.State.Terminal():
 		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
+	case owned && source.rec.RetainedUntil != 0 && source.rec.Unlisted != 0 && (source.listing.cause != "" || len(source.rec.Saved) == 0):
+		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: check the blob store: %w", id, gang.ErrNotNow)
 	case !owned || source.rec.RetainedUntil <= gang.Millis(k.now) || len(source.rec.Saved) == 0:
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
 	}

@@ -24,6 +24,9 @@ type entry struct {
 	// firstStepCounted is set once the time to first step is measured, or was in an earlier term.
 	firstStepCounted bool
 
+	listing      checkpointListing
+	verification checkpointVerification
+
 	attempt
 }
 

@@ -182,7 +182,7 @@ func (c *Core) startMembers(g *entry) {
 			return
 		}
 	}
-	if c.endedInPart(g) {
+	if c.endedInPart(g) || !c.checkpointSettled(g) {
 		return
 	}
 	if g.rec.Times.Ready == 0 {

@@ -68,6 +68,9 @@ func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 	c.gangs.insert(g)
 	c.checks.track(g)
 	c.warmups.track(g)
+	if g.rec.Saves && g.rec.State.Placed() || g.rec.Unlisted != 0 && g.needsCheckpoints() {
+		c.checkpoints.lookForSaved(g)
+	}
 	switch {
 	case g.rec.State.Terminal():
 		if g.eraseSecrets() {
@@ -140,9 +143,6 @@ func (c *Core) restorePlaced(g *entry) {
 	written := c.lanes.join(g)
 	c.reclaims.restore(g)
 	c.health.started(g)
-	if g.rec.Saves {
-		c.checkpoints.lookForSaved(g)
-	}
 	switch g.rec.State {
 	case gang.Launching:
 		if !written { // nothing runs in a lane that was not written down

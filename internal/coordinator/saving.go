@@ -56,8 +56,6 @@ type checkpointState struct {
 	passiveAt time.Time
 	// startupStep is a checkpoint that may hold only what the program writes at every start, or 0.
 	startupStep int
-	listing     checkpointListing
-	damage      *damageReport // nil unless the leader is verifying the checkpoint
 	// interruption is set once a rank has exited in response to a checkpoint signal.
 	interruption string
 }

@@ -214,7 +214,7 @@ func (c *Core) end(g *entry, outcome gang.State) {
 
 // requeue puts a gang back in its old place.
 func (c *Core) requeue(g *entry) {
-	if c.checkpoints.holds(g) || !c.move(g, gang.Queued) {
+	if !c.move(g, gang.Queued) {
 		return
 	}
 	if g.rec.EndedAttempt() == nil { // the take-over stopped it, for a damaged record
@@ -229,6 +229,9 @@ func (c *Core) requeue(g *entry) {
 	}
 	g.rec.Members, g.rec.Times, g.lanes = nil, gang.Times{Queued: gang.Millis(again)}, nil
 	g.cause = causeKnown
+	if len(g.writing) > 0 {
+		c.checkpoints.lookForSaved(g)
+	}
 	g.ranks = nil
 	g.resume()
 	if c.now.Before(g.notBefore) {

@@ -92,6 +92,12 @@ func (c *Core) storeWaitChanged(l *lane, in KeeperStoreWait) {
 // storeDeadline limits a wait for the blob store. It reports whether the gang's other
 // deadlines are suspended.
 func (c *Core) storeDeadline(g *entry) bool {
+	if g.awaitsCheckpoint() {
+		if c.now.Sub(time.UnixMilli(g.rec.Times.Decided)) >= downloadOutageTimeout {
+			c.fail(g, failure.BlobUnavailable, fmt.Sprintf("gave up after %s: %s", downloadOutageTimeout, g.checkpointWait()), nil)
+		}
+		return true
+	}
 	l := g.waitingForStore()
 	if l == nil {
 		return g.onlyUploadsLeft() && g.grace == nil
@@ -123,7 +129,7 @@ func (v View) storeWaitDetail(g *entry) string {
 	if g.rec.State == gang.Finishing && g.publication.cause != "" {
 		return "waiting to publish the result in the blob store: " + g.publication.cause
 	}
-	if g.rec.State == gang.Preempting || g.rec.State == gang.Recovering {
+	if g.awaitsCheckpoint() && g.listing.cause != "" {
 		return g.checkpointWait()
 	}
 	if l := g.waitingForStore(); l != nil && v.core.gangs.active(g.run()) != nil {

@@ -25,6 +25,8 @@ const (
 	Blamed
 	// Unfit means that the node could not start the gang at all.
 	Unfit
+	// Disputed means that another node should check what this one reported.
+	Disputed
 )
 
 // Avoidance is a gang's recent history on one of the nodes in Record.Avoid.
@@ -48,7 +50,7 @@ func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
 	if s != Involved {
 		a.Blames++
 	}
-	a.Last, a.Refused, a.Unfit = Millis(now), s != Involved && a.Blames > 1, s == Unfit
+	a.Last, a.Refused, a.Unfit = Millis(now), s == Disputed || s != Involved && a.Blames > 1, s == Unfit
 	others := slices.DeleteFunc(r.avoidances(), func(o Avoidance) bool { return o.Node == node })
 	all := append(others, a)
 	r.setAvoidances(all[max(0, len(all)-MaxAvoided):])

@@ -164,7 +164,9 @@ type Record struct {
 	// the latest.
 	Saved []Saved `json:"saved,omitempty"`
 	// Rejected are intact checkpoints that an attempt refused. They stay in the blob store.
-	Rejected []Saved `json:"rejected,omitempty"`
+	Rejected []Rejection `json:"rejected,omitempty"`
+	// Unlisted is an attempt that may have committed checkpoints which Saved lacks, or 0.
+	Unlisted int `json:"unlisted,omitempty"`
 	// Saves: something of its checkpoints may lie in the blob store.
 	Saves bool `json:"saves,omitempty"`
 	// RetainedUntil is when the checkpoints of an ended gang expire, in Unix milliseconds.

@@ -1,16 +1,10 @@
 package gang
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 // MaxSaved is how many checkpoints of a gang are kept: the newest, and the one
 // before it, which counts where that cannot be read.
 const MaxSaved = 2
-
-// maxRejected bounds Record.Rejected, for a program that refuses every checkpoint.
-const maxRejected = MaxSaved + 1
 
 // Saved is a gang checkpoint that was committed to the blob store.
 type Saved struct {
@@ -60,7 +54,7 @@ func (r *Record) Save(s Saved) {
 		return
 	}
 	if resumed := r.Newest(); resumed != nil { // an attempt has accepted it after all
-		r.Rejected = slices.DeleteFunc(slices.Clone(r.Rejected), resumed.same)
+		r.forgetRejection(*resumed)
 	}
 	r.Saved = append([]Saved{s}, r.Saved[:min(len(r.Saved), MaxSaved-1)]...)
 }
@@ -68,33 +62,8 @@ func (r *Record) Save(s Saved) {
 // Unsave forgets a checkpoint, which the next commit then deletes.
 func (r *Record) Unsave(attempt, step int) {
 	s := Saved{Attempt: attempt, Step: step}
-	r.Saved, r.Rejected = slices.DeleteFunc(slices.Clone(r.Saved), s.same), slices.DeleteFunc(slices.Clone(r.Rejected), s.same)
-}
-
-// Reject notes that an attempt refused an intact checkpoint. The second time, the gang stops
-// resuming from it, and Reject returns true. Beyond maxRejected, that with the least work is forgotten.
-func (r *Record) Reject(s Saved) (again bool) {
-	if slices.ContainsFunc(r.Rejected, s.same) {
-		r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), s.same)
-		return true
-	}
-	others := slices.SortedStableFunc(slices.Values(r.Rejected), func(a, b Saved) int { return cmp.Compare(b.RunMillis, a.RunMillis) })
-	r.Rejected = append(others[:min(len(others), maxRejected-1)], s)
-	return false
-}
-
-// Kept returns the checkpoints that the next commit must not delete.
-func (r *Record) Kept() []Saved {
-	return slices.Concat(r.Saved[:min(len(r.Saved), MaxSaved-1)], r.Rejected)
-}
-
-// ReinstateRejected lets an ended gang that has no other checkpoint retain its own rejected ones.
-func (r *Record) ReinstateRejected() {
-	if len(r.Saved) == 0 {
-		own := slices.DeleteFunc(slices.Clone(r.Rejected), func(s Saved) bool { return s.FromGang != "" })
-		r.Saved = own[:min(len(own), MaxSaved)]
-	}
-	r.Rejected = nil
+	r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), s.same)
+	r.forgetRejection(s)
 }
 
 // UnsaveFrom forgets the checkpoints of an attempt of a step and all later ones.

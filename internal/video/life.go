@@ -122,9 +122,16 @@ func (d *Desk) end(v *entry, to State, why *Failure) {
 	}
 }
 
+// ErrStoreOutage is wrapped if a review failed because of the blob store, and not of the classifier.
+var ErrStoreOutage = errors.New("the blob store is unavailable")
+
 func (d *Desk) reviewed(in Reviewed) {
 	v := d.done(in.ID, Moderating)
 	if v == nil {
+		return
+	}
+	if errors.Is(in.Err, ErrStoreOutage) {
+		d.notStored(v, "failed to read its image", in.Err)
 		return
 	}
 	if in.Err != nil {

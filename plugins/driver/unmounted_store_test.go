@@ -19,7 +19,7 @@ func TestInputs_WaitForUnmountedStore(t *testing.T) {
 		}
 	}
 	l := newLab(t)
-	id, err := blob.Identify(t.Context(), "file://"+l.blobDir, true)
+	id, err := blob.Identify(t.Context(), "file://"+l.blobDir)
 	check(err)
 	url := blob.WithID("file://"+l.blobDir, id)
 	store, err := blob.Open(t.Context(), url)

@@ -47,7 +47,7 @@ const (
 	NodeReclaimed   Kind = "node_reclaimed"      // the cloud or the autoscaler took it from its pool
 	NodeUnreachable Kind = "node_unreachable"    // a probe found it cut off from other nodes
 
-	CheckpointUnreadable Kind = "checkpoint_unreadable" // it found damage that the leader did not
+	CheckpointUnreadable Kind = "checkpoint_unreadable" // it found the checkpoint missing or corrupt
 	CheckpointRejected   Kind = "checkpoint_rejected"   // it was the first to refuse an intact checkpoint
 )
 
@@ -128,7 +128,7 @@ var verdicts = map[Kind]Verdict{
 	GPUsNotFree:     {Party: gang.PartyNode, Response: BackOff},
 
 	CheckpointUnreadable: {Party: gang.PartyNode, Response: BackOff, AvoidNode: true, Suspicion: gang.Unfit},
-	CheckpointRejected:   {Party: gang.PartyNode, Response: Requeue, AvoidNode: true, Suspicion: gang.Blamed},
+	CheckpointRejected:   {Party: gang.PartyNode, Response: Requeue, AvoidNode: true, Suspicion: gang.Disputed},
 
 	NomadUnavailable:  {Party: gang.PartyService, Response: Requeue, Pause: NomadPause},
 	LeaderUnavailable: {Party: gang.PartyService, Response: Requeue},

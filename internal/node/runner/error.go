@@ -29,7 +29,7 @@ const (
 	// to blame. gangd looks for the one that is.
 	ClassPeerLost = "peer_lost"
 
-	// ClassBadCheckpoint says that the checkpoint to resume from cannot be used. gangd tries it once more, and then the one before it.
+	// ClassBadCheckpoint says that the checkpoint to resume from cannot be used. gangd tries it on another node, and then the one before it.
 	ClassBadCheckpoint = "bad_checkpoint"
 
 	// ClassCorrupt is for programs: a rank computed another result than it should have, without any error of its device.

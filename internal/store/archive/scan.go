@@ -17,7 +17,7 @@ const scanReaders = 32
 
 // Scan visits the gangs that ended in the UTC hours that covers accepts, one at a time.
 func (a *Archive) Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(gang.Status) error) error {
-	folders, err := a.Store.Folders(ctx, a.shelf().name+"-in/")
+	folders, err := a.Store.Subfolders(ctx, a.shelf().name+"-in/")
 	for i := 0; err == nil && i < len(folders); i++ {
 		if hour, invalid := time.Parse(hourFormat, path.Base(folders[i])); invalid == nil && covers(hour) {
 			err = a.scanHour(ctx, folders[i], visit)

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,14 +22,17 @@ import (
 // different directory on each host, and to an empty one where a mount is missing.
 const IDKey = "store-id"
 
+// OpenedMarker is a folder that every release created in any directory that it opened.
+const OpenedMarker = partialDir
+
 const idFragment = IDKey + "="
 
 var (
 	// ErrWrongStore is wrapped if a directory does not have the expected ID. That is an outage: it
 	// says nothing about any object.
 	ErrWrongStore = errors.New("the blob store is not mounted, or not shared with this host")
-	// ErrNoStore is wrapped if a directory has never been used as a store.
-	ErrNoStore = errors.New("the directory is not a blob store")
+	// ErrNoStore is wrapped if a directory has neither an ID nor the expected content.
+	ErrNoStore = errors.New("the directory lacks the data of the existing gangs")
 )
 
 // HasID reports whether the store at a URL has an ID. A bucket is identified by its URL instead.
@@ -55,9 +59,10 @@ func ParseID(content []byte) (id string, err error) {
 	return id, nil
 }
 
-// Identify returns the ID of a file:// store, and gives one to a store that predates IDs. Concurrent
-// callers get the same ID. If there is no store and create is false, the error wraps ErrNoStore.
-func Identify(ctx context.Context, storeURL string, create bool) (string, error) {
+// Identify returns the ID of a file:// store, and creates the ID or the store if necessary. Concurrent
+// callers get the same one. If expected names files or folders, a directory without an ID must have one
+// of them, or the error wraps ErrNoStore.
+func Identify(ctx context.Context, storeURL string, expected ...string) (string, error) {
 	s, err := OpenBound(ctx, storeURL, nil)
 	if err != nil {
 		return "", err
@@ -70,7 +75,7 @@ func Identify(ctx context.Context, storeURL string, create bool) (string, error)
 	if id, err := d.readID(); !errors.Is(err, fs.ErrNotExist) {
 		return id, err
 	}
-	if !create && !d.wasUsed() {
+	if len(expected) > 0 && !slices.ContainsFunc(expected, d.has) {
 		return "", fmt.Errorf("%s: %w", s.url, ErrNoStore)
 	}
 	if err := createRoot(d.root); err != nil {
@@ -82,14 +87,9 @@ func Identify(ctx context.Context, storeURL string, create bool) (string, error)
 	return d.readID()
 }
 
-// wasUsed tells a store from a mount point. Every release creates partialDir, but a copy may lack it.
-func (d directory) wasUsed() bool {
-	for _, name := range []string{partialDir, "gangs", "checkpoints", "weights"} {
-		if _, err := os.Stat(filepath.Join(d.root, name)); err == nil {
-			return true
-		}
-	}
-	return false
+func (d directory) has(name string) bool {
+	_, err := os.Stat(filepath.Join(d.root, name))
+	return err == nil
 }
 
 // CheckID returns an error that wraps ErrWrongStore unless the store is the one that it is bound to.

@@ -34,7 +34,7 @@ func tree(root string) (paths []string) {
 
 // newBound creates a store with the object a/b, and returns its bound URL.
 func newBound(t *testing.T, root string) string {
-	id, err := Identify(t.Context(), "file://"+root, true)
+	id, err := Identify(t.Context(), "file://"+root)
 	check(t, err)
 	url := WithID("file://"+root, id)
 	check(t, openStore(t, url).Publish(t.Context(), "a/b", id))
@@ -49,7 +49,7 @@ func TestIdentify_TellsDirectoriesApart(t *testing.T) {
 	for i, dir := range dirs {
 		agents.Go(func() {
 			var err error
-			if ids[i], err = Identify(t.Context(), "file://"+dir, true); err != nil {
+			if ids[i], err = Identify(t.Context(), "file://"+dir); err != nil {
 				t.Error(err)
 			}
 		})

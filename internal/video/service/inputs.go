@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -81,7 +82,7 @@ func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, err
 		var content bytes.Buffer
 		if image != nil {
 			if err := s.cfg.Blobs.Fetch(ctx, *image, &content); err != nil {
-				return video.Verdict{}, fmt.Errorf("fetch an image of %s: %w", a.ID, err)
+				return video.Verdict{}, imageFetchError(a.ID, err)
 			}
 		}
 		return review.Prompt(ctx, a.Tenant, text, content.Bytes())
@@ -100,4 +101,11 @@ func (s *Studio) review(ctx context.Context, a video.Review) (video.Verdict, err
 	}
 	verdict.Stage, verdict.At = "input", time.Now().UnixMilli()
 	return verdict, err
+}
+
+func imageFetchError(id video.ID, err error) error {
+	if !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrDamaged) {
+		err = fmt.Errorf("%w: %w", video.ErrStoreOutage, err)
+	}
+	return fmt.Errorf("fetch an image of %s: %w", id, err)
 }

@@ -166,7 +166,7 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 		defer cancel()
 		store, err := open()
 		if err == nil {
-			err = w.Run(ctx, store)
+			err = w.Run(blob.WithOutageWait(ctx, func(error) {}), store)
 		}
 		if err != nil {
 			g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", err)

@@ -59,7 +59,7 @@ func TestChecker_ProbesThePeersOwnPort(t *testing.T) {
 func TestChecker_UnsharedStore(t *testing.T) {
 	named := func() (url, id string) {
 		url = "file://" + t.TempDir()
-		id, err := blob.Identify(t.Context(), url, true)
+		id, err := blob.Identify(t.Context(), url)
 		if err != nil {
 			t.Fatal(err)
 		}

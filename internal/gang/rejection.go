@@ -1,0 +1,60 @@
+package gang
+
+import (
+	"cmp"
+	"slices"
+)
+
+// maxRejected bounds Record.Rejected, for a program that refuses every checkpoint.
+const maxRejected = MaxSaved + 1
+
+// Rejection is an intact checkpoint, and the first node on which it was refused.
+type Rejection struct {
+	Saved
+	Node string `json:"node"`
+}
+
+// Reject notes that a checkpoint was refused on a node, and reports whether that confirms an earlier
+// rejection. The same node can confirm only if the gang had no other. The gang then stops resuming
+// from the checkpoint.
+func (r *Record) Reject(s Saved, node string, noOtherNode bool) (confirmed bool) {
+	i := slices.IndexFunc(r.Rejected, func(o Rejection) bool { return o.same(s) })
+	if i < 0 {
+		others := slices.SortedStableFunc(slices.Values(r.Rejected), func(a, b Rejection) int { return mostWorkFirst(a.Saved, b.Saved) })
+		r.Rejected = append(others[:min(len(others), maxRejected-1)], Rejection{s, node})
+		return false
+	}
+	if confirmed = noOtherNode || r.Rejected[i].Node != node; confirmed {
+		r.Saved = slices.DeleteFunc(slices.Clone(r.Saved), s.same)
+	}
+	return confirmed
+}
+
+func (r *Record) forgetRejection(s Saved) {
+	r.Rejected = slices.DeleteFunc(slices.Clone(r.Rejected), func(o Rejection) bool { return o.same(s) })
+}
+
+// Kept returns the checkpoints that the next commit must not delete.
+func (r *Record) Kept() []Saved {
+	kept := slices.Clone(r.Saved[:min(len(r.Saved), MaxSaved-1)])
+	for _, o := range r.Rejected {
+		kept = append(kept, o.Saved)
+	}
+	return kept
+}
+
+// ReinstateRejected offers resume_from the rejected checkpoint of an ended gang that holds the most
+// work, if the gang has not caught up with it. The newest checkpoint remains as the fallback.
+func (r *Record) ReinstateRejected() {
+	best := r.Newest()
+	for _, o := range r.Rejected {
+		if o.FromGang == "" && (best == nil || mostWorkFirst(o.Saved, *best) < 0) {
+			best = &o.Saved
+		}
+	}
+	if r.Rejected = nil; best != r.Newest() {
+		r.Saved = append([]Saved{*best}, r.Kept()...)
+	}
+}
+
+func mostWorkFirst(a, b Saved) int { return cmp.Compare(b.RunMillis, a.RunMillis) }
