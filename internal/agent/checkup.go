@@ -364,7 +364,7 @@ func Diagnose(ctx context.Context, cfg *config.Agent, version string, fix bool) 
 	if c.nomad, err = openNomad(cfg, log); err != nil {
 		return doctor.Report{}, err
 	}
-	if c.blobs, c.facts.Blob.Err = blob.Open(ctx, cfg.Blob.URL); c.blobs != nil {
+	if c.blobs, c.facts.Blob.Err = blob.Open(ctx, blob.WithID(cfg.Blob.URL, recordedStoreID(ctx, c.consul))); c.blobs != nil {
 		defer c.blobs.Close()
 	}
 	return c.run(ctx, version, fix)

@@ -119,6 +119,13 @@ func (s *storeID) refresh(ctx context.Context) error {
 	return nil
 }
 
+// recordedStoreID is empty before the first start, and if Consul fails, which doctor reports anyway.
+func recordedStoreID(ctx context.Context, store *consul.Store) string {
+	kv, _, _ := store.Get(ctx, blob.IDKey)
+	id, _ := blob.ParseID(kv.Value)
+	return id
+}
+
 // discover finds the ID at a first start or an upgrade. Only an installation without gangs gets a new store.
 func (s *storeID) discover(ctx context.Context) (string, error) {
 	if id, err := s.reportedID(ctx); id != "" || err != nil {

@@ -22,7 +22,7 @@ func TestStoreID_Establish(t *testing.T) {
 	t.Cleanup(server.Remove)
 	type keys = map[string]string
 	recorded, reported, older := keys{"store-id": `"A"`}, keys{"agents/a": `{"store_id":"A"}`}, keys{"gangs/a-00000000": "{}"}
-	finished := keys{"gangs/a-00000000": `{"v":1,"id":"a-00000000","state":"succeeded","artifact":{"key":"artifacts/a-00000000/x"}}`}
+	finished := keys{"gangs/a-00000000": `{"v":1,"id":"a-00000000","gpus":1,"state":"succeeded","artifact":{"key":"artifacts/a-00000000/x"}}`}
 	disputed := keys{"agents/a": `{"store_id":"A"}`, "agents/b": `{"store_id":"B"}`}
 	for name, c := range map[string]struct {
 		consul, dir keys

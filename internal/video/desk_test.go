@@ -243,6 +243,8 @@ func (w *world) do(a Action) Input {
 		switch w.fate("moderation", "passes it", "is away", "flags it") {
 		case "is away":
 			return Reviewed{ID: a.ID, Err: ErrNotModerated}
+		case "cannot fetch the image":
+			return Reviewed{ID: a.ID, Err: ErrStoreOutage}
 		case "flags it":
 			verdict.Flagged = true
 		}

@@ -224,6 +224,21 @@ func TestAVideoWaitsForModeration(t *testing.T) {
 	}
 }
 
+func TestReview_StoreOutageOutlastsModerationWait(t *testing.T) {
+	w := newWorld(t)
+	w.will["moderation"] = "cannot fetch the image"
+	id := w.mustCreate(request("a", "1", nil))
+	for range 90 {
+		w.settle()
+		w.tick(time.Minute)
+	}
+	w.is(id, Moderating)
+	delete(w.will, "moderation")
+	w.tick(time.Minute)
+	w.settle()
+	w.is(id, Succeeded)
+}
+
 func TestAReceiverThatIsDown(t *testing.T) {
 	w := newWorld(t)
 	w.register(forAll, forEnds)

@@ -165,7 +165,7 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 	go func() {
 		defer cancel()
 		store, err := open()
-		if err == nil {
+		if err == nil && w.Run(ctx, store) != nil { // Run retries every upload but the last
 			err = w.Run(blob.WithOutageWait(ctx, func(error) {}), store)
 		}
 		if err != nil {

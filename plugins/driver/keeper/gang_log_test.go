@@ -4,12 +4,16 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
@@ -83,5 +87,23 @@ func TestGangLog_FollowsASwitch(t *testing.T) {
 		if g.observe(t.Context(), step.action); g.run.GetGang() != step.want {
 			t.Errorf("after step %d the output goes to gang %q, want %q", i, g.run.GetGang(), step.want)
 		}
+	}
+}
+
+func TestGangLog_AttemptEndsDuringOutage(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		g := newGangLog(hclog.NewNullLogger())
+		g.observe(t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "a", Attempt: 1, LogPrefix: "logs/", BlobUrl: blob.WithID("file://"+dir, "A")}})
+		g.note("last words")
+		g.switchTo(t.Context(), nil)
+		time.Sleep(time.Minute)
+		if err := os.WriteFile(filepath.Join(dir, blob.IDKey), []byte(`"A"`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		<-g.uploads[0].ctx.Done()
+	})
+	if segments, err := os.ReadDir(filepath.Join(dir, "logs")); len(segments) != 1 {
+		t.Errorf("stored %v: %v", segments, err)
 	}
 }
