@@ -193,12 +193,16 @@ type Result struct {
 	Path        string `json:"path,omitempty"`
 	Thumbnail   string `json:"thumbnail,omitempty"`
 	ContentType string `json:"content_type,omitempty"` // of Path
+
+	// Retire says that the process must serve no other run. The keeper closes the lane once this one has ended.
+	Retire bool `json:"retire,omitempty"`
 }
 
 // Failure is the message error: it ends a run, or, without a gang, the load.
 type Failure struct {
 	Attempt
 	Error
+	Retire bool `json:"retire,omitempty"` // as in Result
 }
 
 func (Order) Type() string           { return "run" }

@@ -15,6 +15,13 @@ func (m *Machine) survives(e runner.Error) bool {
 	return m.resident && !m.run.order.GetSingleUse() && e.IsRefusal()
 }
 
+// noteRetirement has the lane close after the run, if a rank's last message asks for that.
+func (m *Machine) noteRetirement(local int, a runner.Attempt, retire bool) {
+	if retire && m.runs(a) {
+		m.run.departed = fmt.Sprintf("rank %d cannot serve another gang", m.global(local))
+	}
+}
+
 // refuseRun fails the run with an error that the lane survives. The rank has ended the run.
 func (m *Machine) refuseRun(local int, e runner.Error) {
 	e = m.reportError(local, e)

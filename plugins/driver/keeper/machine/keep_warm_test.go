@@ -62,6 +62,21 @@ func TestRefusal_KeepsTheLane(t *testing.T) {
 	}
 }
 
+func TestRetire_ClosesTheLaneAfterTheRun(t *testing.T) {
+	retires := func(class string) Event {
+		return Said{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}, Retire: true}}
+	}
+	for want, events := range map[string][]Event{
+		"Accepted store Result Ended/SUCCEEDED/false end/0s":           {onAll, Said{0, runner.Result{Attempt: sea1, Retire: true}}, resultB, durable},
+		"Accepted dismiss Ended/YIELDED/false end/0s":                  {onAll, promptYield, retires(runner.ClassCancelled), stoppedB},
+		"Accepted Error/bad_params dismiss Ended/YIELDED/false end/0s": {onAll, retires("bad_params"), stoppedB},
+	} {
+		if got := play(t, orderedLane(t, "", runOf("sea-1", 1)), events); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
 	for e, want := range map[runner.Error]bool{
 		{Class: "bad_params"}:                  true,

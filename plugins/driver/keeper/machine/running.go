@@ -89,12 +89,14 @@ func (m *Machine) said(e Said) {
 			m.checkpoint(e.Local, msg)
 		}
 	case runner.Result:
+		m.noteRetirement(e.Local, msg.Attempt, msg.Retire)
 		if m.runs(msg.Attempt) {
 			m.result(e.Local, msg)
 		}
 	case runner.Warning:
 		m.warn(e.Local, msg)
 	case runner.Failure:
+		m.noteRetirement(e.Local, msg.Attempt, msg.Retire)
 		m.failure(e.Local, msg)
 	}
 }
