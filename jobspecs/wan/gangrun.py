@@ -44,6 +44,7 @@ import contextlib
 import copy
 import ctypes
 import datetime
+import functools
 import gc
 import hashlib
 import importlib.util
@@ -62,7 +63,7 @@ import time
 import traceback
 import zlib
 from collections.abc import Iterator
-from types import ModuleType
+from types import CellType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Callable, NamedTuple
 
 __all__ = ["Cancelled", "Error", "Model", "Run", "get_rng_state", "serve", "set_rng_state"]
@@ -81,6 +82,7 @@ ABORT_SECONDS = 0.25  # for the main thread of a cancelled run to abort NCCL its
 UNSAFE_ABORT_SECONDS = 1.5  # the same while it is inside NCCL; less than the 2 s after which the keeper may close the lane
 MAX_PENDING_WAITS = 4096  # pairs of CUDA events that the GPU has not reached; further waits count as work
 FINGERPRINT_DEPTH = 4  # levels of containers and objects that are searched for changed state
+MAX_SEARCHED = 100_000  # objects of the program, nearest first, that are searched for models
 
 
 class Error(Exception):
@@ -179,6 +181,11 @@ def serve(load, render, model="", resume_shards="all", *, park=None, wake=None):
 
     `wake` and `park` require a `load` that takes a `Model`. `wake(loaded)` replaces the default copy to the GPU, also in a lane
     that does not park. `park(loaded)` is called before the model is dropped, and must release the program's references to it.
+
+    **A stopped run leaves nothing in the models.** gangrun resets diffusers' step caches between runs. After a run that is
+    stopped or fails, it also compares the torch modules and pipelines that `render` can reach with their state before the run.
+    If they differ, as with a LoRA that is still loaded or a handwritten cache, it logs that and closes the lane. To keep the lane
+    warm, undo such changes in a `finally` block. What a successful `render` changes stays, as do the program's other variables.
     """
     if resume_shards not in ("all", "own", "any"):
         raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
@@ -1030,6 +1037,12 @@ def _attach(run: Run, pipe: Any, sampling: Any) -> None:
     _let_ask(pipe)
     if "_gangrun" not in vars(pipe):
         run._afterwards.append(lambda: vars(pipe).pop("_gangrun", None))
+        for model in vars(pipe).values():
+            if isinstance(model, _classes("diffusers.models.modeling_utils.ModelMixin")):
+                # A call can store an argument in the configuration, as SkyReels does with causal_block_size.
+                run._afterwards.append(functools.partial(setattr, model, "_internal_dict", getattr(model, "_internal_dict", {})))
+                if id(model) not in run._server.models.visited:
+                    _reset_caches(model.modules())
     vars(pipe)["_gangrun"] = sampling
 
 
@@ -1090,6 +1103,130 @@ def _seed(gang):
         torch.manual_seed(seed)
 
 
+def _classes(*names: str) -> tuple[type, ...]:
+    """Returns those of the named classes whose modules are imported."""
+    found = (getattr(sys.modules.get(module), name, None) for module, _, name in (full.rpartition(".") for full in names))
+    return tuple(filter(None, found))
+
+
+@functools.lru_cache(maxsize=4096)
+def _origin(module: Any) -> str:
+    """Returns "runtime" for the modules of Python, torch and gangrun, "library" for other installed ones, or else "program"."""
+    package = str(module).partition(".")[0]
+    path = getattr(sys.modules.get(package), "__file__", None) or ""
+    if package in ("torch", "gangrun", *sys.builtin_module_names) or package.startswith("gangrun_"):
+        return "runtime"
+    if "site-packages" in path or "dist-packages" in path or package in ("diffusers", "transformers"):
+        return "library"
+    return "runtime" if path.startswith(os.path.dirname(os.__file__) + os.sep) else "program"
+
+
+def _members(value: Any) -> list[Any] | None:
+    """Returns what a container, closure or object holds, or None for the runtime's objects. It runs none of the value's code."""
+    kind = type(value)
+    if issubclass(kind, dict):
+        return [*dict.keys(value), *dict.values(value)]
+    if kind is FunctionType:
+        return None if _origin(value.__globals__.get("__name__")) == "runtime" else [value.__closure__, value.__defaults__]
+    if issubclass(kind, (type, ModuleType)):
+        return None
+    holders = (list, tuple, set, collections.deque, CellType, MethodType, functools.partial, SimpleNamespace, argparse.Namespace)
+    if not issubclass(kind, holders) and _origin(kind.__module__) == "runtime":
+        return None
+    if kind.__dictoffset__:
+        with contextlib.suppress(AttributeError):
+            object.__getattribute__(value, "__dict__")  # Python creates it on first use, which changes the referents
+    return gc.get_referents(value) if gc.is_tracked(value) or kind is tuple else None
+
+
+def _find_models(loaded: Any, render: Any) -> list[Any]:
+    """Returns the outermost torch modules and pipelines that the program's values and variables lead to."""
+    kinds = _classes("torch.nn.Module", "diffusers.pipelines.pipeline_utils.DiffusionPipeline")
+    own = str(getattr(getattr(render, "func", render), "__module__", "")).partition(".")[0]
+    models, pending, seen = [], [loaded, render] if kinds else [], set()
+    for value in pending:
+        if id(value) in seen:
+            continue
+        seen.add(id(value))
+        if issubclass(type(value), kinds):
+            models.append(value)
+        elif len(pending) < MAX_SEARCHED:
+            members = _members(value) or []
+            if issubclass(type(value), (FunctionType, ModuleType, type)):
+                scope = value.__globals__ if type(value) is FunctionType else object.__getattribute__(value, "__dict__")
+                module = str(scope.get("__module__") or scope.get("__name__", "builtins"))
+                if _origin(module) == "program" or module.partition(".")[0] == own:
+                    members += [scope] if type(scope) is dict else scope.values()
+            elif type(value) is type(_origin):  # an lru_cache
+                members = gc.get_referents(value)
+            pending += filter(gc.is_tracked, members[-MAX_SEARCHED:])
+    return models
+
+
+def _reset_caches(modules: Any) -> None:
+    """Clears what diffusers clears only at the end of a complete call: step caches, and the frames that a video VAE keeps."""
+    for module in modules:
+        if registry := vars(module).get("_diffusers_hook"):
+            registry.reset_stateful_hooks(recurse=False)
+        if "_internal_dict" in vars(module) and type(module).__module__.startswith("diffusers.") and hasattr(module, "clear_cache"):
+            module.clear_cache()
+
+
+class _ModelState:
+    """Resets the caches of some models, and describes the rest of their state. It reads no tensor, and keeps no weights alive."""
+
+    SCALARS = {type(None), bool, int, float, str, bytes}
+    TABLES = {dict, collections.OrderedDict, set}
+
+    def __init__(self, models: list[Any]) -> None:
+        self.values: list[Any] = []
+        self.visited: set[int] = set()
+        self.held: list[Any] = []  # described by their IDs, which a replacement could otherwise reuse
+        if not models:
+            return
+        self.torch: Any = sys.modules["torch"]
+        self.values += self.torch.is_grad_enabled(), self.torch.get_default_dtype()
+        self.pipelines = _classes("diffusers.pipelines.pipeline_utils.DiffusionPipeline")
+        pending = sorted(models, key=id)
+        for value in pending:
+            if type(value) in self.SCALARS:
+                self.values.append(value)
+            elif id(value) not in self.visited:
+                self.visited.add(id(value))
+                pending += self.visit(value)
+
+    def visit(self, value: Any) -> list[Any]:
+        kind, nn = type(value), self.torch.nn
+        if issubclass(kind, nn.Module):
+            return self.visit_module(value)
+        if issubclass(kind, self.pipelines):  # every call sets the rest anew
+            parts = [part for name, part in vars(value).items() if not name.startswith("_")]
+            self.values += map(type, parts)
+            return [part if isinstance(part, nn.Module) else getattr(part, "__dict__", {}).get("_internal_dict") for part in parts]
+        if issubclass(kind, self.torch.Tensor):
+            self.values += value.device, value.dtype, value.is_inference() or value._version
+        elif kind.__module__ == "diffusers.hooks._helpers":  # signatures, which are looked up on first use
+            return []
+        elif (members := _members(value)) is not None:
+            self.values += value.__code__ if kind is FunctionType else kind, len(members)
+            return members
+        self.values.append(id(value))
+        if not issubclass(kind, nn.Parameter):
+            self.held.append(value)
+        return []
+
+    def visit_module(self, module: Any) -> list[Any]:
+        _reset_caches([module])
+        # Most attributes are empty tables of hooks. diffusers adds its own table on first use.
+        attributes = {name: value for name, value in vars(module).items() if type(value) not in self.TABLES or value}
+        if (registry := attributes.pop("_diffusers_hook", None)) and registry.hooks:
+            attributes["_diffusers_hook"] = registry.hooks
+        for table in ("_modules", "_parameters"):
+            attributes.update(attributes.pop(table, {}).items())
+        self.values += id(module), *attributes
+        return list(attributes.values())
+
+
 class _Server:
     """Carries out the keeper's orders. A thread hears them; the main thread loads and renders."""
 
@@ -1107,6 +1244,8 @@ class _Server:
         self.draining = False
         self.runs = 0
         self.kept = _KeptGroup()
+        self.models = _ModelState([])  # as the current run found them
+        self.retired = False  # a run has left changes in the models
         self.leftover = None  # the _LeftoverGroup of the previous run
         self.had_leftover = False  # the program may still refer to the group of an earlier run
         self.lost = None  # why there is no keeper any more
@@ -1131,6 +1270,9 @@ class _Server:
                     self.current, self.next = self.next, None
             if chore:
                 chore()
+            elif self.retired:  # an older keeper ignores "retire"
+                self.current._send("error", **_error("draining", "an earlier run has changed the model", retryable=True))
+                break
             else:
                 self._carry_out(self.current)
             if self.failed:
@@ -1197,10 +1339,12 @@ class _Server:
     def _carry_out(self, run):
         """Tells whether the run ended well."""
         self.runs += 1
+        environment = {name: os.environ[name] for name in run.env if name in os.environ}
         os.environ.update(run.env)
         _seed(run.gang)
         group_from_load = _has_process_group() and not self.leftover
         try:
+            self.models = _ModelState(_find_models(self.loaded, self.render))
             self.kept.before(run)
             if self.leftover:
                 self.leftover.prepare(run)
@@ -1221,7 +1365,9 @@ class _Server:
         collect_later = kind == "error" and run.cancelled and (not run._group or run._group.nccl)
         if kind == "error":
             self._with_group(run, _ProcessGroup.abort)  # freeing GPU memory waits for pending collectives
+            self._compare_models()
             _free_memory(collect=not collect_later)
+        self.models = _ModelState([])
         if kind == "result" and isinstance(self.keeper, _Keeper):
             self._with_group(run, self.kept.keep)
         else:
@@ -1230,15 +1376,28 @@ class _Server:
         self.kept.after_run()
         if not group_from_load and not self.failed:
             self._note_leftover(run)
+        for name in run.env:
+            os.environ.pop(name, None)
+        os.environ.update(environment)
         _flush_output()
         with self.changed:
             if run.cancelled:
                 kind, outcome = "error", _error("cancelled", "cancelled by the keeper")
             self.current = None
-            run._send(kind, **outcome)
+            run._send(kind, **outcome, **({"retire": True} if self.retired else {}))
         if collect_later:
             _free_memory()
         return kind == "result"
+
+    def _compare_models(self) -> None:
+        """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
+        try:
+            self.retired = _ModelState(_find_models(self.loaded, self.render)).values != self.models.values
+        except Exception:
+            traceback.print_exc()
+            self.retired = True
+        if self.retired:
+            print("gangrun: the run ended early and left changes in a model, so the lane closes", file=sys.stderr, flush=True)
 
     def _note_leftover(self, run: Run) -> None:
         if self.leftover:

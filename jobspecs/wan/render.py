@@ -170,7 +170,7 @@ def render(loaded: Loaded, run: gangrun.Run) -> str | None:
         video = generate(pipe, loaded, run, params, arguments, verifier)
     finally:
         if parallel:
-            parallel.observer = None  # an interrupted step's sample would hold GPU memory
+            parallel.reset()
     if lora:
         pipe.unload_lora_weights()  # frees its GPU memory now: the copy waits for a garbage collection
     if run.rank != 0:

@@ -15,7 +15,6 @@ diffusers' own context parallelism is not used, because it binds a loaded model 
 import contextlib
 import functools
 import math
-import operator
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
@@ -50,13 +49,12 @@ class Observer(Protocol):
 class SequenceParallel:
     """A self-attention processor and hooks on the blocks, whose arguments are (tokens, text, timesteps, rotary).
 
-    They are installed once and configured for each run, so a cancelled run leaves nothing to undo.
+    They are installed once and configured for each run.
     """
 
     def __init__(self, transformers: Sequence[torch.nn.Module]) -> None:
         self.own_processor = transformers[0].blocks[0].attn1.processor
-        self.configure(0, 1, operator.methodcaller("wait"))  # a lambda cannot be pickled
-        self.tokens = 0  # length of the whole sequence in the current forward pass
+        self.reset()
         for transformer in transformers:
             transformer.blocks[0].register_forward_pre_hook(functools.partial(self.split_tokens, transformer.blocks))
             transformer.blocks[-1].register_forward_hook(self.gather_tokens)
@@ -66,6 +64,11 @@ class SequenceParallel:
                 for layer in filter(None, (block.attn2.to_k, block.attn2.to_v, block.attn2.add_k_proj, block.attn2.add_v_proj)):
                     layer.register_forward_pre_hook(self.before_text_projection)
                     layer.register_forward_hook(self.after_text_projection)
+
+    def reset(self) -> None:
+        """Returns to the state between runs, which also frees the sample of an interrupted step."""
+        self.configure(0, 1, _wait)
+        self.tokens = 0  # length of the whole sequence in the current forward pass
 
     def configure(self, rank: int, world: int, wait: Callable[[Any], None],
                   waiting: Callable[[float], contextlib.AbstractContextManager] = contextlib.nullcontext) -> None:
@@ -142,6 +145,10 @@ class SequenceParallel:
         received = sent.new_empty(sum(sizes))
         self.wait(dist.all_to_all_single(received, sent, sizes, [part.numel() for part in parts], async_op=True))
         return torch.cat([part.view(shape) for part, shape in zip(received.split(sizes), shapes, strict=True)], dim)
+
+
+def _wait(work: Any) -> None:
+    work.wait()
 
 
 def project_qkv(attn: torch.nn.Module, tokens: torch.Tensor) -> torch.Tensor:

@@ -72,6 +72,12 @@ class ParkedWanTest(unittest.TestCase):
         lane.wake(model)
         self.assertEqual((self.video(lane), stored()), (plain, weights))
 
+    def test_cancel_keeps_the_lane(self):
+        lane = Lane(self, program, ranks=2)
+        lane.wake(lane.load("wan", dir=self.dirs[0]))
+        lane.send("cancel", **self.hold(lane)[0])
+        self.assertEqual([error.get("retire") for error in lane.expect("error")], [None, None], lane.log)
+
     def test_alternating_models_equal_fresh_processes(self):
         want = []
         for directory in self.dirs:

@@ -1,0 +1,221 @@
+"""A video equals that of a fresh process, whatever ran or was stopped before it. Otherwise the process retires."""
+
+import functools
+import gc
+import hashlib
+import os
+import tempfile
+import time
+import unittest
+import weakref
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+import diffusers
+import torch
+
+import gangrun
+import tiny_model
+
+from .lane import Lane
+from .test_ranks import PATIENCE
+
+Render = Callable[[Any, gangrun.Run], str]
+OTHER = {"prompt": "a fox", "width": 32}
+GLOBALS: dict[str, Any] = {}
+
+
+def wan() -> Any:
+    return tiny_model.wan(transformer_2=None, boundary_ratio=None)
+
+
+def cached() -> Any:
+    pipe = wan()
+    pipe.transformer.enable_cache(diffusers.FirstBlockCacheConfig(threshold=100))
+    return pipe
+
+
+def digest(tensor: torch.Tensor) -> str:
+    return hashlib.sha256(tensor.numpy().tobytes()).hexdigest()
+
+
+class Trap(torch.overrides.TorchFunctionMode):
+    """Ends a run inside an attention layer of its second step, without changing the model."""
+
+    def __init__(self, run: gangrun.Run) -> None:
+        self.run = run
+
+    def __torch_function__(self, function: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        if function is torch.nn.functional.scaled_dot_product_attention and self.run._done:
+            if self.run.params.get("end") == "bad_params":
+                raise gangrun.Error("bad_params", "refused")
+            if self.run.params.get("end"):
+                self.run.stage("trapped")
+                time.sleep(PATIENCE)
+        return function(*args, **kwargs or {})
+
+
+def sample(pipe: Any, run: gangrun.Run) -> str:
+    arguments = {"prompt": "a boat", "width": 16, "height": 16, "num_frames": 5, "num_inference_steps": 3, "guidance_scale": 1,
+                 "max_sequence_length": 8, "output_type": "latent", **run.params.get("call", {})}
+    with Trap(run):
+        return digest(pipe(**arguments, **run.diffusers(pipe, torch.Generator().manual_seed(1))).frames)
+
+
+@torch.no_grad()
+def own_loop(pipe: Any, run: gangrun.Run) -> str:
+    x = torch.randn(1, 16, 1, 2, 4 if "call" in run.params else 2)
+    for i in range(3):
+        with Trap(run), pipe.transformer.cache_context("cond"):
+            x = pipe.transformer(x, torch.tensor([i]), torch.ones(1, 2, 16)).sample
+        run.step(i + 1, 3, {"x": x})
+    return digest(x)
+
+
+class IsolationTest(unittest.TestCase):
+    def lane(self, loaded: Any, render: Render = sample) -> Lane:
+        lane = Lane(self, lambda: gangrun.serve(lambda: loaded, render))
+        lane.expect("ready")
+        return lane
+
+    def end_early(self, lane: Lane, end: str = "cancelled", retire: bool = False, **params: Any) -> None:
+        run = lane.start(end=end, **params)
+        if end != "bad_params":
+            for rank in lane.ranks:
+                while rank.until("stage")["stage"] != "trapped":
+                    pass
+            lane.send("cancel", **run)
+        for answer in lane.expect("error", **{"class": end}):
+            self.assertEqual(answer.get("retire", False), retire, lane.log)
+
+    def assert_isolated(self, lane: Lane, **other: Any) -> None:
+        fresh = lane.run()
+        for end in ("cancelled", "bad_params"):
+            self.end_early(lane, end, **other)
+            self.assertEqual(lane.run(), fresh, end)
+        self.assertNotEqual(lane.run(**other), fresh)
+        self.assertEqual(lane.run(), fresh)
+
+    def assert_retires(self, lane: Lane, **params: Any) -> None:
+        self.end_early(lane, retire=True, **params)
+        lane.start()
+        lane.expect("error", retryable=True, **{"class": "draining"})
+        self.assertIn("left changes in a model", lane.log)
+
+    def lora(self, pipe: Any) -> Callable[[], None]:
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        tiny_model.save_lora(pipe, directory, "a")
+        return lambda: pipe.load_lora_weights(f"{directory}/loras", weight_name="a.safetensors", adapter_name="a")
+
+    def test_step_cache_with_a_counter_in_the_program(self) -> None:
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            GLOBALS["attempt"] = run.attempt
+            return sample(pipe, run)
+
+        self.assert_isolated(self.lane(cached(), render), call={"prompt": "a fox"})
+
+    def test_step_cache_preempted(self) -> None:
+        pipe = cached()
+        lane = self.lane(pipe)
+        self.end_early(lane, call=OTHER)
+        self.assertEqual(lane.run(), self.lane(pipe).run())
+        self.assertEqual(lane.run(call=OTHER), self.lane(pipe).run(call=OTHER))
+
+    def test_step_cache_in_own_loop(self) -> None:
+        self.assert_isolated(self.lane(cached(), own_loop), call=OTHER)
+
+    def test_step_cache_in_stages_outside_the_loaded_value(self) -> None:
+        pipes = [cached(), cached()]
+        self.assert_isolated(self.lane(None, lambda _, run: "".join(sample(pipe, run) for pipe in pipes)), call=OTHER)
+
+    def test_step_cache_in_parking_ranks(self) -> None:
+        lane = Lane(self, lambda: gangrun.serve(lambda _: cached(), sample), ranks=2)
+        lane.wake(lane.load("cached"))
+        self.assert_isolated(lane, call=OTHER)
+
+    def test_handwritten_cache(self) -> None:
+        previous = [torch.zeros(1)]
+
+        def in_attribute(block: Any, _: Any, output: torch.Tensor) -> None:
+            block.previous = output
+
+        def in_closure(_: Any, __: Any, output: torch.Tensor) -> None:
+            previous[0] = output
+
+        def in_place(*_: Any) -> None:
+            previous[0].add_(1)
+
+        for hook in (in_attribute, in_closure, in_place):
+            (pipe := wan()).transformer.blocks[1].register_forward_hook(hook)
+            (lane := self.lane(pipe)).run()
+            self.assert_retires(lane)
+
+    def test_model_in_a_global_variable(self) -> None:
+        self.enterContext(mock.patch.dict(GLOBALS, pipe=cached()))
+        self.assert_isolated(self.lane(None, lambda _, run: own_loop(GLOBALS["pipe"], run)), call=OTHER)
+
+    def test_setting_that_a_call_leaves(self) -> None:
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            GLOBALS["attempt"] = pipe.attempt = run.attempt
+            return sample(pipe, run)
+
+        for program in (sample, render):
+            lane = self.lane(tiny_model.skyreels(), program)
+            fresh = lane.run(call={"num_frames": 13})
+            self.assertNotEqual(lane.run(call={"num_frames": 13, "causal_block_size": 2}), fresh)
+            self.assertEqual(lane.run(call={"num_frames": 13}), fresh)
+
+    def test_change_for_one_request(self) -> None:
+        self.lora(adapted := wan())()
+        self.assert_retires(self.lane(adapted), call={"attention_kwargs": {"scale": 0.3}})
+        pipe = wan()
+        for change in (self.lora(pipe), adapted.fuse_lora, pipe.text_encoder.double,
+                       functools.partial(torch.set_grad_enabled, False),
+                       functools.partial(setattr, pipe, "scheduler", tiny_model.unshifted_unipc())):
+            def render(_: Any, run: gangrun.Run, change: Callable[[], Any] = change) -> str:
+                change()
+                return sample(pipe, run)
+
+            with self.subTest(change):
+                self.assert_retires(self.lane(None, render))
+
+    def test_change_that_the_program_undoes(self) -> None:
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            try:
+                if run.params.get("lora"):
+                    load_lora()
+                return sample(pipe, run)
+            finally:
+                pipe.unload_lora_weights()
+
+        load_lora = self.lora(pipe := wan())
+        (lane := self.lane(pipe, render)).run(lora=True)
+        self.assert_isolated(lane, lora=True)
+
+    def test_change_that_the_program_remembers(self) -> None:
+        def render(pipe: Any, run: gangrun.Run) -> str:
+            load_once()
+            return sample(pipe, run)
+
+        load_once = functools.cache(self.lora(pipe := wan()))
+        self.assert_isolated(self.lane(pipe, render), call=OTHER)
+
+    def test_model_that_the_program_replaces(self) -> None:
+        def render(pipes: list[Any], run: gangrun.Run) -> str:
+            if run.attempt <= 2:
+                old = weakref.WeakSet(pipe.transformer for pipe in pipes)
+                pipes.clear()
+                gc.collect()
+                assert not old
+                pipes.append(cached())
+            return sample(pipes[0], run)
+
+        (lane := self.lane([], render)).run()
+        self.assert_isolated(lane, call=OTHER)
+
+    def test_environment_of_a_run(self) -> None:
+        lane = self.lane(None, lambda *_: "/" + os.environ.get("ONLY_FIRST", "unset"))
+        lane.send("run", gang="first", attempt=1, rank=0, world=1, env={"ONLY_FIRST": "set"}, output_dir="", checkpoint_dir="")
+        lane.expect("result", path="/set")
+        self.assertEqual(lane.run(), ["unset"])
