@@ -82,6 +82,7 @@ ABORT_SECONDS = 0.25  # for the main thread of a cancelled run to abort NCCL its
 UNSAFE_ABORT_SECONDS = 1.5  # the same while it is inside NCCL; less than the 2 s after which the keeper may close the lane
 MAX_PENDING_WAITS = 4096  # pairs of CUDA events that the GPU has not reached; further waits count as work
 FINGERPRINT_DEPTH = 4  # levels of containers and objects that are searched for changed state
+WEIGHT_SAMPLES = 16  # elements of each weight matrix that are compared after a stopped run
 MAX_SEARCHED = 100_000  # objects of the program, nearest first, that are searched for models
 
 
@@ -182,10 +183,11 @@ def serve(load, render, model="", resume_shards="all", *, park=None, wake=None):
     `wake` and `park` require a `load` that takes a `Model`. `wake(loaded)` replaces the default copy to the GPU, also in a lane
     that does not park. `park(loaded)` is called before the model is dropped, and must release the program's references to it.
 
-    **A stopped run leaves nothing in the models.** gangrun resets diffusers' step caches between runs. After a run that is
-    stopped or fails, it also compares the torch modules and pipelines that `render` can reach with their state before the run.
-    If they differ, as with a LoRA that is still loaded or a handwritten cache, it logs that and closes the lane. To keep the lane
-    warm, undo such changes in a `finally` block. What a successful `render` changes stays, as do the program's other variables.
+    **Stopped runs.** gangrun resets diffusers' step caches between runs. After a run that is stopped or fails, it also compares
+    the torch modules and pipelines that `render` can reach with their state before the run: their attributes and hooks, the
+    variables that those use, and a sample of each weight matrix. If they differ, as with a LoRA that is still loaded, a handwritten
+    cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
+    block. What a successful `render` changes stays, as do the program's other variables.
     """
     if resume_shards not in ("all", "own", "any"):
         raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
@@ -1032,17 +1034,35 @@ def _copy_scheduler(run: Run, pipe: Any) -> None:
     run._afterwards.append(lambda: setattr(pipe, "scheduler", original))
 
 
+class _CallConfigs:
+    """Undoes what a pipeline call stores in its models' configuration before its loop, such as SkyReels' causal_block_size."""
+
+    def __init__(self, models: list[Any]) -> None:
+        self.models = models
+        self.before = self.read()
+        self.in_loop: list[Any] = []
+
+    def read(self) -> list[Any]:
+        return [vars(model).get("_internal_dict") for model in self.models]
+
+    def before_step(self) -> None:
+        self.in_loop = self.in_loop or self.read()
+
+    def restore(self) -> None:
+        for model, before, in_loop, now in zip(self.models, self.before, self.in_loop, self.read()):
+            if now is in_loop is not before:  # a later change is the program's
+                model._internal_dict = before
+
+
 def _attach(run: Run, pipe: Any, sampling: Any) -> None:
     """Has the pipeline call sampling.leave_out before each step, until the run ends."""
     _let_ask(pipe)
     if "_gangrun" not in vars(pipe):
         run._afterwards.append(lambda: vars(pipe).pop("_gangrun", None))
-        for model in vars(pipe).values():
-            if isinstance(model, _classes("diffusers.models.modeling_utils.ModelMixin")):
-                # A call can store an argument in the configuration, as SkyReels does with causal_block_size.
-                run._afterwards.append(functools.partial(setattr, model, "_internal_dict", getattr(model, "_internal_dict", {})))
-                if id(model) not in run._server.models.visited:
-                    _reset_caches(model.modules())
+    models = [part for part in vars(pipe).values() if isinstance(part, _classes("diffusers.models.modeling_utils.ModelMixin"))]
+    _reset_caches(module for model in models if id(model) not in run._server.models.visited for module in model.modules())
+    sampling.configs = _CallConfigs(models)
+    run._afterwards.append(sampling.configs.restore)
     vars(pipe)["_gangrun"] = sampling
 
 
@@ -1057,6 +1077,8 @@ def _let_ask(pipe):
 
     def interrupt(self):
         sampling = self.__dict__.get("_gangrun")
+        if sampling is not None:
+            sampling.configs.before_step()
         return loaded.interrupt.fget(self) or (sampling is not None and sampling.leave_out(sys._getframe(1)))
 
     pipe.__class__ = type(loaded.__name__, (loaded,), {
@@ -1122,7 +1144,7 @@ def _origin(module: Any) -> str:
 
 
 def _members(value: Any) -> list[Any] | None:
-    """Returns what a container, closure or object holds, or None for the runtime's objects. It runs none of the value's code."""
+    """Returns what a container, closure or object holds, or None for the runtime's objects."""
     kind = type(value)
     if issubclass(kind, dict):
         return [*dict.keys(value), *dict.values(value)]
@@ -1134,7 +1156,7 @@ def _members(value: Any) -> list[Any] | None:
     if not issubclass(kind, holders) and _origin(kind.__module__) == "runtime":
         return None
     if kind.__dictoffset__:
-        with contextlib.suppress(AttributeError):
+        with contextlib.suppress(Exception):  # a proxy may raise anything
             object.__getattribute__(value, "__dict__")  # Python creates it on first use, which changes the referents
     return gc.get_referents(value) if gc.is_tracked(value) or kind is tuple else None
 
@@ -1159,7 +1181,7 @@ def _find_models(loaded: Any, render: Any) -> list[Any]:
                     members += [scope] if type(scope) is dict else scope.values()
             elif type(value) is type(_origin):  # an lru_cache
                 members = gc.get_referents(value)
-            pending += filter(gc.is_tracked, members[-MAX_SEARCHED:])
+            pending += filter(gc.is_tracked, members[-MAX_SEARCHED // 20:])  # one data set must not use up the limit
     return models
 
 
@@ -1173,7 +1195,7 @@ def _reset_caches(modules: Any) -> None:
 
 
 class _ModelState:
-    """Resets the caches of some models, and describes the rest of their state. It reads no tensor, and keeps no weights alive."""
+    """Resets the caches of some models, and describes the rest of their state. It neither copies weights nor keeps them alive."""
 
     SCALARS = {type(None), bool, int, float, str, bytes}
     TABLES = {dict, collections.OrderedDict, set}
@@ -1187,6 +1209,7 @@ class _ModelState:
         self.torch: Any = sys.modules["torch"]
         self.values += self.torch.is_grad_enabled(), self.torch.get_default_dtype()
         self.pipelines = _classes("diffusers.pipelines.pipeline_utils.DiffusionPipeline")
+        self.samples: dict[Any, list[Any]] = collections.defaultdict(list)  # by device and type
         pending = sorted(models, key=id)
         for value in pending:
             if type(value) in self.SCALARS:
@@ -1194,37 +1217,57 @@ class _ModelState:
             elif id(value) not in self.visited:
                 self.visited.add(id(value))
                 pending += self.visit(value)
+        self.values += [self.torch.cat(parts).view(self.torch.uint8).tolist() for parts in self.samples.values()]
+        self.samples.clear()
 
     def visit(self, value: Any) -> list[Any]:
+        """Describes a value, and returns what it holds."""
         kind, nn = type(value), self.torch.nn
         if issubclass(kind, nn.Module):
             return self.visit_module(value)
-        if issubclass(kind, self.pipelines):  # every call sets the rest anew
+        if issubclass(kind, self.pipelines):  # every call sets the private attributes and the scheduler's state anew
             parts = [part for name, part in vars(value).items() if not name.startswith("_")]
             self.values += map(type, parts)
-            return [part if isinstance(part, nn.Module) else getattr(part, "__dict__", {}).get("_internal_dict") for part in parts]
+            return [getattr(part, "__dict__", {}).get("_internal_dict")
+                    if _origin(type(part).__module__) == "library" and not isinstance(part, nn.Module) else part for part in parts]
         if issubclass(kind, self.torch.Tensor):
-            self.values += value.device, value.dtype, value.is_inference() or value._version
+            self.visit_tensor(value)
         elif kind.__module__ == "diffusers.hooks._helpers":  # signatures, which are looked up on first use
             return []
         elif (members := _members(value)) is not None:
+            if kind is FunctionType and _origin(value.__globals__.get("__name__")) == "program":
+                members += map(value.__globals__.get, value.__code__.co_names)
             self.values += value.__code__ if kind is FunctionType else kind, len(members)
             return members
         self.values.append(id(value))
         if not issubclass(kind, nn.Parameter):
             self.held.append(value)
+        if issubclass(kind, type) and issubclass(value, nn.Module) and _origin(value.__module__) != "runtime":
+            return [member for name, member in vars(value).items() if not name.startswith("__")]
         return []
+
+    def visit_tensor(self, t: Any) -> None:
+        place = t.device, t.dtype
+        self.values += *place, self.torch.nn.parameter.is_lazy(t) or t.is_inference() or t._version
+        if type(t) is self.torch.nn.Parameter and t.ndim > 1 and t.layout is self.torch.strided and t.numel() and not t.is_meta:
+            self.values.append(t.grad is None)
+            # A write through Tensor.data, as in a LoRA merge, changes no version.
+            self.samples[place].append(t.data.as_strided((WEIGHT_SAMPLES,), (t.numel() // WEIGHT_SAMPLES * all(t.stride()),)))
 
     def visit_module(self, module: Any) -> list[Any]:
         _reset_caches([module])
-        # Most attributes are empty tables of hooks. diffusers adds its own table on first use.
         attributes = {name: value for name, value in vars(module).items() if type(value) not in self.TABLES or value}
-        if (registry := attributes.pop("_diffusers_hook", None)) and registry.hooks:
-            attributes["_diffusers_hook"] = registry.hooks
         for table in ("_modules", "_parameters"):
             attributes.update(attributes.pop(table, {}).items())
+        # diffusers adds its table of hooks on first use, and transformers its hooks.
+        if registry := attributes.pop("_diffusers_hook", None):
+            attributes.update(registry.hooks)
+        attributes.pop("_output_capturing_hooks_installed", None)
+        for key, hook in attributes.pop("_forward_hooks", {}).items():
+            if getattr(hook, "__module__", "") != "transformers.utils.output_capturing":
+                attributes[key] = hook
         self.values += id(module), *attributes
-        return list(attributes.values())
+        return [type(module), *attributes.values()]
 
 
 class _Server:
@@ -1344,7 +1387,7 @@ class _Server:
         _seed(run.gang)
         group_from_load = _has_process_group() and not self.leftover
         try:
-            self.models = _ModelState(_find_models(self.loaded, self.render))
+            self.models = self._inspect_models()
             self.kept.before(run)
             if self.leftover:
                 self.leftover.prepare(run)
@@ -1389,13 +1432,18 @@ class _Server:
             _free_memory()
         return kind == "result"
 
+    def _inspect_models(self) -> _ModelState:
+        try:
+            return _ModelState(_find_models(self.loaded, self.render))
+        except Exception as e:
+            print(f"gangrun: cannot inspect the models, so a stop closes the lane: {_words(e)}", file=sys.stderr, flush=True)
+            unknown = _ModelState([])
+            unknown.values.append(object())  # equals no other state
+            return unknown
+
     def _compare_models(self) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
-        try:
-            self.retired = _ModelState(_find_models(self.loaded, self.render)).values != self.models.values
-        except Exception:
-            traceback.print_exc()
-            self.retired = True
+        self.retired = self._inspect_models().values != self.models.values
         if self.retired:
             print("gangrun: the run ended early and left changes in a model, so the lane closes", file=sys.stderr, flush=True)
 

@@ -146,7 +146,16 @@ class IsolationTest(unittest.TestCase):
         def in_place(*_: Any) -> None:
             previous[0].add_(1)
 
-        for hook in (in_attribute, in_closure, in_place):
+        def in_class(block: Any, _: Any, output: torch.Tensor) -> None:
+            type(block).previous = output
+
+        def in_pipeline(*_: Any) -> None:
+            pipe.calls = getattr(pipe, "calls", 0) + 1
+
+        def in_global(_: Any, __: Any, output: torch.Tensor) -> None:
+            GLOBALS["previous"] = output
+
+        for hook in (in_attribute, in_closure, in_place, in_class, in_pipeline, in_global):
             (pipe := wan()).transformer.blocks[1].register_forward_hook(hook)
             (lane := self.lane(pipe)).run()
             self.assert_retires(lane)
@@ -156,11 +165,17 @@ class IsolationTest(unittest.TestCase):
         self.assert_isolated(self.lane(None, lambda _, run: own_loop(GLOBALS["pipe"], run)), call=OTHER)
 
     def test_setting_that_a_call_leaves(self) -> None:
-        def render(pipe: Any, run: gangrun.Run) -> str:
-            GLOBALS["attempt"] = pipe.attempt = run.attempt
-            return sample(pipe, run)
+        def tidy(pipe: Any, run: gangrun.Run) -> str:
+            pipe.transformer.register_to_config(num_frame_per_block=run.params["call"].pop("causal_block_size", 1))
+            try:
+                return sample(pipe, run)
+            finally:
+                pipe.transformer.register_to_config(num_frame_per_block=1)
 
-        for program in (sample, render):
+        def mixed(pipe: Any, run: gangrun.Run) -> str:
+            return (tidy if "causal_block_size" in run.params["call"] else sample)(pipe, run)
+
+        for program in (sample, mixed):
             lane = self.lane(tiny_model.skyreels(), program)
             fresh = lane.run(call={"num_frames": 13})
             self.assertNotEqual(lane.run(call={"num_frames": 13, "causal_block_size": 2}), fresh)
@@ -171,6 +186,7 @@ class IsolationTest(unittest.TestCase):
         self.assert_retires(self.lane(adapted), call={"attention_kwargs": {"scale": 0.3}})
         pipe = wan()
         for change in (self.lora(pipe), adapted.fuse_lora, pipe.text_encoder.double,
+                       lambda: pipe.transformer.proj_out.weight.data.add_(0.1),
                        functools.partial(torch.set_grad_enabled, False),
                        functools.partial(setattr, pipe, "scheduler", tiny_model.unshifted_unipc())):
             def render(_: Any, run: gangrun.Run, change: Callable[[], Any] = change) -> str:
@@ -213,6 +229,17 @@ class IsolationTest(unittest.TestCase):
 
         (lane := self.lane([], render)).run()
         self.assert_isolated(lane, call=OTHER)
+
+    def test_unusual_models(self) -> None:
+        class Opaque(torch.nn.Module):
+            def __init__(self) -> None:
+                super().__init__()
+                self._diffusers_hook = "not a registry"
+
+        pipe = wan()
+        for other, retire in ((torch.nn.LazyLinear(2), False), (Opaque(), True)):
+            (lane := self.lane(other, lambda _, run: sample(pipe, run))).run()
+            self.end_early(lane, retire=retire)
 
     def test_environment_of_a_run(self) -> None:
         lane = self.lane(None, lambda *_: "/" + os.environ.get("ONLY_FIRST", "unset"))
