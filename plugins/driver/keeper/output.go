@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -120,6 +121,29 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 			return // io.EOF, or closed
 		}
 	}
+}
+
+// drainOutputs waits for the last lines of a rank that has exited. It reports false if another
+// process keeps a pipe open.
+func drainOutputs(outputs []*rankOutput) (closed bool) {
+	latest := func() (lines []*periodLine) {
+		for _, o := range outputs {
+			lines = append(lines, o.last.Load())
+		}
+		return lines
+	}
+	for open, limit := outputs, time.Now().Add(drainLimit); len(open) > 0; {
+		before := latest()
+		select {
+		case <-open[0].done:
+			open = open[1:]
+		case <-time.After(drainTimeout):
+			if slices.Equal(latest(), before) || time.Now().After(limit) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // lastLine is the line of the current run that errorLine has selected.

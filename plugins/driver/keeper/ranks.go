@@ -33,6 +33,8 @@ const (
 	// drainTimeout is how long the rest of a dead rank's output is awaited; a
 	// child of its may hold the pipe open.
 	drainTimeout = 200 * time.Millisecond
+	// drainLimit applies instead while lines still arrive, as from a filter behind `exec > >(...)`.
+	drainLimit = 2 * time.Second
 	// partingTimeout is how long a rank that closed its socket may take to end.
 	partingTimeout = 2 * time.Second
 )
@@ -214,15 +216,10 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	r.mu.Lock()
 	unasked := r.ending == nil || r.dead[local]
 	r.mu.Unlock()
-	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	defer cancel()
-	for _, o := range outputs {
-		select {
-		case <-o.done:
-		case <-drain.Done():
-		}
-	}
 	exit := child.Exit()
+	if closed := drainOutputs(outputs); !closed && unasked && exit.Signal == 0 {
+		r.warn(fmt.Sprintf("rank %d exited before its background processes, which end with the attempt", int(r.output.first.Load())+local))
+	}
 	r.log.Info("rank exited", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
 	if unasked {
 		r.postDiscard()
