@@ -57,5 +57,5 @@ func blobProblem(id gang.ID, what, key string, err error) *rest.Problem {
 			Message: fmt.Sprintf("the %s of %s is no longer in the blob store (key %s)", what, id, key)}
 	}
 	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: 1,
-		Message: fmt.Sprintf("cannot read the %s of %s from the blob store (key %s)", what, id, key)}
+		Message: fmt.Sprintf("cannot read the %s of %s (key %s): the blob store is unavailable", what, id, key)}
 }

@@ -111,11 +111,24 @@ func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 		if stored := w.saved[g.rec.ID]; g.resumed != nil || !slices.Equal(stored[1:], saved) {
 			t.Errorf("resumed from %+v; stored: %+v, want also %+v", g.resumed, stored, saved)
 		}
+		g.rec.Rejected[0].RunMillis += time.Hour.Milliseconds()
+		best := g.rec.Rejected[0].Saved
+		w.until(2, "a commit is in flight", func() bool { return len(g.writing) > 0 })
 		w.tell(KeeperError{Keeper: g.lanes[0].keeper(), Run: g.run(), Class: "internal"})
-		w.until(2, "failure", func() bool { return g.rec.State == gang.Failed })
-		if g.rec.RetainedUntil == 0 || g.rec.Saved[0] != saved[0] {
-			t.Errorf("retained %+v until %d, want %+v first", g.rec.Saved, g.rec.RetainedUntil, saved[0])
+		w.until(2, "failure", func() bool { return g.rec.State == gang.Failed && g.rec.Unlisted == 0 })
+		if g.rec.RetainedUntil == 0 || g.rec.Saved[0] != best {
+			t.Errorf("retained %+v until %d, want %+v first", g.rec.Saved, g.rec.RetainedUntil, best)
 		}
+	}
+}
+
+func TestRestore_FallbackNeedsACapableKeeper(t *testing.T) {
+	w := ready(t, 44, 2, 2)
+	g, saved := w.restarted()
+	g.verification, g.rec.Saved[1].Trees = checkpointVerification{of: saved[0], report: "bad sum"}, true
+	g.lanes[1].capabilities = g.spec.RequiredCapabilities()
+	if w.tell(SavedVerified{Run: g.run(), Err: ErrCheckpointDamaged}); g.failure != failure.NodeUnfit {
+		t.Errorf("record = %+v", g.rec)
 	}
 }
 
@@ -149,6 +162,10 @@ func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 		g, newest := w.core.gangs.get(id), w.saved[id][0]
 		if retryable && (g.rec.Failures != 1 || w.core.View().storeWaitDetail(g) == "") {
 			t.Errorf("record = %+v", g.rec)
+		}
+		heir := &entry{rec: gang.Record{Tenant: g.rec.Tenant}, spec: new(resuming(id))}
+		if err := w.core.checkpoints.inherit(heir); !retryable && !errors.Is(err, gang.ErrNotNow) {
+			t.Errorf("resume_from before the listing: %v", err)
 		}
 		w.storeDown = false
 		w.until(2, "the record has the newest checkpoint", func() bool { return slices.Contains(g.rec.Saved, newest) })

@@ -48,6 +48,7 @@ func (c *Core) savedFound(in SavedFound) {
 		c.touch(g)
 	}
 	c.checkpoints.noteCommitted(g, in.Saved...)
+	g.rec.ReinstateRejected()
 	if waited {
 		c.continueStart(g)
 	}

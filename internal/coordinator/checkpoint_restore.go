@@ -62,6 +62,12 @@ func (c *Core) checkpointSettled(g *entry) bool {
 
 // continueStart follows an answer that a launching attempt awaited.
 func (c *Core) continueStart(g *entry) {
+	for _, l := range g.lanes { // the checkpoint may have another format now; a keeper is also checked when it connects
+		if l.connected() && len(l.lacks(g)) > 0 {
+			c.outdatedKeeper(g, l)
+			return
+		}
+	}
 	postpone(&g.readyBy, c.now.Add(c.readyTimeout(g)))
 	c.startMembers(g)
 }

@@ -18,14 +18,14 @@ const (
 
 // gangEnded retains or deletes the checkpoints of a gang that has just ended.
 func (k *checkpointer) gangEnded(g *entry) {
-	g.rec.ReinstateRejected()
-	mayHaveSaved := len(g.rec.Saved) > 0 || len(g.writing) > 0 || g.rec.Unlisted != 0
+	mayHaveSaved := len(g.rec.Saved) > 0 || g.rec.HasOwnRejected() || len(g.writing) > 0 || g.rec.Unlisted != 0
 	if retention := g.spec.CheckpointRetention(g.rec.State); retention > 0 && mayHaveSaved {
 		g.rec.RetainedUntil = gang.Millis(k.now.Add(retention))
 		k.touch(g)
 		if len(g.writing) > 0 {
 			k.lookForSaved(g)
 		}
+		g.rec.ReinstateRejected()
 	}
 	k.dropSaved(g)
 }
@@ -49,8 +49,8 @@ func (k *checkpointer) inherit(g *entry) error {
 	switch {
 	case owned && !source.rec.State.Terminal():
 		return gang.RefuseField("resume_from", "gang %s is still %s; wait until it has ended", id, source.rec.State)
-	case owned && source.rec.RetainedUntil != 0 && source.rec.Unlisted != 0 && (source.listing.cause != "" || len(source.rec.Saved) == 0):
-		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: check the blob store: %w", id, gang.ErrNotNow)
+	case owned && source.rec.RetainedUntil != 0 && source.rec.Unlisted != 0:
+		return fmt.Errorf("the checkpoints of gang %s have not been listed yet: retry, or check the blob store: %w", id, gang.ErrNotNow)
 	case !owned || source.rec.RetainedUntil <= gang.Millis(k.now) || len(source.rec.Saved) == 0:
 		return gang.RefuseField("resume_from", "tenant %q has no retained checkpoint of gang %s", g.rec.Tenant, id)
 	}
