@@ -44,6 +44,7 @@ import contextlib
 import copy
 import ctypes
 import datetime
+import dis
 import functools
 import gc
 import hashlib
@@ -83,6 +84,7 @@ UNSAFE_ABORT_SECONDS = 1.5  # the same while it is inside NCCL; less than the 2 
 MAX_PENDING_WAITS = 4096  # pairs of CUDA events that the GPU has not reached; further waits count as work
 FINGERPRINT_DEPTH = 4  # levels of containers and objects that are searched for changed state
 WEIGHT_SAMPLES = 16  # elements of each weight matrix that are compared after a stopped run
+MAX_MEMBERS = 5000  # of one container, so that a data set does not delay every run
 MAX_SEARCHED = 100_000  # objects of the program, nearest first, that are searched for models
 
 
@@ -1050,8 +1052,8 @@ class _CallConfigs:
 
     def restore(self) -> None:
         for model, before, in_loop, now in zip(self.models, self.before, self.in_loop, self.read()):
-            if now is in_loop is not before:  # a later change is the program's
-                model._internal_dict = before
+            if before and in_loop is not before:  # a later change is the program's
+                model.register_to_config(**{key: value for key, value in before.items() if now.get(key) is in_loop.get(key)})
 
 
 def _attach(run: Run, pipe: Any, sampling: Any) -> None:
@@ -1149,7 +1151,9 @@ def _members(value: Any) -> list[Any] | None:
     if issubclass(kind, dict):
         return [*dict.keys(value), *dict.values(value)]
     if kind is FunctionType:
-        return None if _origin(value.__globals__.get("__name__")) == "runtime" else [value.__closure__, value.__defaults__]
+        if _origin(value.__globals__.get("__name__")) == "runtime":
+            return [getattr(value, "__wrapped__", None)]  # as under @torch.no_grad()
+        return [value.__closure__, value.__defaults__]
     if issubclass(kind, (type, ModuleType)):
         return None
     holders = (list, tuple, set, collections.deque, CellType, MethodType, functools.partial, SimpleNamespace, argparse.Namespace)
@@ -1159,6 +1163,11 @@ def _members(value: Any) -> list[Any] | None:
         with contextlib.suppress(Exception):  # a proxy may raise anything
             object.__getattribute__(value, "__dict__")  # Python creates it on first use, which changes the referents
     return gc.get_referents(value) if gc.is_tracked(value) or kind is tuple else None
+
+
+@functools.lru_cache(maxsize=4096)
+def _global_names(code: Any) -> list[str]:
+    return sorted({step.argval for step in dis.get_instructions(code) if step.opname.endswith("_GLOBAL")})
 
 
 def _find_models(loaded: Any, render: Any) -> list[Any]:
@@ -1181,7 +1190,7 @@ def _find_models(loaded: Any, render: Any) -> list[Any]:
                     members += [scope] if type(scope) is dict else scope.values()
             elif type(value) is type(_origin):  # an lru_cache
                 members = gc.get_referents(value)
-            pending += filter(gc.is_tracked, members[-MAX_SEARCHED // 20:])  # one data set must not use up the limit
+            pending += filter(gc.is_tracked, members[-MAX_MEMBERS:])
     return models
 
 
@@ -1236,14 +1245,15 @@ class _ModelState:
             return []
         elif (members := _members(value)) is not None:
             if kind is FunctionType and _origin(value.__globals__.get("__name__")) == "program":
-                members += map(value.__globals__.get, value.__code__.co_names)
+                members += map(value.__globals__.get, _global_names(value.__code__))
             self.values += value.__code__ if kind is FunctionType else kind, len(members)
-            return members
+            return members[-MAX_MEMBERS:]
         self.values.append(id(value))
         if not issubclass(kind, nn.Parameter):
             self.held.append(value)
-        if issubclass(kind, type) and issubclass(value, nn.Module) and _origin(value.__module__) != "runtime":
-            return [member for name, member in vars(value).items() if not name.startswith("__")]
+        origin = _origin(vars(value).get("__module__", "builtins")) if issubclass(kind, type) else ""
+        if origin == "program" or origin == "library" and issubclass(value, nn.Module):
+            return [*value.__bases__, *(part for name, part in vars(value).items() if name == "__call__" or name[:2] != "__")]
         return []
 
     def visit_tensor(self, t: Any) -> None:

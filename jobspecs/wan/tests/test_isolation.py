@@ -155,7 +155,13 @@ class IsolationTest(unittest.TestCase):
         def in_global(_: Any, __: Any, output: torch.Tensor) -> None:
             GLOBALS["previous"] = output
 
-        for hook in (in_attribute, in_closure, in_place, in_class, in_pipeline, in_global):
+        class Base:
+            __call__ = torch.no_grad()(lambda _, *args: in_global(*args))
+
+        class Processor(Base):
+            pass
+
+        for hook in (in_attribute, in_closure, in_place, in_class, in_pipeline, in_global, Processor()):
             (pipe := wan()).transformer.blocks[1].register_forward_hook(hook)
             (lane := self.lane(pipe)).run()
             self.assert_retires(lane)

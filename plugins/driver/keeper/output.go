@@ -125,20 +125,20 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 
 // drainOutputs waits for the last lines of a rank that has exited. It reports false if another
 // process keeps a pipe open.
-func drainOutputs(outputs []*rankOutput) (closed bool) {
+func drainOutputs(outputs []*rankOutput, limit time.Duration) (closed bool) {
 	latest := func() (lines []*periodLine) {
 		for _, o := range outputs {
 			lines = append(lines, o.last.Load())
 		}
 		return lines
 	}
-	for open, limit := outputs, time.Now().Add(drainLimit); len(open) > 0; {
+	for open, began := outputs, time.Now(); len(open) > 0; {
 		before := latest()
 		select {
 		case <-open[0].done:
 			open = open[1:]
 		case <-time.After(drainTimeout):
-			if slices.Equal(latest(), before) || time.Now().After(limit) {
+			if slices.Equal(latest(), before) || time.Since(began) > limit {
 				return false
 			}
 		}

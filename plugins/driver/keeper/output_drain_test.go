@@ -26,7 +26,7 @@ func TestDrainOutputs_FollowsAFilterWithinTheLimit(t *testing.T) {
 					outputs[1].last.Store(new(periodLine))
 				}
 			}()
-			if closed := drainOutputs(outputs); closed != c.closed {
+			if closed := drainOutputs(outputs, drainLimit); closed != c.closed {
 				t.Errorf("%s: closed = %t", name, closed)
 			}
 			<-done

@@ -217,7 +217,9 @@ func (r *ranks) watch(local int, of runner.Attempt, child *process.Child, oomKil
 	unasked := r.ending == nil || r.dead[local]
 	r.mu.Unlock()
 	exit := child.Exit()
-	if closed := drainOutputs(outputs); !closed && unasked && exit.Signal == 0 {
+	if !unasked || exit.Signal != 0 { // a peer's resulting exit must not be reported first
+		drainOutputs(outputs, 0)
+	} else if !drainOutputs(outputs, drainLimit) {
 		r.warn(fmt.Sprintf("rank %d exited before its background processes, which end with the attempt", int(r.output.first.Load())+local))
 	}
 	r.log.Info("rank exited", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
