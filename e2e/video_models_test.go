@@ -86,7 +86,7 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 	dev, _ := i.startDev("-nodes", "1", "-config", shipped+"models.videos.hcl")
 	t.Cleanup(func() { must(t, dev.Process.Signal(syscall.SIGTERM)) })
 	i.run(i.asUser("nomad", "job", "run", fmt.Sprint("-address=http://127.0.0.1:", videoModelsPort+10),
-		"-var", "python="+python, "-var", "script="+shipped+"render.py", "-var", `env={OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`, shipped+"wan.nomad.hcl"))
+		"-var", "python="+python, "-var", "script="+shipped+"render.py", "-var", `env={WAN_DEVICE="cpu", OMP_NUM_THREADS="1", HF_HUB_OFFLINE="1"}`, shipped+"wan.nomad.hcl"))
 	for _, kind := range kinds {
 		i.run(i.asUser("gangd", "model", "push", kind, "models/"+kind))
 	}
