@@ -74,9 +74,11 @@ func (c *Core) lostDeadlines(l *lane) {
 			c.abandon(l)
 		}
 	}
+	// A record that was rebuilt after corruption names no GPUs, so no node can confirm its end.
+	holdsNothing := len(l.rec.UUIDs) == 0 && l.rec.Gang == ""
 	switch {
 	case c.now.Before(l.leaseEnd):
-	case !reachable && (!l.rec.Autonomous || c.nodes.Decommissioned(l.rec.Node, l.rec.UUIDs)):
+	case !reachable && (!l.rec.Autonomous || holdsNothing || c.nodes.Decommissioned(l.rec.Node, l.rec.UUIDs)):
 		l.terminal = true
 		c.closed(l)
 	case l.rec.Gang != "":

@@ -1,0 +1,23 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func TestRebuiltLane_ClosesAfterItsKeeperVanishes(t *testing.T) {
+	w := ready(t, 1, 1, 1)
+	_, keepers := w.running(1, simSpec(8, 8))
+	k := keepers[0]
+	delete(w.keepers, k.lane)
+	w.kv[gang.LaneKey(k.node.id, k.lane)] = []byte("{")
+	w.restart(1)
+	w.tell(KeeperAdmit{Keeper: k.id(), State: KeeperBusy, Run: k.run, Capabilities: gang.Capabilities{gang.CapabilityAutonomy}})
+	w.tell(KeeperGone{k.id()})
+	w.elapse(time.Hour)
+	if l := w.core.lanes.get(k.lane); l != nil && l.rec.State != gang.LaneClosed {
+		t.Errorf("lane = %+v", l.rec)
+	}
+}
