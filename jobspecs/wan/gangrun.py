@@ -39,6 +39,7 @@ prints one of these verdicts:
 from __future__ import annotations
 
 import argparse
+import array
 import collections
 import contextlib
 import copy
@@ -83,9 +84,8 @@ ABORT_SECONDS = 0.25  # for the main thread of a cancelled run to abort NCCL its
 UNSAFE_ABORT_SECONDS = 1.5  # the same while it is inside NCCL; less than the 2 s after which the keeper may close the lane
 MAX_PENDING_WAITS = 4096  # pairs of CUDA events that the GPU has not reached; further waits count as work
 FINGERPRINT_DEPTH = 4  # levels of containers and objects that are searched for changed state
-WEIGHT_SAMPLES = 16  # elements of each weight matrix that are compared after a stopped run
-MAX_MEMBERS = 5000  # of one container, so that a data set does not delay every run
-MAX_SEARCHED = 100_000  # objects of the program, nearest first, that are searched for models
+CHECKSUM_WORDS = 127  # 64-bit sums in a tensor's checksum; prime, so that moved rows fall into other sums
+COMPARE_LIMITS = {"GANGRUN_COMPARE_MIB": 1024, "GANGRUN_COMPARE_OBJECTS": 100_000}  # a cancel waits for the comparison
 
 
 class Error(Exception):
@@ -187,9 +187,13 @@ def serve(load, render, model="", resume_shards="all", *, park=None, wake=None):
 
     **Stopped runs.** gangrun resets diffusers' step caches between runs. After a run that is stopped or fails, it also compares
     the torch modules and pipelines that `render` can reach with their state before the run: their attributes and hooks, the
-    variables that those use, and a sample of each weight matrix. If they differ, as with a LoRA that is still loaded, a handwritten
+    variables that those use, and a checksum of each tensor. If they differ, as with a LoRA that is still loaded, a handwritten
     cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
     block. What a successful `render` changes stays, as do the program's other variables.
+
+    A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
+    (1024) of tensors in host memory, or with more than `GANGRUN_COMPARE_OBJECTS` (100000) objects in containers. Set these in the
+    template's `env`. Higher limits delay every start and cancel.
     """
     if resume_shards not in ("all", "own", "any"):
         raise ValueError(f'resume_shards must be "all", "own" or "any", not {resume_shards!r}')
@@ -1170,7 +1174,34 @@ def _global_names(code: Any) -> list[str]:
     return sorted({step.argval for step in dis.get_instructions(code) if step.opname.endswith("_GLOBAL")})
 
 
-def _find_models(loaded: Any, render: Any) -> list[Any]:
+def _limit(setting: str) -> int:
+    value = os.environ.get(setting) or str(COMPARE_LIMITS[setting])
+    if not value.isdecimal():
+        raise ValueError(f"{setting} must be a non-negative integer, not {value!r}")
+    return int(value)
+
+
+class _Budget:
+    """Limits the work of one inspection of the models."""
+
+    def __init__(self, limits: dict[str, int]) -> None:
+        self.limits = limits
+        self.spent: dict[str, float] = dict.fromkeys(self.limits, 0)
+        self.exceeded = ""
+
+    def spend(self, setting: str, amount: float) -> bool:
+        if self.spent[setting] + amount > self.limits[setting]:
+            self.exceeded = f"the program's state exceeds {setting} ({self.limits[setting]})"
+            return False
+        self.spent[setting] += amount
+        return True
+
+    def objects(self, members: list[Any]) -> list[Any]:
+        """Returns the members of a container, or nothing if they are too many."""
+        return members if self.spend("GANGRUN_COMPARE_OBJECTS", len(members)) else []
+
+
+def _find_models(loaded: Any, render: Any, budget: _Budget) -> list[Any]:
     """Returns the outermost torch modules and pipelines that the program's values and variables lead to."""
     kinds = _classes("torch.nn.Module", "diffusers.pipelines.pipeline_utils.DiffusionPipeline")
     own = str(getattr(getattr(render, "func", render), "__module__", "")).partition(".")[0]
@@ -1181,7 +1212,7 @@ def _find_models(loaded: Any, render: Any) -> list[Any]:
         seen.add(id(value))
         if issubclass(type(value), kinds):
             models.append(value)
-        elif len(pending) < MAX_SEARCHED:
+        else:
             members = _members(value) or []
             if issubclass(type(value), (FunctionType, ModuleType, type)):
                 scope = value.__globals__ if type(value) is FunctionType else object.__getattribute__(value, "__dict__")
@@ -1190,7 +1221,7 @@ def _find_models(loaded: Any, render: Any) -> list[Any]:
                     members += [scope] if type(scope) is dict else scope.values()
             elif type(value) is type(_origin):  # an lru_cache
                 members = gc.get_referents(value)
-            pending += filter(gc.is_tracked, members[-MAX_MEMBERS:])
+            pending += budget.objects(list(filter(gc.is_tracked, members)))
     return models
 
 
@@ -1203,31 +1234,51 @@ def _reset_caches(modules: Any) -> None:
             module.clear_cache()
 
 
+def _checksum(storages: list[Any]) -> int:
+    """Returns a checksum of every byte in some storages of one device. It reads them once, on that device."""
+    torch, device, parts = sys.modules["torch"], storages[0].device, []
+    words = torch.empty(0, dtype=torch.int64, device=device)
+    for storage in storages:
+        rows, rest = divmod(storage.nbytes(), 8 * CHECKSUM_WORDS)
+        if rows:
+            parts.append(words.set_(storage, 0, (rows, CHECKSUM_WORDS)).sum(0).view(torch.uint8))
+        parts.append(torch.empty(0, dtype=torch.uint8, device=device).set_(storage, storage.nbytes() - rest, (rest,)))
+    sums = torch.cat(parts).cpu()
+    return zlib.crc32(ctypes.string_at(sums.data_ptr(), len(sums)))
+
+
 class _ModelState:
     """Resets the caches of some models, and describes the rest of their state. It neither copies weights nor keeps them alive."""
 
     SCALARS = {type(None), bool, int, float, str, bytes}
     TABLES = {dict, collections.OrderedDict, set}
 
-    def __init__(self, models: list[Any]) -> None:
+    def __init__(self, models: list[Any], budget: _Budget | None = None) -> None:
+        self.budget = budget or _Budget(COMPARE_LIMITS)
+        self.incomplete = self.budget.exceeded  # why `values` does not describe the whole state
         self.values: list[Any] = []
-        self.visited: set[int] = set()
+        self.visited: dict[int, int] = {}  # the order of the visits, by ID
         self.held: list[Any] = []  # described by their IDs, which a replacement could otherwise reuse
         if not models:
             return
         self.torch: Any = sys.modules["torch"]
         self.values += self.torch.is_grad_enabled(), self.torch.get_default_dtype()
         self.pipelines = _classes("diffusers.pipelines.pipeline_utils.DiffusionPipeline")
-        self.samples: dict[Any, list[Any]] = collections.defaultdict(list)  # by device and type
+        self.ndarray = _classes("numpy.ndarray")
+        self.tensors: list[Any] = []
+        self.arrays: list[Any] = []
         pending = sorted(models, key=id)
         for value in pending:
             if type(value) in self.SCALARS:
                 self.values.append(value)
-            elif id(value) not in self.visited:
-                self.visited.add(id(value))
+            elif id(value) in self.visited:
+                self.values += ..., self.visited[id(value)]
+            else:
+                self.visited[id(value)] = len(self.visited)
                 pending += self.visit(value)
-        self.values += [self.torch.cat(parts).view(self.torch.uint8).tolist() for parts in self.samples.values()]
-        self.samples.clear()
+        self.read_contents()  # last, so that the caches are reset even if it fails
+        self.tensors.clear()
+        self.incomplete = self.budget.exceeded
 
     def visit(self, value: Any) -> list[Any]:
         """Describes a value, and returns what it holds."""
@@ -1240,29 +1291,45 @@ class _ModelState:
             return [getattr(part, "__dict__", {}).get("_internal_dict")
                     if _origin(type(part).__module__) == "library" and not isinstance(part, nn.Module) else part for part in parts]
         if issubclass(kind, self.torch.Tensor):
-            self.visit_tensor(value)
+            return self.visit_tensor(value)
+        if issubclass(kind, self.ndarray) and value.dtype.hasobject:
+            return [value.tolist()]
+        if issubclass(kind, (bytearray, array.array, memoryview, *self.ndarray)):
+            self.arrays.append(value)
         elif kind.__module__ == "diffusers.hooks._helpers":  # signatures, which are looked up on first use
             return []
         elif (members := _members(value)) is not None:
             if kind is FunctionType and _origin(value.__globals__.get("__name__")) == "program":
                 members += map(value.__globals__.get, _global_names(value.__code__))
             self.values += value.__code__ if kind is FunctionType else kind, len(members)
-            return members[-MAX_MEMBERS:]
+            return self.budget.objects(members)
         self.values.append(id(value))
-        if not issubclass(kind, nn.Parameter):
-            self.held.append(value)
+        self.held.append(value)
         origin = _origin(vars(value).get("__module__", "builtins")) if issubclass(kind, type) else ""
         if origin == "program" or origin == "library" and issubclass(value, nn.Module):
             return [*value.__bases__, *(part for name, part in vars(value).items() if name == "__call__" or name[:2] != "__")]
         return []
 
-    def visit_tensor(self, t: Any) -> None:
-        place = t.device, t.dtype
-        self.values += *place, self.torch.nn.parameter.is_lazy(t) or t.is_inference() or t._version
-        if type(t) is self.torch.nn.Parameter and t.ndim > 1 and t.layout is self.torch.strided and t.numel() and not t.is_meta:
-            self.values.append(t.grad is None)
-            # A write through Tensor.data, as in a LoRA merge, changes no version.
-            self.samples[place].append(t.data.as_strided((WEIGHT_SAMPLES,), (t.numel() // WEIGHT_SAMPLES * all(t.stride()),)))
+    def visit_tensor(self, t: Any) -> list[Any]:
+        if not self.torch.nn.parameter.is_lazy(t):
+            self.tensors.append(t)
+        self.values += type(t), t.is_leaf and t.grad is None, *vars(t)
+        return list(vars(t).values())  # a quantized or distributed tensor keeps its data in attributes
+
+    def read_contents(self) -> None:
+        """Describes every element, because a write through Tensor.data or NumPy, or in inference mode, leaves no other trace."""
+        by_device: dict[Any, dict[Any, Any]] = collections.defaultdict(dict)
+        for t in self.tensors:
+            self.values += t.device, t.dtype, t.shape, t.stride(), t.storage_offset()
+            if not t.is_meta and not hasattr(t, "__tensor_flatten__") and (storage := t.untyped_storage()).nbytes():
+                if not storage.data_ptr():
+                    raise TypeError(f"a {type(t).__name__} has no data of its own")
+                by_device[t.device][storage.data_ptr(), storage.nbytes()] = storage
+        host_bytes = sum(size for _, size in by_device.get(self.torch.device("cpu"), ()))
+        host_bytes += sum(memoryview(a).nbytes for a in self.arrays)
+        if self.budget.spend("GANGRUN_COMPARE_MIB", host_bytes / 2**20) and not self.budget.exceeded:
+            self.values += [_checksum(list(storages.values())) for storages in by_device.values()]
+            self.values += [zlib.crc32(memoryview(a).tobytes()) for a in self.arrays]
 
     def visit_module(self, module: Any) -> list[Any]:
         _reset_caches([module])
@@ -1297,6 +1364,7 @@ class _Server:
         self.draining = False
         self.runs = 0
         self.kept = _KeptGroup()
+        self.limits = {setting: _limit(setting) for setting in COMPARE_LIMITS}
         self.models = _ModelState([])  # as the current run found them
         self.retired = False  # a run has left changes in the models
         self.leftover = None  # the _LeftoverGroup of the previous run
@@ -1444,18 +1512,20 @@ class _Server:
 
     def _inspect_models(self) -> _ModelState:
         try:
-            return _ModelState(_find_models(self.loaded, self.render))
+            budget = _Budget(self.limits)
+            return _ModelState(_find_models(self.loaded, self.render, budget), budget)
         except Exception as e:
-            print(f"gangrun: cannot inspect the models, so a stop closes the lane: {_words(e)}", file=sys.stderr, flush=True)
             unknown = _ModelState([])
-            unknown.values.append(object())  # equals no other state
+            unknown.incomplete = _words(e)
             return unknown
 
     def _compare_models(self) -> None:
         """Retires the process instead of undoing a change, because the program may rely on it, as with `if not lora_loaded`."""
-        self.retired = self._inspect_models().values != self.models.values
+        now = self.models if self.models.incomplete else self._inspect_models()
+        self.retired = bool(now.incomplete) or now.values != self.models.values
         if self.retired:
-            print("gangrun: the run ended early and left changes in a model, so the lane closes", file=sys.stderr, flush=True)
+            why = f"gangrun cannot compare the models: {now.incomplete}" if now.incomplete else "it left changes in a model"
+            print(f"gangrun: the lane closes, because the run ended early and {why}", file=sys.stderr, flush=True)
 
     def _note_leftover(self, run: Run) -> None:
         if self.leftover:

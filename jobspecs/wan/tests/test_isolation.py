@@ -13,6 +13,7 @@ from typing import Any
 from unittest import mock
 
 import diffusers
+import numpy
 import torch
 
 import gangrun
@@ -201,6 +202,84 @@ class IsolationTest(unittest.TestCase):
 
             with self.subTest(change):
                 self.assert_retires(self.lane(None, render))
+
+    def retires(self, loaded: Any, change: Callable[[], Any]) -> bool:
+        def render(*_: Any) -> str:
+            change()
+            raise gangrun.Error("bad_params", "refused")
+
+        self.last = self.lane(loaded, render)
+        self.last.start()
+        return self.last.expect("error", **{"class": "bad_params"})[0].get("retire", False)
+
+    def test_write_that_changes_no_version(self) -> None:
+        model = torch.nn.Linear(70, 70)
+        model.register_buffer("scale", torch.ones(3, dtype=torch.bfloat16))
+        with torch.inference_mode():
+            model.residual = torch.zeros(5)
+        model.weight.quantization = torch.ones(2)
+        model.table, model.objects, model.flags = numpy.zeros((4, 4))[:, 1], numpy.array([[], None], dtype=object), bytearray(2)
+        model.history = [0] * 20_000
+        model.active = [model.table]
+        self.assertFalse(self.retires(model, lambda: None))
+        for name, change in {
+            "bias": lambda: model.bias.data.add_(1),
+            "buffer": lambda: model.scale.data.add_(1),
+            "one element": lambda: model.weight.data[3, 5].add_(1),
+            "order of rows": lambda: model.weight.data[:2].copy_(model.weight.data[:2].flip(0)),
+            "strides": lambda: setattr(model.weight, "data", model.weight.data.t()),
+            "inference tensor": torch.inference_mode()(lambda: model.residual.add_(1)),
+            "attribute of a tensor": lambda: model.weight.quantization.data.add_(1),
+            "array": lambda: model.table.fill(1),
+            "array of objects": lambda: model.objects[0].append(1),
+            "alias": lambda: model.active.__setitem__(0, model.flags),
+            "bytes": lambda: model.flags.__setitem__(0, 1),
+            "long list": lambda: model.history.__setitem__(0, 1),
+        }.items():
+            with self.subTest(name):
+                self.assertTrue(self.retires(model, change))
+
+    def test_every_byte_of_a_tensor_is_compared(self) -> None:
+        model = torch.nn.Module()
+        for size in (1, 9, 8 * gangrun.CHECKSUM_WORDS, 16 * gangrun.CHECKSUM_WORDS + 11):
+            model.state = torch.zeros(size, dtype=torch.uint8)
+            before = gangrun._ModelState([model]).values
+            for byte in model.state.data:
+                byte ^= 128
+                self.assertNotEqual(gangrun._ModelState([model]).values, before)
+                byte ^= 128
+            self.assertEqual(gangrun._ModelState([model]).values, before)
+
+    def test_stop_between_two_merged_adapters(self) -> None:
+        def render(model: Any, run: gangrun.Run) -> str:
+            model.weight.data.copy_(base)
+            if run.params.get("end"):
+                raise gangrun.Error("bad_params", "no such adapter")
+            return digest(model.weight.data.add_(1))
+
+        base = (model := torch.nn.Linear(2, 2)).weight.detach().clone()
+        (lane := self.lane(model, render)).run()
+        self.assert_retires(lane, end="bad_params")
+
+    def test_incomplete_comparison_retires(self) -> None:
+        self.enterContext(mock.patch.dict(os.environ, GANGRUN_COMPARE_MIB="1"))
+        for state, cause in ((torch.zeros(1 << 19), "GANGRUN_COMPARE_MIB"), (numpy.zeros(1 << 18), "GANGRUN_COMPARE_MIB"),
+                             ([0] * 200_000, "GANGRUN_COMPARE_OBJECTS"), (torch.eye(2).to_sparse(), "cannot compare")):
+            (model := torch.nn.Module()).state = state
+            self.assertTrue(self.retires(model, lambda: None))
+            self.assertIn(cause, self.last.log)
+        records = [[] for _ in range(110_000)]
+        self.assertTrue(self.retires(records, lambda: None))
+        self.assertFalse(self.retires(["a prompt"] * 200_000, lambda: None))
+        os.environ["GANGRUN_COMPARE_OBJECTS"] = "200000"
+        self.assertFalse(self.retires(records, lambda: None))
+
+    def test_caches_are_reset_without_a_comparison(self) -> None:
+        (pipe := cached()).transformer.history = [0] * 200_000
+        lane = self.lane([[[] for _ in range(110_000)], [[pipe]]], lambda loaded, run: own_loop(loaded[1][0][0], run))
+        fresh = lane.run()
+        lane.run(call=OTHER)
+        self.assertEqual(lane.run(), fresh)
 
     def test_change_that_the_program_undoes(self) -> None:
         def render(pipe: Any, run: gangrun.Run) -> str:
