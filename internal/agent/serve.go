@@ -202,7 +202,8 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	options := api.Options{
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
 		Doctor: a.checkUp, InFlight: cfg.Limits.SubmissionsInFlight,
-		Logs: ranklog.Reader{Store: a.blobs}, Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
+		Logs:    ranklog.Reader{Store: a.blobs, Retention: a.cfg.Retention.Logs},
+		Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models,
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},
 		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(), Execs: execPort{a.link},
 	}

@@ -36,6 +36,9 @@ var omitted = map[string]string{
 	"gang.Spec.DeadlineMillis": "a property of the video",
 
 	"gang.Overrides.SecretEnv": "only the names are served",
+
+	"gang.Record.Redacted":        "only the log reader needs it",
+	"gang.Attempt.OmittedMembers": "only the log reader needs it",
 }
 
 // serverSet lists the specification fields that a submission cannot set.

@@ -108,7 +108,7 @@ func (c *Core) keepAttempt(g *entry, why string, of *lane) {
 		a.Members = append(a.Members, c.attemptMember(of.rec.Member, of))
 	}
 	for i, l := range g.lanes {
-		if l != of && len(a.Members) < gang.MaxAttemptMembers {
+		if l != of {
 			a.Members = append(a.Members, c.attemptMember(i, l))
 		}
 	}

@@ -50,6 +50,8 @@ type Attempt struct {
 	// Members are its members, up to MaxAttemptMembers: the one that its end came
 	// from first, then the others in rank order.
 	Members []AttemptMember `json:"members,omitempty"`
+	// OmittedMembers counts the members beyond MaxAttemptMembers.
+	OmittedMembers int `json:"omitted_members,omitempty"`
 }
 
 // AttemptMember is where one member of an attempt ran.
@@ -66,6 +68,7 @@ type AttemptMember struct {
 // The slice is made anew: who was given a copy of the record may still read the
 // old one.
 func (r *Record) Keep(a Attempt) {
+	a.OmittedMembers += max(0, len(a.Members)-MaxAttemptMembers)
 	a.Members = a.Members[:min(len(a.Members), MaxAttemptMembers)]
 	kept := slices.DeleteFunc(slices.Clone(r.Attempts), func(b Attempt) bool { return b.N == a.N })
 	kept = append(kept, a)

@@ -17,7 +17,7 @@ const (
 	LogKilled LogKind = "killed"
 	// LogPeerLost records that a rank gave up because another one failed.
 	LogPeerLost LogKind = "peer_lost"
-	// LogDropped stands in for lines that were dropped at the size limit. It is not stored.
+	// LogDropped stands in for lines that were dropped at the size limit, or not uploaded. It is not stored.
 	LogDropped LogKind = "dropped"
 )
 

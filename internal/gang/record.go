@@ -190,6 +190,8 @@ type Record struct {
 	Unblocked int64 `json:"unblocked_ms,omitempty"`
 	// Target is where a gang in Stopping goes once its processes are gone.
 	Target State `json:"target,omitempty"`
+	// Redacted is set once the gang's video has been deleted, and its logs with it.
+	Redacted bool `json:"redacted,omitempty"`
 }
 
 // Size is the number of GPUs that it has, and of one that is not placed the number that it asks for: an

@@ -10,6 +10,7 @@ func (r *Record) RedactMessages() {
 			*message = "removed when the video was deleted"
 		}
 	}
+	r.Redacted = true
 	redact(&r.Why)
 	redact(&r.CheckpointError)
 	redact(&r.CheckpointWarning)

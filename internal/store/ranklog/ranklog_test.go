@@ -30,7 +30,7 @@ func fixtureAt(t *testing.T, url string) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &fixture{t, Reader{store}, gang.Record{ID: "a-00000000", State: gang.Running, Attempt: 1}}
+	return &fixture{t, Reader{Store: store}, gang.Record{ID: "a-00000000", State: gang.Running, Attempt: 1}}
 }
 
 func (f *fixture) check(err error) {
@@ -75,6 +75,8 @@ func TestFollowAcrossAttempts(t *testing.T) {
 			f.flush(w)
 			f.expect(&follow, false, text)
 		}
+		w.Close()
+		f.flush(w)
 		f.gang.State = gang.Queued
 		f.expect(&follow, false)
 		f.gang.State, f.gang.Attempt = gang.Succeeded, 2

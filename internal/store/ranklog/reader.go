@@ -29,7 +29,11 @@ const (
 )
 
 // Reader reads logs. It holds no state, so a cursor works on any agent.
-type Reader struct{ Store *blob.Store }
+type Reader struct {
+	Store *blob.Store
+	// Retention is how long the logs of an ended gang are kept, or 0 if they never expire.
+	Retention time.Duration
+}
 
 type cursor struct {
 	Attempt int `json:"a"`
@@ -37,6 +41,8 @@ type cursor struct {
 	Positions map[int]int64 `json:"p,omitempty"`
 	// WaitUntil ends the wait for final uploads, in Unix milliseconds.
 	WaitUntil int64 `json:"w,omitempty"`
+	// GapsReported is set once the attempt's missing uploads have been reported.
+	GapsReported bool `json:"g,omitempty"`
 }
 
 func startCursor(g *gang.Record, q gang.LogQuery) (cursor, error) {
@@ -67,16 +73,18 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 		return gang.LogPage{}, err
 	}
 	page.Lines, page.More = merge(batches, c.Positions, q.Rank)
-	unfinished := func(m member) bool { return c.Positions[m.firstRank] != finished }
-	uploading := awaitsUploads(g, c.Attempt, len(members), slices.ContainsFunc(holding(members, q.Rank), unfinished))
+	unfinished := slices.DeleteFunc(slices.Clone(holding(members, q.Rank)), func(m member) bool { return c.Positions[m.firstRank] == finished })
 	switch {
 	case page.More || !isOver(g, c.Attempt):
-	case uploading && c.keepWaiting():
+	case awaitsUploads(g, c.Attempt, len(members), len(unfinished) > 0) && c.keepWaiting():
 		page.More, err = true, pause(ctx)
-	case q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt:
-		page.Complete = true
 	default:
-		page.More, c = c.Attempt < g.Attempt, cursor{Attempt: c.Attempt + 1}
+		if !c.GapsReported {
+			page.Lines, c.GapsReported = append(page.Lines, r.gaps(g, c.Attempt, len(members), unfinished)...), true
+		}
+		if page.Complete = q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt; !page.Complete {
+			page.More, c = c.Attempt < g.Attempt, cursor{Attempt: c.Attempt + 1}
+		}
 	}
 	page.Cursor = base64.RawURLEncoding.EncodeToString(gang.Encode(c))
 	return page, err
@@ -99,21 +107,6 @@ func pause(ctx context.Context) error {
 // isOver reports whether no rank of the attempt runs or will run.
 func isOver(g *gang.Record, attempt int) bool {
 	return g.State.Terminal() || attempt < g.Attempt || attempt == g.Attempt && !g.State.Placed()
-}
-
-// awaitsUploads reports whether a recently ended attempt has a log that is missing or unfinished.
-func awaitsUploads(g *gang.Record, attempt, logs int, unfinished bool) bool {
-	for _, a := range g.Attempts {
-		if a.N != attempt {
-			continue
-		}
-		members := len(a.Members) // cut at gang.MaxAttemptMembers
-		if attempt == g.Attempt {
-			members = max(members, len(g.Members))
-		}
-		return (unfinished || logs < members) && time.Since(time.UnixMilli(a.Ended)) < settledAfter
-	}
-	return false
 }
 
 // holding returns the members whose logs can hold lines of the rank.

@@ -1,0 +1,91 @@
+package ranklog
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+)
+
+func countDropped(lines []gang.LogLine) int {
+	return len(slices.DeleteFunc(slices.Clone(lines), func(l gang.LogLine) bool { return l.Kind != gang.LogDropped }))
+}
+
+func (f *fixture) endAttempt(state gang.State, members int) {
+	now := time.Now().UnixMilli()
+	f.gang.State = state
+	f.gang.Keep(gang.Attempt{N: 1, Started: now, Ended: now, Members: make([]gang.AttemptMember, members)})
+}
+
+// Each of two members writes two lines, and uploads none, one or both.
+func TestRead_ReportsOutputThatWasNotUploaded(t *testing.T) {
+	for _, state := range []gang.State{gang.Succeeded, gang.Queued} {
+		for i := range 9 {
+			synctest.Test(t, func(t *testing.T) {
+				f, uploaded := newFixture(t), []int{i / 3, i % 3}
+				for rank, n := range uploaded {
+					w := NewWriter(f.prefix(), rank)
+					if w.Event(rank, gang.LogStdout, "first"); n == 1 {
+						f.flush(w)
+					}
+					w.Event(rank, gang.LogStdout, "last")
+					if w.Close(); n == 2 {
+						f.flush(w)
+					}
+				}
+				var follow gang.LogQuery
+				output, _ := f.drain(&follow)
+				if len(output) != uploaded[0]+uploaded[1] {
+					t.Fatalf("%v, running: got %v", uploaded, output)
+				}
+				f.endAttempt(state, 2)
+				for _, q := range []*gang.LogQuery{&follow, {Attempt: 1}} {
+					lines, complete := f.drain(q)
+					if (countDropped(lines) > 0) != (len(output) < 4) {
+						t.Errorf("%v, %s: got %v", uploaded, state, lines)
+					}
+					f.expect(q, complete)
+					time.Sleep(settledAfter)
+				}
+				for rank, n := range uploaded {
+					if lines, _ := f.drain(&gang.LogQuery{Rank: &rank}); n < 2 && countDropped(lines) == 0 {
+						t.Errorf("%v, %s: got %v for rank %d", uploaded, state, lines, rank)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestRead_ExpiredOrDeletedLogIsEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.Retention = time.Hour
+		f.endAttempt(gang.Succeeded, 1)
+		if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != 1 {
+			t.Errorf("within the retention: got %v", lines)
+		}
+		time.Sleep(f.Retention)
+		f.expect(&gang.LogQuery{}, true)
+		f.Retention = 0
+		f.gang.RedactMessages()
+		f.expect(&gang.LogQuery{}, true)
+	})
+}
+
+func TestRead_MissingLogOfAWideAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		for rank := range gang.MaxAttemptMembers {
+			w := NewWriter(f.prefix(), rank)
+			w.Close()
+			f.flush(w)
+		}
+		f.endAttempt(gang.Queued, gang.MaxAttemptMembers+1)
+		if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != 1 {
+			t.Errorf("got %v, want one notice", lines)
+		}
+	})
+}
