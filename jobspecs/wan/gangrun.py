@@ -49,6 +49,7 @@ import dis
 import functools
 import gc
 import hashlib
+import heapq
 import importlib.util
 import inspect
 import json
@@ -63,6 +64,7 @@ import sys
 import threading
 import time
 import traceback
+import weakref
 import zlib
 from collections.abc import Iterator
 from types import CellType, FunctionType, MethodType, ModuleType, SimpleNamespace
@@ -1057,7 +1059,8 @@ class _CallConfigs:
     def restore(self) -> None:
         for model, before, in_loop, now in zip(self.models, self.before, self.in_loop, self.read()):
             if before and in_loop is not before:  # a later change is the program's
-                model.register_to_config(**{key: value for key, value in before.items() if now.get(key) is in_loop.get(key)})
+                later = {key: value for key, value in now.items() if key not in in_loop or value is not in_loop[key]}
+                model._internal_dict = type(before)({**before, **later}) if later else before
 
 
 def _attach(run: Run, pipe: Any, sampling: Any) -> None:
@@ -1205,8 +1208,10 @@ def _find_models(loaded: Any, render: Any, budget: _Budget) -> list[Any]:
     """Returns the outermost torch modules and pipelines that the program's values and variables lead to."""
     kinds = _classes("torch.nn.Module", "diffusers.pipelines.pipeline_utils.DiffusionPipeline")
     own = str(getattr(getattr(render, "func", render), "__module__", "")).partition(".")[0]
-    models, pending, seen = [], [loaded, render] if kinds else [], set()
-    for value in pending:
+    # The members of small containers come first, so that a data set cannot use up the budget before the models are found.
+    models, pending, seen = [], [(1, 0, 0, loaded), (1, 0, 1, render)] if kinds else [], set()
+    while pending:
+        fan_out, _, _, value = heapq.heappop(pending)
         if id(value) in seen:
             continue
         seen.add(id(value))
@@ -1221,7 +1226,9 @@ def _find_models(loaded: Any, render: Any, budget: _Budget) -> list[Any]:
                     members += [scope] if type(scope) is dict else scope.values()
             elif type(value) is type(_origin):  # an lru_cache
                 members = gc.get_referents(value)
-            pending += budget.objects(list(filter(gc.is_tracked, members)))
+            members = budget.objects(list(filter(gc.is_tracked, members)))
+            for i, member in enumerate(members):
+                heapq.heappush(pending, (max(fan_out, len(members)), len(seen), i, member))
     return models
 
 
@@ -1255,7 +1262,7 @@ class _ModelState:
 
     def __init__(self, models: list[Any], budget: _Budget | None = None) -> None:
         self.budget = budget or _Budget(COMPARE_LIMITS)
-        self.incomplete = self.budget.exceeded  # why `values` does not describe the whole state
+        self.incomplete = ""  # why `values` does not describe the whole state
         self.values: list[Any] = []
         self.visited: dict[int, int] = {}  # the order of the visits, by ID
         self.held: list[Any] = []  # described by their IDs, which a replacement could otherwise reuse
@@ -1266,7 +1273,6 @@ class _ModelState:
         self.pipelines = _classes("diffusers.pipelines.pipeline_utils.DiffusionPipeline")
         self.ndarray = _classes("numpy.ndarray")
         self.tensors: list[Any] = []
-        self.arrays: list[Any] = []
         pending = sorted(models, key=id)
         for value in pending:
             if type(value) in self.SCALARS:
@@ -1292,44 +1298,61 @@ class _ModelState:
                     if _origin(type(part).__module__) == "library" and not isinstance(part, nn.Module) else part for part in parts]
         if issubclass(kind, self.torch.Tensor):
             return self.visit_tensor(value)
-        if issubclass(kind, self.ndarray) and value.dtype.hasobject:
-            return [value.tolist()]
         if issubclass(kind, (bytearray, array.array, memoryview, *self.ndarray)):
-            self.arrays.append(value)
-        elif kind.__module__ == "diffusers.hooks._helpers":  # signatures, which are looked up on first use
+            return self.visit_array(value)
+        if kind.__module__ == "diffusers.hooks._helpers":  # signatures, which are looked up on first use
             return []
-        elif (members := _members(value)) is not None:
+        if (members := _members(value)) is not None:
             if kind is FunctionType and _origin(value.__globals__.get("__name__")) == "program":
                 members += map(value.__globals__.get, _global_names(value.__code__))
             self.values += value.__code__ if kind is FunctionType else kind, len(members)
             return self.budget.objects(members)
-        self.values.append(id(value))
-        self.held.append(value)
+        self.identify(value)
         origin = _origin(vars(value).get("__module__", "builtins")) if issubclass(kind, type) else ""
         if origin == "program" or origin == "library" and issubclass(value, nn.Module):
             return [*value.__bases__, *(part for name, part in vars(value).items() if name == "__call__" or name[:2] != "__")]
         return []
 
+    def identify(self, value: Any) -> None:
+        with contextlib.suppress(TypeError):
+            value = weakref.ref(value)  # the same object on every call, for as long as it is held
+        self.values.append(id(value))
+        self.held.append(value)
+
+    def visit_array(self, a: Any) -> list[Any]:
+        flat = a
+        if isinstance(a, self.ndarray):
+            self.values += str(flat.dtype), flat.shape, flat.strides, flat.ctypes.data
+            if flat.dtype.hasobject:
+                return [flat.tolist()]
+            if isinstance(flat.base, (self.torch.Tensor, *self.ndarray)):  # a tensor may have moved its memory
+                return [flat.base]
+            flat = flat.ravel("K").view("u1") if flat.flags.writeable else b""
+        view = memoryview(flat)
+        if view.readonly or not view.nbytes:  # it may map a file that has shrunk
+            self.identify(a)
+            return []
+        return [self.torch.frombuffer(view, dtype=self.torch.uint8)]
+
     def visit_tensor(self, t: Any) -> list[Any]:
         if not self.torch.nn.parameter.is_lazy(t):
             self.tensors.append(t)
         self.values += type(t), t.is_leaf and t.grad is None, *vars(t)
-        return list(vars(t).values())  # a quantized or distributed tensor keeps its data in attributes
+        inner = [getattr(t, name) for name in t.__tensor_flatten__()[0]] if hasattr(t, "__tensor_flatten__") else []
+        return [*vars(t).values(), *inner]  # the data of a quantized or distributed tensor
 
     def read_contents(self) -> None:
         """Describes every element, because a write through Tensor.data or NumPy, or in inference mode, leaves no other trace."""
         by_device: dict[Any, dict[Any, Any]] = collections.defaultdict(dict)
         for t in self.tensors:
-            self.values += t.device, t.dtype, t.shape, t.stride(), t.storage_offset()
+            self.values += t.device, t.dtype, t.shape, t.stride(), t.storage_offset(), t.is_inference() or t._version
             if not t.is_meta and not hasattr(t, "__tensor_flatten__") and (storage := t.untyped_storage()).nbytes():
                 if not storage.data_ptr():
                     raise TypeError(f"a {type(t).__name__} has no data of its own")
                 by_device[t.device][storage.data_ptr(), storage.nbytes()] = storage
         host_bytes = sum(size for _, size in by_device.get(self.torch.device("cpu"), ()))
-        host_bytes += sum(memoryview(a).nbytes for a in self.arrays)
         if self.budget.spend("GANGRUN_COMPARE_MIB", host_bytes / 2**20) and not self.budget.exceeded:
             self.values += [_checksum(list(storages.values())) for storages in by_device.values()]
-            self.values += [zlib.crc32(memoryview(a).tobytes()) for a in self.arrays]
 
     def visit_module(self, module: Any) -> list[Any]:
         _reset_caches([module])
@@ -1512,8 +1535,10 @@ class _Server:
 
     def _inspect_models(self) -> _ModelState:
         try:
-            budget = _Budget(self.limits)
-            return _ModelState(_find_models(self.loaded, self.render, budget), budget)
+            search = _Budget(self.limits)
+            state = _ModelState(_find_models(self.loaded, self.render, search), _Budget(self.limits))
+            state.incomplete = state.incomplete or search.exceeded
+            return state
         except Exception as e:
             unknown = _ModelState([])
             unknown.incomplete = _words(e)

@@ -15,6 +15,7 @@ from unittest import mock
 import diffusers
 import numpy
 import torch
+from torch.distributed.tensor import Shard, distribute_tensor, init_device_mesh
 
 import gangrun
 import tiny_model
@@ -212,7 +213,7 @@ class IsolationTest(unittest.TestCase):
         self.last.start()
         return self.last.expect("error", **{"class": "bad_params"})[0].get("retire", False)
 
-    def test_write_that_changes_no_version(self) -> None:
+    def test_write_in_place(self) -> None:
         model = torch.nn.Linear(70, 70)
         model.register_buffer("scale", torch.ones(3, dtype=torch.bfloat16))
         with torch.inference_mode():
@@ -220,6 +221,7 @@ class IsolationTest(unittest.TestCase):
         model.weight.quantization = torch.ones(2)
         model.table, model.objects, model.flags = numpy.zeros((4, 4))[:, 1], numpy.array([[], None], dtype=object), bytearray(2)
         model.history = [0] * 20_000
+        model.ring = torch.arange(2 * gangrun.CHECKSUM_WORDS)
         model.active = [model.table]
         self.assertFalse(self.retires(model, lambda: None))
         for name, change in {
@@ -227,6 +229,7 @@ class IsolationTest(unittest.TestCase):
             "buffer": lambda: model.scale.data.add_(1),
             "one element": lambda: model.weight.data[3, 5].add_(1),
             "order of rows": lambda: model.weight.data[:2].copy_(model.weight.data[:2].flip(0)),
+            "same checksum": lambda: model.ring.copy_(model.ring.roll(gangrun.CHECKSUM_WORDS)),
             "strides": lambda: setattr(model.weight, "data", model.weight.data.t()),
             "inference tensor": torch.inference_mode()(lambda: model.residual.add_(1)),
             "attribute of a tensor": lambda: model.weight.quantization.data.add_(1),
@@ -238,6 +241,48 @@ class IsolationTest(unittest.TestCase):
         }.items():
             with self.subTest(name):
                 self.assertTrue(self.retires(model, change))
+
+    def test_distributed_tensor(self) -> None:
+        def load() -> Any:
+            os.environ["GLOO_SOCKET_IFNAME"] = "lo"
+            torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
+            (model := torch.nn.Module()).weight = distribute_tensor(torch.ones(4), init_device_mesh("cpu", (1,)), [Shard(0)])
+            return model
+
+        def render(model: Any, run: gangrun.Run) -> str:
+            model.weight.to_local().data.add_(run.params["add"])
+            raise gangrun.Error("bad_params", "refused")
+
+        (lane := Lane(self, lambda: gangrun.serve(load, render))).expect("ready")
+        self.end_early(lane, "bad_params", add=0)
+        self.assert_retires(lane, end="bad_params", add=1)
+
+    def test_arrays_whose_memory_is_gone(self) -> None:
+        path = self.enterContext(tempfile.TemporaryDirectory()) + "/table.npy"
+        numpy.save(path, numpy.ones(100_000))
+        model = torch.nn.Module()
+        model.table, model.state = numpy.load(path, mmap_mode="r"), torch.empty(1 << 24)
+        model.view = model.state.numpy()
+        model.state.untyped_storage().share_memory_()
+        os.truncate(path, 0)
+        self.assertFalse(self.retires(model, lambda: None))
+
+    def test_state_keeps_no_weights_alive(self) -> None:
+        model = torch.nn.Linear(2, 2)
+        model.view, model.optimizer = model.bias.detach().numpy(), torch.optim.SGD(model.parameters())
+        references, state = [weakref.ref(model.weight), weakref.ref(model.view)], gangrun._ModelState([model])
+        del model
+        gc.collect()
+        self.assertEqual(([r() is None for r in references], state.incomplete), ([True, True], ""))
+
+    def test_setting_that_a_call_adds(self) -> None:
+        configs = gangrun._CallConfigs([model := wan().transformer])
+        expected = {**model.config, "by_program": 2}
+        model.register_to_config(by_call=1)
+        configs.before_step()
+        model.register_to_config(by_program=2)
+        configs.restore()
+        self.assertEqual(dict(model.config), expected)
 
     def test_every_byte_of_a_tensor_is_compared(self) -> None:
         model = torch.nn.Module()
@@ -276,7 +321,8 @@ class IsolationTest(unittest.TestCase):
 
     def test_caches_are_reset_without_a_comparison(self) -> None:
         (pipe := cached()).transformer.history = [0] * 200_000
-        lane = self.lane([[[] for _ in range(110_000)], [[pipe]]], lambda loaded, run: own_loop(loaded[1][0][0], run))
+        records = [[[], []] for _ in range(40_000)]
+        lane = self.lane([records, [[pipe]]], lambda loaded, run: own_loop(loaded[1][0][0], run))
         fresh = lane.run()
         lane.run(call=OTHER)
         self.assertEqual(lane.run(), fresh)
