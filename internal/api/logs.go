@@ -68,7 +68,8 @@ func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
 		return storeProblem("read logs", err)
 	}
 	if f == nil {
-		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoFailure, Message: fmt.Sprintf("the logs of %s record no failed rank in this attempt", g.ID)}
+		message := fmt.Sprintf(`the stored logs of %s record no failed rank in this attempt; "gangd logs" shows whether they are incomplete`, g.ID)
+		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoFailure, Message: message}
 	}
 	rest.WriteJSON(w, http.StatusOK, client.RankFailure{Attempt: q.Attempt, Rank: f.Rank, Time: f.Time.UnixMilli(), Message: f.Message, Traceback: f.Traceback})
 	return nil

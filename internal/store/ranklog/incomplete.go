@@ -1,7 +1,9 @@
 package ranklog
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -24,23 +26,39 @@ func endedAttempt(g *gang.Record, attempt int) (_ gang.Attempt, members int) {
 // awaitsUploads reports whether a recently ended attempt has a log that is missing or unfinished.
 func awaitsUploads(g *gang.Record, attempt, logs int, unfinished bool) bool {
 	a, members := endedAttempt(g, attempt)
-	return (unfinished || logs < members) && time.Since(time.UnixMilli(a.Ended)) < settledAfter
+	return !g.Redacted && (unfinished || logs < members) && time.Since(time.UnixMilli(a.Ended)) < settledAfter
 }
 
 // gaps returns notices for the output of an ended attempt that is not in the store. The reader
 // derives them, because a keeper that cannot upload a log cannot upload a notice either.
-func (r Reader) gaps(g *gang.Record, attempt, logs int, unfinished []member) (notices []gang.LogLine) {
-	add := func(rank int, what string) {
-		text := what + `. Try again later, or use "nomad alloc logs" on the lane's allocation.`
-		notices = append(notices, gang.LogLine{Time: time.Now().UTC(), Rank: rank, Kind: gang.LogDropped, Text: text})
+func (r Reader) gaps(g *gang.Record, attempt int, rank *int, stored, unfinished []member) (notices []gang.LogLine) {
+	a, members := endedAttempt(g, attempt)
+	add := func(firstRank int, what string) {
+		notices = append(notices, gang.LogLine{
+			Time: time.UnixMilli(cmp.Or(a.Ended, g.Accepted)).UTC(), Rank: *cmp.Or(rank, &firstRank), Kind: gang.LogDropped,
+			Text: what + `. Use "nomad alloc logs" and "nomad alloc logs -stderr" on the attempt's allocations, which "gangd status -json" lists.`,
+		})
 	}
 	for _, m := range unfinished {
-		add(m.firstRank, "the end of this node's log is not in the blob store")
+		add(m.firstRank, "the blob store lacks the last output of all ranks on this rank's node")
 	}
-	a, members := endedAttempt(g, attempt)
-	expired := logs == 0 && r.Retention > 0 && g.State.Terminal() && time.Since(time.UnixMilli(a.Ended)) > r.Retention
-	if a.Started != 0 && logs < members && !expired && !g.Redacted {
-		add(0, fmt.Sprintf("the blob store has no log from %d of %d nodes", members-logs, members))
+	expected := members
+	if a.Started == 0 { // only a member that failed while it loaded is known to have a log
+		if expected = 0; a.Party == gang.PartyGang {
+			expected = min(members, 1)
+		}
+	}
+	switch {
+	case len(stored) >= expected:
+	case len(stored) == 0 && r.removed(g):
+	case rank != nil && slices.ContainsFunc(stored, func(m member) bool { return m.firstRank == *rank }):
+	default:
+		add(0, fmt.Sprintf("the blob store has no log from %d of the attempt's %d nodes", members-len(stored), members))
 	}
 	return notices
+}
+
+// removed reports whether a gang's logs have been deleted or are due to expire.
+func (r Reader) removed(g *gang.Record) bool {
+	return g.Redacted || r.Retention > 0 && g.State.Terminal() && time.Since(time.UnixMilli(g.Times.Ended)) > r.Retention
 }

@@ -15,7 +15,7 @@ func countDropped(lines []gang.LogLine) int {
 
 func (f *fixture) endAttempt(state gang.State, members int) {
 	now := time.Now().UnixMilli()
-	f.gang.State = state
+	f.gang.State, f.gang.Times.Ended = state, now
 	f.gang.Keep(gang.Attempt{N: 1, Started: now, Ended: now, Members: make([]gang.AttemptMember, members)})
 }
 
@@ -50,7 +50,7 @@ func TestRead_ReportsOutputThatWasNotUploaded(t *testing.T) {
 					time.Sleep(settledAfter)
 				}
 				for rank, n := range uploaded {
-					if lines, _ := f.drain(&gang.LogQuery{Rank: &rank}); n < 2 && countDropped(lines) == 0 {
+					if lines, _ := f.drain(&gang.LogQuery{Rank: &rank}); (n < 2) != (countDropped(lines) > 0) {
 						t.Errorf("%v, %s: got %v for rank %d", uploaded, state, lines, rank)
 					}
 				}
@@ -86,6 +86,19 @@ func TestRead_MissingLogOfAWideAttempt(t *testing.T) {
 		f.endAttempt(gang.Queued, gang.MaxAttemptMembers+1)
 		if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != 1 {
 			t.Errorf("got %v, want one notice", lines)
+		}
+	})
+}
+
+func TestRead_MissingLogOfAFailedLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for party, want := range map[gang.Party]int{gang.PartyGang: 1, gang.PartyTemplate: 0, "": 0} {
+			f := newFixture(t)
+			f.endAttempt(gang.Failed, 2)
+			f.gang.Attempts[0].Started, f.gang.Attempts[0].Party = 0, party
+			if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != want {
+				t.Errorf("party %q: got %v, want %d notices", party, lines, want)
+			}
 		}
 	})
 }

@@ -80,7 +80,7 @@ func (r Reader) Read(ctx context.Context, g *gang.Record, q gang.LogQuery) (gang
 		page.More, err = true, pause(ctx)
 	default:
 		if !c.GapsReported {
-			page.Lines, c.GapsReported = append(page.Lines, r.gaps(g, c.Attempt, len(members), unfinished)...), true
+			page.Lines, c.GapsReported = append(page.Lines, r.gaps(g, c.Attempt, q.Rank, members, unfinished)...), true
 		}
 		if page.Complete = q.Attempt != 0 || g.State.Terminal() && c.Attempt >= g.Attempt; !page.Complete {
 			page.More, c = c.Attempt < g.Attempt, cursor{Attempt: c.Attempt + 1}
