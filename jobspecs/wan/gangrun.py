@@ -191,7 +191,8 @@ def serve(load, render, model="", resume_shards="all", *, park=None, wake=None):
     the torch modules and pipelines that `render` can reach with their state before the run: their attributes and hooks, the
     variables that those use, and a checksum of each tensor. If they differ, as with a LoRA that is still loaded, a handwritten
     cache or accelerate's offloading, it logs that and closes the lane. To keep the lane warm, undo your changes in a `finally`
-    block. What a successful `render` changes stays, as do the program's other variables.
+    block. An in-place operation such as `load_state_dict` counts even if it is undone, so write through `Tensor.data` instead.
+    What a successful `render` changes stays, as do the program's other variables.
 
     A stop also closes the lane if the comparison is incomplete: with sparse tensors, with more than `GANGRUN_COMPARE_MIB`
     (1024) of tensors in host memory, or with more than `GANGRUN_COMPARE_OBJECTS` (100000) objects in containers. Set these in the
@@ -1227,8 +1228,10 @@ def _find_models(loaded: Any, render: Any, budget: _Budget) -> list[Any]:
             elif type(value) is type(_origin):  # an lru_cache
                 members = gc.get_referents(value)
             members = budget.objects(list(filter(gc.is_tracked, members)))
+            if type(value) is not dict or "__builtins__" not in value:  # a module's variables are not a data set
+                fan_out *= len(members)
             for i, member in enumerate(members):
-                heapq.heappush(pending, (max(fan_out, len(members)), len(seen), i, member))
+                heapq.heappush(pending, (fan_out, len(seen), i, member))
     return models
 
 
@@ -1327,6 +1330,8 @@ class _ModelState:
                 return [flat.tolist()]
             if isinstance(flat.base, (self.torch.Tensor, *self.ndarray)):  # a tensor may have moved its memory
                 return [flat.base]
+            if isinstance(owner := getattr(flat.base, "base", None), self.ndarray):  # as_strided wraps its base
+                return [owner]
             flat = flat.ravel("K").view("u1") if flat.flags.writeable else b""
         view = memoryview(flat)
         if view.readonly or not view.nbytes:  # it may map a file that has shrunk

@@ -222,6 +222,7 @@ class IsolationTest(unittest.TestCase):
         model.table, model.objects, model.flags = numpy.zeros((4, 4))[:, 1], numpy.array([[], None], dtype=object), bytearray(2)
         model.history = [0] * 20_000
         model.ring = torch.arange(2 * gangrun.CHECKSUM_WORDS)
+        model.window = numpy.lib.stride_tricks.sliding_window_view(samples := numpy.zeros(4), 2)
         model.active = [model.table]
         self.assertFalse(self.retires(model, lambda: None))
         for name, change in {
@@ -236,6 +237,7 @@ class IsolationTest(unittest.TestCase):
             "array": lambda: model.table.fill(1),
             "array of objects": lambda: model.objects[0].append(1),
             "alias": lambda: model.active.__setitem__(0, model.flags),
+            "window": lambda: samples.fill(1),
             "bytes": lambda: model.flags.__setitem__(0, 1),
             "long list": lambda: model.history.__setitem__(0, 1),
         }.items():
@@ -326,6 +328,11 @@ class IsolationTest(unittest.TestCase):
         fresh = lane.run()
         lane.run(call=OTHER)
         self.assertEqual(lane.run(), fresh)
+
+    def test_nested_data_set_hides_no_model(self) -> None:
+        shards = [[[[[], []] for _ in range(32)] for _ in range(50)] for _ in range(30)]
+        variables = {f"other_{i}": [] for i in range(60)} | {"models": {"a": (model := torch.nn.Module())}}
+        self.assertEqual(gangrun._find_models([shards, variables], None, gangrun._Budget(gangrun.COMPARE_LIMITS)), [model])
 
     def test_change_that_the_program_undoes(self) -> None:
         def render(pipe: Any, run: gangrun.Run) -> str:
