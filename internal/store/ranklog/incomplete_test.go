@@ -96,9 +96,21 @@ func TestRead_MissingLogOfAFailedLoad(t *testing.T) {
 			f := newFixture(t)
 			f.endAttempt(gang.Failed, 2)
 			f.gang.Attempts[0].Started, f.gang.Attempts[0].Party = 0, party
+			f.gang.Attempts[0].Members[0].Allocation = "a"
 			if lines, _ := f.drain(&gang.LogQuery{}); countDropped(lines) != want {
 				t.Errorf("party %q: got %v, want %d notices", party, lines, want)
 			}
+		}
+	})
+}
+
+func TestRead_AttemptWithoutAllocations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.endAttempt(gang.Failed, 2)
+		f.gang.Attempts[0].Started, f.gang.Attempts[0].Party = 0, gang.PartyGang
+		if lines, _ := f.drain(&gang.LogQuery{}); len(lines) != 0 {
+			t.Errorf("got %v", lines)
 		}
 	})
 }
