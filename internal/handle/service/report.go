@@ -92,6 +92,9 @@ func (r *Report) addOutput(ctx context.Context, api Gangs, g client.Gang) {
 		if page, err = api.LogPage(ctx, g.ID, client.LogQuery{Cursor: r.Cursor}); err != nil {
 			// Logs that stay unreadable must not keep the job from ending.
 			page = client.LogPage{Cursor: r.Cursor, Complete: time.Since(time.UnixMilli(g.Times.Ended)) > time.Minute}
+			if page.Complete && g.State.Terminal() {
+				r.Stderr = fmt.Appendf(r.Stderr, "gangd  | this log may be incomplete (%v); for the rest, run: gangd logs %s\n", err, g.ID)
+			}
 		}
 	}
 	for _, line := range page.Lines {
