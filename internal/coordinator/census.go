@@ -29,9 +29,7 @@ const censusResults = 5
 
 func (v View) Census() Census {
 	out := Census{Gangs: make(map[gang.ID]bool, len(v.core.gangs.all())), Templates: make(map[string]bool), Results: v.core.retention.latestResults(censusResults)}
-	for _, l := range v.core.lanes.all() {
-		out.Lanes = append(out.Lanes, l.rec)
-	}
+	out.Lanes = v.LaneRecords()
 	for _, g := range v.core.gangs.all() {
 		out.Gangs[g.rec.ID] = true
 		if g.rec.State == gang.Queued {

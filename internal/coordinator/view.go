@@ -84,3 +84,24 @@ func (v View) Cluster() *cluster.Cluster { return v.core.engine.Cluster() }
 
 // EngineCounts returns the engine's counters for this term.
 func (v View) EngineCounts() scheduler.Counts { return v.core.engine.Counts }
+
+// Records yields each gang's record, as it is in memory, and its specification, which is nil if it was lost.
+func (v View) Records(yield func(gang.Record, *gang.Spec) bool) {
+	for _, g := range v.core.gangs.all() {
+		spec := g.spec
+		if g.noSpec {
+			spec = nil
+		}
+		if !yield(g.rec, spec) {
+			return
+		}
+	}
+}
+
+// LaneRecords returns the lanes' records as they are in memory.
+func (v View) LaneRecords() (out []gang.Lane) {
+	for _, l := range v.core.lanes.all() {
+		out = append(out, l.rec)
+	}
+	return out
+}

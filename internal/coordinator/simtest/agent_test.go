@@ -274,6 +274,7 @@ type term struct {
 	looked time.Time // for the epoch
 	over   bool
 	writer writer
+	stored *stored
 	// early are inputs from before the core was made.
 	early []coordinator.Input
 	// waiting are those that the next step takes in.
@@ -301,7 +302,7 @@ func (t *term) begin(records []coordinator.KV) {
 		t.tape = new(tape)
 		cfg.Applied = t.tape.take
 	}
-	t.core = coordinator.NewCore(cfg)
+	t.core, t.stored = coordinator.NewCore(cfg), newStored(found)
 	t.w.must(t.tape.begin(t.core))
 	t.writer.hand(coordinator.Effects{Batches: repairs})
 	t.observe(found)

@@ -31,6 +31,8 @@ type planted struct {
 	noUndo bool
 	// noGate: keepers write to the blob store without contact with the leader.
 	noGate bool
+	// noWrite: a lane becomes busy in memory only.
+	noWrite bool
 }
 
 // ops are those of a transaction of a term.
@@ -90,6 +92,7 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 	for name, p := range map[string]planted{
 		"no fence in transactions":             {noFence: true},
 		"no write gate":                        {noGate: true},
+		"no write of a changed record":         {noWrite: true},
 		"no admission":                         {noAdmission: true},
 		"no start barrier":                     {noBarrier: true},
 		"no manifests of checkpoints":          {noManifest: true},

@@ -314,6 +314,7 @@ const (
 func (w *world) stepped(t *term, out coordinator.Effects, happened ...coordinator.Input) coordinator.Effects {
 	w.planted.stepped(t, happened)
 	w.must(t.tape.turn(t.core))
+	w.checkStored(t, out)
 	w.steps++
 	if w.steps%indexEvery == 0 {
 		w.must(t.core.Cluster().Check())
