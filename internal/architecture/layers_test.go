@@ -27,7 +27,8 @@ var layers = []layer{
 		"scheduler/queue", "scheduler/reservation", "scheduler/warmpool",
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
-	{name: "coordinator", pure: true, uses: []string{"model", "scheduler"}, libraries: []string{"golang.org/x/time/rate"}, packages: []string{
+	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, packages: []string{"coordinator/warmups"}},
+	{name: "coordinator", pure: true, uses: []string{"model", "scheduler", "warm-ups"}, libraries: []string{"golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/checkgate", "coordinator/failure", "coordinator/goodput", "coordinator/ledger", "coordinator/nodehealth", "coordinator/nodes", "coordinator/pools", "coordinator/quarantine",
 		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
 	}},

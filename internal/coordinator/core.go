@@ -43,7 +43,7 @@ type Core struct {
 	reclaims    *reclaims
 	health      *healthChecks
 	checks      *requiredChecks
-	warmups     *warmups
+	warmups     *warmupAdapter
 	outage      outageWatch
 	rates       submissionRates
 	telemetry   telemetry.Store

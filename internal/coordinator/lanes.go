@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/warmups"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
 // lane is a lane with what was observed of it.
@@ -253,21 +253,7 @@ func (p *lanePool) outdated(l *lane) string {
 	if p.gangs.templateVersion(l.rec.Template) > l.rec.TemplateVersion {
 		return "template changed"
 	}
-	n := p.engine.Cluster().Node(l.rec.Node)
-	switch {
-	case n != nil && (n.State == cluster.NodeSilent || n.State == cluster.NodeUnknown || n.State == cluster.NodeDown):
-		return "" // it may only be a blip, or a restart of the Nomad client
-	case n == nil || !n.Schedulable:
-		return "node is unschedulable"
-	}
-	for _, index := range l.rec.GPUs {
-		for _, g := range n.GPUs {
-			if g.Index == index && !g.Healthy {
-				return fmt.Sprintf("GPU %d is unhealthy: %s", index, g.Reason)
-			}
-		}
-	}
-	return ""
+	return warmups.Unusable(p.engine.Cluster().Node(l.rec.Node), l.rec.GPUs)
 }
 
 // closeIdle ends a lane that no gang has.
@@ -284,10 +270,8 @@ func (c *Core) idleDeadline(l *lane) {
 	if !c.deciding() {
 		return // its node may not have spoken yet
 	}
-	if why := c.lanes.outdated(l); why != "" {
+	if why := c.warmups.closeReason(l); why != "" {
 		c.closeIdle(l, why)
-	} else if !c.now.Before(l.idleUntil) && !c.warmups.withinMinWarm(l) {
-		c.closeIdle(l, fmt.Sprintf("idle for %s (lane_idle)", c.cfg.LaneIdle))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/warmups"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -59,7 +60,7 @@ type laneKind struct {
 // settlesAt checks the lanes that outlast lane_idle.
 func (w *world) settlesAt(want map[laneKind]int) {
 	w.t.Helper()
-	w.runFor(w.laneIdle + 2*minWarmEvery)
+	w.runFor(w.laneIdle + 2*warmups.MinWarmInterval)
 	got := make(map[laneKind]int)
 	for _, l := range w.core.lanes.all() {
 		if l.loaded() {
@@ -122,7 +123,7 @@ func TestMinWarm_KeepsItsLanesIfOnlyAnOddGangIsKnown(t *testing.T) {
 	w.failOver()
 	w.until(2, "the archiving", func() bool { return len(w.core.gangs.all()) == 1 })
 	w.declare("")
-	if w.runFor(2 * minWarmEvery); len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.count() != 3 {
+	if w.runFor(2 * warmups.MinWarmInterval); len(w.warmupsIn(gang.Succeeded)) != 0 || w.core.lanes.count() != 3 {
 		t.Errorf("%d lanes are open, want the 3 of the gangs", w.core.lanes.count())
 	}
 }
@@ -135,7 +136,7 @@ func TestMinWarm_FollowsAPromotionAndExplicitVersions(t *testing.T) {
 	w.settlesAt(map[laneKind]int{{versionA, 8}: 1})
 	w.declare(digestB)
 	w.settlesAt(map[laneKind]int{{versionB, 8}: 1})
-	for range versionStreak {
+	for range warmups.VersionStreak {
 		w.runAll(versionA, simSpec(8, 8))
 	}
 	w.settlesAt(map[laneKind]int{{versionA, 8}: 1})
@@ -162,7 +163,7 @@ func TestWarmups_UseSpotNodesIfTheModelsGangsMay(t *testing.T) {
 			if c.rollout {
 				w.declare(digestA, rolloutOf(versionB, 3))
 			}
-			if w.runFor(3 * minWarmEvery); w.core.lanes.count() != c.lanes {
+			if w.runFor(3 * warmups.MinWarmInterval); w.core.lanes.count() != c.lanes {
 				t.Errorf("%d lanes are open, want %d", w.core.lanes.count(), c.lanes)
 			}
 		})
@@ -175,13 +176,13 @@ func TestWarmups_EndWithTheirRolloutAcrossAFailover(t *testing.T) {
 	want := catalog.Warmth{Ready: 1, Pending: 2}
 	w.until(2, "one lane", func() bool { return w.core.View().Warmth(versionB) == want })
 	w.failOver()
-	if w.runFor(2 * warmupEvery); len(w.warmupsIn(gang.Queued)) != 2 {
+	if w.runFor(2 * warmups.Interval); len(w.warmupsIn(gang.Queued)) != 2 {
 		t.Fatal("the warm-ups did not wait for the registry")
 	}
 	w.declare(digestA)
 	w.until(2, "the cancellation", func() bool { return len(w.warmupsIn(gang.Cancelled)) == 2 })
 	w.declare(digestA, rolloutOf(versionB, 3))
-	if w.runFor(2 * warmupEvery); w.core.View().Warmth(versionB) != want {
+	if w.runFor(2 * warmups.Interval); w.core.View().Warmth(versionB) != want {
 		t.Errorf("a new rollout has %+v, want %+v", w.core.View().Warmth(versionB), want)
 	}
 }
@@ -193,7 +194,7 @@ func TestWarmups_BackOffAfterAUsersCancel(t *testing.T) {
 	w.tell(CancelRequest{ID: w.warmupsIn(gang.Queued)[0]})
 	w.failOver()
 	w.declare(digestA, rolloutOf(versionB, 2))
-	if w.runFor(warmupBackoff / 2); len(w.warmupsIn(gang.Queued)) != 0 || w.core.View().Warmth(versionB).Failure == "" {
+	if w.runFor(warmups.Backoff / 2); len(w.warmupsIn(gang.Queued)) != 0 || w.core.View().Warmth(versionB).Failure == "" {
 		t.Errorf("during the back-off: %+v", w.core.View().Warmth(versionB))
 	}
 	w.until(2, "another warm-up", func() bool { return len(w.warmupsIn(gang.Queued)) == 1 })

@@ -1,4 +1,4 @@
-package coordinator
+package warmups
 
 import (
 	"cmp"
@@ -13,12 +13,12 @@ import (
 const (
 	// historyGangs is how many of a model's successful gangs decide the shape of its warm lanes.
 	historyGangs = 32
-	// versionStreak is how many of them in a row must use a version to override the registry's.
-	versionStreak = 8
+	// VersionStreak is how many of them in a row must use a version to override the registry's.
+	VersionStreak = 8
 )
 
-// warmTarget is a number of lanes for gangs like spec. No two targets have the same Spec.Model.
-type warmTarget struct {
+// target is a number of lanes for gangs like spec. No two targets have the same Spec.Model.
+type target struct {
 	spec    gang.Spec
 	lanes   int
 	rollout bool
@@ -27,29 +27,29 @@ type warmTarget struct {
 }
 
 // counts reports whether a lane serves the target.
-func (t *warmTarget) counts(l *gang.Lane) bool {
+func (t *target) counts(l Lane) bool {
 	// With run_as = "tenant", even a warm-up's lane is private. It counts, or lanes would be opened forever.
 	private := l.Reuse == gang.ReuseNever || l.Reuse == gang.ReuseTenant && l.Tenant != gang.WarmupTenant
-	return l.Model == t.spec.Model && !private && (t.tentative || l.Template == t.spec.Template && len(l.GPUs) == t.spec.LaneGPUs())
+	return l.Model == t.spec.Model && !private && (t.tentative || l.Template == t.spec.Template && l.GPUs == t.spec.LaneGPUs())
 }
 
 // submitted reports whether a warm-up gang is the target's.
-func (t *warmTarget) submitted(s *gang.Spec) bool {
+func (t *target) submitted(s *gang.Spec) bool {
 	return s.Model == t.spec.Model && s.Template == t.spec.Template && s.GPUs == t.spec.LaneGPUs()
 }
 
 // targets lists those of rollouts and of min_warm. It keeps the histories of exactly their models.
-func (w *warmups) targets() (out []warmTarget) {
+func (p *Planner) targets(s State) (out []target) {
 	used := make(map[string]bool)
 	history := func(name string) *modelHistory {
 		used[name] = true
-		return w.historyOf(name)
+		return p.historyOf(name, s)
 	}
-	for _, declared := range w.declared.Warming {
+	for _, declared := range p.declared.Warming {
 		spec := history(gang.ModelName(declared.Spec.Model)).complete(declared.Spec)
-		out = append(out, warmTarget{spec: spec, lanes: declared.Lanes, rollout: true})
+		out = append(out, target{spec: spec, lanes: declared.Lanes, rollout: true})
 	}
-	for _, m := range w.cfg.Rules.Models {
+	for _, m := range s.Models {
 		if m.MinWarm == 0 {
 			continue
 		}
@@ -57,27 +57,27 @@ func (w *warmups) targets() (out []warmTarget) {
 		if len(alike) == 0 {
 			continue
 		}
-		t := warmTarget{spec: commonPlacement(alike), lanes: m.MinWarm, tentative: len(alike) == 1}
-		t.spec.Model = w.versionFor(m.Name, alike)
-		if !slices.ContainsFunc(out, func(o warmTarget) bool { return o.spec.Model == t.spec.Model }) {
+		t := target{spec: commonPlacement(alike), lanes: m.MinWarm, tentative: len(alike) == 1}
+		t.spec.Model = p.versionFor(m.Name, alike)
+		if !slices.ContainsFunc(out, func(o target) bool { return o.spec.Model == t.spec.Model }) {
 			out = append(out, t)
 		}
 	}
-	maps.DeleteFunc(w.histories, func(name string, _ *modelHistory) bool { return !used[name] })
+	maps.DeleteFunc(p.histories, func(name string, _ *modelHistory) bool { return !used[name] })
 	return out
 }
 
 // versionFor returns the version that gets most requests, unless the latest gangs all chose the same other one.
-func (w *warmups) versionFor(name string, gangs []gang.Spec) string {
-	latest := gangs[max(0, len(gangs)-versionStreak):]
+func (p *Planner) versionFor(name string, gangs []gang.Spec) string {
+	latest := gangs[max(0, len(gangs)-VersionStreak):]
 	_, version := gang.SplitModel(latest[0].Model)
 	unanimous := !slices.ContainsFunc(latest, func(s gang.Spec) bool { return s.Model != latest[0].Model })
-	if m, registered := declaredModel(w.declared, name); registered && unanimous && version != "" {
+	if m, registered := declaredModel(p.declared, name); registered && unanimous && version != "" {
 		if _, err := m.Find(version); err == nil {
 			return latest[0].Model
 		}
 	}
-	return mainVersion(w.declared, name)
+	return mainVersion(p.declared, name)
 }
 
 func declaredModel(d *catalog.Declaration, name string) (catalog.Model, bool) {
@@ -97,24 +97,23 @@ func mainVersion(d *catalog.Declaration, name string) string {
 	return name
 }
 
-// historyOf begins a model's history with the gangs that are not archived yet.
-func (w *warmups) historyOf(name string) *modelHistory {
-	if w.histories[name] == nil {
-		w.histories[name] = new(modelHistory)
-		for _, g := range w.retention.ended {
-			if gang.ModelName(g.spec.Model) == name {
-				w.ended(g)
+// historyOf begins a model's history with the gangs that have already succeeded.
+func (p *Planner) historyOf(name string, s State) *modelHistory {
+	if p.histories[name] == nil {
+		p.histories[name] = new(modelHistory)
+		for spec := range s.Succeeded {
+			if gang.ModelName(spec.Model) == name {
+				p.Succeeded(spec)
 			}
 		}
 	}
-	return w.histories[name]
+	return p.histories[name]
 }
 
-// ended adds a gang to its model's history, if that is kept and the gang left lanes for everybody.
-func (w *warmups) ended(g *entry) {
-	h := w.histories[gang.ModelName(g.spec.Model)]
-	if h != nil && g.rec.State == gang.Succeeded && !g.mute && !g.spec.Warmup && g.spec.SharesLanes() {
-		h.gangs = append(h.gangs[max(0, len(h.gangs)-historyGangs+1):], g.spec.WarmupSpec())
+// Succeeded adds a successful gang to its model's history, if that is kept and the gang shares its lanes.
+func (p *Planner) Succeeded(spec *gang.Spec) {
+	if h := p.histories[gang.ModelName(spec.Model)]; h != nil && !spec.Warmup && spec.SharesLanes() {
+		h.gangs = append(h.gangs[max(0, len(h.gangs)-historyGangs+1):], spec.WarmupSpec())
 	}
 }
 

@@ -1,0 +1,83 @@
+package warmups
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/cluster"
+)
+
+// Lane is what the rules need to know about a lane.
+type Lane struct {
+	ID                      gang.LaneID
+	Model, Template, Tenant string
+	Reuse                   gang.Reuse
+	GPUs                    int
+	State                   gang.LaneState
+	Loaded                  bool    // the model is on its GPUs
+	Gang                    gang.ID // empty if none has it
+	IdleUntil               time.Time
+}
+
+// Unusable says why a lane on these GPUs must not be reused, or returns "". The node is nil if it is gone.
+func Unusable(n *cluster.Node, gpus []int) string {
+	switch {
+	case n != nil && (n.State == cluster.NodeSilent || n.State == cluster.NodeUnknown || n.State == cluster.NodeDown):
+		return "" // it may only be a blip, or a restart of the Nomad client
+	case n == nil || !n.Schedulable:
+		return "node is unschedulable"
+	}
+	for _, index := range gpus {
+		for _, g := range n.GPUs {
+			if g.Index == index && !g.Healthy {
+				return fmt.Sprintf("GPU %d is unhealthy: %s", index, g.Reason)
+			}
+		}
+	}
+	return ""
+}
+
+// CloseReason says why an idle lane closes now, or returns "". It calls kept only once lane_idle has expired.
+func CloseReason(unusable string, expired bool, laneIdle time.Duration, kept func() bool) string {
+	if unusable == "" && expired && !kept() {
+		return fmt.Sprintf("idle for %s (lane_idle)", laneIdle)
+	}
+	return unusable
+}
+
+// Keeps reports whether a nonzero min_warm keeps a reusable idle lane open. Until the model has a target,
+// all its lanes count, and modelLanes returns their number.
+func (p *Planner) Keeps(l Lane, minWarm int, modelLanes func(name string) int) bool {
+	name := gang.ModelName(l.Model)
+	if m, hasTarget := p.minimum[name]; hasTarget {
+		return m.kept[l.ID] || len(m.kept) < minWarm && m.target.counts(l)
+	}
+	return modelLanes(name) <= minWarm
+}
+
+// minimumLanes are the lanes that the target of a min_warm keeps open.
+type minimumLanes struct {
+	target target
+	kept   map[gang.LaneID]bool
+}
+
+type laneUse struct {
+	id        gang.LaneID
+	gang      gang.ID
+	idleUntil time.Time
+}
+
+// mostRecentlyUsed selects up to n lanes, those that have a gang first.
+func mostRecentlyUsed(lanes []laneUse, n int) map[gang.LaneID]bool {
+	slices.SortStableFunc(lanes, func(a, b laneUse) int {
+		return cmp.Or(cmp.Compare(b.gang, a.gang), b.idleUntil.Compare(a.idleUntil))
+	})
+	out := make(map[gang.LaneID]bool)
+	for _, l := range lanes[:min(n, len(lanes))] {
+		out[l.id] = true
+	}
+	return out
+}

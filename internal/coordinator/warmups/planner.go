@@ -1,0 +1,187 @@
+// Package warmups decides which lanes to open in advance for min_warm and rollouts, and when an idle
+// lane closes. The coordinator and the simulator both apply its rules.
+package warmups
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/fleet/catalog"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler"
+)
+
+const (
+	// Interval is how often lanes are counted, and those of rollouts are opened.
+	Interval = time.Second
+	// MinWarmInterval is longer, so that min_warm does not fight other models for every free GPU.
+	MinWarmInterval = 10 * time.Second
+	// Backoff is the pause after a warm-up gang has failed or a user has cancelled it.
+	Backoff = time.Minute
+	// Withdrawn is the stop reason of the warm-up gangs that gangd cancels itself.
+	Withdrawn = "cancelled because its lane is no longer needed"
+	// maxPending limits a target's queued gangs and opening lanes to what fits one submission.
+	maxPending = gang.MaxBatch / 2
+)
+
+// Planner keeps as many lanes open as min_warm and rollouts need. It persists nothing: a new leader has the
+// configuration, the registry's declaration, and the records of lanes and gangs.
+type Planner struct {
+	declared *catalog.Declaration // nil until the first one
+	// histories are those of the models that have min_warm or a rollout's target, by name.
+	histories   map[string]*modelHistory
+	submissions map[string]submission   // by Spec.Model
+	minimum     map[string]minimumLanes // by model name
+	due         time.Time
+}
+
+// submission is the latest Request of a target.
+type submission struct {
+	inFlight bool
+	next     time.Time
+	refusal  string
+}
+
+// State describes the cluster for the duration of one call.
+type State struct {
+	Now      time.Time
+	Models   []scheduler.Model
+	LaneIdle time.Duration
+	// Lanes lists the lanes of a Spec.Model, in a stable order.
+	Lanes func(model string) iter.Seq[Lane]
+	// Gangs are the warm-up gangs, oldest first.
+	Gangs []Gang
+	// Succeeded lists past successful gangs, oldest first. It is read when a model's history begins.
+	Succeeded iter.Seq[*gang.Spec]
+}
+
+// Request asks for Count warm-up gangs. The caller reports the outcome with Planner.Submitted.
+type Request struct {
+	Spec  gang.Spec
+	Count int
+}
+
+// New returns a planner that is not due before the first Declare.
+func New() *Planner {
+	return &Planner{histories: map[string]*modelHistory{}, submissions: map[string]submission{}, minimum: map[string]minimumLanes{}}
+}
+
+// Declare replaces the registry's state.
+func (p *Planner) Declare(d catalog.Declaration) {
+	for name, h := range p.histories {
+		h.follow(mainVersion(p.declared, name), mainVersion(&d, name))
+	}
+	p.declared, p.due = &d, time.Time{}
+}
+
+// Submitted ends the Request of a Spec.Model, and reports whether it was refused for a new reason.
+func (p *Planner) Submitted(model, refusal string) bool {
+	s, known := p.submissions[model]
+	if known {
+		p.submissions[model] = submission{next: s.next, refusal: refusal}
+	}
+	return known && refusal != "" && refusal != s.refusal
+}
+
+// Due reports whether it is time for Reconcile.
+func (p *Planner) Due(now time.Time) bool { return p.declared != nil && !now.Before(p.due) }
+
+// Reconcile returns the warm-up gangs that the targets lack, and the queued ones that they still need.
+// The caller cancels the other queued ones with the reason Withdrawn.
+func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]bool) {
+	p.due = s.Now.Add(Interval)
+	targets, needed := p.targets(s), make(map[gang.ID]bool)
+	maps.DeleteFunc(p.submissions, func(model string, last submission) bool {
+		return !last.inFlight && !slices.ContainsFunc(targets, func(t target) bool { return t.spec.Model == model })
+	})
+	clear(p.minimum)
+	for _, t := range targets {
+		have := s.supplyOf(t)
+		missing := max(0, t.lanes-len(have.ready)-have.opening)
+		for _, id := range have.queued[:min(missing, len(have.queued))] {
+			needed[id] = true
+		}
+		if !t.rollout {
+			p.minimum[gang.ModelName(t.spec.Model)] = minimumLanes{t, mostRecentlyUsed(have.ready, t.lanes)}
+		}
+		count, last := min(missing, maxPending-have.opening)-len(have.queued), p.submissions[t.spec.Model]
+		if have.failure != "" || count <= 0 || last.inFlight || s.Now.Before(last.next) {
+			continue
+		}
+		last.inFlight = true
+		if !t.rollout {
+			last.next = s.Now.Add(MinWarmInterval)
+		}
+		p.submissions[t.spec.Model] = last
+		requests = append(requests, Request{t.spec.WarmupSpec(), count})
+	}
+	return requests, needed
+}
+
+// Warmth counts the lanes of the rollout of a NAME@VERSION. It is zero unless that has been declared.
+func (p *Planner) Warmth(s State, model string) catalog.Warmth {
+	for _, declared := range cmp.Or(p.declared, new(catalog.Declaration)).Warming {
+		if declared.Spec.Model == model {
+			have := s.supplyOf(target{spec: declared.Spec})
+			failure := cmp.Or(have.failure, p.submissions[model].refusal)
+			return catalog.Warmth{Ready: len(have.ready), Pending: have.opening + len(have.queued), Failure: failure}
+		}
+	}
+	return catalog.Warmth{}
+}
+
+// Gang is a warm-up gang.
+type Gang struct {
+	ID    gang.ID
+	Spec  *gang.Spec
+	State gang.State
+	Why   string
+	Ended time.Time
+}
+
+// Obsolete reports whether the gang no longer affects any decision.
+func (g Gang) Obsolete(now time.Time) bool { return g.State.Terminal() && !g.backsOff(now) }
+
+func (g Gang) backsOff(now time.Time) bool {
+	unsuccessful := g.State == gang.Failed || g.State == gang.Cancelled && g.Why != Withdrawn
+	return unsuccessful && now.Sub(g.Ended) < Backoff
+}
+
+// supply is what a target already has.
+type supply struct {
+	ready   []laneUse
+	opening int
+	queued  []gang.ID // oldest first
+	// failure says why no warm-up gang may be submitted.
+	failure string
+}
+
+func (s State) supplyOf(t target) (have supply) {
+	for l := range s.Lanes(t.spec.Model) {
+		switch {
+		case !t.counts(l):
+		case l.Loaded:
+			have.ready = append(have.ready, laneUse{l.ID, l.Gang, l.IdleUntil})
+		case l.State == gang.LaneOpening || l.State == gang.LaneIdle: // the latter is switching models
+			have.opening++
+		}
+	}
+	for _, g := range s.Gangs {
+		switch {
+		case !t.submitted(g.Spec):
+		case g.State == gang.Queued:
+			have.queued = append(have.queued, g.ID)
+		case g.backsOff(s.Now):
+			have.failure = "gang " + string(g.ID) + ": " + g.Why
+		case g.State == gang.Recovering || g.State == gang.Preempting || g.State == gang.Stopping:
+			have.opening++ // its lane is closing, and it will be retried or cause a back-off
+		}
+	}
+	if s.LaneIdle == 0 || !t.spec.SharesLanes() {
+		have.failure = `opening lanes in advance requires a nonzero lane_idle, reuse = "any" and no overrides`
+	}
+	return have
+}
