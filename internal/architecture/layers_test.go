@@ -71,7 +71,7 @@ var layers = []layer{
 
 	// Programs.
 	{name: "dev cluster", uses: []string{"client", "base"}, packages: []string{"devcluster", "jobspecs", "terraform/dev"}},
-	{name: "simulator", uses: []string{"durations", "text", "model", "scheduler", "config"}, packages: []string{
+	{name: "simulator", uses: []string{"durations", "text", "model", "scheduler", "warm-ups", "config"}, packages: []string{
 		"sim", "sim/armada", "sim/chart", "sim/cloud", "sim/fleets", "sim/network", "sim/report", "sim/trace",
 	}},
 	{name: "agent", packages: []string{"agent", "agent/linkadapter"}, uses: []string{

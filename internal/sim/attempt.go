@@ -149,7 +149,7 @@ func (a *attempt) reaches(done time.Duration) time.Duration {
 }
 
 func (w *world) succeed(a *attempt) {
-	w.learnWarmup(a)
+	w.warmups.succeeded(a)
 	w.end(a, CauseFinished)
 	w.finish(a.job, Succeeded)
 }

@@ -55,8 +55,8 @@ const (
 
 // move takes a job from one stage to another.
 func (w *world) move(j *job, to stage) {
-	if j.Spec.Warmup {
-		w.warmups.move(j, to)
+	if j.Spec.Warmup { // it neither counts as demand nor prolongs the simulation
+		j.stage, j.ended = to, w.now
 		return
 	}
 	count := func(s stage, by int) {

@@ -2,8 +2,10 @@ package sim
 
 import (
 	"slices"
+	"strconv"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/warmups"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -15,21 +17,18 @@ type lanes struct {
 	world   *world
 	timeout time.Duration // Forever if there is none
 	onNode  map[*node][]*lane
-	// count is the number of open lanes, by model.
-	count map[string]int
+	opened  int // numbers the lanes
 	// timers are in order of expiry, because all lanes have the same timeout.
 	timers []idleTimer
-	// retained are expired timers whose lanes stay open for min_warm, by model.
-	retained map[string][]idleTimer
 }
 
 // lane is a set of GPUs on one node that holds a model's weights.
 type lane struct {
-	node  *node
-	gpus  cluster.Mask
-	model string
-	key   string
-	ram   hostRAM
+	warmups.Lane
+	node *node
+	gpus cluster.Mask
+	key  string
+	ram  hostRAM
 	// loaded is when its weights are in memory.
 	loaded time.Duration
 	// version changes when the lane is taken or closed, which cancels its timer.
@@ -51,10 +50,7 @@ func newLanes(w *world) *lanes {
 	} else if w.scenario.ParkedModels == 0 {
 		return nil
 	}
-	return &lanes{
-		world: w, timeout: timeout,
-		onNode: make(map[*node][]*lane), count: make(map[string]int), retained: make(map[string][]idleTimer),
-	}
+	return &lanes{world: w, timeout: timeout, onNode: make(map[*node][]*lane)}
 }
 
 // preload schedules the expiry of the weights that a node is declared to start with.
@@ -81,10 +77,12 @@ func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt, ranking []string) {
 	switch l := p.find(n, gpus); {
 	case l != nil && l.key == key:
 		l.version++
+		l.Gang = a.job.ID
+		p.world.warmups.changed(model)
 		return
 	case p.switches(l, key):
 		p.switchTo(l, a.job.Spec, ranking)
-		p.activated(l)
+		p.activate(l, a.job)
 		return
 	}
 	for _, l := range slices.Clone(p.onNode[n]) {
@@ -96,20 +94,18 @@ func (p *lanes) take(n *node, gpus cluster.Mask, a *attempt, ranking []string) {
 		return
 	}
 	loaded := min(a.ready, a.began+p.world.coldStart(model))
-	l := &lane{node: n, gpus: gpus, model: model, key: key, loaded: loaded}
+	l := &lane{node: n, gpus: gpus, key: key, loaded: loaded}
+	p.opened++
+	l.ID, l.Template, l.GPUs = gang.LaneID(strconv.Itoa(p.opened)), a.job.Spec.Template, gpus.Count()
 	p.onNode[n] = append(p.onNode[n], l)
-	p.activated(l)
+	p.activate(l, a.job)
 }
 
-// activated counts a lane for its new model, which may let other lanes of that model expire.
-func (p *lanes) activated(l *lane) {
-	model := l.model
+// activate gives a new or switched lane its gang and model.
+func (p *lanes) activate(l *lane, j *job) {
+	l.Gang, l.Model = j.ID, j.Spec.Model
 	p.announce(l)
-	p.count[model]++
-	if surplus := p.retained[model]; len(surplus) > 0 {
-		p.timers = slices.Concat(surplus, p.timers)
-		delete(p.retained, model)
-	}
+	p.world.warmups.add(l)
 }
 
 // release starts the idle timer of a member's lane, or closes a lane that cannot be reused.
@@ -119,10 +115,15 @@ func (p *lanes) release(n *node, gpus cluster.Mask) {
 	}
 	switch l, now := p.find(n, gpus), p.world.now; {
 	case l == nil:
-	case p.timeout == 0 || now < l.loaded || !n.usable().Has(gpus):
+	case now < l.loaded:
 		p.close(l)
-	case p.timeout != Forever:
-		p.timers = append(p.timers, idleTimer{now + p.timeout, l, l.version})
+	default:
+		l.Gang, l.IdleUntil = "", p.world.clock().Add(p.timeout)
+		if p.timeout != Forever {
+			p.timers = append(p.timers, idleTimer{now + p.timeout, l, l.version})
+		}
+		p.world.warmups.changed(l.Model)
+		p.review(l)
 	}
 }
 
@@ -140,11 +141,16 @@ func (p *lanes) discard(a *attempt) {
 
 // nodeChanged closes the idle lanes on GPUs that are no longer usable.
 func (p *lanes) nodeChanged(n *node) {
-	if p == nil {
-		return
+	if p != nil {
+		p.review(slices.Clone(p.onNode[n])...)
 	}
-	for _, l := range slices.Clone(p.onNode[n]) {
-		if n.held&l.gpus == 0 && !n.usable().Has(l.gpus) {
+}
+
+// review applies the leader's rules for idle lanes.
+func (p *lanes) review(lanes ...*lane) {
+	for _, l := range lanes {
+		unusable, expired := warmups.Unusable(&l.node.reported, l.gpus.Indexes()), !p.world.clock().Before(l.IdleUntil)
+		if l.Gang == "" && warmups.CloseReason(unusable, expired, p.timeout, func() bool { return p.world.warmups.keeps(l) }) != "" {
 			p.close(l)
 		}
 	}
@@ -167,13 +173,8 @@ func (p *lanes) next() (time.Duration, bool) {
 // expire closes the lanes whose timers have expired, except those that min_warm needs.
 func (p *lanes) expire() {
 	for at, due := p.next(); due && at == p.world.now; at, due = p.next() {
-		t := p.timers[0]
+		p.review(p.timers[0].lane)
 		p.timers = p.timers[1:]
-		if model := t.lane.model; p.count[model] <= p.world.models[model].MinWarm {
-			p.retained[model] = append(slices.DeleteFunc(p.retained[model], idleTimer.cancelled), t)
-		} else {
-			p.close(t.lane)
-		}
 	}
 }
 
@@ -193,7 +194,7 @@ func (p *lanes) close(l *lane) {
 
 func (p *lanes) remove(l *lane) {
 	l.version++
-	p.count[l.model]--
+	p.world.warmups.remove(l)
 	p.onNode[l.node] = slices.DeleteFunc(p.onNode[l.node], func(o *lane) bool { return o == l })
 }
 

@@ -65,6 +65,14 @@ func TestLanes_TimeToFirstStep(t *testing.T) {
 		"min_warm opens missing lanes": {
 			clusterOf(2, "") + model("40s", "min_warm = 2") + first + gangBlock("b", "1h", 16, wan), []float64{41, 0},
 		},
+		"min_warm keeps the most common width": {
+			clusterOf(2, "") + minWarm + first + gangBlock("b", "60s", 8, wan) + gangBlock("c", "65s", 2, wan) + gangBlock("d", "1h", 8, wan),
+			[]float64{41, 0, 41, 0},
+		},
+		"min_warm retries after a failed warm-up": {
+			one + minWarm + first + event("60s", "node_down") + event("61s", "node_up") + event("80s", "node_down") + event("81s", "node_up") +
+				event("110s", "node_down") + event("111s", "node_up") + gangBlock("b", "1h", 8, wan), []float64{41, 0},
+		},
 		"min_warm reopens an evicted lane": {
 			one + minWarm + first + gangBlock("b", "10m", 8) + gangBlock("c", "1h", 8, wan), []float64{41, 0, 0},
 		},

@@ -21,6 +21,8 @@ type node struct {
 	factor float64
 	// cordoned nodes take no new gangs. hasLanes is set from a start until a cordon closes them.
 	cordoned, hasLanes bool
+	// reported has the Spec that the scheduler was last told.
+	reported cluster.Node
 
 	held     cluster.Mask
 	attempts []*attempt // with a member here, oldest first
@@ -78,6 +80,7 @@ func (w *world) changed(n *node) {
 	spec := n.observed()
 	spec.Warm = w.warmKeys(spec.Warm)
 	w.inform(scheduler.NodeSet{Node: spec})
+	n.reported.Spec = spec
 	w.lanes.nodeChanged(n)
 	w.recount(n)
 }

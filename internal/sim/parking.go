@@ -76,8 +76,8 @@ func (p *lanes) switchTo(l *lane, spec *gang.Spec, ranking []string) {
 	slices.SortStableFunc(ram.parked, func(a, b string) int { return cmp.Compare(place(a), place(b)) })
 	ram.parked = ram.parked[:min(len(ram.parked), slots)]
 	l.version++
-	p.count[l.model]--
-	l.model, l.key = spec.Model, key
+	p.world.warmups.remove(l)
+	l.key = key
 }
 
 // announce reports a lane that is getting a new model, now and once it has it.

@@ -104,7 +104,6 @@ func (w *world) play(until time.Duration) error {
 			return err
 		}
 		w.fleet.scale()
-		w.scheduleTopUp()
 	}
 	w.tell("", w.summary())
 	return w.err

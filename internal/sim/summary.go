@@ -128,7 +128,9 @@ func (w *world) summary() *Summary {
 			j.attempt.settle(w.now)
 			w.account.charge(j.attempt, w.now, j.attempt.ran)
 		}
-		makespan = max(makespan, j.ended)
+		if !j.Spec.Warmup {
+			makespan = max(makespan, j.ended)
+		}
 	}
 	if w.living > 0 {
 		makespan = w.now

@@ -2,21 +2,19 @@ package sim
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/coordinator/warmups"
+	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/scheduler"
 )
 
-const (
-	// minWarmInterval is how often the leader tops models up to their min_warm.
-	minWarmInterval = 10 * time.Second
-	// warmupPrefix cannot occur in the name of a scenario's gang.
-	warmupPrefix = "warm-up:"
-)
+// warmupPrefix cannot occur in the name of a scenario's gang.
+const warmupPrefix = "warm-up:"
 
 // WarmupSubmitted is the first record of a warm-up gang, which opens one lane for min_warm.
 // Warm-up gangs are not in the scenario, and count only towards GPU time.
@@ -32,71 +30,124 @@ func (WarmupSubmitted) Event() string { return "warmup" }
 // IsWarmup reports whether an ID is that of a warm-up gang.
 func IsWarmup(id gang.ID) bool { return strings.HasPrefix(string(id), warmupPrefix) }
 
-// warmups submits warm-up gangs for models below their min_warm, as the leader does. The zero
-// value does nothing.
-type warmups struct {
-	// specs are by model, and follow the model's newest successful gang.
-	specs map[string]*gang.Spec
-	// queued counts the waiting warm-up gangs, by model.
-	queued map[string]int
-	jobs   []*job
-	// scheduled is set while a top-up is on the agenda.
-	scheduled bool
+// minWarm applies the leader's warm-up planner. To save time, it runs the planner only after a change,
+// and at the interval at which that may submit gangs.
+type minWarm struct {
+	world   *world
+	planner *warmups.Planner
+	// lanes has an entry for each model whose min_warm applies: its open lanes, oldest first.
+	lanes map[string][]*lane
+	// jobs are all warm-up gangs, and recent those that the planner still needs.
+	jobs, recent []*job
+	scheduled    bool
 }
 
-// learnWarmup records how to open a lane of the model of a gang that succeeded.
-func (w *world) learnWarmup(a *attempt) {
+func newMinWarm(w *world) *minWarm {
+	u := &minWarm{world: w, planner: warmups.New(), lanes: make(map[string][]*lane)}
+	if idle := w.scenario.LaneIdle; idle != nil && *idle > 0 {
+		for _, m := range w.scenario.Rules.Models {
+			if m.MinWarm > 0 {
+				u.lanes[m.Name] = nil
+			}
+		}
+		u.planner.Declare(catalog.Declaration{})
+		u.reconcile() // begins the models' histories
+	}
+	return u
+}
+
+func (u *minWarm) succeeded(a *attempt) {
 	spec := *a.job.Spec
-	if w.scenario.LaneIdle == nil || w.lanes.timeout == 0 || spec.Warmup || w.models[spec.Model].MinWarm == 0 {
-		return
-	}
-	if w.warmups.specs == nil {
-		w.warmups.specs, w.warmups.queued = make(map[string]*gang.Spec), make(map[string]int)
-	}
 	if spec.GPUsPerNode == 0 { // the agent resolves this on submission
 		spec.GPUsPerNode = len(a.members[0].GPUs)
 	}
-	w.warmups.specs[spec.Model] = new(spec.WarmupSpec())
+	u.planner.Succeeded(&spec)
 }
 
-func (w *world) missingLanes(m scheduler.Model) int {
-	if w.warmups.specs[m.Name] == nil {
-		return 0
+// changed schedules the planner if a model's min_warm applies, and reports whether it does.
+func (u *minWarm) changed(model string) bool {
+	_, applies := u.lanes[model]
+	if applies && !u.scheduled {
+		u.scheduled = true
+		u.world.agenda.note(u.world.now.Truncate(warmups.MinWarmInterval)+warmups.MinWarmInterval, 0, u.reconcile)
 	}
-	// Requests beyond one lane for each GPU could never start.
-	return max(0, min(m.MinWarm, w.account.capacity)-w.lanes.count[m.Name]-w.warmups.queued[m.Name])
+	return applies
 }
 
-// scheduleTopUp puts the leader's next check on the agenda, if it will have anything to do.
-func (w *world) scheduleTopUp() {
-	short := func(m scheduler.Model) bool { return w.missingLanes(m) > 0 }
-	if w.warmups.specs == nil || w.warmups.scheduled || !slices.ContainsFunc(w.scenario.Rules.Models, short) {
-		return
+func (u *minWarm) add(l *lane) {
+	if u.changed(l.Model) {
+		u.lanes[l.Model] = append(u.lanes[l.Model], l)
 	}
-	w.warmups.scheduled = true
-	w.agenda.note(w.now.Truncate(minWarmInterval)+minWarmInterval, 0, w.topUp)
 }
 
-func (w *world) topUp() {
-	w.warmups.scheduled = false
-	for _, m := range w.scenario.Rules.Models {
-		for range w.missingLanes(m) {
-			id, spec := gang.ID(fmt.Sprint(warmupPrefix, len(w.warmups.jobs))), w.warmups.specs[m.Name]
-			w.account.arrivals++
-			j := &job{ScenarioGang: config.ScenarioGang{ID: id, Spec: spec, At: w.now}, seq: w.account.arrivals}
-			w.jobs[id], w.warmups.jobs = j, append(w.warmups.jobs, j)
-			w.tell(id, WarmupSubmitted{m.Name, spec.Tier, spec.GPUs})
-			w.submit(j, time.Time{})
+func (u *minWarm) remove(l *lane) {
+	if u.changed(l.Model) {
+		u.lanes[l.Model] = slices.DeleteFunc(u.lanes[l.Model], func(o *lane) bool { return o == l })
+	}
+}
+
+func (u *minWarm) keeps(l *lane) bool {
+	open, applies := u.lanes[l.Model]
+	return applies && u.planner.Keeps(l.Lane, u.world.models[l.Model].MinWarm, func(string) int { return len(open) })
+}
+
+func (u *minWarm) lanesOf(model string) iter.Seq[warmups.Lane] {
+	return func(yield func(warmups.Lane) bool) {
+		for _, l := range u.lanes[model] {
+			view := l.Lane
+			if view.Loaded = l.loaded <= u.world.now; !view.Loaded {
+				view.State = gang.LaneOpening
+				u.changed(model) // once loaded, it may displace an idle lane
+			}
+			if !yield(view) {
+				return
+			}
 		}
 	}
 }
 
-// move is world.move for a warm-up gang, which neither counts as demand nor prolongs the simulation.
-func (u *warmups) move(j *job, to stage) {
-	if j.stage == waiting {
-		u.queued[j.Spec.Model]--
+func (u *minWarm) reconcile() {
+	w := u.world
+	u.scheduled = false
+	s := warmups.State{
+		Now: w.clock(), Models: w.scenario.Rules.Models, LaneIdle: *w.scenario.LaneIdle,
+		Lanes: u.lanesOf, Succeeded: slices.Values([]*gang.Spec{}),
 	}
-	if j.stage = to; to == waiting {
-		u.queued[j.Spec.Model]++
+	u.recent = slices.DeleteFunc(u.recent, func(j *job) bool {
+		return j.stage == over && (j.outcome != Failed || w.now-j.ended >= warmups.Backoff)
+	})
+	for _, j := range u.recent {
+		switch j.stage {
+		case waiting:
+			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Queued})
+		case over:
+			s.Gangs = append(s.Gangs, warmups.Gang{ID: j.ID, Spec: j.Spec, State: gang.Failed, Ended: epoch.Add(j.ended)})
+			u.changed(j.Spec.Model) // until the back-off ends
+		}
 	}
+	requests, needed := u.planner.Reconcile(s)
+	for _, j := range u.recent {
+		if j.stage == waiting && !needed[j.ID] {
+			w.cancel(j)
+		}
+	}
+	for _, r := range requests {
+		u.submit(r)
+	}
+	for _, m := range s.Models {
+		w.lanes.review(slices.Clone(u.lanes[m.Name])...)
+	}
+}
+
+func (u *minWarm) submit(r warmups.Request) {
+	w := u.world
+	for range r.Count {
+		id := gang.ID(fmt.Sprint(warmupPrefix, len(u.jobs)))
+		w.account.arrivals++
+		j := &job{ScenarioGang: config.ScenarioGang{ID: id, Spec: &r.Spec, At: w.now}, seq: w.account.arrivals}
+		w.jobs[id], u.jobs, u.recent = j, append(u.jobs, j), append(u.recent, j)
+		w.tell(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs})
+		w.submit(j, time.Time{})
+	}
+	u.planner.Submitted(r.Spec.Model, "")
 }

@@ -32,7 +32,7 @@ type world struct {
 	downloads *downloads
 	fleet     *fleet
 	lanes     *lanes
-	warmups   warmups
+	warmups   *minWarm
 
 	// events are what the engine has not been told yet of this moment, and
 	// submitted the jobs that came with them.
@@ -60,6 +60,7 @@ func newWorld(s *config.Scenario, e Engine, o Options, tell func(Record) error) 
 		w.models[m.Name] = m
 	}
 	w.downloads, w.lanes = newDownloads(w), newLanes(w)
+	w.warmups = newMinWarm(w)
 	for _, spec := range s.Nodes {
 		n := &node{spec: spec, factor: 1}
 		w.nodes[spec.ID] = n
