@@ -2,7 +2,6 @@ package warmups
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -68,10 +67,10 @@ func (p *Planner) targets(s State) (out []target) {
 }
 
 // versionFor returns the version that gets most requests, unless the latest gangs all chose the same other one.
-func (p *Planner) versionFor(name string, gangs []gang.Spec) string {
+func (p *Planner) versionFor(name string, gangs []*gang.Spec) string {
 	latest := gangs[max(0, len(gangs)-VersionStreak):]
 	_, version := gang.SplitModel(latest[0].Model)
-	unanimous := !slices.ContainsFunc(latest, func(s gang.Spec) bool { return s.Model != latest[0].Model })
+	unanimous := !slices.ContainsFunc(latest, func(s *gang.Spec) bool { return s.Model != latest[0].Model })
 	if m, registered := declaredModel(p.declared, name); registered && unanimous && version != "" {
 		if _, err := m.Find(version); err == nil {
 			return latest[0].Model
@@ -113,13 +112,13 @@ func (p *Planner) historyOf(name string, s State) *modelHistory {
 // Succeeded adds a successful gang to its model's history, if that is kept and the gang shares its lanes.
 func (p *Planner) Succeeded(spec *gang.Spec) {
 	if h := p.histories[gang.ModelName(spec.Model)]; h != nil && !spec.Warmup && spec.SharesLanes() {
-		h.gangs = append(h.gangs[max(0, len(h.gangs)-historyGangs+1):], spec.WarmupSpec())
+		h.gangs = append(h.gangs[max(0, len(h.gangs)-historyGangs+1):], new(spec.WarmupSpec()))
 	}
 }
 
 // modelHistory has the Spec.WarmupSpec of a model's latest successful gangs, oldest first. The configuration
 // names no template or lane width, and any tenant may name any model, so the most common ones are used.
-type modelHistory struct{ gangs []gang.Spec }
+type modelHistory struct{ gangs []*gang.Spec }
 
 // follow credits a newly promoted version with the gangs of the one before it.
 func (h *modelHistory) follow(from, to string) {
@@ -131,20 +130,21 @@ func (h *modelHistory) follow(from, to string) {
 }
 
 // commonShape returns the gangs of the most common template and width.
-func (h *modelHistory) commonShape() []gang.Spec {
-	return largestGroup(h.gangs, func(s *gang.Spec) string { return fmt.Sprint(s.Template, " ", s.GPUs) })
+func (h *modelHistory) commonShape() []*gang.Spec {
+	return largestGroup(h.gangs, func(a, b *gang.Spec) bool { return a.GPUs == b.GPUs && a.Template == b.Template })
 }
 
 // commonPlacement returns a gang with the most common tier and node requirements.
-func commonPlacement(gangs []gang.Spec) gang.Spec {
-	return largestGroup(gangs, func(s *gang.Spec) string {
-		return fmt.Sprintf("%q %q %d %t %q", s.Tier, s.GPU, s.GPUMemoryMiB, s.Checkpoint != nil, s.Nodes)
+func commonPlacement(gangs []*gang.Spec) gang.Spec {
+	return *largestGroup(gangs, func(a, b *gang.Spec) bool {
+		return a.Tier == b.Tier && a.GPU == b.GPU && a.GPUMemoryMiB == b.GPUMemoryMiB &&
+			(a.Checkpoint == nil) == (b.Checkpoint == nil) && slices.Equal(a.Nodes, b.Nodes)
 	})[0]
 }
 
 // complete gives a rollout's gang the node requirements of the model's gangs on its template, where it has none.
 func (h *modelHistory) complete(spec gang.Spec) gang.Spec {
-	alike := slices.DeleteFunc(slices.Clone(h.gangs), func(s gang.Spec) bool { return s.Template != spec.Template })
+	alike := slices.DeleteFunc(slices.Clone(h.gangs), func(s *gang.Spec) bool { return s.Template != spec.Template })
 	if len(alike) == 0 {
 		return spec
 	}
@@ -155,12 +155,12 @@ func (h *modelHistory) complete(spec gang.Spec) gang.Spec {
 	return spec
 }
 
-// largestGroup returns the gangs with the most common key. Of equal groups, it takes the first to reach that size.
-func largestGroup(gangs []gang.Spec, key func(*gang.Spec) string) (largest []gang.Spec) {
-	groups := make(map[string][]gang.Spec)
-	for i := range gangs {
-		k := key(&gangs[i])
-		if groups[k] = append(groups[k], gangs[i]); len(groups[k]) > len(largest) {
+// largestGroup returns the most gangs that are alike. Of equal groups, it takes the first to reach that size.
+func largestGroup(gangs []*gang.Spec, alike func(a, b *gang.Spec) bool) (largest []*gang.Spec) {
+	groups := make([][]*gang.Spec, len(gangs)) // by the index of their first gang
+	for _, g := range gangs {
+		k := slices.IndexFunc(gangs, func(o *gang.Spec) bool { return alike(g, o) })
+		if groups[k] = append(groups[k], g); len(groups[k]) > len(largest) {
 			largest = groups[k]
 		}
 	}
