@@ -21,7 +21,7 @@ export CGO_CFLAGS ?= -O2 -g -Wno-deprecated-declarations
 CONCURRENT := $(addprefix ./internal/,api api/console auth/audit auth/connlimit auth/tlsconfig auth/tokens coordinator/leader mailbox \
 	fleet/weights/cache fleet/weights/transfer \
 	node/... nomad nomad/plugin store/archive store/checkpoint store/consul store/ranklog video/service) \
-	./plugins/device ./plugins/driver/keeper ./plugins/driver/task ./jobspecs/ddim/allreduce
+	./plugins/device ./plugins/driver/keeper/... ./plugins/driver/task ./jobspecs/ddim/allreduce
 # Its image decoding tests take minutes under the race detector, and are built only without it.
 PARTLY_CONCURRENT := ./internal/video/moderation
 # Packages whose tests only compute, and take long. They run at the lowest priority, with less garbage collection.

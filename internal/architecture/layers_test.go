@@ -108,6 +108,8 @@ var layers = []layer{
 	{name: "plugins", uses: []string{"durations", "model", "base", "link", "blob", "plugin protocol", "keeper machine"}, packages: []string{
 		"plugins/device", "plugins/driver", "plugins/driver/allocdir", "plugins/driver/cgroup", "plugins/driver/handle", "plugins/driver/keeper", "plugins/driver/lane",
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
+		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch",
+		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir",
 		"plugins/settings",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget"}},

@@ -106,7 +106,7 @@ var notForRanks = regexp.MustCompile(`^((NOMAD_|HYDRA_|APPTAINER|LD_|SIG).*|NCCL
 func TestRankVariables_MatchTheDriver(t *testing.T) {
 	inSource := append(slices.Clone(taskconfig.RunVariables), taskconfig.ParamPrefix)
 	literal := regexp.MustCompile(`"([A-Z][A-Z_]{3,})"`)
-	for _, dir := range []string{"../driver/keeper", "../driver/lane", "../driver/task", "../../internal/node/runner"} {
+	for _, dir := range []string{"../driver/keeper", "../driver/keeper/*", "../driver/lane", "../driver/task", "../../internal/node/runner"} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no files in %s: %v", dir, err)

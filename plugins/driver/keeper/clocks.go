@@ -19,7 +19,7 @@ func (k *keeper) watchClocks(ctx context.Context) {
 	tick := time.NewTicker(clocksEvery)
 	defer tick.Stop()
 	for {
-		gpus, err := k.ranks.gpus()
+		gpus, err := k.nvml()
 		if err == nil && k.admit().GetState() == linkpb.LaneState_LANE_STATE_BUSY {
 			for _, news := range known.look(gpus.Throttle, k.cfg.GPUs) {
 				k.queue.Put(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Clocks{Clocks: news}})

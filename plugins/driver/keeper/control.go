@@ -2,7 +2,6 @@ package keeper
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -143,7 +143,11 @@ func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) 
 		if !k.admitted() { // any job can start a keeper, and Nomad's script checks would run as root
 			return lane.Reply{}, errors.New("gangd has not admitted this lane")
 		}
-		result, err := k.ranks.exec(ctx, r.Command, r.Timeout)
+		command, err := k.hooks.Latest().Script(r.Command, k.parking.Env())
+		if err != nil {
+			return lane.Reply{}, err
+		}
+		result, err := k.ranks.exec(ctx, command, r.Timeout)
 		return lane.Reply{Exec: result}, err
 	}
 	return lane.Reply{}, fmt.Errorf("unknown request %q: this keeper is older than its driver plugin", r.Op)
@@ -188,39 +192,25 @@ func usageBelow(pid int) ([]lane.Usage, error) {
 	return usage, err
 }
 
-// exec runs a command beside the ranks, with the environment of the first.
-func (r *ranks) exec(ctx context.Context, argv []string, timeout time.Duration) (*lane.Exec, error) {
-	if len(argv) == 0 {
-		return nil, errors.New("no command specified")
-	}
-	if r.cfg.RunAsTenant && r.isolatedEnv.Load() == nil {
-		return nil, errNotIsolated
-	}
+// exec runs a command beside the ranks.
+func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.Duration) (*lane.Exec, error) {
 	if timeout <= 0 || timeout > execLimit {
 		timeout = execLimit
 	}
-	command := r.command(0, nil)
-	path, err := process.LookPath(argv[0], r.cfg.Env["PATH"], r.cfg.TaskDir)
+	files, err := openExecFiles(false, nil)
+	if err != nil {
+		return nil, fmt.Errorf("create a pipe: %w", err)
+	}
+	defer files.close()
+	child, err := r.startBeside(command, files.child.Out, files.child.Err)
+	files.closeChild()
 	if err != nil {
 		return nil, err
 	}
-	command.Path, command.Argv = path, argv
-	stdout, out, err := capture()
-	if err != nil {
-		return nil, err
-	}
-	defer out.Close()
-	stderr, errOut, err := capture()
-	if err != nil {
-		return nil, err
-	}
-	defer errOut.Close()
-	child, err := r.startBeside(command, out, errOut)
-	if err != nil {
-		return nil, err
-	}
-	out.Close()
-	errOut.Close()
+	var result lane.Exec
+	var output sync.WaitGroup
+	output.Go(func() { result.Stdout = capture(files.stdout) })
+	output.Go(func() { result.Stderr = capture(files.stderr) })
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
@@ -228,10 +218,12 @@ func (r *ranks) exec(ctx context.Context, argv []string, timeout time.Duration) 
 	case <-ctx.Done():
 		child.Signal(syscall.SIGKILL)
 		<-child.Done()
-		return nil, fmt.Errorf("%s timed out after %v and was killed", filepath.Base(path), timeout)
+		return nil, fmt.Errorf("%s timed out after %v and was killed", filepath.Base(command.Path), timeout)
 	}
-	exit := child.Exit()
-	return &lane.Exec{Stdout: stdout(), Stderr: stderr(), Code: exit.Code, Signal: int(exit.Signal)}, nil
+	files.finish()
+	output.Wait()
+	result.Code, result.Signal = child.Exit().Code, int(child.Exit().Signal)
+	return &result, nil
 }
 
 func (r *ranks) startBeside(c process.Command, stdout, stderr *os.File) (*process.Child, error) {
@@ -241,30 +233,15 @@ func (r *ranks) startBeside(c process.Command, stdout, stderr *os.File) (*proces
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ending != nil {
+	if r.endGrace != nil {
 		return nil, errEnding
 	}
 	return reached.Start(stdout, stderr)
 }
 
-// capture makes a pipe, and a function that waits for what came out of it. A
-// child that lives on may keep it open, and is not waited for.
-func capture() (func() []byte, *os.File, error) {
-	read, write, err := os.Pipe()
-	if err != nil {
-		return nil, nil, fmt.Errorf("create a pipe: %w", err)
-	}
-	var content bytes.Buffer
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		defer read.Close()
-		io.Copy(&content, io.LimitReader(read, lane.MaxExecOutput))
-		io.Copy(io.Discard, read)
-	}()
-	return func() []byte {
-		read.SetReadDeadline(time.Now().Add(drainTimeout))
-		<-done
-		return content.Bytes()
-	}, write, nil
+// capture returns the start of a command's output, and discards the rest.
+func capture(pipe *os.File) []byte {
+	content, _ := io.ReadAll(io.LimitReader(pipe, lane.MaxExecOutput))
+	io.Copy(io.Discard, pipe)
+	return content
 }

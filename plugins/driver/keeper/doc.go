@@ -3,7 +3,6 @@
 // their runs, tells gangd how they fare, and ends with every process of the
 // lane. It lives on when the driver plugin and Nomad's agent do not.
 //
-// Package machine makes its decisions. Around that are the ranks' processes (ranks.go, ending.go),
-// their output (output.go, forward.go), the stream to gangd (relay.go), the answers to the driver
-// plugin (control.go) and the blob store (store.go, write_gate.go).
+// Package machine makes its decisions, and keeper.go performs them. The hooks listed in launch.go prepare
+// the lane and each run, ranks owns the processes and sockets, and package checkpoints transfers saves.
 package keeper

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/retry"
-	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
@@ -27,38 +25,30 @@ const (
 	endComplaint = 10 * time.Second
 )
 
-// terminator says when a lane's processes, which were asked to end, are to be
-// killed. Its zero value says that they are now.
-type terminator struct {
-	mu     sync.Mutex
-	killAt time.Time
-	hasten chan struct{}
-}
-
-// end answers the action end; gone is posted once, when nothing is left. No
-// rank starts from now on.
-func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Duration) {
-	killAt := time.Now().Add(grace)
+// end signals the lane's processes, and kills them after grace. A later call can only shorten that.
+// No rank starts from now on. The first caller's gone is called when no process is left.
+func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Duration, gone func()) {
+	var graceful context.Context
 	r.mu.Lock()
-	t, first := r.ending, r.ending == nil
-	if first {
-		t = &terminator{killAt: killAt, hasten: make(chan struct{}, 1)}
-		r.ending, r.dead = t, deadOf(r.children)
+	if r.endGrace == nil {
+		graceful, r.endGrace = context.WithTimeout(context.Background(), grace)
+		r.dead = deadOf(r.children)
+	} else {
+		time.AfterFunc(grace, r.endGrace)
 	}
 	r.mu.Unlock()
-	t.sooner(killAt)
 	if signal == 0 {
 		signal = syscall.SIGTERM
 	}
-	r.closeSpawns(signal)
+	r.spawns.close(signal)
 	if grace > 0 {
 		r.tell(runner.Drain{}) // no run will follow
 		if err := r.signal(signal); err != nil {
 			r.log.Warn("failed to signal some ranks to stop", "error", err)
 		}
 	}
-	if first {
-		go r.terminate(ctx, t)
+	if graceful != nil {
+		go r.terminate(ctx, graceful, gone)
 	}
 }
 
@@ -72,28 +62,9 @@ func deadOf(children map[int]*process.Child) map[int]bool {
 	return dead
 }
 
-func (t *terminator) sooner(killAt time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if killAt.Before(t.killAt) {
-		t.killAt = killAt
-	}
-	select {
-	case t.hasten <- struct{}{}:
-	default:
-	}
-}
-
-func (t *terminator) due() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return !time.Now().Before(t.killAt)
-}
-
-// terminate posts that all processes of the lane are dead and reaped, and that nothing
-// is being saved any more, unless ctx, the keeper's life, ends before.
-func (r *ranks) terminate(ctx context.Context, t *terminator) {
-	if killUntilGone(ctx, t, r.log, r.remaining, r.kill) != nil {
+// terminate calls gone when all processes of the lane are dead and reaped, unless ctx ends first.
+func (r *ranks) terminate(ctx, graceful context.Context, gone func()) {
+	if killUntilGone(ctx, graceful, r.log, r.remaining, r.kill) != nil {
 		return
 	}
 	r.mu.Lock()
@@ -105,28 +76,19 @@ func (r *ranks) terminate(ctx context.Context, t *terminator) {
 	for _, conn := range conns {
 		conn.Close()
 	}
-	r.uploads.end()
-	r.commits.end()
-	r.post(machine.Gone{})
+	gone()
 }
 
-// sweep kills what is left of a run, one by one, since others are to start in the
-// lane: Linux 6.18 kills whatever is started into a control group that was ever
-// killed as a whole. It returns when nothing is left, or with ctx's error.
-func (r *ranks) sweep(ctx context.Context) error {
-	return killUntilGone(ctx, &terminator{}, r.log, r.remaining, r.killEach) // due long since
-}
-
-// killUntilGone kills what is left, from when it is due, until nothing is or
-// ctx ends.
-func killUntilGone(ctx context.Context, t *terminator, log hclog.Logger, remaining func() []int, kill func([]int)) error {
-	complain := time.Now().Add(endComplaint)
+// killUntilGone returns when no process remains, or with an error when ctx ends. It kills them once graceful has ended.
+func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining func() []int, kill func([]int)) error {
+	complain, due := time.Now().Add(endComplaint), graceful.Done()
 	for delays := retry.Exponential(endPollFirst, endPollLimit); ; {
 		pids := remaining()
 		if len(pids) == 0 {
 			return nil
 		}
-		if t.due() {
+		if graceful.Err() != nil {
+			due = nil
 			kill(pids)
 		}
 		if !time.Now().Before(complain) {
@@ -134,7 +96,7 @@ func killUntilGone(ctx context.Context, t *terminator, log hclog.Logger, remaini
 			complain = time.Now().Add(endComplaint)
 		}
 		select {
-		case <-t.hasten:
+		case <-due:
 			delays.Reset()
 		case <-time.After(delays.NextBackOff()):
 		case <-ctx.Done():
@@ -164,7 +126,7 @@ func (r *ranks) remaining() []int {
 	if len(pids) > 0 {
 		return pids
 	}
-	if pids, err = straysOf(r.dir); err != nil {
+	if pids, err = r.dir.Strays(); err != nil {
 		r.log.Warn("failed to find processes started indirectly by the lane's launcher", "error", err)
 	}
 	return pids
@@ -186,4 +148,18 @@ func (r *ranks) killEach(pids []int) {
 		// else reaps, so that at most they are dead already.
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
+}
+
+// stop ends a run's processes: SIGTERM, then SIGKILL after grace. It kills them one by one, because
+// Linux 6.18 kills whatever is later started in a cgroup that was killed as a whole.
+func (r *ranks) stop(ctx context.Context, grace time.Duration) error {
+	r.spawns.close(syscall.SIGTERM)
+	if grace > 0 {
+		if err := r.signal(syscall.SIGTERM); err != nil {
+			r.log.Warn("failed to send SIGTERM", "error", err)
+		}
+	}
+	graceful, cancel := context.WithTimeout(context.Background(), grace)
+	defer cancel()
+	return killUntilGone(ctx, graceful, r.log, r.remaining, r.killEach)
 }

@@ -21,31 +21,15 @@ const (
 	hangUpGrace = 2 * time.Second
 )
 
-// execStream is the keeper's side of a session of `gangd exec`.
-type execStream interface {
-	Send(*linkpb.ExecOutput) error
-	Recv() (*linkpb.ExecInput, error)
-}
-
-// serveExec implements link.ExecHandler.
+// serveExec implements link.ExecHandler. It returns once the agent has closed the stream and the command has ended.
 func (k *keeper) serveExec(ctx context.Context, order *linkpb.KeeperOrder, stream linkpb.Link_ExecClient) {
 	if link.TermOf(order.GetFence()).Before(link.TermOf(k.admit().GetFence()).Fence) {
 		k.log.Warn("ignoring an exec request from a deposed leader")
 		return
 	}
-	k.ranks.serveExec(ctx, order.GetOpenExec(), stream)
-}
-
-// canSpawn returns the error that spawn would have for any command.
-func (r *ranks) canSpawn(attempt runner.Attempt) error {
-	_, err := r.spawnCommand(spawnRequest{Attempt: attempt, Argv: []string{"true"}})
-	return err
-}
-
-// serveExec returns once the agent has closed the stream and the command has ended.
-func (r *ranks) serveExec(ctx context.Context, open *linkpb.OpenExec, stream execStream) {
+	open := order.GetOpenExec()
 	attempt, first := machine.AttemptOf(open), &linkpb.ExecOutput{Session: open.GetSession()}
-	refusal := r.canSpawn(attempt)
+	refusal := k.spawns.canSpawn(attempt)
 	if first.NotRunning = errors.Is(refusal, errNotRunning); refusal != nil {
 		first.Refusal = machine.Clip(refusal.Error(), machine.MaxMessageBytes)
 	}
@@ -56,10 +40,10 @@ func (r *ranks) serveExec(ctx context.Context, open *linkpb.OpenExec, stream exe
 	if err != nil || refusal != nil {
 		return
 	}
-	s := &execSession{ranks: r, attempt: attempt, stream: stream}
+	s := &execSession{spawns: k.spawns, attempt: attempt, stream: stream}
 	s.ctx, s.disconnect = context.WithCancel(ctx)
 	defer s.disconnect()
-	if err := s.run(start); err != nil {
+	if err := s.run(start, k.hooks.Latest().Task().User); err != nil {
 		s.send(&linkpb.ExecOutput{Error: machine.Clip(fmt.Sprintf("cannot start the command: %v", err), machine.MaxMessageBytes)})
 		s.input(nil)
 	}
@@ -68,9 +52,9 @@ func (r *ranks) serveExec(ctx context.Context, open *linkpb.OpenExec, stream exe
 
 // execSession connects a process to a stream.
 type execSession struct {
-	ranks   *ranks
+	spawns  *spawns
 	attempt runner.Attempt
-	stream  execStream
+	stream  linkpb.Link_ExecClient
 	// ctx ends when the stream does.
 	ctx        context.Context
 	disconnect context.CancelFunc
@@ -87,8 +71,8 @@ func (s *execSession) send(out *linkpb.ExecOutput) bool {
 }
 
 // run returns an error only if the command did not start.
-func (s *execSession) run(start *linkpb.ExecInput) error {
-	files, err := openExecFiles(start.GetTty(), s.ranks.user)
+func (s *execSession) run(start *linkpb.ExecInput, user *process.Credential) error {
+	files, err := openExecFiles(start.GetTty(), user)
 	if err != nil {
 		return err
 	}
@@ -98,7 +82,7 @@ func (s *execSession) run(start *linkpb.ExecInput) error {
 	for _, arg := range start.GetCommand() {
 		request.Argv = append(request.Argv, string(arg))
 	}
-	p, err := s.ranks.spawn(request)
+	p, err := s.spawns.spawn(request)
 	files.closeChild()
 	if err != nil {
 		return err
@@ -115,7 +99,7 @@ func (s *execSession) run(start *linkpb.ExecInput) error {
 	case <-p.Done():
 	}
 	last := &linkpb.ExecOutput{ExitCode: new(int32(p.Exit().Code))}
-	if p.Exit().Code != 0 && s.ranks.canSpawn(s.attempt) != nil {
+	if p.Exit().Code != 0 && s.spawns.canSpawn(s.attempt) != nil {
 		last = &linkpb.ExecOutput{Error: "the attempt ended, and the command with it"}
 	}
 	files.finish()
@@ -154,10 +138,8 @@ func (s *execSession) heartbeat(exited <-chan struct{}) {
 
 // hangUp ends a command with its descendants, which a shell puts into other process groups.
 func hangUp(p *spawned) {
-	select {
-	case <-p.Done(): // its PID may be another's by now
+	if p.Exited() { // its PID may be another's by now
 		return
-	default:
 	}
 	below, _ := process.Descendants(p.PID) // what is missed ends with the attempt
 	_ = p.Signal(syscall.SIGHUP)

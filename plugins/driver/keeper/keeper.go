@@ -7,7 +7,10 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,10 +22,14 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
+	"github.com/gangd/gangd/plugins/driver/keeper/gpus"
+	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/models"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -51,7 +58,6 @@ type keeper struct {
 	log     hclog.Logger
 	self    lane.Keeper
 	ports   map[string]uint32
-	ranks   *ranks
 	output  *output
 	journal *journal
 	queue   *link.Queue
@@ -65,10 +71,20 @@ type keeper struct {
 	ended    chan struct{} // closed when exit is set
 	exit     lane.Exit
 	answers  sync.WaitGroup // requests being answered
-	results  transfers      // the upload of a run's result
+	storing  atomic.Bool    // a run's result is being uploaded
 	clearing sync.WaitGroup // removals of earlier runs' files
 
-	machine *machine.Machine // of the loop alone
+	nvml        func() (gpus.NVML, error)
+	hooks       *launch.Chain
+	parking     *models.Parking
+	downloads   *hooks.Downloads
+	checkpoints *checkpoints.Uploader
+	ranks       *ranks
+	spawns      *spawns
+
+	// Only the loop uses these.
+	machine                *machine.Machine
+	cancelRun, cancelStore context.CancelFunc
 
 	mu          sync.Mutex // what other goroutines see of the machine
 	hello       *linkpb.Admit
@@ -133,15 +149,13 @@ func prepareKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 		events:  make(chan machine.Event, maxQueuedEvents),
 		signals: make(chan os.Signal, 1),
 		ended:   make(chan struct{}), unlinked: make(chan struct{}),
+		cancelRun: func() {}, cancelStore: func() {},
 	}
 	k.relay = newRelay(k.queue.Put)
 	k.machine = machine.New(cfg, time.Now())
-	k.ranks = &ranks{
-		dir: dir, cfg: cfg, user: user, group: group, output: k.output,
-		gpus: openGPUs(cfg.Node, log), post: k.post, log: log,
-		children: make(map[int]*process.Child), conns: make(map[int]*runner.Conn),
-	}
-	k.ranks.spawner, err = process.NewSpawner(group)
+	k.nvml = gpus.Opener(cfg.Node, log)
+	spawner, err := process.NewSpawner(group)
+	k.hooks = launch.NewChain(dir, cfg, user, log, k.assemble(spawner)...)
 	return k, err
 }
 
@@ -163,7 +177,7 @@ func (k *keeper) run() error {
 	go k.serveControl(ctx, control)
 	go k.output.run(ctx)
 	go k.watchClocks(ctx)
-	go k.ranks.watchProgress(ctx)
+	go k.watchProgress(ctx)
 	go func() {
 		defer close(k.unlinked)
 		link.RunKeeper(ctx, link.ClientConfig{Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log, Exec: k.serveExec}, k.admit, k.queue, k.orders)
@@ -175,10 +189,7 @@ func (k *keeper) run() error {
 
 // resolver finds gangd where the operator said, or in Consul.
 func resolver(n lane.Node) link.Resolver {
-	var resolvers []link.Resolver
-	if len(n.GangdAddresses) > 0 {
-		resolvers = append(resolvers, link.Static(n.GangdAddresses))
-	}
+	resolvers := []link.Resolver{link.Static(n.GangdAddresses)}
 	if n.ConsulAddress != "" {
 		resolvers = append(resolvers, link.ConsulCatalog(n.ConsulAddress, n.ConsulToken))
 	}
@@ -215,8 +226,8 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 				return f.Exit
 			}
 			k.output.gangLog.observe(ctx, a)
+			k.parking.Perform(ctx, a, k.hooks.Latest().Task().User)
 			k.perform(ctx, now, a)
-			k.ranks.performOnModels(ctx, a)
 		}
 		k.relay.flush(now, false)
 		timer.Reset(k.nextTick(now))
@@ -244,53 +255,36 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		k.journal.tell(now, a)
 		k.output.note(now, a.Message)
 	case machine.Prepare:
-		go func() { k.post(machine.Prepared{Err: k.ranks.prepare(ctx, a)}) }()
+		go func() { k.post(machine.Prepared{Err: k.prepare(ctx, a)}) }()
 	case machine.Prefetch:
-		k.ranks.prefetch(ctx, a)
+		wait := k.downloads.Prefetch(ctx, a, k.hooks.Latest().Task())
+		go func() { k.post(machine.Prefetched{Run: a.Run, Err: wait()}) }()
 	case machine.DiscardPrefetch:
-		k.ranks.download(ctx, machine.Dispatch{})
+		k.downloads.Prefetch(ctx, machine.Prefetch{}, k.hooks.Latest().Task())
 	case machine.Dispatch:
-		go func() {
-			k.clearing.Wait() // the run must not see the files of the gang before it
-			port, err := k.ranks.dispatch(ctx, a)
-			k.post(machine.Dispatched{Attempt: machine.AttemptOf(a.Run), MasterPort: port, RshTicket: k.ranks.rshTicket(), Err: err})
-		}()
+		ctx, k.cancelRun = context.WithCancel(ctx)
+		go func() { k.post(k.dispatch(ctx, a)) }()
 	case machine.Store:
-		k.ranks.closeSpawns(syscall.SIGKILL)
-		k.ranks.closeMPI()
-		k.results.begin(ctx, func(ctx context.Context) {
-			k.ranks.storing.Store(true)
-			defer k.ranks.storing.Store(false)
-			e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
-			if k.cfg.Protocol == taskconfig.ProtocolNone {
-				e.Err = k.ranks.sweep(ctx) // children that the ranks left
-				a.Results = programResults(a.Run, k.cfg.TaskDir)
-			}
-			if e.Err == nil {
-				e.Artifact, e.Thumbnail, e.Err = storeResults(k.ranks.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
-			}
-			e.HeldBytes = k.ranks.heldBytes()
-			k.post(e)
-		})
+		k.stopRun()
+		ctx, k.cancelStore = context.WithCancel(ctx)
+		go func() { k.post(k.store(ctx, a)) }()
+	case machine.Broadcast:
+		k.ranks.tell(a.Message)
 	case machine.Ask:
 		k.ranks.tell(a.Order)
 	case machine.Upload:
-		k.ranks.uploads.begin(ctx, func(ctx context.Context) { k.post(k.ranks.upload(ctx, a)) })
+		k.checkpoints.Upload(ctx, a)
 	case machine.GiveUp:
-		k.ranks.uploads.giveUp()
+		k.checkpoints.GiveUp(a)
 		if a.Commits {
-			k.ranks.commits.giveUp()
-			k.results.giveUp()
+			k.cancelStore()
 		}
 	case machine.Collect:
-		k.ranks.beginCollect(ctx, a)
+		k.checkpoints.Collect(ctx, a, checkpoints.Processes{Ranks: k.ranks.processes(), ProgramPID: k.ranks.tree.programPID, All: k.ranks.remaining})
 	case machine.Release:
-		k.ranks.releaseBarrier <- a
+		k.checkpoints.Release(a)
 	case machine.Commit:
-		k.ranks.commits.begin(ctx, func(ctx context.Context) {
-			err := k.ranks.commit(ctx, a)
-			k.post(machine.Committed{Attempt: machine.AttemptOf(a.Run), Step: a.Order.GetStep(), Err: err})
-		})
+		k.checkpoints.Commit(ctx, a)
 	case machine.Dismiss:
 		k.ranks.tell(runner.Cancel{Attempt: a.Attempt})
 	case machine.Sweep:
@@ -298,11 +292,14 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 			k.post(machine.Swept{Attempt: machine.AttemptOf(a.Run), Err: k.ranks.stop(ctx, a.Grace)})
 		}()
 	case machine.Clear:
-		k.ranks.closeSpawns(syscall.SIGKILL)
-		k.ranks.closeMPI()
-		k.clearing.Go(func() { k.ranks.clear(a.Run) })
+		k.stopRun()
+		k.cancelStore() // frees its context
+		k.clearing.Go(k.hooks.CleanUpRun)
 	case machine.End:
-		k.ranks.end(ctx, a.Signal, a.Grace)
+		k.ranks.end(ctx, a.Signal, a.Grace, func() {
+			k.checkpoints.Close() // gangd deletes a gang's checkpoints once its lanes have closed
+			k.post(machine.Gone{})
+		})
 	}
 }
 
@@ -350,17 +347,20 @@ var stateNames = map[linkpb.LaneState]string{
 }
 
 func (k *keeper) status() lane.Status {
-	hello := k.admit()
+	hello, pids := k.admit(), []int{}
+	for _, child := range k.ranks.processes() {
+		pids = append(pids, child.PID)
+	}
 	return lane.Status{
 		Keeper: k.self, Lane: k.cfg.Lane, State: stateNames[hello.GetState()],
-		Gang: hello.GetGang(), Attempt: hello.GetAttempt(), PIDs: k.ranks.pids(),
+		Gang: hello.GetGang(), Attempt: hello.GetAttempt(), PIDs: pids,
 	}
 }
 
 // part says the last words, to gangd first, and leaves the lane.
 func (k *keeper) part(ctx context.Context, stop context.CancelFunc, exit lane.Exit) error {
 	var freeing sync.WaitGroup
-	freeing.Go(k.ranks.closeModels)
+	freeing.Go(k.hooks.CleanUpLane) // the driver plugin deletes the files of an unfinished run
 	k.awaitHeard()
 	k.output.gangLog.flush()
 	freeing.Wait() // Nomad gives the memory to the next task once this one has exited
@@ -410,4 +410,17 @@ func (k *keeper) awaitHeard() {
 			return
 		}
 	}
+}
+
+// reservedPorts returns the ports that Nomad has reserved for the lane's gang, by label.
+func reservedPorts(env map[string]string) map[string]uint32 {
+	ports := make(map[string]uint32)
+	for name, value := range env {
+		if label, isPort := strings.CutPrefix(name, gang.PortPrefix); isPort {
+			if port, err := strconv.ParseUint(value, 10, 16); err == nil {
+				ports[label] = uint32(port)
+			}
+		}
+	}
+	return ports
 }

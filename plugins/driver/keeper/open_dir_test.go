@@ -9,6 +9,7 @@ import (
 
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
 func TestReplacedOutputDirectoryIsNotStored(t *testing.T) {
@@ -23,8 +24,8 @@ func TestReplacedOutputDirectoryIsNotStored(t *testing.T) {
 		},
 	} {
 		task := t.TempDir()
-		err := errors.Join(makeDir(task, filepath.Join("other", runName(run), "content"), nil), makeDir(task, outputDir, nil),
-			replace(filepath.Join(task, runOutputDir(run))))
+		err := errors.Join(os.MkdirAll(filepath.Join(task, filepath.Join("other", taskdir.RunName(run), "content")), 0o755), os.MkdirAll(filepath.Join(task, taskdir.Output), 0o755),
+			replace(filepath.Join(task, taskdir.RunOutput(run))))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -29,6 +29,7 @@ const (
 
 // output takes the lines of all ranks: into files of the lane, and on to Nomad.
 type output struct {
+	log      hclog.Logger
 	streams  map[string]*stream // stdout and stderr
 	gangLog  *gangLog
 	activity outputActivity
@@ -39,14 +40,36 @@ type output struct {
 
 // stream is one of the two outputs of a lane.
 type stream struct {
-	kept    *keptFile
 	forward *forwarder
+	log     hclog.Logger
+
+	mu     sync.Mutex
+	file   logfile.Writer
+	failed bool
+}
+
+func newStream(path, fifo string, log hclog.Logger) *stream {
+	return &stream{forward: newForwarder(fifo), log: log, file: logfile.Writer{Path: path, MaxBytes: maxKeptBytes, Backups: 1}}
+}
+
+// write adds a line. A full disk costs the lines, not the lane.
+func (s *stream) write(line []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, err := s.file.Write(line)
+	if err != nil && !s.failed {
+		s.log.Warn("failed to capture a rank's output", "error", err)
+	}
+	s.failed = err != nil
+	if s.forward.path != "" {
+		s.forward.put(line)
+	}
 }
 
 func newOutput(dir lane.Dir, c lane.Config, log hclog.Logger) *output {
-	return &output{gangLog: newGangLog(log), streams: map[string]*stream{
-		"stdout": {newKeptFile(dir.Output("stdout"), log), newForwarder(c.StdoutPath)},
-		"stderr": {newKeptFile(dir.Output("stderr"), log), newForwarder(c.StderrPath)},
+	return &output{log: log, gangLog: newGangLog(log), streams: map[string]*stream{
+		"stdout": newStream(dir.Output("stdout"), c.StdoutPath, log),
+		"stderr": newStream(dir.Output("stderr"), c.StderrPath, log),
 	}}
 }
 
@@ -107,11 +130,7 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 		text, err := reader.ReadSlice('\n')
 		if len(text) > 0 {
 			text = bytes.TrimRight(text, "\r\n")
-			line := fmt.Appendf(nil, "rank %d | %s\n", o.first.Load()+int64(local), text)
-			s.kept.write(line)
-			if s.forward.path != "" {
-				s.forward.put(line)
-			}
+			s.write(fmt.Appendf(nil, "rank %d | %s\n", o.first.Load()+int64(local), text))
 			if text = bytes.TrimSpace(text); len(text) > 0 {
 				last := selector.next(time.Now(), periodLine{period, machine.Clip(string(text), maxLastLineBytes)})
 				r.last.Store(&last)
@@ -157,34 +176,12 @@ func (r *rankOutput) lastLine() string {
 // note puts a line of the keeper's own between those of the ranks: a lane's log has
 // one gang after another.
 func (o *output) note(now time.Time, message string) {
-	s := o.streams["stderr"]
-	line := fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format("2006-01-02T15:04:05.000Z"), message)
-	s.kept.write(line)
-	if s.forward.path != "" {
-		s.forward.put(line)
-	}
+	o.streams["stderr"].write(fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format("2006-01-02T15:04:05.000Z"), message))
 }
 
-// keptFile is a file of bounded size with one predecessor.
-type keptFile struct {
-	log hclog.Logger
-
-	mu     sync.Mutex
-	file   logfile.Writer
-	failed bool
-}
-
-func newKeptFile(path string, log hclog.Logger) *keptFile {
-	return &keptFile{log: log, file: logfile.Writer{Path: path, MaxBytes: maxKeptBytes, Backups: 1}}
-}
-
-// write adds a line. A full disk costs the lines, not the lane.
-func (k *keptFile) write(line []byte) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	_, err := k.file.Write(line)
-	if err != nil && !k.failed {
-		k.log.Warn("failed to capture a rank's output", "error", err)
-	}
-	k.failed = err != nil
+// warn reports a problem of the template in the logs of the keeper, the lane and the current gang.
+func (o *output) warn(message string) {
+	o.log.Warn(message)
+	o.note(time.Now(), message)
+	o.gangLog.note(message)
 }

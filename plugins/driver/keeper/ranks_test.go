@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -17,11 +18,16 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
-	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
@@ -47,20 +53,6 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	}
 }
 
-// newTestRanks are ranks of one GPU without control groups, and what they post.
-func newTestRanks(t *testing.T, cfg lane.Config) (*ranks, <-chan machine.Event) {
-	t.Helper()
-	cfg.GPUs, cfg.Processes, cfg.TaskDir = []lane.GPU{{UUID: "a"}}, taskconfig.PerGPU, t.TempDir()
-	cfg.Env = map[string]string{"PATH": os.Getenv("PATH")}
-	dir, log := lane.Dir(cfg.TaskDir), hclog.NewNullLogger()
-	events := make(chan machine.Event, 10)
-	return &ranks{
-		dir: dir, cfg: cfg, spawner: theSpawner(t), output: newOutput(dir, cfg, log),
-		post: func(e machine.Event) { events <- e }, log: log,
-		children: make(map[int]*process.Child), conns: make(map[int]*runner.Conn),
-	}, events
-}
-
 func awaitGone(t *testing.T, events <-chan machine.Event) {
 	t.Helper()
 	eventually(t, "all are gone", func() bool {
@@ -77,16 +69,16 @@ func awaitGone(t *testing.T, events <-chan machine.Event) {
 // TestEndWithoutControlGroups: where none are permitted, processes that left
 // their session and lost their parent are still found.
 func TestEndWithoutControlGroups(t *testing.T) {
-	r, events := newTestRanks(t, lane.Config{
+	k := newTestKeeper(t, lane.Config{
 		Command: "/bin/sh",
 		Args:    []string{"-c", `setsid sh -c 'trap "" TERM; echo $$ > losePeer; sleep 600; :' & sleep 600`},
 	})
-	if _, err := r.start(0, runner.Attempt{}, nil); err != nil {
+	if _, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{}); err != nil {
 		t.Fatal(err)
 	}
 	losePeer := 0
 	eventually(t, "the losePeer runs", func() bool {
-		content, _ := os.ReadFile(filepath.Join(r.cfg.TaskDir, "losePeer"))
+		content, _ := os.ReadFile(filepath.Join(k.cfg.TaskDir, "losePeer"))
 		losePeer, _ = strconv.Atoi(strings.TrimSpace(string(content)))
 		return losePeer > 0
 	})
@@ -94,11 +86,11 @@ func TestEndWithoutControlGroups(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.end(t.Context(), syscall.SIGTERM, 50*time.Millisecond)
-	if _, err := r.start(1, runner.Attempt{}, nil); !errors.Is(err, errEnding) {
+	k.perform(t.Context(), t0, machine.End{Signal: syscall.SIGTERM, Grace: 50 * time.Millisecond})
+	if _, err := k.ranks.start(k.hooks.Latest(), 1, runner.Attempt{}); !errors.Is(err, errEnding) {
 		t.Errorf("a rank of an ending lane started: %v", err)
 	}
-	awaitGone(t, events)
+	awaitGone(t, k.events)
 	if ref.Alive() {
 		t.Errorf("process %d lives", losePeer)
 	}
@@ -109,16 +101,11 @@ func TestEndWithoutControlGroups(t *testing.T) {
 
 // gangd removes what a gang saved once its lanes have closed: nothing may come after.
 func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
-	r, events := newTestRanks(t, lane.Config{Command: "/bin/true"})
-	for _, kind := range []*transfers{&r.uploads, &r.commits} {
-		kind.begin(t.Context(), func(ctx context.Context) {
-			<-ctx.Done()
-			r.post(machine.Uploaded{Err: ctx.Err()})
-		})
-	}
-	r.end(t.Context(), 0, 0)
+	k := newTestKeeper(t, lane.Config{Command: "/bin/true"})
+	startBlockedSaves(t, k)
+	k.perform(t.Context(), t0, machine.End{})
 	for i := range 3 {
-		if _, is := (<-events).(machine.Gone); is != (i == 2) {
+		if _, is := (<-k.events).(machine.Gone); is != (i == 2) {
 			t.Errorf("event %d: the lane is gone: %t", i, is)
 		}
 	}
@@ -128,8 +115,8 @@ func TestALaneIsGoneWhenNothingIsSavedAnyMore(t *testing.T) {
 // end it is said so, also when nobody had noticed.
 func TestWhoEndedByItselfIsKnown(t *testing.T) {
 	for _, killed := range []bool{true, false} {
-		r, events := newTestRanks(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
-		child, err := r.start(0, runner.Attempt{}, nil)
+		k := newTestKeeper(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
+		child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -137,12 +124,12 @@ func TestWhoEndedByItselfIsKnown(t *testing.T) {
 			if err := syscall.Kill(child.PID, syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the rank is dead", func() bool { return deadOf(r.children)[0] })
+			eventually(t, "the rank is dead", func() bool { return deadOf(k.ranks.children)[0] })
 		}
-		r.end(t.Context(), 0, 0)
+		k.perform(t.Context(), t0, machine.End{})
 		var e machine.Exited
 		for range 2 { // in any order; until all are gone, those of the next lane would be killed too
-			if told, is := (<-events).(machine.Exited); is {
+			if told, is := (<-k.events).(machine.Exited); is {
 				e = told
 			}
 		}
@@ -160,14 +147,14 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	if err := syscall.Mkfifo(fifo, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	r, events := newTestRanks(t, lane.Config{Command: fifo})
+	k := newTestKeeper(t, lane.Config{Command: fifo})
 	started := make(chan error, 2)
 	go func() {
-		_, err := r.start(0, runner.Attempt{}, nil)
+		_, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
 		started <- err
 	}()
 	go func() {
-		_, err := r.startBeside(process.Command{Path: fifo, Dir: "/"}, os.Stdout, os.Stderr)
+		_, err := k.ranks.startBeside(process.Command{Path: fifo, Dir: "/"}, os.Stdout, os.Stderr)
 		started <- err
 	}()
 	var writer *os.File
@@ -179,14 +166,14 @@ func TestAnEndDoesNotWaitForAStart(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		r.end(t.Context(), syscall.SIGKILL, 0)
+		k.perform(t.Context(), t0, machine.End{Signal: syscall.SIGKILL, Grace: 0})
 	}()
 	select {
 	case <-ended:
 	case <-time.After(5 * time.Second):
 		t.Error("the end waits for the start")
 	}
-	awaitGone(t, events)
+	awaitGone(t, k.events)
 	defer writer.Close()
 	if _, err := writer.WriteString("go"); err != nil { // a byte for each
 		t.Fatal(err)
@@ -211,7 +198,9 @@ func TestWhatDoesNotDieIsLogged(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
 			defer cancel()
 			began, killed := time.Now(), false
-			err := killUntilGone(ctx, &terminator{killAt: began.Add(c.killAt)}, log,
+			graceful, endGrace := context.WithTimeout(t.Context(), c.killAt)
+			defer endGrace()
+			err := killUntilGone(ctx, graceful, log,
 				func() []int { return []int{7} }, func([]int) { killed = true })
 			if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != 25*time.Second {
 				t.Errorf("%s: it ended after %v with %v", name, time.Since(began), err)
@@ -291,11 +280,13 @@ func TestTheJournalKeepsTheNewestUntilTheyAreRead(t *testing.T) {
 func TestResultsComeFromTheOutputDirectoryOnly(t *testing.T) {
 	taskDir, blobs := t.TempDir(), t.TempDir()
 	run := &linkpb.Run{Gang: "sea-1", Attempt: 2, BlobUrl: "file://" + blobs}
-	output := filepath.Join(taskDir, runOutputDir(run))
+	output := filepath.Join(taskDir, taskdir.RunOutput(run))
 	secret := filepath.Join(taskDir, "secret.txt")
+	chain := launch.NewChain("", lane.Config{TaskDir: taskDir}, nil, hclog.NewNullLogger(), hooks.Directories{})
 	fill := func() {
 		t.Helper()
-		err := errors.Join(makeDir(taskDir, runOutputDir(run), nil), os.WriteFile(secret, []byte("s"), 0o600),
+		_, err := chain.PrepareRun(t.Context(), machine.Dispatch{Run: run})
+		err = errors.Join(err, os.WriteFile(secret, []byte("s"), 0o600),
 			os.WriteFile(filepath.Join(output, "v.MP4"), []byte("v"), 0o600), os.WriteFile(filepath.Join(output, "t.png"), []byte("t"), 0o600))
 		if err != nil {
 			t.Fatal(err)
@@ -316,12 +307,56 @@ func TestResultsComeFromTheOutputDirectoryOnly(t *testing.T) {
 		if err != nil || a.GetContentType() != "video/\ufffd" || a.GetKey() != "artifacts/sea-1/"+a.GetSha256()+".mp4" || a.GetBytes() != 1 || thumb.GetContentType() != "image/png" {
 			t.Errorf("stored %v and %v, %v", a, thumb, err)
 		}
-		(&ranks{cfg: lane.Config{TaskDir: taskDir}}).clear(run)
+		chain.CleanUpRun()
 		if _, err := os.Stat(output); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the stored files remain on the node: %v", err)
 		}
 	}
 	if a, thumb, err := storeResults(t.Context(), run, []runner.Result{{}}, taskDir); a != nil || thumb != nil || err != nil {
 		t.Errorf("a member without artifact: %v, %v, %v", a, thumb, err)
+	}
+}
+
+// startBlockedSaves starts an upload and a commit, and returns when both wait for the blob store.
+func startBlockedSaves(t *testing.T, k *keeper) {
+	t.Helper()
+	run := &linkpb.Run{Gang: "sea-1", Attempt: 1, BlobUrl: "file://" + t.TempDir()}
+	store, err := blob.Open(t.Context(), run.BlobUrl)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	m := checkpoint.Manifest{Gang: "sea-1", Saved: gang.Saved{Attempt: 1, Step: 7}}
+	shard, err := checkpoint.Put(t.Context(), store, m.Point(), 0, strings.NewReader("old"))
+	m.Shards = append(m.Shards, shard)
+	dir := filepath.Join(k.cfg.TaskDir, taskdir.RunCheckpoints(run))
+	if err := errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "shard"), []byte("new"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, a := range []machine.Action{
+		machine.Upload{Run: run, Shard: runner.Checkpoint{I: 8, Path: "shard"}},
+		machine.Commit{Run: run, Order: &linkpb.Commit{Gang: "sea-1", Attempt: 1, Step: 7, Manifest: gang.Encode(m)}},
+	} {
+		var blocked atomic.Bool
+		k.perform(blob.WithWriteGate(t.Context(), func(ctx context.Context) error {
+			blocked.Store(true)
+			<-ctx.Done()
+			return ctx.Err()
+		}), t0, a)
+		eventually(t, fmt.Sprintf("%T blocks", a), blocked.Load)
+	}
+}
+
+func TestRanks_SecondEndShortensTheGrace(t *testing.T) {
+	k := newTestKeeper(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
+	child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, grace := range []time.Duration{time.Hour, 0, time.Hour} {
+		k.perform(t.Context(), t0, machine.End{Signal: syscall.SIGCONT, Grace: grace})
+	}
+	if awaitGone(t, k.events); child.Exit().Signal != syscall.SIGKILL {
+		t.Errorf("the rank %v", child.Exit())
 	}
 }

@@ -1,27 +1,28 @@
 package keeper
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
+	"io"
+	"maps"
 	"sync"
 	"syscall"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/process"
+	"github.com/gangd/gangd/plugins/driver/rsh"
 )
 
 // maxSpawned limits the processes that spawn has running in a lane. Their children do not count.
 const maxSpawned = 64
 
 var (
-	errSpawnForbidden = errors.New("this lane does not allow further commands")
-	errSpawnLimit     = fmt.Errorf("the lane already runs %d further commands, which is the limit; wait for one to end", maxSpawned)
-	errNotRunning     = errors.New("the lane is not running this attempt")
+	errSpawnLimit = fmt.Errorf("the lane already runs %d further commands, which is the limit; wait for one to end", maxSpawned)
+	errNotRunning = errors.New("the lane is not running this attempt")
 )
 
 // spawnRequest describes a further process in a running lane.
@@ -38,48 +39,43 @@ type spawnRequest struct {
 // spawned is a process that spawn started. Its exit does not affect the gang.
 type spawned struct {
 	*process.Child
-	ranks    *ranks
+	tree     processTree
 	terminal bool
 }
 
 // Signal signals its process group.
-func (s *spawned) Signal(signal syscall.Signal) error { return s.ranks.signalRank(s.Child, signal) }
+func (s *spawned) Signal(signal syscall.Signal) error { return s.tree.signal(s.Child, signal) }
 
-// spawns is what spawn knows of the current attempt.
+// spawns owns the further processes of the current attempt: those of `gangd exec` and mpirun.
 type spawns struct {
-	// mu is held from the check of the attempt to the fork, so nothing starts after closeSpawns.
-	mu            sync.Mutex
-	attempt       runner.Attempt // zero between attempts
-	refusal       error
-	prefix        process.Command // lacks the request's arguments, and the container
-	checkpointDir string
-	running       map[*spawned]bool
+	spawner *process.Spawner
+	tree    processTree
+
+	// mu is held from the check of the attempt to the fork, so nothing starts after close.
+	mu      sync.Mutex
+	attempt runner.Attempt // zero between attempts
+	refusal error
+	exec    launch.Exec
+	running map[*spawned]bool
 }
 
 // spawn starts a process with the user, cgroup, isolation, environment, directories and image or
 // launcher of local rank 0. The process ends with the attempt at the latest.
-func (r *ranks) spawn(request spawnRequest) (*spawned, error) {
-	command, err := r.spawnCommand(request)
+func (s *spawns) spawn(request spawnRequest) (*spawned, error) {
+	command, err := s.command(request)
 	if err != nil {
 		return nil, err
 	}
-	reached, err := r.spawner.Reach(command)
+	reached, err := s.spawner.Reach(command)
 	if err != nil {
 		return nil, err
 	}
-	s := &r.spawns
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.attempt != request.Attempt {
 		return nil, errNotRunning
 	}
-	for p := range s.running {
-		select {
-		case <-p.Done():
-			delete(s.running, p)
-		default:
-		}
-	}
+	maps.DeleteFunc(s.running, func(p *spawned, _ bool) bool { return p.Exited() })
 	if len(s.running) >= maxSpawned {
 		return nil, errSpawnLimit
 	}
@@ -87,15 +83,15 @@ func (r *ranks) spawn(request spawnRequest) (*spawned, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &spawned{Child: child, ranks: r, terminal: request.Stdio.Terminal}
+	p := &spawned{Child: child, tree: s.tree, terminal: request.Stdio.Terminal}
 	s.running[p] = true
 	return p, nil
 }
 
-func (r *ranks) spawnCommand(request spawnRequest) (process.Command, error) {
-	r.spawns.mu.Lock()
-	attempt, refusal, c, checkpoints := r.spawns.attempt, r.spawns.refusal, r.spawns.prefix, r.spawns.checkpointDir
-	r.spawns.mu.Unlock()
+func (s *spawns) command(request spawnRequest) (c process.Command, err error) {
+	s.mu.Lock()
+	attempt, refusal, exec := s.attempt, s.refusal, s.exec
+	s.mu.Unlock()
 	switch {
 	case attempt == (runner.Attempt{}) || attempt != request.Attempt:
 		return c, errNotRunning
@@ -104,75 +100,25 @@ func (r *ranks) spawnCommand(request spawnRequest) (process.Command, error) {
 	case len(request.Argv) == 0:
 		return c, errors.New("no command specified")
 	}
-	c.Argv = slices.Concat(c.Argv, request.Argv)
-	c, err := r.inContainer(c, checkpoints) // for each process, since two containers cannot share a writable layer
-	if err != nil {
-		return c, err
-	}
-	if request.Term != "" {
-		name := "TERM="
-		if r.cfg.Container != nil {
-			name = "APPTAINERENV_TERM="
-		}
-		c.Env = slices.DeleteFunc(slices.Clone(c.Env), func(variable string) bool { return strings.HasPrefix(variable, name) })
-		c.Env = append(c.Env, name+request.Term)
-	}
-	return c, nil
+	return exec(request.Argv, request.Term)
 }
 
-// checkSpawn returns an error that wraps errSpawnForbidden unless the run's tenant may execute
-// anything in this lane.
-func (r *ranks) checkSpawn(run *linkpb.Run) error {
-	lane := gang.ExecLane{
-		Tenant: run.GetTenant(), Video: run.GetVideo(), SingleUse: run.GetSingleUse(),
-		Policy: r.cfg.Overrides, Privileged: privileged(r.user),
-	}
-	if err := lane.Check(); err != nil {
-		return fmt.Errorf("%w: %w", errSpawnForbidden, err)
-	}
-	return nil
+// canSpawn returns the error that spawn would have for any command.
+func (s *spawns) canSpawn(attempt runner.Attempt) error {
+	_, err := s.command(spawnRequest{Attempt: attempt, Argv: []string{"true"}})
+	return err
 }
 
-// openSpawns enables spawn once all ranks have the run. env returns the run's variables of local
-// rank 0, and restores its mounts.
-func (r *ranks) openSpawns(run *linkpb.Run, env func() map[string]string) {
-	var prefix process.Command
-	var variables map[string]string
-	err := r.checkSpawn(run)
-	if err == nil {
-		variables = env()
-		prefix, err = r.spawnPrefix(variables)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if s := &r.spawns; r.ending == nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.attempt, s.refusal, s.prefix, s.running = machine.AttemptOf(run), err, prefix, make(map[*spawned]bool)
-		s.checkpointDir = variables[envCheckpointDir]
-	}
+// open enables spawn for an attempt, or makes it fail with refusal.
+func (s *spawns) open(attempt runner.Attempt, exec launch.Exec, refusal error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.attempt, s.exec, s.refusal, s.running = attempt, exec, refusal, make(map[*spawned]bool)
 }
 
-// spawnPrefix is the command of local rank 0 without its program.
-func (r *ranks) spawnPrefix(env map[string]string) (process.Command, error) {
-	c := r.command(0, env)
-	c.Argv = slices.Clone(c.Argv[:r.cfg.LauncherLen])
-	if r.cfg.Container == nil {
-		// The shell searches PATH with the lane's user and mounts, and hides the arguments from a launcher.
-		c.Argv = append(c.Argv, "/bin/sh", "-c", `exec "$@"`, "gangd")
-	}
-	c.Path, c.Binding = c.Argv[0], r.locality(0).binding
-	c, err := expandCommand(c)
-	if err != nil {
-		return c, err
-	}
-	return r.passGangEnv(c, r.cfg.Ranks()) // no rank has this number, or reads its file
-}
-
-// closeSpawns disables spawn, and signals its processes. Those with a terminal also get SIGHUP,
+// close disables spawn, and signals its processes. Those with a terminal also get SIGHUP,
 // because interactive shells ignore SIGTERM.
-func (r *ranks) closeSpawns(signal syscall.Signal) {
-	s := &r.spawns
+func (s *spawns) close(signal syscall.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.attempt = runner.Attempt{}
@@ -181,5 +127,36 @@ func (r *ranks) closeSpawns(signal syscall.Signal) {
 		if p.terminal {
 			_ = p.Signal(syscall.SIGHUP)
 		}
+	}
+}
+
+// shellRunner spawns the commands of the remote shell. As with ssh, a command lasts until it has
+// exited and its output is closed.
+func (s *spawns) shellRunner(run *linkpb.Run) rsh.Runner {
+	return func(ctx context.Context, command string, stdio rsh.Stdio) (int, error) {
+		files, err := openExecFiles(false, nil)
+		if err != nil {
+			return 0, err
+		}
+		defer files.close()
+		p, err := s.spawn(spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"/bin/sh", "-c", command}, Stdio: files.child})
+		files.closeChild()
+		if err != nil {
+			return 0, err
+		}
+		defer context.AfterFunc(ctx, func() {
+			_ = p.Signal(syscall.SIGTERM) // whatever survives ends with the attempt
+			files.close()
+		})()
+		go func() {
+			_, _ = io.Copy(files.stdin, stdio.In) // the command need not read its input
+			files.stdin.Close()
+		}()
+		var output sync.WaitGroup
+		output.Go(func() { _, _ = io.Copy(stdio.Out, files.stdout) })
+		output.Go(func() { _, _ = io.Copy(stdio.Err, files.stderr) })
+		output.Wait()
+		<-p.Done()
+		return p.Exit().Code, nil
 	}
 }

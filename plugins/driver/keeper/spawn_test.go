@@ -10,34 +10,48 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// newSpawnRanks returns a lane that allows further commands, and a run for it.
-func newSpawnRanks(t *testing.T) (*ranks, *linkpb.Run) {
+type spawnLane struct {
+	*keeper
+	user *process.Credential
+}
+
+func (k *spawnLane) open(t *testing.T, run *linkpb.Run) {
 	t.Helper()
-	r, _ := newTestRanks(t, lane.Config{Command: "/bin/true", Overrides: &gang.OverridePolicy{Allow: []string{"command"}, Tenants: []string{"acme"}}})
-	if privileged(nil) {
-		r.user = &process.Credential{UID: 65534, GID: 65534}
-		if err := errors.Join(os.Chmod(filepath.Dir(r.cfg.TaskDir), 0o755), os.Chmod(r.cfg.TaskDir, 0o755)); err != nil {
+	c, err := launch.NewChain(k.dir, k.cfg, k.user, k.log).PrepareRun(t.Context(), machine.Dispatch{Run: run})
+	if err != nil {
+		t.Fatal(err)
+	}
+	exec, refusal := c.Exec()
+	k.spawns.open(machine.AttemptOf(run), exec, refusal)
+}
+
+// newSpawnLane returns a lane that allows further commands, and a run for it.
+func newSpawnLane(t *testing.T) (*spawnLane, *linkpb.Run) {
+	t.Helper()
+	k := &spawnLane{keeper: newTestKeeper(t, lane.Config{Command: "/bin/true", Overrides: &gang.OverridePolicy{Allow: []string{"command"}, Tenants: []string{"acme"}}})}
+	if k.user.Privileged() {
+		k.user = &process.Credential{UID: 65534, GID: 65534}
+		if err := errors.Join(os.Chmod(filepath.Dir(k.cfg.TaskDir), 0o755), os.Chmod(k.cfg.TaskDir, 0o755)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	t.Cleanup(func() { r.closeSpawns(syscall.SIGKILL); _ = r.sweep(t.Context()) })
-	return r, &linkpb.Run{Gang: "g", Attempt: 1, Tenant: "acme", SingleUse: true}
+	t.Cleanup(func() { k.spawns.close(syscall.SIGKILL); _ = k.ranks.stop(t.Context(), 0) })
+	return k, &linkpb.Run{Gang: "g", Attempt: 1, FirstRank: 3, Tenant: "acme", SingleUse: true}
 }
 
-func spawnEnv() map[string]string { return map[string]string{"RANK": "3"} }
-
 func TestSpawn_RunsLikeRankZero(t *testing.T) {
-	r, run := newSpawnRanks(t)
-	r.openSpawns(run, spawnEnv)
+	k, run := newSpawnLane(t)
+	k.open(t, run)
 	in, feed, _ := os.Pipe()
 	read, out, _ := os.Pipe()
 	defer read.Close()
-	p, err := r.spawn(spawnRequest{
+	p, err := k.spawns.spawn(spawnRequest{
 		Attempt: machine.AttemptOf(run), Stdio: process.Stdio{In: in, Out: out, Err: out}, Term: "vt100",
 		Argv: []string{"sh", "-c", `read x; echo $x $RANK $TERM $PWD "$0"; exit 7`, "${RANK}"},
 	})
@@ -48,24 +62,24 @@ func TestSpawn_RunsLikeRankZero(t *testing.T) {
 	_ = errors.Join(in.Close(), feed.Close(), out.Close())
 	got, _ := io.ReadAll(read)
 	<-p.Done()
-	if want := "hello 3 vt100 " + r.cfg.TaskDir + " ${RANK}\n"; string(got) != want || p.Exit().Code != 7 {
+	if want := "hello 3 vt100 " + k.cfg.TaskDir + " ${RANK}\n"; string(got) != want || p.Exit().Code != 7 {
 		t.Errorf("printed %q and %v, want %q and code 7", got, p.Exit(), want)
 	}
 }
 
 func TestSpawn_Refusals(t *testing.T) {
-	for name, change := range map[string]func(*ranks, *linkpb.Run){
-		"reused lane":    func(_ *ranks, run *linkpb.Run) { run.SingleUse = false },
-		"other tenant":   func(_ *ranks, run *linkpb.Run) { run.Tenant = "globex" },
-		"root":           func(r *ranks, _ *linkpb.Run) { r.user = &process.Credential{} },
-		"no overrides":   func(r *ranks, _ *linkpb.Run) { r.cfg.Overrides = nil },
-		"only arguments": func(r *ranks, _ *linkpb.Run) { r.cfg.Overrides.Allow = []string{"args"} },
+	for name, change := range map[string]func(*spawnLane, *linkpb.Run){
+		"reused lane":    func(_ *spawnLane, run *linkpb.Run) { run.SingleUse = false },
+		"other tenant":   func(_ *spawnLane, run *linkpb.Run) { run.Tenant = "globex" },
+		"root":           func(k *spawnLane, _ *linkpb.Run) { k.user = &process.Credential{} },
+		"no overrides":   func(k *spawnLane, _ *linkpb.Run) { k.cfg.Overrides = nil },
+		"only arguments": func(k *spawnLane, _ *linkpb.Run) { k.cfg.Overrides.Allow = []string{"args"} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, run := newSpawnRanks(t)
-			change(r, run)
-			r.openSpawns(run, spawnEnv)
-			if _, err := r.spawn(spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"true"}}); !errors.Is(err, errSpawnForbidden) {
+			k, run := newSpawnLane(t)
+			change(k, run)
+			k.open(t, run)
+			if _, err := k.spawns.spawn(spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"true"}}); !errors.Is(err, launch.ErrExecForbidden) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -73,28 +87,28 @@ func TestSpawn_Refusals(t *testing.T) {
 }
 
 func TestSpawn_LimitedAndEndedWithAttempt(t *testing.T) {
-	r, run := newSpawnRanks(t)
+	k, run := newSpawnLane(t)
 	request := spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"sleep", "600"}}
-	if _, err := r.spawn(request); !errors.Is(err, errNotRunning) {
+	if _, err := k.spawns.spawn(request); !errors.Is(err, errNotRunning) {
 		t.Errorf("before the attempt: %v", err)
 	}
-	r.openSpawns(run, spawnEnv)
+	k.open(t, run)
 	var all []*spawned
 	for range maxSpawned {
-		p, err := r.spawn(request)
+		p, err := k.spawns.spawn(request)
 		if err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, p)
 	}
-	if _, err := r.spawn(request); !errors.Is(err, errSpawnLimit) {
+	if _, err := k.spawns.spawn(request); !errors.Is(err, errSpawnLimit) {
 		t.Errorf("over the limit: %v", err)
 	}
-	r.closeSpawns(syscall.SIGTERM)
+	k.spawns.close(syscall.SIGTERM)
 	for _, p := range all {
 		<-p.Done()
 	}
-	if _, err := r.spawn(request); !errors.Is(err, errNotRunning) {
+	if _, err := k.spawns.spawn(request); !errors.Is(err, errNotRunning) {
 		t.Errorf("after the attempt: %v", err)
 	}
 }

@@ -11,29 +11,25 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/fleet/weights/cache"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/node/gpu"
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
 // pinnedLane holds a lease on a model with one file.
 type pinnedLane struct {
-	*ranks
+	*keeper
 	t        *testing.T
-	events   <-chan machine.Event
+	config   *launch.Config
 	cache    *cache.Cache
 	manifest []byte
 	lease    *cache.Lease
 }
 
 const modelContent = "weights"
-
-type unusedGPUs struct{ gpuUsage }
-
-func (unusedGPUs) Usage(string) (gpu.Usage, error) { return gpu.Usage{}, nil }
 
 func newPinnedLane(t *testing.T, cfg lane.Config) *pinnedLane {
 	p, dir, h := &pinnedLane{t: t}, t.TempDir(), weights.NewHasher()
@@ -47,9 +43,10 @@ func newPinnedLane(t *testing.T, cfg lane.Config) *pinnedLane {
 	p.lease, err = cache.Acquire(dir, weights.Sum(p.manifest))
 	p.must(err)
 	t.Cleanup(func() { p.lease.Close() })
-	p.ranks, p.events = newTestRanks(t, cfg)
-	p.gpus = func() (gpuUsage, error) { return unusedGPUs{}, nil }
-	p.pins.Store(&pinLeases{gang.PinModel: p.lease})
+	cfg.Node.WeightsDir = dir
+	p.keeper = newTestKeeper(t, cfg)
+	run := &linkpb.Run{Pins: []*linkpb.Pin{{Kind: string(gang.PinModel), Digest: p.lease.Digest}}}
+	p.config = prepareWith(t, p.keeper, run, p.parking.Pins, p.parking)
 	return p
 }
 
@@ -79,7 +76,7 @@ func (p *pinnedLane) damage() {
 // expectUnusable dispatches a run, and checks what the keeper reports.
 func (p *pinnedLane) expectUnusable() {
 	p.t.Helper()
-	_, err := p.dispatch(p.t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}})
+	err := p.dispatch(p.t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}}).Err
 	if !errors.Is(err, machine.ErrPinUnusable) {
 		p.t.Errorf("got %v, want ErrPinUnusable", err)
 	}
@@ -109,7 +106,7 @@ func TestAFileDiscardedWhileLoadingIsNotBlamedOnTheGang(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{Command: "/bin/sh", Args: []string{"-c", `cat "$GANGD_MODEL_DIR/model"`}})
 	p.damage()
 	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
-	_, err := p.start(0, runner.Attempt{}, nil)
+	_, err := p.ranks.start(p.config, 0, runner.Attempt{})
 	p.must(err)
 	expectDiscard(t, <-p.events)
 }
@@ -117,11 +114,10 @@ func TestAFileDiscardedWhileLoadingIsNotBlamedOnTheGang(t *testing.T) {
 func TestPins_DiscardIsNoticed(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{})
 	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
-	if p.postDiscard() {
+	if p.parking.PostDiscards(); len(p.events) > 0 {
 		t.Fatal("an intact copy was reported")
 	}
 	p.damage()
 	p.fill()
-	p.watchPins(t.Context())
 	expectDiscard(t, <-p.events)
 }

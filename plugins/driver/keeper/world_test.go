@@ -1,14 +1,18 @@
 package keeper
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
@@ -52,18 +56,24 @@ func TestWhatEachProcessIsTold(t *testing.T) {
 			RANK 1/2 LOCAL 0/1 GROUP 1 MASTER a:29500 GPUs g0,g1,g2,g3; run 1/2 of a b`,
 	} {
 		c := laneOf4(processes)
-		r := &ranks{cfg: c}
+		chain := launch.NewChain("", c, nil, hclog.NewNullLogger(), fixedMaster{})
 		var got strings.Builder
 		for member := range uint32(2) {
-			run := handed(t, c, memberOf(member))
+			config, err := chain.PrepareRun(t.Context(), machine.Dispatch{Run: handed(t, c, memberOf(member))})
+			if err != nil {
+				t.Fatal(err)
+			}
 			for local := range c.Ranks() {
-				more := r.runEnv(run, local, "a", 29500)
+				command, err := config.Rank(local)
+				if err != nil {
+					t.Fatal(err)
+				}
 				env := make(map[string]string)
-				for _, variable := range r.env(local, more) {
+				for _, variable := range command.Env {
 					name, value, _ := strings.Cut(variable, "=")
 					env[name] = value
 				}
-				order := r.order(run, local, more, nil)
+				order := config.Order(local)
 				if _, err := runner.Encode(order); err != nil {
 					t.Errorf("processes = %q: %v", processes, err)
 				}
@@ -88,4 +98,11 @@ func handed(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
 		m.Apply(t0, machine.Said{Local: local, Message: runner.Ready{}})
 	}
 	return m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: order}}})[0].(machine.Dispatch).Run
+}
+
+type fixedMaster struct{ launch.RunOnly }
+
+func (fixedMaster) PrepareRun(_ context.Context, d *launch.RunDraft) error {
+	d.MasterAddress, d.MasterPort = "a", 29500
+	return nil
 }

@@ -151,3 +151,9 @@ func (c Config) UUIDs() []string {
 	}
 	return uuids
 }
+
+// Resident reports whether the ranks speak the runner protocol, and stay between runs.
+func (c Config) Resident() bool { return c.Protocol != taskconfig.ProtocolNone }
+
+// SeesMounts is false behind a launcher, which may have a daemon start the ranks, as Docker does.
+func (c Config) SeesMounts() bool { return c.LauncherLen == 0 || c.Container != nil }

@@ -218,3 +218,34 @@ func (d Dir) read(name string, into any) error {
 	}
 	return nil
 }
+
+// strayTimeout bounds a look at the environment of all processes. The kernel
+// does not answer for one that hangs with its memory locked.
+const strayTimeout = time.Second
+
+// Strays finds the processes that carry a lane in their environment, wherever
+// they are: a launcher such as docker has a daemon start them, which is neither
+// in the lane's control group nor below its keeper.
+func (d Dir) Strays() ([]int, error) {
+	type answer struct {
+		found []process.Ref
+		err   error
+	}
+	answered := make(chan answer, 1)
+	go func() {
+		found, err := process.WithEnv(EnvDir + "=" + string(d))
+		answered <- answer{found, err}
+	}()
+	select {
+	case a := <-answered:
+		var pids []int
+		for _, ref := range a.found {
+			if ref.Alive() { // a zombie is not
+				pids = append(pids, ref.PID)
+			}
+		}
+		return pids, a.err
+	case <-time.After(strayTimeout):
+		return nil, fmt.Errorf("list the processes of %s: timed out after %v", d, strayTimeout)
+	}
+}

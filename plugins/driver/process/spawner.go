@@ -51,17 +51,25 @@ type Child struct {
 // Done is closed when the process has ended and was reaped.
 func (c *Child) Done() <-chan struct{} { return c.done }
 
+// Exited reports whether Done is closed.
+func (c *Child) Exited() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
 // Exit is how it ended; valid once Done is closed.
 func (c *Child) Exit() Exit { return c.exit }
 
 // Signal sends a signal to the process group of the child.
 func (c *Child) Signal(s syscall.Signal) error {
-	select {
-	case <-c.done: // the ID may be another's by now
+	if c.Exited() { // the ID may be another's by now
 		return os.ErrProcessDone
-	default:
-		return unix.Kill(-c.PID, s)
 	}
+	return unix.Kill(-c.PID, s)
 }
 
 // Spawner starts and reaps all children of this process, and those of its

@@ -51,7 +51,13 @@ func (t *Tmpfs) Path() string { return descriptorPath(t.root) }
 // MountReadOnly shows all children a directory under a new name in the tmpfs.
 func (t *Tmpfs) MountReadOnly(dir, name string) error {
 	target := filepath.Join(t.target, name)
-	err := inNamespace(t.namespace, func() error {
+	err := OnDisposableThread(func() error {
+		if err := unix.Unshare(unix.CLONE_FS); err != nil {
+			return err
+		}
+		if err := unix.Setns(int(t.namespace.Fd()), unix.CLONE_NEWNS); err != nil {
+			return err
+		}
 		// A remount does not propagate, so the source has to be read-only already.
 		if err := bindReadOnly(dir); err != nil {
 			return err
@@ -68,24 +74,17 @@ func (t *Tmpfs) MountReadOnly(dir, name string) error {
 	return nil
 }
 
-// inNamespace calls f on a thread that has joined a mount namespace, and that ends afterwards.
-func inNamespace(namespace *os.File, f func() error) error {
+// OnDisposableThread calls f on a thread that ends afterwards, so f may change its namespaces.
+func OnDisposableThread(f func() error) error {
 	result := make(chan error)
 	go func() {
 		runtime.LockOSThread()
 		if unix.Gettid() == os.Getpid() { // the first thread cannot end; while it is held, another one is used
 			defer runtime.UnlockOSThread()
-			result <- inNamespace(namespace, f)
+			result <- OnDisposableThread(f)
 			return
 		}
-		err := unix.Unshare(unix.CLONE_FS)
-		if err == nil {
-			err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS)
-		}
-		if err == nil {
-			err = f()
-		}
-		result <- err
+		result <- f()
 	}()
 	return <-result
 }

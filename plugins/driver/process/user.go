@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"slices"
 	"strconv"
 )
 
@@ -14,13 +15,11 @@ func Lookup(name string) (*Credential, error) {
 		return nil, nil
 	}
 	u, err := user.Lookup(name)
+	if _, notNumber := strconv.Atoi(name); err != nil && notNumber == nil {
+		u, err = user.LookupId(name)
+	}
 	if err != nil {
-		if _, notNumber := strconv.Atoi(name); notNumber != nil {
-			return nil, fmt.Errorf("user %q: %w", name, err)
-		}
-		if u, err = user.LookupId(name); err != nil {
-			return nil, fmt.Errorf("user %q: %w", name, err)
-		}
+		return nil, fmt.Errorf("user %q: %w", name, err)
 	}
 	c := &Credential{}
 	if c.UID, err = strconv.Atoi(u.Uid); err != nil {
@@ -44,4 +43,20 @@ func Lookup(name string) (*Credential, error) {
 		return nil, nil
 	}
 	return c, nil
+}
+
+// Privileged reports whether a user, or for nil this process's, is root or in the root group.
+func (c *Credential) Privileged() bool {
+	if c == nil {
+		c = &Credential{UID: os.Geteuid(), GID: os.Getegid()}
+	}
+	return c.UID == 0 || c.GID == 0 || slices.Contains(c.Groups, 0)
+}
+
+// Chown gives a file to the user, without following a link. It does nothing for nil.
+func (c *Credential) Chown(in *os.Root, name string) error {
+	if c == nil {
+		return nil
+	}
+	return in.Lchown(name, c.UID, c.GID)
 }

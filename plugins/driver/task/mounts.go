@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -49,20 +48,12 @@ func withMounts(mounts []lane.Mount, f func() error) error {
 	if len(mounts) == 0 {
 		return f()
 	}
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // the runtime discards the thread afterwards
-		if unix.Gettid() == os.Getpid() {
-			// The main thread cannot be discarded. Holding it forces the choice of another.
-			defer runtime.UnlockOSThread()
-			done <- withMounts(mounts, f)
-		} else if err := enterNamespace(mounts); err != nil {
-			done <- fmt.Errorf("volume_mount: %w", err)
-		} else {
-			done <- f()
+	return process.OnDisposableThread(func() error {
+		if err := enterNamespace(mounts); err != nil {
+			return fmt.Errorf("volume_mount: %w", err)
 		}
-	}()
-	return <-done
+		return f()
+	})
 }
 
 func enterNamespace(mounts []lane.Mount) error {

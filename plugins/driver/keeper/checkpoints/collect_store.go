@@ -1,0 +1,91 @@
+package checkpoints
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+)
+
+// removalsTimeout bounds how long applyRemovals may delay a save.
+const removalsTimeout = 2 * time.Second
+
+// upload fills shards. A rank that shares another's directory gets an empty one.
+func (c *collection) upload(ctx context.Context, shards []*linkpb.Shard) error {
+	snapshots := make(map[int]*savedir.Snapshot)
+	for _, dir := range c.dirs {
+		snapshot, err := dir.Snapshot(c.Step)
+		if err != nil {
+			return fmt.Errorf("rank %d: %w", dir.Rank, err)
+		}
+		defer snapshot.Close()
+		snapshots[dir.Rank] = snapshot
+	}
+	to, err := blob.Open(ctx, c.Run.GetBlobUrl())
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	point := pointOf(c.Run, c.Step)
+	pool, err := checkpoint.OpenPool(ctx, to, point)
+	if err != nil {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for local := range shards {
+		rank := c.member.First + local
+		group.Go(func() (err error) {
+			var tree checkpoint.Tree
+			if snapshot := snapshots[rank]; snapshot != nil {
+				if tree, err = snapshot.Upload(ctx, pool); err != nil {
+					return fmt.Errorf("rank %d: %w", rank, err)
+				}
+			}
+			shard, err := checkpoint.PutTree(ctx, to, point, rank, tree)
+			shards[local] = shardOf(shard)
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// applyRemovals deletes from a merged directory what rank 0, which rotates old checkpoints, had
+// deleted by the last checkpoint. If that fails, the next collection tries again.
+func (c *collection) applyRemovals(ctx context.Context) {
+	settings := c.member.Settings
+	if settings.Layout != gang.LayoutMerged || settings.SharedDir != "" || c.member.First == 0 || c.Last || c.CommittedStep <= c.removalsStep {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, removalsTimeout)
+	defer cancel()
+	removed, err := loadRemovals(ctx, c.Run.GetBlobUrl(), pointOf(c.Run, c.CommittedStep))
+	if err = errors.Join(err, c.scan(time.Now())); err != nil {
+		c.log.Warn("failed to delete what rank 0 has deleted from the checkpoint directory", "error", err)
+		return
+	}
+	c.dirs[0].ApplyRemovals(removed)
+	c.removalsStep = c.CommittedStep
+}
+
+func loadRemovals(ctx context.Context, blobURL string, p checkpoint.Point) (checkpoint.Removals, error) {
+	from, err := blob.Open(ctx, blobURL)
+	if err != nil {
+		return nil, err
+	}
+	defer from.Close()
+	m, err := checkpoint.Load(ctx, from, p.Key())
+	if err != nil {
+		return nil, err
+	}
+	m.Shards = m.Shards[:1]
+	trees, err := m.Trees(ctx, from)
+	return trees[0].Removed, err
+}

@@ -1,0 +1,165 @@
+package checkpoints
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/process"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+)
+
+const (
+	// EnvDir names a rank's checkpoint directory.
+	EnvDir = "GANGD_CHECKPOINT_DIR"
+	// checkpointMount is where every rank sees the parent of its checkpoint directory. Programs
+	// store this path in their checkpoints, so it must never change.
+	checkpointMount = "/run/gangd-rank"
+	tempDir         = "tmp"
+	// scanShare limits scanning to this fraction of the time.
+	scanShare = 10
+)
+
+// Dirs are the checkpoint directories of one run with protocol "none".
+type Dirs struct {
+	member member
+	// unstable says why the directories' path differs between attempts, if it does.
+	unstable string
+	// fileChanges and logChanges count the scans that found a change.
+	fileChanges, logChanges atomic.Int64
+
+	// mu is held for a whole collection, and guards the rest.
+	mu   sync.Mutex
+	dirs []*savedir.Dir
+	// lock is nil unless the directory is on a shared file system.
+	lock *os.File
+	// removalsStep is the last checkpoint whose removals were applied.
+	removalsStep int
+	// restUntil is when the next scan may begin.
+	restUntil time.Time
+}
+
+// parent locates the parent of a rank's checkpoint directory, for taskdir.Open.
+func (m member) parent(rank int) (base, name string) {
+	if m.Settings.SharedDir != "" {
+		return m.Settings.SharedDir, filepath.Base(m.run.GetGang())
+	}
+	return m.task.Path, filepath.Join(taskdir.RunCheckpoints(m.run), savedir.ParentName(m.DirOf(rank)))
+}
+
+// OpenDirs prepares the directories of a run, once its checkpoint is downloaded.
+func (u *Uploader) OpenDirs(ctx context.Context, task taskdir.Dir, run *linkpb.Run, from Restored) (_ *Dirs, err error) {
+	c := &Dirs{member: newMember(u.Lane, task, run)}
+	defer func() {
+		if err != nil {
+			c.close()
+		}
+	}()
+	if c.member.Settings.SharedDir != "" {
+		from = Restored{}
+		c.lock, err = c.member.lockSharedDir(ctx, u.Post)
+	} else {
+		err = task.Fill(taskdir.RunCheckpoints(run), func(root *os.Root) error { return c.member.restoreDirs(root, from.plan) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, rank := range c.member.Dirs() {
+		parent, err := taskdir.Open(c.member.parent(rank))
+		if err != nil {
+			return nil, fmt.Errorf("open the checkpoint directory: %w", err)
+		}
+		dir, err := c.member.Track(rank, parent, from.plan, string(from.manifest.Gang) == run.GetGang())
+		if err != nil {
+			return nil, errors.Join(err, parent.Close())
+		}
+		c.dirs = append(c.dirs, dir)
+	}
+	u.dirs.Store(c)
+	return c, nil
+}
+
+// CloseDirs undoes a successful OpenDirs.
+func (u *Uploader) CloseDirs() { u.dirs.Swap(nil).close() }
+
+// Expose mounts the directory of the rank that starts next, and returns its variables. With setTemp,
+// those may include TMPDIR.
+func (c *Dirs) Expose(spawner *process.Spawner, local int, setTemp bool) map[string]string {
+	rank := c.member.First + local
+	base, name := c.member.parent(rank)
+	parent, unstable := checkpointMount, ""
+	if !c.member.lane.SeesMounts() {
+		unstable = "the template's launcher may not see gangd's mounts"
+	} else if err := spawner.Mount(func() (*os.Root, error) { return taskdir.Open(base, name) }, checkpointMount); err != nil {
+		unstable = fmt.Sprintf("the node cannot %v", err)
+	}
+	if unstable != "" {
+		parent = filepath.Join(base, name)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if unstable != "" && c.member.Settings.SharedDir == "" {
+		c.unstable = fmt.Sprintf("%s has another path in each attempt, because %s; a program that stores the path, "+
+			"as Trainer does for its best model, will not find those files again", EnvDir, unstable)
+	}
+	dir := c.dirs[slices.Index(c.member.Dirs(), c.member.DirOf(rank))]
+	dir.Path = filepath.Join(parent, savedir.Base)
+	env := map[string]string{EnvDir: dir.Path}
+	// Lightning moves each save here from TMPDIR. Across mounts, that would overwrite the last one during its upload.
+	if s := c.member.Settings; s.Layout == gang.LayoutMerged && s.SharedDir == "" && unstable == "" && setTemp {
+		if dir.Parent.MkdirAll(tempDir, 0o700) == nil && c.member.task.User.Chown(dir.Parent, tempDir) == nil {
+			env["TMPDIR"] = filepath.Join(parent, tempDir)
+		}
+	}
+	return env
+}
+
+// scan reads all directories. The caller holds mu.
+func (c *Dirs) scan(now time.Time) error {
+	defer func() { c.restUntil = now.Add(scanShare * time.Since(now)) }()
+	for _, dir := range c.dirs {
+		changes, err := dir.Scan(now)
+		if err != nil {
+			return fmt.Errorf("rank %d: %w", dir.Rank, err)
+		}
+		if changes.Files {
+			c.fileChanges.Add(1)
+		}
+		if changes.Logs {
+			c.logChanges.Add(1)
+		}
+	}
+	return nil
+}
+
+// scanIfFree keeps the directories' state current between collections, which report any error.
+func (c *Dirs) scanIfFree(now time.Time) {
+	if !c.mu.TryLock() {
+		return
+	}
+	defer c.mu.Unlock()
+	if !now.Before(c.restUntil) {
+		_ = c.scan(now)
+	}
+}
+
+func (c *Dirs) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, dir := range c.dirs {
+		dir.Parent.Close()
+	}
+	if c.lock != nil {
+		c.lock.Close()
+	}
+	c.dirs, c.lock = nil, nil
+}

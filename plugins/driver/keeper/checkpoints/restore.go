@@ -1,0 +1,163 @@
+package checkpoints
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/savedir"
+)
+
+// Restored is the downloaded part of a checkpoint. The zero value means a fresh start.
+type Restored struct {
+	// Dir holds the files, also after a failure. It is relative to the task directory.
+	Dir      string
+	Resume   *runner.Resume // for a runner
+	plan     savedir.Plan   // for protocol "none"
+	manifest checkpoint.Manifest
+}
+
+// member is a lane's part in one run.
+type member struct {
+	savedir.Member
+	lane lane.Config
+	task taskdir.Dir
+	run  *linkpb.Run
+}
+
+func newMember(c lane.Config, task taskdir.Dir, run *linkpb.Run) member {
+	m := savedir.Member{First: int(run.GetFirstRank()), Ranks: c.Ranks(), World: int(run.GetWorld()), Settings: machine.CheckpointSettings(c, run)}
+	return member{m, c, task, run}
+}
+
+// Restore downloads the part of a run's checkpoint that a lane needs.
+func Restore(ctx context.Context, c lane.Config, task taskdir.Dir, a machine.Dispatch) (r Restored, err error) {
+	m := newMember(c, task, a.Run)
+	shared := m.Settings.SharedDir != ""
+	if a.Run.GetResume() == "" || shared && (a.Run.GetMember() != 0 || m.hasSharedDir()) {
+		return r, nil
+	}
+	from, err := blob.Open(ctx, a.Run.GetBlobUrl())
+	if err != nil {
+		return r, err
+	}
+	defer from.Close()
+	if r.manifest, err = checkpoint.Load(ctx, from, a.Run.GetResume()); err != nil {
+		return r, err
+	}
+	trees, err := usableTrees(ctx, from, a, r.manifest, !c.Resident())
+	switch {
+	case err != nil:
+	case shared:
+		err = m.restoreSharedDir(ctx, from, r.manifest, trees)
+	case c.Resident():
+		r.Dir = taskdir.RunResume(a.Run)
+		err = r.downloadShards(ctx, from, task, selectShards(checkpoint.Files(trees), a.Shards, a.Run, m.Ranks))
+	default:
+		r.Dir = taskdir.RunCheckpoints(a.Run)
+		err = task.Fill(r.Dir, func(into *os.Root) (err error) {
+			r.plan, err = m.downloadDirs(ctx, from, r.manifest, trees, into)
+			return err
+		})
+	}
+	return r, err
+}
+
+// usableTrees returns the content of a checkpoint, provided that this lane's program can have saved it.
+func usableTrees(ctx context.Context, from *blob.Store, a machine.Dispatch, m checkpoint.Manifest, plain bool) ([]checkpoint.Tree, error) {
+	if m.Model != a.Model {
+		return nil, fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
+	}
+	trees, err := m.Trees(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	files := checkpoint.Files(trees)
+	if len(files) == 0 && !(plain && isExternal(trees)) || slices.ContainsFunc(files, func(f checkpoint.File) bool { return (f.Path != "") != plain }) {
+		return nil, fmt.Errorf("%w: it is empty, or was saved by a template with a different protocol", checkpoint.ErrUnusable)
+	}
+	return trees, nil
+}
+
+// selectShards returns the shards that a lane of so many ranks needs, as its runner declared.
+func selectShards(all []checkpoint.File, need runner.ShardSelection, run *linkpb.Run, ranks int) []checkpoint.File {
+	first := int(run.GetFirstRank())
+	switch {
+	case need == runner.AnyShard:
+		return []checkpoint.File{all[first%len(all)]}
+	case need == runner.OwnShards && len(all) == int(run.GetWorld()):
+		return slices.DeleteFunc(all, func(f checkpoint.File) bool { return f.Rank < first || f.Rank >= first+ranks })
+	}
+	return all
+}
+
+// downloadShards fills Dir for the runner's user, and sets Resume.
+func (r *Restored) downloadShards(ctx context.Context, from *blob.Store, task taskdir.Dir, files []checkpoint.File) error {
+	r.Resume = &runner.Resume{Step: r.manifest.Step}
+	for i, f := range files {
+		files[i].Path = fmt.Sprintf("step-%06d-rank-%04d.state", r.manifest.Step, f.Rank)
+		path := filepath.Join(task.Path, r.Dir, files[i].Path)
+		r.Resume.Shards = append(r.Resume.Shards, runner.Shard{Rank: f.Rank, Path: path, SHA256: f.SHA256, Bytes: f.Bytes})
+	}
+	return task.Fill(r.Dir, func(into *os.Root) error {
+		if err := r.manifest.Download(ctx, from, files, into); err != nil {
+			return err
+		}
+		for _, f := range files {
+			if err := task.User.Chown(into, f.Path); err != nil {
+				return fmt.Errorf("change the owner of the restored checkpoint: %w", err)
+			}
+		}
+		return nil
+	})
+}
+
+func isExternal(trees []checkpoint.Tree) bool {
+	return slices.ContainsFunc(trees, func(t checkpoint.Tree) bool { return t.External })
+}
+
+// downloadDirs downloads the files of a member's checkpoint directories.
+func (m member) downloadDirs(ctx context.Context, from *blob.Store, manifest checkpoint.Manifest, trees []checkpoint.Tree, into *os.Root) (savedir.Plan, error) {
+	if isExternal(trees) {
+		return savedir.Plan{}, fmt.Errorf("%w: it is in a checkpoint_dir, and the template has none", checkpoint.ErrUnusable)
+	}
+	plan, err := m.Plan(trees, time.UnixMilli(manifest.At))
+	if err == nil {
+		err = savedir.CheckSpace(into, plan.Downloads)
+	}
+	if err == nil {
+		err = manifest.Download(ctx, from, plan.Downloads, into)
+	}
+	return plan, err
+}
+
+// restoreSharedDir fills a gang's missing directory on a shared file system, from the gang that it
+// resumes or from the blob store.
+func (m member) restoreSharedDir(ctx context.Context, from *blob.Store, manifest checkpoint.Manifest, trees []checkpoint.Tree) error {
+	return m.createSharedDir(func(into *os.Root) (savedir.Plan, error) {
+		if !isExternal(trees) {
+			return m.downloadDirs(ctx, from, manifest, trees, into)
+		}
+		source, err := taskdir.Open(m.Settings.SharedDir, filepath.Base(string(manifest.Gang)))
+		if err != nil { // not ErrUnusable, because the file system may only be unmounted
+			return savedir.Plan{}, fmt.Errorf("checkpoint_dir %s lacks the checkpoint of %s: %w", m.Settings.SharedDir, manifest.Gang, err)
+		}
+		defer source.Close()
+		return m.Copy(ctx, source, into)
+	})
+}
+
+// restoreDirs completes the member's directories in root, and gives them to the task's user.
+func (m member) restoreDirs(root *os.Root, plan savedir.Plan) error {
+	return m.Restore(root, plan, func(name string) error { return m.task.User.Chown(root, name) })
+}

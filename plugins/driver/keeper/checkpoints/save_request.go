@@ -1,0 +1,153 @@
+package checkpoints
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const (
+	// handlerInterval is how often a program without a handler is checked for one, which it
+	// may install once it has started.
+	handlerInterval = 5 * time.Second
+	// fallbackPatience is how long a program that saves on its own has to begin a save after
+	// a fallback SIGTERM. Lightning, for example, handles that signal only to exit.
+	fallbackPatience = 3 * time.Second
+)
+
+// Processes are those of the program that is to save.
+type Processes struct {
+	Ranks []*process.Child // by local rank
+	// ProgramPID finds the program below a rank's process, which may be a container runtime.
+	ProgramPID func(rankPID int) int
+	// All lists every process of the lane.
+	All func() []int
+}
+
+// saveRequest asks the processes of a member to save, and follows their exits. Its slices
+// are indexed by local rank.
+type saveRequest struct {
+	Processes
+	order machine.Collect
+	gone  []bool
+
+	signal  syscall.Signal // the one to send
+	workers [][]process.Ref
+	state   machine.Request
+	// fallback is true if signal is a SIGTERM that the template did not ask for.
+	fallback          bool
+	checkedAt, sentAt time.Time
+}
+
+func (q *saveRequest) rank(local int) int { return int(q.order.Run.GetFirstRank()) + local }
+
+func (q *saveRequest) noteExits() {
+	for local, child := range q.Ranks {
+		q.gone[local] = child.Exited()
+	}
+}
+
+// exited reports whether the given ranks, or else all, had exited at the last noteExits.
+func (q *saveRequest) exited(locals ...int) bool {
+	if len(locals) == 0 {
+		return !slices.Contains(q.gone, false)
+	}
+	return !slices.ContainsFunc(locals, func(local int) bool { return !q.gone[local] })
+}
+
+// findWorkers fails unless every worker of every running rank handles the signal.
+func (q *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error) {
+	q.noteExits()
+	found := make([][]process.Ref, len(q.Ranks))
+	for local, child := range q.Ranks {
+		if q.gone[local] {
+			continue
+		}
+		var err error
+		if found[local], err = process.Workers(q.ProgramPID(child.PID), signal); err != nil {
+			return nil, fmt.Errorf("rank %d: %w", q.rank(local), err)
+		}
+	}
+	return found, nil
+}
+
+// prepare chooses a signal, and reports whether there is one to send.
+func (q *saveRequest) prepare() bool {
+	q.checkedAt = time.Now()
+	for i, signal := range []syscall.Signal{q.order.Signal, q.order.Fallback} {
+		if signal == 0 {
+			continue
+		}
+		if _, err := q.findWorkers(signal); err != nil {
+			q.state.Unhandled = cmp.Or(q.state.Unhandled, err.Error())
+			continue
+		}
+		q.signal, q.fallback = signal, i > 0
+		q.state = machine.Request{HasHandler: q.order.Passive, Signalled: !q.order.Passive}
+		break
+	}
+	return q.state.Signalled
+}
+
+// send passes each rank's workers to before, and then signals them.
+func (q *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
+	if q.workers, err = q.findWorkers(q.signal); err != nil {
+		return nil // a peer's signal has meanwhile made the program save and shut down
+	}
+	before(q.workers)
+	q.sentAt = time.Now()
+	for local, workers := range q.workers {
+		for _, worker := range workers {
+			if err := worker.Signal(q.signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
+				return fmt.Errorf("rank %d: signal process %d: %w", q.rank(local), worker.PID, err)
+			}
+		}
+	}
+	return nil
+}
+
+// watchForHandlers notices that the program has installed its handlers since prepare.
+func (q *saveRequest) watchForHandlers() {
+	if q.state.Unhandled == "" || q.order.Signal == 0 || time.Since(q.checkedAt) < handlerInterval {
+		return
+	}
+	q.checkedAt = time.Now()
+	if _, err := q.findWorkers(q.order.Signal); err == nil && !q.exited() {
+		q.state = machine.Request{HasHandler: true}
+	}
+}
+
+// answerDue reports whether the program may still begin a save in response to the signal.
+func (q *saveRequest) answerDue() bool {
+	declined := q.exited() || q.order.SelfSaving && time.Since(q.sentAt) > fallbackPatience
+	return q.state.Signalled && !(q.fallback && declined)
+}
+
+func (q *saveRequest) launcherOutlivesWorker(locals []int) bool {
+	return q.workers != nil && slices.ContainsFunc(locals, func(local int) bool {
+		workers := q.workers[local]
+		return !q.gone[local] && len(workers) > 1 && slices.ContainsFunc(workers, func(w process.Ref) bool { return !w.Alive() })
+	})
+}
+
+// crash describes an exit by an uncaught exception (code 1) or an unexpected signal, or returns "".
+func (q *saveRequest) crash() string {
+	for local, child := range q.Ranks {
+		if !q.gone[local] {
+			continue
+		}
+		exit := child.Exit()
+		signal := syscall.Signal(exit.Code - 128) // as shells and process.Exit encode it
+		if exit.Code == 1 || signal > 0 && signal != q.order.Signal && signal != syscall.SIGTERM {
+			return fmt.Sprintf("rank %d %s", q.rank(local), exit)
+		}
+	}
+	return ""
+}

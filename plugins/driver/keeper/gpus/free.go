@@ -1,0 +1,173 @@
+package gpus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/node/gpu"
+	"github.com/gangd/gangd/internal/retry"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+const (
+	// freeTimeout is how long a killed job's children may hold on to a GPU, and
+	// how long NVML may fail to tell.
+	freeTimeout = 10 * time.Second
+	freeRecheck = 100 * time.Millisecond
+)
+
+// NVML reports a GPU's processes, the N of its /dev/nvidiaN, and why it is throttled.
+type NVML interface {
+	Usage(uuid string) (gpu.Usage, error)
+	Minor(uuid string) (int, error)
+	Throttle(uuid string) ([]string, error)
+}
+
+// Opener returns a function that opens NVML, and keeps it once that has succeeded. A node that
+// simulates its GPUs simulates NVML too, so a failure is never taken for a free GPU.
+func Opener(c lane.Node, log hclog.Logger) func() (NVML, error) {
+	var mu sync.Mutex
+	var library *gpu.Library
+	return func() (NVML, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if library == nil {
+			opened, err := gpu.Open(gpu.Config{
+				NVML: c.NVML, Log: log,
+				Mock: gpu.Mock{Node: c.MockNode, GPUs: c.MockGPUs, FaultFile: c.FaultFile},
+			})
+			if err != nil {
+				return nil, err
+			}
+			library = opened
+		}
+		return library, nil
+	}
+}
+
+// awaitFree returns when nobody uses the GPUs, or with an error that names who
+// still does after freeTimeout, or which GPU could not be asked and why. NVML
+// hangs with a GPU that does, so it is asked from a goroutine that can be left
+// behind.
+func awaitFree(ctx context.Context, open func() (NVML, error), gpus []lane.GPU) error {
+	ctx, cancel := context.WithTimeout(ctx, freeTimeout)
+	defer cancel()
+	holders := "NVML is not responding"
+	for {
+		answer := make(chan string, 1)
+		go func() { answer <- holdersOf(open, gpus) }()
+		select {
+		case holders = <-answer:
+			if holders == "" {
+				return nil
+			}
+		case <-ctx.Done():
+			return fmt.Errorf("%w after %v: %s", machine.ErrGPUsNotFree, freeTimeout, holders)
+		}
+		_ = retry.Sleep(ctx, freeRecheck) // the next round reports a timeout
+	}
+}
+
+// holdersOf says why the GPUs are not known to be free, or "".
+func holdersOf(open func() (NVML, error), gpus []lane.GPU) string {
+	usage, err := open()
+	if err != nil {
+		return fmt.Sprintf("NVML process query failed: %v", err)
+	}
+	var holders []string
+	for _, g := range gpus {
+		u, err := usage.Usage(g.UUID)
+		if err != nil {
+			holders = append(holders, fmt.Sprintf("failed to query GPU %d (%s): %v", g.Index, g.UUID, err))
+			continue
+		}
+		for _, p := range u.Holders() {
+			holders = append(holders, fmt.Sprintf("process %d uses GPU %d (%s) with %d MiB", p.PID, g.Index, g.UUID, p.MemoryMiB))
+		}
+		if mib := u.OrphanedMiB(); mib > 0 {
+			holders = append(holders, fmt.Sprintf("%d MiB of GPU %d (%s) are in use, but NVML reports no process", mib, g.Index, g.UUID))
+		}
+	}
+	return strings.Join(holders, "; ")
+}
+
+// awaitEarlierLanes returns when nothing of earlier lanes is left on the GPUs: no
+// process, even of those that do not use them yet, and no memory.
+func (h Hook) awaitEarlierLanes(ctx context.Context, d *launch.LaneDraft) error {
+	limit := time.Now().Add(freeTimeout)
+	for {
+		left, err := leftByOthers(d.LaneDir, d.Lane.GPUs)
+		if err != nil {
+			d.Log.Warn("failed to check for leftover processes of earlier lanes", "error", err)
+		}
+		if left == "" {
+			return awaitFree(ctx, h.NVML, d.Lane.GPUs)
+		}
+		if time.Now().After(limit) {
+			return fmt.Errorf("%w after %v: %s", machine.ErrGPUsNotFree, freeTimeout, left)
+		}
+		if err := retry.Sleep(ctx, freeRecheck); err != nil {
+			return err
+		}
+	}
+}
+
+// leftByOthers names the processes of another lane that had one of the GPUs, or
+// returns "". A lane whose end is recorded has none: its keeper saw to that. Those
+// of a keeper that was killed are ended by the driver plugin.
+func leftByOthers(own lane.Dir, gpus []lane.GPU) (string, error) {
+	dirs, err := lane.List(filepath.Dir(string(own)))
+	if err != nil {
+		return "", err
+	}
+	for _, dir := range dirs {
+		if _, err := dir.Exit(); dir == own || err == nil {
+			continue
+		}
+		c, err := dir.Config()
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // it has started nothing yet, or is being removed
+		}
+		if err != nil {
+			return "", err
+		}
+		i := slices.IndexFunc(c.GPUs, func(g lane.GPU) bool { return slices.Contains(gpus, g) })
+		if i < 0 {
+			continue
+		}
+		pids, err := ranksOf(dir)
+		if err != nil {
+			return "", err
+		}
+		if len(pids) > 0 {
+			return fmt.Sprintf("lane %s, which used GPU %d (%s), left the processes %v running", c.Lane, c.GPUs[i].Index, c.GPUs[i].UUID, pids), nil
+		}
+	}
+	return "", nil
+}
+
+// ranksOf returns the processes of another lane's ranks.
+func ranksOf(dir lane.Dir) ([]int, error) {
+	k, err := dir.Keeper()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil // there were none yet
+	}
+	if err != nil {
+		return nil, err
+	}
+	if pids, err := k.Group.PIDs(); len(pids) > 0 || err != nil {
+		return pids, err
+	}
+	return dir.Strays()
+}

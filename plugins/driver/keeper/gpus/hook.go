@@ -1,0 +1,87 @@
+// Package gpus waits until a lane's GPUs are free, and confines its ranks to them.
+package gpus
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gangd/gangd/plugins/driver/cgroup"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+)
+
+// minSharedMiB is what should be free in /dev/shm when ranks start: NCCL takes
+// some MiB there for each pair of ranks, data loaders of PyTorch whole batches.
+const minSharedMiB = 1024
+
+// Hook is the launch.Hook for a lane's GPUs.
+type Hook struct {
+	NVML  func() (NVML, error)
+	Group cgroup.Group
+	Warn  func(string)
+}
+
+func (h Hook) PrepareLane(ctx context.Context, _ machine.Prepare, d *launch.LaneDraft) error {
+	if err := h.awaitEarlierLanes(ctx, d); err != nil {
+		return err
+	}
+	d.CgroupView = h.confine(d)
+	h.warnOfReplacedEnv(d)
+	warnOfLimits(d)
+	return nil
+}
+
+func (h Hook) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
+	if d.Lane.Resident() { // its own ranks hold the GPUs
+		return nil
+	}
+	return awaitFree(ctx, h.NVML, d.Lane.GPUs)
+}
+
+// warnOfReplacedEnv reports the variables of the template or the gang that DeviceEnv replaces.
+func (h Hook) warnOfReplacedEnv(d *launch.LaneDraft) {
+	env := d.DeviceEnv()
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		value, set := d.Program.LookupEnv(name)
+		// A task also has the variables of Nomad's own environment, as this process does.
+		if inherited, is := os.LookupEnv(name); set && value != env[name] && (!is || value != inherited) {
+			h.Warn(fmt.Sprintf("ignoring %s=%s in env: gangd assigns the GPUs, and sets it to %s; the template's visible_devices selects indexes or UUIDs",
+				name, value, env[name]))
+		}
+	}
+}
+
+// warnOfLimits logs the node's limits that are too low. A program that reaches one ends with a bus
+// error, or with a message of NCCL's that does not name it.
+func warnOfLimits(d *launch.LaneDraft) {
+	sharedMiB := uint64(minSharedMiB)
+	var shm unix.Statfs_t
+	if err := unix.Statfs("/dev/shm", &shm); err == nil {
+		sharedMiB = shm.Bavail * uint64(shm.Bsize) >> 20
+	}
+	locked := unix.Rlimit{Cur: unix.RLIM_INFINITY}
+	if _, err := os.Stat("/dev/infiniband"); err == nil { // only RDMA locks much
+		_ = unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked)
+	}
+	for _, lack := range lacks(sharedMiB, locked.Cur) {
+		d.Log.Warn(lack)
+	}
+}
+
+func lacks(sharedMiB, lockedBytes uint64) []string {
+	var all []string
+	if sharedMiB < minSharedMiB {
+		all = append(all, fmt.Sprintf("ranks may run out of shared memory: /dev/shm has %d MiB free, and should have %d; remove stale files, or enlarge it with mount -o remount,size=50%% /dev/shm",
+			sharedMiB, minSharedMiB))
+	}
+	if lockedBytes != unix.RLIM_INFINITY {
+		all = append(all, fmt.Sprintf("ranks may fail to use RDMA: they can lock %d KiB of memory, and the limit could not be raised; set LimitMEMLOCK=infinity for the service that runs Nomad",
+			lockedBytes>>10))
+	}
+	return all
+}

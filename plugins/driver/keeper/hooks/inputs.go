@@ -1,0 +1,173 @@
+package hooks
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/internal/store/dirtar"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+)
+
+const parallelFiles = 8
+
+// AwaitStore returns a context in which a run's downloads outlast an outage of the blob store.
+type AwaitStore func(context.Context, *linkpb.Run) context.Context
+
+// Inputs downloads the input files of a run for a resident runner.
+type Inputs struct {
+	launch.RunOnly
+	AwaitStore AwaitStore
+}
+
+func (h Inputs) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
+	if !d.Lane.Resident() || len(d.Run.GetInputs()) == 0 {
+		return nil
+	}
+	inputs := make(map[string]gang.Artifact)
+	for name, a := range d.Run.GetInputs() {
+		inputs[name] = gang.Artifact{Key: a.GetKey(), SHA256: a.GetSha256(), Bytes: a.GetBytes()}
+	}
+	if err := gang.CheckInputs(inputs); err != nil {
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
+	}
+	ctx = h.AwaitStore(ctx, d.Run)
+	store, err := blob.Open(ctx, d.Run.GetBlobUrl())
+	if err != nil {
+		return fmt.Errorf("fetch the inputs: %w", err)
+	}
+	defer store.Close()
+	d.OnCleanup(func() { d.Task.Remove(d.Log, taskdir.RunInputs(d.Run)) })
+	return d.Task.Fill(taskdir.RunInputs(d.Run), func(dir *os.Root) error {
+		for name, a := range inputs {
+			err := fetchFile(ctx, store, a, dir, name)
+			if err == nil {
+				err = d.Task.User.Chown(dir, name)
+			}
+			if err != nil {
+				return fmt.Errorf("fetch the input %s: %w", name, blameInput(err))
+			}
+		}
+		return nil
+	})
+}
+
+// fetchFiles downloads the gang's uploaded files. The user gets their directory only when it is complete.
+func fetchFiles(ctx context.Context, run *linkpb.Run, task taskdir.Dir, files map[string]gang.Artifact) error {
+	return task.Fill(taskdir.Files, func(dir *os.Root) error {
+		err := fetchEach(ctx, run, dir, files, func(ctx context.Context, store *blob.Store, name string) error {
+			if err := dir.MkdirAll(path.Dir(name), 0o700); err != nil {
+				return err
+			}
+			if err := fetchFile(ctx, store, files[name], dir, name); err != nil {
+				return fmt.Errorf("download file %s: %w", name, blameInput(err))
+			}
+			err := dir.Chmod(name, 0o700) // any file may be the command
+			for ; name != "." && err == nil; name = path.Dir(name) {
+				err = task.User.Chown(dir, name)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return task.User.Chown(dir, ".")
+	})
+}
+
+// fetchOutputs downloads the outputs of a run's dependencies into its input directory.
+func fetchOutputs(ctx context.Context, run *linkpb.Run, task taskdir.Dir, inputs map[string][]gang.InputPart) error {
+	byPath := make(map[string][]gang.InputPart)
+	for name, parts := range inputs {
+		for _, part := range parts {
+			at := path.Join(name, part.Element)
+			byPath[at] = append(byPath[at], part)
+		}
+	}
+	return task.Fill(taskdir.RunInputs(run), func(dir *os.Root) error {
+		err := fetchEach(ctx, run, dir, byPath, func(ctx context.Context, store *blob.Store, at string) error {
+			for _, part := range byPath[at] { // members are merged in order
+				if err := fetchPart(ctx, store, part, dir, at); err != nil {
+					return fmt.Errorf("download input %s: %w", at, blameInput(err, dirtar.ErrInvalid, tar.ErrHeader, fs.ErrExist))
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		err = fs.WalkDir(dir.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+			if err != nil || name == "." {
+				return err
+			}
+			return task.User.Chown(dir, name)
+		})
+		return errors.Join(err, task.User.Chown(dir, ".")) // last, so that the user cannot interfere with the walk
+	})
+}
+
+// fetchEach closes dir to the ranks, and calls fetch for the keys of items in parallel.
+func fetchEach[T any](ctx context.Context, run *linkpb.Run, dir *os.Root, items map[string]T, fetch func(context.Context, *blob.Store, string) error) error {
+	if err := dir.Chmod(".", 0o700); err != nil {
+		return err
+	}
+	store, err := blob.Open(ctx, run.GetBlobUrl())
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelFiles)
+	for name := range items {
+		group.Go(func() error { return fetch(ctx, store, name) })
+	}
+	return group.Wait()
+}
+
+func fetchPart(ctx context.Context, store *blob.Store, part gang.InputPart, dir *os.Root, at string) error {
+	if !part.Directory {
+		if err := dir.MkdirAll(path.Dir(at), 0o755); err != nil {
+			return err
+		}
+		return fetchFile(ctx, store, part.Artifact, dir, at)
+	}
+	if err := dir.MkdirAll(at, 0o755); err != nil {
+		return err
+	}
+	into, err := dir.OpenRoot(at)
+	if err != nil {
+		return err
+	}
+	defer into.Close()
+	return dirtar.UnpackMember(into, part.Member, func(w io.Writer) error { return store.Fetch(ctx, part.Artifact, w) })
+}
+
+func fetchFile(ctx context.Context, from *blob.Store, a gang.Artifact, into *os.Root, name string) error {
+	f, err := into.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(from.Fetch(ctx, a, f), f.Close())
+}
+
+// blameInput marks the errors that every attempt would meet: a lost or damaged blob, and those in more.
+func blameInput(err error, more ...error) error {
+	for _, permanent := range append(more, blob.ErrNotFound, blob.ErrDamaged) {
+		if errors.Is(err, permanent) {
+			return fmt.Errorf("%w: %w", machine.ErrInput, err)
+		}
+	}
+	return err
+}

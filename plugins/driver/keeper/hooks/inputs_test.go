@@ -1,0 +1,127 @@
+package hooks
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// testLane has two resident ranks, and the hooks that download.
+type testLane struct {
+	*launch.Chain
+	downloads *Downloads
+	user      *process.Credential
+}
+
+func newTestLane(t *testing.T) testLane {
+	c, log := lane.Config{TaskDir: t.TempDir(), GPUs: make([]lane.GPU, 2)}, hclog.NewNullLogger()
+	noWait := func(ctx context.Context, _ *linkpb.Run) context.Context { return ctx }
+	l := testLane{downloads: &Downloads{Lane: c, AwaitStore: noWait, Log: log}}
+	if os.Getuid() == 0 {
+		l.user = &process.Credential{UID: 65534, GID: 65534}
+	}
+	l.Chain = launch.NewChain("", c, l.user, log, l.downloads, Inputs{AwaitStore: noWait})
+	return l
+}
+
+// order prepares a run, and returns what its first rank is sent.
+func (l testLane) order(t *testing.T, a machine.Dispatch) runner.Order {
+	t.Helper()
+	c, err := l.PrepareRun(t.Context(), a)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.Order(0)
+}
+
+// given is a run with a picture, and the directory that is its blob store.
+func given(t *testing.T) (run *linkpb.Run, blobs string) {
+	t.Helper()
+	blobs = t.TempDir()
+	store, err := blob.Open(t.Context(), "file://"+blobs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	a, err := store.PutContent(t.Context(), "inputs/video_1/", strings.NewReader("a red ball"), "", "image/png")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &linkpb.Run{Gang: "sea-1", Attempt: 2, BlobUrl: "file://" + blobs, Inputs: map[string]*linkpb.Artifact{
+		"image": {Key: a.Key, Sha256: a.SHA256, Bytes: a.Bytes},
+	}}, blobs
+}
+
+func TestRanksFindWhatTheirGangWasGiven(t *testing.T) {
+	run, _ := given(t)
+	r := newTestLane(t)
+	path := r.order(t, machine.Dispatch{Run: run}).Inputs["image"]
+	if content, err := os.ReadFile(path); err != nil || string(content) != "a red ball" {
+		t.Errorf("%q has %q, %v", path, content, err)
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if owner := info.Sys().(*syscall.Stat_t).Uid; r.user != nil && int(owner) != r.user.UID || info.Mode().Perm() != 0o600 {
+		t.Errorf("it belongs to user %d with mode %v, and is for the runner alone", owner, info.Mode())
+	}
+	r.CleanUpRun()
+	if _, err := os.Stat(filepath.Dir(path)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("it stays when the run is over: %v", err)
+	}
+}
+
+// What another attempt would meet, too, is told from what it would not.
+func TestInputsThatCannotBeHad(t *testing.T) {
+	for name, c := range map[string]struct {
+		spoil func(t *testing.T, run *linkpb.Run, blobs string) error
+		never bool
+	}{
+		"it is gone": {func(_ *testing.T, run *linkpb.Run, blobs string) error {
+			return os.Remove(filepath.Join(blobs, run.Inputs["image"].Key))
+		}, true},
+		"it is another": {func(_ *testing.T, run *linkpb.Run, blobs string) error {
+			return os.WriteFile(filepath.Join(blobs, run.Inputs["image"].Key), []byte("a red bell"), 0o600)
+		}, true},
+		"it is too large": {func(_ *testing.T, run *linkpb.Run, _ string) error {
+			run.Inputs["image"].Bytes = gang.MaxInputBytes + 1
+			return nil
+		}, true},
+		"its name leads elsewhere": {func(_ *testing.T, run *linkpb.Run, _ string) error {
+			run.Inputs["../image"] = run.Inputs["image"]
+			return nil
+		}, true},
+		"the store is away": {func(t *testing.T, run *linkpb.Run, _ string) error {
+			file := filepath.Join(t.TempDir(), "file")
+			run.BlobUrl = "file://" + file + "/blobs"
+			return os.WriteFile(file, nil, 0o600)
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run, blobs := given(t)
+			if err := c.spoil(t, run, blobs); err != nil {
+				t.Fatal(err)
+			}
+			_, err := newTestLane(t).PrepareRun(t.Context(), machine.Dispatch{Run: run})
+			if err == nil || errors.Is(err, machine.ErrInput) != c.never {
+				t.Errorf("%v; no attempt can succeed: want %v", err, c.never)
+			}
+		})
+	}
+}

@@ -1,0 +1,161 @@
+package hooks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// tempMount is the ranks' default TMPDIR. The directory's host path would be too long for Unix sockets.
+const tempMount = "/run/gangd-tmp"
+
+var hostTempDirs = []string{"/tmp", "/var/tmp"}
+
+// Isolation separates the lane from others, and gives it to its tenant's user.
+type Isolation struct {
+	launch.LaneOnly
+	Spawner *process.Spawner
+}
+
+func (h Isolation) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {
+	env := make(map[string]string)
+	temp, err := d.Lane.AllocDir.MakeTemp()
+	if err != nil {
+		return fmt.Errorf("create the lane's temporary directory: %w", err)
+	}
+	if d.Lane.SeesMounts() {
+		if err := h.Spawner.Mount(func() (*os.Root, error) { return os.OpenRoot(temp) }, tempMount); err != nil {
+			d.Log.Warn("the lane has no private TMPDIR", "error", err)
+		} else {
+			env["TMPDIR"] = tempMount
+		}
+	}
+	if d.Lane.RunAsTenant {
+		account, err := h.becomeTenant(d, a.For, temp)
+		if err != nil {
+			return err
+		}
+		env["HOME"], env["USER"], env["LOGNAME"] = account.home, account.name, account.name
+	}
+	if d.Lane.RunAsTenant || d.Lane.Overrides != nil {
+		// Both are needed: Nomad resets the permissions when it restarts, and the mount binds only this lane.
+		if err := errors.Join(d.Lane.AllocDir.ProtectLogs(), h.Spawner.MountReadOnly(d.Lane.AllocDir.Logs())); err != nil {
+			d.Log.Warn("failed to protect Nomad's log directory from the ranks", "error", err)
+		}
+	}
+	d.IsolationEnv = env
+	return nil
+}
+
+// becomeTenant gives the lane to the user of the gang that it was opened for.
+func (h Isolation) becomeTenant(d *launch.LaneDraft, run *linkpb.Run, temp string) (account, error) {
+	if run.GetRunAs() == "" {
+		return account{}, fmt.Errorf(`%w: the template did not have run_as = "tenant" when the gang was accepted: submit it again`, machine.ErrInput)
+	}
+	a, err := findAccount(gang.UnixUser(run.GetRunAs()), run.GetTenant(), d.Task.Join("local"))
+	if err != nil {
+		return a, fmt.Errorf("cannot run as the user of tenant %s: %w", run.GetTenant(), err)
+	}
+	view, err := tenantView(d, a, temp)
+	if err == nil {
+		err = h.Spawner.Isolate(view)
+	}
+	if err != nil {
+		return a, fmt.Errorf(`this node cannot isolate tenants: run_as = "tenant" requires a Nomad client that runs as root, and Linux 5.8 or newer: %w`, err)
+	}
+	d.Task.User = a.credential
+	return a, d.Lane.AllocDir.Restrict(d.Task.User)
+}
+
+// tenantView hides other allocations, other models' weights and the host's temporary files.
+func tenantView(d *launch.LaneDraft, a account, temp string) (process.Isolation, error) {
+	view := process.Isolation{
+		Hide: []string{filepath.Dir(string(d.Lane.AllocDir)), d.Lane.Node.WeightsDir},
+		Keep: []string{
+			installation(d.Lane.Command), string(d.Lane.AllocDir), string(d.LaneDir),
+			d.Lane.Checkpoint.SharedDir, d.ModelDir, d.ImageDir,
+		},
+	}
+	for _, dir := range hostTempDirs {
+		view.Replace = append(view.Replace, process.Bind{Source: temp, Target: dir})
+	}
+	for _, m := range d.Lane.Mounts {
+		view.Keep = append(view.Keep, m.Target)
+	}
+	for path, entry := range a.missingEntries {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return view, err
+		}
+		extended, err := d.Lane.AllocDir.WriteFile(filepath.Base(path), append([]byte(entry+"\n"), content...))
+		if err != nil {
+			return view, err
+		}
+		view.Replace = append(view.Replace, process.Bind{Source: extended, Target: path})
+	}
+	return view, nil
+}
+
+// installation returns PREFIX for PREFIX/bin/NAME, such as a virtual environment, and otherwise the program itself.
+func installation(program string) string {
+	bin := filepath.Dir(program)
+	if prefix := filepath.Dir(bin); filepath.Base(bin) == "bin" && !slices.Contains(hostTempDirs, prefix) {
+		return prefix
+	}
+	return program
+}
+
+// account is a tenant's Unix user on this node.
+type account struct {
+	credential *process.Credential
+	name, home string
+	// missingEntries are the lines that /etc/passwd and /etc/group lack, by file. Apptainer,
+	// Open MPI and getpwuid fail without them.
+	missingEntries map[string]string
+}
+
+// findAccount resolves a tenant's user. home is used unless the account has a home directory on this node.
+func findAccount(u gang.UnixUser, tenant, home string) (account, error) {
+	a := account{name: "gangd-" + strings.ReplaceAll(tenant, "/", "-"), home: home, missingEntries: make(map[string]string)}
+	uid, gid, numeric := u.IDs()
+	var err error
+	if numeric {
+		a.credential = &process.Credential{UID: uid, GID: gid}
+	} else if a.credential, err = process.Lookup(string(u)); err != nil {
+		return a, fmt.Errorf("%w; create the account on every node, or change the tenant's user in the agent configuration", err)
+	}
+	if a.credential.Privileged() {
+		return a, fmt.Errorf("user %s is root or in the root group; change the tenant's user in the agent configuration", u)
+	}
+	uid, gid = a.credential.UID, a.credential.GID
+	known, err := user.LookupId(strconv.Itoa(uid))
+	switch {
+	case errors.As(err, new(user.UnknownUserIdError)):
+		a.missingEntries["/etc/passwd"] = fmt.Sprintf("%s:x:%d:%d::%s:/bin/sh", a.name, uid, gid, a.home)
+	case err != nil:
+		return a, err
+	case gang.IsAssignedID(uid):
+		return a, fmt.Errorf("gangd assigned UID %d, which belongs to %s on this node; set the tenant's user in the agent configuration", uid, known.Username)
+	default:
+		a.name = known.Username
+		if info, err := os.Stat(known.HomeDir); err == nil && info.IsDir() && known.HomeDir != "/" {
+			a.home = known.HomeDir
+		}
+	}
+	if _, err := user.LookupGroupId(strconv.Itoa(gid)); err != nil {
+		a.missingEntries["/etc/group"] = fmt.Sprintf("%s:x:%d:", a.name, gid)
+	}
+	return a, nil
+}

@@ -1,0 +1,37 @@
+package hooks
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/gangd/gangd/internal/node/portrange"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+)
+
+// MasterPort finds a port for the first rank to listen on, and keeps other lanes away from it
+// until this lane's next reservation. Another program may still take it before the rank does, or
+// connect from it. The rank then fails to listen, and gangd retries with another port.
+type MasterPort struct {
+	launch.RunOnly
+	held *portrange.Reservation
+}
+
+func (h *MasterPort) PrepareRun(ctx context.Context, d *launch.RunDraft) (err error) {
+	if d.Run.GetMember() > 0 {
+		d.MasterAddress, d.MasterPort = d.Run.GetMasterAddress(), d.Run.GetMasterPort()
+		return nil
+	}
+	// The previous port is the last choice, because the ranks of an earlier attempt may still dial it.
+	previous := h.held
+	if h.held, err = d.Lane.Node.Ports.Reserve(ctx); previous != nil {
+		previous.Close()
+		if err != nil {
+			h.held, err = d.Lane.Node.Ports.Reserve(ctx)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("reserve MASTER_PORT: %w", err)
+	}
+	d.MasterAddress, d.MasterPort = d.Lane.Node.AdvertiseAddress, uint32(h.held.Port)
+	return nil
+}

@@ -1,0 +1,122 @@
+package hooks
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+const envFilesDir = "GANGD_FILES_DIR"
+
+// Overrides downloads the gang's files, and replaces the template's program with the gang's.
+type Overrides struct {
+	launch.LaneOnly
+	AwaitStore AwaitStore
+}
+
+func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
+	if len(a.For.GetOverrides()) == 0 {
+		return nil
+	}
+	o, err := checkOverrides(d, a.For)
+	if err != nil {
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
+	}
+	d.Overrides = *o
+	if err := fetchFiles(h.AwaitStore(ctx, a.For), a.For, d.Task, o.Files); err != nil {
+		return err
+	}
+	if err := createJobspecFiles(d, o.Jobspec); err != nil {
+		return err
+	}
+	if d.Program, err = overrideProgram(d.Lane, o); err != nil {
+		return fmt.Errorf("%w: command: %w", machine.ErrInput, err)
+	}
+	return nil
+}
+
+// checkOverrides repeats the checks of the submission: the template may have changed since, and only
+// the node knows which IDs the task's user has.
+func checkOverrides(d *launch.LaneDraft, run *linkpb.Run) (*gang.Overrides, error) {
+	o := new(gang.Overrides)
+	if err := json.Unmarshal(run.GetOverrides(), o); err != nil {
+		return nil, fmt.Errorf("decode overrides: %w", err)
+	}
+	if d.Task.User.Privileged() {
+		return nil, errors.New("forbidden override: the template's user is root or in the root group")
+	}
+	return o, errors.Join(o.Validate(), d.Lane.Overrides.Check(run.GetTenant(), o), o.CheckDestinations(d.Lane.Container != nil))
+}
+
+// overrideProgram applies a gang's overrides to the template's program.
+func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err error) {
+	p = launch.TemplateProgram(c)
+	launcher, command, args := p.Argv[:c.LauncherLen], p.Argv[c.LauncherLen], p.Argv[c.LauncherLen+1:]
+	ownArgs, files := o.Command != "" || o.Args != nil, filepath.Join(c.TaskDir, taskdir.Files)
+	if ownArgs {
+		command, args = cmp.Or(o.Command, command), deferVariables(o.Args)
+	}
+	p.Env = map[string]string{envFilesDir: files}
+	maps.Copy(p.Env, c.Env)
+	dir := workDir(c, o)
+	if len(launcher) > 0 {
+		if p.ContainerDir = dir; dir != "" && c.Container == nil {
+			return p, errors.New("work_dir cannot be used with a template that has a launcher")
+		}
+		// A launcher may be a sandbox, so the gang controls neither its environment nor its directory.
+		p.Argv, p.InnerEnv = slices.Concat(launcher, []string{command}, args), deferVariables(o.Environ())
+		return p, nil
+	}
+	for name, value := range o.Env {
+		p.Env[name] = taskconfig.DeferRunVariables(value, nil)
+	}
+	if ownArgs {
+		p.Dir = files
+	}
+	p.Dir = cmp.Or(dir, p.Dir)
+	if o.Command != "" {
+		base := p.Dir
+		if o.Jobspec != nil { // as in Nomad, whatever work_dir is
+			base = c.TaskDir
+		}
+		command, err = process.LookPath(command, p.Env["PATH"], base)
+	}
+	if errors.Is(err, os.ErrNotExist) && strings.Contains(o.Command, " ") {
+		err = fmt.Errorf("name only the program, and put its arguments in args: %w", err)
+	}
+	p.Argv = append([]string{command}, args...)
+	return p, err
+}
+
+// workDir returns the gang's work_dir as an absolute path, or "".
+func workDir(c lane.Config, o *gang.Overrides) string {
+	dir := strings.ReplaceAll(o.WorkDir, "${"+envFilesDir+"}", filepath.Join(c.TaskDir, taskdir.Files))
+	if dir == "" || filepath.IsAbs(dir) {
+		return dir
+	}
+	return filepath.Join(c.TaskDir, dir)
+}
+
+func deferVariables(texts []string) []string {
+	marked := make([]string, len(texts))
+	for i, text := range texts {
+		marked[i] = taskconfig.DeferRunVariables(text, nil)
+	}
+	return marked
+}

@@ -1,0 +1,85 @@
+package keeper
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/store/blob"
+	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
+	"github.com/gangd/gangd/plugins/driver/keeper/gpus"
+	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
+	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/models"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// assemble creates the parts that prepare and run the ranks, and returns the hooks in their order.
+func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
+	log, warn, group := k.log, k.output.warn, k.self.Group
+	awaitStore := func(ctx context.Context, run *linkpb.Run) context.Context { return k.awaitStore(ctx, run, false) }
+	pins := &models.Pins{Spawner: spawner, Post: k.post}
+	k.parking = &models.Parking{Lane: k.cfg, Pins: pins, Spawner: spawner, Group: group, Post: k.post, Warn: warn, Log: log}
+	k.downloads = &hooks.Downloads{Lane: k.cfg, AwaitStore: awaitStore, Log: log}
+	k.checkpoints = &checkpoints.Uploader{Lane: k.cfg, Post: k.post, Log: log}
+	tree := processTree{container: k.cfg.Container != nil}
+	k.spawns = &spawns{spawner: spawner, tree: tree}
+	k.ranks = &ranks{
+		dir: k.dir, cfg: k.cfg, group: group, spawner: spawner, tree: tree, spawns: k.spawns,
+		output: k.output, post: k.post, postDiscards: k.parking.PostDiscards, log: log,
+		children: make(map[int]*process.Child), conns: make(map[int]*runner.Conn),
+	}
+	return []launch.Hook{
+		k.downloads, // may take long, so all checks follow it
+		pins,
+		k.parking,
+		hooks.Isolation{Spawner: spawner}, // keeps the pins visible, and sets the user for what follows
+		hooks.Overrides{AwaitStore: awaitStore},
+		hooks.Image{Spawner: spawner}, // completes the program
+		&hooks.MasterPort{},
+		gpus.Hook{NVML: k.nvml, Group: group, Warn: warn},
+		models.FileCheck{Pins: pins},
+		hooks.Directories{Checkpoints: k.checkpoints, Spawner: spawner},
+		hooks.Inputs{AwaitStore: awaitStore},
+		hooks.MPI{Spawner: spawner, Shell: k.spawns.shellRunner, Post: k.post, Warn: warn},
+		hooks.NUMA{Root: "/"},
+		hooks.JobspecFiles{}, // needs the complete environment
+	}
+}
+
+// prepare prepares the lane, and starts a resident runner.
+func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
+	c, err := k.hooks.PrepareLane(ctx, a)
+	for local := 0; err == nil && k.cfg.Resident() && local < k.cfg.Ranks(); local++ {
+		err = k.ranks.startResident(ctx, c, local)
+	}
+	return err
+}
+
+// dispatch prepares a run, and gives it to all ranks.
+func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispatched {
+	k.clearing.Wait() // the run must not see the files of the gang before it
+	c, err := k.hooks.PrepareRun(ctx, a)
+	if err == nil {
+		err = k.ranks.run(c, a.Run)
+	}
+	e := machine.Dispatched{Attempt: machine.AttemptOf(a.Run), Err: err}
+	if err == nil {
+		e.MasterPort, e.RshTicket = c.Started()
+	}
+	return e
+}
+
+// stopRun ends a run's further commands and its hooks' background work. Its files stay.
+func (k *keeper) stopRun() {
+	k.spawns.close(syscall.SIGKILL)
+	k.cancelRun()
+}
+
+// awaitStore returns a context whose transfers outlast an outage of the blob store. The
+// leader limits the wait by cancelling the run.
+func (k *keeper) awaitStore(ctx context.Context, run *linkpb.Run, result bool) context.Context {
+	return blob.WithOutageWait(ctx, func(err error) { k.post(machine.StoreWaiting{Run: run, Result: result, Err: err}) })
+}

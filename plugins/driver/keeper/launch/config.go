@@ -1,0 +1,173 @@
+package launch
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/gangd/gangd/internal/node/runner"
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// AllocMount is where all members of a gang that can use MPI see their allocation directory. mpirun sends
+// its working directory and arguments to the other members, whose directories have other host paths.
+const AllocMount = "/run/gangd-alloc"
+
+// Config is the immutable launch configuration of a lane or a run.
+type Config struct{ d RunDraft }
+
+// Task returns the task directory and the ranks' user.
+func (c *Config) Task() taskdir.Dir { return c.d.Task }
+
+// Rank returns a rank's command: from the lane's configuration a resident one, and otherwise one for
+// the run. It also makes the rank's mounts, so the command must be started before the next call.
+func (c *Config) Rank(local int) (process.Command, error) {
+	d, env := &c.d, map[string]string{runner.EnvSocket: c.d.LaneDir.RunnerSocket(local)}
+	if d.Run != nil {
+		env = d.runEnv(local)
+	}
+	command, err := d.resolve(d.command(local, env), local)
+	if err != nil {
+		return command, err
+	}
+	command.Binding = d.Localities[local].Binding
+	return d.inContainer(command, env[checkpoints.EnvDir])
+}
+
+// Order returns the message that gives the run to a resident rank.
+func (c *Config) Order(local int) runner.Order {
+	d, run := &c.d, c.d.Run
+	inputs := make(map[string]string)
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(run.GetInputs())), maps.Keys(d.Pipeline.Inputs)) {
+		inputs[name] = filepath.Join(d.Task.Path, taskdir.RunInputs(run), name)
+	}
+	return runner.Order{
+		Attempt: machine.AttemptOf(run),
+		Rank:    int(run.GetFirstRank()) + local, World: int(run.GetWorld()), Peers: run.GetPeers(),
+		Env: d.runEnv(local), Params: run.GetParams(), Inputs: inputs, Resume: d.Restored.Resume,
+		OutputDir:     d.Task.Join(taskdir.RunOutput(run)),
+		CheckpointDir: d.Task.Join(taskdir.RunCheckpoints(run)),
+		Warnings:      true,
+	}
+}
+
+// Started is called once all ranks have the run. On member 0, it returns what the others need to join.
+func (c *Config) Started() (masterPort uint32, rshTicket []byte) {
+	if c.d.Serve != nil {
+		go c.d.Serve()
+	}
+	if c.d.Run.GetMember() > 0 {
+		return 0, nil
+	}
+	return c.d.MasterPort, c.d.RshTicket
+}
+
+// BlameOverrides marks an error of execve as bad input if the gang chose the program.
+func (c *Config) BlameOverrides(err error) error {
+	unusable := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOEXEC)
+	d, p := &c.d, c.d.Program
+	if ownDir := p.Dir != d.Lane.TaskDir && p.Dir != d.Task.Join(taskdir.Files); ownDir && (unusable || errors.Is(err, syscall.ENOTDIR)) {
+		return fmt.Errorf("%w: in work_dir %s: %w", machine.ErrInput, p.Dir, err)
+	}
+	if unusable && p.Argv[0] != d.Lane.Command {
+		if errors.Is(err, syscall.ENOEXEC) {
+			err = fmt.Errorf("a script needs a #! line: %w", err)
+		}
+		return fmt.Errorf("%w: %w", machine.ErrInput, err)
+	}
+	return err
+}
+
+func (d *RunDraft) command(local int, env map[string]string) process.Command {
+	argv := d.sharedPaths(d.Program.Argv...)
+	return process.Command{
+		Path: argv[0], Argv: argv, Dir: d.sharedPaths(d.Program.Dir)[0],
+		Env:        d.sharedPaths(envList(d.env(local, env))...),
+		Credential: d.Task.User, OOMScoreAdj: d.Lane.OOMScoreAdj,
+	}
+}
+
+// sharedPaths replaces the allocation directory with AllocMount in each text, if it is mounted. Both paths work.
+func (d *RunDraft) sharedPaths(texts ...string) []string {
+	if !d.AllocMounted {
+		return texts
+	}
+	allocDir := regexp.MustCompile(regexp.QuoteMeta(string(d.Lane.AllocDir)) + `(/|:|$)`)
+	texts = slices.Clone(texts)
+	for i, text := range texts {
+		texts[i] = allocDir.ReplaceAllString(text, AllocMount+"$1")
+	}
+	return texts
+}
+
+// maxCommandBytes is the most that Linux lets a process start with.
+const maxCommandBytes = 6 << 20
+
+// sourceAndExec reads the file in $0, and executes the remaining arguments.
+const sourceAndExec = `. "$0" && exec "$@"`
+
+// resolve expands the run variables in a command, and delivers the gang's variables past a launcher,
+// through a file in NOMAD_TASK_DIR. Arguments would show in the process list, and the launcher's own
+// environment is not the gang's to set.
+func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error) {
+	c, err := expandCommand(c)
+	if err != nil || len(d.Program.InnerEnv) == 0 {
+		return c, err
+	}
+	inner, err := expandCommand(process.Command{Argv: d.Program.InnerEnv, Env: c.Env})
+	if err != nil {
+		return c, err
+	}
+	devices := d.DeviceEnv()
+	for i, variable := range inner.Argv {
+		if name, _, _ := strings.Cut(variable, "="); devices[name] != "" {
+			inner.Argv[i] = name + "=" + devices[name]
+		}
+	}
+	if d.Program.Image != nil { // it may have no shell; the prefix keeps the variables from configuring Apptainer
+		for _, variable := range inner.Argv {
+			c.Env = append(c.Env, containerPrefix+variable)
+		}
+		return c, nil
+	}
+	var script strings.Builder
+	for _, variable := range inner.Argv {
+		fmt.Fprintf(&script, "export '%s'\n", strings.ReplaceAll(variable, "'", `'\''`))
+	}
+	name := fmt.Sprintf(".gangd-env-%d", local)
+	if err := d.Task.WriteLocal(name, script.String()); err != nil {
+		return c, fmt.Errorf("write the gang's environment: %w", err)
+	}
+	c.Argv = slices.Insert(c.Argv, d.Lane.LauncherLen, "/bin/sh", "-c", sourceAndExec, d.Task.Local(name))
+	return c, nil
+}
+
+// expandCommand replaces the run variables in a command's arguments and environment.
+func expandCommand(c process.Command) (process.Command, error) {
+	values := envMap(c.Env)
+	texts, size := slices.Concat(c.Argv, c.Env), 0
+	for i, text := range texts {
+		if i >= len(c.Argv) && strings.HasPrefix(text, "GANGD_PARAM") {
+			continue // params are data
+		}
+		var err error
+		if texts[i], err = taskconfig.ExpandRunVariables(text, values); err != nil {
+			return c, fmt.Errorf("%w: %w", machine.ErrInput, err)
+		}
+		if size += len(texts[i]); size > maxCommandBytes {
+			return c, fmt.Errorf("%w: the arguments and environment exceed %d bytes", machine.ErrInput, maxCommandBytes)
+		}
+	}
+	c.Argv, c.Env = slices.Clip(texts[:len(c.Argv)]), texts[len(c.Argv):]
+	return c, nil
+}

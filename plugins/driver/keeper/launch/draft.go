@@ -1,0 +1,96 @@
+package launch
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
+	"github.com/gangd/gangd/plugins/driver/keeper/machine"
+	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
+	"github.com/gangd/gangd/plugins/driver/lane"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// LaneDraft holds what lasts for a lane, while hooks prepare it.
+type LaneDraft struct {
+	*cleanups
+	Log hclog.Logger
+	// Lane and LaneDir come from the driver plugin. Hooks only read them.
+	Lane    lane.Config
+	LaneDir lane.Dir
+
+	Task      taskdir.Dir
+	Program   Program
+	Overrides gang.Overrides
+	// The directories of the pinned versions, and those of a lane that parks. Each may be empty.
+	ModelDir, ImageDir, ParkingDir, VersionsDir string
+	ModelEnv                                    map[string]string
+	// IsolationEnv holds defaults. It is nil until the lane is isolated.
+	IsolationEnv map[string]string
+	CgroupView   GPUView
+	Localities   map[int]Locality // by local rank
+}
+
+// RunDraft adds what lasts for one run to a copy of the lane's configuration.
+type RunDraft struct {
+	LaneDraft
+	machine.Dispatch
+
+	Restored      checkpoints.Restored
+	Pipeline      gang.PipelineRun
+	MasterAddress string
+	MasterPort    uint32
+	// Env holds variables for all ranks. They override the program's.
+	Env map[string]string
+	// EnterRank, if set, makes the mounts for a rank that starts next, and returns its own variables.
+	EnterRank func(local int) map[string]string
+	// AllocMounted is true if the allocation directory is at AllocMount.
+	AllocMounted bool
+	RshTicket    []byte
+	// Serve, if set, runs in the background once all ranks have the run.
+	Serve func()
+}
+
+// Program is what the ranks execute.
+type Program struct {
+	Argv []string // Argv[0] is an absolute path
+	Env  map[string]string
+	Dir  string
+	// InnerEnv holds the gang's NAME=VALUE pairs if a launcher is in front of the command.
+	InnerEnv []string
+	// ContainerDir is the working directory in a container, if that is not Dir.
+	ContainerDir string
+	Image        *Image // nil unless the gang has its own
+}
+
+// Locality keeps a rank near its GPUs.
+type Locality struct {
+	Binding process.Binding
+	Env     map[string]string // defaults
+}
+
+// TemplateProgram returns the program of a gang without overrides.
+func TemplateProgram(c lane.Config) Program {
+	return Program{Argv: append([]string{c.Command}, c.Args...), Env: c.Env, Dir: c.TaskDir}
+}
+
+// LookupEnv returns the value that the gang, or else the template, gives a variable.
+func (p Program) LookupEnv(name string) (value string, set bool) {
+	if value, set = envMap(p.InnerEnv)[name]; !set {
+		value, set = p.Env[name]
+	}
+	return value, set
+}
+
+// draft returns a copy of the lane's configuration for hooks to change.
+func (c *Config) draft(scope *cleanups) LaneDraft {
+	d := c.d.LaneDraft
+	d.cleanups = scope
+	d.Program.Argv, d.Program.InnerEnv = slices.Clone(d.Program.Argv), slices.Clone(d.Program.InnerEnv)
+	d.Program.Env, d.ModelEnv = maps.Clone(d.Program.Env), maps.Clone(d.ModelEnv)
+	d.IsolationEnv, d.Localities = maps.Clone(d.IsolationEnv), maps.Clone(d.Localities)
+	return d
+}

@@ -1,0 +1,74 @@
+package launch
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
+	"github.com/gangd/gangd/plugins/driver/process"
+)
+
+// ErrExecForbidden means that the run's tenant may not execute further commands in the lane.
+var ErrExecForbidden = errors.New("this lane does not allow further commands")
+
+// CheckExec returns nil, or an error that wraps ErrExecForbidden.
+func (d *RunDraft) CheckExec() error {
+	lane := gang.ExecLane{
+		Tenant: d.Run.GetTenant(), Video: d.Run.GetVideo(), SingleUse: d.Run.GetSingleUse(),
+		Policy: d.Lane.Overrides, Privileged: d.Task.User.Privileged(),
+	}
+	if err := lane.Check(); err != nil {
+		return fmt.Errorf("%w: %w", ErrExecForbidden, err)
+	}
+	return nil
+}
+
+// Exec builds a further command of a run. term is the value of TERM, unless it is empty.
+type Exec func(argv []string, term string) (process.Command, error)
+
+// Exec restores the mounts of local rank 0. The commands also have its user, environment, and image or launcher.
+func (c *Config) Exec() (Exec, error) {
+	d := &c.d
+	if err := d.CheckExec(); err != nil {
+		return nil, err
+	}
+	env := d.runEnv(0)
+	prefix, termPrefix := d.command(0, env), containerPrefix+"TERM="
+	prefix.Argv = slices.Clone(prefix.Argv[:d.Lane.LauncherLen])
+	if d.Lane.Container == nil {
+		// The shell searches PATH with the lane's user and mounts, and hides the arguments from a launcher.
+		prefix.Argv, termPrefix = append(prefix.Argv, "/bin/sh", "-c", `exec "$@"`, "gangd"), "TERM="
+	}
+	prefix.Path, prefix.Binding = prefix.Argv[0], d.Localities[0].Binding
+	prefix, err := d.resolve(prefix, d.Lane.Ranks()) // no rank has this number, or reads its file
+	return func(argv []string, term string) (process.Command, error) {
+		c := prefix
+		c.Argv = slices.Concat(c.Argv, argv)
+		c, err := d.inContainer(c, env[checkpoints.EnvDir]) // each time, since two containers cannot share a writable layer
+		if term != "" {
+			c.Env = slices.DeleteFunc(slices.Clone(c.Env), func(variable string) bool { return strings.HasPrefix(variable, termPrefix) })
+			c.Env = append(c.Env, termPrefix+term)
+		}
+		return c, err
+	}, err
+}
+
+// Script returns a command of Nomad's, such as a script check. It runs outside any container, and
+// without the run's variables. modelEnv describes the current model, which may change between runs.
+func (c *Config) Script(argv []string, modelEnv map[string]string) (command process.Command, err error) {
+	d := c.d
+	if len(argv) == 0 {
+		return command, errors.New("no command specified")
+	}
+	if d.Lane.RunAsTenant && d.IsolationEnv == nil {
+		return command, errors.New("the lane does not have its tenant's user yet")
+	}
+	d.ModelEnv = modelEnv
+	command = d.command(0, nil)
+	command.Argv = argv
+	command.Path, err = process.LookPath(argv[0], d.Lane.Env["PATH"], d.Task.Path)
+	return command, err
+}

@@ -1,0 +1,90 @@
+package launch
+
+import (
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/gangd/gangd/internal/nomad/taskconfig"
+	"github.com/gangd/gangd/plugins/driver/lane"
+)
+
+const (
+	envCUDADevices   = "CUDA_VISIBLE_DEVICES"
+	envCUDAOrder     = "CUDA_DEVICE_ORDER"
+	envNVIDIADevices = "NVIDIA_VISIBLE_DEVICES"
+)
+
+// GPUView is the set of GPUs that a process can open. CUDA numbers those from 0.
+type GPUView int
+
+const (
+	ViewUnknown GPUView = iota
+	ViewLane
+	ViewNode
+)
+
+var (
+	// sandboxes run a command in the lane's cgroup, with the host's GPU device files.
+	sandboxes = []string{"apptainer", "singularity", "bwrap"}
+	// containerEngines choose a container's GPUs themselves.
+	containerEngines = []string{"docker", "docker-compose", "nvidia-docker", "podman", "nerdctl"}
+	// gpuOptions are parts of the options that replace or extend NVIDIA_VISIBLE_DEVICES.
+	gpuOptions = []string{"--gpus", "--privileged", "nvidia.com/gpu", "/dev/nvidia", envNVIDIADevices + "="}
+)
+
+// rankView returns what a rank's program can open, given the view of the lane's cgroup.
+func rankView(c lane.Config, p Program, cgroupView GPUView) GPUView {
+	argv := TemplateProgram(c).Argv
+	launcher := argv[:c.LauncherLen]
+	if len(launcher) == 0 && isEngine(c.Command) {
+		launcher = argv
+	}
+	switch {
+	case len(launcher) == 0, slices.Contains(sandboxes, filepath.Base(c.Command)) && !slices.Contains(launcher, "--nvccli"):
+		if slices.ContainsFunc(p.Argv, mentionsEngine) && c.VisibleDevices != taskconfig.DevicesIndex {
+			return ViewUnknown // a shell or sudo may start a container outside the cgroup
+		}
+		return cgroupView
+	case slices.ContainsFunc(launcher, isEngine) && selectsLaneGPUs(launcher), c.VisibleDevices == taskconfig.DevicesIndex:
+		return ViewLane
+	}
+	return ViewUnknown
+}
+
+func isEngine(word string) bool { return slices.Contains(containerEngines, filepath.Base(word)) }
+
+// mentionsEngine reports whether an argument, read as a shell script, has a word that names a container engine.
+func mentionsEngine(arg string) bool {
+	separates := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune("\"'`\\;&|(){}=", r) }
+	return slices.ContainsFunc(strings.FieldsFunc(arg, separates), isEngine)
+}
+
+// selectsLaneGPUs reports whether a container gets exactly the GPUs in NVIDIA_VISIBLE_DEVICES.
+func selectsLaneGPUs(launcher []string) bool {
+	line := strings.Join(launcher, " ")
+	return strings.Contains(line, envNVIDIADevices) &&
+		!slices.ContainsFunc(gpuOptions, func(option string) bool { return strings.Contains(line, option) })
+}
+
+// DeviceEnv returns the variables that make CUDA device i the lane's GPU i. Many libraries parse
+// CUDA_VISIBLE_DEVICES as integers, but a wrong integer names another lane's GPU, so an unknown
+// view gets UUIDs. A lane's GPUs are in NVML's order, which is that of their PCI addresses.
+func (d *LaneDraft) DeviceEnv() map[string]string {
+	c, view := d.Lane, rankView(d.Lane, d.Program, d.CgroupView)
+	uuids := strings.Join(c.UUIDs(), ",")
+	env := map[string]string{envCUDADevices: uuids, envNVIDIADevices: uuids}
+	if view == ViewUnknown || c.VisibleDevices == taskconfig.DevicesUUID {
+		return env
+	}
+	numbers := make([]string, len(c.GPUs))
+	for i, g := range c.GPUs {
+		if numbers[i] = strconv.Itoa(i); view == ViewNode {
+			numbers[i] = strconv.Itoa(g.Index)
+		}
+	}
+	env[envCUDADevices], env[envCUDAOrder] = strings.Join(numbers, ","), "PCI_BUS_ID"
+	return env
+}

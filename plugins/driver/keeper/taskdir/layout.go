@@ -1,0 +1,34 @@
+// Package taskdir defines the layout of a lane's task directory, and accesses it without following
+// symbolic links: it holds files that only root may read, and ranks can replace their own directories.
+package taskdir
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/gangd/gangd/internal/node/link/linkpb"
+)
+
+// Directories that last for the lane. All names in this file are relative to the task directory.
+const (
+	Output      = "local/output"
+	Checkpoints = "local/checkpoints"
+	Files       = "local/gang-files" // the gang's uploaded files
+)
+
+// RunName is the last element of each directory that lasts for one run.
+func RunName(run *linkpb.Run) string {
+	return fmt.Sprintf("%s-%d", filepath.Base(run.GetGang()), run.GetAttempt())
+}
+
+// RunOutput holds a run's result.
+func RunOutput(run *linkpb.Run) string { return filepath.Join(Output, RunName(run)) }
+
+// RunCheckpoints holds what a run saves.
+func RunCheckpoints(run *linkpb.Run) string { return filepath.Join(Checkpoints, RunName(run)) }
+
+// RunResume holds the shards that a runner resumes from.
+func RunResume(run *linkpb.Run) string { return filepath.Join("local/resume", RunName(run)) }
+
+// RunInputs holds a run's input files, and the outputs of its dependencies.
+func RunInputs(run *linkpb.Run) string { return filepath.Join("local/inputs", RunName(run)) }
