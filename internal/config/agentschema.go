@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -80,7 +81,7 @@ func (r *agentReader) connectionBlocks() []nested {
 			doc: "The listener for the API, the console and metrics.",
 			read: r.listener(&a.HTTP.Address, &a.HTTP.Advertise,
 				"Other agents cannot forward to %s: set advertise to the address at which they reach this agent.",
-				attribute{name: "public_url", set: optional(server(&a.HTTP.PublicURL)), def: "the leader's `advertise` address",
+				attribute{name: "public_url", set: optional(decode.Into(&a.HTTP.PublicURL, server)), def: "the leader's `advertise` address",
 					doc: "The URL at which browsers reach the agents, such as `https://gangd.example.com`. Lanes link to the console there from " +
 						"Nomad's UI."},
 			)},
@@ -92,18 +93,18 @@ func (r *agentReader) connectionBlocks() []nested {
 			doc: "The Consul agent through which gangd stores its state and elects a leader. For TLS, use an `https://` address, and set " +
 				"`CONSUL_CACERT`, `CONSUL_CLIENT_CERT` and `CONSUL_CLIENT_KEY` in the agent's environment.",
 			read: r.only(
-				attribute{name: "address", set: server(&a.Consul.Address), def: `"http://127.0.0.1:8500"`,
+				attribute{name: "address", set: decode.Into(&a.Consul.Address, server), def: `"http://127.0.0.1:8500"`,
 					doc: "The URL of Consul's HTTP API, or `HOST:PORT`."},
 				attribute{name: "token", set: optional(text(&a.Consul.Token)), def: "`CONSUL_HTTP_TOKEN`",
 					doc: "The Consul [ACL token](../operate/security.md#consul-and-nomad-acls)."},
-				attribute{name: "prefix", set: keyPrefix(&a.Consul.Prefix), def: `"gangd"`,
+				attribute{name: "prefix", set: decode.Into(&a.Consul.Prefix, keyPrefix), def: `"gangd"`,
 					doc: "The KV path under which gangd keeps all its keys."},
 			)},
 		{kind: "nomad",
 			doc: "The Nomad cluster that runs the lanes. For TLS, use an `https://` address, and set `NOMAD_CACERT`, `NOMAD_CLIENT_CERT` " +
 				"and `NOMAD_CLIENT_KEY` in the agent's environment.",
 			read: r.only(
-				attribute{name: "address", set: server(&a.Nomad.Address), def: `"http://127.0.0.1:4646"`,
+				attribute{name: "address", set: decode.Into(&a.Nomad.Address, server), def: `"http://127.0.0.1:4646"`,
 					doc: "The URL of Nomad's HTTP API, or `HOST:PORT`."},
 				attribute{name: "token", set: optional(text(&a.Nomad.Token)), def: "`NOMAD_TOKEN`",
 					doc: "The Nomad [ACL token](../operate/security.md#consul-and-nomad-acls)."},
@@ -116,7 +117,7 @@ func (r *agentReader) connectionBlocks() []nested {
 			doc: "The [blob store](../operate/install.md#blob-store) for results, checkpoints, logs and weights. This is the only " +
 				"required block.",
 			read: r.only(
-				attribute{name: "url", required: true, set: blobURL(&a.Blob.URL),
+				attribute{name: "url", required: true, set: decode.Into(&a.Blob.URL, blobURL),
 					doc: "A `file://` or `s3://` URL in the syntax of gocloud.dev/blob, such as `s3://BUCKET?region=REGION`. All agents and " +
 						"nodes must reach the same store through it."},
 				attribute{name: "outage_timeout", set: timeout(&a.Blob.OutageTimeout), def: "1 hour",
@@ -131,7 +132,7 @@ func (r *agentReader) resourceBlocks() []nested {
 		{kind: "images",
 			doc: "Configures the conversion of [container images](../guides/models.md#container-images).",
 			read: r.only(
-				attribute{name: "work_dir", set: absolutePath(&a.ImageWorkDir), def: "`TMPDIR`, or else `/var/tmp`, or `/tmp` if that is not writable",
+				attribute{name: "work_dir", set: decode.Into(&a.ImageWorkDir, absolutePath), def: "`TMPDIR`, or else `/var/tmp`, or `/tmp` if that is not writable",
 					doc: "The absolute path of the directory in which the leader converts images. A conversion starts only if six times the size " +
 						"of the compressed layers is free. Avoid a tmpfs, whose files are held in memory."},
 			)},
@@ -226,8 +227,8 @@ func (r *agentReader) healthCheck(b *hcl.Block) {
 func (r *agentReader) listener(address, advertise *string, problem string, more ...attribute) func(*hcl.Block) {
 	return func(b *hcl.Block) {
 		found := r.read(b.Body, append([]attribute{
-			{name: "address", set: hostPort(address), def: strconv.Quote(*address), doc: "The `HOST:PORT` to listen on."},
-			{name: "advertise", set: optional(hostPort(advertise)), def: "`address`",
+			{name: "address", set: decode.Into(address, hostPort), def: strconv.Quote(*address), doc: "The `HOST:PORT` to listen on."},
+			{name: "advertise", set: optional(decode.Into(advertise, hostPort)), def: "`address`",
 				doc: "The `HOST:PORT` that this listener's peers are told to connect to: other agents for `http`, and nodes for `link`. It " +
 					"is required if `address` covers all interfaces, as `0.0.0.0` does."},
 		}, more...))

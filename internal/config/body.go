@@ -5,7 +5,9 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/config/decode"
+	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
 // attribute is one attribute that a body may have, and what becomes of its
@@ -16,10 +18,21 @@ type attribute struct {
 	name     string
 	required bool
 	refused  bool
-	set      func(cty.Value) error
+	set      decode.Setter
 	// def and doc are for docs/reference, in Markdown. A def that is an HCL literal is tested against the parser.
 	// The type and range are not repeated here: schema_test.go learns them from set.
 	def, doc string
+}
+
+// fromTable converts rows of the table of gang attributes. It omits blocks.
+func fromTable(rows ...attrs.Attribute) []attribute {
+	list := make([]attribute, 0, len(rows))
+	for _, a := range rows {
+		if a.Block == nil {
+			list = append(list, attribute{name: a.Name, required: a.Required, set: a.Set, def: a.Default, doc: a.Doc})
+		}
+	}
+	return list
 }
 
 // nested is a kind of block that a body may have.
@@ -95,7 +108,9 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...neste
 	for _, a := range attributes {
 		got, ok := content.Attributes[a.name]
 		if !ok {
-			found.faulty[a.name] = a.required
+			if a.required {
+				found.faulty[a.name] = true
+			}
 			continue
 		}
 		found.at[a.name] = got.Expr.Range()
@@ -134,7 +149,7 @@ func (r *bodyReader) set(a attribute, got *hcl.Attribute) bool {
 		r.diags = append(r.diags, diags...)
 		return false
 	}
-	if err := a.set(value); err != nil {
+	if err := a.set(native(value)); err != nil {
 		r.diags = append(r.diags, fault(a.name, got.Expr.Range(), "Invalid "+a.name, fmt.Sprintf("%s %v.", a.name, err)))
 		return false
 	}

@@ -109,7 +109,7 @@ func resolvePaths(videos *hclsyntax.Body) {
 			continue
 		}
 		var path string
-		if value, diags := a.Expr.Value(nil); !diags.HasErrors() && nameOf(&path)(value) == nil && !filepath.IsAbs(path) {
+		if value, diags := a.Expr.Value(nil); !diags.HasErrors() && nameOf(&path)(native(value)) == nil && !filepath.IsAbs(path) {
 			setString(a, filepath.Join(filepath.Dir(a.SrcRange.Filename), path))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	hcljson "github.com/hashicorp/hcl/v2/json"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
 	"github.com/gangd/gangd/internal/textfile"
 )
 
@@ -49,7 +50,8 @@ func (r *gangReader) jsonGang(doc document, o span, into *gang.Spec) {
 		return
 	}
 	whole := doc.at(o.from, o.from+1)
-	r.gang(file.Body, into, whole, whole, attribute{name: "name", required: true, set: text(&into.Name)})
+	d := &attrs.Draft{Spec: into}
+	r.gang(file.Body, d, whole, whole, fromTable(d.Name())...)
 }
 
 // document is JSON text in which offsets are turned into lines.

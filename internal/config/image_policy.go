@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"regexp"
 
-	"github.com/zclconf/go-cty/cty"
-
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/policy"
 )
 
@@ -25,9 +24,8 @@ func imagePolicy(p *policy.Images) []attribute {
 		{name: "image_registries", def: "none",
 			doc: "The registries from which a gang may name its own `image`, as patterns of the form `HOST` or `HOST/PATH`, such as " +
 				"`ghcr.io`, `docker.io/pytorch/*` or `*`. References are normalized first, so `python` is `docker.io/library/python`.",
-			set: func(v cty.Value) error {
-				var patterns []string
-				err := texts(&patterns)(v)
+			set: func(v any) error {
+				patterns, err := decode.Texts(v)
 				for _, pattern := range patterns {
 					if !registryPattern.MatchString(pattern) {
 						return fmt.Errorf(`must list lowercase patterns without tags, such as "ghcr.io" or "docker.io/pytorch/*", but has %q`, pattern)
@@ -39,8 +37,8 @@ func imagePolicy(p *policy.Images) []attribute {
 		{name: "max_image_size", def: fmt.Sprintf("%d GiB", policy.Images{}.Bytes()>>30),
 			doc: "Limits an image's compressed layers before the download, and their files before unpacking. Each entry counts 4 KiB " +
 				"extra, as does each parent directory that it does not share with the previous entry.",
-			set: func(v cty.Value) error {
-				if err := sizeUpTo(&p.MaxMiB, maxImageMiB)(v); err != nil || p.MaxMiB > 0 {
+			set: func(v any) error {
+				if err := decode.Into(&p.MaxMiB, decode.MiB(maxImageMiB))(v); err != nil || p.MaxMiB > 0 {
 					return err
 				}
 				return errors.New("must be at least 1MiB")

@@ -4,29 +4,16 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/zclconf/go-cty/cty"
-
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// stringMap takes an object of strings, numbers and booleans.
-func stringMap(into *map[string]string, example string) func(cty.Value) error {
-	return func(v cty.Value) error {
-		*into = make(map[string]string)
-		return entries(example, func(key string, value cty.Value) (err error) {
-			(*into)[key], err = scalar(value)
-			return err
-		})(v)
-	}
-}
-
 // AddLabels returns a valid gang file with labels added to each gang. They replace labels of the same key.
 func AddLabels(filename string, src []byte, labels map[string]string) ([]byte, error) {
-	read, separator, escape := readGangs, "\nlabels = ", jsonToHCL.Replace
+	separator, escape := "\nlabels = ", jsonToHCL.Replace
 	if IsJSON(src) {
-		read, separator, escape = readGangsJSON, `, "labels": `, func(s string) string { return s }
+		separator, escape = `, "labels": `, func(s string) string { return s }
 	}
-	r, err := read(filename, src)
+	r, err := readGangFile(filename, src)
 	if err != nil {
 		return nil, err
 	}

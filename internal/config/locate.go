@@ -25,11 +25,7 @@ func Locate(filename string, src []byte, err error) error {
 	if !errors.As(err, &refused) || refused.Gang == "" {
 		return err
 	}
-	read := readGangs
-	if IsJSON(src) {
-		read = readGangsJSON
-	}
-	r, unread := read(filename, src)
+	r, unread := readGangFile(filename, src)
 	if unread != nil {
 		return err
 	}

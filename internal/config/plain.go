@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/textfile"
 )
 
@@ -88,7 +89,7 @@ func signs(src []byte) int {
 // boundNesting refuses, before any recursive parsing, what would recurse so
 // deeply that the stack of the process could not hold it.
 func boundNesting(filename string, src []byte) *hcl.Diagnostic {
-	if signs(src) <= maxNesting {
+	if signs(src) <= decode.MaxNesting {
 		return nil
 	}
 	tokens, _ := hclsyntax.LexConfig(src, filename, hcl.InitialPos) // a fault is told again by the parser
@@ -121,8 +122,8 @@ func boundNesting(filename string, src []byte) *hcl.Diagnostic {
 		default:
 			operators++
 		}
-		if depth > maxNesting {
-			return fault("", t.Range, "Nested too deeply", fmt.Sprintf("Blocks and values can be nested at most %d levels deep.", maxNesting))
+		if depth > decode.MaxNesting {
+			return fault("", t.Range, "Nested too deeply", fmt.Sprintf("Blocks and values can be nested at most %d levels deep.", decode.MaxNesting))
 		}
 		if operators-began > maxOperatorsTogether {
 			return fault("", t.Range, "Too many brackets and operators", fmt.Sprintf("The limit is %d consecutive ones per value.", maxOperatorsTogether))

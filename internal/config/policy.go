@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
 	"github.com/gangd/gangd/internal/policy"
 )
 
@@ -80,7 +81,7 @@ func (r *agentReader) tierPolicy(name string) blockExtension {
 					"more."},
 			{name: "max_gpus", set: numberBetween(&tier.MaxGPUs, 1, maxCount), def: "unlimited",
 				doc: "The largest gang that the tier accepts, at its largest elastic size."},
-			{name: "idle_timeout", set: idleTimeout(&tier.IdleTimeout), def: "unlimited",
+			{name: "idle_timeout", set: decode.Into(&tier.IdleTimeout, attrs.IdleTimeout), def: "unlimited",
 				doc: "Fails the tier's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is at " +
 					"least `30s`, and does not apply to videos. The shortest of the gang's, the tier's and the tenant's timeouts applies."},
 		},
@@ -101,17 +102,17 @@ func (r *agentReader) tenantDefaults(b *hcl.Block) {
 
 func tenantPolicy(t *policy.Tenant) []attribute {
 	return []attribute{
-		{name: "tiers", set: allowlist(&t.Tiers), def: "all",
+		{name: "tiers", set: decode.Into(&t.Tiers, allowlist), def: "all",
 			doc: "The tiers that the tenant may use. In a name, `*` matches any text. An empty list allows none."},
-		{name: "templates", set: allowlist(&t.Templates), def: "all",
+		{name: "templates", set: decode.Into(&t.Templates, allowlist), def: "all",
 			doc: "The templates that the tenant may use, matched as `tiers` are. Do not allow the templates of video models, because a " +
 				"prompt that is submitted in a gang is neither moderated nor billed."},
-		{name: "models", set: allowlist(&t.Models), def: "all",
+		{name: "models", set: decode.Into(&t.Models, allowlist), def: "all",
 			doc: "The models that the tenant may name, matched as `tiers` are. A gang that names no model needs only its template."},
 		{name: "submissions_per_minute", set: numberBetween(&t.SubmissionsPerMinute, 0, maxCount), def: "0",
 			doc: "The maximum rate of accepted submissions and updates, which is also the burst size. A file counts once, and a failover " +
 				"resets the count. 0 is unlimited."},
-		{name: "idle_timeout", set: idleTimeout(&t.IdleTimeout), def: "unlimited",
+		{name: "idle_timeout", set: decode.Into(&t.IdleTimeout, attrs.IdleTimeout), def: "unlimited",
 			doc: "Fails the tenant's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is " +
 				"at least `30s`. In a `tenant` block, `0s` lifts the limit of `tenant_defaults`, but not that of a tier."},
 		{name: "max_constraint_sets", set: numberBetween(&t.MaxConstraintSets, 1, maxCount), def: fmt.Sprintf("`%d`", policy.DefaultMaxConstraintSets),
@@ -119,26 +120,13 @@ func tenantPolicy(t *policy.Tenant) []attribute {
 		{name: "max_cpu_per_gpu", set: numberBetween(&t.MaxCPUPerGPU, 0, maxCount), def: "0",
 			doc: "The MHz per GPU that a gang may request with `cpu` or `cores`. A core counts as the cluster's fastest, or as 3,000 MHz " +
 				"while there is no node. 0 is unlimited."},
-		{name: "max_memory_per_gpu", set: sizeUpTo(&t.MaxMemoryPerGPU, maxMemberMiB), def: `"0MiB"`,
+		{name: "max_memory_per_gpu", set: decode.Into(&t.MaxMemoryPerGPU, decode.MiB(attrs.MaxMemberMiB)), def: `"0MiB"`,
 			doc: "The memory per GPU that a gang may request with `memory` or `memory_max`; `0MiB` is unlimited. Set this and " +
 				"`max_cpu_per_gpu` to a node's total divided by its GPUs, so that a small gang cannot strand the node's other GPUs."},
 		{name: "max_non_preemptible_gpus", def: "unlimited",
 			doc: "Limits the GPUs of the tenant's queued and running gangs with `preemptible = false`. An array counts the elements that " +
 				"can run at once.",
-			set: func(v cty.Value) error {
-				t.MaxNonPreemptibleGPUs = new(int) // not the one of the defaults
-				return numberBetween(t.MaxNonPreemptibleGPUs, 0, maxCount)(v)
-			}},
-	}
-}
-
-// idleTimeout accepts 0s, with which a tenant block lifts the limit of tenant_defaults.
-func idleTimeout(into *time.Duration) func(cty.Value) error {
-	return func(v cty.Value) error {
-		if err := duration(into)(v); err != nil || *into == 0 {
-			return err
-		}
-		return durationInRange(into, gang.MinIdleTimeout, gang.MaxDuration)(v)
+			set: decode.Into(&t.MaxNonPreemptibleGPUs, decode.Pointer(decode.Between(decode.Int, 0, maxCount)))},
 	}
 }
 
@@ -151,19 +139,14 @@ func (r *agentReader) referTiers(patterns policy.Allowlist, found places) {
 	}
 }
 
-func allowlist(into *policy.Allowlist) func(cty.Value) error {
-	return func(v cty.Value) error {
-		var names []string
-		err := texts(&names)(v)
-		for _, name := range names {
-			if !gang.IsLabel(strings.ReplaceAll(name, "*", "x")) {
-				return fmt.Errorf("must list names, in which * matches any text, but has %q", name)
-			}
+var allowlist = decode.Then(decode.Texts, func(names []string) (policy.Allowlist, error) {
+	for _, name := range names {
+		if !gang.IsLabel(strings.ReplaceAll(name, "*", "x")) {
+			return nil, fmt.Errorf("must list names, in which * matches any text, but has %q", name)
 		}
-		*into = append(policy.Allowlist{}, names...)
-		return err
 	}
-}
+	return append(policy.Allowlist{}, names...), nil
+})
 
 // budget replaces the whole budget, so an empty block lifts that of the defaults.
 func (r *agentReader) budget(into *policy.Budget) nested {

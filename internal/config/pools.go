@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/fleet/capacity"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -90,9 +90,9 @@ func (r *poolsReader) attributes(p *capacity.Pool, parts *map[string]int) []attr
 				"gangs request that much."},
 		{name: "cpu", set: numberBetween(&p.Room.CPUMHz, 1, 100*maxCount), def: "unlimited",
 			doc: "The allocatable CPU of each node, in MHz."},
-		{name: "memory", set: sizeUpTo(&p.Room.MemoryMiB, maxHostMemoryMiB), def: "unlimited",
+		{name: "memory", set: decode.Into(&p.Room.MemoryMiB, decode.MiB(maxHostMemoryMiB)), def: "unlimited",
 			doc: "The allocatable memory of each node."},
-		{name: "fanout", set: fanout(parts), def: "one domain",
+		{name: "fanout", set: decode.Into(parts, fanout), def: "one domain",
 			doc: "The expected topology: `{ leaf = 16, spine = 8 }` means 16 nodes per leaf and 8 leaves per spine. Pools share no " +
 				"domain below the datacenter."},
 		{name: "min", set: numberBetween(&p.Min, 0, r.maxNodes), def: "0",
@@ -117,7 +117,7 @@ var gigabytesInName = regexp.MustCompile(`[0-9]+GB`)
 
 // memoryInName returns the MiB of a GPU model such as "H100-80GB", or 0.
 func memoryInName(model string) (mib int) {
-	if size(&mib)(cty.StringVal(gigabytesInName.FindString(model))) != nil {
+	if size(&mib)(gigabytesInName.FindString(model)) != nil {
 		return 0
 	}
 	return mib

@@ -19,7 +19,7 @@ func TestReference_PagesAreCurrent(t *testing.T) {
 		{Name: gangFormat.page, Parts: map[string]string{
 			"blocks":    w.blocks(gangFormat),
 			"functions": configtest.Wrap(configtest.Names(slices.Sorted(maps.Keys(functions("")))) + "."),
-			"metaKeys":  configtest.Wrap(configtest.Names(slices.Sorted(maps.Keys(jobspec.MetaKeys))) + "."),
+			"metaKeys":  configtest.Wrap(configtest.Names(jobspec.MetaKeys()) + "."),
 			"refused":   jobSettings(t, jobspec.Alternatives),
 			"ignored":   jobSettings(t, jobspec.Substitutes),
 		}},

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -159,7 +159,7 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 }
 
 func (r *rulesReader) model(b *hcl.Block) {
-	m := scheduler.Model{Name: b.Labels[0]}
+	m := scheduler.Model{Name: b.Labels[0], Speed: map[string]float64{}}
 	if !r.claim("model", m.Name, b.LabelRanges[0]) {
 		return
 	}
@@ -171,21 +171,11 @@ func (r *rulesReader) model(b *hcl.Block) {
 		{name: "min_warm", set: numberBetween(&m.MinWarm, 0, maxCount), def: "0",
 			doc: "The number of this model's lanes that outlast `start.lane_idle`, and that other models evict only as a last resort. " +
 				"gangd opens the missing ones once a gang of the model has succeeded."},
-		{name: "speed", set: speeds(&m.Speed), def: "1 on every GPU",
+		{name: "speed", set: decode.Into(&m.Speed, decode.Map(multiplier, `{ "A100-80GB" = 0.4 }`)), def: "1 on every GPU",
 			doc: "The relative speed by GPU model, such as `{ \"A100-80GB\" = 0.4 }`. Keys match as a gang's " +
 				"[`gpu`](gang-file.md#gpu-models) does, but must include the memory size. The most specific key applies."},
 	})
 	r.rules.Models = append(r.rules.Models, m)
-}
-
-func speeds(into *map[string]float64) func(cty.Value) error {
-	*into = map[string]float64{}
-	return entries(`{ "A100-80GB" = 0.4 }`, func(model string, v cty.Value) error {
-		var speed float64
-		err := factor(&speed)(v)
-		(*into)[model] = speed
-		return err
-	})
 }
 
 // fault notes what is wrong with one thing.

@@ -1,14 +1,13 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
@@ -23,8 +22,8 @@ func (r *scenarioReader) cluster(b *hcl.Block) {
 		[]attribute{
 			{name: "levels", def: `["leaf"]`,
 				doc: "The names of 1 to 8 network levels above the node, widest first.",
-				set: func(v cty.Value) error {
-					err := levels(&rules.Levels)(v)
+				set: func(v any) error {
+					err := decode.Into(&rules.Levels, levels)(v)
 					r.levelless = err != nil
 					return err
 				}},
@@ -64,13 +63,13 @@ func (r *scenarioReader) node(b *hcl.Block) {
 		{name: "gpus", set: numberBetween(&n.gpus, 1, cluster.MaxGPUsPerNode), def: "8", doc: "The number of GPUs in the node."},
 		{name: "gpu", set: nameOf(&n.model), def: `"H100-80GB"`, doc: "The GPU model."},
 		{name: "gpu_memory", set: size(&n.memoryMiB), def: `"80GiB"`, doc: "The memory of each GPU."},
-		{name: "nvlink", set: islands(&n.islands), def: "one island",
+		{name: "nvlink", set: decode.Into(&n.islands, islands), def: "one island",
 			doc: "The NVLink islands, as lists of GPU indexes, such as `[[0, 1], [2, 3]]`. A GPU that is not listed is an island of its " +
 				"own."},
 		{name: "numa_nodes", set: numberBetween(&n.numaNodes, 1, cluster.MaxGPUsPerNode), def: "1",
 			doc: "The number of NUMA nodes, among which the GPUs are split evenly."},
-		{name: "at", set: domains(&n.at), doc: "The node's domain at each level, such as `{ leaf = \"l0\" }`."},
-		{name: "fanout", set: fanout(&n.fanout),
+		{name: "at", set: decode.Into(&n.at, domains), doc: "The node's domain at each level, such as `{ leaf = \"l0\" }`."},
+		{name: "fanout", set: decode.Into(&n.fanout, fanout),
 			doc: "Spreads the nodes over domains: `{ leaf = 4, spine = 2 }` means 4 nodes per leaf and 2 leaves per spine. A level " +
 				"cannot also be in `at`."},
 		{name: "spot", set: boolean(&n.spot), def: "false",
@@ -165,48 +164,18 @@ func (n nodeBlock) island(gpu int) int {
 	return len(n.islands) + gpu
 }
 
-func islands(into *[][]int) func(cty.Value) error {
-	shape := errors.New("must be a list of lists of GPUs, such as [[0, 1], [2, 3]]")
-	return func(v cty.Value) error {
-		if v.IsNull() || !v.Type().IsTupleType() {
-			return shape
+func islands(v any) ([][]int, error) {
+	const shape = "must be a list of lists of GPUs, such as [[0, 1], [2, 3]]"
+	gpu := func(v any) (int, error) {
+		index, err := decode.Between(decode.Int, 0, cluster.MaxGPUsPerNode-1)(v)
+		if err != nil {
+			err = fmt.Errorf("contains a GPU that %w", err)
 		}
-		var list [][]int
-		for _, element := range v.AsValueSlice() {
-			if element.IsNull() || !element.Type().IsTupleType() {
-				return shape
-			}
-			var island []int
-			for _, one := range element.AsValueSlice() {
-				var gpu int
-				if err := numberBetween(&gpu, 0, cluster.MaxGPUsPerNode-1)(one); err != nil {
-					return fmt.Errorf("contains a GPU that %w", err)
-				}
-				island = append(island, gpu)
-			}
-			list = append(list, island)
-		}
-		*into = list
-		return nil
+		return index, err
 	}
+	return decode.List(decode.List(gpu, shape), shape)(v)
 }
 
-func domains(into *map[string]string) func(cty.Value) error {
-	*into = map[string]string{}
-	return entries(`{ leaf = "l0" }`, func(level string, v cty.Value) error {
-		var name string
-		err := nameOf(&name)(v)
-		(*into)[level] = name
-		return err
-	})
-}
+var domains = decode.Map(decode.NonEmpty, `{ leaf = "l0" }`)
 
-func fanout(into *map[string]int) func(cty.Value) error {
-	*into = map[string]int{}
-	return entries(`{ leaf = 4, spine = 2 }`, func(level string, v cty.Value) error {
-		var parts int
-		err := numberBetween(&parts, 1, maxNodes)(v)
-		(*into)[level] = parts
-		return err
-	})
-}
+var fanout = decode.Map(decode.Between(decode.Int, 1, maxNodes), `{ leaf = 4, spine = 2 }`)

@@ -1,12 +1,13 @@
 package config
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
 // arrival reads a gang, or count of them that arrive one after the other.
@@ -16,7 +17,9 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 	g := ScenarioGang{ID: gang.ID(spec.Name), Spec: &spec, Line: b.DefRange.Start.Line}
 	count, every := 1, time.Duration(0)
 	var exits places
-	found := r.demand(b.Body, &spec, []attribute{
+	draft := attrs.Draft{Spec: &spec}
+	rows := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
+	found := r.readTable(b.Body, rows, []attribute{
 		{name: "count", set: numberBetween(&count, 1, maxGangs), def: "1",
 			doc: "The number of gangs. If there are several, they are named `NAME-0`, `NAME-1` and so on. A scenario can have 200,000 " +
 				"gangs."},
@@ -51,7 +54,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 
 // ignored is what a gang that is submitted has, and one of a scenario needs
 // not: the same block can be both.
-func ignored(cty.Value) error { return nil }
+func ignored(any) error { return nil }
 
 func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, name hcl.Range) {
 	if count == 1 {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -27,13 +27,13 @@ func (r *scenarioReader) parking(b *hcl.Block) {
 }
 
 // templateAt notes the template of the gang block on a line. It accepts any value, as it does without parking.
-func (r *scenarioReader) templateAt(line int) func(cty.Value) error {
-	return func(v cty.Value) error {
+func (r *scenarioReader) templateAt(line int) decode.Setter {
+	return func(v any) error {
 		if r.templates == nil {
 			r.templates = make(map[int]string)
 		}
-		if v.IsKnown() && !v.IsNull() && v.Type() == cty.String {
-			r.templates[line] = v.AsString()
+		if name, ok := v.(string); ok {
+			r.templates[line] = name
 		}
 		return nil
 	}

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
@@ -44,7 +44,7 @@ type StoredModel struct {
 func (r *scenarioReader) weights(b *hcl.Block) {
 	w := &ScenarioWeights{Settings: weights.DefaultSettings(), Hardware: DefaultHardware()}
 	r.scenario.Weights = w
-	rate := func(into *int) func(cty.Value) error { return numberBetween(into, minBandwidthMbit, maxBandwidthMbit) }
+	rate := func(into *int) decode.Setter { return numberBetween(into, minBandwidthMbit, maxBandwidthMbit) }
 	h := &w.Hardware
 	r.read(b.Body, append(treeAttributes(&w.Settings),
 		attribute{name: "link_mbit", set: rate(&h.LinkMbit), def: "25000",

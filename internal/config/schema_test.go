@@ -125,7 +125,7 @@ func TestSchema_WritingADefaultChangesNothing(t *testing.T) {
 
 // complaint is the attribute's error for a value, or empty.
 func complaint(a attribute, v cty.Value) string {
-	if err := a.set(v); err != nil {
+	if err := a.set(native(v)); err != nil {
 		return err.Error()
 	}
 	return ""

@@ -4,8 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/zclconf/go-cty/cty"
-
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -15,12 +14,7 @@ func tenantUser(into *gang.UnixUser) attribute {
 		doc: "The [Unix user](../operate/templates.md#tenant-users) of the tenant's ranks in templates with `run_as = \"tenant\"`: an " +
 			"account that exists on every node, or `UID:GID`. It cannot be root or another tenant's user. A gang keeps the user " +
 			"that it was accepted with.",
-		set: func(v cty.Value) error {
-			if err := text((*string)(into))(v); err != nil {
-				return err
-			}
-			return into.Validate()
-		}}
+		set: decode.Into((*string)(into), decode.Check(decode.Text, func(s string) error { return gang.UnixUser(s).Validate() }))}
 }
 
 // checkOwnUser refuses a user that an earlier tenant has.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 )
 
@@ -27,7 +28,7 @@ func (t Topology) AllLevels() []string {
 func (r *agentReader) topology(b *hcl.Block) {
 	a := r.agent
 	found := r.read(b.Body, []attribute{
-		{name: "levels", set: levels(&a.Topology.Levels), def: `["spine", "leaf"]`,
+		{name: "levels", set: decode.Into(&a.Topology.Levels, levels), def: `["spine", "leaf"]`,
 			doc: "The names of 1 to 8 network levels above the node, widest first. The level `datacenter` is added above them unless it " +
 				"is listed. A name has up to 40 of `a-z`, `0-9`, `_` and `-`, starts with a letter, and cannot be `node`."},
 		{name: "meta_prefix", set: nameOf(&a.Topology.MetaPrefix), def: `"gangd_"`,

@@ -13,6 +13,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/textfile"
 )
 
@@ -177,13 +178,13 @@ func (x *evaluator) validate(name string, block *hcl.Block) {
 	if !x.check(diags) {
 		return
 	}
-	read := func(attribute string, set func(cty.Value) error) bool {
+	read := func(attribute string, set decode.Setter) bool {
 		expr := content.Attributes[attribute].Expr
 		value, ok := x.evaluate(expr)
 		if !ok {
 			return false
 		}
-		err := set(value)
+		err := set(native(value))
 		if err != nil {
 			x.fail(expr.Range(), "Invalid "+attribute, "%s %v.", attribute, err)
 		}

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/big"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -57,8 +58,8 @@ func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 		{name: "required", set: boolean(&in.Required), def: "false", doc: "Refuses requests that omit the input. It excludes `default`."},
 		{name: "default", set: in.setDefault,
 			doc: "The value for requests that omit the input. Without it, the runner gets no value. An image cannot have one."},
-		{name: "min", set: in.bound(&in.Min), doc: "The lowest value of a number or an integer."},
-		{name: "max", set: in.bound(&in.Max), doc: "The highest value of a number or an integer."},
+		{name: "min", set: decode.Into(&in.Min, in.bound), doc: "The lowest value of a number or an integer."},
+		{name: "max", set: decode.Into(&in.Max, in.bound), doc: "The highest value of a number or an integer."},
 		{name: "choices", set: in.setChoices, doc: "The 1 to 1,024 values of a choice, each up to 255 bytes long."},
 		{name: "param", set: text(&in.Param), def: "the input's name",
 			doc: "The name under which the runner gets the value, in its `params` or, for an image, in its `inputs`. With `steps`, an " +
@@ -80,30 +81,23 @@ func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 	m.Inputs = append(m.Inputs, in.ModelInput)
 }
 
-func (in *inputBlock) setDefault(v cty.Value) error {
-	if v.IsNull() || !v.Type().IsPrimitiveType() {
-		return errors.New("must be a number, a boolean or a string")
+func (in *inputBlock) setDefault(v any) error {
+	switch v.(type) {
+	case string, bool, *big.Float:
+		return decode.Into(&in.Default, decode.JSON)(v)
 	}
-	var b bytes.Buffer
-	err := writeJSON(&b, v, 0)
-	in.Default = b.Bytes()
-	return err
+	return errors.New("must be a number, a boolean or a string")
 }
 
-func (in *inputBlock) bound(into **float64) func(cty.Value) error {
-	return func(v cty.Value) error {
-		*into = new(float64)
-		if err := fraction(*into, -video.MaxInputNumber, video.MaxInputNumber)(v); err != nil {
-			return err
-		}
-		if in.Type == video.InputInteger && **into != math.Trunc(**into) {
-			return errors.New("must be a whole number")
-		}
-		return nil
+func (in *inputBlock) bound(v any) (*float64, error) {
+	x, err := decode.Between(decode.Float, -video.MaxInputNumber, video.MaxInputNumber)(v)
+	if err == nil && in.Type == video.InputInteger && x != math.Trunc(x) {
+		err = errors.New("must be a whole number")
 	}
+	return &x, err
 }
 
-func (in *inputBlock) setChoices(v cty.Value) error {
+func (in *inputBlock) setChoices(v any) error {
 	if texts(&in.Choices)(v) != nil || len(in.Choices) == 0 || len(in.Choices) > maxChoices {
 		return fmt.Errorf(`must be a list of 1 to %d strings, such as ["anime", "film"]`, maxChoices)
 	}
@@ -118,18 +112,12 @@ func (in *inputBlock) setChoices(v cty.Value) error {
 	return nil
 }
 
-func (in *inputBlock) setWork(v cty.Value) error {
+func (in *inputBlock) setWork(v any) error {
 	if in.numeric() {
 		in.Proportional = true
 		return oneOf(new(string), "proportional")(v)
 	}
-	in.Factors = make(map[string]float64)
-	return entries(`{ "hd" = 2 }`, func(key string, value cty.Value) error {
-		var f float64
-		err := factor(&f)(value)
-		in.Factors[key] = f
-		return err
-	})(v)
+	return decode.Into(&in.Factors, decode.Map(multiplier, `{ "hd" = 2 }`))(v)
 }
 
 func (in *inputBlock) numeric() bool {
@@ -243,13 +231,13 @@ func (in *inputBlock) checkWork(*video.Model) (string, error) {
 }
 
 // frameRates takes one frame rate, or a list whose first entry is the default.
-func frameRates(m *video.Model) func(cty.Value) error {
-	rate := func(into *int) func(cty.Value) error { return numberBetween(into, 1, 240) }
-	return func(v cty.Value) error {
-		if v.IsNull() || !v.Type().IsTupleType() {
-			return rate(&m.FramesPerSecond)(v)
+func frameRates(m *video.Model) decode.Setter {
+	rate := decode.Between(decode.Int, 1, 240)
+	return func(v any) error {
+		if _, isList := v.([]any); !isList {
+			return decode.Into(&m.FramesPerSecond, rate)(v)
 		}
-		err := listOf(&m.FrameRates, `[24, 16]`, rate)(v)
+		err := decode.Into(&m.FrameRates, listOf(rate, `[24, 16]`))(v)
 		if err == nil {
 			m.FramesPerSecond = m.FrameRates[0]
 		}
@@ -257,16 +245,10 @@ func frameRates(m *video.Model) func(cty.Value) error {
 	}
 }
 
-func frameCounts(into *video.FrameCounts) func(cty.Value) error {
-	return func(v cty.Value) error {
-		var formula string
-		valid := text(&formula)(v) == nil
-		if valid {
-			*into, valid = video.ParseFrameCounts(formula)
-		}
-		if !valid {
-			return errors.New(`must be a formula in quotes, such as "8n+1" or "4n"`)
-		}
-		return nil
+func frameCounts(v any) (video.FrameCounts, error) {
+	formula, isText := v.(string)
+	if counts, valid := video.ParseFrameCounts(formula); isText && valid {
+		return counts, nil
 	}
+	return video.FrameCounts{}, errors.New(`must be a formula in quotes, such as "8n+1" or "4n"`)
 }

@@ -2,15 +2,15 @@ package config
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -35,7 +35,7 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 				"when it ends.",
 			read: func(b *hcl.Block) {
 				m.Checkpoint = new(gang.Checkpoint)
-				r.checkpoint(b.Body, m.Checkpoint)
+				r.read(b.Body, fromTable(attrs.CheckpointTiming(m.Checkpoint)...))
 			}},
 		nested{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) },
 			doc: "Gives the run times of videos of one size and length, measured with the model's `steps` and with inputs whose `work` " +
@@ -62,23 +62,22 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 }
 
 func modelAttributes(m *video.Model) []attribute {
-	return []attribute{
+	timeouts := fromTable(attrs.StartTimeout(&m.Timeouts.Start), attrs.StepTimeout(&m.Timeouts.Step), attrs.FinishTimeout(&m.Timeouts.Finish))
+	return append([]attribute{
 		{name: "description", set: text(&m.Description), doc: "Explains the model to users."},
-		{name: "template", required: true, set: label(&m.Template),
+		{name: "template", required: true, set: decode.Into(&m.Template, label),
 			doc: "The [template](template.md) that renders the videos. It cannot have `run_as = \"tenant\"`."},
-		{name: "weights", set: modelReference(&m.Weights), def: "the template's name",
+		{name: "weights", set: decode.Into(&m.Weights, modelReference), def: "the template's name",
 			doc: "The `model` of the videos' gangs: `NAME` or `NAME@VERSION`. The top-level `model` block of that name applies to it. " +
 				"Video models with the same template and weights share warm lanes."},
-		{name: "sizes", required: true, set: listOf(&m.Sizes, `["1280x720"]`, pictureSize),
+		{name: "sizes", required: true, set: decode.Into(&m.Sizes, listOf(pictureSize, `["1280x720"]`)),
 			doc: "Up to 32 sizes that clients may request, such as `1280x720`. The first is the default."},
 		{name: "seconds", required: true,
 			doc: "Up to 32 lengths that clients may request, each 1 to 3,600 whole seconds. The first is the default.",
-			set: listOf(&m.Seconds, `[5, 10]`, func(into *int) func(cty.Value) error {
-				return numberBetween(into, 1, maxVideoSeconds)
-			})},
+			set: decode.Into(&m.Seconds, listOf(decode.Between(decode.Int, 1, maxVideoSeconds), `[5, 10]`))},
 		{name: "fps", required: true, set: frameRates(m),
 			doc: "The frame rate, or a list of those that clients may request, of which the first is the default."},
-		{name: "frame_counts", set: frameCounts(&m.FrameCounts), def: "any",
+		{name: "frame_counts", set: decode.Into(&m.FrameCounts, frameCounts), def: "any",
 			doc: "The frame counts that the model can render, as a formula such as `8n+1`. Seconds times frame rate is rounded up to the " +
 				"next such count."},
 		{name: "steps", required: true, set: numberBetween(&m.Steps, 1, maxVideoSteps), doc: "The number of denoising steps."},
@@ -97,13 +96,10 @@ func modelAttributes(m *video.Model) []attribute {
 			doc: "The topology level within which all GPUs of a video must lie."},
 		{name: "reuse", set: oneOf((*string)(&m.Reuse), string(gang.ReuseAny), string(gang.ReuseTenant), string(gang.ReuseNever)), def: `"any"`,
 			doc: "Whose gangs may reuse the lanes of a video, as in a [gang file](gang-file.md#gang)."},
-		{name: "params", set: runnerParams(&m.Params),
+		{name: "params", set: decode.Into(&m.Params, runnerParams),
 			doc: "Fixed parameters for the runner. They cannot include those that gangd sets for each video: `prompt`, `seed`, `width`, " +
 				"`height`, `frames`, `fps` and `steps`."},
-		startTimeout(&m.Timeouts.Start),
-		stepTimeout(&m.Timeouts.Step),
-		finishTimeout(&m.Timeouts.Finish),
-	}
+	}, timeouts...)
 }
 
 // measured reads how long videos of one size and length took.
@@ -117,7 +113,7 @@ func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
 	r.read(b.Body, []attribute{
 		{name: "seconds", required: true, set: fraction(&one.Seconds, 0.1, maxVideoSeconds),
 			doc: "The measured length: the rendered frames divided by the default `fps`. For 49 frames at 24 fps, write 2.04."},
-		{name: "took", required: true, set: sizes(&took),
+		{name: "took", required: true, set: decode.Into(&took, attrs.RunTimes),
 			doc: "The run time by GPU count, such as `{ \"1\" = \"1041s\", \"8\" = \"155s\" }`. A video may run elastically at any of these " +
 				"counts."},
 	})
@@ -143,7 +139,7 @@ func (r *agentReader) videoTier(m *video.Model, b *hcl.Block) {
 		{name: "within", required: true, set: timeout(&t.Within),
 			doc: "The target run time. A video requests the fewest GPUs that meet it, or else the fastest count. Under load it may run " +
 				"at a more efficient count, and take longer."},
-		{name: "price", set: money(&t.Price), def: `"0"`,
+		{name: "price", set: decode.Into(&t.Price, money), def: `"0"`,
 			doc: "The price of one GPU-second, with up to 6 decimals. A video costs its requested GPUs times its expected run time times " +
 				"this price, whatever its actual run time. Failed videos are free."},
 		{name: "deadline", set: durationBetween(&t.Deadline, time.Second, maxDeadline), def: "none",
@@ -156,68 +152,45 @@ func (r *agentReader) videoTier(m *video.Model, b *hcl.Block) {
 	m.Tiers = append(m.Tiers, t)
 }
 
-// listOf takes a list in which there is something, and nothing twice.
-func listOf[T comparable](into *[]T, example string, element func(*T) func(cty.Value) error) func(cty.Value) error {
-	return func(v cty.Value) error {
-		if v.IsNull() || !v.Type().IsTupleType() || v.LengthInt() == 0 || v.LengthInt() > maxOffered {
-			return fmt.Errorf("must be a list with 1 to %d entries, such as %s", maxOffered, example)
+// listOf decodes a non-empty list without duplicates.
+func listOf[T comparable](element decode.Func[T], example string) decode.Func[[]T] {
+	return func(v any) (list []T, _ error) {
+		values, _ := v.([]any)
+		if len(values) == 0 || len(values) > maxOffered {
+			return nil, fmt.Errorf("must be a list with 1 to %d entries, such as %s", maxOffered, example)
 		}
-		var list []T
-		for _, value := range v.AsValueSlice() {
-			var one T
-			if err := element(&one)(value); err != nil {
-				return fmt.Errorf("contains an entry that %w", err)
+		for _, value := range values {
+			one, err := element(value)
+			if err != nil {
+				return nil, fmt.Errorf("contains an entry that %w", err)
 			}
 			if slices.Contains(list, one) {
-				return fmt.Errorf("contains %v twice", one)
+				return nil, fmt.Errorf("contains %v twice", one)
 			}
 			list = append(list, one)
 		}
-		*into = list
-		return nil
+		return list, nil
 	}
 }
 
-func pictureSize(into *video.Size) func(cty.Value) error {
-	return func(v cty.Value) error {
-		var s string
-		if err := text(&s)(v); err != nil {
-			return err
-		}
-		parsed, err := video.ParseSize(s)
-		if err != nil {
-			return fmt.Errorf(`is %q, but must be width and height in pixels, such as "1280x720"`, s)
-		}
-		*into = parsed
-		return nil
-	}
-}
+var pictureSize = decode.Parsed(decode.Text, video.ParseSize, `is %q, but must be width and height in pixels, such as "1280x720"`)
 
 // ownParams follow from the request and from the model.
 var ownParams = []string{"fps", "frames", "height", "prompt", "seed", "steps", "width"}
 
 // runnerParams takes what a runner is told beside what gangd tells it.
-func runnerParams(into *map[string]json.RawMessage) func(cty.Value) error {
-	return func(v cty.Value) error {
-		var raw json.RawMessage
-		if err := object(&raw)(v); err != nil {
-			return err
+var runnerParams = decode.Then(decode.Object, func(raw json.RawMessage) (params map[string]json.RawMessage, err error) {
+	err = json.Unmarshal(raw, &params)
+	for _, own := range ownParams {
+		if _, given := params[own]; given {
+			return nil, fmt.Errorf("contains %q, which is reserved: gangd sets it for each video", own)
 		}
-		var params map[string]json.RawMessage
-		if err := json.Unmarshal(raw, &params); err != nil {
-			return errors.New("must be an object that can be encoded as JSON")
-		}
-		for _, own := range ownParams {
-			if _, given := params[own]; given {
-				return fmt.Errorf("contains %q, which is reserved: gangd sets it for each video", own)
-			}
-		}
-		*into = params
-		return nil
 	}
-}
+	return params, err
+})
 
 // modelReference reads NAME or NAME@VERSION.
-func modelReference(into *string) func(cty.Value) error {
-	return checked(into, func(s string) error { return label(new(string))(cty.StringVal(gang.ModelName(s))) })
-}
+var modelReference = decode.Check(decode.Text, func(s string) error {
+	_, err := label(gang.ModelName(s))
+	return err
+})

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
@@ -82,9 +82,9 @@ func (r *agentReader) videos(b *hcl.Block) {
 	var limits video.Limits
 	found := r.read(b.Body, []attribute{
 		{name: "default", set: nameOf(&v.Catalog.Default), def: "the first model", doc: "The model or alias of requests that name none."},
-		{name: "aliases", set: aliases(&v.Catalog.Aliases),
+		{name: "aliases", set: decode.Into(&v.Catalog.Aliases, aliases),
 			doc: "Up to 1,000 alternative names for models, such as `{ wan = \"wan-2.2.1\" }`."},
-		{name: "currency", set: currency(&v.Currency), def: `"USD"`, doc: "The ISO 4217 code of the currency of all prices."},
+		{name: "currency", set: decode.Into(&v.Currency, currency), def: `"USD"`, doc: "The ISO 4217 code of the currency of all prices."},
 		{name: "moderation", set: nameOf(&v.Moderation),
 			doc: "The path of the [moderation policy](../operate/security.md#moderation). A reload reads the file again."},
 		{name: "moderation_wait", set: timeout(&v.ModerationWait), def: `"15m"`,
@@ -97,7 +97,7 @@ func (r *agentReader) videos(b *hcl.Block) {
 			doc: "The maximum number of unfinished videos, over all tenants."},
 		{name: "max_ended", set: numberBetween(&v.MaxEnded, 1, 100_000), def: "10000",
 			doc: "The maximum number of ended videos that stay in Consul. Older ones are archived in the blob store."},
-		{name: "public_url", set: optional(baseURL(&v.Serving.PublicURL)), def: "the request's scheme and `Host`",
+		{name: "public_url", set: optional(decode.Into(&v.Serving.PublicURL, baseURL)), def: "the request's scheme and `Host`",
 			doc: "The base of a video's `urls`, which may have a path. Set it behind a proxy that terminates TLS or changes `Host`, " +
 				"because gangd ignores `X-Forwarded-*` headers."},
 		{name: "presigned_urls", set: durationBetween(&v.Serving.PresignFor, 10*time.Second, 7*24*time.Hour), def: "disabled",
@@ -133,28 +133,21 @@ func (r *agentReader) videos(b *hcl.Block) {
 func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 	c := &Classifier{Timeout: 20 * time.Second, AtOnce: 64}
 	r.read(b.Body, []attribute{
-		{name: "url", required: true, set: endpoint(&c.URL),
+		{name: "url", required: true, set: decode.Into(&c.URL, endpoint),
 			doc: "The service's full URL, such as `https://api.openai.com/v1/moderations`."},
 		{name: "token_file", set: nameOf(&c.TokenFile), doc: "A file that holds the bearer token for the service."},
 		{name: "model", set: nameOf(&c.Model), doc: "The `model` to request from the service."},
 		{name: "timeout", set: timeout(&c.Timeout), def: `"20s"`, doc: "The time limit of one request."},
 		{name: "at_once", set: numberBetween(&c.AtOnce, 1, 1024), def: "64",
 			doc: "The maximum number of concurrent requests. Each frame is one request."},
-		{name: "thresholds", set: entries("{ violence = 0.8 }", c.setThreshold),
+		{name: "thresholds", set: decode.Into(&c.Thresholds, decode.Map(decode.Between(decode.Float, 0.001, 1), "{ violence = 0.8 }")),
 			doc: "The scores, from 0.001 to 1, at which categories reject, such as `{ violence = 0.8 }`. They replace the service's own " +
 				"decision for those categories."},
 	})
-	return c
-}
-
-func (c *Classifier) setThreshold(category string, v cty.Value) error {
-	if c.Thresholds == nil {
-		c.Thresholds = make(map[string]float64)
+	if len(c.Thresholds) == 0 {
+		c.Thresholds = nil // the moderation policy's version hashes this field
 	}
-	var score float64
-	err := fraction(&score, 0.001, 1)(v)
-	c.Thresholds[category] = score
-	return err
+	return c
 }
 
 // checkCatalog checks how the models, each of which is sound, go with their other names. One
@@ -212,70 +205,42 @@ func limitsOf(l *video.Limits) []attribute {
 			doc: "The maximum number of videos in progress. Further videos wait."},
 		{name: "gpu_seconds_per_day", def: "0",
 			doc: "The maximum GPU time per UTC day.",
-			set: func(v cty.Value) error {
+			set: func(v any) error {
 				var n int
 				err := numberBetween(&n, 0, math.MaxInt32)(v)
 				l.GPUSeconds = int64(n)
 				return err
 			}},
-		{name: "spend_per_day", set: money(&l.Spend), def: `"0"`,
+		{name: "spend_per_day", set: decode.Into(&l.Spend, money), def: `"0"`,
 			doc: "The maximum amount per UTC day, in the service's `currency`, with up to 6 decimals."},
 	}
 }
 
-func aliases(into *map[string]string) func(cty.Value) error {
-	return func(v cty.Value) error {
-		out := make(map[string]string)
-		err := entries(`{ wan = "wan-2.2.1" }`, func(alias string, v cty.Value) error {
-			if !gang.IsLabel(alias) {
-				return errors.New("is not a valid name: use letters, digits, '.', '_', '-' and '/'")
-			}
-			var model string
-			err := nameOf(&model)(v)
-			out[alias] = model
-			return err
-		})(v)
-		if err == nil && len(out) > maxAliases {
-			err = fmt.Errorf("has %d entries; the limit is %d", len(out), maxAliases)
+func aliases(v any) (map[string]string, error) {
+	models, err := decode.Entries(func(alias string, model any) (string, error) {
+		if !gang.IsLabel(alias) {
+			return "", errors.New("is not a valid name: use letters, digits, '.', '_', '-' and '/'")
 		}
-		*into = out
-		return err
+		return decode.NonEmpty(model)
+	}, `{ wan = "wan-2.2.1" }`)(v)
+	if len(models) > maxAliases {
+		err = fmt.Errorf("has %d entries; the limit is %d", len(models), maxAliases)
 	}
+	return models, err
 }
 
 var currencyRule = regexp.MustCompile(`^[A-Z]{3}$`)
 
-func currency(into *string) func(cty.Value) error {
-	return checked(into, func(s string) error {
-		if !currencyRule.MatchString(s) {
-			return fmt.Errorf(`is %q, but must be a three-letter currency code, such as "USD"`, s)
-		}
-		return nil
-	})
-}
+var currency = decode.Where(decode.Text, currencyRule.MatchString, `is %q, but must be a three-letter currency code, such as "USD"`)
 
 // endpoint takes the URL of a service that is asked as it stands.
-func endpoint(into *string) func(cty.Value) error {
-	return checked(into, func(s string) error {
-		u, err := url.Parse(s)
-		if err != nil || u.Host == "" || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
-			return errors.New(`must be a URL without a password, such as "https://api.openai.com/v1/moderations"`)
-		}
-		return nil
-	})
-}
-
-func money(into *video.Money) func(cty.Value) error {
-	return func(v cty.Value) error {
-		var s string
-		if text(&s)(v) != nil {
-			return errors.New(`must be an amount in quotes, such as "0.0012"`)
-		}
-		amount, err := video.ParseMoney(s)
-		if err != nil {
-			return fmt.Errorf(`is %q, but must be an amount up to %s with at most 6 decimals, such as "0.0012"`, s, video.MaxMoney)
-		}
-		*into = amount
-		return nil
+var endpoint = decode.Check(decode.Text, func(s string) error {
+	u, err := url.Parse(s)
+	if err != nil || u.Host == "" || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
+		return errors.New(`must be a URL without a password, such as "https://api.openai.com/v1/moderations"`)
 	}
-}
+	return nil
+})
+
+var money = decode.Parsed(decode.Expect(decode.Text, `must be an amount in quotes, such as "0.0012"`), video.ParseMoney,
+	fmt.Sprintf(`is %%q, but must be an amount up to %s with at most 6 decimals, such as "0.0012"`, video.MaxMoney))

@@ -1,10 +1,6 @@
 package config
 
-import (
-	"testing"
-
-	"github.com/zclconf/go-cty/cty"
-)
+import "testing"
 
 func TestOrigins_AreWhatBrowsersSend(t *testing.T) {
 	for text, want := range map[string]string{
@@ -21,8 +17,7 @@ func TestOrigins_AreWhatBrowsersSend(t *testing.T) {
 		"https://app.example?":     "",
 		"https://bücher.example":   "",
 	} {
-		var got []string
-		err := origins(&got)(cty.TupleVal([]cty.Value{cty.StringVal(text)}))
+		got, err := origins([]any{text})
 		if (err != nil) != (want == "") || err == nil && got[0] != want {
 			t.Errorf("%q: got %q, %v, want %q", text, got, err, want)
 		}
@@ -36,8 +31,7 @@ func TestBaseURL_TakesOnlyAPrefix(t *testing.T) {
 		"https://me:pw@example.com":  "",
 		"https://example.com?a=b":    "",
 	} {
-		var got string
-		if err := baseURL(&got)(cty.StringVal(text)); (err != nil) != (want == "") || err == nil && got != want {
+		if got, err := baseURL(text); (err != nil) != (want == "") || err == nil && got != want {
 			t.Errorf("%q: got %q, %v, want %q", text, got, err, want)
 		}
 	}

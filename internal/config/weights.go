@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
-	"github.com/zclconf/go-cty/cty"
 
+	"github.com/gangd/gangd/internal/config/decode"
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
@@ -19,10 +19,10 @@ const (
 func (r *agentReader) weights(b *hcl.Block) {
 	s := &r.agent.Weights
 	found := r.read(b.Body, append(treeAttributes(s),
-		attribute{name: "proxy", set: server(&s.Proxy),
+		attribute{name: "proxy", set: decode.Into(&s.Proxy, server),
 			doc: "The URL of a forward proxy through which every node requests presigned blob store URLs, instead of reading from peers. " +
 				"It can cache an HTTPS store only by intercepting TLS. It excludes `mirror` and a `file://` store."},
-		attribute{name: "mirror", set: server(&s.Mirror),
+		attribute{name: "mirror", set: decode.Into(&s.Mirror, server),
 			doc: "The URL of a caching reverse proxy that every node reads instead of its peers. It must pass on the `Host` header. For " +
 				"a `file://` store, it is any web server for that directory."},
 	))
@@ -41,19 +41,12 @@ func treeAttributes(s *weights.Settings) []attribute {
 		{name: "origin_readers", set: numberBetween(&s.OriginReaders, 1, 65_536), def: "4",
 			doc: "The maximum number of downloads that read the blob store at once, over all versions."},
 		{name: "fanout", set: numberBetween(&s.Fanout, 1, 16), def: "2", doc: "The maximum number of peers to which a node sends one version."},
-		{name: "bandwidth_mbit", set: bandwidthCap(&s.BandwidthMbit), def: "0",
+		{name: "bandwidth_mbit", set: decode.Into(&s.BandwidthMbit, bandwidthCap), def: "0",
 			doc: "The cap on each node's transfers in each direction, in Mbit/s. It is at least 10, or 0 for no cap."},
-		{name: "busy_bandwidth_mbit", set: bandwidthCap(&s.BusyBandwidthMbit), def: "10000",
+		{name: "busy_bandwidth_mbit", set: decode.Into(&s.BusyBandwidthMbit, bandwidthCap), def: "10000",
 			doc: "A further cap that applies while the node runs a gang, in Mbit/s. It is at least 10, or 0 for none."},
 	}
 }
 
-func bandwidthCap(into *int) func(cty.Value) error {
-	return func(v cty.Value) error {
-		err := numberBetween(into, 0, maxBandwidthMbit)(v)
-		if err == nil && *into != 0 && *into < minBandwidthMbit {
-			return fmt.Errorf("is %d, but must be at least %d, or 0 for no cap", *into, minBandwidthMbit)
-		}
-		return err
-	}
-}
+var bandwidthCap = decode.Where(decode.Between(decode.Int, 0, maxBandwidthMbit), func(n int) bool { return n == 0 || n >= minBandwidthMbit },
+	fmt.Sprintf("is %%d, but must be at least %d, or 0 for no cap", minBandwidthMbit))

@@ -1,6 +1,7 @@
 package gang
 
 import (
+	"cmp"
 	"maps"
 	"path"
 	"regexp"
@@ -78,4 +79,12 @@ func (j *Jobspec) validate(f *faults) {
 			f.bad(FieldJobspec, "cannot mount %.300q at %.300q: the source must be absolute or in the task directory, and the destination absolute", bind.Source, bind.Destination)
 		}
 	}
+}
+
+var notInName = regexp.MustCompile(`[^a-z0-9]+`)
+
+// NameFromJob derives a valid gang name from the ID of a Nomad job.
+func NameFromJob(id string) string {
+	name := strings.Trim(notInName.ReplaceAllString(strings.ToLower(id), "-"), "-")
+	return cmp.Or(strings.TrimRight(name[:min(len(name), MaxNameLen)], "-"), "job")
 }

@@ -7,12 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
 // A handle may reserve no more than this, because its reservation is lost to gangs. Nomad's defaults fit.
@@ -20,15 +19,6 @@ const (
 	MaxCPUMHz    = 500
 	MaxMemoryMiB = 512
 )
-
-// refusedAttributes are those of a gang file that a job cannot set, with the alternative.
-var refusedAttributes = map[string]string{
-	"array":  "dispatch a parameterized job once for each index",
-	"files":  "Nomad uploads no files; use an image, a volume or `gangd submit`",
-	"name":   "the gang is named after the job",
-	"nodes":  "only an operator can restrict a gang to named nodes",
-	"tenant": "the job's namespace determines the tenant",
-}
 
 // refusedBlocks would act on the handle, and not on the ranks.
 var refusedBlocks = map[string]string{
@@ -44,14 +34,6 @@ var refusedBlocks = map[string]string{
 	"volume":   "set volumes in config",
 }
 
-// Attributes by their type, where Nomad's form differs from a gang file's.
-var (
-	// objects may be written as blocks, which Nomad stores as lists.
-	objects = []string{"checkpoint", "elastic", "env", "image_auth", "inputs", "labels", "params", "ports", "secret_env", "topology"}
-	// scalars are numbers and booleans, which interpolation turns into strings.
-	scalars = []string{"cores", "cpu", "gpus", "gpus_per_node", "infra_retries", "preemptible"}
-)
-
 // Request returns the job's gang as a JSON gang file. The gang file's reader validates its attributes.
 func (j Job) Request() ([]byte, error) {
 	if err := j.Check(); err != nil {
@@ -59,16 +41,21 @@ func (j Job) Request() ([]byte, error) {
 	}
 	task := j.Tasks[0]
 	variables := interpolator{values: j.variables(task)}
-	request := make(map[string]any)
+	table, request := attrs.ByName(), make(map[string]any)
 	for _, name := range slices.Sorted(maps.Keys(task.Config)) {
-		if instead, refused := refusedAttributes[name]; refused {
+		if instead := table[name].NoHandle; instead != "" {
 			return nil, fmt.Errorf("config.%s is not supported: %s", name, instead)
 		}
 		value, err := variables.expand(task.Config[name])
+		if err == nil {
+			value, err = retype(table[name].Form, value)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("config.%s: %w", name, err)
 		}
-		request[name] = retype(name, value)
+		if value != nil || task.Config[name] == nil { // the reader rejects an explicit null
+			request[name] = value
+		}
 	}
 	params, err := j.payloadParams()
 	if err != nil {
@@ -116,29 +103,24 @@ func (j Job) Check() error {
 	return nil
 }
 
-var notInName = regexp.MustCompile(`[^a-z0-9]+`)
-
 // GangName derives a gang's name from the job's ID or, if it was dispatched or launched, its parent's.
-func (j Job) GangName() string {
-	name := strings.Trim(notInName.ReplaceAllString(strings.ToLower(cmp.Or(j.ParentID, j.ID)), "-"), "-")
-	return cmp.Or(strings.TrimRight(name[:min(len(name), gang.MaxNameLen)], "-"), "job")
-}
+func (j Job) GangName() string { return gang.NameFromJob(cmp.Or(j.ParentID, j.ID)) }
 
-func retype(name string, value any) any {
-	if list, ok := value.([]any); ok && len(list) == 1 && slices.Contains(objects, name) {
-		return list[0]
+// retype undoes two conversions: Nomad stores a block as a list, and interpolation yields only strings.
+// It leaves a value of the wrong type for the gang file's reader to report.
+func retype(form attrs.Form, value any) (any, error) {
+	if list, _ := value.([]any); len(list) == 1 && (form == attrs.Object || form == attrs.Pairs) {
+		return list[0], nil
 	}
-	text, ok := value.(string)
-	if !ok || !slices.Contains(scalars, name) {
-		return value
+	switch text, isText := value.(string); {
+	case isText && form == attrs.Pairs, form == attrs.Bool && (text == "true" || text == "false"):
+		return form.Parse(text)
+	case form == attrs.Integer:
+		if n, err := form.Parse(text); err == nil {
+			return n, nil
+		}
 	}
-	if n, err := strconv.Atoi(text); err == nil {
-		return n
-	}
-	if text == "true" || text == "false" {
-		return text == "true"
-	}
-	return value
+	return value, nil
 }
 
 func (j Job) payloadParams() (params map[string]any, err error) {

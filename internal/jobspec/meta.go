@@ -5,36 +5,42 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
 // metaPrefix starts the meta keys that set a gang's attributes.
 const metaPrefix = "gangd_"
 
-type metaKind int
+// metaKey is the attribute that a meta key names, and the nested block that has it, if any.
+type metaKey struct {
+	attrs.Attribute
+	parent string
+}
 
-const (
-	metaText metaKind = iota + 1
-	metaNumber
-	metaBool
-	metaList // separated by commas
-)
+// metaKeys has every attribute. BLOCK_NAME is the attribute NAME of a nested block.
+var metaKeys = func() map[string]metaKey {
+	keys := make(map[string]metaKey)
+	for name, a := range attrs.ByName() {
+		switch {
+		case name == gang.FieldSecretEnv:
+			a.Form = attrs.List // of names in env, because meta is not secret
+		case a.Block != nil:
+			a.Form = attrs.Bool // enables the block
+			for _, inner := range a.Block() {
+				keys[name+"_"+inner.Name] = metaKey{inner, name}
+			}
+		}
+		keys[name] = metaKey{Attribute: a}
+	}
+	return keys
+}()
 
-// MetaKeys are the attributes that meta can set. BLOCK_NAME is the attribute NAME of a nested block.
-var MetaKeys = map[string]metaKind{
-	"after": metaList, "after_any": metaList, "array": metaText, "estimate": metaText, "files": metaList,
-	"gpu": metaText, "gpu_memory": metaText, "idle_timeout": metaText, "infra_retries": metaNumber, "lost_after": metaText,
-	"max_run": metaText, "model": metaText, "preemptible": metaBool, "processes": metaText, "secret_env": metaList,
-	"start_timeout": metaText, "step_timeout": metaText, "template": metaText, "tenant": metaText, "tier": metaText,
-
-	"checkpoint": metaBool, "checkpoint_cost": metaText, "checkpoint_every": metaText, "checkpoint_keep": metaText,
-	"checkpoint_layout": metaText, "checkpoint_restore": metaText, "checkpoint_resume_from": metaText, "checkpoint_retain": metaText,
-	"checkpoint_settle": metaText, "checkpoint_signal": metaText, "checkpoint_stall_timeout": metaText, "checkpoint_stop_signal": metaText,
-
-	"topology_prefer": metaText, "topology_require": metaText, "topology_segment": metaNumber,
+// MetaKeys lists the names that can follow gangd_ in a meta key.
+func MetaKeys() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(metaKeys)), func(name string) bool { return metaKeys[name].NoMeta != "" })
 }
 
 // metaValue is a value and the block that set it.
@@ -108,47 +114,34 @@ func (t *translation) meta(values map[string]metaValue) {
 		name, text := notInVariable.ReplaceAllString(key, "_"), t.interpolate(v.text, v.in, key)
 		t.context.Env["NOMAD_META_"+strings.ToUpper(name)], t.context.Env["NOMAD_META_"+name] = text, text
 	}
-	if t.attributes["checkpoint"] == false {
-		delete(t.attributes, "checkpoint")
-	}
+	maps.DeleteFunc(t.attributes, func(name string, value any) bool { return metaKeys[name].Block != nil && value == false })
 }
 
 func (t *translation) metaAttribute(attribute string, v metaValue) {
 	key := metaPrefix + attribute
-	var value any
-	var err error
-	switch MetaKeys[attribute] {
-	case metaText:
-		value = v.text
-	case metaNumber:
-		if value, err = strconv.Atoi(v.text); err != nil {
-			v.in.refuse(key, "%q is not a whole number", v.text)
-		}
-	case metaBool:
-		if value, err = strconv.ParseBool(v.text); err != nil {
-			v.in.refuse(key, `%q is neither "true" nor "false"`, v.text)
-		}
-	case metaList:
-		value = strings.FieldsFunc(v.text, func(r rune) bool { return r == ',' || r == ' ' })
-	default:
-		v.in.refuse(key, "unknown key: after %s, use one of %s", metaPrefix, strings.Join(slices.Sorted(maps.Keys(MetaKeys)), ", "))
-		return
-	}
-	switch nested, name, _ := strings.Cut(attribute, "_"); {
+	a, known := metaKeys[attribute]
+	switch value, err := a.Form.Parse(v.text); {
+	case !known:
+		v.in.refuse(key, "unknown key: after %s, use one of %s", metaPrefix, strings.Join(MetaKeys(), ", "))
+	case a.NoMeta != "":
+		v.in.refuse(key, "not supported, because %s", a.NoMeta)
+	case err != nil:
+		v.in.refuse(key, "%v", err)
+	case value == nil:
 	case attribute == gang.FieldSecretEnv:
 		t.env.secret, t.origins[attribute] = value.([]string), v.in.at(key)
 	case attribute == gang.OverrideFiles:
 		t.set(attribute, uploadNames(value.([]string)), v.in.at(key))
-	case attribute == "checkpoint" && value == true:
+	case a.Block != nil && value == true:
 		t.set(attribute, map[string]any{}, v.in.at(key))
-	case name != "" && (nested == "checkpoint" || nested == "topology"):
-		if t.attributes[nested] == nil {
-			t.set(nested, map[string]any{}, v.in.at(key))
+	case a.parent != "":
+		if t.attributes[a.parent] == nil {
+			t.set(a.parent, map[string]any{}, v.in.at(key))
 		}
-		if attributes, enabled := t.attributes[nested].(map[string]any); enabled {
-			attributes[name], t.origins[name] = value, v.in.at(key)
+		if attributes, enabled := t.attributes[a.parent].(map[string]any); enabled {
+			attributes[a.Name], t.origins[a.Name] = value, v.in.at(key)
 		} else {
-			v.in.note(key, "not used: gangd_checkpoint is false")
+			v.in.note(key, "not used: %s is false", metaPrefix+a.parent)
 		}
 	default:
 		t.set(attribute, value, v.in.at(key))

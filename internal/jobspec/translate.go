@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
 // DefaultTemplate is the template that runs a job unless its meta names another.
@@ -133,14 +133,11 @@ func only(parent block, field, advice string) (block, bool) {
 	return children[0], true
 }
 
-var notInName = regexp.MustCompile(`[^a-z0-9]+`)
-
 // identity sets the gang's name, its settings from meta, and the variables that describe the job.
 func (t *translation) identity(job, group, task block, o Options) {
 	id, name := job.text("ID"), job.text("Name")
 	id, name = cmp.Or(id, name), cmp.Or(name, id)
-	gangName := strings.Trim(notInName.ReplaceAllString(strings.ToLower(id), "-"), "-")
-	t.set("name", cmp.Or(strings.TrimRight(gangName[:min(len(gangName), gang.MaxNameLen)], "-"), "job"), "job")
+	t.set("name", gang.NameFromJob(id), "job")
 	t.context.Env = map[string]string{
 		"NOMAD_JOB_ID": id, "NOMAD_JOB_NAME": name, "NOMAD_GROUP_NAME": group.text("Name"), "NOMAD_TASK_NAME": task.text("Name"),
 	}
@@ -174,8 +171,8 @@ func (t *translation) retries(job, group, task block) {
 	}
 	read(append(job.children("Reschedule", ""), group.children("ReschedulePolicy", "")...), &reschedules)
 	read(append(group.children("RestartPolicy", ""), task.children("RestartPolicy", "")...), &restarts)
-	if _, fromMeta := t.attributes["infra_retries"]; origin != "" && !fromMeta {
-		t.set("infra_retries", min((restarts+1)*(reschedules+1)-1, gang.MaxRetries), origin)
+	if _, fromMeta := t.attributes[attrs.InfraRetries]; origin != "" && !fromMeta {
+		t.set(attrs.InfraRetries, min((restarts+1)*(reschedules+1)-1, gang.MaxRetries), origin)
 	}
 }
 

@@ -96,12 +96,14 @@ def record_names(release: Release) -> None:
     readers = {"agent": ["agent", "-config"], "gang": ["submit"], "scenario": ["sim"]}
     code_files = ["gangd/client/*.go", *(f"internal/{package}/*.go" for package in ("api", "video", "gang"))]
     variables = "terraform/dev/variables.tf"
+    hcl = {kind: list(hcl_names(release, command, [])) for kind, command in readers.items()}
+    task = find(r'\{Name: "(\w+)", Kind', "internal/nomad/taskconfig/*.go")
     names = {
         "commands": dict(commands(release, [])),
-        "hcl": {kind: list(hcl_names(release, command, [])) for kind, command in readers.items()},
+        "hcl": hcl,
         "plugins": {name: settings("common") + settings(name.title()) for name in ("device", "driver")},
-        "task": find(r'\{Name: "(\w+)", Kind', "internal/nomad/taskconfig/*.go"),
-        "handle": section("internal/nomad/taskconfig/handle.go", "var HandleAttributes", "}", r'"(\w+)"'),
+        "task": task,
+        "handle": sorted({"name", *(path.split("/")[1] for path in hcl["gang"] if path.startswith("gang "))} - {"jobspec", *task}),
         "reference": {
             "rank variable": section(template, "## Environment variables", "\n## ", r"`(?!PCI_BUS_ID)([A-Z]{2}\w+)`"),
             "CLI variable": section(cli, "## Environment variables", "\n## ", r"\n([A-Z]+_\w+)"),

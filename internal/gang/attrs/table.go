@@ -1,0 +1,253 @@
+package attrs
+
+import (
+	"time"
+
+	"github.com/gangd/gangd/internal/config/decode"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// InfraRetries names the attribute that a job's restart and reschedule blocks also set.
+const InfraRetries = "infra_retries"
+
+const (
+	inConfig    = "the job sets it: use the task's config"
+	inResources = "the job sets it: use the task's resources"
+	inCounts    = "the job sets it: use the counts of the group and its device"
+)
+
+// Name is an attribute in JSON, but the block's label in HCL, so Attributes omits it.
+func (d *Draft) Name() Attribute {
+	return Attribute{Name: "name", Required: true, Set: decode.Into(&d.Spec.Name, decode.Text),
+		NoMeta: "the gang is named after the job: rename that", NoHandle: "the gang is named after the job"}
+}
+
+// Attributes returns the table, bound to d. Attributes are decoded, and listed in errors, in this order.
+func (d *Draft) Attributes() []Attribute {
+	s, o := d.Spec, &d.overrides
+	return []Attribute{
+		{Name: gang.OverrideCommand, Set: decode.Into(&o.Command, decode.NonEmpty), Default: "the template's", NoMeta: inConfig,
+			Doc: "Replaces the template's command and arguments. It is a name in `PATH`, an absolute path, or an uploaded file such as " +
+				"`./run.sh`, of up to 255 bytes; no shell is involved. Override: `command`."},
+		{Name: gang.OverrideArgs, Form: List, Set: decode.Into(&o.Args, arguments), Default: "the template's", NoMeta: inConfig,
+			Doc: "Replaces the template's arguments, with up to 16 KiB. With `protocol = \"none\"`, they can refer to [run " +
+				"variables](template.md#environment-variables), as in `$${MASTER_PORT}`. Override: `args`."},
+		{Name: gang.OverrideEnv, Form: Object, Set: decode.Into(&o.Env, decode.Map(decode.Scalar, `{ NCCL_DEBUG = "INFO" }`)),
+			NoMeta: "the job sets it: use the task's env block",
+			Doc: "Up to 16 KiB of variables that are merged into the template's environment, and stored unencrypted with the gang. They " +
+				"cannot be `GANGD_*`, `NOMAD_*`, `CUDA_VISIBLE_DEVICES`, `NVIDIA_VISIBLE_DEVICES`, or the rank, world size and master " +
+				"variables. Override: `env`."},
+		{Name: gang.FieldSecretEnv, Form: Object,
+			Set: decode.Into((*map[string]string)(&o.SecretEnv), decode.Map(decode.Scalar, `{ HF_TOKEN = var.token }`)),
+			Doc: "Like `env`, whose limit it shares, but gangd never shows the [secret](#secrets) values. A value cannot be empty. " +
+				"Override: `env`."},
+		{Name: gang.OverrideFiles, Form: List, Set: d.setFiles,
+			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
+			Doc: "Up to 128 files of 64 MiB each, which every node gets in `$GANGD_FILES_DIR`: a list of paths relative to the gang " +
+				"file, or an object that maps new names to paths or upload IDs. Directories are uploaded recursively, without hidden " +
+				"entries and `__pycache__`, and cannot contain symbolic links. Override: `files`."},
+		{Name: gang.FieldWorkDir, Set: decode.Into(&o.WorkDir, decode.NonEmpty),
+			Default: "the image's `WORKDIR`, or `$GANGD_FILES_DIR` if the gang sets `command` or `args`", NoMeta: inConfig,
+			Doc: "The ranks' working directory, absolute or relative to the task's directory, of up to 1 KiB. It cannot be set if the " +
+				"template has a `launcher`. Override: `command`."},
+		{Name: gang.FieldJobspec, Form: Object,
+			Set:    decode.Into(&o.Jobspec, decode.Struct[*gang.Jobspec]("that `gangd submit` derives from a Nomad job")),
+			NoMeta: "gangd derives it from the job: remove it",
+			Doc:    "`gangd submit` derives this from a [Nomad job](#nomad-jobs). Do not write it yourself."},
+		{Name: gang.OverrideImage, Set: decode.Into(&o.Image, decode.NonEmpty), Default: "the template's", NoMeta: inConfig,
+			Doc: "A [container image](../guides/models.md#container-images) for the ranks, from a registry in the tenant's " +
+				"`image_registries`. `command` then replaces its `ENTRYPOINT` and `CMD`, and `args` replaces its `CMD`. Override: " +
+				"`image`."},
+		{Name: gang.FieldImageAuth, Form: Object,
+			Set:     decode.Into(&o.ImageAuth, decode.Struct[*gang.RegistryAuth](`{ username = "ci", password = var.password }`)),
+			Default: "anonymous access",
+			NoMeta:  "the job sets it: use auth in the task's config",
+			Doc: "The credentials for the image's registry, as `{ username = \"ci\", password = var.password }`. They are used for the " +
+				"submission, and never stored. Override: `image`."},
+		{Name: gang.OverrideCPU, Form: Integer, Set: decode.Into(&o.Resources.CPUMHz, decode.Between(decode.Int, 1, decode.MaxCount)),
+			Default: "the template's", NoMeta: inResources,
+			Doc: "The CPU of each member, in MHz. It replaces both `cpu` and `cores` of the template. Override: `cpu`."},
+		{Name: "cores", Form: Integer, Set: decode.Into(&o.Resources.Cores, decode.Between(decode.Int, 1, decode.MaxCount)),
+			Default: "the template's", NoMeta: inResources,
+			Doc: "The number of CPU cores reserved for each member. It replaces both `cpu` and `cores` of the template. Override: `cpu`."},
+		{Name: gang.OverrideMemory, Set: decode.Into(&o.Resources.MemoryMiB, memberMemory), Default: "the template's", NoMeta: inResources,
+			Doc: "The memory of each member. It replaces both `memory` and `memory_max` of the template. Override: `memory`."},
+		{Name: "memory_max", Set: decode.Into(&o.MemoryMaxMiB, memberMemory), NoMeta: inResources,
+			Doc: "The hard memory limit of each member, if Nomad's memory oversubscription is enabled. Override: `memory`."},
+		{Name: gang.OverrideProcesses, Set: decode.Into(&o.Processes, decode.OneOf("gpu", "node")), Default: "the template's",
+			Doc: "Runs the command once per GPU, or once per member. The template needs `protocol = \"none\"`. Override: `processes`."},
+		{Name: gang.OverrideConstraints, Form: List,
+			Set:    decode.Into(&o.Constraints, decode.Struct[[]gang.Constraint](`[{ attribute = "$${meta.rack}", operator = "=", value = "r1" }]`)),
+			NoMeta: "the job sets it: use constraint blocks",
+			Doc: "Up to 16 node constraints, of 4 KiB in total, in addition to the template's: `[{ attribute = \"$${meta.rack}\", operator " +
+				"= \"=\", value = \"r1\" }]`. All of Nomad's operators work except `distinct_property`. Override: `constraints`."},
+		{Name: gang.OverrideVolumes, Form: List,
+			Set:    decode.Into(&o.Volumes, decode.Struct[[]gang.Volume](`[{ source = "datasets", destination = "/data", read_only = true }]`)),
+			NoMeta: "the job sets it: use volume and volume_mount blocks",
+			Doc: "Up to 16 host volumes from the template's `allow_volumes`: `[{ source = \"datasets\", destination = \"/data\", read_only = " +
+				"true }]`. Ranks find each at `/run/gangd-volumes/SOURCE`. Another `destination` needs an image, and must be absolute " +
+				"and outside `/proc`, `/sys` and `/dev`. Override: `volumes`."},
+		{Name: gang.OverridePorts, Form: Object, Set: decode.Into(&o.Ports, decode.Struct[map[string]int](`{ tensorboard = 6006 }`)),
+			NoMeta: "the job sets it: use port blocks in the group's network",
+			Doc: "Up to 16 ports to reserve on each member's node, such as `{ tensorboard = 0 }`: a number from 1024, or 0 for a free " +
+				"port, which ranks find in `GANGD_PORT_label`. Prefer 0, because the scheduler does not know about ports, and a gang " +
+				"fails after finding a fixed one taken five times in a row. Override: `ports`."},
+
+		{Name: "array", Set: decode.Into(&s.Array, arrayRange),
+			NoHandle: "dispatch a parameterized job once for each index",
+			Doc: "Runs one gang for each of up to 1,024 indexes, in the syntax of Slurm's `--array`: `0-99`, `1,3,5`, or `0-30:5` for " +
+				"every fifth. A suffix such as `%10` runs at most 10 elements at once, lowest index first. In `params`, " +
+				"`$${GANGD_ARRAY_INDEX}` is replaced in every string, and becomes a number if it stands alone."},
+		{Name: "after", Form: List, Set: d.addDependencies(false),
+			Doc: "The [gangs](#dependencies) that must succeed before this one starts. If one fails or is cancelled, this gang ends in " +
+				"the same way."},
+		{Name: "after_any", Form: List, Set: d.addDependencies(true),
+			Doc: "The [gangs](#dependencies) that must end, in any state, before this one starts."},
+		{Name: "inputs", Form: Pairs, Set: d.addInputs,
+			Doc: "Like `after`, but by name, such as `{ video = \"draft\" }`. Each gang's output is downloaded to `$GANGD_INPUT_DIR/NAME` " +
+				"before the ranks start. Together they can have 2,048 outputs, one for each array element and member."},
+
+		{Name: "template", Required: true, Set: decode.Into(&s.Template, decode.Text),
+			Doc: "The ID of the Nomad job that is the [template](template.md) of each member."},
+		{Name: "reuse", Set: decode.Into((*string)(&s.Reuse), decode.Text), Default: "`any`",
+			NoMeta: "a job overrides its template, so its lanes are never reused: remove it",
+			Doc: "Whose gangs may reuse its [lanes](../start/concepts.md#warm-lanes): `any`, `tenant` or `never`. With `tenant`, it gets " +
+				"only lanes that no other tenant has used or ever will."},
+		{Name: "params", Form: Object, Set: decode.Into(&s.Params, decode.Object),
+			NoMeta: "a job's program reads args, env and meta: use those",
+			Doc: "Passed unchanged to the runner, or in `GANGD_PARAMS` to a program with `protocol = \"none\"`. It can have 64 KiB as " +
+				"JSON."},
+		{Name: "labels", Form: Pairs, Set: decode.Into(&s.Labels, decode.Map(decode.Scalar, `{ project = "search" }`)),
+			Doc: "Up to 16 labels for filtering, such as `{ project = \"search\" }`, which viewer tokens can read too. A key has up to 63 " +
+				"letters, digits and `._-/`, and a value up to 128 bytes of printable text. `gangd submit -label` adds or replaces one."},
+		{Name: "nodes", Form: List, Set: decode.Into(&s.Nodes, decode.Texts),
+			NoMeta: "the job selects its nodes: use a constraint on ${node.unique.name}", NoHandle: "only an operator can restrict a gang to named nodes",
+			Doc: "Restricts the gang to up to 256 nodes, by name, and needs an operator's token. The gang runs there even on spot nodes " +
+				"without a checkpoint, and autoscaling orders no nodes for it."},
+		{Name: "lost_after", Set: decode.Into(&s.LostAfter, decode.Between(decode.Duration, gang.MinLostAfter, gang.MaxLostAfter)),
+			Default: "the tier's",
+			Doc:     "How long the gang keeps running on a [silent node](../operate/recovery.md#silent-nodes)."},
+		StartTimeout(&s.Timeouts.Start),
+		StepTimeout(&s.Timeouts.Step),
+		FinishTimeout(&s.Timeouts.Finish),
+		{Name: "idle_timeout", Set: decode.Into(&s.IdleTimeout, IdleTimeout), Default: "the operator's limit, if any",
+			Doc: "Fails the gang when its GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is at least " +
+				"`30s`, and cannot exceed the limit of the tier or tenant. Keep it longer than `step_timeout`, or a hung gang fails " +
+				"instead of being retried."},
+
+		{Name: "gpus", Form: Integer, Required: true, Scenario: true, Set: decode.Into(&s.GPUs, decode.Int), NoMeta: inCounts,
+			Doc: "The total number of GPUs. A submitted gang has 1 to 1,024."},
+		{Name: "gpus_per_node", Form: Integer, Scenario: true, Set: decode.Into(&s.GPUsPerNode, decode.Int),
+			Default: "the largest divisor of `gpus` that fits a node", NoMeta: inCounts,
+			Doc: "The number of GPUs of each member. It must divide `gpus`."},
+		{Name: "gpu", Scenario: true, Set: decode.Into(&s.GPU, decode.Text), Default: "any one model",
+			Doc: "The [GPU model](#gpu-models), such as `H100-80GB`."},
+		{Name: "gpu_memory", Scenario: true, Set: decode.Into(&s.GPUMemoryMiB, decode.Size),
+			Doc: "The least memory that each GPU must have. A GPU's memory is rounded up to a whole GiB, so an H100 with 81,559 MiB " +
+				"meets `80GiB`."},
+		{Name: "tenant", Scenario: true, Set: decode.Into(&s.Tenant, decode.NonEmpty), Default: "the token's tenant, or else `default`",
+			NoHandle: "the job's namespace determines the tenant",
+			Doc:      "The tenant that the gang belongs to."},
+		{Name: "tier", Scenario: true, Set: decode.Into(&s.Tier, decode.NonEmpty), Default: `"production"`,
+			Doc: "The priority [tier](configuration.md#tier)."},
+		{Name: "estimate", Scenario: true, Set: decode.Into(&s.Estimate, decode.Duration),
+			Default: "the template's `gangd_estimate`, else learned, else 10 minutes",
+			Doc: "The expected run time, which [reservations and backfill](../internals/scheduling.md#reservations-and-backfill) rely " +
+				"on."},
+		{Name: "max_run", Scenario: true, Set: decode.Into(&s.MaxRun, decode.Duration), Default: "the tier's `default_max_run`, or else unlimited",
+			Doc: "Fails the gang when its run time, summed over all attempts, reaches this limit."},
+		{Name: InfraRetries, Form: Integer, Scenario: true, Set: decode.Into(&s.InfraRetries, decode.Int), Default: "3",
+			Doc: "The maximum number of consecutive restarts without progress, 0 to 100, after the loss of a node or the failure of a " +
+				"process. Preemptions, drains and spot reclaims do not count."},
+		{Name: "elastic", Form: Pairs, Scenario: true, Set: decode.Into(&s.Elastic, RunTimes),
+			Doc: "The run time at each of up to 64 sizes, such as `{ \"8\" = \"110s\", \"16\" = \"60s\" }`. It must include `gpus`, which is the " +
+				"preferred size. Under load, the gang may start at a more efficient size."},
+		{Name: "model", Scenario: true, Set: decode.Into(&s.Model, decode.NonEmpty), Default: "the template's name",
+			Doc: "`NAME` or `NAME@VERSION` in the [model registry](../guides/models.md), or any other name. Only gangs with the same " +
+				"model share warm lanes."},
+		{Name: "preemptible", Form: Bool, Scenario: true, Set: decode.Into(&s.Pinned, negated), Default: "true",
+			Doc: "Whether other gangs may preempt this one."},
+		{Name: "topology", Form: Object, Scenario: true, Block: d.topology,
+			NoMeta: "it is a block: set one of its attributes, as in gangd_topology_require",
+			Doc:    "Constrains the [placement](../internals/scheduling.md#placement) of the members in the network."},
+		{Name: "checkpoint", Form: Object, Scenario: true, Block: d.checkpoint,
+			Doc: "Makes the gang resume from its newest [checkpoint](../guides/training.md#checkpoints) after a preemption, a drain, a " +
+				"resize or a failure. The block may be empty. Without it, the gang starts over, and is not placed on spot nodes."},
+	}
+}
+
+func (d *Draft) topology() []Attribute {
+	t := &d.Spec.Topology
+	return []Attribute{
+		{Name: "require", Set: decode.Into(&t.Require, decode.NonEmpty), Default: "the agent's `topology.require`",
+			Doc: "The gang waits until all its members fit in one domain of this level, such as `leaf`. `none` lets it span datacenters."},
+		{Name: "prefer", Set: decode.Into(&t.Prefer, decode.NonEmpty), Default: "the narrowest level",
+			Doc: "The level at which the search for a placement begins."},
+		{Name: "segment", Form: Integer, Set: decode.Into(&t.Segment, decode.Between(decode.Int, 1, decode.MaxCount)),
+			Doc: "Keeps each group of this many consecutive members in one domain of the narrowest level. It must divide the number of " +
+				"members."},
+	}
+}
+
+func (d *Draft) checkpoint() []Attribute {
+	c := new(gang.Checkpoint)
+	d.Spec.Checkpoint = c
+	return append(CheckpointTiming(c), []Attribute{
+		{Name: "retain", Set: decode.Into(&c.Retain, decode.Pointer(boundedDuration(0, gang.MaxRetain))),
+			Default: "24 hours after a failure, none after a cancel",
+			Doc: "How long the checkpoints of a failed or cancelled gang are kept for `resume_from`. Those of a gang that succeeds are " +
+				"deleted at once. At most 1,000 gangs have retained checkpoints; beyond that, the tenant with the most loses those that " +
+				"expire first."},
+		{Name: "resume_from", Set: decode.Into(&c.ResumeFrom, decode.Parsed(decode.Text, gang.ParseID, "must be a full gang ID, not %q")),
+			Doc: "The full ID of an ended gang of the same tenant, whose retained checkpoint this gang starts from. A runner must load " +
+				"the same model, and `gangrun` also requires the same `params`. If the checkpoint is unusable, the gang fails."},
+		{Name: "signal", Set: decode.Into(&c.Signal, decode.OneOf(gang.CheckpointSignals...)), Default: "the template's",
+			Doc: "Overrides the template's [`checkpoint_signal`](template.md#task-configuration), for `protocol = \"none\"`."},
+		{Name: "stop_signal", Set: decode.Into(&c.StopSignal, decode.OneOf(gang.CheckpointSignals...)), Default: "the template's",
+			Doc: "Overrides the template's `stop_signal`, for `protocol = \"none\"`."},
+		{Name: "settle", Set: decode.Into(&c.Settle, boundedDuration(gang.MinSettle, gang.MaxSettle)), Default: "the template's",
+			Doc: "Overrides the template's `checkpoint_settle`, for `protocol = \"none\"`."},
+		{Name: "layout", Set: decode.Into(&c.Layout, decode.OneOf(gang.CheckpointLayouts...)), Default: "the template's",
+			Doc: "Overrides the template's `checkpoint_layout`, for `protocol = \"none\"`."},
+		{Name: "keep", Set: decode.Into(&c.Keep, decode.OneOf(gang.CheckpointKeeps...)), Default: "the template's",
+			Doc: "Overrides the template's `checkpoint_keep`, for `protocol = \"none\"`."},
+	}...)
+}
+
+// CheckpointTiming is the part of the checkpoint block that is shared with video models.
+func CheckpointTiming(c *gang.Checkpoint) []Attribute {
+	return []Attribute{
+		{Name: "every", Set: decode.Into(&c.Every, decode.Duration), Default: "as often as is cheap, or a minute between signals",
+			Doc: "The minimum time between two checkpoints."},
+		{Name: "cost", Set: decode.Into(&c.Cost, decode.Duration), Default: "learned",
+			Doc: "The expected time to save, by which the scheduler chooses whom to preempt. At `max_run`, the gang has this long, and " +
+				"at least 10 seconds, for a last save."},
+		{Name: "restore", Set: decode.Into(&c.Restore, decode.Duration), Default: "learned",
+			Doc: "The expected time to restore, by which the scheduler chooses whom to preempt."},
+		{Name: "stall_timeout", Set: decode.Into(&c.StallTimeout, boundedDuration(gang.MinStallTimeout, gang.MaxDuration)), Default: "2 minutes",
+			Doc: "How long a save or a download may make no progress before it is abandoned and retried. Raise it if the program takes " +
+				"longer to write its first byte."},
+	}
+}
+
+// StartTimeout is shared with video models.
+func StartTimeout(into *time.Duration) Attribute {
+	return Attribute{Name: "start_timeout", Set: decode.Into(into, hangTimeout), Default: "15 minutes, or `step_timeout` if that is longer",
+		Doc: "How long a runner may report no progress until it has completed four steps. With `protocol = \"none\"` it has no " +
+			"default, and exempts the beginning of each attempt from `step_timeout`."}
+}
+
+// StepTimeout is shared with video models.
+func StepTimeout(into *time.Duration) Attribute {
+	return Attribute{Name: "step_timeout", Set: decode.Into(into, hangTimeout),
+		Default: "the longest of 10 minutes, 10 times the median step, and 3 times the second-longest of the last 32 steps",
+		Doc: "How long a runner may take between later steps before the attempt is stopped as hung. With `protocol = \"none\"` it has " +
+			"no default, and limits the time in which no rank prints or changes its checkpoint directory."}
+}
+
+// FinishTimeout is shared with video models.
+func FinishTimeout(into *time.Duration) Attribute {
+	return Attribute{Name: "finish_timeout", Set: decode.Into(into, hangTimeout), Default: "15 minutes, or `step_timeout` if that is longer",
+		NoMeta: "it needs the runner protocol, which a job does not use: set gangd_step_timeout",
+		Doc:    "How long a runner may report no progress after its last step, and in the stages `decode` and `write`."}
+}
