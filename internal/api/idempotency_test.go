@@ -22,7 +22,7 @@ func TestIdempotencyKeysAreScopedToTheTenant(t *testing.T) {
 		return specs[0].Submission
 	}
 	first, retry := bind("acme", "sea"), bind("acme", "sea")
-	stored := gang.Status{Spec: &gang.Spec{Submission: first}}
+	stored := gang.Status{Spec: &gang.Spec{Derived: gang.Derived{Submission: first}}}
 	if retry.Key != first.Key || retry.Digest != first.Digest || !isReplay(stored, retry) || isReplay(stored, first) {
 		t.Errorf("first %+v, retry %+v", first, retry)
 	}

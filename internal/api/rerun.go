@@ -46,12 +46,9 @@ func repeated(g gang.Status, body client.RerunRequest) (gang.Spec, error) {
 	case body.Resume && g.Spec.Checkpoint == nil:
 		return gang.Spec{}, gang.RefuseField("resume", "%s has no checkpoint block", g.ID)
 	}
-	spec := *g.Spec
-	if spec.DefaultMaxRun { // today's default applies
-		spec.MaxRun, spec.DefaultMaxRun = 0, false
-	}
-	spec = updateOf(body.UpdateRequest).Apply(spec)
-	spec.Version, spec.Pins, spec.Submission = 0, nil, nil
+	spec := updateOf(body.UpdateRequest).Apply(g.Spec.Request())
+	// Acceptance overwrites these, but a rerun's idempotency digest includes them and must survive an upgrade.
+	spec.ReadyTimeout, spec.MemberNeed, spec.Training, spec.RunAs = g.Spec.ReadyTimeout, g.Spec.MemberNeed, g.Spec.Training, g.Spec.RunAs
 	if g.Array != nil {
 		spec.Array = strconv.Itoa(g.Array.Index) // the element alone, with its index
 	}

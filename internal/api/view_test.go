@@ -15,16 +15,16 @@ import (
 // omitted lists the stored fields that the API deliberately does not serve, as
 // "package.Type.Field", with the reason.
 var omitted = map[string]string{
-	"gang.Saved.FileLists":    "storage format",
-	"gang.Saved.Trees":        "storage format",
-	"gang.Saved.Unrequested":  "only shortens the next stop",
-	"gang.Spec.DefaultMaxRun": "only an update needs it",
-	"gang.Spec.RunAs":         "only nodes need it",
-	"gang.Spec.Training":      "only selects nodes during an upgrade",
-	"gang.Spec.Checks":        "shown by the GPUs of its member",
-	"gang.Spec.Warmup":        "shown in the name of the gang",
+	"gang.Saved.FileLists":       "storage format",
+	"gang.Saved.Trees":           "storage format",
+	"gang.Saved.Unrequested":     "only shortens the next stop",
+	"gang.Derived.DefaultMaxRun": "only an update needs it",
+	"gang.Derived.RunAs":         "only nodes need it",
+	"gang.Derived.Training":      "only selects nodes during an upgrade",
+	"gang.Spec.Checks":           "shown by the GPUs of its member",
+	"gang.Spec.Warmup":           "shown in the name of the gang",
 
-	"gang.Spec.Submission":     "only detects retries",
+	"gang.Derived.Submission":  "only detects retries",
 	"gang.Record.FailedAtStep": "only resets failures",
 	"gang.Record.Rejected":     "shown by the attempts that refused them",
 	"gang.Record.Unlisted":     "shown as the reason for waiting",
@@ -43,19 +43,12 @@ var omitted = map[string]string{
 
 // serverSet lists the specification fields that a submission cannot set.
 var serverSet = map[string]string{
-	"gang.Spec.Submitter":     "from the token",
-	"gang.Spec.Version":       "set on acceptance",
-	"gang.Spec.ReadyTimeout":  "read from the template",
-	"gang.Spec.MemberNeed":    "read from the template",
-	"gang.Spec.DefaultMaxRun": "set by policy",
-	"gang.Spec.RunAs":         "assigned by the leader",
-	"gang.Spec.Training":      "read from the template",
-	"gang.Spec.Checks":        "set by gangd only",
-	"gang.Spec.Warmup":        "set by gangd only",
-	"gang.Spec.Submission":    "derived from a header",
-	"gang.Spec.Pins":          "resolved on acceptance",
-	"gang.Spec.Inputs":        "set by the video service",
-	"gang.Spec.Video":         "set by the video service",
+	"gang.Spec.Version": "set on acceptance",
+	"gang.Spec.Checks":  "set by gangd only",
+	"gang.Spec.Warmup":  "set by gangd only",
+	"gang.Spec.Derived": "set on acceptance",
+	"gang.Spec.Inputs":  "set by the video service",
+	"gang.Spec.Video":   "set by the video service",
 
 	"gang.Spec.DeadlineMillis": "set by the video service",
 }
@@ -192,6 +185,9 @@ func TestGangRequestCoversTheSpecification(t *testing.T) {
 	}
 	checkAllSet(t, reflect.ValueOf(fullRequest()))
 	checkAllSet(t, reflect.ValueOf(specs[0]))
+	if !reflect.ValueOf(specs[0].Derived).IsZero() {
+		t.Errorf("a request set derived fields: %+v", specs[0].Derived)
+	}
 	holdEventAgainstDocument(t, "GangFile", string(body))
 }
 

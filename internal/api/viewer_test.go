@@ -50,7 +50,7 @@ func TestViewerSeesNoSecretsInSpecifications(t *testing.T) {
 	a.gangs[0].Spec = &gang.Spec{
 		Template: "finetune", Params: []byte(`{"prompt":"private"}`),
 		Overrides: &gang.Overrides{Env: map[string]string{"API_KEY": "private"}},
-		Pins:      gang.Pins{{Kind: gang.PinImage, Name: gang.TenantImagePrefix + "acme:ghcr.io/private", Digest: "private"}},
+		Derived:   gang.Derived{Pins: gang.Pins{{Kind: gang.PinImage, Name: gang.TenantImagePrefix + "acme:ghcr.io/private", Digest: "private"}}},
 	}
 	a.watch = make(chan gang.Status, 1)
 	a.watch <- a.gangs[0]

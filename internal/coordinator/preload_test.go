@@ -92,7 +92,7 @@ func TestRequestedVersions_Bounded(t *testing.T) {
 	table := make(requestedVersions)
 	add := func(seq int, model string) {
 		_, version := gang.SplitModel(model)
-		table.add(&entry{rec: gang.Record{Seq: uint64(seq)}, spec: &gang.Spec{Model: model, Pins: gang.Pins{{Digest: version}}}})
+		table.add(&entry{rec: gang.Record{Seq: uint64(seq)}, spec: &gang.Spec{Model: model, Derived: gang.Derived{Pins: gang.Pins{{Digest: version}}}}})
 	}
 	for i := range maxRequestedModels + 1 {
 		add(i, fmt.Sprintf("m%d@%012d", i, i))

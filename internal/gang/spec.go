@@ -97,7 +97,8 @@ func (n Need) Less(o Need) Need {
 	return Need{CPUMHz: n.CPUMHz - o.CPUMHz, Cores: n.Cores - o.Cores, MemoryMiB: n.MemoryMiB - o.MemoryMiB}
 }
 
-// Spec is what a user asks for. Once it is accepted, changes are made to a copy.
+// Spec is what a user requests and, in Derived, what acceptance adds. Once it is accepted, changes are
+// made to a copy. Do not reorder its fields: stored idempotency digests depend on their order.
 type Spec struct {
 	// Version is the schema's, filled in when the gang is accepted.
 	Version  int    `json:"v,omitempty"`
@@ -105,8 +106,6 @@ type Spec struct {
 	Template string `json:"template"`
 	Tenant   string `json:"tenant"`
 	Tier     string `json:"tier"`
-	// Submitter names the token that submitted the gang. Only the API sets it; it is empty without authentication.
-	Submitter string `json:"submitter,omitempty"`
 	// Labels are the user's own metadata, for filtering. They do not affect scheduling.
 	Labels map[string]string `json:"labels,omitempty"`
 	// GPUs in all, and on each node; GPUs is a multiple of GPUsPerNode. A
@@ -124,25 +123,13 @@ type Spec struct {
 	// MaxRun ends a gang as failed when its run time over all attempts reaches
 	// it; 0 means no such end.
 	MaxRun time.Duration `json:"max_run_ns,omitempty"`
-	// DefaultMaxRun is set if MaxRun came from the tier.
-	DefaultMaxRun bool `json:"default_max_run,omitempty"`
 	// LostAfter overrides the tier's lost_after unless it is 0.
 	LostAfter time.Duration `json:"lost_after_ns,omitempty"`
 	// IdleTimeout ends a gang as failed when its GPUs have been idle that long; 0 leaves it to policy.
 	IdleTimeout time.Duration `json:"idle_timeout_ns,omitempty"`
 	// Timeouts configure hang detection.
 	Timeouts HangTimeouts `json:"timeouts,omitzero"`
-	// ReadyTimeout is how long the members may take from the decision until all
-	// are ready, as the template said when the gang was accepted; 0 where it did
-	// not.
-	ReadyTimeout time.Duration `json:"ready_timeout_ns,omitempty"`
-	// MemberNeed is what each member takes of its node beside GPUs, as the
-	// template said when the gang was accepted.
-	MemberNeed Need `json:"member_need,omitzero"`
-	// Training is true if the template requires CapabilityTraining.
-	Training bool `json:"training,omitempty"`
-	// RunAs is its tenant's Unix user, if the template had run_as = "tenant" when the gang was accepted.
-	RunAs UnixUser `json:"run_as,omitempty"`
+	Derived
 	// InfraRetries bounds the consecutive restarts without progress.
 	InfraRetries int `json:"infra_retries"`
 	// Elastic lists the sizes at which it can run, ascending, GPUs among them;
@@ -150,8 +137,6 @@ type Spec struct {
 	Elastic []Size `json:"elastic,omitempty"`
 	// Model names what its runner loads.
 	Model string `json:"model,omitempty"`
-	// Pins are the versions of its weights and image, fixed when the gang is accepted.
-	Pins Pins `json:"pins,omitempty"`
 	// Checkpoint is nil for a gang that cannot save its state.
 	Checkpoint *Checkpoint `json:"checkpoint,omitempty"`
 	// Warmup gangs open their lanes and succeed without running. Only gangd submits them.
@@ -175,8 +160,6 @@ type Spec struct {
 	Video string `json:"video,omitempty"`
 	// DeadlineMillis is when its video expires, in Unix milliseconds, or 0.
 	DeadlineMillis int64 `json:"deadline_ms,omitempty"`
-	// Submission is nil for a gang that was submitted without an idempotency key.
-	Submission *Submission `json:"submission,omitempty"`
 }
 
 // GangOfVideo is the ID of the gang that makes a video: asked for again, it is the same.

@@ -135,9 +135,9 @@ func (p *player) drawGang(t *rapid.T) Gang {
 		GPUMemoryMiB: rapid.SampledFrom([]int{0, 0, 60}).Draw(t, "memory") << 10,
 		Model:        rapid.SampledFrom(loaded).Draw(t, "weights"),
 		Estimate:     time.Duration(rapid.IntRange(1, 600).Draw(t, "estimate")) * time.Second,
-		MemberNeed: rapid.SampledFrom([]gang.Need{
+		Derived: gang.Derived{MemberNeed: rapid.SampledFrom([]gang.Need{
 			{}, {}, {CPUMHz: 100, MemoryMiB: 50}, {CPUMHz: 700, MemoryMiB: 400}, {Cores: 3}, {MemoryMiB: 700},
-		}).Draw(t, "need"),
+		}).Draw(t, "need")},
 		Pinned: rapid.IntRange(0, 5).Draw(t, "pinned") == 0,
 	}
 	if rapid.IntRange(0, 4).Draw(t, "has deadline") == 0 {

@@ -24,7 +24,7 @@ func roomyNode(id string) cluster.Spec {
 // needing is a gang of one member on some GPUs of a node.
 func needing(id, tier string, gpus int, need gang.Need, estimate time.Duration) Gang {
 	return Gang{ID: gang.ID(id), Attempt: 1, Spec: &gang.Spec{
-		Name: id, Template: "wan", Tier: tier, GPUs: gpus, GPUsPerNode: gpus, MemberNeed: need, Estimate: estimate,
+		Name: id, Template: "wan", Tier: tier, GPUs: gpus, GPUsPerNode: gpus, Derived: gang.Derived{MemberNeed: need}, Estimate: estimate,
 	}}
 }
 

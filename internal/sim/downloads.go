@@ -96,7 +96,7 @@ func (d *downloads) track(j *job) []string {
 		return nil
 	}
 	d.wake()
-	sets := d.stager.Track(d.world.clock(), j.ID, &gang.Spec{GPUs: j.Spec.GPUs, Pins: gang.Pins{d.models[j.Spec.Model].pin}})
+	sets := d.stager.Track(d.world.clock(), j.ID, &gang.Spec{GPUs: j.Spec.GPUs, Derived: gang.Derived{Pins: gang.Pins{d.models[j.Spec.Model].pin}}})
 	d.world.inform(d.stager.Events()...)
 	return sets
 }

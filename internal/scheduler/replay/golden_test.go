@@ -233,8 +233,9 @@ func everything(t *testing.T) []byte {
 		g.Attempt, g.Accepted, g.Done = 2, true, time.Minute
 		g.Spec = &gang.Spec{
 			Version: 1, Name: "loads", Template: "ddim", Tenant: "capped", Tier: "low", GPUs: 2, GPUsPerNode: 2, GPU: "H100", GPUMemoryMiB: 80_000,
-			Topology: gang.Topology{Require: "spine", Prefer: "leaf", Segment: 1}, Estimate: time.Hour, MaxRun: 2 * time.Hour, ReadyTimeout: time.Minute,
-			MemberNeed: gang.Need{CPUMHz: 100, Cores: 1, MemoryMiB: 1 << 10}, InfraRetries: 3, Model: "wan", Checkpoint: g.Spec.Checkpoint, Pinned: true, Reuse: gang.ReuseTenant,
+			Topology: gang.Topology{Require: "spine", Prefer: "leaf", Segment: 1}, Estimate: time.Hour, MaxRun: 2 * time.Hour,
+			Derived:      gang.Derived{ReadyTimeout: time.Minute, MemberNeed: gang.Need{CPUMHz: 100, Cores: 1, MemoryMiB: 1 << 10}},
+			InfraRetries: 3, Model: "wan", Checkpoint: g.Spec.Checkpoint, Pinned: true, Reuse: gang.ReuseTenant,
 			Video: "video_1",
 		}
 	}

@@ -27,7 +27,7 @@ func newContest(t *testing.T) *fixture {
 }
 
 func (f *fixture) enqueue(id gang.ID, tenant, tier string, pins ...gang.Pin) {
-	spec := &gang.Spec{Tenant: tenant, Tier: tier, GPUs: 1, Pins: pins, Estimate: time.Hour}
+	spec := &gang.Spec{Tenant: tenant, Tier: tier, GPUs: 1, Derived: gang.Derived{Pins: pins}, Estimate: time.Hour}
 	f.step(scheduler.Submit{Gang: scheduler.Gang{ID: id, Attempt: 1, Spec: spec, Within: f.stager.Track(f.now, id, spec)}})
 }
 
@@ -71,7 +71,7 @@ func TestAGangWithoutSuitableNodesKeepsNoWeights(t *testing.T) {
 		if !everywhere {
 			f.join("without a cache")
 		}
-		spec := &gang.Spec{Tenant: "t", Tier: "high", GPUs: 1, Pins: gang.Pins{model}}
+		spec := &gang.Spec{Tenant: "t", Tier: "high", GPUs: 1, Derived: gang.Derived{Pins: gang.Pins{model}}}
 		within := append(f.stager.Track(f.now, "confined", spec), "none")
 		f.step(scheduler.DefineSet{Name: "none"}, scheduler.Submit{Gang: scheduler.Gang{ID: "confined", Attempt: 1, Spec: spec, Within: within}})
 		if f.enqueue("later", "t", "low", otherModel); f.keepsModel() {

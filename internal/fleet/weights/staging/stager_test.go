@@ -78,7 +78,7 @@ func (f *fixture) report(id string, copies ...weights.Copy) {
 }
 
 func (f *fixture) submit(pins ...gang.Pin) {
-	spec := &gang.Spec{Tenant: "t", Tier: "t", GPUs: 1, Pins: pins}
+	spec := &gang.Spec{Tenant: "t", Tier: "t", GPUs: 1, Derived: gang.Derived{Pins: pins}}
 	f.step(scheduler.Submit{Gang: scheduler.Gang{ID: "g", Attempt: 1, Spec: spec, Within: f.stager.Track(f.now, "g", spec)}})
 }
 

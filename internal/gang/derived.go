@@ -1,0 +1,34 @@
+package gang
+
+import "time"
+
+// Derived is what acceptance adds to a request. No attribute sets it.
+type Derived struct {
+	// Submitter names the token that submitted the gang. It is empty without authentication.
+	Submitter string `json:"submitter,omitempty"`
+	// ReadyTimeout is the template's limit on the time from placement until all members are ready, or 0.
+	ReadyTimeout time.Duration `json:"ready_timeout_ns,omitempty"`
+	// MemberNeed is each member's CPU and memory: the template's, with the gang's overrides.
+	MemberNeed Need `json:"member_need,omitzero"`
+	// Training is true if the template requires CapabilityTraining.
+	Training bool `json:"training,omitempty"`
+	// DefaultMaxRun is true if Spec.MaxRun is the tier's default.
+	DefaultMaxRun bool `json:"default_max_run,omitempty"`
+	// RunAs is the tenant's Unix user, if the template has run_as = "tenant".
+	RunAs UnixUser `json:"run_as,omitempty"`
+	// Pins are the versions of the gang's weights and image.
+	Pins Pins `json:"pins,omitempty"`
+	// Submission is nil for a gang that was submitted without an idempotency key.
+	Submission *Submission `json:"submission,omitempty"`
+}
+
+// Request returns a shallow copy of an accepted specification that can be submitted again under
+// current policy. Resolved attributes stay resolved, so that it does the same work: the model's version,
+// the image's digest, dependency IDs, the member size, the estimate and reuse.
+func (s Spec) Request() Spec {
+	if s.DefaultMaxRun {
+		s.MaxRun = 0
+	}
+	s.Version, s.Derived = 0, Derived{}
+	return s
+}
