@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
@@ -24,9 +25,9 @@ type attribute struct {
 	def, doc string
 }
 
-// fromTable converts rows of the table of gang attributes. It omits blocks.
-func fromTable(rows ...attrs.Attribute) []attribute {
-	list := make([]attribute, 0, len(rows))
+// appendRows appends rows of the table of gang attributes. It omits blocks.
+func appendRows(list []attribute, rows ...attrs.Attribute) []attribute {
+	list = slices.Grow(list, len(rows))
 	for _, a := range rows {
 		if a.Block == nil {
 			list = append(list, attribute{name: a.Name, required: a.Required, set: a.Set, def: a.Default, doc: a.Doc})

@@ -127,11 +127,11 @@ func (r *gangReader) readTable(body hcl.Body, rows []attrs.Attribute, more []att
 	inner := places{at: map[string]hcl.Range{}, faulty: map[string]bool{}}
 	for _, a := range rows {
 		if open := a.Block; open != nil {
-			read := func(b *hcl.Block) { inner.add(b.Type, r.read(b.Body, fromTable(open()...))) }
+			read := func(b *hcl.Block) { inner.add(b.Type, r.read(b.Body, appendRows(nil, open()...))) }
 			blocks = append(blocks, nested{kind: a.Name, doc: a.Doc, read: read})
 		}
 	}
-	found := r.read(body, append(more, fromTable(rows...)...), blocks...)
+	found := r.read(body, appendRows(more, rows...), blocks...)
 	found.add("", inner)
 	return found
 }

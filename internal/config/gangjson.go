@@ -51,7 +51,7 @@ func (r *gangReader) jsonGang(doc document, o span, into *gang.Spec) {
 	}
 	whole := doc.at(o.from, o.from+1)
 	d := &attrs.Draft{Spec: into}
-	r.gang(file.Body, d, whole, whole, fromTable(d.Name())...)
+	r.gang(file.Body, d, whole, whole, appendRows(nil, d.Name())...)
 }
 
 // document is JSON text in which offsets are turned into lines.

@@ -35,7 +35,7 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 				"when it ends.",
 			read: func(b *hcl.Block) {
 				m.Checkpoint = new(gang.Checkpoint)
-				r.read(b.Body, fromTable(attrs.CheckpointTiming(m.Checkpoint)...))
+				r.read(b.Body, appendRows(nil, attrs.CheckpointTiming(m.Checkpoint)...))
 			}},
 		nested{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) },
 			doc: "Gives the run times of videos of one size and length, measured with the model's `steps` and with inputs whose `work` " +
@@ -62,8 +62,7 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 }
 
 func modelAttributes(m *video.Model) []attribute {
-	timeouts := fromTable(attrs.StartTimeout(&m.Timeouts.Start), attrs.StepTimeout(&m.Timeouts.Step), attrs.FinishTimeout(&m.Timeouts.Finish))
-	return append([]attribute{
+	return appendRows([]attribute{
 		{name: "description", set: text(&m.Description), doc: "Explains the model to users."},
 		{name: "template", required: true, set: decode.Into(&m.Template, label),
 			doc: "The [template](template.md) that renders the videos. It cannot have `run_as = \"tenant\"`."},
@@ -99,7 +98,7 @@ func modelAttributes(m *video.Model) []attribute {
 		{name: "params", set: decode.Into(&m.Params, runnerParams),
 			doc: "Fixed parameters for the runner. They cannot include those that gangd sets for each video: `prompt`, `seed`, `width`, " +
 				"`height`, `frames`, `fps` and `steps`."},
-	}, timeouts...)
+	}, attrs.StartTimeout(&m.Timeouts.Start), attrs.StepTimeout(&m.Timeouts.Step), attrs.FinishTimeout(&m.Timeouts.Finish))
 }
 
 // measured reads how long videos of one size and length took.

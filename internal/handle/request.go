@@ -53,7 +53,7 @@ func (j Job) Request() ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("config.%s: %w", name, err)
 		}
-		if value != nil || task.Config[name] == nil { // the reader rejects an explicit null
+		if _, wasText := task.Config[name].(string); value != nil || !wasText { // empty pairs leave it unset
 			request[name] = value
 		}
 	}

@@ -98,12 +98,13 @@ def record_names(release: Release) -> None:
     variables = "terraform/dev/variables.tf"
     hcl = {kind: list(hcl_names(release, command, [])) for kind, command in readers.items()}
     task = find(r'\{Name: "(\w+)", Kind', "internal/nomad/taskconfig/*.go")
+    gang = {"name", *(path.split("/")[1] for path in hcl["gang"] if path.startswith("gang "))}
     names = {
         "commands": dict(commands(release, [])),
         "hcl": hcl,
         "plugins": {name: settings("common") + settings(name.title()) for name in ("device", "driver")},
         "task": task,
-        "handle": sorted({"name", *(path.split("/")[1] for path in hcl["gang"] if path.startswith("gang "))} - {"jobspec", *task}),
+        "handle": sorted(gang - {"jobspec", *task}),
         "reference": {
             "rank variable": section(template, "## Environment variables", "\n## ", r"`(?!PCI_BUS_ID)([A-Z]{2}\w+)`"),
             "CLI variable": section(cli, "## Environment variables", "\n## ", r"\n([A-Z]+_\w+)"),

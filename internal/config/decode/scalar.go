@@ -33,7 +33,13 @@ func NonEmpty(v any) (string, error) {
 
 // OneOf decodes one of the given strings.
 func OneOf(choices ...string) Func[string] {
-	return Where(Text, func(s string) bool { return slices.Contains(choices, s) }, `is %q, but must be one of "`+strings.Join(choices, `", "`)+`"`)
+	return func(v any) (string, error) {
+		s, err := Text(v)
+		if err == nil && !slices.Contains(choices, s) {
+			err = fmt.Errorf(`is %q, but must be one of "%s"`, s, strings.Join(choices, `", "`))
+		}
+		return s, err
+	}
 }
 
 // Parsed parses the string from f. The format of the error has one verb, for the string.

@@ -57,7 +57,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	// What is for the runner alone is not recorded.
-	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params|Submission))$`)
+	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params)|Derived\.Submission)$`)
 	if missing, recorded := all.names(false), all.names(true); slices.ContainsFunc(recorded, private.MatchString) {
 		t.Errorf("private fields are among %v", recorded)
 	} else if missing = slices.DeleteFunc(missing, private.MatchString); len(missing) > 0 {
